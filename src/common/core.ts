@@ -1,8 +1,11 @@
 /**
- * The part of common that also runs in a browser: no logger, no files, no hashing. What the client SDK and the verifier
- * for browsers import.
+ * The browser-safe subset of `common`, imported by the client SDK and the browser verifier. This subset uses no Node.js
+ * modules.
  */
+export * from './backoff.ts';
+export * from './calldata.ts';
 export * from './durations.ts';
 export * from './error-table.ts';
 export * from './errors.ts';
 export * from './field.ts';
+export type * from './snarkjs-json.ts';

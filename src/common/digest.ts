@@ -1,4 +1,4 @@
-/** SHA-256 digests, 32 bytes; as text 64 lower-case hex digits. */
+/** SHA-256 helpers. A digest is 32 bytes, or 64 lower-case hexadecimal digits. */
 import { createHash } from 'node:crypto';
 
 export const DIGEST_HEX = /^[0-9a-f]{64}$/;
@@ -23,7 +23,7 @@ export function fromHex(hex: string): Uint8Array {
 
 const SLICE_BYTES = 4 * 1024 * 1024;
 
-/** The same of many bytes without holding up the event loop: 4 MiB (some 10 ms at worst) at a time. */
+/** Computes the hexadecimal SHA-256 of a large buffer, yielding to the event loop after every `SLICE_BYTES`. */
 export async function slicedSha256Hex(bytes: Uint8Array): Promise<string> {
   const hash = createHash('sha256');
   for (let at = 0; at < bytes.length; at += SLICE_BYTES) {

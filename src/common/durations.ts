@@ -1,9 +1,9 @@
-/** Durations as people write them (`50ms`, `1s`, `5m`, `2h`), held as whole milliseconds. */
+/** Converts between duration strings (`50ms`, `1s`, `5m`, `2h`) and integer milliseconds. */
 import { ZkraftError } from './errors.ts';
 
 const UNIT_MS: Readonly<Record<string, number>> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000 };
 
-/** Milliseconds of `text`. Throws `invalid_request` naming `field` when it is no duration. */
+/** Parses a duration string into milliseconds. Throws `invalid_request`, naming `field`, if `text` is malformed. */
 export function parseDurationMs(text: string, field = 'duration'): number {
   const match = /^(\d{1,9})(ms|s|m|h)$/.exec(text);
   const unitMs = UNIT_MS[match?.[2] ?? ''];
@@ -24,8 +24,8 @@ export function formatDurationMs(ms: number): string {
   return `${ms}ms`;
 }
 
-/** Node takes a longer delay for 1 ms. */
+/** The longest timer delay. Node.js replaces any longer delay with 1 ms. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
-/** A time for a timer: whole milliseconds, at most 24 days. */
+/** Rounds a delay up to an integer and clamps it to the range that timers support (0 to about 24 days). */
 export const timerMs = (ms: number): number => Math.min(TIMER_MS_MAX, Math.max(0, Math.ceil(ms)));

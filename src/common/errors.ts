@@ -1,8 +1,9 @@
 /**
- * The one error type that leaves a function of zkraft on purpose.
+ * The error type for all expected failures.
  *
- * It carries a code of the table and a message that tells the reader what to do, and crosses threads and the wire as
- * plain JSON (`toJSON`, `fromJSON`). Anything else that is thrown is a fault of ours and becomes `internal`.
+ * A ZkraftError has a code from the error table and a human-readable message. The error is sent between threads and
+ * processes as JSON (`toJSON`, `fromJSON`). An exception without a known code is treated as a bug and reported as
+ * `internal`.
  */
 import { ERROR_TABLE, type ErrorCode, type ErrorRow, isErrorCode } from './error-table.ts';
 
@@ -13,7 +14,7 @@ export interface ErrorJson {
 }
 
 export interface ErrorOptions {
-  /** The setting, JSON field, flag or file that is wrong. */
+  /** The setting, JSON field, flag or file that caused the error. */
   readonly field?: string;
   readonly cause?: unknown;
 }
@@ -49,19 +50,56 @@ export class ZkraftError extends Error {
     );
   }
 
-  /** Whatever was thrown, as a ZkraftError. A stranger becomes `internal` and keeps the original as its cause. */
+  /**
+   * Converts any thrown value to a ZkraftError. A failed allocation becomes `out_of_memory`. Any other value without a
+   * known code becomes `internal`, with the thrown value as the cause.
+   */
   static from(thrown: unknown): ZkraftError {
     if (thrown instanceof ZkraftError) return thrown;
-    // An error that crossed a thread loses its class but keeps these fields.
+    // An error that is not an instance of this class can still carry a known `code` and a `field`. Preserve both.
     if (thrown instanceof Error && 'code' in thrown && typeof thrown.code === 'string' && isErrorCode(thrown.code)) {
       const field = 'field' in thrown && typeof thrown.field === 'string' ? thrown.field : undefined;
       return new ZkraftError(thrown.code, thrown.message, { cause: thrown, ...(field ? { field } : {}) });
     }
-    return new ZkraftError('internal', thrown instanceof Error ? thrown.message : String(thrown), { cause: thrown });
+    return (
+      allocationError(thrown) ??
+      new ZkraftError('internal', thrown instanceof Error ? thrown.message : String(thrown), { cause: thrown })
+    );
   }
 }
 
-/** Fails with `internal` unless `condition` holds: for what must be true whatever the input was. */
+/** V8's messages for a failure to create or grow a WebAssembly memory, or to create an ArrayBuffer. */
+const ALLOCATION_FAILURE =
+  /^WebAssembly\.[\w.]+\(\): (could not allocate memory|Out of memory|Unable to grow)|^Array buffer allocation failed/;
+
+/** Returns an `out_of_memory` error if `thrown` reports a failed memory allocation, and otherwise undefined. */
+export function allocationError(thrown: unknown): ZkraftError | undefined {
+  if (!(thrown instanceof Error && ALLOCATION_FAILURE.test(thrown.message))) return undefined;
+  return new ZkraftError(
+    'out_of_memory',
+    `the process could not allocate memory (${thrown.message}). Node reserves up to 10 GiB of address space for each ` +
+      'WebAssembly memory; under an address-space limit (ulimit -v), raise the limit or set ' +
+      'NODE_OPTIONS=--disable-wasm-trap-handler. Otherwise, free memory or use fewer threads',
+    { cause: thrown },
+  );
+}
+
+/** Throws `internal` if `condition` is false. Use this function to detect bugs, not to validate input. */
 export function invariant(condition: unknown, message: string): asserts condition {
   if (!condition) throw new ZkraftError('internal', `invariant violated: ${message}`);
+}
+
+/**
+ * Returns the `code` property of a thrown value, such as `ENOENT`. The value need not be an instance of `Error`,
+ * because under Jest the errors of Node's own modules belong to another realm.
+ */
+export const systemCodeOf = (thrown: unknown): unknown => (thrown as { code?: unknown } | null | undefined)?.code;
+
+/**
+ * Describes a `JSON.parse` error by its position only, because the error's own message quotes the parsed text, which
+ * may be private.
+ */
+export function describeJsonError(thrown: unknown): string {
+  const match = thrown instanceof Error ? /at position (\d+)/.exec(thrown.message) : null;
+  return match ? `syntax error at character ${match[1]}` : 'it is truncated or malformed';
 }

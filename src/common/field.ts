@@ -1,39 +1,32 @@
 /**
- * Elements of BN254's scalar field as text: `0|[1-9][0-9]*` or `0x[0-9a-fA-F]{1,64}`. As bytes: element-bytes.ts.
+ * Parses BN254 scalar field elements from text: `0|[1-9][0-9]*` or `0x[0-9a-fA-F]{1,64}`. See element-bytes.ts for the
+ * binary encoding.
  *
- * Either way an element is canonical: at r or above it is refused, never reduced, because two texts for one element
- * would be two tasks, and a reduced leaf is another leaf than the client meant.
+ * A value greater than or equal to the field order r is rejected, never reduced modulo r: reducing a leaf would
+ * silently prove a different value from the one that the client sent.
  */
 
 import type { ErrorCode } from './error-table.ts';
 import { ZkraftError } from './errors.ts';
 
-/** Order of BN254's groups, r. (EIP-196) */
+/** Order r of the BN254 groups, which is also the modulus of the scalar field (EIP-196). */
 export const R = 21888242871839275222246405745257275088548364400416034343698204186575808495617n;
-/** Modulus of BN254's base field, q. (EIP-196) */
+/** Modulus q of the BN254 base field (EIP-196). */
 export const Q = 21888242871839275222246405745257275088696311157297823662689037894645226208583n;
 
 const TEXT = /^(?:0|[1-9][0-9]{0,77}|0x[0-9a-fA-F]{1,64})$/;
 
-/** Like `parseElement`, but what is malformed is not repeated: an input may be private. */
-export function parseSecretElement(text: unknown, field: string): bigint {
-  if (typeof text === 'string' && TEXT.test(text)) return parseElement(text, field);
-  const what = typeof text === 'string' ? `a text of ${text.length} characters that` : `a ${typeof text}, which`;
-  throw new ZkraftError(
-    'invalid_input',
-    `${field} is ${what} is no field element; write it as a decimal or 0x string without spaces or leading zeros, such as "7" or "0x1f"`,
-    { field },
-  );
-}
-
-/** The element that `text` spells. Throws `code`, naming `field`, when it is malformed or not below r. */
+/**
+ * Parses a scalar field element. Throws an error with the given `code` if the text is malformed or the value is not
+ * below the field order r. `field` is the name of the input, for the error message. The message never quotes the
+ * text, which may be private.
+ */
 export function parseElement(text: unknown, field: string, code: ErrorCode = 'invalid_input'): bigint {
   if (typeof text !== 'string' || !TEXT.test(text)) {
-    const shown =
-      typeof text === 'string' ? `"${text.length > 80 ? `${text.slice(0, 77)}...` : text}"` : `a ${typeof text}`;
+    const actual = typeof text === 'string' ? `a string of ${text.length} characters` : `type ${typeof text}`;
     throw new ZkraftError(
       code,
-      `${field} is ${shown}; write a field element as a decimal or 0x string, such as "7" or "0x1f"`,
+      `${field} is not a field element (got ${actual}); write it as a decimal or 0x string without a sign, spaces or leading zeros, such as "7" or "0x1f"`,
       {
         field,
       },
@@ -43,7 +36,7 @@ export function parseElement(text: unknown, field: string, code: ErrorCode = 'in
   if (value >= R) {
     throw new ZkraftError(
       code,
-      `${field} is not below r, the order of BN254's scalar field (${R}); hash it to the field first`,
+      `${field} is not below r, the order of BN254's scalar field (${R}); hash larger values to a number below r first`,
       {
         field,
       },

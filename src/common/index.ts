@@ -1,17 +1,19 @@
-/** What every part of zkraft shares: errors, field encodings, digests, durations, logs. See README.md. */
-export * from './addresses.ts';
-export * from './bind.ts';
+/** Code shared by all subsystems: errors, encodings, and file and network helpers. See README.md. */
+
+export * from './backoff.ts';
+export * from './calldata.ts';
+export * from './cgroup.ts';
 export * from './digest.ts';
-export * from './disk-failure.ts';
+export * from './dir-lock.ts';
 export * from './durations.ts';
 export * from './element-bytes.ts';
 export * from './error-table.ts';
 export * from './errors.ts';
 export * from './field.ts';
-export * from './file-chunks.ts';
-export * from './folders.ts';
-// Not the loggers themselves (logging/): threads that log nothing need not load them.
+export * from './files.ts';
+// Export only the type, so that threads that do not log avoid loading pino.
 export type { Logger } from './logging/index.ts';
-export * from './ports.ts';
-export * from './version.ts';
+export * from './network.ts';
+export * from './package.ts';
+export type * from './snarkjs-json.ts';
 export * from './worker-id.ts';

@@ -1,3 +1,3 @@
-/** The one table of settings and how it is filled. See README.md. */
+/** The settings table and the configuration loader. See README.md. */
 export * from './load.ts';
 export * from './table.ts';

@@ -1,20 +1,22 @@
 /**
- * Reads the settings: flag before environment before file before default.
+ * Loads the configuration. Precedence, highest first: flag, environment, file, default.
  *
- * An unknown key, a value of the wrong type or out of range is `config_invalid`, and the message names the key, where
- * the value came from and what it may be.
+ * The loader throws `config_invalid` for an unknown key in the file or for an invalid value. For an invalid value, the
+ * message names the key, the source of the value and the allowed values.
  */
 import { readFileSync, statSync } from 'node:fs';
-import { Ajv } from 'ajv';
-import { parseDocument, stringify } from 'yaml';
+import { createRequire } from 'node:module';
 import { parseDurationMs, ZkraftError } from '../common/index.ts';
+import { findViolation } from './schema.ts';
 import { envOf, flagOf, SETTING_KEYS, SETTINGS, type Setting, type SettingKey, type SettingValue } from './table.ts';
 
 const FILE_BYTES_MAX = 1024 * 1024;
-const schemas = new Ajv({ allErrors: true });
+
+/** Loads the YAML package on first use, because most commands run without a settings file. */
+const yaml = (): typeof import('yaml') => createRequire(import.meta.url)('yaml');
 
 export interface ConfigSources {
-  /** Parsed flags by flag name (without dashes); undefined ones are absent. */
+  /** Parsed flags, keyed by name without the leading dashes. Undefined values are ignored. */
   readonly flags?: Readonly<Record<string, unknown>>;
   readonly env?: Readonly<Record<string, string | undefined>>;
   /** Path of a YAML file. */
@@ -23,13 +25,16 @@ export interface ConfigSources {
 
 export interface Config {
   get<K extends SettingKey>(key: K): SettingValue<K>;
-  /** The same, but for a secret that came from a file: what that file holds now, if it can be read and may be that. */
+  /**
+   * Returns a setting's value, as `get` does. If the setting is a secret that was loaded through a `_FILE` environment
+   * variable, reads the file again. Falls back to the startup value if the file is now unreadable or invalid.
+   */
   latest<K extends SettingKey>(key: K): SettingValue<K>;
-  /** A setting that holds a duration, in milliseconds. */
+  /** Returns a duration setting in milliseconds. */
   ms(key: SettingKey): number;
-  /** `flag --x`, `environment X`, `file F` or `default`. */
+  /** Returns the source of a setting's value: `flag --NAME`, `environment NAME`, `file PATH` or `default`. */
   sourceOf(key: SettingKey): string;
-  /** Nested, secrets replaced by `[set]`; what `--print-config` shows. */
+  /** Renders all settings for `--print-config`, with non-empty secrets replaced by `[set]`. */
   toYaml(): string;
   toJSON(): Record<string, unknown>;
 }
@@ -39,15 +44,15 @@ export function loadConfig(sources: ConfigSources = {}): Config {
   const values = new Map<SettingKey, unknown>();
   const origins = new Map<SettingKey, string>();
   for (const key of SETTING_KEYS) {
-    const { raw, origin } = pick(key, sources, file);
-    values.set(key, origin === 'default' ? raw : accept(key, raw, origin));
+    const { raw, origin } = findValue(key, sources, file);
+    values.set(key, origin === 'default' ? raw : validateValue(key, raw, origin));
     origins.set(key, origin);
   }
   const latest = (key: SettingKey): unknown => {
     if (!origins.get(key)?.endsWith('_FILE')) return values.get(key);
     try {
-      const { raw, origin } = pick(key, sources, file);
-      return accept(key, raw, origin);
+      const { raw, origin } = findValue(key, sources, file);
+      return validateValue(key, raw, origin);
     } catch {
       return values.get(key);
     }
@@ -55,7 +60,7 @@ export function loadConfig(sources: ConfigSources = {}): Config {
   return makeConfig(values, origins, latest);
 }
 
-function pick(
+function findValue(
   key: SettingKey,
   sources: ConfigSources,
   file: ReadonlyMap<SettingKey, unknown>,
@@ -77,27 +82,36 @@ function readSecret(path: string, name: string): string {
   try {
     return readFileSync(path, 'utf8').replace(/\r?\n$/, '');
   } catch (cause) {
-    throw new ZkraftError('config_invalid', `${name}_FILE names ${path}, which cannot be read`, { field: name, cause });
+    throw new ZkraftError(
+      'config_invalid',
+      `cannot read ${path}, the file named by ${name}_FILE; check its permissions and path`,
+      {
+        field: name,
+        cause,
+      },
+    );
   }
 }
 
-/** Text becomes what the schema wants (flags and the environment know only text); anything else must fit as it is. */
-function accept(key: SettingKey, raw: unknown, origin: string): unknown {
+/**
+ * Validates a value against its schema. A string is first converted to the schema's type, because flags and environment
+ * variables provide only strings.
+ */
+function validateValue(key: SettingKey, raw: unknown, origin: string): unknown {
   const { schema, secret, item } = SETTINGS[key] as Setting;
-  const value = typeof raw === 'string' || Array.isArray(raw) ? fromText(schema as { type?: string }, raw, item) : raw;
-  if (schemas.validate(schema, value)) return value;
-  const problems = (schemas.errors ?? []).map((error) => `${error.instancePath.slice(1)} ${error.message}`.trimStart());
+  const value = typeof raw === 'string' || Array.isArray(raw) ? fromText(schema, raw, item) : raw;
+  const violation = findViolation(schema, value);
+  if (violation === undefined) return value;
   const shown = secret ? 'the value' : JSON.stringify(raw);
-  throw new ZkraftError('config_invalid', `${key}: ${shown} (from ${origin}) ${describe(schema, problems)}`, {
+  throw new ZkraftError('config_invalid', `${key}: ${shown} (from ${origin}) ${describe(schema, violation)}`, {
     field: key,
   });
 }
 
-function describe(schema: object, problems: readonly string[]): string {
+function describe(schema: object, violation: string): string {
   if ('pattern' in schema && String(schema.pattern).includes('ms|s|m|h'))
     return 'is not a duration such as 50ms, 1s, 5m or 2h';
-  if ('enum' in schema && Array.isArray(schema.enum)) return `must be one of ${schema.enum.join(', ')}`;
-  return problems.join('; ') || 'is not valid';
+  return violation;
 }
 
 function fromText(
@@ -118,7 +132,7 @@ function fromText(
   return raw;
 }
 
-/** `a,b` is two items; an item that looks like JSON (peers) is read as JSON. */
+/** Splits a comma-separated list. Text that starts with `[` or `{` is parsed as JSON instead. */
 function splitList(part: string): unknown[] {
   const trimmed = part.trim();
   if (trimmed === '') return [];
@@ -144,9 +158,10 @@ function readConfigFile(path: string): Map<SettingKey, unknown> {
       cause,
     });
   }
-  const document = parseDocument(text, { uniqueKeys: true });
+  const document = yaml().parseDocument(text, { uniqueKeys: true });
   const problem = document.errors[0];
-  if (problem) throw new ZkraftError('config_invalid', `${path} is not YAML: ${problem.message}`, { field: 'config' });
+  if (problem)
+    throw new ZkraftError('config_invalid', `${path} is not valid YAML: ${problem.message}`, { field: 'config' });
   const found = new Map<SettingKey, unknown>();
   collect(document.toJS({ maxAliasCount: 0 }) ?? {}, '', path, found);
   return found;
@@ -154,9 +169,13 @@ function readConfigFile(path: string): Map<SettingKey, unknown> {
 
 function collect(node: unknown, prefix: string, path: string, found: Map<SettingKey, unknown>): void {
   if (node === null || typeof node !== 'object' || Array.isArray(node)) {
-    throw new ZkraftError('config_invalid', `${path}: ${prefix || 'the file'} must hold settings by name`, {
-      field: prefix || 'config',
-    });
+    throw new ZkraftError(
+      'config_invalid',
+      `${path}: ${prefix || 'the file'} must be a mapping of setting names to values`,
+      {
+        field: prefix || 'config',
+      },
+    );
   }
   for (const [name, value] of Object.entries(node)) {
     const key = prefix ? `${prefix}.${name}` : name;
@@ -168,10 +187,10 @@ function collect(node: unknown, prefix: string, path: string, found: Map<Setting
 
 function suggestion(key: string): string {
   const last = key.slice(key.lastIndexOf('.') + 1);
-  const near = SETTING_KEYS.find(
+  const similar = SETTING_KEYS.find(
     (known) => known.endsWith(`.${last}`) || known.replaceAll('_', '') === key.replaceAll('_', ''),
   );
-  return near ? `; did you mean ${near}?` : '; docs/reference/settings.md lists them all';
+  return similar ? `; did you mean ${similar}?` : '; see docs/reference/settings.md for all settings';
 }
 
 function makeConfig(
@@ -183,14 +202,14 @@ function makeConfig(
     const out: Record<string, unknown> = {};
     for (const key of SETTING_KEYS) {
       const parts = key.split('.');
-      let at = out;
+      let section = out;
       for (const part of parts.slice(0, -1)) {
-        at[part] ??= {};
-        at = at[part] as Record<string, unknown>;
+        section[part] ??= {};
+        section = section[part] as Record<string, unknown>;
       }
       const value = values.get(key);
       const isSet = Array.isArray(value) ? value.length > 0 : value !== '';
-      at[parts.at(-1) as string] = (SETTINGS[key] as Setting).secret && isSet ? '[set]' : value;
+      section[parts.at(-1) as string] = (SETTINGS[key] as Setting).secret && isSet ? '[set]' : value;
     }
     return out;
   };
@@ -199,7 +218,7 @@ function makeConfig(
     latest: <K extends SettingKey>(key: K) => latest(key) as SettingValue<K>,
     ms: (key) => parseDurationMs(String(values.get(key)), key),
     sourceOf: (key) => origins.get(key) ?? 'default',
-    toYaml: () => stringify(nested()),
+    toYaml: () => yaml().stringify(nested()),
     toJSON: nested,
   };
 }

@@ -1,29 +1,31 @@
-/**
- * The connections of a server: how many one address may have open, so that it cannot take all; and their end.
- *
- * An open connection costs its maker nothing: one that sends no byte, or a byte now and then, is dropped only after the
- * request timeout, and can be made again at once. What is above the limit is closed unanswered, before anything is
- * read. IPv6 counts by /64, like everywhere.
- */
-import type { Server, Socket } from 'node:net';
-import { addressKey } from '../addresses.ts';
+/** Connection-level limits of the HTTP server: connections per address, pipelined requests and the write timeout. */
+
+import type { IncomingMessage, Server, ServerResponse } from 'node:http';
+import { Socket } from 'node:net';
 import type { Logger } from '../logging/index.ts';
+import { addressKey } from '../network.ts';
 
-/** A flood is said once in so long. */
-const SAY_AGAIN_MS = 10_000;
+/** Minimum interval between log warnings about rejected connections. */
+const WARN_INTERVAL_MS = 10_000;
 
+/**
+ * Closes a new connection immediately if its IPv4 address or IPv6 /64 prefix already has `max` open connections.
+ *
+ * An idle connection costs an attacker almost nothing and lasts until the request timeout, so without this limit one
+ * client could use up the server's connection limit.
+ */
 export function limitConnectionsPerAddress(server: Server, max: number, logger: Logger): void {
   const open = new Map<string, number>();
-  const say = sayNowAndThen(logger, 'an address has as many connections as one may; more are refused');
-  const refuse = (socket: Socket, address: string): void => {
+  const warn = throttledWarning(logger, 'per-address connection limit reached; rejecting new connections');
+  const reject = (socket: Socket, address: string): void => {
     socket.destroy();
-    say({ address, open: max });
+    warn({ address, open: max });
   };
   server.prependListener('connection', (socket: Socket) => {
     if (socket.remoteAddress === undefined) return;
     const address = addressKey(socket.remoteAddress);
     const count = open.get(address) ?? 0;
-    if (count >= max) return refuse(socket, address);
+    if (count >= max) return reject(socket, address);
     open.set(address, count + 1);
     socket.once('close', () => {
       const left = (open.get(address) ?? 1) - 1;
@@ -33,24 +35,27 @@ export function limitConnectionsPerAddress(server: Server, max: number, logger: 
   });
 }
 
-/** Node closes what is above `maxConnections` unanswered, and says nothing. */
-export function sayDropped(server: Server, max: number, logger: Logger): void {
-  const say = sayNowAndThen(logger, 'as many connections are open as there may be; more are refused');
-  server.on('drop', () => say({ open: max }));
+/** Logs the connections that Node.js silently drops once `maxConnections` is reached. */
+export function logDroppedConnections(server: Server, max: number, logger: Logger): void {
+  const warn = throttledWarning(logger, 'connection limit reached; rejecting new connections');
+  server.on('drop', () => warn({ open: max }));
 }
 
-function sayNowAndThen(logger: Logger, message: string): (about: object) => void {
+function throttledWarning(logger: Logger, message: string): (fields: object) => void {
   let refused = 0;
-  let saidMs = Number.NEGATIVE_INFINITY;
-  return (about) => {
+  let lastWarningMs = Number.NEGATIVE_INFINITY;
+  return (fields) => {
     refused += 1;
-    if (performance.now() - saidMs < SAY_AGAIN_MS) return;
-    saidMs = performance.now();
-    logger.warn({ ...about, refused }, message);
+    if (performance.now() - lastWarningMs < WARN_INTERVAL_MS) return;
+    lastWarningMs = performance.now();
+    logger.warn({ ...fields, refused }, message);
   };
 }
 
-/** Returns what ends all that are open, also those that Node's `closeAllConnections` leaves: in the midst of a TLS handshake. */
+/**
+ * Returns a function that destroys all open connections, including those still in the TLS handshake. Node's
+ * `closeAllConnections` misses connections in that state.
+ */
 export function trackConnections(server: Server): () => void {
   const open = new Set<Socket>();
   server.on('connection', (socket: Socket) => {
@@ -59,5 +64,75 @@ export function trackConnections(server: Server): () => void {
   });
   return () => {
     for (const socket of open) socket.destroy();
+  };
+}
+
+/** Maximum requests in flight on one connection. */
+const PIPELINED_MAX = 128;
+
+/**
+ * Closes a connection that has more than `PIPELINED_MAX` requests in flight.
+ *
+ * Node.js reads 64 KiB at a time and starts every request in that data before serving another connection, so a client
+ * that pipelines hundreds of requests would delay all other clients.
+ */
+export function limitPipelining(server: Server): void {
+  const inFlight = new WeakMap<Socket, number>();
+  const handlers = server.listeners('request') as ((request: IncomingMessage, response: ServerResponse) => void)[];
+  server.removeAllListeners('request');
+  server.on('request', (request: IncomingMessage, response: ServerResponse) => {
+    const { socket } = request;
+    // Skip requests that Node.js parses from buffered data after the connection was closed.
+    if (socket.destroyed) return;
+    const count = (inFlight.get(socket) ?? 0) + 1;
+    if (count > PIPELINED_MAX) {
+      socket.destroy();
+      return;
+    }
+    inFlight.set(socket, count);
+    response.once('close', () => inFlight.set(socket, (inFlight.get(socket) ?? 1) - 1));
+    for (const handle of handlers) handle.call(server, request, response);
+  });
+}
+
+export interface WriteTimeout {
+  /** Records that a request has arrived and its response is being prepared. */
+  preparing(response: ServerResponse): void;
+  /** Records that the response is ready to be written. */
+  sending(response: ServerResponse): void;
+}
+
+/**
+ * Creates a tracker that destroys a connection when writing a response makes no progress for `timeoutMs`.
+ *
+ * A socket has one timer but can carry several pipelined requests, whose responses are sent in order. The timer
+ * therefore applies to the oldest unfinished response. The timer runs only while that response is being written, not
+ * while the handler is preparing the response, because a long poll can take minutes. Between requests, Node.js applies
+ * the idle timeout.
+ */
+export function createWriteTimeout(timeoutMs: number): WriteTimeout {
+  const open = new WeakMap<Socket, Map<ServerResponse, 'preparing' | 'sending'>>();
+  const updateTimer = (socket: Socket): void => {
+    const [first] = open.get(socket)?.values() ?? [];
+    if (first !== undefined) socket.setTimeout(first === 'sending' ? timeoutMs : 0);
+  };
+  const setState = (response: ServerResponse, state: 'preparing' | 'sending'): void => {
+    const { socket } = response.req;
+    // Skip requests simulated with Fastify's `app.inject`, which have no real socket.
+    if (!(socket instanceof Socket)) return;
+    const responses = open.get(socket) ?? new Map<ServerResponse, 'preparing' | 'sending'>();
+    open.set(socket, responses);
+    if (!responses.has(response)) {
+      response.once('close', () => {
+        responses.delete(response);
+        updateTimer(socket);
+      });
+    }
+    responses.set(response, state);
+    updateTimer(socket);
+  };
+  return {
+    preparing: (response) => setState(response, 'preparing'),
+    sending: (response) => setState(response, 'sending'),
   };
 }

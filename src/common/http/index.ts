@@ -1,11 +1,13 @@
-/** What every HTTP face of zkraft shares: server, errors, limits, binding. See README.md. */
-export { type ErrorAnswer, errorAnswer } from './error-answer.ts';
-export { parseJsonBody } from './json-body.ts';
-export { type Listening, type ListenOptions, listenHttp } from './listen.ts';
+/** The HTTP server shared by the gateway, coordinator and worker. See ../README.md. */
+export { type ErrorResponse, errorResponse, extendReadTimeout } from './error-response.ts';
+export { type JsonLimits, parseJsonBody } from './json-body.ts';
 export {
   addProcessRoutes,
   createHttpServer,
   type HttpServer,
   type HttpServerOptions,
+  type Listening,
+  type ListenOptions,
+  listenHttp,
   type TlsIdentity,
 } from './server.ts';

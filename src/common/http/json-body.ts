@@ -1,51 +1,54 @@
 /**
- * Strict JSON for request bodies (RFC 8259, with the choices it leaves open made).
+ * Strict JSON parser for request bodies (RFC 8259).
  *
- * `JSON.parse` alone would let three things pass that mean different things to different readers: bytes that are not
- * UTF-8 (silently replaced), a key twice in one object (the last one wins here, the first elsewhere), and `__proto__`
- * as a key. All three are refused, and so is nesting deeper than any request of ours.
+ * The parser rejects input that different parsers interpret differently: invalid UTF-8, duplicate keys and the key
+ * `__proto__`. It also limits the nesting depth and the number of keys and values.
  *
- * The grammar is left to `JSON.parse`. The scan before it looks only at brackets, strings and commas, so that what is
- * too deep or has too many keys costs no parse; where the text is no JSON it may see anything, and the parse refuses it.
+ * A quick scan of brackets, strings and commas checks the keys and the limits before `JSON.parse` runs. The scan does
+ * not validate the grammar.
  */
-import { ZkraftError } from '../errors.ts';
+import { describeJsonError, ZkraftError } from '../errors.ts';
 
-/** More than any request of ours has; they bound what one body can cost the event loop (5 MB of `{},` took 0.8 s). */
-const KEYS_MAX = 256;
-const VALUES_MAX = 50_000;
+/**
+ * Limits on the number of keys in one object and on the number of values in one body. These limits bound the time for
+ * which parsing blocks the event loop.
+ */
+export interface JsonLimits {
+  readonly keysMax: number;
+  readonly valuesMax: number;
+}
 
-/** The value that `bytes` spell. Throws `invalid_json`; `invalid_request` for a key that is twice there or forbidden. */
-export function parseJsonBody(bytes: Uint8Array, depthMax: number): unknown {
-  if (bytes.length === 0) throw new ZkraftError('invalid_json', 'the body is empty; send a JSON object');
+const DEFAULT_LIMITS: JsonLimits = { keysMax: 256, valuesMax: 50_000 };
+
+/**
+ * Parses a request body. Throws `invalid_json` for bad encoding or syntax, and `invalid_request` for a duplicate key, a
+ * forbidden key or an exceeded limit.
+ */
+export function parseJsonBody(bytes: Uint8Array, depthMax: number, limits = DEFAULT_LIMITS): unknown {
+  if (bytes.length === 0) throw new ZkraftError('invalid_json', 'the request body is empty; send a JSON object');
   let text: string;
   try {
     text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes);
   } catch {
-    throw new ZkraftError('invalid_json', 'the body is not UTF-8');
+    throw new ZkraftError('invalid_json', 'the request body is not valid UTF-8');
   }
-  scan(text, depthMax);
+  scan(text, depthMax, limits);
   try {
     return JSON.parse(text);
   } catch (thrown) {
-    throw new ZkraftError('invalid_json', `the body is not JSON${positionIn(thrown)}`);
+    throw new ZkraftError('invalid_json', `the request body is not valid JSON: ${describeJsonError(thrown)}`);
   }
 }
 
-/** Where the parser stopped. Its message is not passed on whole, because it quotes the body. */
-function positionIn(thrown: unknown): string {
-  const match = thrown instanceof Error ? /at position (\d+)/.exec(thrown.message) : null;
-  return match ? `: it goes wrong at character ${match[1]}` : ': it ends too early or is malformed';
-}
-
-function scan(text: string, depthMax: number): void {
+function scan(text: string, depthMax: number, { keysMax, valuesMax }: JsonLimits): void {
   // One entry per open bracket: the keys seen so far for an object, undefined for an array.
   const open: (Set<string> | undefined)[] = [];
   let keyNext = false;
   let values = 0;
   const count = (): void => {
     values += 1;
-    if (values > VALUES_MAX) {
-      throw new ZkraftError('invalid_request', `the body has more than ${VALUES_MAX} values`);
+    if (values > valuesMax) {
+      throw new ZkraftError('invalid_request', `the request body has more than ${valuesMax} values; split the request`);
     }
   };
   for (let at = 0; at < text.length; at += 1) {
@@ -58,7 +61,10 @@ function scan(text: string, depthMax: number): void {
         open.push(isObject ? new Set() : undefined);
         keyNext = isObject;
         if (open.length > depthMax) {
-          throw new ZkraftError('invalid_request', `the body is nested deeper than ${depthMax} levels`);
+          throw new ZkraftError(
+            'invalid_request',
+            `the JSON in the request body is nested deeper than ${depthMax} levels`,
+          );
         }
         break;
       }
@@ -75,7 +81,7 @@ function scan(text: string, depthMax: number): void {
         // "
         const end = stringEnd(text, at);
         if (end < 0) return;
-        if (keyNext) checkKey(text.slice(at, end + 1), open.at(-1));
+        if (keyNext) checkKey(text.slice(at, end + 1), open.at(-1), keysMax);
         keyNext = false;
         at = end;
         break;
@@ -84,10 +90,7 @@ function scan(text: string, depthMax: number): void {
   }
 }
 
-/**
- * Index of the quote that closes the string opened at `start`: the first with an even run of backslashes before it.
- * -1 when there is none.
- */
+/** Returns the index of the first unescaped quote after `start`, or -1 if the string is unterminated. */
 function stringEnd(text: string, start: number): number {
   let end = text.indexOf('"', start + 1);
   while (end >= 0) {
@@ -99,15 +102,19 @@ function stringEnd(text: string, start: number): number {
   return -1;
 }
 
-function checkKey(quoted: string, seen: Set<string> | undefined): void {
+function checkKey(quoted: string, seen: Set<string> | undefined, keysMax: number): void {
   const key = quoted.includes('\\') ? unescaped(quoted) : quoted.slice(1, -1);
-  if (key === '__proto__') throw new ZkraftError('invalid_request', 'the key "__proto__" is not allowed');
+  if (key === '__proto__')
+    throw new ZkraftError('invalid_request', 'the key "__proto__" is not allowed in a request body');
   if (seen?.has(key)) {
     const shown = JSON.stringify(key.slice(0, 64));
-    throw new ZkraftError('invalid_request', `the key ${shown} is there twice in one object`);
+    throw new ZkraftError('invalid_request', `the request body contains the duplicate key ${shown}`);
   }
-  if (seen && seen.size >= KEYS_MAX) {
-    throw new ZkraftError('invalid_request', `an object in the body has more than ${KEYS_MAX} keys`);
+  if (seen && seen.size >= keysMax) {
+    throw new ZkraftError(
+      'invalid_request',
+      `an object in the request body has more than ${keysMax} keys, which is the limit`,
+    );
   }
   seen?.add(key);
 }
@@ -116,7 +123,7 @@ function unescaped(quoted: string): string {
   try {
     return JSON.parse(quoted) as string;
   } catch {
-    // No JSON string; the parse of the whole refuses it.
+    // Return the malformed string unchanged. `JSON.parse` reports the error when it parses the full body.
     return quoted;
   }
 }

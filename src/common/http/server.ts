@@ -1,17 +1,19 @@
 /**
- * The HTTP server that every service of zkraft starts from: Fastify 5, our logger, our errors, our limits.
+ * The Fastify server on which every zkraft service builds.
  *
- * What it promises: each answer carries X-Request-ID and the security headers; each refusal, from garbage on the
- * socket to a fault of ours, is `{success: false, error, code, request_id}` with the error table's status; each wait
- * and each body has a limit; closing takes at most `closeGraceMs` whatever clients do.
+ * Every response has an X-Request-ID and security headers. Every error uses the format of error-response.ts. The server
+ * limits body sizes, applies read and write timeouts, and destroys remaining connections `closeGraceMs` after shutdown
+ * starts.
  *
- * What surprises: Ajv neither coerces, fills in nor drops anything; bodies are parsed by json-body.ts, not by Fastify;
- * `trustProxy` names proxies by address, and X-Forwarded-For of anybody else is ignored; messages of 4xx answers are
- * not logged, because they may quote what the client sent.
+ * Differences from Fastify's defaults: Ajv does not coerce types, apply defaults or remove properties; json-body.ts
+ * parses bodies; and the error messages of 4xx responses are not logged, because they can quote client input.
  */
 import { randomUUID } from 'node:crypto';
+import { lookup } from 'node:dns/promises';
 import { setMaxListeners } from 'node:events';
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
+import { Server as HttpsServer } from 'node:https';
+import type { AddressInfo } from 'node:net';
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox';
 import fastify, {
   type FastifyBaseLogger,
@@ -26,13 +28,17 @@ import type { Registry } from 'prom-client';
 import type { ErrorCode } from '../error-table.ts';
 import { ZkraftError } from '../errors.ts';
 import type { Logger } from '../logging/index.ts';
-import { VERSION } from '../version.ts';
-import { limitConnectionsPerAddress, sayDropped, trackConnections } from './connections.ts';
-import { codedError, errorAnswer } from './error-answer.ts';
-import { parseJsonBody } from './json-body.ts';
-import { limitPipelining } from './pipeline-limit.ts';
-import { answerSocketError } from './socket-errors.ts';
-import { createWriteTimeout, type WriteTimeout } from './write-timeout.ts';
+import { VERSION } from '../package.ts';
+import {
+  createWriteTimeout,
+  limitConnectionsPerAddress,
+  limitPipelining,
+  logDroppedConnections,
+  trackConnections,
+  type WriteTimeout,
+} from './connections.ts';
+import { codedError, errorResponse, handleSocketError } from './error-response.ts';
+import { type JsonLimits, parseJsonBody } from './json-body.ts';
 
 export type HttpServer = FastifyInstance<
   RawServerDefault,
@@ -44,52 +50,65 @@ export type HttpServer = FastifyInstance<
 
 declare module 'fastify' {
   interface FastifyInstance {
-    /** Aborts when the server begins to close: whoever keeps a request waiting answers it now. */
+    /** Signal that aborts when shutdown starts. Handlers that are waiting, such as long polls, must then respond. */
     readonly closing: AbortSignal;
   }
+  interface FastifyContextConfig {
+    /** Limits on the route's JSON body, if they differ from the defaults. */
+    jsonLimits?: JsonLimits;
+  }
   interface FastifyRequest {
-    /** The code that this request was refused with, for metrics and logs. */
+    /** Code of the error response, if any, for metrics and logs. */
     errorCode: ErrorCode | null;
   }
 }
 
 export interface HttpServerOptions {
   readonly logger: Logger;
-  /** Such as `gateway`; shown by /livez. */
+  /** Service name reported by /livez, such as `gateway`. */
   readonly service: string;
-  /** With it, `metricsPath` serves it. */
+  /** Metrics to serve at `metricsPath`. */
   readonly registry?: Registry;
   readonly metricsPath?: string;
   readonly bodyLimitBytes?: number;
-  /** Addresses or networks (CIDR) of the proxies whose X-Forwarded-For is believed. */
+  /** Addresses or CIDR ranges of the proxies whose X-Forwarded-For header is trusted. */
   readonly trustProxy?: readonly string[];
-  /** Until headers and body have arrived. */
+  /** Maximum time to receive the headers and body of a request. */
   readonly requestTimeoutMs?: number;
-  /** Without progress on an answer that is being sent. */
+  /** Maximum time without progress while writing a response. */
   readonly writeTimeoutMs?: number;
-  /** Between two requests on one connection. */
+  /** Maximum idle time between requests on a connection. */
   readonly keepAliveTimeoutMs?: number;
   readonly headerBytesMax?: number;
-  /** One address gets half of them, unless proxies are trusted: those carry many clients. */
+  /**
+   * Maximum number of open connections. One client address may use at most half of this limit, rounded up. The
+   * per-address limit is disabled if `trustProxy` is set, because a proxy serves many clients.
+   */
   readonly connectionsMax?: number;
-  /** After this, closing ends the connections that are still open. */
+  /** Time that the server waits after shutdown starts before it destroys the remaining connections. */
   readonly closeGraceMs?: number;
   readonly jsonDepthMax?: number;
-  /** False: the caller adds them with `addProcessRoutes`, after a plugin that must see every route. */
+  /**
+   * Whether to add /livez and the metrics route (default true). If a plugin must be registered before these routes,
+   * pass false and call `addProcessRoutes` afterwards.
+   */
   readonly processRoutes?: boolean;
-  /** With it the server speaks TLS only. */
+  /** Server certificate. If set, the server accepts only HTTPS. */
   readonly tls?: TlsIdentity;
 }
 
-/** A certificate, with its chain, and its private key, in PEM. */
+/** A PEM certificate chain and its PEM private key. */
 export interface TlsIdentity {
   readonly cert: string;
   readonly key: string;
 }
 
 const REQUEST_ID = /^[A-Za-z0-9._-]{1,64}$/;
-/** A refused body up to this multiple of the limit is read and thrown away, so that the client gets to read why. */
-const DRAIN_LIMITS = 8;
+/**
+ * Maximum amount of a rejected request's body to read and discard, as a multiple of the body size limit. Reading the
+ * body lets the client finish sending and receive the error response.
+ */
+const DRAIN_FACTOR = 8;
 const TLS_HANDSHAKE_MS = 10_000;
 
 export function createHttpServer(options: HttpServerOptions): HttpServer {
@@ -103,7 +122,8 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
   };
   const writeTimeout = createWriteTimeout(limits.writeMs);
   const closing = new AbortController();
-  // Each request that waits listens to it; how many may wait is limited elsewhere.
+  // Every long poll listens to this signal, so disable the warning about too many listeners. The number of listeners
+  // stays bounded, because the gateway limits concurrent long polls.
   setMaxListeners(0, closing.signal);
   const app = createFastify(options, limits);
   app.decorate('closing', closing.signal);
@@ -112,30 +132,31 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
   app.server.headersTimeout = limits.requestMs;
   const connectionsMax = options.connectionsMax ?? 1_024;
   app.server.maxConnections = connectionsMax;
-  sayDropped(app.server, connectionsMax, options.logger);
+  logDroppedConnections(app.server, connectionsMax, options.logger);
   const endConnections = trackConnections(app.server);
   if (!options.trustProxy?.length) {
     const perAddress = Math.ceil(connectionsMax / 2);
     limitConnectionsPerAddress(app.server, perAddress, options.logger);
   }
   limitPipelining(app.server as Server);
-  // Node would answer 417 with an empty body; as a request it reaches addRouteRefusals.
+  // For an unsupported Expect header, Node.js sends 417 with an empty body by default. Let `addRequestChecks` send a
+  // JSON error response instead.
   app.server.on('checkExpectation', (request, response) => app.server.emit('request', request, response));
 
   const sendError = (thrown: unknown, request: FastifyRequest, reply: FastifyReply): void => {
-    const error = codedError(thrown, limits.bodyBytes);
+    const error = codedError(thrown, request.routeOptions.bodyLimit ?? limits.bodyBytes);
     const { http } = error.row;
     request.errorCode = error.code;
     if (error.code === 'internal') request.log.error({ err: forLog(error.cause) }, 'request failed');
     if ((http === 429 || http === 503) && !reply.hasHeader('retry-after')) reply.header('retry-after', '1');
-    if (!request.raw.complete) drain(request.raw, reply, limits.bodyBytes * DRAIN_LIMITS);
-    reply.code(http).type('application/json; charset=utf-8').send(errorAnswer(error, request.id));
+    if (!request.raw.complete) drain(request.raw, reply, limits.bodyBytes * DRAIN_FACTOR);
+    reply.code(http).type('application/json; charset=utf-8').send(errorResponse(error, request.id));
   };
   app.setErrorHandler((error, request, reply) => sendError(error, request, reply));
 
   addJsonParser(app, limits.jsonDepth);
   addHeaders(app, writeTimeout);
-  addRouteRefusals(app, closing.signal);
+  addRequestChecks(app, closing.signal);
   addRequestLog(app);
   if (options.processRoutes !== false) addProcessRoutes(app, options);
 
@@ -151,9 +172,11 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
   ): HttpServer {
     const http = {
       maxHeaderSize: headerBytesMax ?? 16 * 1024,
-      // Node would refuse it with an empty body; addRouteRefusals says why.
+      // Disable the Node.js check for a missing Host header, because its error response has an empty body.
+      // `addRequestChecks` sends a JSON error response instead.
       requireHostHeader: false,
-      // How often Node looks for requests that are late; its default of 30 s would double a timeout.
+      // Check for timed-out requests more often than the Node.js default of every 30 s, so that the request timeout is
+      // enforced promptly.
       connectionsCheckingInterval: Math.min(5_000, Math.max(50, Math.floor(requestMs / 4))),
     };
     const https = tls && { ...http, ...tls, minVersion: 'TLSv1.2' as const, handshakeTimeout: TLS_HANDSHAKE_MS };
@@ -181,29 +204,36 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
             keywords: ['x-error-code'],
           },
         },
-        clientErrorHandler: (error, socket) => answerSocketError(error, socket, logger),
+        clientErrorHandler: (error, socket) => handleSocketError(error, socket, logger),
         frameworkErrors: (error, request, reply) => {
           setHeaders(reply, request.id);
-          // No hook sees these.
+          // Errors raised by Fastify's router bypass the `onSend` hook that normally starts the write timeout, so start
+          // the timeout here.
           writeTimeout.sending(reply.raw);
           sendError(error, request as FastifyRequest, reply as FastifyReply);
         },
       }).withTypeProvider<TypeBoxTypeProvider>() as HttpServer;
     } catch (thrown) {
       if (!(thrown instanceof TypeError) || !trustProxy?.length) throw thrown;
-      throw new ZkraftError('config_invalid', `server.trust_proxy: ${thrown.message}; name addresses or networks`, {
-        field: 'server.trust_proxy',
-      });
+      throw new ZkraftError(
+        'config_invalid',
+        `server.trust_proxy: ${thrown.message}; expected IP addresses or CIDR ranges`,
+        {
+          field: 'server.trust_proxy',
+        },
+      );
     }
   }
 }
 
 function requestIdOf(raw: IncomingMessage): string {
-  const given = raw.headers['x-request-id'];
-  return typeof given === 'string' && REQUEST_ID.test(given) ? given : randomUUID();
+  const header = raw.headers['x-request-id'];
+  return typeof header === 'string' && REQUEST_ID.test(header) ? header : randomUUID();
 }
 
-/** Of a stranger's error only what can hold no row, leaf or key: database errors carry whole rows in other fields. */
+/**
+ * Selects the error fields to log. Other fields can contain private data: a database error can include an entire row.
+ */
 function forLog(thrown: unknown): unknown {
   if (!(thrown instanceof Error)) return { message: typeof thrown };
   return { type: thrown.name, message: thrown.message, stack: thrown.stack };
@@ -225,16 +255,19 @@ function addJsonParser(app: HttpServer, depthMax: number): void {
   app.addContentTypeParser('application/json', { parseAs: 'buffer' }, (request, body, done) => {
     const charset = /;\s*charset\s*=\s*"?([^";\s]*)/i.exec(request.headers['content-type'] ?? '')?.[1];
     const encoding = request.headers['content-encoding'];
-    // Some clients name a type with every POST, also where there is nothing to say.
+    // Accept an empty body on a route that expects none, because some clients send Content-Type with every POST.
     if (body.length === 0 && request.routeOptions.schema?.body === undefined) {
       done(null, undefined);
       return;
     }
     try {
       if ((charset ?? 'utf-8').toLowerCase() !== 'utf-8' || (encoding ?? 'identity') !== 'identity') {
-        throw new ZkraftError('unsupported_media_type', 'send the body as application/json in UTF-8, not compressed');
+        throw new ZkraftError(
+          'unsupported_media_type',
+          'unsupported charset or Content-Encoding; send the body as uncompressed application/json in UTF-8',
+        );
       }
-      done(null, parseJsonBody(body as Buffer, depthMax));
+      done(null, parseJsonBody(body as Buffer, depthMax, request.routeOptions.config.jsonLimits));
     } catch (thrown) {
       done(thrown as Error);
     }
@@ -253,15 +286,19 @@ function setHeaders(reply: { header(name: string, value: string): unknown }, req
 function addHeaders(app: HttpServer, writeTimeout: WriteTimeout): void {
   app.addHook('onRequest', async (request, reply) => {
     setHeaders(reply, request.id);
-    writeTimeout.begun(reply.raw);
+    writeTimeout.preparing(reply.raw);
   });
   app.addHook('onSend', async (_request, reply) => {
     writeTimeout.sending(reply.raw);
   });
 }
 
-/** 404 and 405 before the body is read, so that a body cannot turn them into something else; 503 while closing. */
-function addRouteRefusals(app: HttpServer, closing: AbortSignal): void {
+/**
+ * Rejects unknown routes (404), wrong methods (405), a missing Host header or an unsupported Expect header (400), and
+ * requests during shutdown (503). The checks run before the body is read, so their errors take precedence over errors
+ * in the body.
+ */
+function addRequestChecks(app: HttpServer, closing: AbortSignal): void {
   const routes: { readonly pattern: RegExp; readonly methods: Set<string> }[] = [];
   app.addHook('onRoute', ({ url, method }) => {
     const source = url.replace(/[.*+?^${}()|[\]\\]/g, '\\$&').replace(/:[A-Za-z_]+/g, '[^/]+');
@@ -271,28 +308,31 @@ function addRouteRefusals(app: HttpServer, closing: AbortSignal): void {
     for (const name of [method].flat()) methods.add(name);
     if (!known) routes.push({ pattern, methods });
   });
-  const refuse = (request: FastifyRequest, reply: FastifyReply): never => {
+  const reject = (request: FastifyRequest, reply: FastifyReply): never => {
     const path = request.url.split('?', 1)[0] ?? '';
     const methods = routes.find((route) => route.pattern.test(path))?.methods;
-    if (!methods) throw new ZkraftError('route_not_found', 'no such route; GET / says where the routes are listed');
+    if (!methods) throw new ZkraftError('route_not_found', 'no such route; on a gateway, GET / lists the main routes');
     const allowed = [...methods].sort().join(', ');
     reply.header('allow', allowed);
-    throw new ZkraftError('method_not_allowed', `this route takes ${allowed}, not ${request.method}`);
+    throw new ZkraftError(
+      'method_not_allowed',
+      `method ${request.method} is not allowed on this route; use ${allowed}`,
+    );
   };
   app.addHook('onRequest', async (request, reply) => {
-    if (closing.aborted) throw new ZkraftError('shutting_down', 'this process is stopping; try again later');
+    if (closing.aborted) throw new ZkraftError('shutting_down', 'the server is shutting down; retry later');
     if (request.raw.httpVersion === '1.1' && request.headers.host === undefined) {
       throw new ZkraftError('invalid_request', 'an HTTP/1.1 request must have a Host header', { field: 'Host' });
     }
     if (!/^(100-continue)?$/i.test(request.headers.expect ?? '')) {
-      throw new ZkraftError('invalid_request', 'Expect may only be 100-continue', { field: 'Expect' });
+      throw new ZkraftError('invalid_request', 'the Expect header may only be 100-continue', { field: 'Expect' });
     }
-    if (request.is404) refuse(request, reply);
+    if (request.is404) reject(request, reply);
   });
-  app.setNotFoundHandler(refuse);
+  app.setNotFoundHandler(reject);
 }
 
-/** One line an answer. Neither query, body nor message: only what has a closed set of values or is ours. */
+/** Logs one line per response. Omits the query, body and error message, which can contain client input. */
 function addRequestLog(app: HttpServer): void {
   const quiet = new Set(['/livez', '/health', '/ready', '/metrics']);
   app.addHook('onResponse', async (request, reply) => {
@@ -310,7 +350,7 @@ function addRequestLog(app: HttpServer): void {
   });
 }
 
-/** `/livez` and, with a registry, the metrics. `schemas` describe them to a plugin that collects descriptions. */
+/** Adds `/livez` and, if there is a registry, the metrics route. `schemas` describes these routes for OpenAPI. */
 export function addProcessRoutes(
   app: HttpServer,
   { service, registry, metricsPath }: Pick<HttpServerOptions, 'service' | 'registry' | 'metricsPath'>,
@@ -323,4 +363,63 @@ export function addProcessRoutes(
   app.get(metricsPath ?? '/metrics', { schema: schemas.metrics ?? {} }, async (_request, reply) =>
     reply.type(registry.contentType).send(await registry.metrics()),
   );
+}
+
+export interface ListenOptions {
+  readonly host: string;
+  /** TCP port; 0 selects a free port. */
+  readonly port: number;
+  /** Name of the port setting, for error messages. */
+  readonly portSetting?: string;
+}
+
+export interface Listening {
+  readonly port: number;
+  readonly url: string;
+}
+
+/**
+ * Starts listening. Rejects with `port_in_use`, or with `config_invalid` if the address is not local or binding is not
+ * permitted.
+ */
+export async function listenHttp(app: HttpServer, options: ListenOptions): Promise<Listening> {
+  const endpoint = `${options.host}:${options.port}`;
+  const setting = options.portSetting ?? 'port';
+  try {
+    // Resolve `localhost` to a single address. Otherwise Fastify would create one server per address, and only the
+    // first would have the connection limits.
+    const host = options.host === 'localhost' ? (await lookup(options.host)).address : options.host;
+    await app.listen({
+      host,
+      port: options.port,
+      listenTextResolver: (address) => `HTTP server listening on ${address}`,
+    });
+  } catch (thrown) {
+    const code = thrown instanceof Error && 'code' in thrown ? thrown.code : undefined;
+    if (code === 'EADDRINUSE') {
+      throw new ZkraftError(
+        'port_in_use',
+        `${endpoint} is in use; stop the process that listens there, or set ${setting} to a free port`,
+        { field: setting },
+      );
+    }
+    if (code === 'EADDRNOTAVAIL' || code === 'EACCES' || code === 'ENOTFOUND') {
+      throw new ZkraftError(
+        'config_invalid',
+        `cannot listen on ${endpoint} (${code}); the host must be an address of this machine, and a port below 1024 needs privileges`,
+        { field: setting },
+      );
+    }
+    throw thrown;
+  }
+  const { port } = app.server.address() as AddressInfo;
+  const scheme = app.server instanceof HttpsServer ? 'https' : 'http';
+  return { port, url: `${scheme}://${urlHost(options.host)}:${port}` };
+}
+
+/** Formats a host for a URL, replacing a wildcard address with loopback. */
+function urlHost(host: string): string {
+  if (host === '0.0.0.0') return '127.0.0.1';
+  if (host === '::') return '[::1]';
+  return host.includes(':') ? `[${host}]` : host;
 }

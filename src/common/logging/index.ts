@@ -1,12 +1,12 @@
 /**
- * Logs: pino, JSON lines or readable text, with everything secret censored.
+ * Creates pino loggers that write JSON lines or human-readable text.
  *
- * No leaf, path, witness, key or connection string is ever handed to a logger; the redaction here is the second net,
- * for the day somebody does.
+ * Callers must never log leaves, Merkle paths, witnesses, keys or connection strings. The redaction here is only a
+ * safeguard against mistakes.
  */
+import { createRequire } from 'node:module';
 import { Writable } from 'node:stream';
 import pino, { type Logger, type LoggerOptions } from 'pino';
-import pretty from 'pino-pretty';
 import { LineWriter } from './line-writer.ts';
 
 export type { Logger };
@@ -14,7 +14,7 @@ export type { Logger };
 export interface LoggingOptions {
   readonly level: 'trace' | 'debug' | 'info' | 'warn' | 'error' | 'fatal' | 'silent';
   readonly format: 'json' | 'console';
-  /** `stdout`, `stderr` or a file. */
+  /** Destination: `stdout`, `stderr` or a file path. */
   readonly output: string;
 }
 
@@ -40,13 +40,13 @@ const CENSOR = '[redacted]';
 const SECRET = new Set(SECRET_KEYS);
 
 /**
- * Names one level down are looked for here and not by pino, which would copy and search every text of every line for them:
- * two thirds of what a line cost.
+ * Redacts secret fields nested one level deep. Pino's wildcard redaction paths can do the same, but they make logging
+ * much slower.
  */
-function censorInner(record: Record<string, unknown>): Record<string, unknown> {
+function redactNested(record: Record<string, unknown>): Record<string, unknown> {
   let censored = record;
   for (const name in record) {
-    // An error is made a plain object by its serializer, which censors it.
+    // Skip the `err` field, because the error serializer in `createLogger` redacts that field.
     if (name === 'err') continue;
     const safe = withoutSecrets(record[name]);
     if (safe === record[name]) continue;
@@ -56,11 +56,11 @@ function censorInner(record: Record<string, unknown>): Record<string, unknown> {
   return censored;
 }
 
-/** The same object where it has none. */
-function withoutSecrets(given: unknown): unknown {
-  if (typeof given !== 'object' || given === null) return given;
-  if (!Object.keys(given).some((name) => SECRET.has(name))) return given;
-  return Object.fromEntries(Object.entries(given).map(([name, value]) => [name, SECRET.has(name) ? CENSOR : value]));
+/** Returns a copy of `object` with its secret fields redacted, or `object` itself if no field is secret. */
+function withoutSecrets(object: unknown): unknown {
+  if (typeof object !== 'object' || object === null) return object;
+  if (!Object.keys(object).some((name) => SECRET.has(name))) return object;
+  return Object.fromEntries(Object.entries(object).map(([name, value]) => [name, SECRET.has(name) ? CENSOR : value]));
 }
 
 export function createLogger(options: LoggingOptions, bindings: Record<string, unknown> = {}): Logger {
@@ -69,12 +69,14 @@ export function createLogger(options: LoggingOptions, bindings: Record<string, u
     base: bindings,
     timestamp: pino.stdTimeFunctions.isoTime,
     redact: { paths: [...SECRET_KEYS, 'req.headers.authorization'], censor: CENSOR },
-    formatters: { level: (label) => ({ level: label }), log: censorInner },
+    formatters: { level: (label) => ({ level: label }), log: redactNested },
     serializers: { err: (error: Error) => withoutSecrets(pino.stdSerializers.err(error)) },
   };
   const fd = options.output === 'stdout' ? 1 : options.output === 'stderr' ? 2 : options.output;
   const destination = new LineWriter(fd);
   if (options.format === 'console') {
+    // Import the formatter on demand, because the import delays start-up.
+    const pretty = createRequire(import.meta.url)('pino-pretty') as typeof import('pino-pretty');
     const stream = pretty({
       destination: new Writable({
         write: (chunk: Buffer, _encoding, done) => {
@@ -91,5 +93,5 @@ export function createLogger(options: LoggingOptions, bindings: Record<string, u
   return pino(config, destination);
 }
 
-/** For library use and tests: says nothing. */
+/** A logger that discards all records, for library use and tests. */
 export const silentLogger: Logger = pino({ level: 'silent' });

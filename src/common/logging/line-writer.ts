@@ -1,24 +1,30 @@
 /**
- * Where lines of a log go: each is written at once, so that a process that dies has said all it had to say.
+ * A log destination that writes synchronously, so that no lines are left in a buffer if the process crashes.
  *
- * Written here because pino's own destination keeps a line that could not be written, and after a `fatal` one waits until it
- * can be, with all else standing still. A disk that is full must cost lines and no more.
+ * Pino's own destination retains lines that it fails to write and, after a `fatal` record, blocks the process until the
+ * write succeeds. This writer drops such lines instead, so a full disk cannot hang the process.
  */
 import { mkdirSync, openSync, writeSync } from 'node:fs';
 import { dirname } from 'node:path';
 
-/** For a reader who is slow; then the line is lost. */
+/** Number of times that writing one line may fail with EAGAIN (a full pipe) before the rest of the line is dropped. */
 const WAITS_MAX = 40;
 const WAIT_MS = 5;
 
 export class LineWriter {
   readonly #fd: number;
-  /** The last line ended in the middle. */
+  /** Whether the previous line was only partly written. */
   #isTorn = false;
-  /** Nobody has read for as long as a line may wait: the next ones do not. */
+  /**
+   * Whether the previous line was dropped because the pipe stayed full. If so, the next write does not wait for the
+   * pipe's reader.
+   */
   #isStuck = false;
 
-  /** `dest`: a descriptor or a file, which is made and added to. Throws when that cannot be. */
+  /**
+   * Creates a writer that appends to `dest`, a file descriptor or a file path. Creates the file if it does not exist,
+   * and throws if the file cannot be opened.
+   */
   constructor(dest: number | string) {
     if (typeof dest === 'string') mkdirSync(dirname(dest), { recursive: true });
     this.#fd = typeof dest === 'string' ? openSync(dest, 'a') : dest;
@@ -26,12 +32,12 @@ export class LineWriter {
 
   write(line: string): void {
     const bytes = Buffer.from(this.#isTorn ? `\n${line}` : line);
-    let at = 0;
+    let offset = 0;
     const waitsMax = this.#isStuck ? 1 : WAITS_MAX;
     let waits = 0;
-    while (at < bytes.length && waits < waitsMax) {
+    while (offset < bytes.length && waits < waitsMax) {
       try {
-        at += writeSync(this.#fd, bytes, at);
+        offset += writeSync(this.#fd, bytes, offset);
       } catch (error) {
         if ((error as NodeJS.ErrnoException).code !== 'EAGAIN') break;
         waits += 1;
@@ -40,6 +46,6 @@ export class LineWriter {
       }
     }
     this.#isStuck = waits === waitsMax;
-    if (at > 0) this.#isTorn = at < bytes.length;
+    if (offset > 0) this.#isTorn = offset < bytes.length;
   }
 }

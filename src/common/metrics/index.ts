@@ -1,35 +1,37 @@
 /**
- * The metrics that every process of zkraft has: build, CPU, memory, event-loop lag, garbage collection.
+ * Metrics common to all services: build information, CPU, memory, event loop lag and garbage collection.
  *
- * Names without prefix (`process_*`, `nodejs_*`) are prom-client's own and what dashboards expect. The event loop's
- * lag is `nodejs_eventloop_lag_seconds` and its percentiles: a main thread that proves would show there first.
+ * The `process_*` and `nodejs_*` metrics keep prom-client's names, which standard dashboards expect.
  */
 import { X509Certificate } from 'node:crypto';
 import { collectDefaultMetrics, Gauge, Registry } from 'prom-client';
-import { VERSION } from '../version.ts';
+import { VERSION } from '../package.ts';
 
-/** A registry of its own for `service`; services in one process do not share one. */
+/** Creates the registry for `service`. Services in the same process have separate registries. */
 export function createRegistry(service: string): Registry {
   const registry = new Registry();
   collectDefaultMetrics({ register: registry });
   new Gauge({
     name: 'zkraft_build_info',
-    help: 'Always 1; the labels say what runs.',
+    help: 'Always 1. The labels give the service name, the zkraft version and the Node.js version.',
     labelNames: ['service', 'version', 'node'],
     registers: [registry],
   }).set({ service, version: VERSION, node: process.version }, 1);
   return registry;
 }
 
-const CERTIFICATE_END = 'zkraft_certificate_end_seconds';
+const CERTIFICATE_EXPIRY_METRIC = 'zkraft_certificate_end_seconds';
 
-/** Tells when the certificate (PEM) that the process shows on its `use` connections ends, so that it is renewed before. */
-export function tellCertificateEnd(registry: Registry, use: 'gateway' | 'grpc' | 'raft', cert: string): void {
+/**
+ * Records the expiry time of a PEM certificate in a gauge labelled by `use`, so that operators can be alerted before
+ * the certificate expires.
+ */
+export function recordCertificateExpiry(registry: Registry, use: 'gateway' | 'grpc' | 'raft', cert: string): void {
   const gauge =
-    (registry.getSingleMetric(CERTIFICATE_END) as Gauge | undefined) ??
+    (registry.getSingleMetric(CERTIFICATE_EXPIRY_METRIC) as Gauge | undefined) ??
     new Gauge({
-      name: CERTIFICATE_END,
-      help: 'When a certificate of this process ends, in Unix time.',
+      name: CERTIFICATE_EXPIRY_METRIC,
+      help: 'Expiry time of a TLS certificate that this process presents, in Unix seconds.',
       labelNames: ['use'],
       registers: [registry],
     });

@@ -1,10 +1,9 @@
 /**
- * Errors over gRPC: a refusal keeps its code, field and remedy from one process to the other.
+ * Carries the code, field and message of a ZkraftError across gRPC. Long messages are truncated.
  *
- * The status is the canonical one of the error table; all else rides as an encoded ErrorDetail in the trailing
- * metadata under `zkraft-error-bin`. What surprises: an error without that detail came from the transport (no such
- * host, a cut connection, a deadline) or from a stranger's server, so its status decides the code. The text of an
- * error that nobody threw on purpose is not sent: it may hold what the other side must not read.
+ * The gRPC status comes from the error table, and an encoded ErrorDetail is sent in the `zkraft-error-bin` trailer. An
+ * error without that trailer comes from the transport or from a server other than zkraft, so the error code is derived
+ * from the gRPC status. Messages of unexpected exceptions are not sent, because they can contain private data.
  */
 import { Metadata, type ServiceError, status } from '@grpc/grpc-js';
 import { type ErrorCode, isErrorCode } from '../error-table.ts';
@@ -13,7 +12,10 @@ import { ErrorDetail } from './gen/zkraft/v1/worker.ts';
 
 export const ERROR_DETAIL_KEY = 'zkraft-error-bin';
 
-/** Trailing metadata must fit in the peers' header limit (8 KiB by default), and base64 adds a third. */
+/**
+ * Length in characters at which an error message is truncated. The message is sent in trailing metadata, which must fit
+ * in the peer's header limit (8 KiB by default). Base64 encoding makes the metadata a third larger.
+ */
 const MESSAGE_CHARS_MAX = 1_500;
 
 export interface RemoteOptions extends ErrorOptions {
@@ -23,11 +25,13 @@ export interface RemoteOptions extends ErrorOptions {
   readonly isTyped?: boolean;
 }
 
-/** A ZkraftError that crosses, or crossed, a gRPC connection; `not_leader` may name the leader. */
+/** A ZkraftError sent or received over gRPC. A `not_leader` error can identify the current leader. */
 export class RemoteError extends ZkraftError {
   readonly leaderId: string | undefined;
   readonly leaderGrpcAddress: string | undefined;
-  /** It came as an ErrorDetail: the other side itself said so, and nothing on the way. */
+  /**
+   * True if the error was decoded from an ErrorDetail sent by the peer. False for local, transport and proxy errors.
+   */
   readonly isTyped: boolean;
   readonly #retryable: boolean | undefined;
 
@@ -39,17 +43,20 @@ export class RemoteError extends ZkraftError {
     this.#retryable = options.retryable;
   }
 
-  /** What the sender said, since its table may be newer than ours; else what our table says. */
+  /**
+   * Whether the request can be retried. The flag sent by the peer overrides the local error table, because a peer that
+   * runs a newer release may use error codes that this release does not know.
+   */
   override get retryable(): boolean {
     return this.#retryable ?? super.retryable;
   }
 }
 
-/** Whatever was thrown, as the other side may read it. */
+/** Converts an exception to an ErrorDetail that is safe to send to the peer. */
 export function toErrorDetail(thrown: unknown): ErrorDetail {
   const error = ZkraftError.from(thrown);
-  const onPurpose = error.code !== 'internal' || thrown instanceof ZkraftError;
-  const text = onPurpose ? error.message : 'a fault of ours; the log of the coordinator has more';
+  const isExpected = error.code !== 'internal' || thrown instanceof ZkraftError;
+  const text = isExpected ? error.message : 'internal error; see the coordinator log';
   const message = text.length > MESSAGE_CHARS_MAX ? `${text.slice(0, MESSAGE_CHARS_MAX)}...` : text;
   return {
     code: error.code,
@@ -61,7 +68,7 @@ export function toErrorDetail(thrown: unknown): ErrorDetail {
   };
 }
 
-/** The same as what grpc-js sends: status, text, and the ErrorDetail in the trailing metadata. */
+/** Converts an exception to a grpc-js error with the ErrorDetail in its trailing metadata. */
 export function toServiceError(thrown: unknown): ServiceError {
   const detail = toErrorDetail(thrown);
   const metadata = new Metadata();
@@ -70,7 +77,7 @@ export function toServiceError(thrown: unknown): ServiceError {
   return Object.assign(new Error(detail.message), { code, details: detail.message, metadata });
 }
 
-/** What the other side said of a refusal. */
+/** Converts a received ErrorDetail to a RemoteError. */
 export function fromErrorDetail(detail: ErrorDetail, cause?: unknown): RemoteError {
   return new RemoteError(isErrorCode(detail.code) ? detail.code : 'internal', detail.message, {
     ...(cause === undefined ? {} : { cause }),
@@ -82,7 +89,7 @@ export function fromErrorDetail(detail: ErrorDetail, cause?: unknown): RemoteErr
   });
 }
 
-/** What a gRPC client was given, as a RemoteError. Never throws. */
+/** Converts the error of a gRPC client call to a RemoteError. Never throws. */
 export function fromServiceError(thrown: unknown): RemoteError {
   if (thrown instanceof RemoteError) return thrown;
   if (thrown instanceof ZkraftError) return new RemoteError(thrown.code, thrown.message, optionsOf(thrown));
@@ -109,7 +116,7 @@ function readDetail(metadata: Metadata | undefined): ErrorDetail | undefined {
   }
 }
 
-/** The code for an error that carries no detail: it never reached a handler of ours. */
+/** Derives an error code from the gRPC status of an error that has no ErrorDetail. */
 function codeOfStatus(code: number | undefined, text: string): ErrorCode {
   switch (code) {
     case status.UNAVAILABLE:

@@ -1,4 +1,4 @@
-/** The wire between workers and coordinators: generated messages and stubs, and how errors cross it. See README.md. */
+/** Generated gRPC messages and stubs, and error conversion for gRPC. See ../README.md. */
 export * from './errors.ts';
 export * as raftAdmin from './gen/zkraft/raft/v1/admin.ts';
 export * as raftPeer from './gen/zkraft/raft/v1/raft.ts';

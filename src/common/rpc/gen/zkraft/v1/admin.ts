@@ -24,10 +24,11 @@ export const protobufPackage = "zkraft.v1";
 export const protobufFileName = "zkraft/v1/admin.proto";
 
 /**
- * What an operator asks of the coordinators about workers.
+ * The operator API for inspecting and managing workers.
  *
- * On the port of CoordinatorService, behind a token of its own (`authorization: Bearer TOKEN`); without one configured
- * only callers on the same machine are served. Only the leader answers; refusals are those of worker.proto.
+ * This service shares the port of CoordinatorService but has a separate token (`authorization: Bearer TOKEN`). If no
+ * admin token is configured, only loopback callers are allowed. Only the leader serves these calls. Errors are encoded
+ * as in worker.proto.
  */
 
 export interface WorkerInfo {
@@ -36,21 +37,21 @@ export interface WorkerInfo {
   /** active, suspect, dead; empty when not registered */
   liveness: string;
   slots: number;
-  /** live leases */
+  /** occupied slots */
   used: number;
   softwareVersion: string;
   backends: string[];
   host: string;
   sessionId: bigint;
-  /** it said so itself */
+  /** the worker reported that it is shutting down */
   stopping: boolean;
-  /** by an operator */
+  /** an operator drained the worker */
   drained: boolean;
   quarantined: boolean;
   badProofs: number;
-  /** why it gets no tasks, in words; empty when it does */
+  /** why the worker gets no tasks: quarantine, drain, shutdown or a rejected version */
   refusedBecause: string;
-  /** GetWorker alone */
+  /** set only by GetWorker */
   leases: WorkerLease[];
   cachedCircuits: number;
 }
@@ -64,7 +65,7 @@ export interface WorkerLease {
 }
 
 export interface ListWorkersRequest {
-  /** 0 means the most, 1000 */
+  /** maximum number of workers to return; 0 or a value above 1000 is treated as 1000 */
   pageSize: number;
   afterWorkerId: string;
 }
@@ -1038,7 +1039,10 @@ export const ReleaseWorkerResponse: MessageFns<ReleaseWorkerResponse> = {
 
 export type AdminServiceService = typeof AdminServiceService;
 export const AdminServiceService = {
-  /** Registered workers, and those that are kept out though they are not registered, by id. */
+  /**
+   * Lists workers in order of ID. The list includes unregistered workers that are drained, are quarantined or have
+   * submitted invalid proofs.
+   */
   listWorkers: {
     path: "/zkraft.v1.AdminService/ListWorkers" as const,
     requestStream: false as const,
@@ -1057,7 +1061,10 @@ export const AdminServiceService = {
     responseSerialize: (value: GetWorkerResponse): Buffer => Buffer.from(GetWorkerResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): GetWorkerResponse => GetWorkerResponse.decode(value),
   },
-  /** The worker finishes what it holds and gets nothing new, over registrations, until it is released. */
+  /**
+   * Stops assigning tasks to a worker until an operator calls ReleaseWorker, even if the worker registers again. The
+   * worker keeps its current leases.
+   */
   drainWorker: {
     path: "/zkraft.v1.AdminService/DrainWorker" as const,
     requestStream: false as const,
@@ -1067,7 +1074,7 @@ export const AdminServiceService = {
     responseSerialize: (value: DrainWorkerResponse): Buffer => Buffer.from(DrainWorkerResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): DrainWorkerResponse => DrainWorkerResponse.decode(value),
   },
-  /** Ends the worker's leases at once and refuses it until it is released. */
+  /** Revokes a worker's leases. Until the worker is released, it cannot register, send heartbeats or receive tasks. */
   quarantineWorker: {
     path: "/zkraft.v1.AdminService/QuarantineWorker" as const,
     requestStream: false as const,
@@ -1079,7 +1086,7 @@ export const AdminServiceService = {
       Buffer.from(QuarantineWorkerResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): QuarantineWorkerResponse => QuarantineWorkerResponse.decode(value),
   },
-  /** Lifts drain and quarantine, and forgets the bad proofs. */
+  /** Lifts a drain or quarantine and resets the worker's count of invalid proofs. */
   releaseWorker: {
     path: "/zkraft.v1.AdminService/ReleaseWorker" as const,
     requestStream: false as const,
@@ -1093,19 +1100,28 @@ export const AdminServiceService = {
 } as const;
 
 export interface AdminServiceServer extends UntypedServiceImplementation {
-  /** Registered workers, and those that are kept out though they are not registered, by id. */
+  /**
+   * Lists workers in order of ID. The list includes unregistered workers that are drained, are quarantined or have
+   * submitted invalid proofs.
+   */
   listWorkers: handleUnaryCall<ListWorkersRequest, ListWorkersResponse>;
   getWorker: handleUnaryCall<GetWorkerRequest, GetWorkerResponse>;
-  /** The worker finishes what it holds and gets nothing new, over registrations, until it is released. */
+  /**
+   * Stops assigning tasks to a worker until an operator calls ReleaseWorker, even if the worker registers again. The
+   * worker keeps its current leases.
+   */
   drainWorker: handleUnaryCall<DrainWorkerRequest, DrainWorkerResponse>;
-  /** Ends the worker's leases at once and refuses it until it is released. */
+  /** Revokes a worker's leases. Until the worker is released, it cannot register, send heartbeats or receive tasks. */
   quarantineWorker: handleUnaryCall<QuarantineWorkerRequest, QuarantineWorkerResponse>;
-  /** Lifts drain and quarantine, and forgets the bad proofs. */
+  /** Lifts a drain or quarantine and resets the worker's count of invalid proofs. */
   releaseWorker: handleUnaryCall<ReleaseWorkerRequest, ReleaseWorkerResponse>;
 }
 
 export interface AdminServiceClient extends Client {
-  /** Registered workers, and those that are kept out though they are not registered, by id. */
+  /**
+   * Lists workers in order of ID. The list includes unregistered workers that are drained, are quarantined or have
+   * submitted invalid proofs.
+   */
   listWorkers(
     request: ListWorkersRequest,
     callback: (error: ServiceError | null, response: ListWorkersResponse) => void,
@@ -1136,7 +1152,10 @@ export interface AdminServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: GetWorkerResponse) => void,
   ): ClientUnaryCall;
-  /** The worker finishes what it holds and gets nothing new, over registrations, until it is released. */
+  /**
+   * Stops assigning tasks to a worker until an operator calls ReleaseWorker, even if the worker registers again. The
+   * worker keeps its current leases.
+   */
   drainWorker(
     request: DrainWorkerRequest,
     callback: (error: ServiceError | null, response: DrainWorkerResponse) => void,
@@ -1152,7 +1171,7 @@ export interface AdminServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: DrainWorkerResponse) => void,
   ): ClientUnaryCall;
-  /** Ends the worker's leases at once and refuses it until it is released. */
+  /** Revokes a worker's leases. Until the worker is released, it cannot register, send heartbeats or receive tasks. */
   quarantineWorker(
     request: QuarantineWorkerRequest,
     callback: (error: ServiceError | null, response: QuarantineWorkerResponse) => void,
@@ -1168,7 +1187,7 @@ export interface AdminServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: QuarantineWorkerResponse) => void,
   ): ClientUnaryCall;
-  /** Lifts drain and quarantine, and forgets the bad proofs. */
+  /** Lifts a drain or quarantine and resets the worker's count of invalid proofs. */
   releaseWorker(
     request: ReleaseWorkerRequest,
     callback: (error: ServiceError | null, response: ReleaseWorkerResponse) => void,

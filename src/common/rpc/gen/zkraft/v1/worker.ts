@@ -28,26 +28,29 @@ export const protobufPackage = "zkraft.v1";
 export const protobufFileName = "zkraft/v1/worker.proto";
 
 /**
- * The contract between a worker agent and the coordinator.
+ * The protocol between workers and the coordinator.
  *
- * Only the leader serves these calls. Any other coordinator answers FAILED_PRECONDITION, and every refusal carries an
- * ErrorDetail, encoded, in the trailing metadata under `zkraft-error-bin`; for `not_leader` it names the leader, and
- * the worker goes there by itself.
+ * Only the leader serves these calls; other coordinators return `not_leader` (FAILED_PRECONDITION). A failed call
+ * carries an encoded ErrorDetail in the trailing metadata `zkraft-error-bin`. For `not_leader`, the detail names the
+ * leader if one is known, and the worker reconnects to that leader.
  *
- * A worker shows the key that it made for itself, 64 hex digits in the metadata `zkraft-worker-key`, with each call.
- * While it is registered, whoever shows another key has no say in its name (worker_id_taken), nor under its leases
- * (stale_lease). Workers that show none are told apart by their id alone.
+ * Every call must carry the worker's self-generated key, 64 hex digits, in the metadata `zkraft-worker-key`. While a
+ * worker is registered, a caller with a different key gets `worker_id_taken` if it uses that worker's ID, and
+ * `stale_lease` if it reports on that worker's leases.
  *
- * Encodings: a field element is 32 bytes, big-endian, below the modulus of the field it belongs to. A digest is a
- * SHA-256, 32 bytes. Durations are milliseconds. Log indices and terms are unsigned 64-bit integers.
+ * Encodings:
+ * - A field element is 32 bytes, big-endian, and less than its field's modulus.
+ * - A digest is a 32-byte SHA-256.
+ * - Durations are in milliseconds.
+ * - Log indices and terms are unsigned 64-bit integers.
  */
 
-/** A worker's right to one task. All four fields must be those of the live lease, or the call changes nothing. */
+/** A worker's exclusive right to prove one task. A report takes effect only if all four fields match the live lease. */
 export interface Lease {
   /** UUID */
   taskId: string;
   workerId: string;
-  /** 1 for the first try */
+  /** 1 for the first attempt */
   attempt: number;
   /** index of the log entry that granted the lease */
   epoch: bigint;
@@ -56,46 +59,51 @@ export interface Lease {
 export interface CircuitRef {
   /** such as merkle-20 */
   circuitId: string;
-  /** names every artifact of the circuit */
+  /** digest of the manifest that lists the circuit's artifacts */
   manifestDigest: Uint8Array;
 }
 
 export interface Backend {
   /** snarkjs, wasm, webgpu */
   name: string;
-  /** adapter or kernel tier, for people */
+  /** human-readable name of the GPU adapter or WebAssembly kernel in use */
   device: string;
 }
 
 export interface RegisterWorkerRequest {
   workerId: string;
   softwareVersion: string;
-  /** proofs it makes at the same time */
+  /** number of assignments that the worker runs concurrently */
   slots: number;
   backends: Backend[];
   cachedCircuits: CircuitRef[];
-  /** what it is still proving, after a reconnect */
+  /** leases that the worker still holds after a reconnect */
   heldLeases: Lease[];
-  /** for people */
+  /** host name, for display only */
   host: string;
-  /** the most tasks that it takes in one assignment; 0, as older workers say it: one */
+  /** maximum tasks per assignment; 0 is treated as 1 */
   chunkMax: number;
-  /** the leader of this term is out of reach; who does not lead answers once it knows a later one */
+  /**
+   * Term of the leader with which the worker lost contact, or 0. If this is not 0, a follower waits up to 2 s to learn
+   * of a leader with a later term before it responds, to avoid redirecting the worker to the failed leader.
+   */
   lostTerm: bigint;
+  /** kinds of task that the worker can prove, such as merkle */
+  taskKinds: string[];
+  /** memory that the worker offers for keys and running proofs */
+  memoryBytes: bigint;
 }
 
 export interface RegisterWorkerResponse {
-  /** of this registration; later calls carry it */
+  /** identifies this registration in later calls */
   sessionId: bigint;
   term: bigint;
   heartbeatIntervalMs: bigint;
   clusterId: string;
-  /** held leases that are still live; all others are to be dropped */
+  /** held leases that are still live; the worker must discard all others */
   keep: Lease[];
-  /** for the worker's log: why it gets no tasks, if so */
+  /** human-readable explanation if the worker is drained or its version is rejected; otherwise empty */
   notice: string;
-  /** SendReports is served */
-  takesReports: boolean;
 }
 
 export interface SendHeartbeatRequest {
@@ -103,11 +111,13 @@ export interface SendHeartbeatRequest {
   sessionId: bigint;
   heldLeases: Lease[];
   draining: boolean;
+  /** manifest digests of up to 256 circuits whose keys are in memory */
+  loadedCircuits: Uint8Array[];
 }
 
 export interface SendHeartbeatResponse {
   term: bigint;
-  /** stop proving these: no longer this worker's */
+  /** held leases that have ended; the worker must stop proving their tasks */
   drop: Lease[];
 }
 
@@ -117,7 +127,7 @@ export interface ReceiveTasksRequest {
 }
 
 export interface ReceiveTasksResponse {
-  /** a message of an older term than one already seen is to be ignored */
+  /** the leader's Raft term; the worker ignores messages with an outdated term */
   term: bigint;
   event:
     | { $case: "assignment"; value: TaskAssignment }
@@ -125,45 +135,41 @@ export interface ReceiveTasksResponse {
     | undefined;
 }
 
+/**
+ * A chunk: one or more tasks of the same owner, kind and circuit, which together occupy one worker slot. The worker
+ * reports results per task, but one acknowledgement or start report covers the entire chunk.
+ */
 export interface TaskAssignment {
-  lease:
-    | Lease
-    | undefined;
-  /** renewed by each heartbeat that names the lease */
+  /** lease duration, restarted by each heartbeat that lists the lease */
   leaseMs: bigint;
-  /** the most that this attempt may take */
+  /** maximum duration of this attempt, measured from the start of proving */
   timeoutMs: bigint;
-  circuit:
-    | CircuitRef
-    | undefined;
-  /** of the HTTP request that submitted the task, for logs */
-  requestId: string;
-  task:
-    | { $case: "merkle"; value: MerkleTask }
-    | undefined;
-  /**
-   * A chunk: further tasks that differ from `merkle` in their leaf alone, in the order of leaves. They take one slot
-   * together, and each is reported by itself. Acknowledging or starting one of them says it of all.
-   */
-  more: ChunkMember[];
+  circuit: CircuitRef | undefined;
+  workerId: string;
+  /** index of the log entry that granted the leases */
+  epoch: bigint;
+  items: AssignmentItem[];
+  /** maximum time to download and load the circuit */
+  preparationMs: bigint;
+  witnessLimits: WitnessLimits | undefined;
 }
 
-/** A task of a chunk. Its lease has worker_id and epoch of the assignment's. */
-export interface ChunkMember {
+/** Limits on each run of the circuit's witness calculator. */
+export interface WitnessLimits {
+  memoryBytes: bigint;
+  timeoutMs: bigint;
+}
+
+/** One task of an assignment. Its lease consists of task_id, attempt, and the assignment's worker_id and epoch. */
+export interface AssignmentItem {
   taskId: string;
   attempt: number;
-  leafIndex: number;
-}
-
-export interface MerkleTask {
-  depth: number;
-  leafIndex: number;
-  /** 32 bytes each, in order; positions after the last are the zero padding */
-  leaves: Uint8Array;
-  /** what the gateway computed; the worker must come to the same */
-  root: Uint8Array;
-  /** 32 bytes; zero when the client bound nothing */
-  externalHash: Uint8Array;
+  /** ID of the HTTP request that submitted the task, for log correlation */
+  requestId: string;
+  /** public data: a JSON object whose `kind` field names the task kind */
+  payload: string;
+  /** private data, in the encoding that the task kind defines (see src/tasks) */
+  input: Uint8Array;
 }
 
 export interface TaskCancellation {
@@ -171,26 +177,26 @@ export interface TaskCancellation {
   reason: string;
 }
 
+/**
+ * Confirms receipt of an assignment. Any other report on the lease, or a heartbeat that lists the lease, also confirms
+ * receipt. The leader resends an unconfirmed assignment, and eventually expires its lease.
+ */
 export interface AcknowledgeTaskRequest {
   lease: Lease | undefined;
   sessionId: bigint;
 }
 
-export interface AcknowledgeTaskResponse {
-}
-
+/** Reports that proving has started. Workers omit this report for fast proofs. */
 export interface StartTaskRequest {
   lease: Lease | undefined;
   sessionId: bigint;
 }
 
-export interface StartTaskResponse {
-}
-
+/** Submits a proof. The leader responds after it has verified the proof and committed the result. */
 export interface ReportCompletionRequest {
   lease: Lease | undefined;
   sessionId: bigint;
-  /** 256 bytes: A.x A.y, B.x.c0 B.x.c1 B.y.c0 B.y.c1, C.x C.y */
+  /** eight 32-byte coordinates: A.x, A.y, B.x.c0, B.x.c1, B.y.c0, B.y.c1, C.x, C.y */
   proof: Uint8Array;
   publicSignals: Uint8Array[];
   backend: string;
@@ -204,23 +210,39 @@ export interface ProofTimings {
   verifyMs: bigint;
 }
 
-export interface ReportCompletionResponse {
-}
-
+/**
+ * Reports a failed attempt. The leader responds after it has committed the failure. The report has no free text,
+ * because an error message could quote private input.
+ */
 export interface ReportFailureRequest {
   lease: Lease | undefined;
   sessionId: bigint;
-  /** of the error table; it says whether another try makes sense */
+  /** zkraft error code, which the leader uses to decide whether to retry */
   code: string;
-  message: string;
+  location: FaultLocation | undefined;
 }
 
-export interface ReportFailureResponse {
-  willRetry: boolean;
+/** The place where an input or circuit fault occurred. The leader ignores a name that is not a short identifier. */
+export interface FaultLocation {
+  /** circom template that contains the failed constraint */
+  template?: string | undefined;
+  line?:
+    | number
+    | undefined;
+  /** name of the invalid input signal */
+  field?:
+    | string
+    | undefined;
+  /** zero-based position of the public signal that differs */
+  signalPosition?:
+    | number
+    | undefined;
+  /** number of values that the circuit expects for `field`; 0 if it is no input */
+  expectedValues?: number | undefined;
 }
 
 export interface SendReportsRequest {
-  /** new for each report of this call */
+  /** unique within the stream; echoed in the response */
   number: bigint;
   report:
     | { $case: "acknowledgement"; value: AcknowledgeTaskRequest }
@@ -232,11 +254,11 @@ export interface SendReportsRequest {
 
 export interface SendReportsResponse {
   number: bigint;
-  /** why it was refused; absent where it was not */
+  /** set if the report was rejected */
   error:
     | ErrorDetail
     | undefined;
-  /** of a failure */
+  /** for a failure report: whether the task will be retried */
   willRetry: boolean;
 }
 
@@ -250,11 +272,13 @@ export interface FetchArtifactResponse {
   totalBytes: bigint;
   /** at most 256 KiB */
   chunk: Uint8Array;
+  /** A presigned URL, sent instead of chunks if the artifact is in S3. It must not be logged. */
+  url: string;
 }
 
-/** Rides in the trailing metadata of every refusal, under `zkraft-error-bin`, and in the answer to a report. */
+/** A structured error, sent in the trailing metadata `zkraft-error-bin` or in the response to a report. */
 export interface ErrorDetail {
-  /** of the error table */
+  /** zkraft error code */
   code: string;
   message: string;
   field: string;
@@ -503,6 +527,8 @@ function createBaseRegisterWorkerRequest(): RegisterWorkerRequest {
     host: "",
     chunkMax: 0,
     lostTerm: 0n,
+    taskKinds: [],
+    memoryBytes: 0n,
   };
 }
 
@@ -537,6 +563,15 @@ export const RegisterWorkerRequest: MessageFns<RegisterWorkerRequest> = {
         throw new globalThis.Error("value provided for field message.lostTerm of type uint64 too large");
       }
       writer.uint32(72).uint64(message.lostTerm);
+    }
+    for (const v of message.taskKinds) {
+      writer.uint32(82).string(v!);
+    }
+    if (message.memoryBytes !== 0n) {
+      if (BigInt.asUintN(64, message.memoryBytes) !== message.memoryBytes) {
+        throw new globalThis.Error("value provided for field message.memoryBytes of type uint64 too large");
+      }
+      writer.uint32(88).uint64(message.memoryBytes);
     }
     return writer;
   },
@@ -626,6 +661,22 @@ export const RegisterWorkerRequest: MessageFns<RegisterWorkerRequest> = {
             message.lostTerm = reader.uint64() as bigint;
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.taskKinds.push(reader.string());
+            continue;
+          }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.memoryBytes = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -652,12 +703,16 @@ export const RegisterWorkerRequest: MessageFns<RegisterWorkerRequest> = {
     message.host = object.host ?? "";
     message.chunkMax = object.chunkMax ?? 0;
     message.lostTerm = (object.lostTerm !== undefined && object.lostTerm !== null) ? BigInt(object.lostTerm) : 0n;
+    message.taskKinds = object.taskKinds?.map((e) => e) || [];
+    message.memoryBytes = (object.memoryBytes !== undefined && object.memoryBytes !== null)
+      ? BigInt(object.memoryBytes)
+      : 0n;
     return message;
   },
 };
 
 function createBaseRegisterWorkerResponse(): RegisterWorkerResponse {
-  return { sessionId: 0n, term: 0n, heartbeatIntervalMs: 0n, clusterId: "", keep: [], notice: "", takesReports: false };
+  return { sessionId: 0n, term: 0n, heartbeatIntervalMs: 0n, clusterId: "", keep: [], notice: "" };
 }
 
 export const RegisterWorkerResponse: MessageFns<RegisterWorkerResponse> = {
@@ -688,9 +743,6 @@ export const RegisterWorkerResponse: MessageFns<RegisterWorkerResponse> = {
     }
     if (message.notice !== "") {
       writer.uint32(50).string(message.notice);
-    }
-    if (message.takesReports !== false) {
-      writer.uint32(56).bool(message.takesReports);
     }
     return writer;
   },
@@ -756,14 +808,6 @@ export const RegisterWorkerResponse: MessageFns<RegisterWorkerResponse> = {
             message.notice = reader.string();
             continue;
           }
-          case 7: {
-            if (tag !== 56) {
-              break;
-            }
-
-            message.takesReports = reader.bool();
-            continue;
-          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -789,13 +833,12 @@ export const RegisterWorkerResponse: MessageFns<RegisterWorkerResponse> = {
     message.clusterId = object.clusterId ?? "";
     message.keep = object.keep?.map((e) => Lease.fromPartial(e)) || [];
     message.notice = object.notice ?? "";
-    message.takesReports = object.takesReports ?? false;
     return message;
   },
 };
 
 function createBaseSendHeartbeatRequest(): SendHeartbeatRequest {
-  return { workerId: "", sessionId: 0n, heldLeases: [], draining: false };
+  return { workerId: "", sessionId: 0n, heldLeases: [], draining: false, loadedCircuits: [] };
 }
 
 export const SendHeartbeatRequest: MessageFns<SendHeartbeatRequest> = {
@@ -814,6 +857,9 @@ export const SendHeartbeatRequest: MessageFns<SendHeartbeatRequest> = {
     }
     if (message.draining !== false) {
       writer.uint32(32).bool(message.draining);
+    }
+    for (const v of message.loadedCircuits) {
+      writer.uint32(42).bytes(v!);
     }
     return writer;
   },
@@ -863,6 +909,14 @@ export const SendHeartbeatRequest: MessageFns<SendHeartbeatRequest> = {
             message.draining = reader.bool();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.loadedCircuits.push(reader.bytes());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -884,6 +938,7 @@ export const SendHeartbeatRequest: MessageFns<SendHeartbeatRequest> = {
     message.sessionId = (object.sessionId !== undefined && object.sessionId !== null) ? BigInt(object.sessionId) : 0n;
     message.heldLeases = object.heldLeases?.map((e) => Lease.fromPartial(e)) || [];
     message.draining = object.draining ?? false;
+    message.loadedCircuits = object.loadedCircuits?.map((e) => e) || [];
     return message;
   },
 };
@@ -1125,14 +1180,20 @@ export const ReceiveTasksResponse: MessageFns<ReceiveTasksResponse> = {
 };
 
 function createBaseTaskAssignment(): TaskAssignment {
-  return { lease: undefined, leaseMs: 0n, timeoutMs: 0n, circuit: undefined, requestId: "", task: undefined, more: [] };
+  return {
+    leaseMs: 0n,
+    timeoutMs: 0n,
+    circuit: undefined,
+    workerId: "",
+    epoch: 0n,
+    items: [],
+    preparationMs: 0n,
+    witnessLimits: undefined,
+  };
 }
 
 export const TaskAssignment: MessageFns<TaskAssignment> = {
   encode(message: TaskAssignment, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.lease !== undefined) {
-      Lease.encode(message.lease, writer.uint32(10).fork()).join();
-    }
     if (message.leaseMs !== 0n) {
       if (BigInt.asUintN(64, message.leaseMs) !== message.leaseMs) {
         throw new globalThis.Error("value provided for field message.leaseMs of type uint64 too large");
@@ -1148,16 +1209,26 @@ export const TaskAssignment: MessageFns<TaskAssignment> = {
     if (message.circuit !== undefined) {
       CircuitRef.encode(message.circuit, writer.uint32(34).fork()).join();
     }
-    if (message.requestId !== "") {
-      writer.uint32(42).string(message.requestId);
+    if (message.workerId !== "") {
+      writer.uint32(66).string(message.workerId);
     }
-    switch (message.task?.$case) {
-      case "merkle":
-        MerkleTask.encode(message.task.value, writer.uint32(50).fork()).join();
-        break;
+    if (message.epoch !== 0n) {
+      if (BigInt.asUintN(64, message.epoch) !== message.epoch) {
+        throw new globalThis.Error("value provided for field message.epoch of type uint64 too large");
+      }
+      writer.uint32(72).uint64(message.epoch);
     }
-    for (const v of message.more) {
-      ChunkMember.encode(v!, writer.uint32(58).fork()).join();
+    for (const v of message.items) {
+      AssignmentItem.encode(v!, writer.uint32(82).fork()).join();
+    }
+    if (message.preparationMs !== 0n) {
+      if (BigInt.asUintN(64, message.preparationMs) !== message.preparationMs) {
+        throw new globalThis.Error("value provided for field message.preparationMs of type uint64 too large");
+      }
+      writer.uint32(88).uint64(message.preparationMs);
+    }
+    if (message.witnessLimits !== undefined) {
+      WitnessLimits.encode(message.witnessLimits, writer.uint32(98).fork()).join();
     }
     return writer;
   },
@@ -1175,14 +1246,6 @@ export const TaskAssignment: MessageFns<TaskAssignment> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 10) {
-              break;
-            }
-
-            message.lease = Lease.decode(reader, reader.uint32());
-            continue;
-          }
           case 2: {
             if (tag !== 16) {
               break;
@@ -1207,28 +1270,44 @@ export const TaskAssignment: MessageFns<TaskAssignment> = {
             message.circuit = CircuitRef.decode(reader, reader.uint32());
             continue;
           }
-          case 5: {
-            if (tag !== 42) {
+          case 8: {
+            if (tag !== 66) {
               break;
             }
 
-            message.requestId = reader.string();
+            message.workerId = reader.string();
             continue;
           }
-          case 6: {
-            if (tag !== 50) {
+          case 9: {
+            if (tag !== 72) {
               break;
             }
 
-            message.task = { $case: "merkle", value: MerkleTask.decode(reader, reader.uint32()) };
+            message.epoch = reader.uint64() as bigint;
             continue;
           }
-          case 7: {
-            if (tag !== 58) {
+          case 10: {
+            if (tag !== 82) {
               break;
             }
 
-            message.more.push(ChunkMember.decode(reader, reader.uint32()));
+            message.items.push(AssignmentItem.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.preparationMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.witnessLimits = WitnessLimits.decode(reader, reader.uint32());
             continue;
           }
         }
@@ -1248,45 +1327,46 @@ export const TaskAssignment: MessageFns<TaskAssignment> = {
   },
   fromPartial<I extends Exact<DeepPartial<TaskAssignment>, I>>(object: I): TaskAssignment {
     const message = createBaseTaskAssignment();
-    message.lease = (object.lease !== undefined && object.lease !== null) ? Lease.fromPartial(object.lease) : undefined;
     message.leaseMs = (object.leaseMs !== undefined && object.leaseMs !== null) ? BigInt(object.leaseMs) : 0n;
     message.timeoutMs = (object.timeoutMs !== undefined && object.timeoutMs !== null) ? BigInt(object.timeoutMs) : 0n;
     message.circuit = (object.circuit !== undefined && object.circuit !== null)
       ? CircuitRef.fromPartial(object.circuit)
       : undefined;
-    message.requestId = object.requestId ?? "";
-    switch (object.task?.$case) {
-      case "merkle": {
-        if (object.task?.value !== undefined && object.task?.value !== null) {
-          message.task = { $case: "merkle", value: MerkleTask.fromPartial(object.task.value) };
-        }
-        break;
-      }
-    }
-    message.more = object.more?.map((e) => ChunkMember.fromPartial(e)) || [];
+    message.workerId = object.workerId ?? "";
+    message.epoch = (object.epoch !== undefined && object.epoch !== null) ? BigInt(object.epoch) : 0n;
+    message.items = object.items?.map((e) => AssignmentItem.fromPartial(e)) || [];
+    message.preparationMs = (object.preparationMs !== undefined && object.preparationMs !== null)
+      ? BigInt(object.preparationMs)
+      : 0n;
+    message.witnessLimits = (object.witnessLimits !== undefined && object.witnessLimits !== null)
+      ? WitnessLimits.fromPartial(object.witnessLimits)
+      : undefined;
     return message;
   },
 };
 
-function createBaseChunkMember(): ChunkMember {
-  return { taskId: "", attempt: 0, leafIndex: 0 };
+function createBaseWitnessLimits(): WitnessLimits {
+  return { memoryBytes: 0n, timeoutMs: 0n };
 }
 
-export const ChunkMember: MessageFns<ChunkMember> = {
-  encode(message: ChunkMember, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.taskId !== "") {
-      writer.uint32(10).string(message.taskId);
+export const WitnessLimits: MessageFns<WitnessLimits> = {
+  encode(message: WitnessLimits, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.memoryBytes !== 0n) {
+      if (BigInt.asUintN(64, message.memoryBytes) !== message.memoryBytes) {
+        throw new globalThis.Error("value provided for field message.memoryBytes of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.memoryBytes);
     }
-    if (message.attempt !== 0) {
-      writer.uint32(16).uint32(message.attempt);
-    }
-    if (message.leafIndex !== 0) {
-      writer.uint32(24).uint32(message.leafIndex);
+    if (message.timeoutMs !== 0n) {
+      if (BigInt.asUintN(64, message.timeoutMs) !== message.timeoutMs) {
+        throw new globalThis.Error("value provided for field message.timeoutMs of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.timeoutMs);
     }
     return writer;
   },
 
-  decode(input: BinaryReader | Uint8Array, length?: number): ChunkMember {
+  decode(input: BinaryReader | Uint8Array, length?: number): WitnessLimits {
     const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
     const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
     if (previousRecursionDepth >= 100) {
@@ -1295,7 +1375,85 @@ export const ChunkMember: MessageFns<ChunkMember> = {
     (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
     try {
       const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseChunkMember();
+      const message = createBaseWitnessLimits();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.memoryBytes = reader.uint64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.timeoutMs = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<WitnessLimits>, I>>(base?: I): WitnessLimits {
+    return WitnessLimits.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<WitnessLimits>, I>>(object: I): WitnessLimits {
+    const message = createBaseWitnessLimits();
+    message.memoryBytes = (object.memoryBytes !== undefined && object.memoryBytes !== null)
+      ? BigInt(object.memoryBytes)
+      : 0n;
+    message.timeoutMs = (object.timeoutMs !== undefined && object.timeoutMs !== null) ? BigInt(object.timeoutMs) : 0n;
+    return message;
+  },
+};
+
+function createBaseAssignmentItem(): AssignmentItem {
+  return { taskId: "", attempt: 0, requestId: "", payload: "", input: new Uint8Array(0) };
+}
+
+export const AssignmentItem: MessageFns<AssignmentItem> = {
+  encode(message: AssignmentItem, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.taskId !== "") {
+      writer.uint32(10).string(message.taskId);
+    }
+    if (message.attempt !== 0) {
+      writer.uint32(16).uint32(message.attempt);
+    }
+    if (message.requestId !== "") {
+      writer.uint32(26).string(message.requestId);
+    }
+    if (message.payload !== "") {
+      writer.uint32(34).string(message.payload);
+    }
+    if (message.input.length !== 0) {
+      writer.uint32(42).bytes(message.input);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AssignmentItem {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAssignmentItem();
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
@@ -1316,102 +1474,11 @@ export const ChunkMember: MessageFns<ChunkMember> = {
             continue;
           }
           case 3: {
-            if (tag !== 24) {
-              break;
-            }
-
-            message.leafIndex = reader.uint32();
-            continue;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        reader.skip(tag & 7);
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create<I extends Exact<DeepPartial<ChunkMember>, I>>(base?: I): ChunkMember {
-    return ChunkMember.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<ChunkMember>, I>>(object: I): ChunkMember {
-    const message = createBaseChunkMember();
-    message.taskId = object.taskId ?? "";
-    message.attempt = object.attempt ?? 0;
-    message.leafIndex = object.leafIndex ?? 0;
-    return message;
-  },
-};
-
-function createBaseMerkleTask(): MerkleTask {
-  return {
-    depth: 0,
-    leafIndex: 0,
-    leaves: new Uint8Array(0),
-    root: new Uint8Array(0),
-    externalHash: new Uint8Array(0),
-  };
-}
-
-export const MerkleTask: MessageFns<MerkleTask> = {
-  encode(message: MerkleTask, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.depth !== 0) {
-      writer.uint32(8).uint32(message.depth);
-    }
-    if (message.leafIndex !== 0) {
-      writer.uint32(16).uint32(message.leafIndex);
-    }
-    if (message.leaves.length !== 0) {
-      writer.uint32(26).bytes(message.leaves);
-    }
-    if (message.root.length !== 0) {
-      writer.uint32(34).bytes(message.root);
-    }
-    if (message.externalHash.length !== 0) {
-      writer.uint32(42).bytes(message.externalHash);
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): MerkleTask {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseMerkleTask();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 8) {
-              break;
-            }
-
-            message.depth = reader.uint32();
-            continue;
-          }
-          case 2: {
-            if (tag !== 16) {
-              break;
-            }
-
-            message.leafIndex = reader.uint32();
-            continue;
-          }
-          case 3: {
             if (tag !== 26) {
               break;
             }
 
-            message.leaves = reader.bytes();
+            message.requestId = reader.string();
             continue;
           }
           case 4: {
@@ -1419,7 +1486,7 @@ export const MerkleTask: MessageFns<MerkleTask> = {
               break;
             }
 
-            message.root = reader.bytes();
+            message.payload = reader.string();
             continue;
           }
           case 5: {
@@ -1427,7 +1494,7 @@ export const MerkleTask: MessageFns<MerkleTask> = {
               break;
             }
 
-            message.externalHash = reader.bytes();
+            message.input = reader.bytes();
             continue;
           }
         }
@@ -1442,16 +1509,16 @@ export const MerkleTask: MessageFns<MerkleTask> = {
     }
   },
 
-  create<I extends Exact<DeepPartial<MerkleTask>, I>>(base?: I): MerkleTask {
-    return MerkleTask.fromPartial(base ?? ({} as any));
+  create<I extends Exact<DeepPartial<AssignmentItem>, I>>(base?: I): AssignmentItem {
+    return AssignmentItem.fromPartial(base ?? ({} as any));
   },
-  fromPartial<I extends Exact<DeepPartial<MerkleTask>, I>>(object: I): MerkleTask {
-    const message = createBaseMerkleTask();
-    message.depth = object.depth ?? 0;
-    message.leafIndex = object.leafIndex ?? 0;
-    message.leaves = object.leaves ?? new Uint8Array(0);
-    message.root = object.root ?? new Uint8Array(0);
-    message.externalHash = object.externalHash ?? new Uint8Array(0);
+  fromPartial<I extends Exact<DeepPartial<AssignmentItem>, I>>(object: I): AssignmentItem {
+    const message = createBaseAssignmentItem();
+    message.taskId = object.taskId ?? "";
+    message.attempt = object.attempt ?? 0;
+    message.requestId = object.requestId ?? "";
+    message.payload = object.payload ?? "";
+    message.input = object.input ?? new Uint8Array(0);
     return message;
   },
 };
@@ -1593,49 +1660,6 @@ export const AcknowledgeTaskRequest: MessageFns<AcknowledgeTaskRequest> = {
   },
 };
 
-function createBaseAcknowledgeTaskResponse(): AcknowledgeTaskResponse {
-  return {};
-}
-
-export const AcknowledgeTaskResponse: MessageFns<AcknowledgeTaskResponse> = {
-  encode(_: AcknowledgeTaskResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): AcknowledgeTaskResponse {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseAcknowledgeTaskResponse();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        reader.skip(tag & 7);
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create<I extends Exact<DeepPartial<AcknowledgeTaskResponse>, I>>(base?: I): AcknowledgeTaskResponse {
-    return AcknowledgeTaskResponse.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<AcknowledgeTaskResponse>, I>>(_: I): AcknowledgeTaskResponse {
-    const message = createBaseAcknowledgeTaskResponse();
-    return message;
-  },
-};
-
 function createBaseStartTaskRequest(): StartTaskRequest {
   return { lease: undefined, sessionId: 0n };
 }
@@ -1702,49 +1726,6 @@ export const StartTaskRequest: MessageFns<StartTaskRequest> = {
     const message = createBaseStartTaskRequest();
     message.lease = (object.lease !== undefined && object.lease !== null) ? Lease.fromPartial(object.lease) : undefined;
     message.sessionId = (object.sessionId !== undefined && object.sessionId !== null) ? BigInt(object.sessionId) : 0n;
-    return message;
-  },
-};
-
-function createBaseStartTaskResponse(): StartTaskResponse {
-  return {};
-}
-
-export const StartTaskResponse: MessageFns<StartTaskResponse> = {
-  encode(_: StartTaskResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): StartTaskResponse {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseStartTaskResponse();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        reader.skip(tag & 7);
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create<I extends Exact<DeepPartial<StartTaskResponse>, I>>(base?: I): StartTaskResponse {
-    return StartTaskResponse.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<StartTaskResponse>, I>>(_: I): StartTaskResponse {
-    const message = createBaseStartTaskResponse();
     return message;
   },
 };
@@ -1979,51 +1960,8 @@ export const ProofTimings: MessageFns<ProofTimings> = {
   },
 };
 
-function createBaseReportCompletionResponse(): ReportCompletionResponse {
-  return {};
-}
-
-export const ReportCompletionResponse: MessageFns<ReportCompletionResponse> = {
-  encode(_: ReportCompletionResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): ReportCompletionResponse {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseReportCompletionResponse();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        reader.skip(tag & 7);
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create<I extends Exact<DeepPartial<ReportCompletionResponse>, I>>(base?: I): ReportCompletionResponse {
-    return ReportCompletionResponse.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<ReportCompletionResponse>, I>>(_: I): ReportCompletionResponse {
-    const message = createBaseReportCompletionResponse();
-    return message;
-  },
-};
-
 function createBaseReportFailureRequest(): ReportFailureRequest {
-  return { lease: undefined, sessionId: 0n, code: "", message: "" };
+  return { lease: undefined, sessionId: 0n, code: "", location: undefined };
 }
 
 export const ReportFailureRequest: MessageFns<ReportFailureRequest> = {
@@ -2040,8 +1978,8 @@ export const ReportFailureRequest: MessageFns<ReportFailureRequest> = {
     if (message.code !== "") {
       writer.uint32(26).string(message.code);
     }
-    if (message.message !== "") {
-      writer.uint32(34).string(message.message);
+    if (message.location !== undefined) {
+      FaultLocation.encode(message.location, writer.uint32(42).fork()).join();
     }
     return writer;
   },
@@ -2083,12 +2021,12 @@ export const ReportFailureRequest: MessageFns<ReportFailureRequest> = {
             message.code = reader.string();
             continue;
           }
-          case 4: {
-            if (tag !== 34) {
+          case 5: {
+            if (tag !== 42) {
               break;
             }
 
-            message.message = reader.string();
+            message.location = FaultLocation.decode(reader, reader.uint32());
             continue;
           }
         }
@@ -2111,24 +2049,44 @@ export const ReportFailureRequest: MessageFns<ReportFailureRequest> = {
     message.lease = (object.lease !== undefined && object.lease !== null) ? Lease.fromPartial(object.lease) : undefined;
     message.sessionId = (object.sessionId !== undefined && object.sessionId !== null) ? BigInt(object.sessionId) : 0n;
     message.code = object.code ?? "";
-    message.message = object.message ?? "";
+    message.location = (object.location !== undefined && object.location !== null)
+      ? FaultLocation.fromPartial(object.location)
+      : undefined;
     return message;
   },
 };
 
-function createBaseReportFailureResponse(): ReportFailureResponse {
-  return { willRetry: false };
+function createBaseFaultLocation(): FaultLocation {
+  return {
+    template: undefined,
+    line: undefined,
+    field: undefined,
+    signalPosition: undefined,
+    expectedValues: undefined,
+  };
 }
 
-export const ReportFailureResponse: MessageFns<ReportFailureResponse> = {
-  encode(message: ReportFailureResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.willRetry !== false) {
-      writer.uint32(8).bool(message.willRetry);
+export const FaultLocation: MessageFns<FaultLocation> = {
+  encode(message: FaultLocation, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.template !== undefined) {
+      writer.uint32(10).string(message.template);
+    }
+    if (message.line !== undefined) {
+      writer.uint32(16).uint32(message.line);
+    }
+    if (message.field !== undefined) {
+      writer.uint32(26).string(message.field);
+    }
+    if (message.signalPosition !== undefined) {
+      writer.uint32(32).uint32(message.signalPosition);
+    }
+    if (message.expectedValues !== undefined) {
+      writer.uint32(40).uint32(message.expectedValues);
     }
     return writer;
   },
 
-  decode(input: BinaryReader | Uint8Array, length?: number): ReportFailureResponse {
+  decode(input: BinaryReader | Uint8Array, length?: number): FaultLocation {
     const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
     const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
     if (previousRecursionDepth >= 100) {
@@ -2137,16 +2095,48 @@ export const ReportFailureResponse: MessageFns<ReportFailureResponse> = {
     (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
     try {
       const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseReportFailureResponse();
+      const message = createBaseFaultLocation();
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
           case 1: {
-            if (tag !== 8) {
+            if (tag !== 10) {
               break;
             }
 
-            message.willRetry = reader.bool();
+            message.template = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.line = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.field = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.signalPosition = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.expectedValues = reader.uint32();
             continue;
           }
         }
@@ -2161,12 +2151,16 @@ export const ReportFailureResponse: MessageFns<ReportFailureResponse> = {
     }
   },
 
-  create<I extends Exact<DeepPartial<ReportFailureResponse>, I>>(base?: I): ReportFailureResponse {
-    return ReportFailureResponse.fromPartial(base ?? ({} as any));
+  create<I extends Exact<DeepPartial<FaultLocation>, I>>(base?: I): FaultLocation {
+    return FaultLocation.fromPartial(base ?? ({} as any));
   },
-  fromPartial<I extends Exact<DeepPartial<ReportFailureResponse>, I>>(object: I): ReportFailureResponse {
-    const message = createBaseReportFailureResponse();
-    message.willRetry = object.willRetry ?? false;
+  fromPartial<I extends Exact<DeepPartial<FaultLocation>, I>>(object: I): FaultLocation {
+    const message = createBaseFaultLocation();
+    message.template = object.template ?? undefined;
+    message.line = object.line ?? undefined;
+    message.field = object.field ?? undefined;
+    message.signalPosition = object.signalPosition ?? undefined;
+    message.expectedValues = object.expectedValues ?? undefined;
     return message;
   },
 };
@@ -2471,7 +2465,7 @@ export const FetchArtifactRequest: MessageFns<FetchArtifactRequest> = {
 };
 
 function createBaseFetchArtifactResponse(): FetchArtifactResponse {
-  return { totalBytes: 0n, chunk: new Uint8Array(0) };
+  return { totalBytes: 0n, chunk: new Uint8Array(0), url: "" };
 }
 
 export const FetchArtifactResponse: MessageFns<FetchArtifactResponse> = {
@@ -2484,6 +2478,9 @@ export const FetchArtifactResponse: MessageFns<FetchArtifactResponse> = {
     }
     if (message.chunk.length !== 0) {
       writer.uint32(18).bytes(message.chunk);
+    }
+    if (message.url !== "") {
+      writer.uint32(26).string(message.url);
     }
     return writer;
   },
@@ -2517,6 +2514,14 @@ export const FetchArtifactResponse: MessageFns<FetchArtifactResponse> = {
             message.chunk = reader.bytes();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.url = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2538,6 +2543,7 @@ export const FetchArtifactResponse: MessageFns<FetchArtifactResponse> = {
       ? BigInt(object.totalBytes)
       : 0n;
     message.chunk = object.chunk ?? new Uint8Array(0);
+    message.url = object.url ?? "";
     return message;
   },
 };
@@ -2659,7 +2665,7 @@ export const ErrorDetail: MessageFns<ErrorDetail> = {
 
 export type CoordinatorServiceService = typeof CoordinatorServiceService;
 export const CoordinatorServiceService = {
-  /** Makes the worker known to the cluster. Answers once the registration is committed. */
+  /** Registers a worker. The leader responds after the registration is committed to the Raft log. */
   registerWorker: {
     path: "/zkraft.v1.CoordinatorService/RegisterWorker" as const,
     requestStream: false as const,
@@ -2671,7 +2677,7 @@ export const CoordinatorServiceService = {
       Buffer.from(RegisterWorkerResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): RegisterWorkerResponse => RegisterWorkerResponse.decode(value),
   },
-  /** Says that the worker lives and which leases it holds; renews them. The answer names those it must give up. */
+  /** Renews the worker's registration and the leases in `held_leases`. The response lists those leases that have ended. */
   sendHeartbeat: {
     path: "/zkraft.v1.CoordinatorService/SendHeartbeat" as const,
     requestStream: false as const,
@@ -2682,7 +2688,7 @@ export const CoordinatorServiceService = {
       Buffer.from(SendHeartbeatResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): SendHeartbeatResponse => SendHeartbeatResponse.decode(value),
   },
-  /** The worker's one task stream. A newer stream of the same worker ends the older one. */
+  /** Streams assignments and cancellations. Opening a new stream closes the worker's previous one. */
   receiveTasks: {
     path: "/zkraft.v1.CoordinatorService/ReceiveTasks" as const,
     requestStream: false as const,
@@ -2693,58 +2699,7 @@ export const CoordinatorServiceService = {
       Buffer.from(ReceiveTasksResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ReceiveTasksResponse => ReceiveTasksResponse.decode(value),
   },
-  /**
-   * Says that an assignment arrived, where proving does not begin at once (StartTask and a report say so, too). One that is
-   * not acknowledged in time is sent again, then leased elsewhere.
-   */
-  acknowledgeTask: {
-    path: "/zkraft.v1.CoordinatorService/AcknowledgeTask" as const,
-    requestStream: false as const,
-    responseStream: false as const,
-    requestSerialize: (value: AcknowledgeTaskRequest): Buffer =>
-      Buffer.from(AcknowledgeTaskRequest.encode(value).finish()),
-    requestDeserialize: (value: Buffer): AcknowledgeTaskRequest => AcknowledgeTaskRequest.decode(value),
-    responseSerialize: (value: AcknowledgeTaskResponse): Buffer =>
-      Buffer.from(AcknowledgeTaskResponse.encode(value).finish()),
-    responseDeserialize: (value: Buffer): AcknowledgeTaskResponse => AcknowledgeTaskResponse.decode(value),
-  },
-  /** Says that proving began. Of a quick proof its report alone tells. */
-  startTask: {
-    path: "/zkraft.v1.CoordinatorService/StartTask" as const,
-    requestStream: false as const,
-    responseStream: false as const,
-    requestSerialize: (value: StartTaskRequest): Buffer => Buffer.from(StartTaskRequest.encode(value).finish()),
-    requestDeserialize: (value: Buffer): StartTaskRequest => StartTaskRequest.decode(value),
-    responseSerialize: (value: StartTaskResponse): Buffer => Buffer.from(StartTaskResponse.encode(value).finish()),
-    responseDeserialize: (value: Buffer): StartTaskResponse => StartTaskResponse.decode(value),
-  },
-  /** Hands a proof in. Answers once the proof was verified and its acceptance is committed. */
-  reportCompletion: {
-    path: "/zkraft.v1.CoordinatorService/ReportCompletion" as const,
-    requestStream: false as const,
-    responseStream: false as const,
-    requestSerialize: (value: ReportCompletionRequest): Buffer =>
-      Buffer.from(ReportCompletionRequest.encode(value).finish()),
-    requestDeserialize: (value: Buffer): ReportCompletionRequest => ReportCompletionRequest.decode(value),
-    responseSerialize: (value: ReportCompletionResponse): Buffer =>
-      Buffer.from(ReportCompletionResponse.encode(value).finish()),
-    responseDeserialize: (value: Buffer): ReportCompletionResponse => ReportCompletionResponse.decode(value),
-  },
-  /** Says that the task could not be proved. Answers once that is committed. */
-  reportFailure: {
-    path: "/zkraft.v1.CoordinatorService/ReportFailure" as const,
-    requestStream: false as const,
-    responseStream: false as const,
-    requestSerialize: (value: ReportFailureRequest): Buffer => Buffer.from(ReportFailureRequest.encode(value).finish()),
-    requestDeserialize: (value: Buffer): ReportFailureRequest => ReportFailureRequest.decode(value),
-    responseSerialize: (value: ReportFailureResponse): Buffer =>
-      Buffer.from(ReportFailureResponse.encode(value).finish()),
-    responseDeserialize: (value: Buffer): ReportFailureResponse => ReportFailureResponse.decode(value),
-  },
-  /**
-   * The last four over one call, for a worker that has many: each report is answered under its number, as soon as it is
-   * decided. Served where the registration was answered with takes_reports.
-   */
+  /** Streams progress and results. Each report gets one response with the same number, possibly out of order. */
   sendReports: {
     path: "/zkraft.v1.CoordinatorService/SendReports" as const,
     requestStream: true as const,
@@ -2754,7 +2709,10 @@ export const CoordinatorServiceService = {
     responseSerialize: (value: SendReportsResponse): Buffer => Buffer.from(SendReportsResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): SendReportsResponse => SendReportsResponse.decode(value),
   },
-  /** Streams a blob by its digest, from an offset on, so that a broken download is taken up where it stopped. */
+  /**
+   * Streams a circuit artifact by digest. The offset lets a worker resume an interrupted download.
+   * The artifact must belong to a built-in circuit, or to a circuit for which the worker holds a lease.
+   */
   fetchArtifact: {
     path: "/zkraft.v1.CoordinatorService/FetchArtifact" as const,
     requestStream: false as const,
@@ -2768,34 +2726,23 @@ export const CoordinatorServiceService = {
 } as const;
 
 export interface CoordinatorServiceServer extends UntypedServiceImplementation {
-  /** Makes the worker known to the cluster. Answers once the registration is committed. */
+  /** Registers a worker. The leader responds after the registration is committed to the Raft log. */
   registerWorker: handleUnaryCall<RegisterWorkerRequest, RegisterWorkerResponse>;
-  /** Says that the worker lives and which leases it holds; renews them. The answer names those it must give up. */
+  /** Renews the worker's registration and the leases in `held_leases`. The response lists those leases that have ended. */
   sendHeartbeat: handleUnaryCall<SendHeartbeatRequest, SendHeartbeatResponse>;
-  /** The worker's one task stream. A newer stream of the same worker ends the older one. */
+  /** Streams assignments and cancellations. Opening a new stream closes the worker's previous one. */
   receiveTasks: handleServerStreamingCall<ReceiveTasksRequest, ReceiveTasksResponse>;
-  /**
-   * Says that an assignment arrived, where proving does not begin at once (StartTask and a report say so, too). One that is
-   * not acknowledged in time is sent again, then leased elsewhere.
-   */
-  acknowledgeTask: handleUnaryCall<AcknowledgeTaskRequest, AcknowledgeTaskResponse>;
-  /** Says that proving began. Of a quick proof its report alone tells. */
-  startTask: handleUnaryCall<StartTaskRequest, StartTaskResponse>;
-  /** Hands a proof in. Answers once the proof was verified and its acceptance is committed. */
-  reportCompletion: handleUnaryCall<ReportCompletionRequest, ReportCompletionResponse>;
-  /** Says that the task could not be proved. Answers once that is committed. */
-  reportFailure: handleUnaryCall<ReportFailureRequest, ReportFailureResponse>;
-  /**
-   * The last four over one call, for a worker that has many: each report is answered under its number, as soon as it is
-   * decided. Served where the registration was answered with takes_reports.
-   */
+  /** Streams progress and results. Each report gets one response with the same number, possibly out of order. */
   sendReports: handleBidiStreamingCall<SendReportsRequest, SendReportsResponse>;
-  /** Streams a blob by its digest, from an offset on, so that a broken download is taken up where it stopped. */
+  /**
+   * Streams a circuit artifact by digest. The offset lets a worker resume an interrupted download.
+   * The artifact must belong to a built-in circuit, or to a circuit for which the worker holds a lease.
+   */
   fetchArtifact: handleServerStreamingCall<FetchArtifactRequest, FetchArtifactResponse>;
 }
 
 export interface CoordinatorServiceClient extends Client {
-  /** Makes the worker known to the cluster. Answers once the registration is committed. */
+  /** Registers a worker. The leader responds after the registration is committed to the Raft log. */
   registerWorker(
     request: RegisterWorkerRequest,
     callback: (error: ServiceError | null, response: RegisterWorkerResponse) => void,
@@ -2811,7 +2758,7 @@ export interface CoordinatorServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: RegisterWorkerResponse) => void,
   ): ClientUnaryCall;
-  /** Says that the worker lives and which leases it holds; renews them. The answer names those it must give up. */
+  /** Renews the worker's registration and the leases in `held_leases`. The response lists those leases that have ended. */
   sendHeartbeat(
     request: SendHeartbeatRequest,
     callback: (error: ServiceError | null, response: SendHeartbeatResponse) => void,
@@ -2827,7 +2774,7 @@ export interface CoordinatorServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: SendHeartbeatResponse) => void,
   ): ClientUnaryCall;
-  /** The worker's one task stream. A newer stream of the same worker ends the older one. */
+  /** Streams assignments and cancellations. Opening a new stream closes the worker's previous one. */
   receiveTasks(
     request: ReceiveTasksRequest,
     options?: Partial<CallOptions>,
@@ -2837,84 +2784,17 @@ export interface CoordinatorServiceClient extends Client {
     metadata?: Metadata,
     options?: Partial<CallOptions>,
   ): ClientReadableStream<ReceiveTasksResponse>;
-  /**
-   * Says that an assignment arrived, where proving does not begin at once (StartTask and a report say so, too). One that is
-   * not acknowledged in time is sent again, then leased elsewhere.
-   */
-  acknowledgeTask(
-    request: AcknowledgeTaskRequest,
-    callback: (error: ServiceError | null, response: AcknowledgeTaskResponse) => void,
-  ): ClientUnaryCall;
-  acknowledgeTask(
-    request: AcknowledgeTaskRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: AcknowledgeTaskResponse) => void,
-  ): ClientUnaryCall;
-  acknowledgeTask(
-    request: AcknowledgeTaskRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: AcknowledgeTaskResponse) => void,
-  ): ClientUnaryCall;
-  /** Says that proving began. Of a quick proof its report alone tells. */
-  startTask(
-    request: StartTaskRequest,
-    callback: (error: ServiceError | null, response: StartTaskResponse) => void,
-  ): ClientUnaryCall;
-  startTask(
-    request: StartTaskRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: StartTaskResponse) => void,
-  ): ClientUnaryCall;
-  startTask(
-    request: StartTaskRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: StartTaskResponse) => void,
-  ): ClientUnaryCall;
-  /** Hands a proof in. Answers once the proof was verified and its acceptance is committed. */
-  reportCompletion(
-    request: ReportCompletionRequest,
-    callback: (error: ServiceError | null, response: ReportCompletionResponse) => void,
-  ): ClientUnaryCall;
-  reportCompletion(
-    request: ReportCompletionRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: ReportCompletionResponse) => void,
-  ): ClientUnaryCall;
-  reportCompletion(
-    request: ReportCompletionRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: ReportCompletionResponse) => void,
-  ): ClientUnaryCall;
-  /** Says that the task could not be proved. Answers once that is committed. */
-  reportFailure(
-    request: ReportFailureRequest,
-    callback: (error: ServiceError | null, response: ReportFailureResponse) => void,
-  ): ClientUnaryCall;
-  reportFailure(
-    request: ReportFailureRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: ReportFailureResponse) => void,
-  ): ClientUnaryCall;
-  reportFailure(
-    request: ReportFailureRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: ReportFailureResponse) => void,
-  ): ClientUnaryCall;
-  /**
-   * The last four over one call, for a worker that has many: each report is answered under its number, as soon as it is
-   * decided. Served where the registration was answered with takes_reports.
-   */
+  /** Streams progress and results. Each report gets one response with the same number, possibly out of order. */
   sendReports(): ClientDuplexStream<SendReportsRequest, SendReportsResponse>;
   sendReports(options: Partial<CallOptions>): ClientDuplexStream<SendReportsRequest, SendReportsResponse>;
   sendReports(
     metadata: Metadata,
     options?: Partial<CallOptions>,
   ): ClientDuplexStream<SendReportsRequest, SendReportsResponse>;
-  /** Streams a blob by its digest, from an offset on, so that a broken download is taken up where it stopped. */
+  /**
+   * Streams a circuit artifact by digest. The offset lets a worker resume an interrupted download.
+   * The artifact must belong to a built-in circuit, or to a circuit for which the worker holds a lease.
+   */
   fetchArtifact(
     request: FetchArtifactRequest,
     options?: Partial<CallOptions>,

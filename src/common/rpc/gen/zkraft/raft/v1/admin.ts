@@ -24,10 +24,11 @@ export const protobufPackage = "zkraft.raft.v1";
 export const protobufFileName = "zkraft/raft/v1/admin.proto";
 
 /**
- * What an operator asks of one node of the replicated log, and does to its cluster.
+ * Operator API for inspecting a Raft node and changing its cluster.
  *
- * On the Raft port, behind its client certificates. Status, ListPeers and SnapshotInfo are answered by any node, also
- * while there is no leader; changes are made by the leader alone, and any other node names it in the error's detail.
+ * The service runs on the Raft port. Unless that port is in insecure mode, callers need a client certificate from the
+ * Raft CA. Any node serves Status, ListPeers and SnapshotInfo, even without a leader. Only the leader accepts changes.
+ * Other nodes return `not_leader`, with the leader's name and Raft address if they know them.
  */
 
 export interface StatusRequest {
@@ -38,9 +39,9 @@ export interface StatusResponse {
   state: string;
   node: string;
   incarnation: bigint;
-  /** empty while the node waits to be added */
+  /** empty until the node has bootstrapped or joined a cluster */
   clusterId: string;
-  /** empty when none is known */
+  /** name of the leader; empty if this node knows no leader */
   leader: string;
   leaderClientAddress: string;
   term: bigint;
@@ -48,21 +49,21 @@ export interface StatusResponse {
   appliedIndex: bigint;
   snapshotIndex: bigint;
   peers: number;
-  /** has no log yet, until a leader adds it */
+  /** true until the node has bootstrapped or joined a cluster */
   waiting: boolean;
-  /** the latest first, 16 at most */
+  /** most recent first, at most 16 */
   refusals: Refusal[];
-  /** 1, and one more for each time that the cluster was recovered; 0 while the node waits */
+  /** cluster generation: starts at 1 and increases with each forced recovery; 0 if `waiting` */
   epoch: bigint;
 }
 
-/** Somebody whom this node did not let in, or cut off. */
+/** A peer that this node rejected or disconnected. */
 export interface Refusal {
-  /** what it calls itself, or where it calls from */
+  /** the name that the peer claimed, or its remote address */
   peer: string;
   reason: string;
   count: number;
-  /** since the last time */
+  /** time since the most recent rejection */
   agoMs: bigint;
 }
 
@@ -75,31 +76,31 @@ export interface Peer {
   clientAddress: string;
   leader: boolean;
   self: boolean;
-  /** from a leader alone */
+  /** reported only by the leader */
   progress:
     | PeerProgress
     | undefined;
-  /** from the node that answers to this one; absent for itself */
+  /** connection from the responding node to this peer; absent if `self` is true */
   link:
     | PeerLink
     | undefined;
-  /** of the host's commands, the latest that it understands; 0: it has not said */
+  /** newest format of replicated commands that the peer can apply; 0 if not announced */
   hostVersion: number;
 }
 
 export interface PeerLink {
   /** connected, dialling, unreachable, refused */
   state: string;
-  /** why there is no stream, and the remedy */
+  /** reason for the connection failure, and its remedy; empty if there is no failure */
   problem: string;
 }
 
 export interface PeerProgress {
   matchIndex: bigint;
   lagEntries: bigint;
-  /** probe, replicate, snapshot */
+  /** replication state: probe, replicate or snapshot */
   state: string;
-  /** heard of within an election timeout */
+  /** true for the leader itself, and for a peer that it heard from within the heartbeat timeout */
   inTouch: boolean;
 }
 
@@ -151,7 +152,7 @@ export interface RemovePeerResponse {
 }
 
 export interface TransferLeadershipRequest {
-  /** empty: the voter that has most of the log */
+  /** name of the new leader; if empty, the most up-to-date other voter in contact with the leader */
   to: string;
 }
 
@@ -1767,7 +1768,7 @@ export const RaftAdminServiceService = {
     responseSerialize: (value: StatusResponse): Buffer => Buffer.from(StatusResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): StatusResponse => StatusResponse.decode(value),
   },
-  /** From the node's own record of the members. */
+  /** Lists the cluster members known to this node. */
   listPeers: {
     path: "/zkraft.raft.v1.RaftAdminService/ListPeers" as const,
     requestStream: false as const,
@@ -1777,7 +1778,7 @@ export const RaftAdminServiceService = {
     responseSerialize: (value: ListPeersResponse): Buffer => Buffer.from(ListPeersResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ListPeersResponse => ListPeersResponse.decode(value),
   },
-  /** The snapshots on the node's disk. */
+  /** Lists the snapshots on this node's disk. */
   snapshotInfo: {
     path: "/zkraft.raft.v1.RaftAdminService/SnapshotInfo" as const,
     requestStream: false as const,
@@ -1788,7 +1789,10 @@ export const RaftAdminServiceService = {
       Buffer.from(SnapshotInfoResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): SnapshotInfoResponse => SnapshotInfoResponse.decode(value),
   },
-  /** Asks whoever listens at the address who it is, and adds it as a learner. Again: its addresses are brought up to date. */
+  /**
+   * Requests the identity of the node at `raft_address` and adds that node as a learner. If the node is already a
+   * member, the leader updates its recorded addresses instead.
+   */
   addPeer: {
     path: "/zkraft.raft.v1.RaftAdminService/AddPeer" as const,
     requestStream: false as const,
@@ -1798,7 +1802,10 @@ export const RaftAdminServiceService = {
     responseSerialize: (value: AddPeerResponse): Buffer => Buffer.from(AddPeerResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): AddPeerResponse => AddPeerResponse.decode(value),
   },
-  /** Makes a voter of a learner that has caught up and has been in touch. */
+  /**
+   * Makes a learner a voter. Unless `force` is set, the learner must have caught up with the leader's log and stayed in
+   * contact with the leader.
+   */
   promotePeer: {
     path: "/zkraft.raft.v1.RaftAdminService/PromotePeer" as const,
     requestStream: false as const,
@@ -1828,7 +1835,10 @@ export const RaftAdminServiceService = {
       Buffer.from(TransferLeadershipResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): TransferLeadershipResponse => TransferLeadershipResponse.decode(value),
   },
-  /** Hands over if somebody can take over; leads no more all the same. */
+  /**
+   * Makes the leader give up leadership. The leader transfers leadership to another voter if it can. Otherwise, it
+   * becomes a follower, and the cluster holds an election.
+   */
   stepDown: {
     path: "/zkraft.raft.v1.RaftAdminService/StepDown" as const,
     requestStream: false as const,
@@ -1842,17 +1852,26 @@ export const RaftAdminServiceService = {
 
 export interface RaftAdminServiceServer extends UntypedServiceImplementation {
   status: handleUnaryCall<StatusRequest, StatusResponse>;
-  /** From the node's own record of the members. */
+  /** Lists the cluster members known to this node. */
   listPeers: handleUnaryCall<ListPeersRequest, ListPeersResponse>;
-  /** The snapshots on the node's disk. */
+  /** Lists the snapshots on this node's disk. */
   snapshotInfo: handleUnaryCall<SnapshotInfoRequest, SnapshotInfoResponse>;
-  /** Asks whoever listens at the address who it is, and adds it as a learner. Again: its addresses are brought up to date. */
+  /**
+   * Requests the identity of the node at `raft_address` and adds that node as a learner. If the node is already a
+   * member, the leader updates its recorded addresses instead.
+   */
   addPeer: handleUnaryCall<AddPeerRequest, AddPeerResponse>;
-  /** Makes a voter of a learner that has caught up and has been in touch. */
+  /**
+   * Makes a learner a voter. Unless `force` is set, the learner must have caught up with the leader's log and stayed in
+   * contact with the leader.
+   */
   promotePeer: handleUnaryCall<PromotePeerRequest, PromotePeerResponse>;
   removePeer: handleUnaryCall<RemovePeerRequest, RemovePeerResponse>;
   transferLeadership: handleUnaryCall<TransferLeadershipRequest, TransferLeadershipResponse>;
-  /** Hands over if somebody can take over; leads no more all the same. */
+  /**
+   * Makes the leader give up leadership. The leader transfers leadership to another voter if it can. Otherwise, it
+   * becomes a follower, and the cluster holds an election.
+   */
   stepDown: handleUnaryCall<StepDownRequest, StepDownResponse>;
 }
 
@@ -1872,7 +1891,7 @@ export interface RaftAdminServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: StatusResponse) => void,
   ): ClientUnaryCall;
-  /** From the node's own record of the members. */
+  /** Lists the cluster members known to this node. */
   listPeers(
     request: ListPeersRequest,
     callback: (error: ServiceError | null, response: ListPeersResponse) => void,
@@ -1888,7 +1907,7 @@ export interface RaftAdminServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ListPeersResponse) => void,
   ): ClientUnaryCall;
-  /** The snapshots on the node's disk. */
+  /** Lists the snapshots on this node's disk. */
   snapshotInfo(
     request: SnapshotInfoRequest,
     callback: (error: ServiceError | null, response: SnapshotInfoResponse) => void,
@@ -1904,7 +1923,10 @@ export interface RaftAdminServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: SnapshotInfoResponse) => void,
   ): ClientUnaryCall;
-  /** Asks whoever listens at the address who it is, and adds it as a learner. Again: its addresses are brought up to date. */
+  /**
+   * Requests the identity of the node at `raft_address` and adds that node as a learner. If the node is already a
+   * member, the leader updates its recorded addresses instead.
+   */
   addPeer(
     request: AddPeerRequest,
     callback: (error: ServiceError | null, response: AddPeerResponse) => void,
@@ -1920,7 +1942,10 @@ export interface RaftAdminServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: AddPeerResponse) => void,
   ): ClientUnaryCall;
-  /** Makes a voter of a learner that has caught up and has been in touch. */
+  /**
+   * Makes a learner a voter. Unless `force` is set, the learner must have caught up with the leader's log and stayed in
+   * contact with the leader.
+   */
   promotePeer(
     request: PromotePeerRequest,
     callback: (error: ServiceError | null, response: PromotePeerResponse) => void,
@@ -1966,7 +1991,10 @@ export interface RaftAdminServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: TransferLeadershipResponse) => void,
   ): ClientUnaryCall;
-  /** Hands over if somebody can take over; leads no more all the same. */
+  /**
+   * Makes the leader give up leadership. The leader transfers leadership to another voter if it can. Otherwise, it
+   * becomes a follower, and the cluster holds an election.
+   */
   stepDown(
     request: StepDownRequest,
     callback: (error: ServiceError | null, response: StepDownResponse) => void,

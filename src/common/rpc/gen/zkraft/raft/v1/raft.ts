@@ -28,14 +28,14 @@ export const protobufPackage = "zkraft.raft.v1";
 export const protobufFileName = "zkraft/raft/v1/raft.proto";
 
 /**
- * How the nodes of one replicated log speak to one another, on the Raft port.
+ * The peer protocol between Raft nodes, served on the Raft port.
  *
- * Both sides show certificates of one authority; the common name of a certificate is the node's name. Whoever opens a
- * stream says first who it is, of which cluster, and whom it means (Hello); the other side answers or refuses, with an
- * ErrorDetail in the trailing metadata under `zkraft-error-bin` as in zkraft.v1.
+ * Except in insecure mode, peers use mutual TLS, and a certificate's common name is the node name. Each stream starts
+ * with a Hello that identifies the sender, its cluster and the intended recipient. A rejection carries an ErrorDetail
+ * (see zkraft/v1/worker.proto) in the `zkraft-error-bin` trailer.
  *
- * Terms, indices and ids are unsigned and below 2^53. A message speaks from its stream's sender to its stream's
- * receiver only; one that does not ends the stream.
+ * Terms, indexes and node IDs are below 2^53. The receiver closes a stream if the `from` or `to` of a RaftMessage
+ * differs from the corresponding node ID in the Hello.
  */
 
 export const EntryKind = { UNSPECIFIED: 0, NORMAL: 1, CONF_CHANGE: 2, CONF_CHANGE_V2: 3, UNRECOGNIZED: -1 } as const;
@@ -51,25 +51,25 @@ export namespace EntryKind {
 }
 
 export interface NodeIdentity {
-  /** of one incarnation; a node that lost its disk has another */
+  /** Raft node ID. A node that loses its storage gets a new ID. */
   nodeId: bigint;
   name: string;
   incarnationId: string;
-  /** empty while the node waits to be added */
+  /** Empty until the node has joined a cluster. */
   clusterId: string;
-  /** host:port where it listens itself */
+  /** Advertised host:port of the Raft port. */
   raftAddress: string;
   clientAddress: string;
-  /** of the host's commands, the latest that it understands; 0: it does not say */
+  /** Newest format of replicated commands that the node can apply; 0 if not announced. */
   hostVersion: number;
 }
 
 export interface Hello {
-  /** 1 */
+  /** Version of this peer protocol, currently 1. */
   protocolVersion: number;
   from: NodeIdentity | undefined;
   toNodeId: bigint;
-  /** empty when the sender does not know it */
+  /** Empty if the sender does not know the recipient's name. */
   toName: string;
 }
 
@@ -85,7 +85,7 @@ export interface IdentifyResponse {
 export interface SendMessagesRequest {
   content:
     | //
-    /** first, and only once */
+    /** Sent exactly once, as the first message. */
     { $case: "hello"; value: Hello }
     | { $case: "batch"; value: MessageBatch }
     | undefined;
@@ -101,11 +101,11 @@ export interface MessageBatch {
 export interface InstallSnapshotRequest {
   content:
     | //
-    /** first */
+    /** The first message. */
     { $case: "header"; value: SnapshotHeader }
     | { $case: "chunk"; value: Uint8Array }
     | //
-    /** last; without one the snapshot is not whole */
+    /** The last message. Without it, the receiver discards the snapshot. */
     { $case: "end"; value: SnapshotEnd }
     | undefined;
 }
@@ -116,16 +116,16 @@ export interface InstallSnapshotResponse {
 export interface SnapshotHeader {
   hello: Hello | undefined;
   term: bigint;
-  /** the last entry that is inside */
+  /** Index of the last entry that the snapshot includes. */
   lastIndex: bigint;
   lastTerm: bigint;
-  /** after that entry */
+  /** Cluster membership as of last_index. */
   confState: ConfState | undefined;
 }
 
 export interface SnapshotEnd {
   stateBytes: bigint;
-  /** of the state */
+  /** Digest of the concatenated chunks. */
   sha256: Uint8Array;
 }
 
@@ -161,9 +161,12 @@ export interface EntryId {
   index: bigint;
 }
 
-/** Its index is not said: entries follow one another without a gap, from the one after Append.previous. */
+/**
+ * A log entry without its index. The entries of an Append have consecutive indexes, starting at `previous.index` + 1.
+ * The entries of a Propose have no index yet.
+ */
 export interface LogEntry {
-  /** 0 in a proposal */
+  /** Term in which a leader appended the entry; 0 in a Propose message. */
   term: bigint;
   kind: EntryKind;
   data: Uint8Array;
@@ -175,7 +178,7 @@ export interface Propose {
 }
 
 export interface Append {
-  /** what the receiver must have */
+  /** The entry before `entries`, which the receiver's log must contain. */
   previous: EntryId | undefined;
   entries: LogEntry[];
   commit: bigint;
@@ -183,12 +186,12 @@ export interface Append {
 
 export interface AppendResult {
   index: bigint;
-  /** present in a refusal: the last entry that could match */
-  refused: EntryId | undefined;
+  /** Present only on rejection: the follower's last entry that could match the leader's log. */
+  rejected: EntryId | undefined;
 }
 
 export interface Vote {
-  /** asks whether an election could be won, and changes nothing */
+  /** True for a pre-vote, which does not change the receiver's term or vote. */
   pre: boolean;
   last: EntryId | undefined;
   transfer: boolean;
@@ -1841,7 +1844,7 @@ export const Append: MessageFns<Append> = {
 };
 
 function createBaseAppendResult(): AppendResult {
-  return { index: 0n, refused: undefined };
+  return { index: 0n, rejected: undefined };
 }
 
 export const AppendResult: MessageFns<AppendResult> = {
@@ -1852,8 +1855,8 @@ export const AppendResult: MessageFns<AppendResult> = {
       }
       writer.uint32(8).uint64(message.index);
     }
-    if (message.refused !== undefined) {
-      EntryId.encode(message.refused, writer.uint32(18).fork()).join();
+    if (message.rejected !== undefined) {
+      EntryId.encode(message.rejected, writer.uint32(18).fork()).join();
     }
     return writer;
   },
@@ -1884,7 +1887,7 @@ export const AppendResult: MessageFns<AppendResult> = {
               break;
             }
 
-            message.refused = EntryId.decode(reader, reader.uint32());
+            message.rejected = EntryId.decode(reader, reader.uint32());
             continue;
           }
         }
@@ -1905,8 +1908,8 @@ export const AppendResult: MessageFns<AppendResult> = {
   fromPartial<I extends Exact<DeepPartial<AppendResult>, I>>(object: I): AppendResult {
     const message = createBaseAppendResult();
     message.index = (object.index !== undefined && object.index !== null) ? BigInt(object.index) : 0n;
-    message.refused = (object.refused !== undefined && object.refused !== null)
-      ? EntryId.fromPartial(object.refused)
+    message.rejected = (object.rejected !== undefined && object.rejected !== null)
+      ? EntryId.fromPartial(object.rejected)
       : undefined;
     return message;
   },
@@ -2434,7 +2437,7 @@ export const ReadIndexResult: MessageFns<ReadIndexResult> = {
 
 export type RaftPeerServiceService = typeof RaftPeerServiceService;
 export const RaftPeerServiceService = {
-  /** Who listens here. Asked before a node is added to a cluster. */
+  /** Returns the identity of this node. The leader calls it before adding the node to a cluster. */
   identify: {
     path: "/zkraft.raft.v1.RaftPeerService/Identify" as const,
     requestStream: false as const,
@@ -2445,8 +2448,8 @@ export const RaftPeerServiceService = {
     responseDeserialize: (value: Buffer): IdentifyResponse => IdentifyResponse.decode(value),
   },
   /**
-   * One long-lived stream a peer and direction: a hello, then batches of messages. The one answer says that the sender
-   * is heard; what a message is answered with travels on the stream of the other direction.
+   * Carries a Hello followed by message batches, on one long-lived stream per peer and direction. The receiver sends a
+   * single response, to accept the Hello. It sends its replies to Raft messages through its own SendMessages call.
    */
   sendMessages: {
     path: "/zkraft.raft.v1.RaftPeerService/SendMessages" as const,
@@ -2458,7 +2461,10 @@ export const RaftPeerServiceService = {
       Buffer.from(SendMessagesResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): SendMessagesResponse => SendMessagesResponse.decode(value),
   },
-  /** A snapshot: a header, its state in chunks of at most 1 MiB, an end. Answers once all of it is durable. */
+  /**
+   * Transfers a snapshot as a header, chunks of at most 1 MiB and an end record. The receiver responds after it has
+   * stored the snapshot durably.
+   */
   installSnapshot: {
     path: "/zkraft.raft.v1.RaftPeerService/InstallSnapshot" as const,
     requestStream: true as const,
@@ -2473,19 +2479,22 @@ export const RaftPeerServiceService = {
 } as const;
 
 export interface RaftPeerServiceServer extends UntypedServiceImplementation {
-  /** Who listens here. Asked before a node is added to a cluster. */
+  /** Returns the identity of this node. The leader calls it before adding the node to a cluster. */
   identify: handleUnaryCall<IdentifyRequest, IdentifyResponse>;
   /**
-   * One long-lived stream a peer and direction: a hello, then batches of messages. The one answer says that the sender
-   * is heard; what a message is answered with travels on the stream of the other direction.
+   * Carries a Hello followed by message batches, on one long-lived stream per peer and direction. The receiver sends a
+   * single response, to accept the Hello. It sends its replies to Raft messages through its own SendMessages call.
    */
   sendMessages: handleBidiStreamingCall<SendMessagesRequest, SendMessagesResponse>;
-  /** A snapshot: a header, its state in chunks of at most 1 MiB, an end. Answers once all of it is durable. */
+  /**
+   * Transfers a snapshot as a header, chunks of at most 1 MiB and an end record. The receiver responds after it has
+   * stored the snapshot durably.
+   */
   installSnapshot: handleClientStreamingCall<InstallSnapshotRequest, InstallSnapshotResponse>;
 }
 
 export interface RaftPeerServiceClient extends Client {
-  /** Who listens here. Asked before a node is added to a cluster. */
+  /** Returns the identity of this node. The leader calls it before adding the node to a cluster. */
   identify(
     request: IdentifyRequest,
     callback: (error: ServiceError | null, response: IdentifyResponse) => void,
@@ -2502,8 +2511,8 @@ export interface RaftPeerServiceClient extends Client {
     callback: (error: ServiceError | null, response: IdentifyResponse) => void,
   ): ClientUnaryCall;
   /**
-   * One long-lived stream a peer and direction: a hello, then batches of messages. The one answer says that the sender
-   * is heard; what a message is answered with travels on the stream of the other direction.
+   * Carries a Hello followed by message batches, on one long-lived stream per peer and direction. The receiver sends a
+   * single response, to accept the Hello. It sends its replies to Raft messages through its own SendMessages call.
    */
   sendMessages(): ClientDuplexStream<SendMessagesRequest, SendMessagesResponse>;
   sendMessages(options: Partial<CallOptions>): ClientDuplexStream<SendMessagesRequest, SendMessagesResponse>;
@@ -2511,7 +2520,10 @@ export interface RaftPeerServiceClient extends Client {
     metadata: Metadata,
     options?: Partial<CallOptions>,
   ): ClientDuplexStream<SendMessagesRequest, SendMessagesResponse>;
-  /** A snapshot: a header, its state in chunks of at most 1 MiB, an end. Answers once all of it is durable. */
+  /**
+   * Transfers a snapshot as a header, chunks of at most 1 MiB and an end record. The receiver responds after it has
+   * stored the snapshot durably.
+   */
   installSnapshot(
     callback: (error: ServiceError | null, response: InstallSnapshotResponse) => void,
   ): ClientWritableStream<InstallSnapshotRequest>;

@@ -1,0 +1,66 @@
+/**
+ * Reads the CPU and memory limits that Linux control groups (v1 or v2) impose on this process.
+ *
+ * In a container, `os.totalmem()` and `os.cpus()` describe the host, so a process that sizes its thread pools and
+ * caches from those values can be killed for exceeding its memory limit. The limits of all ancestor groups also apply,
+ * so the lowest limit is the effective one.
+ */
+import { readFileSync } from 'node:fs';
+
+/** Returns the text of a file, or undefined if the file cannot be read. */
+export type ReadTextFile = (path: string) => string | undefined;
+
+export interface CgroupLimits {
+  /** CPU quota in cores, possibly fractional. Infinity if there is no quota. */
+  readonly cpus: number;
+  /** Memory limit and the cgroup version that imposes it. Undefined if there is no limit. */
+  readonly memory: { readonly bytes: number; readonly version: 1 | 2 } | undefined;
+}
+
+const MOUNT = '/sys/fs/cgroup';
+/** Memory limits of this size or more count as unlimited. cgroup v1 reports "no limit" as a value close to 2^63. */
+const UNLIMITED_BYTES = 2 ** 60;
+
+/** Returns the effective limits. A missing or malformed file counts as no limit. */
+export function readCgroupLimits(read: ReadTextFile = tryReadFile): CgroupLimits {
+  let cpus = Number.POSITIVE_INFINITY;
+  let memory: CgroupLimits['memory'];
+  for (const { version, path } of groupsAndAncestors(read('/proc/self/cgroup') ?? '')) {
+    const [quota, period] =
+      version === 2
+        ? (read(`${MOUNT}${path}/cpu.max`) ?? '').split(' ')
+        : [read(`${MOUNT}/cpu${path}/cpu.cfs_quota_us`), read(`${MOUNT}/cpu${path}/cpu.cfs_period_us`)];
+    const cores = parseLimit(quota) / parseLimit(period);
+    if (cores > 0 && cores < cpus) cpus = cores;
+    const bytes = parseLimit(
+      read(version === 2 ? `${MOUNT}${path}/memory.max` : `${MOUNT}/memory${path}/memory.limit_in_bytes`),
+    );
+    if (bytes > 0 && bytes < (memory?.bytes ?? UNLIMITED_BYTES)) memory = { bytes, version };
+  }
+  return { cpus, memory };
+}
+
+/**
+ * Parses /proc/self/cgroup (`0::/path` for v2, `N:controllers:/path` for v1) and yields each group that can limit CPU
+ * or memory, with its ancestors. The empty path denotes the group at the mount point, which in a container is usually
+ * the container's own group.
+ */
+function* groupsAndAncestors(text: string): Generator<{ version: 1 | 2; path: string }> {
+  for (const [, id, controllers = '', path = ''] of text.matchAll(/^(\d+):([^:\n]*):(\/.*)$/gm)) {
+    const version = id === '0' && controllers === '' ? 2 : 1;
+    if (version === 1 && !controllers.split(',').some((name) => name === 'memory' || name === 'cpu')) continue;
+    const parts = path.replace(/\/$/, '').split('/');
+    for (let length = 1; length <= parts.length; length++) yield { version, path: parts.slice(0, length).join('/') };
+  }
+}
+
+/** Parses an unsigned integer. Returns NaN for any other text, including `max` and `-1`, which mean "no limit". */
+const parseLimit = (text = ''): number => (/^\d+$/.test(text.trim()) ? Number(text) : Number.NaN);
+
+function tryReadFile(path: string): string | undefined {
+  try {
+    return readFileSync(path, 'utf8');
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,143 @@
+/**
+ * An exclusive lock on a directory, implemented with a lock file because Node has no flock(2).
+ *
+ * The file records the holder's PID, boot ID and start time, so that a reused PID is not mistaken for the holder. A
+ * stale file is renamed before it is deleted, because only one of several competing processes can succeed in renaming
+ * it.
+ */
+import { randomUUID } from 'node:crypto';
+import { closeSync, openSync, readFileSync, renameSync, rmSync, writeSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { ErrorCode } from './error-table.ts';
+import { ZkraftError } from './errors.ts';
+
+const ATTEMPTS_MAX = 40;
+const RETRY_MS = 25;
+
+export interface DirLock {
+  release(): void;
+}
+
+export interface DirLockOptions {
+  /** Name of the lock file. */
+  readonly file: string;
+  /** Name of the setting or flag that specifies the directory. Errors report this name as their `field`. */
+  readonly field: string;
+  /** Error code for a lock file that cannot be written. */
+  readonly code: ErrorCode;
+}
+
+/** Locks `dir`. Rejects with `already_running` if a live process holds the lock. */
+export async function lockDir(dir: string, options: DirLockOptions): Promise<DirLock> {
+  const path = join(dir, options.file);
+  const ownLock = JSON.stringify({ pid: process.pid, born: startTimeOf(process.pid), token: randomUUID() });
+  for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+    if (createExclusively(path, ownLock, options)) return { release: () => releaseIfHeld(path, ownLock) };
+    const seen = readText(path);
+    const holder = seen === undefined ? undefined : parseHolder(seen);
+    if (holder && isAlive(holder)) {
+      throw new ZkraftError(
+        'already_running',
+        `${dir} is in use by process ${holder.pid}: stop that process, or choose another directory`,
+        { field: options.field },
+      );
+    }
+    // Remove the lock file at once if its holder is dead. If the file cannot be parsed, another process may still be
+    // writing the file, so remove the file only after `ATTEMPTS_MAX / 2` attempts to acquire the lock.
+    if (seen !== undefined && (holder || attempt >= ATTEMPTS_MAX / 2)) removeStaleLock(path, seen, options);
+    else await sleep(RETRY_MS);
+  }
+  throw new ZkraftError(
+    'already_running',
+    `could not acquire the lock ${path}: remove that file if no zkraft process uses this directory`,
+    {
+      field: options.field,
+    },
+  );
+}
+
+function createExclusively(path: string, text: string, options: DirLockOptions): boolean {
+  try {
+    const fd = openSync(path, 'wx', 0o600);
+    try {
+      writeSync(fd, text);
+    } finally {
+      closeSync(fd);
+    }
+    return true;
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'EEXIST') return false;
+    throw new ZkraftError(options.code, `the lock file ${path} cannot be written: ${(error as Error).message}`, {
+      field: options.field,
+      cause: error,
+    });
+  }
+}
+
+function removeStaleLock(path: string, seen: string, options: DirLockOptions): void {
+  const tempPath = `${path}.${randomUUID()}`;
+  try {
+    renameSync(path, tempPath);
+  } catch {
+    return; // Another process removed the stale lock first.
+  }
+  // Another process may have created a valid lock between the read and the rename. If so, restore that lock.
+  const moved = readText(tempPath);
+  if (moved !== undefined && moved !== seen) createExclusively(path, moved, options);
+  rmSync(tempPath, { force: true });
+}
+
+function releaseIfHeld(path: string, ownLock: string): void {
+  if (readText(path) === ownLock) rmSync(path, { force: true });
+}
+
+function readText(path: string): string | undefined {
+  try {
+    return readFileSync(path, 'utf8');
+  } catch {
+    return undefined;
+  }
+}
+
+interface Holder {
+  readonly pid: number;
+  /** Boot ID and start time of the process. Do not rename this field: it is a JSON key in the lock file. */
+  readonly born: string | undefined;
+}
+
+function parseHolder(text: string): Holder | undefined {
+  try {
+    const { pid, born } = JSON.parse(text) as { pid?: unknown; born?: unknown };
+    if (typeof pid !== 'number' || !Number.isSafeInteger(pid) || pid <= 0) return undefined;
+    return { pid, born: typeof born === 'string' ? born : undefined };
+  } catch {
+    return undefined;
+  }
+}
+
+function isAlive(holder: Holder): boolean {
+  try {
+    process.kill(holder.pid, 0);
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'EPERM') return false;
+  }
+  const born = startTimeOf(holder.pid);
+  return born === undefined || holder.born === undefined || born === holder.born;
+}
+
+/**
+ * Returns the system's boot ID and the process's start time in clock ticks as one string, or undefined if they cannot
+ * be read from /proc.
+ */
+function startTimeOf(pid: number): string | undefined {
+  try {
+    const stat = readFileSync(`/proc/${pid}/stat`, 'latin1');
+    // The start time is field 22. Count from the last `)`, which ends field 2 (the command name), because that field
+    // can itself contain spaces and parentheses.
+    const startTime = stat.slice(stat.lastIndexOf(')') + 2).split(' ')[19];
+    return `${readFileSync('/proc/sys/kernel/random/boot_id', 'latin1').trim()} ${startTime}`;
+  } catch {
+    return undefined;
+  }
+}

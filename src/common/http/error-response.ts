@@ -1,0 +1,206 @@
+/**
+ * Converts errors to the HTTP error response, `{success: false, error, code, field?, request_id}`.
+ *
+ * The status comes from the error table. Fastify, Ajv and socket errors are mapped to error codes. Any other exception
+ * without a known code becomes `internal`, with a generic message that reveals no details.
+ *
+ * The schema of a field can set `x-error-code` to choose the error code for an invalid value. The schema's
+ * `description` is appended to the message.
+ */
+
+import { randomUUID } from 'node:crypto';
+import { type IncomingMessage, STATUS_CODES } from 'node:http';
+import type { Socket } from 'node:net';
+import type { FastifySchemaValidationError } from 'fastify';
+import { type ErrorCode, isErrorCode } from '../error-table.ts';
+import { ZkraftError } from '../errors.ts';
+import type { Logger } from '../logging/index.ts';
+
+export interface ErrorResponse {
+  readonly success: false;
+  readonly error: string;
+  readonly code: string;
+  /** The part of the request that caused the error, such as `items[3].leaf_index`. */
+  readonly field?: string;
+  readonly request_id: string;
+}
+
+export function errorResponse(error: ZkraftError, requestId: string): ErrorResponse {
+  // Only client errors (4xx) include `field`, because in a server error `field` can reveal a setting or file name.
+  const field = error.row.http < 500 ? error.field : undefined;
+  return { success: false, error: error.message, code: error.code, ...(field && { field }), request_id: requestId };
+}
+
+interface FrameworkError {
+  readonly code?: unknown;
+  readonly statusCode?: unknown;
+  readonly validation?: unknown;
+}
+
+/**
+ * Maps an exception to the error that the client receives. An `internal` error has the original exception as its cause,
+ * for logging.
+ */
+export function codedError(thrown: unknown, bodyLimitBytes: number): ZkraftError {
+  const framework: FrameworkError = typeof thrown === 'object' && thrown !== null ? thrown : {};
+  if (Array.isArray(framework.validation)) return validationError(framework.validation);
+  switch (framework.code) {
+    case 'FST_ERR_CTP_BODY_TOO_LARGE':
+      return new ZkraftError('body_too_large', `the request body is larger than the limit of ${bodyLimitBytes} bytes`);
+    case 'FST_ERR_CTP_EMPTY_JSON_BODY':
+      return new ZkraftError('invalid_json', 'the request body is empty; send a JSON object');
+    case 'FST_ERR_CTP_INVALID_MEDIA_TYPE':
+    case 'FST_ERR_CTP_EMPTY_TYPE':
+      return new ZkraftError(
+        'unsupported_media_type',
+        'the Content-Type is missing or unsupported; send the body as application/json',
+      );
+    case 'FST_ERR_CTP_INVALID_CONTENT_LENGTH':
+      return new ZkraftError('invalid_request', 'the body length does not match Content-Length');
+    case 'FST_ERR_BAD_URL':
+      return new ZkraftError('invalid_request', 'the URL path is not valid percent-encoded UTF-8');
+    case 'FST_ERR_MAX_PARAM_LENGTH':
+      return new ZkraftError('invalid_request', 'a URL path segment exceeds the limit of 256 characters');
+    case 'FST_ERR_HANDLER_TIMEOUT':
+      return new ZkraftError('overloaded', 'the server took too long to process the request; retry later');
+  }
+  if (thrown instanceof ZkraftError || (typeof framework.code === 'string' && isErrorCode(framework.code))) {
+    const coded = ZkraftError.from(thrown);
+    return coded.code === 'internal' ? internalError(thrown) : coded;
+  }
+  if (typeof framework.statusCode === 'number' && framework.statusCode >= 400 && framework.statusCode < 500) {
+    return new ZkraftError(
+      'invalid_request',
+      'the request is malformed, or the connection closed before the request was complete',
+    );
+  }
+  return internalError(thrown);
+}
+
+const internalError = (cause: unknown): ZkraftError =>
+  new ZkraftError('internal', 'internal error; search the server log for the request ID', { cause });
+
+interface AnnotatedSchema {
+  readonly 'x-error-code'?: unknown;
+  readonly description?: unknown;
+  readonly properties?: Readonly<Record<string, unknown>>;
+}
+
+/** Describes the first schema violation, naming the field and the requirement without quoting the value. */
+function validationError(
+  violations: readonly (FastifySchemaValidationError & { parentSchema?: unknown })[],
+): ZkraftError {
+  const violation = violations[0];
+  if (violation === undefined) return new ZkraftError('invalid_request', 'the request is malformed');
+  const schema: AnnotatedSchema = (violation.parentSchema ?? {}) as AnnotatedSchema;
+  const path = fieldName(violation.instancePath);
+  if (violation.keyword === 'additionalProperties') {
+    const name = childPath(path, violation.params.additionalProperty);
+    const known = Object.keys(schema.properties ?? {}).join(', ');
+    return new ZkraftError('invalid_request', `${name} is an unknown field; allowed fields: ${known || 'none'}`, {
+      field: name,
+    });
+  }
+  if (violation.keyword === 'required') {
+    const missing = String(violation.params.missingProperty);
+    const propertySchema = (schema.properties?.[missing] ?? {}) as AnnotatedSchema;
+    const name = childPath(path, missing);
+    return new ZkraftError('invalid_request', `${name} is missing${remedy(propertySchema)}`, { field: name });
+  }
+  const code = schema['x-error-code'];
+  const problem =
+    violation.keyword === 'pattern' || violation.keyword === 'format' ? 'is malformed' : violation.message;
+  return new ZkraftError(
+    typeof code === 'string' && isErrorCode(code) ? code : 'invalid_request',
+    `${path || 'the body'} ${problem ?? 'is malformed'}${remedy(schema)}`,
+    path ? { field: path } : {},
+  );
+}
+
+const remedy = (schema: AnnotatedSchema): string =>
+  typeof schema.description === 'string' ? `: ${schema.description}` : '';
+
+/** Converts a JSON pointer to a field name, for example `/leaves/3` to `leaves[3]`. */
+function fieldName(pointer: string): string {
+  return pointer
+    .split('/')
+    .slice(1)
+    .map((part) => part.replaceAll('~1', '/').replaceAll('~0', '~').slice(0, 64))
+    .reduce((path, part) => (/^\d+$/.test(part) ? `${path}[${part}]` : childPath(path, part)), '');
+}
+
+const childPath = (path: string, name: unknown): string => {
+  const shown = String(name).slice(0, 64);
+  return path ? `${path}.${shown}` : shown;
+};
+
+const REASONS: Readonly<Record<string, readonly [ErrorCode, string]>> = {
+  ERR_HTTP_REQUEST_TIMEOUT: ['request_timeout', 'the complete request was not received within the read timeout'],
+  HPE_HEADER_OVERFLOW: ['header_too_large', 'the request headers are larger than the limit (16 KiB by default)'],
+  HPE_CHUNK_EXTENSIONS_OVERFLOW: [
+    'body_too_large',
+    'the chunk extensions in the request body are larger than the limit of 16 KiB',
+  ],
+};
+
+const extendedReads = new WeakMap<Socket, { readonly request: IncomingMessage; readonly deadlineMs: number }>();
+
+/** Allows `timeoutMs` from now to receive the rest of `request`, even if the server's read timeout expires earlier. */
+export function extendReadTimeout(request: IncomingMessage, timeoutMs: number): void {
+  extendedReads.set(request.socket, { request, deadlineMs: performance.now() + Math.min(timeoutMs, 2 ** 31 - 1) });
+}
+
+/**
+ * Responds to an error raised by the Node.js HTTP server, such as invalid HTTP, oversized headers or a read timeout.
+ * Then closes the connection, because the start of the next request cannot be determined.
+ */
+export function handleSocketError(error: { readonly code?: string }, socket: Socket, logger: Logger): void {
+  const extended = extendedReads.get(socket);
+  extendedReads.delete(socket);
+  if (error.code === 'ERR_HTTP_REQUEST_TIMEOUT' && extended?.request.complete === false) {
+    // Node.js reports the timeout of a request only once, so a timer enforces the extended deadline.
+    const timer = setTimeout(
+      () => {
+        if (!extended.request.complete) handleSocketError(error, socket, logger);
+      },
+      Math.max(0, extended.deadlineMs - performance.now()),
+    ).unref();
+    extended.request.once('close', () => clearTimeout(timer));
+    return;
+  }
+  // No response can be sent after a TLS error, so just close the connection.
+  if (/^ERR_(SSL|TLS)_/.test(error.code ?? '')) {
+    socket.destroy();
+    return;
+  }
+  // Close the connection without an error response if the peer has disconnected or another response has started.
+  const current = (socket as Socket & { _httpMessage?: { headersSent: boolean } | null })._httpMessage;
+  if (error.code === 'ECONNRESET' || !socket.writable || current?.headersSent === true) {
+    socket.destroy();
+    return;
+  }
+  const [code, message] = REASONS[error.code ?? ''] ?? [
+    'invalid_request',
+    'this is not a well-formed HTTP/1.1 request',
+  ];
+  const rejection = new ZkraftError(code, message);
+  const requestId = randomUUID();
+  const body = JSON.stringify(errorResponse(rejection, requestId));
+  const status = rejection.row.http;
+  logger.info(
+    { request_id: requestId, code, reason: error.code, status },
+    'rejected a malformed, oversized or timed-out HTTP request',
+  );
+  const head = [
+    `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? 'Error'}`,
+    'Content-Type: application/json; charset=utf-8',
+    `Content-Length: ${Buffer.byteLength(body)}`,
+    `X-Request-ID: ${requestId}`,
+    'X-Content-Type-Options: nosniff',
+    'Cache-Control: no-store',
+    'Connection: close',
+  ].join('\r\n');
+  socket.end(`${head}\r\n\r\n${body}`, () => socket.destroy());
+  // `end` waits until the data is flushed, so bound the wait in case the peer does not read.
+  socket.setTimeout(1_000, () => socket.destroy());
+}

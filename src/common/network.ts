@@ -1,0 +1,91 @@
+/** Network helpers: client address normalization, bind address checks and free port discovery. */
+import { createServer, isIP } from 'node:net';
+import { ZkraftError } from './errors.ts';
+
+/** Converts an IPv4-mapped IPv6 address to IPv4. Other addresses are returned unchanged. */
+export const unmapAddress = (address: string): string => /^::ffff:(\d+\.\d+\.\d+\.\d+)$/i.exec(address)?.[1] ?? address;
+
+/**
+ * Returns the key that identifies a client in per-client limits: the IPv4 address, or the /64 prefix of an IPv6
+ * address.
+ *
+ * An address taken from X-Forwarded-For can be arbitrary text. All invalid addresses share the key `unknown`, so a
+ * client cannot invent invalid addresses to fill the rate limiter's table or to evade a limit.
+ */
+export function addressKey(address: string): string {
+  const plain = unmapAddress(address);
+  if (isIP(plain) !== 6) return isIP(plain) === 4 ? plain : 'unknown';
+  const [head = '', tail] = (plain.split('%', 1)[0] ?? '').split('::');
+  const groups = head === '' ? [] : head.split(':');
+  if (tail !== undefined) {
+    const tailGroups = tail === '' ? [] : tail.split(':');
+    // A trailing IPv4 address takes the place of two of the eight 16-bit groups of an IPv6 address.
+    const groupCount = tail.includes('.') ? 7 : 8;
+    while (groups.length + tailGroups.length < groupCount) groups.push('0');
+    groups.push(...tailGroups);
+  }
+  const prefix = groups.slice(0, 4).map((group) => Number.parseInt(group, 16).toString(16));
+  return `${prefix.join(':')}::/64`;
+}
+
+/** Returns true if a listener on `host` is reachable only from this machine. */
+export function isLoopback(host: string): boolean {
+  const plain = host.replace(/^\[|\]$/g, '').toLowerCase();
+  if (plain === 'localhost') return true;
+  if (isIP(plain) === 4) return plain.startsWith('127.');
+  return plain === '::1' || /^::ffff:127\.\d+\.\d+\.\d+$/.test(plain);
+}
+
+/**
+ * Throws `bind_unauthenticated` if an unauthenticated listener would bind to a non-loopback `host`. The message names
+ * `setting` and suggests `remedy`.
+ */
+export function checkBindAddress(host: string, setting: string, isAuthenticated: boolean, remedy: string): void {
+  if (isAuthenticated || isLoopback(host)) return;
+  throw new ZkraftError(
+    'bind_unauthenticated',
+    `${setting} is ${host}, which other machines can reach, but authentication is disabled; ${remedy}, or use 127.0.0.1`,
+    { field: setting },
+  );
+}
+
+/**
+ * Tests whether a loopback port can be bound. Another process can take the port afterwards, so callers must still
+ * handle a bind failure.
+ */
+export function isPortFree(port: number): Promise<boolean> {
+  return new Promise((resolve) => {
+    const server = createServer();
+    server.once('error', () => resolve(false));
+    server.listen(port, '127.0.0.1', () => server.close(() => resolve(true)));
+  });
+}
+
+const FREE_PORTS = { first: 10_100, count: 9_900 } as const;
+let nextPortOffset = Math.floor(Math.random() * FREE_PORTS.count);
+
+/**
+ * Returns a free loopback port. Consecutive calls return different ports. The port is below the ephemeral range, so the
+ * operating system does not assign the port to another socket in the meantime.
+ */
+export async function freePort(): Promise<number> {
+  const { first, count } = FREE_PORTS;
+  for (let attempt = 0; attempt < count; attempt++) {
+    const port = first + (nextPortOffset++ % count);
+    if (await isPortFree(port)) return port;
+  }
+  throw new Error(`no loopback port from ${first} to ${first + count - 1} is free`);
+}
+
+/**
+ * Searches for a block of `count` consecutive free ports. Each attempt tests a block that starts at a random port
+ * between `first` and `last`. Returns the first port of the block, or undefined after 200 failed attempts.
+ */
+export async function freePortBlock(first: number, last: number, count: number): Promise<number | undefined> {
+  for (let tries = 0; tries < 200; tries += 1) {
+    const from = first + count * Math.floor((Math.random() * (last - first)) / count);
+    const free = await Promise.all(Array.from({ length: count }, (_, i) => isPortFree(from + i)));
+    if (free.every(Boolean)) return from;
+  }
+  return undefined;
+}

@@ -1,0 +1,55 @@
+/**
+ * Validates values against the subset of JSON Schema that the settings table uses. Every command validates settings,
+ * and loading a general validator would add substantially to the run time of a short command.
+ */
+
+export type JsonSchema = Readonly<
+  | { type: 'boolean' }
+  | { type: 'integer' | 'number'; minimum: number; maximum: number }
+  | { type: 'string'; maxLength?: number; pattern?: string; enum?: readonly string[] }
+  | { type: 'array'; items: JsonSchema; maxItems: number }
+  | { type: 'object'; properties: Record<string, JsonSchema>; required: readonly string[]; additionalProperties: false }
+>;
+
+/**
+ * Returns the first requirement that `value` violates, such as `must be a string`, or undefined if `value` is valid.
+ */
+export function findViolation(schema: JsonSchema, value: unknown): string | undefined {
+  switch (schema.type) {
+    case 'boolean':
+      return typeof value === 'boolean' ? undefined : 'must be true or false';
+    case 'integer':
+    case 'number': {
+      const { type, minimum, maximum } = schema;
+      const isInRange = typeof value === 'number' && value >= minimum && value <= maximum;
+      if (isInRange && (type === 'number' || Number.isInteger(value))) return undefined;
+      return `must be ${type === 'number' ? 'a number' : 'an integer'} from ${minimum} to ${maximum}`;
+    }
+    case 'string': {
+      const { maxLength = Infinity, pattern = '' } = schema;
+      if (schema.enum?.includes(value as string) === false) return `must be one of ${schema.enum.join(', ')}`;
+      if (typeof value !== 'string') return 'must be a string';
+      if ([...value].length > maxLength) return `must have at most ${maxLength} characters`;
+      return new RegExp(pattern, 'u').test(value) ? undefined : `must match the pattern ${pattern}`;
+    }
+    case 'array':
+      if (!Array.isArray(value) || value.length > schema.maxItems)
+        return `must be a list of at most ${schema.maxItems} items`;
+      return value.map((item, index) => findInPart(`item ${index + 1}`, schema.items, item)).find(Boolean);
+    case 'object': {
+      const names = Object.keys(schema.properties);
+      const given = Object.keys(value ?? {});
+      if (given.some((name) => !names.includes(name)) || schema.required.some((name) => !given.includes(name))) {
+        return `must be a mapping with the keys ${names.join(', ')}`;
+      }
+      return Object.entries(value as object)
+        .map(([name, part]) => findInPart(name, schema.properties[name] as JsonSchema, part))
+        .find(Boolean);
+    }
+  }
+}
+
+function findInPart(name: string, schema: JsonSchema, value: unknown): string | undefined {
+  const violation = findViolation(schema, value);
+  return violation && `${name} ${violation}`;
+}
