@@ -1,11 +1,17 @@
-/**
- * The replicated log: the seam, and the nodes behind it: core, storage, transport, node. See README.md.
- */
+/** Raft consensus: the `ReplicatedLog` interface and its implementation. See README.md. */
+
+export {
+  type CopyOptions,
+  type DirectoryReport,
+  inspectDirectory,
+  type LockedDirectory,
+  lockDirectory,
+} from './admin/offline.ts';
+export { type RecoveryResult, recoverDirectory, swapDirectory } from './admin/recover.ts';
+export { createRaftAdminService } from './admin/service.ts';
 export * as raftCore from './core/index.ts';
-export * from './kv/index.ts';
 export * from './node/index.ts';
+export { createRaftMetrics, RAFT_METRICS, type RaftMetrics } from './node/metrics.ts';
 export * from './replicated-log.ts';
-export { type KvInput, type KvOperation, kvModel } from './sim/kv-model.ts';
-export * from './sim/linearizability.ts';
 export * from './storage/index.ts';
 export * from './transport/index.ts';

@@ -1,46 +1,52 @@
 /**
- * The seam between the coordinator and consensus.
+ * The interface between the coordinator and the Raft implementation.
  *
- * The host gives a `StateMachine`; the log calls `apply` for every committed entry, in order, on every node, and
- * nothing else changes that state. Whoever proposes learns the index and what `apply` returned. A proposal whose
- * promise rejects with `outcome_unknown`, `internal` or `shutting_down` has an unknown outcome: it may still be applied.
+ * The application supplies a `StateMachine`. The state machine may change in only two ways: the node applies committed
+ * entries in order, or the node restores a snapshot. The proposer receives the index and the result of `apply`. Callers
+ * must assume that a proposal rejected with `outcome_unknown`, `internal` or `shutting_down` may still be applied.
  */
 export interface LogEntry {
-  /** From 1, without gaps. */
+  /** Position in the log. Indexes start at 1 and have no gaps. */
   readonly index: number;
   readonly term: number;
   readonly data: Uint8Array;
 }
 
 export interface StateMachine<Result> {
-  /** Deterministic and total: same entries, same state, on every node; it never throws for any bytes. */
+  /** Applies a committed entry. This method must be deterministic and must not throw for any input. */
   apply(entry: LogEntry): Result;
   snapshot(): Uint8Array;
   restore(snapshot: Uint8Array, index: number): void;
 }
 
-/** Spelled as operators know them. */
+/** A node's role, spelled as in `/health` and the CLI. */
 export type RaftState = 'Leader' | 'Follower' | 'Candidate' | 'Learner' | 'Shutdown';
 
 export interface LogStatus {
   readonly state: RaftState;
+  /** Node name chosen by the operator. */
   readonly nodeId: string;
+  /** Cluster ID. Empty while the node is waiting to join. */
   readonly clusterId: string;
-  /** Clusters that were lost and that this one was recovered from, the latest last. */
-  readonly succeeds: readonly string[];
+  /** IDs of the clusters from which this cluster was recovered, oldest first. */
+  readonly predecessors: readonly string[];
   readonly leaderId: string | undefined;
-  /** gRPC address of the leader's worker service. */
+  /** Address of the leader's gRPC service, to which workers connect. */
   readonly leaderAddress: string | undefined;
   readonly term: number;
   readonly commitIndex: number;
   readonly appliedIndex: number;
   readonly snapshotIndex: number;
+  /** Number of members, including this node. */
   readonly peers: number;
-  /** The latest version of the host's commands that every member says it understands; 0 while one has not said. */
+  /**
+   * Newest format version of state machine commands that all members can apply. The value is 0 until every member has
+   * reported its version.
+   */
   readonly hostVersion?: number;
-  /** It has no log and is of no cluster yet: it waits until it may begin one, or until a leader adds it. */
+  /** True while the node has no log and is waiting to bootstrap or join a cluster. */
   readonly isWaiting?: boolean;
-  /** Its disk is nearly full: while this node leads, whatever is proposed is refused with `disk_full`. */
+  /** True while the disk is nearly full. A leader then rejects proposals with `disk_full`. */
   readonly isFull?: boolean;
 }
 
@@ -52,25 +58,31 @@ export interface Applied<Result> {
 
 export interface ProposalOptions {
   /**
-   * Nobody waits for it: it may stand aside for some milliseconds, so as to go with others. Whatever is proposed after it,
-   * patient or not, comes after it in the log.
+   * Whether the proposal may be delayed by up to 20 ms to share a disk write. Set this option when no client is waiting
+   * for the result. The order of proposals is preserved.
    */
-  readonly patient?: boolean;
+  readonly deferrable?: boolean;
 }
 
 export interface ReplicatedLog<Result> {
-  /** Restores the newest snapshot, replays what follows, then serves. Rejects with `log_corrupt` on damage. */
+  /**
+   * Restores the newest valid snapshot, replays the committed entries and starts serving. Rejects with `log_corrupt` if
+   * the stored state cannot be restored.
+   */
   start(machine: StateMachine<Result>): Promise<void>;
-  /** Resolves once the entry is durable, committed and applied here. Rejects with `not_leader`, `overloaded`, `shutting_down`. */
+  /**
+   * Resolves once the entry is committed and applied locally. Rejects with `not_leader`, `overloaded`, `disk_full`,
+   * `invalid_request` (too large), `shutting_down` or `outcome_unknown`.
+   */
   propose(data: Uint8Array, options?: ProposalOptions): Promise<Applied<Result>>;
-  /** Resolves once this node has confirmed that it still leads and has applied all it had committed by then. */
+  /** Confirms leadership with a quorum and waits until earlier commits are applied. Returns the applied index. */
   readIndex(): Promise<number>;
   status(): LogStatus;
-  /** Of `status`, for whoever asks all the time. */
-  outline(): Pick<LogStatus, 'state' | 'term' | 'isFull'>;
-  /** Called at each change of `state` or leader; returns the way to stop listening. */
+  /** Returns a subset of `status` that is cheap enough for hot paths. */
+  briefStatus(): Pick<LogStatus, 'state' | 'term' | 'isFull'>;
+  /** Subscribes to changes of role, leader or member count. Returns a function that unsubscribes. */
   onStateChange(listener: (status: LogStatus) => void): () => void;
-  /** Before a planned end: hands leadership to another node if this one leads and another can. Never rejects. */
+  /** Tries to transfer leadership before a planned shutdown, if this node is the leader. Never rejects. */
   handOver(): Promise<void>;
   close(): Promise<void>;
 }

@@ -1,52 +1,56 @@
 /**
- * What every part of consensus speaks of: entries, hard state, configurations, snapshots.
+ * Types shared by all Raft modules: entries, hard state, configurations and snapshots.
  *
- * After the Raft paper (Figure 2) and Ongaro's thesis (chapter 4 for configurations). Terms, indexes and ids are safe
- * integers; an index starts at 1, and 0 always means "none" or "before everything". Nothing here is ever changed once
- * made: whoever holds an entry or a snapshot may keep it without copying.
+ * The types follow the Raft paper (Figure 2) and Ongaro's thesis (chapter 4). Terms, indexes and IDs are safe integers.
+ * Indexes start at 1, and 0 means "none". All values are immutable and can be retained without copying.
  */
 
-/**
- * One incarnation of one node: a positive safe integer, minted by the host. A node that lost its disk comes back under
- * another id. `NO_NODE` where there is none.
- */
+/** Raft ID of a node: a positive safe integer, or `NO_NODE`. A node that has lost its disk gets a new ID. */
 export type NodeId = number;
 export type Term = number;
 export type LogIndex = number;
 
 export const NO_NODE: NodeId = 0;
 
-/** `conf-change` holds one change; `conf-change-v2` any number of them with a transition, and may be empty (leave joint). */
+/**
+ * Kind of log entry. `conf-change` holds one membership change. `conf-change-v2` holds any number of changes and
+ * specifies whether to use joint consensus. An empty `conf-change-v2` entry ends a joint configuration.
+ */
 export type EntryType = 'normal' | 'conf-change' | 'conf-change-v2';
 
 export interface Entry {
   readonly term: Term;
   readonly index: LogIndex;
   readonly type: EntryType;
-  /** Empty in the entry with which a leader opens its term. */
+  /** Payload. Empty in the no-op entry that starts a leader's term. */
   readonly data: Uint8Array;
 }
 
-/** What must be on disk before anything that follows from it is said to anyone. */
+/** State that must be durable before any message that depends on it is sent. */
 export interface HardState {
   readonly term: Term;
-  /** Who got this term's vote, or `NO_NODE`. */
+  /** Candidate that received this node's vote in `term`, or `NO_NODE`. */
   readonly vote: NodeId;
-  /** Need not be synced by itself: a commit index can always be learnt again. */
+  /** Commit index. A change needs no fsync of its own, because the node can learn the index again from the leader. */
   readonly commit: LogIndex;
 }
 
 export const EMPTY_HARD_STATE: HardState = { term: 0, vote: NO_NODE, commit: 0 };
 
-/** A configuration as it is written into snapshots. Joint while `votersOutgoing` is not empty. */
+/** Cluster membership as stored in snapshots. Joint consensus is in effect while `votersOutgoing` is not empty. */
 export interface ConfState {
   readonly voters: readonly NodeId[];
-  /** Voters of the old configuration, whose majority is needed as well. */
+  /**
+   * Voters of the old configuration. During joint consensus, elections and commits also need a majority of these
+   * voters.
+   */
   readonly votersOutgoing: readonly NodeId[];
   readonly learners: readonly NodeId[];
-  /** Voters of the old configuration that become learners when it is left. */
+  /** Outgoing voters that become learners when the joint configuration ends. */
   readonly learnersNext: readonly NodeId[];
-  /** The leader leaves the joint configuration by itself, once it is applied. */
+  /**
+   * Whether the leader automatically proposes to end the joint configuration once that configuration is applied.
+   */
   readonly autoLeave: boolean;
 }
 
@@ -59,15 +63,15 @@ export const EMPTY_CONF_STATE: ConfState = {
 };
 
 export interface SnapshotMetadata {
-  /** The last entry that is inside. */
+  /** Index of the last entry included in the snapshot. */
   readonly index: LogIndex;
   readonly term: Term;
-  /** The configuration after that entry. */
+  /** Configuration after the last included entry. */
   readonly confState: ConfState;
 }
 
 export interface Snapshot {
-  /** The state machine's, opaque to consensus. */
+  /** Serialised state, opaque to the core. Empty when the state is kept in the snapshot store instead. */
   readonly data: Uint8Array;
   readonly metadata: SnapshotMetadata;
 }

@@ -1,17 +1,21 @@
 /**
- * Changes of the configuration, and how they lie in an entry's data.
+ * Configuration changes and their encoding as entry data (Raft thesis, sections 4.1 and 4.3).
  *
- * After Ongaro's thesis, sections 4.1 and 4.3. Version 1 is one change; version 2 is any number of them, applied through
- * a joint configuration when one step would not be safe, and, when it has none, the way out of a joint configuration.
+ * A change consists of steps, each an operation on one node. A version 1 change has a single step. A version 2 change
+ * has any number of steps and uses joint consensus when necessary. A version 2 change without steps ends the joint
+ * configuration.
  *
- * The bytes are protobuf's, with the fields of etcd's `ConfChange` and `ConfChangeV2`. Leaving a joint configuration
- * is no bytes at all, so that no limit of uncommitted bytes can refuse it.
+ * The encoding is protobuf, compatible with etcd's `ConfChange` and `ConfChangeV2`. The change that ends a joint
+ * configuration has an empty encoding, so that the leader can append that change even when the `maxUncommittedBytes`
+ * limit is reached.
  */
 import type { EntryType, NodeId } from '../types.ts';
 import { varintBytes } from './entry-size.ts';
 import { RaftConfigError } from './errors.ts';
 
-/** `update` changes nothing here: it carries `context` (a new address, say) to everyone, in the order of the log. */
+/**
+ * Operation on one node. `update` changes no role; it only replicates the change's `context`, such as a new address.
+ */
 export type ConfChangeKind = 'add-voter' | 'remove' | 'update' | 'add-learner';
 
 export interface ConfChangeStep {
@@ -20,8 +24,13 @@ export interface ConfChangeStep {
 }
 
 /**
- * `auto`: in one step if only one changes, else joint, left by the leader itself. `joint-implicit`: joint always, left by
- * the leader itself. `joint-explicit`: joint always, left when an empty change is proposed.
+ * Determines when a configuration change uses joint consensus.
+ *
+ * - `auto`: uses joint consensus only if the change has several steps. The leader leaves the joint configuration
+ *   automatically.
+ * - `joint-implicit`: always uses joint consensus. The leader leaves the joint configuration automatically.
+ * - `joint-explicit`: always uses joint consensus. The host must propose an empty change to leave the joint
+ *   configuration.
  */
 export type Transition = 'auto' | 'joint-implicit' | 'joint-explicit';
 
@@ -47,7 +56,7 @@ export const LEAVE_JOINT: ConfChangeV2 = { version: 2, transition: 'auto', chang
 export const stepsOf = (change: ConfChange): readonly ConfChangeStep[] =>
   change.version === 1 ? [change.change] : change.changes;
 
-/** Which of the three ways a committed change is applied. */
+/** The ways in which a committed change can be applied: directly, or by entering or leaving a joint configuration. */
 export type ChangePath = 'simple' | 'leave-joint' | 'enter-joint' | 'enter-joint-auto-leave';
 
 export function pathOf(change: ConfChange): ChangePath {
@@ -57,7 +66,7 @@ export function pathOf(change: ConfChange): ChangePath {
   return change.changes.length === 0 ? 'leave-joint' : 'simple';
 }
 
-// Positions are the numbers on the wire.
+// In both arrays, the position of each name is its protobuf enum value.
 const KINDS: readonly ConfChangeKind[] = ['add-voter', 'remove', 'update', 'add-learner'];
 const TRANSITIONS: readonly Transition[] = ['auto', 'joint-implicit', 'joint-explicit'];
 
@@ -84,7 +93,10 @@ class Writer {
     return Uint8Array.from(this.#bytes);
   }
 
-  /** By division: ids go up to 2^53, bit operators only to 2^32. */
+  /**
+   * Appends a varint. Uses division because node IDs have up to 53 bits and JavaScript's bitwise operators handle only
+   * 32 bits.
+   */
   #push(value: number): void {
     let rest = value;
     for (let left = varintBytes(value); left > 1; left--) {
@@ -95,7 +107,7 @@ class Writer {
   }
 }
 
-/** What an entry with this change is: its type and data. */
+/** Encodes a configuration change as the type and data of a log entry. */
 export function encodeConfChange(change: ConfChange): { readonly type: EntryType; readonly data: Uint8Array } {
   if (change.version === 1) {
     const { kind, nodeId } = change.change;
@@ -112,18 +124,19 @@ export function encodeConfChange(change: ConfChange): { readonly type: EntryType
   return { type: 'conf-change-v2', data: writer.done() };
 }
 
-/** Field by field; a field that is not known is passed over, bytes that cannot be are a `RaftConfigError`. */
+/** Iterates over the fields of a protobuf message. Throws `RaftConfigError` if the data is malformed. */
 function* fieldsOf(data: Uint8Array): Generator<{ readonly field: number; readonly value: number | Uint8Array }> {
   let at = 0;
   const varint = (): number => {
     let value = 0;
     for (let scale = 1; ; scale *= 128) {
       const byte = data[at++];
-      if (byte === undefined || scale > 2 ** 49) throw new RaftConfigError('configuration change: a number has no end');
+      if (byte === undefined || scale > 2 ** 49)
+        throw new RaftConfigError('configuration change: truncated or overlong varint');
       value += (byte % 128) * scale;
       if (byte < 128) break;
     }
-    if (!Number.isSafeInteger(value)) throw new RaftConfigError('configuration change: a number is over 2^53');
+    if (!Number.isSafeInteger(value)) throw new RaftConfigError('configuration change: varint exceeds 2^53 - 1');
     return value;
   };
   while (at < data.length) {
@@ -133,17 +146,18 @@ function* fieldsOf(data: Uint8Array): Generator<{ readonly field: number; readon
       yield { field, value: varint() };
       continue;
     }
-    if (tag % 8 !== BYTES) throw new RaftConfigError(`configuration change: field ${field} is of no type that is used`);
+    if (tag % 8 !== BYTES)
+      throw new RaftConfigError(`configuration change: field ${field} has an unsupported wire type`);
     const length = varint();
-    if (at + length > data.length) throw new RaftConfigError(`configuration change: field ${field} is cut short`);
+    if (at + length > data.length) throw new RaftConfigError(`configuration change: field ${field} is truncated`);
     yield { field, value: data.subarray(at, at + length) };
     at += length;
   }
 }
 
-function named<Name>(names: readonly Name[], value: number | Uint8Array, what: string): Name {
+function decodeEnum<Name>(names: readonly Name[], value: number | Uint8Array, label: string): Name {
   const name = typeof value === 'number' ? names[value] : undefined;
-  if (name === undefined) throw new RaftConfigError(`configuration change: ${what} ${value} is not known`);
+  if (name === undefined) throw new RaftConfigError(`configuration change: unknown ${label} ${value}`);
   return name;
 }
 
@@ -154,13 +168,16 @@ function decodeStep(data: Uint8Array, kindField: number, idField: number): ConfC
   let kind: ConfChangeKind = 'add-voter';
   let nodeId = 0;
   for (const { field, value } of fieldsOf(data)) {
-    if (field === kindField) kind = named(KINDS, value, 'kind');
+    if (field === kindField) kind = decodeEnum(KINDS, value, 'kind');
     if (field === idField) nodeId = numeric(value);
   }
   return { kind, nodeId };
 }
 
-/** What an entry's data says; `undefined` for a normal entry. Throws `RaftConfigError` for bytes that say nothing. */
+/**
+ * Decodes the configuration change in an entry, ignoring unknown fields. Returns `undefined` for a normal entry. Throws
+ * `RaftConfigError` if the data is malformed.
+ */
 export function decodeConfChange(entry: {
   readonly type: EntryType;
   readonly data: Uint8Array;
@@ -174,7 +191,7 @@ export function decodeConfChange(entry: {
   let transition: Transition = 'auto';
   const changes: ConfChangeStep[] = [];
   for (const { field, value } of fieldsOf(entry.data)) {
-    if (field === 1) transition = named(TRANSITIONS, value, 'transition');
+    if (field === 1) transition = decodeEnum(TRANSITIONS, value, 'transition');
     if (field === 2) changes.push(decodeStep(binary(value), 1, 2));
     if (field === 3) context = binary(value);
   }

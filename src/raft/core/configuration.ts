@@ -1,34 +1,32 @@
-/**
- * Who is in the cluster, and as what. A value: a change makes another one (`membership-change.ts`).
- */
+/** The cluster configuration: an immutable set of voters and learners. `tracker.ts` computes configuration changes. */
 import type { ConfState, NodeId } from '../types.ts';
 import { RaftConfigError } from './errors.ts';
-import type { VoterHalves, Voters } from './quorum.ts';
+import type { JointVoters, Voters } from './quorum.ts';
 
-export interface Configuration extends VoterHalves {
+export interface Configuration extends JointVoters {
   readonly learners: ReadonlySet<NodeId>;
-  /** Voters of the outgoing half that will be learners; they still vote there until the joint configuration is left. */
+  /** Outgoing voters that become learners when the joint configuration ends. These nodes vote until then. */
   readonly learnersNext: ReadonlySet<NodeId>;
   readonly autoLeave: boolean;
 }
 
-const NOBODY: ReadonlySet<NodeId> = new Set();
+const NO_NODES: ReadonlySet<NodeId> = new Set();
 
 export const EMPTY_CONFIGURATION: Configuration = {
-  voters: NOBODY,
-  outgoing: NOBODY,
-  learners: NOBODY,
-  learnersNext: NOBODY,
+  voters: NO_NODES,
+  outgoing: NO_NODES,
+  learners: NO_NODES,
+  learnersNext: NO_NODES,
   autoLeave: false,
 };
 
 export const sorted = (ids: Iterable<NodeId>): NodeId[] => [...ids].sort((a, b) => a - b);
 
-export const isJoint = (configuration: VoterHalves): boolean => configuration.outgoing.size > 0;
+export const isJoint = (configuration: JointVoters): boolean => configuration.outgoing.size > 0;
 
-export const isVoter = ({ voters, outgoing }: VoterHalves, id: NodeId): boolean => voters.has(id) || outgoing.has(id);
+export const isVoter = ({ voters, outgoing }: JointVoters, id: NodeId): boolean => voters.has(id) || outgoing.has(id);
 
-export const votersOf = ({ voters, outgoing }: VoterHalves): NodeId[] => sorted(new Set([...voters, ...outgoing]));
+export const votersOf = ({ voters, outgoing }: JointVoters): NodeId[] => sorted(new Set([...voters, ...outgoing]));
 
 export const membersOf = (configuration: Configuration): NodeId[] =>
   sorted(new Set([...configuration.voters, ...configuration.outgoing, ...configuration.learners]));
@@ -43,7 +41,7 @@ export function toConfState(configuration: Configuration): ConfState {
   };
 }
 
-/** Throws `RaftConfigError` for a state that no sequence of changes leads to. */
+/** Converts a stored `ConfState` to a configuration. Throws `RaftConfigError` if `state` is inconsistent. */
 export function fromConfState(state: ConfState): Configuration {
   const configuration = {
     voters: new Set(state.voters),
@@ -56,22 +54,22 @@ export function fromConfState(state: ConfState): Configuration {
   return configuration;
 }
 
-/** What holds of every configuration. */
+/** Throws `RaftConfigError` if the configuration violates an invariant. */
 export function checkConfiguration(configuration: Configuration): void {
   const { voters, outgoing, learners, learnersNext, autoLeave } = configuration;
-  const wrong = (text: string): never => {
+  const fail = (text: string): never => {
     throw new RaftConfigError(`${text}: ${describeConfiguration(configuration)}`);
   };
   for (const id of membersOf(configuration))
-    if (!Number.isSafeInteger(id) || id <= 0) wrong(`${id} is not the id of a node, a positive safe integer`);
-  if (voters.size === 0 && outgoing.size + learners.size > 0) wrong('a configuration has members but no voter');
-  for (const id of learners) if (voters.has(id) || outgoing.has(id)) wrong(`${id} is both learner and voter`);
+    if (!Number.isSafeInteger(id) || id <= 0) fail(`invalid node ID ${id} (must be a positive safe integer)`);
+  if (voters.size === 0 && outgoing.size + learners.size > 0) fail('the configuration has members but no voters');
+  for (const id of learners) if (voters.has(id) || outgoing.has(id)) fail(`node ${id} is both a learner and a voter`);
   for (const id of learnersNext) {
-    if (!outgoing.has(id)) wrong(`${id} is to become a learner but is no outgoing voter`);
-    if (voters.has(id)) wrong(`${id} is to become a learner but is an incoming voter`);
+    if (!outgoing.has(id)) fail(`node ${id} is in learnersNext but is not an outgoing voter`);
+    if (voters.has(id)) fail(`node ${id} is in learnersNext but is also an incoming voter`);
   }
   if (outgoing.size === 0 && (learnersNext.size > 0 || autoLeave))
-    wrong('a configuration that is not joint is to be left');
+    fail('learnersNext and autoLeave require a joint configuration');
 }
 
 const describeSet = (ids: Voters): string =>
@@ -79,7 +77,7 @@ const describeSet = (ids: Voters): string =>
     .map((id) => id.toString(16))
     .join(' ')})`;
 
-/** As operators of etcd know it: `voters=(1 2)&&(1 2 3) learners=(4) autoleave`, ids in hexadecimal. */
+/** Formats a configuration as etcd does, with hexadecimal IDs: `voters=(1 2)&&(1 2 3) learners=(4) autoleave`. */
 export function describeConfiguration(configuration: Configuration): string {
   const { voters, outgoing, learners, learnersNext, autoLeave } = configuration;
   const parts = [`voters=${describeSet(voters)}${outgoing.size > 0 ? `&&${describeSet(outgoing)}` : ''}`];

@@ -1,13 +1,14 @@
 /**
- * How much an entry counts where a limit is in bytes.
+ * Computes the sizes of log entries for the core's byte limits.
  *
- * Pages of committed entries and append messages count what an entry takes as a protobuf message of etcd's `raftpb`, so
- * that pages break where etcd's break. Flow control and the limit of uncommitted entries count the payload alone, so
- * that an empty entry (a new leader's, or the one that leaves a joint configuration) is never refused.
+ * The limits on append messages and on batches of committed entries count the encoded size of etcd's `raftpb.Entry`, so
+ * that batches split at the same entries as in etcd. `maxInflightBytes` and `maxUncommittedBytes` count only the
+ * payload, so an empty entry (the first entry of a term, or the entry that leaves a joint configuration) counts as zero
+ * bytes.
  */
 import type { Entry } from '../types.ts';
 
-/** Bytes of a base-128 varint. */
+/** Returns the encoded length of a protobuf varint. */
 export function varintBytes(value: number): number {
   let bytes = 1;
   for (let rest = value; rest >= 128; rest = Math.floor(rest / 128)) bytes++;
@@ -26,7 +27,10 @@ export const sumOfEntryBytes = (entries: readonly Entry[]): number =>
 export const sumOfPayloadBytes = (entries: readonly { readonly data: Uint8Array }[]): number =>
   entries.reduce((sum, { data }) => sum + data.length, 0);
 
-/** The longest prefix of at most `bytesMax`, but at least one entry, so that a huge one cannot block the log. */
+/**
+ * Returns the longest prefix of `entries` that fits in `bytesMax`. The first entry is always included, so that an
+ * oversized entry cannot block replication.
+ */
 export function prefixWithin(entries: readonly Entry[], bytesMax: number): readonly Entry[] {
   let bytes = 0;
   for (const [position, entry] of entries.entries()) {

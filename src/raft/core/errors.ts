@@ -1,18 +1,14 @@
-/**
- * What the core throws. Both mean that the process must not go on with this core.
- *
- * A proposal that is refused or a message from a stranger is no error but an outcome (`outcomes.ts`).
- */
+/** Errors thrown by the Raft core. Routine failures, such as a dropped proposal, are return values (`message.ts`). */
 
 /**
- * Something that Raft rules out has happened: durable state was lost, storage answered wrongly, or the host broke one
- * of its duties. Stop the process; state in memory and on disk may disagree.
+ * A violated Raft invariant: durable state was lost, storage returned inconsistent data, or the host broke its
+ * contract. The process must stop, because memory and disk may disagree.
  */
 export class RaftInvariantError extends Error {
   override readonly name = 'RaftInvariantError';
 }
 
-/** The options given to the core, or a configuration change that was committed, cannot be. */
+/** Invalid core options, or an invalid configuration or configuration change. */
 export class RaftConfigError extends Error {
   override readonly name = 'RaftConfigError';
 }

@@ -1,11 +1,8 @@
-/**
- * What followers and candidates do with a leader's messages. Paper, sections 5.2, 5.3 and 7.
- */
+/** Message handling in the follower and candidate roles (Raft paper, sections 5.2, 5.3 and 7). */
 import { NO_NODE, type Snapshot } from '../types.ts';
 import { campaign, countVote } from './election.ts';
 import { restoreConfiguration } from './membership.ts';
-import type { AppendMessage, HeartbeatMessage, PeerMessage, SnapshotMessage } from './message.ts';
-import type { StepOutcome } from './outcomes.ts';
+import type { AppendMessage, HeartbeatMessage, PeerMessage, SnapshotMessage, StepOutcome } from './message.ts';
 import type { Raft } from './raft.ts';
 
 type LeaderMessage = AppendMessage | HeartbeatMessage | SnapshotMessage;
@@ -17,7 +14,7 @@ export function stepFollower(raft: Raft, message: PeerMessage): StepOutcome {
     case 'snapshot':
       raft.electionElapsed = 0;
       raft.lead = message.from;
-      follow(raft, message);
+      handleLeaderMessage(raft, message);
       break;
     case 'propose':
       if (raft.lead === NO_NODE || !raft.config.forwardProposals) return 'dropped';
@@ -45,9 +42,9 @@ export function stepCandidate(raft: Raft, message: PeerMessage): StepOutcome {
     case 'append':
     case 'heartbeat':
     case 'snapshot':
-      // Somebody else has won this term.
+      // Another node won the election for this term.
       raft.becomeFollower(message.term, message.from);
-      follow(raft, message);
+      handleLeaderMessage(raft, message);
       break;
     case 'vote-response':
     case 'pre-vote-response':
@@ -59,7 +56,7 @@ export function stepCandidate(raft: Raft, message: PeerMessage): StepOutcome {
   return 'handled';
 }
 
-function follow(raft: Raft, message: LeaderMessage): void {
+function handleLeaderMessage(raft: Raft, message: LeaderMessage): void {
   if (message.type === 'append') onAppend(raft, message);
   else if (message.type === 'snapshot') onSnapshot(raft, message);
   else {
@@ -72,7 +69,8 @@ function onAppend(raft: Raft, message: AppendMessage): void {
   const { from, previous } = message;
   const { log } = raft;
   if (previous.index < log.committed) {
-    // Old: what is committed is the same on both sides, and need not be looked at.
+    // The message starts before this node's commit index. Committed entries are identical on both nodes, so tell the
+    // leader that the logs match up to the commit index.
     raft.send(from, { type: 'append-response', index: log.committed });
     return;
   }
@@ -81,27 +79,34 @@ function onAppend(raft: Raft, message: AppendMessage): void {
     raft.send(from, { type: 'append-response', index: last });
     return;
   }
-  // The leader's log had `previous.term` there, and no higher term before: nothing of a higher term here can match.
-  const refused = log.lastNotOver(Math.min(previous.index, log.lastIndex()), previous.term);
-  raft.send(from, { type: 'append-response', index: previous.index, refused });
+  // Reject the append, and tell the leader the last local entry that could match the leader's log. The leader's entries
+  // up to `previous` have terms of at most `previous.term`, so skip local entries with a higher term.
+  const rejected = log.findConflictByTerm(Math.min(previous.index, log.lastIndex()), previous.term);
+  raft.send(from, { type: 'append-response', index: previous.index, rejected });
 }
 
 function onSnapshot(raft: Raft, { from, snapshot }: SnapshotMessage): void {
   const restored = restore(raft, snapshot);
-  raft.say('info', () => `${restored ? 'restores' : 'has no use for'} the snapshot at ${snapshot.metadata.index}`);
+  raft.logEvent('info', () => `${restored ? 'restored' : 'ignored'} the snapshot at index ${snapshot.metadata.index}`);
   raft.send(from, { type: 'append-response', index: restored ? raft.log.lastIndex() : raft.log.committed });
 }
 
-/** False if there is nothing to restore: all of it is here, or it is not for this node. */
+/**
+ * Replaces the log with a snapshot. Returns false, and keeps the log, if the snapshot's last entry is already committed
+ * or present on this node, or if the snapshot's configuration does not include this node.
+ */
 function restore(raft: Raft, snapshot: Snapshot): boolean {
   const { index, term, confState } = snapshot.metadata;
   if (index <= raft.log.committed) return false;
   if (![...confState.voters, ...confState.learners, ...confState.votersOutgoing].includes(raft.id)) {
-    raft.say('warn', () => `got a snapshot at ${index} of a cluster of which it is no member`);
+    raft.logEvent(
+      'warn',
+      () => `cannot restore the snapshot at index ${index}: its member list does not include this node`,
+    );
     return false;
   }
   if (raft.log.matches({ term, index })) {
-    // The log has all of that; it only did not know that it is committed.
+    // The log already contains the snapshot's entries, so only the commit index needs to advance.
     raft.log.commitTo(index);
     return false;
   }

@@ -1,17 +1,21 @@
-/**
- * What a leader does with proposals and answers. Paper, sections 5.3 and 5.4; thesis 3.10 and 4.
- */
+/** Proposal and response handling in the leader role (Raft paper, sections 5.3 and 5.4; thesis, 3.10 and chapter 4). */
 import { type LogIndex, NO_NODE, type NodeId } from '../types.ts';
 import { decodeConfChange, pathOf, stepsOf } from './conf-change.ts';
 import { isJoint } from './configuration.ts';
 import { RaftConfigError } from './errors.ts';
-import { whyImpossible } from './membership.ts';
-import type { AppendResponse, HeartbeatResponse, PeerMessage, ProposedEntry } from './message.ts';
-import type { ProposalOutcome, StepOutcome } from './outcomes.ts';
+import { validateChange } from './membership.ts';
+import type {
+  AppendResponse,
+  HeartbeatResponse,
+  PeerMessage,
+  ProposalOutcome,
+  ProposedEntry,
+  StepOutcome,
+} from './message.ts';
 import type { Progress } from './progress.ts';
 import type { Raft } from './raft.ts';
 import { confirmReads, readAsLeader, startDeferredReads } from './reads.ts';
-import { broadcastAppend, sendAppend, sendRest } from './replication.ts';
+import { broadcastAppend, sendAppend, sendPendingEntries } from './replication.ts';
 
 export function stepLeader(raft: Raft, message: PeerMessage): StepOutcome {
   switch (message.type) {
@@ -37,40 +41,48 @@ export function proposeAsLeader(raft: Raft, entries: readonly ProposedEntry[]): 
   if (!raft.tracker.progress.has(raft.id)) return { status: 'dropped', reason: 'not-a-member' };
   if (raft.transferee !== NO_NODE) return { status: 'dropped', reason: 'transferring' };
   const first = raft.log.lastIndex() + 1;
-  let refusedChange: string | undefined;
+  let changeRejection: string | undefined;
   const accepted = entries.map((entry, i) => {
-    const wrong = whyNotNow(raft, entry);
-    if (wrong === undefined) {
+    const rejection = changeRejectionReason(raft, entry);
+    if (rejection === undefined) {
       if (entry.type !== 'normal') raft.pendingConfIndex = first + i;
       return entry;
     }
-    refusedChange = wrong;
-    raft.say('info', () => `turns a configuration change into an empty entry: ${wrong}`);
+    changeRejection = rejection;
+    raft.logEvent('info', () => `replaced a rejected configuration change with an empty entry: ${rejection}`);
     return { type: 'normal', data: new Uint8Array(0) } as const;
   });
   if (!raft.append(accepted)) return { status: 'dropped', reason: 'too-much-uncommitted' };
   broadcastAppend(raft);
-  if (entries.length > raft.config.maxMessageEntries) sendRest(raft);
+  if (entries.length > raft.config.maxMessageEntries) sendPendingEntries(raft);
   const appended = { status: 'appended', term: raft.term, index: raft.log.lastIndex() } as const;
-  return refusedChange === undefined ? appended : { ...appended, refusedChange };
+  return changeRejection === undefined ? appended : { ...appended, changeRejection };
 }
 
-/** Thesis 4.1: one change at a time, and only from where it leads somewhere. `undefined` if it may be proposed. */
-function whyNotNow(raft: Raft, entry: ProposedEntry): string | undefined {
-  const change = readable(entry);
+/**
+ * Returns the reason to reject a configuration change, or `undefined` if the entry may be appended. A change must be
+ * valid, and only one change may be in progress (thesis, section 4.1).
+ */
+function changeRejectionReason(raft: Raft, entry: ProposedEntry): string | undefined {
+  const change = tryDecodeChange(entry);
   if (typeof change === 'string') return change;
   if (change === undefined || raft.config.disableConfChangeValidation) return undefined;
   const joint = isJoint(raft.tracker.configuration);
   if (raft.pendingConfIndex > raft.log.applied)
-    return `entry ${raft.pendingConfIndex} may be one, and ${raft.log.applied} is applied`;
-  if (joint && pathOf(change) !== 'leave-joint') return 'the joint configuration must be left first';
+    return `an earlier configuration change may still be pending: the leader must first apply entry ${raft.pendingConfIndex} (applied index ${raft.log.applied})`;
+  if (joint && pathOf(change) !== 'leave-joint')
+    return 'an earlier membership change is unfinished: the cluster is still in a joint configuration';
   if (!joint && stepsOf(change).length === 0) return 'there is no joint configuration to leave';
-  // Nothing else is on its way, so this is the configuration in which it will be applied.
-  return whyImpossible(raft, change);
+  // Validating against the current configuration is sufficient, because no earlier change is still waiting to be
+  // applied.
+  return validateChange(raft, change);
 }
 
-/** A change, none, or why its bytes say nothing: those must not get into the log, for no node could apply them. */
-function readable(entry: ProposedEntry): ReturnType<typeof decodeConfChange> | string {
+/**
+ * Decodes a configuration change, or returns the error message if the change is malformed. No node could apply a
+ * malformed change, so the leader must not append it.
+ */
+function tryDecodeChange(entry: ProposedEntry): ReturnType<typeof decodeConfChange> | string {
   try {
     return decodeConfChange(entry);
   } catch (error) {
@@ -79,35 +91,37 @@ function readable(entry: ProposedEntry): ReturnType<typeof decodeConfChange> | s
   }
 }
 
-// Answers.
+// Responses.
 
 function onAppendResponse(raft: Raft, message: AppendResponse, progress: Progress): void {
   progress.recentActive = true;
-  if (message.refused !== undefined) onRefusal(raft, message, progress);
+  if (message.rejected !== undefined) onRejection(raft, message, progress);
   else onAcknowledgement(raft, message, progress);
 }
 
 /**
- * The logs part before `index`. With the follower's hint, and this log's own terms, whole terms are skipped rather than
- * entries (paper, end of 5.3).
+ * Handles a rejected append. The rejection names the follower's last entry that could match. The leader uses that
+ * entry's term and index to skip whole terms, instead of single entries, while searching backwards for the point where
+ * the logs agree (Raft paper, end of section 5.3).
  */
-function onRefusal(raft: Raft, { from, index, refused }: AppendResponse, progress: Progress): void {
-  if (refused === undefined) return;
-  const hint = refused.term > 0 ? raft.log.lastNotOver(refused.index, refused.term).index : refused.index;
-  if (!progress.refuse(index, hint)) return;
+function onRejection(raft: Raft, { from, index, rejected }: AppendResponse, progress: Progress): void {
+  if (rejected === undefined) return;
+  const hint = rejected.term > 0 ? raft.log.findConflictByTerm(rejected.index, rejected.term).index : rejected.index;
+  if (!progress.reject(index, hint)) return;
   if (progress.state === 'replicate') progress.becomeProbe();
   sendAppend(raft, from, 'even-if-empty');
 }
 
 function onAcknowledgement(raft: Raft, { from, index }: AppendResponse, progress: Progress): void {
-  const news = progress.acknowledge(index);
-  if (!news && !(progress.match === index && progress.state === 'probe')) return;
+  const advanced = progress.acknowledge(index);
+  if (!advanced && !(progress.match === index && progress.state === 'probe')) return;
   if (progress.state === 'probe') {
     progress.becomeReplicate();
   } else if (progress.state === 'replicate') {
     progress.inflights.freeUpTo(index);
   } else if (progress.match + 1 >= raft.log.firstIndex()) {
-    // It may never have needed the snapshot, or got another; it is enough that this log goes on from where it is.
+    // The leader's log still has the next entry that the follower needs, so resume sending entries without waiting for
+    // the result of the snapshot transfer.
     progress.becomeProbe();
     progress.becomeReplicate();
   }
@@ -115,39 +129,40 @@ function onAcknowledgement(raft: Raft, { from, index }: AppendResponse, progress
   const before = raft.log.committed;
   if (raft.tryCommit()) {
     startDeferredReads(raft);
-    if (!maySayCommitLater(raft, before)) broadcastAppend(raft);
-  } else if (from !== raft.id && progress.wantsCommit(raft.log.committed) && !raft.config.holdCommits) {
+    if (!canDeferCommit(raft, before)) broadcastAppend(raft);
+  } else if (from !== raft.id && progress.needsCommit(raft.log.committed) && !raft.config.holdCommits) {
     sendAppend(raft, from, 'even-if-empty');
   }
   if (from === raft.id) return;
-  // The window may have opened for several messages.
+  // The acknowledgement may have freed room for several messages in the in-flight window.
   while (sendAppend(raft, from, 'only-entries')) {}
   if (from === raft.transferee && progress.match === raft.log.lastIndex()) raft.send(from, { type: 'timeout-now' });
 }
 
 /**
- * Not where a configuration change was committed: a member that it removes is none any more as soon as it is applied
- * here, and would never hear of it.
+ * Checks whether the leader may defer broadcasting its new commit index. The broadcast is never deferred if a
+ * configuration change has just committed: after applying a removal, the leader stops sending to the removed member,
+ * which would then never learn that it was removed.
  */
-function maySayCommitLater(raft: Raft, before: LogIndex): boolean {
+function canDeferCommit(raft: Raft, before: LogIndex): boolean {
   const { pendingConfIndex, config, log } = raft;
   return config.holdCommits && !(before < pendingConfIndex && pendingConfIndex <= log.committed);
 }
 
 function onHeartbeatResponse(raft: Raft, message: HeartbeatResponse, progress: Progress): void {
   progress.recentActive = true;
-  // A probe or an answer to one may be lost; once in a heartbeat it is tried again.
+  // Resume appends on each heartbeat response, because the last append or its response may have been lost.
   progress.paused = false;
   if (progress.match < raft.log.lastIndex() || progress.state === 'probe')
     sendAppend(raft, message.from, 'even-if-empty');
   confirmReads(raft, message);
 }
 
-// Reports of the host.
+// Reports from the host about unreachable peers and snapshot transfers.
 
 export function onUnreachable({ tracker }: Raft, id: NodeId): void {
   const progress = tracker.progress.get(id);
-  // What was sent without waiting is probably lost.
+  // The pipelined appends were probably lost, so stop pipelining and probe from the last acknowledged entry.
   if (progress?.state === 'replicate') progress.becomeProbe();
 }
 
@@ -156,20 +171,20 @@ export function onSnapshotReport({ tracker }: Raft, id: NodeId, arrived: boolean
   if (progress?.state !== 'snapshot') return;
   if (!arrived) progress.pendingSnapshot = 0;
   progress.becomeProbe();
-  // Arrived: wait for its answer. Not: wait a heartbeat before trying again.
+  // Pause appends until the follower acknowledges the snapshot or responds to a heartbeat.
   progress.paused = true;
 }
 
-// Transfer.
+// Leadership transfer.
 
 export function transferTo(raft: Raft, id: NodeId): void {
   const progress = raft.tracker.progress.get(id);
   if (progress === undefined || progress.isLearner || raft.transferee === id) return;
-  // Another is meant now: what was begun is over, also when this leader itself is meant.
+  // A new target cancels the transfer in progress, even if the target is the leader itself.
   raft.transferee = NO_NODE;
   if (id === raft.id) return;
-  raft.say('info', () => `hands leadership to ${id}`);
-  // It has one election timeout.
+  raft.logEvent('info', () => `transferring leadership to ${id}`);
+  // Restart the election timer. The leader abandons the transfer when this timer expires.
   raft.electionElapsed = 0;
   raft.transferee = id;
   if (progress.match === raft.log.lastIndex()) raft.send(id, { type: 'timeout-now' });

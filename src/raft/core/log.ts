@@ -1,28 +1,31 @@
 /**
- * The log as the protocol sees it: the durable part, and behind it the tail that is not durable yet.
+ * The Raft log: durable entries in storage, followed by "unstable" entries in memory that are not yet durable.
  *
- * Always `applied <= applying <= committed <= lastIndex`. Committed entries are handed to the state machine in pages of
- * at most `bytesMax`, and with asynchronous application no further page goes out while that much is being applied.
+ * The host receives committed entries in size-limited batches, called pages. `applying` is the last index that the host
+ * has received, and `applied <= applying <= committed <= lastIndex` always holds. The host receives no further page
+ * while `applyingBytesMax` bytes are being applied.
  *
- * One surprise: with asynchronous writes an entry is handed out for application only once it is durable here, even
- * though a quorum has it; a node that applied what its own disk does not hold could restart behind its own state.
+ * With asynchronous writes, a committed entry is applied only after it is durable on this node. Otherwise, the state
+ * machine could be ahead of the log after a restart.
  */
 import type { Entry, LogIndex, Snapshot, Term } from '../types.ts';
 import { prefixWithin, sumOfEntryBytes } from './entry-size.ts';
 import { invariant } from './errors.ts';
-import type { CoreLogger } from './logger.ts';
 import type { AppendMessage, EntryId } from './message.ts';
+import type { CoreLogger } from './options.ts';
 import type { StorageView } from './storage-view.ts';
-import { UnstableTail } from './unstable.ts';
 
 export class RaftLog {
   readonly #storage: StorageView;
   readonly #unstable: UnstableTail;
   readonly #logger: CoreLogger;
-  /** Of committed entries in the hands of the state machine. */
+  /** Maximum total size of the committed entries that are being applied. */
   readonly #applyingBytesMax: number;
   #applyingBytes = 0;
-  /** The state machine has its fill, or got only a part of what there was: the rest waits for an acknowledgement. */
+  /**
+   * True while the byte limit prevents passing more committed entries to the host. The flag is recomputed whenever the
+   * host receives a page or reports applied entries.
+   */
   #applyingPaused = false;
   #committed: LogIndex;
   #applying: LogIndex;
@@ -64,7 +67,7 @@ export class RaftLog {
     return this.#unstable.lastIndex ?? this.#storage.lastIndex();
   }
 
-  /** `undefined` before the log (compacted) and behind it. */
+  /** Returns the term of the entry at `index`, or `undefined` if `index` is outside [firstIndex() - 1, lastIndex()]. */
   term(index: LogIndex): Term | undefined {
     if (index > this.lastIndex() || index + 1 < this.firstIndex()) return undefined;
     return this.#unstable.term(index) ?? this.#storage.term(index);
@@ -73,7 +76,7 @@ export class RaftLog {
   last(): EntryId {
     const index = this.lastIndex();
     const term = this.term(index);
-    invariant(term !== undefined, () => `storage does not know the term of its last entry, ${index}`);
+    invariant(term !== undefined, () => `storage has no term for its last entry, at index ${index}`);
     return { term, index };
   }
 
@@ -81,26 +84,32 @@ export class RaftLog {
     return this.term(id.index) === id.term;
   }
 
-  /** Paper, 5.4.1: a candidate with this last entry misses nothing that is here. */
+  /** Checks whether a candidate's log is at least as up to date as this log (Raft paper, section 5.4.1). */
   isUpToDate(candidate: EntryId): boolean {
     const last = this.last();
     return candidate.term === last.term ? candidate.index >= last.index : candidate.term > last.term;
   }
 
-  /** Entries from `lo` on, at least one if there is any; `undefined` if `lo` is compacted. */
+  /**
+   * Returns the entries from index `lo` onward, limited to `bytesMax` and `countMax`, or `undefined` if `lo` is
+   * compacted. The first entry is returned even if it exceeds `bytesMax`.
+   */
   entriesFrom(lo: LogIndex, bytesMax: number, countMax: number): readonly Entry[] | undefined {
     const end = Math.min(this.lastIndex() + 1, lo + countMax);
     return lo > this.lastIndex() ? [] : this.slice(lo, end, bytesMax);
   }
 
-  /** Whether reading from `lo` on waits for nothing. */
-  isAtHand(lo: LogIndex): boolean {
-    return lo >= this.#unstable.offset || this.#storage.isAtHand?.(lo) !== false;
+  /** Checks whether entries from `lo` can be read without disk I/O. */
+  isLoaded(lo: LogIndex): boolean {
+    return lo >= this.#unstable.offset || this.#storage.isLoaded?.(lo) !== false;
   }
 
-  /** Entries `lo` to `hi - 1` as far as `bytesMax` goes; `undefined` if `lo` is compacted. */
+  /** Returns the entries in [lo, hi), limited to `bytesMax`, or `undefined` if `lo` is compacted. */
   slice(lo: LogIndex, hi: LogIndex, bytesMax: number): readonly Entry[] | undefined {
-    invariant(lo <= hi && hi <= this.lastIndex() + 1, () => `no entries [${lo}, ${hi}) up to ${this.lastIndex()}`);
+    invariant(
+      lo <= hi && hi <= this.lastIndex() + 1,
+      () => `range [${lo}, ${hi}) is out of bounds (last index ${this.lastIndex()})`,
+    );
     if (lo < this.firstIndex()) return undefined;
     if (lo === hi) return [];
     const { offset } = this.#unstable;
@@ -109,28 +118,31 @@ export class RaftLog {
     const durableEnd = Math.min(hi, offset);
     const durable = this.#storage.entries(lo, durableEnd, bytesMax);
     if (durable === undefined) return undefined;
-    invariant(durable.length > 0, () => `storage gives no entry at ${lo}, though it has some up to ${durableEnd - 1}`);
+    invariant(durable.length > 0, () => `storage returned no entries for the durable range [${lo}, ${durableEnd})`);
     const bytes = sumOfEntryBytes(durable);
     if (hi <= offset || durable.length < durableEnd - lo || bytes >= bytesMax) return durable;
     const tail = prefixWithin(this.#unstable.slice(offset, hi), bytesMax - bytes);
-    // The first of a page may be too large for it, the first of a continuation may not.
+    // `prefixWithin` always keeps the first entry, even an entry that is too large. Drop such an entry here, because
+    // only the first entry of the whole result may exceed the limit.
     return tail.length === 1 && bytes + sumOfEntryBytes(tail) > bytesMax ? durable : [...durable, ...tail];
   }
 
-  /** A new leader's and a client's entries, at the end of the log. */
+  /** Appends entries, replacing any uncommitted entries from the first new index onward. */
   append(entries: readonly Entry[]): void {
     const [first] = entries;
     invariant(
       first === undefined || first.index > this.#committed,
-      () => `entry ${first?.index} would replace one of ${this.#committed} committed`,
+      () => `entry ${first?.index} would replace a committed entry (commit index ${this.#committed})`,
     );
     this.#unstable.replaceFrom(entries);
   }
 
   /**
-   * Paper, Figure 2, AppendEntries 2 to 5. The last entry that is now the same as the leader's, or `undefined` if
-   * `previous` is not here. What is here already is left alone, so that a message that comes late cuts nothing off; and
-   * nothing counts as committed that this message does not vouch for.
+   * Implements steps 2 to 5 of AppendEntries (Raft paper, Figure 2). Returns the last index known to match the leader's
+   * log, or `undefined` if `previous` does not match.
+   *
+   * Matching entries are preserved, so a delayed message cannot truncate the log. The commit index advances no further
+   * than the last entry of the message.
    */
   tryAppend({ previous, entries, commit }: AppendMessage): LogIndex | undefined {
     if (!this.matches(previous)) return undefined;
@@ -142,10 +154,10 @@ export class RaftLog {
   }
 
   /**
-   * The last entry at `index` or before whose term is not over `term`: nothing between could match a log whose terms
-   * end with `term` there. Term 0 where this log does not reach back.
+   * Finds the last entry at or before `index` whose term is at most `term`. That entry is the latest point at which a
+   * conflicting log could match. The result has term 0 if the search reaches the compacted part of the log.
    */
-  lastNotOver(index: LogIndex, term: Term): EntryId {
+  findConflictByTerm(index: LogIndex, term: Term): EntryId {
     for (let at = index; at > 0; at--) {
       const own = this.term(at);
       if (own === undefined) return { term: 0, index: at };
@@ -158,56 +170,57 @@ export class RaftLog {
     if (index <= this.#committed) return;
     invariant(
       index <= this.lastIndex(),
-      () =>
-        `entry ${index} is committed but the log ends at ${this.lastIndex()}: entries that were acknowledged are lost`,
+      () => `entry ${index} is committed but the log ends at ${this.lastIndex()}: acknowledged entries were lost`,
     );
     this.#committed = index;
   }
 
-  /** Paper, 5.4.2: by counting, a leader commits only entries of its own term. */
+  /** Commits up to `id.index` only if that entry has the leader's term, `id.term` (Raft paper, section 5.4.2). */
   tryCommit(id: EntryId): boolean {
     if (id.index <= this.#committed || !this.matches(id)) return false;
     this.commitTo(id.index);
     return true;
   }
 
-  // Application.
+  // Applying committed entries.
 
-  get hasSnapshotUnderway(): boolean {
+  get hasPendingSnapshot(): boolean {
     return this.#unstable.snapshot !== undefined;
   }
 
-  /** Up to where entries may be applied now. */
-  #appliableTo(allowUnstable: boolean): LogIndex {
+  /** Returns the highest index that may be applied now. */
+  #maxApplicableIndex(allowUnstable: boolean): LogIndex {
     return allowUnstable ? this.#committed : Math.min(this.#committed, this.#unstable.offset - 1);
   }
 
   hasCommittedPage(allowUnstable: boolean): boolean {
-    return !this.#applyingPaused && !this.hasSnapshotUnderway && this.#applying < this.#appliableTo(allowUnstable);
+    return (
+      !this.#applyingPaused && !this.hasPendingSnapshot && this.#applying < this.#maxApplicableIndex(allowUnstable)
+    );
   }
 
   committedPage(allowUnstable: boolean): readonly Entry[] {
     if (!this.hasCommittedPage(allowUnstable)) return [];
-    const hi = this.#appliableTo(allowUnstable) + 1;
+    const hi = this.#maxApplicableIndex(allowUnstable) + 1;
     const page = this.slice(this.#applying + 1, hi, this.#applyingBytesMax - this.#applyingBytes);
     invariant(page !== undefined, () => `entry ${this.#applying + 1} was compacted before it was applied`);
     return page;
   }
 
-  /** The page was handed out. */
+  /** Records that the host has received a page of committed entries to apply. */
   applyingPage(page: readonly Entry[], allowUnstable: boolean): void {
     const last = page.at(-1);
     if (last === undefined) return;
     this.#applying = last.index;
     this.#applyingBytes += sumOfEntryBytes(page);
     this.#applyingPaused =
-      this.#applyingBytes >= this.#applyingBytesMax || last.index < this.#appliableTo(allowUnstable);
+      this.#applyingBytes >= this.#applyingBytesMax || last.index < this.#maxApplicableIndex(allowUnstable);
   }
 
   appliedTo(index: LogIndex, bytes: number): void {
     invariant(
       this.#applied <= index && index <= this.#committed,
-      () => `entry ${index} applied, after ${this.#applied} and with ${this.#committed} committed`,
+      () => `applied index ${index} is outside the range [applied ${this.#applied}, committed ${this.#committed}]`,
     );
     this.#applied = index;
     this.#applying = Math.max(this.#applying, index);
@@ -219,7 +232,7 @@ export class RaftLog {
 
   stableTo(id: EntryId): void {
     if (!this.#unstable.stableTo(id))
-      this.#logger('info', () => `write up to entry ${id.term}/${id.index} is not what stands there now; ignored`);
+      this.#logger('info', () => `ignored a stale write acknowledgement for entry ${id.index} of term ${id.term}`);
   }
 
   snapshotStableTo(index: LogIndex): void {
@@ -233,5 +246,121 @@ export class RaftLog {
   restore(snapshot: Snapshot): void {
     this.#committed = snapshot.metadata.index;
     this.#unstable.restore(snapshot);
+  }
+}
+
+/**
+ * The part of the log that is not yet known to be durable: an optional snapshot, and the entries from `offset` onward.
+ *
+ * An entry is first pending, then in progress (included in a `Ready`), and finally stable (durable, and removed from
+ * this tail). A new leader may overwrite an entry while the entry is being written. A write acknowledgement therefore
+ * counts only if the log still has an entry with the acknowledged term and index. `step.ts` also ignores
+ * acknowledgements from earlier terms.
+ */
+export class UnstableTail {
+  #offset: LogIndex;
+  #entries: Entry[] = [];
+  #snapshot: Snapshot | undefined;
+  /** First index that has not been included in a `Ready`. */
+  #pending: LogIndex;
+  #snapshotInProgress = false;
+
+  constructor(offset: LogIndex) {
+    this.#offset = offset;
+    this.#pending = offset;
+  }
+
+  /** Index of the first unstable entry. Earlier entries are durable or covered by `snapshot`. */
+  get offset(): LogIndex {
+    return this.#offset;
+  }
+
+  get snapshot(): Snapshot | undefined {
+    return this.#snapshot;
+  }
+
+  get isEmpty(): boolean {
+    return this.#entries.length === 0;
+  }
+
+  /** Index of the last entry. Without entries, this is the snapshot's index, or `undefined` if there is no snapshot. */
+  get lastIndex(): LogIndex | undefined {
+    return this.isEmpty ? this.#snapshot?.metadata.index : this.#end - 1;
+  }
+
+  get #end(): LogIndex {
+    return this.#offset + this.#entries.length;
+  }
+
+  term(index: LogIndex): Term | undefined {
+    if (this.#snapshot?.metadata.index === index) return this.#snapshot.metadata.term;
+    return this.#entries[index - this.#offset]?.term;
+  }
+
+  slice(lo: LogIndex, hi: LogIndex): readonly Entry[] {
+    invariant(
+      this.#offset <= lo && lo <= hi && hi <= this.#end,
+      () => `range [${lo}, ${hi}) is out of bounds for the log entries that are not yet durable`,
+    );
+    return this.#entries.slice(lo - this.#offset, hi - this.#offset);
+  }
+
+  get hasPendingEntries(): boolean {
+    return this.#pending < this.#end;
+  }
+
+  pendingEntries(): readonly Entry[] {
+    return this.slice(this.#pending, this.#end);
+  }
+
+  pendingSnapshot(): Snapshot | undefined {
+    return this.#snapshotInProgress ? undefined : this.#snapshot;
+  }
+
+  markInProgress(): void {
+    this.#pending = this.#end;
+    this.#snapshotInProgress = this.#snapshot !== undefined;
+  }
+
+  /** Marks entries up to `id` as durable. Returns false if the tail does not contain that entry. */
+  stableTo(id: EntryId): boolean {
+    if (id.index < this.#offset || this.#entries[id.index - this.#offset]?.term !== id.term) return false;
+    this.#entries = this.#entries.slice(id.index + 1 - this.#offset);
+    this.#offset = id.index + 1;
+    this.#pending = Math.max(this.#pending, this.#offset);
+    return true;
+  }
+
+  snapshotStableTo(index: LogIndex): void {
+    if (this.#snapshot?.metadata.index !== index) return;
+    this.#snapshot = undefined;
+    this.#snapshotInProgress = false;
+  }
+
+  /** Replaces all entries with a snapshot. */
+  restore(snapshot: Snapshot): void {
+    this.#snapshot = snapshot;
+    this.#snapshotInProgress = false;
+    this.#entries = [];
+    this.#offset = snapshot.metadata.index + 1;
+    this.#pending = this.#offset;
+  }
+
+  /** Replaces the tail from the index of the first new entry onward. The next `Ready` includes the new entries. */
+  replaceFrom(entries: readonly Entry[]): void {
+    const [first] = entries;
+    if (first === undefined) return;
+    invariant(
+      first.index <= this.#end,
+      () => `entry ${first.index} leaves a gap in the log after entry ${this.#end - 1}`,
+    );
+    if (first.index === this.#end) {
+      // Appending in place is safe because `slice` returns copies.
+      for (const entry of entries) this.#entries.push(entry);
+      return;
+    }
+    this.#entries = [...this.#entries.slice(0, Math.max(first.index - this.#offset, 0)), ...entries];
+    this.#offset = Math.min(this.#offset, first.index);
+    this.#pending = Math.min(this.#pending, first.index);
   }
 }

@@ -1,10 +1,11 @@
-/**
- * What a node does when its configuration changes: on a committed change, and on a snapshot. Thesis, chapter 4.
- */
+/** Switches a node to a new configuration from a committed change or a snapshot (Raft thesis, chapter 4). */
 import { type ConfState, type LogIndex, NO_NODE } from '../types.ts';
 import { type ConfChange, pathOf, stepsOf } from './conf-change.ts';
 import { describeConfiguration, isVoter, toConfState } from './configuration.ts';
 import { RaftConfigError } from './errors.ts';
+import type { Raft } from './raft.ts';
+import { completeConfirmedReads } from './reads.ts';
+import { broadcastAppend, peersOf, sendAppend } from './replication.ts';
 import {
   type ChangeContext,
   enterJoint,
@@ -12,10 +13,7 @@ import {
   type Membership,
   restoreMembership,
   simpleChange,
-} from './membership-change.ts';
-import type { Raft } from './raft.ts';
-import { confirmReadsAnew } from './reads.ts';
-import { broadcastAppend, peersOf, sendAppend } from './replication.ts';
+} from './tracker.ts';
 
 const contextOf = ({ tracker, log }: Raft): ChangeContext => ({
   maxInflightMessages: tracker.limits.maxInflightMessages,
@@ -23,7 +21,7 @@ const contextOf = ({ tracker, log }: Raft): ChangeContext => ({
   lastIndex: log.lastIndex(),
 });
 
-function changed(raft: Raft, change: ConfChange): Membership {
+function computeChange(raft: Raft, change: ConfChange): Membership {
   const path = pathOf(change);
   const context = contextOf(raft);
   if (path === 'leave-joint') return leaveJoint(raft.tracker, context);
@@ -31,10 +29,13 @@ function changed(raft: Raft, change: ConfChange): Membership {
   return enterJoint(raft.tracker, path === 'enter-joint-auto-leave', stepsOf(change), context);
 }
 
-/** Why this change cannot be made to the configuration as it is; committed, it would stop every node. */
-export function whyImpossible(raft: Raft, change: ConfChange): string | undefined {
+/**
+ * Returns the reason why a change is invalid for the current configuration, or `undefined` if the change is valid. An
+ * invalid change must not be committed, because applying it would stop every node.
+ */
+export function validateChange(raft: Raft, change: ConfChange): string | undefined {
   try {
-    changed(raft, change);
+    computeChange(raft, change);
     return undefined;
   } catch (error) {
     if (error instanceof RaftConfigError) return error.message;
@@ -42,10 +43,13 @@ export function whyImpossible(raft: Raft, change: ConfChange): string | undefine
   }
 }
 
-/** Throws `RaftConfigError` for a change that cannot be; all nodes then throw alike. */
+/**
+ * Applies a committed change, unless a restored snapshot already covers the change's log `index`. Throws
+ * `RaftConfigError` if the change is invalid.
+ */
 export function applyConfChange(raft: Raft, change: ConfChange, index: LogIndex | undefined): ConfState {
   if (index !== undefined && index <= raft.restoredIndex) return toConfState(raft.tracker.configuration);
-  return switchTo(raft, changed(raft, change));
+  return switchTo(raft, computeChange(raft, change));
 }
 
 export function restoreConfiguration(raft: Raft, state: ConfState): void {
@@ -56,18 +60,20 @@ function switchTo(raft: Raft, membership: Membership): ConfState {
   const { tracker } = raft;
   tracker.switchTo(membership);
   const { configuration } = tracker;
-  raft.say('info', () => `configuration ${describeConfiguration(configuration)}`);
+  raft.logEvent('info', () => `switched to configuration ${describeConfiguration(configuration)}`);
   const state = toConfState(configuration);
   if (raft.role !== 'leader') return state;
   if (tracker.progress.get(raft.id)?.isLearner !== false) {
-    // Not a voter any more. Without stepping down it goes on leading a cluster that it is no part of (thesis 4.2.2).
+    // The new configuration removes the leader or makes it a learner. The leader steps down only if `stepDownOnRemoval`
+    // is set (thesis, section 4.2.2).
     if (raft.config.stepDownOnRemoval) raft.becomeFollower(raft.term, NO_NODE);
     return state;
   }
-  // A smaller quorum may have what the larger had not; and newcomers want to hear something.
+  // The new quorum may allow more entries to commit; if so, broadcast the commit index. Otherwise, send any pending
+  // entries, so that new members need not wait for a heartbeat.
   if (raft.tryCommit()) broadcastAppend(raft);
   else for (const [id] of peersOf(raft)) sendAppend(raft, id, 'only-entries');
   if (!isVoter(configuration, raft.transferee)) raft.transferee = NO_NODE;
-  confirmReadsAnew(raft);
+  completeConfirmedReads(raft);
   return state;
 }

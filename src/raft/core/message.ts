@@ -1,13 +1,12 @@
 /**
- * What nodes say to one another, and what a node's storage says to it.
+ * Messages that a Raft node exchanges with its peers and its storage, and the outcomes of passing messages to the core.
  *
- * Paper, Figure 2 (append, vote) and Figure 13 (snapshot); thesis 3.10 (transfer), 6.4 (read index), 9.6 (pre-vote).
- * `from` is always the node that sends, also when it passes on what another asked (`origin`). A `term` of 0 is that of
- * a request made in no term in particular.
+ * See Figures 2 and 13 of the Raft paper and sections 3.10, 6.4 and 9.6 of the thesis. `from` is always the immediate
+ * sender; a forwarded request names the requesting node in `origin`. Proposals and read requests have term 0.
  */
 import type { Entry, EntryType, HardState, LogIndex, NodeId, Snapshot, Term } from '../types.ts';
 
-/** Two logs with an entry of the same id are equal up to there. */
+/** Identifier of an entry. Two logs that contain the same ID are identical up to that entry. */
 export interface EntryId {
   readonly term: Term;
   readonly index: LogIndex;
@@ -32,7 +31,7 @@ export interface ProposeMessage extends Header {
 
 export interface AppendMessage extends Header {
   readonly type: 'append';
-  /** Of the entry before the first: what the follower must have. */
+  /** The entry that precedes `entries`. A follower whose log lacks this entry rejects the message. */
   readonly previous: EntryId;
   readonly entries: readonly Entry[];
   readonly commit: LogIndex;
@@ -40,19 +39,20 @@ export interface AppendMessage extends Header {
 
 export interface AppendResponse extends Header {
   readonly type: 'append-response';
-  /** Accepted: the last entry that is now the same and durable. Refused: the index of `previous`. */
-  readonly index: LogIndex;
   /**
-   * Refused; the last entry of the follower's log that could match (term 0: not known).
+   * On success, the follower's last durable index known to match the leader's log. On rejection, the request's
+   * `previous.index`.
    */
-  readonly refused?: EntryId;
+  readonly index: LogIndex;
+  /** Present only on rejection: the follower's last entry that could match the leader's log (term 0 if unknown). */
+  readonly rejected?: EntryId;
 }
 
 export interface VoteMessage extends Header {
-  /** A pre-vote asks for the term after the candidate's, which nobody has entered yet. */
+  /** A pre-vote request carries the candidate's next term, which the candidate has not entered yet. */
   readonly type: 'vote' | 'pre-vote';
   readonly last: EntryId;
-  /** The leader itself asked for this election, so that nobody need protect it. */
+  /** True for a leadership transfer. Voters then respond even if they have an active leader. */
   readonly transfer: boolean;
 }
 
@@ -68,9 +68,12 @@ export interface SnapshotMessage extends Header {
 
 export interface HeartbeatMessage extends Header {
   readonly type: 'heartbeat';
-  /** Never beyond what the follower is known to have. */
+  /** The leader's commit index, limited to the highest index that the follower is known to have replicated. */
   readonly commit: LogIndex;
-  /** The last read whose leadership this round confirms; 0: none. See `reads.ts`. */
+  /**
+   * Sequence number of the newest read that awaits confirmation by a quorum, or 0 if no read is waiting. See
+   * `read-queue.ts`.
+   */
   readonly readRound: number;
 }
 
@@ -79,12 +82,12 @@ export interface HeartbeatResponse extends Header {
   readonly readRound: number;
 }
 
-/** The leader asks for a transfer: campaign now. */
+/** The leader's instruction to a transfer target to start an election immediately. */
 export interface TimeoutNowMessage extends Header {
   readonly type: 'timeout-now';
 }
 
-/** Somebody asks the leader to hand over. */
+/** A leadership transfer request, forwarded by a follower to the leader. */
 export interface TransferLeaderMessage extends Header {
   readonly type: 'transfer-leader';
   readonly transferee: NodeId;
@@ -102,7 +105,7 @@ export interface ReadIndexResponse extends Header {
   readonly context: Uint8Array;
 }
 
-/** What travels between nodes. */
+/** Any message that is sent over the network. */
 export type PeerMessage =
   | ProposeMessage
   | AppendMessage
@@ -117,35 +120,35 @@ export type PeerMessage =
   | ReadIndexMessage
   | ReadIndexResponse;
 
-/** Work for the thread that writes; one after the other, in order. */
+/** An asynchronous write request. The host must process these requests in order. */
 export interface StorageAppend {
   readonly type: 'storage-append';
   readonly from: NodeId;
-  /** Only if it has changed. */
+  /** The new hard state, if it has changed. */
   readonly hardState?: HardState;
   readonly entries: readonly Entry[];
-  /** Only if one came; the log before it goes. */
+  /** A snapshot from the leader, which replaces the existing log. */
   readonly snapshot?: Snapshot;
-  /** To be sent, or stepped if they are for this node itself, once all of the above is durable. Never before. */
+  /** Messages to deliver only after the write is durable. The host passes messages addressed to this node to `step`. */
   readonly responses: readonly Message[];
 }
 
-/** The write that was asked for in `term` is durable. */
+/** Acknowledgement that a write requested in `term` is durable. */
 export interface StorageAppendResponse {
   readonly type: 'storage-append-response';
   readonly to: NodeId;
   readonly term: Term;
-  /** The last entry of the log at that time; absent if the write did not reach it. */
+  /** Last entry of the log when the write was requested. Absent if all entries were already durable. */
   readonly last?: EntryId;
   readonly snapshot?: Snapshot;
 }
 
-/** Work for the thread that applies; one after the other, in order. */
+/** An asynchronous request to apply entries. The host must process these requests in order. */
 export interface StorageApply {
   readonly type: 'storage-apply';
   readonly from: NodeId;
   readonly entries: readonly Entry[];
-  /** To be stepped once all are applied. */
+  /** Messages to pass to `step` after all entries have been applied. */
   readonly responses: readonly StorageApplyResponse[];
 }
 
@@ -155,8 +158,40 @@ export interface StorageApplyResponse {
   readonly entries: readonly Entry[];
 }
 
-/** What `step` takes. */
+/** Any input to `RawNode.step`. */
 export type Message = PeerMessage | StorageAppendResponse | StorageApplyResponse;
 
-/** Answers count only from members: a node that was removed must not be heard. */
+/** Checks whether a message is a response. The core ignores responses from non-members. */
 export const isResponse = (message: PeerMessage): boolean => message.type.endsWith('-response');
+
+export type DropReason =
+  /** This node does not know of a leader. */
+  | 'no-leader'
+  /** This node is a follower and proposal forwarding is disabled. */
+  | 'not-leader'
+  /** The leader has been removed from the configuration. */
+  | 'not-a-member'
+  /** A leadership transfer is in progress. */
+  | 'transferring'
+  /** The proposal would exceed `maxUncommittedBytes`. */
+  | 'too-much-uncommitted';
+
+export type ProposalOutcome =
+  /**
+   * The leader appended the proposal. The proposal is known to be committed once an entry with this term and index is
+   * applied.
+   */
+  | { readonly status: 'appended'; readonly term: Term; readonly index: LogIndex; readonly changeRejection?: string }
+  /** The proposal was forwarded to the leader, without a delivery guarantee. */
+  | { readonly status: 'forwarded'; readonly to: NodeId }
+  /** The proposal had no effect. */
+  | { readonly status: 'dropped'; readonly reason: DropReason };
+
+/** Outcome of `readIndex`. A `pending` read produces a `ReadState` unless leadership changes or a message is lost. */
+export type ReadOutcome = 'pending' | 'dropped';
+
+/**
+ * Outcome of `step`. `dropped` means that the core dropped a forwarded proposal. `unknown-peer` means that the core
+ * ignored a response from a non-member.
+ */
+export type StepOutcome = 'handled' | 'dropped' | 'unknown-peer';

@@ -1,58 +1,70 @@
-/**
- * What a core is told when it is made. The protections of the thesis are on unless they are turned off by name.
- */
+/** Options of the Raft core. Pre-vote, check-quorum and step-down on removal are enabled by default. */
 import type { LogIndex, NodeId } from '../types.ts';
 import { RaftConfigError } from './errors.ts';
-import { type CoreLogger, SILENT } from './logger.ts';
 import type { StorageView } from './storage-view.ts';
 
 /**
- * `safe`: a read waits until a quorum has confirmed the leader (thesis 6.4). `lease-based` trusts clocks instead: a
- * leader whose clock runs slow answers with what is no longer so. It is here because etcd's traces speak of it.
+ * Method of confirming leadership for a read. `safe` waits for a quorum (thesis, section 6.4). `lease-based` relies on
+ * clocks and can return stale data. That mode exists only for the tests that replay etcd's test traces.
  */
 export type ReadOnlyMode = 'safe' | 'lease-based';
 
 export interface CoreOptions {
-  /** A positive safe integer, never used before by a node whose disk is gone. */
+  /** Node ID, a positive safe integer. A node that has lost its storage must use a new ID. */
   readonly id: NodeId;
   readonly storage: StorageView;
-  /** Ticks without a leader until an election; the wait is this and `jitterTicks` more. */
+  /** Minimum election timeout in ticks. The result of `jitterTicks` is added to this minimum. */
   readonly electionTicks: number;
-  /** Ticks between a leader's heartbeats. */
+  /** Heartbeat interval in ticks. */
   readonly heartbeatTicks: number;
-  /** Chance, from outside: a whole number from 0 to `electionTicks - 1`, drawn anew at each change of state. */
+  /**
+   * Returns a random integer in [0, electionTicks). The core calls this function whenever the node becomes a follower,
+   * candidate or leader.
+   */
   readonly jitterTicks: (electionTicks: number) => number;
-  /** What the state machine has applied already, and will not be given again. */
+  /** Last index that the state machine has already applied. The core delivers only later entries. */
   readonly applied?: LogIndex;
-  /** `Ready` then carries work for two threads of the host, and `advance` is not called. See README.md. */
+  /**
+   * If true, the host writes and applies entries in the background. The host reports completion by passing the
+   * responses in `Ready.storageAppend` and `Ready.storageApply` to `step`, instead of calling `advance`. See README.md.
+   */
   readonly asyncStorageWrites?: boolean;
 
   readonly preVote?: boolean;
   readonly checkQuorum?: boolean;
   readonly stepDownOnRemoval?: boolean;
-  /** Followers pass proposals on to the leader. Off: whoever proposes must learn what became of it. */
+  /**
+   * Whether followers forward proposals to the leader. Off by default, because a follower does not learn the log index
+   * of a forwarded proposal and so cannot report the proposal's outcome.
+   */
   readonly forwardProposals?: boolean;
   readonly readOnly?: ReadOnlyMode;
-  /** Lets through configuration changes that the leader would turn into empty entries. For tests. */
+  /** If true, the leader appends configuration changes that it would otherwise reject. For tests only. */
   readonly disableConfChangeValidation?: boolean;
 
-  /** Of entries in one append message; one entry always goes. */
+  /** Maximum size of the entries in one append message. A single larger entry is still sent. */
   readonly maxMessageBytes?: number;
-  /** Entries in one append message. Left out: only their bytes count. */
+  /** Maximum number of entries in one append message. Unlimited by default. */
   readonly maxMessageEntries?: number;
   /**
-   * A commit index that no entries carry is told when the host says `tellCommit`, and not with a message of its own at
-   * once; one of a configuration change is always told at once.
+   * If true, the leader sends a new commit index with its next message or on `broadcastCommit`, instead of immediately.
+   * When a configuration change commits, the leader always broadcasts the commit index immediately.
    */
   readonly holdCommits?: boolean;
-  /** Of committed entries in one `Ready`, and of those being applied. */
+  /**
+   * Maximum total size of the committed entries that the host has received in `Ready` but not yet applied. A single
+   * entry may exceed the limit.
+   */
   readonly maxCommittedBytesPerReady?: number;
-  /** Of payload that is proposed but not applied; further proposals are dropped, except for one when there is none. */
+  /**
+   * Maximum total payload size of the entries that the leader has appended but not yet applied. The leader drops a
+   * non-empty proposal that would exceed this limit, unless the current total is zero.
+   */
   readonly maxUncommittedBytes?: number;
-  /** Append messages on their way to one follower. */
+  /** Maximum number of unacknowledged append messages per follower. */
   readonly maxInflightMessages?: number;
   readonly maxInflightBytes?: number;
-  /** Reads that wait for their leader to be confirmed. */
+  /** Maximum number of reads waiting for leadership confirmation. */
   readonly maxPendingReads?: number;
 
   readonly logger?: CoreLogger;
@@ -62,8 +74,8 @@ export type CoreConfig = Required<CoreOptions>;
 
 const MIB = 2 ** 20;
 
-/** What is named but undefined counts as left out. */
-const given = (options: CoreOptions): CoreOptions =>
+/** Removes explicitly `undefined` options, so that they do not override the defaults. */
+const withoutUndefined = (options: CoreOptions): CoreOptions =>
   Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined)) as unknown as CoreOptions;
 
 export function completeOptions(options: CoreOptions): CoreConfig {
@@ -86,27 +98,30 @@ export function completeOptions(options: CoreOptions): CoreConfig {
     maxInflightBytes: Math.max(16 * MIB, maxMessageBytes),
     maxPendingReads: 10_000,
     logger: SILENT,
-    ...given(options),
+    ...withoutUndefined(options),
   };
   check(config);
   return config;
 }
 
 function check(config: CoreConfig): void {
-  const demand = (holds: boolean, text: string): void => {
+  const ensure = (holds: boolean, text: string): void => {
     if (!holds) throw new RaftConfigError(text);
   };
   const { id, electionTicks, heartbeatTicks } = config;
-  demand(Number.isSafeInteger(id) && id > 0, `id is ${id}; give a positive safe integer`);
-  demand(
+  ensure(Number.isSafeInteger(id) && id > 0, `id is ${id}; expected a positive safe integer`);
+  ensure(
     Number.isSafeInteger(heartbeatTicks) && heartbeatTicks > 0,
-    `heartbeatTicks is ${heartbeatTicks}; give a whole number over 0`,
+    `heartbeatTicks is ${heartbeatTicks}; expected a positive integer`,
   );
-  demand(
+  ensure(
     Number.isSafeInteger(electionTicks) && electionTicks > heartbeatTicks,
-    `electionTicks is ${electionTicks}; give a whole number over heartbeatTicks, ${heartbeatTicks}`,
+    `electionTicks is ${electionTicks}; expected an integer greater than heartbeatTicks (${heartbeatTicks})`,
   );
-  demand(Number.isSafeInteger(config.applied) && config.applied >= 0, `applied is ${config.applied}; give an index`);
+  ensure(
+    Number.isSafeInteger(config.applied) && config.applied >= 0,
+    `applied is ${config.applied}; expected a non-negative integer`,
+  );
   const limits = [
     'maxMessageBytes',
     'maxMessageEntries',
@@ -117,16 +132,23 @@ function check(config: CoreConfig): void {
     'maxPendingReads',
   ] as const;
   for (const limit of limits)
-    demand(
+    ensure(
       config[limit] > (limit === 'maxMessageBytes' ? -1 : 0),
-      `${limit} is ${config[limit]}; give a number over 0`,
+      `${limit} is ${config[limit]}; expected a ${limit === 'maxMessageBytes' ? 'non-negative' : 'positive'} number`,
     );
-  demand(
+  ensure(
     config.maxInflightBytes >= config.maxMessageBytes,
-    `maxInflightBytes is ${config.maxInflightBytes}; give at least maxMessageBytes, ${config.maxMessageBytes}`,
+    `maxInflightBytes is ${config.maxInflightBytes}; expected at least maxMessageBytes (${config.maxMessageBytes})`,
   );
-  demand(
+  ensure(
     config.readOnly === 'safe' || config.checkQuorum,
-    'readOnly lease-based needs checkQuorum: without it a leader that nobody hears keeps its lease',
+    'readOnly "lease-based" needs checkQuorum; otherwise a partitioned leader would keep its lease',
   );
 }
+
+export type Level = 'debug' | 'info' | 'warn' | 'error';
+
+/** A diagnostic logger. The message is a function, so that a disabled logger does not format the text. */
+export type CoreLogger = (level: Level, text: () => string) => void;
+
+export const SILENT: CoreLogger = () => {};

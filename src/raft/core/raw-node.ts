@@ -1,18 +1,25 @@
 /**
- * The core's only door: things that happen go in, a `Ready` comes out.
+ * The public interface of the Raft core. The host submits events and collects the resulting work as a `Ready`.
  *
- * One thread of control calls it, and nothing in it waits. The host's duties (what to write before what is sent, when
- * to call `advance`) are numbered in README.md; with `asyncStorageWrites` there is no `advance`, and the host's two
- * threads give the responses that come with their work to `step`.
+ * All methods are synchronous and must not be called re-entrantly. README.md lists the host's obligations, including
+ * the required order of writes and sends.
  */
 import { type ConfState, EMPTY_HARD_STATE, type HardState, type LogIndex, NO_NODE, type NodeId } from '../types.ts';
 import { type ConfChange, encodeConfChange } from './conf-change.ts';
+import type { Configuration } from './configuration.ts';
 import { invariant, RaftConfigError } from './errors.ts';
 import { onSnapshotReport, onUnreachable, proposeAsLeader, transferTo } from './leader.ts';
 import { applyConfChange, restoreConfiguration } from './membership.ts';
-import { isResponse, type Message, type ProposedEntry } from './message.ts';
+import {
+  isResponse,
+  type Message,
+  type ProposalOutcome,
+  type ProposedEntry,
+  type ReadOutcome,
+  type StepOutcome,
+} from './message.ts';
 import { type CoreOptions, completeOptions } from './options.ts';
-import type { ProposalOutcome, ReadOutcome, StepOutcome } from './outcomes.ts';
+import type { Progress } from './progress.ts';
 import { Raft } from './raft.ts';
 import { readAsLeader } from './reads.ts';
 import {
@@ -26,22 +33,23 @@ import {
   sameSoftState,
   writeAcknowledgement,
 } from './ready.ts';
-import { broadcastCommit, holdsCommit, sendRest } from './replication.ts';
-import { type CoreStatus, statusOf } from './status.ts';
+import { broadcastCommit, holdsCommit, sendPendingEntries } from './replication.ts';
+import { startElection, step, tick } from './step.ts';
 
 export interface BootstrapMember {
   readonly id: NodeId;
-  /** Goes into the entry that adds the member: its address, say. */
+  /** Opaque data, such as an address, stored in the entry that adds the member. */
   readonly context?: Uint8Array;
 }
 
 export class RawNode {
   readonly #raft: Raft;
   readonly #async: boolean;
-  /** As of the last `Ready`. */
+  /** The leader and role that were last reported to the host, used to detect changes. */
   #softState: SoftState;
+  /** The term, vote and commit index that the host last received for storage, used to detect changes. */
   #hardState: HardState;
-  /** With writes in step: what this node tells itself once the `Ready` it gave is done. */
+  /** Self-addressed messages that the next `advance` delivers (synchronous writes only). */
   #onAdvance: Message[] | undefined;
 
   constructor(options: CoreOptions) {
@@ -58,36 +66,39 @@ export class RawNode {
     this.#hardState = raft.hardState;
   }
 
-  // What happens.
+  // Inputs.
 
   tick(): void {
-    this.#raft.tick();
+    tick(this.#raft);
   }
 
-  /** Starts an election now, with pre-vote if that is on. Nothing happens on a leader or a node that may not lead. */
+  /** Starts an election, with a pre-vote if enabled. Has no effect on a leader or on a node that may not campaign. */
   campaign(): void {
-    this.#raft.timeOut();
+    startElection(this.#raft);
   }
 
-  /** A message of a peer, or a response that came with the work of one of the host's threads. */
+  /** Processes a message from a peer, or a response to an asynchronous write or apply request. */
   step(message: Message): StepOutcome {
     const fromStorage = message.type === 'storage-append-response' || message.type === 'storage-apply-response';
     if (!fromStorage && isResponse(message) && !this.#raft.tracker.progress.has(message.from)) return 'unknown-peer';
-    return this.#raft.step(message);
+    return step(this.#raft, message);
   }
 
   propose(data: Uint8Array): ProposalOutcome {
     return this.#propose([{ type: 'normal', data }]);
   }
 
-  /** All of them, one after the other, or none: one message to each peer for many proposals. The outcome is the last's. */
+  /**
+   * Proposes several entries together, so that they can share append messages. The leader appends either the whole
+   * batch or nothing. The outcome contains the index of the batch's last entry.
+   */
   proposeBatch(batch: readonly Uint8Array[]): ProposalOutcome {
     return this.#propose(batch.map((data) => ({ type: 'normal', data })));
   }
 
   /**
-   * The change takes effect when it is applied, not before; the entry then goes to `applyConfChange`. A change that
-   * cannot be made now is appended as an empty entry, and the outcome says why.
+   * Proposes a configuration change, which takes effect when the host passes the committed entry to `applyConfChange`.
+   * If the leader rejects the change, the leader appends an empty entry instead and gives the reason in the outcome.
    */
   proposeConfChange(change: ConfChange): ProposalOutcome {
     return this.#propose([encodeConfChange(change)]);
@@ -103,17 +114,21 @@ export class RawNode {
   }
 
   /**
-   * For every committed entry that is a configuration change, when it is applied, also if the host then decides
-   * against it: give an update of node 0 for that. The state is what a snapshot at that entry must hold.
+   * Applies a committed configuration change, and returns the `ConfState` to store in snapshots. The host must call
+   * this method for every committed configuration entry. To skip a change, the host instead passes an `update` step for
+   * node ID 0, which has no effect.
    *
-   * With asynchronous writes, give the entry's index: a change that was handed out before a snapshot came in, and is
-   * applied after, is in the snapshot's configuration already and is passed over.
+   * With asynchronous writes, pass the entry's `index`, so that the core can skip a change that a more recent snapshot
+   * already includes.
    */
   applyConfChange(change: ConfChange, index?: LogIndex): ConfState {
     return applyConfChange(this.#raft, change, index);
   }
 
-  /** Answers with a `ReadState` of the same context in some later `Ready`. */
+  /**
+   * Requests a linearizable read. If the leader confirms the read, a later `Ready` contains a `ReadState` with the same
+   * `context`.
+   */
   readIndex(context: Uint8Array): ReadOutcome {
     const raft = this.#raft;
     if (raft.role === 'leader') return readAsLeader(raft, { origin: raft.id, context });
@@ -122,7 +137,10 @@ export class RawNode {
     return 'pending';
   }
 
-  /** Asks the leader (this node, or the one it follows) to hand over to a voter; given up after an election timeout. */
+  /**
+   * Requests a leadership transfer to a voter. A follower forwards the request to the leader. The leader abandons a
+   * transfer that does not complete within one election timeout.
+   */
   transferLeader(to: NodeId): void {
     const raft = this.#raft;
     if (raft.role === 'leader') transferTo(raft, to);
@@ -130,44 +148,50 @@ export class RawNode {
       raft.send(raft.lead, { type: 'transfer-leader', transferee: to });
   }
 
-  /** A leader that must not lead, because its disk is stalled, say, becomes a follower in its term. */
+  /** Makes a leader a follower in the same term, for example because its disk has stalled. */
   stepDown(): void {
     const raft = this.#raft;
     if (raft.role === 'leader') raft.becomeFollower(raft.term, NO_NODE);
   }
 
-  /** A follower that knows its leader to be gone will now vote for another. Refused where leases protect reads. */
+  /**
+   * Makes a follower forget its current leader, so that the follower can grant votes without waiting for an election
+   * timeout. Has no effect with lease-based reads.
+   */
   forgetLeader(): void {
     const raft = this.#raft;
     if (raft.role === 'follower' && raft.config.readOnly !== 'lease-based') raft.lead = NO_NODE;
   }
 
-  /** A message to this peer could not be sent. */
+  /** Reports that a message to a peer could not be sent. */
   reportUnreachable(id: NodeId): void {
     if (this.#raft.role === 'leader') onUnreachable(this.#raft, id);
   }
 
-  /** A snapshot has arrived at this peer, or will not. Without a report nothing else is ever sent to it. */
+  /** Reports the result of a snapshot transfer. Without this report, replication to the peer can stall indefinitely. */
   reportSnapshot(id: NodeId, status: 'arrived' | 'failed'): void {
     if (this.#raft.role === 'leader') onSnapshotReport(this.#raft, id, status === 'arrived');
   }
 
-  /** Entries for which `StorageView.isAtHand` said no may be at hand now. */
-  reportAtHand(): void {
-    if (this.#raft.role === 'leader') sendRest(this.#raft);
+  /** Reports that entries for which `StorageView.isLoaded` returned false may now be in memory. */
+  reportEntriesLoaded(): void {
+    if (this.#raft.role === 'leader') sendPendingEntries(this.#raft);
   }
 
-  /** With `holdCommits`: some member could make use of a commit index that it was not told. */
+  /**
+   * True if this leader could send a follower a newer commit index but has not done so yet. See
+   * `CoreOptions.holdCommits`.
+   */
   get holdsCommit(): boolean {
     return this.#raft.role === 'leader' && holdsCommit(this.#raft);
   }
 
-  /** What `holdsCommit` speaks of goes out. */
-  tellCommit(): void {
+  /** Sends a deferred commit index to the followers that need it. */
+  broadcastCommit(): void {
     if (this.#raft.role === 'leader') broadcastCommit(this.#raft);
   }
 
-  // What is to be done.
+  // Outputs.
 
   hasReady(): boolean {
     const { log, messages, afterAppend, readStates, hardState } = this.#raft;
@@ -183,10 +207,13 @@ export class RawNode {
     );
   }
 
-  /** Takes what is to be done; it will not be given again. With writes in step, `advance` must come before the next. */
+  /**
+   * Returns the pending work. Each item is returned only once. With synchronous writes, the host must call `advance`
+   * before it calls `ready` again.
+   */
   ready(): Ready {
     const raft = this.#raft;
-    invariant(this.#onAdvance === undefined, () => 'ready was called twice without advance');
+    invariant(this.#onAdvance === undefined, () => 'ready was called twice without advance being called in between');
     const { hardState } = raft;
     const softState = this.#currentSoftState();
     const snapshot = raft.log.unstable.pendingSnapshot();
@@ -197,8 +224,9 @@ export class RawNode {
       hardState: sameHardState(hardState, this.#hardState) ? undefined : hardState,
       snapshot,
     };
-    const inStep = this.#async ? [] : raft.afterAppend.filter(({ to }) => to !== raft.id);
-    // Written out, and with every field: spread under conditions, it cost a simulated world a tenth of its time.
+    const afterWrite = this.#async ? [] : raft.afterAppend.filter(({ to }) => to !== raft.id);
+    // Set every field, even to `undefined`. Adding optional fields with object spreads made the Raft simulator about
+    // 10% slower.
     const ready: Ready = {
       entries,
       hardState: written.hardState,
@@ -206,7 +234,7 @@ export class RawNode {
       softState: sameSoftState(softState, this.#softState) ? undefined : softState,
       readStates: raft.readStates,
       committedEntries,
-      messages: inStep.length === 0 ? raft.messages : [...raft.messages, ...inStep],
+      messages: afterWrite.length === 0 ? raft.messages : [...raft.messages, ...afterWrite],
       mustSync:
         entries.length > 0 || hardState.term !== this.#hardState.term || hardState.vote !== this.#hardState.vote,
       storageAppend: this.#async ? appendWork(raft, written) : undefined,
@@ -233,27 +261,27 @@ export class RawNode {
     raft.messages = [];
     raft.afterAppend = [];
     raft.readStates = [];
-    raft.log.unstable.handOver();
+    raft.log.unstable.markInProgress();
     raft.log.applyingPage(ready.committedEntries, !this.#async);
   }
 
-  /** All that the last `Ready` asked for is written, sent and applied. Not with asynchronous writes. */
+  /** Reports that the host has written, sent and applied the last `Ready`. For synchronous writes only. */
   advance(): void {
-    invariant(!this.#async, () => 'advance was called with asynchronous writes');
+    invariant(!this.#async, () => 'advance must not be called on a node that uses asynchronous writes');
     const toSelf = this.#onAdvance ?? [];
     this.#onAdvance = undefined;
-    for (const message of toSelf) this.#raft.step(message);
+    for (const message of toSelf) step(this.#raft, message);
   }
 
   /**
-   * The very first start of a cluster: every first member starts with the same list. One entry adds each, all of them
-   * committed by decree. On an empty storage only.
+   * Initializes a new cluster by appending one committed configuration change per member. The storage must be empty,
+   * and all initial members must pass the same list.
    */
   bootstrap(members: readonly BootstrapMember[]): void {
     const raft = this.#raft;
     if (members.length === 0) throw new RaftConfigError('bootstrap needs at least one member');
     if (raft.config.storage.lastIndex() !== 0 || raft.log.lastIndex() !== 0)
-      throw new RaftConfigError('bootstrap needs an empty storage; this one holds a log already');
+      throw new RaftConfigError('bootstrap needs empty storage, but the log already has entries');
     const changes = members.map(
       ({ id, context }): ConfChange => ({
         version: 1,
@@ -265,17 +293,18 @@ export class RawNode {
     raft.becomeFollower(1, NO_NODE);
     raft.log.append(changes.map((change, i) => ({ term: 1, index: i + 1, ...encodeConfChange(change) })));
     raft.log.commitTo(members.length);
-    // At once, so that an election is possible; applying the entries then changes nothing.
+    // Apply the changes now, so that an election is possible. The host later applies the same changes from the
+    // committed entries, which is harmless.
     for (const change of changes) applyConfChange(raft, change, undefined);
   }
 
-  // What is.
+  // Inspection.
 
   status(): CoreStatus {
     return statusOf(this.#raft);
   }
 
-  /** The wait that runs now; drawn anew at the next change of state. For simulations and tests that script time. */
+  /** Overrides the randomized election timeout until it is next reset. For simulations and tests. */
   setElectionTimeout(ticks: number): void {
     this.#raft.electionTimeout = ticks;
   }
@@ -283,4 +312,34 @@ export class RawNode {
   #currentSoftState(): SoftState {
     return { lead: this.#raft.lead, role: this.#raft.role };
   }
+}
+
+/** A point-in-time copy of the core's state. */
+export interface CoreStatus extends HardState, SoftState {
+  readonly id: NodeId;
+  readonly applied: LogIndex;
+  readonly firstIndex: LogIndex;
+  readonly lastIndex: LogIndex;
+  readonly transferee: NodeId;
+  readonly configuration: Configuration;
+  /** Replication progress by node ID. Empty unless this node is the leader. */
+  readonly progress: ReadonlyMap<NodeId, Progress>;
+}
+
+function statusOf(raft: Raft): CoreStatus {
+  const { log, tracker } = raft;
+  const progress = new Map<NodeId, Progress>();
+  if (raft.role === 'leader') for (const [id, known] of tracker.progress) progress.set(id, known.clone());
+  return {
+    ...raft.hardState,
+    id: raft.id,
+    lead: raft.lead,
+    role: raft.role,
+    applied: log.applied,
+    firstIndex: log.firstIndex(),
+    lastIndex: log.lastIndex(),
+    transferee: raft.transferee,
+    configuration: tracker.configuration,
+    progress,
+  };
 }

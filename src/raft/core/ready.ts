@@ -1,7 +1,4 @@
-/**
- * What the host is to do next, and the work for its threads when it writes asynchronously. README.md says in which
- * order.
- */
+/** `Ready`, the batch of work that the core returns to its host. README.md specifies the processing order. */
 import { EMPTY_HARD_STATE, type Entry, type HardState, type NodeId, type Snapshot } from '../types.ts';
 import type {
   PeerMessage,
@@ -11,7 +8,7 @@ import type {
   StorageApplyResponse,
 } from './message.ts';
 import type { Raft, Role } from './raft.ts';
-import type { ReadState } from './reads.ts';
+import type { ReadState } from './read-queue.ts';
 
 export interface SoftState {
   readonly lead: NodeId;
@@ -19,24 +16,34 @@ export interface SoftState {
 }
 
 export interface Ready {
-  /** Only if it has changed. Nothing of it is to be written. */
+  /** The new leader and role, if either has changed. They are not persisted. */
   readonly softState: SoftState | undefined;
-  /** Only if it has changed. */
+  /** The hard state to persist, if it has changed. */
   readonly hardState: HardState | undefined;
   readonly readStates: readonly ReadState[];
-  /** To be written, in place of what stands at their indexes and after. */
+  /** Entries to persist. They replace all stored entries from the index of the first new entry onward. */
   readonly entries: readonly Entry[];
-  /** To be written, in place of the whole log; then the state machine is restored from it. */
+  /**
+   * A snapshot that replaces the whole log. The host persists the snapshot and then restores the state machine from it.
+   */
   readonly snapshot: Snapshot | undefined;
-  /** To be applied. With writes in step, they may be among `entries`: write first. */
+  /**
+   * Entries to apply. With synchronous writes, some may also be in `entries`, so the host must persist `entries` first.
+   */
   readonly committedEntries: readonly Entry[];
-  /** To be sent to peers: with writes in step after the write, with asynchronous ones at once. */
+  /**
+   * Messages to send to peers. Some may be sent only after this `Ready` has been written to disk; see rules 13 and 14
+   * in README.md.
+   */
   readonly messages: readonly PeerMessage[];
-  /** The write must be synced before what follows it: entries, term or vote are new. A commit index alone may wait. */
+  /**
+   * True if the write needs an fsync because the entries, term or vote changed. If only the commit index changed, no
+   * fsync is needed.
+   */
   readonly mustSync: boolean;
-  /** With asynchronous writes: everything above that is to be written, and what is to be said then. */
+  /** The write request for `entries`, `hardState` and `snapshot` (asynchronous writes only). */
   readonly storageAppend: StorageAppend | undefined;
-  /** With asynchronous writes: `committedEntries`, and what is to be said then. */
+  /** The apply request for `committedEntries` (asynchronous writes only). */
   readonly storageApply: StorageApply | undefined;
 }
 
@@ -50,8 +57,9 @@ export const isEmptyHardState = (state: HardState): boolean => sameHardState(sta
 type Written = Pick<Ready, 'hardState' | 'entries' | 'snapshot'>;
 
 /**
- * Acknowledges all entries that are not durable, also those of earlier writes: these are done before this one is. That
- * way an entry that was replaced on the way and written again is not taken for durable too early.
+ * Builds the acknowledgement of a write. Writes complete in order, so the acknowledgement also covers the unstable
+ * entries of earlier writes. Those entries therefore become stable even if the core ignored an earlier acknowledgement
+ * because the term had changed.
  */
 export function writeAcknowledgement(raft: Raft, { snapshot }: Written): StorageAppendResponse | undefined {
   const last = raft.log.unstable.isEmpty ? undefined : raft.log.last();
@@ -73,8 +81,8 @@ export const applyAcknowledgement = (raft: Raft, entries: readonly Entry[]): Sto
 
 export function appendWork(raft: Raft, written: Written): StorageAppend | undefined {
   const { hardState, entries, snapshot } = written;
-  const nothing = entries.length === 0 && hardState === undefined && snapshot === undefined;
-  if (nothing && raft.afterAppend.length === 0) return undefined;
+  const isEmpty = entries.length === 0 && hardState === undefined && snapshot === undefined;
+  if (isEmpty && raft.afterAppend.length === 0) return undefined;
   const acknowledgement = writeAcknowledgement(raft, written);
   return {
     type: 'storage-append',

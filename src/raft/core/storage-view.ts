@@ -1,34 +1,36 @@
 /**
- * What the core reads of the durable log. It never writes: what is to be written comes out with each `Ready`.
+ * The core's read-only view of the durable log. The core requests writes through `Ready`.
  *
- * All of it is synchronous, so the host keeps the uncompacted tail (or at least its terms, and what peers still want of
- * it) in memory. The view must show what was handed over as written in order: with storage writes in step, all that
- * earlier `Ready`s asked for; with asynchronous writes, all that was acknowledged to the core.
+ * All methods are synchronous, so the host should keep terms and recent entries in memory. The view must reflect every
+ * write that the host has acknowledged, whether by `advance` or by a storage response.
  */
 import type { ConfState, Entry, HardState, LogIndex, Snapshot, Term } from '../types.ts';
 
 export interface StorageView {
-  /** Read once, when the core starts. */
+  /** Returns the persisted state. The core calls this method once, at startup. */
   initialState(): { readonly hardState: HardState; readonly confState: ConfState };
   /**
-   * Entries `lo` to `hi - 1`: the first always, further ones as long as all together are at most `bytesMax`
-   * (`entryBytes`). `undefined` if `lo` is compacted. `hi` is at most `lastIndex() + 1`.
+   * Returns the entries in [lo, hi), or `undefined` if `lo` is compacted. The result is limited to `bytesMax`, as
+   * measured by `entryBytes`, but always includes the first entry. Requires `hi <= lastIndex() + 1`.
    */
   entries(lo: LogIndex, hi: LogIndex, bytesMax: number): readonly Entry[] | undefined;
   /**
-   * Whether `entries` from `lo` on can be had without waiting for the disk. Asked before entries are read for a member;
-   * while it says no, that member is sent none, and `RawNode.reportAtHand` makes the core ask again. Left out: always.
+   * Checks whether the entries from index `lo` can be read without disk I/O. If this method is omitted, the core
+   * assumes that no entry needs disk I/O. While the method returns false, the leader does not send these entries. The
+   * host must call `RawNode.reportEntriesLoaded` after loading the entries.
    */
-  isAtHand?(lo: LogIndex): boolean;
+  isLoaded?(lo: LogIndex): boolean;
   /**
-   * The term of an entry between `firstIndex() - 1` and `lastIndex()`; `undefined` outside. The one before the first is
-   * known even though its entry is not: it is the last that was compacted.
+   * Returns the term at an index in [firstIndex() - 1, lastIndex()], or `undefined` outside that range. The term of the
+   * last compacted entry is retained for log matching.
    */
   term(index: LogIndex): Term | undefined;
-  /** The first entry that `entries` can give; `lastIndex() + 1` if there is none. */
+  /** Returns the index of the first available entry, or `lastIndex() + 1` if the log is empty. */
   firstIndex(): LogIndex;
-  /** The last entry; if there is none, the index of the snapshot before them, or 0. */
+  /**
+   * Returns the index of the last entry. For an empty log, returns the snapshot index, or 0 if there is no snapshot.
+   */
   lastIndex(): LogIndex;
-  /** The newest snapshot, or `undefined` while it cannot be had; the core then asks again later. */
+  /** Returns the newest snapshot, or `undefined` if it is temporarily unavailable; the core retries later. */
   snapshot(): Snapshot | undefined;
 }

@@ -1,15 +1,16 @@
 /**
- * What lies in a normal entry: one byte that says what it is, then the rest.
+ * The envelope of a normal log entry: a one-byte tag followed by a payload.
  *
- * | first byte | then | what it is |
+ * | Tag | Payload | Meaning |
  * |---|---|---|
- * | (no bytes) | | the empty entry of a new leader |
- * | 0 | the command | a command, applied each time it is committed |
- * | 1 | session, sequence (base 128), the command | a command of a session, applied once |
- * | 2 | | opens a session; its id is the entry's index |
- * | 3 | session (base 128) | closes it |
+ * | (no bytes) | | No-op, such as the first entry of a new leader |
+ * | 0 | command | Command that is applied each time it is committed |
+ * | 1 | session and sequence (varints), command | Session command, applied at most once |
+ * | 2 | | Opens a session, whose ID is the entry's index |
+ * | 3 | session (varint) | Closes a session |
  *
- * Decoding is total: anything else is `unknown`, and changes nothing on any node.
+ * Decoding never throws. Input that matches no row of the table decodes as `unknown`, which every node treats as a
+ * no-op.
  */
 export type Command =
   | { readonly kind: 'empty' }
@@ -28,9 +29,9 @@ const UNKNOWN: Command = { kind: 'unknown' };
 export function encodeCommand(command: Exclude<Command, { kind: 'empty' | 'unknown' }>): Uint8Array {
   switch (command.kind) {
     case 'plain':
-      return joined([PLAIN], command.data);
+      return concat([PLAIN], command.data);
     case 'session':
-      return joined([IN_SESSION, ...varint(command.session), ...varint(command.sequence)], command.data);
+      return concat([IN_SESSION, ...varint(command.session), ...varint(command.sequence)], command.data);
     case 'open-session':
       return Uint8Array.of(OPEN_SESSION);
     case 'close-session':
@@ -53,7 +54,7 @@ export function decodeCommand(bytes: Uint8Array): Command {
   return { kind: 'session', session: session.value, sequence: sequence.value, data: bytes.subarray(sequence.end) };
 }
 
-function joined(head: readonly number[], tail: Uint8Array): Uint8Array {
+function concat(head: readonly number[], tail: Uint8Array): Uint8Array {
   const bytes = new Uint8Array(head.length + tail.length);
   bytes.set(head);
   bytes.set(tail, head.length);
@@ -68,7 +69,7 @@ function varint(value: number): number[] {
   return bytes;
 }
 
-/** `undefined` for a number that has no end or is no safe integer. */
+/** Reads a base-128 varint. Returns `undefined` if it is truncated or not a safe integer. */
 function readVarint(bytes: Uint8Array, from: number): { readonly value: number; readonly end: number } | undefined {
   let value = 0;
   for (let at = from, scale = 1; at < bytes.length && scale <= 2 ** 49; at += 1, scale *= 128) {

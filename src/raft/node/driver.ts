@@ -1,38 +1,60 @@
 /**
- * Hosts one core: the only place from which it is called (rule 2).
+ * The event loop of a node, and the only owner of its Raft core (safety rule 2 in ../README.md).
  *
- * Everything that happens is an event in one mailbox. A turn takes what has come, gives it to the core, takes one `Ready`
- * and starts its work: messages go out at once, while the entries that they carry are still being synced here; what
- * promises something durable, this node's own acknowledgement too, is said when the log says so (`storage-writer.ts`).
- * Then a slice of committed entries is applied. Between turns the event loop runs.
+ * All inputs are events in one mailbox. Each iteration passes the pending events to the core, takes one `Ready`, starts
+ * the I/O that the `Ready` requires and applies a limited number of committed entries, then yields to Node's event
+ * loop. Appends are sent while the local write is still in progress. Votes and acknowledgements, including the leader's
+ * own, wait until the write is durable.
  *
- * Fail-stop: whatever is thrown in a turn, and every failed write, ends the driver. What was in flight is unknown then.
+ * The driver stops if a write fails or an iteration throws. Pending proposals that are already in the log then reject
+ * with `outcome_unknown`.
  */
 import { ZkraftError } from '../../common/index.ts';
 import type { CoreStatus, Message, PeerMessage, RawNode, Ready, SoftState } from '../core/index.ts';
+import { encodeMembers, type Member } from '../membership/members.ts';
 import type { Applied } from '../replicated-log.ts';
+import { type SnapshotPolicy, Snapshotter } from '../snapshot/snapshotter.ts';
+import type { SnapshotStore } from '../storage/index.ts';
 import { NO_NODE, type NodeId, type SnapshotMetadata } from '../types.ts';
-import { AppliedWaits } from './applied-waits.ts';
-import { ApplyQueue } from './apply-queue.ts';
-import { Asking } from './asking.ts';
-import { CommitTeller } from './commit-teller.ts';
-import { Contacts } from './contacts.ts';
-import { createCore, ELECTION_TICKS, READS_MAX, snapshotsUnderWay } from './core-view.ts';
-import { DiskHealth } from './disk-health.ts';
-import type { DriverEvent, DriverOptions } from './driver-options.ts';
-import { type NotLeaderError, notLeader, outcomeUnknown } from './errors.ts';
-import { GoneLeader } from './gone-leader.ts';
-import { Mailbox } from './mailbox.ts';
-import { encodeMembers } from './members.ts';
-import type { PeerEvents } from './ports.ts';
-import { type Proposal, ProposalTable } from './proposals.ts';
-import { ReadAhead } from './read-ahead.ts';
+import { AppliedWaiters, ApplyQueue } from './apply.ts';
+import { CommitNotifier, ProposalBatcher } from './batching.ts';
+import { type CoreSettings, createCore, ELECTION_TICKS, READS_MAX, ReadAhead, snapshotsInFlight } from './core-view.ts';
+import { type NotLeaderError, notLeader, outcomeUnknown, shuttingDown } from './errors.ts';
+import { DiskHealth, type DiskHealthOptions, LeaderExitDetector, PeerActivity } from './health.ts';
+import type { NodeObserver, PeerEvents, PeerTransport, Runtime } from './ports.ts';
+import { type Proposal, type ProposalLimits, ProposalTable } from './proposals.ts';
 import { PendingReads } from './reads.ts';
-import { SnapshotMaker } from './snapshot-maker.ts';
 import { StorageWriter, splitByDurability } from './storage-writer.ts';
-import { Ticker } from './ticker.ts';
 
-const EVENTS_PER_TURN_MAX = 1_024;
+export interface DriverOptions<Result> extends CoreSettings<Result>, DiskHealthOptions {
+  readonly self: Member;
+  readonly store: SnapshotStore;
+  readonly transport: PeerTransport;
+  readonly observer: NodeObserver;
+  /**
+   * Minimum time for which a follower waits to hear from its leader before it campaigns. The leader sends ten
+   * heartbeats in this period.
+   */
+  readonly heartbeatTimeoutMs: number;
+  /** Minimum time for which a candidate waits for votes before it campaigns again. */
+  readonly electionTimeoutMs: number;
+  readonly proposals: ProposalLimits;
+  readonly snapshots: SnapshotPolicy;
+  /** Called when the role, leader or membership changes, and when the driver stops. */
+  readonly changed: () => void;
+  /** Called at the end of each tick, inside a driver iteration. */
+  readonly ticked: () => void;
+  readonly failed: (error: ZkraftError) => void;
+}
+
+type DriverEvent =
+  | { readonly kind: 'tick' }
+  | { readonly kind: 'message'; readonly message: PeerMessage }
+  | { readonly kind: 'stored' }
+  | { readonly kind: 'flush' }
+  | { readonly kind: 'call'; readonly work: (core: RawNode) => void };
+
+const EVENTS_PER_ITERATION_MAX = 1_024;
 const MESSAGES_MAX = 8_192;
 const IDLE_FLUSH_TICKS = 20;
 
@@ -42,24 +64,24 @@ export class Driver<Result> implements PeerEvents {
   readonly #mailbox = new Mailbox<DriverEvent>(MESSAGES_MAX);
   readonly #writer: StorageWriter;
   readonly #applies: ApplyQueue;
-  readonly #snapshots: SnapshotMaker<Result>;
+  readonly #snapshots: Snapshotter<Result>;
   readonly #reads = new PendingReads(READS_MAX);
   readonly #proposals: ProposalTable<Result>;
-  readonly contacts: Contacts;
-  readonly #goneLeader: GoneLeader;
+  readonly activity: PeerActivity;
+  readonly #leaderExit: LeaderExitDetector;
   #soft: SoftState = { lead: NO_NODE, role: 'follower' };
   #term: number;
   #commitIndex: number;
   #isScheduled = false;
-  readonly #asking: Asking;
-  #end: 'stopped' | 'failed' | undefined;
+  readonly #batcher: ProposalBatcher;
+  #stopReason: 'stopped' | 'failed' | undefined;
   readonly #ticker: Ticker;
   readonly #disk: DiskHealth;
-  readonly #commits: CommitTeller;
+  readonly #commits: CommitNotifier;
   #ticks = 0;
-  /** Set while leadership is being handed over: nothing new is taken. */
+  /** True during a leadership transfer, when new proposals and reads are rejected. */
   #holdsProposals = false;
-  readonly #waits = new AppliedWaits();
+  readonly #waiters = new AppliedWaiters();
 
   constructor(options: DriverOptions<Result>) {
     const { log, state, runtime, observer } = options;
@@ -67,11 +89,11 @@ export class Driver<Result> implements PeerEvents {
     const { hardState } = log.initialState();
     this.#term = hardState.term;
     this.#commitIndex = Math.max(hardState.commit, state.appliedIndex);
-    this.contacts = new Contacts(options.heartbeatTimeoutMs);
-    this.#goneLeader = new GoneLeader({ ...options, contacts: this.contacts });
+    this.activity = new PeerActivity(options.heartbeatTimeoutMs);
+    this.#leaderExit = new LeaderExitDetector({ ...options, activity: this.activity });
     this.#proposals = new ProposalTable(options.proposals);
     this.#applies = new ApplyQueue(runtime.now);
-    this.#asking = new Asking(runtime, () => this.#post({ kind: 'asked' }));
+    this.#batcher = new ProposalBatcher(runtime, () => this.#post({ kind: 'flush' }));
     this.#writer = new StorageWriter({
       log,
       now: runtime.now,
@@ -80,12 +102,12 @@ export class Driver<Result> implements PeerEvents {
       failed: (error) => this.fail(error),
       appended: (durationMs, entries) => observer.appended?.(durationMs, entries),
     });
-    this.#snapshots = new SnapshotMaker({
+    this.#snapshots = new Snapshotter({
       ...options,
       policy: options.snapshots,
       flushCommit: () => this.#writer.flushCommit(),
-      snapshotsUnderWay: () => (this.leads ? snapshotsUnderWay(this.#core.status()) : []),
-      inTurn: (work) => this.#post({ kind: 'call', work }),
+      snapshotsInFlight: () => (this.isLeader ? snapshotsInFlight(this.#core.status()) : []),
+      enqueue: (work) => this.#post({ kind: 'call', work }),
       failed: (error) => this.fail(error),
     });
     this.#disk = new DiskHealth(options);
@@ -95,16 +117,16 @@ export class Driver<Result> implements PeerEvents {
       tick: () => this.#post({ kind: 'tick' }),
       lag: (lagMs) => observer.eventLoopLag?.(lagMs),
     });
-    this.#commits = new CommitTeller({ ...options, inTurn: (work) => this.#inTurn(work) });
+    this.#commits = new CommitNotifier({ ...options, enqueue: (work) => this.#enqueue(work) });
     const readAhead = new ReadAhead({
       log,
-      inTurn: (tell) => this.#inTurn((core) => tell(() => core.reportAtHand())),
+      enqueue: (work) => this.#enqueue((core) => work(() => core.reportEntriesLoaded())),
       failed: (error) => this.fail(error),
     });
-    this.#core = createCore(options, readAhead, () => this.#snapshots.demand());
+    this.#core = createCore(options, readAhead, () => this.#snapshots.requestSnapshot());
   }
 
-  // What is.
+  // State.
 
   get id(): NodeId {
     return this.#options.id;
@@ -114,13 +136,13 @@ export class Driver<Result> implements PeerEvents {
     return this.#soft.role;
   }
 
-  /** `NO_NODE` when none is known. */
+  /** Current leader, or `NO_NODE` if unknown. */
   get lead(): NodeId {
     return this.#soft.lead;
   }
 
-  get leads(): boolean {
-    return this.#soft.role === 'leader' && this.#end === undefined;
+  get isLeader(): boolean {
+    return this.#soft.role === 'leader' && this.#stopReason === undefined;
   }
 
   get term(): number {
@@ -135,8 +157,8 @@ export class Driver<Result> implements PeerEvents {
     return this.#snapshots.index;
   }
 
-  get end(): 'stopped' | 'failed' | undefined {
-    return this.#end;
+  get stopReason(): 'stopped' | 'failed' | undefined {
+    return this.#stopReason;
   }
 
   get proposalsInFlight(): number {
@@ -147,26 +169,28 @@ export class Driver<Result> implements PeerEvents {
     return this.#mailbox.dropped;
   }
 
-  /** Nothing new is taken, and nobody should begin anything. */
-  get isHandingOver(): boolean {
+  /** True during a leadership transfer. Periodic leader tasks must not start new work during a transfer. */
+  get isTransferring(): boolean {
     return this.#holdsProposals;
   }
 
-  // What happens.
+  // Inputs.
 
-  /** Resolves once all that was known to be committed is applied. */
+  /** Starts the driver. Resolves once all entries known to be committed have been applied. */
   async start(): Promise<void> {
-    await this.#disk.look();
+    await this.#disk.checkFreeSpace();
     const { state, log, id, self } = this.#options;
     const { voters, votersOutgoing } = state.confState;
     this.#ticker.start();
-    // Alone, there is nobody to wait for.
+    // A sole voter campaigns without waiting for an election timeout, because no other node can be the leader.
     if (voters.length === 1 && voters[0] === id && votersOutgoing.length === 0) {
-      // A cluster's beginning stands in its log, so that who joins learns it from there. Never durable? Then again.
-      const begins = log.lastIndex() === 0;
-      if (begins) this.#core.bootstrap([{ id, context: encodeMembers([self]) }]);
-      // Not before: a change of the members that is committed and not applied would forbid it.
-      const applied = this.whenApplied(begins ? 1 : this.#commitIndex);
+      // Record the initial configuration as entry 1, so that joining nodes learn the configuration from the log. If a
+      // crash loses that entry, the node finds an empty log at its next start and writes the entry again.
+      const isNewCluster = log.lastIndex() === 0;
+      if (isNewCluster) this.#core.bootstrap([{ id, context: encodeMembers([self]) }]);
+      // Wait until the committed entries are applied, because the core does not campaign while a committed
+      // configuration change is still unapplied.
+      const applied = this.whenApplied(isNewCluster ? 1 : this.#commitIndex);
       void applied.then(() => this.call((core) => core.campaign())).catch(() => {});
     }
     this.#schedule();
@@ -174,32 +198,32 @@ export class Driver<Result> implements PeerEvents {
   }
 
   receive(message: PeerMessage): void {
-    if (this.#end === undefined && this.#mailbox.postMessage({ kind: 'message', message })) this.#schedule();
+    if (this.#stopReason === undefined && this.#mailbox.postMessage({ kind: 'message', message })) this.#schedule();
   }
 
   unreachable(nodeId: NodeId): void {
-    this.#inTurn((core) => core.reportUnreachable(nodeId));
+    this.#enqueue((core) => core.reportUnreachable(nodeId));
   }
 
-  gone(nodeId: NodeId): void {
-    this.#inTurn(() => this.#goneLeader.gone(nodeId));
+  peerExited(nodeId: NodeId): void {
+    this.#enqueue(() => this.#leaderExit.peerExited(nodeId));
   }
 
   snapshotSent(nodeId: NodeId, outcome: 'arrived' | 'failed'): void {
-    this.#inTurn((core) => core.reportSnapshot(nodeId, outcome));
+    this.#enqueue((core) => core.reportSnapshot(nodeId, outcome));
   }
 
-  /** Runs `work` in a turn; everything that is done to the core from outside comes this way. */
+  /** Runs `work` in a driver iteration. Other modules access the core only in this way. */
   call<T>(work: (core: RawNode) => T): Promise<T> {
-    const refusal = this.#refusalOfEnded();
-    if (refusal !== undefined) return Promise.reject(refusal);
+    const rejection = this.#stoppedError();
+    if (rejection !== undefined) return Promise.reject(rejection);
     return new Promise<T>((resolve, reject) => {
       this.#post({
         kind: 'call',
         work: (core) => {
-          const ended = this.#refusalOfEnded();
-          if (ended !== undefined) return reject(ended);
-          // A fault in here is the caller's, and not the core's.
+          const stopped = this.#stoppedError();
+          if (stopped !== undefined) return reject(stopped);
+          // An exception from `work` rejects the caller's promise and must not stop the driver.
           try {
             resolve(work(core));
           } catch (error) {
@@ -214,10 +238,10 @@ export class Driver<Result> implements PeerEvents {
     return this.call((core) => core.status());
   }
 
-  /** `patient`: see `ProposalOptions`. */
-  propose(data: Uint8Array, patient = false): Promise<Applied<Result>> {
-    const refusal = this.#refusalOfNonLeader() ?? this.#disk.refusal() ?? this.#proposals.refusal(data.length);
-    if (refusal !== undefined) return Promise.reject(refusal);
+  /** Queues a proposal and resolves once it is applied. See `ProposalOptions` for `deferrable`. */
+  propose(data: Uint8Array, deferrable = false): Promise<Applied<Result>> {
+    const rejection = this.#notServingError() ?? this.#disk.diskFullError() ?? this.#proposals.limitError(data.length);
+    if (rejection !== undefined) return Promise.reject(rejection);
     const { runtime, observer } = this.#options;
     return new Promise((resolve, reject) => {
       const proposedMs = runtime.now();
@@ -226,47 +250,55 @@ export class Driver<Result> implements PeerEvents {
         resolve(applied);
       };
       this.#proposals.enqueue({ data, proposedMs, resolve: done, reject });
-      if (patient) this.#asking.soon();
-      else this.#asking.now();
+      if (deferrable) this.#batcher.flushSoon();
+      else this.#batcher.flushNow();
     });
   }
 
   readIndex(): Promise<number> {
-    const refusal = this.#refusalOfNonLeader();
-    if (refusal !== undefined) return Promise.reject(refusal);
+    const rejection = this.#notServingError();
+    if (rejection !== undefined) return Promise.reject(rejection);
     if (this.#reads.isFull) {
-      return Promise.reject(new ZkraftError('overloaded', `${READS_MAX} reads wait to be confirmed; try again later`));
+      return Promise.reject(
+        new ZkraftError(
+          'overloaded',
+          `too many reads are waiting for the Raft leader (limit ${READS_MAX}); retry later`,
+        ),
+      );
     }
     return new Promise((resolve, reject) => {
-      this.#reads.ask({ resolve, reject });
-      this.#asking.now();
+      this.#reads.enqueue({ resolve, reject });
+      this.#batcher.flushNow();
     });
   }
 
-  /** `begin` proposes one entry in a turn, and says where it stands; resolves once that is applied. */
-  proposeInTurn(begin: (core: RawNode) => { index: number; term: number }): Promise<Applied<Result>> {
+  /** Runs `append`, which proposes one entry directly to the core, and resolves once that entry is applied. */
+  proposeDirect(append: (core: RawNode) => { index: number; term: number }): Promise<Applied<Result>> {
     return new Promise<Applied<Result>>((resolve, reject) => {
       const proposedMs = this.#options.runtime.now();
       const proposal: Proposal<Result> = { data: NO_BYTES, proposedMs, resolve, reject };
       this.call((core) => {
-        const { index, term } = begin(core);
+        const { index, term } = append(core);
         this.#proposals.adopt(proposal, index, term);
       }).catch(reject);
     });
   }
 
   whenApplied(index: number): Promise<void> {
-    const isOver = this.#options.state.appliedIndex >= index || this.#end !== undefined;
-    return isOver ? Promise.resolve() : this.#waits.until(index);
+    const isDone = this.#options.state.appliedIndex >= index || this.#stopReason !== undefined;
+    return isDone ? Promise.resolve() : this.#waiters.until(index);
   }
 
-  /** While leadership is handed over: what is in flight is finished, and nothing new is begun. */
+  /**
+   * Blocks or unblocks new proposals and reads for a leadership transfer. Proposals and reads that were already
+   * accepted are not affected.
+   */
   holdProposals(holds: boolean): void {
     this.#holdsProposals = holds;
   }
 
   async stop(): Promise<void> {
-    if (this.#end !== undefined) return;
+    if (this.#stopReason !== undefined) return;
     await this.#snapshots.settled();
     const flushed = this.#writer.flushCommit();
     this.#finish('stopped', outcomeUnknown('this node stopped'));
@@ -274,25 +306,25 @@ export class Driver<Result> implements PeerEvents {
   }
 
   fail(error: unknown): void {
-    if (this.#end !== undefined) return;
-    const known = ZkraftError.from(error);
-    this.#options.logger.fatal({ err: error }, 'this node cannot go on, and stops');
+    if (this.#stopReason !== undefined) return;
+    const failure = ZkraftError.from(error);
+    this.#options.logger.fatal({ err: error }, 'Raft node failed and is stopping');
     this.#finish('failed', outcomeUnknown('this node failed', error));
-    this.#options.failed(known);
+    this.#options.failed(failure);
   }
 
-  // Turns.
+  // The event loop.
 
   #post(event: DriverEvent): void {
-    if (this.#end !== undefined && event.kind !== 'call') return;
+    if (this.#stopReason !== undefined && event.kind !== 'call') return;
     this.#mailbox.post(event);
     this.#schedule();
   }
 
-  /** Not after the end. */
-  #inTurn(work: (core: RawNode) => void): void {
-    if (this.#end !== undefined) return;
-    this.#post({ kind: 'call', work: (core) => this.#end === undefined && work(core) });
+  /** Queues `work` for a driver iteration. The work is dropped if the driver stops first. */
+  #enqueue(work: (core: RawNode) => void): void {
+    if (this.#stopReason !== undefined) return;
+    this.#post({ kind: 'call', work: (core) => this.#stopReason === undefined && work(core) });
   }
 
   #schedule(): void {
@@ -301,24 +333,33 @@ export class Driver<Result> implements PeerEvents {
     this.#options.runtime.defer(() => {
       this.#isScheduled = false;
       try {
-        this.#turn();
+        this.#iterate();
       } catch (error) {
         this.fail(error);
       }
+      // A stopped driver also empties its mailbox, so that every queued call is rejected.
+      if (this.#mailbox.size > 0) this.#schedule();
     });
   }
 
-  #turn(): void {
-    for (const event of this.#mailbox.take(EVENTS_PER_TURN_MAX)) this.#handle(event);
-    if (this.#end !== undefined) return;
-    if (this.#core.hasReady()) this.#begin(this.#core.ready());
-    this.#commits.consider(this.#core);
+  #iterate(): void {
+    for (const event of this.#mailbox.take(EVENTS_PER_ITERATION_MAX)) {
+      // Continue after a failure, because the remaining events may include calls that must be rejected.
+      try {
+        this.#handle(event);
+      } catch (error) {
+        this.fail(error);
+      }
+    }
+    if (this.#stopReason !== undefined) return;
+    if (this.#core.hasReady()) this.#handleReady(this.#core.ready());
+    this.#commits.poll(this.#core);
     this.#applySlice();
-    if (this.#mailbox.size > 0 || !this.#applies.isEmpty || this.#core.hasReady()) this.#schedule();
+    if (!this.#applies.isEmpty || this.#core.hasReady()) this.#schedule();
   }
 
   #handle(event: DriverEvent): void {
-    if (this.#end !== undefined && event.kind !== 'call') return;
+    if (this.#stopReason !== undefined && event.kind !== 'call') return;
     switch (event.kind) {
       case 'tick':
         this.#tick();
@@ -327,12 +368,12 @@ export class Driver<Result> implements PeerEvents {
         this.#step(event.message);
         return;
       case 'stored':
-        for (const message of this.#writer.takeDone()) this.#say(message);
+        for (const message of this.#writer.takeDone()) this.#dispatch(message);
         return;
-      case 'asked':
-        this.#asking.given();
-        this.#proposals.give(this.#core, this.#options.maxMessageBytes, () => this.notLeader());
-        this.#giveReads();
+      case 'flush':
+        this.#batcher.flushed();
+        this.#proposals.flush(this.#core, this.#options.maxMessageBytes, () => this.notLeader());
+        this.#flushReads();
         return;
       case 'call':
         event.work(this.#core);
@@ -341,87 +382,87 @@ export class Driver<Result> implements PeerEvents {
 
   #step(message: PeerMessage): void {
     if (message.to !== this.#options.id) return;
-    this.contacts.heard(message.from, this.#options.runtime.now());
-    this.#goneLeader.heard(message.from);
-    // As if it were lost: the leader tries again, and sees this node fall behind.
+    this.activity.recordMessage(message.from, this.#options.runtime.now());
+    this.#leaderExit.recordMessage(message.from);
+    // If the disk is nearly full, drop the append as if the network had lost it. The leader will send it again.
     if (message.type === 'append' && message.entries.length > 0 && this.#disk.isFull) return;
     this.#core.step(message);
   }
 
-  #giveReads(): void {
-    if (this.#reads.asked === 0) return;
-    if (this.#core.readIndex(this.#reads.begin()) === 'dropped') this.#reads.fail(this.notLeader());
+  #flushReads(): void {
+    if (this.#reads.queued === 0) return;
+    if (this.#core.readIndex(this.#reads.startBatch()) === 'dropped') this.#reads.fail(this.notLeader());
   }
 
-  #begin(ready: Ready): void {
+  #handleReady(ready: Ready): void {
     if (ready.hardState !== undefined) {
       if (ready.hardState.term !== this.#term) this.#reads.fail(this.notLeader());
       this.#term = ready.hardState.term;
       this.#commitIndex = ready.hardState.commit;
     }
-    if (ready.softState !== undefined) this.#become(ready.softState);
-    const { atOnce, afterWrite } = splitByDurability(ready.messages, ready.storageAppend !== undefined);
-    for (const message of atOnce) this.#say(message);
-    if (ready.snapshot !== undefined) this.#snapshots.installBegins();
+    if (ready.softState !== undefined) this.#updateRole(ready.softState);
+    const { immediate, afterWrite } = splitByDurability(ready.messages, ready.storageAppend !== undefined);
+    for (const message of immediate) this.#dispatch(message);
+    if (ready.snapshot !== undefined) this.#snapshots.installStarted();
     if (ready.storageAppend !== undefined) this.#writer.write(ready.storageAppend, afterWrite);
     if (ready.storageApply !== undefined) this.#applies.push(ready.storageApply);
     for (const { context, index } of ready.readStates) this.#reads.confirmed(context, index);
     this.#reads.applied(this.#options.state.appliedIndex);
   }
 
-  #say(message: Message): void {
-    const isOwn = message.type === 'storage-append-response' || message.type === 'storage-apply-response';
-    if (isOwn || message.to === this.#options.id) this.#core.step(message);
+  #dispatch(message: Message): void {
+    const isLocal = message.type === 'storage-append-response' || message.type === 'storage-apply-response';
+    if (isLocal || message.to === this.#options.id) this.#core.step(message);
     else if (message.type === 'snapshot') this.#options.transport.sendSnapshot(message);
     else this.#options.transport.send(message);
   }
 
-  #become(soft: SoftState): void {
+  #updateRole(soft: SoftState): void {
     const before = this.#soft;
     this.#soft = soft;
     if (soft.lead !== before.lead && soft.lead !== NO_NODE) this.#options.observer.leaderChanged?.();
     if (before.role === 'leader' && soft.role !== 'leader') {
       this.#holdsProposals = false;
-      this.#proposals.loseAppended(outcomeUnknown('this node lost its leadership'));
+      this.#proposals.rejectAppended(outcomeUnknown('this node lost its leadership'));
       this.#proposals.dropQueue(this.notLeader());
       this.#reads.fail(this.notLeader());
     }
     const { role, lead } = soft;
-    this.#options.logger.info({ role, lead: this.#nameOf(lead), term: this.#term }, 'raft role');
+    this.#options.logger.info({ role, lead: this.#nameOf(lead), term: this.#term }, 'Raft role or leader changed');
     this.#options.changed();
   }
 
-  // Applying.
+  // Applying committed entries.
 
   #applySlice(): void {
     if (this.#applies.isEmpty) return;
     const { runtime, observer, state } = this.#options;
-    const begunMs = runtime.now();
+    const startMs = runtime.now();
     const count = this.#applies.run(
       (entry) => {
         const members = state.members;
         const effect = state.apply(entry, (change) => this.#core.applyConfChange(change, entry.index));
         const proposal = this.#proposals.applied(entry.index, entry.term);
-        if (effect.kind === 'refused') proposal?.reject(effect.error);
+        if (effect.kind === 'rejected') proposal?.reject(effect.error);
         else proposal?.resolve({ index: effect.index, term: effect.term, result: effect.result });
         if (entry.type !== 'normal' || state.members !== members) this.#membersChanged();
       },
       (response) => this.#core.step(response),
     );
-    if (count > 0) observer.applied?.(runtime.now() - begunMs, count);
+    if (count > 0) observer.applied?.(runtime.now() - startMs, count);
     this.#reads.applied(state.appliedIndex);
-    this.#waits.applied(state.appliedIndex);
-    this.#snapshots.consider();
+    this.#waiters.applied(state.appliedIndex);
+    this.#snapshots.poll();
   }
 
   #membersChanged(): void {
     const members = this.#options.state.members.all();
-    this.contacts.keepOnly(members.map(({ nodeId }) => nodeId));
+    this.activity.keepOnly(members.map(({ nodeId }) => nodeId));
     this.#options.transport.setMembers(members);
     this.#options.changed();
   }
 
-  /** A snapshot of the leader's stands in the log: read it, and restore when the entries before it are applied. */
+  /** Reads a snapshot received from the leader, and restores it after the entries already queued have been applied. */
   #install(metadata: SnapshotMetadata, restored: () => void): void {
     this.#snapshots.load(metadata).then(
       (image) => {
@@ -437,7 +478,7 @@ export class Driver<Result> implements PeerEvents {
     );
   }
 
-  // Time.
+  // Ticks.
 
   #tickMs(): number {
     const { heartbeatTimeoutMs, electionTimeoutMs } = this.#options;
@@ -448,49 +489,129 @@ export class Driver<Result> implements PeerEvents {
   #tick(): void {
     this.#ticks += 1;
     if (this.#ticks % IDLE_FLUSH_TICKS === 0 && this.#writer.inFlight === 0) void this.#writer.flushCommit();
-    this.#snapshots.consider();
-    // Without ticks a node does not campaign either.
+    this.#snapshots.poll();
+    // A node with a stalled disk steps down. The core also receives no ticks, so that the node does not campaign.
     if (this.#disk.mayLead()) {
       this.#core.tick();
-      this.#goneLeader.tick(this.#core, this.#soft);
+      this.#leaderExit.tick(this.#core, this.#soft);
     } else this.#core.stepDown();
     this.#options.ticked();
   }
 
-  // Refusals and the end.
+  // Errors and shutdown.
 
   notLeader(): NotLeaderError {
     const { id, state } = this.#options;
     return notLeader(this.#soft.lead, this.#soft.lead === id ? undefined : state.members.get(this.#soft.lead));
   }
 
-  #refusalOfEnded(): ZkraftError | undefined {
-    if (this.#end === undefined) return undefined;
-    return new ZkraftError('shutting_down', 'this node is stopping; nothing was done');
+  #stoppedError(): ZkraftError | undefined {
+    return this.#stopReason === undefined ? undefined : shuttingDown();
   }
 
-  #refusalOfNonLeader(): ZkraftError | undefined {
-    if (this.#end !== undefined) return this.#refusalOfEnded();
-    return this.leads && !this.#holdsProposals ? undefined : this.notLeader();
+  #notServingError(): ZkraftError | undefined {
+    if (this.#stopReason !== undefined) return this.#stoppedError();
+    return this.isLeader && !this.#holdsProposals ? undefined : this.notLeader();
   }
 
   #nameOf(id: NodeId): string | undefined {
     return id === NO_NODE ? undefined : (this.#options.state.members.get(id)?.name ?? String(id));
   }
 
-  #finish(end: 'stopped' | 'failed', unknown: ZkraftError): void {
-    this.#end = end;
+  #finish(stopReason: 'stopped' | 'failed', outcomeError: ZkraftError): void {
+    this.#stopReason = stopReason;
     this.#ticker.stop();
     this.#commits.stop();
-    this.#asking.stop();
+    this.#batcher.stop();
     this.#soft = { lead: NO_NODE, role: 'follower' };
-    const stopping = new ZkraftError('shutting_down', 'this node is stopping; nothing was done');
-    this.#proposals.loseAppended(unknown);
+    const stopping = shuttingDown();
+    this.#proposals.rejectAppended(outcomeError);
     this.#proposals.dropQueue(stopping);
     this.#reads.fail(stopping);
-    this.#waits.applied(Number.POSITIVE_INFINITY);
+    this.#waiters.applied(Number.POSITIVE_INFINITY);
     this.#options.changed();
   }
 }
 
 const NO_BYTES = new Uint8Array(0);
+
+/**
+ * The driver's FIFO event queue. Peer messages beyond a limit are dropped, which Raft tolerates. Local events, such as
+ * completed writes, are bounded by their sources and are never dropped.
+ */
+export class Mailbox<Event> {
+  readonly #messagesMax: number;
+  #events: { readonly event: Event; readonly isMessage: boolean }[] = [];
+  #messages = 0;
+  #dropped = 0;
+
+  constructor(messagesMax: number) {
+    this.#messagesMax = messagesMax;
+  }
+
+  get size(): number {
+    return this.#events.length;
+  }
+
+  /** Number of peer messages dropped since the node started. */
+  get dropped(): number {
+    return this.#dropped;
+  }
+
+  post(event: Event): void {
+    this.#events.push({ event, isMessage: false });
+  }
+
+  /** Queues a peer message. If the message limit has been reached, drops the message and returns false. */
+  postMessage(event: Event): boolean {
+    if (this.#messages >= this.#messagesMax) {
+      this.#dropped += 1;
+      return false;
+    }
+    this.#messages += 1;
+    this.#events.push({ event, isMessage: true });
+    return true;
+  }
+
+  take(countMax: number): readonly Event[] {
+    const taken = this.#events.splice(0, countMax);
+    for (const { isMessage } of taken) if (isMessage) this.#messages -= 1;
+    return taken.map(({ event }) => event);
+  }
+}
+
+export interface TickerOptions {
+  readonly runtime: Runtime;
+  readonly tickMs: () => number;
+  readonly tick: () => void;
+  /** Called with the delay of each tick beyond its scheduled time. */
+  readonly lag: (lagMs: number) => void;
+}
+
+/**
+ * Generates the core's ticks. Missed ticks are not replayed, so a process that was paused does not time out at once
+ * when it resumes. It can first handle the messages that arrived during the pause.
+ */
+export class Ticker {
+  readonly #options: TickerOptions;
+  #cancel: () => void = () => {};
+
+  constructor(options: TickerOptions) {
+    this.#options = options;
+  }
+
+  start(): void {
+    const { runtime, tickMs, tick, lag } = this.#options;
+    const waitMs = tickMs();
+    const dueMs = runtime.now() + waitMs;
+    this.#cancel = runtime.after(waitMs, () => {
+      lag(Math.max(0, runtime.now() - dueMs));
+      this.start();
+      tick();
+    });
+  }
+
+  stop(): void {
+    this.#cancel();
+  }
+}

@@ -1,14 +1,14 @@
 /**
- * Every metric of a node, in one table: name, type, labels, text. docs/reference/metrics.md is made from it.
+ * Prometheus metrics of a Raft node. Their entries in docs/reference/metrics.md are generated from `RAFT_METRICS`.
  *
- * Whoever hosts a node gives the two observers to it and to its transport, and the node to `watch`. Label sets are
- * closed: peers are the members that the transport knows by name, and from a certain number on `other`; reasons are
- * those of `DropReason`. A stranger's word is no label.
+ * `createRaftMetrics` returns one observer for the node and one for its transport. The application installs both, and
+ * then passes the node to `watch`. Label values are bounded: `peer` is a member name or `other`, and `reason` is a
+ * `DropReason`. Text from a rejected peer never becomes a label.
  */
 import { Counter, Gauge, Histogram, type Registry } from 'prom-client';
-import type { DropReason, TransportObserver } from '../transport/observer.ts';
-import type { NodeObserver } from './observer.ts';
-import type { NodeMeasures } from './status.ts';
+import type { DropReason, TransportObserver } from '../transport/options.ts';
+import type { NodeObserver } from './ports.ts';
+import type { NodeGauges } from './status.ts';
 
 interface MetricRow {
   readonly type: 'gauge' | 'counter' | 'histogram';
@@ -22,45 +22,100 @@ const LAG_SECONDS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1,
 const ENTRIES = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1_024, 4_096];
 
 export const RAFT_METRICS = {
-  raft_state: { type: 'gauge', help: '0 follower or learner, 1 candidate, 2 leader; -1 shut down.' },
-  raft_term: { type: 'gauge', help: 'Current term.' },
+  raft_state: { type: 'gauge', help: 'Raft role: 0 follower or learner, 1 candidate, 2 leader, -1 shut down.' },
+  raft_term: { type: 'gauge', help: 'Current Raft term.' },
   raft_commit_index: { type: 'gauge', help: 'Highest log index known to be committed.' },
-  raft_applied_index: { type: 'gauge', help: 'Highest log index applied here.' },
-  raft_num_peers: { type: 'gauge', help: 'Members of the cluster, this node included.' },
-  raft_leader: { type: 'gauge', help: '1 when this node leads.' },
-  raft_leader_changes_total: { type: 'counter', help: 'Leaders that this node came to follow, itself included.' },
-  raft_commit_seconds: { type: 'histogram', help: 'From proposal to applied.', buckets: DISK_SECONDS },
-  raft_append_fsync_seconds: { type: 'histogram', help: 'One durable batch of the log.', buckets: DISK_SECONDS },
-  raft_append_entries: { type: 'histogram', help: 'Entries in a durable batch that has some.', buckets: ENTRIES },
-  raft_apply_seconds: { type: 'histogram', help: 'Applying what one turn took.', buckets: DISK_SECONDS },
-  raft_apply_entries_total: { type: 'counter', help: 'Entries applied.' },
-  raft_snapshot_seconds: { type: 'histogram', help: 'One snapshot, until it is durable.', buckets: DISK_SECONDS },
-  raft_snapshot_bytes: { type: 'gauge', help: 'Of the newest snapshot made here.' },
-  raft_peer_lag_entries: { type: 'gauge', help: 'Entries that a peer lacks; only a leader knows.', labels: ['peer'] },
-  raft_proposals_in_flight: { type: 'gauge', help: 'Commands that are queued, or in the log and not applied.' },
-  raft_sessions: { type: 'gauge', help: 'Sessions of clients in the replicated table.' },
-  raft_messages_dropped: { type: 'gauge', help: 'Messages of peers that found the mailbox full, since the start.' },
-  raft_event_loop_lag_seconds: { type: 'histogram', help: 'How late a tick came.', buckets: LAG_SECONDS },
-  raft_transport_sent_messages_total: { type: 'counter', help: 'Messages sent to a peer.', labels: ['peer'] },
-  raft_transport_sent_bytes_total: { type: 'counter', help: 'What they took at most.', labels: ['peer'] },
-  raft_transport_received_messages_total: {
+  raft_applied_index: { type: 'gauge', help: 'Highest log index applied on this node.' },
+  raft_num_peers: { type: 'gauge', help: 'Number of cluster members, including this node.' },
+  raft_leader: { type: 'gauge', help: '1 if this node is the leader, otherwise 0.' },
+  raft_leader_changes_total: {
     type: 'counter',
-    help: 'Messages that came from a peer.',
+    help: 'Leader changes seen by this node, including elections that this node won.',
+  },
+  raft_commit_seconds: {
+    type: 'histogram',
+    help: 'Seconds from proposing a command on the leader until the leader has committed and applied it.',
+    buckets: DISK_SECONDS,
+  },
+  raft_append_fsync_seconds: {
+    type: 'histogram',
+    help: 'Seconds taken to write and sync one append to the Raft log.',
+    buckets: DISK_SECONDS,
+  },
+  raft_append_entries: { type: 'histogram', help: 'Entries per non-empty append to the Raft log.', buckets: ENTRIES },
+  raft_apply_seconds: {
+    type: 'histogram',
+    help: 'Seconds taken to apply one batch of committed entries to the state machine.',
+    buckets: DISK_SECONDS,
+  },
+  raft_apply_entries_total: { type: 'counter', help: 'Log entries applied on this node.' },
+  raft_snapshot_seconds: {
+    type: 'histogram',
+    help: 'Seconds taken to create a snapshot, sync it and compact the log.',
+    buckets: DISK_SECONDS,
+  },
+  raft_snapshot_bytes: { type: 'gauge', help: 'Size in bytes of the latest snapshot created by this node.' },
+  raft_peer_lag_entries: {
+    type: 'gauge',
+    help: 'Log entries by which a peer lags behind the leader. Reported only by the leader.',
     labels: ['peer'],
   },
-  raft_transport_received_bytes_total: { type: 'counter', help: 'What they took at most.', labels: ['peer'] },
+  raft_proposals_in_flight: {
+    type: 'gauge',
+    help: 'Commands proposed on this node that are waiting to be committed to the Raft log and applied.',
+  },
+  raft_sessions: {
+    type: 'gauge',
+    help: 'Open Raft client sessions, which prevent a retried command from being applied twice.',
+  },
+  raft_messages_dropped: {
+    type: 'gauge',
+    help: 'Incoming Raft messages dropped since startup because the receive queue of this node was full.',
+  },
+  raft_event_loop_lag_seconds: {
+    type: 'histogram',
+    help: 'Seconds by which the timer for Raft heartbeats and elections fired late.',
+    buckets: LAG_SECONDS,
+  },
+  raft_transport_sent_messages_total: { type: 'counter', help: 'Raft messages sent to a peer.', labels: ['peer'] },
+  raft_transport_sent_bytes_total: {
+    type: 'counter',
+    help: 'Estimated bytes of Raft messages sent to a peer (upper bound, excluding snapshots).',
+    labels: ['peer'],
+  },
+  raft_transport_received_messages_total: {
+    type: 'counter',
+    help: 'Raft messages received from a peer.',
+    labels: ['peer'],
+  },
+  raft_transport_received_bytes_total: {
+    type: 'counter',
+    help: 'Estimated bytes of Raft messages received from a peer (upper bound, excluding snapshots).',
+    labels: ['peer'],
+  },
   raft_transport_dropped_messages_total: {
     type: 'counter',
-    help: 'Messages given up before they were sent, by peer and reason.',
+    help: 'Outgoing Raft messages dropped before sending, by peer and reason.',
     labels: ['peer', 'reason'],
   },
-  raft_transport_connects_total: { type: 'counter', help: 'Streams opened to a peer.', labels: ['peer'] },
-  raft_transport_disconnects_total: { type: 'counter', help: 'Streams to a peer that were lost.', labels: ['peer'] },
-  raft_transport_refused_total: { type: 'counter', help: 'Callers on the Raft port that were not let in.' },
-  raft_transport_snapshot_sent_bytes_total: { type: 'counter', help: 'Of snapshots, to a peer.', labels: ['peer'] },
+  raft_transport_connects_total: { type: 'counter', help: 'Raft streams opened to a peer.', labels: ['peer'] },
+  raft_transport_disconnects_total: {
+    type: 'counter',
+    help: 'Times this node lost its Raft stream to a peer.',
+    labels: ['peer'],
+  },
+  raft_transport_refused_total: {
+    type: 'counter',
+    help: 'Incoming TLS handshakes, message streams and snapshot transfers on the Raft port that were rejected or failed.',
+  },
+  raft_transport_snapshot_sent_bytes_total: {
+    type: 'counter',
+    help: 'Snapshot bytes sent to a peer.',
+    labels: ['peer'],
+  },
   raft_transport_snapshot_received_bytes_total: {
     type: 'counter',
-    help: 'Of snapshots, from a peer.',
+    help: 'Snapshot bytes received from a peer.',
     labels: ['peer'],
   },
 } as const satisfies Readonly<Record<string, MetricRow>>;
@@ -70,23 +125,23 @@ type Named<Type extends MetricRow['type']> = {
   [K in Name]: (typeof RAFT_METRICS)[K]['type'] extends Type ? K : never;
 }[Name];
 
-/** Far more than a cluster has at a time; members come and go under new names. */
+/** Limit on distinct `peer` labels, which accumulate as members are replaced. Further peers are labelled `other`. */
 const PEER_LABELS_MAX = 64;
 
 export interface RaftMetrics {
   readonly node: NodeObserver;
   readonly transport: TransportObserver;
-  /** The node that gauges ask at each scrape. Without one they stay at 0. */
-  watch(node: { measure(): Promise<NodeMeasures> }): void;
+  /** Sets the node that the gauges query on each scrape. The gauges report 0 until this method is called. */
+  watch(node: { measure(): Promise<NodeGauges> }): void;
 }
 
 export function createRaftMetrics(registry: Registry): RaftMetrics {
-  let watched: { measure(): Promise<NodeMeasures> } | undefined;
+  let watched: { measure(): Promise<NodeGauges> } | undefined;
   let measuring: Promise<void> | undefined;
   const gauges = new Map<string, Gauge>();
   const counters = new Map<string, Counter>();
   const histograms = new Map<string, Histogram>();
-  // Whichever gauge is asked first in a scrape asks the node; the others wait for the same answer.
+  // The first gauge collected in a scrape queries the node, and the others share the result.
   const collect = async (): Promise<void> => {
     measuring ??= refresh().finally(() => {
       measuring = undefined;
@@ -108,31 +163,31 @@ export function createRaftMetrics(registry: Registry): RaftMetrics {
   const time = (name: Named<'histogram'>, durationMs: number): void => observe(name, durationMs / 1_000);
 
   async function refresh(): Promise<void> {
-    const now = await watched?.measure();
-    if (now === undefined) return;
-    set('raft_state', now.state);
-    set('raft_term', now.term);
-    set('raft_commit_index', now.commitIndex);
-    set('raft_applied_index', now.appliedIndex);
-    set('raft_num_peers', now.peers);
-    set('raft_leader', now.leads ? 1 : 0);
-    set('raft_proposals_in_flight', now.proposalsInFlight);
-    set('raft_sessions', now.sessions);
-    set('raft_messages_dropped', now.messagesDropped);
+    const sample = await watched?.measure();
+    if (sample === undefined) return;
+    set('raft_state', sample.state);
+    set('raft_term', sample.term);
+    set('raft_commit_index', sample.commitIndex);
+    set('raft_applied_index', sample.appliedIndex);
+    set('raft_num_peers', sample.peers);
+    set('raft_leader', sample.isLeader ? 1 : 0);
+    set('raft_proposals_in_flight', sample.proposalsInFlight);
+    set('raft_sessions', sample.sessions);
+    set('raft_messages_dropped', sample.messagesDropped);
     const lags = gauges.get('raft_peer_lag_entries');
-    // Who led before knows no more; who was removed is no peer.
+    // Clear all lag series, so that former members disappear and a former leader reports no lag values.
     lags?.reset();
-    for (const [peer, entries] of now.peerLagEntries) lags?.set({ peer }, entries);
+    for (const [peer, entries] of sample.peerLagEntries) lags?.set({ peer }, entries);
   }
 
   const peers = new Set<string>();
-  const known = (peer: string): string => {
+  const peerLabel = (peer: string): string => {
     if (!peers.has(peer) && peers.size >= PEER_LABELS_MAX) return 'other';
     peers.add(peer);
     return peer;
   };
-  const counted = (name: Named<'counter'>, peer: string, value: number): void =>
-    add(name, value, { peer: known(peer) });
+  const addForPeer = (name: Named<'counter'>, peer: string, value: number): void =>
+    add(name, value, { peer: peerLabel(peer) });
 
   return {
     node: {
@@ -154,23 +209,24 @@ export function createRaftMetrics(registry: Registry): RaftMetrics {
     },
     transport: {
       sent: (peer, messages, bytes) => {
-        counted('raft_transport_sent_messages_total', peer, messages);
-        counted('raft_transport_sent_bytes_total', peer, bytes);
+        addForPeer('raft_transport_sent_messages_total', peer, messages);
+        addForPeer('raft_transport_sent_bytes_total', peer, bytes);
       },
       received: (peer, messages, bytes) => {
-        counted('raft_transport_received_messages_total', peer, messages);
-        counted('raft_transport_received_bytes_total', peer, bytes);
+        addForPeer('raft_transport_received_messages_total', peer, messages);
+        addForPeer('raft_transport_received_bytes_total', peer, bytes);
       },
       dropped: (peer, messages, reason: DropReason) => {
-        // Of whom nobody knows there is an id only.
-        const label = reason === 'unknown' ? 'other' : known(peer);
+        // Use the label `other` for a recipient whose address is unknown. The transport reports such a recipient by
+        // numeric ID, and those IDs would count against `PEER_LABELS_MAX`.
+        const label = reason === 'unknown' ? 'other' : peerLabel(peer);
         add('raft_transport_dropped_messages_total', messages, { peer: label, reason });
       },
-      connected: (peer) => counted('raft_transport_connects_total', peer, 1),
-      disconnected: (peer) => counted('raft_transport_disconnects_total', peer, 1),
+      connected: (peer) => addForPeer('raft_transport_connects_total', peer, 1),
+      disconnected: (peer) => addForPeer('raft_transport_disconnects_total', peer, 1),
       refused: () => add('raft_transport_refused_total', 1),
-      snapshotSent: (peer, bytes) => counted('raft_transport_snapshot_sent_bytes_total', peer, bytes),
-      snapshotReceived: (peer, bytes) => counted('raft_transport_snapshot_received_bytes_total', peer, bytes),
+      snapshotSent: (peer, bytes) => addForPeer('raft_transport_snapshot_sent_bytes_total', peer, bytes),
+      snapshotReceived: (peer, bytes) => addForPeer('raft_transport_snapshot_received_bytes_total', peer, bytes),
     },
     watch: (node) => {
       watched = node;

@@ -1,49 +1,61 @@
-/** Opens a node in a folder, with what is on by default. */
+/** Opens a Raft node in a directory, validating its options and applying defaults. */
 import { type Logger, ZkraftError } from '../../common/index.ts';
+import type { ListedPeer } from '../membership/bootstrap.ts';
+import { MEMBERSHIP_RULES } from '../membership/changes.ts';
+import { SNAPSHOT_POLICY } from '../snapshot/snapshotter.ts';
 import { DiskStallWatch, FreeSpaceGuard } from '../storage/index.ts';
-import type { ListedPeer } from './formation.ts';
-import { MEMBERSHIP_RULES } from './membership.ts';
-import type { NodeObserver } from './observer.ts';
-import { FolderPlace } from './place.ts';
-import type { ConnectTransport, Runtime } from './ports.ts';
+import type { RaftNodeOptions } from './lifecycle.ts';
+import { DirectoryStorage } from './node-storage.ts';
+import type { ConnectTransport, NodeObserver, Runtime } from './ports.ts';
+import { systemRuntime } from './ports.ts';
 import { PROPOSAL_LIMITS } from './proposals.ts';
 import { RaftNode } from './raft-node.ts';
 import type { ResultCodec } from './replicated-state.ts';
-import { SNAPSHOT_POLICY } from './snapshot-policy.ts';
-import { systemRuntime } from './system-runtime.ts';
 
 export interface OpenNodeOptions<Result> {
   readonly dir: string;
-  /** The operator's name for the node, and its certificate's. */
+  /** Node name, which must match the node's certificate. */
   readonly name: string;
   readonly raftAddress: string;
   readonly clientAddress: string;
-  /** The latest version of the host's commands that it understands; told to the others. Default: it does not say. */
+  /**
+   * Newest format version of state machine commands that this node can apply. By default, the node reports no version
+   * to its peers.
+   */
   readonly hostVersion?: number;
   readonly bootstrap?: boolean;
-  /** Those that are to be members, this node among them or not: a leader adds the ones that wait to be added. */
+  /**
+   * Nodes that should form the cluster; the list may include this node. The leader adds each listed node that does not
+   * belong to a cluster yet.
+   */
   readonly peers?: readonly ListedPeer[];
   readonly connect: ConnectTransport;
-  /** How long a follower waits without hearing from the leader; heartbeats come in a tenth of it. */
+  /**
+   * Minimum time for which a follower waits to hear from its leader before it campaigns. The heartbeat interval is a
+   * tenth of this value. Default: 1,000 ms.
+   */
   readonly heartbeatTimeoutMs?: number;
-  /** How long a candidate waits for votes. */
+  /** Minimum time for which a candidate waits for votes before it campaigns again. Default: 1,000 ms. */
   readonly electionTimeoutMs?: number;
-  /** How long a leader may hold a commit back from followers that get no entries; 0: it is told at once. */
+  /**
+   * Maximum time for which the leader delays sending a new commit index, so that an append can carry the index. The
+   * value 0 disables the delay. Default: 50 ms.
+   */
   readonly commitTimeoutMs?: number;
-  /** Most entries in one message to a follower. */
+  /** Maximum number of entries in one message to a follower. Default: 64. */
   readonly maxAppendEntries?: number;
   readonly snapshotIntervalMs?: number;
   readonly snapshotThreshold?: number;
   readonly trailingEntries?: number;
-  /** For commands in sessions: how their results are remembered. The same on every node. */
+  /** Codec for the cached results of session commands. It must be the same on every node. */
   readonly codec?: ResultCodec<Result>;
-  /** The core could trust clocks instead of asking a majority; a node never does. */
+  /** Read protocol. `lease` is rejected, because its safety depends on clocks. */
   readonly readMode?: 'read-index' | 'lease';
-  /** How long a learner is in touch before it may vote. */
-  readonly promoteInTouchMs?: number;
-  /** Whether this node, when it leads, makes voters of learners that are ready, unasked. On by default. */
+  /** Time for which a learner must keep responding to the leader to qualify for promotion. Default: 10,000 ms. */
+  readonly promoteAfterActiveMs?: number;
+  /** Whether this node, as leader, automatically promotes learners that are ready. Default: true. */
   readonly autoPromote?: boolean;
-  /** Bytes that must stay free on the disk; 0 turns the guard off. */
+  /** Free disk space below which new entries are rejected; 0 disables the check. Default: 512 MiB. */
   readonly freeBytesMin?: number;
   readonly runtime?: Runtime;
   readonly observer?: NodeObserver;
@@ -52,14 +64,27 @@ export interface OpenNodeOptions<Result> {
 }
 
 const TIMEOUT_MS = 1_000;
-/** Ticks of a millisecond are the least that a timer of Node keeps to. */
+/**
+ * Minimum heartbeat and election timeout. A tick is a tenth of the timeout, so a lower value would bring ticks too
+ * close to the 1 ms resolution of Node.js timers.
+ */
 const TIMEOUT_MS_MIN = 50;
 const MAX_MESSAGE_BYTES = 1024 * 1024;
 const MAX_APPEND_ENTRIES = 64;
 const COMMIT_TIMEOUT_MS = 50;
 
-/** Rejects with `already_running`, `log_corrupt`, `config_invalid`. The host calls `start`. */
+/**
+ * Opens a node, which the caller must then `start`. Rejects with `config_invalid` for an invalid option, or with an
+ * error from `openLog`.
+ */
 export async function openRaftNode<Result>(options: OpenNodeOptions<Result>): Promise<RaftNode<Result>> {
+  const node = new RaftNode(resolveNodeOptions(options));
+  await node.open();
+  return node;
+}
+
+/** Applies the defaults without performing any I/O. Throws `config_invalid` for an invalid option. */
+export function resolveNodeOptions<Result>(options: OpenNodeOptions<Result>): RaftNodeOptions<Result> {
   check(options);
   const { dir, name, logger, runtime = systemRuntime, electionTimeoutMs = TIMEOUT_MS } = options;
   const { heartbeatTimeoutMs = TIMEOUT_MS } = options;
@@ -68,17 +93,17 @@ export async function openRaftNode<Result>(options: OpenNodeOptions<Result>): Pr
     options.freeBytesMin === 0
       ? undefined
       : new FreeSpaceGuard({
-          where: dir,
+          location: dir,
           now: runtime.now,
           ...(options.freeBytesMin !== undefined && { freeBytesMin: options.freeBytesMin }),
         });
-  const node = new RaftNode<Result>({
+  return {
     name,
     raftAddress: options.raftAddress,
     clientAddress: options.clientAddress,
     hostVersion: options.hostVersion ?? 0,
-    // Snapshots can be refused one by one; the log asks the guard through the driver, before anything is taken.
-    place: new FolderPlace({ dir, nodeName: name, stallWatch: stall, ...(freeSpace && { freeSpace }) }),
+    // The snapshot store checks free space itself. For log entries, the driver performs the check.
+    storage: new DirectoryStorage({ dir, nodeName: name, stallWatch: stall, ...(freeSpace && { freeSpace }) }),
     bootstrap: options.bootstrap ?? false,
     peers: options.peers ?? [],
     connect: options.connect,
@@ -92,7 +117,7 @@ export async function openRaftNode<Result>(options: OpenNodeOptions<Result>): Pr
     proposals: PROPOSAL_LIMITS,
     membership: {
       ...MEMBERSHIP_RULES,
-      ...(options.promoteInTouchMs !== undefined && { promoteInTouchMs: options.promoteInTouchMs }),
+      ...(options.promoteAfterActiveMs !== undefined && { promoteAfterActiveMs: options.promoteAfterActiveMs }),
       ...(options.autoPromote !== undefined && { autoPromote: options.autoPromote }),
     },
     maxMessageBytes: MAX_MESSAGE_BYTES,
@@ -105,9 +130,7 @@ export async function openRaftNode<Result>(options: OpenNodeOptions<Result>): Pr
     observer: options.observer ?? {},
     logger,
     onFatal: options.onFatal,
-  });
-  await node.open();
-  return node;
+  };
 }
 
 function check<Result>(options: OpenNodeOptions<Result>): void {
@@ -115,21 +138,21 @@ function check<Result>(options: OpenNodeOptions<Result>): void {
   if (readMode === 'lease') {
     throw new ZkraftError(
       'config_invalid',
-      'reads by a lease trust clocks, and a slow clock then answers with what is no longer so; use read-index',
+      'lease reads are not supported, because they can return stale data if a clock runs slow; use read-index',
       { field: 'readMode' },
     );
   }
   for (const [field, value] of Object.entries({ heartbeatTimeoutMs, electionTimeoutMs })) {
     if (value !== undefined && !(value >= TIMEOUT_MS_MIN && value <= 60_000)) {
-      throw new ZkraftError('config_invalid', `${field} is ${value}; give ${TIMEOUT_MS_MIN} to 60000 ms`, { field });
+      throw new ZkraftError('config_invalid', `${field} is ${value}; use ${TIMEOUT_MS_MIN} to 60000 ms`, { field });
     }
   }
   if (!(commitTimeoutMs >= 0 && commitTimeoutMs <= 60_000)) {
-    const message = `commitTimeoutMs is ${commitTimeoutMs}; give 0 to 60000 ms`;
+    const message = `commitTimeoutMs is ${commitTimeoutMs}; use 0 to 60000 ms`;
     throw new ZkraftError('config_invalid', message, { field: 'commitTimeoutMs' });
   }
   if (!(Number.isSafeInteger(maxAppendEntries) && maxAppendEntries >= 1)) {
-    const message = `maxAppendEntries is ${maxAppendEntries}; give a whole number from 1 on`;
+    const message = `maxAppendEntries is ${maxAppendEntries}; use a positive integer`;
     throw new ZkraftError('config_invalid', message, { field: 'maxAppendEntries' });
   }
 }

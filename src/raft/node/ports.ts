@@ -1,91 +1,136 @@
 /**
- * What a node asks of the world: time, chance, turns of the event loop, and a way to its peers.
+ * Interfaces between a node and its environment: clock, randomness, scheduling, network and metrics.
  *
- * Everything else is a file system (`../storage`). A simulation gives its own; `system-runtime.ts` is the real one, and
- * `../transport` the real network.
+ * Production uses `systemRuntime` and the gRPC transport in `../transport`. The simulator supplies its own
+ * implementations.
  */
+
+import { ZkraftError } from '../../common/index.ts';
 import type { PeerMessage, SnapshotMessage } from '../core/index.ts';
+import type { Member } from '../membership/members.ts';
 import type { SnapshotStore } from '../storage/index.ts';
 import type { NodeId } from '../types.ts';
-import type { Member } from './members.ts';
 
 export interface Runtime {
-  /** Milliseconds of a clock that never goes back. */
+  /** Returns monotonic time in milliseconds. */
   now(): number;
-  /** From 0 to, without, 1. */
+  /** Returns a random number in [0, 1). */
   random(): number;
-  /** Runs `work` in a later turn of the event loop, after what has arrived by then. */
+  /** Runs `work` in a later event loop iteration, after pending I/O events. */
   defer(work: () => void): void;
-  /** Runs `work` once, after `delayMs`; what is returned calls it off. */
+  /** Runs `work` once after `delayMs`. Returns a function that cancels the timer. */
   after(delayMs: number, work: () => void): () => void;
 }
 
-/** Never waits, never throws: what cannot be sent is dropped, and the node is told (`PeerEvents.unreachable`). */
+/**
+ * Sender of Raft messages. It never blocks or throws. It drops messages that it cannot deliver, and reports unreachable
+ * peers through `PeerEvents.unreachable`.
+ */
 export interface PeerTransport {
   send(message: PeerMessage): void;
   /**
-   * The bytes come from the snapshot store and travel on their own, beside the stream; the message is delivered once all
-   * are durable there. The end is told by `PeerEvents.snapshotSent`.
+   * Streams a snapshot from the store, separately from other messages. The peer's node receives the message once the
+   * data is durable there. The result is reported through `PeerEvents.snapshotSent`.
    */
   sendSnapshot(message: SnapshotMessage): void;
-  /** Who there is, and where; called at each change. Whoever is not among them is cut off. */
+  /** Updates the members and their addresses after a change, and disconnects removed members. */
   setMembers(members: readonly Member[]): void;
 }
 
-/** What a transport tells its node. */
+/** Events that a transport reports to its node. */
 export interface PeerEvents {
   receive(message: PeerMessage): void;
   unreachable(nodeId: NodeId): void;
-  /** Nobody listens where this peer was: its process has ended. A guess, never relied on. */
-  gone(nodeId: NodeId): void;
+  /** Reports that a peer's port is closed, so its process has probably exited. Safety never depends on this hint. */
+  peerExited(nodeId: NodeId): void;
   snapshotSent(nodeId: NodeId, outcome: 'arrived' | 'failed'): void;
 }
 
-/** Who speaks, as shown in a handshake. The certificate must name the same node. */
+/** The identity that a node presents in a handshake. With TLS, `name` must match the node's certificate. */
 export interface PeerIdentity extends Member {
-  /** `undefined` while it waits to be added to a cluster. */
+  /** Cluster ID, or `undefined` while the node is waiting to join. */
   readonly clusterId: string | undefined;
 }
 
-/** What a transport asks of its node. */
+/** The interface that a node offers to its transport. */
 export interface TransportHost extends PeerEvents {
   identity(): PeerIdentity;
   /**
-   * Before anything of a peer is heard: rejects with why it is not let in. `to` is whom it meant. A node that waits to be
-   * added joins the peer's cluster here.
+   * Authorises a peer before any of its messages are delivered, or rejects with the reason. `to` is the node ID that
+   * the peer intended to reach. A node without a log joins the peer's cluster during this call.
    */
   admit(peer: PeerIdentity, to: NodeId): Promise<void>;
-  /** Where snapshots come from and go to; `undefined` while there is no log. */
+  /** Returns the snapshot store, or `undefined` until the node has started with a log. */
   snapshots(): SnapshotStore | undefined;
 }
 
-/** How the way to a peer stands. */
+/** Status of the connection to a peer. */
 export interface PeerLink {
-  /** `refused`: one side does not take the other, which dialling again soon does not change. */
+  /** Connection state. `refused` means that one side rejected the other, so an immediate retry will not help. */
   readonly state: 'connected' | 'dialling' | 'unreachable' | 'refused';
-  /** Why there is no stream, and the remedy; empty while nothing went wrong. */
+  /** Reason for the failure and its remedy. Empty if there was no failure. */
   readonly problem: string;
 }
 
-/** Somebody who was not let in here, or was cut off. */
+/** A peer that this node rejected or disconnected. */
 export interface Refusal {
-  /** What it calls itself, or where it calls from. */
+  /** The name that the peer claimed, or the peer's network address. */
   readonly peer: string;
   readonly reason: string;
   readonly count: number;
-  /** On the clock of `Runtime.now`. */
+  /** Time of the latest rejection, according to `Runtime.now`. */
   readonly lastMs: number;
 }
 
 export interface NodeTransport extends PeerTransport {
-  /** Asks whoever listens at `address` who it is. */
+  /** Requests the identity of the node at `address`. */
   identify(address: string): Promise<PeerIdentity>;
-  /** For operators; a transport may not know. */
+  /** Returns the status of the connection to a peer, or `undefined` if the transport does not track that peer. */
   link?(nodeId: NodeId): PeerLink | undefined;
-  /** For operators: the latest first, a few only. */
+  /** Returns a bounded list of recently rejected peers, most recent first. */
   refusals?(): readonly Refusal[];
   close(): Promise<void>;
 }
 
-/** Listens and is ready to dial when it resolves. */
+/** Creates a transport. The promise resolves when the transport is ready for use. */
 export type ConnectTransport = (host: TransportHost) => Promise<NodeTransport>;
+
+/** Callbacks through which a node reports measurements, usually to `createRaftMetrics`. */
+export interface NodeObserver {
+  /** Called when an append to the log has become durable. */
+  readonly appended?: (durationMs: number, entries: number) => void;
+  /** Called after each driver iteration that applied committed entries. */
+  readonly applied?: (durationMs: number, entries: number) => void;
+  readonly snapshotted?: (durationMs: number, bytes: number) => void;
+  /** Called with the time from `propose` to its successful result. */
+  readonly committed?: (durationMs: number) => void;
+  readonly leaderChanged?: () => void;
+  /** Called with the time by which each tick was late. CPU-heavy work on the same thread increases this lag. */
+  readonly eventLoopLag?: (lagMs: number) => void;
+}
+
+/** The production runtime, backed by Node's clock and timers. */
+export const systemRuntime: Runtime = {
+  now: () => performance.now(),
+  random: () => Math.random(),
+  // `setImmediate` runs after the poll phase, so all pending network and disk events share one driver iteration.
+  defer: (work) => void setImmediate(work),
+  after: (delayMs, work) => {
+    const timer = setTimeout(work, delayMs);
+    return () => clearTimeout(timer);
+  },
+};
+
+/** Transport for a single-node cluster. It opens no port and reports every peer as unreachable. */
+export const singleNodeTransport: ConnectTransport = async (host) => ({
+  send: (message) => void setImmediate(() => host.unreachable(message.to)),
+  sendSnapshot: (message) => void setImmediate(() => host.snapshotSent(message.to, 'failed')),
+  setMembers: () => {},
+  identify: async () => {
+    throw new ZkraftError(
+      'membership_refused',
+      'this node has no Raft port; set coordinator.raft.raft_port and restart the node before adding peers',
+    );
+  },
+  close: async () => {},
+});

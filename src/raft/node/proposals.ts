@@ -1,9 +1,9 @@
 /**
- * Proposals on their way: from the call until the entry is applied, or until nobody can tell any more.
+ * Tracks proposals from submission until they are applied or their outcome becomes unknown.
  *
- * An entry is known by index and term. If another is applied at its index, it will never be: it was dropped, and may be
- * proposed again. If this node loses its leadership first, or stops, the outcome is unknown: the entry is in its log, and
- * the next leader may commit it.
+ * An entry is identified by index and term. If an entry of another term is applied at that index, the proposal was
+ * dropped and can be retried safely. If the node loses leadership or stops first, the outcome is unknown, because the
+ * next leader may still commit the entry.
  */
 import { ZkraftError } from '../../common/index.ts';
 import type { RawNode } from '../core/index.ts';
@@ -11,10 +11,10 @@ import type { Applied } from '../replicated-log.ts';
 import { outcomeUnknown } from './errors.ts';
 
 export interface ProposalLimits {
-  /** In flight: queued or in the log, not yet applied. */
+  /** Maximum number of pending proposals. A proposal is pending while it is queued or its entry awaits application. */
   readonly countMax: number;
   readonly bytesMax: number;
-  /** Of one command. */
+  /** Maximum size of one command. */
   readonly commandBytesMax: number;
 }
 
@@ -41,7 +41,7 @@ interface Appended<Result> {
 export class ProposalTable<Result> {
   readonly #limits: ProposalLimits;
   #queue: Proposal<Result>[] = [];
-  /** By index. */
+  /** Appended proposals by log index. */
   readonly #appended = new Map<number, Appended<Result>>();
   #bytes = 0;
   #count = 0;
@@ -54,19 +54,19 @@ export class ProposalTable<Result> {
     return this.#count;
   }
 
-  /** Why it cannot be taken now. */
-  refusal(lengthBytes: number): ZkraftError | undefined {
+  /** Returns an error if a proposal of `lengthBytes` bytes would exceed a limit, and `undefined` otherwise. */
+  limitError(lengthBytes: number): ZkraftError | undefined {
     const { countMax, bytesMax, commandBytesMax } = this.#limits;
     if (lengthBytes > commandBytesMax) {
       return new ZkraftError(
         'invalid_request',
-        `a command may have ${commandBytesMax} bytes, and this one has ${lengthBytes}`,
+        `the Raft command has ${lengthBytes} bytes; the limit is ${commandBytesMax}`,
       );
     }
     if (this.#count >= countMax || this.#bytes + lengthBytes > bytesMax) {
       return new ZkraftError(
         'overloaded',
-        `${this.#count} commands (${this.#bytes} bytes) wait to be committed; try again later`,
+        `too many pending proposals (${this.#count} of ${countMax} commands, ${this.#bytes} of ${bytesMax} bytes); retry later`,
       );
     }
     return undefined;
@@ -78,22 +78,22 @@ export class ProposalTable<Result> {
     this.#queue.push(proposal);
   }
 
-  /** All that waits, to the core, in batches of at most `bytesMax`. */
-  give(core: Pick<RawNode, 'proposeBatch'>, bytesMax: number, notLeader: () => ZkraftError): void {
+  /** Passes all queued proposals to the core in batches. A batch exceeds `bytesMax` only if it has one proposal. */
+  flush(core: Pick<RawNode, 'proposeBatch'>, bytesMax: number, notLeader: () => ZkraftError): void {
     while (this.#queue.length > 0) {
       const batch = this.#take(BATCH_ENTRIES_MAX, bytesMax);
       const outcome = core.proposeBatch(batch.map(({ data }) => data));
       if (outcome.status === 'appended') {
         this.#appendedAt(batch, outcome.index - batch.length + 1, outcome.term);
       } else if (outcome.status === 'dropped' && outcome.reason === 'too-much-uncommitted') {
-        this.#drop(batch, new ZkraftError('overloaded', 'too much waits to be committed; try again later'));
+        this.#drop(batch, new ZkraftError('overloaded', 'too much uncommitted data in the Raft log; retry later'));
       } else {
         this.#drop(batch, notLeader());
       }
     }
   }
 
-  /** For one batch: at most so many, and at least one if there is one. */
+  /** Dequeues one batch within the limits. The first proposal is always included, whatever its size. */
   #take(countMax: number, bytesMax: number): readonly Proposal<Result>[] {
     let count = 0;
     let bytes = 0;
@@ -105,35 +105,40 @@ export class ProposalTable<Result> {
     return this.#queue.splice(0, count);
   }
 
-  /** They stand in the log now, the first at `index`. */
+  /** Records that the batch was appended, starting at `index`. */
   #appendedAt(batch: readonly Proposal<Result>[], index: number, term: number): void {
     batch.forEach((proposal, i) => {
-      // An entry of an earlier term that was cut off again: it is known to be gone only when another is applied there.
+      // Reject any earlier proposal at this index with `outcome_unknown`. That proposal's entry was removed from the
+      // local log, but another node's copy could still be committed.
       const before = this.#appended.get(index + i);
-      if (before !== undefined) this.#settle(before.proposal).reject(outcomeUnknown('another leader came between'));
+      if (before !== undefined) this.#settle(before.proposal).reject(outcomeUnknown('the leader changed'));
       this.#appended.set(index + i, { term, proposal });
     });
   }
 
-  /** One that was never queued: its entry stands at `index` already. */
+  /** Tracks a proposal that bypassed the queue and has already been appended at `index`. */
   adopt(proposal: Proposal<Result>, index: number, term: number): void {
     this.#count += 1;
     this.#bytes += proposal.data.length;
     this.#appendedAt([proposal], index, term);
   }
 
-  /** The entry at `index` is applied; whose it was, if it was one of ours. */
+  /**
+   * Removes and returns the proposal that this node appended at `index`, if any. If the applied entry has a different
+   * term, another leader replaced the proposal, so this method rejects the proposal with `not_leader` and returns
+   * `undefined`.
+   */
   applied(index: number, term: number): Proposal<Result> | undefined {
     const found = this.#appended.get(index);
     if (found === undefined) return undefined;
     this.#appended.delete(index);
     const proposal = this.#settle(found.proposal);
     if (found.term === term) return proposal;
-    proposal.reject(new ZkraftError('not_leader', 'another leader came between, and this was dropped; try again'));
+    proposal.reject(new ZkraftError('not_leader', 'the proposal was dropped after a leader change; try again'));
     return undefined;
   }
 
-  /** Out of the batch that was taken: nothing has happened to them. */
+  /** Rejects proposals that never reached the log. */
   #drop(batch: readonly Proposal<Result>[], error: ZkraftError): void {
     for (const proposal of batch) this.#settle(proposal).reject(error);
   }
@@ -142,8 +147,8 @@ export class ProposalTable<Result> {
     this.#drop(this.#queue.splice(0), error);
   }
 
-  /** What is in the log may be committed by another, or after a restart. */
-  loseAppended(error: ZkraftError): void {
+  /** Rejects all appended proposals. Their entries may still be committed by another leader or after a restart. */
+  rejectAppended(error: ZkraftError): void {
     const lost = [...this.#appended.values()];
     this.#appended.clear();
     for (const { proposal } of lost) this.#settle(proposal).reject(error);

@@ -1,157 +1,75 @@
 /**
- * One node of a replicated log: what the host of a state machine holds in its hand.
- *
- * It is the seam's `ReplicatedLog` and more: commands in sessions, members, transfers. A node begins in one of three
- * ways. With a log, it goes on. With `bootstrap` and no log, it begins a cluster of itself, once. With neither it waits,
- * under an id of its own, until a leader adds it, and then makes its log for that leader's cluster (rule 7).
+ * The public API of a Raft node: `ReplicatedLog` plus client sessions, membership changes and leadership transfer.
+ * Startup, bootstrap and join are in `lifecycle.ts`.
  */
-import { randomUUID } from 'node:crypto';
-import { type Logger, ZkraftError } from '../../common/index.ts';
+import { ZkraftError } from '../../common/index.ts';
+import { idsOf, type Member, placeholderMember, roleOf } from '../membership/members.ts';
+import { transferLeadership } from '../membership/transfer.ts';
 import type { Applied, ProposalOptions, RaftState, ReplicatedLog, StateMachine } from '../replicated-log.ts';
-import type { DiskStallWatch, FreeSpaceGuard, SnapshotStore } from '../storage/index.ts';
-import { type ConfState, EMPTY_CONF_STATE, NO_NODE, type NodeId } from '../types.ts';
-import { checkMember, foreign } from './admission.ts';
-import { assemble, type Running } from './assembly.ts';
-import { mayBegin } from './beginning.ts';
+import { type ConfState, NO_NODE } from '../types.ts';
 import { encodeCommand } from './command.ts';
 import type { Driver } from './driver.ts';
-import { NotLeaderError } from './errors.ts';
-import type { ListedPeer } from './formation.ts';
-import { idsOf, type Member, roleOf, strangerOf } from './members.ts';
-import type { MembershipRules } from './membership.ts';
-import type { NodeObserver } from './observer.ts';
-import type { Incarnation, NodePlace, OpenPlace } from './place.ts';
-import type { ConnectTransport, NodeTransport, PeerIdentity, Refusal, Runtime, TransportHost } from './ports.ts';
-import type { ProposalLimits } from './proposals.ts';
-import type { ResultCodec } from './replicated-state.ts';
-import type { SnapshotPolicy } from './snapshot-policy.ts';
-import { Company, type NodeMeasures, type NodeStatus, type PeerStatus, type SnapshotInfo } from './status.ts';
-import { transferLeadership } from './transfer.ts';
-
-export interface RaftNodeOptions<Result> {
-  readonly name: string;
-  /** host:port that peers dial. */
-  readonly raftAddress: string;
-  /** host:port of the state machine's service; told to those who ask for the leader. */
-  readonly clientAddress: string;
-  /** The latest version of the host's commands that it understands; 0, the default: it does not say. */
-  readonly hostVersion?: number;
-  readonly place: NodePlace;
-  /** Whether a place without a log begins a new cluster. Ignored where there is one, and where `peers` have one. */
-  readonly bootstrap: boolean;
-  /** Those that are to be members: a leader adds the ones that wait. */
-  readonly peers?: readonly ListedPeer[];
-  readonly connect: ConnectTransport;
-  readonly heartbeatTimeoutMs: number;
-  readonly electionTimeoutMs: number;
-  readonly snapshots: SnapshotPolicy;
-  readonly proposals: ProposalLimits;
-  readonly membership: MembershipRules;
-  readonly maxMessageBytes: number;
-  /** Entries in one message to a follower. */
-  readonly maxAppendEntries: number;
-  /** How long a leader holds a commit index back, for the next entries to carry it; 0: not at all. */
-  readonly commitTimeoutMs: number;
-  readonly stall: DiskStallWatch;
-  readonly freeSpace: FreeSpaceGuard | undefined;
-  readonly codec: ResultCodec<Result> | undefined;
-  readonly runtime: Runtime;
-  readonly observer: NodeObserver;
-  readonly logger: Logger;
-  /** The node has ended by itself: the disk failed, say. The process should end too. */
-  readonly onFatal: (error: ZkraftError) => void;
-}
+import { NotLeaderError, shuttingDown } from './errors.ts';
+import type { RunningNode } from './lifecycle.ts';
+import { NodeLifecycle, type RaftNodeOptions } from './lifecycle.ts';
+import type { Refusal, TransportHost } from './ports.ts';
+import { MemberSummaryCache, type NodeGauges, type NodeStatus, type PeerStatus, type SnapshotInfo } from './status.ts';
 
 export interface CommandOptions extends ProposalOptions {
-  /** Applied once, however often it is proposed. Of one session one command may be on its way at a time. */
+  /**
+   * Session ID and sequence number, which ensure that a retried command is applied at most once. The caller must keep
+   * at most one command in flight per session.
+   */
   readonly session?: { readonly id: number; readonly sequence: number };
 }
 
-export class RaftNode<Result> implements ReplicatedLog<Result>, TransportHost {
+export class RaftNode<Result> implements ReplicatedLog<Result> {
   readonly #options: RaftNodeOptions<Result>;
+  readonly #lifecycle: NodeLifecycle<Result>;
   readonly #listeners = new Set<(status: NodeStatus) => void>();
-  #incarnation: Incarnation = { nodeId: NO_NODE, incarnationId: '' };
-  #open: OpenPlace | undefined;
-  #machine: StateMachine<Result> | undefined;
-  #transport: NodeTransport | undefined;
-  #running: Running<Result> | undefined;
-  #joining: Promise<void> | undefined;
-  #closing: Promise<void> | undefined;
-  #told = '';
-  /** The last answer of `identity`, which each message asks for, and the incarnation that it was of. */
-  #shown: readonly [PeerIdentity, Incarnation] | undefined;
-  readonly #company = new Company();
+  readonly #memberSummary = new MemberSummaryCache();
+  #lastNotified = '';
 
   constructor(options: RaftNodeOptions<Result>) {
     this.#options = options;
+    this.#lifecycle = new NodeLifecycle(options, () => this.#notifyListeners());
   }
 
-  /** Takes the place and checks what is in it; `start` does the rest. */
-  async open(): Promise<void> {
-    const { place } = this.#options;
-    this.#open = await place.open();
-    if (this.#open === undefined) {
-      this.#incarnation = await place.incarnation();
-      return;
-    }
-    const { nodeId, incarnationId } = this.#open.log.identity;
-    this.#incarnation = { nodeId, incarnationId };
+  /** Opens and validates the node's storage. Must be called before `start`. */
+  open(): Promise<void> {
+    return this.#lifecycle.open();
   }
 
-  async start(machine: StateMachine<Result>): Promise<void> {
-    if (this.#machine !== undefined) throw new ZkraftError('internal', 'the log was started twice');
-    this.#machine = machine;
-    this.#transport = await this.#options.connect(this);
-    const { bootstrap, peers = [], logger, name } = this.#options;
-    const others = peers.filter((peer) => peer.name !== name);
-    if (this.#open === undefined && bootstrap && others.length === 0) await this.#begin();
-    if (this.#open !== undefined) return await this.#run(this.#open);
-    if (bootstrap) void this.#beginWith(others);
-    else logger.info({ node: name }, 'this node has no log, and waits until a leader adds it');
+  start(machine: StateMachine<Result>): Promise<void> {
+    return this.#lifecycle.start(machine);
   }
 
-  /** A cluster of this node alone. */
-  async #begin(): Promise<void> {
-    const { place, logger, name } = this.#options;
-    const clusterId = randomUUID();
-    const { nodeId } = this.#incarnation;
-    this.#open = await place.create(clusterId, this.#incarnation, { ...EMPTY_CONF_STATE, voters: [nodeId] });
-    logger.info({ cluster_id: clusterId, node: name, incarnation: nodeId }, 'began a new cluster');
-  }
-
-  /** Once the others allow it; unless they have a cluster, whose leader may add this node. */
-  async #beginWith(others: readonly ListedPeer[]): Promise<void> {
-    const { name, runtime, logger, heartbeatTimeoutMs: retryMs, onFatal } = this.#options;
-    const identify = async (address: string): Promise<PeerIdentity> => {
-      if (this.#transport === undefined) throw stopping();
-      return await this.#transport.identify(address);
-    };
-    const isOver = (): boolean =>
-      this.#open !== undefined || this.#joining !== undefined || this.#closing !== undefined;
-    if (!(await mayBegin({ name, others, identify, isOver, runtime, retryMs, logger }))) return;
-    // As a join is: whoever calls meanwhile waits for it, and is then refused.
-    this.#joining = this.#begin().then(() => this.#run(this.#open as OpenPlace));
-    await this.#joining.catch((error: unknown) => {
-      if (this.#closing === undefined) onFatal(ZkraftError.from(error));
-    });
+  /** The interface through which the transport delivers handshakes and messages. */
+  get transportHost(): TransportHost {
+    return this.#lifecycle;
   }
 
   // Commands and reads.
 
   propose(data: Uint8Array, options: CommandOptions = {}): Promise<Applied<Result>> {
-    const { session, patient } = options;
+    const { session, deferrable } = options;
     if (session === undefined)
-      return this.#withDriver((driver) => driver.propose(encodeCommand({ kind: 'plain', data }), patient));
+      return this.#withDriver((driver) => driver.propose(encodeCommand({ kind: 'plain', data }), deferrable));
     if (this.#options.codec === undefined) {
-      return Promise.reject(new ZkraftError('internal', 'commands in sessions need a codec of results'));
+      return Promise.reject(
+        new ZkraftError(
+          'internal',
+          'cannot propose a command in a client session: the Raft node was opened without the codec option',
+        ),
+      );
     }
     const { id, sequence } = session;
     return this.#withDriver((driver) =>
-      driver.propose(encodeCommand({ kind: 'session', session: id, sequence, data }), patient),
+      driver.propose(encodeCommand({ kind: 'session', session: id, sequence, data }), deferrable),
     );
   }
 
-  /** The id for `CommandOptions.session`; number the commands from 1. */
+  /** Opens a session and returns its ID for `CommandOptions.session`. Sequence numbers start at 1. */
   async openSession(): Promise<number> {
     return (await this.#withDriver((driver) => driver.propose(encodeCommand({ kind: 'open-session' })))).index;
   }
@@ -164,29 +82,29 @@ export class RaftNode<Result> implements ReplicatedLog<Result>, TransportHost {
     return this.#withDriver((driver) => driver.readIndex());
   }
 
-  // What is.
+  // Status.
 
   status(): NodeStatus {
     const running = this.#running;
     const { name } = this.#options;
+    const { clusterId, nodeId: incarnation } = this.#lifecycle.identity();
     const leader = this.#leader();
     return {
-      ...this.outline(),
+      ...this.briefStatus(),
       nodeId: name,
-      clusterId: this.#open?.log.identity.clusterId ?? '',
+      clusterId: clusterId ?? '',
       epoch: running?.state.members.epoch ?? 0,
-      succeeds: running?.state.members.succeeds ?? [],
+      predecessors: running?.state.members.predecessors ?? [],
       leaderId: leader?.name,
       leaderAddress: leader?.clientAddress,
       snapshotIndex: running?.driver.snapshotIndex ?? 0,
-      incarnation: this.#incarnation.nodeId,
-      isWaiting: this.#open === undefined,
-      ...this.#company.of(running?.state),
+      incarnation,
+      isWaiting: clusterId === undefined,
+      ...this.#memberSummary.of(running?.state),
     };
   }
 
-  /** The numbers of `status` alone, for whoever looks all the time. */
-  outline(): Pick<NodeStatus, 'state' | 'term' | 'commitIndex' | 'appliedIndex' | 'isFull'> {
+  briefStatus(): Pick<NodeStatus, 'state' | 'term' | 'commitIndex' | 'appliedIndex' | 'isFull'> {
     const running = this.#running;
     return {
       state: this.#state(),
@@ -197,7 +115,10 @@ export class RaftNode<Result> implements ReplicatedLog<Result>, TransportHost {
     };
   }
 
-  /** Who takes part, as far as this node has applied the log; joint while a replacement is under way. */
+  /**
+   * The cluster configuration at this node's applied index. While a voter is being replaced, the cluster has a joint
+   * configuration, which holds both the old and the new set of voters.
+   */
   get confState(): ConfState | undefined {
     return this.#running?.state.confState;
   }
@@ -209,18 +130,21 @@ export class RaftNode<Result> implements ReplicatedLog<Result>, TransportHost {
     };
   }
 
-  /** From this node's own record: needs no leader (rule 11). A leader adds how far each peer is. */
+  /**
+   * Lists the members known to this node, even if the cluster has no leader. On the leader, the result includes each
+   * member's replication progress.
+   */
   async peers(): Promise<readonly PeerStatus[]> {
     const running = this.#running;
     if (running === undefined) return [];
     const { driver, state } = running;
-    const core = driver.leads ? await driver.coreStatus().catch(() => undefined) : undefined;
+    const core = driver.isLeader ? await driver.coreStatus().catch(() => undefined) : undefined;
     const nowMs = this.#options.runtime.now();
     return idsOf(state.confState).map((id) => {
       const progress = core?.progress.get(id);
-      const link = id === driver.id ? undefined : this.#transport?.link?.(id);
+      const link = id === driver.id ? undefined : this.#lifecycle.transport?.link?.(id);
       return {
-        ...(state.members.get(id) ?? strangerOf(id)),
+        ...(state.members.get(id) ?? placeholderMember(id)),
         role: roleOf(state.confState, id) ?? 'learner',
         isSelf: id === driver.id,
         isLeader: id === driver.lead,
@@ -231,26 +155,29 @@ export class RaftNode<Result> implements ReplicatedLog<Result>, TransportHost {
               matchIndex: progress.match,
               lagEntries: core.lastIndex - progress.match,
               state: progress.state,
-              isInTouch: id === driver.id || driver.contacts.isInTouch(id, nowMs),
-              silentMs: driver.contacts.silentForMs(id, nowMs),
+              isActive: id === driver.id || driver.activity.isActive(id, nowMs),
+              silentMs: driver.activity.silentForMs(id, nowMs),
             },
           }),
       };
     });
   }
 
-  /** Who was not let in by this node lately, the latest first; `agoMs` since the last time. */
+  /** Lists recently rejected peers, most recent first. `agoMs` is the time since the last rejection. */
   refusals(): readonly (Refusal & { readonly agoMs: number })[] {
     const nowMs = this.#options.runtime.now();
-    return (this.#transport?.refusals?.() ?? []).map((one) => ({ ...one, agoMs: Math.max(0, nowMs - one.lastMs) }));
+    return (this.#lifecycle.transport?.refusals?.() ?? []).map((refusal) => ({
+      ...refusal,
+      agoMs: Math.max(0, nowMs - refusal.lastMs),
+    }));
   }
 
-  /** The ones on this node's disk, oldest first. */
+  /** Lists the snapshots recorded in this node's log, oldest first. */
   snapshotInfo(): readonly SnapshotInfo[] {
     return (this.#running?.log.recordedSnapshots() ?? []).filter(({ index }) => index > 0);
   }
 
-  async measure(): Promise<NodeMeasures> {
+  async measure(): Promise<NodeGauges> {
     const { state, term, commitIndex, appliedIndex, peers } = this.status();
     const lags = (await this.peers()).flatMap(({ name, isSelf, progress }) =>
       isSelf || progress === undefined ? [] : [[name, progress.lagEntries] as const],
@@ -261,7 +188,7 @@ export class RaftNode<Result> implements ReplicatedLog<Result>, TransportHost {
       commitIndex,
       appliedIndex,
       peers,
-      leads: state === 'Leader',
+      isLeader: state === 'Leader',
       proposalsInFlight: this.#running?.driver.proposalsInFlight ?? 0,
       messagesDropped: this.#running?.driver.messagesDropped ?? 0,
       sessions: this.#running?.state.sessions ?? 0,
@@ -271,17 +198,15 @@ export class RaftNode<Result> implements ReplicatedLog<Result>, TransportHost {
 
   // Members and leadership.
 
-  /** Asks whoever is at `raftAddress` who it is, and adds it as a learner. */
+  /** Identifies the node at `raftAddress` and adds it as a learner. */
   async addPeer(raftAddress: string): Promise<Member> {
-    const { membership, log } = this.#require();
-    const transport = this.#transport;
-    if (transport === undefined) throw stopping();
-    const { clusterId, ...member } = await transport.identify(raftAddress);
+    const { membership, log } = this.#requireRunning();
+    const { clusterId, ...member } = await this.#lifecycle.identify(raftAddress);
     if (clusterId !== undefined && clusterId !== log.identity.clusterId) {
       throw new ZkraftError(
         'membership_refused',
-        `${raftAddress} is "${member.name}" of another cluster, ${clusterId}; two clusters never merge. ` +
-          'To use that machine here, give its node an empty raft directory',
+        `"${member.name}" at ${raftAddress} is a member of another cluster, ${clusterId}; clusters cannot be merged. ` +
+          'To add that node, restart it with an empty Raft directory',
       );
     }
     return await membership.add(member);
@@ -295,158 +220,56 @@ export class RaftNode<Result> implements ReplicatedLog<Result>, TransportHost {
     return this.#withRunning(({ membership }) => membership.remove(name, force));
   }
 
-  /** The learner takes the voter's place in one step, through a joint configuration: no moment with a voter too few. */
+  /** Promotes `learner` and removes `voter` in one joint-consensus change, so that the voter count never drops. */
   replacePeer(voter: string, learner: string, force = false): Promise<void> {
     return this.#withRunning(({ membership }) => membership.replace(voter, learner, force));
   }
 
-  /** To the voter of that name, or to the one that has most of the log. Resolves with the name of the new leader. */
+  /**
+   * Transfers leadership to the member named `to` or, if `to` is omitted, to the most up-to-date active voter. Returns
+   * the new leader's name.
+   */
   transferLeadership(to?: string): Promise<string> {
     const { runtime, electionTimeoutMs: timeoutMs } = this.#options;
     return this.#withRunning(({ driver, state }) => transferLeadership({ driver, state, runtime, timeoutMs }, to));
   }
 
-  /** Hands over if somebody can take over; else leads no more all the same. */
+  /**
+   * Transfers leadership to another voter if possible. Otherwise, this node becomes a follower and the
+   * cluster holds an election.
+   */
   async stepDown(): Promise<void> {
     try {
       await this.transferLeadership();
     } catch (error) {
       const { code } = ZkraftError.from(error);
       if (code !== 'transfer_failed' && code !== 'membership_refused') throw error;
-      await this.#require().driver.call((core) => core.stepDown());
+      await this.#requireRunning().driver.call((core) => core.stepDown());
     }
   }
 
   async handOver(): Promise<void> {
-    if (this.#running?.driver.leads !== true || this.#running.state.confState.voters.length < 2) return;
+    if (this.#running?.driver.isLeader !== true || this.#running.state.confState.voters.length < 2) return;
     const { logger } = this.#options;
     await this.transferLeadership().then(
-      (to) => logger.info({ to }, 'leadership was handed over'),
-      (error: unknown) => logger.warn({ reason: ZkraftError.from(error).message }, 'leadership was not handed over'),
+      (to) => logger.info({ to }, 'transferred leadership'),
+      (error: unknown) => logger.warn({ reason: ZkraftError.from(error).message }, 'leadership transfer failed'),
     );
   }
 
-  // The end.
+  // Shutdown.
 
   close(): Promise<void> {
     return this.stop({ transfer: false });
   }
 
-  /** With `transfer`, a leader hands over before it goes, so that writes stop for a moment only. */
+  /** Stops the node. With `transfer`, a leader first transfers leadership, which keeps the write outage short. */
   stop(options: { readonly transfer: boolean }): Promise<void> {
-    this.#closing ??= this.#shutDown(options.transfer);
-    return this.#closing;
+    return this.#lifecycle.close(options.transfer ? () => this.handOver() : undefined);
   }
 
-  async #shutDown(transfer: boolean): Promise<void> {
-    const { logger } = this.#options;
-    await this.#joining?.catch(() => {});
-    if (transfer) await this.handOver();
-    await this.#running?.driver.stop().catch(() => {});
-    await this.#transport?.close();
-    await this.#open?.log.close().catch((error: unknown) => logger.error({ err: error }, 'the log did not close'));
-    this.#tell();
-  }
-
-  // What the transport asks.
-
-  identity(): PeerIdentity {
-    const clusterId = this.#open?.log.identity.clusterId;
-    const [known, incarnation] = this.#shown ?? [];
-    if (known !== undefined && known.clusterId === clusterId && incarnation === this.#incarnation) return known;
-    const identity = { ...this.#self(), clusterId };
-    this.#shown = [identity, this.#incarnation];
-    return identity;
-  }
-
-  async admit(peer: PeerIdentity, to: NodeId): Promise<void> {
-    if (this.#closing !== undefined) throw stopping();
-    const { name } = this.#options;
-    if (to !== this.#incarnation.nodeId) {
-      throw foreign(
-        `"${peer.name}" asks for incarnation ${to} of "${name}", but this one is ${this.#incarnation.nodeId}: it lost its ` +
-          `disk, or never had it. Remove "${name}" from the cluster, then add it anew`,
-      );
-    }
-    if (peer.clusterId === undefined) throw foreign(`"${peer.name}" is of no cluster yet`);
-    if (this.#open === undefined) await this.#join(peer.clusterId);
-    const clusterId = this.#open?.log.identity.clusterId;
-    if (peer.clusterId !== clusterId) {
-      throw foreign(`"${peer.name}" is of cluster ${peer.clusterId}, and this node of ${clusterId}; they never merge`);
-    }
-    this.#checkIncarnation(peer);
-  }
-
-  receive(message: Parameters<Driver<Result>['receive']>[0]): void {
-    this.#running?.driver.receive(message);
-  }
-
-  unreachable(nodeId: NodeId): void {
-    this.#running?.driver.unreachable(nodeId);
-  }
-
-  gone(nodeId: NodeId): void {
-    this.#running?.driver.gone(nodeId);
-  }
-
-  snapshotSent(nodeId: NodeId, outcome: 'arrived' | 'failed'): void {
-    this.#running?.driver.snapshotSent(nodeId, outcome);
-  }
-
-  snapshots(): SnapshotStore | undefined {
-    return this.#running?.store;
-  }
-
-  #checkIncarnation(peer: PeerIdentity): void {
-    const running = this.#running;
-    if (running === undefined) return;
-    const { driver, state, announcements } = running;
-    const { members, confState } = state;
-    checkMember(peer, { id: driver.id, lead: driver.lead, members, confState });
-    const { clusterId, ...member } = peer;
-    // Where its addresses have changed, those who dial it must learn it from the log.
-    announcements.heard(member);
-  }
-
-  async #join(clusterId: string): Promise<void> {
-    this.#joining ??= this.#makeLogFor(clusterId).catch((error: unknown) => {
-      this.#joining = undefined;
-      const known = ZkraftError.from(error);
-      // Room can be made while it waits; whatever else it is, a node that stays up with half a log helps nobody.
-      if (known.code !== 'disk_full' && this.#closing === undefined) this.#options.onFatal(known);
-      throw known;
-    });
-    await this.#joining;
-  }
-
-  async #makeLogFor(clusterId: string): Promise<void> {
-    const { place, logger } = this.#options;
-    this.#open = await place.create(clusterId, this.#incarnation, EMPTY_CONF_STATE);
-    logger.info({ cluster_id: clusterId, incarnation: this.#incarnation.nodeId }, 'joins a cluster');
-    await this.#run(this.#open);
-  }
-
-  // How it runs.
-
-  async #run(open: OpenPlace): Promise<void> {
-    const machine = this.#machine;
-    const transport = this.#transport;
-    if (machine === undefined || transport === undefined) throw stopping();
-    const running = await assemble(this.#options, {
-      open,
-      machine,
-      transport,
-      self: this.#self(),
-      changed: () => this.#tell(),
-    });
-    this.#running = running;
-    await running.driver.start();
-    if (running.driver.end !== undefined) throw running.failure() ?? stopping();
-  }
-
-  #self(): Member {
-    const { name, raftAddress, clientAddress, hostVersion = 0 } = this.#options;
-    return { ...this.#incarnation, name, raftAddress, clientAddress, ...(hostVersion > 0 && { hostVersion }) };
+  get #running(): RunningNode<Result> | undefined {
+    return this.#lifecycle.running;
   }
 
   #leader(): Pick<Member, 'name' | 'clientAddress'> | undefined {
@@ -458,36 +281,33 @@ export class RaftNode<Result> implements ReplicatedLog<Result>, TransportHost {
 
   #state(): RaftState {
     const running = this.#running;
-    if (this.#closing !== undefined && running?.driver.end !== undefined) return 'Shutdown';
-    if (running === undefined) return this.#closing === undefined ? 'Follower' : 'Shutdown';
+    if (running === undefined) return this.#lifecycle.isClosing ? 'Shutdown' : 'Follower';
     const { driver, state } = running;
-    if (driver.end !== undefined) return 'Shutdown';
+    if (driver.stopReason !== undefined) return 'Shutdown';
     if (driver.role === 'leader') return 'Leader';
     if (driver.role !== 'follower') return 'Candidate';
     return roleOf(state.confState, driver.id) === 'voter' ? 'Follower' : 'Learner';
   }
 
-  #tell(): void {
+  #notifyListeners(): void {
     const status = this.status();
-    const told = JSON.stringify([status.state, status.leaderId, status.leaderAddress, status.peers]);
-    if (told === this.#told) return;
-    this.#told = told;
+    const fingerprint = JSON.stringify([status.state, status.leaderId, status.leaderAddress, status.peers]);
+    if (fingerprint === this.#lastNotified) return;
+    this.#lastNotified = fingerprint;
     for (const listener of this.#listeners) listener(status);
   }
 
-  #require(): Running<Result> {
-    if (this.#closing !== undefined && this.#running?.driver.leads !== true) throw stopping();
+  #requireRunning(): RunningNode<Result> {
+    if (this.#lifecycle.isClosing && this.#running?.driver.isLeader !== true) throw shuttingDown();
     if (this.#running !== undefined) return this.#running;
-    throw new NotLeaderError('this node waits until a leader adds it to a cluster; ask a member', undefined);
+    throw new NotLeaderError('this node is waiting to join a cluster; send the request to a member', undefined);
   }
 
-  async #withRunning<T>(work: (running: Running<Result>) => Promise<T>): Promise<T> {
-    return await work(this.#require());
+  async #withRunning<T>(work: (running: RunningNode<Result>) => Promise<T>): Promise<T> {
+    return await work(this.#requireRunning());
   }
 
   #withDriver<T>(work: (driver: Driver<Result>) => Promise<T>): Promise<T> {
     return this.#withRunning(({ driver }) => work(driver));
   }
 }
-
-const stopping = (): ZkraftError => new ZkraftError('shutting_down', 'this node is stopping; nothing was done');

@@ -1,7 +1,6 @@
 /**
- * Reads that are current (thesis, 6.4): confirmed leadership first, then wait until what was committed is applied.
- *
- * All that are asked in one turn share one confirmation, and so one round of heartbeats.
+ * Linearizable reads with ReadIndex (Ongaro's thesis, section 6.4). The leader notes its commit index, confirms its
+ * leadership with a round of heartbeats, and waits until it has applied that index. A batch of reads shares one round.
  */
 import type { ZkraftError } from '../../common/index.ts';
 
@@ -12,10 +11,10 @@ interface Read {
 
 export class PendingReads {
   readonly #countMax: number;
-  #asked: Read[] = [];
-  /** By the number that is the core's context. */
+  #queued: Read[] = [];
+  /** Batches awaiting confirmation, keyed by the number encoded in their ReadIndex context. */
   readonly #unconfirmed = new Map<number, readonly Read[]>();
-  /** Confirmed, in the order of their index. */
+  /** Confirmed batches waiting for their index to be applied, in index order. */
   #confirmed: { readonly index: number; readonly reads: readonly Read[] }[] = [];
   #next = 0;
   #count = 0;
@@ -28,20 +27,20 @@ export class PendingReads {
     return this.#count >= this.#countMax;
   }
 
-  get asked(): number {
-    return this.#asked.length;
+  get queued(): number {
+    return this.#queued.length;
   }
 
-  ask(read: Read): void {
+  enqueue(read: Read): void {
     this.#count += 1;
-    this.#asked.push(read);
+    this.#queued.push(read);
   }
 
-  /** Those that were asked since, under one context. */
-  begin(): Uint8Array {
+  /** Groups the queued reads into a batch and returns the encoded batch number, for use as the ReadIndex context. */
+  startBatch(): Uint8Array {
     this.#next += 1;
-    this.#unconfirmed.set(this.#next, this.#asked);
-    this.#asked = [];
+    this.#unconfirmed.set(this.#next, this.#queued);
+    this.#queued = [];
     const context = new Uint8Array(8);
     new DataView(context.buffer).setFloat64(0, this.#next);
     return context;
@@ -49,10 +48,10 @@ export class PendingReads {
 
   confirmed(context: Uint8Array, index: number): void {
     if (context.length !== 8) return;
-    const number = new DataView(context.buffer, context.byteOffset, 8).getFloat64(0);
-    const reads = this.#unconfirmed.get(number);
+    const batchId = new DataView(context.buffer, context.byteOffset, 8).getFloat64(0);
+    const reads = this.#unconfirmed.get(batchId);
     if (reads === undefined) return;
-    this.#unconfirmed.delete(number);
+    this.#unconfirmed.delete(batchId);
     this.#confirmed.push({ index, reads });
   }
 
@@ -66,14 +65,17 @@ export class PendingReads {
     }
   }
 
-  /** Leadership is lost, or the node stops. What is confirmed already is true all the same, but cannot be waited for. */
+  /**
+   * Rejects all pending reads when the node loses leadership or stops. This includes reads that a quorum has confirmed,
+   * because the node may never apply the index that they are waiting for.
+   */
   fail(error: ZkraftError): void {
     const lost = [
-      ...this.#asked,
+      ...this.#queued,
       ...[...this.#unconfirmed.values()].flat(),
       ...this.#confirmed.flatMap(({ reads }) => reads),
     ];
-    this.#asked = [];
+    this.#queued = [];
     this.#unconfirmed.clear();
     this.#confirmed = [];
     this.#count = 0;

@@ -1,29 +1,32 @@
 /**
- * All that follows from the log: the host's state machine, the sessions, the members, and the configuration.
+ * All state derived from the log: the application's state machine, sessions, members and configuration. A snapshot
+ * holds all four parts.
  *
- * The machine is given every index once, in order: its own commands as they were proposed, and for what is not its
- * own (a new leader's empty entry, sessions, changes of the configuration, a repeated command) an entry without data.
- * A snapshot is all of this in one image.
+ * The state machine receives each entry after the restored snapshot exactly once, in order. Entries that the state
+ * machine must ignore are passed with empty data: no-ops, session management, configuration changes, and duplicate or
+ * rejected session commands.
  */
 import { ZkraftError } from '../../common/index.ts';
 import { type ConfChange, decodeConfChange } from '../core/index.ts';
+import { Members } from '../membership/members.ts';
 import type { LogEntry, StateMachine } from '../replicated-log.ts';
+import { decodeImage, imageHeader, readImage } from '../snapshot/image.ts';
+import { chooseSnapshot } from '../storage/index.ts';
 import { type ConfState, EMPTY_CONF_STATE, type Entry, type SnapshotMetadata } from '../types.ts';
 import { decodeCommand } from './command.ts';
-import { Members } from './members.ts';
+import type { OpenStorage } from './node-storage.ts';
 import { type SessionLimits, SessionTable } from './sessions.ts';
-import { decodeImage, imageHeader } from './snapshot-image.ts';
 
-/** How results are remembered for a session's repetitions. Without one there are no commands in sessions. */
+/** Serialisation of results, so that a retried session command can return its original result. */
 export interface ResultCodec<Result> {
   encode(result: Result): Uint8Array;
   decode(bytes: Uint8Array): Result;
 }
 
-/** What became of one entry, for whoever proposed it. */
-export type Effect<Result> =
+/** The outcome of applying an entry, as reported to its proposer. */
+export type ApplyOutcome<Result> =
   | { readonly kind: 'applied'; readonly index: number; readonly term: number; readonly result: Result }
-  | { readonly kind: 'refused'; readonly error: ZkraftError };
+  | { readonly kind: 'rejected'; readonly error: ZkraftError };
 
 export class ReplicatedState<Result> {
   readonly #machine: StateMachine<Result>;
@@ -52,7 +55,7 @@ export class ReplicatedState<Result> {
     return this.#appliedIndex;
   }
 
-  /** Of the entry at `appliedIndex`. */
+  /** Term of the entry at `appliedIndex`. */
   get appliedTerm(): number {
     return this.#appliedTerm;
   }
@@ -61,82 +64,94 @@ export class ReplicatedState<Result> {
     return this.#sessions.size;
   }
 
-  /** The configuration that a cluster begins with, before its first entry. */
-  begin(confState: ConfState): void {
-    this.#confState = confState;
+  /**
+   * Initialises the state from the newest valid snapshot, or from the log's initial configuration if there is no
+   * snapshot. Returns whether a snapshot was restored.
+   */
+  async load({ log, store }: OpenStorage, onDamagedSnapshot: (error: unknown) => void): Promise<boolean> {
+    const snapshot = await chooseSnapshot(log, store, onDamagedSnapshot);
+    if (snapshot === undefined) this.#confState = log.initialState().confState;
+    else this.restore(await readImage(store, snapshot.metadata), snapshot.metadata);
+    return snapshot !== undefined;
   }
 
-  /** `switchTo` tells the core of a change of the configuration, and gives back what it comes to. */
-  apply(entry: Entry, switchTo: (change: ConfChange) => ConfState): Effect<Result> {
+  /** Applies the next entry. `applyConfChange` passes a change to the core and returns the resulting configuration. */
+  apply(entry: Entry, applyConfChange: (change: ConfChange) => ConfState): ApplyOutcome<Result> {
     if (entry.index !== this.#appliedIndex + 1) {
-      throw new ZkraftError('internal', `entry ${entry.index} was to be applied after entry ${this.#appliedIndex}`);
+      throw new ZkraftError('internal', `cannot apply entry ${entry.index} directly after entry ${this.#appliedIndex}`);
     }
-    const effect = entry.type === 'normal' ? this.#applyCommand(entry) : this.#applyChange(entry, switchTo);
+    const outcome = entry.type === 'normal' ? this.#applyCommand(entry) : this.#applyChange(entry, applyConfChange);
     this.#appliedIndex = entry.index;
     this.#appliedTerm = entry.term;
-    return effect;
+    return outcome;
   }
 
-  #applyChange(entry: Entry, switchTo: (change: ConfChange) => ConfState): Effect<Result> {
+  #applyChange(entry: Entry, applyConfChange: (change: ConfChange) => ConfState): ApplyOutcome<Result> {
     const change = decodeConfChange(entry);
     if (change !== undefined) {
-      this.#confState = switchTo(change);
+      this.#confState = applyConfChange(change);
       this.#members = this.#members.changed(change.context, this.#confState);
     }
-    return this.#pass(entry);
+    return this.#applyNoOp(entry);
   }
 
-  #applyCommand(entry: Entry): Effect<Result> {
+  #applyCommand(entry: Entry): ApplyOutcome<Result> {
     const command = decodeCommand(entry.data);
     switch (command.kind) {
       case 'plain':
-        return this.#give(entry, command.data);
+        return this.#applyToMachine(entry, command.data);
       case 'session':
         return this.#applyInSession(entry, command.session, command.sequence, command.data);
       case 'open-session':
         this.#sessions.open(entry.index);
-        return this.#pass(entry);
+        return this.#applyNoOp(entry);
       case 'close-session':
         this.#sessions.close(command.session);
-        return this.#pass(entry);
+        return this.#applyNoOp(entry);
       default:
-        return this.#pass(entry);
+        return this.#applyNoOp(entry);
     }
   }
 
-  #applyInSession(entry: Entry, session: number, sequence: number, data: Uint8Array): Effect<Result> {
+  #applyInSession(entry: Entry, session: number, sequence: number, data: Uint8Array): ApplyOutcome<Result> {
     const codec = this.#codec;
-    if (codec === undefined) throw new ZkraftError('internal', 'a command in a session needs a codec of results');
+    if (codec === undefined)
+      throw new ZkraftError(
+        'internal',
+        'cannot apply a command in a client session: the Raft node was opened without the codec option',
+      );
     const verdict = this.#sessions.check(session, sequence, entry.index);
     if (verdict.kind === 'fresh') {
-      const effect = this.#give(entry, data);
-      if (effect.kind === 'applied') this.#sessions.remember(session, sequence, entry, codec.encode(effect.result));
-      return effect;
+      const outcome = this.#applyToMachine(entry, data);
+      if (outcome.kind === 'applied') this.#sessions.remember(session, sequence, entry, codec.encode(outcome.result));
+      return outcome;
     }
-    this.#pass(entry);
+    this.#applyNoOp(entry);
     if (verdict.kind === 'repeated' && verdict.result !== undefined) {
       const { index, term } = verdict;
       return { kind: 'applied', index, term, result: codec.decode(verdict.result) };
     }
-    const why = {
-      repeated: `command ${sequence} of session ${session} was applied, but its result was too long to be kept`,
-      overtaken: `command ${sequence} of session ${session} comes after a later one; it was applied then, or never will be`,
-      'no-session': `session ${session} is not known, or was idle for too long; whether the command was applied before is not known. Open a new session`,
+    const reason = {
+      repeated: `command ${sequence} of session ${session} was applied, but its result was too large to cache`,
+      stale: `command ${sequence} of session ${session} was superseded by a later command; command ${sequence} was applied earlier or never will be`,
+      'no-session': `session ${session} is unknown or has expired, and the command may have been applied earlier; open a new session`,
     }[verdict.kind];
-    return { kind: 'refused', error: new ZkraftError('session_expired', why) };
+    return { kind: 'rejected', error: new ZkraftError('session_expired', reason) };
   }
 
-  #give(entry: Entry, data: Uint8Array): Effect<Result> {
+  #applyToMachine(entry: Entry, data: Uint8Array): ApplyOutcome<Result> {
     const { index, term } = entry;
-    const given: LogEntry = { index, term, data };
-    return { kind: 'applied', index, term, result: this.#machine.apply(given) };
+    const logEntry: LogEntry = { index, term, data };
+    return { kind: 'applied', index, term, result: this.#machine.apply(logEntry) };
   }
 
-  #pass(entry: Entry): Effect<Result> {
-    return this.#give(entry, NO_BYTES);
+  #applyNoOp(entry: Entry): ApplyOutcome<Result> {
+    return this.#applyToMachine(entry, NO_BYTES);
   }
 
-  /** The image in pieces, and where it stands. The machine's part may be large; it is not copied. */
+  /**
+   * Returns the snapshot's metadata and payload. The payload is in pieces to avoid copying a large application state.
+   */
   snapshot(): { readonly metadata: SnapshotMetadata; readonly pieces: readonly Uint8Array[] } {
     const metadata = { index: this.#appliedIndex, term: this.#appliedTerm, confState: this.#confState };
     const header = imageHeader({ members: this.#members.encode(), sessions: this.#sessions.encode() });

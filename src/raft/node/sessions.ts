@@ -1,22 +1,22 @@
 /**
- * Sessions of clients: what makes a repeated command apply once. Ongaro's thesis, section 6.3.
+ * Client sessions, which make a retried command apply only once (Ongaro's thesis, section 6.3).
  *
- * A client opens a session (an entry, whose index is the session's id), numbers its commands from 1, and has one on its
- * way at a time. The state remembers the last number and what came of it; the same number again is answered from memory,
- * a lower one is refused, and so is a session that nobody knows: were that taken for a new one, a late repetition would
- * apply twice.
+ * A client opens a session, numbers its commands from 1 and keeps at most one command in flight. The session table
+ * stores each session's last sequence number and result. A command with that number gets the cached result, and a
+ * command with a lower number is rejected. A command for an unknown session is also rejected, because treating the
+ * session as new would let a delayed retry apply twice.
  *
- * All of it is replicated state and follows from the log alone: what goes when the table is full is the session that was
- * used least recently, by index, and one that was not used for `idleEntriesMax` entries is gone. No clock has a say.
+ * The table is replicated state, so eviction depends on log indexes and never on clocks. The least recently used
+ * session is evicted when the table is full, and a session expires `idleEntriesMax` log entries after its last use.
  */
 export interface SessionLimits {
   readonly sessionsMax: number;
   readonly idleEntriesMax: number;
-  /** Of results that are remembered; a longer one is forgotten, and its repetition refused. */
+  /** Maximum size of a cached result. A retry of a command with a larger result is rejected. */
   readonly resultBytesMax: number;
 }
 
-/** Part of the replicated state: all nodes of a cluster must have the same. */
+/** Default limits. They affect replicated state and must be identical on all nodes. */
 export const SESSION_LIMITS: SessionLimits = {
   sessionsMax: 4_096,
   idleEntriesMax: 1_000_000,
@@ -24,19 +24,19 @@ export const SESSION_LIMITS: SessionLimits = {
 };
 
 interface Session {
-  /** Index of the entry that used it last. */
+  /** Index of the last entry that used the session. */
   usedAt: number;
-  /** 0: none yet. */
+  /** Last applied sequence number, or 0 before the first command. */
   sequence: number;
-  /** Index and term of the entry that was applied as `sequence`. */
+  /** Log index of the session's last applied command. `term` is the term of that entry. */
   index: number;
   term: number;
-  /** `undefined`: it was too long to be kept. */
+  /** Cached result, or `undefined` if it was too large. */
   result: Uint8Array | undefined;
 }
 
 export type SessionVerdict =
-  /** Apply it, then call `remember`. */
+  /** A new command. The caller must apply it and then call `remember`. */
   | { readonly kind: 'fresh' }
   | {
       readonly kind: 'repeated';
@@ -44,13 +44,13 @@ export type SessionVerdict =
       readonly term: number;
       readonly result: Uint8Array | undefined;
     }
-  /** A later one was applied already. */
-  | { readonly kind: 'overtaken'; readonly sequence: number }
+  /** A command whose sequence number is lower than that of the session's last applied command. */
+  | { readonly kind: 'stale'; readonly sequence: number }
   | { readonly kind: 'no-session' };
 
 export class SessionTable {
   readonly #limits: SessionLimits;
-  /** In order of use, least recent first: a Map keeps the order in which keys were put in. */
+  /** Sessions by ID, ordered from least to most recently used. */
   #sessions = new Map<number, Session>();
 
   constructor(limits: SessionLimits = SESSION_LIMITS) {
@@ -80,7 +80,7 @@ export class SessionTable {
     if (session === undefined) return { kind: 'no-session' };
     this.#use(id, session, index);
     if (sequence > session.sequence) return { kind: 'fresh' };
-    if (sequence < session.sequence) return { kind: 'overtaken', sequence: session.sequence };
+    if (sequence < session.sequence) return { kind: 'stale', sequence: session.sequence };
     return { kind: 'repeated', index: session.index, term: session.term, result: session.result };
   }
 
@@ -106,7 +106,7 @@ export class SessionTable {
     }
   }
 
-  /** In order of use, so that what goes first after a restore is what would have gone first before. */
+  /** Encodes the sessions in order of use, so that a restored table evicts the same sessions. */
   encode(): Uint8Array {
     const rows = [...this.#sessions].map(([id, s]) => [
       id,

@@ -1,10 +1,11 @@
 /**
- * What a `Ready` wants written, on its way to the disk, and what may be said once it is there. Rule 1.
+ * Persists the writes of each `Ready`, and withholds the messages that depend on a write until that write is durable
+ * (safety rule 1 in ../README.md).
  *
- * Writes go to the log at once, without waiting for one another: the log merges what waits, so one fsync serves all
- * (group commit). What may be said afterwards comes out in the order of the writes, never before an earlier one is done.
- * A change of the commit index alone is not worth an fsync: it waits for the next write (an index can always be learnt
- * again), and what was to be said after it waits only for the writes before.
+ * Writes are submitted without waiting for earlier ones, so the log can merge them into one fsync (group commit).
+ * Messages are released in write order. A change to the commit index alone is deferred until the next write. The
+ * deferral is safe because, after a crash, the node learns the commit index again from the leader. Messages do not wait
+ * for such a deferred write.
  */
 import type { Message, StorageAppend } from '../core/index.ts';
 import type { LogAppend, LogStorage } from '../storage/index.ts';
@@ -13,9 +14,9 @@ import type { HardState, SnapshotMetadata } from '../types.ts';
 export interface StorageWriterOptions {
   readonly log: Pick<LogStorage, 'append' | 'initialState'>;
   readonly now: () => number;
-  /** Some write is done; `takeDone` has what may be said. */
+  /** Called when withheld messages may be ready to send. `takeDone` returns them. */
   readonly done: () => void;
-  /** The snapshot is in the log; restore from it, then call `restored`. What comes after it waits until then. */
+  /** Restores a snapshot that the log has recorded. Later messages are withheld until `restored` is called. */
   readonly install: (metadata: SnapshotMetadata, restored: () => void) => void;
   readonly failed: (error: unknown) => void;
   readonly appended: (durationMs: number, entries: number) => void;
@@ -28,10 +29,10 @@ interface Write {
 
 export class StorageWriter {
   readonly #options: StorageWriterOptions;
-  /** In the order in which they were asked for. */
+  /** Writes whose dependent messages `takeDone` has not returned yet, in submission order. */
   readonly #writes: Write[] = [];
   #written: HardState;
-  /** With a commit index that is not on its way to the disk yet. */
+  /** Hard state whose commit index has not been submitted to the log yet. */
   #unwritten: HardState | undefined;
 
   constructor(options: StorageWriterOptions) {
@@ -43,37 +44,37 @@ export class StorageWriter {
     return this.#writes.length;
   }
 
-  /** `asked`: what else is to be said after it, before its responses. */
-  write(work: StorageAppend, asked: readonly Message[] = []): void {
+  /** Submits a write. Once it is durable, `takeDone` returns the `deferred` messages and then `work.responses`. */
+  write(work: StorageAppend, deferred: readonly Message[] = []): void {
     const { entries, hardState, snapshot } = work;
-    const responses = [...asked, ...work.responses];
-    const isPromise =
+    const responses = [...deferred, ...work.responses];
+    const changesTermOrVote =
       hardState !== undefined && (hardState.term !== this.#written.term || hardState.vote !== this.#written.vote);
     if (hardState !== undefined) this.#unwritten = hardState;
-    if (entries.length === 0 && snapshot === undefined && !isPromise) {
-      this.#sayAfterWrites(responses);
+    if (entries.length === 0 && snapshot === undefined && !changesTermOrVote) {
+      this.#releaseAfterWrites(responses);
       return;
     }
     this.#send({ entries, ...(snapshot && { snapshot: snapshot.metadata }) }, responses);
   }
 
-  /** Brings the commit index to the disk too: before a snapshot is recorded, and at the end. */
+  /** Persists a deferred commit index. Called before a snapshot is recorded, when the node is idle, and at shutdown. */
   flushCommit(): Promise<void> | undefined {
     return this.#unwritten === undefined ? undefined : this.#send({}, []);
   }
 
-  /** What may be said now, in order. */
+  /** Removes and returns, in order, the messages whose writes are durable. */
   takeDone(): readonly Message[] {
-    const said: Message[] = [];
-    // One by one: behind a disk that stalled, more can wait than a call takes arguments.
+    const released: Message[] = [];
+    // Avoid `push(...responses)`: after a disk stall the list can exceed the engine's argument limit.
     for (let [write] = this.#writes; write?.isDone === true; [write] = this.#writes) {
-      for (const message of write.responses) said.push(message);
+      for (const message of write.responses) released.push(message);
       this.#writes.shift();
     }
-    return said;
+    return released;
   }
 
-  #sayAfterWrites(responses: readonly Message[]): void {
+  #releaseAfterWrites(responses: readonly Message[]): void {
     if (responses.length === 0) return;
     const last = this.#writes.at(-1);
     if (last !== undefined) {
@@ -84,35 +85,37 @@ export class StorageWriter {
     this.#options.done();
   }
 
-  #send(what: LogAppend, responses: Message[]): Promise<void> {
+  #send(append: LogAppend, responses: Message[]): Promise<void> {
     const { log, now, done, install, failed, appended } = this.#options;
     const hardState = this.#unwritten;
     if (hardState !== undefined) this.#written = hardState;
     this.#unwritten = undefined;
     const write: Write = { responses, isDone: false };
     this.#writes.push(write);
-    const begunMs = now();
+    const startMs = now();
     const finish = (): void => {
       write.isDone = true;
       done();
     };
-    return log.append({ ...what, ...(hardState && { hardState }) }).then(() => {
-      appended(now() - begunMs, what.entries?.length ?? 0);
-      if (what.snapshot === undefined) finish();
-      else install(what.snapshot, finish);
+    return log.append({ ...append, ...(hardState && { hardState }) }).then(() => {
+      appended(now() - startMs, append.entries?.length ?? 0);
+      if (append.snapshot === undefined) finish();
+      else install(append.snapshot, finish);
     }, failed);
   }
 }
 
 /**
- * Votes are asked for once the candidate's own term is durable. The others' votes alone can be a majority: it would lead
- * a term that it does not remember after a crash, ask for the same votes again, get them, and lead that term twice.
+ * Splits messages into those to send immediately and those to send after the current write. If there is a write
+ * (`isWriting`), vote requests wait for that write, so that the candidate's term is durable first. Without this wait, a
+ * candidate could win the election, crash before its new term is on disk, win the same votes again and lead that term
+ * twice.
  */
 export function splitByDurability(
   messages: readonly Message[],
   isWriting: boolean,
-): { readonly atOnce: readonly Message[]; readonly afterWrite: readonly Message[] } {
+): { readonly immediate: readonly Message[]; readonly afterWrite: readonly Message[] } {
   const waits = ({ type }: Message): boolean => isWriting && type === 'vote';
-  if (!messages.some(waits)) return { atOnce: messages, afterWrite: [] };
-  return { atOnce: messages.filter((one) => !waits(one)), afterWrite: messages.filter(waits) };
+  if (!messages.some(waits)) return { immediate: messages, afterWrite: [] };
+  return { immediate: messages.filter((message) => !waits(message)), afterWrite: messages.filter(waits) };
 }

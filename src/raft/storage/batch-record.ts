@@ -1,11 +1,11 @@
 /**
- * What every batch writes besides its entries: the head of the log, and its own link in the chain of batches.
+ * The head and link records that every write batch stores with its entries.
  *
- * The engine may silently drop a damaged tail, or a damaged middle, of its own write-ahead log. So each batch has a
- * sequence number and a digest over the digest before it and all that it changes. The head says which batch was last and
- * what the log must look like after it; the links of the last `LINKS_KEPT` batches show that none between is missing;
- * the end mark (end-mark.ts), kept outside the engine, says which batch was acknowledged. A record is
- * `crc u32 | format u8 | JSON`: it is small, and can be read in an emergency.
+ * LevelDB can silently drop damaged records from its write-ahead log. To detect this, batches form a hash chain. The
+ * head record describes the log after the latest batch, and the last `LINKS_KEPT` link records show that no recent
+ * batch is missing. `end-mark.ts` detects the loss of the newest batches.
+ *
+ * Record layout: `crc u32 | format u8 | JSON`. Records are small, and JSON is easy to inspect during recovery.
  */
 import { crc32 } from 'node:zlib';
 import { invariant, sha256, ZkraftError } from '../../common/index.ts';
@@ -13,16 +13,19 @@ import type { HardState, LogIndex, SnapshotMetadata, Term } from '../types.ts';
 import type { LogIdentity } from './log-storage.ts';
 
 export const RECORD_VERSION = 1;
-/** The chain is held against a mark that is a few seconds old at most, and a link is but 80 bytes. */
+/**
+ * Number of recent write batches whose hash chain records (`BatchLink`) are kept. At startup, the chain can reveal a
+ * missing batch only among these recent batches.
+ */
 export const LINKS_KEPT = 1024;
 export const HEAD_KEY = 'head';
 export const linkKey = (sequence: number): string => `link${String(sequence % LINKS_KEPT).padStart(4, '0')}`;
 export const LINK_RANGE = { gte: 'link', lt: 'linl' };
-/** 16 digits hold every safe integer, and sort as the numbers do. */
+/** Returns an entry's key. Padding to 16 digits makes all safe integers sort in numeric order. */
 export const entryKey = (index: LogIndex): string => `e${String(index).padStart(16, '0')}`;
 export const ENTRY_RANGE = { gte: 'e0', lt: 'e:' };
 const PREFIX_BYTES = 5;
-/** Of the SHA-256: it guards against chance, not against an attacker who can write to our disk. */
+/** Length of the truncated SHA-256 digest. The digest detects accidental corruption, not deliberate tampering. */
 const DIGEST_HEX_DIGITS = 32;
 export const FIRST_DIGEST = '0'.repeat(DIGEST_HEX_DIGITS);
 
@@ -30,17 +33,20 @@ export const FIRST_DIGEST = '0'.repeat(DIGEST_HEX_DIGITS);
 export interface LogHead {
   readonly sequence: number;
   readonly digest: string;
-  /** Whose log: a database that was moved into another node's folder is found out. */
+  /**
+   * ID of the cluster that owns the log. Startup compares this ID and `nodeId` with `identity.json` to detect LevelDB
+   * files that came from another node.
+   */
   readonly clusterId: string;
   readonly nodeId: number;
   readonly hardState: HardState;
-  /** The last entry that is not there any more: firstIndex is `baseIndex + 1`. */
+  /** Index of the last compacted entry. The first available entry is `baseIndex + 1`. */
   readonly baseIndex: LogIndex;
   readonly baseTerm: Term;
   readonly baseCrc: number;
   readonly lastIndex: LogIndex;
   readonly lastCrc: number;
-  /** Oldest first, two at most; the first may stand for the configuration that the cluster began with, at index 0. */
+  /** Metadata of up to two snapshots, oldest first. A record with log index 0 holds only the initial configuration. */
   readonly snapshots: readonly SnapshotMetadata[];
 }
 
@@ -50,10 +56,13 @@ export interface BatchLink {
   readonly digest: string;
 }
 
-/** The head after a batch, without what is computed from the rest. */
+/** The fields of `LogHead` that the writer of a batch provides. `nextHead` fills in the others. */
 export type HeadChange = Omit<LogHead, 'sequence' | 'digest' | 'clusterId' | 'nodeId'>;
 
-/** Head and link of the batch that follows `before`. The entries are bound by the CRC of the last of them. */
+/**
+ * Computes the head and link records of the batch that follows `before`. The digest includes `lastCrc`, the chained
+ * checksum of the entries, and therefore also depends on the contents of the entries.
+ */
 export function nextHead(
   before: Pick<LogHead, 'sequence' | 'digest'>,
   identity: LogIdentity,
@@ -81,41 +90,47 @@ export function encodeRecord(record: object): Uint8Array {
   return bytes;
 }
 
-function decodeRecord(bytes: Uint8Array, what: string): unknown {
+function decodeRecord(bytes: Uint8Array, description: string): unknown {
   const view = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   if (view.length <= PREFIX_BYTES || crc32(view.subarray(4)) !== view.readUInt32BE(0)) {
-    throw new ZkraftError('log_corrupt', `${what} fails its checksum`);
+    throw new ZkraftError('log_corrupt', `${description} fails its checksum`);
   }
   const version = view.readUInt8(4);
   if (version !== RECORD_VERSION) {
-    throw new ZkraftError('log_corrupt', `${what} has format ${version}; this version reads ${RECORD_VERSION}`);
+    throw new ZkraftError(
+      'log_corrupt',
+      `${description} has format ${version}; this version of zkraft reads only format ${RECORD_VERSION}`,
+    );
   }
   return JSON.parse(view.toString('utf8', PREFIX_BYTES));
 }
 
-// The checksum vouches for the rest of the shape: nobody but `encodeRecord` wrote it.
-export const decodeHead = (bytes: Uint8Array): LogHead => decodeRecord(bytes, 'the head record') as LogHead;
+// The checksum shows that `encodeRecord` wrote the record, so the decoded fields need no further validation.
+export const decodeHead = (bytes: Uint8Array): LogHead => decodeRecord(bytes, "the log's metadata record") as LogHead;
 
 export const decodeLink = (bytes: Uint8Array, key: string): BatchLink =>
   decodeRecord(bytes, `the batch record ${key}`) as BatchLink;
 
-/** Throws `log_corrupt` unless `links` are the last ones up to `head`, each following the one before. */
+/** Throws `log_corrupt` unless `links` form an unbroken chain that ends at `head`. */
 export function checkChain(links: readonly BatchLink[], head: LogHead): void {
-  invariant(head.sequence >= 1, 'a log has at least the batch that made it');
+  invariant(head.sequence >= 1, 'a log must contain at least its initial batch');
   const sorted = links.toSorted((a, b) => a.sequence - b.sequence);
   const expected = Math.min(head.sequence, LINKS_KEPT);
   let sequence = head.sequence - expected;
   let previous: string | undefined = sequence === 0 ? FIRST_DIGEST : undefined;
   for (const link of sorted) {
     sequence += 1;
-    if (link.sequence !== sequence) throw new ZkraftError('log_corrupt', `batch ${sequence} is missing`);
+    if (link.sequence !== sequence) throw new ZkraftError('log_corrupt', `write batch ${sequence} is missing`);
     if (previous !== undefined && link.previous !== previous) {
-      throw new ZkraftError('log_corrupt', `batch ${sequence} does not follow the one before it`);
+      throw new ZkraftError('log_corrupt', `write batch ${sequence} does not match the digest of the previous batch`);
     }
     previous = link.digest;
   }
-  if (sorted.length !== expected) throw new ZkraftError('log_corrupt', `batch ${sequence + 1} is missing`);
+  if (sorted.length !== expected) throw new ZkraftError('log_corrupt', `write batch ${sequence + 1} is missing`);
   if (previous !== head.digest) {
-    throw new ZkraftError('log_corrupt', `batch ${head.sequence} is not the one that wrote the head record`);
+    throw new ZkraftError(
+      'log_corrupt',
+      `the digest of batch ${head.sequence} does not match the log's metadata record`,
+    );
   }
 }

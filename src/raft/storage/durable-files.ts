@@ -1,25 +1,25 @@
 /**
- * Files that are there whole or not at all: written beside, synced, renamed, the folder synced.
+ * Atomic, durable file replacement: write a temporary file, sync it, rename it, and sync the directory.
  *
- * A rename without the sync of its folder can be undone by a power cut, and a sync after the rename comes too late for
- * the content; hence the order.
+ * The order matters. A power failure can undo a rename until the directory is synced, and can leave incomplete contents
+ * if the rename precedes the file's sync.
  */
 import { open, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
 
 export async function writeFileDurably(path: string, bytes: Uint8Array): Promise<void> {
-  const beside = `${path}.tmp`;
-  const file = await open(beside, 'w', 0o600);
+  const temporaryPath = `${path}.tmp`;
+  const file = await open(temporaryPath, 'w', 0o600);
   try {
     await file.writeFile(bytes);
     await file.sync();
   } catch (error) {
     await file.close().catch(() => {});
-    await rm(beside, { force: true }).catch(() => {});
+    await rm(temporaryPath, { force: true }).catch(() => {});
     throw error;
   }
   await file.close();
-  await rename(beside, path);
+  await rename(temporaryPath, path);
   await syncDir(dirname(path));
 }
 

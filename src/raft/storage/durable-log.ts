@@ -1,9 +1,9 @@
 /**
- * `LogStorage` over a `Disk`: one loop writes, one batch at a time, and merges what waits.
+ * Implements `LogStorage` on a `Disk` with group commit: one batch is written at a time, and waiting calls are merged.
  *
- * A batch holds the new entries, the deletion of those that they replace, the head record and the batch's link; the
- * engine writes it whole or not at all, and syncs it. Then the end mark, then the tail in memory, then the promises.
- * See README.md for the formats, and for what each check is for.
+ * A batch atomically stores new entries, deletions of replaced entries, and the records described in `batch-record.ts`.
+ * After the fsync, the log updates the `end.mark` file, then its in-memory cache, and finally resolves the callers'
+ * promises.
  */
 import { invariant, ZkraftError } from '../../common/index.ts';
 import { entryBytes } from '../core/entry-size.ts';
@@ -26,36 +26,38 @@ import {
   linkKey,
   nextHead,
 } from './batch-record.ts';
-import { damaged } from './boot.ts';
 import type { Disk, DiskPut } from './disk.ts';
-import type { DiskStallWatch } from './disk-stall.ts';
-import { encodeMark } from './end-mark.ts';
+import type { DiskStallWatch, FreeSpaceGuard } from './disk-guards.ts';
+import { encodeMark, slotOf } from './end-mark.ts';
 import { decodeEntry, encodeEntry, type StoredEntry } from './entry-codec.ts';
-import type { FreeSpaceGuard } from './free-space.ts';
 import type { LogAppend, LogIdentity, LogStorage } from './log-storage.ts';
 import type { LogTail } from './log-tail.ts';
-import { type LogState, Stage } from './stage.ts';
+import { type LogState, StagedBatch } from './staged-batch.ts';
+import { toReadError } from './verify-log.ts';
 
 export interface DurableLogOptions {
-  /** Cap of the entries in memory. */
+  /** Maximum size of the recent entries cached in memory. */
   readonly residentBytesMax?: number;
-  /** Cap of what `load` reads ahead. */
+  /** Maximum total size of the older entries that `load` reads into memory for a lagging follower. */
   readonly windowBytesMax?: number;
-  /** Told of each write when it begins and ends. */
+  /** Stall detector that is notified when each write starts and finishes. */
   readonly stallWatch?: DiskStallWatch;
-  /** Asked before each write. */
+  /** Free-space check that runs before each batch. */
   readonly freeSpace?: Pick<FreeSpaceGuard, 'admit'>;
 }
 
-/** One batch: enough to fill an fsync, little enough that nothing waits long behind it. */
+/**
+ * Size at which a batch stops accepting writes. The limit is large enough for many writes to share one fsync, and small
+ * enough not to delay later writes for long.
+ */
 const BATCH_BYTES_MAX = 4 * 1024 * 1024;
-/** All that may wait for the disk. More is a caller without flow control. */
+/** Total size of queued writes above which further writes are rejected with `overloaded`. */
 const QUEUE_BYTES_MAX = 64 * 1024 * 1024;
 const QUEUE_CALLS_MAX = 100_000;
 const WINDOW_BYTES_MAX = 4 * 1024 * 1024;
 
 interface Job {
-  readonly stage: Stage;
+  readonly stage: StagedBatch;
   readonly waiters: { readonly resolve: () => void; readonly reject: (error: unknown) => void }[];
 }
 
@@ -67,7 +69,7 @@ export class DurableLog implements LogStorage {
   readonly #freeSpace: Pick<FreeSpaceGuard, 'admit'> | undefined;
   readonly #windowBytesMax: number;
   #head: LogHead;
-  /** First the one that is being written. */
+  /** Queued batches in write order, starting with the batch in progress. */
   #jobs: Job[] = [];
   #draining: Promise<void> | undefined;
   #writing = false;
@@ -75,7 +77,10 @@ export class DurableLog implements LogStorage {
   #closing: Promise<void> | undefined;
   #window: { readonly from: LogIndex; readonly entries: readonly Entry[] } | undefined;
 
-  /** `head` and `tail` as `readLog` left them. */
+  /**
+   * Wraps an open, verified log. `head` must be the result of `readLog`, and `tail` must be the entry cache that was
+   * passed to that call.
+   */
   constructor(disk: Disk, identity: LogIdentity, head: LogHead, tail: LogTail, options: DurableLogOptions) {
     this.#disk = disk;
     this.identity = identity;
@@ -118,7 +123,7 @@ export class DurableLog implements LogStorage {
     if (lo < this.firstIndex()) return undefined;
     invariant(
       hi <= this.lastIndex() + 1,
-      `entries up to ${hi - 1} are asked for, but the log ends with ${this.lastIndex()}`,
+      `requested entries up to ${hi - 1}, but the last index is ${this.lastIndex()}`,
     );
     const found: Entry[] = [];
     let bytes = 0;
@@ -157,12 +162,12 @@ export class DurableLog implements LogStorage {
         entries.push(entry);
       }
     } catch (error) {
-      throw this.#fail(damaged(this.#disk.where, error));
+      throw this.#fail(toReadError(this.#disk.location, error));
     }
     if (entries.length === 0 && lo >= this.firstIndex() && lo < this.#tail.residentFrom) {
-      throw this.#fail(damaged(this.#disk.where, new ZkraftError('log_corrupt', `entry ${lo} is missing`)));
+      throw this.#fail(toReadError(this.#disk.location, new ZkraftError('log_corrupt', `entry ${lo} is missing`)));
     }
-    // What was replaced, or compacted, while we read is not worth keeping; index and term name an entry.
+    // Cache the loaded entries only if none of them was replaced or compacted during the read.
     if (entries.every(({ index, term }) => this.#tail.term(index) === term)) this.#window = { from: lo, entries };
   }
 
@@ -178,14 +183,14 @@ export class DurableLog implements LogStorage {
     return this.#enqueue((stage) => stage.recordSnapshot(metadata));
   }
 
-  beginFrom({ index }: SnapshotMetadata): void {
+  startFrom({ index }: SnapshotMetadata): void {
     const { snapshots, baseIndex } = this.#head;
-    invariant(this.#jobs.length === 0, 'a log begins from an older snapshot only before anything is written');
+    invariant(this.#jobs.length === 0, 'the starting snapshot cannot change while writes are queued');
     invariant(
-      index >= baseIndex && snapshots.some((one) => one.index === index),
-      `snapshot ${index} can be begun from`,
+      index >= baseIndex && snapshots.some((snapshot) => snapshot.index === index),
+      `cannot start from the snapshot at index ${index}: the log has no record of the snapshot or lacks the entries after it`,
     );
-    this.#head = { ...this.#head, snapshots: snapshots.filter((one) => one.index <= index) };
+    this.#head = { ...this.#head, snapshots: snapshots.filter((snapshot) => snapshot.index <= index) };
   }
 
   async compact(to: LogIndex): Promise<void> {
@@ -212,28 +217,36 @@ export class DurableLog implements LogStorage {
     }
   }
 
-  /** Merges into what waits; the first call of a turn starts the loop, so that all calls of that turn share a batch. */
-  #enqueue(change: (stage: Stage) => void): Promise<void> {
+  /**
+   * Adds a change to the last queued batch. Starts a new batch instead if the queue is empty, or if the last batch is
+   * full or already being written.
+   */
+  #enqueue(change: (stage: StagedBatch) => void): Promise<void> {
     if (this.#failure !== undefined) return Promise.reject(this.#failure);
     if (this.#closing !== undefined) {
-      return Promise.reject(new ZkraftError('shutting_down', 'the log is being closed; nothing was written'));
+      return Promise.reject(new ZkraftError('shutting_down', 'the Raft log is being closed; nothing was written'));
     }
     let job = this.#jobs.at(-1);
-    const isTaken =
+    const needsNewBatch =
       job === undefined || (this.#writing && this.#jobs.length === 1) || job.stage.bytes >= BATCH_BYTES_MAX;
-    if (isTaken) job = { stage: new Stage(job?.stage ?? this.#state()), waiters: [] };
-    invariant(job !== undefined, 'there is a batch to join');
+    if (needsNewBatch) job = { stage: new StagedBatch(job?.stage ?? this.#state()), waiters: [] };
+    invariant(job !== undefined, 'a batch must be queued or created for each log write');
     const waiting = this.#jobs.reduce((sum, { waiters }) => sum + waiters.length, 0);
     const bytes = this.#jobs.reduce((sum, { stage }) => sum + stage.bytes, 0);
     if (bytes > QUEUE_BYTES_MAX || waiting >= QUEUE_CALLS_MAX) {
-      return Promise.reject(new ZkraftError('overloaded', `${bytes} bytes wait for the disk; nothing was written`));
+      return Promise.reject(
+        new ZkraftError(
+          'overloaded',
+          `the Raft log write queue is full (${waiting} of ${QUEUE_CALLS_MAX} writes, ${bytes} of ${QUEUE_BYTES_MAX} bytes); nothing was written. Check whether the disk is slow or stalled`,
+        ),
+      );
     }
     try {
       change(job.stage);
     } catch (error) {
       return Promise.reject(error);
     }
-    if (isTaken) this.#jobs.push(job);
+    if (needsNewBatch) this.#jobs.push(job);
     const { waiters } = job;
     const ended = this.#stallWatch?.begin();
     return new Promise<void>((resolve, reject) => {
@@ -260,13 +273,14 @@ export class DurableLog implements LogStorage {
         await this.#freeSpace?.admit(job.stage.bytes);
         await this.#write(job.stage);
         this.#jobs.shift();
-        // The next one builds upon what is durable now; else each would hold on to all before it.
+        // Make the next batch refer to the durable state instead of this batch. Otherwise, each batch would keep all
+        // earlier batches in memory.
         this.#jobs[0]?.stage.rebase(this.#state());
         for (const waiter of job.waiters) waiter.resolve();
       } catch (error) {
-        const isRefusal = error instanceof ZkraftError && error.code === 'disk_full';
-        const reason = isRefusal ? error : this.#fail(this.#writeFailed(error));
-        // What waits behind was checked against a state that will not be.
+        const isDiskFull = error instanceof ZkraftError && error.code === 'disk_full';
+        const reason = isDiskFull ? error : this.#fail(this.#writeFailed(error));
+        // Reject the queued batches too, because they were validated against the result of the failed batch.
         for (const { waiters } of this.#jobs.splice(0)) for (const waiter of waiters) waiter.reject(reason);
       }
       this.#writing = false;
@@ -274,10 +288,11 @@ export class DurableLog implements LogStorage {
     this.#draining = undefined;
   }
 
-  async #write(stage: Stage): Promise<void> {
+  async #write(stage: StagedBatch): Promise<void> {
     const { entries, resetTo } = stage;
     const first = entries[0]?.index ?? stage.lastIndex + 1;
-    // After a reset the entries follow the snapshot, and the chain begins anew.
+    // Each entry's CRC includes the CRC of the previous entry. If a snapshot replaces the log, there is no previous
+    // entry, so use 0.
     const crcBefore = (index: LogIndex): number => (resetTo === undefined ? this.#crcAt(index) : 0);
     let crc = crcBefore(first - 1);
     const puts: DiskPut[] = [];
@@ -306,7 +321,7 @@ export class DurableLog implements LogStorage {
     puts.push({ key: linkKey(link.sequence), value: encodeRecord(link) });
     await this.#disk.write(puts);
     const mark = { sequence: head.sequence, digest: head.digest, closed: false };
-    await this.#disk.writeMark(head.sequence % 2 === 0 ? 0 : 1, encodeMark(mark), false);
+    await this.#disk.writeMark(slotOf(mark), encodeMark(mark), false);
     this.#head = head;
     const window = this.#window;
     if (resetTo !== undefined || (window !== undefined && first < window.from + window.entries.length)) {
@@ -333,16 +348,16 @@ export class DurableLog implements LogStorage {
       const bytes = this.#disk.get(entryKey(index));
       if (bytes === undefined) throw new ZkraftError('log_corrupt', `entry ${index} is missing`);
       const stored = decodeEntry(index, bytes);
-      // Index and term name an entry: an older one under this key, come back from the dead, has another term.
+      // Check the term too. LevelDB could return an outdated version of the entry, which would have a valid checksum.
       if (stored.entry.term !== this.#tail.term(index)) {
         throw new ZkraftError(
           'log_corrupt',
-          `entry ${index} is of term ${stored.entry.term}, not ${this.#tail.term(index)}`,
+          `entry ${index} has term ${stored.entry.term}, expected ${this.#tail.term(index)}`,
         );
       }
       return stored;
     } catch (error) {
-      throw this.#fail(damaged(this.#disk.where, error));
+      throw this.#fail(toReadError(this.#disk.location, error));
     }
   }
 
@@ -361,22 +376,22 @@ export class DurableLog implements LogStorage {
       return error;
     return new ZkraftError(
       'log_write_failed',
-      `a write to the replicated log in ${this.#disk.where} failed (${error instanceof Error ? error.message : String(error)}); ` +
-        'what was in flight may or may not be on the disk. This node stops: look at the disk, then start it again',
+      `a write to the Raft log in ${this.#disk.location} failed (${error instanceof Error ? error.message : String(error)}); ` +
+        'the data may or may not be on disk, so this node must stop; check the disk, then restart the node',
       { cause: error },
     );
   }
 
-  /** The first failure is the one that every later call is told of. */
+  /** Records the first fatal error and returns it. All later writes reject with that error. */
   #fail(error: ZkraftError): ZkraftError {
     this.#failure ??= error;
     return this.#failure;
   }
 }
 
-/** Both slots, synced: at creation, at each opening and at a clean close. */
+/** Writes and syncs both slots of the `end.mark` file. Called when the log is created, opened or closed cleanly. */
 export async function writeMarks(disk: Disk, head: LogHead, closed: boolean): Promise<void> {
   const bytes = encodeMark({ sequence: head.sequence, digest: head.digest, closed });
-  // In the order in which a tear between them leaves a mark that claims less.
+  // Sync the slots one at a time, so that a crash can tear at most one of them.
   for (const slot of [0, 1] as const) await disk.writeMark(slot, bytes, true);
 }

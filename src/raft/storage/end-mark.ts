@@ -1,20 +1,31 @@
 /**
- * The witness outside the engine: which batch was last acknowledged.
+ * The end mark: a record, outside LevelDB, of the last acknowledged batch.
  *
- * When the engine drops a damaged end of its write-ahead log, what is left looks like a shorter, sound log; only a
- * witness tells a lost end from a torn one. After each synced batch, and before its promise resolves, 64 bytes go into a
- * file of their own, into two slots in turn, each in a sector of its own. They are not synced (that would double the
- * price of a commit) except at a clean close: they survive `kill -9`, and after a power cut they may be some seconds
- * old. So they are a lower bound: never ahead of the log, unless the log lost what was acknowledged.
+ * If LevelDB drops a damaged tail of its write-ahead log, the remainder looks like a valid, shorter log. The mark
+ * distinguishes lost acknowledged data from a torn write. The mark is written after each batch is synced and before the
+ * batch is acknowledged. Successive marks alternate between two slots.
  *
- * A slot is `"ZKEM" | format u8 | closed u8 | 0 u16 | sequence u64 | digest, 32 hex digits | 0 x 12 | crc u32`.
+ * Syncing the mark would double the cost of a commit, so the mark is synced only when the log is created, opened or
+ * closed. An unsynced mark survives `kill -9`, but after a power failure the mark may name an earlier batch. An intact
+ * log may therefore extend beyond the mark, but never ends before the mark.
+ *
+ * Each slot holds these fields, with integers in big-endian order:
+ *
+ * - the magic string "ZKEM"
+ * - format version (u8)
+ * - `closed` flag (u8)
+ * - 2 zero bytes
+ * - sequence number of the batch (u64)
+ * - digest of the batch (32 hex digits)
+ * - 12 zero bytes
+ * - CRC-32 of the preceding bytes (u32)
  */
 import { crc32 } from 'node:zlib';
 import { ZkraftError } from '../../common/index.ts';
 import type { BatchLink, LogHead } from './batch-record.ts';
 
 export const MARK_BYTES = 64;
-/** A sector: a torn write cannot damage both. */
+/** Distance between the slots. They are in different sectors, so a torn write cannot damage both. */
 export const MARK_SLOT_BYTES = 4096;
 const MAGIC = Buffer.from('ZKEM');
 const VERSION = 1;
@@ -22,7 +33,7 @@ const VERSION = 1;
 export interface EndMark {
   readonly sequence: number;
   readonly digest: string;
-  /** Written, and synced, at a clean close: the log must end exactly here. */
+  /** True after a clean close, in which case the log must end at exactly this batch. */
   readonly closed: boolean;
 }
 
@@ -50,32 +61,40 @@ function decodeMark(bytes: Uint8Array): EndMark | undefined {
   };
 }
 
-/** The newer of two slots; one may be torn, or damaged. Throws `log_corrupt` when neither is whole. */
+/** Returns the newest valid mark in the two slots. Throws `log_corrupt` if the file is missing or has no valid slot. */
 export function readMark(slots: readonly [Uint8Array, Uint8Array] | undefined): EndMark {
-  if (slots === undefined) throw new ZkraftError('log_corrupt', 'the end mark is missing');
+  if (slots === undefined)
+    throw new ZkraftError('log_corrupt', 'the file end.mark, which records the last acknowledged write, is missing');
   const marks = slots.map(decodeMark).filter((mark) => mark !== undefined);
   const newest = marks.sort((a, b) => b.sequence - a.sequence)[0];
-  if (newest === undefined) throw new ZkraftError('log_corrupt', 'both slots of the end mark fail their checksum');
+  if (newest === undefined)
+    throw new ZkraftError(
+      'log_corrupt',
+      'the file end.mark, which records the last acknowledged write, has no record with a valid checksum',
+    );
   return newest;
 }
 
-/** Throws `log_corrupt` when the log does not have all that was acknowledged. */
+/** Throws `log_corrupt` if the log is inconsistent with the end mark. */
 export function checkEnd(mark: EndMark, head: LogHead, links: readonly BatchLink[]): void {
   if (head.sequence < mark.sequence) {
     throw new ZkraftError(
       'log_corrupt',
-      `its end is lost: batch ${mark.sequence} was acknowledged, but the log ends with batch ${head.sequence}, ` +
-        `entry ${head.lastIndex}`,
+      `the log is truncated: batch ${mark.sequence} was acknowledged, but the log ends with batch ${head.sequence}, ` +
+        `at entry ${head.lastIndex}`,
     );
   }
   if (mark.closed && head.sequence > mark.sequence) {
     throw new ZkraftError(
       'log_corrupt',
-      `it was closed after batch ${mark.sequence}, but ends with batch ${head.sequence}`,
+      `the file end.mark shows that the log was closed after batch ${mark.sequence}, but the log ends with batch ${head.sequence}`,
     );
   }
   const link = links.find(({ sequence }) => sequence === mark.sequence);
   if (link !== undefined && link.digest !== mark.digest) {
-    throw new ZkraftError('log_corrupt', `batch ${mark.sequence} is not the one that was acknowledged`);
+    throw new ZkraftError(
+      'log_corrupt',
+      `the digest of batch ${mark.sequence} does not match the digest recorded in the file end.mark`,
+    );
   }
 }

@@ -1,15 +1,20 @@
 /**
- * How an entry lies on the disk: `version u8 | type u8 | term u64 | previous crc u32 | crc u32 | data`, big-endian, under
- * a key that is its index.
+ * Encodes and decodes stored log entries. Each entry has these fields, with integers in big-endian order:
  *
- * The CRC-32 covers index, type, term, the previous entry's CRC and the data, so that the entries form a chain: one that
- * was damaged, swapped, or left over from another history of the log does not fit its neighbours.
+ * - format version (u8)
+ * - entry type (u8)
+ * - term (u64)
+ * - CRC of the previous entry (u32)
+ * - CRC of this entry (u32)
+ * - data
+ *
+ * The CRC-32 covers the index (stored in the key), type, term, data and the previous entry's CRC. This chain detects
+ * entries that are damaged, swapped or left over from an overwritten suffix.
  */
 import { crc32 } from 'node:zlib';
 import { ZkraftError } from '../../common/index.ts';
 import type { Entry, EntryType, LogIndex } from '../types.ts';
 
-/** 1 is the format of the one-node log, which has no types. */
 export const ENTRY_VERSION = 2;
 const HEADER_BYTES = 18;
 const TYPES: readonly EntryType[] = ['normal', 'conf-change', 'conf-change-v2'];
@@ -27,7 +32,8 @@ function crcOf(index: LogIndex, type: number, term: number, previousCrc: number,
   head.writeBigUInt64BE(BigInt(term), 9);
   head.writeUInt32BE(previousCrc, 17);
   const headCrc = crc32(head);
-  // Of no bytes, Node 20 answers 0 and not what was given when the empty array has no memory behind it.
+  // Skip empty data: for an empty array without backing memory, `crc32` in Node.js 20 returns 0 instead of the initial
+  // value.
   return data.length === 0 ? headCrc : crc32(data, headCrc);
 }
 
@@ -44,13 +50,16 @@ export function encodeEntry(entry: Entry, previousCrc: number): { readonly bytes
   return { bytes, crc };
 }
 
-/** The entry, its CRC checked; whether `previousCrc` fits its neighbour is for the reader of the chain to ask. */
+/** Decodes an entry and verifies its CRC. Does not check that `previousCrc` matches the preceding entry. */
 export function decodeEntry(index: LogIndex, bytes: Uint8Array): StoredEntry {
   const view = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  if (view.length < HEADER_BYTES) throw new ZkraftError('log_corrupt', `entry ${index} is cut short`);
+  if (view.length < HEADER_BYTES) throw new ZkraftError('log_corrupt', `entry ${index} is truncated`);
   const version = view.readUInt8(0);
   if (version !== ENTRY_VERSION) {
-    throw new ZkraftError('log_corrupt', `entry ${index} has format ${version}; this version reads ${ENTRY_VERSION}`);
+    throw new ZkraftError(
+      'log_corrupt',
+      `entry ${index} has format ${version}; this version of zkraft reads only format ${ENTRY_VERSION}`,
+    );
   }
   const typeCode = view.readUInt8(1);
   const type = TYPES[typeCode];

@@ -1,51 +1,51 @@
 /**
- * A `Disk` that is a folder: LevelDB (`classic-level`) in `log/`, every batch with `sync: true`, beside it the small
- * files and `end.mark`.
+ * Implements `Disk` in a directory. The directory holds the small files, `end.mark`, and a `log/` subdirectory with the
+ * LevelDB database.
  *
- * LevelDB holds a lock on its folder for as long as it is open, which keeps a second process out. When it opens after a
- * crash it rewrites its own files, and drops what it finds damaged at the end of its write-ahead log without a word;
- * that is what the chain and the mark above are for.
+ * LevelDB's lock file excludes other processes. During crash recovery, LevelDB rewrites its files and silently drops
+ * damaged write-ahead log records. The checks in `batch-record.ts` and `end-mark.ts` detect such losses.
  */
 import { existsSync } from 'node:fs';
 import { type FileHandle, mkdir, open, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ClassicLevel } from 'classic-level';
-import { makeFolder, ZkraftError } from '../../common/index.ts';
+import { makeDirectory, ZkraftError } from '../../common/index.ts';
 import type { Disk, DiskPut, KeyRange } from './disk.ts';
 import { syncDir, writeFileDurably } from './durable-files.ts';
 import { MARK_BYTES, MARK_SLOT_BYTES } from './end-mark.ts';
 import { checkTables } from './level-preflight.ts';
 
-const ENGINE_FOLDER = 'log';
+const LEVELDB_DIRECTORY = 'log';
 const MARK_FILE = 'end.mark';
-/** Keys and values that one step of an iteration brings over from the engine. */
+/** Bytes of keys and values that an iterator fetches from LevelDB at a time. */
 const SCAN_HIGH_WATER_BYTES = 256 * 1024;
 
 type Level = ClassicLevel<string, Uint8Array>;
 
 export class LevelDisk implements Disk {
-  readonly where: string;
+  readonly location: string;
   #level: Level | undefined;
   #mark: FileHandle | undefined;
 
   constructor(dir: string) {
-    this.where = dir;
+    this.location = dir;
   }
 
   async isEmpty(): Promise<boolean> {
-    return !existsSync(join(this.where, ENGINE_FOLDER)) && !existsSync(join(this.where, MARK_FILE));
+    return !existsSync(join(this.location, LEVELDB_DIRECTORY)) && !existsSync(join(this.location, MARK_FILE));
   }
 
   async open(mayCreate: boolean): Promise<void> {
-    await makeFolder(this.where, 0o700);
-    const folder = join(this.where, ENGINE_FOLDER);
-    if (!mayCreate && !existsSync(folder)) {
-      throw new ZkraftError('log_corrupt', `its folder ${ENGINE_FOLDER}/ is missing`);
+    await makeDirectory(this.location, 0o700);
+    const directory = join(this.location, LEVELDB_DIRECTORY);
+    if (!mayCreate && !existsSync(directory)) {
+      throw new ZkraftError('log_corrupt', `the subdirectory ${LEVELDB_DIRECTORY}/ is missing`);
     }
-    await mkdir(folder, { recursive: true, mode: 0o700 });
-    await checkTables(folder);
-    // Values are mostly proofs and digests, which do not compress; and raw blocks are checked by our own checksums.
-    const level: Level = new ClassicLevel<string, Uint8Array>(folder, {
+    await mkdir(directory, { recursive: true, mode: 0o700 });
+    await checkTables(directory);
+    // Disable compression, because `checkTables` can read only uncompressed blocks. Proofs and digests would not
+    // compress anyway.
+    const level: Level = new ClassicLevel<string, Uint8Array>(directory, {
       keyEncoding: 'utf8',
       valueEncoding: 'view',
       createIfMissing: mayCreate,
@@ -58,8 +58,8 @@ export class LevelDisk implements Disk {
     }
     this.#level = level;
     try {
-      await syncDir(this.where);
-      const path = join(this.where, MARK_FILE);
+      await syncDir(this.location);
+      const path = join(this.location, MARK_FILE);
       if (existsSync(path)) this.#mark = await open(path, 'r+');
     } catch (error) {
       await this.close();
@@ -68,12 +68,12 @@ export class LevelDisk implements Disk {
   }
 
   async readFile(name: string): Promise<Uint8Array | undefined> {
-    const path = join(this.where, name);
+    const path = join(this.location, name);
     return existsSync(path) ? await readFile(path) : undefined;
   }
 
   writeFile(name: string, bytes: Uint8Array): Promise<void> {
-    return writeFileDurably(join(this.where, name), bytes);
+    return writeFileDurably(join(this.location, name), bytes);
   }
 
   get(key: string): Uint8Array | undefined {
@@ -85,7 +85,7 @@ export class LevelDisk implements Disk {
   }
 
   async write(puts: readonly DiskPut[]): Promise<void> {
-    // One by one: of a list each is copied several times over, which cost more than all else here.
+    // Build the batch incrementally. Passing an array to `batch` is slower, because `batch` then copies each operation.
     const batch = this.#db.batch();
     for (const { key, value } of puts) {
       if (value === undefined) batch.del(key);
@@ -111,11 +111,12 @@ export class LevelDisk implements Disk {
 
   async writeMark(slot: 0 | 1, bytes: Uint8Array, sync: boolean): Promise<void> {
     if (this.#mark === undefined) {
-      this.#mark = await open(join(this.where, MARK_FILE), 'w+', 0o600);
-      await syncDir(this.where);
+      this.#mark = await open(join(this.location, MARK_FILE), 'w+', 0o600);
+      await syncDir(this.location);
     }
     const { bytesWritten } = await this.#mark.write(bytes, 0, bytes.length, slot * MARK_SLOT_BYTES);
-    if (bytesWritten !== bytes.length) throw new Error(`${MARK_FILE}: wrote ${bytesWritten} of ${bytes.length} bytes`);
+    if (bytesWritten !== bytes.length)
+      throw new Error(`incomplete write to ${MARK_FILE}: wrote ${bytesWritten} of ${bytes.length} bytes`);
     if (sync) await this.#mark.sync();
   }
 
@@ -139,7 +140,7 @@ export class LevelDisk implements Disk {
       return new Error(cause instanceof Error ? cause.message : String(error), { cause: error });
     return new ZkraftError(
       'already_running',
-      `${this.where} is in use by another process; stop it, or give this node a raft directory of its own`,
+      `${this.location} is in use by another process; stop that process or use a different Raft directory`,
       { field: 'raft_dir', cause: error },
     );
   }

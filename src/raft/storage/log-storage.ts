@@ -1,62 +1,72 @@
 /**
- * What consensus asks of a disk (Raft, Figure 2, "persistent state"; the reads are those of the core's storage view).
+ * The interface to Raft's persistent state (Raft paper, Figure 2).
  *
- * Reads are synchronous and show only what is durable. Every promise resolves only after an fsync; appends take effect
- * in the order in which they were called. A call that breaks the rules of the log (a gap, a term that falls, a cut
- * below the commit index) rejects, leaves no trace, and is a fault of the caller. So does `disk_full`, from the guard,
- * before a byte is written. Any other failed write is the end: after a failed fsync nobody knows what is on the disk,
- * so that call and every later one reject with `log_write_failed`, and nothing is ever tried again.
+ * Reads are synchronous and return only durable data. Writes take effect in call order and resolve after an fsync. A
+ * write that violates a log invariant, or is rejected with `disk_full` or `overloaded`, has no effect. An I/O error is
+ * fatal, because the disk contents are unknown after a failed fsync: that write and all later ones reject with
+ * `log_write_failed`.
  */
 import type { StorageView } from '../core/storage-view.ts';
 import type { Entry, HardState, LogIndex, NodeId, SnapshotMetadata } from '../types.ts';
 
-/** Whose log this is. Minted with the folder, never changed. */
+/** The node and cluster that own a log. The identity is assigned when the log is created and never changes. */
 export interface LogIdentity {
   readonly clusterId: string;
-  /** The operator's name for the node; survives the loss of a disk. */
+  /** Operator-assigned name, which a node keeps even if it loses its storage. */
   readonly nodeName: string;
-  /** Names this incarnation in votes and configurations: a node that lost its disk comes back under another. */
+  /** ID used in votes and configurations. A node that loses its storage gets a new ID. */
   readonly nodeId: NodeId;
-  /** The same for handshakes, unguessable: a UUID. */
+  /** Random UUID, sent in handshakes. A node that loses its storage gets a new UUID. */
   readonly incarnationId: string;
 }
 
-/** What one `Ready` wants written. In this order: the snapshot resets the log, the entries follow, the state is set. */
+/** One atomic write. The snapshot is applied first, then the entries, then the hard state. */
 export interface LogAppend {
   readonly snapshot?: SnapshotMetadata;
-  /** Without gaps. They replace whatever the log has from the first of them on. */
+  /** Contiguous entries. They replace all stored entries from the index of the first new entry onward. */
   readonly entries?: readonly Entry[];
   readonly hardState?: HardState;
 }
 
 /**
- * The reads are the core's. `entries` takes what is beyond the cap of the tail in memory from the engine, synchronously:
- * some twenty microseconds an entry from its cache, a disk read at worst; `load` brings it in before. `term` never reads the
- * disk. `snapshot` has no data: the bytes travel from the snapshot store, not through the core.
+ * A durable Raft log.
+ *
+ * `entries` blocks the event loop while it reads uncached entries from disk; call `load` first to avoid this. `term`
+ * never reads the disk. `snapshot` returns only metadata, because the transport streams the data from the
+ * `SnapshotStore`.
  */
 export interface LogStorage extends StorageView {
   readonly identity: LogIdentity;
-  /** `entries(lo, residentTo(lo))` comes from memory; `lo` itself where not even the first would. */
+  /** Returns the exclusive end of the in-memory range that starts at `lo`, or `lo` if that entry is not in memory. */
   residentTo(lo: LogIndex): LogIndex;
-  /** Whether `entries(lo, hi)` would come from memory. */
+  /** Checks whether all entries in [lo, hi) are in memory. */
   isResident(lo: LogIndex, hi: LogIndex): boolean;
-  /** Reads ahead, off the thread, for a peer that lags: one window, of at most `windowBytesMax`, is kept. */
+  /**
+   * Caches the entries in [lo, hi) for a lagging follower, up to `DurableLogOptions.windowBytesMax`. They replace the
+   * entries that the previous call cached.
+   */
   load(lo: LogIndex, hi: LogIndex): Promise<void>;
 
   append(write: LogAppend): Promise<void>;
   /**
-   * A snapshot that came from a peer and is whole in the snapshot store. If the log has its last entry, the same term at
-   * the same index, what follows is kept; else the whole log goes (thesis, 5.2).
+   * Installs a peer's snapshot, which must already be durable in the snapshot store. If the log contains the snapshot's
+   * last entry, later entries are retained. Otherwise, the whole log is discarded (Raft paper, section 7).
    */
   applySnapshot(metadata: SnapshotMetadata, hardState?: HardState): Promise<void>;
-  /** A snapshot of our own, whole in the snapshot store: a restart may now begin from it. The newest two are known. */
+  /** Records a local snapshot for use at restart. The snapshot must already be durable in the snapshot store. */
   recordSnapshot(metadata: SnapshotMetadata): Promise<void>;
-  /** The two newest, oldest first. The one at index 0 is the cluster's beginning: a configuration without a file. */
+  /**
+   * Returns the metadata of up to two snapshots, oldest first. A record with log index 0 is a placeholder that holds
+   * the initial configuration and has no file.
+   */
   recordedSnapshots(): readonly SnapshotMetadata[];
-  /** After the newest snapshot turned out damaged: begin from this recorded one. In memory; for the boot only. */
-  beginFrom(metadata: SnapshotMetadata): void;
-  /** Drops entries up to and with `to`, which every recorded snapshot that may be restored must reach. */
+  /**
+   * Selects the recorded snapshot to restore at startup. Drops the in-memory records of all newer snapshots, which the
+   * caller found unusable.
+   */
+  startFrom(metadata: SnapshotMetadata): void;
+  /** Deletes entries up to and including `to`, which must not exceed the index of the oldest recorded snapshot. */
   compact(to: LogIndex): Promise<void>;
-  /** Lets what was queued finish, notes the clean close, and gives the place back. */
+  /** Completes queued writes, records a clean close and releases the disk. */
   close(): Promise<void>;
 }

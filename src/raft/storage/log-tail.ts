@@ -1,8 +1,8 @@
 /**
- * The durable log as memory has it: the terms of all entries, as runs, and the newest entries up to a cap in bytes.
+ * The in-memory part of the durable log: the terms of all entries, and the newest entries up to a byte limit.
  *
- * A term is asked for at every message, so terms are never read from the disk: a run is one change of leader, and
- * compaction drops the old ones. Entries before the cap stay on the disk only; who wants them asks `resident` first.
+ * The core looks up a term for almost every message, so terms are never read from disk. The terms are run-length
+ * encoded, with one run per term.
  */
 import { invariant } from '../../common/index.ts';
 import { entryBytes } from '../core/entry-size.ts';
@@ -23,7 +23,7 @@ export interface LogBase {
 export class LogTail {
   readonly #bytesMax: number;
   #base: LogBase = { index: 0, term: 0, crc: 0 };
-  /** The first run starts at the base. Ascending, terms too. */
+  /** Runs of consecutive entries with the same term, in log order. The first run starts at `#base.index`. */
   #runs: TermRun[] = [{ from: 0, term: 0 }];
   #entries: Entry[] = [];
   #crcs: number[] = [];
@@ -42,18 +42,14 @@ export class LogTail {
     return this.#lastIndex;
   }
 
-  /** First entry in memory; `lastIndex + 1` when there is none. */
+  /** Index of the first entry in memory, or `lastIndex + 1` if there is none. */
   get residentFrom(): LogIndex {
     return this.#lastIndex - this.#entries.length + 1;
   }
 
-  get residentBytes(): number {
-    return this.#bytes;
-  }
-
   term(index: LogIndex): Term | undefined {
     if (index < this.#base.index || index > this.#lastIndex) return undefined;
-    // Who asks, asks for the end nearly always.
+    // Search backwards, because most lookups are near the end of the log.
     for (let i = this.#runs.length - 1; i >= 0; i -= 1) {
       const run = this.#runs[i];
       if (run !== undefined && run.from <= index) return run.term;
@@ -61,7 +57,7 @@ export class LogTail {
     return undefined;
   }
 
-  /** Undefined when it is not in memory. */
+  /** Returns an entry's CRC, or `undefined` if the CRC is not cached. */
   crc(index: LogIndex): number | undefined {
     if (index === this.#base.index) return this.#base.crc;
     return this.#crcs[index - this.residentFrom];
@@ -71,7 +67,7 @@ export class LogTail {
     return this.#entries[index - this.residentFrom];
   }
 
-  /** The log is nothing but what a snapshot stands for. */
+  /** Discards all entries and restarts the log after `base`. */
   reset(base: LogBase): void {
     this.#base = base;
     this.#runs = [{ from: base.index, term: base.term }];
@@ -82,7 +78,10 @@ export class LogTail {
   }
 
   push(entry: Entry, crc: number): void {
-    invariant(entry.index === this.#lastIndex + 1, `entry ${entry.index} follows entry ${this.#lastIndex}`);
+    invariant(
+      entry.index === this.#lastIndex + 1,
+      `entry ${entry.index} must directly follow entry ${this.#lastIndex}`,
+    );
     if (this.#runs.at(-1)?.term !== entry.term) this.#runs.push({ from: entry.index, term: entry.term });
     this.#entries.push(entry);
     this.#crcs.push(crc);
@@ -91,10 +90,13 @@ export class LogTail {
     if (this.#bytes > this.#bytesMax) this.#evict();
   }
 
-  /** Drops all after `index`. */
+  /** Discards the entries after `index`. */
   truncate(index: LogIndex): void {
     if (index >= this.#lastIndex) return;
-    invariant(index >= this.#base.index, `cannot cut the log at ${index}: it begins after ${this.#base.index}`);
+    invariant(
+      index >= this.#base.index,
+      `cannot truncate the log at index ${index}: it is compacted up to index ${this.#base.index}`,
+    );
     const kept = Math.max(0, index - this.residentFrom + 1);
     for (const entry of this.#entries.slice(kept)) this.#bytes -= entryBytes(entry);
     this.#entries.length = kept;
@@ -103,7 +105,7 @@ export class LogTail {
     while (this.#runs.length > 1 && (this.#runs.at(-1)?.from ?? 0) > index) this.#runs.pop();
   }
 
-  /** Drops all up to and with `base.index`. */
+  /** Discards the entries up to and including `base.index`. */
   compact(base: LogBase): void {
     if (base.index <= this.#base.index) return;
     this.#drop(base.index - this.residentFrom + 1);
@@ -112,12 +114,15 @@ export class LogTail {
     this.#runs = [{ from: base.index, term: base.term }, ...kept];
   }
 
-  /** To seven eighths of the cap, so that moving the arrays down is paid once for many entries. */
+  /**
+   * Evicts old entries until the cache fits in 7/8 of its byte limit. The spare room avoids shifting the arrays on
+   * every append.
+   */
   #evict(): void {
     const target = (this.#bytesMax / 8) * 7;
     let bytes = this.#bytes;
     let count = 0;
-    // The newest stays whatever its size: it is the next one to be sent.
+    // Always keep the newest entry, because it is likely to be replicated or applied soon.
     while (bytes > target && count < this.#entries.length - 1) {
       const entry = this.#entries[count];
       if (entry !== undefined) bytes -= entryBytes(entry);

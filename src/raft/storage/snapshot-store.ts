@@ -1,33 +1,23 @@
 /**
- * Snapshots as files: written in a stream, there whole or not at all, verified before a byte is used.
+ * Stores snapshots as files that are streamed, created atomically and verified before use.
  *
- * The order of a new one: `create`, `write` and `finish` here (temp file, fsync, rename, fsync of the folder); then the
- * log records it, or restores it; then `keepOnly` drops what the log does not know any more. A crash between leaves a
- * file that nobody asks for, never a record without its file. Damaged files stay where they are, to be looked at, until
- * they are superseded. As with the log, a failed fsync is the end of the store; only a full disk is told and survived.
+ * The caller writes a snapshot to this store, records the snapshot in the log, and then calls `keepOnly`. A crash can
+ * therefore leave an unreferenced file, but never a record without a file. Damaged files remain for inspection until
+ * they are superseded. If a write fails with an I/O error other than a full disk, the store rejects all later writes.
  */
 import { createHash, type Hash } from 'node:crypto';
 import { ZkraftError } from '../../common/index.ts';
 import type { SnapshotMetadata } from '../types.ts';
-import type { FreeSpaceGuard } from './free-space.ts';
-import type { FolderReader, FolderWriter, SnapshotFolder } from './snapshot-folder.ts';
-import {
-  damagedFile,
-  decodeHeader,
-  encodeHeader,
-  encodeLength,
-  headerLength,
-  isSnapshot,
-  isTemporary,
-  PREFIX_BYTES,
-  snapshotName,
-  TRAILER_BYTES,
-} from './snapshot-format.ts';
+import type { FreeSpaceGuard } from './disk-guards.ts';
+import type { FileReader, FileWriter, SnapshotDirectory } from './snapshot-directory.ts';
 
-/** As on the wire: more would delay heartbeats. */
+/**
+ * Chunk size for reading snapshots and writing local ones. Hashing a chunk blocks the event loop, so larger chunks
+ * would delay heartbeats.
+ */
 export const SNAPSHOT_CHUNK_BYTES = 1024 * 1024;
 export const SNAPSHOT_BYTES_MAX = 1024 * 1024 * 1024;
-/** Our own, and one from a peer. */
+/** Maximum concurrent writers: one for a local snapshot and one for a snapshot from a peer. */
 const WRITERS_MAX = 2;
 
 export interface SnapshotStoreOptions {
@@ -37,65 +27,73 @@ export interface SnapshotStoreOptions {
 }
 
 export interface SnapshotWriter {
-  /** Any size; rejects with `artifact_too_large` beyond the limit, `disk_full`. After a rejection only `abort` is left. */
+  /**
+   * Appends a chunk of the payload. May reject with `artifact_too_large`, `disk_full` or `log_write_failed`. After a
+   * rejection, only `abort` may be called.
+   */
   write(chunk: Uint8Array): Promise<void>;
-  /** Durable from then on. `sha256`: of the state, as the sender gave it; a mismatch is `artifact_corrupt`. */
+  /**
+   * Makes the snapshot durable. Rejects with `artifact_corrupt` if `sha256` is given and is not the payload's digest.
+   */
   finish(sha256?: Uint8Array): Promise<void>;
-  /** Leaves nothing behind. */
+  /** Discards the unfinished snapshot and its temporary file. */
   abort(): Promise<void>;
 }
 
-/** A snapshot that was read in full once, and was whole. */
-export interface SoundSnapshot {
+/** A snapshot whose checksum and metadata have been verified. */
+export interface VerifiedSnapshot {
   readonly metadata: SnapshotMetadata;
   readonly stateBytes: number;
-  /** Of the state. */
+  /** SHA-256 digest of the payload only, without the file header and trailer. */
   readonly sha256: Uint8Array;
 }
 
 export class SnapshotStore {
-  readonly #folder: SnapshotFolder;
+  readonly #directory: SnapshotDirectory;
   readonly #clusterId: string;
   readonly #bytesMax: number;
   readonly #freeSpace: Pick<FreeSpaceGuard, 'admit'> | undefined;
   #writers = 0;
-  #named = 0;
+  #temporaryCount = 0;
   #failure: ZkraftError | undefined;
 
-  constructor(folder: SnapshotFolder, options: SnapshotStoreOptions) {
-    this.#folder = folder;
+  constructor(directory: SnapshotDirectory, options: SnapshotStoreOptions) {
+    this.#directory = directory;
     this.#clusterId = options.clusterId;
     this.#bytesMax = options.snapshotBytesMax ?? SNAPSHOT_BYTES_MAX;
     this.#freeSpace = options.freeSpace;
   }
 
-  get where(): string {
-    return this.#folder.where;
+  get location(): string {
+    return this.#directory.location;
   }
 
-  /** Makes the folder, and removes what was never finished. */
+  /** Creates the directory if necessary and removes unfinished snapshots. */
   async open(): Promise<void> {
-    await this.#folder.open();
-    for (const name of await this.#folder.list()) if (isTemporary(name)) await this.#folder.remove(name);
+    await this.#directory.open();
+    for (const name of await this.#directory.list()) if (isTemporary(name)) await this.#directory.remove(name);
   }
 
   async create(metadata: SnapshotMetadata): Promise<SnapshotWriter> {
-    this.#refuseAfterFailure();
+    this.#throwIfFailed();
     if (this.#writers >= WRITERS_MAX) {
-      throw new ZkraftError('overloaded', `${WRITERS_MAX} snapshots are being written already; try again later`);
+      throw new ZkraftError('overloaded', `${WRITERS_MAX} snapshots are already being written; retry later`);
     }
     this.#writers += 1;
-    this.#named += 1;
-    const temporary = `${snapshotName(metadata)}.${this.#named}.tmp`;
-    const file = await this.#folder.create(temporary).catch((error: unknown) => {
+    this.#temporaryCount += 1;
+    const temporary = `${snapshotName(metadata)}.${this.#temporaryCount}.tmp`;
+    const file = await this.#directory.create(temporary).catch((error: unknown) => {
       this.#writers -= 1;
-      throw this.#failed(error);
+      throw this.#toWriteError(error);
     });
     return await this.#write(file, temporary, metadata);
   }
 
-  /** Reads all of it. Rejects with `log_corrupt` unless every byte is as it was written, and it is this snapshot. */
-  async verify(metadata: SnapshotMetadata): Promise<SoundSnapshot> {
+  /**
+   * Verifies the entire snapshot file. Rejects with `log_corrupt` if the file is missing, is damaged or does not match
+   * `metadata`.
+   */
+  async verify(metadata: SnapshotMetadata): Promise<VerifiedSnapshot> {
     const file = await this.#read(metadata);
     try {
       return await verifyFile(file, snapshotName(metadata), this.#clusterId, metadata);
@@ -104,44 +102,47 @@ export class SnapshotStore {
     }
   }
 
-  /** The state in chunks of at most 1 MiB, after all of it was verified. */
+  /** Verifies the entire snapshot, then streams its payload in chunks of at most `SNAPSHOT_CHUNK_BYTES`. */
   async *read(metadata: SnapshotMetadata): AsyncIterable<Uint8Array> {
     const name = snapshotName(metadata);
     const file = await this.#read(metadata);
     try {
-      const sound = await verifyFile(file, name, this.#clusterId, metadata);
-      const begin = file.sizeBytes - TRAILER_BYTES - sound.stateBytes;
+      const verified = await verifyFile(file, name, this.#clusterId, metadata);
+      const begin = file.sizeBytes - TRAILER_BYTES - verified.stateBytes;
       const hash = createHash('sha256');
-      for (let at = 0; at < sound.stateBytes; at += SNAPSHOT_CHUNK_BYTES) {
-        const chunk = await file.read(begin + at, Math.min(SNAPSHOT_CHUNK_BYTES, sound.stateBytes - at));
+      for (let at = 0; at < verified.stateBytes; at += SNAPSHOT_CHUNK_BYTES) {
+        const chunk = await file.read(begin + at, Math.min(SNAPSHOT_CHUNK_BYTES, verified.stateBytes - at));
         hash.update(chunk);
         yield chunk;
       }
-      if (!hash.digest().equals(sound.sha256)) throw damagedFile(name, 'changed while it was read');
+      if (!hash.digest().equals(verified.sha256)) throw damagedFile(name, 'changed while it was being read');
     } finally {
       await file.close();
     }
   }
 
-  /** Drops every snapshot but these; a reader that has one open keeps it. */
+  /**
+   * Deletes the snapshot files that are not in `kept`, except files that are newer than every snapshot in `kept`.
+   * Readers that already have a file open are unaffected.
+   */
   async keepOnly(kept: readonly SnapshotMetadata[]): Promise<void> {
-    this.#refuseAfterFailure();
+    this.#throwIfFailed();
     const names = new Set(kept.map(snapshotName));
     const newest = Math.max(0, ...kept.map(({ index }) => index));
     try {
-      for (const name of await this.#folder.list()) {
-        // A newer one was finished, and is about to be recorded.
+      for (const name of await this.#directory.list()) {
+        // Keep newer snapshots, which are finished but not yet recorded in the log.
         if (isSnapshot(name) && !names.has(name) && name < snapshotName({ index: newest + 1, term: 0 })) {
-          await this.#folder.remove(name);
+          await this.#directory.remove(name);
         }
       }
-      await this.#folder.sync();
+      await this.#directory.sync();
     } catch (error) {
-      throw this.#failed(error);
+      throw this.#toWriteError(error);
     }
   }
 
-  async #write(file: FolderWriter, temporary: string, metadata: SnapshotMetadata): Promise<SnapshotWriter> {
+  async #write(file: FileWriter, temporary: string, metadata: SnapshotMetadata): Promise<SnapshotWriter> {
     const hash = createHash('sha256');
     const stateHash = createHash('sha256');
     const append = async (bytes: Uint8Array): Promise<void> => {
@@ -149,23 +150,24 @@ export class SnapshotStore {
       await file.append(bytes);
     };
     let stateBytes = 0;
-    let isOver = false;
+    let isClosed = false;
     const discard = async (): Promise<void> => {
-      if (isOver) return;
-      isOver = true;
+      if (isClosed) return;
+      isClosed = true;
       this.#writers -= 1;
       await file.close().catch(() => {});
-      await this.#folder.remove(temporary).catch(() => {});
+      await this.#directory.remove(temporary).catch(() => {});
     };
-    /** Runs a step; if it fails the file is gone, and `create` may be called again unless the store has failed. */
+    /** Runs one writer operation, and discards the temporary file if the operation fails. */
     const step = async (work: () => Promise<void>): Promise<void> => {
-      this.#refuseAfterFailure();
-      if (isOver) throw new ZkraftError('internal', `the snapshot at ${metadata.index} is finished, or was aborted`);
+      this.#throwIfFailed();
+      if (isClosed)
+        throw new ZkraftError('internal', `the snapshot at index ${metadata.index} was already finished or aborted`);
       try {
         await work();
       } catch (error) {
         await discard();
-        throw this.#failed(error);
+        throw this.#toWriteError(error);
       }
     };
     await step(() => append(encodeHeader({ clusterId: this.#clusterId, metadata })));
@@ -176,7 +178,7 @@ export class SnapshotStore {
           if (stateBytes > this.#bytesMax) {
             throw new ZkraftError(
               'artifact_too_large',
-              `a snapshot may take ${this.#bytesMax} bytes; this one is larger`,
+              `the snapshot exceeds the size limit of ${this.#bytesMax} bytes`,
             );
           }
           await this.#freeSpace?.admit(chunk.length);
@@ -188,49 +190,53 @@ export class SnapshotStore {
           if (sha256 !== undefined && !stateHash.digest().equals(sha256)) {
             throw new ZkraftError(
               'artifact_corrupt',
-              `the snapshot at ${metadata.index} arrived damaged; send it again`,
+              `the received snapshot at index ${metadata.index} does not match its checksum and was discarded`,
             );
           }
           await append(encodeLength(stateBytes));
           await file.append(hash.digest());
           await file.sync();
           await file.close();
-          await this.#folder.rename(temporary, snapshotName(metadata));
-          await this.#folder.sync();
-          isOver = true;
+          await this.#directory.rename(temporary, snapshotName(metadata));
+          await this.#directory.sync();
+          isClosed = true;
           this.#writers -= 1;
         }),
       abort: discard,
     };
   }
 
-  async #read(metadata: SnapshotMetadata): Promise<FolderReader> {
+  async #read(metadata: SnapshotMetadata): Promise<FileReader> {
     const name = snapshotName(metadata);
     try {
-      return await this.#folder.read(name);
+      return await this.#directory.read(name);
     } catch (error) {
       if (error instanceof Error && 'code' in error && error.code === 'ENOENT') throw damagedFile(name, 'is missing');
       throw error;
     }
   }
 
-  #refuseAfterFailure(): void {
+  #throwIfFailed(): void {
     if (this.#failure !== undefined) throw this.#failure;
   }
 
-  #failed(error: unknown): ZkraftError {
+  #toWriteError(error: unknown): ZkraftError {
     if (error instanceof ZkraftError) return error;
     const code = error instanceof Error && 'code' in error ? error.code : undefined;
-    const said = error instanceof Error ? error.message : String(error);
+    const detail = error instanceof Error ? error.message : String(error);
     if (code === 'ENOSPC' || code === 'EDQUOT') {
-      return new ZkraftError('disk_full', `${this.where} is full (${said}); the snapshot was dropped. Make room`, {
-        field: 'raft_dir',
-        cause: error,
-      });
+      return new ZkraftError(
+        'disk_full',
+        `${this.location} is full (${detail}); the snapshot was discarded. Free disk space`,
+        {
+          field: 'raft_dir',
+          cause: error,
+        },
+      );
     }
     this.#failure ??= new ZkraftError(
       'log_write_failed',
-      `a snapshot in ${this.where} could not be written (${said}). This node stops: look at the disk, then start it again`,
+      `a snapshot in ${this.location} could not be written (${detail}), so this node must stop; check the disk, then restart the node`,
       { cause: error },
     );
     return this.#failure;
@@ -238,43 +244,116 @@ export class SnapshotStore {
 }
 
 async function verifyFile(
-  file: FolderReader,
+  file: FileReader,
   name: string,
   clusterId: string,
   metadata: SnapshotMetadata,
-): Promise<SoundSnapshot> {
+): Promise<VerifiedSnapshot> {
   const prefix = await file.read(0, PREFIX_BYTES);
   const headerBytes = headerLength(prefix, name);
   const stateFrom = PREFIX_BYTES + headerBytes;
   const stateBytes = file.sizeBytes - stateFrom - TRAILER_BYTES;
-  if (stateBytes < 0) throw damagedFile(name, 'is cut short');
+  if (stateBytes < 0) throw damagedFile(name, 'is truncated');
   const json = await file.read(PREFIX_BYTES, headerBytes);
   const hash = createHash('sha256').update(prefix).update(json);
   const sha256 = await hashState(file, stateFrom, stateBytes, hash);
   const trailer = Buffer.from(await file.read(stateFrom + stateBytes, TRAILER_BYTES));
   hash.update(trailer.subarray(0, 8));
   if (!hash.digest().equals(trailer.subarray(8))) throw damagedFile(name, 'fails its checksum');
-  if (trailer.readBigUInt64BE(0) !== BigInt(stateBytes))
-    throw damagedFile(name, 'does not have the length it was written with');
+  if (trailer.readBigUInt64BE(0) !== BigInt(stateBytes)) throw damagedFile(name, 'does not match its recorded length');
   const header = decodeHeader(json, name);
-  if (header.clusterId !== clusterId) throw damagedFile(name, `is of cluster ${header.clusterId}`);
+  if (header.clusterId !== clusterId) throw damagedFile(name, `belongs to a different cluster, ${header.clusterId}`);
   if (JSON.stringify(canonical(header.metadata)) !== JSON.stringify(canonical(metadata))) {
-    throw damagedFile(name, 'has other metadata than the log recorded');
+    throw damagedFile(name, 'does not match the metadata recorded in the log');
   }
   return { metadata: header.metadata, stateBytes, sha256 };
 }
 
-/** Into `hash`, and into one of its own, which is returned. */
-async function hashState(file: FolderReader, from: number, lengthBytes: number, hash: Hash): Promise<Uint8Array> {
-  const own = createHash('sha256');
+/** Adds the payload to the whole-file checksum `hash`, and returns the SHA-256 digest of the payload alone. */
+async function hashState(file: FileReader, from: number, lengthBytes: number, hash: Hash): Promise<Uint8Array> {
+  const stateHash = createHash('sha256');
   for (let at = 0; at < lengthBytes; at += SNAPSHOT_CHUNK_BYTES) {
     const chunk = await file.read(from + at, Math.min(SNAPSHOT_CHUNK_BYTES, lengthBytes - at));
     hash.update(chunk);
-    own.update(chunk);
+    stateHash.update(chunk);
   }
-  return new Uint8Array(own.digest());
+  return new Uint8Array(stateHash.digest());
 }
 
 const canonical = ({ index, term, confState: c }: SnapshotMetadata): unknown[] => [
   ...[index, term, c.voters, c.votersOutgoing, c.learners, c.learnersNext, c.autoLeave],
 ];
+
+// A snapshot file consists of these parts, with integers in big-endian order:
+//
+// - the magic string "ZKRS"
+// - format version (u8)
+// - header length in bytes (u32)
+// - JSON header
+// - payload (the serialized state)
+// - payload length in bytes (u64)
+// - SHA-256 digest of all preceding bytes
+//
+// The payload length and the digest come last because the payload is streamed. The header includes the cluster ID, so
+// that a snapshot from another cluster is never restored.
+const SNAPSHOT_VERSION = 1;
+const MAGIC = Buffer.from('ZKRS');
+const PREFIX_BYTES = 9;
+const TRAILER_BYTES = 40;
+/** Maximum header size, enough for a configuration with thousands of nodes. */
+const HEADER_BYTES_MAX = 64 * 1024;
+const NAME = /^snapshot-(\d{16})-(\d{16})\.snap$/;
+const isTemporary = (name: string): boolean => /^snapshot-.*\.tmp$/.test(name);
+
+interface SnapshotHeader {
+  readonly clusterId: string;
+  readonly metadata: SnapshotMetadata;
+}
+
+const snapshotName = ({ index, term }: Pick<SnapshotMetadata, 'index' | 'term'>): string =>
+  `snapshot-${String(index).padStart(16, '0')}-${String(term).padStart(16, '0')}.snap`;
+
+const isSnapshot = (name: string): boolean => NAME.test(name);
+
+function encodeHeader(header: SnapshotHeader): Uint8Array {
+  const json = Buffer.from(JSON.stringify(header));
+  const prefix = Buffer.alloc(PREFIX_BYTES);
+  MAGIC.copy(prefix, 0);
+  prefix.writeUInt8(SNAPSHOT_VERSION, 4);
+  prefix.writeUInt32BE(json.length, 5);
+  return Buffer.concat([prefix, json]);
+}
+
+/**
+ * Returns the header length in bytes. Throws `log_corrupt` if the file's magic number, format or header length is
+ * invalid.
+ */
+function headerLength(prefix: Uint8Array, name: string): number {
+  const view = Buffer.from(prefix.buffer, prefix.byteOffset, prefix.byteLength);
+  if (view.length < PREFIX_BYTES || !view.subarray(0, 4).equals(MAGIC))
+    throw damagedFile(name, 'is not a snapshot file');
+  const version = view.readUInt8(4);
+  if (version !== SNAPSHOT_VERSION) {
+    throw damagedFile(name, `has format ${version}; this version of zkraft reads only format ${SNAPSHOT_VERSION}`);
+  }
+  const length = view.readUInt32BE(5);
+  if (length > HEADER_BYTES_MAX)
+    throw damagedFile(name, `has a header of ${length} bytes (maximum ${HEADER_BYTES_MAX})`);
+  return length;
+}
+
+function decodeHeader(json: Uint8Array, name: string): SnapshotHeader {
+  try {
+    return JSON.parse(Buffer.from(json).toString('utf8')) as SnapshotHeader;
+  } catch {
+    throw damagedFile(name, 'has a header that is not valid JSON');
+  }
+}
+
+function encodeLength(lengthBytes: number): Uint8Array {
+  const bytes = Buffer.alloc(8);
+  bytes.writeBigUInt64BE(BigInt(lengthBytes), 0);
+  return bytes;
+}
+
+const damagedFile = (name: string, reason: string): ZkraftError => new ZkraftError('log_corrupt', `${name} ${reason}`);

@@ -1,16 +1,15 @@
 /**
- * The core's messages as those of proto/zkraft/raft/v1/raft.proto, and back.
+ * Converts between the core's messages and those of proto/zkraft/raft/v1/raft.proto.
  *
- * Everything that comes in is checked here, for the core trusts its host: ids, terms and indices are safe integers, the
- * kinds are known, what must be there is there. Payloads are copied out of the frame that they came in: an entry that
- * stays in the log must not hold a megabyte of others.
+ * The core trusts its input, so decoding validates integer ranges, enum values and required fields. Payloads are
+ * copied, so that a small cached entry does not retain the entire received frame.
  */
 import { ZkraftError } from '../../common/index.ts';
 import { raftPeer } from '../../common/rpc/index.ts';
 import type { EntryId, PeerMessage, ProposedEntry, SnapshotMessage } from '../core/index.ts';
 import type { ConfState, Entry, EntryType } from '../types.ts';
 
-/** What travels on the stream of messages; snapshots have an RPC of their own. */
+/** A message on the `SendMessages` stream. Snapshots use a separate RPC. */
 export type StreamMessage = Exclude<PeerMessage, SnapshotMessage>;
 
 type Body = NonNullable<raftPeer.RaftMessage['body']>;
@@ -27,11 +26,11 @@ const TYPES: ReadonlyMap<number, EntryType> = new Map([
   [EntryKind.CONF_CHANGE_V2, 'conf-change-v2'],
 ]);
 
-/** No message takes more on the wire: fixed parts at their longest, and the payloads. */
+/** Upper bounds on the encoding overhead per message and per entry. */
 const FIXED_BYTES = 96;
 const ENTRY_BYTES = 24;
 
-/** An upper bound, cheap enough to ask of each message. */
+/** Returns an upper bound on a message's encoded size in bytes, without encoding the message. */
 export function messageBytes(message: StreamMessage): number {
   if (message.type === 'append' || message.type === 'propose') {
     let bytes = FIXED_BYTES;
@@ -65,7 +64,7 @@ function encodeBody(message: StreamMessage): Body {
           previous: encodeId(message.previous),
           entries: message.entries.map((entry, i) => {
             if (entry.index !== message.previous.index + 1 + i) {
-              throw new ZkraftError('internal', `an append has entry ${entry.index} in the place of another`);
+              throw new ZkraftError('internal', `entry ${entry.index} is out of sequence in an append message`);
             }
             return encodeEntry(entry, entry.term);
           }),
@@ -73,8 +72,8 @@ function encodeBody(message: StreamMessage): Body {
         },
       };
     case 'append-response': {
-      const refused = message.refused === undefined ? undefined : encodeId(message.refused);
-      return { $case: 'appendResult', value: { index: BigInt(message.index), refused } };
+      const rejected = message.rejected === undefined ? undefined : encodeId(message.rejected);
+      return { $case: 'appendResult', value: { index: BigInt(message.index), rejected } };
     }
     case 'vote':
     case 'pre-vote': {
@@ -114,13 +113,13 @@ const encodeEntry = ({ type, data }: ProposedEntry, term: number): raftPeer.LogE
   data,
 });
 
-/** Throws `invalid_request`, which names the field. */
+/** Decodes and validates a message. Throws `invalid_request` with the name of the invalid field. */
 export function decodeMessage(wire: raftPeer.RaftMessage): StreamMessage {
   const head = { from: id(wire.from, 'from'), to: id(wire.to, 'to'), term: number(wire.term, 'term') };
   const { body } = wire;
   switch (body?.$case) {
     case 'propose': {
-      const entries = body.value.entries.map(({ kind, data }) => ({ type: entryType(kind), data: own(data) }));
+      const entries = body.value.entries.map(({ kind, data }) => ({ type: entryType(kind), data: copyBytes(data) }));
       return { ...head, type: 'propose', origin: id(body.value.origin, 'origin'), entries };
     }
     case 'append': {
@@ -130,18 +129,18 @@ export function decodeMessage(wire: raftPeer.RaftMessage): StreamMessage {
           term: number(term, 'entries.term'),
           index: safe(previous.index + 1 + i, 'entries'),
           type: entryType(kind),
-          data: own(data),
+          data: copyBytes(data),
         }),
       );
       return { ...head, type: 'append', previous, entries, commit: number(body.value.commit, 'commit') };
     }
     case 'appendResult': {
-      const { index, refused } = body.value;
+      const { index, rejected } = body.value;
       return {
         ...head,
         type: 'append-response',
         index: number(index, 'index'),
-        ...(refused !== undefined && { refused: entryId(refused, 'refused') }),
+        ...(rejected !== undefined && { rejected: entryId(rejected, 'rejected') }),
       };
     }
     case 'vote': {
@@ -167,14 +166,14 @@ export function decodeMessage(wire: raftPeer.RaftMessage): StreamMessage {
       return { ...head, type: 'transfer-leader', transferee: id(body.value.transferee, 'transferee') };
     case 'readIndex': {
       const { origin, context } = body.value;
-      return { ...head, type: 'read-index', origin: id(origin, 'origin'), context: own(context) };
+      return { ...head, type: 'read-index', origin: id(origin, 'origin'), context: copyBytes(context) };
     }
     case 'readIndexResult': {
       const { index, context } = body.value;
-      return { ...head, type: 'read-index-response', index: number(index, 'index'), context: own(context) };
+      return { ...head, type: 'read-index-response', index: number(index, 'index'), context: copyBytes(context) };
     }
     case undefined:
-      throw wrong('body', 'is of a kind that this version does not know');
+      throw invalid('body', 'is missing or has an unknown type');
   }
 }
 
@@ -186,9 +185,12 @@ export const encodeConfState = (state: ConfState): raftPeer.ConfState => ({
   autoLeave: state.autoLeave,
 });
 
-/** Throws `invalid_request`. */
+/**
+ * Decodes a snapshot's configuration. Throws `invalid_request` if the configuration is missing or has an invalid node
+ * ID.
+ */
 export function decodeConfState(wire: raftPeer.ConfState | undefined): ConfState {
-  if (wire === undefined) throw wrong('conf_state', 'is missing');
+  if (wire === undefined) throw invalid('conf_state', 'is missing');
   const ids = (of: readonly bigint[], field: string): number[] => of.map((value) => id(value, field));
   return {
     voters: ids(wire.voters, 'conf_state.voters'),
@@ -199,32 +201,32 @@ export function decodeConfState(wire: raftPeer.ConfState | undefined): ConfState
   };
 }
 
-/** Throws `invalid_request`. */
+/** Converts a uint64 field to a number. Throws `invalid_request` unless the value is below 2^53. */
 export const number = (value: bigint, field: string): number => safe(Number(value), field);
 
-/** Throws `invalid_request`. */
+/** Converts a node ID field to a number. Throws `invalid_request` unless the ID is positive and below 2^53. */
 export function id(value: bigint, field: string): number {
-  if (value === 0n) throw wrong(field, 'is 0, and must be the id of a node');
+  if (value === 0n) throw invalid(field, 'is 0, but node IDs must be positive');
   return number(value, field);
 }
 
 function safe(value: number, field: string): number {
-  if (!Number.isSafeInteger(value)) throw wrong(field, `is ${value}, and must be below 2^53`);
+  if (!Number.isSafeInteger(value)) throw invalid(field, `is ${value}, but must be below 2^53`);
   return value;
 }
 
 function entryId(wire: raftPeer.EntryId | undefined, field: string): EntryId {
-  if (wire === undefined) throw wrong(field, 'is missing');
+  if (wire === undefined) throw invalid(field, 'is missing');
   return { term: number(wire.term, `${field}.term`), index: number(wire.index, `${field}.index`) };
 }
 
 function entryType(kind: number): EntryType {
   const type = TYPES.get(kind);
-  if (type === undefined) throw wrong('entries.kind', `is ${kind}, which this version does not know`);
+  if (type === undefined) throw invalid('entries.kind', `is ${kind}, which is not a known entry kind`);
   return type;
 }
 
-const own = (data: Uint8Array): Uint8Array => new Uint8Array(data);
+const copyBytes = (data: Uint8Array): Uint8Array => new Uint8Array(data);
 
-const wrong = (field: string, what: string): ZkraftError =>
-  new ZkraftError('invalid_request', `a peer's message is wrong: ${field} ${what}`, { field });
+const invalid = (field: string, problem: string): ZkraftError =>
+  new ZkraftError('invalid_request', `invalid Raft message: ${field} ${problem}`, { field });

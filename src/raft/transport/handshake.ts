@@ -1,17 +1,17 @@
 /**
- * Who may speak to whom: what the first message of each stream says, and what it is held against.
+ * Builds and validates the Hello message that starts each stream.
  *
- * Here is what a transport knows by itself: the version, the certificate, the name and the incarnation that are meant, the
- * cluster. Whether the sender's incarnation is the member of its name is for the host to say (`admit`), which knows the
- * members. Every refusal names what differs, and the remedy: whoever reads it is looking at a cluster that does not form.
+ * The transport checks the protocol version, certificate name, intended recipient and cluster ID. The Raft node checks
+ * membership in `TransportHost.admit`. Mismatch errors include a remedy, because operators read them when a cluster
+ * fails to form.
  */
 import { ZkraftError } from '../../common/index.ts';
 import type { raftPeer } from '../../common/rpc/index.ts';
-import type { Member } from '../node/members.ts';
+import type { Member } from '../membership/members.ts';
 import type { PeerIdentity } from '../node/ports.ts';
 import { id } from './codec.ts';
 
-/** Raised when an older node could not understand a newer one. */
+/** Version of the peer protocol. Increment the version for changes that older nodes cannot handle. */
 export const PROTOCOL_VERSION = 1;
 
 const TEXT_CHARS_MAX = 255;
@@ -31,14 +31,16 @@ export const encodeIdentity = ({
   hostVersion,
 });
 
-/** Throws `invalid_request`. */
+/** Decodes a node identity. Throws `invalid_request` if the identity is missing or has an invalid field. */
 export function decodeIdentity(wire: raftPeer.NodeIdentity | undefined): PeerIdentity {
   if (wire === undefined)
-    throw new ZkraftError('invalid_request', 'a hello does not say who speaks', { field: 'from' });
+    throw new ZkraftError('invalid_request', 'the handshake is missing the node identity', { field: 'from' });
   const { name, incarnationId, clusterId, raftAddress, clientAddress } = wire;
   for (const [field, text] of Object.entries({ name, incarnationId, clusterId, raftAddress, clientAddress })) {
     if (text.length > TEXT_CHARS_MAX) {
-      throw new ZkraftError('invalid_request', `${field} of a hello has over ${TEXT_CHARS_MAX} characters`, { field });
+      throw new ZkraftError('invalid_request', `handshake field ${field} exceeds ${TEXT_CHARS_MAX} characters`, {
+        field,
+      });
     }
   }
   const nodeId = id(wire.nodeId, 'from.node_id');
@@ -60,65 +62,68 @@ export const helloTo = (self: PeerIdentity, to: Pick<Member, 'nodeId' | 'name'>)
   toName: to.name,
 });
 
-/** What the other side's certificate says. */
-export type ShownName =
-  /** The common name. */
+/** The peer's name as authenticated by TLS. */
+export type AuthenticatedName =
+  /** The common name of the peer's certificate. */
   | { readonly kind: 'certificate'; readonly name: string }
-  /** Insecure mode: there are no certificates, and names are believed. */
+  /** Insecure mode, in which the name that the peer claims is trusted. */
   | { readonly kind: 'none' };
 
-/** Who speaks, once everything fits. Throws `peer_refused`, `invalid_request`. */
-export function checkHello(hello: raftPeer.Hello, shown: ShownName, self: PeerIdentity): PeerIdentity {
-  // First, since the rest may mean something else in another version.
+/**
+ * Validates a Hello message and returns the sender's identity. Throws `invalid_request` if the message is malformed, or
+ * `peer_refused` if the protocol version, a name, a node ID or the cluster ID is not acceptable.
+ */
+export function checkHello(hello: raftPeer.Hello, presented: AuthenticatedName, self: PeerIdentity): PeerIdentity {
+  // Check the version first, because other versions may interpret the remaining fields differently.
   checkVersion(hello.protocolVersion, self.name);
   const from = decodeIdentity(hello.from);
-  checkName(from.name, shown);
+  checkName(from.name, presented);
   if (hello.toName !== '' && hello.toName !== self.name) {
-    throw refused(
-      `"${from.name}" looks for "${hello.toName}", and this is "${self.name}": its record has the wrong address. ` +
-        `Correct the Raft address of "${hello.toName}" (zkraft raft list-peers shows the record)`,
+    throw peerRejected(
+      `"${from.name}" expected "${hello.toName}" but reached "${self.name}": the member list of "${from.name}" has the wrong address. ` +
+        `Correct the Raft address of "${hello.toName}" (see zkraft raft list-peers)`,
     );
   }
   if (hello.toNodeId !== BigInt(self.nodeId)) {
-    throw refused(
-      `"${from.name}" asks for incarnation ${hello.toNodeId} of "${self.name}", but this one is ${self.nodeId}: it lost ` +
-        `its disk, or never had it. Remove "${self.name}" from the cluster, then add it anew`,
+    throw peerRejected(
+      `"${from.name}" expected "${self.name}" to have node ID ${hello.toNodeId}, but the actual ID is ${self.nodeId}: that node's Raft ` +
+        `directory was lost or replaced. Remove "${self.name}" from the cluster, then add it again`,
     );
   }
   if (from.nodeId === self.nodeId) {
-    throw refused(
-      `"${from.name}" has the incarnation of this node, ${self.nodeId}: its directory is a copy. Stop it, and give it an ` +
-        'empty one',
+    throw peerRejected(
+      `"${from.name}" has the same node ID as this node (${self.nodeId}), so one Raft directory is a copy of the other. Restart the node that uses the copy with an ` +
+        'empty directory',
     );
   }
   if (from.clusterId === undefined) {
-    throw refused(`"${from.name}" belongs to no cluster yet; add it to one before it speaks`);
+    throw peerRejected(`"${from.name}" does not belong to a cluster; add it to the cluster first`);
   }
   if (self.clusterId !== undefined && self.clusterId !== from.clusterId) {
-    throw refused(
-      `"${from.name}" is of cluster ${from.clusterId}, and "${self.name}" of cluster ${self.clusterId}; two clusters ` +
-        'never merge. If one of them was begun by mistake, give its nodes empty directories and add them to the other',
+    throw peerRejected(
+      `"${from.name}" belongs to cluster ${from.clusterId}, but "${self.name}" belongs to cluster ${self.clusterId}; clusters ` +
+        'cannot be merged. If one cluster was bootstrapped by mistake, restart its nodes with empty Raft directories and add them to the other cluster',
     );
   }
   return from;
 }
 
-/** Throws `peer_refused`. */
+/** Throws `peer_refused` if the peer uses a different protocol version. `name` is the local node's name. */
 export function checkVersion(version: number, name: string): void {
   if (version === PROTOCOL_VERSION) return;
-  throw refused(
-    `the peer speaks version ${version} of the Raft protocol, and "${name}" version ${PROTOCOL_VERSION}; ` +
-      'install the same release of zkraft on both',
+  throw peerRejected(
+    `the peer uses Raft protocol version ${version}, but "${name}" uses version ${PROTOCOL_VERSION}; ` +
+      'install the same zkraft release on both nodes',
   );
 }
 
-/** Throws `peer_refused`. */
-export function checkName(name: string, shown: ShownName): void {
-  if (shown.kind === 'none' || shown.name === name) return;
-  throw refused(
-    `a node calls itself "${name}", and its certificate is of "${shown.name}"; the common name of a certificate must be ` +
-      "the node's name: issue one (zkraft certs issue), or name the node as its certificate does",
+/** Throws `peer_refused` if `name` differs from the common name of the peer's certificate. */
+export function checkName(name: string, presented: AuthenticatedName): void {
+  if (presented.kind === 'none' || presented.name === name) return;
+  throw peerRejected(
+    `node name "${name}" does not match the certificate common name "${presented.name}"; ` +
+      'issue a matching certificate (zkraft certs issue) or change the node name',
   );
 }
 
-export const refused = (why: string): ZkraftError => new ZkraftError('peer_refused', why);
+export const peerRejected = (detail: string): ZkraftError => new ZkraftError('peer_refused', detail);

@@ -1,9 +1,9 @@
 /**
- * Serves zkraft.raft.v1.RaftPeerService: lets peers in, hears them, takes their snapshots.
+ * Implements zkraft.raft.v1.RaftPeerService: admits peers and receives their messages and snapshots.
  *
- * Of one sender there is one stream of messages; a newer one ends the older, which the sender gave up without our knowing.
- * While a stream is open its sender's own word of where it listens counts more than the record, which may not have
- * learned of a move yet.
+ * Each peer has at most one message stream. A new stream replaces the previous one, which is assumed to be abandoned.
+ * Each stream starts with a Hello message that gives the peer's address. While the stream is open, that address takes
+ * precedence over the member list, which may be outdated.
  */
 import type { ServerDuplexStream, ServerReadableStream, sendUnaryData } from '@grpc/grpc-js';
 import { type Logger, ZkraftError } from '../../common/index.ts';
@@ -11,12 +11,12 @@ import { type raftPeer, toServiceError } from '../../common/rpc/index.ts';
 import type { PeerIdentity, Refusal, TransportHost } from '../node/ports.ts';
 import type { NodeId } from '../types.ts';
 import { decodeMessage, messageBytes } from './codec.ts';
-import { checkHello, checkVersion, encodeIdentity, PROTOCOL_VERSION, refused } from './handshake.ts';
-import { PEERS_HEARD_MAX, type TransportLimits } from './limits.ts';
-import type { TransportObserver } from './observer.ts';
-import { RefusalLog } from './refusal-log.ts';
-import { type ShownCertificate, shownBy, type TransportSecurity } from './security.ts';
-import { SnapshotReceiver } from './snapshot-receiver.ts';
+import { checkHello, checkVersion, encodeIdentity, PROTOCOL_VERSION, peerRejected } from './handshake.ts';
+import type { TransportObserver } from './options.ts';
+import { INCOMING_PEERS_MAX, type TransportLimits } from './options.ts';
+import { RejectionLog } from './rejections.ts';
+import { type AuthContext, authenticatedName, type TransportSecurity } from './security.ts';
+import { SnapshotReceiver } from './snapshots.ts';
 
 export interface IncomingOptions {
   readonly host: TransportHost;
@@ -24,23 +24,23 @@ export interface IncomingOptions {
   readonly limits: TransportLimits;
   readonly observer: TransportObserver;
   readonly logger: Logger;
-  /** Of a peer whose stream has just begun, or has ended. */
-  readonly met: (nodeId: NodeId) => void;
+  /** Called when a peer's incoming stream opens or closes. */
+  readonly onStreamChange: (nodeId: NodeId) => void;
 }
 
 type MessageCall = ServerDuplexStream<raftPeer.SendMessagesRequest, raftPeer.SendMessagesResponse>;
 type SnapshotCall = ServerReadableStream<raftPeer.InstallSnapshotRequest, raftPeer.InstallSnapshotResponse>;
 
-interface Heard {
+interface PeerStream {
   readonly identity: PeerIdentity;
-  readonly end: (why: ZkraftError) => void;
+  readonly end: (error: ZkraftError) => void;
 }
 
 export class IncomingStreams {
   readonly #options: IncomingOptions;
-  readonly #heard = new Map<NodeId, Heard>();
+  readonly #streams = new Map<NodeId, PeerStream>();
   readonly #snapshots: SnapshotReceiver;
-  readonly #refusals = new RefusalLog(() => performance.now());
+  readonly #rejections = new RejectionLog(() => performance.now());
   #isClosed = false;
 
   constructor(options: IncomingOptions) {
@@ -53,7 +53,7 @@ export class IncomingStreams {
       const { host, security } = this.#options;
       try {
         const self = host.identity();
-        shownBy(security, call.getAuthContext() as ShownCertificate);
+        authenticatedName(security, call.getAuthContext() as AuthContext);
         checkVersion(call.request.protocolVersion, self.name);
         callback(null, { protocolVersion: PROTOCOL_VERSION, node: encodeIdentity(self) });
       } catch (error) {
@@ -64,100 +64,103 @@ export class IncomingStreams {
     installSnapshot: (call, callback) => void this.#serveSnapshot(call, callback),
   };
 
-  /** Who is heard at the moment, as it called itself. */
+  /** Returns the identity from a peer's Hello, or `undefined` if the peer has no open stream. */
   identityOf(nodeId: NodeId): PeerIdentity | undefined {
-    return this.#heard.get(nodeId)?.identity;
+    return this.#streams.get(nodeId)?.identity;
   }
 
-  /** Who was not let in lately, the latest first. */
+  /** Returns the recently rejected peers, newest first. */
   refusals(): readonly Refusal[] {
-    return this.#refusals.all();
+    return this.#rejections.all();
   }
 
-  /** Of a caller that never came so far as to say who it is. */
-  noteStranger(from: string, why: string): void {
-    this.#noteRefusal(from, refused(why));
+  /** Records a client that failed the TLS handshake and is therefore known only by its address. */
+  recordTlsFailure(from: string, detail: string): void {
+    this.#recordRejection(from, peerRejected(detail));
   }
 
-  /** Hangs up on whoever is no member any more; it may try again, and the host will judge. */
-  cutOff(nodeId: NodeId): void {
-    const heard = this.#heard.get(nodeId);
-    heard?.end(refused(`"${heard.identity.name}" was removed from the cluster`));
+  /**
+   * Closes the stream of a removed member. If that node reconnects, `TransportHost.admit` decides whether to accept the
+   * new stream.
+   */
+  disconnect(nodeId: NodeId): void {
+    const stream = this.#streams.get(nodeId);
+    stream?.end(peerRejected(`"${stream.identity.name}" was removed from the cluster`));
   }
 
   async close(): Promise<void> {
     this.#isClosed = true;
-    for (const { end } of this.#heard.values()) end(stopping());
+    for (const { end } of this.#streams.values()) end(stopping());
     await this.#snapshots.close();
   }
 
   async #serveMessages(call: MessageCall): Promise<void> {
     const { limits } = this.#options;
     const requests = call.iterator({ destroyOnReturn: false }) as AsyncIterableIterator<raftPeer.SendMessagesRequest>;
-    let isOver = false;
-    let greeted: Promise<unknown> = Promise.resolve();
-    const end = (why: ZkraftError): void => {
-      if (isOver) return;
-      isOver = true;
-      // Ends with that status; what still comes is not read. Not while the greeting is on its way: an error wakes the
-      // reader, which destroys the stream, and the status, which waits for the greeting, would be lost with it. The peer
-      // would then speak for ever to nobody.
-      void greeted.then(() => {
-        if (!call.destroyed) call.emit('error', toServiceError(why));
+    let isEnded = false;
+    let helloResponse: Promise<unknown> = Promise.resolve();
+    const end = (error: ZkraftError): void => {
+      if (isEnded) return;
+      isEnded = true;
+      // Send the error status only after the Hello response has been written. Emitting the error destroys the stream,
+      // so a status that was still queued behind the response would be lost, and the peer would keep sending
+      // indefinitely.
+      void helloResponse.then(() => {
+        if (!call.destroyed) call.emit('error', toServiceError(error));
       });
     };
-    const late = setTimeout(() => end(lateHello(limits.handshakeMs)), limits.handshakeMs);
+    const timeout = setTimeout(() => end(handshakeTimeout(limits.handshakeMs)), limits.handshakeMs);
     let name = call.getPeer();
     try {
       const first = await requests.next();
       const content = first.done ? undefined : first.value.content;
-      if (isOver) return;
+      if (isEnded) return;
       if (content?.$case !== 'hello') throw noHello();
       name = content.value.from?.name ?? name;
-      const identity = await this.#admit(content.value, call.getAuthContext() as ShownCertificate);
-      clearTimeout(late);
-      if (isOver || call.destroyed) return;
-      if (this.#heard.size >= PEERS_HEARD_MAX && !this.#heard.has(identity.nodeId)) throw tooMany();
-      const heard = { identity, end };
-      this.#begin(heard);
+      const identity = await this.#admit(content.value, call.getAuthContext() as AuthContext);
+      clearTimeout(timeout);
+      if (isEnded || call.destroyed) return;
+      if (this.#streams.size >= INCOMING_PEERS_MAX && !this.#streams.has(identity.nodeId)) throw tooManyPeers();
+      const stream = { identity, end };
+      this.#begin(stream);
       try {
-        greeted = within(GREETING_MS, (done) => void call.write({}, done));
-        await this.#hear(identity, requests, () => isOver);
+        helloResponse = within(HELLO_RESPONSE_TIMEOUT_MS, (done) => void call.write({}, done));
+        await this.#receiveMessages(identity, requests, () => isEnded);
       } finally {
-        this.#finish(heard);
+        this.#finish(stream);
       }
-      if (!isOver && !call.destroyed) call.end();
-      isOver = true;
+      if (!isEnded && !call.destroyed) call.end();
+      isEnded = true;
     } catch (error) {
-      if (!isOver && !call.destroyed) this.#noteRefusal(name, error);
+      if (!isEnded && !call.destroyed) this.#recordRejection(name, error);
       end(ZkraftError.from(error));
     } finally {
-      clearTimeout(late);
+      clearTimeout(timeout);
     }
   }
 
-  async #hear(
+  async #receiveMessages(
     { nodeId, name }: PeerIdentity,
     requests: AsyncIterator<raftPeer.SendMessagesRequest>,
-    isOver: () => boolean,
+    isEnded: () => boolean,
   ): Promise<void> {
     const { host, observer } = this.#options;
     for (;;) {
-      // Cut off without a farewell: the sender knows why, and dials again.
+      // A broken stream needs no error handling here: the sender detects the failure and reconnects.
       const next = await requests.next().catch(() => undefined);
-      if (next === undefined || next.done || isOver()) return;
+      if (next === undefined || next.done || isEnded()) return;
       const { content } = next.value;
       if (content?.$case !== 'batch') {
-        throw new ZkraftError('invalid_request', 'after the hello a stream carries batches of messages only');
+        throw new ZkraftError('invalid_request', 'expected only message batches after the Hello message');
       }
       let bytes = 0;
       for (const wire of content.value.messages) {
         const message = decodeMessage(wire);
         const self = host.identity().nodeId;
         if (message.from !== nodeId || message.to !== self) {
-          throw refused(
-            `a message from ${message.from} to ${message.to} came on the stream of "${name}" (${nodeId}) to ${self}; ` +
-              'a stream carries its own sender to its own receiver only',
+          throw peerRejected(
+            `received a message from ${message.from} to ${message.to} on the stream from "${name}" (${nodeId}) to ${self}; ` +
+              'the sender and recipient must match the handshake',
           );
         }
         bytes += messageBytes(message);
@@ -173,19 +176,19 @@ export class IncomingStreams {
       destroyOnReturn: false,
     }) as AsyncIterableIterator<raftPeer.InstallSnapshotRequest>;
     const abort = new AbortController();
-    let isAnswered = false;
+    let hasResponded = false;
     let name = call.getPeer();
-    const answer = (error: unknown): void => {
-      if (isAnswered) return;
-      isAnswered = true;
-      clearTimeout(late);
-      if (error !== undefined && !call.cancelled) this.#noteRefusal(name, error);
+    const respond = (error: unknown): void => {
+      if (hasResponded) return;
+      hasResponded = true;
+      clearTimeout(timeout);
+      if (error !== undefined && !call.cancelled) this.#recordRejection(name, error);
       callback(error === undefined ? null : toServiceError(error), {});
     };
-    const late = setTimeout(() => abort.abort(lateHello(limits.handshakeMs)), limits.handshakeMs);
-    // The reader may be waiting for a piece that does not come: the stream's end wakes it.
+    const timeout = setTimeout(() => abort.abort(handshakeTimeout(limits.handshakeMs)), limits.handshakeMs);
+    // Destroy the call to wake a reader that is waiting for the next chunk.
     abort.signal.addEventListener('abort', () => {
-      answer(abort.signal.reason);
+      respond(abort.signal.reason);
       call.destroy();
     });
     try {
@@ -193,72 +196,75 @@ export class IncomingStreams {
       const content = first.done ? undefined : first.value.content;
       if (content?.$case !== 'header' || content.value.hello === undefined) throw noHello();
       name = content.value.hello.from?.name ?? name;
-      const identity = await this.#admit(content.value.hello, call.getAuthContext() as ShownCertificate);
-      clearTimeout(late);
+      const identity = await this.#admit(content.value.hello, call.getAuthContext() as AuthContext);
+      clearTimeout(timeout);
       abort.signal.throwIfAborted();
       await this.#snapshots.receive(identity, content.value, requests, abort);
-      answer(undefined);
+      respond(undefined);
     } catch (error) {
-      answer(error);
+      respond(error);
     } finally {
-      clearTimeout(late);
+      clearTimeout(timeout);
     }
   }
 
-  async #admit(hello: raftPeer.Hello, context: ShownCertificate): Promise<PeerIdentity> {
+  async #admit(hello: raftPeer.Hello, context: AuthContext): Promise<PeerIdentity> {
     const { host, security } = this.#options;
     if (this.#isClosed) throw stopping();
     const self = host.identity();
-    const identity = checkHello(hello, shownBy(security, context), self);
+    const identity = checkHello(hello, authenticatedName(security, context), self);
     await host.admit(identity, self.nodeId);
     if (this.#isClosed) throw stopping();
-    // A node that waited to be added may have joined just now; another may have been quicker.
+    // Check the cluster ID again: another peer may have added this node to a different cluster during `admit`.
     checkHello(hello, { kind: 'none' }, host.identity());
     return identity;
   }
 
-  #begin(heard: Heard): void {
-    const { nodeId } = heard.identity;
-    const before = this.#heard.get(nodeId);
-    this.#heard.set(nodeId, heard);
-    before?.end(new ZkraftError('cancelled', 'a newer stream of this node took its place'));
-    this.#options.met(nodeId);
+  #begin(stream: PeerStream): void {
+    const { nodeId } = stream.identity;
+    const before = this.#streams.get(nodeId);
+    this.#streams.set(nodeId, stream);
+    before?.end(new ZkraftError('cancelled', 'this Raft stream was replaced by a newer stream from the same node'));
+    this.#options.onStreamChange(nodeId);
   }
 
-  #finish(heard: Heard): void {
-    const { nodeId } = heard.identity;
-    if (this.#heard.get(nodeId) !== heard) return;
-    this.#heard.delete(nodeId);
-    if (!this.#isClosed) this.#options.met(nodeId);
+  #finish(stream: PeerStream): void {
+    const { nodeId } = stream.identity;
+    if (this.#streams.get(nodeId) !== stream) return;
+    this.#streams.delete(nodeId);
+    if (!this.#isClosed) this.#options.onStreamChange(nodeId);
   }
 
-  #noteRefusal(name: string, thrown: unknown): void {
+  #recordRejection(name: string, thrown: unknown): void {
     const { code, message } = ZkraftError.from(thrown);
     const { logger, observer } = this.#options;
-    const shown = name.slice(0, 128);
-    if (code === 'internal') logger.error({ err: thrown, peer: shown }, 'a raft peer was not served');
-    else if (this.#refusals.note(shown, message)) {
-      logger.warn({ peer: shown, code, reason: message }, 'a raft peer was not let in, or was cut off');
+    const peerName = name.slice(0, 128);
+    if (code === 'internal') logger.error({ err: thrown, peer: peerName }, 'internal error while serving a Raft peer');
+    else if (this.#rejections.record(peerName, message)) {
+      logger.warn({ peer: peerName, code, reason: message }, 'rejected or disconnected a Raft peer');
     }
-    observer.refused?.(shown, message);
+    observer.refused?.(peerName, message);
   }
 }
 
 const stopping = (): ZkraftError => new ZkraftError('shutting_down', 'this node is stopping');
-/** Of one empty message; a peer that takes no longer is not worth waiting for. */
-const GREETING_MS = 1_000;
+/** Maximum time to wait for the Hello response to be written before ending a stream with an error status. */
+const HELLO_RESPONSE_TIMEOUT_MS = 1_000;
 
 const within = (ms: number, start: (done: () => void) => void): Promise<void> =>
   new Promise((resolve) => {
-    const late = setTimeout(resolve, ms);
+    const timeout = setTimeout(resolve, ms);
     start(() => {
-      clearTimeout(late);
+      clearTimeout(timeout);
       resolve();
     });
   });
 
-const tooMany = (): ZkraftError =>
-  new ZkraftError('overloaded', `${PEERS_HEARD_MAX} peers are heard already, and a cluster has fewer`);
-const noHello = (): ZkraftError =>
-  new ZkraftError('invalid_request', 'a stream of the Raft port begins with who speaks, and this one does not');
-const lateHello = (ms: number): ZkraftError => new ZkraftError('request_timeout', `nobody was let in within ${ms} ms`);
+const tooManyPeers = (): ZkraftError =>
+  new ZkraftError(
+    'overloaded',
+    `cannot accept another Raft peer: the limit of ${INCOMING_PEERS_MAX} incoming peer streams was reached`,
+  );
+const noHello = (): ZkraftError => new ZkraftError('invalid_request', 'a Raft stream must start with a Hello message');
+const handshakeTimeout = (ms: number): ZkraftError =>
+  new ZkraftError('request_timeout', `the Raft handshake did not complete within ${ms} ms`);

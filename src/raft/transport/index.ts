@@ -1,7 +1,8 @@
-/** Raft between processes, over gRPC. See README.md. */
+/** The gRPC transport between Raft nodes. See README.md. */
+
+export { type OperatorChannel, operatorChannel } from './dial.ts';
 export { PROTOCOL_VERSION } from './handshake.ts';
-export { TRANSPORT_LIMITS, type TransportLimits } from './limits.ts';
-export type { DropReason, TransportObserver } from './observer.ts';
-export { type OperatorChannel, operatorChannel } from './operator-channel.ts';
+export type { DropReason, TransportObserver } from './options.ts';
+export { TRANSPORT_LIMITS, type TransportLimits } from './options.ts';
 export type { TransportSecurity } from './security.ts';
 export { type GrpcTransportOptions, grpcTransport } from './transport.ts';

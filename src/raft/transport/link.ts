@@ -1,25 +1,22 @@
 /**
- * The stream of messages to one peer: dialled, kept, dialled again for ever, until it is closed.
+ * The outgoing message stream to one peer, with automatic reconnection.
  *
- * One frame at a time is on its way: the next is made when gRPC says that the last one left, so that what a slow peer does
- * not take waits in our queue, which has a limit, and not in gRPC's, which has none. Meanwhile messages gather, and go
- * together. Nothing waits for a peer that is away: what was queued is dropped when the stream breaks, and the node is
- * told, at most once a turn; by the time of the next stream Raft has better things to say. A refusal is not a peer that is
- * away: it stays until somebody mends it, so the next dial waits longer.
+ * Only one frame (a batch of messages) is written at a time, so messages for a slow peer accumulate in the bounded
+ * `SendQueue` instead of gRPC's unbounded buffer. When the stream breaks, the link drops the queued messages and
+ * reports the peer as unreachable; Raft resends what is still needed. The link waits longer before reconnecting after a
+ * rejected handshake, which usually needs operator action.
  */
 import type { ClientDuplexStream } from '@grpc/grpc-js';
-import { type Logger, ZkraftError } from '../../common/index.ts';
+import { backoffMs, type Logger, ZkraftError } from '../../common/index.ts';
 import type { raftPeer } from '../../common/rpc/index.ts';
 import type { PeerIdentity, PeerLink } from '../node/ports.ts';
 import type { NodeId } from '../types.ts';
-import { encodeMessage, type StreamMessage } from './codec.ts';
+import { encodeMessage, messageBytes, type StreamMessage } from './codec.ts';
+import { isConnectionRefused } from './connection-errors.ts';
 import { dial } from './dial.ts';
-import { isNobodyThere } from './dial-failure.ts';
 import { checkName, helloTo } from './handshake.ts';
-import type { TransportLimits } from './limits.ts';
-import type { DropReason, TransportObserver } from './observer.ts';
+import type { DropReason, TransportLimits, TransportObserver } from './options.ts';
 import type { TransportSecurity } from './security.ts';
-import { SendQueue } from './send-queue.ts';
 
 export interface LinkTarget {
   readonly nodeId: NodeId;
@@ -29,8 +26,11 @@ export interface LinkTarget {
 
 export interface LinkOptions {
   readonly target: LinkTarget;
-  /** Keeps a stream open always; else only from when there is something to send until it breaks. */
-  readonly isKept: boolean;
+  /**
+   * If true, the link connects immediately and reconnects after each failure. If false, the link connects only when
+   * there is a message to send.
+   */
+  readonly isPersistent: boolean;
   readonly self: () => PeerIdentity;
   readonly security: TransportSecurity;
   readonly limits: TransportLimits;
@@ -38,7 +38,7 @@ export interface LinkOptions {
   readonly logger: Logger;
   readonly random: () => number;
   readonly unreachable: () => void;
-  /** Nobody listens there. */
+  /** Called when a connection attempt fails with ECONNREFUSED. */
   readonly gone: () => void;
 }
 
@@ -46,7 +46,7 @@ type Stream = ClientDuplexStream<raftPeer.SendMessagesRequest, raftPeer.SendMess
 
 interface Connection {
   readonly stream: Stream;
-  /** Since when the peer listens. */
+  /** Time at which the peer accepted the Hello; `undefined` until then. */
   openMs: number | undefined;
   isWriting: boolean;
   readonly end: () => void;
@@ -60,23 +60,23 @@ export class Link {
   #failures = 0;
   #isClosed = false;
   #isFlushing = false;
-  #isTelling = false;
-  #saidLast = '';
+  #isReportScheduled = false;
+  #lastLoggedError = '';
   #problem = '';
-  #isRefused = false;
+  #isRejected = false;
 
   constructor(options: LinkOptions) {
     this.#options = options;
     this.#queue = new SendQueue(options.limits);
-    if (options.isKept) this.#dial();
+    if (options.isPersistent) this.#dial();
   }
 
   get target(): LinkTarget {
     return this.#options.target;
   }
 
-  get isKept(): boolean {
-    return this.#options.isKept;
+  get isPersistent(): boolean {
+    return this.#options.isPersistent;
   }
 
   get queuedBytes(): number {
@@ -87,15 +87,18 @@ export class Link {
     const problem = this.#problem;
     if (this.#connection?.openMs !== undefined) return { state: 'connected', problem: '' };
     if (problem === '') return { state: 'dialling', problem };
-    return { state: this.#isRefused ? 'refused' : 'unreachable', problem };
+    return { state: this.#isRejected ? 'refused' : 'unreachable', problem };
   }
 
-  /** Something has changed since the peer refused us, or we it: the answer may be another now. */
+  /**
+   * Cancels the reconnect delay that follows a rejected handshake. Called when the cause of the rejection may have been
+   * resolved.
+   */
   retry(): void {
-    if (!this.#isRefused || this.#redial === undefined || this.#isClosed) return;
+    if (!this.#isRejected || this.#redial === undefined || this.#isClosed) return;
     clearTimeout(this.#redial);
     this.#redial = undefined;
-    if (this.#options.isKept) this.#dial();
+    if (this.#options.isPersistent) this.#dial();
   }
 
   send(message: StreamMessage): void {
@@ -103,18 +106,18 @@ export class Link {
       this.#drop(1, 'disconnected');
       return;
     }
-    const refusal = this.#queue.add(message);
-    if (refusal === undefined) {
+    const rejection = this.#queue.add(message);
+    if (rejection === undefined) {
       if (this.#connection === undefined) this.#dial();
       else this.#flushLater();
       return;
     }
-    this.#drop(1, refusal);
-    if (refusal !== 'too-large') return;
+    this.#drop(1, rejection);
+    if (rejection !== 'too-large') return;
     const { logger, limits } = this.#options;
     logger.error(
       { peer: this.target.name, type: message.type, bytes_max: limits.messageBytesMax },
-      'a message is larger than a peer takes, and was not sent',
+      'dropped a Raft message that exceeds the size limit',
     );
   }
 
@@ -141,35 +144,42 @@ export class Link {
       openMs: undefined,
       isWriting: false,
       end: () => {
-        clearTimeout(late);
+        clearTimeout(timeout);
         stream.cancel();
         close();
       },
     };
-    const over = (thrown: unknown): void => {
+    const onClosed = (thrown: unknown): void => {
       connection.end();
-      if (this.#connection === connection) this.#over(reason(thrown), connection);
+      if (this.#connection === connection) this.#onClosed(reason(thrown), connection);
     };
-    const late = setTimeout(() => {
-      over(new ZkraftError('peer_unreachable', `${target.address} did not answer within ${limits.handshakeMs} ms`));
+    const timeout = setTimeout(() => {
+      onClosed(
+        new ZkraftError(
+          'peer_unreachable',
+          `${target.address} did not respond within ${limits.handshakeMs} ms; check that the node is running and that its Raft port is reachable`,
+        ),
+      );
     }, limits.handshakeMs);
     this.#connection = connection;
-    stream.on('error', over);
-    stream.on('end', () => over(new ZkraftError('peer_unreachable', `${target.address} ended the stream`)));
+    stream.on('error', onClosed);
+    stream.on('end', () =>
+      onClosed(new ZkraftError('peer_unreachable', `the node at ${target.address} closed the Raft message stream`)),
+    );
     stream.on('data', () => {
       if (connection.openMs !== undefined || this.#connection !== connection) return;
-      clearTimeout(late);
+      clearTimeout(timeout);
       connection.openMs = performance.now();
-      this.#saidLast = '';
+      this.#lastLoggedError = '';
       this.#problem = '';
       observer.connected?.(target.name);
-      logger.debug({ peer: target.name, address: target.address }, 'raft peer connected');
+      logger.debug({ peer: target.name, address: target.address }, 'connected to a Raft peer');
       this.#flush();
     });
     stream.write({ content: { $case: 'hello', value: helloTo(self(), target) } });
   }
 
-  /** After all that this turn has to say. */
+  /** Schedules a flush in a microtask, so that messages queued synchronously share a frame. */
   #flushLater(): void {
     if (this.#isFlushing) return;
     this.#isFlushing = true;
@@ -195,43 +205,114 @@ export class Link {
     observer.sent?.(target.name, messages.length, bytes);
   }
 
-  #over(error: ZkraftError, { openMs }: Connection): void {
-    const { limits, target, observer, logger, isKept, random } = this.#options;
+  #onClosed(error: ZkraftError, { openMs }: Connection): void {
+    const { limits, target, observer, logger, isPersistent, random } = this.#options;
     this.#connection = undefined;
     this.#problem = error.message;
-    this.#isRefused = error.code === 'peer_refused' || error.code === 'invalid_request';
-    // To be let in and hung up on at once is no success.
+    this.#isRejected = error.code === 'peer_refused' || error.code === 'invalid_request';
+    // Reset the backoff only if the connection stayed open for longer than the maximum backoff delay.
     if (openMs !== undefined && performance.now() - openMs > limits.redialMsMax) this.#failures = 0;
     if (openMs !== undefined) observer.disconnected?.(target.name, error.message);
-    if (error.message !== this.#saidLast) {
-      this.#saidLast = error.message;
-      logger.warn({ peer: target.name, code: error.code, reason: error.message }, 'no stream to a raft peer');
+    if (error.message !== this.#lastLoggedError) {
+      this.#lastLoggedError = error.message;
+      logger.warn({ peer: target.name, code: error.code, reason: error.message }, 'connection to a Raft peer failed');
     }
     this.#drop(this.#queue.clear(), 'disconnected');
-    this.#tell();
-    if (isNobodyThere(error)) this.#options.gone();
-    const againMs = Math.min(limits.redialMsMax, limits.redialMs * 2 ** Math.min(this.#failures, 30));
-    const waitMs = this.#isRefused ? limits.refusedRedialMs * (1 + random() / 4) : (againMs / 2) * (1 + random());
+    this.#reportUnreachable();
+    if (isConnectionRefused(error)) this.#options.gone();
+    const waitMs = this.#isRejected
+      ? limits.rejectedRedialMs * (1 + random() / 4)
+      : backoffMs(this.#failures, { initialMs: limits.redialMs, capMs: limits.redialMsMax }, random());
     this.#failures += 1;
     this.#redial = setTimeout(() => {
       this.#redial = undefined;
-      if (isKept) this.#dial();
+      if (isPersistent) this.#dial();
     }, waitMs);
   }
 
-  #drop(messages: number, why: DropReason): void {
+  #drop(messages: number, reason: DropReason): void {
     if (messages === 0) return;
-    this.#options.observer.dropped?.(this.target.name, messages, why);
-    this.#tell();
+    this.#options.observer.dropped?.(this.target.name, messages, reason);
+    this.#reportUnreachable();
   }
 
-  /** Never from within `send`, which is called from within a turn of the node. */
-  #tell(): void {
-    if (this.#isTelling || this.#isClosed) return;
-    this.#isTelling = true;
+  /** Reports the peer as unreachable. The callback is deferred so that `send` never re-enters the node. */
+  #reportUnreachable(): void {
+    if (this.#isReportScheduled || this.#isClosed) return;
+    this.#isReportScheduled = true;
     setImmediate(() => {
-      this.#isTelling = false;
+      this.#isReportScheduled = false;
       if (!this.#isClosed) this.#options.unreachable();
     });
+  }
+}
+
+type EnqueueFailure = 'full' | 'too-large';
+
+interface Frame {
+  readonly messages: readonly StreamMessage[];
+  /** Upper bound on the encoded size. */
+  readonly bytes: number;
+}
+
+/**
+ * The outgoing messages for one peer, limited by count and by bytes. A full queue drops the message being added.
+ * Appends are in log order, so dropping an older append would make the follower reject all later appends.
+ */
+class SendQueue {
+  readonly #limits: TransportLimits;
+  #waiting: StreamMessage[] = [];
+  /** Number of consumed slots at the front of `#waiting`. They are trimmed once they make up half of the array. */
+  #taken = 0;
+  #bytes = 0;
+
+  constructor(limits: TransportLimits) {
+    this.#limits = limits;
+  }
+
+  get length(): number {
+    return this.#waiting.length - this.#taken;
+  }
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  add(message: StreamMessage): EnqueueFailure | undefined {
+    const bytes = messageBytes(message);
+    const { messageBytesMax, queueMessagesMax, queueBytesMax } = this.#limits;
+    if (bytes > messageBytesMax) return 'too-large';
+    if (this.length >= queueMessagesMax || this.#bytes + bytes > queueBytesMax) return 'full';
+    this.#waiting.push(message);
+    this.#bytes += bytes;
+    return undefined;
+  }
+
+  /** Removes the oldest messages that fit in one frame. Takes at least one message unless the queue is empty. */
+  take(): Frame {
+    const messages: StreamMessage[] = [];
+    let bytes = 0;
+    for (; this.#taken < this.#waiting.length; this.#taken += 1) {
+      const message = this.#waiting[this.#taken] as StreamMessage;
+      const more = messageBytes(message);
+      if (messages.length > 0 && bytes + more > this.#limits.frameBytes) break;
+      messages.push(message);
+      bytes += more;
+    }
+    this.#bytes -= bytes;
+    if (this.#taken * 2 >= this.#waiting.length) {
+      this.#waiting = this.#waiting.slice(this.#taken);
+      this.#taken = 0;
+    }
+    return { messages, bytes };
+  }
+
+  /** Empties the queue and returns the number of discarded messages. */
+  clear(): number {
+    const { length } = this;
+    this.#waiting = [];
+    this.#taken = 0;
+    this.#bytes = 0;
+    return length;
   }
 }

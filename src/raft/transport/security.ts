@@ -1,49 +1,56 @@
 /**
- * How peers are known: certificates on both sides, or, where somebody asked for it by name, not at all.
+ * Peer authentication with mutual TLS, unless insecure mode is explicitly selected.
  *
- * The common name of a certificate is the node's name. A node that dials holds the other's certificate against the name
- * that it means, not against the host that it dialled: addresses change and are resolved anew, names do not, and a node
- * must not be fooled by one that merely sits at the right address. The authority must sign certificates of the cluster's
- * nodes (and operators) alone: whoever has one may speak on the Raft port under the name in it.
+ * A certificate's common name is the node name. A connecting node checks that name instead of the host, because
+ * addresses can change or be reused. Any certificate from the CA grants access to the Raft port, so the CA must sign
+ * certificates only for the cluster's nodes and operators.
  */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import type { PeerCertificate } from 'node:tls';
 import { ChannelCredentials, ServerCredentials } from '@grpc/grpc-js';
 import { ZkraftError } from '../../common/index.ts';
-import { refused, type ShownName } from './handshake.ts';
+import { type AuthenticatedName, peerRejected } from './handshake.ts';
 
 export type TransportSecurity =
-  /** PEM texts; they are read once. */
+  /** Mutual TLS with a PEM-encoded certificate, private key and CA certificate. Any change requires a restart. */
   | { readonly mode: 'mutual-tls'; readonly cert: string; readonly key: string; readonly ca: string }
-  /** Plain text, and every name is believed. For development on one machine. */
+  /** No encryption or authentication. For development on a single machine. */
   | { readonly mode: 'insecure' };
 
-/** What gRPC knows of a caller. */
-export interface ShownCertificate {
+/** The part of gRPC's authentication context that describes the client certificate. */
+export interface AuthContext {
   readonly sslPeerCertificate?: { readonly subject?: { readonly CN?: string | readonly string[] } };
 }
 
-/** Throws `config_invalid` unless `security` can speak for the node of that name. */
+/** With TLS, throws `config_invalid` unless the certificate matches both the private key and the node name. */
 export function checkSecurity(security: TransportSecurity, name: string): void {
   if (security.mode === 'insecure') return;
-  const wrong = (field: string, what: string, cause?: unknown): ZkraftError =>
-    new ZkraftError('config_invalid', what, { field: `coordinator.raft.${field}`, cause });
+  const invalid = (field: string, problem: string, cause?: unknown): ZkraftError =>
+    new ZkraftError('config_invalid', problem, { field: `coordinator.raft.${field}`, cause });
   let certificate: X509Certificate;
   try {
     certificate = new X509Certificate(security.cert);
   } catch (error) {
-    throw wrong('cert_file', 'the certificate of the Raft port is no PEM certificate', error);
+    throw invalid(
+      'cert_file',
+      'the Raft certificate is not a valid PEM certificate; check coordinator.raft.cert_file',
+      error,
+    );
   }
   try {
-    if (!certificate.checkPrivateKey(createPrivateKey(security.key))) throw new Error('of another pair');
+    if (!certificate.checkPrivateKey(createPrivateKey(security.key))) throw new Error('key mismatch');
   } catch (error) {
-    throw wrong('key_file', 'the key of the Raft port does not belong to its certificate', error);
+    throw invalid(
+      'key_file',
+      'the Raft private key is invalid or does not match the certificate; check coordinator.raft.key_file',
+      error,
+    );
   }
-  const shown = commonName(certificate.toLegacyObject().subject);
-  if (shown === name) return;
-  throw wrong(
+  const presented = commonName(certificate.toLegacyObject().subject);
+  if (presented === name) return;
+  throw invalid(
     'cert_file',
-    `this node is "${name}", and its certificate is of "${shown ?? ''}"; issue one whose common name is "${name}" ` +
+    `this node is "${name}", but its certificate was issued to "${presented ?? ''}"; issue one with the common name "${name}" ` +
       `(zkraft certs issue ${name})`,
   );
 }
@@ -54,14 +61,17 @@ export function serverCredentials(security: TransportSecurity): ServerCredential
   return ServerCredentials.createSsl(Buffer.from(security.ca), [pair], true);
 }
 
-/** `check` sees the name in the other side's certificate, and throws to refuse it. */
+/**
+ * Creates client credentials. `check` receives the server certificate's common name and throws to reject the
+ * connection.
+ */
 export function clientCredentials(security: TransportSecurity, check: (name: string) => void): ChannelCredentials {
   if (security.mode === 'insecure') return ChannelCredentials.createInsecure();
   const { ca, key, cert } = security;
   return ChannelCredentials.createSsl(Buffer.from(ca), Buffer.from(key), Buffer.from(cert), {
-    checkServerIdentity: (_host: string, shown: PeerCertificate) => {
+    checkServerIdentity: (_host: string, presented: PeerCertificate) => {
       try {
-        check(commonName(shown.subject) ?? '');
+        check(commonName(presented.subject) ?? '');
         return undefined;
       } catch (error) {
         return ZkraftError.from(error);
@@ -70,12 +80,17 @@ export function clientCredentials(security: TransportSecurity, check: (name: str
   });
 }
 
-/** Of a caller of ours. Throws `peer_refused` when there should be a certificate with one name. */
-export function shownBy(security: TransportSecurity, context: ShownCertificate): ShownName {
+/**
+ * Returns a client's authenticated name. With TLS, throws `peer_refused` unless the client's certificate has exactly
+ * one common name.
+ */
+export function authenticatedName(security: TransportSecurity, context: AuthContext): AuthenticatedName {
   if (security.mode === 'insecure') return { kind: 'none' };
   const name = commonName(context.sslPeerCertificate?.subject);
   if (name !== undefined) return { kind: 'certificate', name };
-  throw refused("the certificate has not one common name; issue one with the node's name in it (zkraft certs issue)");
+  throw peerRejected(
+    'the certificate must have exactly one common name, the node name; issue a new certificate (zkraft certs issue)',
+  );
 }
 
 function commonName(subject: { readonly CN?: string | readonly string[] } | undefined): string | undefined {

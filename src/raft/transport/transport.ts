@@ -1,48 +1,52 @@
 /**
- * The way to the peers: listens on the Raft port, keeps a stream to each member, carries snapshots beside them.
+ * Implements `NodeTransport` over gRPC: listens on the Raft port, maintains a stream to each other member and sends
+ * snapshots.
  *
- * `send` never waits and never throws; what cannot be sent is dropped, counted, and told as unreachable. A member is
- * dialled at the address that it gave itself on the stream that it has open to us, else at the one in the record, and
- * whoever is in neither is unknown. A node that is being added knows its leader only in the first way.
+ * `send` never blocks. It drops undeliverable messages and reports the peer as unreachable. A peer's address comes from
+ * the Hello message of its open incoming stream, or else from the member list. A joining node can therefore respond to
+ * the leader before receiving a member list.
  */
 import { Metadata, Server } from '@grpc/grpc-js';
 import { type Logger, ZkraftError } from '../../common/index.ts';
 import { raftPeer } from '../../common/rpc/index.ts';
 import type { PeerMessage, SnapshotMessage } from '../core/index.ts';
-import type { Member } from '../node/members.ts';
+import type { Member } from '../membership/members.ts';
 import type { ConnectTransport, NodeTransport, PeerIdentity, PeerLink, Refusal, TransportHost } from '../node/ports.ts';
 import type { NodeId } from '../types.ts';
+import { ownCertificateProblem } from './connection-errors.ts';
 import { dial, FRAME_OVERHEAD_BYTES, keepaliveOptions } from './dial.ts';
 import { checkName, checkVersion, decodeIdentity, PROTOCOL_VERSION } from './handshake.ts';
 import { IncomingStreams } from './incoming.ts';
-import { SNAPSHOT_CHUNK_BYTES_MAX, TRANSPORT_LIMITS, type TransportLimits } from './limits.ts';
 import { Link, type LinkTarget } from './link.ts';
-import type { TransportObserver } from './observer.ts';
-import { onRefusedHandshake } from './refused-handshakes.ts';
+import type { TransportObserver } from './options.ts';
+import { SNAPSHOT_CHUNK_BYTES_MAX, TRANSPORT_LIMITS, type TransportLimits } from './options.ts';
+import { onTlsHandshakeFailure } from './rejections.ts';
 import { checkSecurity, serverCredentials, type TransportSecurity } from './security.ts';
-import { SnapshotSender } from './snapshot-sender.ts';
-import { ownCertificateProblem } from './tls-failure.ts';
+import { SnapshotSender } from './snapshots.ts';
 
 export interface GrpcTransportOptions {
-  /** host:port to listen on. Port 0 takes a free one; `onListening` says which. */
+  /** The host:port to listen on. Port 0 selects a free port, which is passed to `onListening`. */
   readonly listen: string;
   readonly security: TransportSecurity;
   readonly limits?: Partial<TransportLimits>;
   readonly observer?: TransportObserver;
   readonly logger: Logger;
-  /** What else is served on the Raft port: the admin service. */
+  /** Registers additional services, such as the admin service, on the Raft port. */
   readonly addServices?: (server: Pick<Server, 'addService'>) => void;
   readonly onListening?: (port: number) => void;
-  /** From 0 to, without, 1: spreads out who dials when. */
+  /** Returns a random number in [0, 1) for reconnect jitter. */
   readonly random?: () => number;
 }
 
-/** Calls in flight have as long to end by themselves when a node stops. */
+/** Time allowed for active calls to finish during shutdown. */
 const CLOSE_GRACE_MS = 200;
-/** Messages, snapshots and operators of a few peers. */
+/** Maximum concurrent streams per incoming connection. */
 const STREAMS_MAX = 64;
 
-/** For `openRaftNode`. Rejects with `port_in_use`, `config_invalid`. */
+/**
+ * Returns a transport factory for `openRaftNode`. The factory rejects with `port_in_use` if the Raft port is taken, or
+ * with `config_invalid` if the certificate, key or listen address is invalid.
+ */
 export function grpcTransport(options: GrpcTransportOptions): ConnectTransport {
   return async (host) => {
     checkSecurity(options.security, host.identity().name);
@@ -72,7 +76,7 @@ class GrpcTransport implements NodeTransport {
     const { security, logger } = options;
     const shared = { host, security, logger, limits: this.#limits, observer: this.#observer };
     this.#snapshots = new SnapshotSender(shared);
-    this.#incoming = new IncomingStreams({ ...shared, met: (nodeId) => this.#met(nodeId) });
+    this.#incoming = new IncomingStreams({ ...shared, onStreamChange: (nodeId) => this.#onStreamChange(nodeId) });
     this.#server = new Server({
       ...keepaliveOptions(this.#limits),
       'grpc.max_receive_message_length':
@@ -82,10 +86,13 @@ class GrpcTransport implements NodeTransport {
     this.#server.addService(raftPeer.RaftPeerServiceService, this.#incoming.service);
     options.addServices?.(this.#server);
     if (security.mode === 'insecure') {
-      logger.warn({ listen: options.listen }, 'the Raft port is in plain text, and believes whatever name it is told');
+      logger.warn(
+        { listen: options.listen },
+        'the Raft port uses plaintext and does not authenticate peers; enable coordinator.raft.tls_enabled in production',
+      );
     }
     const problem = ownCertificateProblem(security, new Date());
-    if (problem !== undefined) logger.error({ reason: problem }, 'no raft peer will take the certificate of this node');
+    if (problem !== undefined) logger.error({ reason: problem }, "Raft peers will reject this node's certificate");
   }
 
   async listen(): Promise<void> {
@@ -96,7 +103,9 @@ class GrpcTransport implements NodeTransport {
         const field = 'coordinator.raft.raft_port';
         reject(
           /EADDRINUSE/.test(error.message)
-            ? new ZkraftError('port_in_use', `${listen} is in use; stop who listens there, or set ${field}`, { field })
+            ? new ZkraftError('port_in_use', `${listen} is in use; stop the process that uses it or change ${field}`, {
+                field,
+              })
             : new ZkraftError('config_invalid', `cannot listen on ${listen}: ${error.message}`, {
                 field,
                 cause: error,
@@ -105,7 +114,7 @@ class GrpcTransport implements NodeTransport {
       });
     });
     if (security.mode === 'mutual-tls') {
-      onRefusedHandshake(this.#server, (from, why) => this.#incoming.noteStranger(from, why));
+      onTlsHandshakeFailure(this.#server, (from, detail) => this.#incoming.recordTlsFailure(from, detail));
     }
     onListening?.(port);
   }
@@ -133,36 +142,36 @@ class GrpcTransport implements NodeTransport {
     this.#members = new Map(members.filter(({ nodeId }) => nodeId !== self).map((member) => [member.nodeId, member]));
     for (const nodeId of before.keys()) {
       if (this.#members.has(nodeId)) continue;
-      this.#incoming.cutOff(nodeId);
+      this.#incoming.disconnect(nodeId);
       this.#snapshots.cancel(nodeId);
     }
     for (const nodeId of new Set([...this.#links.keys(), ...this.#members.keys()])) {
       this.#relink(nodeId);
-      // Whom we took for a stranger may be a member now.
+      // If the link's last handshake was rejected, retry now: the membership change may have removed the cause.
       this.#links.get(nodeId)?.retry();
     }
   }
 
   async identify(address: string): Promise<PeerIdentity> {
-    let shown: string | undefined;
+    let presented: string | undefined;
     const { client, close, reason } = dial({
       address,
       security: this.#options.security,
       limits: this.#limits,
       check: (name) => {
-        shown = name;
+        presented = name;
       },
     });
     try {
       const deadline = Date.now() + this.#limits.handshakeMs;
-      const answer = await new Promise<raftPeer.IdentifyResponse>((resolve, reject) => {
+      const reply = await new Promise<raftPeer.IdentifyResponse>((resolve, reject) => {
         client.identify({ protocolVersion: PROTOCOL_VERSION }, new Metadata(), { deadline }, (error, response) =>
           error === null ? resolve(response) : reject(error),
         );
       });
-      checkVersion(answer.protocolVersion, this.#host.identity().name);
-      const identity = decodeIdentity(answer.node);
-      checkName(identity.name, shown === undefined ? { kind: 'none' } : { kind: 'certificate', name: shown });
+      checkVersion(reply.protocolVersion, this.#host.identity().name);
+      const identity = decodeIdentity(reply.node);
+      checkName(identity.name, presented === undefined ? { kind: 'none' } : { kind: 'certificate', name: presented });
       return identity;
     } catch (error) {
       throw reason(error);
@@ -189,46 +198,47 @@ class GrpcTransport implements NodeTransport {
     this.#links.clear();
     await Promise.all([this.#snapshots.close(), this.#incoming.close()]);
     await new Promise<void>((resolve) => {
-      const late = setTimeout(() => {
+      const timeout = setTimeout(() => {
         this.#server.forceShutdown();
         resolve();
       }, CLOSE_GRACE_MS);
       this.#server.tryShutdown(() => {
-        clearTimeout(late);
+        clearTimeout(timeout);
         resolve();
       });
     });
   }
 
-  /** Where a node is, by its own word or by the record. */
+  /** Resolves a peer's address from its incoming stream or, failing that, from the member list. */
   #target(nodeId: NodeId): LinkTarget | undefined {
     const member = this.#incoming.identityOf(nodeId) ?? this.#members.get(nodeId);
     if (member === undefined) return undefined;
-    // Its word may lack an address; the record may still have one.
+    // Fall back to the member list if the peer's Hello message has no address.
     const address = member.raftAddress || this.#members.get(nodeId)?.raftAddress || '';
     return address === '' ? undefined : { nodeId, name: member.name, address };
   }
 
-  /** A stream of that node to us has begun, or has ended. */
-  #met(nodeId: NodeId): void {
+  /** Updates the outgoing link after the peer's incoming stream has opened or closed. */
+  #onStreamChange(nodeId: NodeId): void {
     this.#relink(nodeId);
-    // It speaks to us: it may listen too by now.
+    // If the peer rejected this node's last handshake, retry now. The peer has just connected to this node, and may
+    // therefore have learned that this node is a member.
     if (this.#incoming.identityOf(nodeId) !== undefined) this.#links.get(nodeId)?.retry();
   }
 
-  /** What is known of the node has changed: a link that no longer fits goes, one that should be there is made. */
+  /** Creates, replaces or closes a link to match the peer's current name, address and membership. */
   #relink(nodeId: NodeId): void {
     if (this.#closing !== undefined) return;
     const link = this.#links.get(nodeId);
     const target = this.#target(nodeId);
-    const isKept = this.#members.has(nodeId);
+    const isPersistent = this.#members.has(nodeId);
     if (link !== undefined && target !== undefined) {
       const { name, address } = link.target;
-      if (name === target.name && address === target.address && link.isKept === isKept) return;
+      if (name === target.name && address === target.address && link.isPersistent === isPersistent) return;
     }
     link?.close();
     this.#links.delete(nodeId);
-    if (target !== undefined && isKept) this.#link(nodeId);
+    if (target !== undefined && isPersistent) this.#link(nodeId);
   }
 
   #link(nodeId: NodeId): Link | undefined {
@@ -236,7 +246,7 @@ class GrpcTransport implements NodeTransport {
     if (target === undefined) return undefined;
     const link = new Link({
       target,
-      isKept: this.#members.has(nodeId),
+      isPersistent: this.#members.has(nodeId),
       self: () => this.#host.identity(),
       security: this.#options.security,
       limits: this.#limits,
@@ -244,7 +254,7 @@ class GrpcTransport implements NodeTransport {
       logger: this.#options.logger,
       random: this.#options.random ?? Math.random,
       unreachable: () => this.#host.unreachable(nodeId),
-      gone: () => this.#host.gone(nodeId),
+      gone: () => this.#host.peerExited(nodeId),
     });
     this.#links.set(nodeId, link);
     return link;
