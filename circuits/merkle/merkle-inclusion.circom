@@ -1,32 +1,27 @@
 pragma circom 2.1.6;
 
-include "poseidon.circom"; // circomlib's
+include "poseidon.circom"; // from circomlib
 
-// Membership in a Merkle tree of fixed depth.
+// Proves membership in a Merkle tree of fixed depth.
 //
-// The statement: "I know a leaf, not zero, and its place, in the tree of depth `depth` whose root is `root`; and I say
-// so for the one use that `externalHash` names." Nothing else is public: not the leaf, not its place, not the other
-// leaves.
+// Statement: the prover knows a non-zero leaf and its path in the tree of depth `depth` with root `root`. The proof is
+// bound to `externalHash`. The leaf, its index and the other leaves stay private.
 //
-// The tree is complete. Positions after the last leaf hold zero, and a node is Poseidon(left, right). What a proof
-// means therefore hangs on three things that the constraints below do not show one by one:
+// The tree is complete: positions after the last leaf hold zero, and each node is Poseidon(left, right). Soundness
+// depends on three properties:
 //
-//   * The depth is part of the statement. Nothing in the hash tells a leaf from an inner node, so the root of a tree
-//     of depth 20 is also the root of a tree of depth 8 whose "leaves" are inner nodes of the first. The depth is a
-//     parameter of the template, which gives each depth its own circuit and its own keys; a verifier that holds the
-//     key of depth 8 must not be handed roots of depth 20. A root alone is never a statement.
-//
-//   * A path has exactly `depth` steps. There is no "end of path" marker, no shorter path, no odd node that is paired
-//     with itself: those are the classical ways in which [a, b, c] and [a, b, c, c] come to share a root.
-//
-//   * Zero is not a leaf. See NonZero.
+// - The depth is part of the statement. The hash has no domain separation between leaves and inner nodes, so the root
+//   of a depth-20 tree is also the root of a depth-8 tree whose leaves are inner nodes of the first. Each depth
+//   therefore has its own circuit and keys, and a verifier must use the key for the real depth of the tree.
+// - Every path has exactly `depth` steps, and an unpaired node is hashed with padding. If it were hashed with itself,
+//   [a, b, c] and [a, b, c, c] would have the same root.
+// - Zero is not a valid leaf. See NonZero.
 
-// in != 0, for one constraint.
+// Enforces in != 0 with one constraint.
 //
-// Zero is the padding: in a tree of three leaves, position 3 honestly holds it, and everybody knows that it does. If
-// zero could be proved, anybody could "be a member" of every tree that is not full, without knowing a secret. A field
-// element has an inverse if and only if it is not zero, so the prover shows the inverse. When there is none, the
-// witness program takes zero for it, and the constraint, not the division, is what fails.
+// Zero is the padding value. If it were accepted as a leaf, anyone could prove membership in a tree that is not full
+// without knowing a secret. A field element is non-zero exactly if it has an inverse, so the prover supplies the
+// inverse. For zero, the witness calculator assigns 0, so that the constraint fails instead of the division.
 template NonZero() {
     signal input in;
 
@@ -35,30 +30,29 @@ template NonZero() {
     inverse * in === 1;
 }
 
-// One step up the path: from a node and its sibling to their parent.
+// Computes a parent from a node and its sibling.
 //
-// pathBit says on which side the node stands: 0 on the left, 1 on the right. Over the path, from the leaf up, these are
-// the bits of the leaf's index, least significant first.
+// pathBit is 0 if the node is the left child and 1 if it is the right child. From the leaf up, the path bits are the
+// bits of the leaf index, least significant first.
 template PathStep() {
     signal input node;
     signal input sibling;
     signal input pathBit;
     signal output parent;
 
-    // Without this line pathBit is any field element b, and the pair hashed below is the point b of the line through
-    // (node, sibling) and (sibling, node). That is a free parameter in the preimage of each parent: the prover would
-    // no longer hash two children but any pair with the same sum.
+    // Without this constraint, pathBit could be any field element. The prover could then turn (node, sibling) into any
+    // pair with the same sum, and so prove an arbitrary leaf.
     pathBit * (1 - pathBit) === 0;
 
-    // One product swaps both, because left + right = node + sibling whichever way they stand.
+    // The conditional swap needs only one multiplication, because left + right = node + sibling.
     signal left <== node + pathBit * (sibling - node);
     signal right <== node + sibling - left;
 
     parent <== Poseidon(2)([left, right]);
 }
 
-// The top of the path is the root that was claimed. It stands in a template of its own so that a witness program that
-// stops here says so by name: the other constraints fail only on malformed input, this one on a false statement.
+// Enforces that the path ends at the claimed root. This is a separate template because the witness calculator reports
+// failures by template name, which lets the prover distinguish a wrong path from malformed input.
 template TopIsRoot() {
     signal input top;
     signal input root;
@@ -70,11 +64,11 @@ template MerkleInclusion(depth) {
     assert(depth >= 1);
     assert(depth <= 32);
 
-    // Public, in this order.
+    // Public inputs, in this order.
     signal input root;
     signal input externalHash;
 
-    // Secret.
+    // Private inputs.
     signal input leaf;
     signal input siblings[depth];
     signal input pathBits[depth];
@@ -88,13 +82,11 @@ template MerkleInclusion(depth) {
     }
     TopIsRoot()(node[depth], root);
 
-    // externalHash is free: it has nothing to satisfy, it has only to be part of what is proved, so that a proof made
-    // for one vote, withdrawal or login is no proof for another. Zero when the application binds nothing.
+    // externalHash may have any value. It binds the proof to one use, such as a vote or a login, so that the proof
+    // cannot be replayed for another. Applications that need no binding pass zero.
     //
-    // A public signal that no constraint touches has the zero polynomial in the QAP, hence the point at infinity in
-    // the verification key, and then one proof verifies for every value of it. Set-ups guard against this on their
-    // own side (they add a row for each public signal), but a circuit should not depend on the manners of whoever
-    // makes its keys. The square is the cheapest constraint that names it and that no optimiser may drop: it is not
-    // linear.
+    // A public signal that appears in no constraint has the zero polynomial in the QAP, so a proof would verify for
+    // every value of it. Setup tools prevent this by adding a row for each public signal, but the circuit should not
+    // rely on that. A square is the cheapest non-linear constraint, which the optimizer cannot remove.
     signal externalHashSquared <== externalHash * externalHash;
 }

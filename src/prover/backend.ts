@@ -1,36 +1,45 @@
 /**
- * The seam inside a proving thread: what does the arithmetic.
+ * The interface of a proving backend, which does the arithmetic inside a thread.
  *
- * One backend lives in each thread and is asked for one thing at a time. It is trusted with nothing: inputs were
- * checked before it is called, and every proof that it returns is verified before it leaves the thread.
+ * Each thread has its own backend instance and calls one method at a time. The task handler verifies every proof that a
+ * backend returns.
  */
 import type { BadProof, UncheckedClaim } from './claims.ts';
-import type { Groth16Proof, VerificationKey, Witness } from './formats/index.ts';
-import type { Hash2 } from './merkle/index.ts';
+import type { BinaryFile, Groth16Proof, VerificationKey, Witness } from './formats/index.ts';
 import type { BackendName } from './types.ts';
-import type { PreparedCircuit } from './wasm/index.ts';
+import type { PreparedCircuit } from './wasm/groth16/circuit.ts';
 
 export type { UncheckedClaim } from './claims.ts';
 
 export interface ProvingKey {
-  /** Names the circuit's files; what a backend prepares from a key it may keep under this name. */
+  /** Digest of the circuit's files, usable as a cache key. */
   readonly digest: string;
-  /** snarkjs's zkey, in memory that all threads share: read it, never write. */
-  readonly zkey: Uint8Array;
-  /** For backends that prepare keys in memory of their own: where the circuit is, and an area for this proof. */
+  /** The .zkey file. An in-memory file is shared by all threads and must not be modified. */
+  readonly zkey: BinaryFile;
+  /**
+   * For the `wasm` backend: the key as loaded into WebAssembly memory (`circuit`), and the address of the scratch
+   * memory used to compute the proof (`areaAt`).
+   */
   readonly prepared?: { readonly circuit: PreparedCircuit; readonly areaAt?: number };
 }
 
 export interface ProverBackend {
   readonly name: BackendName;
-  /** Loads and prepares what a first proof under this key would otherwise wait for; without a key, what any needs. */
+  /** Initializes the backend, and prepares the verification key if one is given. */
   warm(verificationKey?: VerificationKey): Promise<void>;
-  /** A fresh proof, not yet verified. Throws `zkey_invalid`, or `wtns_invalid` when key and witness are of two circuits. */
+  /**
+   * Creates a proof without verifying it. The witness must have one value per wire of the key. Throws `zkey_invalid`
+   * or `key_refused`.
+   */
   prove(key: ProvingKey, witness: Witness): Promise<{ proof: Groth16Proof; publicSignals: readonly string[] }>;
-  /** Parses strictly what it is given: `vkey_invalid`, `key_refused`, `proof_malformed`, `public_signals_malformed`. */
+  /**
+   * Returns whether a proof is valid. The arguments are untrusted JSON values; unacceptable ones cause `vkey_invalid`,
+   * `proof_malformed` or `public_signals_malformed`. This method accepts a key that allows forgery, so the caller must
+   * first check the key with `admitVerificationKey`.
+   */
   verify(verificationKey: unknown, proof: unknown, publicSignals: unknown): Promise<boolean>;
-  /** The members that do not hold, in order, the malformed with their error. Throws `vkey_invalid`, `key_refused`. */
+  /**
+   * Verifies several proofs and returns the invalid or malformed ones in index order. Throws `vkey_invalid`.
+   */
   verifyBatch(verificationKey: unknown, items: readonly UncheckedClaim[]): Promise<BadProof[]>;
-  /** circomlib's Poseidon(2). */
-  hash2(): Promise<Hash2>;
 }

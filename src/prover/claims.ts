@@ -1,35 +1,74 @@
-/** What a verifier is asked and what it answers, wherever it runs. */
-import type { ZkraftError } from '../common/core.ts';
-import type { Groth16Proof } from './formats/snarkjs-json.ts';
+/** Input and result types of proof verification, shared by the prover and the browser verifier. */
+import type { Groth16Proof, ZkraftError } from '../common/core.ts';
 
 /**
- * Of a batch, to one thread. Twice as many would be 5 % cheaper each; but a thread that answers soon can do something
- * else in between, and what two threads share is in even parts.
+ * Maximum number of proofs that one thread verifies together. Larger groups are slightly faster per proof, but they
+ * delay other tasks and divide less evenly among threads.
  */
 export const BATCH_SLICE = 64;
 
-/** A proof, and what it is said to prove: snarkjs's JSON. */
+/** A proof and its public signals, in snarkjs JSON format. */
 export interface ProofClaim {
   readonly proof: Groth16Proof;
   /** Decimal strings, in the circuit's order. */
   readonly publicSignals: readonly string[];
 }
 
-/** A member of a batch that does not hold. */
+/** An item that failed batch verification. */
 export interface BadProof {
-  /** In the list that was given, from 0. */
+  /** Zero-based index in the submitted list. */
   readonly index: number;
-  /** What `verify` would reject with, where it is malformed; without it, `verify` would say false. */
+  /** The parse error of a malformed item. Absent if the proof is well-formed but invalid. */
   readonly error?: ZkraftError;
   /**
-   * False when only one verifier has looked: more were bad than get a second look (four in each slice of 64). Who has
-   * to be sure of such a one asks `verify`.
+   * False if only the fast verifier rejected the proof. The slower reference verifier rechecks at most four rejections
+   * in each group of 64 proofs; call `verify` to confirm the remaining rejections.
    */
   readonly confirmed: boolean;
 }
 
-/** As it came from outside. */
+/** A proof and public signals from an untrusted source, before parsing. */
 export interface UncheckedClaim {
   readonly proof: unknown;
   readonly publicSignals: unknown;
+}
+
+/** A non-negative integer: a decimal string, a 0x-prefixed hexadecimal string, a bigint or a safe integer. */
+export type IntegerLike = string | number | bigint;
+type G1Like = readonly IntegerLike[];
+type G2Like = readonly (readonly IntegerLike[])[];
+
+/** A proof in any accepted encoding. A point is [x, y] or the Jacobian triple [x, y, z]. */
+export interface ProofLike {
+  readonly pi_a: G1Like;
+  readonly pi_b: G2Like;
+  readonly pi_c: G1Like;
+  readonly protocol?: string;
+  readonly curve?: string;
+}
+
+/** A verification key in any accepted encoding. */
+export interface VerificationKeyLike {
+  readonly vk_alpha_1: G1Like;
+  readonly vk_beta_2: G2Like;
+  readonly vk_gamma_2: G2Like;
+  readonly vk_delta_2: G2Like;
+  readonly IC: readonly G1Like[];
+  readonly nPublic?: IntegerLike;
+  readonly protocol?: string;
+  readonly curve?: string;
+}
+
+/** A proof and its public signals in any accepted encoding. */
+export interface ClaimLike {
+  readonly proof: ProofLike;
+  readonly publicSignals: readonly IntegerLike[];
+}
+
+export interface KeyPolicy {
+  /**
+   * Accept a key without a phase 2 contribution. Anyone can forge proofs for such a key, so use this option only for
+   * local development. Default: false.
+   */
+  readonly allowInsecureKey?: boolean | undefined;
 }

@@ -1,22 +1,27 @@
 /**
- * Everything that computes: proofs, verification, trees, keys. Knows nothing of networks. See README.md.
+ * The `zkraft/prover` library: proving, verification, Merkle trees and key generation. See README.md.
  *
- * Importing this loads no GPL package: snarkjs, circomlibjs and circom2 come in when something needs them, in threads.
+ * Importing this module loads no GPL package. snarkjs, circomlibjs and circom2 are loaded on first use.
  */
 import { ZkraftError } from '../common/index.ts';
 import { allowedThreads, checkThreads } from './allowed-threads.ts';
-import { chooseBackend } from './backends.ts';
-import type { SelectedKernels } from './kernels/index.ts';
-import { CardShare, createInlineExecutor, createThreads, GpuCard, PooledProver } from './pool/index.ts';
-import { TableCache } from './table-cache/index.ts';
+import { chooseBackend } from './backend-selection.ts';
+import { GpuPolicy } from './batch/gpu-policy.ts';
+import { GpuAccelerator } from './batch/gpu-proving.ts';
+import { createInlineExecutor, createThreads } from './pool/proving-executors.ts';
+import { PooledProver } from './pooled-prover.ts';
 import type { Prover, ProverConfig } from './types.ts';
 import { WasmHost } from './wasm/index.ts';
 
+export { allowedThreads } from './allowed-threads.ts';
 export * from './artifacts/index.ts';
-export { type BackendDescription, type BackendOptions, describeBackends } from './backends.ts';
-export * from './circuits/index.ts';
+export { type BackendDescription, type BackendOptions, describeBackends } from './backend-selection.ts';
+export { proveSequentially } from './batch/batch-run.ts';
 export { BATCH_SLICE } from './claims.ts';
 export {
+  type BinaryFile,
+  decodeProofUnchecked,
+  type FileSource,
   type Groth16Proof,
   parseProof,
   parsePublicSignals,
@@ -28,7 +33,6 @@ export {
   proofToBytes,
   signalsFromBytes,
   signalsToBytes,
-  spellProof,
   type VerificationKey,
   verificationKeyFromZkey,
 } from './formats/index.ts';
@@ -36,56 +40,100 @@ export { checkGpu, type GpuSurvey, surveyGpus } from './gpu/host/index.ts';
 export { KERNEL_CHOICES, type KernelChoice, selectKernels } from './kernels/index.ts';
 export {
   checkLeafIndex,
-  checkLeaves,
   DEFAULT_DEPTH,
   depthFor,
   type Hash2,
   indexBits,
-  LISTED_DEPTHS,
   MERKLE_DEPTH_MAX,
   MERKLE_LEAVES_MAX,
   MERKLE_PUBLIC_SIGNALS,
   merkleCircuitDepth,
   merkleCircuitId,
-  verifyPath,
+  STANDARD_DEPTHS,
 } from './merkle/index.ts';
-export type { MerkleWireMap } from './merkle-witness/index.ts';
-/** For provers of one's own that share nothing between members. */
-export { proveOneByOne } from './one-by-one.ts';
+export { type Leaf, LeafFile, type LeafFileOptions, type Leaves } from './merkle/leaves.ts';
+export {
+  type BuildOptions,
+  type GrowOptions,
+  MerkleTree,
+  type TreeProgress,
+} from './merkle/merkle-tree.ts';
+export {
+  appendLeaves,
+  emptyTree,
+  type LeafUpdate,
+  type PageReader,
+  readLeaves,
+  readPaths,
+  type TreeChange,
+  updateLeaves,
+} from './merkle/paged-tree.ts';
+export type { PageId } from './merkle/pages.ts';
+export { type PathJson, pathFromJson, pathToJson, type TreePath } from './merkle/path.ts';
+export {
+  capacityOf,
+  checkProvableShape,
+  depthOf,
+  TREE_LEAVES_MAX,
+  type TreeShape,
+  type TreeShapeOptions,
+  type TreeState,
+  treeShape,
+  zeroValueOf,
+} from './merkle/shape.ts';
+export { TreeHasher, type TreeHasherOptions } from './merkle/tree-hasher.ts';
+export { checkProvableLeaf } from './merkle-requests.ts';
 export { verifyGroth16Reference } from './reference/index.ts';
-export { checkProvingKey, checkVerificationKey, singlePartySetup } from './setup/index.ts';
-/** For callers that hash on their own thread: 50 us a hash. Loads circomlibjs (GPL-3.0) when it is first called. */
+export {
+  type CircomSource,
+  type CircuitSource,
+  type CompiledCircuit,
+  type CompileOptions,
+  checkProvingKey,
+  checkVerificationKey,
+  compileCircuit,
+  merkleSource,
+  type SetUpCircuitOptions,
+  type SetUpMerkleOptions,
+  type SetUpOptions,
+  type SetUpResult,
+  type SetUpStage,
+  setUpCircuit,
+  setUpMerkleCircuit,
+  singlePartySetup,
+} from './setup/index.ts';
 export { poseidon2 } from './snarkjs/index.ts';
-export { TableCache, type TableCacheOptions, type TableKey } from './table-cache/index.ts';
-export * from './tree/index.ts';
 export type * from './types.ts';
-export type { SumShape } from './wasm/index.ts';
+export * from './validation/index.ts';
+export type { MsmShape } from './wasm/index.ts';
+export { flattenSignals, signalNameHash } from './witness/input.ts';
 
-/** A task that waits longer than this many others is better tried elsewhere. */
+/** Default limit on tasks waiting for a thread. */
 const QUEUE_MAX = 1024;
-/** A listed depth each, with room for a few circuits of others. */
+/** Default number of cached circuits: enough for the four standard Merkle depths and a few custom circuits. */
 const CIRCUITS_MAX = 8;
 
 /**
- * A prover with threads of its own, started at once. Rejects with `backend_unavailable`, or `config_invalid` naming the
- * field. Close it: idle threads do not keep a process alive, but they keep memory.
+ * Creates a prover and starts its threads. Rejects with `backend_unavailable` or `config_invalid`. Close the prover to
+ * free its memory; idle threads do not prevent the process from exiting.
  */
 export async function createProver(config: ProverConfig = {}): Promise<Prover> {
   const { threads = allowedThreads(), queueMax = QUEUE_MAX, circuitsMax = CIRCUITS_MAX, mode = 'auto' } = config;
   checkThreads(threads);
-  if (!Number.isInteger(queueMax) || queueMax < 0) {
-    throw new ZkraftError('config_invalid', `queueMax is ${queueMax}; it must be a whole number from 0`, {
-      field: 'queueMax',
-    });
+  const { tableBytesMax = 0, memoryBytesMax = 0 } = config;
+  for (const [field, value] of Object.entries({ queueMax, tableBytesMax, memoryBytesMax })) {
+    if (!Number.isInteger(value) || value < 0) {
+      throw new ZkraftError('config_invalid', `${field} is ${value}; it must be a non-negative integer`, { field });
+    }
   }
   if (!Number.isInteger(circuitsMax) || circuitsMax < 1) {
-    throw new ZkraftError('config_invalid', `circuitsMax is ${circuitsMax}; it must be a whole number from 1`, {
+    throw new ZkraftError('config_invalid', `circuitsMax is ${circuitsMax}; it must be a positive integer`, {
       field: 'circuitsMax',
     });
   }
   const { name: backend, selected, gpu } = await chooseBackend(config.backend ?? 'auto', config);
   try {
-    const host = selected && (await createHost(selected, circuitsMax, config));
+    const host = selected && (await WasmHost.create({ ...config, selected, circuitsMax }));
     const wasm = host?.threadData;
     const executor =
       threads === 0 ? await createInlineExecutor(queueMax, wasm) : createThreads({ threads, queueMax, wasm });
@@ -94,28 +142,12 @@ export async function createProver(config: ProverConfig = {}): Promise<Prover> {
       executor,
       circuitsMax,
       mode,
+      kernel: config.kernel,
       ...(host ? { host } : {}),
-      ...(gpu ? { share: new CardShare(new GpuCard(gpu, config.onTrouble), config.gpuShare) } : {}),
+      ...(gpu ? { gpuPolicy: new GpuPolicy(new GpuAccelerator(gpu, config.onWarning), config.gpuShare) } : {}),
     });
   } catch (error) {
     await gpu?.close();
     throw error;
   }
-}
-
-async function createHost(selected: SelectedKernels, circuitsMax: number, config: ProverConfig): Promise<WasmHost> {
-  const { tableCacheDir, tableBytesMax, onTrouble } = config;
-  return await WasmHost.create({
-    selected,
-    circuitsMax,
-    ...(tableBytesMax === undefined ? {} : { tableBytesMax }),
-    ...(tableCacheDir === undefined
-      ? {}
-      : {
-          cache: new TableCache({
-            dir: tableCacheDir,
-            ...(onTrouble ? { onTrouble: ({ message }) => onTrouble(message) } : {}),
-          }),
-        }),
-  });
 }

@@ -1,57 +1,106 @@
 /**
- * The seam between those who want a proof and what makes one.
- *
- * A `Prover` owns threads and keys in memory; behind it a `ProverBackend` does the arithmetic inside a thread. The
- * callers (worker, coordinator, gateway, command line) see only `Prover`. Nothing here knows of networks.
+ * Public types of the prover. Callers use `Prover`, which owns the threads and cached keys. Inside each thread, a
+ * `ProverBackend` does the arithmetic.
  */
-import type { ZkraftError } from '../common/index.ts';
-import type { BadProof, ProofClaim } from './claims.ts';
-import type { Groth16Proof, VerificationKey } from './formats/snarkjs-json.ts';
+import type { Groth16Proof, VerificationKey, ZkraftError } from '../common/index.ts';
+import type { BadProof, ClaimLike, IntegerLike, KeyPolicy, ProofLike, VerificationKeyLike } from './claims.ts';
+import type { BinaryFile, FileSource } from './formats/index.ts';
 import type { KernelChoice } from './kernels/index.ts';
-import type { MerkleWireMap } from './merkle-witness/index.ts';
+import type { TreeShape } from './merkle/shape.ts';
 
-export type { BadProof, ProofClaim } from './claims.ts';
+export type {
+  BadProof,
+  ClaimLike,
+  IntegerLike,
+  KeyPolicy,
+  ProofClaim,
+  ProofLike,
+  VerificationKeyLike,
+} from './claims.ts';
 
 export type BackendName = 'snarkjs' | 'wasm' | 'webgpu';
 export type BackendChoice = 'auto' | BackendName;
 
-/** Circuit inputs by signal name: field elements as decimal or 0x strings, nested arrays for array signals. */
-export type SignalValue = string | readonly SignalValue[];
+/**
+ * The value of an input signal: anything that `BigInt()` converts (including number objects such as BN), an array or
+ * typed array of values, or an object with the fields of a bus. A negative value v means r + v, where r is the scalar
+ * field modulus. The prover rejects a `number` that is not a safe integer, and any value whose magnitude is r or more.
+ */
+export type SignalValue = string | number | bigint | boolean | object;
 export type CircuitInput = Readonly<Record<string, SignalValue>>;
 
-/** A circuit ready to be proved: the bytes of its files, named by a digest that stands for all of them. */
+/**
+ * The mapping from wires of the Merkle circuit to values of the built-in witness generator. Callers must treat the
+ * mapping as opaque.
+ */
+export interface MerkleWireMap {
+  readonly depth: number;
+  /** For each wire, the index of its value in the witness generator's value table. */
+  readonly sources: Uint32Array;
+  /** Ascending indices of the intermediate Poseidon values that at least one wire uses. */
+  readonly packs: Uint32Array;
+}
+
+/** A loaded circuit, as returned by `loadCircuit` or `circuitFromFiles`. */
 export interface CircuitArtifacts {
-  /** Lower-case hex SHA-256 that names this set of files; caches in the threads go by it. */
+  /** Lower-case hex SHA-256 that identifies this set of files and serves as their cache key. */
   readonly digest: string;
   readonly circuitId: string;
-  /** snarkjs's zkey, Groth16 over BN254. */
-  readonly zkey: Uint8Array;
-  /** The witness program that circom 2 made. */
-  readonly wasm: Uint8Array;
+  /** Groth16 proving key over BN254, in snarkjs's .zkey format. */
+  readonly zkey: BinaryFile;
+  /** Witness calculator compiled by circom 2. Every proving method except `Prover.proveWitness` requires it. */
+  readonly wasm?: Uint8Array;
   readonly verificationKey: VerificationKey;
   /**
-   * Of the project's Merkle circuit, from `loadCircuit`: with it the `wasm` backend fills witnesses by its own hash.
-   * Without it circom's program computes them.
+   * Wire map that lets the `wasm` backend use the built-in witness generator. `loadCircuit` sets this field for Merkle
+   * circuits.
    */
   readonly merkleWires?: MerkleWireMap;
 }
 
 export type ProveStage = 'witness' | 'prove' | 'verify';
 
-/** `throughput`: a proof a thread. `latency`: a proof over all threads. `auto`: over all when none is under way. */
+/**
+ * How the `wasm` backend uses its threads for a single proof:
+ * - `throughput`: runs the proof on one thread.
+ * - `latency`: splits the proof across all threads.
+ * - `auto`: splits the proof only if the prover is otherwise idle.
+ */
 export type ProveMode = 'auto' | 'throughput' | 'latency';
 
-export interface ProveOptions {
-  /** Ends the work within a second; the promise rejects with `prover_aborted`. */
+/** Long-running work of the `wasm` backend: loading a key, precomputing its tables, or proving on several threads. */
+export type ProgressPhase = 'load' | 'precompute' | 'prove';
+
+/** Limits on each run of a witness calculator that is not trusted. See docs/design/circuit-tasks.md. */
+export interface WitnessLimits {
+  /** Maximum WebAssembly memory. A calculator that needs more fails with `witness_memory_exceeded`. */
+  readonly memoryBytes: number;
+  /** Maximum elapsed time. A calculator that runs longer fails with `witness_timeout`. */
+  readonly timeoutMs: number;
+}
+
+export interface WarmOptions {
+  readonly witnessLimits?: WitnessLimits | undefined;
+  /**
+   * If this signal is aborted, the work stops and the call rejects with `prover_aborted`. A key continues to load if
+   * another call needs it.
+   */
   readonly signal?: AbortSignal;
-  /** The promise rejects with `prover_timeout` after this time, from when the circuit is prepared. */
+  /** Receives the completed fraction of the current phase, from 0 to 1. If the callback throws, the operation fails. */
+  readonly onProgress?: (phase: ProgressPhase, fraction: number) => void;
+}
+
+export interface ProveOptions extends WarmOptions {
+  /** Time limit, excluding key preparation. On expiry, the call rejects with `prover_timeout`. Default: 10 minutes. */
   readonly timeoutMs?: number;
   readonly onStage?: (stage: ProveStage) => void;
-  /** Default: the prover's own. */
+  /** Override of `ProverConfig.mode` for this proof. */
   readonly mode?: ProveMode;
 }
 
 export interface ProveTimings {
+  /** Time until the key was ready, which can overlap `witnessMs`. Present for single proofs of the `wasm` backend. */
+  readonly loadMs?: number;
   readonly queueMs: number;
   readonly witnessMs: number;
   readonly proveMs: number;
@@ -60,145 +109,225 @@ export interface ProveTimings {
 
 export interface ProveResult {
   readonly proof: Groth16Proof;
-  /** Decimal strings, in the circuit's order. */
+  /** The public signals as decimal strings: the circuit's outputs, followed by its public inputs. */
   readonly publicSignals: readonly string[];
   readonly backend: BackendName;
   readonly timings: ProveTimings;
 }
 
-/** A Merkle statement to prove. Elements are canonical; `leaves` holds no zero. */
-export interface MerkleStatement {
+/** All leaves of a fixed-depth tree whose zero value is 0. */
+export interface MerkleLeaves {
+  /** Elements of the BN254 scalar field. Zero marks a removed leaf, which cannot be proved. */
   readonly leaves: readonly bigint[];
-  readonly leafIndex: number;
   readonly depth: number;
-  /** 0n when nothing is bound. */
-  readonly externalHash: bigint;
-  /** When given, the tree must have this root, else `wrong_path`. */
+  /** Expected root. If the leaves give a different root, proving fails with `wrong_path`. */
   readonly root?: bigint;
 }
 
-/** Leaves of one tree to prove, each as a statement of its own. */
-export interface MerkleBatch extends Omit<MerkleStatement, 'leafIndex'> {
-  /** In the order in which results are wanted; repeats are allowed. */
-  readonly leafIndices: readonly number[];
+/** The leaf index and external hash of one membership proof. */
+export interface MerkleItem {
+  readonly leafIndex: number;
+  /** Public field element that binds the proof to a context, such as a vote. Pass 0n if no binding is needed. */
+  readonly externalHash: bigint;
 }
 
-/** What a member took, for the owner of a batch alone: it tells how far apart the members are. */
+/** A membership statement given by a path, which must come from a fixed-depth tree whose zero value is 0. */
+export interface PathStatement extends Pick<MerkleItem, 'externalHash'> {
+  readonly path: MerklePath;
+}
+
+/**
+ * A membership statement that lists all leaves of the tree. The prover builds a `MerkleTree` for each such statement,
+ * so pass a path instead if you prove from the same tree repeatedly.
+ */
+export interface LeavesStatement extends MerkleLeaves, MerkleItem {}
+
+export type MerkleStatement = PathStatement | LeavesStatement;
+
+/** The members of a `MerkleTree` that the prover reads. */
+export interface ReadonlyMerkleTree {
+  readonly shape: TreeShape;
+  readonly depth: number;
+  readonly root: bigint;
+  leaf(leafIndex: number): bigint;
+  path(leafIndex: number): MerklePath;
+}
+
+/**
+ * The statements of a batch, in the desired result order: either paths, or a tree and a selection of its leaves. A leaf
+ * may occur more than once. The prover reads `paths` and `items` lazily, so `tree` must not change during the batch.
+ *
+ * With `leafIndices`, all proofs have the same public signals, so the proofs are interchangeable. Use `items`
+ * or `paths` to bind each proof to its own external hash.
+ */
+export type MerkleBatch =
+  | { readonly paths: Iterable<PathStatement> }
+  | (({ readonly tree: ReadonlyMerkleTree } | MerkleLeaves) &
+      (
+        | { readonly items: Iterable<MerkleItem> }
+        | { readonly leafIndices: readonly number[]; readonly externalHash: bigint }
+      ));
+
+/**
+ * Statistics on the work that a batch item's proof reused from the previous proof. Show these statistics only to the
+ * owner of the batch, because they reveal how similar the private inputs are.
+ */
 export interface Sharing {
   readonly wires: number;
-  /** Those that were other than in the proof before. */
+  /** Number of wires whose values differ from those in the previous witness. */
   readonly wiresChanged: number;
-  /** Additions of points, and what a proof by itself takes. */
+  /**
+   * Number of curve point additions for this proof. For comparison, `additionsAlone` is the number of additions that
+   * the proof would need if it reused no work.
+   */
   readonly additions: number;
   readonly additionsAlone: number;
-  /** Of its thread. */
+  /** CPU time that the proving thread spent on this item, or elapsed time if per-thread CPU time is unavailable. */
   readonly cpuMs: number;
 }
 
 export interface BatchResult extends ProveResult {
-  /** Absent where each member is proved by itself. */
+  /** Statistics on work shared with the previous item. Absent if the item was proved independently or on the GPU. */
   readonly sharing?: Sharing;
 }
 
-/** What became of one member of a batch. `position`: its place in what was asked. */
-export type BatchMember =
+/** The outcome of one batch item. `position` is the item's zero-based index in the request. */
+export type BatchItem =
   | { readonly position: number; readonly result: BatchResult }
   | { readonly position: number; readonly error: ZkraftError };
 
 export interface BatchOptions {
-  /** Ends the work within a second; the iteration throws `prover_aborted`. */
+  readonly witnessLimits?: WitnessLimits | undefined;
+  /** If this signal is aborted, the batch stops and the iterator throws `prover_aborted`. */
+  readonly signal?: AbortSignal;
+}
+
+export interface VerifyOptions extends KeyPolicy {
+  /** If this signal is aborted, verification stops and the call rejects with `prover_aborted`. */
   readonly signal?: AbortSignal;
 }
 
 export interface MerklePath {
   readonly root: bigint;
-  /** From the leaf's sibling up; `depth` of them. */
+  readonly leaf: bigint;
+  readonly leafIndex: number;
+  /** The `depth` sibling nodes, from the leaf level up. */
   readonly siblings: readonly bigint[];
 }
 
 /**
- * Proves, verifies and hashes in threads of its own, so that the caller's thread stays free.
- * Every method rejects with `ZkraftError`. Closing is idempotent and leaves no thread behind.
+ * A Groth16 prover and verifier that computes in worker threads, unless `threads` is 0. Methods report failures as
+ * `ZkraftError`. `close` terminates the threads and is idempotent.
  */
 export interface Prover extends AsyncDisposable {
   readonly backend: BackendName;
   readonly threads: number;
-  /** The GPU that it has at hand, for people; absent where it has none. A result says itself what made it. */
+  /** Human-readable name of the GPU, if one was found. `ProveResult.backend` shows whether a proof used the GPU. */
   readonly gpu?: string | undefined;
-  /** Loads the circuit's keys into the threads ahead of the first proof. */
-  warm(circuit: CircuitArtifacts): Promise<void>;
-  /** Makes the threads ready to verify under this key; the first proof else waits for that, half a second or so. */
+  /** Digests of the circuits whose keys are loaded, least recently used first. Undefined for the `snarkjs` backend. */
+  readonly loadedCircuits?: readonly string[] | undefined;
+  /**
+   * Loads and validates the circuit, and builds its precomputed tables, so that the first proof runs at full speed.
+   * Building the tables takes as long as 10 to 20 proofs. Without this call, the prover builds the tables only after
+   * repeated use of the circuit. With `precompute: false`, the call builds no tables.
+   */
+  warm(circuit: CircuitArtifacts, options?: WarmOptions & { readonly precompute?: boolean }): Promise<void>;
+  /** Prepares the idle threads to verify with this key, so that their first verification is not delayed. */
   warmVerifier(verificationKey: VerificationKey): Promise<void>;
-  /** Proves any circom circuit. The proof was verified before the promise resolves. */
+  /** Creates a proof for any circom circuit and verifies the proof before returning. */
   prove(circuit: CircuitArtifacts, input: CircuitInput, options?: ProveOptions): Promise<ProveResult>;
-  /** Builds the tree, checks the root if one is given, and proves. `circuit` is the project's Merkle circuit of that depth. */
+  /** Creates a proof from a witness in snarkjs's .wtns format and verifies the proof before returning. */
+  proveWitness(circuit: CircuitArtifacts, wtns: FileSource, options?: ProveOptions): Promise<ProveResult>;
+  /**
+   * Proves membership of one leaf. `circuit` must be the Merkle circuit of the tree's depth. Rejects with `wrong_path`
+   * if the path does not lead to its root, or with `invalid_leaf` if the leaf was removed.
+   */
   proveMerkle(circuit: CircuitArtifacts, statement: MerkleStatement, options?: ProveOptions): Promise<ProveResult>;
   /**
-   * Proves many witnesses of one circuit, which costs less the more wires neighbours have in common. Inputs are read as
-   * they are needed; results come as those of `proveMerkleBatch`.
+   * Creates one proof per input, all for one circuit. With the `wasm` backend, a proof costs less the more wire values
+   * it shares with the previous proof. Inputs are read lazily, and results are delivered as for `proveMerkleBatch`.
    */
   proveBatch(
     circuit: CircuitArtifacts,
     inputs: Iterable<CircuitInput>,
     options?: BatchOptions,
-  ): AsyncIterableIterator<BatchMember>;
+  ): AsyncIterableIterator<BatchItem>;
   /**
-   * Proves many leaves of one tree, which costs a fraction of proving each (see wasm/batch/README.md). Members come in
-   * the order asked, as they are made; one that cannot be proved has its error and disturbs no other. What is wrong with
-   * all of them throws at the first step. Ending the iteration early ends the work.
+   * Creates a membership proof for each item. The `wasm` backend reuses work between the proofs, and saves the most if
+   * the items are sorted by leaf index. Each proof has fresh blinding factors.
+   *
+   * Results stream in request order. An invalid or failed item yields its error without affecting the others. If the
+   * tree or `leafIndices` is invalid, the first iteration throws. Leaving the loop early cancels the remaining work.
    */
   proveMerkleBatch(
     circuit: CircuitArtifacts,
     batch: MerkleBatch,
     options?: BatchOptions,
-  ): AsyncIterableIterator<BatchMember>;
+  ): AsyncIterableIterator<BatchItem>;
   /**
-   * True or false; malformed input rejects with `proof_malformed`, `public_signals_malformed` or `vkey_invalid`, and a key
-   * under which anybody can forge (delta = +-gamma) with `key_refused`.
+   * Returns whether a proof is valid. Rejects malformed input with `proof_malformed`, `public_signals_malformed` or
+   * `vkey_invalid`. Rejects with `key_refused` if the key allows forged proofs (delta = +-gamma), unless
+   * `allowInsecureKey` is set.
    */
   verify(
-    verificationKey: VerificationKey,
-    proof: Groth16Proof,
-    publicSignals: readonly string[],
-    options?: { signal?: AbortSignal },
+    verificationKey: VerificationKeyLike,
+    proof: ProofLike,
+    publicSignals: readonly IntegerLike[],
+    options?: VerifyOptions,
   ): Promise<boolean>;
   /**
-   * Which of the claims do not hold, in order; none when all do. Many under one key cost a fraction of `verify` each
-   * (see wasm/verify/README.md), `BATCH_SLICE` at a time, the slices over all threads. A bad key rejects, as with `verify`.
+   * Returns the invalid items in index order, or an empty array if all are valid. The `wasm` backend verifies up to
+   * `BATCH_SLICE` proofs together, which is faster than calling `verify` for each. Rejects an invalid key as `verify`
+   * does.
    */
   verifyBatch(
-    verificationKey: VerificationKey,
-    items: readonly ProofClaim[],
-    options?: { signal?: AbortSignal },
+    verificationKey: VerificationKeyLike,
+    items: readonly ClaimLike[],
+    options?: VerifyOptions,
   ): Promise<readonly BadProof[]>;
-  merkleRoot(leaves: readonly bigint[], depth: number): Promise<bigint>;
-  merklePath(leaves: readonly bigint[], depth: number, leafIndex: number): Promise<MerklePath>;
   close(): Promise<void>;
 }
 
 export interface ProverConfig {
   readonly backend?: BackendChoice;
-  /** Threads. 0: on the caller's own, which does nothing else meanwhile. Default: what the cgroup or machine allows. */
+  /** Number of threads, from 0 to 64. With 0, tasks block the calling thread. Default: the number of available CPUs. */
   readonly threads?: number;
-  /** Most tasks waiting for a thread; more reject with `overloaded`. */
+  /**
+   * Limit on the number of tasks waiting for a thread. At the limit, new calls reject with `overloaded`, but work
+   * already in progress can still queue tasks. Default: 1,024.
+   */
   readonly queueMax?: number;
-  /** Circuits whose keys are kept in memory, those used last. Default 8. */
+  /** Maximum number of recently used circuits cached in memory. Default: 8. */
   readonly circuitsMax?: number;
-  /** Default `auto`. Only the `wasm` backend proves over several threads. */
+  /** How proofs use threads (see `ProveMode`). Default: `auto`. The `snarkjs` backend uses one thread per proof. */
   readonly mode?: ProveMode;
-  /** Which kernels the `wasm` backend computes with. Default `auto`: the fastest that is right here. */
+  /**
+   * Kernel module of the `wasm` backend. The default, `auto`, selects `fma2` if it is supported and passes its
+   * self-test, and otherwise `int2`. `auto` never selects `fma4`.
+   */
   readonly kernel?: KernelChoice;
-  /** Part of the name of the GPU for the `webgpu` backend. Default: the one that the system prefers. */
+  /** Substring of the name of the GPU adapter to use. By default, the prover requests a high-performance adapter. */
   readonly gpuAdapter?: string;
   /**
-   * Which proofs the GPU makes. `measured`, the default: as many as it is quicker with. `all`: whatever it can; for
-   * measurements of it.
+   * How work is divided between the GPU and the CPU threads. `measured` (the default) divides the work according to
+   * their measured speeds. `all`, intended for benchmarks, sends every proof to the GPU while the GPU is usable.
    */
   readonly gpuShare?: 'measured' | 'all';
-  /** Folder in which prepared keys are kept, so that a machine prepares each once. Without it they are not kept. */
-  readonly tableCacheDir?: string;
-  /** Told what could not be kept there, or was damaged, and what is wrong with a GPU; proofs are made all the same. */
-  readonly onTrouble?: (message: string) => void;
-  /** Most bytes of one circuit's tables in memory. Default 1 GiB; less makes proofs slower. */
+  /**
+   * Directory that records which keys have passed the G2 subgroup check, so that later loads skip the check. By
+   * default, nothing is recorded on disk.
+   */
+  readonly cacheDir?: string;
+  /** Called for non-fatal problems with the GPU or with `cacheDir`. Proving continues. */
+  readonly onWarning?: (message: string) => void;
+  /**
+   * Memory budget in bytes for one key's points and their precomputed multiples in the `wasm` backend. If the points
+   * alone exceed the budget, each proof reads the points from the key file instead. Default: 1 GiB.
+   */
   readonly tableBytesMax?: number;
+  /**
+   * Limit in bytes on the memory of all keys and proofs in the `wasm` backend. The limit does not cover witness
+   * calculators. Default: the memory of the machine or container. WebAssembly can use at most 4 GiB in any case.
+   */
+  readonly memoryBytesMax?: number;
 }

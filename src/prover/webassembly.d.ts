@@ -1,5 +1,6 @@
 /**
- * What we use of the WebAssembly API. The DOM library declares all of it, with a browser beside it; Node's types do not.
+ * Types for the parts of the WebAssembly API that zkraft uses. Node's types omit them, and TypeScript's DOM library
+ * would also declare unwanted browser globals.
  */
 declare namespace WebAssembly {
   type ValueKind = 'function' | 'global' | 'memory' | 'table' | 'tag';

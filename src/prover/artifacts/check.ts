@@ -1,31 +1,42 @@
-/**
- * The full check of a proving key and its witness program, in a thread of its own: a second for 25,000 points.
- */
+/** Checks that the files of a stored circuit belong together. The work runs in a separate thread. */
 import { ZkraftError } from '../../common/index.ts';
-import { parseVerificationKey, parseZkey, type VerificationKey } from '../formats/index.ts';
-import { loadKernelModule } from '../kernels/index.ts';
-import { agreesWithProgram, type MerkleWireMap, mapMerkleWires, parseWireNames } from '../merkle-witness/index.ts';
-import { runInThread } from '../pool/index.ts';
-import { checkProvingKey } from '../setup/index.ts';
-import { WitnessProgram } from '../witness/index.ts';
+import { type BinaryFile, openZkey, parseVerificationKey, readRange, type VerificationKey } from '../formats/index.ts';
+import { loadKernelModule, selectKernels } from '../kernels/index.ts';
+import { mapMerkleWires, matchesCalculator, parseWireNames } from '../merkle/index.ts';
+import { runInThread } from '../pool/one-shot.ts';
+import { checkKeyHeader, checkProvingKey } from '../setup/proving-key.ts';
+import type { MerkleWireMap } from '../types.ts';
+import { WasmHost, WasmThread } from '../wasm/index.ts';
+import { requireSameCircuit, WitnessCalculator } from '../witness/index.ts';
 
 export interface CircuitFiles {
-  readonly zkey: Uint8Array;
+  readonly zkey: BinaryFile;
   readonly wasm: Uint8Array;
-  /** JSON, as bytes: when given, it must be the key that the zkey contains. */
+  /** Verification key as UTF-8 JSON. If present, it must match the key inside the zkey. */
   readonly vkey?: Uint8Array;
-  /** Of the Merkle circuit of that depth: when given, they must be those of the witness program. */
+  /**
+   * The Merkle circuit's depth and the file that lists its wire names. If given, the names must match the witness
+   * calculator.
+   */
   readonly wireNames?: { readonly depth: number; readonly names: Uint8Array };
+  /**
+   * Whether to validate all points and coefficients of the key now. By default, they are validated when a prover first
+   * loads the key.
+   */
+  readonly checksPoints?: boolean;
 }
 
 export interface CheckedFiles {
   readonly verificationKey: VerificationKey;
   readonly wires: number;
-  /** From `wireNames`, where all of them are known and SIMD is there to fill witnesses with. */
+  /**
+   * Wire map for the built-in witness generator. Absent if `wireNames` was not given, if a wire name is not recognized,
+   * or if the JavaScript engine lacks WebAssembly SIMD.
+   */
   readonly merkleWires?: MerkleWireMap;
 }
 
-/** A function that gives sixteen zeros: no processor without SIMD has engines that take it. */
+/** A minimal WebAssembly module that validates only on engines with SIMD support. */
 const SIMD_PROBE = Uint8Array.of(
   ...[0, 97, 115, 109, 1, 0, 0, 0],
   ...[1, 5, 1, 96, 0, 1, 123],
@@ -33,66 +44,73 @@ const SIMD_PROBE = Uint8Array.of(
   ...[10, 8, 1, 6, 0, 65, 0, 253, 15, 11],
 );
 
-/** 2^20 constraints take a minute or two. */
+/** Timeout for checking one circuit, which can take minutes for a large key if all points are checked. */
 const CHECK_TIMEOUT_MS = 1_800_000;
 
 /**
- * Rejects with `zkey_invalid`, `key_refused`, `circuit_wasm_invalid` (also when it is of another circuit than the
- * zkey), `vkey_invalid`, `artifact_corrupt` (wire names), `cancelled`.
+ * Validates the header of the proving key and checks that all files belong to the same circuit. Rejects with
+ * `zkey_invalid`, `key_refused`, `circuit_wasm_invalid`, `vkey_invalid` or `artifact_corrupt` (mismatched wire names).
+ * Cancellation, timeouts and thread crashes are reported as in `runInThread`.
  */
 export function checkCircuitFiles(files: CircuitFiles, signal?: AbortSignal): Promise<CheckedFiles> {
   return runInThread(
-    { moduleUrl: import.meta.url, exportName: 'checkHere', args: files },
+    { moduleUrl: import.meta.url, exportName: 'runFileCheck', args: files },
     (result) => result as CheckedFiles,
     { signal, timeoutMs: CHECK_TIMEOUT_MS },
   );
 }
 
-/** The job that `checkCircuitFiles` runs in a thread. */
-export async function checkHere({ zkey, wasm, vkey, wireNames }: CircuitFiles): Promise<CheckedFiles> {
-  // What is cheap to see wrong comes first.
-  const { header } = parseZkey(zkey, { level: 'header' });
-  const program = new WitnessProgram(wasm);
-  if (program.wires !== header.wires) {
-    throw new ZkraftError(
-      'circuit_wasm_invalid',
-      `the witness program is of another circuit than the zkey: it has ${program.wires} wires, the zkey ${header.wires}`,
-      { field: 'wasm' },
-    );
-  }
-  const merkleWires = wireNames && (await checkedWires(wireNames, program));
-  const verificationKey = checkProvingKey(zkey, vkey === undefined ? undefined : parseVerificationKey(jsonOf(vkey)));
-  return { verificationKey, wires: header.wires, ...(merkleWires ? { merkleWires } : {}) };
+/** Implements `checkCircuitFiles` inside the job thread. */
+export async function runFileCheck({ zkey, wasm, vkey, wireNames, checksPoints }: CircuitFiles): Promise<CheckedFiles> {
+  const key = openZkey(zkey);
+  const calculator = new WitnessCalculator(wasm);
+  requireSameCircuit(calculator, key.header);
+  const merkleWires = wireNames && (await buildCheckedWireMap(wireNames, calculator));
+  const verificationKey = checkKeyHeader(key, { verificationKey: vkey && parseVerificationKey(parseVkeyJson(vkey)) });
+  if (checksPoints) await checkPoints(zkey, verificationKey);
+  return { verificationKey, wires: key.header.wires, ...(merkleWires ? { merkleWires } : {}) };
 }
 
-/** A name that is not known here is no fault (another compiler kept another signal): then circom's program is used. */
-async function checkedWires(
+/**
+ * Builds the wire map for the built-in witness generator and compares the generator's output with that of the witness
+ * calculator. Returns undefined if WebAssembly SIMD is unavailable, or if a wire name is not recognized, which can
+ * happen with another circom version. The prover then uses the witness calculator.
+ */
+async function buildCheckedWireMap(
   { depth, names }: NonNullable<CircuitFiles['wireNames']>,
-  program: WitnessProgram,
+  calculator: WitnessCalculator,
 ): Promise<MerkleWireMap | undefined> {
   const parsed = parseWireNames(names);
-  const refuse = (why: string): never => {
-    throw new ZkraftError(
-      'artifact_corrupt',
-      `the wire names are of another circuit than the witness program: ${why}`,
-      {
-        field: 'wireNames',
-      },
-    );
+  const fail = (reason: string): never => {
+    throw new ZkraftError('artifact_corrupt', `the wire names do not match the witness calculator: ${reason}`, {
+      field: 'wireNames',
+    });
   };
-  if (parsed.length !== program.wires) refuse(`they are ${parsed.length}, its wires ${program.wires}`);
+  if (parsed.length !== calculator.wires) fail(`found ${parsed.length} names for ${calculator.wires} wires`);
   const map = mapMerkleWires(parsed, depth);
   if (map === undefined || !WebAssembly.validate(SIMD_PROBE)) return undefined;
-  // On integers, as no flag of the engine must be set for it. Of kernels that are missing or damaged the error says so.
-  const module = await loadKernelModule('int2-memory');
-  if (!(await agreesWithProgram(map, program, module))) refuse('the witnesses differ');
+  // Use the integer kernels, because they need no V8 flag.
+  const module = await loadKernelModule('int2');
+  if (!(await matchesCalculator(map, calculator, module))) fail('the witnesses differ');
   return map;
 }
 
-function jsonOf(vkey: Uint8Array): unknown {
+/** Validates a key by loading it on this thread. Without WebAssembly SIMD, checks the key with BigInt arithmetic. */
+async function checkPoints(zkey: BinaryFile, verificationKey: VerificationKey): Promise<void> {
+  if (!WebAssembly.validate(SIMD_PROBE)) {
+    checkProvingKey(readRange(zkey));
+    return;
+  }
+  const host = await WasmHost.create({ selected: await selectKernels('int2'), circuitsMax: 1, tableBytesMax: 0 });
+  const thread = await WasmThread.create(host.threadData);
+  const request = { digest: '', key: openZkey(zkey), verificationKey };
+  await host.use(request, { concurrency: 1, run: (task) => thread.prepare(task) }).ready;
+}
+
+export function parseVkeyJson(vkey: Uint8Array): unknown {
   try {
     return JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(vkey));
   } catch (cause) {
-    throw new ZkraftError('vkey_invalid', 'the verification key is not JSON', { field: 'vkey', cause });
+    throw new ZkraftError('vkey_invalid', 'the verification key is not valid JSON', { field: 'vkey', cause });
   }
 }

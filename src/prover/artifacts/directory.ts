@@ -1,29 +1,50 @@
 /**
- * Artifacts in a directory: `blobs/ab/<digest>`, and `circuits/<id>` with the digest of the manifest that is pinned.
+ * An artifact store in a directory. Blobs are stored at `blobs/<first two hex digits>/<digest>`. The file
+ * `circuits/<id>` pins a circuit ID by storing the digest of the manifest that the ID permanently refers to.
  *
- * A file appears under its name whole and synced, or not at all (temporary file, fsync, rename). A pin is made by
- * linking such a file to its name, which fails if the name exists: of any number of processes that pin at once, one
- * wins and the others read what it wrote. Every `get` verifies the digest. Files are 0600 and folders 0700, because a
- * proving key may be one that its owner does not publish.
+ * Writes are atomic and durable (temporary file, fsync, rename). A pin file is created with `link`, which fails if the
+ * name exists, so only the first of several concurrent processes sets the pin. Files have mode 0600 and directories
+ * 0700, because a proving key may be confidential.
  */
 import { randomUUID } from 'node:crypto';
-import { type FileHandle, link, mkdir, open, readdir, readFile, rename, stat, unlink } from 'node:fs/promises';
-import { dirname, join, resolve } from 'node:path';
-import { DIGEST_HEX, slicedSha256Hex, syncFolder, ZkraftError } from '../../common/index.ts';
-import { BLOB_BYTES_MAX, CHUNK_BYTES } from './limits.ts';
+import {
+  type FileHandle,
+  link,
+  mkdir,
+  open,
+  readdir,
+  readFile,
+  rename,
+  rm,
+  stat,
+  unlink,
+  writeFile,
+} from 'node:fs/promises';
+import { basename, dirname, join, resolve } from 'node:path';
+import { DIGEST_HEX, slicedSha256Hex, syncDirectory, systemCodeOf, ZkraftError } from '../../common/index.ts';
 import { CIRCUIT_ID, checkCircuitId, parseManifest } from './manifest.ts';
-import type { ArtifactStore, BlobStore, CircuitRegistry, PinnedCircuit } from './types.ts';
+import { collectChunks, verifyChunks } from './streams.ts';
+import {
+  type BlobStore,
+  type ByteChunks,
+  CHUNK_BYTES,
+  type CircuitRegistry,
+  type LocalArtifactStore,
+  type LocalBlobStore,
+  type ManifestFile,
+  type PinnedCircuit,
+} from './types.ts';
 
-/** A temporary file that nobody has written to for so long is nobody's. */
-const LEFT_MS = 3_600_000;
+/** Age at which a temporary file is considered abandoned. */
+const ABANDONED_AFTER_MS = 3_600_000;
 
-/** Makes the folders if they are missing. Rejects with `file_not_found` when the directory cannot be used. */
-export async function openDirectoryArtifacts(dir: string): Promise<ArtifactStore> {
+/** Opens the store and creates missing directories. Rejects with `file_not_found` if `dir` is unusable. */
+export async function openDirectoryArtifacts(dir: string): Promise<LocalArtifactStore> {
   const root = resolve(dir);
   try {
-    for (const folder of ['blobs', 'circuits', 'tmp'])
-      await mkdir(join(root, folder), { recursive: true, mode: 0o700 });
-    await removeLeftovers(join(root, 'tmp'));
+    for (const directory of ['blobs', 'circuits', 'tmp'])
+      await mkdir(join(root, directory), { recursive: true, mode: 0o700 });
+    await removeAbandonedFiles(join(root, 'tmp'));
   } catch (cause) {
     throw new ZkraftError('file_not_found', `the artifact directory ${root} cannot be used: ${reason(cause)}`, {
       field: 'data.dir',
@@ -35,18 +56,17 @@ export async function openDirectoryArtifacts(dir: string): Promise<ArtifactStore
 }
 
 const reason = (cause: unknown): string => (cause instanceof Error ? cause.message : String(cause));
-const hasCode = (error: unknown, code: string): boolean =>
-  error instanceof Error && (error as NodeJS.ErrnoException).code === code;
+const hasCode = (error: unknown, code: string): boolean => systemCodeOf(error) === code;
 
-/** Writes the bytes to a new temporary file, synced. */
-async function writeTemporary(root: string, bytes: Uint8Array): Promise<string> {
+/** Writes and syncs a new temporary file, and returns its path. */
+async function writeTemporary(root: string, content: Uint8Array | ByteChunks): Promise<string> {
   const path = join(root, 'tmp', randomUUID());
   const handle = await open(path, 'wx', 0o600);
   try {
-    await handle.writeFile(bytes);
+    await writeFile(handle, content);
     await handle.sync();
   } catch (error) {
-    // Of a full disk it would take what is freed.
+    // Remove the partial file so that it does not occupy space on a full disk.
     await unlink(path).catch(() => {});
     throw error;
   } finally {
@@ -55,49 +75,71 @@ async function writeTemporary(root: string, bytes: Uint8Array): Promise<string> 
   return path;
 }
 
-/** What processes that were killed had begun to write; not what others are writing now. */
-async function removeLeftovers(folder: string): Promise<void> {
-  for (const name of await readdir(folder)) {
-    const path = join(folder, name);
+/** Deletes temporary files left by killed processes. Recent files may still be in use and are skipped. */
+async function removeAbandonedFiles(directory: string): Promise<void> {
+  for (const name of await readdir(directory)) {
+    const path = join(directory, name);
     const found = await stat(path).catch(() => undefined);
-    if (found && Date.now() - found.mtimeMs > LEFT_MS) await unlink(path).catch(() => {});
+    if (found && Date.now() - found.mtimeMs > ABANDONED_AFTER_MS) await unlink(path).catch(() => {});
   }
 }
 
-class DirectoryBlobs implements BlobStore {
+class DirectoryBlobs implements LocalBlobStore {
   readonly #root: string;
 
   constructor(root: string) {
     this.#root = root;
   }
 
-  #path(digest: string): string {
+  pathOf(digest: string): string {
     if (!DIGEST_HEX.test(digest)) {
-      throw new ZkraftError('artifact_not_found', 'a digest is 64 lower-case hex digits', { field: 'digest' });
+      throw new ZkraftError('artifact_not_found', 'a digest must be 64 lower-case hex digits', { field: 'digest' });
     }
     return join(this.#root, 'blobs', digest.slice(0, 2), digest);
   }
 
   async put(bytes: Uint8Array): Promise<string> {
-    if (bytes.length > BLOB_BYTES_MAX) {
-      throw new ZkraftError('artifact_too_large', `the blob has ${bytes.length} bytes; the limit is ${BLOB_BYTES_MAX}`);
-    }
     const digest = await slicedSha256Hex(bytes);
-    // A damaged file under this name is replaced: now there are good bytes to mend it with.
-    const sound = await this.get(digest).then(
+    // Verify any existing file, so that storing a blob again repairs a corrupt copy.
+    const isIntact = await this.get(digest).then(
       () => true,
       () => false,
     );
-    if (sound) return digest;
-    const path = this.#path(digest);
-    await mkdir(dirname(path), { recursive: true, mode: 0o700 });
-    await rename(await writeTemporary(this.#root, bytes), path);
-    await syncFolder(dirname(path));
+    if (!isIntact) await this.#store(digest, bytes, { replace: true });
     return digest;
   }
 
+  write(file: ManifestFile, chunks: ByteChunks): Promise<void> {
+    // Keep a copy that another process has stored in the meantime, because a prover may be reading that file.
+    return this.#store(file.digest, verifyChunks(file, chunks), { replace: false });
+  }
+
+  async #store(digest: string, content: Uint8Array | ByteChunks, { replace }: { replace: boolean }): Promise<void> {
+    const path = this.pathOf(digest);
+    await mkdir(dirname(path), { recursive: true, mode: 0o700 });
+    await removeAbandonedFiles(join(this.#root, 'tmp'));
+    const temporary = await writeTemporary(this.#root, content);
+    if (!replace && (await this.has(digest))) return await unlink(temporary);
+    await rename(temporary, path);
+    await syncDirectory(dirname(path));
+  }
+
+  async list(): ReturnType<LocalBlobStore['list']> {
+    const blobs = [];
+    const names = await readdir(join(this.#root, 'blobs'), { recursive: true });
+    for (const digest of names.map((name) => basename(name)).filter((name) => DIGEST_HEX.test(name))) {
+      const found = await stat(this.pathOf(digest)).catch(() => undefined);
+      if (found) blobs.push({ digest, bytes: found.size, writtenAtMs: found.mtimeMs });
+    }
+    return blobs;
+  }
+
+  async remove(digest: string): Promise<void> {
+    await rm(this.pathOf(digest), { force: true });
+  }
+
   async has(digest: string): Promise<boolean> {
-    return await stat(this.#path(digest)).then(
+    return await stat(this.pathOf(digest)).then(
       (found) => found.isFile(),
       () => false,
     );
@@ -128,29 +170,17 @@ class DirectoryBlobs implements BlobStore {
   }
 
   async get(digest: string): Promise<Uint8Array> {
-    const handle = await this.#open(digest);
-    let bytes: Uint8Array;
     try {
-      const { size } = await handle.stat();
-      if (size > BLOB_BYTES_MAX) {
-        throw new ZkraftError(
-          'artifact_too_large',
-          `the blob ${digest} has ${size} bytes; the limit is ${BLOB_BYTES_MAX}`,
-        );
-      }
-      bytes = await readExactly(handle, size);
-    } finally {
-      await handle.close();
-    }
-    if ((await slicedSha256Hex(bytes)) !== digest) {
-      const text = `the stored blob ${digest} is damaged; remove ${this.#path(digest)} and fetch or make it again`;
+      return await collectChunks({ digest, bytes: await this.size(digest) }, this.read(digest));
+    } catch (error) {
+      if (!hasCode(error, 'artifact_corrupt')) throw error;
+      const text = `the stored blob ${digest} is corrupt; remove ${this.pathOf(digest)} and download or restore it again`;
       throw new ZkraftError('artifact_corrupt', text, { field: 'digest' });
     }
-    return bytes;
   }
 
   async #open(digest: string): Promise<FileHandle> {
-    const path = this.#path(digest);
+    const path = this.pathOf(digest);
     try {
       return await open(path, 'r');
     } catch (cause) {
@@ -162,18 +192,6 @@ class DirectoryBlobs implements BlobStore {
       throw new ZkraftError('file_not_found', `${path} cannot be read: ${reason(cause)}`, { cause });
     }
   }
-}
-
-/** The first `size` bytes; fewer when the file is shorter by now, which the digest will tell. */
-async function readExactly(handle: FileHandle, size: number): Promise<Uint8Array> {
-  const bytes = new Uint8Array(size);
-  for (let at = 0; at < size; ) {
-    // One read call takes less than 2 GiB.
-    const { bytesRead } = await handle.read(bytes, at, Math.min(size - at, 1 << 30), at);
-    if (bytesRead === 0) return bytes.subarray(0, at);
-    at += bytesRead;
-  }
-  return bytes;
 }
 
 class DirectoryCircuits implements CircuitRegistry {
@@ -189,14 +207,14 @@ class DirectoryCircuits implements CircuitRegistry {
     checkCircuitId(circuitId);
     const manifest = parseManifest(await this.#blobs.get(digest));
     if (manifest.circuitId !== circuitId) {
-      const text = `the manifest ${digest} is of circuit ${manifest.circuitId}, not ${circuitId}`;
+      const text = `the manifest ${digest} belongs to circuit ${manifest.circuitId}, not ${circuitId}`;
       throw new ZkraftError('invalid_request', text, { field: 'circuitId' });
     }
     const path = join(this.#root, 'circuits', circuitId);
     const temporary = await writeTemporary(this.#root, new TextEncoder().encode(`${digest}\n`));
     try {
       await link(temporary, path);
-      await syncFolder(dirname(path));
+      await syncDirectory(dirname(path));
     } catch (cause) {
       if (!hasCode(cause, 'EEXIST')) {
         throw new ZkraftError('file_not_found', `${path} cannot be written: ${reason(cause)}`, { cause });
@@ -205,7 +223,8 @@ class DirectoryCircuits implements CircuitRegistry {
       await unlink(temporary);
     }
     const pinned = await this.find(circuitId);
-    if (!pinned) throw new ZkraftError('artifact_corrupt', `the pin ${path} vanished while it was made`);
+    if (!pinned)
+      throw new ZkraftError('artifact_corrupt', `the pin file ${path} was deleted immediately after it was created`);
     return pinned;
   }
 
@@ -220,11 +239,17 @@ class DirectoryCircuits implements CircuitRegistry {
       throw new ZkraftError('file_not_found', `${path} cannot be read: ${reason(cause)}`, { cause });
     }
     if (!DIGEST_HEX.test(digest)) {
-      throw new ZkraftError('artifact_corrupt', `${path} does not hold a digest; remove it and run the set-up again`);
+      throw new ZkraftError(
+        'artifact_corrupt',
+        `${path} does not contain a digest; remove it and run zkraft setup again`,
+      );
     }
     const manifest = parseManifest(await this.#blobs.get(digest));
     if (manifest.circuitId !== circuitId) {
-      throw new ZkraftError('artifact_corrupt', `${path} pins the manifest of ${manifest.circuitId}; remove it`);
+      throw new ZkraftError(
+        'artifact_corrupt',
+        `${path} pins the manifest of ${manifest.circuitId}, not of ${circuitId}; the pin file is invalid, so remove it`,
+      );
     }
     return { circuitId, digest, manifest };
   }

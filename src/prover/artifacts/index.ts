@@ -1,9 +1,25 @@
-/** Circuits as files: manifests, stores, and loading with everything verified. See README.md. */
+/** Circuit artifacts: manifests, content-addressed stores and validated loading. */
 
 export { type CheckedFiles, type CircuitFiles, checkCircuitFiles } from './check.ts';
+export { estimateCost } from './cost.ts';
 export { openDirectoryArtifacts } from './directory.ts';
-export { BLOB_BYTES_MAX, CHUNK_BYTES } from './limits.ts';
-export { circuitFromFiles, type GivenCircuitFiles, type LoadOptions, loadCircuit } from './load.ts';
-export { CIRCUIT_ID, checkCircuitId, encodeManifest, MANIFEST_BYTES_MAX, parseManifest } from './manifest.ts';
-export { publishCircuit } from './publish.ts';
-export type * from './types.ts';
+export {
+  type CircuitFromFilesOptions,
+  circuitFromFiles,
+  hasKeyChanged,
+  type LoadOptions,
+  loadCircuit,
+  provingFiles,
+  publishCircuit,
+  type StoredCircuit,
+} from './load.ts';
+export {
+  CIRCUIT_ID,
+  checkCircuitId,
+  encodeManifest,
+  MANIFEST_BYTES_MAX,
+  parseManifest,
+  publicInputPositions,
+} from './manifest.ts';
+export { collectChunks, saveBlob, uniformChunks, verifyBlob, verifyChunks } from './streams.ts';
+export * from './types.ts';

@@ -1,42 +1,65 @@
 /**
- * From stored or given files to a circuit that can be proved, everything verified on the way.
+ * Loads circuits from a store or from files, and copies circuits between stores.
  *
- * Nothing is trusted because it was stored: blobs by digest, sizes and counts against the manifest, the verification
- * key against the zkey, the zkey against the ways in which a key can be a trap.
+ * Stored data is not trusted. Loading checks blob digests, the sizes and counts in the manifest, and the header of the
+ * proving key. A prover validates the key's points and coefficients when it first uses the key.
  */
 import { DIGEST_HEX, sha256Hex, slicedSha256Hex, ZkraftError } from '../../common/index.ts';
+import type { KeyPolicy } from '../claims.ts';
+import {
+  type BinaryFile,
+  type FileSource,
+  isOnDisk,
+  openFile,
+  openZkey,
+  parseVerificationKey,
+  readRange,
+} from '../formats/index.ts';
+import { checkKeyHeader } from '../setup/proving-key.ts';
 import type { CircuitArtifacts } from '../types.ts';
-import { checkCircuitFiles } from './check.ts';
+import { type CheckedFiles, checkCircuitFiles, parseVkeyJson } from './check.ts';
 import { checkCircuitId, parseManifest } from './manifest.ts';
+import { verifyBlob } from './streams.ts';
 import type { ArtifactStore, CircuitManifest, ManifestFile, PinnedCircuit } from './types.ts';
+
+/** A circuit that was loaded from an artifact store. The witness calculator is always in memory. */
+export interface StoredCircuit extends CircuitArtifacts {
+  readonly wasm: Uint8Array;
+}
 
 export interface LoadOptions {
   readonly signal?: AbortSignal;
 }
 
 /**
- * `which` is a pinned circuit, a circuit id, or the digest of a manifest. The r1cs need not be stored.
- * Rejects with `circuit_not_found`, `artifact_not_found`, `artifact_corrupt`, and as `checkCircuitFiles` does.
+ * Loads and validates a circuit. `circuitRef` is a pinned circuit, a circuit ID or a manifest digest. The r1cs file is
+ * not required. Rejects with `circuit_not_found`, `artifact_not_found`, `artifact_corrupt` or an error of
+ * `checkCircuitFiles`.
+ *
+ * The key of a Merkle circuit is small and is read into memory. For any other circuit, a key in a local store stays on
+ * disk, and the witness calculator, which may be untrusted, does not run until a prover uses the circuit.
  */
 export async function loadCircuit(
   store: ArtifactStore,
-  which: PinnedCircuit | string,
+  circuitRef: PinnedCircuit | string,
   options: LoadOptions = {},
-): Promise<CircuitArtifacts> {
-  const { digest, manifest } = await resolveManifest(store, which);
+): Promise<StoredCircuit> {
+  const { digest, manifest } = await resolveManifest(store, circuitRef);
   const { zkey, wasm, vkey, wireNames } = manifest.files;
   const { depth } = manifest;
   const files = {
-    zkey: await fetchFile(store, zkey),
+    zkey: await (wireNames ? fetchFile : openKey)(store, zkey),
     wasm: await fetchFile(store, wasm),
     vkey: await fetchFile(store, vkey),
     ...(wireNames && depth !== undefined ? { wireNames: { depth, names: await fetchFile(store, wireNames) } } : {}),
   };
-  const { verificationKey, wires, merkleWires } = await checkCircuitFiles(files, options.signal);
+  const { verificationKey, wires, merkleWires } = files.wireNames
+    ? await checkCircuitFiles(files, options.signal)
+    : checkKeys(files.zkey, files.vkey);
   if (wires !== manifest.wires || verificationKey.nPublic !== manifest.publicSignals.length) {
     throw new ZkraftError(
       'artifact_corrupt',
-      `the manifest ${digest} says ${manifest.wires} wires and ${manifest.publicSignals.length} public signals; ` +
+      `the manifest ${digest} declares ${manifest.wires} wires and ${manifest.publicSignals.length} public signals; ` +
         `its zkey has ${wires} and ${verificationKey.nPublic}`,
       { field: 'manifest' },
     );
@@ -51,18 +74,56 @@ export async function loadCircuit(
   };
 }
 
+/** Lists the files that `loadCircuit` reads. */
+export const provingFiles = ({ files }: CircuitManifest): ManifestFile[] => [
+  files.vkey,
+  files.wasm,
+  files.zkey,
+  ...(files.wireNames ? [files.wireNames] : []),
+];
+
+/** Returns whether a circuit must be loaded again because its key on disk was removed, replaced or modified. */
+export function hasKeyChanged({ zkey }: CircuitArtifacts): boolean {
+  try {
+    readRange(zkey, { offset: 0, length: 0 });
+    return false;
+  } catch {
+    return true;
+  }
+}
+
+async function openKey(store: ArtifactStore, file: ManifestFile): Promise<BinaryFile> {
+  const path = store.blobs.pathOf?.(file.digest);
+  if (path === undefined || !(await store.blobs.has(file.digest))) return fetchFile(store, file);
+  // Open the file before verifying it, so that later reads detect any change after this point.
+  const key = openFile(path, 'zkey');
+  await verifyBlob(store.blobs, file);
+  return key;
+}
+
+function checkKeys(zkey: BinaryFile, vkey: Uint8Array): CheckedFiles {
+  const key = openZkey(zkey);
+  const verificationKey = checkKeyHeader(key, { verificationKey: parseVerificationKey(parseVkeyJson(vkey)) });
+  return { verificationKey, wires: key.header.wires };
+}
+
 async function resolveManifest(
   store: ArtifactStore,
-  which: PinnedCircuit | string,
+  circuitRef: PinnedCircuit | string,
 ): Promise<{ digest: string; manifest: CircuitManifest }> {
-  // The manifest is read from its blob in each case: that is what the digest vouches for.
-  if (typeof which !== 'string') return { digest: which.digest, manifest: await manifestAt(store, which.digest) };
-  if (DIGEST_HEX.test(which)) return { digest: which, manifest: await manifestAt(store, which) };
-  const pinned = await store.circuits.find(which);
+  // Read the manifest from the store, because the caller's `circuitRef.manifest` might not match the digest.
+  if (typeof circuitRef !== 'string')
+    return { digest: circuitRef.digest, manifest: await manifestAt(store, circuitRef.digest) };
+  if (DIGEST_HEX.test(circuitRef)) return { digest: circuitRef, manifest: await manifestAt(store, circuitRef) };
+  const pinned = await store.circuits.find(circuitRef);
   if (!pinned) {
-    throw new ZkraftError('circuit_not_found', `circuit ${which} has no keys here; make them with zkraft setup`, {
-      field: 'circuitId',
-    });
+    throw new ZkraftError(
+      'circuit_not_found',
+      `no keys found for circuit ${circuitRef}; generate them with zkraft setup`,
+      {
+        field: 'circuitId',
+      },
+    );
   }
   return { digest: pinned.digest, manifest: pinned.manifest };
 }
@@ -79,22 +140,63 @@ async function fetchFile(store: ArtifactStore, file: ManifestFile): Promise<Uint
   return bytes;
 }
 
-export interface GivenCircuitFiles {
-  readonly zkey: Uint8Array;
-  readonly wasm: Uint8Array;
-  /** Default `custom`. */
+export interface CircuitFromFilesOptions extends KeyPolicy {
+  /**
+   * The Groth16 proving key. A key on disk can have any size and is read in parts when a prover needs it. Whether on
+   * disk or in memory, the key must remain unchanged while the circuit is in use.
+   */
+  readonly zkey: FileSource;
+  /** The circom 2 witness calculator. Without it, the circuit works only with `Prover.proveWitness`. */
+  readonly wasm?: FileSource | undefined;
+  /** ID to give the loaded circuit. Defaults to `custom`. */
   readonly circuitId?: string;
-  readonly signal?: AbortSignal;
 }
 
 /**
- * A circuit of somebody else, from its zkey and witness program, validated in full. Its digest covers both files.
- * Rejects as `checkCircuitFiles` does.
+ * Opens any circom circuit and validates the header of its key. Rejects with `file_not_found`, `file_invalid`,
+ * `zkey_invalid` or `key_refused`. The witness calculator and the rest of the key are validated when a prover first
+ * uses the circuit.
  */
-export async function circuitFromFiles(given: GivenCircuitFiles): Promise<CircuitArtifacts> {
-  const { zkey, wasm, circuitId = 'custom' } = given;
+export async function circuitFromFiles(options: CircuitFromFilesOptions): Promise<CircuitArtifacts> {
+  const { circuitId = 'custom', allowInsecureKey = false } = options;
   checkCircuitId(circuitId);
-  const { verificationKey } = await checkCircuitFiles({ zkey, wasm }, given.signal);
-  const digest = sha256Hex('zkraft circuit files\n', await slicedSha256Hex(zkey), await slicedSha256Hex(wasm));
-  return { digest, circuitId, zkey, wasm, verificationKey };
+  const zkey = openFile(options.zkey, 'zkey');
+  const wasm = options.wasm === undefined ? undefined : readRange(openFile(options.wasm, 'wasm'));
+  const verificationKey = checkKeyHeader(openZkey(zkey), { allowInsecureKey });
+  // Hashing a key takes longer than loading it, so identify a key on disk by its path and file metadata.
+  const keyId = isOnDisk(zkey) ? sha256Hex(`${zkey.version} ${zkey.path}`) : await slicedSha256Hex(zkey);
+  const digest = sha256Hex('zkraft circuit files\n', keyId, wasm ? await slicedSha256Hex(wasm) : '');
+  return { digest, circuitId, zkey, ...(wasm ? { wasm } : {}), verificationKey };
+}
+
+/**
+ * Copies a circuit's files from the store `from` to the store `to`, and pins the circuit ID in `to`. Blobs that `to`
+ * already has are skipped; the others are checked against their digests. If `to` already pins this ID, copies nothing
+ * and returns the circuit that is pinned there. Rejects with `circuit_not_found` if neither store has the circuit.
+ */
+export async function publishCircuit(
+  from: ArtifactStore,
+  to: ArtifactStore,
+  circuitId: string,
+): Promise<PinnedCircuit> {
+  const existing = await to.circuits.find(circuitId);
+  if (existing) return existing;
+  const pinned = await from.circuits.find(circuitId);
+  if (!pinned) {
+    throw new ZkraftError(
+      'circuit_not_found',
+      `no keys found for circuit ${circuitId}; generate them with zkraft setup`,
+      {
+        field: 'circuitId',
+      },
+    );
+  }
+  const { r1cs, ...files } = pinned.manifest.files;
+  // Copy the r1cs file only if `from` has it. Proving does not need this file, and workers do not store it.
+  const hasR1cs = r1cs !== undefined && (await from.blobs.has(r1cs.digest));
+  const manifest = { digest: pinned.digest, bytes: await from.blobs.size(pinned.digest) };
+  for (const file of [...Object.values(files), ...(hasR1cs ? [r1cs] : []), manifest]) {
+    if (!(await to.blobs.has(file.digest))) await to.blobs.write(file, from.blobs.read(file.digest));
+  }
+  return to.circuits.pin(circuitId, pinned.digest);
 }

@@ -1,28 +1,31 @@
 /**
- * The manifest of a circuit as bytes: canonical JSON, whose SHA-256 names the circuit everywhere.
+ * Encodes and parses circuit manifests. The SHA-256 of the encoded manifest identifies the circuit.
  *
- * Canonical means: keys sorted, no white space, UTF-8. One circuit has one encoding, so equal circuits made on two
- * machines have equal digests (but for `createdAt`). Reading is strict: every field, no other, each within its limits,
- * and the bytes must be the canonical encoding of what they say.
+ * The encoding is canonical JSON (sorted keys, no whitespace, UTF-8), so each manifest has exactly one digest. The
+ * parser rejects missing, unknown and out-of-range fields, and any non-canonical encoding.
  */
 import { DIGEST_HEX, ZkraftError } from '../../common/index.ts';
 import { MERKLE_PUBLIC_SIGNALS, merkleCircuitDepth } from '../merkle/index.ts';
-import { BLOB_BYTES_MAX } from './limits.ts';
-import type { CircuitManifest, ManifestFile } from './types.ts';
+import type { CircuitManifest, ManifestFile, PublicInput } from './types.ts';
+import { BLOB_BYTES_MAX, PUBLIC_SIGNALS_MAX } from './types.ts';
 
-/** Shorter than a digest, so that no circuit id can be taken for one. */
+/** Pattern of circuit IDs. An ID has at most 63 characters, so it cannot be mistaken for a 64-character digest. */
 export const CIRCUIT_ID = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
-export const MANIFEST_BYTES_MAX = 64 * 1024;
-const PUBLIC_SIGNALS_MAX = 1024;
-const SIGNAL_NAME = /^[A-Za-z_$][A-Za-z0-9_$.[\]]{0,127}$/;
+export const MANIFEST_BYTES_MAX = 1024 * 1024;
+/**
+ * Maximum number of entries in `publicInputs`. A signal in nested circom buses is covered by one entry for each nesting
+ * level.
+ */
+const PUBLIC_INPUTS_MAX = 4 * PUBLIC_SIGNALS_MAX;
+export const SIGNAL_NAME = /^[A-Za-z_$][A-Za-z0-9_$.[\]]{0,127}$/;
 const TIMESTAMP = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,3})?Z$/;
 
-/** Throws `invalid_request` for an id that cannot name a circuit. */
+/** Throws `invalid_request` if the circuit ID is malformed. */
 export function checkCircuitId(circuitId: string): void {
   if (!CIRCUIT_ID.test(circuitId)) {
     throw new ZkraftError(
       'invalid_request',
-      `circuit id "${circuitId.slice(0, 80)}" is not 1 to 63 of [A-Za-z0-9._-]`,
+      `invalid circuit ID "${circuitId.slice(0, 80)}"; use 1 to 63 characters from [A-Za-z0-9._-], starting with a letter or digit`,
       {
         field: 'circuitId',
       },
@@ -30,14 +33,14 @@ export function checkCircuitId(circuitId: string): void {
   }
 }
 
-/** Throws `artifact_corrupt` when the manifest says what none may say. */
+/** Encodes a manifest as canonical JSON. Throws `artifact_corrupt` if a field is invalid. */
 export function encodeManifest(manifest: CircuitManifest): Uint8Array {
-  return new TextEncoder().encode(canonicalJson(checked(manifest)));
+  return new TextEncoder().encode(canonicalJson(validateManifest(manifest)));
 }
 
-/** Throws `artifact_corrupt`. */
+/** Parses a canonical JSON manifest. Throws `artifact_corrupt` if it is invalid. */
 export function parseManifest(bytes: Uint8Array): CircuitManifest {
-  if (bytes.length > MANIFEST_BYTES_MAX) refuse(`has ${bytes.length} bytes; at most ${MANIFEST_BYTES_MAX} are read`);
+  if (bytes.length > MANIFEST_BYTES_MAX) fail(`has ${bytes.length} bytes; at most ${MANIFEST_BYTES_MAX} are allowed`);
   let json: unknown;
   let text: string;
   try {
@@ -46,13 +49,13 @@ export function parseManifest(bytes: Uint8Array): CircuitManifest {
   } catch (cause) {
     throw new ZkraftError('artifact_corrupt', 'the circuit manifest is not JSON', { cause });
   }
-  const manifest = checked(json);
-  if (canonicalJson(manifest) !== text) refuse('is not in canonical form');
+  const manifest = validateManifest(json);
+  if (canonicalJson(manifest) !== text) fail('is not in canonical form');
   return manifest;
 }
 
-function refuse(why: string): never {
-  throw new ZkraftError('artifact_corrupt', `the circuit manifest ${why}`, { field: 'manifest' });
+function fail(reason: string): never {
+  throw new ZkraftError('artifact_corrupt', `the circuit manifest ${reason}`, { field: 'manifest' });
 }
 
 function canonicalJson(value: unknown): string {
@@ -73,53 +76,82 @@ const KEYS = [
   'publicSignals',
   'constraints',
   'wires',
-  'createdAt',
   'files',
 ] as const;
+const OPTIONAL_KEYS = ['depth', 'owner', 'createdAt', 'contributions', 'ptauDigest', 'publicInputs'];
 
-function objectWith(json: unknown, what: string, required: readonly string[], optional: readonly string[] = []) {
-  if (typeof json !== 'object' || json === null || Array.isArray(json)) refuse(`has no object for ${what}`);
+function requireFields(json: unknown, path: string, required: readonly string[], optional: readonly string[] = []) {
+  if (typeof json !== 'object' || json === null || Array.isArray(json)) fail(`is invalid: ${path} must be an object`);
   const object = json as Record<string, unknown>;
   const missing = required.find((key) => !Object.hasOwn(object, key));
-  if (missing) refuse(`lacks ${what}.${missing}`);
+  if (missing) fail(`is missing ${path}.${missing}`);
   const unknown = Object.keys(object).find((key) => !required.includes(key) && !optional.includes(key));
-  if (unknown) refuse(`has an unknown field ${what}.${unknown.slice(0, 40)}`);
+  if (unknown) fail(`has an unknown field ${path}.${unknown.slice(0, 40)}`);
   return object;
 }
 
 function oneOf<const T extends string | number>(value: unknown, field: string, values: readonly T[]): T {
   const found = values.find((each) => each === value);
-  if (found === undefined) return refuse(`says a ${field} that is none of ${values.join(', ')}`);
+  if (found === undefined) return fail(`field ${field} must be one of ${values.join(', ')}`);
   return found;
 }
 
 function count(value: unknown, field: string, max: number): number {
   if (typeof value !== 'number' || !Number.isInteger(value) || value < 0 || value > max) {
-    return refuse(`says a ${field} that is not a whole number from 0 to ${max}`);
+    return fail(`field ${field} must be an integer from 0 to ${max}`);
   }
   return value;
 }
 
 function text(value: unknown, field: string, pattern: RegExp): string {
-  if (typeof value !== 'string' || !pattern.test(value)) return refuse(`says a ${field} that is malformed`);
+  if (typeof value !== 'string' || !pattern.test(value)) return fail(`field ${field} is malformed`);
   return value;
 }
 
-function file(json: unknown, what: string): ManifestFile {
-  const object = objectWith(json, what, ['digest', 'bytes']);
+function file(json: unknown, path: string): ManifestFile {
+  const object = requireFields(json, path, ['digest', 'bytes']);
   return {
-    digest: text(object.digest, `${what}.digest`, DIGEST_HEX),
-    bytes: count(object.bytes, `${what}.bytes`, BLOB_BYTES_MAX),
+    digest: text(object.digest, `${path}.digest`, DIGEST_HEX),
+    bytes: count(object.bytes, `${path}.bytes`, BLOB_BYTES_MAX),
   };
 }
 
-/** The manifest that `json` is, rebuilt from its checked fields. */
-function checked(json: unknown): CircuitManifest {
-  const object = objectWith(json, 'manifest', KEYS, ['depth']);
-  const files = objectWith(object.files, 'files', ['r1cs', 'wasm', 'zkey', 'vkey'], ['wireNames']);
-  const signals = object.publicSignals;
+function readPublicInputs(json: unknown, signals: number): PublicInput[] {
+  if (!Array.isArray(json) || json.length > PUBLIC_INPUTS_MAX) {
+    fail(`field publicInputs must be an array of at most ${PUBLIC_INPUTS_MAX} entries`);
+  }
+  return json.map((entry, i) => {
+    const path = `publicInputs[${i}]`;
+    const object = requireFields(entry, path, ['nameHash', 'position', 'length'], ['name']);
+    const position = count(object.position, `${path}.position`, signals - 1);
+    return {
+      nameHash: text(object.nameHash, `${path}.nameHash`, /^[0-9a-f]{16}$/),
+      ...(object.name === undefined ? {} : { name: text(object.name, `${path}.name`, SIGNAL_NAME) }),
+      position,
+      length: count(object.length, `${path}.length`, signals - position),
+    };
+  });
+}
+
+/** Returns the positions of the public signals that are inputs. A task's input determines their values. */
+export function publicInputPositions(manifest: CircuitManifest): Set<number> {
+  if (manifest.circuitType === 'merkle') return new Set(manifest.publicSignals.keys());
+  const positions = new Set<number>();
+  // Visit each position once, because an untrusted calculator can declare thousands of overlapping inputs.
+  let next = 0;
+  for (const { position, length } of (manifest.publicInputs ?? []).toSorted((a, b) => a.position - b.position)) {
+    for (next = Math.max(next, position); next < position + length; next++) positions.add(next);
+  }
+  return positions;
+}
+
+/** Validates `json` and builds a manifest from the validated fields. */
+function validateManifest(json: unknown): CircuitManifest {
+  const object = requireFields(json, 'manifest', KEYS, OPTIONAL_KEYS);
+  const files = requireFields(object.files, 'files', ['wasm', 'zkey', 'vkey'], ['r1cs', 'wireNames']);
+  const { publicSignals: signals, createdAt, owner, contributions, ptauDigest, publicInputs } = object;
   if (!Array.isArray(signals) || signals.length > PUBLIC_SIGNALS_MAX) {
-    refuse(`does not list up to ${PUBLIC_SIGNALS_MAX} public signals`);
+    fail(`field publicSignals must be an array of at most ${PUBLIC_SIGNALS_MAX} names`);
   }
   const manifest: CircuitManifest = {
     version: oneOf(object.version, 'version', [1]),
@@ -133,9 +165,13 @@ function checked(json: unknown): CircuitManifest {
     publicSignals: (signals as unknown[]).map((name, i) => text(name, `publicSignals[${i}]`, SIGNAL_NAME)),
     constraints: count(object.constraints, 'constraints', 2 ** 28),
     wires: count(object.wires, 'wires', 2 ** 28),
-    createdAt: text(object.createdAt, 'createdAt', TIMESTAMP),
+    ...(createdAt === undefined ? {} : { createdAt: text(createdAt, 'createdAt', TIMESTAMP) }),
+    ...(owner === undefined ? {} : { owner: text(owner, 'owner', /^.{0,128}$/) }),
+    ...(contributions === undefined ? {} : { contributions: count(contributions, 'contributions', 2 ** 32) }),
+    ...(ptauDigest === undefined ? {} : { ptauDigest: text(ptauDigest, 'ptauDigest', DIGEST_HEX) }),
+    ...(publicInputs === undefined ? {} : { publicInputs: readPublicInputs(publicInputs, signals.length) }),
     files: {
-      r1cs: file(files.r1cs, 'files.r1cs'),
+      ...(files.r1cs === undefined ? {} : { r1cs: file(files.r1cs, 'files.r1cs') }),
       wasm: file(files.wasm, 'files.wasm'),
       zkey: file(files.zkey, 'files.zkey'),
       vkey: file(files.vkey, 'files.vkey'),
@@ -146,16 +182,17 @@ function checked(json: unknown): CircuitManifest {
   return manifest;
 }
 
-/** What callers conclude from an id alone (`merkle-20` is a tree of depth 20) must be what the manifest says. */
+/** Checks that the manifest agrees with its circuit ID, because callers infer the type and depth from the ID. */
 function checkMerkle({ circuitId, circuitType, depth, publicSignals, files }: CircuitManifest): void {
-  const named = merkleCircuitDepth(circuitId);
+  const depthFromId = merkleCircuitDepth(circuitId);
   if (circuitType === 'custom') {
-    if (named !== undefined) refuse(`calls a custom circuit ${circuitId}`);
-    if (depth !== undefined) refuse('gives a custom circuit a depth');
-    if (files.wireNames !== undefined) refuse('gives a custom circuit wire names');
+    if (depthFromId !== undefined) fail(`uses the reserved ID ${circuitId} for a custom circuit`);
+    if (depth !== undefined) fail('must not specify a depth for a custom circuit');
+    if (files.wireNames !== undefined) fail('must not list wire names for a custom circuit');
     return;
   }
-  if (named === undefined || named !== depth) refuse(`calls a Merkle circuit of depth ${depth} ${circuitId}`);
+  if (depthFromId === undefined || depthFromId !== depth)
+    fail(`has depth ${depth}, which does not match its ID ${circuitId}`);
   if (publicSignals.join() !== MERKLE_PUBLIC_SIGNALS.join())
-    refuse('lists other public signals than the Merkle circuit');
+    fail('must list the public signals root and externalHash, in that order');
 }

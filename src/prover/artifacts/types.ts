@@ -1,58 +1,122 @@
 /**
- * What a circuit consists of, and where its files are kept.
+ * Interfaces and limits of artifact stores.
  *
- * A manifest lists a circuit's files by SHA-256; the manifest is itself a blob, and its own digest names the circuit
- * in every lease. Blobs live behind `BlobStore` (a directory here, PostgreSQL in src/store); which manifest a circuit
- * id stands for is decided once, by whoever pins first, behind `CircuitRegistry`.
+ * A manifest lists a circuit's files by SHA-256. The manifest is itself stored as a blob, whose digest identifies the
+ * circuit in leases. `BlobStore` holds the blobs, and `CircuitRegistry` permanently maps each circuit ID to one
+ * manifest.
  */
 
-/** How much a key's maker must be trusted. `single-party`: whoever made it could keep the trapdoor and forge. */
+/**
+ * How a proving key was generated:
+ * - `single-party`: one party knew the setup secrets and can forge proofs unless the secrets were destroyed.
+ * - `ceremony`: the key has at least two verified phase 2 contributions. The key does not prove who made them.
+ * - `unknown`: the key's contributions, if any, were not verified.
+ */
 export type TrustedSetup = 'single-party' | 'ceremony' | 'unknown';
 
 export interface ManifestFile {
-  /** Lower-case hex SHA-256. */
+  /** SHA-256 digest of the file, in lower-case hex. */
   readonly digest: string;
   readonly bytes: number;
 }
 
+/**
+ * The location of a public input among the public signals. The entry of a circom bus overlaps the entries of the bus's
+ * fields.
+ */
+export interface PublicInput {
+  /** The 64-bit FNV-1a hash of the input's name, as 16 hex digits. A witness calculator stores only this hash. */
+  readonly nameHash: string;
+  readonly name?: string;
+  /** Zero-based index of the input's first value among the public signals. */
+  readonly position: number;
+  readonly length: number;
+}
+
+/** The resources that a circuit needs. Times apply to one thread. */
+export interface CircuitCost {
+  /** True if the values come from a sample proof, and false if they are estimates. */
+  readonly measured: boolean;
+  readonly witnessMs: number;
+  readonly proveMs: number;
+  readonly loadMs: number;
+  /** Memory of the loaded key without optional precomputed tables. A worker's threads share this memory. */
+  readonly keyBytes: number;
+  /** Memory of each running proof, including `witnessBytes`. */
+  readonly proofBytes: number;
+  /** WebAssembly memory of one instance of the witness calculator. */
+  readonly witnessBytes: number;
+}
+
+export const PUBLIC_SIGNALS_MAX = 1024;
+
 export interface CircuitManifest {
   readonly version: 1;
-  /** Such as merkle-20. */
+  /** Circuit name, for example `merkle-20`. */
   readonly circuitId: string;
+  /** Owner of a registered circuit. */
+  readonly owner?: string;
   readonly circuitType: 'merkle' | 'custom';
-  /** For Merkle circuits. */
+  /** Tree depth. Present only for Merkle circuits. */
   readonly depth?: number;
   readonly proofSystem: 'groth16';
   readonly curve: 'bn254';
   readonly trustedSetup: TrustedSetup;
-  /** What was verified when the key was made or taken in; `unverified` when r1cs or ptau were not at hand. */
+  /**
+   * How the proving key's origin was established:
+   * - `made-here`: zkraft generated the key.
+   * - `verified`: the key was checked against its r1cs and powers-of-tau files.
+   * - `unverified`: neither applies.
+   */
   readonly setupCheck: 'made-here' | 'verified' | 'unverified';
-  /** Names of the public signals, in order. */
+  /** Number of phase 2 contributions that an imported key records, excluding random beacons. */
+  readonly contributions?: number;
+  /** SHA-256 of the powers-of-tau file against which the key was verified. */
+  readonly ptauDigest?: string;
+  /** The public inputs of a registered circuit. All other public signals are outputs. */
+  readonly publicInputs?: readonly PublicInput[];
+  /** Names of the public signals, in order. If the name of signal i is unknown, the entry is `public[i]`. */
   readonly publicSignals: readonly string[];
   readonly constraints: number;
   readonly wires: number;
-  /** RFC 3339. */
-  readonly createdAt: string;
+  /** RFC 3339 timestamp in UTC. Present only if zkraft generated the key. */
+  readonly createdAt?: string;
   readonly files: {
-    readonly r1cs: ManifestFile;
+    readonly r1cs?: ManifestFile;
     readonly wasm: ManifestFile;
     readonly zkey: ManifestFile;
     readonly vkey: ManifestFile;
-    /** Of Merkle circuits: which signal is on which wire, as the compiler said. Those made earlier have none. */
+    /** File that lists each wire's signal name for the built-in witness generator. Only Merkle circuits have it. */
     readonly wireNames?: ManifestFile;
   };
 }
 
+export type ByteChunks = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
+
 export interface BlobStore {
-  /** Stores and returns the digest; storing the same bytes again is free. `artifact_too_large` above the limit. */
+  /** Stores a blob and returns its digest. Storing the same blob again is harmless. */
   put(bytes: Uint8Array): Promise<string>;
+  /** Stores a blob from a stream. Rejects with `artifact_corrupt`, and adds no blob, if the size or digest is wrong. */
+  write(file: ManifestFile, chunks: ByteChunks): Promise<void>;
   has(digest: string): Promise<boolean>;
-  /** `artifact_not_found` when absent. */
+  /** Returns the size in bytes, or rejects with `artifact_not_found`. */
   size(digest: string): Promise<number>;
-  /** Chunks of at most 256 KiB from `offset` on. Not verified: the reader that has all of it checks the digest. */
+  /** Streams chunks of at most 256 KiB from byte `offset`. The caller must verify the digest. */
   read(digest: string, offset?: number): AsyncIterable<Uint8Array>;
-  /** The whole blob, its digest verified: `artifact_corrupt` when it differs. */
+  /** Reads the entire blob. Rejects with `artifact_corrupt` if it does not match its digest. */
   get(digest: string): Promise<Uint8Array>;
+  /** Returns a short-lived URL if the blob is in S3. The URL grants access to the blob and must not be logged. */
+  downloadUrl?(digest: string): Promise<string | undefined>;
+  /** Returns the path of the blob if the store keeps it in a local file. */
+  pathOf?(digest: string): string | undefined;
+}
+
+/** A blob store in which the caller can list and remove blobs. */
+export interface LocalBlobStore extends BlobStore {
+  /** Lists all blobs, each with the time at which it was written, in milliseconds since the Unix epoch. */
+  list(): Promise<(ManifestFile & { readonly writtenAtMs: number })[]>;
+  /** Removes a blob if it exists. */
+  remove(digest: string): Promise<void>;
 }
 
 export interface PinnedCircuit {
@@ -63,7 +127,10 @@ export interface PinnedCircuit {
 }
 
 export interface CircuitRegistry {
-  /** First writer wins: returns the circuit that is pinned now, this one or an earlier one. */
+  /**
+   * Permanently maps (pins) the circuit ID to a manifest digest, unless the ID already has a mapping. Returns the
+   * circuit to which the ID now refers.
+   */
   pin(circuitId: string, digest: string): Promise<PinnedCircuit>;
   find(circuitId: string): Promise<PinnedCircuit | undefined>;
   list(): Promise<readonly PinnedCircuit[]>;
@@ -73,3 +140,12 @@ export interface ArtifactStore {
   readonly blobs: BlobStore;
   readonly circuits: CircuitRegistry;
 }
+
+export interface LocalArtifactStore extends ArtifactStore {
+  readonly blobs: LocalBlobStore;
+}
+
+/** Maximum size of a circuit file in bytes (64 GiB). */
+export const BLOB_BYTES_MAX = 2 ** 36;
+/** Maximum size of a chunk from `BlobStore.read`. */
+export const CHUNK_BYTES = 256 * 1024;

@@ -1,99 +1,103 @@
 /**
- * iden3's binary container, the shell of .r1cs, .wtns, .zkey and .ptau files.
+ * The iden3 binary container format, used by .r1cs, .wtns, .zkey and .ptau files. Integers are little-endian.
  *
- *   magic (4 ASCII bytes), version (u32), number of sections (u32), then each section: id (u32), bytes (u64), payload.
- *   All integers little-endian; sections in any order.
+ * A file contains:
+ * - a magic string (4 ASCII bytes)
+ * - a version (u32)
+ * - a section count (u32)
+ * - the sections, in any order, each with an ID (u32), a payload length in bytes (u64) and the payload
  *
- * Reading trusts nothing: every length is checked against the bytes that are there before anything is allocated, and
- * sections are views, so that reading costs no memory. Duplicate or unknown sections and trailing bytes are refused:
- * snarkjs would read past them, and two programs would see two files in one.
+ * The reader checks every length against the input and returns views without copying. Unlike snarkjs, the reader
+ * rejects duplicate sections, unknown sections and trailing bytes, which different tools could interpret differently.
  */
 import { type ErrorCode, ZkraftError } from '../../common/index.ts';
+import { type BinaryFile, type ByteRange, readRange } from './binary-file.ts';
 
 export interface ContainerFormat {
   readonly magic: 'r1cs' | 'wtns' | 'zkey';
   readonly version: number;
-  /** Names of the sections by id, for messages; any other id is refused. */
+  /** Allowed section IDs and their names for error messages. */
   readonly sections: Readonly<Record<number, string>>;
-  /** The code that malformed bytes are refused with. */
+  /** Error code for malformed files. */
   readonly code: ErrorCode;
 }
 
 const HEADER_BYTES = 12;
 const SECTION_HEADER_BYTES = 12;
-/** No format has more than ten. */
+/** Descriptions of the files that users commonly confuse, keyed by each file's first four bytes. */
+const KNOWN_FILES: ReadonlyMap<string, string> = new Map([
+  ['r1cs', 'a constraint system (.r1cs)'],
+  ['wtns', 'a witness (.wtns)'],
+  ['zkey', 'a proving key (.zkey)'],
+  ['ptau', 'a powers-of-tau file (.ptau)'],
+  ['\0asm', 'a WebAssembly module (.wasm)'],
+]);
+/** Limit on the section count. No supported format has more than eleven sections. */
 const SECTIONS_MAX = 32;
 
-function refuse(format: ContainerFormat, why: string): never {
-  throw new ZkraftError(format.code, `the .${format.magic} file ${why}`, { field: format.magic });
+function fail(format: ContainerFormat, reason: string): never {
+  throw new ZkraftError(format.code, `the .${format.magic} file ${reason}`, { field: format.magic });
 }
 
 export const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 
-/** Where a section's payload lies in the file. */
-export interface SectionSpan {
-  readonly offset: number;
-  readonly bytes: number;
+/** Returns the section payloads by ID, as views of `bytes`. */
+export function readContainer(bytes: Uint8Array, format: ContainerFormat): ReadonlyMap<number, Uint8Array> {
+  const ranges = locateSections(bytes, format);
+  rejectUnknownSections(ranges, format);
+  return new Map([...ranges].map(([id, range]) => [id, readRange(bytes, range)]));
 }
 
-/**
- * The walk over the headers of a container of `total` bytes: asks for a few bytes by position and is sent them, so that
- * whoever has them (memory, a file) is the caller's affair. What it asks for lies within the file.
- */
-export function* walkContainer(
-  total: number,
-  format: ContainerFormat,
-): Generator<SectionSpan, ReadonlyMap<number, SectionSpan>, Uint8Array> {
-  if (total < HEADER_BYTES) refuse(format, `has ${total} bytes: too short for a header`);
-  const header = yield { offset: 0, bytes: HEADER_BYTES };
+/** Returns the location of each section's payload by ID, including unknown IDs. Reads only the section headers. */
+export function locateSections(file: BinaryFile, format: ContainerFormat): ReadonlyMap<number, ByteRange> {
+  const total = file.length;
+  if (total < HEADER_BYTES) fail(format, `has ${total} bytes: too short for a header`);
+  const header = readRange(file, { offset: 0, length: HEADER_BYTES });
   const magic = String.fromCharCode(...header.subarray(0, 4));
-  if (magic !== format.magic) refuse(format, `begins with ${JSON.stringify(magic)}, not "${format.magic}"`);
+  if (magic !== format.magic) {
+    // Do not quote unrecognized bytes: the caller may have passed a file of private inputs by mistake.
+    const actual = KNOWN_FILES.get(magic);
+    fail(format, actual ? `is actually ${actual}` : `does not begin with the signature "${format.magic}"`);
+  }
   const version = viewOf(header).getUint32(4, true);
-  if (version !== format.version) refuse(format, `is of version ${version}; only ${format.version} is supported`);
+  if (version !== format.version) fail(format, `has version ${version}; only ${format.version} is supported`);
   const count = viewOf(header).getUint32(8, true);
-  if (count > SECTIONS_MAX) refuse(format, `claims ${count} sections; at most ${SECTIONS_MAX} are read`);
+  if (count > SECTIONS_MAX) fail(format, `declares ${count} sections; at most ${SECTIONS_MAX} are allowed`);
 
-  const spans = new Map<number, SectionSpan>();
+  const sections = new Map<number, ByteRange>();
   let at = HEADER_BYTES;
   for (let i = 0; i < count; i++) {
-    if (total - at < SECTION_HEADER_BYTES) refuse(format, `ends within the header of section ${i + 1} of ${count}`);
-    const view = viewOf(yield { offset: at, bytes: SECTION_HEADER_BYTES });
+    if (total - at < SECTION_HEADER_BYTES) fail(format, `is truncated in the header of section ${i + 1} of ${count}`);
+    const view = viewOf(readRange(file, { offset: at, length: SECTION_HEADER_BYTES }));
     const id = view.getUint32(0, true);
     const size = view.getBigUint64(4, true);
     at += SECTION_HEADER_BYTES;
-    const name = format.sections[id];
-    if (name === undefined) refuse(format, `has a section of unknown id ${id}`);
-    if (spans.has(id)) refuse(format, `has two sections of id ${id} (${name})`);
-    const left = total - at;
-    if (size > BigInt(left)) refuse(format, `says section ${id} (${name}) has ${size} bytes, but only ${left} follow`);
-    spans.set(id, { offset: at, bytes: Number(size) });
+    const name = format.sections[id] ?? 'unknown';
+    if (sections.has(id)) fail(format, `has a duplicate section ${id} (${name})`);
+    const remaining = total - at;
+    if (size > BigInt(remaining))
+      fail(format, `is truncated: it declares ${size} bytes for section ${id} (${name}), but only ${remaining} follow`);
+    sections.set(id, { offset: at, length: Number(size) });
     at += Number(size);
   }
-  if (at !== total) refuse(format, `has ${total - at} bytes after its last section`);
-  return spans;
+  if (at !== total) fail(format, `has ${total - at} bytes after its last section`);
+  return sections;
 }
 
-/** The sections by id, as views of `bytes`. */
-export function readContainer(bytes: Uint8Array, format: ContainerFormat): ReadonlyMap<number, Uint8Array> {
-  const viewAt = ({ offset, bytes: count }: SectionSpan) => bytes.subarray(offset, offset + count);
-  const walk = walkContainer(bytes.length, format);
-  let step = walk.next();
-  while (!step.done) step = walk.next(viewAt(step.value));
-  return new Map([...step.value].map(([id, span]) => [id, viewAt(span)]));
+export function rejectUnknownSections(sections: ReadonlyMap<number, unknown>, format: ContainerFormat): void {
+  for (const id of sections.keys()) {
+    if (format.sections[id] === undefined) fail(format, `has a section with unknown ID ${id}`);
+  }
 }
 
-/** The payload of a section that must be there. */
-export function requireSection(
-  sections: ReadonlyMap<number, Uint8Array>,
-  id: number,
-  format: ContainerFormat,
-): Uint8Array {
+/** Returns the section with the given ID. Throws an error with the code `format.code` if the section is missing. */
+export function requireSection<T>(sections: ReadonlyMap<number, T>, id: number, format: ContainerFormat): T {
   const section = sections.get(id);
-  if (section === undefined) return refuse(format, `lacks section ${id} (${format.sections[id]})`);
+  if (section === undefined) return fail(format, `is missing section ${id} (${format.sections[id]})`);
   return section;
 }
 
-/** Writes the sections in the order given. */
+/** Encodes a container file with the sections in the order given. */
 export function writeContainer(
   format: Pick<ContainerFormat, 'magic' | 'version'>,
   sections: readonly (readonly [id: number, payload: Uint8Array])[],
@@ -114,7 +118,7 @@ export function writeContainer(
   return bytes;
 }
 
-/** Reads a section from front to back; reading past its end, or leaving some of it, is refused. */
+/** A sequential reader for one section. A read past the end throws, and `end()` throws if unread bytes remain. */
 export class SectionReader {
   readonly bytes: Uint8Array;
   offset = 0;
@@ -129,7 +133,7 @@ export class SectionReader {
     this.#name = format.sections[id] ?? `section ${id}`;
   }
 
-  get left(): number {
+  get remaining(): number {
     return this.bytes.length - this.offset;
   }
 
@@ -149,17 +153,21 @@ export class SectionReader {
   }
 
   end(): void {
-    if (this.left !== 0) this.refuse('has bytes after its end');
+    if (this.remaining !== 0) this.fail('has unexpected trailing bytes');
   }
 
-  refuse(why: string): never {
-    throw new ZkraftError(this.#format.code, `the .${this.#format.magic} file: its ${this.#name} ${why}`, {
-      field: this.#name,
-    });
+  fail(reason: string): never {
+    throw new ZkraftError(
+      this.#format.code,
+      `the "${this.#name}" section of the .${this.#format.magic} file ${reason}`,
+      {
+        field: this.#name,
+      },
+    );
   }
 
   #advance(count: number): number {
-    if (count > this.left) this.refuse(`ends ${count - this.left} bytes too early`);
+    if (count > this.remaining) this.fail(`is truncated by at least ${count - this.remaining} bytes`);
     const at = this.offset;
     this.offset += count;
     return at;

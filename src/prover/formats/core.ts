@@ -1,4 +1,4 @@
-/** The part of formats that also runs in a browser: snarkjs's JSON, no files. */
-export * from './proof.ts';
-export type * from './snarkjs-json.ts';
-export * from './verification-key.ts';
+/** The browser-safe subset of this directory: types and parsers for snarkjs JSON. */
+
+export type { G1Json, G2Json, Groth16Proof, VerificationKey } from '../../common/core.ts';
+export * from './groth16-json.ts';

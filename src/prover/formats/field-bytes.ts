@@ -1,21 +1,24 @@
 /**
- * Field elements and points as iden3's binary files hold them: 32 bytes little-endian.
+ * Encodes and decodes field elements and points in iden3's binary files. Each element is 32 bytes, little-endian.
  *
- * Points and a zkey's coefficients are in Montgomery form, with the factor 2^256: coordinates hold x 2^256 mod q, and
- * coefficients (a surprise of snarkjs) v 2^512 mod r. A point is x || y, infinity is all zeros, as (0, 0) is on
- * neither curve; a G2 coordinate is c0 || c1. R1cs and witness values are plain.
+ * Let q be the base field modulus and r the scalar field modulus.
+ * - A coordinate x is stored in Montgomery form, as x * 2^256 mod q.
+ * - A zkey coefficient v is stored as v * 2^512 mod r, because snarkjs applies the Montgomery factor twice.
+ * - Values in .r1cs and .wtns files are plain integers.
+ *
+ * A point is stored as x followed by y. A G2 coordinate has two components, stored as c0 followed by c1. The point at
+ * infinity is stored as all zeros, which is unambiguous because (0, 0) is in neither G1 nor G2.
  */
 
 import { Q, R } from '../../common/index.ts';
 import type { G1Point, G2Point } from '../reference/bn254.ts';
-// Not the folder's index: the reference prover there reads keys with what is here.
 import { Fq, Fr } from '../reference/prime-field.ts';
 import { viewOf } from './container.ts';
 
 export const SCALAR_BYTES = 32;
 export const G1_BYTES = 64;
 export const G2_BYTES = 128;
-/** An entry of a zkey's coefficients: matrix, row, wire (u32 each), value. */
+/** Size in bytes of a zkey coefficient entry: the matrix, row and wire indices (u32 each), then the value. */
 export const COEFFICIENT_BYTES = 12 + SCALAR_BYTES;
 
 const MONTGOMERY = 1n << 256n;
@@ -25,7 +28,7 @@ const R_FACTOR_SQUARED = (MONTGOMERY * MONTGOMERY) % R;
 const R_FACTOR_SQUARED_INVERSE = Fr.inverse(R_FACTOR_SQUARED);
 const WORD = 0xffffffffffffffffn;
 
-/** The 256-bit integer at `at`, which must be within the bytes. */
+/** Reads a 256-bit little-endian integer at byte offset `at`. */
 export function readInteger(view: DataView, at: number): bigint {
   return (
     (view.getBigUint64(at + 24, true) << 192n) |
@@ -35,6 +38,22 @@ export function readInteger(view: DataView, at: number): bigint {
   );
 }
 
+/** Splits a non-negative integer below 2^256 into eight 32-bit words, least significant first. */
+export const toWords = (value: bigint): Uint32Array =>
+  Uint32Array.from({ length: 8 }, (_, i) => Number((value >> BigInt(32 * i)) & 0xffff_ffffn));
+
+export const Q_WORDS = toWords(Q);
+export const R_WORDS = toWords(R);
+
+/** Returns whether the 256-bit little-endian integer at byte offset `at` is less than `bound` (see `toWords`). */
+export function isBelow(view: DataView, at: number, bound: Uint32Array): boolean {
+  for (let i = 7; i >= 0; i--) {
+    const word = view.getUint32(at + 4 * i, true);
+    if (word !== bound[i]) return word < (bound[i] as number);
+  }
+  return false;
+}
+
 export function writeInteger(view: DataView, at: number, value: bigint): void {
   view.setBigUint64(at, value & WORD, true);
   view.setBigUint64(at + 8, (value >> 64n) & WORD, true);
@@ -42,17 +61,17 @@ export function writeInteger(view: DataView, at: number, value: bigint): void {
   view.setBigUint64(at + 24, value >> 192n, true);
 }
 
-/** The coefficient of a zkey as it is stored. */
+/** Converts a coefficient to its zkey representation, value * 2^512 mod r. */
 export function coefficientToStored(value: bigint): bigint {
   return Fr.mul(value, R_FACTOR_SQUARED);
 }
 
-/** The inverse of `coefficientToStored`. `stored` must be below r. */
+/** Reverses `coefficientToStored`. `stored` must be below the scalar field modulus r. */
 export function coefficientFromStored(stored: bigint): bigint {
   return Fr.mul(stored, R_FACTOR_SQUARED_INVERSE);
 }
 
-/** A coordinate, or undefined when the stored value is not below q: then it is no Montgomery form of anything. */
+/** Decodes a Montgomery-form coordinate. Returns undefined if the stored value is not below the field modulus q. */
 function readCoordinate(view: DataView, at: number): bigint | undefined {
   const stored = readInteger(view, at);
   return stored < Q ? Fq.mul(stored, Q_FACTOR_INVERSE) : undefined;
@@ -62,7 +81,10 @@ function writeCoordinate(view: DataView, at: number, value: bigint): void {
   writeInteger(view, at, Fq.mul(value, Q_FACTOR));
 }
 
-/** The point at `at`, `undefined` where a coordinate is not canonical. Whether it is on the curve is not asked. */
+/**
+ * Decodes the G1 point at byte offset `at`, without checking that it is on the curve. Returns null for the point at
+ * infinity, or undefined if a stored coordinate is not below the field modulus.
+ */
 export function readG1Montgomery(view: DataView, at: number): G1Point | undefined {
   const x = readCoordinate(view, at);
   const y = readCoordinate(view, at + 32);
@@ -70,7 +92,10 @@ export function readG1Montgomery(view: DataView, at: number): G1Point | undefine
   return x === 0n && y === 0n ? null : { x, y };
 }
 
-/** As `readG1Montgomery`, for the twist. */
+/**
+ * Decodes the G2 point at byte offset `at`, without checking that it is on the curve. Returns null for the point at
+ * infinity, or undefined if a stored coordinate is not below the field modulus.
+ */
 export function readG2Montgomery(view: DataView, at: number): G2Point | undefined {
   const x0 = readCoordinate(view, at);
   const x1 = readCoordinate(view, at + 32);

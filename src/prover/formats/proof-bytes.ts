@@ -1,17 +1,18 @@
 /**
- * Groth16 proofs and public signals as the fixed-size bytes of the wire.
+ * The fixed-size binary encoding of Groth16 proofs and public signals, used between workers and coordinators.
  *
- * A proof is 256: A.x A.y, B.x.c0 B.x.c1 B.y.c0 B.y.c1, C.x C.y, each 32 bytes big-endian. EIP-197's order of c0 and c1
- * is the other one. What comes in is checked as its JSON is (proof.ts).
+ * A proof has 256 bytes: A.x, A.y, B.x.c0, B.x.c1, B.y.c0, B.y.c1, C.x and C.y, each 32 bytes big-endian. EIP-197 uses
+ * the opposite order of c0 and c1.
  */
+
+import type { Groth16Proof } from '../../common/index.ts';
 import { ELEMENT_BYTES, fromBytesBE, packElements, toBytesBE, ZkraftError } from '../../common/index.ts';
-import { refuse } from '../reference/index.ts';
-import { parseProof, parsePublicSignals } from './proof.ts';
-import type { Groth16Proof } from './snarkjs-json.ts';
+import { rejectField } from '../reference/index.ts';
+import { parseProof, parsePublicSignals } from './groth16-json.ts';
 
 export const PROOF_BYTES = 8 * ELEMENT_BYTES;
 
-/** The 256 bytes of a proof that was parsed. */
+/** Encodes a proof as 256 bytes without validating its points. Throws `proof_malformed` for a malformed number. */
 export function proofToBytes(proof: Groth16Proof): Uint8Array {
   const [ax, ay] = proof.pi_a;
   const [bx, by] = proof.pi_b;
@@ -25,20 +26,21 @@ const COORDINATES = ['A.x', 'A.y', 'B.x.c0', 'B.x.c1', 'B.y.c0', 'B.y.c1', 'C.x'
 function readDecimalCoordinate(text: string, index: number): bigint {
   const name = COORDINATES[index] ?? 'coordinate';
   const value = /^[0-9]{1,78}$/.test(text) ? BigInt(text) : undefined;
-  if (value === undefined || value >> 256n !== 0n) return refuse('proof_malformed', name, 'is not a coordinate');
+  if (value === undefined || value >> 256n !== 0n)
+    return rejectField('proof_malformed', name, 'must be a decimal integer below 2^256');
   return value;
 }
 
-/** The proof that the bytes hold; `proof_malformed` unless all of it is sound. */
+/** Decodes a 256-byte proof and validates it like `parseProof`. Throws `proof_malformed`. */
 export function proofFromBytes(bytes: Uint8Array): Groth16Proof {
-  return parseProof(spellProof(bytes));
+  return parseProof(decodeProofUnchecked(bytes));
 }
 
 /**
- * The same bytes spelled as JSON, and nothing checked but how many they are: for one who hands the proof to a verifier
- * in another thread, which checks it all. The check of the subgroup takes milliseconds.
+ * Decodes a proof without validating its points. Throws `proof_malformed` unless `bytes` has length 256. Use this
+ * function to avoid the slow subgroup check if the proof has already been verified or will be verified later.
  */
-export function spellProof(bytes: Uint8Array): Groth16Proof {
+export function decodeProofUnchecked(bytes: Uint8Array): Groth16Proof {
   if (bytes.length !== PROOF_BYTES) {
     throw new ZkraftError('proof_malformed', `the proof has ${bytes.length} bytes, not ${PROOF_BYTES}`, {
       field: 'proof',
@@ -58,16 +60,17 @@ export function spellProof(bytes: Uint8Array): Groth16Proof {
   };
 }
 
-/** 32 bytes big-endian a signal. */
+/** Encodes each decimal signal as 32 bytes, big-endian. Throws `public_signals_malformed`. */
 export function signalsToBytes(signals: readonly string[]): Uint8Array[] {
   return parsePublicSignals(signals).map((signal) => toBytesBE(BigInt(signal)));
 }
 
+/** Decodes 32-byte big-endian signals to decimal strings and validates them like `parsePublicSignals`. */
 export function signalsFromBytes(list: readonly Uint8Array[], count?: number): string[] {
   return parsePublicSignals(
     list.map((bytes, i) => {
       if (bytes.length === ELEMENT_BYTES) return fromBytesBE(bytes).toString();
-      return refuse('public_signals_malformed', `public signals[${i}]`, `has ${bytes.length} bytes, not 32`);
+      return rejectField('public_signals_malformed', `public signals[${i}]`, `has ${bytes.length} bytes, not 32`);
     }),
     count,
   );

@@ -1,7 +1,5 @@
-/** The part of kernels that also runs in a browser: modules from their bytes, and what verification calls. */
+/** Browser-safe exports for compiling, instantiating and testing the WebAssembly kernels. */
 export * from './kernels.ts';
+export { fusesMultiplyAdd, hasRelaxedSimd, requireKnownAnswers } from './known-answers.ts';
 export { POINT_SCRATCH_PACKS, RESERVED_BYTES } from './layout-constants.ts';
-export { compileKernelModule, type KernelModuleName } from './modules.ts';
-export * from './pairing-exports.ts';
-export { fusesMultiplyAdd, hasRelaxedSimd, requireKnownAnswers } from './probe.ts';
 export { createUnsharedMemory, withoutSharing } from './unshared.ts';

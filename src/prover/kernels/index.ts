@@ -1,7 +1,7 @@
-/** Field and curve arithmetic in WebAssembly, in tiers. See README.md. */
+/** BN254 field and curve arithmetic in WebAssembly. See README.md. */
 export { HASH_WORK_PACKS, hashParameterBytes, hashParameterList, writeHashParameters } from './hash-parameters.ts';
 export * from './kernels.ts';
-export { findWrongAnswer, KNOWN_ANSWER_BYTES, readWords, writeWords } from './known-answers.ts';
+export { findFailingKernel, KNOWN_ANSWER_BYTES, readWords, writeWords } from './known-answers.ts';
 export {
   ELEMENTS,
   type ElementName,
@@ -10,9 +10,12 @@ export {
   RESERVED_BYTES,
   TWIDDLE_BYTES,
 } from './layout-constants.ts';
-export { loadKernelModule } from './load.ts';
-export { KERNEL_MODULES, type KernelModuleName } from './modules.ts';
-export * from './pairing-exports.ts';
-export { poseidonParameterBytes, writePoseidonParameters } from './poseidon-parameters.ts';
-export { afterBoxPack, fullBoxPack, POSEIDON_TRACE_PACKS, partialBoxPack } from './poseidon-trace.ts';
-export { KERNEL_CHOICES, type KernelChoice, type SelectedKernels, selectKernels } from './tiers.ts';
+export {
+  fullSboxPack,
+  POSEIDON_TRACE_PACKS,
+  partialSboxPack,
+  poseidonParameterBytes,
+  sboxOutputPack,
+  writePoseidonParameters,
+} from './poseidon-trace.ts';
+export { KERNEL_CHOICES, type KernelChoice, loadKernelModule, type SelectedKernels, selectKernels } from './tiers.ts';

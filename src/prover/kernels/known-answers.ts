@@ -1,15 +1,18 @@
 /**
- * Whether an instance computes right: products, sums, inverses and point additions against BigInt, on edges and on
- * values that a fixed sequence gives. A tier that fails here is not used; a few milliseconds.
+ * Checks that the JavaScript engine can run a kernel module, in Node and in browsers.
+ *
+ * Feature probes detect relaxed SIMD and fused multiply-add. Known-answer tests then compare field operations and point
+ * additions with BigInt on edge cases and fixed pseudorandom values. The tests take a few milliseconds, and a module
+ * that fails a test is not used.
  */
-import { Q, R } from '../../common/core.ts';
+import { Q, R, ZkraftError } from '../../common/core.ts';
 import { Fq, Fr, G1, type PrimeField } from '../reference/core.ts';
 import type { Kernels } from './kernels.ts';
 import { POINT_SCRATCH_PACKS, RESERVED_BYTES } from './layout-constants.ts';
 
 const ROUNDS = 24;
 
-/** A sequence that is the same everywhere: the state times an odd constant, modulo 2^256. */
+/** Yields edge cases, followed by a deterministic pseudorandom sequence of field elements. */
 function* sequence(modulus: bigint): Generator<bigint, never> {
   const edges = [
     0n,
@@ -30,40 +33,43 @@ function* sequence(modulus: bigint): Generator<bigint, never> {
   }
 }
 
-/** What is wrong, or undefined. Uses the first pages above the constants, which must be nobody else's. */
-export function findWrongAnswer(kernels: Kernels): string | undefined {
+/**
+ * Runs the known-answer tests and returns the name of the first failing kernel, if any. Overwrites up to
+ * KNOWN_ANSWER_BYTES of the instance's memory, starting at address RESERVED_BYTES.
+ */
+export function findFailingKernel(kernels: Kernels): string | undefined {
   return (
-    wrongField(kernels, 'fq', Fq, Q) ??
-    wrongField(kernels, 'fr', Fr, R) ??
-    wrongQuadratic(kernels) ??
-    wrongAddition(kernels)
+    checkPrimeField(kernels, 'fq', Fq, Q) ??
+    checkPrimeField(kernels, 'fr', Fr, R) ??
+    checkFq2(kernels) ??
+    checkPointAddition(kernels)
   );
 }
 
-/** Bytes above RESERVED_BYTES that `findWrongAnswer` writes to. */
+/** Size in bytes of the scratch space that `findFailingKernel` uses, starting at RESERVED_BYTES. */
 export const KNOWN_ANSWER_BYTES = 65_536;
 
-function wrongField(kernels: Kernels, name: 'fq' | 'fr', F: PrimeField, modulus: bigint): string | undefined {
+function checkPrimeField(kernels: Kernels, name: 'fq' | 'fr', F: PrimeField, modulus: bigint): string | undefined {
   const { lanes, packBytes, exports } = kernels;
   const view = new DataView(kernels.memory.buffer);
   const slot = (i: number): number => RESERVED_BYTES + 1024 + i * packBytes;
   const [x, y, z, work] = [slot(0), slot(1), slot(2), slot(4)];
   const values = sequence(modulus);
-  const take = (at: number): bigint[] => {
-    const taken = Array.from({ length: lanes }, () => values.next().value);
-    taken.forEach((value, lane) => {
+  const loadNext = (at: number): bigint[] => {
+    const loaded = Array.from({ length: lanes }, () => values.next().value);
+    loaded.forEach((value, lane) => {
       writeWords(view, RESERVED_BYTES + 32 * lane, value);
     });
     exports[`${name}_read`](at, RESERVED_BYTES, 32, kernels.element(`${name}_plain`));
-    return taken;
+    return loaded;
   };
   const differs = (expected: readonly bigint[]): boolean => {
     exports[`${name}_write`](RESERVED_BYTES, 32, z);
     return expected.some((value, lane) => readWords(view, RESERVED_BYTES + 32 * lane) !== value);
   };
   for (let round = 0; round < ROUNDS; round++) {
-    const a = take(x);
-    const b = take(y);
+    const a = loadNext(x);
+    const b = loadNext(y);
     const pairs = a.map((value, lane) => [value, b[lane] as bigint] as const);
     exports[`${name}_mul`](z, x, y);
     if (differs(pairs.map(([l, r]) => F.mul(l, r)))) return `${name}_mul`;
@@ -80,26 +86,26 @@ function wrongField(kernels: Kernels, name: 'fq' | 'fr', F: PrimeField, modulus:
   return undefined;
 }
 
-/** (a + b u) (c + d u) = (a c - b d) + (a d + b c) u. */
-function wrongQuadratic(kernels: Kernels): string | undefined {
+/** Compares `fq2_mul` with BigInt arithmetic. Returns the kernel's name on a mismatch, otherwise undefined. */
+function checkFq2(kernels: Kernels): string | undefined {
   const { lanes, packBytes, exports } = kernels;
   const view = new DataView(kernels.memory.buffer);
   const [x, y, z] = [0, 1, 2].map((i) => RESERVED_BYTES + 1024 + 2 * i * packBytes) as [number, number, number];
   const values = sequence(Q);
-  const take = (at: number): bigint[] => {
-    const taken = Array.from({ length: lanes }, () => values.next().value);
-    taken.forEach((value, lane) => {
+  const loadNext = (at: number): bigint[] => {
+    const loaded = Array.from({ length: lanes }, () => values.next().value);
+    loaded.forEach((value, lane) => {
       writeWords(view, RESERVED_BYTES + 32 * lane, value);
     });
     exports.fq_read(at, RESERVED_BYTES, 32, kernels.element('fq_plain'));
-    return taken;
+    return loaded;
   };
   const read = (at: number): bigint[] => {
     exports.fq_write(RESERVED_BYTES, 32, at);
     return Array.from({ length: lanes }, (_, lane) => readWords(view, RESERVED_BYTES + 32 * lane));
   };
   for (let round = 0; round < ROUNDS; round++) {
-    const [a, b, c, d] = [take(x), take(x + packBytes), take(y), take(y + packBytes)];
+    const [a, b, c, d] = [loadNext(x), loadNext(x + packBytes), loadNext(y), loadNext(y + packBytes)];
     exports.fq2_mul(z, x, y);
     const [real, imaginary] = [read(z), read(z + packBytes)];
     for (let lane = 0; lane < lanes; lane++) {
@@ -111,8 +117,8 @@ function wrongQuadratic(kernels: Kernels): string | undefined {
   return undefined;
 }
 
-/** G + 2 G, G - 2 G and so on, one pair a lane. */
-function wrongAddition(kernels: Kernels): string | undefined {
+/** Checks G1 addition (even lanes) and subtraction (odd lanes) on small multiples of the generator. */
+function checkPointAddition(kernels: Kernels): string | undefined {
   const { lanes, cellBytes, packBytes, exports } = kernels;
   const view = new DataView(kernels.memory.buffer);
   const pointBytes = 2 * cellBytes;
@@ -120,7 +126,8 @@ function wrongAddition(kernels: Kernels): string | undefined {
   const [targets, operands] = [RESERVED_BYTES + 512, RESERVED_BYTES + 640];
   const pack = RESERVED_BYTES + 8192;
   const work = pack + 4 * packBytes;
-  if (work + (POINT_SCRATCH_PACKS + 8) * packBytes > RESERVED_BYTES + KNOWN_ANSWER_BYTES) return 'too little room';
+  if (work + (POINT_SCRATCH_PACKS + 8) * packBytes > RESERVED_BYTES + KNOWN_ANSWER_BYTES)
+    return 'g1_accumulate (not enough scratch space)';
   let multiple = G1.generator;
   const placed = Array.from({ length: 2 * lanes }, (_, i) => {
     multiple = G1.add(multiple, G1.generator);
@@ -159,4 +166,38 @@ export function readWords(view: DataView, at: number): bigint {
   let value = 0n;
   for (let i = 3; i >= 0; i--) value = (value << 64n) | view.getBigUint64(at + 8 * i, true);
   return value;
+}
+
+/** A WebAssembly module whose export f(a, b, c) computes a * b + c with `f64x2.relaxed_madd`. */
+const RELAXED_PROBE = Uint8Array.of(
+  ...[0, 97, 115, 109, 1, 0, 0, 0],
+  ...[1, 8, 1, 96, 3, 124, 124, 124, 1, 124],
+  ...[3, 2, 1, 0],
+  ...[7, 5, 1, 1, 102, 0, 0],
+  ...[10, 22, 1, 20, 0, 32, 0, 253, 20, 32, 1, 253, 20, 32, 2, 253, 20, 253, 135, 2, 253, 33, 0, 11],
+);
+
+export const hasRelaxedSimd = (): boolean => WebAssembly.validate(RELAXED_PROBE);
+
+/** Returns whether relaxed multiply-add is fused; if not, the f64 kernels give wrong results. Requires relaxed SIMD. */
+export function fusesMultiplyAdd(): boolean {
+  const { f } = new WebAssembly.Instance(new WebAssembly.Module(RELAXED_PROBE)).exports as {
+    f: (a: number, b: number, c: number) => number;
+  };
+  const e = 2 ** -52;
+  // (1 + e)^2 - (1 + 2 * e) is e^2, unless the square was rounded before the subtraction.
+  return f(1 + e, 1 + e, -(1 + 2 * e)) === e * e;
+}
+
+/** Throws `backend_unavailable` if a known-answer test fails. The instance's memory must not be in use yet. */
+export function requireKnownAnswers(kernels: Kernels): void {
+  const failingKernel = findFailingKernel(kernels);
+  if (failingKernel === undefined) return;
+  throw new ZkraftError(
+    'backend_unavailable',
+    `kernel module ${kernels.name} returned a wrong result for ${failingKernel} on this machine; select another kernel`,
+    {
+      field: 'kernel',
+    },
+  );
 }

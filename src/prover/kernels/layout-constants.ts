@@ -1,15 +1,23 @@
-/** Where a module keeps its constants, in the first 64 KiB of memory: shared by the generator and those who load. */
+/** Memory layout constants shared by the kernel generator and the code that calls the kernels. */
 
-/** Memory is free for others from here on. */
+/** Size in bytes of the region at address 0 that holds a module's constants. */
 export const RESERVED_BYTES = 65_536;
-/** Named packs, two packs apart (Fq2's one has an imaginary part, which is zero). */
+/**
+ * Address of the first constant in `ELEMENTS`. Two packs are reserved for every constant, because the largest,
+ * `fq2_one`, needs two.
+ */
 export const ELEMENTS_AT = 49_152;
-/** The exponents of Fermat inversion, 64 digits each. */
+/**
+ * Address of the inversion exponents (modulus - 2) of Fq and then Fr. Each exponent is stored as 64 hex digits, one
+ * digit per byte.
+ */
 export const NIBBLES_AT = 57_344;
 
 /**
- * `one`; and what `read` multiplies by: `plain` for canonical values, `snarkjs` for snarkjs's Montgomery form
- * (R = 2^256).
+ * Names of the field constants in a module's memory:
+ * - `*_one`: the field element 1.
+ * - `*_plain`: the factor with which `fq_read` or `fr_read` converts canonical values to the kernels' Montgomery form.
+ * - `*_snarkjs`: the corresponding factor for values in snarkjs's Montgomery form (radix 2^256).
  */
 export const ELEMENTS = ['fq_one', 'fq2_one', 'fq_plain', 'fq_snarkjs', 'fr_one', 'fr_plain', 'fr_snarkjs'] as const;
 export type ElementName = (typeof ELEMENTS)[number];
@@ -17,10 +25,19 @@ export type ElementName = (typeof ELEMENTS)[number];
 export const elementAddress = (name: ElementName, packBytes: number): number =>
   ELEMENTS_AT + 2 * ELEMENTS.indexOf(name) * packBytes;
 
-/** Packs that batched additions use in their work space, before an array of one coordinate a pack of points, and one more. */
+/**
+ * Fixed part of the scratch space for a batched point addition, in packs (one field element per SIMD lane). The prefix
+ * products for batch inversion follow this part, and their number depends on the batch size.
+ */
 export const POINT_SCRATCH_PACKS = 40;
 
-/** A twiddle of transforms: 25 limbs for all lanes (`mulByRows`), and a multiple of 16. */
+/**
+ * Bytes reserved for a precomputed NTT twiddle factor: five multiples of the factor, 40 bytes each, plus padding to a
+ * 16-byte boundary. The `int2` tier reads only the first 40 bytes.
+ */
 export const TWIDDLE_BYTES = 208;
-/** From one cell of Fr to the next where they are referred to one by one: references count in units of 16 bytes. */
+/**
+ * Distance in bytes between consecutive Fr cells (elements that are not interleaved across SIMD lanes). Kernels address
+ * cells in units of 16 bytes, so the element size of 40 bytes is rounded up.
+ */
 export const FIELD_CELL_STRIDE = 48;

@@ -1,49 +1,58 @@
 /**
- * Which kernels this process computes with, chosen once, on the main thread, before any of them is compiled.
+ * Selects the kernel tier for this process. A tier is a variant of the WebAssembly field arithmetic:
  *
- *   fma2   f64 lanes with fused multiply-add, two to a vector: relaxed SIMD, which Node 20 has behind a flag that can
- *          be set at run time, and which must really fuse, or the arithmetic is wrong and not slow
- *   fma4   the same, four lanes in two vectors that V8 joins under an experimental flag of the whole process: never
- *          chosen by itself, and kept only where it is at least 1.3 times as fast as two lanes
- *   int2   integer lanes: plain SIMD, everywhere
- * Whatever is chosen has given known answers right, and the fma2 module is the faster of the two by a timed loop.
+ *   fma2   Two f64 lanes. Requires relaxed SIMD (enabled by a run-time flag on Node 20) with a fused multiply-add.
+ *   fma4   Four f64 lanes. Sets an experimental process-wide V8 flag, so fma4 is used only on request, and only if
+ *          it is at least 1.3 times as fast as fma2.
+ *   int2   Two integer lanes. Requires only standard SIMD.
+ *
+ * The selected module has passed the known-answer tests.
  */
+
+import { readFile } from 'node:fs/promises';
 import v8 from 'node:v8';
 import { ZkraftError } from '../../common/index.ts';
-import { createKernelMemory, instantiateKernels, type KernelModule, type Kernels } from './kernels.ts';
-import { findWrongAnswer } from './known-answers.ts';
+import {
+  compileKernelModule,
+  createKernelMemory,
+  instantiateKernels,
+  type KernelModule,
+  type Kernels,
+  type KernelTier,
+} from './kernels.ts';
+import { findFailingKernel, fusesMultiplyAdd, hasRelaxedSimd, requireKnownAnswers } from './known-answers.ts';
 import { RESERVED_BYTES } from './layout-constants.ts';
-import { loadKernelModule } from './load.ts';
-import type { KernelModuleName } from './modules.ts';
-import { fusesMultiplyAdd, hasRelaxedSimd, requireKnownAnswers } from './probe.ts';
 
 export const KERNEL_CHOICES = ['auto', 'fma2', 'fma4', 'int2'] as const;
 export type KernelChoice = (typeof KERNEL_CHOICES)[number];
 
 export interface SelectedKernels {
   readonly kernel: KernelModule;
-  /** Of two lanes, for the pairing, which four gain nothing for: the same one where it has two. */
+  /** The two-lane module used for verification. This is the same module as `kernel`, unless `kernel` has four lanes. */
   readonly verifying: KernelModule;
-  /** Nanoseconds a product of Fq in the probe: an indication, not a measurement. */
+  /** Approximate time of one Fq multiplication in nanoseconds, as measured while selecting the module. */
   readonly productNs: number;
-  /** For people: what was tried and what came of it, in order. */
+  /** Human-readable log of the selection steps. */
   readonly reasons: readonly string[];
 }
 
 const PROBE_PACKS = 48;
 const PROBE_ROUNDS = 400;
 const FOUR_LANES_GAIN = 1.3;
-/** Of Node 24, the first that joins halves at all. */
+/** The first V8 major version (Node 24) that can merge these kernels' 128-bit SIMD operations into 256-bit ones. */
 const FOUR_LANES_V8_MIN = 13;
 /**
- * It once joined halves of a product of Fq2 that were none (generator/field-kernels.ts): wrong from the 14th round on, when
- * V8 had compiled kernels anew. A fifth of a second in all.
+ * Number of times that the known-answer tests are repeated for fma4, so that they also test V8's optimized code. With
+ * V8 13.6, a miscompiled Fq2 product appeared only in the 14th repetition (see scripts/kernels/field-kernels.ts).
  */
 const OPTIMIZING_ROUNDS = 60;
 
 const selections = new Map<KernelChoice, Promise<SelectedKernels>>();
 
-/** Rejects with `backend_unavailable` when the choice cannot be had here. Asked again, answers the same. */
+/**
+ * Selects and compiles the kernels, and caches the result for each `choice`. Rejects with `backend_unavailable` if the
+ * tier is unsupported or fails its known-answer tests, or if `fma4` is not sufficiently faster than `fma2`.
+ */
 export function selectKernels(choice: KernelChoice = 'auto'): Promise<SelectedKernels> {
   let selection = selections.get(choice);
   if (selection === undefined) {
@@ -55,27 +64,27 @@ export function selectKernels(choice: KernelChoice = 'auto'): Promise<SelectedKe
 
 async function select(choice: KernelChoice): Promise<SelectedKernels> {
   const reasons: string[] = [];
-  const say = (reason: string): void => {
+  const log = (reason: string): void => {
     reasons.push(reason);
   };
-  const chosen = (found: Tried, two = found): SelectedKernels => ({ ...found, verifying: two.kernel, reasons });
-  if (choice === 'int2') return chosen(await tried('int2-memory', say));
-  const relaxed = enableRelaxedSimd(say);
+  const chosen = (found: Candidate, two = found): SelectedKernels => ({ ...found, verifying: two.kernel, reasons });
+  if (choice === 'int2') return chosen(await probeModule('int2', log));
+  const relaxed = enableRelaxedSimd(log);
   if (choice === 'fma4') {
     if (!relaxed) throw unavailable(choice, reasons);
-    const two = await fasterOf(['fma2-memory', 'fma2-locals'], say);
-    return chosen(await fourLanes(two, say, reasons), two);
+    const two = await probeModule('fma2', log);
+    return chosen(await probeFourLanes(two, log, reasons), two);
   }
   if (relaxed) {
-    const found = await fasterOf(byEngine(), say).catch((error: unknown) => {
+    const found = await probeModule('fma2', log).catch((error: unknown) => {
       if (choice === 'fma2') throw error;
-      say(`fma2: ${error instanceof Error ? error.message : String(error)}`);
+      log(`fma2: ${error instanceof Error ? error.message : String(error)}`);
       return undefined;
     });
     if (found !== undefined) return chosen(found);
   }
   if (choice === 'fma2') throw unavailable(choice, reasons);
-  return chosen(await tried('int2-memory', say));
+  return chosen(await probeModule('int2', log));
 }
 
 const unavailable = (choice: KernelChoice, reasons: readonly string[]): ZkraftError =>
@@ -83,84 +92,78 @@ const unavailable = (choice: KernelChoice, reasons: readonly string[]): ZkraftEr
     field: 'kernel',
   });
 
-/** The one that this engine's compiler is likely to favour comes first. */
-function byEngine(): readonly KernelModuleName[] {
-  const major = Number(process.versions.v8.split('.')[0]);
-  return major >= 13 ? ['fma2-memory', 'fma2-locals'] : ['fma2-locals', 'fma2-memory'];
-}
-
-function enableRelaxedSimd(say: (reason: string) => void): boolean {
+function enableRelaxedSimd(log: (reason: string) => void): boolean {
   if (!hasRelaxedSimd()) {
-    // Later engines do not know the flag and print so: it is set only where the probe asks for it.
+    // Set the flag only if relaxed SIMD is not already available, because newer V8 versions warn about the flag.
     v8.setFlagsFromString('--experimental-wasm-relaxed-simd');
     if (!hasRelaxedSimd()) {
-      say('relaxed SIMD is not in this engine');
+      log('relaxed SIMD: not supported by this JavaScript engine');
       return false;
     }
-    say('relaxed SIMD: switched on by a flag of this engine');
+    log('relaxed SIMD: enabled with a V8 flag');
   } else {
-    say('relaxed SIMD: there');
+    log('relaxed SIMD: supported');
   }
   const fused = fusesMultiplyAdd();
-  say(fused ? 'multiply-add: fused' : 'multiply-add: not fused on this processor');
+  log(fused ? 'multiply-add: fused' : 'multiply-add: not fused on this processor');
   return fused;
 }
 
-interface Tried {
+interface Candidate {
   readonly kernel: KernelModule;
   readonly productNs: number;
 }
 
-async function tried(name: KernelModuleName, say: (reason: string) => void): Promise<Tried> {
+async function probeModule(name: KernelTier, log: (reason: string) => void): Promise<Candidate> {
   const kernel = await loadKernelModule(name);
   const kernels = await instantiateKernels(kernel, createKernelMemory());
   requireKnownAnswers(kernels);
   const productNs = timeProducts(kernels);
-  say(`${name}: known answers right, ${productNs.toFixed(1)} ns a product`);
+  log(`${name}: known-answer tests passed, ${productNs.toFixed(1)} ns per multiplication`);
   return { kernel, productNs };
 }
 
-async function fasterOf(names: readonly KernelModuleName[], say: (reason: string) => void): Promise<Tried> {
-  let best: Tried | undefined;
-  for (const name of names) {
-    const one = await tried(name, say);
-    // The first is taken unless another is clearly faster: the loop is short and machines are noisy.
-    if (best === undefined || one.productNs < 0.9 * best.productNs) best = one;
-  }
-  return best as Tried;
-}
-
-async function fourLanes(two: Tried, say: (reason: string) => void, reasons: readonly string[]): Promise<Tried> {
+async function probeFourLanes(
+  two: Candidate,
+  log: (reason: string) => void,
+  reasons: readonly string[],
+): Promise<Candidate> {
   if (process.arch !== 'x64' || Number(process.versions.v8.split('.')[0]) < FOUR_LANES_V8_MIN) {
-    say(`fma4: needs V8 ${FOUR_LANES_V8_MIN} (Node 24) or newer on x64`);
+    log(`fma4: needs V8 ${FOUR_LANES_V8_MIN} (Node 24) or newer on x64`);
     throw unavailable('fma4', reasons);
   }
   v8.setFlagsFromString('--experimental-wasm-revectorize');
-  const four = await tried('fma4-memory', say);
-  const wrong = await findWrongOnceOptimized(four.kernel);
-  if (wrong !== undefined) {
-    say(`fma4: ${wrong} is wrong once it is optimized`);
+  const four = await probeModule('fma4', log);
+  const failingKernel = await findFailureAfterOptimization(four.kernel);
+  if (failingKernel !== undefined) {
+    log(`fma4: ${failingKernel} returns wrong results after V8 optimizes it`);
     throw unavailable('fma4', reasons);
   }
   if (four.productNs * FOUR_LANES_GAIN > two.productNs) {
-    say(`fma4: not ${FOUR_LANES_GAIN} times as fast as two lanes`);
+    log(`fma4: the speedup over the two-lane kernels is below the required factor of ${FOUR_LANES_GAIN}`);
     throw unavailable('fma4', reasons);
   }
   return four;
 }
 
-/** Known answers again and again, with pauses in which new code comes into use: V8's joining is part of optimizing. */
-async function findWrongOnceOptimized(kernel: KernelModule): Promise<string | undefined> {
+/**
+ * Repeats the known-answer tests and returns the name of the first failing kernel, if any. Pauses between
+ * repetitions so that V8 can install optimized code, because only that code uses 256-bit SIMD.
+ */
+async function findFailureAfterOptimization(kernel: KernelModule): Promise<string | undefined> {
   const kernels = await instantiateKernels(kernel, createKernelMemory());
   for (let round = 0; round < OPTIMIZING_ROUNDS; round++) {
-    const wrong = findWrongAnswer(kernels);
-    if (wrong !== undefined) return wrong;
+    const failingKernel = findFailingKernel(kernels);
+    if (failingKernel !== undefined) return failingKernel;
     await new Promise((resolve) => setTimeout(resolve, 1));
   }
   return undefined;
 }
 
-/** The best of some rounds over packs that stay in the first cache, after enough of them for the optimizing compiler. */
+/**
+ * Returns the shortest measured time of an Fq multiplication in nanoseconds. The operands fit in the L1 cache, and the
+ * loop runs long enough for V8 to optimize the kernel.
+ */
 function timeProducts({ exports, lanes, packBytes, memory }: Kernels): number {
   const bytes = PROBE_PACKS * packBytes;
   const [x, y, z] = [RESERVED_BYTES, RESERVED_BYTES + bytes + 128, RESERVED_BYTES + 2 * bytes + 256];
@@ -169,9 +172,17 @@ function timeProducts({ exports, lanes, packBytes, memory }: Kernels): number {
   new Uint8Array(memory.buffer).fill(0, x, y + bytes);
   let best = Number.POSITIVE_INFINITY;
   for (let round = 0; round < PROBE_ROUNDS; round++) {
-    const beganAtMs = performance.now();
+    const startMs = performance.now();
     for (let i = 0; i < 4; i++) exports.fq_mul_n(z, x, y, PROBE_PACKS);
-    best = Math.min(best, (performance.now() - beganAtMs) * 1e6);
+    best = Math.min(best, (performance.now() - startMs) * 1e6);
   }
   return best / (4 * PROBE_PACKS * lanes);
+}
+
+/**
+ * Compiles `binaries/NAME.wasm`. Set any V8 flags first, because V8 reuses the compiled code when the same bytes are
+ * compiled again.
+ */
+export async function loadKernelModule(name: KernelTier): Promise<KernelModule> {
+  return await compileKernelModule(name, await readFile(new URL(`./binaries/${name}.wasm`, import.meta.url)));
 }

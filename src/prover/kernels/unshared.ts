@@ -1,12 +1,11 @@
 /**
- * Kernels over memory of one thread alone, for browsers.
+ * Adapts the kernel modules to unshared memory, for browsers.
  *
- * Modules are generated for a memory that threads share. Engines give a page such memory only when its server sends
- * COOP and COEP headers (WebKit), or set aside all that it may grow to at once, which phones refuse. No kernel uses an
- * atomic operation, so the same code runs over memory that is not shared, once the module's import says so: one bit, the
- * second of the limits' flags (WebAssembly core, binary format of limits; threads proposal).
+ * The modules import a shared memory. Some engines allow shared memory only with COOP and COEP headers (WebKit), and
+ * others reserve the memory's maximum size up front, which fails on phones. No kernel uses atomics, so clearing the
+ * shared bit in the import's limits flags is enough (WebAssembly threads proposal, binary format of limits).
  *
- * What surprises: views of such memory are detached when it grows. Whoever holds one takes it anew, as LaneMemory does.
+ * Growing an unshared memory detaches its views. Callers must recreate them, as LaneMemory does.
  */
 import { ZkraftError } from '../../common/core.ts';
 
@@ -14,32 +13,42 @@ const IMPORT_SECTION = 2;
 const MEMORY_IMPORT = 2;
 const HEADER_BYTES = 8;
 const SHARED_BIT = 2;
-/** 1 GiB: twice what a verifier gives out, so that gaps do not end it. */
+/**
+ * Maximum memory size in 64 KiB pages (1 GiB). The limit includes a margin for fragmentation of the verifier's memory.
+ */
 const PAGES_MAX = 16_384;
 
 export function createUnsharedMemory(pages = 16): WebAssembly.Memory {
-  return new WebAssembly.Memory({ initial: pages, maximum: PAGES_MAX });
+  try {
+    return new WebAssembly.Memory({ initial: pages, maximum: PAGES_MAX });
+  } catch (error) {
+    throw ZkraftError.from(error);
+  }
 }
 
-/** A copy of a kernel module that imports its memory unshared. Throws `backend_unavailable` when it is no kernel. */
+/**
+ * Returns a copy of a module's bytes, patched to import unshared memory. Throws `backend_unavailable` unless the bytes
+ * are a WebAssembly module whose only import is a memory.
+ */
 export function withoutSharing(bytes: Uint8Array): Uint8Array {
-  const copy = bytes.slice();
+  // Copy with the constructor, because `slice` on a Node Buffer returns a view of the same memory.
+  const copy = new Uint8Array(bytes);
   const at = memoryFlagsAt(copy);
   copy[at] = (copy[at] as number) & ~SHARED_BIT;
   return copy;
 }
 
-/** Where the flags of the one import, the memory, are. */
+/** Returns the offset of the limits flags of the memory import, which must be the only import. */
 function memoryFlagsAt(bytes: Uint8Array): number {
   const magic = [0, 0x61, 0x73, 0x6d, 1, 0, 0, 0];
-  if (!magic.every((byte, i) => bytes[i] === byte)) throw noKernel('it is not WebAssembly');
+  if (!magic.every((byte, i) => bytes[i] === byte)) throw invalidModule('it is not WebAssembly');
   let at = HEADER_BYTES;
   const next = (): number => {
     const byte = bytes[at++];
-    if (byte === undefined) throw noKernel('it ends too soon');
+    if (byte === undefined) throw invalidModule('it is truncated');
     return byte;
   };
-  /** LEB128, at most 32 bits. */
+  /** Reads an unsigned 32-bit LEB128 integer. */
   const number = (): number => {
     let value = 0;
     for (let shift = 0; shift < 35; shift += 7) {
@@ -47,7 +56,7 @@ function memoryFlagsAt(bytes: Uint8Array): number {
       value += (byte & 0x7f) * 2 ** shift;
       if (byte < 0x80) return value;
     }
-    throw noKernel('a length has no end');
+    throw invalidModule('it contains an invalid LEB128 integer');
   };
   const skip = (count: number): void => {
     at += count;
@@ -59,18 +68,18 @@ function memoryFlagsAt(bytes: Uint8Array): number {
       skip(sectionBytes);
       continue;
     }
-    if (number() !== 1) throw noKernel('it imports more than a memory');
-    // The names of its module and of itself.
+    if (number() !== 1) throw invalidModule('it must have exactly one import');
+    // Skip the import's module name and field name.
     skip(number());
     skip(number());
-    if (next() !== MEMORY_IMPORT) throw noKernel('it imports no memory');
+    if (next() !== MEMORY_IMPORT) throw invalidModule('its import is not a memory');
     return at;
   }
 }
 
-const noKernel = (why: string): ZkraftError =>
+const invalidModule = (reason: string): ZkraftError =>
   new ZkraftError(
     'backend_unavailable',
-    `what was loaded is no kernel module: ${why}; serve the package's own .wasm files, as they are`,
+    `the loaded file is not a kernel module: ${reason}; serve the package's .wasm files unmodified`,
     { field: 'kernel' },
   );

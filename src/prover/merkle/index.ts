@@ -1,24 +1,25 @@
-/** Merkle trees of fixed depth with zero padding. See README.md. */
-export { DEFAULT_DEPTH, depthFor, LISTED_DEPTHS } from './depth.ts';
+/**
+ * Merkle trees, circuit inputs and the built-in witness generator. `MerkleTree` is not re-exported here, because
+ * proving threads import this module and should not load the thread pool or GPU code.
+ */
 export {
-  explainMerkle,
+  DEFAULT_DEPTH,
+  depthFor,
+  explainMerkleFailure,
+  type Hash2,
   indexBits,
   MERKLE_PUBLIC_SIGNALS,
+  type MerkleInputs,
+  type MerklePathValues,
   type MerkleWitnessParts,
   merkleCircuitDepth,
   merkleCircuitId,
   merkleInput,
   merkleWires,
-} from './statement.ts';
-export {
-  checkDepth,
-  checkLeaf,
-  checkLeafIndex,
-  checkLeaves,
-  type Hash2,
-  MERKLE_DEPTH_MAX,
-  MERKLE_LEAVES_MAX,
-  SmallMerkleTree,
-  verifyPath,
-  zeroRoots,
-} from './tree.ts';
+  nodesOnPath,
+  readMerkleInputs,
+  STANDARD_DEPTHS,
+} from './circuit.ts';
+export { checkDepth, checkLeafIndex, MERKLE_DEPTH_MAX, MERKLE_LEAVES_MAX } from './shape.ts';
+export { encodeWireNames, mapMerkleWires, parseWireNames, wireNamesOf } from './wire-map.ts';
+export { MerkleWitnessGenerator, matchesCalculator } from './witness-generator.ts';

@@ -1,9 +1,4 @@
-/** Threads: the proving pool and one-job threads. See README.md. */
-
-export { type CardMode, CardShare } from './card-share.ts';
-export { createInlineExecutor, createThreads } from './executors.ts';
-export { GpuCard } from './gpu-card.ts';
-export { type JobContext, type JobOptions, type JobOrder, runInThread } from './one-shot.ts';
-export { PooledProver } from './pooled-prover.ts';
-export { siblingModule, threadExecArgv } from './thread-files.ts';
+/** Task executors, the thread pool and single-job threads. */
+export { InlineExecutor, type RunTaskOptions, type TaskExecutor } from './executor.ts';
+export { type JobContext, type JobOptions, type JobRequest, runInThread } from './one-shot.ts';
 export { ThreadPool } from './thread-pool.ts';

@@ -1,16 +1,19 @@
-/** The entry of a one-job thread (see one-shot.ts): loads the named export, runs it, says how it ended. */
+/** Entry point of a `runInThread` thread. Imports the job function, runs it and posts the outcome. */
 import { parentPort, type TransferListItem, workerData } from 'node:worker_threads';
 import { invariant, ZkraftError } from '../../common/index.ts';
-import type { JobContext, JobMessage, JobOrder } from './one-shot.ts';
+import type { JobContext, JobMessage, JobRequest } from './one-shot.ts';
 
 type Job = (args: unknown, context: JobContext) => Promise<unknown>;
 
 const port = parentPort;
-invariant(port, 'job-thread runs as a thread');
+invariant(port, 'job-thread must run in a worker thread');
 const send = (message: JobMessage, transfer: TransferListItem[] = []): void => port.postMessage(message, transfer);
 
-/** The buffers of byte arrays at the top level that can be moved: whole, not shared. */
-function movable(result: unknown): ArrayBuffer[] {
+/**
+ * Returns the buffers that can be transferred instead of copied. A buffer qualifies if it is not shared and a
+ * `Uint8Array` property of `result` covers the whole buffer. Nested objects are not searched.
+ */
+function transferableBuffers(result: unknown): ArrayBuffer[] {
   if (typeof result !== 'object' || result === null) return [];
   const buffers = new Set<ArrayBuffer>();
   for (const value of Object.values(result)) {
@@ -21,12 +24,12 @@ function movable(result: unknown): ArrayBuffer[] {
 }
 
 try {
-  const order = workerData as JobOrder;
-  const loaded = (await import(order.moduleUrl)) as Record<string, unknown>;
-  const job = loaded[order.exportName];
-  invariant(typeof job === 'function', `${order.moduleUrl} exports ${order.exportName}`);
-  const result = await (job as Job)(order.args, { progress: (report) => send({ kind: 'progress', report }) });
-  send({ kind: 'done', result }, movable(result));
+  const request = workerData as JobRequest;
+  const loaded = (await import(request.moduleUrl)) as Record<string, unknown>;
+  const job = loaded[request.exportName];
+  invariant(typeof job === 'function', `${request.moduleUrl} must export the function ${request.exportName}`);
+  const result = await (job as Job)(request.args, { progress: (report) => send({ kind: 'progress', report }) });
+  send({ kind: 'done', result }, transferableBuffers(result));
 } catch (error) {
   send({ kind: 'failed', error: ZkraftError.from(error).toJSON() });
 }

@@ -1,23 +1,22 @@
 /**
- * One job in a thread of its own: for what is long, rare and must not share a proving thread (compiling a circuit,
- * making or checking a key).
+ * Runs long, infrequent jobs, such as compilation and key generation, in dedicated threads.
  *
- * A job is an exported async function of some module, named by URL and export, taking (args, context). Arguments and
- * result cross by structured clone; byte arrays at the top level of the result are moved. Aborting or timing out
- * terminates the thread; whatever the job was writing must therefore be harmless when half done.
+ * A job is an exported async function that takes (args, context). Arguments and results are passed by structured clone,
+ * and top-level byte arrays in the result are transferred. An abort or timeout terminates the thread, so a job must be
+ * safe to interrupt at any point.
  */
 import { Worker } from 'node:worker_threads';
 import { type ErrorJson, ZkraftError } from '../../common/index.ts';
-import { siblingModule, threadExecArgv } from './thread-files.ts';
 
 export interface JobContext {
-  /** Sends something to the `onProgress` of whoever waits. */
+  /** Sends a report to the caller's `onProgress` callback. */
   progress(report: unknown): void;
 }
 
 export interface JobOptions {
   readonly signal?: AbortSignal | undefined;
   readonly timeoutMs?: number;
+  /** Receives the job's progress reports. If the callback throws, the job fails. */
   readonly onProgress?: (report: unknown) => void;
 }
 
@@ -26,52 +25,57 @@ export type JobMessage =
   | { readonly kind: 'done'; readonly result: unknown }
   | { readonly kind: 'failed'; readonly error: ErrorJson };
 
-export interface JobOrder {
+export interface JobRequest {
   readonly moduleUrl: string;
   readonly exportName: string;
   readonly args: unknown;
 }
 
-/** Set-ups of big circuits are long; nothing takes an hour that is not stuck. */
+/** Default timeout, after which a job is assumed to be stuck. */
 const JOB_TIMEOUT_MS = 3_600_000;
 
 /**
- * Runs `exportName` of `moduleUrl` in a new thread. Rejects with the job's own ZkraftError, or `cancelled` (aborted),
- * `prover_timeout`, `prover_crashed`. `parse` turns the untyped result into what the caller expects.
+ * Runs a job in a new thread and converts its result with `parse`. Rejects with the job's `ZkraftError`, `cancelled`,
+ * `prover_timeout` or `prover_crashed`.
  */
 export function runInThread<Result>(
-  order: JobOrder,
+  request: JobRequest,
   parse: (result: unknown) => Result,
   options: JobOptions = {},
 ): Promise<Result> {
   const { signal, onProgress, timeoutMs = JOB_TIMEOUT_MS } = options;
   return new Promise<Result>((resolve, reject) => {
     if (signal?.aborted) {
-      reject(new ZkraftError('cancelled', `${order.exportName} was cancelled before it began`));
+      reject(new ZkraftError('cancelled', `${request.exportName} was cancelled before it started`));
       return;
     }
-    const file = siblingModule(import.meta.url, 'job-thread');
-    const worker = new Worker(file, { workerData: order, execArgv: threadExecArgv(file) });
+    const file = new URL('./job-thread.js', import.meta.url);
+    const worker = new Worker(file, { workerData: request, execArgv: [] });
     let settled = false;
     const settle = (finish: () => void): void => {
       if (settled) return;
       settled = true;
       clearTimeout(timer);
       signal?.removeEventListener('abort', onAbort);
-      // The promise settles when the thread is gone, so that nobody outlives his job.
+      // Settle only after the thread has exited, so that it never outlives the call.
       worker.terminate().then(finish, finish);
     };
     const fail = (error: ZkraftError): void => settle(() => reject(error));
-    const onAbort = (): void => fail(new ZkraftError('cancelled', `${order.exportName} was cancelled`));
+    const onAbort = (): void => fail(new ZkraftError('cancelled', `${request.exportName} was cancelled`));
     const timer = setTimeout(
-      () => fail(new ZkraftError('prover_timeout', `${order.exportName} took longer than ${timeoutMs} ms`)),
+      () => fail(new ZkraftError('prover_timeout', `${request.exportName} took longer than ${timeoutMs} ms`)),
       timeoutMs,
     );
     signal?.addEventListener('abort', onAbort, { once: true });
     worker.on('message', (message: JobMessage) => {
       if (settled) return;
-      if (message.kind === 'progress') onProgress?.(message.report);
-      else if (message.kind === 'failed') fail(ZkraftError.fromJSON(message.error));
+      if (message.kind === 'progress') {
+        try {
+          onProgress?.(message.report);
+        } catch (error) {
+          fail(ZkraftError.from(error));
+        }
+      } else if (message.kind === 'failed') fail(ZkraftError.fromJSON(message.error));
       else
         settle(() => {
           try {
@@ -82,10 +86,10 @@ export function runInThread<Result>(
         });
     });
     worker.on('error', (error: Error) =>
-      fail(new ZkraftError('prover_crashed', `the thread of ${order.exportName} died: ${error.message}`)),
+      fail(new ZkraftError('prover_crashed', `the thread running ${request.exportName} crashed: ${error.message}`)),
     );
     worker.on('exit', (code) =>
-      fail(new ZkraftError('prover_crashed', `the thread of ${order.exportName} ended with code ${code}`)),
+      fail(new ZkraftError('prover_crashed', `the thread running ${request.exportName} exited with code ${code}`)),
     );
   });
 }

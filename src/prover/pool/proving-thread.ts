@@ -1,38 +1,35 @@
-/**
- * The module that a proving thread runs: one task at a time, never throwing (see thread-pool.ts). What it does with them
- * is performer.ts's.
- */
+/** Entry point of a proving thread. Adapts `TaskHandler` to the `ThreadPool` protocol. */
 import { parentPort, workerData } from 'node:worker_threads';
 import { ZkraftError } from '../../common/index.ts';
 import { WasmThread, type WasmThreadData } from '../wasm/index.ts';
-import { Performer } from './performer.ts';
+import { TaskHandler } from './task-handler.ts';
 import type { ProvingTask } from './tasks.ts';
-import type { PoolAnswer, PoolEvent, PoolOrder } from './thread-pool.ts';
+import type { PoolEvent, PoolRequest, PoolResponse } from './thread-pool.ts';
 
 export interface ProvingThreadData {
   readonly wasm?: WasmThreadData;
 }
 
-let performer: Promise<Performer> | undefined;
+let handler: Promise<TaskHandler> | undefined;
 
-async function createPerformer(): Promise<Performer> {
+async function createHandler(): Promise<TaskHandler> {
   const { wasm } = (workerData ?? {}) as ProvingThreadData;
-  return new Performer(wasm && (await WasmThread.create(wasm)));
+  return new TaskHandler(wasm && (await WasmThread.create(wasm)));
 }
 
-export default async function handle(order: PoolOrder<ProvingTask>): Promise<PoolAnswer> {
+export default async function handle(request: PoolRequest<ProvingTask>): Promise<PoolResponse> {
   const events: unknown[] = [];
   const onStage = (stage: unknown): void => {
     const event = { stage };
     events.push(event);
-    say({ taskId: order.id, event });
+    postEvent({ taskId: request.id, event });
   };
   try {
-    performer ??= createPerformer();
-    return { ok: await (await performer).perform(order.task, onStage), events };
+    handler ??= createHandler();
+    return { ok: await (await handler).handle(request.task, onStage), events };
   } catch (error) {
     return { error: ZkraftError.from(error).toJSON(), events };
   }
 }
 
-const say = (event: PoolEvent): void => parentPort?.postMessage(event);
+const postEvent = (event: PoolEvent): void => parentPort?.postMessage(event);

@@ -1,64 +1,54 @@
 /**
- * Circuits in memory that all threads share, so that a key is sent to no thread twice and held once for all of them.
- *
- * Copying is done in slices, with the event loop in between: a zkey of a gigabyte must not hold up a heartbeat. The
- * circuits used last stay, bounded in number and bytes; a task that was sent one keeps it alive on its own.
+ * An LRU cache of circuits in shared memory, so that all threads use one copy of each key. Eviction is safe at any
+ * time, because a running task holds its own reference to the buffers. A key on disk is not copied.
  */
+import { LRUCache } from 'lru-cache';
+import { fileVersionOf, isOnDisk, openZkey } from '../formats/index.ts';
 import type { CircuitArtifacts } from '../types.ts';
 import type { SharedCircuit } from './tasks.ts';
 
-export const CIRCUIT_BYTES_MAX = 1024 * 1024 * 1024;
-/** Copied in under 2 ms. */
+const CACHE_BYTES_MAX = 1024 * 1024 * 1024;
+/** Upper limit on `circuitsMax`, needed because `lru-cache` allocates a slot for every possible entry up front. */
+const CACHE_ENTRIES_MAX = 4_096;
+/** Maximum bytes copied per event loop turn, so that copying a large key does not delay timers and I/O. */
 const SLICE_BYTES = 4 * 1024 * 1024;
 
 export class SharedCircuits {
-  readonly #entries = new Map<string, Promise<SharedCircuit>>();
-  readonly #bytes = new Map<string, number>();
-  readonly #circuitsMax: number;
+  readonly #cache: LRUCache<string, Promise<SharedCircuit>>;
 
   constructor(circuitsMax: number) {
-    this.#circuitsMax = circuitsMax;
+    this.#cache = new LRUCache({ max: Math.min(circuitsMax, CACHE_ENTRIES_MAX), maxSize: CACHE_BYTES_MAX });
   }
 
   get(circuit: CircuitArtifacts): Promise<SharedCircuit> {
-    const { digest } = circuit;
-    const shared = this.#entries.get(digest) ?? share(circuit);
-    // Out of memory now need not be out of memory later.
-    shared.catch(() => this.#entries.delete(digest));
-    // Last used, last out.
-    this.#entries.delete(digest);
-    this.#entries.set(digest, shared);
-    this.#bytes.set(digest, circuit.zkey.length + circuit.wasm.length);
-    this.#evict();
+    const { digest, zkey, wasm } = circuit;
+    // Include the file version, because a proving key that was removed and stored again needs a new cache entry.
+    const id = digest + fileVersionOf(zkey);
+    const cached = this.#cache.get(id);
+    if (cached) return cached;
+    const shared = share(circuit);
+    // Do not cache a failed allocation, which may succeed later.
+    shared.catch(() => this.#cache.delete(id));
+    const bytes = (isOnDisk(zkey) ? 0 : zkey.length) + (wasm?.length ?? 0);
+    // Clamp the size so that an oversized circuit is still cached. Such a circuit evicts all other entries.
+    this.#cache.set(id, shared, { size: Math.min(CACHE_BYTES_MAX, Math.max(1, bytes)) });
     return shared;
   }
 
-  #evict(): void {
-    let total = 0;
-    for (const bytes of this.#bytes.values()) total += bytes;
-    for (const oldest of this.#entries.keys()) {
-      if (this.#entries.size <= this.#circuitsMax && (total <= CIRCUIT_BYTES_MAX || this.#entries.size === 1)) return;
-      total -= this.#bytes.get(oldest) ?? 0;
-      this.#entries.delete(oldest);
-      this.#bytes.delete(oldest);
-    }
-  }
-
   clear(): void {
-    this.#entries.clear();
-    this.#bytes.clear();
+    this.#cache.clear();
   }
 }
 
 async function share(circuit: CircuitArtifacts): Promise<SharedCircuit> {
-  const { digest, circuitId, verificationKey, merkleWires } = circuit;
+  const { digest, circuitId, verificationKey, merkleWires, zkey, wasm } = circuit;
   return {
     digest,
     circuitId,
     verificationKey,
     ...(merkleWires ? { merkleWires } : {}),
-    zkey: await shareBytes(circuit.zkey),
-    wasm: await shareBytes(circuit.wasm),
+    key: openZkey(isOnDisk(zkey) ? zkey : new Uint8Array(await shareBytes(zkey))),
+    ...(wasm ? { wasm: await shareBytes(wasm) } : {}),
   };
 }
 

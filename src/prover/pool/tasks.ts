@@ -1,110 +1,107 @@
 /**
- * What a proving thread is asked, and what it answers: plain data, as it crosses by structured clone.
+ * Tasks and results exchanged with proving threads. Every task and result must support structured cloning.
  *
- * Keys and witness programs are in shared memory, so a circuit costs a pointer to send, not its megabytes, and is in
- * memory once for all threads. Field elements are packed, 32 bytes each, big-endian.
+ * Proving keys and witness calculators are passed by reference, as shared memory or as a path.
  */
-import type { ErrorJson } from '../../common/index.ts';
+import { type ErrorJson, ZkraftError } from '../../common/index.ts';
 import type { UncheckedClaim } from '../backend.ts';
-import type { Groth16Proof, VerificationKey } from '../formats/index.ts';
-import type { MerkleWireMap } from '../merkle-witness/index.ts';
-import type { BackendName, CircuitInput, ProveStage, Sharing } from '../types.ts';
-import type { PlainPoint, PreparedCircuit, PrepareTask, SumPart, Sums } from '../wasm/index.ts';
+import type { BinaryFile, Groth16Proof, VerificationKey, ZkeyFile } from '../formats/index.ts';
+import type {
+  BackendName,
+  CircuitInput,
+  MerkleWireMap,
+  PathStatement,
+  ProveStage,
+  Sharing,
+  WitnessLimits,
+} from '../types.ts';
+import type { PartResult, PreparedCircuit, PrepareTask, ProofStep } from '../wasm/index.ts';
 
 export interface SharedCircuit {
   readonly digest: string;
   readonly circuitId: string;
-  readonly zkey: SharedArrayBuffer;
-  readonly wasm: SharedArrayBuffer;
+  readonly key: ZkeyFile;
+  readonly wasm?: SharedArrayBuffer;
+  readonly witnessLimits?: WitnessLimits | undefined;
   readonly verificationKey: VerificationKey;
   readonly merkleWires?: MerkleWireMap;
-  /** For the `wasm` backend: the key in the kernels' memory. */
+  /** Layout of the prepared proving key in shared WebAssembly memory, for the `wasm` backend. */
   readonly prepared?: PreparedCircuit;
 }
 
-export interface TreeTask {
-  readonly leaves: Uint8Array;
-  readonly depth: number;
-}
+/** The data from which a proof's witness is obtained. */
+export type WitnessSource =
+  | { readonly kind: 'prove'; readonly input: CircuitInput }
+  | { readonly kind: 'prove-merkle'; readonly statement: PathStatement }
+  /** If `wtns` is a byte array, pass a copy of the caller's data, because the task zeroes the witness values. */
+  | { readonly kind: 'prove-witness'; readonly wtns: BinaryFile };
 
-export interface MerkleTask extends TreeTask {
-  readonly leafIndex: number;
-  readonly externalHash: string;
-  readonly root?: string;
-}
+export type ProofTask = WitnessSource & {
+  readonly backend: BackendName;
+  readonly circuit: SharedCircuit;
+  /** Address of the proof area in WebAssembly memory (`wasm` backend), assigned when the task starts. */
+  areaAt?: number;
+  /**
+   * If set, the task only obtains the witness and stores it at `areaAt`. This is the first step of a proof that is
+   * split across threads.
+   */
+  readonly witnessOnly?: true;
+};
 
 export type ProvingTask =
   | {
       readonly kind: 'warm';
       readonly backend: BackendName;
       readonly circuit?: SharedCircuit;
-      /** Without a circuit: to verify with, no more. */
+      /** Key to prepare when only verification is needed. */
       readonly verificationKey?: VerificationKey;
     }
+  | ProofTask
+  /** A proof that is split across threads continues with `proof-step` and `finish` tasks. See parallel-proof.ts. */
   | {
-      readonly kind: 'prove';
-      readonly backend: BackendName;
-      readonly circuit: SharedCircuit;
-      readonly input: CircuitInput;
-      /** For the `wasm` backend: the proof's own area, taken when the task begins. */
-      areaAt?: number;
-      /** Only the witness, into the area: others prove from it. */
-      readonly witnessOnly?: true;
-    }
-  | {
-      readonly kind: 'prove-merkle';
-      readonly backend: BackendName;
-      readonly circuit: SharedCircuit;
-      readonly statement: MerkleTask;
-      areaAt?: number;
-      readonly witnessOnly?: true;
-    }
-  /** Parts of a proof whose witness is in its area, for several threads. */
-  | { readonly kind: 'quotient'; readonly backend: 'wasm'; readonly circuit: PreparedCircuit; readonly areaAt: number }
-  | {
-      readonly kind: 'sums';
+      readonly kind: 'proof-step';
       readonly backend: 'wasm';
       readonly circuit: PreparedCircuit;
       readonly areaAt: number;
-      readonly parts: readonly (readonly SumPart[])[];
-      /** An area of its own, as large as a proof's work area. */
-      workAt?: number;
+      readonly step: ProofStep;
     }
   | {
       readonly kind: 'finish';
       readonly backend: 'wasm';
       readonly circuit: SharedCircuit;
-      readonly areaAt: number;
-      readonly sums: Sums;
+      readonly parts: readonly PartResult[];
       readonly publicSignals: readonly string[];
     }
-  /** Members of a batch, one after the other on a chain; see wasm/batch. */
+  /** A task that proves several items of a batch, one after another, on one CPU thread. See ../batch/slice.ts. */
   | {
       readonly kind: 'prove-slice';
       readonly backend: 'wasm';
       readonly circuit: SharedCircuit;
       readonly chainAt: number;
-      /** What stands at `chainAt` is no chain yet, or not to be trusted any more. */
+      /**
+       * True if the chain at address `chainAt` is uninitialized or unreliable and must be reset. The chain is the state
+       * that each proof saves for the next proof.
+       */
       readonly isNew: boolean;
-      readonly members: SliceMembers;
+      readonly items: SliceItems;
     }
-  /** Members whose sums a card makes; see card.ts. */
+  /** The CPU steps of GPU-assisted proving are `witness-slice` and `blind-slice`. See ../batch/gpu-proving.ts. */
   | {
-      readonly kind: 'fill-slice';
+      readonly kind: 'witness-slice';
       readonly backend: 'wasm';
       readonly circuit: SharedCircuit;
-      readonly members: SliceMembers;
+      readonly items: SliceItems;
+      /** Shared memory for the concatenated witnesses of the successful items. The caller must wipe this memory. */
+      readonly target: Uint8Array;
     }
   | {
       readonly kind: 'blind-slice';
       readonly backend: 'wasm';
       readonly circuit: SharedCircuit;
-      /** A proof's area, taken when the task begins. */
-      areaAt?: number;
-      readonly sums: Uint8Array;
-      readonly members: readonly FilledMember[];
-      /** What the card took for each. */
-      readonly cardMs: number;
+      readonly msms: Uint8Array;
+      readonly items: readonly WitnessItem[];
+      /** Milliseconds that the GPU spent on the MSMs, per item. */
+      readonly gpuMs: number;
     }
   | { readonly kind: 'prepare'; readonly backend: 'wasm'; readonly piece: PrepareTask }
   | {
@@ -119,63 +116,37 @@ export type ProvingTask =
       readonly backend: BackendName;
       readonly verificationKey: unknown;
       readonly items: readonly UncheckedClaim[];
-    }
-  | { readonly kind: 'merkle-root'; readonly backend: BackendName; readonly tree: TreeTask }
-  | {
-      readonly kind: 'merkle-path';
-      readonly backend: BackendName;
-      readonly tree: TreeTask;
-      readonly leafIndex: number;
-    }
-  | {
-      readonly kind: 'merkle-paths';
-      readonly backend: BackendName;
-      readonly tree: TreeTask;
-      readonly leafIndices: readonly number[];
     };
 
-/** Leaves of one tree, with their paths (packed-paths.ts), or inputs of any circuit. */
-export type SliceMembers =
-  | {
-      readonly kind: 'merkle';
-      readonly depth: number;
-      readonly root: bigint;
-      readonly externalHash: bigint;
-      readonly leafIndices: readonly number[];
-      readonly paths: Uint8Array;
-    }
+/** The batch items of one task: Merkle paths of equal depth, or inputs for any circuit. */
+export type SliceItems =
+  | { readonly kind: 'merkle'; readonly statements: readonly PathStatement[] }
   | { readonly kind: 'inputs'; readonly inputs: readonly CircuitInput[] };
 
-/** Of each member, in order. */
-export type SliceAnswer = readonly (ProvedMember | { readonly error: ErrorJson })[];
+/** A proof or an error for each item of a `prove-slice` task, in order. A `witness_timeout` can end the list early. */
+export type SliceResult = readonly (ProvedItem | { readonly error: ErrorJson })[];
 
-export interface ProvedMember extends ProvedAnswer {
-  /** Of a leaf: the one that its witness was seen to name. */
+export interface ProvedItem extends ProofResult {
+  /** Leaf index, checked against the witness. Present only for Merkle items. */
   readonly leafIndex?: number;
   readonly sharing: Sharing;
 }
 
-export interface FilledMember {
+export interface WitnessItem {
   readonly publicSignals: readonly string[];
   readonly leafIndex?: number;
   readonly witnessMs: number;
 }
 
-/** `witnesses`: of the members without an error, plain integers of 32 bytes, one witness behind the other. */
-export interface FillAnswer {
-  readonly witnesses: Uint8Array;
-  readonly members: readonly (FilledMember | { readonly error: ErrorJson })[];
+/** Result of a `witness-slice` task. */
+export interface WitnessSliceResult {
+  readonly items: readonly (WitnessItem | { readonly error: ErrorJson })[];
 }
 
-/** Undefined where no good proof came of the sums. */
-export type BlindAnswer = readonly ((ProvedAnswer & { readonly leafIndex?: number }) | undefined)[];
+/** Proofs in item order. An entry is undefined if its MSM results did not give a valid proof. */
+export type BlindSliceResult = readonly ((ProofResult & { readonly leafIndex?: number }) | undefined)[];
 
-export interface PathsAnswer {
-  readonly root: bigint;
-  readonly paths: Uint8Array;
-}
-
-export interface ProvedAnswer {
+export interface ProofResult {
   readonly proof: Groth16Proof;
   readonly publicSignals: readonly string[];
   readonly witnessMs: number;
@@ -183,25 +154,26 @@ export interface ProvedAnswer {
   readonly verifyMs: number;
 }
 
-export interface WitnessAnswer {
+export interface WitnessResult {
   readonly publicSignals: readonly string[];
   readonly witnessMs: number;
 }
 
-export type SumsAnswer = readonly (PlainPoint | null)[];
-
-/** Of a batch: what is bad, with errors in the form that crosses threads. */
-export type BatchAnswer = readonly {
+/** Items that failed batch verification, with serialized errors. */
+export type VerifyBatchResult = readonly {
   readonly index: number;
   readonly error?: ErrorJson;
   readonly confirmed: boolean;
 }[];
 
-export interface PathAnswer {
-  readonly root: bigint;
-  readonly siblings: readonly bigint[];
-}
-
 export interface StageEvent {
   readonly stage: ProveStage;
 }
+
+/** Creates the error for a new proof that fails verification. */
+export const selfCheckError = (circuitId: string): ZkraftError =>
+  new ZkraftError(
+    'self_check_failed',
+    `the generated proof for ${circuitId} failed verification and was discarded; the zkey is probably corrupt or does not match ` +
+      'the wasm file, so run the circuit setup again',
+  );

@@ -1,47 +1,58 @@
 /**
- * A fixed number of threads behind one first-in-first-out queue: Piscina, with what a prover needs on top.
+ * A Piscina thread pool with a bounded queue, timeouts and task events.
  *
- * Piscina is handed a task only when a thread is free for it, so that the queue's order, bound and waiting time are
- * ours. Each task has an abort controller of its own: aborting or timing out terminates its thread, which is the one
- * way to stop WebAssembly in mid-computation, and Piscina starts another. A thread that dies fails its own task with
- * `prover_crashed` and nobody else's. Idle threads do not keep the process alive.
+ * Piscina receives a task only when a thread is free, so this class controls queue order and length. Aborting a running
+ * task terminates its thread, which is the only way to interrupt WebAssembly, and Piscina starts a new thread. If a
+ * thread crashes, only that thread's task fails. Idle threads do not keep the process alive.
  *
- * The handler (the thread's module, default export) never throws: it answers `{ ok }` or `{ error }`, so that a
- * rejection from Piscina always means that the thread is gone.
+ * The thread's handler must return `{ ok }` or `{ error }` and never throw, so that a rejection from Piscina always
+ * means that the thread was lost.
  */
 import type { Worker } from 'node:worker_threads';
 import { Piscina } from 'piscina';
 import { type ErrorJson, timerMs, ZkraftError } from '../../common/index.ts';
-import type { RunTaskOptions, TaskEnd, TaskExecutor } from './executor.ts';
-import { poolExecArgv } from './thread-files.ts';
+import { allowManyListeners, type RunTaskOptions, type TaskExecutor, type TaskOutcome } from './executor.ts';
 
-/** What a thread is sent. */
-export interface PoolOrder<Task> {
-  /** Names the task in the events that its thread sends. */
+/**
+ * Node flags for the threads. The threads do not inherit the flags of the process, because Node rejects some flags,
+ * such as those of the test runner and debugger, in a thread.
+ *
+ * This list only disables `require` of ES modules. Piscina tries `require` before `import`, and Node 20 aborts the
+ * process if a thread is terminated while loading an ES module with `require`.
+ */
+const THREAD_EXEC_ARGV = process.allowedNodeEnvironmentFlags.has('--experimental-require-module')
+  ? ['--no-experimental-require-module']
+  : [];
+
+/** The message that a thread's handler receives. */
+export interface PoolRequest<Task> {
+  /** Task ID, which the thread includes in its events. */
   readonly id: number;
   readonly task: Task;
 }
 
 /**
- * What a thread answers. `events` repeats all that it said of the task: answers go another way than events do, and may
- * overtake them.
+ * The handler's response. `events` repeats all events that the task posted. The response uses a different message port
+ * and may overtake those events, in which case the pool delivers the missing events from this list.
  */
-export type PoolAnswer = ({ readonly ok: unknown } | { readonly error: ErrorJson }) & {
+export type PoolResponse = ({ readonly ok: unknown } | { readonly error: ErrorJson }) & {
   readonly events?: readonly unknown[];
 };
 
-/** What a thread may say in between, through `parentPort`. */
+/** A progress event that a thread posts to `parentPort` during a task. */
 export interface PoolEvent {
   readonly taskId: number;
   readonly event: unknown;
 }
 
 export interface PoolOptions {
-  /** The handler's module. */
+  /** Module whose default export handles tasks. */
   readonly file: URL;
   readonly threads: number;
+  /** If true, threads other than the first start when tasks need them, and exit after a minute without a task. */
+  readonly onDemand?: boolean;
   readonly queueMax: number;
-  /** What every thread finds as Piscina's `workerData`: sent once, when it starts. */
+  /** Value passed to each thread as `workerData` when it starts. */
   readonly workerData?: unknown;
 }
 
@@ -51,9 +62,9 @@ interface Queued<Task> {
   readonly options: RunTaskOptions;
   readonly queuedAtMs: number;
   readonly stop: AbortController;
-  readonly settle: (end: TaskEnd) => void;
-  /** Events passed on so far. */
-  heard: number;
+  readonly settle: (outcome: TaskOutcome) => void;
+  /** Number of events already delivered to `onEvent`. */
+  eventsDelivered: number;
 }
 
 export class ThreadPool<Task> implements TaskExecutor<Task> {
@@ -62,7 +73,7 @@ export class ThreadPool<Task> implements TaskExecutor<Task> {
   readonly #queueMax: number;
   readonly #waiting: Queued<Task>[] = [];
   readonly #running = new Map<number, Queued<Task>>();
-  /** Threads seen alive, until they are known to have ended. */
+  /** Threads that may have run a task and whose exit has not been observed yet. */
   readonly #known = new Set<Worker>();
   #nextId = 1;
   #closing: Promise<void> | undefined;
@@ -72,28 +83,30 @@ export class ThreadPool<Task> implements TaskExecutor<Task> {
     this.#queueMax = options.queueMax;
     this.#piscina = new Piscina({
       filename: options.file.href,
-      minThreads: options.threads,
+      ...(options.onDemand ? { minThreads: 1, idleTimeout: 60_000 } : { minThreads: options.threads }),
       maxThreads: options.threads,
-      execArgv: poolExecArgv(options.file),
+      execArgv: THREAD_EXEC_ARGV,
       recordTiming: false,
       ...(options.workerData === undefined ? {} : { workerData: options.workerData }),
     });
     this.#piscina.on('message', (message: PoolEvent) => {
       const entry = this.#running.get(message?.taskId);
       try {
-        if (entry) hear(entry, message.event);
+        if (entry) deliverEvent(entry, message.event);
       } catch (error) {
-        // What listens to the events is the caller's.
-        if (entry) this.#withdraw(entry, ZkraftError.from(error));
+        // An exception from the caller's event listener fails the task.
+        if (entry) this.#cancel(entry, ZkraftError.from(error));
       }
     });
-    // A thread that died without a task. Piscina replaces it, but not one that cannot even begin: the next task tries anew.
+    // Piscina emits 'error' when an idle or starting thread crashes. Piscina does not replace threads that fail at
+    // startup, so fail the dispatched tasks if no thread remains. Piscina tries to start a thread again for the next
+    // task.
     this.#piscina.on('error', (cause: unknown) => setImmediate(() => this.#failWithoutThreads(cause)));
   }
 
   #failWithoutThreads(cause: unknown): void {
     if (this.#closing || this.alive > 0) return;
-    for (const entry of [...this.#running.values()]) this.#withdraw(entry, this.#lost(cause));
+    for (const entry of [...this.#running.values()]) this.#cancel(entry, this.#threadLostError(cause));
   }
 
   get waiting(): number {
@@ -110,21 +123,21 @@ export class ThreadPool<Task> implements TaskExecutor<Task> {
   }
 
   /**
-   * The handler's answer. Rejects with its ZkraftError, or `overloaded`, `prover_aborted`, `prover_timeout`,
-   * `prover_crashed`, `shutting_down`.
+   * Queues a task and returns the handler's result. Rejects with the handler's error, `overloaded`, `prover_aborted`,
+   * `prover_timeout`, `prover_crashed` or `shutting_down`.
    */
   run(task: Task, options: RunTaskOptions): Promise<unknown> {
     const { signal, timeoutMs } = options;
-    const refusal = this.#refusal(options);
-    if (refusal) {
+    const rejection = this.#admissionError(options);
+    if (rejection) {
       options.onReleased?.();
-      return Promise.reject(refusal);
+      return Promise.reject(rejection);
     }
     return new Promise((resolve, reject) => {
       const stop = new AbortController();
-      const onAbort = (): void => this.#withdraw(entry, aborted());
+      const onAbort = (): void => this.#cancel(entry, aborted());
       const timer = setTimeout(() => {
-        this.#withdraw(entry, new ZkraftError('prover_timeout', `proving took longer than ${timeoutMs} ms`));
+        this.#cancel(entry, new ZkraftError('prover_timeout', `proving took longer than ${timeoutMs} ms`));
       }, timerMs(timeoutMs));
       let settled = false;
       const entry: Queued<Task> = {
@@ -133,32 +146,34 @@ export class ThreadPool<Task> implements TaskExecutor<Task> {
         options,
         queuedAtMs: performance.now(),
         stop,
-        heard: 0,
-        settle: (finish) => {
+        eventsDelivered: 0,
+        settle: (outcome) => {
           if (settled) return;
           settled = true;
           clearTimeout(timer);
           signal?.removeEventListener('abort', onAbort);
-          if ('error' in finish) reject(finish.error);
-          else resolve(finish.ok);
+          if ('error' in outcome) reject(outcome.error);
+          else resolve(outcome.ok);
         },
       };
+      allowManyListeners(signal);
       signal?.addEventListener('abort', onAbort, { once: true });
-      this.#waiting.push(entry);
+      const position = options.isUrgent ? this.#waiting.findIndex((other) => !other.options.isUrgent) : -1;
+      this.#waiting.splice(position < 0 ? this.#waiting.length : position, 0, entry);
       this.#dispatch();
     });
   }
 
-  #refusal({ signal, accepted }: RunTaskOptions): ZkraftError | undefined {
+  #admissionError({ signal, accepted }: RunTaskOptions): ZkraftError | undefined {
     if (this.#closing) return new ZkraftError('shutting_down', 'the prover was closed');
     if (signal?.aborted) return aborted();
     if (accepted || this.#running.size < this.threads || this.#waiting.length < this.#queueMax) return undefined;
     const waiting = this.#waiting.length;
-    return new ZkraftError('overloaded', `${waiting} tasks wait for a proving thread already; try again later`);
+    return new ZkraftError('overloaded', `the prover queue is full (${waiting} tasks waiting); retry later`);
   }
 
-  /** Takes the task out of the queue, or its thread's life. */
-  #withdraw(entry: Queued<Task>, error: ZkraftError): void {
+  /** Fails a task. A queued task is removed from the queue, and a running task's thread is terminated. */
+  #cancel(entry: Queued<Task>, error: ZkraftError): void {
     entry.settle({ error });
     const at = this.#waiting.indexOf(entry);
     if (at >= 0) this.#waiting.splice(at, 1);
@@ -175,32 +190,32 @@ export class ThreadPool<Task> implements TaskExecutor<Task> {
       try {
         next.options.onStart?.(performance.now() - next.queuedAtMs);
       } catch (error) {
-        // What it needs to begin is not to be had.
+        // If `onStart` throws, typically because it could not allocate memory, fail the task without running it.
         this.#running.delete(next.id);
         next.settle({ error: ZkraftError.from(error) });
         next.options.onReleased?.();
         continue;
       }
-      const order: PoolOrder<Task> = { id: next.id, task: next.task };
+      const request: PoolRequest<Task> = { id: next.id, task: next.task };
       this.#piscina
-        .run(order, { signal: next.stop.signal })
+        .run(request, { signal: next.stop.signal })
         .then(
-          (answer: PoolAnswer) => {
+          (response: PoolResponse) => {
             this.#running.delete(next.id);
             try {
-              for (const event of answer.events?.slice(next.heard) ?? []) hear(next, event);
-              next.settle('ok' in answer ? answer : { error: ZkraftError.fromJSON(answer.error) });
+              for (const event of response.events?.slice(next.eventsDelivered) ?? []) deliverEvent(next, event);
+              next.settle('ok' in response ? response : { error: ZkraftError.fromJSON(response.error) });
             } catch (error) {
-              // What listens to the events is the caller's.
+              // An exception from the caller's event listener fails the task.
               next.settle({ error: ZkraftError.from(error) });
             }
             next.options.onReleased?.();
           },
           (cause: unknown) => {
-            next.settle({ error: this.#lost(cause) });
+            next.settle({ error: this.#threadLostError(cause) });
             setImmediate(() => this.#failWithoutThreads(cause));
             const { onReleased } = next.options;
-            if (onReleased) void this.#threadsToEnd().then(onReleased);
+            if (onReleased) void this.#waitForRemovedThreads().then(onReleased);
           },
         )
         .finally(() => {
@@ -210,41 +225,41 @@ export class ThreadPool<Task> implements TaskExecutor<Task> {
     }
   }
 
-  /** When every thread that was taken out of the pool has ended. Terminating one takes a moment. */
-  async #threadsToEnd(): Promise<void> {
+  /** Waits until every thread that was removed from the pool has exited. Termination is asynchronous. */
+  async #waitForRemovedThreads(): Promise<void> {
     const alive = new Set(this.#piscina.threads);
     const ending = [...this.#known].filter((thread) => !alive.has(thread));
     await Promise.all(
       ending.map(async (thread) => {
-        // A thread that has ended has the id -1.
+        // Do not wait for a thread that has already exited, which Node indicates with a `threadId` of -1.
         if (thread.threadId !== -1) await new Promise((resolve) => thread.once('exit', resolve));
         this.#known.delete(thread);
       }),
     );
   }
 
-  #lost(cause: unknown): ZkraftError {
+  #threadLostError(cause: unknown): ZkraftError {
     if (this.#closing) return new ZkraftError('shutting_down', 'the prover was closed');
-    const why = cause instanceof Error ? cause.message : String(cause);
-    return new ZkraftError('prover_crashed', `a proving thread died (${why}); it is being replaced`, { cause });
+    const reason = cause instanceof Error ? cause.message : String(cause);
+    return new ZkraftError('prover_crashed', `a prover thread crashed (${reason}) and is being replaced`, { cause });
   }
 
-  /** Rejects what waits and runs with `shutting_down` and ends every thread. Idempotent. */
+  /** Rejects queued and running tasks with `shutting_down` and terminates all threads. Idempotent. */
   close(): Promise<void> {
-    this.#closing ??= this.#end();
+    this.#closing ??= this.#shutDown();
     return this.#closing;
   }
 
-  async #end(): Promise<void> {
+  async #shutDown(): Promise<void> {
     const error = new ZkraftError('shutting_down', 'the prover was closed');
-    for (const entry of [...this.#waiting, ...this.#running.values()]) this.#withdraw(entry, error);
+    for (const entry of [...this.#waiting, ...this.#running.values()]) this.#cancel(entry, error);
     await this.#piscina.destroy();
   }
 }
 
 const aborted = (): ZkraftError => new ZkraftError('prover_aborted', 'proving was cancelled');
 
-function hear(entry: Pick<Queued<unknown>, 'heard' | 'options'>, event: unknown): void {
-  entry.heard += 1;
+function deliverEvent(entry: Pick<Queued<unknown>, 'eventsDelivered' | 'options'>, event: unknown): void {
+  entry.eventsDelivered += 1;
   entry.options.onEvent?.(event);
 }

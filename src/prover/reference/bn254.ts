@@ -1,18 +1,22 @@
 /**
- * BN254 (alt_bn128, snarkjs's "bn128"): its parameters and its two groups. EIP-196, EIP-197.
+ * Parameters and groups of BN254 (alt_bn128, called "bn128" by snarkjs), as specified in EIP-196 and EIP-197.
  *
- *   G1: y^2 = x^3 + 3 over Fq, of prime order r: on the curve is in the group.
- *   G2: the subgroup of order r of the D-type twist y^2 = x^3 + 3/xi over Fq2. The twist has r (2q - r) points, and
- *       2q - r has factors as small as 10069: on the curve is NOT in the group, and snarkjs does not always ask.
+ * G1 is y^2 = x^3 + 3 over Fq. Its order r is prime, so every point on the curve is in G1.
+ *
+ * G2 is the order-r subgroup of the D-type twist y^2 = x^3 + 3/xi over Fq2. The cofactor 2q - r has factors as small as
+ * 10069, so points on the twist need a subgroup check, which snarkjs does not always perform.
  */
 import { Fq, Fr, power } from './prime-field.ts';
-import { Fq2, type Fq2Element, XI } from './tower.ts';
+import { Fq2, type Fq2Element, FROBENIUS_GAMMA, XI } from './tower.ts';
 import { type Affine, createCurve } from './weierstrass.ts';
 
-/** The parameter x of the family: q, r and the loop length of the pairing are polynomials in it. */
+/**
+ * The parameter x that selects BN254 from the Barreto-Naehrig curve family. The moduli of Fq and Fr are polynomials in
+ * x, and the Miller loop iterates over the bits of 6x + 2.
+ */
 export const BN_X = 4965661367192848881n;
 
-/** r - 1 is divisible by 2^28: the largest domain of roots of unity has 2^28 elements. */
+/** The largest k such that 2^k divides r - 1, where r is the modulus of Fr. An NTT domain has at most 2^k points. */
 export const TWO_ADICITY = 28;
 
 export type G1Point = Affine<bigint>;
@@ -31,15 +35,37 @@ export const G2 = createCurve(Fq2, Fq2.mul({ c0: 3n, c1: 0n }, Fq2.inverse(XI)),
   },
 });
 
-/** On the twist and r P = infinity, by definition and not by endomorphism. Infinity is in the subgroup. */
-export function isInG2(p: G2Point): boolean {
-  return G2.isOnCurve(p) && G2.multiply(p, Fr.modulus) === null;
+/**
+ * Returns psi(p), where the endomorphism psi maps a point from the twisted curve to the curve over Fq12, applies the
+ * Frobenius map, and maps the result back.
+ */
+export function twistFrobenius(p: G2Point): G2Point {
+  if (p === null) return null;
+  const gamma = (k: number) => FROBENIUS_GAMMA[k] as Fq2Element;
+  return { x: Fq2.mul(Fq2.conjugate(p.x), gamma(2)), y: Fq2.mul(Fq2.conjugate(p.y), gamma(3)) };
 }
 
-// 5 is the least non-residue of Fr, so this has order 2^28 exactly. snarkjs takes the same one.
+/**
+ * Returns whether `p` is on the twisted curve and in G2. Returns true for the point at infinity.
+ *
+ * With x = BN_X and psi = `twistFrobenius`, a point P of the twist is in G2 if and only if
+ * (x + 1) P + psi(x P) + psi^2(x P) = 2 psi^3(x P) (Dai, Lin, Zhao and Zhou, eprint 2022/348). This test needs a 63-bit
+ * multiplication instead of a multiplication by the 254-bit group order.
+ */
+export function isInG2(p: G2Point): boolean {
+  if (!G2.isOnCurve(p)) return false;
+  const xp = G2.multiply(p, BN_X);
+  const first = twistFrobenius(xp);
+  const second = twistFrobenius(first);
+  const minusThird = G2.neg(twistFrobenius(second));
+  const terms = [p, xp, first, second, minusThird, minusThird];
+  return G2.toAffine(terms.reduce((sum, term) => G2.addMixed(sum, term), G2.infinity)) === null;
+}
+
+// This root has order exactly 2^28, because 5 is a quadratic non-residue in Fr. snarkjs uses the same root.
 const ROOT_2_28 = power(Fr, 5n, (Fr.modulus - 1n) >> BigInt(TWO_ADICITY));
 
-/** The root of unity of order `size`, a power of two up to 2^28, that snarkjs's keys are written for. */
+/** Returns the primitive root of unity of order `size` that snarkjs uses. `size` must be a power of two up to 2^28. */
 export function rootOfUnity(size: number): bigint {
   const bits = Math.log2(size);
   if (!Number.isInteger(bits) || bits > TWO_ADICITY) {

@@ -1,4 +1,4 @@
-/** The part of reference that verification needs, and that also runs in a browser: curves, pairing, points as text. */
+/** The browser-safe entry point of the reference implementation: fields, curves, pairing, parsing and verification. */
 export * from './bn254.ts';
 export * from './decimal-points.ts';
 export * from './groth16.ts';

@@ -1,25 +1,25 @@
 /**
- * Numbers and points as snarkjs's JSON spells them, read strictly.
+ * Parses and formats field elements and points in snarkjs's JSON encoding.
  *
- * A number is a decimal string, `0|[1-9][0-9]*`, below its modulus: one value, one spelling. A point is projective
- * with z = 1 exactly, on its curve, and in G2 of order r; the point at infinity is refused. snarkjs itself takes
- * hex, x + q and any z, so two texts could be one proof: that is why this does not.
+ * A field element is a decimal string, a 0x-prefixed hexadecimal string, a bigint or a safe integer, and must be below
+ * the modulus. A point is [x, y] or the Jacobian triple [x, y, z]; infinity is rejected. Formatting produces the
+ * canonical encoding: decimal strings and z = 1.
  */
 import { type ErrorCode, ZkraftError } from '../../common/core.ts';
 import { G1, type G1Point, G2, type G2Point, isInG2 } from './bn254.ts';
-import { Fq, type PrimeField } from './prime-field.ts';
-import type { Fq2Element } from './tower.ts';
+import { type Field, Fq, type PrimeField } from './prime-field.ts';
+import { Fq2, type Fq2Element } from './tower.ts';
 
-const DECIMAL = /^(?:0|[1-9][0-9]{0,77})$/;
+const INTEGER = /^(?:[0-9]{1,256}|0x[0-9a-fA-F]{1,256})$/;
 
-export function refuse(code: ErrorCode, field: string, why: string): never {
-  throw new ZkraftError(code, `${field} ${why}`, { field });
+export function rejectField(code: ErrorCode, field: string, reason: string): never {
+  throw new ZkraftError(code, `${field} ${reason}`, { field });
 }
 
-/** What a wrong value is, short enough for a message. */
-export function describe(value: unknown): string {
+/** Describes an invalid value briefly for an error message. A string's content is included, so do not pass secrets. */
+export function describeValue(value: unknown): string {
   if (typeof value === 'string') return `"${value.length > 40 ? `${value.slice(0, 37)}...` : value}"`;
-  if (value === null) return 'null';
+  if (value === null || value === undefined) return String(value);
   return Array.isArray(value)
     ? `a list of ${value.length}`
     : typeof value === 'object'
@@ -27,45 +27,69 @@ export function describe(value: unknown): string {
       : `a ${typeof value}`;
 }
 
-export function readDecimal(json: unknown, F: PrimeField, field: string, code: ErrorCode): bigint {
-  if (typeof json !== 'string' || !DECIMAL.test(json)) {
-    return refuse(code, field, `is ${describe(json)}; it must be a decimal string without sign or leading zeros`);
+export function readFieldElement(json: unknown, F: PrimeField, field: string, code: ErrorCode): bigint {
+  const isInteger =
+    typeof json === 'string' ? INTEGER.test(json) : typeof json === 'bigint' || Number.isSafeInteger(json);
+  if (!isInteger) {
+    const allowed = 'an unsigned decimal or 0x string, a bigint or a safe integer';
+    return rejectField(code, field, `is ${describeValue(json)}; it must be ${allowed}`);
   }
-  const value = BigInt(json);
-  if (!F.isCanonical(value)) return refuse(code, field, `is not below the field's modulus, ${F.modulus}`);
+  const value = BigInt(json as string | number | bigint);
+  if (value < 0n) return rejectField(code, field, 'is negative');
+  if (!F.isCanonical(value)) return rejectField(code, field, `is not below the field's modulus, ${F.modulus}`);
   return value;
 }
 
-/** A list of exactly `length` entries. */
+/** Returns `json` if it is an array of exactly `length` entries, and otherwise throws an error with `code`. */
 export function readList(json: unknown, length: number, field: string, code: ErrorCode): readonly unknown[] {
   if (!Array.isArray(json) || json.length !== length) {
-    return refuse(code, field, `is ${describe(json)}; it must be a list of ${length}`);
+    return rejectField(code, field, `is ${describeValue(json)}; it must be a list of ${length} elements`);
   }
   return json;
 }
 
 function readFq2(json: unknown, field: string, code: ErrorCode): Fq2Element {
   const [c0, c1] = readList(json, 2, field, code);
-  return { c0: readDecimal(c0, Fq, `${field}[0]`, code), c1: readDecimal(c1, Fq, `${field}[1]`, code) };
+  return { c0: readFieldElement(c0, Fq, `${field}[0]`, code), c1: readFieldElement(c1, Fq, `${field}[1]`, code) };
 }
 
+/** Parses a point over the field `F`, and converts Jacobian coordinates to affine ones. */
+function readAffine<T>(
+  json: unknown,
+  F: Field<T>,
+  read: (json: unknown, field: string) => T,
+  field: string,
+  code: ErrorCode,
+): { x: T; y: T } {
+  if (!Array.isArray(json) || (json.length !== 2 && json.length !== 3)) {
+    return rejectField(code, field, `is ${describeValue(json)}; it must be a list of 2 or 3 coordinates`);
+  }
+  const [x, y, z = F.one] = Array.from(json, (c, i) => read(c, `${field}[${i}]`)) as [T, T, T?];
+  if (F.equals(z, F.one)) return { x, y };
+  if (F.isZero(z)) return rejectField(code, `${field}[2]`, 'is zero; the point at infinity is not allowed');
+  const inverse = F.inverse(z);
+  const squared = F.mul(inverse, inverse);
+  return { x: F.mul(x, squared), y: F.mul(y, F.mul(squared, inverse)) };
+}
+
+/** Parses a G1 point without checking that the point is on the curve. */
+export const readG1Unchecked = (json: unknown, field: string, code: ErrorCode): NonNullable<G1Point> =>
+  readAffine(json, Fq, (c, name) => readFieldElement(c, Fq, name, code), field, code);
+
+/** Parses a G2 point without checking that the point is on the curve or in the subgroup. */
+export const readG2Unchecked = (json: unknown, field: string, code: ErrorCode): NonNullable<G2Point> =>
+  readAffine(json, Fq2, (c, name) => readFq2(c, name, code), field, code);
+
 export function readG1(json: unknown, field: string, code: ErrorCode): NonNullable<G1Point> {
-  const [x, y, z] = readList(json, 3, field, code);
-  if (z !== '1') return refuse(code, `${field}[2]`, `is ${describe(z)}; z must be "1" (infinity is refused too)`);
-  const point = { x: readDecimal(x, Fq, `${field}[0]`, code), y: readDecimal(y, Fq, `${field}[1]`, code) };
-  if (!G1.isOnCurve(point)) return refuse(code, field, 'is not a point of the curve');
+  const point = readG1Unchecked(json, field, code);
+  if (!G1.isOnCurve(point)) return rejectField(code, field, 'is not a point of the curve');
   return point;
 }
 
 export function readG2(json: unknown, field: string, code: ErrorCode): NonNullable<G2Point> {
-  const [x, y, z] = readList(json, 3, field, code);
-  const [z0, z1] = readList(z, 2, `${field}[2]`, code);
-  if (z0 !== '1' || z1 !== '0') {
-    return refuse(code, `${field}[2]`, 'is not ["1", "0"]; z must be one (infinity is refused too)');
-  }
-  const point = { x: readFq2(x, `${field}[0]`, code), y: readFq2(y, `${field}[1]`, code) };
-  if (!G2.isOnCurve(point)) return refuse(code, field, 'is not a point of the twisted curve');
-  if (!isInG2(point)) return refuse(code, field, 'is on the twisted curve but outside the subgroup of order r');
+  const point = readG2Unchecked(json, field, code);
+  if (!G2.isOnCurve(point)) return rejectField(code, field, 'is not a point of the twisted curve');
+  if (!isInG2(point)) return rejectField(code, field, 'is on the twisted curve but outside the subgroup of order r');
   return point;
 }
 

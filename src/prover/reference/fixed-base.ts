@@ -1,23 +1,26 @@
 /**
- * Many multiples of one point: the work of a set-up.
+ * Windowed fixed-base scalar multiplication in BigInt, used for key generation.
  *
- * The table holds d 2^(c j) G for every window j and digit d, so a product is one addition a window and no doubling.
- * The products of a batch advance window by window together, which lets all their additions share one inversion
- * (six products each). BigInt does some 10,000 G1 products a second this way on one core.
+ * For the base G and window width c, the table holds d * 2^(c * j) * G for every window j and digit d, so a
+ * multiplication takes one addition per window and no doublings. A batch of scalars is processed one window at a time
+ * and shares one inversion per window. One core computes about 10,000 G1 multiplications per second.
  */
 import type { Affine, Curve } from './weierstrass.ts';
 
-/** Products advance in batches of this size: enough to make the shared inversion free, little enough to stay in cache. */
+/** Scalars per batch: enough to amortize the shared inversion, and few enough to stay in the CPU cache. */
 const BATCH = 1024;
 
 const SCALAR_BITS = 254;
 
 export interface FixedBase<T> {
-  /** k_i G for all i, affine. Scalars are in [0, 2^254). */
+  /** Multiplies the base point by each scalar, and returns affine points. Scalars must be in [0, 2^254). */
   multiplyMany(scalars: readonly bigint[]): Affine<T>[];
 }
 
-/** The window that makes table and products cheapest together: 2^c c^-1 + n / c is flat around these. */
+/**
+ * Returns a window width c, in bits, for multiplying one base point by `products` scalars. The width roughly minimizes
+ * (2^c + products) / c, the relative cost of building and using the table.
+ */
 export function windowBitsFor(products: number): number {
   if (products < 32) return 4;
   if (products < 1024) return 6;
@@ -26,12 +29,12 @@ export function windowBitsFor(products: number): number {
 
 export function createFixedBase<T>(curve: Curve<T>, base: Affine<T>, windowBits: number): FixedBase<T> {
   if (!Number.isInteger(windowBits) || windowBits < 1 || windowBits > 16) {
-    throw new RangeError('createFixedBase: the window is 1 to 16 bits');
+    throw new RangeError('createFixedBase: windowBits must be an integer from 1 to 16');
   }
   const windows = Math.ceil(SCALAR_BITS / windowBits);
   const digits = 1 << windowBits;
 
-  // unit[j] = 2^(c j) G; a row of the table is built for all windows at once: row[d] = row[d - 1] + unit.
+  // units[j] = 2^(windowBits * j) * base, and table[d][j] = d * units[j].
   const units: Affine<T>[] = [];
   let power = curve.toJacobian(base);
   const jacobians = [];
@@ -62,7 +65,7 @@ export function createFixedBase<T>(curve: Curve<T>, base: Affine<T>, windowBits:
       for (let at = 0; at < scalars.length; at += BATCH) {
         const batch = scalars.slice(at, at + BATCH);
         if (batch.some((k) => k < 0n || k >> BigInt(SCALAR_BITS) !== 0n)) {
-          throw new RangeError('multiplyMany: a scalar is outside [0, 2^254)');
+          throw new RangeError('multiplyMany: every scalar must be in the range [0, 2^254)');
         }
         products.push(...multiplyBatch(batch));
       }

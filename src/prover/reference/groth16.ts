@@ -1,26 +1,28 @@
 /**
- * Groth16's verification equation (eprint 2016/260), the second opinion when a fast verifier says no.
+ * A BigInt Groth16 verifier (eprint 2016/260), which rechecks proofs that the WebAssembly verifier rejects.
  *
  *   e(A, B) = e(alpha, beta) e(IC_0 + sum of s_i IC_i, gamma) e(C, delta)
  *
- * Shares no code with snarkjs. It takes nothing on trust: numbers, points, subgroup and counts are read strictly
- * first, so what snarkjs refuses is refused, and more (see decimal-points.ts).
+ * Here e is the pairing, A, B and C are the proof's points, and s_i are the public signals. Alpha, beta, gamma, delta
+ * and IC_i are points of the verification key.
+ *
+ * This verifier shares no code with snarkjs and validates encodings, counts, curves and subgroups more strictly (see
+ * decimal-points.ts).
  */
-import type { ErrorCode } from '../../common/core.ts';
-import type { Groth16Proof, VerificationKey } from '../formats/snarkjs-json.ts';
+import type { ErrorCode, Groth16Proof, VerificationKey } from '../../common/core.ts';
 import { G1 } from './bn254.ts';
-import { readDecimal, readG1, readG2, readList, refuse } from './decimal-points.ts';
+import { readFieldElement, readG1, readG2, readList, rejectField } from './decimal-points.ts';
 import { pairingProductIsOne } from './pairing.ts';
 import { Fr } from './prime-field.ts';
 
-function requireGroth16(of: { protocol: string; curve: string }, what: string, code: ErrorCode): void {
-  if (of.protocol !== 'groth16') refuse(code, `${what}.protocol`, 'is not "groth16"');
-  if (of.curve !== 'bn128') refuse(code, `${what}.curve`, 'is not "bn128"');
+function requireGroth16(of: { protocol: string; curve: string }, name: string, code: ErrorCode): void {
+  if (of.protocol !== 'groth16') rejectField(code, `${name}.protocol`, 'must be "groth16"');
+  if (of.curve !== 'bn128') rejectField(code, `${name}.curve`, 'must be "bn128"');
 }
 
 /**
- * Whether the proof holds for these public signals under this key.
- * Malformed parts are no answer: they throw `vkey_invalid`, `proof_malformed` or `public_signals_malformed`.
+ * Returns whether the proof is valid for the key and public signals. For malformed input, throws `vkey_invalid`,
+ * `proof_malformed` or `public_signals_malformed`.
  */
 export function verifyGroth16Reference(
   verificationKey: VerificationKey,
@@ -38,13 +40,13 @@ export function verifyGroth16Reference(
     readG1(point, `IC[${i}]`, 'vkey_invalid'),
   );
   const signals = readList(publicSignals, count, 'public signals', 'public_signals_malformed').map((signal, i) =>
-    readDecimal(signal, Fr, `public signals[${i}]`, 'public_signals_malformed'),
+    readFieldElement(signal, Fr, `public signals[${i}]`, 'public_signals_malformed'),
   );
   const a = readG1(proof.pi_a, 'pi_a', 'proof_malformed');
   const b = readG2(proof.pi_b, 'pi_b', 'proof_malformed');
   const c = readG1(proof.pi_c, 'pi_c', 'proof_malformed');
 
-  const inputs = G1.multiplySum(ic, [1n, ...signals]);
+  const inputs = G1.naiveMsm(ic, [1n, ...signals]);
   return pairingProductIsOne([
     [G1.neg(a), b],
     [alpha, beta],

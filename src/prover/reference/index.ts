@@ -1,12 +1,9 @@
-/** BN254 in plain BigInt: the oracle of the prover. See README.md. */
+/** The BigInt reference implementation of BN254, Groth16 and Poseidon. See README.md. */
 export * from './bn254.ts';
 export * from './decimal-points.ts';
 export * from './fixed-base.ts';
 export * from './groth16.ts';
-export * from './groth16-prover.ts';
 export * from './lagrange.ts';
-export * from './msm.ts';
-export * from './ntt.ts';
 export * from './pairing.ts';
 export {
   applyMatrix,

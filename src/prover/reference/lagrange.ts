@@ -1,12 +1,16 @@
 /**
- * Lagrange polynomials over the powers of a root of unity, taken at one point.
+ * Evaluates the Lagrange basis of a power-of-two domain at one point, tau.
  *
- * Over the domain {w^0 .. w^(n-1)}: L_i(tau) = w^i (tau^n - 1) / (n (tau - w^i)). The n inversions are done in one.
+ * The domain consists of the powers of w, a root of unity of order n. The basis polynomial for the point w^i has the
+ * value L_i(tau) = w^i * (tau^n - 1) / (n * (tau - w^i)). The n divisions share one field inversion.
  */
 import { rootOfUnity } from './bn254.ts';
 import { batchInverse, Fr } from './prime-field.ts';
 
-/** L_0(tau) .. L_(size-1)(tau). Throws a RangeError when tau lies in the domain, where the formula divides by zero. */
+/**
+ * Returns the value at `tau` of each Lagrange basis polynomial of the domain with `size` points. Throws a RangeError if
+ * `tau` is in the domain, where the formula divides by zero.
+ */
 export function lagrangeAt(size: number, tau: bigint): bigint[] {
   const w = rootOfUnity(size);
   const powers: bigint[] = new Array(size);
@@ -17,7 +21,7 @@ export function lagrangeAt(size: number, tau: bigint): bigint[] {
   }
   const n = BigInt(size);
   const vanishing = Fr.sub(Fr.pow(tau, n), 1n);
-  if (vanishing === 0n) throw new RangeError('lagrangeAt: the point lies in the domain');
+  if (vanishing === 0n) throw new RangeError('lagrangeAt: the evaluation point tau must not be in the domain');
   const scale = Fr.mul(vanishing, Fr.inverse(n));
   const inverses = batchInverse(
     Fr,

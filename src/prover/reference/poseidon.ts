@@ -1,6 +1,6 @@
 /**
- * Poseidon over Fr as circomlib's Poseidon(2) has it: the permutation of width 3, S-box x^5, 8 full and 57 partial rounds.
- * Paper: eprint 2019/458; parameters by its Grain generator (appendix F), rounds constants first, then the Cauchy matrix.
+ * circomlib's Poseidon(2) over Fr (eprint 2019/458): width 3, S-box x^5, 8 full rounds and 57 partial rounds. The
+ * paper's Grain generator (appendix F) yields the round constants and then the Cauchy matrix.
  *
  * The hash of (left, right) is the first element of the permutation of (0, left, right).
  */
@@ -13,19 +13,19 @@ export const POSEIDON_PARTIAL_ROUNDS = 57;
 const FIELD_BITS = 254;
 
 export interface PoseidonParameters {
-  /** One vector a round. */
+  /** One vector of constants per round. */
   readonly roundConstants: readonly (readonly bigint[])[];
   readonly matrix: readonly (readonly bigint[])[];
 }
 
-/** The Grain LFSR in self-shrinking mode: of each two bits the second counts if the first is 1. */
+/** The Grain LFSR in self-shrinking mode: it outputs the second bit of each pair if the first bit is 1. */
 class Grain {
   readonly #state: number[];
 
   constructor() {
     const fields: readonly (readonly [value: number, bits: number])[] = [
-      [1, 2], // a prime field
-      [0, 4], // S-box x^alpha
+      [1, 2], // Field type: 1 denotes a prime field.
+      [0, 4], // S-box type: 0 denotes a power map, here x^5.
       [FIELD_BITS, 12],
       [POSEIDON_WIDTH, 12],
       [POSEIDON_FULL_ROUNDS, 10],
@@ -72,7 +72,8 @@ export function poseidonParameters(): PoseidonParameters {
   const vector = <T>(make: (i: number) => T): T[] => Array.from({ length: POSEIDON_WIDTH }, (_, i) => make(i));
   const rounds = POSEIDON_FULL_ROUNDS + POSEIDON_PARTIAL_ROUNDS;
   const roundConstants = Array.from({ length: rounds }, () => vector(() => grain.elementByRejection()));
-  // Here values at or above r are reduced, not rejected; all six differ.
+  // The six values that define the Cauchy matrix are reduced modulo the field order, whereas out-of-range round
+  // constants are sampled again. For these parameters the six values are distinct, as the matrix requires.
   const points = Array.from({ length: 2 * POSEIDON_WIDTH }, () => Fr.create(grain.bits(FIELD_BITS)));
   const matrix = vector((i) =>
     vector((j) => Fr.inverse(Fr.add(points[i] as bigint, points[POSEIDON_WIDTH + j] as bigint))),
@@ -102,6 +103,6 @@ export function poseidonPermutation(input: readonly bigint[]): bigint[] {
   );
 }
 
-/** circomlib's Poseidon([left, right]). */
+/** Computes circomlib's Poseidon([left, right]). */
 export const poseidon2Reference = (left: bigint, right: bigint): bigint =>
   poseidonPermutation([0n, left, right])[0] as bigint;

@@ -1,12 +1,12 @@
 /**
- * Prime fields in BigInt: what the fast kernels are checked against.
+ * Prime-field arithmetic in BigInt, the reference for the WebAssembly and GPU kernels.
  *
- * Elements are canonical BigInts, 0 <= a < p; every function expects such and returns such. Nothing here is constant
- * time, and a BigInt cannot be wiped: use it for oracles, keys' set-up and checks, never where timing is observed.
+ * Operands and results are canonical: 0 <= a < modulus. The functions are not constant-time and BigInts cannot be
+ * wiped, so do not use these functions on secrets where an attacker can observe timing.
  */
 import { Q, R } from '../../common/core.ts';
 
-/** What curve and pairing code asks of a field, whatever its elements are. */
+/** The field operations that the curve and pairing code needs. */
 export interface Field<T> {
   readonly zero: T;
   readonly one: T;
@@ -23,16 +23,16 @@ export interface Field<T> {
 
 export interface PrimeField extends Field<bigint> {
   readonly modulus: bigint;
-  /** Any integer, reduced. */
+  /** Reduces any integer to a canonical element. */
   create(value: bigint): bigint;
   isCanonical(value: bigint): boolean;
-  /** a^exponent; a negative exponent inverts. 0^0 is 1. */
+  /** Returns a^exponent. A negative exponent gives a power of the inverse of `a`, and 0^0 is 1. */
   pow(a: bigint, exponent: bigint): bigint;
 }
 
-/** base^exponent in any field, from the exponent's lowest bit up. The exponent must not be negative. */
+/** Computes base^exponent in any field by square-and-multiply. The exponent must not be negative. */
 export function power<T>(F: Pick<Field<T>, 'one' | 'mul' | 'square'>, base: T, exponent: bigint): T {
-  if (exponent < 0n) throw new RangeError('power: the exponent is negative');
+  if (exponent < 0n) throw new RangeError('power: the exponent must not be negative');
   let result = F.one;
   let square = base;
   for (let rest = exponent; rest > 0n; rest >>= 1n) {
@@ -43,8 +43,8 @@ export function power<T>(F: Pick<Field<T>, 'one' | 'mul' | 'square'>, base: T, e
 }
 
 /**
- * Inverts all at once by Montgomery's trick: one inversion and three products an element.
- * Zeros stay zero, so that callers may mark "nothing to invert" with them.
+ * Inverts all values with Montgomery's trick: one inversion in total and three multiplications per value. A zero input
+ * gives a zero output, so a caller can pass zero for an entry that needs no inverse.
  */
 export function batchInverse<T>(F: Field<T>, values: readonly T[]): T[] {
   const prefixes: T[] = new Array(values.length);
@@ -67,7 +67,10 @@ export function batchInverse<T>(F: Field<T>, values: readonly T[]): T[] {
   return inverses;
 }
 
-/** The inverse of a modulo a prime, by the extended Euclidean algorithm; about ten times a Fermat power's speed. */
+/**
+ * Returns the inverse of `a` modulo the prime `modulus`. Uses the extended Euclidean algorithm, which is about ten
+ * times faster than computing a^(modulus - 2).
+ */
 function inverseModulo(a: bigint, modulus: bigint): bigint {
   if (a === 0n) throw new RangeError('zero has no inverse');
   let [r0, r1] = [modulus, a];
@@ -110,7 +113,7 @@ export function createPrimeField(modulus: bigint): PrimeField {
   return field;
 }
 
-/** BN254's base field, in which points' coordinates lie. */
+/** The BN254 base field, used for point coordinates. */
 export const Fq = createPrimeField(Q);
-/** BN254's scalar field, in which circuits compute. */
+/** The BN254 scalar field, used for circuit signals. */
 export const Fr = createPrimeField(R);

@@ -1,22 +1,25 @@
 /**
- * Whether many points of the twist are all in G2, for about the price of twenty single checks.
+ * A batched G2 subgroup check. It needs only 16 full scalar multiplications in total, plus 16 additions per point.
  *
- * A random sum of the points is tested instead of each point. One such sum would not do: the cofactor's least prime
- * factor is 10069, so a bad component of that order vanishes from a sum with chance 1/10069. Here each of 16 rounds
- * draws a byte of weight for every point; at most one value of a byte hides a given point's component, as 256 < 10069.
- * So a bad point survives all rounds with a chance of at most 2^-128, whatever the others are.
+ * The check tests whether random linear combinations of the points are in G2. An invalid point has a component outside
+ * G2. The order of that component can be as small as 10069 (the cofactor's smallest prime factor). One combination is
+ * not enough, because it cancels such a component with probability 1/10069.
+ *
+ * The check therefore runs 16 rounds, each with a random 8-bit weight per point. Because 256 < 10069, at most one of
+ * the 256 possible weights cancels a given component. An invalid point passes all rounds with probability at most
+ * 2^-128.
  */
 import { G2, type G2Point, isInG2 } from './bn254.ts';
 import type { Fq2Element } from './tower.ts';
 import type { Jacobian } from './weierstrass.ts';
 
 const ROUNDS = 16;
-/** Below this, checking one by one is cheaper. */
-const SINGLY_MAX = 32;
+/** Up to this number of points, checking each point individually is cheaper than the batched check. */
+const INDIVIDUAL_CHECKS_MAX = 32;
 
-/** `randomBytes` must be unpredictable to whoever made the points. */
+/** Returns whether all points are in G2. The supplier of the points must not be able to predict `randomBytes`. */
 export function areAllInG2(points: readonly G2Point[], randomBytes: (count: number) => Uint8Array): boolean {
-  if (points.length <= SINGLY_MAX) return points.every(isInG2);
+  if (points.length <= INDIVIDUAL_CHECKS_MAX) return points.every(isInG2);
   if (!points.every((p) => G2.isOnCurve(p))) return false;
   for (let round = 0; round < ROUNDS; round++) {
     const weights = randomBytes(points.length);
@@ -25,7 +28,7 @@ export function areAllInG2(points: readonly G2Point[], randomBytes: (count: numb
   return true;
 }
 
-/** The sum of weight_i point_i, by one bucket a weight. */
+/** Returns the sum of weights[i] * points[i], using one bucket per weight. */
 function weightedSum(points: readonly G2Point[], weights: Uint8Array): Jacobian<Fq2Element> {
   const buckets: Jacobian<Fq2Element>[] = new Array(256).fill(G2.infinity);
   points.forEach((point, i) => {

@@ -1,27 +1,27 @@
 /**
- * The tower over BN254's base field in which the pairing lives.
+ * The tower of extension fields used by the BN254 pairing.
  *
  *   Fq2  = Fq[u]  / (u^2 + 1)
  *   Fq6  = Fq2[v] / (v^3 - xi),   xi = 9 + u
  *   Fq12 = Fq6[w] / (w^2 - v)
  *
- * The same tower as EIP-197, libff and snarkjs; only the order in which they print c0 and c1 differs (EIP-197 puts
- * the imaginary part first; here and in snarkjs the real part is first).
+ * EIP-197, libff and snarkjs use the same tower. EIP-197 serializes the imaginary part first, whereas snarkjs and this
+ * code put the real part first.
  */
 import { type Field, Fq, power } from './prime-field.ts';
 
-/** c0 + c1 u */
+/** The element c0 + c1 * u of Fq2, where u^2 = -1. */
 export interface Fq2Element {
   readonly c0: bigint;
   readonly c1: bigint;
 }
-/** c0 + c1 v + c2 v^2 */
+/** The element c0 + c1 * v + c2 * v^2 of Fq6, where v^3 = XI. */
 export interface Fq6Element {
   readonly c0: Fq2Element;
   readonly c1: Fq2Element;
   readonly c2: Fq2Element;
 }
-/** c0 + c1 w */
+/** The element c0 + c1 * w of Fq12, where w^2 is the element v that generates Fq6. */
 export interface Fq12Element {
   readonly c0: Fq6Element;
   readonly c1: Fq6Element;
@@ -29,9 +29,9 @@ export interface Fq12Element {
 
 export interface Fq2Field extends Field<Fq2Element> {
   scale(a: Fq2Element, by: bigint): Fq2Element;
-  /** a^q: c0 - c1 u */
+  /** Returns `a` with its imaginary part `c1` negated. The result equals a^q, where q is the modulus of Fq. */
   conjugate(a: Fq2Element): Fq2Element;
-  /** a (9 + u) */
+  /** Returns `a` times the constant XI = 9 + u, where u^2 = -1. */
   mulByXi(a: Fq2Element): Fq2Element;
 }
 
@@ -43,7 +43,8 @@ export const Fq2: Fq2Field = {
   add: (a, b) => ({ c0: Fq.add(a.c0, b.c0), c1: Fq.add(a.c1, b.c1) }),
   sub: (a, b) => ({ c0: Fq.sub(a.c0, b.c0), c1: Fq.sub(a.c1, b.c1) }),
   neg: (a) => ({ c0: Fq.neg(a.c0), c1: Fq.neg(a.c1) }),
-  // Karatsuba: the reductions cost more than the products, so there are two of them and not three.
+  // Karatsuba multiplication. Only the two final coefficients are reduced modulo q, because a BigInt reduction costs
+  // more than a multiplication.
   mul(a, b) {
     const real = a.c0 * b.c0;
     const imaginary = a.c1 * b.c1;
@@ -65,10 +66,13 @@ export const Fq2: Fq2Field = {
   mulByXi: (a) => ({ c0: Fq.create(9n * a.c0 - a.c1), c1: (a.c0 + 9n * a.c1) % q }),
 };
 
-/** xi, the cubic and quadratic non-residue of Fq2 that both the tower and the twist are built on. */
+/** The quadratic and cubic non-residue of Fq2 that defines both the tower and the twist. */
 export const XI: Fq2Element = { c0: 9n, c1: 1n };
 
-/** xi^(k (q - 1) / 6): what the Frobenius map multiplies w^k by. Index k in 0..5. */
+/**
+ * The factors XI^(k * (q - 1) / 6) for k = 0 to 5, where q is the modulus of Fq. The Frobenius map (raising to the
+ * power q) multiplies the basis element w^k of Fq12 by the factor at index k.
+ */
 export const FROBENIUS_GAMMA: readonly Fq2Element[] = [0n, 1n, 2n, 3n, 4n, 5n].map((k) =>
   power(Fq2, XI, (k * (q - 1n)) / 6n),
 );
@@ -76,7 +80,7 @@ export const FROBENIUS_GAMMA: readonly Fq2Element[] = [0n, 1n, 2n, 3n, 4n, 5n].m
 const gamma = (k: number): Fq2Element => FROBENIUS_GAMMA[k] as Fq2Element;
 
 export interface Fq6Field extends Field<Fq6Element> {
-  /** a v */
+  /** Multiplies `a` by v, the cube root of xi that generates Fq6 over Fq2. */
   mulByV(a: Fq6Element): Fq6Element;
 }
 
@@ -113,9 +117,9 @@ export const Fq6: Fq6Field = {
 };
 
 export interface Fq12Field extends Field<Fq12Element> {
-  /** a^(q^6): c0 - c1 w. It is the inverse of an element whose norm over Fq6 is one. */
+  /** Returns `a` with `c1` negated. The result is the inverse of `a` if the norm of `a` over Fq6 is 1. */
   conjugate(a: Fq12Element): Fq12Element;
-  /** a^q */
+  /** Returns a^q, where q is the modulus of Fq. */
   frobenius(a: Fq12Element): Fq12Element;
 }
 
@@ -144,7 +148,8 @@ export const Fq12: Fq12Field = {
   equals: (a, b) => Fq6.equals(a.c0, b.c0) && Fq6.equals(a.c1, b.c1),
   isZero: (a) => Fq6.isZero(a.c0) && Fq6.isZero(a.c1),
   conjugate: (a) => ({ c0: a.c0, c1: Fq6.neg(a.c1) }),
-  // The six Fq2 coefficients stand at w^0, w^2, w^4 (c0) and w^1, w^3, w^5 (c1).
+  // Conjugate the coefficient of each power w^k and multiply it by gamma(k). The component c0 holds the coefficients of
+  // w^0, w^2 and w^4, and c1 holds those of w^1, w^3 and w^5.
   frobenius(a) {
     const map = (x: Fq2Element, k: number) => Fq2.mul(Fq2.conjugate(x), gamma(k));
     return {

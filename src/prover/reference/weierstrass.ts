@@ -1,9 +1,9 @@
 /**
- * Points of y^2 = x^3 + b over any field: generic maths, apart from the two concrete curves in bn254.ts.
+ * Arithmetic on the curve y^2 = x^3 + b over any field. bn254.ts instantiates this arithmetic for G1 and G2.
  *
- * Affine points are `{ x, y }`, the point at infinity is `null`. Jacobian points are (X, Y, Z) with x = X/Z^2 and
- * y = Y/Z^3, infinity where Z = 0. Addition is complete in both forms: equal, opposite and infinite operands give the
- * right sum. Formulas: Explicit-Formulas Database, shortw, a = 0 (add-2007-bl, dbl-2009-l, madd-2007-bl).
+ * An affine point is `{ x, y }`, or `null` for infinity. A Jacobian point (X, Y, Z) has x = X/Z^2 and y = Y/Z^3, with
+ * Z = 0 for infinity. Addition handles equal, opposite and infinite operands in both forms. The formulas are
+ * add-2007-bl, dbl-2009-l and madd-2007-bl from the Explicit-Formulas Database (short Weierstrass, a = 0).
  */
 import { batchInverse, type Field } from './prime-field.ts';
 
@@ -20,24 +20,30 @@ export interface Curve<T> {
   readonly b: T;
   readonly generator: Affine<T>;
   readonly infinity: Jacobian<T>;
-  /** Infinity counts as on the curve. */
+  /** Returns whether p satisfies the curve equation or is infinity. */
   isOnCurve(p: Affine<T>): boolean;
   equals(p: Affine<T>, q: Affine<T>): boolean;
   neg(p: Affine<T>): Affine<T>;
   add(p: Affine<T>, q: Affine<T>): Affine<T>;
   double(p: Affine<T>): Affine<T>;
-  /** k p for any k >= 0; k is not reduced, so that it also tests a point's order. */
+  /**
+   * Returns k * p for any k >= 0. The scalar is not reduced modulo the group order, so callers can use this method to
+   * test the order of a point.
+   */
   multiply(p: Affine<T>, k: bigint): Affine<T>;
-  /** The sum of k_i p_i, plainly: for a few points, and as the oracle for faster ways. */
-  multiplySum(points: readonly Affine<T>[], scalars: readonly bigint[]): Affine<T>;
+  /**
+   * Returns the sum of scalars[i] * points[i], with one scalar multiplication per point. Suitable for small inputs and
+   * tests.
+   */
+  naiveMsm(points: readonly Affine<T>[], scalars: readonly bigint[]): Affine<T>;
   toJacobian(p: Affine<T>): Jacobian<T>;
   toAffine(p: Jacobian<T>): Affine<T>;
-  /** All of them with a single inversion. */
+  /** Converts all points to affine form with a single inversion. */
   toAffineBatch(points: readonly Jacobian<T>[]): Affine<T>[];
   addJacobian(p: Jacobian<T>, q: Jacobian<T>): Jacobian<T>;
   addMixed(p: Jacobian<T>, q: Affine<T>): Jacobian<T>;
   doubleJacobian(p: Jacobian<T>): Jacobian<T>;
-  /** p_i + q_i for all i, with a single inversion: six products an addition. */
+  /** Returns p[i] + q[i] for all i. The additions share one field inversion and take about six multiplications each. */
   addAffineBatch(p: readonly Affine<T>[], q: readonly Affine<T>[]): Affine<T>[];
 }
 
@@ -46,13 +52,13 @@ export function createCurve<T>(F: Field<T>, b: T, generator: { readonly x: T; re
   const triple = (a: T) => F.add(F.add(a, a), a);
   const infinity: Jacobian<T> = { X: F.one, Y: F.one, Z: F.zero };
 
-  /** The third point of the line of that slope through p and a point with abscissa x2, mirrored. */
+  /** Returns the sum of p and the point with x coordinate x2, given the slope of the line through both points. */
   const third = (p: { x: T; y: T }, x2: T, slope: T): Affine<T> => {
     const x = F.sub(F.sub(F.square(slope), p.x), x2);
     return { x, y: F.sub(F.mul(slope, F.sub(p.x, x)), p.y) };
   };
 
-  /** Numerator and denominator of the slope through p and q; a zero denominator says that the sum is infinity. */
+  /** Returns the slope of the line through p and q as a fraction. A zero denominator means that p + q is infinity. */
   const slopeParts = (p: { x: T; y: T }, q: { x: T; y: T }): { numerator: T; denominator: T } => {
     if (!F.equals(p.x, q.x)) return { numerator: F.sub(q.y, p.y), denominator: F.sub(q.x, p.x) };
     if (!F.equals(p.y, q.y)) return { numerator: F.zero, denominator: F.zero };
@@ -82,7 +88,7 @@ export function createCurve<T>(F: Field<T>, b: T, generator: { readonly x: T; re
     double: (p) => curve.add(p, p),
 
     multiply(p, k) {
-      if (k < 0n) throw new RangeError('multiply: the scalar is negative');
+      if (k < 0n) throw new RangeError('multiply: the scalar must not be negative');
       let sum = infinity;
       for (const bit of k.toString(2)) {
         sum = curve.doubleJacobian(sum);
@@ -91,8 +97,9 @@ export function createCurve<T>(F: Field<T>, b: T, generator: { readonly x: T; re
       return curve.toAffine(sum);
     },
 
-    multiplySum(points, scalars) {
-      if (points.length !== scalars.length) throw new RangeError('multiplySum: as many scalars as points are needed');
+    naiveMsm(points, scalars) {
+      if (points.length !== scalars.length)
+        throw new RangeError('naiveMsm: points and scalars must have the same length');
       return points.reduce<Affine<T>>((sum, p, i) => curve.add(sum, curve.multiply(p, scalars[i] as bigint)), null);
     },
 
@@ -151,7 +158,7 @@ export function createCurve<T>(F: Field<T>, b: T, generator: { readonly x: T; re
       return { X, Y, Z };
     },
 
-    // With y = 0 (a point of order two) Z becomes zero by itself: infinity, as it must.
+    // A point of order two (y = 0) needs no special case: the formula gives Z = 0, which is infinity.
     doubleJacobian(p) {
       const a = F.square(p.X);
       const bb = F.square(p.Y);
@@ -165,7 +172,7 @@ export function createCurve<T>(F: Field<T>, b: T, generator: { readonly x: T; re
     },
 
     addAffineBatch(ps, qs) {
-      if (ps.length !== qs.length) throw new RangeError('addAffineBatch: lists of unequal length');
+      if (ps.length !== qs.length) throw new RangeError('addAffineBatch: both lists must have the same length');
       const numerators: T[] = new Array(ps.length);
       const denominators: T[] = new Array(ps.length);
       ps.forEach((p, i) => {

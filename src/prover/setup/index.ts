@@ -1,6 +1,17 @@
-/** How a circuit gets its keys, and which keys are refused. See README.md. */
+/** Circuit compilation, key generation and key validation. */
 
-export { SETUP_DOMAIN_MAX } from './job-runner.ts';
+export {
+  type CircuitSource,
+  merkleSource,
+  type SetUpCircuitOptions,
+  type SetUpMerkleOptions,
+  type SetUpOptions,
+  type SetUpResult,
+  type SetUpStage,
+  setUpCircuit,
+  setUpMerkleCircuit,
+} from './circuit-setup.ts';
+export { type CircomSource, type CompiledCircuit, type CompileOptions, compileCircuit } from './compile.ts';
 export { type Phase2Options, type Phase2Stage, phase2Setup } from './phase2.ts';
 export { checkProvingKey } from './proving-key.ts';
 export {

@@ -1,6 +1,9 @@
-/** The entry of the process in which phase2.ts runs snarkjs. Says how it ended and exits, snarkjs's threads or not. */
+/**
+ * Entry point of the phase 2 child process. Reports the outcome and exits explicitly, because snarkjs leaves threads
+ * running.
+ */
 import { ZkraftError } from '../../common/index.ts';
-import { type Phase2Message, type Phase2Order, runPhase2 } from './phase2.ts';
+import { type Phase2Message, type Phase2Request, runPhase2 } from './phase2.ts';
 
 const send = (message: Phase2Message): Promise<void> =>
   new Promise((resolve) => {
@@ -8,13 +11,13 @@ const send = (message: Phase2Message): Promise<void> =>
     else process.send(message, undefined, {}, () => resolve());
   });
 
-// The parent went away: nobody wants the key any more.
+// Exit if the parent process dies.
 process.on('disconnect', () => process.exit(1));
 
 try {
-  // Written by phase2.ts, which is the only one to start this.
-  const order = JSON.parse(process.argv[2] ?? '') as Phase2Order;
-  const verificationKey = await runPhase2(order, (stage) => void send({ kind: 'stage', stage }));
+  // The argument comes from phase2.ts and needs no validation.
+  const request = JSON.parse(process.argv[2] ?? '') as Phase2Request;
+  const verificationKey = await runPhase2(request, (stage) => void send({ kind: 'stage', stage }));
   await send({ kind: 'done', verificationKey });
 } catch (thrown) {
   await send({ kind: 'failed', error: ZkraftError.from(thrown).toJSON() });

@@ -1,54 +1,85 @@
 /**
- * Keys that nobody must rely on, although they are well formed: `key_refused`.
+ * Checks that throw `key_refused` for proving keys that are well-formed but unsafe.
  *
- * With delta = +-gamma, which is how snarkjs's `zkey new` leaves a key until somebody contributes, anybody forges any
- * statement: A = alpha, B = beta, C = -+(IC_0 + sum of s_i IC_i). Halves of a secret that differ between G1 and G2,
- * points at infinity or outside their groups, and a verification key that is not the one inside its zkey, are the
- * other ways in which a key can be a trap. What cannot be seen from the key alone: whether it is this circuit's
- * (needs r1cs and ptau, see phase2.ts), and whether its makers forgot their secrets.
+ * If the key's point delta equals its point gamma or the negation of gamma, anyone can forge a proof. The output of
+ * `snarkjs zkey new` has this flaw until a phase 2 contribution is added. The other checks cover invalid points, G1 and
+ * G2 elements that encode different secrets, and a mismatched verification key. The key alone cannot show whether it
+ * belongs to a given circuit (that needs the r1cs and ptau files) or whether its trapdoor was destroyed.
  */
 import { ZkraftError } from '../../common/index.ts';
-import { checkZkeyPoints, parseZkey, type VerificationKey, verificationKeyOf, type Zkey } from '../formats/index.ts';
+import type { KeyPolicy } from '../claims.ts';
+import {
+  checkHeaderPoints,
+  checkZkeyPoints,
+  openZkey,
+  parseZkey,
+  readRange,
+  type VerificationKey,
+  verificationKeyOf,
+  type Zkey,
+  type ZkeyFile,
+} from '../formats/index.ts';
 import { G1, type G1Point, G2, type G2Point, pairingProductIsOne } from '../reference/index.ts';
 import { checkVerificationKey } from './verification-key.ts';
 
-function refuse(field: string, why: string): never {
-  throw new ZkraftError('key_refused', `${field} ${why}`, { field });
+function fail(field: string, reason: string): never {
+  throw new ZkraftError('key_refused', `${field} ${reason}`, { field });
+}
+
+export interface KeyCheckOptions extends KeyPolicy {
+  /** The verification key that the proving key must contain. */
+  readonly verificationKey?: VerificationKey | undefined;
 }
 
 /**
- * Checks a proving key in full, and that `verificationKey` is the one it contains, which it returns.
- * `zkey_invalid` when the file is malformed, `key_refused` as told above. A second or so for 25,000 points: run it
- * in a thread where others wait.
+ * Validates the header and the IC points of a key, and returns its verification key. The cost does not depend on the
+ * number of constraints. Throws `zkey_invalid` if an IC point is invalid and `key_refused` if the key is unsafe.
  */
-export function checkProvingKey(bytes: Uint8Array, verificationKey?: VerificationKey): VerificationKey {
-  const zkey = parseZkey(bytes, { level: 'coefficients' });
-  checkZkeyPoints(zkey, 'key_refused');
-  checkHalvesAgree(zkey);
-  const contained = verificationKeyOf(zkey);
-  checkVerificationKey(contained);
-  if (verificationKey !== undefined) requireEqual(contained, verificationKey);
+export function checkKeyHeader({ file, header, ranges }: ZkeyFile, options: KeyCheckOptions = {}): VerificationKey {
+  checkHeaderPoints(header, 'key_refused');
+  const contained = verificationKeyOf({ header, sections: { ic: readRange(file, ranges.ic) } });
+  if (options.allowInsecureKey !== true) checkVerificationKey(contained);
+  if (options.verificationKey !== undefined) requireEqual(contained, options.verificationKey);
   return contained;
 }
 
-/** beta1 and beta2, delta1 and delta2 must hold the same secret, or proofs neither verify nor hide. */
-function checkHalvesAgree({ header }: Zkey): void {
+/**
+ * Validates an entire .zkey file with BigInt arithmetic and returns its verification key. Throws `zkey_invalid` if the
+ * file is malformed and `key_refused` if the key is unsafe. Blocks the thread for about one second per 25,000 points.
+ * The `wasm` backend does not need this function, because the backend makes the same checks much faster while loading a
+ * key.
+ */
+export function checkProvingKey(bytes: Uint8Array, options: KeyCheckOptions = {}): VerificationKey {
+  const zkey = parseZkey(bytes, { level: 'coefficients' });
+  checkZkeyPoints(zkey, 'key_refused');
+  checkG1MatchesG2(zkey);
+  return checkKeyHeader(openZkey(bytes), options);
+}
+
+/**
+ * Throws `key_refused` unless the key's G1 and G2 points for beta encode the same scalar, and likewise for delta.
+ * Completeness and zero knowledge depend on both equalities.
+ */
+function checkG1MatchesG2({ header }: Zkey): void {
   const agree = (in1: G1Point, in2: G2Point) =>
     pairingProductIsOne([
       [in1, G2.generator],
       [G1.neg(G1.generator), in2],
     ]);
-  if (!agree(header.beta1, header.beta2)) refuse('beta2', 'does not match beta1');
-  if (!agree(header.delta1, header.delta2)) refuse('delta2', 'does not match delta1');
+  if (!agree(header.beta1, header.beta2)) fail('beta2', 'does not match beta1');
+  if (!agree(header.delta1, header.delta2)) fail('delta2', 'does not match delta1');
 }
 
-/** Field by field, so that the message names what differs. A missing vk_alphabeta_12 is no difference. */
+/**
+ * Throws `key_refused`, naming the first property that differs, unless the two verification keys are equal. `given` may
+ * omit vk_alphabeta_12.
+ */
 function requireEqual(contained: VerificationKey, given: VerificationKey): void {
   for (const [field, value] of Object.entries(contained)) {
     const other = (given as unknown as Readonly<Record<string, unknown>>)[field];
     if (field === 'vk_alphabeta_12' && other === undefined) continue;
     if (JSON.stringify(other) !== JSON.stringify(value)) {
-      refuse(field, 'of the verification key is not what the proving key contains: they are of different keys');
+      fail(field, 'of the verification key does not match the proving key; use two keys from the same setup');
     }
   }
 }

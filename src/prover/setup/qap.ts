@@ -1,9 +1,10 @@
 /**
- * From constraints and trapdoor to the scalars of a proving key: the quadratic arithmetic program at tau.
+ * Evaluates the quadratic arithmetic program (QAP) at the secret point tau to obtain the scalars of a proving key.
  *
- * The layout is snarkjs's: rows 0 .. m-1 are the circuit's constraints; row m + s, for the constant and each public
- * wire s, is A = wire s with B = C = 0, which keeps the public columns independent (without it, a statement could be
- * altered together with its proof). The domain is the next power of two, at least 2. See formats/zkey.ts for sections.
+ * The row layout follows snarkjs. The circuit's constraints come first. They are followed by one row for the constant
+ * wire and one for each public wire. In each additional row, matrix A selects that wire, and B and C are zero. The
+ * additional rows make the public wires' polynomials linearly independent, so that a proof cannot be adapted to other
+ * public signals. See ../formats/zkey.ts for the key's sections.
  */
 import {
   COEFFICIENT_BYTES,
@@ -17,18 +18,24 @@ import {
 import { Fr, lagrangeAt } from '../reference/index.ts';
 import type { Trapdoor } from './trapdoor.ts';
 
-/** Scalars by section. A, B1 and B2 have one a wire, in the order of wires. */
+/**
+ * The scalars from which the points of each zkey section are computed. `a` and `b` have one entry per wire, and `b` is
+ * used for both sections B1 and B2.
+ */
 export interface QapScalars {
   readonly ic: readonly bigint[];
   readonly a: readonly bigint[];
   readonly b: readonly bigint[];
   readonly c: readonly bigint[];
   readonly h: readonly bigint[];
-  /** C points with the rows' products folded in, a wire each, and H points of the rows in use. See foldedRowValues. */
+  /**
+   * Scalars for the additional zkey section that lets the prover skip unused rows (see `FoldedPoints`). `c` has one
+   * entry per wire, and `h` has one per used row.
+   */
   readonly folded: { readonly c: readonly bigint[]; readonly h: readonly bigint[] };
 }
 
-/** Rows of the constraints and of the public wires, rounded up to a power of two. */
+/** Returns the QAP domain size: the result of `usedRows` rounded up to a power of two, and at least 2. */
 export function domainSizeOf(r1cs: Pick<R1cs, 'constraints' | 'publics'>): number {
   const rows = usedRows(r1cs);
   let size = 2;
@@ -74,8 +81,12 @@ export function qapScalars(r1cs: R1cs, domainSize: number, trapdoor: Trapdoor): 
 }
 
 /**
- * With Z = tau^n - 1, what each row brings to Z h (see ../wasm/quotient/README.md): L_i Z for the scalar that A and B give, and
- * L_i (L_i - 1 - Z (n - 1) / n) for the product of the two, which is C's value.
+ * Computes the weights with which each constraint row i contributes to Z * h(tau), for `FoldedPoints`. Here h is the
+ * quotient polynomial, n is the domain size, Z = tau^n - 1, and L_i = lagrange[i].
+ *
+ * `products[i]` is L_i * (L_i - 1 - Z * (n - 1) / n), the weight of the product of the two factors of constraint i.
+ *
+ * `crossed[i]` is L_i * Z, the weight of the terms that combine row i with the other rows.
  */
 function foldedRowValues(
   lagrange: readonly bigint[],
@@ -83,14 +94,19 @@ function foldedRowValues(
 ): { readonly crossed: readonly bigint[]; readonly products: readonly bigint[] } {
   const n = BigInt(lagrange.length);
   const vanishing = Fr.sub(Fr.pow(tau, n), 1n);
-  const less = Fr.add(1n, Fr.mul(vanishing, Fr.mul(n - 1n, Fr.inverse(n))));
+  const offset = Fr.add(1n, Fr.mul(vanishing, Fr.mul(n - 1n, Fr.inverse(n))));
   return {
     crossed: lagrange.map((l) => Fr.mul(l, vanishing)),
-    products: lagrange.map((l) => Fr.mul(l, Fr.sub(l, less))),
+    products: lagrange.map((l) => Fr.mul(l, Fr.sub(l, offset))),
   };
 }
 
-/** The coefficient section: a count, then A's and B's terms row by row, then the rows of the public wires. */
+/**
+ * Encodes the zkey's coefficients section, which holds in order:
+ * - the total number of terms
+ * - the terms of the constraint matrices A and B, row by row
+ * - one additional term of A for the constant wire and for each public wire
+ */
 export function coefficientSection(r1cs: R1cs): Uint8Array {
   const count = r1cs.terms[0] + r1cs.terms[1] + r1cs.publics + 1;
   const bytes = new Uint8Array(4 + count * COEFFICIENT_BYTES);

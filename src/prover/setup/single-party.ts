@@ -1,12 +1,9 @@
 /**
- * A Groth16 key straight from the r1cs, by one party, without a powers-of-tau file. (eprint 2016/260, section 3.2)
+ * Generates a Groth16 key directly from an r1cs file, without a powers-of-tau ceremony (eprint 2016/260, section 3.2).
  *
- * The result is a snarkjs zkey with a section of ours behind it (formats/folded-points.ts), which only we read: snarkjs, rapidsnark and our own backends prove with it, and its proofs verify
- * wherever Groth16 over BN254 does. What it lacks is a ceremony: whoever runs this could keep the trapdoor and forge,
- * so the artifact that it ends up in says `single-party`. snarkjs's `zkey verify` cannot confirm it, as there is no
- * ptau to compare with; the contribution section holds a digest of the circuit and no contribution.
- *
- * What computes is behind `KeyArithmetic`: our kernels, or the reference in BigInt.
+ * The result is a standard zkey with one additional section (see `FoldedPoints`) that other provers ignore. The party
+ * that runs the setup could keep the trapdoor and forge proofs, so the manifest marks the key `single-party`.
+ * `snarkjs zkey verify` cannot check the key, because there is no ptau file.
  */
 import { createHash, randomBytes as systemRandomBytes } from 'node:crypto';
 import { invariant, ZkraftError } from '../../common/index.ts';
@@ -21,30 +18,35 @@ import {
   writeZkey,
 } from '../formats/index.ts';
 import { type KernelModule, selectKernels } from '../kernels/index.ts';
-import { KernelArithmetic } from './kernel-arithmetic.ts';
-import type { KeyArithmetic, PreparedKey } from './key-arithmetic.ts';
-import { ReferenceArithmetic } from './reference-arithmetic.ts';
+import type { KeyArithmetic, PreparedKey } from './arithmetic.ts';
+import { KernelArithmetic, ReferenceArithmetic } from './arithmetic.ts';
 import type { RandomBytes } from './trapdoor.ts';
 
 export interface SetupProgress {
   readonly stage: 'scalars' | 'points' | 'key';
-  /** Points made so far, and in all. */
+  /** Number of points computed so far, out of `total`. */
   readonly done: number;
   readonly total: number;
 }
 
-/** Our kernels, or BigInt. */
+/** A kernel module, or `reference` for the BigInt implementation. */
 export type SetupArithmetic = KernelModule | 'reference';
 
 export interface SinglePartyOptions {
-  /** Ends the threads at once; the promise rejects with `cancelled`. */
+  /** If this signal is aborted, the setup terminates its threads and rejects with `cancelled`. */
   readonly signal?: AbortSignal;
   readonly onProgress?: (progress: SetupProgress) => void;
-  /** 0 to 64; 0 is the caller's own, which is then busy throughout. Default: what the cgroup or machine allows, at most 8. */
+  /**
+   * Number of threads, from 0 to 64. With 0, the calling thread does the work. Default: the number of available CPUs,
+   * but at most 8.
+   */
   readonly threads?: number;
-  /** What computes. Default `chooseArithmetic`; outside the main thread, give what was chosen there. */
+  /**
+   * Arithmetic implementation to use. Defaults to the result of `chooseArithmetic`. A caller in a worker thread should
+   * pass a value that was chosen on the main thread.
+   */
   readonly arithmetic?: SetupArithmetic;
-  /** Where the trapdoor comes from; for tests only. Default: the system's generator. */
+  /** Source of the trapdoor, for tests only. Default: `crypto.randomBytes`. */
   readonly randomBytes?: RandomBytes;
 }
 
@@ -53,7 +55,10 @@ export interface SetupResult {
   readonly verificationKey: VerificationKey;
 }
 
-/** The fastest kernels that this engine runs; BigInt where none does. To be called on the main thread (tiers.ts). */
+/**
+ * Returns the automatically selected kernel module, or `reference` (BigInt) if no module can run. The selection may set
+ * process-wide V8 flags, so call this function on the main thread.
+ */
 export async function chooseArithmetic(): Promise<SetupArithmetic> {
   try {
     return (await selectKernels()).kernel;
@@ -64,24 +69,29 @@ export async function chooseArithmetic(): Promise<SetupArithmetic> {
 }
 
 /**
- * Makes the key of a circuit. `r1cs_invalid` when the file is malformed or too large, `overloaded` when the system has
- * not enough memory, `invalid_input` for `threads`, `cancelled`. With threads, the calling one stays free.
+ * Generates a .zkey file and its verification key from the bytes of an .r1cs file. Rejects with `r1cs_invalid`
+ * (the circuit is malformed or too large), `overloaded` (out of memory), `invalid_input` (invalid `threads` option),
+ * `prover_crashed` or `cancelled`.
  */
 export async function singlePartySetup(r1cs: Uint8Array, options: SinglePartyOptions = {}): Promise<SetupResult> {
-  const { signal, onProgress, randomBytes = systemRandomBytes } = options;
+  const { signal, randomBytes = systemRandomBytes } = options;
+  const onProgress = (progress: SetupProgress): void => {
+    // The result of a job that finished just before an abort can arrive after the abort.
+    if (!signal?.aborted) options.onProgress?.(progress);
+  };
   const threads = options.threads ?? Math.min(allowedThreads(), 8);
   checkThreads(threads, 'invalid_input');
   const chosen = options.arithmetic ?? (await chooseArithmetic());
   await using arithmetic =
     chosen === 'reference'
-      ? await ReferenceArithmetic.create(threads, signal)
+      ? new ReferenceArithmetic(threads, signal)
       : await KernelArithmetic.create(chosen, threads, signal);
   arithmetic.drawTrapdoor(randomBytes);
-  onProgress?.({ stage: 'scalars', done: 0, total: 0 });
+  onProgress({ stage: 'scalars', done: 0, total: 0 });
   const prepared = await arithmetic.prepare(r1cs);
   const points = await multiplyAll(arithmetic, prepared, onProgress);
   const zkey = assemble(prepared, points, circuitDigest(r1cs));
-  onProgress?.({ stage: 'key', done: points.total, total: points.total });
+  onProgress({ stage: 'key', done: points.total, total: points.total });
   return { zkey, verificationKey: await arithmetic.verificationKey(zkey) };
 }
 
@@ -91,11 +101,14 @@ interface Points {
   readonly total: number;
 }
 
-/** All products, in slices. The slow group first, so that the end is not left to one thread. */
+/**
+ * Computes all points of the key in parallel jobs. The slower G2 jobs go first, so that the threads finish at about the
+ * same time.
+ */
 async function multiplyAll(
   arithmetic: KeyArithmetic,
   { counts }: PreparedKey,
-  onProgress: SinglePartyOptions['onProgress'],
+  onProgress: (progress: SetupProgress) => void,
 ): Promise<Points> {
   const sizes = { g1: G1_BYTES, g2: G2_BYTES };
   const out = { g1: new Uint8Array(counts.g1 * G1_BYTES), g2: new Uint8Array(counts.g2 * G2_BYTES) };
@@ -108,28 +121,29 @@ async function multiplyAll(
       const to = Math.min(from + slice, counts[group]);
       out[group].set(await arithmetic.multiply(group, from, to), from * sizes[group]);
       done += to - from;
-      onProgress?.({ stage: 'points', done, total });
+      onProgress({ stage: 'points', done, total });
     });
   });
   await Promise.all(slices);
   return { ...out, total };
 }
 
-/** Cuts the two lists of points into sections, in the order of `KeyCounts`. */
+/** Splits the G1 and G2 points into sections, in the order described at `KeyCounts`, and writes the zkey. */
 function assemble(prepared: PreparedKey, points: Points, digest: Uint8Array): Uint8Array {
   const { wires, publics, domainSize, rows, coefficients } = prepared;
-  const cutter = (bytes: Uint8Array, size: number) => {
+  const pointReader = (bytes: Uint8Array, size: number) => {
     let at = 0;
     return {
       take: (count: number): Uint8Array => {
         at += count * size;
         return bytes.subarray(at - count * size, at);
       },
-      end: () => invariant(at === bytes.length, 'a set-up made another number of points than the key has'),
+      end: () =>
+        invariant(at === bytes.length, 'the number of generated points must match the layout of the proving key'),
     };
   };
-  const g1 = cutter(points.g1, G1_BYTES);
-  const g2 = cutter(points.g2, G2_BYTES);
+  const g1 = pointReader(points.g1, G1_BYTES);
+  const g2 = pointReader(points.g2, G2_BYTES);
   const oneG1 = () => readG1Montgomery(viewOf(g1.take(1)), 0) ?? null;
   const oneG2 = () => readG2Montgomery(viewOf(g2.take(1)), 0) ?? null;
   const [alpha1, beta1, delta1] = [oneG1(), oneG1(), oneG1()];
@@ -143,7 +157,7 @@ function assemble(prepared: PreparedKey, points: Points, digest: Uint8Array): Ui
     h: g1.take(domainSize),
     b2: g2.take(wires),
     coefficients,
-    // Digest, and a count of no contributions.
+    // The circuit digest, followed by the number of phase 2 contributions, which is 0.
     contributions: Buffer.concat([digest, new Uint8Array(4)]),
     folded: Buffer.concat([deltaBytes, g1.take(wires + rows)]),
   };
@@ -152,7 +166,7 @@ function assemble(prepared: PreparedKey, points: Points, digest: Uint8Array): Ui
   return writeZkey({ header: { wires, publics, domainSize, alpha1, beta1, beta2, gamma2, delta1, delta2 }, sections });
 }
 
-/** 64 bytes where snarkjs keeps its circuit hash, so that tools can print something that names the circuit. */
+/** Computes a 64-byte circuit identifier, which takes the place of snarkjs's circuit hash in the .zkey file. */
 function circuitDigest(r1cs: Uint8Array): Uint8Array {
   return createHash('blake2b512').update('zkraft single-party set-up v1\0').update(r1cs).digest();
 }

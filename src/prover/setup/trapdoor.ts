@@ -1,30 +1,36 @@
 /**
- * The secret of a one-party set-up: tau, alpha, beta, gamma, delta, drawn from the given generator.
+ * Samples the trapdoor of a single-party setup: tau, alpha, beta, gamma and delta.
  *
- * Whoever knows these can forge proofs, so they live in one piece of memory that is overwritten when the key is made,
- * and are drawn, compared and computed with there alone: no BigInt is made of them, as BigInts stay in the heap until
- * they are collected and overwritten by chance. What that does not cover: the system may have paged or dumped memory.
- * A one-party key is marked as such for that reason.
+ * The trapdoor allows forging proofs, so it is sampled and compared as bytes in one buffer that is wiped afterwards.
+ * Only the reference implementation converts the trapdoor to BigInts, which cannot be wiped. The trapdoor can still
+ * reach the disk through swap space or a core dump.
  *
- * gamma is random, as in the paper (eprint 2016/260, section 3.2), although snarkjs's own set-up takes gamma = 1:
- * verifiers read gamma from the key, so both work, and the published proof of security then applies as it stands.
+ * The scalar gamma is random, as in the paper (eprint 2016/260, section 3.2), so that the published security proof
+ * applies. Keys from snarkjs have gamma = 1. Verifiers read the point for gamma from the key, so they accept both kinds
+ * of key.
  */
 import { invariant, R } from '../../common/index.ts';
 import { readInteger, SCALAR_BYTES, viewOf, writeInteger } from '../formats/index.ts';
 import { Fr, TWO_ADICITY } from '../reference/index.ts';
 import { TRAPDOOR_FIELDS } from '../wasm/index.ts';
 
-/** In BigInt, for the reference alone. */
+/** The trapdoor as BigInts, used only by the reference implementation. */
 export type Trapdoor = Readonly<Record<(typeof TRAPDOOR_FIELDS)[number], bigint>>;
 
-/** Fresh bytes, which the caller overwrites after use. */
+/** A source of random bytes. It must return a new buffer each time, because the setup zeroes the buffer after use. */
 export type RandomBytes = (count: number) => Uint8Array;
 
 export const TRAPDOOR_BYTES = TRAPDOOR_FIELDS.length * SCALAR_BYTES;
 
-/** A sound generator needs 1.3 draws on average; this many in a row are refused only if it is stuck. */
+/**
+ * Maximum attempts to sample one scalar. Sampling takes 1.3 attempts on average, so only a broken random generator
+ * reaches the limit.
+ */
 const DRAWS_MAX = 256;
-/** r is below 2^254. */
+/**
+ * Mask for the most significant byte of a sample. A masked sample has 254 bits, the length of the scalar field modulus
+ * r.
+ */
 const TOP_BITS = 0x3f;
 
 const bytesOf = (value: bigint): Uint8Array => {
@@ -46,8 +52,8 @@ function isBelow(a: Uint8Array, b: Uint8Array): boolean {
   return false;
 }
 
-/** Whether a = -b, for both in 1 .. r - 1: then they add up to r. */
-function isOpposite(a: Uint8Array, b: Uint8Array): boolean {
+/** Returns whether a = -b modulo the group order r. `a` and `b` are 32-byte little-endian integers from 1 to r - 1. */
+function isNegation(a: Uint8Array, b: Uint8Array): boolean {
   let carry = 0;
   for (let i = 0; i < SCALAR_BYTES; i++) {
     const sum = (a[i] as number) + (b[i] as number) + carry;
@@ -57,44 +63,50 @@ function isOpposite(a: Uint8Array, b: Uint8Array): boolean {
   return true;
 }
 
-const isUsual = (value: Uint8Array): boolean => ![ZERO, ONE, MINUS_ONE].some((other) => isEqual(value, other));
+const isNontrivial = (value: Uint8Array): boolean => ![ZERO, ONE, MINUS_ONE].some((other) => isEqual(value, other));
 
-/** Uniform in [0, r) by rejection of 254-bit integers, until `accept` is content. */
+/**
+ * Writes random 254-bit integers to `into` until one is below the modulus of Fr and `accept` returns true. Throws after
+ * DRAWS_MAX attempts.
+ */
 function draw(into: Uint8Array, randomBytes: RandomBytes, accept: () => boolean): void {
   for (let i = 0; i < DRAWS_MAX; i++) {
     const bytes = randomBytes(SCALAR_BYTES);
-    invariant(bytes.length === SCALAR_BYTES, 'the random generator returned another number of bytes than asked');
+    invariant(bytes.length === SCALAR_BYTES, 'the random generator must return the requested number of bytes');
     bytes[SCALAR_BYTES - 1] = (bytes[SCALAR_BYTES - 1] ?? 0) & TOP_BITS;
     into.set(bytes);
     bytes.fill(0);
     if (isBelow(into, MODULUS) && accept()) return;
   }
-  invariant(false, `the random generator gave ${DRAWS_MAX} unusable values in a row`);
+  invariant(false, `the random generator returned ${DRAWS_MAX} unusable values in a row`);
 }
 
 /**
- * Draws a trapdoor into `into`, TRAPDOOR_BYTES long. `hasTwoPowerOrder`: whether the first scalar there, below r, has an
- * order that divides 2^28.
+ * Samples a trapdoor into a buffer of `TRAPDOOR_BYTES`. `hasTwoPowerOrder` must test whether the multiplicative order
+ * of the first scalar in the buffer (tau) divides 2^28.
  *
- * Refused: any zero, one or minus one; a tau whose order is a power of two (it could lie in the domain or on its odd
- * coset, where Lagrange polynomials vanish); delta = +-gamma, by which anybody could forge.
+ * Any scalar that is 0, 1 or -1 is sampled again. Tau is also sampled again if its order is a power of two, because tau
+ * could then be a point of the evaluation domain. Delta is sampled again if it equals gamma or -gamma, which would
+ * allow forged proofs.
  */
 export function drawTrapdoor(into: Uint8Array, randomBytes: RandomBytes, hasTwoPowerOrder: () => boolean): void {
-  invariant(into.length === TRAPDOOR_BYTES, 'the memory for the trapdoor has the wrong size');
+  invariant(into.length === TRAPDOOR_BYTES, `the trapdoor buffer must have ${TRAPDOOR_BYTES} bytes`);
   const of = (field: (typeof TRAPDOOR_FIELDS)[number]): Uint8Array => {
     const at = TRAPDOOR_FIELDS.indexOf(field) * SCALAR_BYTES;
     return into.subarray(at, at + SCALAR_BYTES);
   };
   const [tau, gamma, delta] = [of('tau'), of('gamma'), of('delta')];
-  draw(tau, randomBytes, () => isUsual(tau) && !hasTwoPowerOrder());
+  draw(tau, randomBytes, () => isNontrivial(tau) && !hasTwoPowerOrder());
   for (const field of ['alpha', 'beta', 'gamma'] as const) {
     const value = of(field);
-    draw(value, randomBytes, () => isUsual(value));
+    draw(value, randomBytes, () => isNontrivial(value));
   }
-  draw(delta, randomBytes, () => isUsual(delta) && !isEqual(delta, gamma) && !isOpposite(delta, gamma));
+  draw(delta, randomBytes, () => isNontrivial(delta) && !isEqual(delta, gamma) && !isNegation(delta, gamma));
 }
 
-/** As BigInts, which cannot be wiped: for the reference alone. */
+/**
+ * Converts the trapdoor to BigInts. BigInts cannot be wiped, so only the reference implementation calls this function.
+ */
 export function readTrapdoor(bytes: Uint8Array): Trapdoor {
   const view = viewOf(bytes);
   const at = (field: (typeof TRAPDOOR_FIELDS)[number]) =>
@@ -102,6 +114,6 @@ export function readTrapdoor(bytes: Uint8Array): Trapdoor {
   return { tau: at('tau'), alpha: at('alpha'), beta: at('beta'), gamma: at('gamma'), delta: at('delta') };
 }
 
-/** `hasTwoPowerOrder` for the reference: of the first scalar in `bytes`. */
+/** Uses BigInt arithmetic to test whether the multiplicative order of the first scalar in `bytes` divides 2^28. */
 export const firstHasTwoPowerOrder = (bytes: Uint8Array): boolean =>
   Fr.pow(readInteger(viewOf(bytes), 0), 1n << BigInt(TWO_ADICITY)) === 1n;

@@ -1,18 +1,39 @@
-/** Whether a verification key is a trap, as far as it shows: what every verifier asks, in browsers too. */
-import { ZkraftError } from '../../common/core.ts';
-import type { VerificationKey } from '../formats/snarkjs-json.ts';
+/**
+ * Detects verification keys that allow forged proofs. The check has its own module so that the browser verifier can
+ * import it without the rest of the setup code.
+ */
 
-/** Refuses a verification key under which anybody can forge. Its points are taken as parsed (`parseVerificationKey`). */
+import type { VerificationKey } from '../../common/core.ts';
+import { ZkraftError } from '../../common/core.ts';
+import type { KeyPolicy } from '../claims.ts';
+import { normalizeVerificationKey } from '../formats/core.ts';
+
+/**
+ * Validates a verification key and returns a canonical copy. Throws `vkey_invalid` if the key is malformed. Throws
+ * `key_refused` if the key allows forged proofs, unless `allowInsecureKey` is set. Every public verification method
+ * must call this function, because the backends accept any well-formed key.
+ */
+export function admitVerificationKey(json: unknown, { allowInsecureKey }: KeyPolicy = {}): VerificationKey {
+  const key = normalizeVerificationKey(json);
+  if (allowInsecureKey !== true) checkVerificationKey(key);
+  return key;
+}
+
+/**
+ * Throws `key_refused` if the key's point delta equals gamma or -gamma, which allows forging proofs. `key` must
+ * be in the canonical encoding.
+ */
 export function checkVerificationKey(key: VerificationKey): void {
   const same = (a: readonly string[], b: readonly string[]): boolean => a.every((value, i) => value === b[i]);
   const [gammaX] = key.vk_gamma_2;
   const [deltaX] = key.vk_delta_2;
-  // Equal abscissas: equal or opposite points.
+  // Comparing the x coordinates detects both delta = gamma and delta = -gamma: points with the same x are equal or
+  // negations of each other.
   if (same(gammaX, deltaX)) {
     throw new ZkraftError(
       'key_refused',
-      'delta equals gamma or its opposite: nobody has contributed to this key, and anybody can forge proofs for it. ' +
-        'Contribute first: snarkjs zkey contribute',
+      'delta equals gamma or its negation: the key has no phase 2 contribution, so anyone can forge proofs; ' +
+        'run snarkjs zkey contribute first, or pass --allow-insecure-key (library: allowInsecureKey) for local development',
       { field: 'delta' },
     );
   }

@@ -1,4 +1,4 @@
-/** What we use of snarkjs and circomlibjs, which ship no types. */
+/** Types for the parts of snarkjs and circomlibjs that zkraft uses. Neither package has type declarations. */
 declare module 'snarkjs' {
   export const groth16: {
     prove(zkey: Uint8Array, wtns: Uint8Array): Promise<{ proof: unknown; publicSignals: unknown }>;

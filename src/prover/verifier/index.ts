@@ -1,9 +1,8 @@
 /**
- * Groth16 verification on the page: `import { createVerifier } from 'zkraft/verifier'` in a browser. See README.md.
+ * The browser entry point of `zkraft/verifier`. See README.md.
  *
- * Nothing that this reaches imports a module of Node or a package (a test walks there), and nothing needs threads,
- * shared memory or headers of the server's. `fma2` is one build here, not the faster of two as in Node: a page's clock is
- * too coarse to tell them apart, and the second would be another 0.5 MB to fetch.
+ * This entry point imports no Node modules or packages, even indirectly, and needs no threads, shared memory or special
+ * HTTP headers.
  */
 import { ZkraftError } from '../../common/core.ts';
 import {
@@ -21,30 +20,37 @@ import { type KernelFile, kernelFiles } from './kernel-files.ts';
 import { readKernelChoice, ThreadlessVerifier } from './proof-verifier.ts';
 import type { ProofVerifier, VerifierKernel, VerifierOptions, VerifierTier } from './types.ts';
 
+export type { Groth16Proof, VerificationKey } from '../../common/core.ts';
 export { type ErrorCode, ZkraftError } from '../../common/core.ts';
-export type { BadProof, ProofClaim } from '../claims.ts';
-export type { Groth16Proof, VerificationKey } from '../formats/snarkjs-json.ts';
+export type {
+  BadProof,
+  ClaimLike,
+  IntegerLike,
+  KeyPolicy,
+  ProofClaim,
+  ProofLike,
+  VerificationKeyLike,
+} from '../claims.ts';
 export type * from './types.ts';
 
-const FILES: Readonly<Record<VerifierTier, KernelFile>> = { fma2: 'fma2-memory', int2: 'int2-memory' };
-
 /**
- * Loads the kernels (0.5 MB or 0.7; 0.2 compressed) and tries them. Rejects with `backend_unavailable` where they cannot
- * be had or this engine computes wrong, `config_invalid` naming the option.
+ * Creates a Groth16 verifier. Downloads a kernel module (0.7 MB; 0.2 MB compressed) and runs its known-answer
+ * tests. Rejects with `backend_unavailable` if loading or testing fails, and with `config_invalid` for an invalid
+ * option.
  */
 export async function createVerifier(options: VerifierOptions = {}): Promise<ProofVerifier> {
   const choice = readKernelChoice(options);
   const get = kernelFiles(options);
   const reasons: string[] = [];
   for (const tier of tiersFor(choice, reasons)) {
-    const file = FILES[tier];
     try {
-      const module = await compileKernel(file, await get(file));
-      reasons.push(`${file}: known answers right`);
+      const module = await compileKernel(tier, await get(tier));
+      reasons.push(`${tier}: known-answer tests passed`);
       return new ThreadlessVerifier(await Verifier.create(module, createUnsharedMemory()), tier, reasons);
     } catch (thrown) {
       const error = ZkraftError.from(thrown);
-      // Where the choice is ours the integer tier is there to fall back to.
+      // Fall back to the integer kernel, `int2`, only if the choice is `auto`. If `int2` fails, no other kernel is
+      // left.
       if (choice !== 'auto' || tier === 'int2') throw error;
       reasons.push(`${tier}: ${error.message}`);
     }
@@ -54,12 +60,15 @@ export async function createVerifier(options: VerifierOptions = {}): Promise<Pro
   });
 }
 
-/** What is worth fetching, the fastest first. */
+/**
+ * Returns the kernel variants to try, fastest first. If `fma2` is allowed by `choice` but cannot run here, appends the
+ * cause to `reasons`.
+ */
 function tiersFor(choice: VerifierKernel, reasons: string[]): VerifierTier[] {
   if (choice === 'int2') return ['int2'];
   const last: VerifierTier[] = choice === 'auto' ? ['int2'] : [];
   if (!hasRelaxedSimd()) {
-    reasons.push('relaxed SIMD is not in this engine');
+    reasons.push('relaxed SIMD: not supported by this JavaScript engine');
     return last;
   }
   if (!fusesMultiplyAdd()) {
@@ -75,8 +84,8 @@ async function compileKernel(file: KernelFile, bytes: Uint8Array): Promise<Kerne
     module = await compileKernelModule(file, withoutSharing(bytes));
   } catch (thrown) {
     if (thrown instanceof ZkraftError) throw thrown;
-    const why = thrown instanceof Error ? thrown.message : String(thrown);
-    throw new ZkraftError('backend_unavailable', `${file} does not compile here: ${why}`, {
+    const reason = thrown instanceof Error ? thrown.message : String(thrown);
+    throw new ZkraftError('backend_unavailable', `failed to compile kernel module ${file}: ${reason}`, {
       field: 'kernel',
       cause: thrown,
     });

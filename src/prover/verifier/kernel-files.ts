@@ -1,61 +1,67 @@
 /**
- * The kernels' files as a page gets them: beside this module, by fetch, within limits.
+ * Fetches the kernel modules in a browser, with size and time limits.
  *
- * Each address is written out with `import.meta.url`, which is what bundlers look for when they copy files along.
+ * Each URL is a literal `new URL(..., import.meta.url)` expression, because bundlers use that pattern to find assets.
  */
 import { ZkraftError } from '../../common/core.ts';
 import type { VerifierOptions } from './types.ts';
 
-/** Verification takes these two; which engines each suits is told in ../kernels/modules.ts. */
-const BESIDE = {
-  'fma2-memory': () => new URL('../kernels/binaries/fma2-memory.wasm', import.meta.url),
-  'int2-memory': () => new URL('../kernels/binaries/int2-memory.wasm', import.meta.url),
+/** Default URLs of the two modules that the browser verifier uses. */
+const DEFAULT_URLS = {
+  fma2: () => new URL('../kernels/binaries/fma2.wasm', import.meta.url),
+  int2: () => new URL('../kernels/binaries/int2.wasm', import.meta.url),
 } as const;
-export type KernelFile = keyof typeof BESIDE;
+export type KernelFile = keyof typeof DEFAULT_URLS;
 
-/** The largest has 0.7 MB. */
+/** Download size limit. The largest module is 0.7 MB. */
 const FILE_BYTES_MAX = 4 * 1024 * 1024;
 const FETCH_TIMEOUT_MS = 30_000;
 
-/** How to get a file, by the options. Throws `config_invalid` when `kernelUrl` is no address. */
+/** Returns a loader for kernel modules. Throws `config_invalid` if `kernelUrl` is not a valid URL. */
 export function kernelFiles({ load, kernelUrl }: VerifierOptions): (file: KernelFile) => Promise<Uint8Array> {
   if (load !== undefined) return async (file) => toBytes(await load(`${file}.wasm`), file);
-  const folder = kernelUrl === undefined ? undefined : folderUrl(kernelUrl);
-  return (file) => fetchFile(folder === undefined ? BESIDE[file]() : new URL(`${file}.wasm`, folder));
+  const directory = kernelUrl === undefined ? undefined : directoryUrl(kernelUrl);
+  return (file) => fetchFile(directory === undefined ? DEFAULT_URLS[file]() : new URL(`${file}.wasm`, directory));
 }
 
-function folderUrl(given: string | URL): URL {
-  const text = String(given);
-  // A page's own address, or a worker's; elsewhere there is none, and the address must be whole.
+function directoryUrl(value: string | URL): URL {
+  const text = String(value);
+  // In web pages and Web Workers, a relative URL is resolved against `location`. Other environments need an absolute
+  // URL.
   const { location } = globalThis as { readonly location?: { readonly href: string } };
   try {
     return new URL(text.endsWith('/') ? text : `${text}/`, location?.href);
   } catch (cause) {
-    throw new ZkraftError('config_invalid', `kernelUrl is ${JSON.stringify(text)}, which is no address of a folder`, {
+    throw new ZkraftError('config_invalid', `kernelUrl must be a valid directory URL, got ${JSON.stringify(text)}`, {
       field: 'kernelUrl',
       cause,
     });
   }
 }
 
-function toBytes(given: unknown, file: string): Uint8Array {
-  if (given instanceof Uint8Array) return given;
-  if (given instanceof ArrayBuffer) return new Uint8Array(given);
-  throw new ZkraftError('backend_unavailable', `load gave no bytes for ${file}.wasm; give an ArrayBuffer`, {
-    field: 'load',
-  });
+function toBytes(value: unknown, file: string): Uint8Array {
+  // Avoid `instanceof`, because the value may come from another realm, such as an iframe.
+  if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
+  if (Object.prototype.toString.call(value) === '[object ArrayBuffer]') return new Uint8Array(value as ArrayBuffer);
+  throw new ZkraftError(
+    'backend_unavailable',
+    `the load option must return a Uint8Array or ArrayBuffer for ${file}.wasm`,
+    {
+      field: 'load',
+    },
+  );
 }
 
 async function fetchFile(url: URL): Promise<Uint8Array> {
-  const failed = (why: string, cause?: unknown): ZkraftError =>
+  const failed = (reason: string, cause?: unknown): ZkraftError =>
     new ZkraftError(
       'backend_unavailable',
-      `the kernel at ${url.href} could not be had: ${why}; serve the package's dist/prover/kernels/binaries there, or name their folder in kernelUrl`,
+      `failed to fetch kernel module ${url.href}: ${reason}; serve the package's dist/src/prover/kernels/binaries directory over HTTP, and set kernelUrl to the URL of that directory`,
       { field: 'kernelUrl', cause },
     );
   try {
     const response = await fetch(url, { signal: AbortSignal.timeout(FETCH_TIMEOUT_MS) });
-    if (!response.ok || response.body === null) throw failed(`the server answered ${response.status}`);
+    if (!response.ok || response.body === null) throw failed(`HTTP status ${response.status}`);
     return await readLimited(response.body, failed);
   } catch (error) {
     throw error instanceof ZkraftError ? error : failed(error instanceof Error ? error.message : String(error), error);
@@ -64,7 +70,7 @@ async function fetchFile(url: URL): Promise<Uint8Array> {
 
 async function readLimited(
   body: ReadableStream<Uint8Array>,
-  failed: (why: string) => ZkraftError,
+  failed: (reason: string) => ZkraftError,
 ): Promise<Uint8Array> {
   const reader = body.getReader();
   const chunks: Uint8Array[] = [];
@@ -75,7 +81,7 @@ async function readLimited(
     count += value.length;
     if (count > FILE_BYTES_MAX) {
       await reader.cancel();
-      throw failed(`it has more than ${FILE_BYTES_MAX} bytes`);
+      throw failed(`the response has more than ${FILE_BYTES_MAX} bytes`);
     }
     chunks.push(value);
   }

@@ -1,6 +1,6 @@
 /**
- * `zkraft/verifier` in Node: the same verifier, with kernels chosen and read from the disk as a prover's are. With
- * `kernelUrl` or `load` it does what a browser does.
+ * The Node entry point of `zkraft/verifier`. It selects kernels and reads them from disk as the prover does. If
+ * `kernelUrl` or `load` is set, `createVerifier` delegates to the browser entry point.
  */
 import { selectKernels } from '../kernels/index.ts';
 import { Verifier } from '../wasm/verifier.ts';
@@ -8,14 +8,25 @@ import { createVerifier as createPageVerifier } from './index.ts';
 import { readKernelChoice, ThreadlessVerifier } from './proof-verifier.ts';
 import type { ProofVerifier, VerifierOptions } from './types.ts';
 
+export type { Groth16Proof, VerificationKey } from '../../common/core.ts';
 export { type ErrorCode, ZkraftError } from '../../common/core.ts';
-export type { BadProof, ProofClaim } from '../claims.ts';
-export type { Groth16Proof, VerificationKey } from '../formats/snarkjs-json.ts';
+export type {
+  BadProof,
+  ClaimLike,
+  IntegerLike,
+  KeyPolicy,
+  ProofClaim,
+  ProofLike,
+  VerificationKeyLike,
+} from '../claims.ts';
 export type * from './types.ts';
 
-/** Rejects with `backend_unavailable` when the kernel cannot run here, `config_invalid` naming the option. */
+/**
+ * Creates a Groth16 verifier. Rejects with `backend_unavailable` if the kernel cannot run here, and with
+ * `config_invalid` for an invalid option.
+ */
 export async function createVerifier(options: VerifierOptions = {}): Promise<ProofVerifier> {
   if (options.kernelUrl !== undefined || options.load !== undefined) return await createPageVerifier(options);
   const { verifying, reasons } = await selectKernels(readKernelChoice(options));
-  return new ThreadlessVerifier(await Verifier.create(verifying), verifying.tier === 'int2' ? 'int2' : 'fma2', reasons);
+  return new ThreadlessVerifier(await Verifier.create(verifying), verifying.name === 'int2' ? 'int2' : 'fma2', reasons);
 }

@@ -1,12 +1,20 @@
 /**
- * The verifier on the caller's own thread: one member of a prover's pool without the pool. What it answers is what
- * `Prover.verify` and `Prover.verifyBatch` answer, second look included.
+ * A verifier that runs on the caller's thread. It returns the same results as `Prover.verify` and `Prover.verifyBatch`,
+ * including the BigInt recheck of rejected proofs.
  */
 import { ZkraftError } from '../../common/core.ts';
-import { BATCH_SLICE, type BadProof, type ProofClaim } from '../claims.ts';
-import type { Groth16Proof, VerificationKey } from '../formats/core.ts';
-import { verifyBatchTwice, verifyTwice } from '../wasm/second-opinion.ts';
+import {
+  BATCH_SLICE,
+  type BadProof,
+  type ClaimLike,
+  type IntegerLike,
+  type KeyPolicy,
+  type ProofLike,
+  type VerificationKeyLike,
+} from '../claims.ts';
+import { admitVerificationKey } from '../setup/verification-key.ts';
 import type { Verifier } from '../wasm/verifier.ts';
+import { verifyBatchWithRecheck, verifyWithRecheck } from '../wasm/verifier.ts';
 import {
   type ProofVerifier,
   VERIFIER_KERNELS,
@@ -27,25 +35,32 @@ export class ThreadlessVerifier implements ProofVerifier {
   }
 
   async verify(
-    verificationKey: VerificationKey,
-    proof: Groth16Proof,
-    publicSignals: readonly string[],
+    key: VerificationKeyLike,
+    proof: ProofLike,
+    publicSignals: readonly IntegerLike[],
+    options?: KeyPolicy,
   ): Promise<boolean> {
     const verifier = this.#open();
-    return verifyTwice((...claim) => verifier.verify(...claim), verificationKey, proof, publicSignals);
+    const verificationKey = admitVerificationKey(key, options);
+    return verifyWithRecheck((...claim) => verifier.verify(...claim), verificationKey, proof, publicSignals);
   }
 
-  async verifyBatch(verificationKey: VerificationKey, items: readonly ProofClaim[]): Promise<readonly BadProof[]> {
-    const bad: BadProof[] = [];
-    // One slice at least, so that a bad key is refused whatever there is to verify under it.
+  async verifyBatch(
+    key: VerificationKeyLike,
+    items: readonly ClaimLike[],
+    options?: KeyPolicy,
+  ): Promise<readonly BadProof[]> {
+    const verificationKey = admitVerificationKey(key, options);
+    const invalid: BadProof[] = [];
+    // Run at least one iteration, so that an invalid key is rejected even for an empty batch.
     for (let from = 0; from === 0 || from < items.length; from += BATCH_SLICE) {
       if (from > 0) await new Promise((resolve) => setTimeout(resolve));
       const verifier = this.#open();
       const slice = items.slice(from, from + BATCH_SLICE);
-      const found = verifyBatchTwice((...claims) => verifier.verifyBatch(...claims), verificationKey, slice);
-      bad.push(...found.map((member) => ({ ...member, index: from + member.index })));
+      const found = verifyBatchWithRecheck((...claims) => verifier.verifyBatch(...claims), verificationKey, slice);
+      invalid.push(...found.map((item) => ({ ...item, index: from + item.index })));
     }
-    return bad;
+    return invalid;
   }
 
   close(): void {
@@ -54,16 +69,16 @@ export class ThreadlessVerifier implements ProofVerifier {
 
   #open(): Verifier {
     if (this.#verifier) return this.#verifier;
-    throw new ZkraftError('shutting_down', 'the verifier was closed');
+    throw new ZkraftError('shutting_down', 'the verifier was closed; call createVerifier to get a new verifier');
   }
 }
 
-/** Throws `config_invalid`, naming the field. */
+/** Returns the `kernel` option. Throws `config_invalid` for an unknown value. */
 export function readKernelChoice({ kernel = 'auto' }: VerifierOptions): VerifierKernel {
   if (VERIFIER_KERNELS.includes(kernel)) return kernel;
   throw new ZkraftError(
     'config_invalid',
-    `kernel is ${JSON.stringify(kernel)}; it must be ${VERIFIER_KERNELS.join(', ')}`,
+    `kernel is ${JSON.stringify(kernel)}; it must be one of ${VERIFIER_KERNELS.join(', ')}`,
     { field: 'kernel' },
   );
 }

@@ -1,36 +1,51 @@
-/** What `zkraft/verifier` gives: the same in browsers (index.ts) and in Node (node.ts). */
-import type { BadProof, ProofClaim } from '../claims.ts';
-import type { Groth16Proof, VerificationKey } from '../formats/snarkjs-json.ts';
+/** The public types of `zkraft/verifier`, shared by the browser and Node entry points. */
+
+import type { BadProof, ClaimLike, IntegerLike, KeyPolicy, ProofLike, VerificationKeyLike } from '../claims.ts';
 
 export const VERIFIER_KERNELS = ['auto', 'fma2', 'int2'] as const;
 export type VerifierKernel = (typeof VERIFIER_KERNELS)[number];
-/** `fma2`: fused multiply-add on f64 lanes. `int2`: integer lanes, which every engine with SIMD has. */
+/** A kernel tier: `fma2` uses fused multiply-add on f64 lanes, and `int2` needs only standard WebAssembly SIMD. */
 export type VerifierTier = Exclude<VerifierKernel, 'auto'>;
 
 export interface VerifierOptions {
-  /** Default `auto`: `fma2` where the engine has it and computes right with it, else `int2`. */
+  /**
+   * The kernel tier. The default, `auto`, uses `fma2` if it is supported and passes its tests, and otherwise `int2`.
+   */
   readonly kernel?: VerifierKernel;
-  /** The folder that the kernels' files are served from, where it is not the package's own. */
+  /** URL of the directory that serves the .wasm files. Defaults to their location in the package. */
   readonly kernelUrl?: string | URL;
-  /** Gets a file of that folder by its name, for those who fetch in a way of their own. Goes before `kernelUrl`. */
+  /**
+   * A custom loader for kernel modules, called with a file name such as `int2.wasm`. This option takes
+   * precedence over `kernelUrl`.
+   */
   readonly load?: (file: string) => Promise<Uint8Array | ArrayBuffer>;
 }
 
 export interface ProofVerifier {
   readonly tier: VerifierTier;
-  /** For people: what was tried and what came of it, in order. */
+  /** Human-readable log of the tier selection. */
   readonly reasons: readonly string[];
   /**
-   * True or false; malformed input rejects with `proof_malformed`, `public_signals_malformed` or `vkey_invalid`, and a
-   * key under which anybody can forge (delta = +-gamma) with `key_refused`. The first proof under a key waits for the
-   * key to be prepared; 32 keys are kept.
+   * Verifies a proof. All arguments use snarkjs's JSON encoding. Rejects with `proof_malformed`,
+   * `public_signals_malformed` or `vkey_invalid` for malformed input. Rejects with `key_refused` if the key allows
+   * forgery (delta = +-gamma), unless `allowInsecureKey` is set. The verifier prepares each key on first use and caches
+   * the 32 most recently used keys.
    */
-  verify(verificationKey: VerificationKey, proof: Groth16Proof, publicSignals: readonly string[]): Promise<boolean>;
+  verify(
+    verificationKey: VerificationKeyLike,
+    proof: ProofLike,
+    publicSignals: readonly IntegerLike[],
+    options?: KeyPolicy,
+  ): Promise<boolean>;
   /**
-   * Which of the claims do not hold, in order; none when all do. The caller's thread is free for a moment after each 64.
-   * A bad key rejects, as with `verify`.
+   * Verifies many proofs for one key and returns the invalid items in index order. Yields to the event loop after every
+   * 64 items. If the key is invalid, the promise rejects with the same errors as `verify`.
    */
-  verifyBatch(verificationKey: VerificationKey, items: readonly ProofClaim[]): Promise<readonly BadProof[]>;
-  /** Gives up memory and keys; what is asked afterwards rejects with `shutting_down`. May be called again. */
+  verifyBatch(
+    verificationKey: VerificationKeyLike,
+    items: readonly ClaimLike[],
+    options?: KeyPolicy,
+  ): Promise<readonly BadProof[]>;
+  /** Releases the memory and cached keys. Later verifications reject with `shutting_down`. Safe to call repeatedly. */
   close(): void;
 }

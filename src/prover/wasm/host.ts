@@ -1,12 +1,13 @@
 /**
- * The main thread's side of the `wasm` backend: the memory that all threads share, circuits prepared in it, and an area
- * for each proof under way.
+ * The main-thread side of the `wasm` backend. It manages the shared memory that holds the loaded keys and the working
+ * memory (area) of each task.
  *
- * A circuit is prepared once, by pieces in the threads (or read from the disk's cache), and stays while it is among
- * those used last; one that proofs still use goes only when they are done. An area is taken when a task begins and
- * given back when nothing of the task runs any more, wiped.
+ * A key is loaded on first use. The host evicts keys that no caller is using, least recently used first, when too many
+ * keys are loaded or when an allocation needs more memory.
  */
-import { invariant, slicedSha256Hex } from '../../common/index.ts';
+import { totalmem } from 'node:os';
+import { readCgroupLimits } from '../../common/index.ts';
+import { fileVersionOf, type VerificationKey, type ZkeyFile } from '../formats/index.ts';
 import {
   createKernelMemory,
   instantiateKernels,
@@ -14,74 +15,78 @@ import {
   RESERVED_BYTES,
   type SelectedKernels,
 } from '../kernels/index.ts';
-import type { TableCache, TableKey } from '../table-cache/index.ts';
-import {
-  assembleCircuit,
-  moved,
-  type PreparedCircuit,
-  placeTables,
-  sliceWorkBytes,
-  tableSlices,
-} from './groth16/index.ts';
+import { type KeyPlan, type MemoryLimits, planKey } from './groth16/index.ts';
+import { type KeyEnvironment, LoadedKey, type PrepareRunner } from './loaded-key.ts';
 import { MemoryRegions, type Region } from './memory-regions.ts';
-import type { QuotientPlan } from './quotient/index.ts';
-import type { PrepareTask, ScanAnswer, WasmThreadData } from './thread.ts';
+import type { WasmThreadData } from './thread.ts';
 
-/** Of tables and areas together; addresses end at 4 GiB. */
-const MEMORY_BYTES_MAX = 4 * 1024 * 1024 * 1024 - 65_536 * 2;
-/** Of the tables of one circuit: enough for 2^17 wires at full depth. */
-export const TABLE_BYTES_MAX = 1024 * 1024 * 1024;
-/** Raised when what is kept on disk means something else. */
-const TABLES_VERSION = 4;
+/** The part of WebAssembly's 4 GiB address space that can be allocated, in bytes. */
+const ADDRESS_SPACE_BYTES = 2 ** 32 - 2 * RESERVED_BYTES;
+/** Default of `MemoryLimits.tableBytesMax`. */
+export const TABLE_BYTES_MAX = 2 ** 30;
 
 export interface HostOptions {
   readonly selected: SelectedKernels;
   readonly circuitsMax: number;
-  readonly tableBytesMax?: number;
-  readonly memoryBytesMax?: number;
-  readonly cache?: TableCache;
+  readonly tableBytesMax?: number | undefined;
+  /**
+   * Memory limit in bytes. Defaults to the memory of the machine or container. The effective limit never exceeds 4 GiB.
+   */
+  readonly memoryBytesMax?: number | undefined;
+  readonly cacheDir?: string | undefined;
+  readonly onWarning?: ((message: string) => void) | undefined;
 }
 
-/** Runs a piece of work in some thread, with an area of so many bytes if it needs one. */
-export type RunPiece = (task: PrepareTask, workBytes: number) => Promise<unknown>;
-
-interface Held {
-  readonly circuit: PreparedCircuit;
-  readonly region: Region;
-  /** Of the region, those that hold something. */
-  readonly bytes: number;
-  users: number;
-  evicted: boolean;
+/** A proving key to load. Requests with equal digests must refer to the same key. */
+export interface KeyRequest {
+  readonly digest: string;
+  readonly key: ZkeyFile;
+  readonly verificationKey: VerificationKey;
 }
 
-interface Entry {
-  readonly made: Promise<Held>;
-  /** Once it is made. */
-  held?: Held;
-  /** Calls that wait for it. */
-  awaited: number;
-}
-
-/** A circuit that stays where it is until it is let go. */
-export interface CircuitUse {
-  readonly circuit: PreparedCircuit;
+/** A reference that keeps a key in memory until `release` is called. */
+export interface KeyUse {
+  readonly plan: KeyPlan;
+  /** Resolves when the key is loaded. Rejects if `LoadedKey.load` fails or the `onProgress` passed to `use` throws. */
+  readonly ready: Promise<LoadedKey>;
+  /** Releases this reference. If the key is still loading and has no other user, cancels the load. Idempotent. */
   release(): void;
+}
+
+interface User {
+  readonly onProgress: ((fraction: number) => void) | undefined;
+  /** Rejects the `ready` promise of this user only. */
+  reject(error: unknown): void;
+}
+
+interface Entry extends Pick<KeyUse, 'plan' | 'ready'> {
+  readonly fileVersion: string;
+  readonly users: Set<User>;
+  readonly cancel: AbortController;
+  loaded?: LoadedKey;
 }
 
 export class WasmHost {
   readonly kernels: Kernels;
   readonly #options: HostOptions;
+  readonly #limits: MemoryLimits;
   readonly #regions: MemoryRegions;
-  readonly #circuits = new Map<string, Entry>();
+  /** Loaded and loading keys by digest, from least to most recently used. */
+  readonly #keys = new Map<string, Entry>();
 
   static async create(options: HostOptions): Promise<WasmHost> {
     return new WasmHost(options, await instantiateKernels(options.selected.kernel, createKernelMemory()));
   }
 
   constructor(options: HostOptions, kernels: Kernels) {
+    const {
+      tableBytesMax = TABLE_BYTES_MAX,
+      memoryBytesMax = Math.min(totalmem(), readCgroupLimits().memory?.bytes ?? totalmem()),
+    } = options;
     this.kernels = kernels;
     this.#options = options;
-    this.#regions = new MemoryRegions(kernels.memory, RESERVED_BYTES, options.memoryBytesMax ?? MEMORY_BYTES_MAX);
+    this.#limits = { tableBytesMax, memoryBytesMax: Math.min(memoryBytesMax, ADDRESS_SPACE_BYTES) };
+    this.#regions = new MemoryRegions(kernels.memory, RESERVED_BYTES, this.#limits.memoryBytesMax);
   }
 
   get threadData(): WasmThreadData {
@@ -89,185 +94,143 @@ export class WasmHost {
     return { kernel: selected.kernel, verifying: selected.verifying, memory: this.kernels.memory };
   }
 
-  /** Throws `overloaded` when there is no room. */
-  takeArea(bytes: number, mayDropCircuits = true): Region {
-    return mayDropCircuits ? this.#take(bytes) : this.#regions.take(bytes);
+  get loadedDigests(): string[] {
+    return [...this.#keys].flatMap(([digest, { loaded }]) => (loaded === undefined ? [] : [digest]));
   }
 
-  /** Circuits that nobody uses make room, the one that was used last the last. Throws `overloaded`. */
-  #take(bytes: number): Region {
+  /** Total size in bytes of the loaded keys and allocated areas. */
+  get usedBytes(): number {
+    return this.#regions.usedBytes;
+  }
+
+  /**
+   * Allocates working memory for a task. Evicts idle keys to make room, and throws `overloaded` if
+   * there is still not enough memory.
+   */
+  allocateArea(bytes: number): Region {
     for (;;) {
       try {
-        return this.#regions.take(bytes);
+        return this.#regions.allocate(bytes);
       } catch (error) {
-        if (this.#idleBytes() < bytes - this.#regions.freeBytes || !this.#dropIdle()) throw error;
+        const idleBytes = this.#idleKeys().reduce((sum, [, { loaded }]) => sum + (loaded?.bytes ?? 0), 0);
+        if (idleBytes + this.#regions.freeBytes < bytes || !this.#evictOldest()) throw error;
       }
     }
   }
 
-  #idleBytes(): number {
-    let bytes = 0;
-    for (const { held, awaited } of this.#circuits.values()) {
-      if (held !== undefined && held.users === 0 && awaited === 0) bytes += held.region.bytes;
+  /** Allocates optional working memory without evicting any key. Returns undefined if not enough memory is free. */
+  tryAllocateArea(bytes: number): Region | undefined {
+    try {
+      return this.#regions.allocate(bytes);
+    } catch {
+      return undefined;
     }
-    return bytes;
   }
 
-  #dropIdle(): boolean {
-    for (const [digest, { held, awaited }] of this.#circuits) {
-      if (held === undefined || held.users > 0 || awaited > 0) continue;
-      this.#circuits.delete(digest);
-      held.evicted = true;
-      this.#drop(held);
-      return true;
-    }
-    return false;
+  /** Wipes and frees a task's working memory. Call this method only when no thread can still write to the region. */
+  freeArea(region: Region): void {
+    this.#regions.free(region, { wipe: true });
   }
 
-  giveBackArea(region: Region): void {
-    this.#regions.giveBack(region, { wipe: true });
-  }
-
-  /** Prepares the circuit unless it is there. Rejects as the pieces do. */
-  async use(digest: string, zkey: SharedArrayBuffer, run: RunPiece): Promise<CircuitUse> {
-    const entry = this.#circuits.get(digest) ?? this.#begin(digest, zkey, run);
-    // Last used, last out.
-    this.#circuits.delete(digest);
-    this.#circuits.set(digest, entry);
-    entry.awaited += 1;
-    // Counted in the same turn in which it is there: whoever puts it out looks a turn later.
-    const held = await entry.made.then(
-      (made) => {
-        entry.awaited -= 1;
-        made.users += 1;
-        return made;
-      },
-      (error: unknown) => {
-        entry.awaited -= 1;
-        throw error;
-      },
-    );
-    this.#evict();
-    let released = false;
-    return {
-      circuit: held.circuit,
-      release: () => {
-        if (released) return;
-        released = true;
-        held.users -= 1;
-        this.#drop(held);
-      },
+  /**
+   * Starts loading a key if necessary, and keeps the key in memory until the caller releases the returned `KeyUse`.
+   * `onProgress` receives the completed fraction of the load. If the key cannot fit in the memory limit, throws
+   * `circuit_too_large` before loading starts.
+   */
+  use(request: KeyRequest, runner: PrepareRunner, onProgress?: (fraction: number) => void): KeyUse {
+    const { digest } = request;
+    this.#dropIfFileReplaced(request);
+    const entry = this.#keys.get(digest) ?? this.#startLoading(request, runner);
+    const user: User = { onProgress, reject: () => {} };
+    const ready = new Promise<LoadedKey>((resolve, reject) => {
+      user.reject = reject;
+      entry.ready.then(resolve, reject);
+    });
+    // Prevent an unhandled rejection if the caller releases the key without awaiting `ready`.
+    ready.catch(() => {});
+    entry.users.add(user);
+    this.#keys.delete(digest);
+    this.#keys.set(digest, entry);
+    const release = (): void => {
+      entry.users.delete(user);
+      if (entry.users.size === 0 && entry.loaded === undefined) this.#abandon(digest, entry);
+      while (this.#keys.size > this.#options.circuitsMax && this.#evictOldest());
     };
+    return { plan: entry.plan, ready, release };
   }
 
-  #begin(digest: string, zkey: SharedArrayBuffer, run: RunPiece): Entry {
-    const entry: Entry = { made: this.#prepare(zkey, run), awaited: 0 };
-    entry.made.then(
-      (held) => {
-        entry.held = held;
+  /** Frees an idle key that was loaded from another copy of its file, because that copy may no longer exist. */
+  #dropIfFileReplaced({ digest, key }: KeyRequest): void {
+    const entry = this.#keys.get(digest);
+    if (entry === undefined || entry.users.size > 0 || entry.fileVersion === fileVersionOf(key.file)) return;
+    this.#keys.delete(digest);
+    entry.loaded?.free();
+  }
+
+  #startLoading({ digest, key, verificationKey }: KeyRequest, runner: PrepareRunner): Entry {
+    const plan = planKey(this.kernels, key, this.#limits);
+    const [users, cancel] = [new Set<User>(), new AbortController()];
+    const onProgress = (fraction: number): void => {
+      for (const user of users) {
+        try {
+          user.onProgress?.(fraction);
+        } catch (error) {
+          user.reject(error);
+        }
+      }
+    };
+    const ready = LoadedKey.load(this.#environment(runner), plan, verificationKey, {
+      signal: cancel.signal,
+      onProgress,
+    });
+    const entry: Entry = { plan, ready, users, cancel, fileVersion: fileVersionOf(key.file) };
+    ready.then(
+      (loaded) => {
+        if (cancel.signal.aborted) loaded.free();
+        else entry.loaded = loaded;
       },
-      // What went wrong once need not go wrong again.
-      () => {
-        if (this.#circuits.get(digest) === entry) this.#circuits.delete(digest);
-      },
+      () => this.#abandon(digest, entry),
     );
     return entry;
   }
 
-  #evict(): void {
-    for (const [digest, { made }] of this.#circuits) {
-      if (this.#circuits.size <= this.#options.circuitsMax) return;
-      this.#circuits.delete(digest);
-      void made.then(
-        (held) => {
-          held.evicted = true;
-          this.#drop(held);
-        },
-        () => {},
-      );
-    }
+  /**
+   * Cancels and removes a load that has failed or is no longer needed, so that the next use of the key starts a new
+   * load.
+   */
+  #abandon(digest: string, entry: Entry): void {
+    entry.cancel.abort();
+    if (this.#keys.get(digest) === entry) this.#keys.delete(digest);
   }
 
-  #drop(held: Held): void {
-    if (held.evicted && held.users === 0) this.#regions.giveBack(held.region, { wipe: false });
-  }
-
-  async #prepare(zkey: SharedArrayBuffer, run: RunPiece): Promise<Held> {
-    const { cache, selected, tableBytesMax = TABLE_BYTES_MAX } = this.#options;
-    if (cache === undefined) return await this.#make(zkey, run);
-    const key: TableKey = {
-      zkeyDigest: await slicedSha256Hex(new Uint8Array(zkey)),
-      // What the layout follows from, not the layout: the key need not be read to know whether its tables are there.
-      layout: `${selected.kernel.tier}-${tableBytesMax}`,
-      version: TABLES_VERSION,
+  #environment(runner: PrepareRunner): KeyEnvironment {
+    const { tableBytesMax, memoryBytesMax } = this.#limits;
+    return {
+      ...runner,
+      kernels: this.kernels,
+      tableBytesMax,
+      cacheDir: this.#options.cacheDir,
+      onWarning: this.#options.onWarning,
+      allocate: (bytes) => this.allocateArea(bytes),
+      // Leave half of the memory for proofs and for other keys.
+      allocateSpare: (bytes) =>
+        this.usedBytes + bytes <= memoryBytesMax / 2 ? this.tryAllocateArea(bytes) : undefined,
+      // A proving key is public, so its memory needs no wiping.
+      free: (region) => this.#regions.free(region, { wipe: false }),
     };
-    const cached = await this.#load(cache, key);
-    if (cached !== undefined) return cached;
-    const held = await this.#make(zkey, run);
-    // It must stay as it is until it is written; what cannot be written is made again next time.
-    held.users += 1;
-    const { region, circuit, bytes } = held;
-    void cache
-      .store(key, { at: region.at, circuit }, [{ name: 'circuit', bytes: this.#bytes(region, bytes) }])
-      .catch(() => {})
-      .finally(() => {
-        held.users -= 1;
-        this.#drop(held);
-      });
-    return held;
   }
 
-  async #make(zkey: SharedArrayBuffer, run: RunPiece): Promise<Held> {
-    const { tableBytesMax = TABLE_BYTES_MAX } = this.#options;
-    const { scan, layout } = (await run({ kind: 'scan-key', zkey, tableBytesMax }, 0)) as ScanAnswer;
-    const region = this.#take(layout.bytes);
-    try {
-      const tables = placeTables(this.kernels, scan, layout, region.at);
-      const quotientAt = region.at + layout.quotientAt;
-      const workBytes = sliceWorkBytes(this.kernels);
-      const pieces = tableSlices(tables).map((slice) =>
-        run({ kind: 'build-tables', zkey, slice, workAt: 0 }, workBytes),
-      );
-      const plan = run({ kind: 'write-quotient', zkey, at: quotientAt, workAt: 0 }, scan.quotientWorkBytes);
-      await settled([...pieces, plan]);
-      const circuit = assembleCircuit(this.kernels, scan, layout, tables, (await plan) as QuotientPlan);
-      return { circuit, region, bytes: layout.bytes, users: 0, evicted: false };
-    } catch (error) {
-      this.#regions.giveBack(region, { wipe: false });
-      throw error;
-    }
+  #idleKeys(): [string, Entry][] {
+    return [...this.#keys].filter(([, { users }]) => users.size === 0);
   }
 
-  #bytes(region: Region, bytes: number): Uint8Array {
-    return new Uint8Array(this.kernels.memory.buffer, region.at, bytes);
+  /** Frees the least recently used idle key. Returns false if no key is idle. */
+  #evictOldest(): boolean {
+    const [oldest] = this.#idleKeys();
+    if (oldest === undefined) return false;
+    const [digest, { loaded }] = oldest;
+    this.#keys.delete(digest);
+    loaded?.free();
+    return true;
   }
-
-  async #load(cache: TableCache, key: TableKey): Promise<Held | undefined> {
-    let place: { readonly region: Region; readonly bytes: number } | undefined;
-    try {
-      const found = await cache.load(key, ({ sectionBytes }) => {
-        const bytes = sectionBytes.get('circuit');
-        if (bytes === undefined) return undefined;
-        place = { region: this.#take(bytes), bytes };
-        return { circuit: this.#bytes(place.region, bytes) };
-      });
-      if (found !== undefined && place !== undefined) {
-        const { at, circuit } = found.meta as { at: number; circuit: PreparedCircuit };
-        invariant(Number.isSafeInteger(at), 'tables are kept with the address that they were made for');
-        return { circuit: moved(circuit, place.region.at - at), ...place, users: 0, evicted: false };
-      }
-    } catch (error) {
-      if (place !== undefined) this.#regions.giveBack(place.region, { wipe: false });
-      throw error;
-    }
-    if (place !== undefined) this.#regions.giveBack(place.region, { wipe: false });
-    return undefined;
-  }
-}
-
-/** All are over, whatever their end: nobody writes to the region any more. Then the first failure, if there is one. */
-async function settled(pieces: readonly Promise<unknown>[]): Promise<void> {
-  const ends = await Promise.allSettled(pieces);
-  const failed = ends.find((end) => end.status === 'rejected');
-  if (failed) throw failed.reason;
 }

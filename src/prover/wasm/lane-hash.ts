@@ -1,8 +1,8 @@
 /**
- * Poseidon(2) on the kernels, as many hashes side by side as there are lanes, with a small memory of its own.
+ * Two-input Poseidon hashing on the kernels, with one hash per SIMD lane. Each hasher has its own small memory.
  *
- * In bulk a hash is two elements as words and becomes one; single pairs and bigints are for those who hash now and then,
- * and cost as much as a full pack.
+ * `hashWords` works on byte arrays and is the fastest interface. Pass many pairs per call where possible, because a
+ * single hash costs as much as one hash in every lane.
  */
 import { invariant, R, ZkraftError } from '../../common/index.ts';
 import {
@@ -20,12 +20,12 @@ import {
 import type { Hash2 } from '../merkle/index.ts';
 import { poseidon2Reference } from '../reference/index.ts';
 
-/** Elements are words: 32 bytes, little-endian, below r. */
+/** Size in bytes of a canonical little-endian field element. */
 export const WORDS_BYTES = 32;
-/** Of one call to the kernel: some milliseconds, and what comes in and goes out fits the second-level cache. */
+/** Maximum number of input pairs per kernel call. This limit determines the size of the input and output buffers. */
 const SLICE_PAIRS = 256;
 
-/** A hash for each of four lanes. */
+/** Inputs of the known-answer test. There are four pairs, enough to test every SIMD lane of the widest kernels. */
 const KNOWN_PAIRS = [0n, 0n, 1n, R - 1n, R - 1n, 1n << 253n, (1n << 51n) - 1n, 1n << 50n];
 let hashes: readonly bigint[] | undefined;
 function knownHashes(): readonly bigint[] {
@@ -39,9 +39,8 @@ export class LaneHasher {
   readonly #work: number;
   readonly #source: number;
   readonly #target: number;
-  readonly #zeroRoots: Uint8Array[] = [new Uint8Array(WORDS_BYTES)];
 
-  /** Rejects with `backend_unavailable` when it hashes wrong. */
+  /** Creates a hasher. Rejects with `backend_unavailable` if its known-answer test fails. */
   static async create(module: KernelModule): Promise<LaneHasher> {
     const sizes = [hashParameterBytes(module), HASH_WORK_PACKS * module.packBytes, 3 * WORDS_BYTES * SLICE_PAIRS];
     const bytes = sizes.reduce((sum, size) => sum + size, RESERVED_BYTES);
@@ -58,17 +57,24 @@ export class LaneHasher {
     this.#check();
   }
 
-  /** Nothing checks a root after it was hashed. */
+  /** Compares the kernel's hashes of KNOWN_PAIRS with the BigInt reference, and throws if any differ. */
   #check(): void {
-    const right = knownHashes();
-    if (this.hashPairs(KNOWN_PAIRS).every((hash, i) => hash === right[i])) return;
-    const text = `the hash of ${this.#kernels.name} is wrong on this machine; use another kernel`;
+    const expected = knownHashes();
+    if (this.hashPairs(KNOWN_PAIRS).every((hash, i) => hash === expected[i])) return;
+    const text = `kernel module ${this.#kernels.name} computes wrong Poseidon hashes on this machine; select another kernel`;
     throw new ZkraftError('backend_unavailable', text, { field: 'kernel' });
   }
 
-  /** The hash of each two elements of `source`, in words, to `target`, half as long; the two may be of one buffer. */
+  /**
+   * Hashes each consecutive pair of 32-byte little-endian field elements in `source`, and writes the hashes to
+   * `target`, which must be half as long as `source`. To hash in place, pass arrays that start at the same position of
+   * one buffer.
+   */
   hashWords(target: Uint8Array, source: Uint8Array): void {
-    invariant(source.length === 2 * target.length && target.length % WORDS_BYTES === 0, 'two elements become one');
+    invariant(
+      source.length === 2 * target.length && target.length % WORDS_BYTES === 0,
+      'the source buffer must have two 32-byte elements for each element of the target buffer',
+    );
     const memory = new Uint8Array(this.#kernels.memory.buffer);
     const pairs = target.length / WORDS_BYTES;
     for (let from = 0; from < pairs; from += SLICE_PAIRS) {
@@ -79,41 +85,33 @@ export class LaneHasher {
     }
   }
 
-  /** The root of an empty subtree, in words: hash upon hash of zeros. */
-  zeroRoot(height: number): Uint8Array {
-    for (let last = this.#zeroRoots.at(-1); last && this.#zeroRoots.length <= height; ) {
-      const next = new Uint8Array(WORDS_BYTES);
-      this.hashWords(next, Uint8Array.of(...last, ...last));
-      this.#zeroRoots.push(next);
-      last = next;
-    }
-    return this.#zeroRoots[height] as Uint8Array;
-  }
-
-  /** What is left of a pack hashes what was there before, which nobody reads. */
+  /**
+   * Hashes `pairs` input pairs from address `#source` and writes the hashes to address `#target`. If `pairs` is not a
+   * multiple of the SIMD lane count, the spare lanes hash stale data, and callers ignore the output of those lanes.
+   */
   #run(pairs: number): void {
     const { exports, lanes } = this.#kernels;
     exports.poseidon2_words(this.#target, this.#source, Math.ceil(pairs / lanes), this.#parameters, this.#work);
   }
 
-  /** The same of canonical bigints, an even number of them. */
+  /** Returns the hash of each consecutive pair in `nodes`, which must hold an even number of reduced Fr elements. */
   hashPairs(nodes: readonly bigint[]): bigint[] {
-    invariant(nodes.length % 2 === 0, 'a pair has two elements');
+    invariant(nodes.length % 2 === 0, 'the number of tree nodes to hash in pairs must be even');
     const view = new DataView(this.#kernels.memory.buffer);
     const hashes: bigint[] = [];
     for (let from = 0; from < nodes.length; from += 2 * SLICE_PAIRS) {
-      const some = nodes.slice(from, from + 2 * SLICE_PAIRS);
-      some.forEach((node, i) => {
+      const chunk = nodes.slice(from, from + 2 * SLICE_PAIRS);
+      chunk.forEach((node, i) => {
         writeWords(view, this.#source + i * WORDS_BYTES, node);
       });
-      this.#run(some.length / 2);
-      for (let i = 0; i < some.length / 2; i++) hashes.push(readWords(view, this.#target + i * WORDS_BYTES));
+      this.#run(chunk.length / 2);
+      for (let i = 0; i < chunk.length / 2; i++) hashes.push(readWords(view, this.#target + i * WORDS_BYTES));
     }
     return hashes;
   }
 }
 
-/** For trees of bigints: a level at a time in lanes, or one pair. */
+/** Creates a BigInt hash function whose `pairs` method hashes a complete tree level in bulk. */
 export async function createLaneHash(module: KernelModule): Promise<Hash2> {
   const hasher = await LaneHasher.create(module);
   const hash = (left: bigint, right: bigint): bigint => hasher.hashPairs([left, right])[0] as bigint;

@@ -1,15 +1,13 @@
 /**
- * Who has which part of the kernels' memory: first fit over a list of free gaps, grown by pages.
+ * A first-fit allocator for kernel memory. The allocator grows the memory on demand.
  *
- * One WebAssembly memory is shared by all threads, and only the main thread gives parts of it out: tables and plans of
- * circuits for as long as they are cached, a work area to each task for as long as a thread may write to it. Memory
- * never shrinks; what is given back is wiped when its owner says that it held secrets, and reused.
+ * Only one thread may allocate from a memory. In the prover's shared memory, only the main thread allocates.
+ * WebAssembly memory never shrinks, so freed regions are reused. The caller specifies whether a region must be wiped.
  */
-import { ZkraftError } from '../../common/core.ts';
-import { wipeMemory } from './wipe.ts';
+import { allocationError, ZkraftError } from '../../common/core.ts';
 
 const PAGE_BYTES = 65_536;
-/** Cache lines, and room for the widest vectors. */
+/** Alignment of regions in bytes, a multiple of both the cache line size and the size of the widest SIMD vector. */
 const ALIGNMENT = 128;
 
 export interface Region {
@@ -27,13 +25,13 @@ const aligned = (bytes: number): number => Math.ceil(bytes / ALIGNMENT) * ALIGNM
 export class MemoryRegions {
   readonly #memory: WebAssembly.Memory;
   readonly #bytesMax: number;
-  /** In the order of their addresses; no two touch. */
+  /** Free ranges in address order. Adjacent ranges are always coalesced. */
   readonly #gaps: Gap[] = [];
-  readonly #taken = new Map<number, number>();
+  readonly #allocated = new Map<number, number>();
   #end: number;
   #used = 0;
 
-  /** Gives out what lies from `from` on, `bytesMax` in all. */
+  /** Creates an allocator for at most `bytesMax` bytes, starting at address `from`. */
   constructor(memory: WebAssembly.Memory, from: number, bytesMax: number) {
     this.#memory = memory;
     this.#end = aligned(from);
@@ -44,28 +42,31 @@ export class MemoryRegions {
     return this.#used;
   }
 
-  /** Of the budget; not in one piece. */
+  /** Number of bytes that can still be allocated within the limit. These bytes are not necessarily contiguous. */
   get freeBytes(): number {
     return this.#bytesMax - this.#used;
   }
 
-  /** Throws `overloaded` when the budget is used up, or the system has no more memory. */
-  take(bytes: number): Region {
+  /**
+   * Allocates at least `bytes` bytes. Throws `overloaded` if the total allocated would exceed the limit, or if the
+   * memory cannot grow.
+   */
+  allocate(bytes: number): Region {
     const size = Math.max(ALIGNMENT, aligned(bytes));
     if (this.#used + size > this.#bytesMax) {
       throw new ZkraftError(
         'overloaded',
-        `the prover's memory is used up: ${this.#used} of ${this.#bytesMax} bytes are taken, ${size} more are needed`,
+        `prover memory limit reached: ${this.#used} of ${this.#bytesMax} bytes are in use and ${size} more are needed; run fewer tasks at once`,
       );
     }
-    const gap = this.#gaps.find((one) => one.bytes >= size);
-    const at = gap === undefined ? this.#grow(size) : this.#cut(gap, size);
-    this.#taken.set(at, size);
+    const gap = this.#gaps.find((candidate) => candidate.bytes >= size);
+    const at = gap === undefined ? this.#grow(size) : this.#split(gap, size);
+    this.#allocated.set(at, size);
     this.#used += size;
     return { at, bytes: size };
   }
 
-  #cut(gap: Gap, size: number): number {
+  #split(gap: Gap, size: number): number {
     const { at } = gap;
     gap.at += size;
     gap.bytes -= size;
@@ -81,7 +82,14 @@ export class MemoryRegions {
       try {
         this.#memory.grow(Math.ceil(missing / PAGE_BYTES));
       } catch (cause) {
-        throw new ZkraftError('overloaded', `the system gives the prover no ${missing} bytes more`, { cause });
+        throw (
+          allocationError(cause) ??
+          new ZkraftError(
+            'overloaded',
+            `failed to grow the prover memory by ${missing} bytes; run fewer tasks at once`,
+            { cause },
+          )
+        );
       }
     }
     if (at !== this.#end) this.#gaps.pop();
@@ -89,24 +97,35 @@ export class MemoryRegions {
     return at;
   }
 
-  /** `wipe` for what may have held secrets. Giving back twice is an error of the caller's. */
-  giveBack(region: Region, options: { readonly wipe: boolean }): void {
-    const bytes = this.#taken.get(region.at);
-    if (bytes !== region.bytes) throw new RangeError(`no region of ${region.bytes} bytes was taken at ${region.at}`);
-    this.#taken.delete(region.at);
+  /** Frees a region. Set `wipe` if the region may contain secrets. Throws a RangeError on a double free. */
+  free(region: Region, options: { readonly wipe: boolean }): void {
+    const bytes = this.#allocated.get(region.at);
+    if (bytes !== region.bytes)
+      throw new RangeError(`no region of ${region.bytes} bytes is allocated at address ${region.at}`);
+    this.#allocated.delete(region.at);
     this.#used -= bytes;
     if (options.wipe) wipeMemory(this.#memory, region.at, bytes);
     const after = this.#gaps.findIndex((gap) => gap.at > region.at);
-    const place = after < 0 ? this.#gaps.length : after;
-    this.#gaps.splice(place, 0, { at: region.at, bytes });
-    this.#join(place);
-    this.#join(place - 1);
+    const index = after < 0 ? this.#gaps.length : after;
+    this.#gaps.splice(index, 0, { at: region.at, bytes });
+    this.#coalesce(index);
+    this.#coalesce(index - 1);
   }
 
-  #join(i: number): void {
+  #coalesce(i: number): void {
     const [gap, next] = [this.#gaps[i], this.#gaps[i + 1]];
     if (gap === undefined || next === undefined || gap.at + gap.bytes !== next.at) return;
     gap.bytes += next.bytes;
     this.#gaps.splice(i + 1, 1);
   }
+}
+
+/**
+ * Zeroes `bytes` bytes at address `at`, which must be 8-byte aligned. V8 fills shared arrays element by element, so
+ * filling 64-bit elements is much faster than filling bytes.
+ */
+export function wipeMemory(memory: WebAssembly.Memory, at: number, bytes: number): void {
+  const words = Math.floor(bytes / 8);
+  new BigUint64Array(memory.buffer, at, words).fill(0n);
+  new Uint8Array(memory.buffer, at + 8 * words, bytes - 8 * words).fill(0);
 }

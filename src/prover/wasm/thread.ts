@@ -1,86 +1,77 @@
 /**
- * What a proving thread of the `wasm` backend is given and does: kernels over the memory that all threads share, a
- * verifier and a hash of its own, and pieces of preparing and proving.
- *
- * Addresses come with each task; the thread keeps none of what belongs to a circuit.
+ * The worker-thread side of the `wasm` backend. Each thread runs key preparation and proving steps on the shared
+ * memory, and has its own verifier and hasher. Each task includes the memory addresses of its data, so the thread keeps
+ * no state for proving keys.
  */
 import { invariant, ZkraftError } from '../../common/index.ts';
 import type { ProverBackend, ProvingKey, UncheckedClaim } from '../backend.ts';
 import type { Groth16Proof, VerificationKey, Witness } from '../formats/index.ts';
 import { instantiateKernels, type KernelModule, type Kernels } from '../kernels/index.ts';
 import type { Hash2 } from '../merkle/index.ts';
-import { MerkleWitnessFiller } from '../merkle-witness/index.ts';
+import { MerkleWitnessGenerator } from '../merkle/index.ts';
 import type { BadProof } from '../types.ts';
-import { type ChainedProof, ProofChain } from './batch/index.ts';
 import {
-  assembleProof,
-  blindSums,
-  buildSlice,
-  type CircuitLayout,
-  computeQuotient,
-  drawBlinding,
-  type KeyScan,
-  layOutCircuit,
-  type MultiplyPoint,
+  blindMsms,
+  computeMsm,
+  type KeyPlan,
+  type MsmPart,
   type PreparedCircuit,
-  placeWitness,
+  type PrepareTask,
+  partitionMsms,
   proveGroth16,
   publicSignalsOf,
-  type SumPart,
-  type Sums,
-  scaleWitness,
-  scanZkey,
-  sumParts,
-  type TableSlice,
-  type WitnessSums,
-  writeQuotient,
+  runPrepareTask,
+  scalarsOffset,
+  type WitnessMsms,
+  writeWitness,
 } from './groth16/index.ts';
 import { createLaneHash } from './lane-hash.ts';
-import type { PlainPoint } from './msm/index.ts';
-import type { QuotientPlan } from './quotient/index.ts';
-import { verifyBatchTwice, verifyTwice } from './second-opinion.ts';
-import { Verifier } from './verifier.ts';
+import { type ChainedProof, ProofChain } from './proof-chain.ts';
+import { type QuotientStage, runQuotientStage, type Share } from './quotient/index.ts';
+import { Verifier, verifyBatchWithRecheck, verifyWithRecheck } from './verifier.ts';
 
-/** Sent once to each thread, when it starts. */
+/** The data that each thread receives at startup. */
 export interface WasmThreadData {
   readonly kernel: KernelModule;
-  /** Of two lanes. */
+  /** The kernel module used for verification. This module must have exactly two SIMD lanes. */
   readonly verifying: KernelModule;
   readonly memory: WebAssembly.Memory;
 }
 
-/** Pieces of preparing a key. `zkey`: the file, in memory that all threads share. */
-export type PrepareTask =
-  | { readonly kind: 'scan-key'; readonly zkey: SharedArrayBuffer; readonly tableBytesMax: number }
-  | { readonly kind: 'write-quotient'; readonly zkey: SharedArrayBuffer; readonly at: number; workAt: number }
-  | { readonly kind: 'build-tables'; readonly zkey: SharedArrayBuffer; readonly slice: TableSlice; workAt: number };
+/** A step of a proof that is divided among threads. `workAt` is the address of scratch space. */
+export type ProofStep =
+  /** Returns the result of `partitionMsms`. */
+  | { readonly kind: 'partition'; readonly initialCosts: readonly number[] }
+  /** Runs one thread's share of the given quotient stages. All shares of one proof must have the same `workAt`. */
+  | {
+      readonly kind: 'quotient';
+      readonly stages: readonly QuotientStage[];
+      readonly share: Share;
+      readonly workAt: number;
+    }
+  /** Returns the result of a part of an MSM. */
+  | { readonly kind: 'msm'; readonly part: MsmPart; readonly workAt: number };
 
-/** Proofs each made from the one before; see batch/. */
-export type Chain = Pick<ProofChain, 'forget'> & { readonly prove: (witness: Witness) => ChainedProof };
-
-export interface ScanAnswer {
-  readonly scan: KeyScan;
-  readonly layout: CircuitLayout;
-}
+/** An incremental prover for similar witnesses; see proof-chain.ts. */
+export type Chain = Pick<ProofChain, 'reset'> & { readonly prove: (witness: Witness) => ChainedProof };
 
 export class WasmThread implements ProverBackend {
   readonly name = 'wasm';
   readonly #kernels: Kernels;
   readonly #verifier: Verifier;
   readonly #module: KernelModule;
-  readonly #multiply: MultiplyPoint = (point, scalar) => this.#verifier.multiply(point, scalar);
   #hash: Promise<Hash2> | undefined;
-  #filler: Promise<MerkleWitnessFiller> | undefined;
+  #witnessGenerator: Promise<MerkleWitnessGenerator> | undefined;
 
-  static async create(given: WasmThreadData): Promise<WasmThread> {
-    const kernels = await instantiateKernels(given.kernel, given.memory);
-    return new WasmThread(kernels, await Verifier.create(given.verifying), given);
+  static async create(data: WasmThreadData): Promise<WasmThread> {
+    const kernels = await instantiateKernels(data.kernel, data.memory);
+    return new WasmThread(kernels, await Verifier.create(data.verifying), data);
   }
 
-  constructor(kernels: Kernels, verifier: Verifier, given: WasmThreadData) {
+  constructor(kernels: Kernels, verifier: Verifier, data: WasmThreadData) {
     this.#kernels = kernels;
     this.#verifier = verifier;
-    this.#module = given.kernel;
+    this.#module = data.kernel;
   }
 
   async warm(verificationKey?: VerificationKey): Promise<void> {
@@ -90,57 +81,58 @@ export class WasmThread implements ProverBackend {
 
   async prove(key: ProvingKey, witness: Witness): Promise<{ proof: Groth16Proof; publicSignals: readonly string[] }> {
     const { prepared } = key;
-    invariant(prepared?.areaAt !== undefined, 'a wasm proof needs a prepared circuit and an area');
+    invariant(
+      prepared?.areaAt !== undefined,
+      'the wasm backend requires a prepared circuit and working memory for the proof',
+    );
     const publicSignals = publicSignalsOf(prepared.circuit, witness);
-    const proof = proveGroth16(this.#kernels, prepared.circuit, witness, prepared.areaAt, { multiply: this.#multiply });
+    const proof = proveGroth16(this.#kernels, prepared.circuit, witness, prepared.areaAt, { curve: this.#verifier });
     return { proof, publicSignals };
   }
 
-  /** The witness, r and s to the proof's area; the public signals. */
-  begin(circuit: PreparedCircuit, witness: Witness, areaAt: number): string[] {
-    const publicSignals = publicSignalsOf(circuit, witness);
-    placeWitness(this.#kernels, circuit, witness, areaAt);
-    return publicSignals;
+  /** Starts a multi-threaded proof: writes the witness to the proof area at `areaAt` and returns the public signals. */
+  begin(header: Pick<KeyPlan, 'wires' | 'publics'>, witness: Witness, areaAt: number): string[] {
+    writeWitness(this.#kernels, header, witness, areaAt);
+    return publicSignalsOf(header, witness);
   }
 
-  /** H's scalars, and r w, from a witness that is in its area. */
-  computeQuotient(circuit: PreparedCircuit, areaAt: number): void {
-    const workAt = areaAt + circuit.proof.work;
-    scaleWitness(this.#kernels, circuit, areaAt, workAt);
-    computeQuotient(this.#kernels, circuit, areaAt, workAt);
+  /** Runs a step of the multi-threaded proof whose proof area is at address `areaAt`. */
+  runStep(circuit: PreparedCircuit, step: ProofStep, areaAt: number): unknown {
+    const kernels = this.#kernels;
+    switch (step.kind) {
+      case 'partition':
+        return partitionMsms(kernels, circuit, areaAt, step.initialCosts);
+      case 'quotient': {
+        const addresses = { witness: areaAt, out: areaAt + circuit.proof.quotient, work: step.workAt };
+        for (const stage of step.stages) runQuotientStage(kernels, circuit.quotient, stage, step.share, addresses);
+        return undefined;
+      }
+      case 'msm':
+        return computeMsm(kernels, circuit, step.part, areaAt + scalarsOffset(circuit, step.part.name), step.workAt)
+          .point;
+    }
   }
 
-  sums(
-    circuit: PreparedCircuit,
-    parts: readonly (readonly SumPart[])[],
-    areaAt: number,
-    workAt: number,
-  ): (PlainPoint | null)[] {
-    return parts.map((some) => sumParts(this.#kernels, circuit, some, areaAt, workAt));
-  }
-
-  assemble(circuit: PreparedCircuit, sums: Sums, areaAt: number): Groth16Proof {
-    return assembleProof(this.#kernels, circuit, sums, areaAt, this.#multiply);
-  }
-
-  /** Goes on with the chain at `at`; what a proof needs besides is this thread's. */
+  /**
+   * Returns an incremental prover for this thread that continues from the state stored at address `at` (see
+   * proof-chain.ts).
+   */
   chain(circuit: PreparedCircuit, at: number): Chain {
     const chain = new ProofChain(this.#kernels, circuit, at);
-    return { forget: () => chain.forget(), prove: (witness) => chain.prove(witness, { multiply: this.#multiply }) };
+    return { reset: () => chain.reset(), prove: (witness) => chain.prove(witness, { curve: this.#verifier }) };
   }
 
-  /** The proof that these sums make with r and s of its own. `areaAt`: a proof's area. */
-  blind(circuit: PreparedCircuit, sums: WitnessSums, areaAt: number): Groth16Proof {
-    drawBlinding(this.#kernels, circuit, areaAt);
-    return blindSums(this.#kernels, circuit, sums, areaAt, this.#multiply);
+  /** Builds a proof from unblinded MSM results. */
+  blind(circuit: PreparedCircuit, msms: WitnessMsms): Groth16Proof {
+    return blindMsms(circuit, msms, { curve: this.#verifier });
   }
 
   async verify(verificationKey: unknown, proof: unknown, publicSignals: unknown): Promise<boolean> {
-    return verifyTwice((...claim) => this.#verifier.verify(...claim), verificationKey, proof, publicSignals);
+    return verifyWithRecheck((...claim) => this.#verifier.verify(...claim), verificationKey, proof, publicSignals);
   }
 
   async verifyBatch(verificationKey: unknown, items: readonly UncheckedClaim[]): Promise<BadProof[]> {
-    return verifyBatchTwice((...claims) => this.#verifier.verifyBatch(...claims), verificationKey, items);
+    return verifyBatchWithRecheck((...claims) => this.#verifier.verifyBatch(...claims), verificationKey, items);
   }
 
   hash2(): Promise<Hash2> {
@@ -148,30 +140,19 @@ export class WasmThread implements ProverBackend {
     return this.#hash;
   }
 
-  /** For circuits with a wire map; see `MerkleWitnessFiller.fill` for what it gives. */
-  merkleFiller(): Promise<MerkleWitnessFiller> {
-    this.#filler ??= MerkleWitnessFiller.create(this.#module);
-    return this.#filler;
+  /** Returns this thread's built-in Merkle witness generator, creating it on first use. */
+  merkleWitnessGenerator(): Promise<MerkleWitnessGenerator> {
+    this.#witnessGenerator ??= MerkleWitnessGenerator.create(this.#module);
+    return this.#witnessGenerator;
   }
 
-  prepare(task: PrepareTask): ScanAnswer | QuotientPlan | undefined {
-    const zkey = new Uint8Array(task.zkey);
-    switch (task.kind) {
-      case 'scan-key': {
-        const scan = scanZkey(this.#kernels, zkey);
-        return { scan, layout: layOutCircuit(this.#kernels, scan, task.tableBytesMax) };
-      }
-      case 'write-quotient':
-        return writeQuotient(this.#kernels, zkey, task.at, task.workAt);
-      case 'build-tables':
-        buildSlice(this.#kernels, zkey, task.slice, task.workAt);
-        return undefined;
-    }
+  prepare(task: PrepareTask): Promise<unknown> {
+    return runPrepareTask(this.#kernels, this.#verifier, task);
   }
 }
 
-/** For tasks that only a thread with kernels can do. */
+/** Returns `thread`, or throws `internal` if this thread does not run the `wasm` backend. */
 export function requireWasmThread(thread: WasmThread | undefined): WasmThread {
   if (thread) return thread;
-  throw new ZkraftError('internal', 'a thread without kernels was asked to use them');
+  throw new ZkraftError('internal', 'this task requires a thread that runs the wasm backend');
 }

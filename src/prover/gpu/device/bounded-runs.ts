@@ -1,26 +1,34 @@
-/** Work on the card cut to pieces that take so long at most: what runs cannot be stopped, and a display waits for it. */
-import type { Dispatch, Gpu } from './gpu.ts';
-import type { Kernel } from './kernel.ts';
+/**
+ * Splits GPU work into short submissions, because a submission cannot be cancelled and a long one can freeze the
+ * display.
+ */
+import type { Dispatch, Gpu, Kernel } from './gpu.ts';
 
 export interface Work extends Pick<Dispatch, 'buffers'> {
   readonly kernel: Kernel;
   readonly threads: number;
-  /** Behind `first` and `end`, which every kernel here has as its first numbers: the threads of a piece. */
+  /**
+   * Integer parameters of the shader. `runBounded` prepends `first` and `end`, which delimit each dispatch's thread
+   * range.
+   */
   readonly numbers: readonly number[];
-  /** Of the field, that a thread makes; no later thread may make more. */
+  /** Estimates a thread's cost in field multiplications. The cost must not increase with the thread index. */
   readonly productsAt: (thread: number) => number;
 }
 
-/** What a submission should take, of the 200 ms that it may. */
+/** Target duration of one GPU submission, in milliseconds. */
 const RUN_MS = 50;
-/** Of a slow card, or one in software: lavapipe on two cores. */
+/** Conservative default for field multiplications per second, measured on two cores with a software GPU driver. */
 const PRODUCTS_PER_SECOND = 25_000_000;
 
-/** `productsMax` for a card as `tune` measured it; default: a slow one. */
-export const productsOfRun = (productsPerSecond = PRODUCTS_PER_SECOND): number =>
+/** Returns the budget of field multiplications per submission, given the throughput that `tune` measured. */
+export const productsPerSubmission = (productsPerSecond = PRODUCTS_PER_SECOND): number =>
   Math.ceil((productsPerSecond * RUN_MS) / 1000);
 
-/** One after the other, in as few submissions as the limit allows. A workgroup is never cut. */
+/**
+ * Runs `works` in order, in submissions of about `productsMax` field multiplications. A workgroup is never split across
+ * submissions, even if that workgroup alone exceeds the budget.
+ */
 export async function runBounded(
   gpu: Gpu,
   works: readonly Work[],
@@ -38,9 +46,9 @@ export async function runBounded(
   for (const { kernel, buffers, threads, numbers, productsAt } of works) {
     for (let first = 0; first < threads; ) {
       const products = Math.max(1, productsAt(first));
-      const ofGroup = products * kernel.workgroupSize;
-      if (ofGroup > left && dispatches.length > 0) await flush();
-      const groups = Math.max(1, Math.floor(left / ofGroup));
+      const productsPerGroup = products * kernel.workgroupSize;
+      if (productsPerGroup > left && dispatches.length > 0) await flush();
+      const groups = Math.max(1, Math.floor(left / productsPerGroup));
       const end = Math.min(threads, first + groups * kernel.workgroupSize);
       dispatches.push({ kernel, buffers, threads: end - first, numbers: [first, end, ...numbers] });
       left -= products * (end - first);

@@ -1,4 +1,4 @@
-/** Elements as buffers hold them: 32 bytes each, little endian. */
+/** Converts between integers and the layout of field elements in GPU buffers: 32 bytes each, little-endian. */
 import { readInteger, writeInteger } from '../../formats/index.ts';
 
 export function wordsOf(values: readonly bigint[]): Uint8Array {

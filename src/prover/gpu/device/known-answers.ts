@@ -1,6 +1,6 @@
 /**
- * What a card must compute right before it is trusted: every function of both fields in both forms of limbs, against BigInt,
- * on values at the bounds and random ones. For tests, `zkraft gpu test` and whoever meets a new driver.
+ * Known-answer tests for `zkraft gpu test`. They compare GPU arithmetic in both BN254 fields and both limb sizes with
+ * BigInt results, on boundary and random values.
  */
 import { randomBytes } from 'node:crypto';
 import { Fq, Fr, type PrimeField } from '../../reference/index.ts';
@@ -10,19 +10,22 @@ import type { Gpu } from './gpu.ts';
 
 const FACTOR = 1n << 256n;
 
-/** In stored form, as the shader's `switch` has them. */
+/**
+ * The expected result of each operation on a and b in the field F. The shader's `operation` uniform selects an
+ * operation by its index in this table.
+ */
 const OPERATIONS: Readonly<Record<string, (F: PrimeField, a: bigint, b: bigint) => bigint>> = {
   mul: (F, a, b) => F.mul(F.mul(a, b), F.inverse(FACTOR % F.modulus)),
   add: (F, a, b) => F.add(a, b),
   sub: (F, a, b) => F.sub(a, b),
-  /** Loose operands: (a + b) (a - b), with nothing reduced between. */
+  /** The Montgomery product (a + b) * (a - b), which tests multiplication of partially reduced operands. */
   chain: (F, a, b) => F.mul(F.mul(F.add(a, b), F.sub(a, b)), F.inverse(FACTOR % F.modulus)),
   from_plain: (F, a) => F.mul(a, FACTOR % F.modulus),
   to_plain: (F, a) => F.mul(a, F.inverse(FACTOR % F.modulus)),
   is_zero: (F, a, b) => (F.sub(a, b) === 0n ? 1n : 0n),
 };
 
-export function answersShader(field: FieldName, limbBits: LimbBits): Shader {
+export function knownAnswerShader(field: FieldName, limbBits: LimbBits): Shader {
   const constant = (name: string): string => `${field.toUpperCase()}_${name}`;
   return shader({
     limbBits,
@@ -30,10 +33,11 @@ export function answersShader(field: FieldName, limbBits: LimbBits): Shader {
     buffers: [
       { name: 'left', type: 'array<Words>' },
       { name: 'right', type: 'array<Words>' },
-      { name: 'answers', type: 'array<Words>', writable: true },
+      { name: 'results', type: 'array<Words>', writable: true },
     ],
     numbers: ['count', 'operation'],
-    // One call of the product, as each is code of its own to a driver: entering twice, the operation, leaving.
+    // The four steps (convert a, convert b, operate, convert back) run in a loop so that they share one call site of
+    // the field multiplication. Drivers inline each call site, which adds compile time.
     body: `@compute @workgroup_size(64) fn main(@builtin(global_invocation_id) id: vec3u) {
   let i = id.x;
   if (i >= numbers.count) { return; }
@@ -59,51 +63,51 @@ export function answersShader(field: FieldName, limbBits: LimbBits): Shader {
   }
   if (operation == 6u) {
     let zero = ${field}_is_zero(${field}_sub(unpack(left[i]), unpack(right[i])));
-    answers[i] = Words(u32(zero), 0u, 0u, 0u, 0u, 0u, 0u, 0u);
+    results[i] = Words(u32(zero), 0u, 0u, 0u, 0u, 0u, 0u, 0u);
   } else {
-    answers[i] = pack(${field}_reduce(a));
+    results[i] = pack(${field}_reduce(a));
   }
 }`,
   });
 }
 
-/** Pairs of elements below p: all pairs of those at the bounds, and random ones. */
+/** Returns all pairs of boundary values, followed by `random` pairs of random field elements. */
 function pairs({ modulus: p }: PrimeField, random: number): [bigint, bigint][] {
   const edges = [0n, 1n, 2n, p - 1n, p - 2n, p >> 1n, (1n << 253n) - 1n, 0x1fffn, 0xffffffffn, 1n << 128n, FACTOR % p];
-  const drawn = (): bigint => BigInt(`0x${randomBytes(40).toString('hex')}`) % p;
+  const randomElement = (): bigint => BigInt(`0x${randomBytes(40).toString('hex')}`) % p;
   return [
     ...edges.flatMap((a) => edges.map((b): [bigint, bigint] => [a, b])),
-    ...Array.from({ length: random }, (): [bigint, bigint] => [drawn(), drawn()]),
+    ...Array.from({ length: random }, (): [bigint, bigint] => [randomElement(), randomElement()]),
   ];
 }
 
-export interface AnswersReport {
-  readonly asked: number;
-  /** What was wrong, a dozen at most; none when the card is right. */
-  readonly wrong: readonly string[];
+export interface KnownAnswerReport {
+  readonly checked: number;
+  /** Descriptions of up to 12 incorrect results. Empty if all tests passed. */
+  readonly failures: readonly string[];
 }
 
-export async function checkFields(gpu: Gpu, random = 200): Promise<AnswersReport> {
-  const wrong: string[] = [];
-  let asked = 0;
+export async function checkFields(gpu: Gpu, random = 200): Promise<KnownAnswerReport> {
+  const failures: string[] = [];
+  let checked = 0;
   for (const [field, F] of [['fr', Fr] as const, ['fq', Fq] as const]) {
     const operands = pairs(F, random);
     const [left, right] = [0, 1].map((side) => gpu.buffer(wordsOf(operands.map((pair) => pair[side] as bigint))));
-    const answers = gpu.buffer(32 * operands.length);
+    const results = gpu.buffer(32 * operands.length);
     for (const { bits } of Object.values(LIMB_FORMS)) {
-      const kernel = await gpu.kernel(answersShader(field, bits));
+      const kernel = await gpu.kernel(knownAnswerShader(field, bits));
       for (const [operation, [name, expected]] of Object.entries(OPERATIONS).entries()) {
-        const buffers = [left, right, answers] as GPUBuffer[];
+        const buffers = [left, right, results] as GPUBuffer[];
         await gpu.run([{ kernel, buffers, threads: operands.length, numbers: [operands.length, operation] }]);
-        const found = integersOf(await gpu.read(answers));
-        asked += operands.length;
+        const found = integersOf(await gpu.read(results));
+        checked += operands.length;
         for (const [i, [a, b]] of operands.entries()) {
-          if (found[i] === expected(F, a, b) || wrong.length === 12) continue;
-          wrong.push(`${field}, ${bits} bits, ${name}(${a}, ${b}) gave ${found[i]}`);
+          if (found[i] === expected(F, a, b) || failures.length === 12) continue;
+          failures.push(`${field} with ${bits}-bit limbs: ${name}(${a}, ${b}) returned ${found[i]}`);
         }
       }
     }
-    for (const buffer of [left, right, answers]) buffer?.destroy();
+    for (const buffer of [left, right, results]) buffer?.destroy();
   }
-  return { asked, wrong };
+  return { checked, failures };
 }

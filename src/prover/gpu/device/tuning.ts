@@ -1,6 +1,6 @@
 /**
- * Which form of limbs a card multiplies quicker in (../wgsl/limbs.ts), by trying both for some milliseconds. Each trial is
- * checked against BigInt, so a card that computes wrongly is found out here.
+ * Selects the faster limb size for a GPU with a short benchmark, and checks one result of each benchmark run against
+ * BigInt arithmetic.
  */
 import { ZkraftError } from '../../../common/index.ts';
 import { Fr } from '../../reference/index.ts';
@@ -10,17 +10,23 @@ import type { Gpu } from './gpu.ts';
 
 export interface Tuning {
   readonly limbBits: LimbBits;
-  /** Products of the field a second, in the form chosen. */
+  /** Field multiplications per second with the selected limb size. */
   readonly productsPerSecond: number;
 }
 
-/** A card's first round is slow, and a round of less than this says nothing. */
+/**
+ * Minimum duration of a benchmark run that gives a reliable measurement. A shorter run is repeated with more threads,
+ * up to `THREADS_MAX`.
+ */
 const TRIAL_MS = 8;
 const THREADS_FIRST = 1 << 12;
 const THREADS_MAX = 1 << 20;
 const ROUNDS = 64;
 
-/** Powers of each element: products that wait for the one before. */
+/**
+ * Builds the benchmark shader, which uses a chain of dependent multiplications to raise each of the `count` values in
+ * the `elements` buffer to the power `products` + 1, in place.
+ */
 export const productsShader = (limbBits: LimbBits): Shader =>
   shader({
     limbBits,
@@ -37,7 +43,7 @@ export const productsShader = (limbBits: LimbBits): Shader =>
 }`,
   });
 
-/** Rejects with `backend_unavailable` when the card computes wrongly in either form. */
+/** Benchmarks both limb sizes and returns the faster. Rejects with `backend_unavailable` if a result is wrong. */
 export async function tune(gpu: Gpu): Promise<Tuning> {
   const trials: Tuning[] = [];
   for (const { bits } of Object.values(LIMB_FORMS)) {
@@ -52,9 +58,9 @@ async function productsPerSecond(gpu: Gpu, limbBits: LimbBits): Promise<number> 
     const elements = gpu.buffer(wordsOf(Array.from({ length: threads }, (_, i) => BigInt(i + 2))));
     const dispatch = { kernel, buffers: [elements], threads };
     await gpu.run([{ ...dispatch, numbers: [threads, 1] }]);
-    const begun = performance.now();
+    const startMs = performance.now();
     await gpu.run([{ ...dispatch, numbers: [threads, ROUNDS] }]);
-    const ms = performance.now() - begun;
+    const ms = performance.now() - startMs;
     const first = await gpu.read(elements, 0, 32);
     elements.destroy();
     checkFirst(first, limbBits, gpu);
@@ -65,10 +71,10 @@ async function productsPerSecond(gpu: Gpu, limbBits: LimbBits): Promise<number> 
 function checkFirst(bytes: Uint8Array, limbBits: LimbBits, { report }: Gpu): void {
   const { factor } = LIMB_FORMS[limbBits];
   const start = Fr.mul(2n, Fr.inverse(factor % Fr.modulus));
-  // Squared first, then that to the power of one more than the rounds.
+  // The warm-up run squares the element, and the timed run raises the square to the power ROUNDS + 1.
   const expected = Fr.mul(Fr.pow(Fr.square(start), BigInt(ROUNDS + 1)), factor % Fr.modulus);
   const [found] = integersOf(bytes);
   if (found === expected) return;
-  const text = `the GPU ${report.description || report.device} multiplies wrongly; update its driver, or use backend wasm`;
+  const text = `the GPU ${report.description || report.device} computed an incorrect product in a multiplication test; update its driver or use the wasm backend`;
   throw new ZkraftError('backend_unavailable', text, { field: 'backend' });
 }

@@ -1,8 +1,7 @@
-/** The jobs of a GPU process that has proving keys: see ../host/job-kinds.ts. */
+/** Handlers for the `load-key` and `msm` jobs. They run in the GPU process. */
 import { type Gpu, tune } from '../device/index.ts';
-import type { JobHandler } from '../host/job-kinds.ts';
-import type { KeyJobs } from './job-kinds.ts';
-import { ResidentKeys } from './resident-keys.ts';
+import type { GpuJobs, JobHandler } from '../host/protocol.ts';
+import { ResidentKeys } from './resident-key.ts';
 
 const keysOf = new WeakMap<Gpu, Promise<ResidentKeys>>();
 
@@ -12,19 +11,19 @@ function residentKeys(gpu: Gpu): Promise<ResidentKeys> {
   return known;
 }
 
-export const loadKey: JobHandler<KeyJobs['load-key']> = async ({ digest, zkey }, { gpu }) => {
+export const loadKey: JobHandler<GpuJobs['load-key']> = async ({ digest, zkey }, { gpu }) => {
   const keys = await residentKeys(gpu);
   await keys.load(digest, zkey);
   return keys.report;
 };
 
-export const computeSums: JobHandler<KeyJobs['sums']> = async ({ digest, witnesses }, { gpu, signal }) => {
+export const computeMsms: JobHandler<GpuJobs['msm']> = async ({ digest, witnesses }, { gpu, signal }) => {
   const key = (await residentKeys(gpu)).get(digest);
-  const beganMs = performance.now();
+  const startMs = performance.now();
   try {
     if (key === undefined) return null;
-    const sums = await key.sums(witnesses, signal);
-    return { ...sums, ms: performance.now() - beganMs };
+    const msms = await key.computeMsms(witnesses, signal);
+    return { ...msms, ms: performance.now() - startMs };
   } finally {
     witnesses.fill(0);
   }

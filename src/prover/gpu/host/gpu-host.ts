@@ -1,53 +1,51 @@
 /**
- * The parent's side of a GPU: one process that owns it, and one queue before it.
+ * Runs GPU jobs, one at a time, in a supervised child process.
  *
- * Native code may crash or hang, and nothing but SIGKILL ends a dispatch that does; so it lives in a process of its own.
- * A job is given one at a time. Whatever goes wrong rejects with a code that tells callers whether to go on without the
- * GPU: when the process dies, all that is in flight rejects with `prover_crashed`, and for a while, longer each time,
- * so does all that comes. After that the next job starts another process.
+ * Drivers can crash or hang, and only SIGKILL stops a hung dispatch. If the child dies, running and queued jobs reject
+ * with `prover_crashed`, so that callers can fall back to the CPU. New jobs are rejected during a backoff period, after
+ * which the next job starts a new child.
  *
- * The process starts with the first job. Idle, it keeps this process alive no longer than there is other work.
+ * The child starts with the first job and does not keep the parent alive while idle.
  */
 import { setTimeout as wait } from 'node:timers/promises';
-import { ZkraftError } from '../../../common/index.ts';
-import { siblingModule } from '../../pool/thread-files.ts';
+import { type BackoffOptions, backoffMs, ZkraftError } from '../../../common/index.ts';
 import type { AdapterReport } from '../device/index.ts';
-import type { GpuJobs, JobShapes } from './job-kinds.ts';
-import type { FromGpuProcess } from './messages.ts';
+import type { FromGpuProcess, GpuJobs, JobShapes } from './protocol.ts';
 import { SupervisedProcess } from './supervised-process.ts';
 
 export interface GpuHostOptions {
-  /** Part of the name of the adapter to use; else the one that the system prefers. */
+  /** Substring of the name of the adapter to use. By default, WebGPU is asked for a high-performance adapter. */
   readonly adapter?: string;
-  /** Whether a GPU will do that is none, but computes on the CPU, where our own kernels are quicker. Default true. */
+  /** Whether to accept a software adapter. Default true. */
   readonly software?: boolean;
-  /** Options for Dawn, such as `backend=null`. */
+  /** Options for Dawn, the WebGPU implementation, such as `backend=null`. */
   readonly dawn?: readonly string[];
-  /** Jobs that wait, besides the one under way. Default 64. */
+  /** Maximum number of queued jobs, excluding the running job. Default 64. */
   readonly queueMax?: number;
-  /** A GPU that finishes nothing for so long hangs. Default 30 s: drivers compile shaders in that time, too. */
+  /** Time without a message after which a busy child process is killed. Default 30 s. */
   readonly silenceMsMax?: number;
-  /** For an aborted job to stop between two dispatches, and for an orderly end. Default 2 s. */
+  /** Time allowed for an aborted job to stop, or for a clean shutdown, before the child is killed. Default 2 s. */
   readonly graceMs?: number;
   /**
-   * How long the GPU is left alone after a crash: at first, and at most. Doubles until a job succeeds. Default 1 s, 60 s;
-   * where there is no GPU, ten minutes.
+   * Delay before the child process may restart after a failure. By default, the delay starts at 1 s and doubles with
+   * each consecutive failure, up to 60 s. If no GPU was found, the default is 10 minutes.
    */
-  readonly backoff?: { readonly firstMs: number; readonly maxMs: number };
-  /** For a log: why the GPU was given up, once for each reason, and what native code says while it works. */
-  readonly onTrouble?: (message: string) => void;
-  /** The process's entry. Default: ours, with the jobs of jobs.ts. */
+  readonly backoff?: BackoffOptions;
+  /** Receives the child process's filtered standard error output and the reasons for its failures. */
+  readonly onWarning?: (message: string) => void;
+  /** Entry module of the child process. Tests override the default, `gpu-process.js`. */
   readonly file?: URL;
 }
 
 export interface GpuJobOptions<Event = unknown> {
   readonly signal?: AbortSignal | undefined;
-  /** From the call on, waiting included. Default ten minutes. */
+  /** Time limit, including time in the queue. Default 10 minutes. */
   readonly timeoutMs?: number | undefined;
   readonly onEvent?: ((event: Event) => void) | undefined;
   /**
-   * The job needs what an earlier one left in the process of this number (see `incarnation`): if another has taken its
-   * place, it rejects with `prover_crashed`.
+   * The child process that must run the job, identified by an earlier value of `GpuHost.incarnation`. Set this option
+   * if the job needs state held by that process. If the process has been replaced, the job rejects with
+   * `prover_crashed`.
    */
   readonly incarnation?: number | undefined;
 }
@@ -63,27 +61,32 @@ interface Entry {
 const QUEUE_MAX = 64;
 const SILENCE_MS_MAX = 30_000;
 const GRACE_MS = 2_000;
-const BACKOFF = { firstMs: 1_000, maxMs: 60_000 };
-/** A driver may be installed, or a card come back, but each look costs a second of CPU. */
-const NONE_REST_MS = 600_000;
+const CRASH_BACKOFF = { initialMs: 1_000, capMs: 60_000 };
+/**
+ * Retry delay when no GPU is found. The delay is long because each attempt starts a process and is unlikely to succeed.
+ */
+const NO_GPU_BACKOFF = { initialMs: 600_000, capMs: 600_000 };
 const JOB_TIMEOUT_MS = 600_000;
-/** For the system to take a killed process away. A driver that needs longer is not given another one to hold. */
-const GONE_MS_MAX = 10_000;
+/**
+ * Maximum wait for a killed child to exit before starting its replacement. If the wait times out, the queued jobs fail
+ * and no replacement starts.
+ */
+const EXIT_TIMEOUT_MS = 10_000;
 
 export class GpuHost<Jobs extends JobShapes<Jobs> = GpuJobs> implements AsyncDisposable {
   readonly #options: GpuHostOptions;
   readonly #waiting: Entry[] = [];
   #running: Entry | undefined;
   #process: SupervisedProcess | undefined;
-  /** Of the last process; resolved when the GPU is nobody's. */
-  #gone: Promise<void> = Promise.resolve();
+  /** Resolves when the most recent child has exited. */
+  #exited: Promise<void> = Promise.resolve();
   #isStarting = false;
   #incarnation = 0;
   #nextId = 1;
   #report: AdapterReport | undefined;
-  /** Why the GPU is left alone, and until when. */
-  #rest: { readonly why: ZkraftError; readonly untilMs: number } | undefined;
-  /** In a row. */
+  /** The last failure and the end of its backoff period. */
+  #backoff: { readonly reason: ZkraftError; readonly untilMs: number } | undefined;
+  /** Number of times that the child process has died or failed to start since the last successful job. */
   #crashes = 0;
   #closing: Promise<void> | undefined;
 
@@ -95,26 +98,26 @@ export class GpuHost<Jobs extends JobShapes<Jobs> = GpuJobs> implements AsyncDis
     return this.#waiting.length;
   }
 
-  /** Which process it is, from 1; 0 before the first. What jobs leave in one is gone with it. */
+  /** Number of child processes started so far. A change means that GPU state, such as uploaded keys, has been lost. */
   get incarnation(): number {
     return this.#incarnation;
   }
 
-  /** Of the GPU last opened. */
+  /** Description of the most recently opened adapter, or undefined if none has been opened. */
   get report(): AdapterReport | undefined {
     return this.#report;
   }
 
-  /** Of the GPU last opened, for people. */
+  /** Human-readable name of the most recently opened adapter. */
   get device(): string | undefined {
     if (this.#report === undefined) return undefined;
     const { device, description, software } = this.#report;
-    // Dawn writes a hyphen for whatever is no letter and no digit.
+    // Trim trailing hyphens, which appear because Dawn replaces non-alphanumeric characters in the name with hyphens.
     const name = [device.replace(/-+$/, ''), description].filter(Boolean).join(', ');
     return software ? `${name}, software` : name;
   }
 
-  /** A process has a GPU open, and the next job finds it. */
+  /** True if a child process is running and has opened its device. */
   get isOpen(): boolean {
     return this.#process?.isReady ?? false;
   }
@@ -124,24 +127,21 @@ export class GpuHost<Jobs extends JobShapes<Jobs> = GpuJobs> implements AsyncDis
   }
 
   /**
-   * The job's answer. Rejects with the job's own error, `prover_aborted`, `prover_timeout`, `overloaded`,
-   * `prover_crashed`, `shutting_down`, or `backend_unavailable` where there is no GPU.
+   * Queues a job and returns its result. Rejects with the job's own error, or with `prover_aborted`, `prover_timeout`,
+   * `overloaded`, `prover_crashed`, `shutting_down` or `backend_unavailable`.
    */
   run<K extends keyof Jobs & string>(
     kind: K,
     job: Jobs[K]['job'],
     options: GpuJobOptions<Jobs[K]['event']> = {},
-  ): Promise<Jobs[K]['answer']> {
+  ): Promise<Jobs[K]['result']> {
     const { signal, timeoutMs = JOB_TIMEOUT_MS } = options;
-    const refusal = this.#refusal(signal);
-    if (refusal) return Promise.reject(refusal);
+    const rejection = this.#rejection(signal);
+    if (rejection) return Promise.reject(rejection);
     return new Promise((resolve, reject) => {
-      const onAbort = (): void => this.#withdraw(entry, aborted());
+      const onAbort = (): void => this.#cancel(entry, aborted());
       const onTimeout = (): void =>
-        this.#withdraw(
-          entry,
-          new ZkraftError('prover_timeout', `the GPU job ${kind} took longer than ${timeoutMs} ms`),
-        );
+        this.#cancel(entry, new ZkraftError('prover_timeout', `the GPU job ${kind} took longer than ${timeoutMs} ms`));
       const timer = setTimeout(onTimeout, timeoutMs);
       signal?.addEventListener('abort', onAbort, { once: true });
       const entry: Entry = {
@@ -161,20 +161,20 @@ export class GpuHost<Jobs extends JobShapes<Jobs> = GpuJobs> implements AsyncDis
     });
   }
 
-  #refusal(signal: AbortSignal | undefined): ZkraftError | undefined {
+  #rejection(signal: AbortSignal | undefined): ZkraftError | undefined {
     if (this.#closing) return closed();
     if (signal?.aborted) return aborted();
-    const restMs = (this.#rest?.untilMs ?? 0) - performance.now();
-    if (this.#rest && restMs > 0) {
-      const { code, message } = this.#rest.why;
-      return new ZkraftError(code, `${message}; the GPU is tried again in ${Math.ceil(restMs / 1000)} s`);
+    const delayMs = (this.#backoff?.untilMs ?? 0) - performance.now();
+    if (this.#backoff && delayMs > 0) {
+      const { code, message } = this.#backoff.reason;
+      return new ZkraftError(code, `${message}; the GPU can be retried in ${Math.ceil(delayMs / 1000)} s`);
     }
     if (this.#waiting.length < (this.#options.queueMax ?? QUEUE_MAX)) return undefined;
-    return new ZkraftError('overloaded', `${this.#waiting.length} jobs wait for the GPU already; try again later`);
+    return new ZkraftError('overloaded', `the GPU queue is full (${this.#waiting.length} jobs); retry later`);
   }
 
-  /** Lets the caller go at once; the process gets a moment to stop by itself. */
-  #withdraw(entry: Entry, error: ZkraftError): void {
+  /** Rejects a job immediately. If the job is running, the child is killed unless the job stops within `graceMs`. */
+  #cancel(entry: Entry, error: ZkraftError): void {
     entry.settle({ error });
     const at = this.#waiting.indexOf(entry);
     if (at >= 0) this.#waiting.splice(at, 1);
@@ -183,23 +183,23 @@ export class GpuHost<Jobs extends JobShapes<Jobs> = GpuJobs> implements AsyncDis
   }
 
   #stopRunning(entry: Entry): void {
-    const working = this.#process;
-    working?.send({ say: 'abort', id: entry.id });
+    const child = this.#process;
+    child?.send({ type: 'abort', id: entry.id });
     const kill = (): void => {
-      if (this.#running !== entry || this.#process !== working) return;
-      // Nobody's fault but this job's, whose caller has gone: those who wait get another process at once.
-      this.#forget();
-      working?.kill(aborted());
+      if (this.#running !== entry || this.#process !== child) return;
+      // Killing the child to stop a job does not count as a crash: queued jobs continue on a new child without backoff.
+      this.#detachProcess();
+      child?.kill(aborted());
       this.#dispatch();
     };
-    // Meanwhile the process is held, and holds this one.
+    // The timer can be unreferenced because the busy child keeps the event loop alive.
     setTimeout(kill, this.#options.graceMs ?? GRACE_MS).unref();
   }
 
-  /** Gives the process what is next; starts one if there is none. */
+  /** Sends the next job to the child, starting the child if necessary. */
   #dispatch(): void {
     const isIdle = this.#running === undefined && this.#waiting.length === 0;
-    this.#process?.hold(!isIdle);
+    this.#process?.setBusy(!isIdle);
     if (isIdle || this.#running || this.#closing) return;
     if (this.#process === undefined) {
       void this.#start();
@@ -210,9 +210,12 @@ export class GpuHost<Jobs extends JobShapes<Jobs> = GpuJobs> implements AsyncDis
     const { incarnation = this.#incarnation } = next.options;
     try {
       if (incarnation !== this.#incarnation) {
-        throw new ZkraftError('prover_crashed', 'the GPU process that the job counted on was replaced');
+        throw new ZkraftError(
+          'prover_crashed',
+          'the GPU job cannot run, because the GPU process that held its data was replaced',
+        );
       }
-      this.#process.send({ say: 'job', id: next.id, kind: next.kind, job: next.job });
+      this.#process.send({ type: 'job', id: next.id, kind: next.kind, job: next.job });
       this.#running = next;
     } catch (thrown) {
       next.settle({ error: ZkraftError.from(thrown) });
@@ -223,114 +226,115 @@ export class GpuHost<Jobs extends JobShapes<Jobs> = GpuJobs> implements AsyncDis
   async #start(): Promise<void> {
     if (this.#isStarting) return;
     this.#isStarting = true;
-    const isFree = await Promise.race([this.#gone.then(() => true), wait(GONE_MS_MAX, false, { ref: false })]);
+    const isFree = await Promise.race([this.#exited.then(() => true), wait(EXIT_TIMEOUT_MS, false, { ref: false })]);
     this.#isStarting = false;
     if (this.#closing) return;
     if (!isFree) {
       this.#fail(
-        new ZkraftError('prover_crashed', 'the last GPU process was killed, but its driver does not let it go'),
+        new ZkraftError(
+          'prover_crashed',
+          'the previous GPU process was killed but has not exited; its driver may be hung',
+        ),
       );
       return;
     }
     try {
       this.#launch();
     } catch (thrown) {
-      // The system has no room for another process, or forbids it.
+      // Forking can fail because of resource limits or permissions.
       this.#fail(
-        new ZkraftError('prover_crashed', `no GPU process can be started: ${ZkraftError.from(thrown).message}`),
+        new ZkraftError('prover_crashed', `cannot start the GPU process: ${ZkraftError.from(thrown).message}`),
       );
     }
   }
 
   #launch(): void {
-    const { adapter, software, dawn, silenceMsMax = SILENCE_MS_MAX, onTrouble = () => undefined } = this.#options;
+    const { adapter, software, dawn, silenceMsMax = SILENCE_MS_MAX, onWarning = () => undefined } = this.#options;
     this.#incarnation += 1;
     const started = new SupervisedProcess({
-      file: this.#options.file ?? siblingModule(import.meta.url, 'gpu-process'),
-      order: {
+      file: this.#options.file ?? new URL('./gpu-process.js', import.meta.url),
+      selection: {
         ...(adapter === undefined ? {} : { adapter }),
         ...(software === undefined ? {} : { software }),
         ...(dawn === undefined ? {} : { dawn }),
       },
       silenceMsMax,
-      onMessage: (message) => this.#hear(message),
-      onEnd: (why) => {
-        if (this.#process === started) this.#fail(why);
+      onMessage: (message) => this.#onMessage(message),
+      onEnd: (reason) => {
+        if (this.#process === started) this.#fail(reason);
       },
-      onTrouble,
+      onWarning,
     });
     this.#process = started;
-    this.#gone = started.gone;
+    this.#exited = started.exited;
     this.#dispatch();
   }
 
-  #hear(message: FromGpuProcess): void {
-    if (message.say === 'ready') this.#report = message.report;
+  #onMessage(message: FromGpuProcess): void {
+    if (message.type === 'ready') this.#report = message.report;
     const entry = this.#running;
     if (entry !== undefined && 'id' in message && message.id === entry.id) {
-      if (message.say === 'event') {
-        this.#tell(entry, message.event);
+      if (message.type === 'event') {
+        this.#emitEvent(entry, message.event);
         return;
       }
       this.#running = undefined;
-      if (message.say === 'done') {
+      if (message.type === 'done') {
         this.#crashes = 0;
-        this.#rest = undefined;
-        entry.settle({ ok: message.answer });
-      } else if (message.say === 'failed') entry.settle({ error: ZkraftError.fromJSON(message.error) });
+        this.#backoff = undefined;
+        entry.settle({ ok: message.result });
+      } else if (message.type === 'failed') entry.settle({ error: ZkraftError.fromJSON(message.error) });
     }
     this.#dispatch();
   }
 
-  #tell(entry: Entry, event: unknown): void {
+  #emitEvent(entry: Entry, event: unknown): void {
     try {
-      // The kind of the job says what its events are.
+      // The cast is safe: the signature of `run` ensures that the listener accepts the events of this job kind.
       entry.options.onEvent?.(event as never);
     } catch (thrown) {
-      // What listens is the caller's.
-      this.#withdraw(entry, ZkraftError.from(thrown));
+      // An exception from the listener fails only the job that emitted the event.
+      this.#cancel(entry, ZkraftError.from(thrown));
     }
   }
 
-  #forget(): void {
+  #detachProcess(): void {
     this.#process = undefined;
     this.#running = undefined;
   }
 
-  /** The process is lost, or there is none to be had: callers go on without it. */
-  #fail(why: ZkraftError): void {
-    const isNone = why.code === 'backend_unavailable';
-    const { firstMs, maxMs } =
-      this.#options.backoff ?? (isNone ? { firstMs: NONE_REST_MS, maxMs: NONE_REST_MS } : BACKOFF);
-    const restMs = Math.min(maxMs, firstMs * 2 ** this.#crashes);
+  /** Rejects all jobs and starts the backoff period after the child has died or failed to start. */
+  #fail(reason: ZkraftError): void {
+    const defaultBackoff = reason.code === 'backend_unavailable' ? NO_GPU_BACKOFF : CRASH_BACKOFF;
+    const delayMs = backoffMs(this.#crashes, this.#options.backoff ?? defaultBackoff);
     this.#crashes += 1;
-    // A machine that has no GPU says so once, not at every try.
-    if (this.#rest?.why.message !== why.message) this.#options.onTrouble?.(why.message);
-    this.#rest = { why, untilMs: performance.now() + restMs };
-    this.#rejectAll(why);
+    // Warn only when the reason changes, so that a machine without a GPU logs one line.
+    if (this.#backoff?.reason.message !== reason.message) this.#options.onWarning?.(reason.message);
+    this.#backoff = { reason, untilMs: performance.now() + delayMs };
+    this.#rejectAll(reason);
   }
 
   #rejectAll(error: ZkraftError): void {
     const inFlight = [...(this.#running ? [this.#running] : []), ...this.#waiting.splice(0)];
-    this.#forget();
+    this.#detachProcess();
     for (const entry of inFlight) entry.settle({ error });
   }
 
-  /** Rejects what waits and runs with `shutting_down`, and ends the process. Idempotent. */
+  /** Rejects all jobs with `shutting_down` and stops the child process. Idempotent. */
   close(): Promise<void> {
     this.#closing ??= this.#end();
     return this.#closing;
   }
 
   async #end(): Promise<void> {
-    const ending = this.#process;
+    const child = this.#process;
     this.#rejectAll(closed());
-    if (ending === undefined) return;
-    ending.hold(true);
-    if (ending.isReady) ending.send({ say: 'close' });
-    else ending.kill(closed());
-    const timer = setTimeout(() => ending.kill(closed()), this.#options.graceMs ?? GRACE_MS);
-    await ending.gone;
+    if (child === undefined) return;
+    child.setBusy(true);
+    if (child.isReady) child.send({ type: 'close' });
+    else child.kill(closed());
+    const timer = setTimeout(() => child.kill(closed()), this.#options.graceMs ?? GRACE_MS);
+    await child.exited;
     clearTimeout(timer);
   }
 
@@ -340,4 +344,5 @@ export class GpuHost<Jobs extends JobShapes<Jobs> = GpuJobs> implements AsyncDis
 }
 
 const aborted = (): ZkraftError => new ZkraftError('prover_aborted', 'the GPU job was cancelled');
-const closed = (): ZkraftError => new ZkraftError('shutting_down', 'the GPU host was closed');
+const closed = (): ZkraftError =>
+  new ZkraftError('shutting_down', 'the GPU job was rejected because the GPU backend has been closed');

@@ -1,68 +1,67 @@
 /**
- * The parent's hold on one GPU process: starts it, hears it, and kills it when it goes silent.
+ * Starts one GPU process, relays its messages and warnings, and kills it if its heartbeats stop.
  *
- * `onEnd` is called once, as soon as the process is of no more use; `gone` resolves when the system has taken it away,
- * which after a SIGKILL may take a driver a moment. While nobody holds it (`hold`), it does not keep this process alive.
+ * `onEnd` is called once, as soon as the process becomes unusable. `exited` resolves when the process has actually
+ * exited. A GPU driver can delay the exit even after SIGKILL.
  */
 import { type ChildProcess, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { ZkraftError } from '../../../common/index.ts';
-import { threadExecArgv } from '../../pool/thread-files.ts';
-import type { FromGpuProcess, GpuProcessOrder, ToGpuProcess } from './messages.ts';
-import { SpokenTrouble } from './spoken-trouble.ts';
+import type { FromGpuProcess, GpuProcessOptions, ToGpuProcess } from './protocol.ts';
 
-/** Loading Dawn and a driver, and asking for a device, takes under a second; a machine may be busy. */
+/** Startup timeout. Opening a device normally takes less than a second; the rest is a margin for loaded machines. */
 const START_MS_MAX = 60_000;
 
 export interface SupervisedOptions {
-  /** The entry's module. */
+  /** Entry module of the process. */
   readonly file: URL;
-  readonly order: GpuProcessOrder;
-  /** While it is held and this long says nothing, it hangs. */
+  readonly selection: GpuProcessOptions;
+  /** Time without a message after which a busy process is considered hung. */
   readonly silenceMsMax: number;
   readonly onMessage: (message: FromGpuProcess) => void;
-  readonly onEnd: (why: ZkraftError) => void;
-  readonly onTrouble: (message: string) => void;
+  readonly onEnd: (reason: ZkraftError) => void;
+  readonly onWarning: (message: string) => void;
 }
 
 export class SupervisedProcess {
-  readonly gone: Promise<void>;
+  readonly exited: Promise<void>;
   readonly #child: ChildProcess;
   readonly #options: SupervisedOptions;
-  readonly #trouble: SpokenTrouble;
+  readonly #stderr: StderrFilter;
   #watchdog: NodeJS.Timeout | undefined;
-  /** As it said itself. */
+  /** The fatal error that the process reported, if any. */
   #broken: ZkraftError | undefined;
   #isReady = false;
-  #isHeld = false;
-  #isOver = false;
+  #isBusy = false;
+  #hasEnded = false;
 
   constructor(options: SupervisedOptions) {
-    const { file, order } = options;
+    const { file, selection } = options;
     this.#options = options;
-    // Until it is ready, what it says explains why it is not: then one line tells both.
-    this.#trouble = new SpokenTrouble((line) => this.#isReady && options.onTrouble(line));
-    this.#child = fork(fileURLToPath(file), [JSON.stringify(order)], {
-      execArgv: threadExecArgv(file),
+    // Standard error lines are reported as warnings only once the process is ready. If startup fails, the last line
+    // that `StderrFilter` accepted is added to the error.
+    this.#stderr = new StderrFilter((line) => this.#isReady && options.onWarning(line));
+    this.#child = fork(fileURLToPath(file), [JSON.stringify(selection)], {
+      execArgv: [],
       stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
       serialization: 'advanced',
     });
-    this.#child.stderr?.setEncoding('utf8').on('data', (text: string) => this.#trouble.hear(text));
-    this.#child.on('message', (message: FromGpuProcess) => this.#hear(message));
-    // That it could not be started, or that a message did not reach it: 'close' says that it ended.
-    this.#child.on('error', (cause) => this.#over(crashed(`it could not be reached: ${cause.message}`)));
-    // After the last message and the last output.
-    this.gone = new Promise((resolve) => {
+    this.#child.stderr?.setEncoding('utf8').on('data', (text: string) => this.#stderr.write(text));
+    this.#child.on('message', (message: FromGpuProcess) => this.#onMessage(message));
+    // This event covers spawn and IPC failures. The 'close' event reports an exit.
+    this.#child.on('error', (cause) => this.#end(crashed(`spawn or IPC error: ${cause.message}`)));
+    // Wait for 'close' instead of 'exit', so that all output has been read and the error can include it.
+    this.exited = new Promise((resolve) => {
       this.#child.on('close', (code, signal) => {
-        this.#trouble.end();
-        const why = this.#broken ?? crashed(`it ended with ${signal ?? `code ${code}`}`);
-        const said = this.#trouble.last === undefined ? '' : `, saying "${this.#trouble.last}"`;
-        this.#over(ZkraftError.fromJSON({ ...why.toJSON(), message: why.message + said }));
+        this.#stderr.end();
+        const reason = this.#broken ?? crashed(`it exited with ${signal ?? `code ${code}`}`);
+        const lastOutput = this.#stderr.last === undefined ? '' : `; last output: "${this.#stderr.last}"`;
+        this.#end(ZkraftError.fromJSON({ ...reason.toJSON(), message: reason.message + lastOutput }));
         resolve();
       });
     });
-    this.#rewind();
-    this.hold(false);
+    this.#resetWatchdog();
+    this.setBusy(false);
   }
 
   get pid(): number | undefined {
@@ -73,64 +72,114 @@ export class SupervisedProcess {
     return this.#isReady;
   }
 
-  /** Throws what cannot be cloned; a process that does not hear is found out by its silence. */
+  /**
+   * Sends a message, or drops it if the process has ended or disconnected. Throws if the message cannot be serialized.
+   */
   send(message: ToGpuProcess): void {
-    if (!this.#isOver && this.#child.connected) this.#child.send(message, () => undefined);
+    if (!this.#hasEnded && this.#child.connected) this.#child.send(message, () => undefined);
   }
 
-  /** Held while somebody waits for it: then it is watched, and keeps this process alive. */
-  hold(isHeld: boolean): void {
+  /** Marks the process as busy or idle. A busy process must send heartbeats and prevents the parent from exiting. */
+  setBusy(isBusy: boolean): void {
     const { stderr, channel } = this.#child;
     for (const handle of [this.#child, channel, stderr as Partial<NodeJS.RefCounted> | null]) {
-      if (isHeld) handle?.ref?.();
+      if (isBusy) handle?.ref?.();
       else handle?.unref?.();
     }
-    if (isHeld === this.#isHeld) return;
-    this.#isHeld = isHeld;
-    this.#rewind();
+    if (isBusy === this.#isBusy) return;
+    this.#isBusy = isBusy;
+    this.#resetWatchdog();
   }
 
-  /** Ends it whatever it does. `onEnd` hears `why` before this returns. */
-  kill(why: ZkraftError): void {
+  /** Sends SIGKILL, and calls `onEnd` synchronously with `reason` unless `onEnd` has already been called. */
+  kill(reason: ZkraftError): void {
     this.#child.kill('SIGKILL');
-    this.#over(why);
+    this.#end(reason);
   }
 
-  #hear(message: FromGpuProcess): void {
-    if (this.#isOver) return;
-    if (message.say === 'broken') {
-      // What drivers said of it may still be on its way; it ends in any case.
+  #onMessage(message: FromGpuProcess): void {
+    if (this.#hasEnded) return;
+    if (message.type === 'broken') {
+      // Defer `onEnd` to the 'close' event, so that the error can include the driver's last output.
       this.#broken = ZkraftError.fromJSON(message.error);
       this.#child.kill('SIGKILL');
       return;
     }
-    if (message.say === 'ready') this.#isReady = true;
-    this.#rewind();
+    if (message.type === 'ready') this.#isReady = true;
+    this.#resetWatchdog();
     this.#options.onMessage(message);
   }
 
   /**
-   * The watchdog runs until it is ready, and while it is held. It counts quarters: one look alone would accuse it when
-   * this process itself had been busy, or the machine asleep, and had yet to read what was said.
+   * Restarts the watchdog, which runs during startup and while the process is busy. The watchdog kills the process
+   * after four timer ticks, each a quarter of the timeout. A single timer would be unreliable: if the parent was
+   * blocked or suspended, the timer could fire before the parent had read the pending heartbeats.
    */
-  #rewind(): void {
+  #resetWatchdog(): void {
     clearInterval(this.#watchdog);
-    if (this.#isOver || (this.#isReady && !this.#isHeld)) return;
+    if (this.#hasEnded || (this.#isReady && !this.#isBusy)) return;
     const silenceMsMax = this.#isReady ? this.#options.silenceMsMax : START_MS_MAX;
     let quarters = 0;
-    const look = (): void => {
+    const check = (): void => {
       quarters += 1;
-      if (quarters === 4) this.kill(crashed(`it was killed, as nothing was heard of it for ${silenceMsMax} ms`));
+      if (quarters === 4) this.kill(crashed(`it was killed after ${silenceMsMax} ms without a heartbeat`));
     };
-    this.#watchdog = setInterval(look, silenceMsMax / 4).unref();
+    this.#watchdog = setInterval(check, silenceMsMax / 4).unref();
   }
 
-  #over(why: ZkraftError): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
+  #end(reason: ZkraftError): void {
+    if (this.#hasEnded) return;
+    this.#hasEnded = true;
     clearInterval(this.#watchdog);
-    this.#options.onEnd(why);
+    this.#options.onEnd(reason);
   }
 }
 
-const crashed = (what: string): ZkraftError => new ZkraftError('prover_crashed', `the GPU process died: ${what}`);
+const crashed = (detail: string): ZkraftError => new ZkraftError('prover_crashed', `the GPU process died: ${detail}`);
+
+const LINES_MAX = 8;
+const LINE_CHARS_MAX = 300;
+/** Maximum number of characters buffered for a standard error line whose newline has not arrived yet. */
+const PART_CHARS_MAX = 4_096;
+
+/**
+ * Patterns of standard error lines to ignore because they also appear on healthy machines: blank lines, source
+ * locations, and Dawn's notices that it lowered a limit.
+ */
+const HARMLESS = [/artificially reduced/, /^\s*at .*:\d+\)?$/, /^\s*$/];
+
+/** Turns the repetitive standard error output of Dawn and drivers into a few short, distinct warnings. */
+class StderrFilter {
+  readonly #onWarning: (message: string) => void;
+  readonly #reported = new Set<string>();
+  #part = '';
+
+  constructor(onWarning: (message: string) => void) {
+    this.#onWarning = onWarning;
+  }
+
+  /** The most recent line that passed the filter, if any. At most `LINES_MAX` distinct lines pass. */
+  get last(): string | undefined {
+    return [...this.#reported].at(-1);
+  }
+
+  write(text: string): void {
+    const lines = (this.#part + text).split('\n');
+    this.#part = (lines.pop() ?? '').slice(-PART_CHARS_MAX);
+    for (const line of lines) this.#report(line);
+  }
+
+  /** Flushes a final line that has no terminator. */
+  end(): void {
+    this.#report(this.#part);
+    this.#part = '';
+  }
+
+  #report(line: string): void {
+    if (HARMLESS.some((pattern) => pattern.test(line))) return;
+    const short = line.trim().slice(0, LINE_CHARS_MAX);
+    if (this.#reported.has(short) || this.#reported.size === LINES_MAX) return;
+    this.#reported.add(short);
+    this.#onWarning(`GPU process: ${short}`);
+  }
+}

@@ -1,55 +1,56 @@
-/** Which GPUs this machine has, which one would be used, and what it is worth: for `zkraft gpu info`. */
+/** GPU diagnostics for `zkraft gpu info` and `zkraft gpu test`. */
 import { ZkraftError } from '../../../common/index.ts';
-// Not by the folder's door, which brings all shaders along.
-import { whatToInstall } from '../device/drivers.ts';
-import type { AdapterReport, AnswersReport, Tuning } from '../device/index.ts';
-import type { FoundAdapter } from './adapters.ts';
+import type { FoundAdapter } from '../device/adapter.ts';
+// Import from adapter.ts directly, because device/index.ts would also load the shader generators.
+import { driverAdvice } from '../device/adapter.ts';
+import type { AdapterReport, KnownAnswerReport, Tuning } from '../device/index.ts';
 import { GpuHost, type GpuHostOptions } from './gpu-host.ts';
 
 export interface GpuSurvey {
   readonly adapters: readonly FoundAdapter[];
   readonly chosen: AdapterReport;
-  /** For people. */
+  /** Human-readable reason for selecting this adapter. */
   readonly chosenBecause: string;
-  /** Measured now, and checked. */
+  /** Measured throughput of the selected adapter. */
   readonly tuning: Tuning;
 }
 
-export interface GpuCheck extends AnswersReport {
-  /** For people. */
+export interface GpuCheck extends KnownAnswerReport {
+  /** Human-readable adapter name. */
   readonly device: string;
 }
 
-export interface SurveyOptions extends Pick<GpuHostOptions, 'adapter' | 'onTrouble'> {
+export interface SurveyOptions extends Pick<GpuHostOptions, 'adapter' | 'onWarning'> {
   readonly signal?: AbortSignal;
 }
 
-/** Rejects with `backend_unavailable`, and what to install, where there is none, or none that works. */
-export async function surveyGpus({ adapter, signal, onTrouble }: SurveyOptions = {}): Promise<GpuSurvey> {
-  const common = onTrouble ? { onTrouble } : {};
-  // Dawn without a card answers everywhere, so that a driver that crashes is told apart from none.
+/** Lists the adapters and measures the selected one. Rejects with `backend_unavailable` if none is usable. */
+export async function surveyGpus({ adapter, signal, onWarning }: SurveyOptions = {}): Promise<GpuSurvey> {
+  const common = onWarning ? { onWarning } : {};
+  // List the adapters with Dawn's null backend, which needs no GPU. This distinguishes a missing adapter from one that
+  // crashes when opened.
   await using lister = new GpuHost({ ...common, dawn: ['backend=null'] });
   const adapters = await lister.run('adapters', null, { signal });
   if (adapters.length === 0) {
-    throw new ZkraftError('backend_unavailable', `no GPU was found: ${whatToInstall()}`, { field: 'backend' });
+    throw new ZkraftError('backend_unavailable', `no GPU was found: ${driverAdvice()}`, { field: 'backend' });
   }
   await using host = new GpuHost({ ...common, ...(adapter === undefined ? {} : { adapter }) });
   const chosen = await host.run('report', null, { signal });
   const tuning = await host.run('tune', null, { signal });
-  return { adapters, chosen, chosenBecause: whyChosen(adapters.length, adapter), tuning };
+  return { adapters, chosen, chosenBecause: selectionReason(adapters.length, adapter), tuning };
 }
 
-/** Whether the GPU computes rightly: both fields' arithmetic, against BigInt. */
-export async function checkGpu({ adapter, signal, onTrouble }: SurveyOptions = {}): Promise<GpuCheck> {
+/** Runs known-answer tests on the GPU for the BN254 base and scalar fields. */
+export async function checkGpu({ adapter, signal, onWarning }: SurveyOptions = {}): Promise<GpuCheck> {
   await using host = new GpuHost({
     ...(adapter === undefined ? {} : { adapter }),
-    ...(onTrouble ? { onTrouble } : {}),
+    ...(onWarning ? { onWarning } : {}),
   });
-  const answers = await host.run('check-fields', null, { signal });
-  return { ...answers, device: host.device ?? '' };
+  const results = await host.run('check-fields', null, { signal });
+  return { ...results, device: host.device ?? '' };
 }
 
-function whyChosen(found: number, adapter: string | undefined): string {
-  if (adapter !== undefined) return `zkp.gpu_adapter says "${adapter}"`;
-  return found === 1 ? 'it is the only one' : 'the system prefers it; zkp.gpu_adapter names another';
+function selectionReason(found: number, adapter: string | undefined): string {
+  if (adapter !== undefined) return `it matches zkp.gpu_adapter ("${adapter}")`;
+  return found === 1 ? 'it is the only adapter' : 'WebGPU selected it; set zkp.gpu_adapter to select another';
 }

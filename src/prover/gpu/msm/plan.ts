@@ -1,66 +1,76 @@
 /**
- * How sums over a key's points are cut into digits, and what memory that takes.
+ * Chooses the window width and table size for a fixed-base Pippenger MSM.
  *
- * A table keeps `stored` multiples of each point, `passes` digits apart. The digits of one pass share a set of buckets,
- * whatever their place, so with a multiple for each digit there is one pass: additions, and no doublings. Where memory does not
- * allow it, there are sets for several, and their sums are put together at the end. (The kernels' tables are alike:
- * ../../wasm/msm/plan.ts.)
+ * Each scalar is split into windows of `width` bits, and the windows are divided among `passes` passes. All windows of
+ * a pass share one set of buckets. For each point P, the table stores the multiples 2^(width * passes * j) * P for j
+ * below `stored`. If the table has a multiple for every window, the MSM needs a single pass and no point doublings.
+ * Smaller tables need more passes, whose results are combined at the end.
  */
 import { COORDINATE_PRODUCTS, type GroupName, PRODUCTS, partsOf } from '../wgsl/curve.ts';
 
-/** Scalars below 2^254, and what the highest digit may carry. */
+/** Number of bits that the windows must cover: a scalar's 254 bits, plus one for the carry from signed digits. */
 const SCALAR_BITS = 255;
 const WIDTH_MIN = 2;
 const WIDTH_MAX = 16;
 const ENTRY_BYTES = 4;
-/** Of so many entries a thread makes one point, where there are many (sum-steps.ts). */
+/** Maximum number of bucket entries that one thread accumulates. */
 export const SLICE_MAX = 64;
 
 const ELEMENT_BYTES = 32;
 export const affineBytes = (group: GroupName): number => 2 * partsOf(group) * ELEMENT_BYTES;
-/** A point with its denominators. */
+/** Returns the size in bytes of a point in XYZZ coordinates (see ../wgsl/curve.ts). */
 export const pointBytes = (group: GroupName): number => 2 * affineBytes(group);
 
 export interface TablePlan {
   readonly group: GroupName;
   readonly points: number;
-  /** Bits of a digit. */
+  /** Window width in bits. */
   readonly width: number;
-  /** Digits of a scalar. */
+  /** Number of windows per scalar. */
   readonly windows: number;
   readonly passes: number;
-  /** Multiples of a point. */
+  /** Number of stored multiples per point. */
   readonly stored: number;
-  /** Of a pass. */
+  /** Number of buckets per pass. */
   readonly buckets: number;
 }
 
 export interface TableLimits {
-  /** Of a buffer as a shader sees it. */
+  /** Maximum size in bytes of one storage buffer binding. */
   readonly bindingBytesMax: number;
   readonly tableBytesMax: number;
 }
 
 export const tableBytes = ({ group, points, stored }: TablePlan): number => points * stored * affineBytes(group);
 
-/** Products of Fq for one proof's sum, with scalars of full size. */
+/** Estimates the number of base field multiplications in one MSM whose scalars have no zero digits. */
 export function productsOf({ group, points, windows, passes, buckets }: TablePlan): number {
   const additions = points * windows * PRODUCTS.mixedAddition + 2 * passes * buckets * PRODUCTS.addition;
   return additions * COORDINATE_PRODUCTS[group];
 }
 
-/** Of the larger of the buffers that a proof's sum needs: its entries, or its buckets and parts. */
+/**
+ * Estimates the size in bytes of the largest scratch buffer for one MSM, which holds either the sorted bucket entries
+ * or the buckets and partial sums.
+ */
 export const workBytes = ({ group, points, windows, passes, stored, buckets }: TablePlan): number =>
   Math.max(
     points * windows * ENTRY_BYTES,
     passes * (buckets + Math.ceil((points * stored) / SLICE_MAX)) * pointBytes(group),
   );
 
-/** The points that one table may have: with digits of 13 bits, and 20 entries a point, all buffers stay within the limit. */
+/**
+ * Returns the maximum number of points per table. The points must fit in one buffer of `bindingBytesMax` bytes, and
+ * their bucket entries must fit in a second buffer of that size. The calculation assumes 20 entries per point (13-bit
+ * windows).
+ */
 export const pointsMax = (group: GroupName, bindingBytesMax: number): number =>
   Math.floor(bindingBytesMax / Math.max(affineBytes(group), 20 * ENTRY_BYTES));
 
-/** The fewest products within the limits; one multiple of a point is the least there is, whatever the table may take. */
+/**
+ * Among the plans that fit the limits, returns the plan with the fewest multiplications. Throws a `RangeError` if no
+ * plan fits. A plan that stores only the points themselves may exceed `tableBytesMax`.
+ */
 export function planTable(group: GroupName, points: number, limits: TableLimits): TablePlan {
   const plans: TablePlan[] = [];
   for (let width = WIDTH_MIN; width <= WIDTH_MAX; width++) {
@@ -84,6 +94,8 @@ export function planTable(group: GroupName, points: number, limits: TableLimits)
   }
   const [first, ...others] = plans;
   if (first === undefined)
-    throw new RangeError(`a table of ${points} points is beyond ${limits.bindingBytesMax} bytes`);
+    throw new RangeError(
+      `an MSM of ${points} points needs a GPU buffer that exceeds the binding limit of ${limits.bindingBytesMax} bytes`,
+    );
   return others.reduce((best, plan) => (productsOf(plan) < productsOf(best) ? plan : best), first);
 }

@@ -1,6 +1,6 @@
 /**
- * A key's points and their multiples on the card, made there (../wgsl/multiples.ts), in the form in which shaders compute:
- * entry `stored` i + j is 2^(width passes j) P_i.
+ * Precomputes a table of point multiples for an MSM on the GPU. Entry `stored * i + j` is input point i multiplied by
+ * 2^(width * passes * j), in the shaders' Montgomery form. `stored`, `width` and `passes` are fields of `TablePlan`.
  */
 import { writeInteger } from '../../formats/index.ts';
 import { Fq } from '../../reference/index.ts';
@@ -11,11 +11,14 @@ import { COMBINE, combineShader } from '../wgsl/msm.ts';
 import { affineShader, denominatorsShader, enterShader, inversesShader } from '../wgsl/multiples.ts';
 import { affineBytes, pointBytes, type TablePlan, tableBytes } from './plan.ts';
 
-/** Of multiples with denominators, which only stand while a table is made. */
+/** Maximum size in bytes of the temporary buffer that holds the multiples before they are made affine. */
 const WORK_BYTES_MAX = 2 ** 26;
 
-/** `points`: affine, in a zkey's form, none at infinity. The caller destroys the buffer. */
-export async function makeMultiples(
+/**
+ * Returns a GPU buffer with the multiples of `points`, which must be finite affine points in zkey encoding.
+ * `productsMax` is the budget of field multiplications per GPU submission. The caller must destroy the buffer.
+ */
+export async function buildMultiples(
   gpu: Gpu,
   limbBits: LimbBits,
   plan: TablePlan,
@@ -31,28 +34,28 @@ export async function makeMultiples(
     gpu.kernel(affineShader(group, limbBits)),
   ]);
   const size = affineBytes(group);
-  const together = Math.min(plan.points, Math.max(1, Math.floor(WORK_BYTES_MAX / (stored * pointBytes(group)))));
+  const chunkSize = Math.min(plan.points, Math.max(1, Math.floor(WORK_BYTES_MAX / (stored * pointBytes(group)))));
   const multiples = gpu.buffer(tableBytes(plan));
-  const given = gpu.buffer(together * pointBytes(group));
-  const work = gpu.buffer(together * stored * pointBytes(group));
-  const before = gpu.buffer((together * stored * size) / 2);
-  const products = gpu.buffer((together * size) / 2);
+  const input = gpu.buffer(chunkSize * pointBytes(group));
+  const work = gpu.buffer(chunkSize * stored * pointBytes(group));
+  const before = gpu.buffer((chunkSize * stored * size) / 2);
+  const products = gpu.buffer((chunkSize * size) / 2);
   const cost = COORDINATE_PRODUCTS[group];
   const spacing = plan.width * plan.passes;
-  for (let first = 0; first < plan.points; first += together) {
-    const threads = Math.min(together, plan.points - first);
-    gpu.write(given, withOnes(group, points.subarray(first * size, (first + threads) * size)));
+  for (let first = 0; first < plan.points; first += chunkSize) {
+    const threads = Math.min(chunkSize, plan.points - first);
+    gpu.write(input, withOnes(group, points.subarray(first * size, (first + threads) * size)));
     const works: Work[] = [
       {
         kernel: enter,
-        buffers: [given, work],
+        buffers: [input, work],
         threads: threads * 4 * partsOf(group),
         numbers: [stored],
         productsAt: () => 1,
       },
       {
         kernel: combine,
-        // No buckets here: any buffer will do.
+        // The `multiply` task of `combineShader` does not read its second buffer, so `products` is only a placeholder.
         buffers: [work, products],
         threads,
         numbers: [COMBINE.multiply, 1, stored, spacing],
@@ -76,11 +79,11 @@ export async function makeMultiples(
     ];
     await runBounded(gpu, works, productsMax);
   }
-  for (const buffer of [given, work, before, products]) buffer.destroy();
+  for (const buffer of [input, work, before, products]) buffer.destroy();
   return multiples;
 }
 
-/** (x, y, 1, 1) of each (x, y). */
+/** Converts each affine point (x, y) to the XYZZ point (x, y, 1, 1). */
 function withOnes(group: GroupName, points: Uint8Array): Uint8Array {
   const size = affineBytes(group);
   const all = new Uint8Array(2 * points.length);

@@ -1,7 +1,7 @@
-/** A key's side of the quotient, resident on the card: from many witnesses to the scalars of its H points. See README.md. */
+/** Computes the Groth16 quotient on the GPU: the scalars for a key's H points, for a batch of witnesses. */
 import { ZkraftError } from '../../../common/index.ts';
 import { checkCoefficients, foldedPointsOf, type Zkey } from '../../formats/index.ts';
-import { type Gpu, type Kernel, productsOfRun, runBounded, type Work } from '../device/index.ts';
+import { type Gpu, type Kernel, productsPerSubmission, runBounded, type Work } from '../device/index.ts';
 import type { LimbBits } from '../wgsl/index.ts';
 import { type QuotientKind, rowsShader, scalarsShader, vectorsOf } from '../wgsl/qap.ts';
 
@@ -9,27 +9,27 @@ import { type SparseRows, sparseRows } from './sparse-rows.ts';
 import { Transforms } from './transforms.ts';
 
 const ELEMENT_BYTES = 32;
-/** Bindings begin at multiples of this. */
+/** Required alignment in bytes of a buffer binding's offset. */
 const OFFSET_BYTES = 256;
 const VECTORS_BYTES_MAX = 256 * 2 ** 20;
 
 export interface GpuQuotientOptions {
-  /** As `tune` measured it: bounds what is submitted at once. Default: a slow card's. */
+  /** Field multiplications per second from `tune`, used to size GPU submissions. The default is conservative. */
   readonly productsPerSecond?: number;
   /**
-   * Of vectors on the card while it computes, with folded points twice; what does not fit is computed afterwards. A proof
-   * may take more. Default 256 MiB.
+   * GPU memory budget in bytes for the NTT vectors (default 256 MiB). A key with `FoldedPoints` uses twice this amount.
+   * A batch that exceeds the budget is split into chunks of at least one proof.
    */
   readonly vectorsBytesMax?: number;
 }
 
 export interface ComputeOptions {
-  /** Looked at between submissions. */
+  /** Abort signal, checked between submissions of work to the GPU. */
   readonly signal?: AbortSignal;
 }
 
 export class GpuQuotient {
-  /** Scalars of a proof: one for each row in use with folded points, else one for each point of the domain. */
+  /** Number of H scalars per proof: `FoldedPoints.rows` if the key has folded points, otherwise the NTT domain size. */
   readonly points: number;
   readonly kind: QuotientKind;
   readonly #gpu: Gpu;
@@ -39,11 +39,12 @@ export class GpuQuotient {
   readonly #key: readonly GPUBuffer[];
   readonly #lines: Uint32Array;
   readonly #productsMax: number;
-  readonly #portionProofs: number;
+  readonly #chunkProofsMax: number;
 
   /**
-   * `zkey`: checked to the level 'coefficients' here. Rejects with `backend_unavailable` when the card cannot hold a proof's
-   * vectors in one binding: a domain of 2^20 points wants 64 MiB with folded points and 96 without.
+   * Validates and uploads a key's coefficients. Rejects with `zkey_invalid`, or with `backend_unavailable` if the
+   * coefficients, one witness or one proof's NTT vectors exceed the GPU's buffer binding limit. For a domain of 2^20
+   * points, the vectors need 64 MiB if the key has `FoldedPoints`, and 96 MiB otherwise.
    */
   static async create(
     gpu: Gpu,
@@ -57,8 +58,10 @@ export class GpuQuotient {
     const rows = sparseRows(entries, header.domainSize, limbBits);
     const folded = foldedPointsOf(zkey);
     if (folded !== undefined && rows.rowsEnd > folded.rows) {
-      const why = `are for ${folded.rows} rows, but its coefficients go on to row ${rows.rowsEnd - 1}`;
-      throw new ZkraftError('zkey_invalid', `the .zkey file: its folded points ${why}`, { field: 'folded points' });
+      const reason = `cover ${folded.rows} rows, but the coefficients refer to row ${rows.rowsEnd - 1}`;
+      throw new ZkraftError('zkey_invalid', `invalid .zkey file: the folded points ${reason}`, {
+        field: 'folded points',
+      });
     }
     const kind = folded === undefined ? 'odd' : 'folded';
     const domainBytes = ELEMENT_BYTES * header.domainSize;
@@ -66,10 +69,10 @@ export class GpuQuotient {
     const needed = Math.max(proofBytes, rows.terms.byteLength, rows.values.byteLength);
     const { bindingBytesMax } = gpu.report.limits;
     if (needed > bindingBytesMax) {
-      const text = `the circuit needs ${needed} bytes in one binding and this GPU has ${bindingBytesMax}; use backend wasm`;
+      const text = `the circuit needs a ${needed}-byte buffer binding, but this GPU allows at most ${bindingBytesMax} bytes; use the wasm backend`;
       throw new ZkraftError('backend_unavailable', text, { field: 'backend' });
     }
-    const productsMax = productsOfRun(productsPerSecond);
+    const productsMax = productsPerSubmission(productsPerSecond);
     const [rowsKernel, scalarsKernel, transforms] = await Promise.all([
       gpu.kernel(rowsShader(limbBits, kind)),
       gpu.kernel(scalarsShader(limbBits, kind)),
@@ -89,7 +92,7 @@ export class GpuQuotient {
 
   private constructor(
     gpu: Gpu,
-    of: {
+    state: {
       readonly kind: QuotientKind;
       readonly points: number;
       readonly wires: number;
@@ -101,42 +104,43 @@ export class GpuQuotient {
     },
   ) {
     this.#gpu = gpu;
-    this.kind = of.kind;
-    this.points = of.points;
-    this.#wires = of.wires;
-    this.#transforms = of.transforms;
-    this.#kernels = of.kernels;
-    this.#productsMax = of.productsMax;
-    this.#portionProofs = of.portionProofs;
-    this.#lines = of.rows.lines;
-    this.#key = [of.rows.values, of.rows.terms, of.rows.lines].map((content) => gpu.buffer(bytesOf(content)));
+    this.kind = state.kind;
+    this.points = state.points;
+    this.#wires = state.wires;
+    this.#transforms = state.transforms;
+    this.#kernels = state.kernels;
+    this.#productsMax = state.productsMax;
+    this.#chunkProofsMax = state.portionProofs;
+    this.#lines = state.rows.lines;
+    this.#key = [state.rows.values, state.rows.terms, state.rows.lines].map((content) => gpu.buffer(bytesOf(content)));
   }
 
   /**
-   * `witnesses`: for each proof all wires, plain and below r, eight words each. Answers with `points` scalars for each proof,
-   * plain and below r, in a buffer that the caller wipes and destroys: they tell of the witness.
+   * Reads `proofs` concatenated witnesses from `witnesses`, and returns a buffer with `this.points` H scalars per
+   * proof. Inputs and outputs are canonical 32-byte values. The caller must wipe and destroy the returned buffer,
+   * because its contents are derived from the private witnesses.
    */
   async compute(witnesses: GPUBuffer, proofs: number, { signal }: ComputeOptions = {}): Promise<GPUBuffer> {
     if (!(proofs > 0) || witnesses.size < proofs * this.#wires * ELEMENT_BYTES) {
-      throw new RangeError(`${witnesses.size} bytes are no ${proofs} witnesses of ${this.#wires} wires`);
+      throw new RangeError(`a ${witnesses.size}-byte buffer cannot hold ${proofs} witnesses of ${this.#wires} wires`);
     }
-    const portion = Math.min(proofs, this.#portionProofs);
-    const vectorBytes = portion * vectorsOf(this.kind) * ELEMENT_BYTES * 2 ** this.#transforms.domainBits;
+    const chunkSize = Math.min(proofs, this.#chunkProofsMax);
+    const vectorBytes = chunkSize * vectorsOf(this.kind) * ELEMENT_BYTES * 2 ** this.#transforms.domainBits;
     const scalars = this.#gpu.buffer(proofs * this.points * ELEMENT_BYTES);
     const vectors = this.#gpu.buffer(vectorBytes);
     const secret = this.kind === 'folded' ? [vectors, this.#gpu.buffer(vectorBytes)] : [vectors];
     let done = false;
     try {
-      for (let first = 0; first < proofs; first += portion) {
-        const of = { witnesses, scalars, vectors: secret, first, count: Math.min(portion, proofs - first) };
-        await runBounded(this.#gpu, this.#works(of), this.#productsMax, signal);
+      for (let first = 0; first < proofs; first += chunkSize) {
+        const chunk = { witnesses, scalars, vectors: secret, first, count: Math.min(chunkSize, proofs - first) };
+        await runBounded(this.#gpu, this.#works(chunk), this.#productsMax, signal);
       }
       done = true;
       return scalars;
     } finally {
-      const over = done ? secret : [...secret, scalars];
-      this.#gpu.wipe(over);
-      for (const buffer of over) buffer.destroy();
+      const toRelease = done ? secret : [...secret, scalars];
+      this.#gpu.wipe(toRelease);
+      for (const buffer of toRelease) buffer.destroy();
     }
   }
 
@@ -145,7 +149,7 @@ export class GpuQuotient {
     for (const buffer of this.#key) buffer.destroy();
   }
 
-  #works({ witnesses, scalars, vectors, first, count }: Portion): Work[] {
+  #works({ witnesses, scalars, vectors, first, count }: Chunk): Work[] {
     const { domainBits } = this.#transforms;
     const [moved] = vectors as [GPUBuffer];
     const witness = boundFrom(witnesses, first * this.#wires, count * this.#wires);
@@ -161,7 +165,7 @@ export class GpuQuotient {
           return (this.#lines[line + 3] as number) - (this.#lines[line + 1] as number) + 1;
         },
       },
-      ...this.#transforms.moving(moved, count * vectorsOf(this.kind)),
+      ...this.#transforms.dispatches(moved, count * vectorsOf(this.kind)),
       {
         kernel: this.#kernels.scalars,
         buffers: [scalar.binding, ...vectors],
@@ -173,16 +177,19 @@ export class GpuQuotient {
   }
 }
 
-interface Portion {
+interface Chunk {
   readonly witnesses: GPUBuffer;
   readonly scalars: GPUBuffer;
-  /** What is transformed, and with folded points the rows' values again. */
+  /** The buffer of vectors to transform and, if the key has `FoldedPoints`, a buffer for an untransformed copy. */
   readonly vectors: readonly GPUBuffer[];
   readonly first: number;
   readonly count: number;
 }
 
-/** `at`: where the elements wanted begin within the binding. */
+/**
+ * Returns a binding that covers `count` field elements of `buffer`, starting at element `first`. The binding may start
+ * earlier for alignment, so `at` gives the index of element `first` within the binding.
+ */
 function boundFrom(buffer: GPUBuffer, first: number, count: number): { binding: GPUBufferBinding; at: number } {
   const at = first % (OFFSET_BYTES / ELEMENT_BYTES);
   const offset = (first - at) * ELEMENT_BYTES;

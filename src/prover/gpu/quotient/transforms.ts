@@ -1,4 +1,7 @@
-/** A domain's tables on the card, and the way of vectors to coefficients, through a product, and back: ../wgsl/ntt.ts. */
+/**
+ * NTT tables for one domain, and the dispatches that interpolate vectors, scale the coefficients and evaluate the
+ * resulting polynomials.
+ */
 import { Fr, rootOfUnity } from '../../reference/index.ts';
 import { wordsOf } from '../device/elements.ts';
 import { type Gpu, type Kernel, runBounded, type Work } from '../device/index.ts';
@@ -6,26 +9,31 @@ import { LIMB_FORMS, type LimbBits } from '../wgsl/index.ts';
 import { passNumbers, tableShader, transformPasses, transformShader } from '../wgsl/ntt.ts';
 
 /**
- * Where the values go: to the odd points of the doubled domain; or to those of X a'(X) / n on the domain itself, a' being the
- * derivative.
+ * The output of the transform. The input is a polynomial a(X), given by its values on a domain of n points.
+ * - `odd`: the values of a(X) at the odd-indexed points of the domain of size 2n.
+ * - `derivative`: the values of X * a'(X) / n on the original domain, where a' is the derivative of a.
  */
-export type Move = 'odd' | 'derivative';
+export type TransformKind = 'odd' | 'derivative';
 
 export class Transforms {
   readonly domainBits: number;
   readonly #kernel: Kernel;
   readonly #tables: readonly GPUBuffer[];
 
-  /** `size`: a power of two from 2 on. Any number of elements to a table, in submissions of `productsMax`. */
+  /**
+   * Builds the NTT tables for a domain of `size` points. `size` must be a power of two and at least 2. `productsMax`
+   * limits the number of field multiplications per GPU submission.
+   */
   static async create(
     gpu: Gpu,
     limbBits: LimbBits,
     size: number,
-    move: Move,
+    move: TransformKind,
     productsMax: number,
   ): Promise<Transforms> {
     const domainBits = Math.log2(size);
-    if (!Number.isInteger(domainBits) || domainBits < 1) throw new RangeError(`no domain has ${size} points`);
+    if (!Number.isInteger(domainBits) || domainBits < 1)
+      throw new RangeError(`the domain size must be a power of two of at least 2, not ${size}`);
     const [kernel, tables] = await Promise.all([
       gpu.kernel(transformShader(limbBits)),
       gpu.kernel(tableShader(limbBits)),
@@ -37,11 +45,11 @@ export class Transforms {
       ...Array.from({ length: domainBits }, (_, k) => stored(Fr.pow(base, 1n << BigInt(k)))),
       stored(start),
     ];
-    const made = [
+    const created = [
       { length: size / 2, constants: powers(rootOfUnity(size), 1n), reversed: 0, linear: 0 },
       move === 'odd'
         ? { length: size, constants: powers(rootOfUnity(2 * size), Fr.inverse(n)), reversed: 1, linear: 0 }
-        : // The coefficient's number is plain, so its factor has the form twice.
+        : // Apply the Montgomery factor twice: the shader's Montgomery multiplication by a plain integer index removes one factor, and the result must keep the other.
           { length: size, constants: [stored(stored(Fr.inverse(n * n)))], reversed: 1, linear: 1 },
     ].map(({ length, constants, reversed, linear }) => {
       const from = gpu.buffer(wordsOf([...constants, ...new Array(domainBits + 1 - constants.length).fill(0n)]));
@@ -57,14 +65,14 @@ export class Transforms {
     });
     await runBounded(
       gpu,
-      made.map(({ work }) => work),
+      created.map(({ work }) => work),
       productsMax,
     );
-    for (const { from } of made) from.destroy();
+    for (const { from } of created) from.destroy();
     return new Transforms(
       kernel,
       domainBits,
-      made.map(({ to }) => to),
+      created.map(({ to }) => to),
     );
   }
 
@@ -74,8 +82,11 @@ export class Transforms {
     this.#tables = tables;
   }
 
-  /** In place, for so many vectors from the buffer's beginning; element i is left at -i modulo the domain. */
-  moving(vectors: GPUBuffer, count: number): Work[] {
+  /**
+   * Returns the dispatches that transform the first `count` vectors of the buffer `vectors` in place. Within each
+   * vector, output i ends up at index -i modulo the domain size.
+   */
+  dispatches(vectors: GPUBuffer, count: number): Work[] {
     return transformPasses(this.domainBits).map((pass) => {
       const { numbers, threads, steps } = passNumbers(pass, this.domainBits, count * 2 ** this.domainBits);
       return { kernel: this.#kernel, buffers: [vectors, ...this.#tables], threads, numbers, productsAt: () => steps };

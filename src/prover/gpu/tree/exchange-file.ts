@@ -1,9 +1,8 @@
 /**
- * Nodes on their way between this process and the GPU's: through a file in memory, as Node's own channel copies and packs
- * bytes at a tenth of the speed (README.md).
+ * A temporary file, in /dev/shm where available, for passing tree nodes to and from the GPU process. Passing the nodes
+ * through Node.js IPC is about ten times slower.
  *
- * It has a window for each batch under way. In a window lie the places of the batch, then, height by height, what is above
- * them: twice as many nodes as there are places, 32 bytes each.
+ * For a batch of n leaves, the file holds 2n nodes of 32 bytes: the leaves, then the higher levels in ascending order.
  */
 import { randomBytes } from 'node:crypto';
 import { closeSync, existsSync, openSync, readdirSync, readSync, rmSync, statSync, writeSync } from 'node:fs';
@@ -13,34 +12,35 @@ import { WORDS_BYTES } from '../../wasm/index.ts';
 
 const IN_MEMORY = '/dev/shm';
 const PREFIX = 'zkraft-tree-';
-/** One in use is written to every few seconds; one that was not for so long is of a process that was killed. */
-const FORSAKEN_MS = 3_600_000;
+/** Time since the last write after which an exchange file is assumed to be left over from a killed process. */
+const STALE_AFTER_MS = 3_600_000;
 
-/** Where the nodes of a height begin, in nodes, in a window of so many places. */
-export const levelAt = (places: number, height: number): number => 2 * places - (2 * places) / 2 ** height;
+/** Returns the offset, in nodes, of the tree level at `height` for a batch of `count` leaves. */
+export const levelAt = (count: number, height: number): number => 2 * count - (2 * count) / 2 ** height;
 
 export class ExchangeFile {
-  /** By which the other process opens it for each job. */
+  /** Path by which the GPU process opens the file. */
   readonly path: string;
   readonly #descriptor: number;
-  /** Undefined where it has no name any more. */
+  /** Path to delete on close, or `undefined` if the file is already unlinked. */
   readonly #name: string | undefined;
 
-  /** Throws what the system says. */
+  /** Creates the file. Throws file system errors unchanged. */
   constructor() {
-    const folder = existsSync(IN_MEMORY) ? IN_MEMORY : tmpdir();
-    removeForsaken(folder);
-    const name = join(folder, `${PREFIX}${randomBytes(16).toString('hex')}`);
+    const directory = existsSync(IN_MEMORY) ? IN_MEMORY : tmpdir();
+    removeStaleFiles(directory);
+    const name = join(directory, `${PREFIX}${randomBytes(16).toString('hex')}`);
     this.#descriptor = openSync(name, 'wx+', 0o600);
     const byDescriptor = `/proc/${process.pid}/fd/${this.#descriptor}`;
     const isReachable = existsSync(byDescriptor);
-    // Then the system takes the leaves away with the last process that has it open, however that ends.
+    // If the GPU process can open the file through /proc, unlink the file now, so that the private leaves disappear
+    // even if this process is killed.
     if (isReachable) rmSync(name);
     this.#name = isReachable ? undefined : name;
     this.path = isReachable ? byDescriptor : name;
   }
 
-  /** `at`: in nodes. */
+  /** Writes `nodes` to the file at offset `at`, which is counted in 32-byte nodes. */
   write(nodes: Uint8Array, at: number): void {
     writeNodes(this.#descriptor, nodes, at);
   }
@@ -55,24 +55,24 @@ export class ExchangeFile {
   }
 }
 
-function removeForsaken(folder: string): void {
-  for (const name of readdirSync(folder)) {
+function removeStaleFiles(directory: string): void {
+  for (const name of readdirSync(directory)) {
     if (!name.startsWith(PREFIX)) continue;
-    const path = join(folder, name);
+    const path = join(directory, name);
     try {
       const changedMs = statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? Date.now();
-      if (Date.now() - changedMs > FORSAKEN_MS) rmSync(path, { force: true });
+      if (Date.now() - changedMs > STALE_AFTER_MS) rmSync(path, { force: true });
     } catch {
-      // Somebody else's.
+      // Skip a file that cannot be removed, for example because it belongs to another user.
     }
   }
 }
 
-/** Throws when the file ends before. */
+/** Fills `nodes` from the file, starting at offset `at` (in 32-byte nodes). Throws if the file is too short. */
 export function readNodes(descriptor: number, nodes: Uint8Array, at: number): void {
   for (let done = 0; done < nodes.length; ) {
     const bytes = readSync(descriptor, nodes, done, nodes.length - done, at * WORDS_BYTES + done);
-    if (bytes === 0) throw new Error('the file with the nodes of a tree is too short');
+    if (bytes === 0) throw new Error('the file used to exchange Merkle tree nodes with the GPU process is truncated');
     done += bytes;
   }
 }

@@ -1,168 +1,174 @@
 /**
- * A tree's blocks on their way through a GPU, many at a time: one batch is on the card while the next is read.
+ * Hashes complete Merkle tree blocks on the GPU, collecting the next batch while the current one runs.
  *
- * The card is not trusted: of each batch a path, drawn by chance, is hashed again here. If that is wrong, or the GPU's process
- * fails, all blocks of this work, those of earlier batches too, go to the CPU, and whoever asked is told.
+ * For each batch, the CPU recomputes the hashes from one random leaf to the root of its block. After a mismatch or a
+ * GPU failure, `onFallback` is called and the CPU hashes all blocks, including those that the GPU had completed.
  */
 import { randomInt } from 'node:crypto';
-import { ZkraftError } from '../../../common/index.ts';
-import { BLOCK_HEIGHT, BLOCK_LEAVES, type BlockWork, nodesOf } from '../../tree/block.ts';
-import type { BlockHashing, HashesBlocks } from '../../tree/hashing.ts';
-import { type LaneHasher, WORDS_BYTES } from '../../wasm/index.ts';
-import type { GpuHost } from '../host/index.ts';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { ELEMENT_BYTES, fromBytesBE, ZkraftError } from '../../../common/index.ts';
+import { type BlockHasher, CpuBlockHasher, cancelled } from '../../merkle/block-hasher.ts';
+import { pathIn } from '../../merkle/paged-tree.ts';
+import {
+  BLOCK_HEIGHT,
+  BLOCK_LEAVES,
+  encodeBlock,
+  pagesOfBlock,
+  rootOfBlock,
+  swapByteOrder,
+} from '../../merkle/pages.ts';
+import { treeShape } from '../../merkle/shape.ts';
+import type { TreeHasher } from '../../merkle/tree-hasher.ts';
+import { GpuHost } from '../host/index.ts';
 import { ExchangeFile, levelAt } from './exchange-file.ts';
 
-/** 8 MiB of leaves, 2^18: what a large card is busy with for some tens of milliseconds. */
+/** Maximum number of blocks per GPU job. */
 const BATCH_BLOCKS = 64;
-const WINDOW_NODES = 2 * BATCH_BLOCKS * BLOCK_LEAVES;
-/** The CPU has hashed fewer than these before a GPU begins. */
-const LEAVES_MIN = 512;
 
-export interface GpuBlockHashingOptions {
-  readonly gpu: GpuHost;
-  /** Close the GPU's process with this. */
-  readonly isOwn: boolean;
-  readonly hasher: LaneHasher;
-  /** For what the GPU is not worth, or failed at. */
-  readonly cpu: BlockHashing;
-  /** Leave small trees to the CPU, and all of them where the GPU is software. */
-  readonly onlyWhereQuicker: boolean;
-  /** By the GPU; may be told again by the CPU, if that is needed later. */
-  readonly onHashed: (work: BlockWork) => void;
-  readonly onFallback: (why: ZkraftError) => void;
+export interface GpuOptions {
+  /**
+   * Backend that hashes complete blocks of 4,096 leaves. The CPU hashes all other nodes.
+   * - `auto` (the default): uses `gpu` if it is given and not emulated in software. Otherwise uses the CPU.
+   * - `webgpu`: requires a GPU, and starts a GPU process if `gpu` is not given.
+   * - `wasm`: uses the CPU.
+   */
+  readonly backend?: 'auto' | 'wasm' | 'webgpu';
+  /** Handle to the GPU process to use for hashing. The caller must close the handle. */
+  readonly gpu?: GpuHost;
+  /** Called when hashing falls back to the CPU because the GPU is unavailable, failed or returned a wrong result. */
+  readonly onFallback?: (reason: ZkraftError) => void;
+  /** Aborting this signal stops the build or append, which then rejects with `cancelled`. */
+  readonly signal?: AbortSignal | undefined;
 }
 
-export class GpuBlockHashing implements HashesBlocks {
-  readonly #options: GpuBlockHashingOptions;
+/**
+ * Creates the CPU or GPU block hasher. `onHashed` receives the number of blocks hashed so far. Rejects with
+ * `cancelled` if the signal is aborted, and with `backend_unavailable` if a required GPU is missing.
+ */
+export async function createBlockHasher(
+  hasher: TreeHasher,
+  onHashed: (blocks: number) => void,
+  options: GpuOptions,
+): Promise<BlockHasher> {
+  const { backend = 'auto', gpu, signal } = options;
+  if (backend === 'wasm' || (backend === 'auto' && gpu === undefined)) return new CpuBlockHasher(hasher, onHashed);
+  const host = gpu ?? new GpuHost();
+  try {
+    if (backend === 'webgpu') await host.run('report', null, { signal });
+  } catch (error) {
+    if (gpu === undefined) await host.close();
+    throw signal?.aborted ? cancelled() : error;
+  }
+  return new GpuBlockHasher(host, hasher, onHashed, options);
+}
+
+class GpuBlockHasher implements BlockHasher {
+  readonly #gpu: GpuHost;
+  readonly #hasher: TreeHasher;
+  readonly #onHashed: (blocks: number) => void;
+  readonly #options: GpuOptions;
   readonly #stop = new AbortController();
-  readonly #zeroRoots: Uint8Array;
-  /** All that the GPU was given, for when it must be done again. */
-  readonly #given: BlockWork[] = [];
+  /** The leaves of all blocks, kept so that the CPU can hash them if the GPU fails. */
+  readonly #leaves: Uint8Array[] = [];
+  readonly #blocks: Uint8Array[] = [];
   #file: ExchangeFile | undefined;
-  #batch: BlockWork[] = [];
-  /** Of the two, which is free for the next batch. */
-  #window = 0;
   #running: Promise<void> = Promise.resolve();
-  #failure: ZkraftError | undefined;
-  #isOnCpu = false;
+  /** The hasher that has replaced the GPU, if any. */
+  #cpu: CpuBlockHasher | undefined;
 
-  constructor(options: GpuBlockHashingOptions) {
+  constructor(gpu: GpuHost, hasher: TreeHasher, onHashed: (blocks: number) => void, options: GpuOptions) {
+    this.#gpu = gpu;
+    this.#hasher = hasher;
+    this.#onHashed = onHashed;
     this.#options = options;
-    const roots = Array.from({ length: BLOCK_HEIGHT }, (_, height) => options.hasher.zeroRoot(height));
-    this.#zeroRoots = Uint8Array.from(Buffer.concat(roots));
   }
 
-  /** Whether the GPU hashed what it was asked to. */
   get backend(): 'wasm' | 'webgpu' {
-    return this.#isOnCpu || this.#given.length === 0 ? 'wasm' : 'webgpu';
+    return this.#blocks.length === 0 ? 'wasm' : 'webgpu';
   }
 
-  /** Resolves when there is room for more. */
-  async add(work: BlockWork): Promise<void> {
-    // A block that is appended to has most of its nodes.
-    if (this.#isOnCpu || work.from > 0) await this.#options.cpu.add(work);
-    else if (this.#batch.push(work) === BATCH_BLOCKS) await this.#send();
+  async add(leaves: Uint8Array): Promise<void> {
+    if (this.#leaves.push(leaves) % BATCH_BLOCKS === 0) await this.#startBatch();
   }
 
-  /** Resolves when all are hashed. */
-  async finish(): Promise<void> {
-    if (this.#batch.length > 0) await this.#send();
+  async finish(): Promise<Uint8Array[]> {
+    await this.#startBatch();
     await this.#running;
-    await this.#fallBack();
-    await this.#options.cpu.finish();
+    return (await this.#cpu?.finish()) ?? this.#blocks;
   }
 
-  /** Nobody writes to a block afterwards. */
   async close(): Promise<void> {
     this.#stop.abort();
-    await this.#running;
+    await this.#running.catch(() => {});
     this.#file?.close();
-    await Promise.all([this.#options.cpu.close(), this.#options.isOwn && this.#options.gpu.close()]);
+    if (this.#options.gpu === undefined) await this.#gpu.close();
   }
 
-  async #send(): Promise<void> {
-    const batch = this.#batch;
-    this.#batch = [];
-    const isWorth = await this.#isWorth(batch);
+  async #startBatch(): Promise<void> {
+    await this.#running;
     if (this.#stop.signal.aborted) return;
-    if (!isWorth) {
-      this.#isOnCpu = true;
-      for (const work of batch) await this.#options.cpu.add(work);
+    this.#running = this.#hashPending();
+    // If the batch fails, the next call of `#startBatch` or `finish` rejects with the error.
+    this.#running.catch(() => {});
+  }
+
+  async #hashPending(): Promise<void> {
+    if (this.#cpu === undefined && (await this.#tryGpu(this.#leaves.slice(this.#blocks.length)))) {
+      this.#onHashed(this.#blocks.length);
       return;
     }
-    const at = this.#window * WINDOW_NODES;
-    this.#window = 1 - this.#window;
-    this.#given.push(...batch);
-    try {
-      this.#file ??= new ExchangeFile();
-      for (const [i, { block, count }] of batch.entries()) {
-        this.#file.write(nodesOf(block, 0, 0, count), at + i * BLOCK_LEAVES);
-      }
-    } catch (thrown) {
-      this.#failure ??= ZkraftError.from(thrown);
+    this.#cpu ??= new CpuBlockHasher(this.#hasher, this.#onHashed);
+    this.#blocks.length = 0;
+    for (const leaves of this.#leaves.splice(0)) {
+      if (!this.#stop.signal.aborted) await this.#cpu.add(leaves);
     }
-    await this.#running;
-    await this.#fallBack();
-    if (this.#isOnCpu || this.#stop.signal.aborted) return;
-    this.#running = this.#hash(batch, at).catch((thrown: unknown) => {
-      this.#failure ??= ZkraftError.from(thrown);
-    });
   }
 
-  async #isWorth(batch: readonly BlockWork[]): Promise<boolean> {
-    const { gpu, onlyWhereQuicker } = this.#options;
-    if (!onlyWhereQuicker || this.#given.length > 0) return true;
-    if ((batch[0] as BlockWork).count < LEAVES_MIN) return false;
+  /** Hashes a batch on the GPU. Returns false if the CPU must take over. */
+  async #tryGpu(batch: readonly Uint8Array[]): Promise<boolean> {
+    if (batch.length === 0) return true;
+    const { signal } = this.#stop;
     try {
-      return !(await gpu.run('report', null, { signal: this.#stop.signal })).software;
-    } catch (thrown) {
-      if (!this.#stop.signal.aborted) this.#options.onFallback(ZkraftError.from(thrown));
+      const needsHardware = this.#options.backend !== 'webgpu' && this.#blocks.length === 0;
+      if (needsHardware && (await this.#gpu.run('report', null, { signal })).software) return false;
+      await this.#hash(batch);
+      await this.#checkPath(this.#blocks.at(-1 - randomInt(batch.length)) as Uint8Array);
+      return true;
+    } catch (error) {
+      if (!signal.aborted) this.#options.onFallback?.(ZkraftError.from(error));
       return false;
     }
   }
 
-  async #hash(batch: readonly BlockWork[], at: number): Promise<void> {
-    const { gpu, hasher, onHashed } = this.#options;
-    const file = this.#file as ExchangeFile;
-    const places = batch.length * BLOCK_LEAVES;
-    // Only the last block may be less than full.
-    const count = places - BLOCK_LEAVES + (batch.at(-1) as BlockWork).count;
-    const job = { path: file.path, at, places, count, heights: BLOCK_HEIGHT, zeroRoots: this.#zeroRoots };
-    await gpu.run('hash-blocks', job, { signal: this.#stop.signal });
-    const above = new Uint8Array(places * WORDS_BYTES);
-    file.read(above, at + places);
-    for (const [i, { block, count }] of batch.entries()) {
-      for (let height = 1; height <= BLOCK_HEIGHT; height++) {
-        const taken = Math.ceil(count / 2 ** height);
-        const first = levelAt(places, height) - places + i * (BLOCK_LEAVES >> height);
-        nodesOf(block, height, 0, taken).set(above.subarray(first * WORDS_BYTES, (first + taken) * WORDS_BYTES));
-      }
+  async #hash(batch: readonly Uint8Array[]): Promise<void> {
+    this.#file ??= new ExchangeFile();
+    const file = this.#file;
+    for (const [i, leaves] of batch.entries()) {
+      file.write(swapByteOrder(leaves), i * BLOCK_LEAVES);
+      await nextTurn();
     }
-    checkPath(batch[randomInt(batch.length)] as BlockWork, hasher);
-    for (const work of batch) onHashed(work);
+    const count = batch.length * BLOCK_LEAVES;
+    const job = { path: file.path, count, heights: BLOCK_HEIGHT };
+    await this.#gpu.run('hash-blocks', job, { signal: this.#stop.signal });
+    for (let i = 0; i < batch.length; i++) {
+      const levels = Array.from({ length: BLOCK_HEIGHT + 1 }, (_, height) => {
+        const width = BLOCK_LEAVES >> height;
+        const level = new Uint8Array(width * ELEMENT_BYTES);
+        file.read(level, levelAt(count, height) + i * width);
+        return level;
+      });
+      this.#blocks.push(encodeBlock(levels));
+      await nextTurn();
+    }
   }
 
-  /** What the GPU did before is done again, too. */
-  async #fallBack(): Promise<void> {
-    if (this.#failure === undefined || this.#isOnCpu || this.#stop.signal.aborted) return;
-    this.#isOnCpu = true;
-    this.#options.onFallback(this.#failure);
-    for (const work of this.#given) await this.#options.cpu.add(work);
-  }
-}
-
-/** Throws `backend_unavailable` when what is above one of the leaves is not its hash. */
-function checkPath({ block, count }: BlockWork, hasher: LaneHasher): void {
-  const leaf = randomInt(count);
-  const right = new Uint8Array(WORDS_BYTES);
-  for (let height = 1; height <= BLOCK_HEIGHT; height++) {
-    const index = leaf >> height;
-    const below = Math.ceil(count / 2 ** (height - 1));
-    if (2 * index + 1 === below) nodesOf(block, height - 1, below).set(hasher.zeroRoot(height - 1));
-    hasher.hashWords(right, nodesOf(block, height - 1, 2 * index, 2 * index + 2));
-    if (Buffer.compare(right, nodesOf(block, height, index)) === 0) continue;
-    throw new ZkraftError('backend_unavailable', 'the GPU hashes wrongly; update its driver, or use backend wasm', {
-      field: 'backend',
-    });
+  /** Recomputes the path of a random leaf on the CPU. Rejects with `backend_unavailable` on a mismatch. */
+  async #checkPath(block: Uint8Array): Promise<void> {
+    const root = fromBytesBE(rootOfBlock(block));
+    const state = { shape: treeShape({ depth: BLOCK_HEIGHT }), size: BLOCK_LEAVES, root };
+    const path = pathIn(state, new Map(pagesOfBlock(block, 0)), [], randomInt(BLOCK_LEAVES));
+    if ((await this.#hasher.rootOf(path)) === root) return;
+    const text = 'the GPU computed an incorrect hash; update its driver or use the wasm backend';
+    throw new ZkraftError('backend_unavailable', text, { field: 'backend' });
   }
 }

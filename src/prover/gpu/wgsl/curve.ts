@@ -1,15 +1,12 @@
 /**
- * Points of G1 and G2 as WGSL: the same formulas over coordinates of one element, or of two.
+ * Generates WGSL for point arithmetic in G1 (over Fq) and G2 (over Fq[u] / (u^2 + 1)).
  *
- * A point is (X, Y, ZZ, ZZZ), x = X / ZZ and y = Y / ZZZ with ZZ^3 = ZZZ^2; infinity is where ZZ is nothing but zeros, as
- * in a new buffer. (Explicit-Formulas Database, shortw-xyzz, a = 0: add-2008-s, madd-2008-s, dbl-2008-s-1.) Addition is complete:
- * equal, opposite and infinite points give the right sum.
+ * Points use XYZZ coordinates: x = X / ZZ and y = Y / ZZZ, with ZZ^3 = ZZZ^2. A point with ZZ = 0 is the point at
+ * infinity, so a zeroed buffer holds points at infinity. The formulas are add-2008-s, madd-2008-s and dbl-2008-s-1 from
+ * the Explicit-Formulas Database. Addition also handles equal, opposite and infinite points.
  *
- * | | |
- * |---|---|
- * | `Coordinate` | packed, as in buffers: one element of Fq, or two, of Fq[u] / (u^2 + 1) |
- * | `E`, `e_open`, `e_close`, `e_add`, `e_sub`, `e_mul`, `e_is_zero` | a coordinate in limbs, and what is done with it |
- * | `run` | programs over points: `combiningSource`, `accumulatingSource` |
+ * `Coordinate` is the packed form of a coordinate. `E` is a coordinate's limb form, on which the `e_*` functions
+ * operate.
  */
 import { Q } from '../../../common/core.ts';
 import { literal } from './field.ts';
@@ -18,10 +15,13 @@ import { type Machine, machineSource, productsIn } from './machine.ts';
 
 export type GroupName = 'g1' | 'g2';
 
-/** Elements of a coordinate. */
+/** Returns the number of Fq elements per coordinate. */
 export const partsOf = (group: GroupName): 1 | 2 => (group === 'g1' ? 1 : 2);
 
-/** Of (ax, ay, azz, azzz), into the same; the others are free. */
+/**
+ * Program (see machine.ts) that doubles the point in the registers (ax, ay, azz, azzz) in place. The program uses bx,
+ * by, bzz and t as scratch space.
+ */
 const DOUBLING: readonly string[] = [
   'bzz = ay + ay',
   't = bzz * bzz',
@@ -40,7 +40,10 @@ const DOUBLING: readonly string[] = [
   'ax = t ? done',
 ];
 
-/** From the differences of the abscissas, bx, and of the ordinates, by, with a and b brought to the same denominators. */
+/**
+ * Final instructions shared by full and mixed addition. On entry, the registers bx and by hold the differences of the
+ * two points' x and y coordinates, over common denominators. The sum replaces the first point in (ax, ay, azz, azzz).
+ */
 const SUM: readonly string[] = [
   't = bx * bx',
   'azz = azz * t',
@@ -62,28 +65,34 @@ const FULL_ADDITION = [
   'bx = bx * azz - ax',
   'by = by * azzz - ay',
   'azz = azz * bzz',
-  'azzz = azzz * bzzz ? meeting',
+  'azzz = azzz * bzzz ? same_x',
   ...SUM,
 ];
-const MIXED_ADDITION = ['bx = bx * azz - ax', 'by = by * azzz - ay ? meeting', ...SUM];
+const MIXED_ADDITION = ['bx = bx * azz - ax', 'by = by * azzz - ay ? same_x', ...SUM];
 
 const STORE = ['[0] = ax', '[1] = ay', '[2] = azz', '[3] = azzz ? end'];
 
-/** When both have one abscissa they are opposite or equal. By then a has the denominators of both, and is still a. */
-const MEETING = `if (e_is_zero(e_open(r.bx))) {
+/**
+ * WGSL for the special case of adding two points with the same x coordinate. The code jumps to `DOUBLING` if the points
+ * are equal, and sets the result to infinity if they are opposite. On entry:
+ * - The registers bx and by hold the differences of the points' x and y coordinates.
+ * - The registers (ax, ay, azz, azzz) represent the first point, possibly rescaled.
+ */
+const SAME_X = `if (e_is_zero(e_unpack(r.bx))) {
       next = DOUBLING;
-      if (!e_is_zero(e_open(r.by))) { r = Registers(); DONE }
+      if (!e_is_zero(e_unpack(r.by))) { r = Registers(); DONE }
     }`;
 
-/** Where a machine's points are: see `Machine`. */
+/** WGSL fragments that load and store coordinates. See `Machine`. */
 export interface PointMemory {
   readonly load: string;
   readonly store: string;
 }
 
 /**
- * Sums of two points in memory, `[0]` to `[3]` and `[4]` to `[7]`, into the first's place, with `ADDITION`; with `DOUBLE` the
- * first twice. `store` may lead elsewhere than `load`.
+ * Generates programs for XYZZ points in memory. A slot is one coordinate, which `memory` maps to a buffer element.
+ * `ADDITION` adds the point in slots 0-3 to the point in slots 4-7, and `DOUBLE` doubles the point in slots 0-3. Both
+ * write the result to slots 0-3 through `memory.store`.
  */
 export const combiningSource = (group: GroupName, bits: LimbBits, memory: PointMemory): string =>
   curveSource(group, bits, {
@@ -106,8 +115,8 @@ export const combiningSource = (group: GroupName, bits: LimbBits, memory: PointM
       STORE,
     },
     jumps: {
-      begin: 'if (is_nothing(r.azz)) { next = SECOND; } else if (is_nothing(r.bzz)) { next = STORE; }',
-      meeting: MEETING.replace('DONE', 'next = STORE;'),
+      begin: 'if (is_all_zero(r.azz)) { next = SECOND; } else if (is_all_zero(r.bzz)) { next = STORE; }',
+      same_x: SAME_X.replace('DONE', 'next = STORE;'),
       done: 'next = STORE;',
       end: 'next = END;',
     },
@@ -115,8 +124,9 @@ export const combiningSource = (group: GroupName, bits: LimbBits, memory: PointM
   });
 
 /**
- * Points (x, y) in memory, `[0]` and `[1]`, added to one in registers, (ax, ay, azz, azzz), with `ADDITION`, or taken from it with
- * `SUBTRACTION`. Where `at.w` is 1 the sum is stored, too.
+ * Generates the `ADDITION` and `SUBTRACTION` programs, which read an affine point through `memory.load` and add it to,
+ * or subtract it from, the accumulator in the registers (ax, ay, azz, azzz). If the shader calls `run` with 1 as the
+ * last component of the `at` argument, both programs also write the accumulator through `memory.store`.
  */
 export const accumulatingSource = (group: GroupName, bits: LimbBits, memory: PointMemory): string => {
   const done = 'next = select(END, STORE, at.w == 1u);';
@@ -131,8 +141,8 @@ export const accumulatingSource = (group: GroupName, bits: LimbBits, memory: Poi
     },
     jumps: {
       begin: 'next = BEGIN;',
-      first: `if (is_nothing(r.azz)) { r = Registers(r.bx, r.by, one(), one(), r.bx, r.by, r.bzz, r.t); ${done} }`,
-      meeting: MEETING.replace('DONE', done),
+      first: `if (is_all_zero(r.azz)) { r = Registers(r.bx, r.by, one(), one(), r.bx, r.by, r.bzz, r.t); ${done} }`,
+      same_x: SAME_X.replace('DONE', done),
       done,
       end: 'next = END;',
     },
@@ -140,19 +150,20 @@ export const accumulatingSource = (group: GroupName, bits: LimbBits, memory: Poi
   });
 };
 
+/** Number of multiplications in the coordinate field (Fq for G1, Fq2 for G2) per point operation. */
 export const PRODUCTS = {
   addition: productsIn(FULL_ADDITION),
-  /** Of a point with ZZ = ZZZ = 1. */
+  /** Addition of an affine point (ZZ = ZZZ = 1). */
   mixedAddition: productsIn(MIXED_ADDITION),
   doubling: productsIn(DOUBLING),
 } as const;
-/** Of Fq in one of coordinates. */
+/** Fq multiplications per coordinate multiplication. */
 export const COORDINATE_PRODUCTS: Readonly<Record<GroupName, number>> = { g1: 1, g2: 3 };
 
 const curveSource = (group: GroupName, bits: LimbBits, machine: Machine): string =>
   `${coordinateSource(group, bits)}\n${machineSource(machine)}`;
 
-/** Coordinates alone. */
+/** Generates the coordinate types and their arithmetic. */
 export function coordinateSource(group: GroupName, bits: LimbBits): string {
   const words = (value: string): string => each(8, (i) => `${value}[${i}]`, ' | ');
   const one = literal('fq', bits, 1n);
@@ -160,9 +171,9 @@ export function coordinateSource(group: GroupName, bits: LimbBits): string {
     return `alias E = F;
 alias Coordinate = Words;
 fn one() -> Coordinate { return pack(${one}); }
-fn is_nothing(c: Coordinate) -> bool { return (${words('c')}) == 0u; }
-fn e_open(c: Coordinate) -> E { return unpack(c); }
-fn e_close(a: E) -> Coordinate { return pack(a); }
+fn is_all_zero(c: Coordinate) -> bool { return (${words('c')}) == 0u; }
+fn e_unpack(c: Coordinate) -> E { return unpack(c); }
+fn e_pack(a: E) -> Coordinate { return pack(a); }
 fn e_add(a: E, b: E) -> E { return fq_add(a, b); }
 fn e_sub(a: E, b: E) -> E { return fq_sub(a, b); }
 fn e_mul(a: E, b: E) -> E { return fq_mul(a, b); }
@@ -172,13 +183,13 @@ fn e_conjugate(a: E) -> E { return a; }`;
   return `struct E { c0: F, c1: F }
 struct Coordinate { c0: Words, c1: Words }
 fn one() -> Coordinate { return Coordinate(pack(${one}), Words()); }
-fn is_nothing(c: Coordinate) -> bool { return (${words('c.c0')} | ${words('c.c1')}) == 0u; }
-fn e_open(c: Coordinate) -> E { return E(unpack(c.c0), unpack(c.c1)); }
-fn e_close(a: E) -> Coordinate { return Coordinate(pack(a.c0), pack(a.c1)); }
+fn is_all_zero(c: Coordinate) -> bool { return (${words('c.c0')} | ${words('c.c1')}) == 0u; }
+fn e_unpack(c: Coordinate) -> E { return E(unpack(c.c0), unpack(c.c1)); }
+fn e_pack(a: E) -> Coordinate { return Coordinate(pack(a.c0), pack(a.c1)); }
 fn e_add(a: E, b: E) -> E { return E(fq_add(a.c0, b.c0), fq_add(a.c1, b.c1)); }
 fn e_sub(a: E, b: E) -> E { return E(fq_sub(a.c0, b.c0), fq_sub(a.c1, b.c1)); }
 fn e_mul(a: E, b: E) -> E {
-  // Karatsuba: the products of both parts, and of their sums.
+  // Karatsuba multiplication. The loop needs only one call site of fq_mul, which keeps the compile time low.
   var x = a.c0;
   var y = b.c0;
   var low = a.c0;
@@ -198,8 +209,9 @@ fn e_is_zero(a: E) -> bool { return fq_is_zero(a.c0) && fq_is_zero(a.c1); }
 fn e_conjugate(a: E) -> E { return E(a.c0, fq_sub(F(), a.c1)); }`;
 }
 
-/** The bits of q - 2, whose power of an element is its inverse: `exponent_word(i)`, 32 each, and how many there are. */
+/** Bit length of Q - 2, the exponent that inverts an Fq element by Fermat's little theorem. Q is the modulus of Fq. */
 export const EXPONENT_BITS = (Q - 2n).toString(2).length;
+/** Generates `exponent_word(i)`, which returns little-endian 32-bit word i of the Fq inversion exponent Q - 2. */
 export function exponentSource(): string {
   const words = limbsOf(LIMB_FORMS[32], Q - 2n).map(hex);
   return `fn exponent_word(i: u32) -> u32 {

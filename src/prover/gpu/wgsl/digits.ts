@@ -1,23 +1,28 @@
 /**
- * Scalars into signed digits, and those into order: a counting sort by bucket. Nothing here computes in a field.
+ * Shaders that decompose scalars into signed digits and order the digits by bucket with a counting sort.
  *
- * A scalar is the sum of d_w 2^(width w) with d_w from 1 - 2^(width - 1) to 2^(width - 1). Digit d of point i goes to bucket
- * |d| - 1 as an entry: the number of the point's multiple in the table, with the sign in the lowest bit. Each proof has one
- * set of buckets for each pass (../msm/plan.ts); its entries stand one bucket behind another.
+ * A scalar is written in base 2^width, where `width` is the window size in bits, with digits from 1 - 2^(width - 1) to
+ * 2^(width - 1). A non-zero digit d adds an entry to bucket |d| - 1. The entry is the table index of the point's
+ * multiple, with the digit's sign appended as the lowest bit. There is one set of buckets per proof and pass (see
+ * ../msm/plan.ts).
  */
 import type { LimbBits } from './limbs.ts';
 import { type Shader, shader } from './shader.ts';
 
-/** In a row of threads of all workgroups, `id.x + id.y ...`, as `Gpu.run` sends them; dispatches in parts have a first. */
+/**
+ * Returns a WGSL expression for a thread's linear index. The expression adds `numbers.first`, the index of the
+ * dispatch's first thread, because work may be split into several dispatches.
+ */
 export const threadOf = (workgroupSize: number): string => `numbers.first + id.x + id.y * groups.x * ${workgroupSize}u`;
 export const ENTRY_PARAMETERS = '@builtin(global_invocation_id) id: vec3u, @builtin(num_workgroups) groups: vec3u';
 
-/** Any limbs: there are none. */
+/** An arbitrary limb size, since these shaders do no field arithmetic. */
 const LIMBS: LimbBits = 32;
 
 /**
- * With `scatter` 0 the buckets' entries are counted, with 1 they are put in their places, when `counts` has where each bucket
- * begins. Afterwards it has where each ends.
+ * Builds the shader that splits `scalars` into signed digits. The uniform `scatter` selects the operation:
+ * - 0: counts each bucket's entries in `counts`.
+ * - 1: writes the entries to `entries`, and advances `counts` from the buckets' start offsets to their end offsets.
  */
 export const digitsShader = (): Shader =>
   shader({
@@ -35,13 +40,13 @@ export const digitsShader = (): Shader =>
       'points',
       'point_first',
       'scalars_first',
-      'scalars_a_proof',
+      'scalars_per_proof',
       'width',
       'windows',
       'passes',
       'stored',
       'buckets',
-      'entries_a_set',
+      'entries_per_set',
       'scatter',
     ],
     body: `@compute @workgroup_size(64) fn main(${ENTRY_PARAMETERS}) {
@@ -49,7 +54,7 @@ export const digitsShader = (): Shader =>
   if (i >= numbers.end) { return; }
   let proof = i / numbers.points;
   let point = numbers.point_first + i % numbers.points;
-  let scalar = numbers.scalars_first + proof * numbers.scalars_a_proof + indices[point];
+  let scalar = numbers.scalars_first + proof * numbers.scalars_per_proof + indices[point];
   let width = numbers.width;
   let half = 1u << (width - 1u);
   var carry = 0u;
@@ -63,10 +68,10 @@ export const digitsShader = (): Shader =>
     if (carry == 1u) { digit = 2u * half - digit; }
     if (digit == 0u) { continue; }
     let group = proof * numbers.passes + window % numbers.passes;
-    let place = atomicAdd(&counts[group * numbers.buckets + digit - 1u], 1u);
+    let position = atomicAdd(&counts[group * numbers.buckets + digit - 1u], 1u);
     if (numbers.scatter == 1u) {
       let multiple = point * numbers.stored + window / numbers.passes;
-      entries[group * numbers.entries_a_set + place] = 2u * multiple + carry;
+      entries[group * numbers.entries_per_set + position] = 2u * multiple + carry;
     }
   }
 }`,
@@ -74,7 +79,10 @@ export const digitsShader = (): Shader =>
 
 export const SCAN_THREADS = 256;
 
-/** Of each set's counts, where each bucket begins. A workgroup a set. */
+/**
+ * Builds the prefix-sum shader that replaces each bucket's entry count in `counts` with the offset of that bucket's
+ * first entry. One workgroup handles the buckets of one proof and MSM pass.
+ */
 export const scanShader = (): Shader =>
   shader({
     limbBits: LIMBS,

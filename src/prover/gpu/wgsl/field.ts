@@ -1,23 +1,19 @@
 /**
- * WGSL for BN254's two fields, as straight-line code over limbs.
+ * Generates straight-line WGSL for the two BN254 fields.
  *
- * Elements are **loose**: below 2p, not always below p. As 4p is below either Montgomery factor F, a product of two loose
- * ones, a b / F + p at most, is loose again, with no subtraction at its end. `fr_reduce` gives the one below p; `fr_leave`
- * and `fr_is_zero` do so themselves.
+ * Elements are partially reduced, to [0, 2p) for the modulus p. The Montgomery factor F exceeds 4p, so the product of
+ * a and b (at most a * b / F + p) stays in that range without a final subtraction. The functions have the prefix `fr_`
+ * or `fq_`:
  *
- * | function (of `fr_` and `fq_`) | |
- * |---|---|
- * | `mul`, `add`, `sub` | loose in, loose out |
- * | `reduce`, `is_zero` | the one below p; whether it is zero |
- * | `enter(Words)`, `leave(F)` | from and to Montgomery forms of factor 2^256, as a zkey's points are |
- * | `from_plain(Words)`, `to_plain(F)` | from and to plain integers, as a witness is |
+ * - `mul`, `add`, `sub`: arithmetic on partially reduced elements.
+ * - `reduce`, `is_zero`: full reduction to [0, p), and comparison with zero.
+ * - `enter`, `leave`: conversion from and to a zkey's Montgomery form (factor 2^256). If the limbs have 13 bits, each
+ *   conversion costs a multiplication, so intermediate buffers use `pack` and `unpack`, which only change the layout.
+ * - `from_plain`, `to_plain`: conversion from and to canonical integers.
  *
- * and of both: `pack(F)`, `unpack(Words)`, which change no value. What only shaders read is best kept packed: entering and
- * leaving cost a product each with limbs of 13 bits.
- *
- * **Every call of `mul` is code of its own to a driver**, whose time to compile grows faster than the code: 0.5 s for one, 2 s
- * for three, 16 s for nine (lavapipe). So loop around one call where there would be more than two, and choose operands
- * by a `switch`. What converts is a product with a constant: `FR_ENTER`, `FR_LEAVE`, `FR_FROM_PLAIN`, `FR_TO_PLAIN`.
+ * Drivers inline every call of `mul`, and compile time grows superlinearly with the number of calls: the lavapipe
+ * driver takes 0.5 s for one call, 2 s for three and 16 s for nine. If a shader needs more than two multiplications,
+ * loop around a single call and select its operands with a `switch`.
  */
 import { Q, R } from '../../../common/core.ts';
 import { each, hex, LIMB_FORMS, type LimbBits, type LimbForm, limbsOf } from './limbs.ts';
@@ -25,10 +21,10 @@ import { each, hex, LIMB_FORMS, type LimbBits, type LimbForm, limbsOf } from './
 export type FieldName = 'fr' | 'fq';
 const MODULI: Readonly<Record<FieldName, bigint>> = { fr: R, fq: Q };
 
-/** The Montgomery factor of elements in buffers and files. */
+/** The Montgomery factor of the point coordinates in a zkey file. */
 const STORED = 1n << 256n;
 
-/** What all modules begin with: the types, and how elements lie in words. */
+/** Generates the preamble of every shader: the element types, `pack` and `unpack`. */
 export function commonSource(bits: LimbBits): string {
   const form = LIMB_FORMS[bits];
   const { count } = form;
@@ -39,7 +35,7 @@ fn pack(a: F) -> Words { return Words(${each(8, (k) => wordFromLimbs(form, k), '
 ${bits === 32 ? WIDE_PRODUCT : ''}`;
 }
 
-/** An element as WGSL, in the form in which shaders compute. `value`: below p. */
+/** Returns a WGSL literal for the canonical `value` in the shaders' Montgomery form. */
 export function literal(field: FieldName, bits: LimbBits, value: bigint): string {
   const form = LIMB_FORMS[bits];
   return literalOf(form, (value * form.factor) % MODULI[field]);
@@ -49,7 +45,7 @@ export function fieldSource(field: FieldName, bits: LimbBits): string {
   const form = LIMB_FORMS[bits];
   const p = MODULI[field];
   const { factor } = form;
-  // A product divides by the factor: x y / factor is what these make of an x.
+  // Each conversion is a Montgomery multiplication by a constant y, which maps x to x * y / factor.
   const constants = {
     ENTER: (factor * factor) / STORED,
     LEAVE: STORED,
@@ -60,7 +56,7 @@ export function fieldSource(field: FieldName, bits: LimbBits): string {
   const declared = Object.entries(constants).map(([key, y]) => `const ${name(key)} = ${literalOf(form, y % p)};`);
   const converted = (value: string, constant: keyof typeof constants): string =>
     `${field}_mul(${value}, ${name(constant)})`;
-  // With limbs of 32 bits both forms are the same.
+  // With 32-bit limbs, shaders use the same Montgomery factor as a zkey, so `enter` and `leave` need no multiplication.
   const same = factor === STORED;
   return `${declared.join('\n')}
 ${product(field, form, p)}
@@ -98,23 +94,24 @@ function wordFromLimbs({ bits, count }: LimbForm, word: number): string {
   return parts.join(' | ');
 }
 
-/** -1 / p modulo a limb, by Newton's iteration: each step doubles the bits that are right. */
+/** Computes -1 / p mod 2^bits by Newton's iteration, which doubles the number of correct bits in each step. */
 export function negativeInverse(p: bigint, bits: number): number {
   const modulus = 1n << BigInt(bits);
   let x = 1n;
-  for (let right = 1; right < bits; right *= 2) x = (x * (2n - p * x)) % modulus;
+  for (let correctBits = 1; correctBits < bits; correctBits *= 2) x = (x * (2n - p * x)) % modulus;
   return Number(((-x % modulus) + modulus) % modulus);
 }
 
-/** a b / factor. */
+/** Generates `fr_mul(a, b)` or `fq_mul(a, b)`, which returns the Montgomery product a * b / form.factor modulo p. */
 function product(field: FieldName, form: LimbForm, p: bigint): string {
   const body = form.bits === 13 ? productOfSmallLimbs(form, p) : productOfWords(form, p);
   return `fn ${field}_mul(a: F, b: F) -> F {\n${body}}`;
 }
 
 /**
- * Column i + j gets a_i b_j + q_i p_j, at most 20 times 2 (2^13 - 1)^2 = 2.7 10^9, and one carry: below 2^32, so none but
- * the lowest column is carried before the end. Columns are named round about instead of moved.
+ * Generates multiplication with 13-bit limbs. A column sum is at most 40 * (2^13 - 1)^2 = 2.7e9 plus a carry, which
+ * fits in 32 bits, so each step propagates only the lowest column's carry. The column variables rotate roles from step
+ * to step, so that no values have to be copied.
  */
 function productOfSmallLimbs(form: LimbForm, p: bigint): string {
   const { count } = form;
@@ -133,11 +130,11 @@ ${each(count, row)}  ${carried(form, (j) => `t${j}`)}
 `;
 }
 
-/** Limbs r0, r1, ... of what is spread over columns. */
+/** Generates WGSL that propagates carries through the sums `column(i)` and declares the 13-bit limbs r0, r1, ... */
 const carried = ({ count }: LimbForm, column: (i: number) => string): string =>
   `var c = 0u; ${each(count, (j) => `c += ${column(j)}; let r${j} = c & 0x1fffu; c >>= 13u;`, ' ')}`;
 
-/** The upper and lower half of a product, and of a product and two words added, which still fits them. */
+/** WGSL for `wide(a, b, c, d)`, which returns a * b + c + d for 32-bit operands. The result always fits in 64 bits. */
 const WIDE_PRODUCT = `struct Wide { low: u32, high: u32 }
 fn wide(a: u32, b: u32, c: u32, d: u32) -> Wide {
   let a0 = a & 0xffffu; let a1 = a >> 16u; let b0 = b & 0xffffu; let b1 = b >> 16u;
@@ -147,7 +144,10 @@ fn wide(a: u32, b: u32, c: u32, d: u32) -> Wide {
 }
 `;
 
-/** Koç, Acar, Kaliski: Analyzing and comparing Montgomery multiplication algorithms, 1996: CIOS. */
+/**
+ * Generates the body of Montgomery multiplication modulo p for 32-bit limbs, by coarsely integrated operand scanning
+ * (Koç, Acar and Kaliski, "Analyzing and Comparing Montgomery Multiplication Algorithms").
+ */
 function productOfWords(form: LimbForm, p: bigint): string {
   const { count } = form;
   const modulus = limbsOf(form, p);
@@ -166,20 +166,26 @@ ${each(count, row)}  return F(${each(count, (j) => `t${j}`, ', ')});
 `;
 }
 
-/** Names of a difference's limbs `d0, d1, ...`, and `borrow`, which is one where b was greater. */
+/**
+ * Generates WGSL that declares the limbs d0, d1, ... of a - b, and sets `borrow` to 1 if b > a. `a(i)` and
+ * `b(i)` return the expressions for limb i of the operands.
+ */
 const subtracted = ({ bits, count }: LimbForm, a: (i: number) => string, b: (i: number) => string): string =>
   bits === 13
     ? `var borrow = 0u; ${each(count, (i) => `let s${i} = ${a(i)} - ${b(i)} - borrow; let d${i} = s${i} & 0x1fffu; borrow = s${i} >> 31u;`, ' ')}`
     : `var borrow = 0u; ${each(count, (i) => `let s${i} = ${a(i)} - ${b(i)}; let d${i} = s${i} - borrow; borrow = u32(${a(i)} < ${b(i)}) | u32(s${i} < borrow);`, ' ')}`;
 
-/** Names of a sum's limbs `r0, r1, ...`, which must fit. */
+/**
+ * Generates WGSL that declares the limbs r0, r1, ... of a + b, discarding the final carry. `a(i)` and `b(i)` return the
+ * expressions for limb i of the operands.
+ */
 export const added = (form: LimbForm, a: (i: number) => string, b: (i: number) => string): string =>
   form.bits === 13
     ? carried(form, (i) => `${a(i)} + ${b(i)}`)
     : `var c = 0u; ${each(form.count, (i) => `let u${i} = ${a(i)} + ${b(i)}; let r${i} = u${i} + c; c = u32(u${i} < ${b(i)}) | u32(r${i} < c);`, ' ')}`;
 
-/** Less `limit` where it is not below that. */
-export function lessLimit(form: LimbForm, value: (i: number) => string, limit: bigint): string {
+/** Generates WGSL that returns x - limit if x >= limit, and x otherwise. `value(i)` gives limb i of x. */
+export function conditionalSubtract(form: LimbForm, value: (i: number) => string, limit: bigint): string {
   const limbs = limbsOf(form, limit).map(hex);
   return `  ${subtracted(form, value, (i) => limbs[i] as string)}
   let keep = borrow != 0u;
@@ -194,7 +200,7 @@ function sum(field: FieldName, form: LimbForm, p: bigint): string {
     (i) => `a.l${i}`,
     (i) => `b.l${i}`,
   )}
-${lessLimit(form, (i) => `r${i}`, 2n * p)}}`;
+${conditionalSubtract(form, (i) => `r${i}`, 2n * p)}}`;
 }
 
 function difference(field: FieldName, form: LimbForm, p: bigint): string {
@@ -216,4 +222,4 @@ function difference(field: FieldName, form: LimbForm, p: bigint): string {
 }
 
 const reduction = (field: FieldName, form: LimbForm, p: bigint): string =>
-  `fn ${field}_reduce(a: F) -> F {\n${lessLimit(form, (i) => `a.l${i}`, p)}}`;
+  `fn ${field}_reduce(a: F) -> F {\n${conditionalSubtract(form, (i) => `a.l${i}`, p)}}`;

@@ -1,19 +1,17 @@
 /**
- * The two forms in which shaders compute with elements of 254 bits.
+ * The two limb representations of 254-bit field elements.
  *
- * WGSL has no product of two words that keeps its upper half. So either limbs are small enough for sums of products to
- * fit a word (13 bits, 20 limbs; after Mitscha-Baude's Montgomery product without carries), or the upper half is put
- * together from products of half words (32 bits, 8 limbs). Which is quicker differs by card: `../device/tuning.ts` asks it.
- *
- * In buffers an element always is eight words, little endian. Shaders compute with Montgomery forms of factor 2^260 or
- * 2^256; `factor` is that.
+ * WGSL multiplication returns only the low 32 bits of a product. With 20 limbs of 13 bits, sums of limb products fit in
+ * one 32-bit word, as in Mitscha-Baude's carry-free Montgomery multiplication. With 8 limbs of 32 bits, the high word
+ * of each limb product is computed from the limbs' 16-bit halves. `../device/tuning.ts` measures which representation
+ * is faster on a GPU. Buffers always hold eight little-endian words per element.
  */
 export type LimbBits = 13 | 32;
 
 export interface LimbForm {
   readonly bits: LimbBits;
   readonly count: number;
-  /** Of the Montgomery form: 2^(bits count). */
+  /** The Montgomery factor, 2^(bits * count). */
   readonly factor: bigint;
 }
 
@@ -27,6 +25,6 @@ export const limbsOf = ({ bits, count }: LimbForm, value: bigint): number[] =>
 
 export const hex = (word: number): string => `0x${word.toString(16)}u`;
 
-/** Text for each index below `count`. */
+/** Joins the text generated for each index in [0, count). */
 export const each = (count: number, text: (i: number) => string, between = ''): string =>
   Array.from({ length: count }, (_, i) => text(i)).join(between);

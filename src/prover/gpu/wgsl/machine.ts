@@ -1,13 +1,13 @@
 /**
- * Formulas of many products as programs: a loop around one call of the product, in which each instruction says what it takes
- * and where the result goes. Written out, a formula of a dozen products takes drivers half a minute to compile (field.ts), and
- * so do a few places that read or write whole points: here there is one that reads a coordinate, and one that writes it.
+ * Generates a small register machine in WGSL that interprets curve formulas.
  *
- * Lines are `a = b * c`, `a = b * c - d`, `a = b + c`, `a = b - c` and `a = b`, of registers; the first operand, and the
- * target, may be `[n]`, what `load` and `store` make of n. `? name` behind a line is WGSL that follows it, from `jumps`: it may
- * set `next`, to a program's name or to `END`. Without that a program goes on into the one behind it.
+ * Drivers take half a minute to compile a formula with a dozen inlined multiplications. The interpreter contains only
+ * one multiplication, one load and one store. The interpreter's registers hold coordinates as packed 32-bit words
+ * instead of limbs, so that the shader needs fewer hardware registers.
  *
- * Registers are packed, as buffers are: so there are fewer words to choose from, and to keep.
+ * Instructions are `a = b * c`, `a = b * c - d`, `a = b + c`, `a = b - c` and `a = b`. The target and first operand may
+ * be a memory slot, `[n]`. A suffix `? name` runs the WGSL in `jumps[name]`, which may set `next` to a program name or
+ * `END`. Otherwise, each program falls through to the next.
  */
 import { each, hex } from './limbs.ts';
 
@@ -15,20 +15,25 @@ export interface Machine {
   readonly registers: readonly string[];
   readonly programs: Readonly<Record<string, readonly string[]>>;
   readonly jumps: Readonly<Record<string, string>>;
-  /** WGSL, with `at` as `run` was given it, and `slot`, the n: a coordinate, and a statement that puts `value` somewhere. */
+  /**
+   * WGSL expression that reads a coordinate from memory. It may use `at`, the four values that the shader passed to
+   * `run`, and `slot`, the number in the instruction's memory operand (3 for `[3]`).
+   */
   readonly load: string;
+  /** WGSL statement that writes the coordinate `value` to memory. It may use `at` and `slot`, as `load` does. */
   readonly store: string;
 }
 
-/** An instruction: four operands, four bits each, what to do, and a bit for each jump. */
+/** Bit offsets of an instruction's four 4-bit operands. The operation flags and one bit per jump follow them. */
 const [FIRST, FACTOR, TERM, TARGET] = [0, 4, 8, 12];
 const FLAGS = { product: 1 << 16, add: 1 << 17, subtract: 1 << 18, load: 1 << 19, store: 1 << 20 } as const;
 const JUMPS = 21;
 const LINE = /^(\w+|\[\d+\]) = (\w+|\[\d+\])(?: \* (\w+))?(?: ([+-]) (\w+))?(?: \? (\w+))?$/;
 
 /**
- * `struct Registers`, all of type `Coordinate`; `fn run(program: u32, registers: Registers, at: vec4u) -> Registers`; a constant
- * for each program. Needs `e_open`, `e_close`, `e_mul`, `e_add`, `e_sub` (curve.ts). One call of `run` a shader.
+ * Generates `struct Registers`, a constant per program, and `fn run(program, registers, at) -> Registers`. Requires the
+ * `e_*` functions from curve.ts. A shader should call `run` from only one place, because drivers inline every call,
+ * which adds compile time.
  */
 export function machineSource({ registers, programs, jumps, load, store }: Machine): string {
   const code: number[] = [];
@@ -63,17 +68,17 @@ fn run(program: u32, registers: Registers, at: vec4u) -> Registers {
       ${chosen('value', FIRST)}
     }
     if (${has(FLAGS.product | FLAGS.add | FLAGS.subtract)}) {
-      var result = e_open(value);
+      var result = e_unpack(value);
       var other = value;
       if (${has(FLAGS.product)}) {
       ${chosen('other', FACTOR)}
-      result = e_mul(result, e_open(other));
+      result = e_mul(result, e_unpack(other));
       }
       if (${has(FLAGS.add | FLAGS.subtract)}) {
       ${chosen('other', TERM)}
-      if (${has(FLAGS.add)}) { result = e_add(result, e_open(other)); } else { result = e_sub(result, e_open(other)); }
+      if (${has(FLAGS.add)}) { result = e_add(result, e_unpack(other)); } else { result = e_sub(result, e_unpack(other)); }
       }
-      value = e_close(result);
+      value = e_pack(result);
     }
     if (${has(FLAGS.store)}) { store(at, (code >> ${TARGET}u) & 15u, value); } else {
       switch ((code >> ${TARGET}u) & 15u) {
@@ -93,10 +98,10 @@ function instruction(registers: readonly string[], jumps: readonly string[], lin
   const [, target, first, factor, sign, term, jump] = LINE.exec(line) ?? [];
   const number = (name = registers[0] as string): number => {
     const i = name.startsWith('[') ? Number(name.slice(1, -1)) : registers.indexOf(name);
-    if (i < 0 || i > 15) throw new SyntaxError(`no register ${name}: ${line}`);
+    if (i < 0 || i > 15) throw new SyntaxError(`unknown register ${name}: ${line}`);
     return i;
   };
-  if (target === undefined || first === undefined) throw new SyntaxError(`not an instruction: ${line}`);
+  if (target === undefined || first === undefined) throw new SyntaxError(`invalid instruction: ${line}`);
   let code =
     (number(first) << FIRST) | (number(factor) << FACTOR) | (number(term) << TERM) | (number(target) << TARGET);
   if (first.startsWith('[')) code |= FLAGS.load;
@@ -104,9 +109,9 @@ function instruction(registers: readonly string[], jumps: readonly string[], lin
   if (factor !== undefined) code |= FLAGS.product;
   if (sign !== undefined) code |= sign === '+' ? FLAGS.add : FLAGS.subtract;
   if (jump === undefined) return code;
-  if (!jumps.includes(jump)) throw new SyntaxError(`no jump ${jump}: ${line}`);
+  if (!jumps.includes(jump)) throw new SyntaxError(`unknown jump ${jump}: ${line}`);
   return code | (1 << (JUMPS + jumps.indexOf(jump)));
 }
 
-/** Of a program, or of several lines. */
+/** Counts the multiplications in a list of instructions. */
 export const productsIn = (lines: readonly string[]): number => lines.filter((line) => line.includes('*')).length;

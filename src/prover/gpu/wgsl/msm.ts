@@ -1,11 +1,10 @@
 /**
- * Sums of scalars times points, from digits that are in order (digits.ts): points into buckets, and buckets into the sum.
+ * Shaders for the bucket accumulation and reduction phases of Pippenger's algorithm.
  *
- * However many entries a bucket has - in a witness, most may be ones - threads have equal work: each takes a slice of a
- * set's entries, whatever the bucket. The sums of buckets that begin within the slice are the buckets'; that of the first, which
- * may have begun before, is a part. Parts are gathered by the same method, in rounds.
- *
- * Buckets and parts stand in one buffer, `points`: buckets first.
+ * The input is a list of point references, sorted by bucket. Bucket sizes are skewed, because many witness values are
+ * 1. To balance the load, each thread takes an equal slice of the list. A slice's first bucket may have started in an
+ * earlier slice, so the thread stores its sum for that bucket separately. Later rounds add these partial sums to their
+ * buckets. The `points` buffer holds the buckets, followed by the partial sums.
  */
 import { accumulatingSource, combiningSource, type GroupName, partsOf } from './curve.ts';
 import { ENTRY_PARAMETERS, threadOf } from './digits.ts';
@@ -14,7 +13,15 @@ import { type Shader, shader } from './shader.ts';
 
 const NO_BUCKET = '0xffffffffu';
 
-/** A thread for `length` entries of a set; `slices` threads a set. Parts stand from `parts` on. */
+/**
+ * Builds the shader that adds points to their buckets. Each proof and MSM pass has its own set of buckets.
+ * - `multiples`: the table of precomputed points.
+ * - `entries`: references to the points to add, sorted by bucket.
+ * - `points`: the output, which consists of the buckets followed by one partial sum per thread.
+ * - `slices`: the number of threads per set of buckets.
+ * - `length`: the maximum number of entries per thread.
+ * - `parts`: the index of the first partial sum in `points`, counted in points.
+ */
 export const accumulateShader = (group: GroupName, limbBits: LimbBits): Shader =>
   shader({
     limbBits,
@@ -26,7 +33,7 @@ export const accumulateShader = (group: GroupName, limbBits: LimbBits): Shader =
       { name: 'points', type: 'array<Coordinate>', writable: true },
       { name: 'part_buckets', type: 'array<u32>', writable: true },
     ],
-    numbers: ['first', 'end', 'buckets', 'entries_a_set', 'slices', 'length', 'parts'],
+    numbers: ['first', 'end', 'buckets', 'entries_per_set', 'slices', 'length', 'parts'],
     body: `${accumulatingSource(group, limbBits, {
       load: 'multiples[2u * at.x + slot]',
       store: 'points[4u * at.y + slot] = value;',
@@ -39,7 +46,7 @@ export const accumulateShader = (group: GroupName, limbBits: LimbBits): Shader =
   let start = (i % numbers.slices) * numbers.length;
   let stop = min(start + numbers.length, ends[begin + numbers.buckets - 1u]);
   if (start >= stop) { part_buckets[i] = ${NO_BUCKET}; return; }
-  // The first bucket that ends behind the slice's first entry.
+  // Binary search for the bucket that contains the slice's first entry.
   var bucket = begin;
   var above = begin + numbers.buckets - 1u;
   while (bucket < above) {
@@ -47,41 +54,43 @@ export const accumulateShader = (group: GroupName, limbBits: LimbBits): Shader =
     if (ends[middle] > start) { above = middle; } else { bucket = middle + 1u; }
   }
   part_buckets[i] = bucket;
-  var place = numbers.parts + i;
+  var position = numbers.parts + i;
   var end = ends[bucket];
   var sum = Registers();
   for (var at = start; at < stop; at++) {
-    let entry = entries[group * numbers.entries_a_set + at];
+    let entry = entries[group * numbers.entries_per_set + at];
     let isLast = at + 1u == min(end, stop);
-    sum = run(select(ADDITION, SUBTRACTION, (entry & 1u) == 1u), sum, vec4u(entry >> 1u, place, 0u, u32(isLast)));
+    sum = run(select(ADDITION, SUBTRACTION, (entry & 1u) == 1u), sum, vec4u(entry >> 1u, position, 0u, u32(isLast)));
     if (!isLast) { continue; }
     if (at + 1u == stop) { break; }
     while (ends[bucket] <= at + 1u) { bucket++; }
-    place = bucket;
+    position = bucket;
     end = ends[bucket];
     sum = Registers();
   }
 }`,
   });
 
-/** What a thread of `combineShader` does. */
+/** Values of the `task` uniform of `combineShader`. */
 export const COMBINE = { gather: 0, reduce: 1, multiply: 2 } as const;
 
 /**
- * Sums of points where they stand, one after the other. `distance` is from an element of a round to the next; each round
- * leaves the first of `length`.
+ * Builds a shader that combines the points of the `points` buffer in place. A thread processes `length` elements that
+ * are `distance` apart. Each proof and MSM pass has its own array of buckets. The `task` uniform selects the operation.
  *
- * `gather`: of a set's parts, `count` in the first round, `slices` threads take `length` each. Those of the first one's bucket are added to it, the
- * others to their buckets; with one slice a set there is nothing before the first, and all go to buckets.
+ * `gather` merges the `count` partial sums that `accumulateShader` wrote for each bucket array. A partial sum in the
+ * same bucket as the thread's first element is added to that element. Any other partial sum is added to its bucket. In
+ * the last round (`slices` = 1), all partial sums are added to their buckets.
  *
- * `reduce`: the sum of (k + 1) B_k over a set's buckets. An element is a pair: X, the sum of its buckets, at its own place, and
- * W, that of j X_j with j their number among them, `weights` behind it. A round computes, of X_0, X_1, ... and W_0, W_1, ...
+ * `reduce` computes the sum of (k + 1) * bucket[k] over each bucket array. An element summarizes a range of buckets by
+ * their plain sum X and their weighted sum W, in which each bucket is multiplied by its index within the range. W is
+ * stored `weights` positions after X. A thread merges its elements (X_j, W_j) into
  *
- *   X = sum of X_j      W = sum of W_j + distance (sum of j X_j)
+ *   X = sum of X_j      W = sum of W_j + distance * (sum of j * X_j)
  *
- * and the last, with `is_last`, adds X to W. First suffix sums, each to the place before it: their sum is that of j X_j.
+ * and the last round (`is_last`) adds X to W.
  *
- * `multiply`: of `length` points that follow one another, the first is given, and each becomes 2^doublings times the one before.
+ * `multiply` sets each of `length` consecutive points, except the first, to 2^doublings times its predecessor.
  */
 export const combineShader = (group: GroupName, limbBits: LimbBits): Shader =>
   shader({
@@ -115,11 +124,11 @@ const NOTHING = Sum(0u, 0u, 0u, END + 1u);
 fn gathered(i: u32, step: u32) -> Sum {
   let begin = (i / numbers.slices) * numbers.count;
   let start = (i % numbers.slices) * numbers.length * numbers.distance;
-  let place = start + step * numbers.distance;
-  if (step == numbers.length || place >= numbers.count) { return DONE; }
-  let bucket = part_buckets[begin + place];
+  let position = start + step * numbers.distance;
+  if (step == numbers.length || position >= numbers.count) { return DONE; }
+  let bucket = part_buckets[begin + position];
   if (bucket == ${NO_BUCKET}) { return DONE; }
-  let part = numbers.parts + begin + place;
+  let part = numbers.parts + begin + position;
   if (numbers.slices == 1u || bucket != part_buckets[begin + start]) { return Sum(bucket, bucket, part, ADDITION); }
   if (step == 0u) { return NOTHING; }
   return Sum(numbers.parts + begin + start, numbers.parts + begin + start, part, ADDITION);
@@ -132,10 +141,10 @@ fn reduced(i: u32, step: u32) -> Sum {
   let weight = begin + numbers.weights;
   let suffixes = 2u * numbers.length - 3u;
   if (step < suffixes) {
-    // By turns: a suffix's sum, and that to the sum of all but the first.
-    let place = last - (step / 2u + 1u) * distance;
-    if (step % 2u == 0u) { return Sum(place, place, place + distance, ADDITION); }
-    return Sum(last, last, place, ADDITION);
+    // Alternate between extending the suffix sum and adding it to the weighted total.
+    let position = last - (step / 2u + 1u) * distance;
+    if (step % 2u == 0u) { return Sum(position, position, position + distance, ADDITION); }
+    return Sum(last, last, position, ADDITION);
   }
   var left = step - suffixes;
   if (distance > 1u) {
@@ -174,7 +183,10 @@ fn multiplied(i: u32, step: u32) -> Sum {
 }`,
   });
 
-/** Sums from their places among the buckets, in the form of a zkey: factor 2^256, below q. A thread an element. */
+/**
+ * Builds the shader that copies the result of each proof and MSM pass from `points` to `sums`, converting it to the
+ * Montgomery form used in a zkey. Each thread handles one field element.
+ */
 export const collectShader = (group: GroupName, bits: LimbBits): Shader =>
   shader({
     limbBits: bits,
@@ -183,11 +195,11 @@ export const collectShader = (group: GroupName, bits: LimbBits): Shader =>
       { name: 'points', type: 'array<Words>' },
       { name: 'sums', type: 'array<Words>', writable: true },
     ],
-    numbers: ['first', 'end', 'buckets', 'place'],
+    numbers: ['first', 'end', 'buckets', 'position'],
     body: `@compute @workgroup_size(64) fn main(${ENTRY_PARAMETERS}) {
   let i = ${threadOf(64)};
   if (i >= numbers.end) { return; }
-  let point = (i / ${4 * partsOf(group)}u) * numbers.buckets + numbers.place;
+  let point = (i / ${4 * partsOf(group)}u) * numbers.buckets + numbers.position;
   sums[i] = fq_leave(unpack(points[point * ${4 * partsOf(group)}u + i % ${4 * partsOf(group)}u]));
 }`,
   });

@@ -1,7 +1,7 @@
 /**
- * A table of points and their multiples 2^(spacing j) P, made on the card. Doublings (`combineShader`, msm.ts) leave points with
- * denominators; those of all multiples of a point are divided out by one inversion (Montgomery's trick: the product of all is
- * inverted, and taken apart).
+ * Shaders that build an MSM's table of precomputed multiples of each base point (see ../msm/table.ts). `combineShader`
+ * computes the multiples in XYZZ coordinates, and Montgomery's batch inversion then makes the multiples affine with one
+ * inversion per base point.
  */
 import { coordinateSource, EXPONENT_BITS, exponentSource, type GroupName, partsOf } from './curve.ts';
 import { ENTRY_PARAMETERS, threadOf } from './digits.ts';
@@ -31,7 +31,10 @@ ${parts.body}
 }`,
   });
 
-/** Points (x, y, 1, 1) from a zkey's form into the shaders', each to the first place of its multiples. A thread an element. */
+/**
+ * Builds the shader that converts each base point from the zkey's Montgomery form to the shaders' form, and stores the
+ * result as the point's first multiple. Each thread handles one field element.
+ */
 export const enterShader = (group: GroupName, bits: LimbBits): Shader =>
   tableShader(bits, {
     functions: '',
@@ -44,7 +47,10 @@ export const enterShader = (group: GroupName, bits: LimbBits): Shader =>
   points[point * numbers.stored * ${4 * partsOf(group)}u + i % ${4 * partsOf(group)}u] = pack(fq_enter(elements[i]));`,
   });
 
-/** A thread a point: for each multiple the product of the denominators before it, and that of all. */
+/**
+ * Builds the first step of batch inversion. For each base point, the shader multiplies the ZZZ coordinates of that
+ * point's multiples in `points`, and writes the prefix products to `before` and the total to `products`.
+ */
 export const denominatorsShader = (group: GroupName, bits: LimbBits): Shader =>
   tableShader(bits, {
     functions: coordinateSource(group, bits),
@@ -57,21 +63,25 @@ export const denominatorsShader = (group: GroupName, bits: LimbBits): Shader =>
     body: `  var product = one();
   for (var j = i * numbers.stored; j < (i + 1u) * numbers.stored; j++) {
     before[j] = product;
-    product = e_close(e_mul(e_open(product), e_open(points[4u * j + 3u])));
+    product = e_pack(e_mul(e_unpack(product), e_unpack(points[4u * j + 3u])));
   }
   products[i] = product;`,
   });
 
-/** Inverses, in place: 1 / a = a' (a a')^(q - 2), with a' the conjugate, as a a' is in Fq. */
+/**
+ * Builds the shader that replaces each value a in `elements` with its inverse, conjugate(a) / (a * conjugate(a)). The
+ * denominator is in Fq, and is inverted by Fermat's little theorem. For G1, a is in Fq and is its own conjugate.
+ */
 export const inversesShader = (group: GroupName, bits: LimbBits): Shader =>
   tableShader(bits, {
     buffers: [{ name: 'elements', type: 'array<Coordinate>', writable: true }],
     functions: `${coordinateSource(group, bits)}\n${exponentSource()}`,
-    body: `  let a = e_open(elements[i]);
+    body: `  let a = e_unpack(elements[i]);
   let conjugate = e_conjugate(a);
   var norm = a;
   var power = a;
-  // After the first, two steps for each bit below the highest, and one for the conjugate.
+  // Step 0 computes the norm a * conjugate(a). The following steps invert the norm by square-and-multiply, with two
+  // steps for each exponent bit after the highest. The last step multiplies by conjugate(a).
   const LAST = ${2 * EXPONENT_BITS - 1}u;
   for (var step = 0u; step <= LAST; step++) {
     var y = power;
@@ -85,10 +95,17 @@ export const inversesShader = (group: GroupName, bits: LimbBits): Shader =>
     power = e_mul(power, y);
     if (step == 0u) { norm = power; }
   }
-  elements[i] = e_close(power);`,
+  elements[i] = e_pack(power);`,
   });
 
-/** (x, y) with the denominators divided out, and the inverse of the product of those that are left. */
+/**
+ * Program (see machine.ts) that converts one multiple from XYZZ to affine coordinates. Let P be the product of the ZZZ
+ * coordinates of the preceding multiples of the same base point.
+ * - Input slots 0-3 hold the point (X, Y, ZZ, ZZZ).
+ * - Input slot 4 holds P.
+ * - Output slots 0-1 receive the affine point.
+ * - The register `inverse` holds 1 / (P * ZZZ) on entry and 1 / P on exit.
+ */
 const AFFINE = [
   'before = [4]',
   'before = inverse * before',
@@ -101,7 +118,10 @@ const AFFINE = [
   '[1] = [1] * before',
 ];
 
-/** A thread a point: its multiples become affine. `inverses`: of the products of all its denominators. */
+/**
+ * Builds the shader that converts the XYZZ multiples in `points` to affine points in `multiples`. `before` holds the
+ * prefix products from `denominatorsShader`, and `inverses` holds the inverse of each base point's total product.
+ */
 export const affineShader = (group: GroupName, bits: LimbBits): Shader =>
   tableShader(bits, {
     functions: `${coordinateSource(group, bits)}
@@ -112,9 +132,9 @@ ${machineSource({
   load: 'select_load(at.x, slot)',
   store: 'multiples[2u * at.y + slot] = value;',
 })}
-fn select_load(place: u32, slot: u32) -> Coordinate {
-  if (slot == 4u) { return before[place]; }
-  return points[4u * place + slot];
+fn select_load(position: u32, slot: u32) -> Coordinate {
+  if (slot == 4u) { return before[position]; }
+  return points[4u * position + slot];
 }`,
     buffers: [
       { name: 'points', type: 'array<Coordinate>' },
@@ -126,7 +146,7 @@ fn select_load(place: u32, slot: u32) -> Coordinate {
     body: `  var r = Registers();
   r.inverse = inverses[i];
   for (var left = numbers.stored; left > 0u; left--) {
-    let place = i * numbers.stored + left - 1u;
-    r = run(AFFINE, r, vec4u(place, numbers.multiples_first + place, 0u, 0u));
+    let position = i * numbers.stored + left - 1u;
+    r = run(AFFINE, r, vec4u(position, numbers.multiples_first + position, 0u, 0u));
   }`,
   });

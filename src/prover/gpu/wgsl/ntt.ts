@@ -1,15 +1,15 @@
 /**
- * Number-theoretic transforms over Fr, for any number of vectors of 2^k elements that lie one behind the other.
+ * Shaders for batched number-theoretic transforms (NTTs) over Fr.
  *
- * What is computed is F D F: a transform, a product with a table's element for each coefficient, a transform back. Both go
- * by the same root w, so the second leaves element i at -i mod 2^k, and whoever reads the result reads it from there:
- * no second table. The first goes from natural to bit-reversed order in frequency (Gentleman and Sande), the other back in
- * time (Cooley and Tukey), and the table stands in bit-reversed order too: nothing is ever moved.
+ * The pipeline is an NTT, a pointwise multiplication by a table, and a second NTT. Both NTTs use the same root of
+ * unity, which saves a twiddle table but leaves result i at index -i modulo the domain size. The first NTT uses
+ * decimation in frequency (Gentleman-Sande) and the second uses decimation in time (Cooley-Tukey). The pointwise table
+ * is in bit-reversed order, so no permutation is needed.
  *
- * A workgroup takes a **tile** of 2^8 elements and does several stages on it in its own memory. A pass joins elements whose
- * indices differ in `bits` bits from bit `low` on; a tile holds neighbours of those for the rest, so that memory is read by
- * more than one element at a time. The pass from bit 0 on goes both ways at once, with the product between: the stages on
- * either side of it have no twiddles but one, so that the product costs what they would.
+ * A workgroup runs several stages on a tile of 2^8 elements in workgroup memory. A pass (one `TransformPass`) combines
+ * elements whose indexes differ only in a given range of bits, and fills the rest of the tile with adjacent elements to
+ * coalesce memory access. The pass for the lowest bits serves both NTTs, and performs the pointwise multiplication in
+ * the stages whose twiddle factors are all 1.
  */
 import type { LimbBits } from './limbs.ts';
 import { type Shader, shader } from './shader.ts';
@@ -19,9 +19,12 @@ const TILE = 2 ** TILE_BITS;
 const THREADS = TILE / 2;
 
 /**
- * Numbers: threads from `first` to `end`; vectors have `count` elements together. A pass of `bits` bits has that many steps in
- * frequency, and as many in time behind them, and does those from `firstStep` to `endStep`. The lowest `columnBits` bits
- * within a tile are neighbours.
+ * Builds the shader for one in-place NTT pass over the first `count` elements of `vectors`.
+ * - `between`: the pointwise factors that are applied between the two NTTs.
+ * - `low`, `bits`: the range of index bits that the pass covers (see `TransformPass`).
+ * - `firstStep`, `endStep`: the range of steps to execute, excluding `endStep`. The first `bits` steps are decimation
+ *   in frequency, and the next `bits` steps are decimation in time.
+ * - `columnBits`: the number of low bits of an index within a tile that select elements adjacent in memory.
  */
 export const transformShader = (limbBits: LimbBits): Shader =>
   shader({
@@ -29,17 +32,19 @@ export const transformShader = (limbBits: LimbBits): Shader =>
     fields: ['fr'],
     buffers: [
       { name: 'vectors', type: 'array<Words>', writable: true },
-      // w^j for j below half a vector.
+      // The powers w^j of the domain's root of unity w, for j below half the domain size.
       { name: 'twiddles', type: 'array<Words>' },
       { name: 'between', type: 'array<Words>' },
     ],
     numbers: ['first', 'end', 'count', 'domainBits', 'low', 'bits', 'columnBits', 'firstStep', 'endStep'],
     body: `var<workgroup> tile: array<u32, ${8 * TILE}>;
-fn taken(e: u32) -> Words { return Words(${eachWord((k) => `tile[e + ${TILE * k}u]`, ', ')}); }
-fn put(e: u32, w: Words) { ${eachWord((k) => `tile[e + ${TILE * k}u] = w[${k}];`, ' ')} }
+fn get_element(e: u32) -> Words { return Words(${eachWord((k) => `tile[e + ${TILE * k}u]`, ', ')}); }
+fn set_element(e: u32, w: Words) { ${eachWord((k) => `tile[e + ${TILE * k}u] = w[${k}];`, ' ')} }
 
-// Where element e of a tile stands among all: above, the bits joined, between, columns.
-fn place(group: u32, e: u32) -> u32 {
+// Returns the index in the vectors buffer of element e of a workgroup's tile. The low bits of e select adjacent
+// elements, and the next bits of e become the index bits that this pass covers. The workgroup number and the remaining
+// bits of e supply the other index bits.
+fn position(group: u32, e: u32) -> u32 {
   let columns = numbers.columnBits;
   let between_bits = numbers.low - columns;
   let above_bits = ${TILE_BITS}u - numbers.bits - columns;
@@ -53,8 +58,8 @@ fn place(group: u32, e: u32) -> u32 {
   let group = numbers.first / ${THREADS}u + id.x + id.y * groups.x;
   if (group * ${THREADS}u >= numbers.end) { return; }
   for (var e = thread; e < ${TILE}u; e += ${THREADS}u) {
-    let from_place = place(group, e);
-    if (from_place < numbers.count) { put(e, vectors[from_place]); }
+    let from_position = position(group, e);
+    if (from_position < numbers.count) { set_element(e, vectors[from_position]); }
   }
   for (var step = numbers.firstStep; step < numbers.endStep; step++) {
     workgroupBarrier();
@@ -64,7 +69,7 @@ fn place(group: u32, e: u32) -> u32 {
     let tile_bit = numbers.columnBits + bit;
     let e = ((thread >> tile_bit) << (tile_bit + 1u)) | (thread & ((1u << tile_bit) - 1u));
     let f = e | (1u << tile_bit);
-    let index = place(group, e);
+    let index = position(group, e);
     var multiplier = Words();
     if (at_turn) {
       multiplier = between[(index + select(1u, 0u, in_frequency)) & ((1u << numbers.domainBits) - 1u)];
@@ -72,9 +77,10 @@ fn place(group: u32, e: u32) -> u32 {
       let half_bits = numbers.low + bit;
       multiplier = twiddles[(index & ((1u << half_bits) - 1u)) << (numbers.domainBits - 1u - half_bits)];
     }
-    var x = unpack(taken(e));
-    var y = unpack(taken(f));
-    // In frequency the sums come first, in time the product: a loop, so that each is there once.
+    var x = unpack(get_element(e));
+    var y = unpack(get_element(f));
+    // A decimation-in-frequency butterfly adds and then multiplies, and a decimation-in-time butterfly does the
+    // reverse. The loop lets both use one call site of fr_mul.
     for (var half = 0u; half < 2u; half++) {
       if ((half == 0u) == in_frequency) {
         let sum = fr_add(x, y);
@@ -88,13 +94,13 @@ fn place(group: u32, e: u32) -> u32 {
         if (of_first) { x = product; } else { y = product; }
       }
     }
-    put(e, pack(x));
-    put(f, pack(y));
+    set_element(e, pack(x));
+    set_element(f, pack(y));
   }
   workgroupBarrier();
   for (var e = thread; e < ${TILE}u; e += ${THREADS}u) {
-    let to_place = place(group, e);
-    if (to_place < numbers.count) { vectors[to_place] = taken(e); }
+    let to_position = position(group, e);
+    if (to_position < numbers.count) { vectors[to_position] = get_element(e); }
   }
 }`,
   });
@@ -102,41 +108,49 @@ fn place(group: u32, e: u32) -> u32 {
 const eachWord = (text: (word: number) => string, between: string): string =>
   Array.from({ length: 8 }, (_, k) => text(k)).join(between);
 
-/** What a pass's numbers say, but for the threads. `low`, `bits`: see above; `count`: elements of all vectors. */
+/** One dispatch, which covers the NTT stages for index bits [low, low + bits). */
 export interface TransformPass {
   readonly low: number;
   readonly bits: number;
-  /** In time alone, in frequency alone, or both, with the product between. */
-  readonly way: 'down' | 'turn' | 'up';
+  /**
+   * The position of the pass in the pipeline:
+   * - `down`: part of the first NTT.
+   * - `turn`: ends the first NTT, applies the pointwise factors and starts the second NTT.
+   * - `up`: part of the second NTT.
+   */
+  readonly phase: 'down' | 'turn' | 'up';
 }
 
-/** Passes of F D F over vectors of 2^domainBits elements, in their order. */
+/** Returns the passes, in execution order, for vectors of 2^domainBits elements. */
 export function transformPasses(domainBits: number): TransformPass[] {
   const levels = Math.ceil(domainBits / TILE_BITS);
   const above: { readonly low: number; readonly bits: number }[] = [];
   let low = Math.ceil(domainBits / levels);
-  const turn: TransformPass = { low: 0, bits: low, way: 'turn' };
+  const turn: TransformPass = { low: 0, bits: low, phase: 'turn' };
   for (let left = levels - 1; left > 0; left--) {
     const bits = Math.ceil((domainBits - low) / left);
     above.push({ low, bits });
     low += bits;
   }
   return [
-    ...above.toReversed().map((pass): TransformPass => ({ ...pass, way: 'down' })),
+    ...above.toReversed().map((pass): TransformPass => ({ ...pass, phase: 'down' })),
     turn,
-    ...above.map((pass): TransformPass => ({ ...pass, way: 'up' })),
+    ...above.map((pass): TransformPass => ({ ...pass, phase: 'up' })),
   ];
 }
 
-/** Numbers behind `first` and `end`, and the threads that it takes. */
+/**
+ * Returns the uniform values, thread count and step count for a pass over `count` elements. The uniform values omit
+ * `first` and `end`, which `runBounded` prepends.
+ */
 export function passNumbers(
-  { low, bits, way }: TransformPass,
+  { low, bits, phase }: TransformPass,
   domainBits: number,
   count: number,
 ): { readonly numbers: readonly number[]; readonly threads: number; readonly steps: number } {
   const columnBits = Math.min(TILE_BITS - bits, low);
-  const [firstStep, endStep] = [way === 'up' ? bits : 0, way === 'down' ? bits : 2 * bits];
-  // So many elements are joined by as many tiles as there are places between columns.
+  const [firstStep, endStep] = [phase === 'up' ? bits : 0, phase === 'down' ? bits : 2 * bits];
+  // Each span of 2^spanBits elements is covered by 2^(low - columnBits) tiles.
   const spanBits = low + TILE_BITS - columnBits;
   const groups = Math.ceil(count / 2 ** spanBits) * 2 ** (low - columnBits);
   return {
@@ -147,9 +161,11 @@ export function passNumbers(
 }
 
 /**
- * Tables of a domain, for indices i from `first` to `end`: start base^e for an exponent e, or e times a factor.
- * With `reversed`, e is the coefficient that the first transform leaves at i: minus i's reversal.
- * `constants`: base^(2^k) for each bit k of the domain, then the start; or the factor alone.
+ * Builds the shader that fills `elements` with an NTT table. Entry i depends on an integer e. If `reversed` is 0,
+ * e = i. Otherwise, e is the negated bit reversal of i, modulo the domain size.
+ *
+ * If `linear` is 1, the entry is e * constants[0]. Otherwise it is constants[domainBits] * base^e, where the caller
+ * supplies the base as constants[k] = base^(2^k) for each k below `domainBits`.
  */
 export const tableShader = (limbBits: LimbBits): Shader =>
   shader({

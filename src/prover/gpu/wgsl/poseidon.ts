@@ -1,13 +1,12 @@
 /**
- * Poseidon(2): a hash a thread, from plain words to plain words, as trees keep their nodes.
+ * A shader for two-input Poseidon, with one hash per thread and canonical inputs and outputs.
  *
- * The parameters are the kernels' own (../../kernels/hash-parameters.ts, which says why a partial round is a sum of four
- * products here), in the order of `rows` below. Entering and leaving Montgomery form is free: what the first S-boxes take
- * in lacks a factor, so that what they leave lacks it five times, and the matrix behind them makes up for that; the last
- * row's factors are plain.
+ * The shader uses the parameters of the WebAssembly kernels (see `hashParameterList`), which express the partial rounds
+ * as a recurrence with four multiplications per round in addition to the S-box. Conversion to and from Montgomery form
+ * is folded into the first and last matrices.
  *
- * All that a round does is S-boxes, then rows: x_0 + m_0 x_1 + ... + m_n, with one reduction. Both are loops around one piece
- * of code each. What waits for its turn is packed, as registers decide how many threads a card runs at a time.
+ * Each round loops over its S-boxes and then its matrix rows, with one reduction per row. State elements stay packed as
+ * eight words until they are needed, because a GPU can run more threads at once if each uses fewer registers.
  */
 import { hashParameterList } from '../../kernels/index.ts';
 import { Fr, POSEIDON_FULL_ROUNDS, POSEIDON_PARTIAL_ROUNDS } from '../../reference/index.ts';
@@ -16,18 +15,23 @@ import { type Shader, shader } from './shader.ts';
 import { sumsOfProductsSource } from './sums-of-products.ts';
 
 const HALF = POSEIDON_FULL_ROUNDS / 2;
-/** Rounds as the shader counts them: the one before the chain, the one that leaves it, which has no S-boxes, and the last. */
+/**
+ * Round numbers in the shader:
+ * - `INTO`: the last full round before the partial rounds.
+ * - `LEAVE`: an extra round, without S-boxes, that restores the ordinary Poseidon state after the partial rounds.
+ * - `LAST`: the final round.
+ */
 const INTO = HALF - 1;
 const LEAVE = HALF + POSEIDON_PARTIAL_ROUNDS;
 const LAST = LEAVE + HALF;
 
-/** What the shader's first buffer holds: elements in the form in which it computes. */
+/** Returns the contents of the shader's `parameters` buffer: Poseidon's constants, scaled for `bits`-bit limbs. */
 export function hashParameters(bits: LimbBits): bigint[] {
   const factor = LIMB_FORMS[bits].factor % Fr.modulus;
-  const unfactor = Fr.inverse(factor);
-  const given = hashParameterList();
-  const take = (count: number): bigint[] => given.splice(0, count);
-  /** Rows of three factors, the first one's last, and no constant. */
+  const inverseFactor = Fr.inverse(factor);
+  const remaining = hashParameterList();
+  const take = (count: number): bigint[] => remaining.splice(0, count);
+  /** Removes a matrix row [a, b, c] from `remaining` and returns [b, c, a, 0], where 0 is the round constant. */
   const plainRow = (): bigint[] => {
     const [first, ...others] = take(3) as [bigint, bigint, bigint];
     return [...others, first, 0n];
@@ -42,12 +46,15 @@ export function hashParameters(bits: LimbBits): bigint[] {
     ...plainRow(),
     ...take(5 * POSEIDON_PARTIAL_ROUNDS + 2 * 4),
     ...fullRounds(HALF - 1),
-    ...plainRow().map((x) => Fr.mul(x, unfactor)),
+    ...plainRow().map((x) => Fr.mul(x, inverseFactor)),
   ];
-  return [capacity, ...inputs.map((x) => Fr.mul(x, unfactor)), ...rows].map((x) => Fr.mul(x, factor));
+  return [capacity, ...inputs.map((x) => Fr.mul(x, inverseFactor)), ...rows].map((x) => Fr.mul(x, factor));
 }
 
-/** Hashes `count` pairs of `nodes`, from place `below` on, to the places from `above` on. The two may not overlap. */
+/**
+ * Builds the shader that hashes `count` pairs of nodes. It reads the pairs starting at `nodes[below]` and writes the
+ * hashes starting at `nodes[above]`. The two ranges must not overlap.
+ */
 export const hashesShader = (limbBits: LimbBits): Shader =>
   shader({
     limbBits,
@@ -72,7 +79,8 @@ fn fifth(x: F) -> F {
 }
 
 fn poseidon2(left: Words, right: Words) -> Words {
-  // Full rounds have a state of a, b, c. In the chain a is the latest x, b and c are the last two y, d and e the x's before.
+  // In full rounds, the state is (a, b, c). In partial rounds, a, d and e hold the last three S-box outputs, and b and
+  // c hold the last two S-box inputs.
   var a = pack(fr_add(unpack(left), unpack(parameters[1])));
   var b = pack(fr_add(unpack(right), unpack(parameters[2])));
   var c = parameters[0];
@@ -80,27 +88,28 @@ fn poseidon2(left: Words, right: Words) -> Words {
   var e = NONE;
   var at = 3u;
   for (var round = 0u; round <= ${LAST}u; round++) {
-    let linked = round > ${INTO}u && round < ${LEAVE}u;
+    let is_partial = round > ${INTO}u && round < ${LEAVE}u;
     var boxes = 3u;
     var rows = 3u;
     var factors = 2u;
     if (round == 0u) { boxes = 2u; }
-    if (linked) { boxes = 1u; rows = 1u; factors = 4u; }
+    if (is_partial) { boxes = 1u; rows = 1u; factors = 4u; }
     if (round == ${LEAVE}u) { boxes = 0u; rows = 2u; factors = 3u; a = d; d = e; }
     if (round == ${LAST}u) { rows = 1u; }
 
     for (var box = 0u; box < boxes; box++) {
       var x = a;
-      if (linked) { x = b; }
+      if (is_partial) { x = b; }
       x = pack(fifth(unpack(x)));
-      if (linked) { a = x; } else { a = b; b = c; c = x; }
+      if (is_partial) { a = x; } else { a = b; b = c; c = x; }
     }
 
     var r0 = NONE;
     var r1 = NONE;
     var r2 = NONE;
     for (var row = 0u; row < rows; row++) {
-      // These have a factor for a, too.
+      // Most matrix rows are scaled so that the variable a has the coefficient 1 and is simply added. These two rows
+      // are not, so move a to d, which is multiplied by a coefficient.
       if (round == ${LAST}u || (round == ${INTO}u && row == 2u)) { factors = 3u; d = a; a = NONE; }
       var s = fr_sum_of(unpack(a), unpack(parameters[at + factors]));
       for (var n = 0u; n < factors; n++) {
@@ -115,7 +124,7 @@ fn poseidon2(left: Words, right: Words) -> Words {
       r2 = pack(fr_sum_settle(fr_sum_reduce(s)));
       at += factors + 1u;
     }
-    if (linked) { e = d; d = a; c = b; b = r2; }
+    if (is_partial) { e = d; d = a; c = b; b = r2; }
     else if (round == ${INTO}u) { b = r0; c = NONE; d = r1; e = r2; }
     else if (round == ${LEAVE}u) { a = b; b = r1; c = r2; }
     else { a = r0; b = r1; c = r2; }

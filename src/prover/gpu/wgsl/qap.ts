@@ -1,17 +1,24 @@
 /**
- * What stands before and behind the transforms of a quotient: rows of A and B times witnesses, and scalars from what came
- * out. ../quotient/README.md has the formulas.
+ * Shaders for the steps before and after the Groth16 quotient's NTTs: multiplying the constraint matrices A and B by
+ * each witness w, and computing the scalars for the key's H points.
  *
- * Values on the way carry half a Montgomery factor, sqrt(F) = 2^130 or 2^128: the product of two of them is a plain integer,
- * and nothing is ever converted. The key's values bring it in.
+ * The uploaded coefficients are scaled so that the vectors A * w and B * w carry a factor of sqrt(F), where F is the
+ * Montgomery factor. Montgomery multiplication divides by F, so the product of two such values is a plain value that
+ * needs no conversion.
  */
 import { LIMB_FORMS, type LimbBits, limbsOf } from './limbs.ts';
 import { type BufferDeclaration, type Shader, shader } from './shader.ts';
 
-/** For folded points, or for snarkjs's on the odd points of the doubled domain. */
+/**
+ * The form of a key's H points. `folded` means that the key has `FoldedPoints`. `odd` is snarkjs's form: for a key with
+ * domain size n, the H scalars are evaluations at the odd-indexed points of the NTT domain of size 2n.
+ */
 export type QuotientKind = 'folded' | 'odd';
 
-/** Vectors of a proof that are transformed: A's and B's rows, and C's where it is needed. */
+/**
+ * Returns the number of vectors to transform per proof: the products of the matrices A and B with the witness and, for
+ * the `odd` kind, the pointwise product of those two vectors.
+ */
 export const vectorsOf = (kind: QuotientKind): number => (kind === 'folded' ? 2 : 3);
 
 const ROWS = (kind: QuotientKind): readonly BufferDeclaration[] =>
@@ -23,9 +30,10 @@ const zeroOf = (limbBits: LimbBits): string =>
     .join(', ')})`;
 
 /**
- * A thread for each row of a proof, proofs next to each other: they take the same way. Rows stand in any order.
- * `lines`: row, its first term, the first of B's, behind the last. `terms`: wire, value. With folded points the rows' values
- * are wanted later, and are written twice.
+ * Builds the shader that multiplies the matrices A and B (see `SparseRows`) by `witnesses` and writes the results to
+ * `vectors`. For the `odd` kind, the shader also writes the pointwise product of the two results. For `folded`, the
+ * shader saves a copy of both results in `rows`. There is one thread per row and proof, and adjacent threads handle the
+ * same row to avoid divergence.
  */
 export const rowsShader = (limbBits: LimbBits, kind: QuotientKind): Shader =>
   shader({
@@ -68,7 +76,13 @@ export const rowsShader = (limbBits: LimbBits, kind: QuotientKind): Shader =>
 }`,
   });
 
-/** A thread for each scalar: `points` of them a proof. The transforms left element i at -i. */
+/**
+ * Builds the shader that computes the scalars for the key's H points.
+ * - `vectors`: the transformed vectors. The NTT leaves result i at index -i modulo the domain size.
+ * - `rows`: the untransformed vectors, present only for the `folded` kind.
+ * - `scalars`: the output buffer.
+ * - `points`: the number of scalars to write per proof.
+ */
 export const scalarsShader = (limbBits: LimbBits, kind: QuotientKind): Shader =>
   shader({
     limbBits,

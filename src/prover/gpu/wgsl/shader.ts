@@ -1,12 +1,12 @@
-/** A shader module put together: limbs, fields, buffers, and what it does. Buffers are numbered in the order given. */
+/** Assembles a WGSL module from field arithmetic, bindings and a body. Bindings are numbered in declaration order. */
 import { commonSource, type FieldName, fieldSource } from './field.ts';
 import type { LimbBits } from './limbs.ts';
 
 export interface BufferDeclaration {
   readonly name: string;
-  /** `array<Words>`, `array<u32>`, ... */
+  /** WGSL type, such as `array<Words>` or `array<u32>`. */
   readonly type: string;
-  /** Default: read. */
+  /** Whether the shader may write to the buffer. Default false. */
   readonly writable?: boolean;
 }
 
@@ -14,10 +14,7 @@ export interface ShaderParts {
   readonly limbBits: LimbBits;
   readonly fields: readonly FieldName[];
   readonly buffers: readonly BufferDeclaration[];
-  /**
-   * Numbers that a dispatch gives (`Dispatch.numbers`), by name: `numbers.count`. They come in a uniform buffer behind the
-   * others, sixteen at most.
-   */
+  /** Names of up to 16 u32 uniforms, which `Dispatch.numbers` supplies and the shader reads as `numbers.<name>`. */
   readonly numbers?: readonly string[];
   /** Functions and entry points. */
   readonly body: string;
@@ -43,17 +40,15 @@ export function shader({ limbBits, fields, buffers, numbers = [], body }: Shader
 }
 
 /**
- * What no shader may contain, as texts; none when it is fine.
- *
- * A `var` without an initialiser inside a loop keeps its value from the round before where shaders go through Vulkan, though
- * WGSL says that it is zero.
+ * Returns a message for each local `var` without an initialiser. WGSL specifies zero initialisation, but on Vulkan such
+ * a variable in a loop can keep its value from the previous iteration.
  */
 export function lintShader(source: string): string[] {
-  const wrong: string[] = [];
+  const problems: string[] = [];
   for (const [i, line] of source.split('\n').entries()) {
     for (const [text] of line.replace(/\/\/.*/, '').matchAll(/\bvar\s+\w+\s*(:[^=;]*)?;/g)) {
-      wrong.push(`line ${i + 1}: ${text} has no initialiser`);
+      problems.push(`line ${i + 1}: ${text} has no initialiser`);
     }
   }
-  return wrong;
+  return problems;
 }

@@ -1,6 +1,6 @@
-/** Proofs from prepared keys. See ../README.md. */
-export * from './blinding.ts';
+/** Groth16 key preparation and proving on the kernels. See ../README.md. */
+
 export * from './circuit.ts';
-export * from './points.ts';
+export * from './partition.ts';
 export * from './prepare.ts';
 export * from './prove.ts';

@@ -1,13 +1,14 @@
-/** BN254's two groups as the kernels see them: sizes of points in files and in memory, and the functions on batches. */
+/** Point sizes and batch kernels for the BN254 groups G1 and G2. */
 import type { KernelExports, Kernels } from '../../kernels/index.ts';
+import { G1, type G1Point, G2, type G2Point } from '../../reference/index.ts';
 
 export type GroupName = 'g1' | 'g2';
 
 export interface Group {
   readonly name: GroupName;
-  /** Prime-field elements in a coordinate. */
+  /** Number of Fq components per coordinate. */
   readonly parts: 1 | 2;
-  /** A point in a zkey: x then y in snarkjs's Montgomery form; all zeros is infinity. */
+  /** Size in bytes of a point in a zkey: x and y in snarkjs's Montgomery form, or all zeros for infinity. */
   readonly fileBytes: number;
 }
 
@@ -16,13 +17,33 @@ export const GROUPS: Readonly<Record<GroupName, Group>> = {
   g2: { name: 'g2', parts: 2, fileBytes: 128 },
 };
 
-/** A point in memory: x then y as cells. */
+/** Returns the size in bytes of a point in kernel memory. `cellBytes` is the size of one stored Fq element. */
 export const pointBytes = (group: Group, cellBytes: number): number => 2 * group.parts * cellBytes;
 
-/** Canonical coordinates, each as its one or two parts: what a sum answers. */
+/** An affine point. Each coordinate consists of one (G1) or two (G2) reduced Fq elements, not in Montgomery form. */
 export interface PlainPoint {
   readonly x: readonly bigint[];
   readonly y: readonly bigint[];
+}
+
+export const g1Of = (point: PlainPoint | null): G1Point =>
+  point && { x: point.x[0] as bigint, y: point.y[0] as bigint };
+
+export const g2Of = (point: PlainPoint | null): G2Point =>
+  point && {
+    x: { c0: point.x[0] as bigint, c1: point.x[1] as bigint },
+    y: { c0: point.y[0] as bigint, c1: point.y[1] as bigint },
+  };
+
+/** Adds two points of the same group with BigInt arithmetic. Null represents the point at infinity. */
+export function addPoints(a: PlainPoint | null, b: PlainPoint | null): PlainPoint | null {
+  if (a === null || b === null) return a ?? b;
+  if (a.x.length === 1) {
+    const sum = G1.add(g1Of(a), g1Of(b));
+    return sum && { x: [sum.x], y: [sum.y] };
+  }
+  const sum = G2.add(g2Of(a), g2Of(b));
+  return sum && { x: [sum.x.c0, sum.x.c1], y: [sum.y.c0, sum.y.c1] };
 }
 
 export interface BatchFunctions {
@@ -37,9 +58,9 @@ export function batchFunctions({ exports }: Kernels, group: Group): BatchFunctio
     : { accumulate: exports.g2_accumulate, double: exports.g2_double, copy: exports.g2_copy };
 }
 
-/** An address as the kernels' lists hold it. */
+/** Converts a byte address to a reference (address / 16), the form in which the kernels take lists of points. */
 export const referenceTo = (address: number): number => address >>> 4;
-/** Operands with this bit are subtracted. */
+/** The sign bit of a point reference. If this bit is set, the kernel uses the negation of the point. */
 export const NEGATIVE = 0x8000_0000;
 
 export const align = (bytes: number, to = 64): number => Math.ceil(bytes / to) * to;

@@ -1,14 +1,17 @@
-/** Sums of scalars times points, over tables of a key's points or over points of any kind. See ../README.md. */
-export { BucketSum, countOf, type SumTerm } from './bucket-sum.ts';
-export { GROUPS, type Group, type GroupName, type PlainPoint } from './groups.ts';
+/** Multi-scalar multiplication (MSM) with optional precomputation. See ../README.md. */
+export { BucketMsm } from './bucket-msm.ts';
+export { addPoints, GROUPS, type Group, type GroupName, g1Of, g2Of, type PlainPoint } from './groups.ts';
 export {
   additionsOf,
-  buildWorkBytes,
-  planSum,
+  costOf,
+  type MsmShape,
+  msmWorkBytes,
+  plainShape,
+  planMsm,
   planTable,
-  type SumShape,
-  sumWorkBytes,
   type TableShape,
   tableBytes,
+  widestShape,
 } from './plan.ts';
-export { buildTableSlice, finitePoints, type PointTable, placeTable } from './table.ts';
+export * from './read-points.ts';
+export * from './table.ts';

@@ -1,15 +1,16 @@
 /**
- * Scalars as signed digits, without carries: with H the sum of half of every digit's range, the digits of s are those of
- * s + H in plain binary, each less its half. So every digit is read by itself, at its place.
+ * Converts scalars to signed digits without carries between the digits. A window is the run of w bits that forms one
+ * digit. Let H be the integer in which only the top bit of each window is set. Each signed digit of a scalar s is then
+ * the corresponding window of s + H, minus 2^(w - 1), so every digit can be read independently.
  *
- * Scalars are first taken to +-r/2: r - 1 is then one digit, and the bits of a witness or its small differences, of
- * either sign, are few digits that are not zero.
+ * Scalars are first mapped to [-r/2, r/2], where r is the group order, so that values just below r become small
+ * negative numbers with few nonzero digits.
  */
 import { R } from '../../../common/index.ts';
 
-/** Bits that digits must cover: with their signs, they reach beyond r/2 on both sides. */
+/** Number of bits that the signed digits must cover to represent [-r/2, r/2], where r is the group order. */
 export const SCALAR_BITS = 254;
-/** 32-bit words of a recoded scalar: one more than its digits need. */
+/** Number of 32-bit words in a recoded scalar. The ninth word allows the top window to extend beyond bit 255. */
 export const RECODED_WORDS = 9;
 const SCALAR_WORDS = 8;
 
@@ -17,9 +18,30 @@ const wordsOf = (x: bigint): Uint32Array =>
   Uint32Array.from({ length: RECODED_WORDS }, (_, i) => Number((x >> BigInt(32 * i)) & 0xffff_ffffn));
 
 const HALF_R = wordsOf(R / 2n);
+const ORDER = wordsOf(R);
 
-/** Digit places: `stored` blocks of `spacingBits`, each cut into `widths` from its lowest bit. */
-export interface DigitPlaces {
+/**
+ * Returns an upper bound on the bit length of the smaller of s and r - s, where r is the group order and s is the
+ * canonical scalar in the eight words that start at `scalars[from]`. The result is 0 only if s is 0.
+ */
+export function magnitudeBits(scalars: Uint32Array, from: number): number {
+  let top = SCALAR_WORDS - 1;
+  if (scalars[from + top] === ORDER[top]) {
+    while (top > 0 && scalars[from + top] === ORDER[top]) top--;
+    return 32 * top + 32 - Math.clz32((ORDER[top] as number) - (scalars[from + top] as number));
+  }
+  while (top > 0 && scalars[from + top] === 0) top--;
+  return 32 * top + 32 - Math.clz32(scalars[from + top] as number);
+}
+
+/**
+ * The positions of a scalar's digits.
+ *
+ * - `stored`: the number of blocks into which the scalar is divided.
+ * - `spacingBits`: the number of bits per block.
+ * - `widths`: the bit widths of the digits within each block, least significant first.
+ */
+export interface DigitLayout {
   readonly spacingBits: number;
   readonly stored: number;
   readonly widths: readonly number[];
@@ -29,7 +51,7 @@ export class Recoder {
   readonly #positive: Uint32Array;
   readonly #negative: Uint32Array;
 
-  constructor({ spacingBits, stored, widths }: DigitPlaces) {
+  constructor({ spacingBits, stored, widths }: DigitLayout) {
     let halves = 0n;
     for (let block = 0; block < stored; block++) {
       let bit = block * spacingBits;
@@ -38,12 +60,16 @@ export class Recoder {
         bit += width;
       }
     }
-    if (halves >> BigInt(32 * RECODED_WORDS) !== 0n) throw new RangeError('digits beyond a recoded scalar');
+    if (halves >> BigInt(32 * RECODED_WORDS) !== 0n)
+      throw new RangeError(`the digit layout exceeds the ${32 * RECODED_WORDS} bits of a recoded scalar`);
     this.#positive = wordsOf(halves);
     this.#negative = wordsOf(halves - R);
   }
 
-  /** One canonical scalar, 8 words from `from`, to RECODED_WORDS words from `to`. */
+  /**
+   * Reads the reduced scalar in the eight 32-bit words that start at `scalars[from]`, and writes its signed-digit form
+   * to the RECODED_WORDS words that start at `recoded[to]`.
+   */
   recode(scalars: Uint32Array, from: number, recoded: Uint32Array, to: number): void {
     let above = SCALAR_WORDS - 1;
     while (above > 0 && scalars[from + above] === HALF_R[above]) above--;

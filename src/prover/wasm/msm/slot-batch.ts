@@ -1,19 +1,21 @@
 /**
- * Slots, each a point or empty, and batches of additions to them: "slot += operand" for many different slots at once,
- * as one inversion is shared by all of a batch.
+ * An array of curve points (slots) with batched "slot += operand" operations. All additions of a batch share one field
+ * inversion.
  *
- * The kernel adds points of different x alone, and tells when a batch has others. Then those are taken out here: equal
- * points are doubled, opposite ones leave their slot empty, and the rest is run again. A batch costs about twice as
- * much then, however many there are of them.
+ * The kernel rejects a batch if the two points of any addition have the same x coordinate. SlotBatch then doubles each
+ * slot that equals its operand, empties each slot that is the negation of its operand, and reruns the other additions.
  *
- * `stamps` says of each slot when it was last touched: 0 never, it is empty; `now` in the batch that is being put
- * together, so that it can take no more. Nothing here asks; those who fill batches do.
+ * `stamps` records the number of the last batch that wrote each slot: 0 means that the slot is empty, and `now` is the
+ * number of the pending batch. Callers must check `stamps` to avoid adding to a slot twice in one batch.
  */
 import { ZkraftError } from '../../../common/index.ts';
 import { type Kernels, POINT_SCRATCH_PACKS } from '../../kernels/index.ts';
 import { align, type BatchFunctions, batchFunctions, type Group, pointBytes, referenceTo } from './groups.ts';
 
-/** Additions that share an inversion; more gain little, and lists and products should stay in the first caches. */
+/**
+ * Maximum number of point additions that share one field inversion. Larger batches gain little, and their data no
+ * longer fits in the fast CPU caches.
+ */
 export const BATCH = 1024;
 const LANES_MAX = 4;
 const LIST_BYTES = align(4 * (BATCH + LANES_MAX));
@@ -37,10 +39,10 @@ export function slotBatchBytes(kernels: Kernels, group: Group, slots: number): n
 export class SlotBatch {
   readonly stamps: Int32Array;
   now = 1;
-  /** How many additions and copies are in the batch so far: at most BATCH each. */
+  /** Number of additions in the pending batch. Neither `adds` nor `copies` may exceed BATCH. */
   adds = 0;
   copies = 0;
-  /** Additions done in all, for those who measure. */
+  /** Total number of additions flushed, for statistics. */
   additions = 0;
 
   readonly firstReference: number;
@@ -56,11 +58,13 @@ export class SlotBatch {
   readonly #doubled: Uint32Array;
   readonly #work: number;
   readonly #workWords: Uint32Array;
-  readonly #fillers: Float64Array;
-  readonly #freshFillers: Float64Array;
+  readonly #padding: Float64Array;
+  readonly #initialPadding: Float64Array;
   readonly #equal = new Uint8Array(2 * LANES_MAX);
 
-  /** `at`: `slotBatchBytes` of memory, a multiple of 16. */
+  /**
+   * Lays out storage for `slots` points at the 16-byte-aligned address `at`. `slotBatchBytes` gives the required size.
+   */
   constructor(kernels: Kernels, group: Group, slots: number, at: number) {
     const { buffer } = kernels.memory;
     this.#kernels = kernels;
@@ -68,33 +72,34 @@ export class SlotBatch {
     this.#functions = batchFunctions(kernels, group);
     this.#pointBytes = pointBytes(group, kernels.cellBytes);
     let next = at;
-    const take = (bytes: number): number => {
-      const here = next;
+    const allocate = (bytes: number): number => {
+      const address = next;
       next += align(bytes);
-      return here;
+      return address;
     };
-    const list = (): Uint32Array => new Uint32Array(buffer, take(LIST_BYTES), BATCH + LANES_MAX);
+    const list = (): Uint32Array => new Uint32Array(buffer, allocate(LIST_BYTES), BATCH + LANES_MAX);
     this.targets = list();
     this.operands = list();
     this.#copyTargets = list();
     this.#copyOperands = list();
     this.#doubled = list();
-    this.#work = take(kernelWorkBytes(kernels, group));
+    this.#work = allocate(kernelWorkBytes(kernels, group));
     this.#workWords = new Uint32Array(buffer, this.#work, kernelWorkBytes(kernels, group) / 4);
-    this.#fillers = new Float64Array(
+    this.#padding = new Float64Array(
       buffer,
-      take((kernels.lanes + 1) * this.#pointBytes),
+      allocate((kernels.lanes + 1) * this.#pointBytes),
       ((kernels.lanes + 1) * this.#pointBytes) / 8,
     );
-    this.#freshFillers = this.#fillers.slice().fill(0);
-    this.stamps = new Int32Array(buffer, take(4 * slots), slots);
-    this.firstReference = referenceTo(take(slots * this.#pointBytes));
+    this.#initialPadding = this.#padding.slice().fill(0);
+    this.stamps = new Int32Array(buffer, allocate(4 * slots), slots);
+    this.firstReference = referenceTo(allocate(slots * this.#pointBytes));
     this.referenceStep = this.#pointBytes / 16;
-    // Fillers need not be on the curve, only to have different x, and y not zero: one limb of 1 or 2 and zeros.
+    // Dummy points fill the unused SIMD lanes. These points need not be on the curve, but their y coordinates must be
+    // nonzero, and the x coordinate of each dummy target must differ from that of the dummy operand.
     const coordinate = (this.#group.parts * kernels.cellBytes) / 8;
-    for (let filler = 0; filler <= kernels.lanes; filler++) {
-      this.#freshFillers[2 * coordinate * filler] = filler === kernels.lanes ? 2 : 1;
-      this.#freshFillers[2 * coordinate * filler + coordinate] = 1;
+    for (let pad = 0; pad <= kernels.lanes; pad++) {
+      this.#initialPadding[2 * coordinate * pad] = pad === kernels.lanes ? 2 : 1;
+      this.#initialPadding[2 * coordinate * pad + coordinate] = 1;
     }
   }
 
@@ -110,55 +115,58 @@ export class SlotBatch {
     return this.stamps[slot] === 0;
   }
 
-  /** All slots from `from` to `to` - 1 are empty. */
+  /** Empties the slots in [from, to). */
   clear(from: number, to: number): void {
     this.stamps.fill(0, from, to);
   }
 
-  /** All slots are empty but `kept`, which stays as it is; and `now` stays small, however long this is used. */
+  /** Empties all slots except `kept`, and resets the batch counter so that it cannot overflow. */
   restart(kept: number): void {
-    const held = this.stamps[kept] !== 0;
+    const occupied = this.stamps[kept] !== 0;
     this.stamps.fill(0);
     this.now = 2;
-    if (held) this.stamps[kept] = 1;
+    if (occupied) this.stamps[kept] = 1;
   }
 
-  /** slot += operand. Of one flush, all additions are to different slots, which hold points, copied to before or now. */
+  /**
+   * Schedules the addition of a point to slot `slot`. `operand` is the point's reference (address / 16, with an
+   * optional sign bit). The slot must contain a point or have a pending copy, and must have no pending addition.
+   */
   add(slot: number, operand: number): void {
     this.stamps[slot] = this.now;
     this.targets[this.adds] = this.firstReference + slot * this.referenceStep;
     this.operands[this.adds++] = operand;
   }
 
-  /** slot = operand. Copies come before all additions. */
+  /** Schedules a copy of the point that `operand` refers to into slot `slot`. `flush` runs copies before additions. */
   copy(slot: number, operand: number): void {
     this.stamps[slot] = this.now;
     this.#copyTargets[this.copies] = this.firstReference + slot * this.referenceStep;
     this.#copyOperands[this.copies++] = operand;
   }
 
-  /** Does what is in the batch. */
+  /** Executes the pending copies and additions. */
   flush(): void {
     this.now++;
     if (this.copies > 0) {
-      const n = this.#fill(this.#copyTargets, this.#copyOperands, this.copies);
+      const n = this.#pad(this.#copyTargets, this.#copyOperands, this.copies);
       this.#functions.copy(this.#copyTargets.byteOffset, this.#copyOperands.byteOffset, n, this.#work);
       this.copies = 0;
     }
     if (this.adds > 0) {
       this.additions += this.adds;
-      if (!this.#accumulate()) this.#takeOutExceptions();
+      if (!this.#accumulate()) this.#handleEqualX();
       this.adds = 0;
     }
   }
 
-  /** The slot's point is doubled, now. */
+  /** Doubles the point in a slot immediately. */
   double(slot: number): void {
     this.#doubled[0] = this.reference(slot);
     this.#doubleAll(1);
   }
 
-  /** The point's coordinates as canonical words, 32 bytes a part, x then y. */
+  /** Writes the canonical x and y of the point in slot `slot` to address `target`, 32 bytes per Fq component. */
   write(slot: number, target: number): void {
     const { fq_gather, fq_write } = this.#kernels.exports;
     this.#doubled.fill(this.reference(slot), 0, LANES_MAX);
@@ -168,36 +176,42 @@ export class SlotBatch {
     }
   }
 
-  /** Pads to whole packs; the fillers' own points are made anew, as they change with every use. */
-  #fill(targets: Uint32Array, operands: Uint32Array | undefined, n: number): number {
+  /**
+   * Pads `targets` and `operands`, which hold `n` point references each, with dummy points to a multiple of the SIMD
+   * lane count. Returns the padded length. The dummy points are reset first, because the kernels overwrite them.
+   */
+  #pad(targets: Uint32Array, operands: Uint32Array | undefined, n: number): number {
     const { lanes } = this.#kernels;
     if (n % lanes === 0) return n;
-    this.#fillers.set(this.#freshFillers);
-    let filled = n;
-    for (let filler = 0; filled % lanes !== 0; filler++) {
-      targets[filled] = referenceTo(this.#fillers.byteOffset + filler * this.#pointBytes);
-      if (operands) operands[filled] = referenceTo(this.#fillers.byteOffset + lanes * this.#pointBytes);
-      filled++;
+    this.#padding.set(this.#initialPadding);
+    let padded = n;
+    for (let pad = 0; padded % lanes !== 0; pad++) {
+      targets[padded] = referenceTo(this.#padding.byteOffset + pad * this.#pointBytes);
+      if (operands) operands[padded] = referenceTo(this.#padding.byteOffset + lanes * this.#pointBytes);
+      padded++;
     }
-    return filled;
+    return padded;
   }
 
-  /** False when the batch has pairs of equal x; then nothing is done. */
+  /**
+   * Runs the pending additions and returns true. If the two points of any addition have equal x coordinates, changes no
+   * slot and returns false.
+   */
   #accumulate(): boolean {
-    const n = this.#fill(this.targets, this.operands, this.adds);
+    const n = this.#pad(this.targets, this.operands, this.adds);
     return this.#functions.accumulate(this.targets.byteOffset, this.operands.byteOffset, n, this.#work) === 0;
   }
 
   #doubleAll(n: number): void {
-    const filled = this.#fill(this.#doubled, undefined, n);
-    if (this.#functions.double(this.#doubled.byteOffset, filled, this.#work) !== 0) {
-      throw new ZkraftError('zkey_invalid', 'the zkey has a point outside its group: one of order two', {
+    const padded = this.#pad(this.#doubled, undefined, n);
+    if (this.#functions.double(this.#doubled.byteOffset, padded, this.#work) !== 0) {
+      throw new ZkraftError('zkey_invalid', 'the zkey contains a point of order two, which cannot be in G1 or G2', {
         field: 'zkey',
       });
     }
   }
 
-  #takeOutExceptions(): void {
+  #handleEqualX(): void {
     const { lanes } = this.#kernels;
     const [targets, operands, equal] = [this.targets, this.operands, this.#equal];
     const n = this.adds;
@@ -219,11 +233,15 @@ export class SlotBatch {
       }
     }
     this.adds = kept;
-    if (kept > 0 && !this.#accumulate()) throw new Error('a batch without pairs of equal x was refused');
+    if (kept > 0 && !this.#accumulate())
+      throw new Error('the point addition kernel rejected a batch although no pair in it has equal x coordinates');
     if (doubled > 0) this.#doubleAll(doubled);
   }
 
-  /** Which lanes' targets and operands have the same coordinate, into `equal` from `to` on. */
+  /**
+   * For each SIMD lane, compares the given coordinate of the two points of pending addition `i + lane`. Sets
+   * `#equal[to + lane]` to 1 if the coordinates are equal, and to 0 otherwise.
+   */
   #compare(i: number, coordinate: 'x' | 'y', to: number): void {
     const { exports, lanes, packBytes, cellBytes } = this.#kernels;
     const { parts } = this.#group;

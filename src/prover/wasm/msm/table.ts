@@ -1,134 +1,87 @@
 /**
- * Tables of a key's points and their multiples: entry i holds 2^(spacingBits j) P_i for j = 0 .. stored - 1, one behind
- * the other, as the digits of a scalar are read in that order. Points at infinity have no entry; the index of each
- * entry's scalar stands behind the cells. Everything is an address in the kernels' memory, so a table built by several
- * threads, slice by slice, is the same to all.
+ * Point tables for multi-scalar multiplication (MSM). The entry for a point P is an array of the multiples
+ * 2^(spacingBits * j) * P for 0 <= j < `stored`. A plain table stores only P, and a precomputed table also stores the
+ * multiples for j > 0.
+ *
+ * Points at infinity have no entry, so a separate array records the index of each entry's scalar.
+ *
+ * Tables are in shared kernel memory, and threads can build disjoint ranges of entries in parallel.
  */
-import { ZkraftError } from '../../../common/index.ts';
+import { invariant } from '../../../common/index.ts';
 import type { Kernels } from '../../kernels/index.ts';
 import { align, batchFunctions, GROUPS, type GroupName, pointBytes, referenceTo } from './groups.ts';
-import { type TableShape, tableBytes } from './plan.ts';
+import type { TableShape } from './plan.ts';
+import { magnitudeBits, SCALAR_BITS } from './recode.ts';
 import { BATCH, kernelWorkBytes } from './slot-batch.ts';
 
 export interface PointTable extends TableShape {
-  /** Entries: finite points. */
+  /** Number of entries: one for each source point that is not the point at infinity. */
   readonly points: number;
+  /** Address of the entries. It must be 16-byte aligned. */
   readonly at: number;
+  /** Address of an array with one 32-bit scalar index per entry. The indices are in ascending order. */
   readonly indicesAt: number;
 }
 
-/** Which points of a zkey's section are finite. */
-export function finitePoints(group: GroupName, section: Uint8Array): Uint32Array {
-  const { fileBytes } = GROUPS[group];
-  const count = Math.floor(section.length / fileBytes);
-  const finite = new Uint32Array(count);
-  let n = 0;
-  for (let i = 0; i < count; i++) {
-    let at = i * fileBytes;
-    const end = at + fileBytes;
-    while (at < end && section[at] === 0) at++;
-    if (at < end) finite[n++] = i;
-  }
-  return finite.slice(0, n);
+/** Returns a descriptor for the entries [from, to) of `table`. No data is copied. */
+export function sliceTable({ cellBytes }: Kernels, table: PointTable, from: number, to: number): PointTable {
+  const entryBytes = table.stored * pointBytes(GROUPS[table.group], cellBytes);
+  return { ...table, points: to - from, at: table.at + from * entryBytes, indicesAt: table.indicesAt + 4 * from };
 }
 
-/** Takes `tableBytes` at `at`, a multiple of 16, and notes the indices there. The cells are filled by slices. */
-export function placeTable(kernels: Kernels, shape: TableShape, indices: Uint32Array, at: number): PointTable {
-  const { group, spacingBits, stored } = shape;
-  const points = indices.length;
-  const end = at + tableBytes(kernels, shape, points);
-  if (end > kernels.memory.buffer.byteLength) throw new RangeError('the memory is too small for the table');
-  const indicesAt = at + points * stored * pointBytes(GROUPS[group], kernels.cellBytes);
-  new Uint32Array(kernels.memory.buffer, indicesAt, points).set(indices);
-  return { group, spacingBits, stored, points, at, indicesAt };
+/**
+ * `countFullScalars` treats every nonzero scalar as having at least this many bits, because even the shortest scalar
+ * needs a point addition.
+ */
+const SHORT_SCALAR_BITS = 20;
+
+/**
+ * Estimates the work of an MSM over `table`, as an equivalent number of full-size scalars. `scalarsAt` is the address
+ * of the scalar array. A zero scalar is not counted, and a short scalar counts as a fraction of a full-size scalar.
+ */
+export function countFullScalars({ memory }: Kernels, table: PointTable, scalarsAt: number): number {
+  const indices = new Uint32Array(memory.buffer, table.indicesAt, table.points);
+  const scalars = new Uint32Array(memory.buffer, scalarsAt);
+  let total = 0;
+  for (let entry = 0; entry < indices.length; entry++) {
+    const bits = magnitudeBits(scalars, 8 * (indices[entry] as number));
+    if (bits > 0) total += Math.max(bits, SHORT_SCALAR_BITS);
+  }
+  return total / SCALAR_BITS;
 }
 
-/** Entries `from` to `to` - 1, from the section that the table's indices are of. `workAt`: `buildWorkBytes`. */
-export function buildTableSlice(
-  kernels: Kernels,
-  table: PointTable,
-  section: Uint8Array,
-  from: number,
-  to: number,
-  workAt: number,
-): void {
-  const builder = new SliceBuilder(kernels, table, workAt);
-  for (let first = from; first < to; first += BATCH) builder.build(section, first, Math.min(BATCH, to - first));
-}
+/** Returns the size in bytes of the scratch space that `precomputeMultiples` needs. */
+export const precomputeWorkBytes = (kernels: Kernels, group: GroupName): number =>
+  2 * 4 * BATCH + paddingBytes(kernels, group) + kernelWorkBytes(kernels, GROUPS[group]);
 
-class SliceBuilder {
-  readonly #kernels: Kernels;
-  readonly #table: PointTable;
-  readonly #bytes: Uint8Array;
-  readonly #staged: number;
-  readonly #list: Uint32Array;
-  readonly #nextList: Uint32Array;
-  readonly #work: number;
-  readonly #filler: Float64Array;
-  readonly #freshFiller: Float64Array;
-  readonly #indices: Uint32Array;
+const paddingBytes = ({ lanes, cellBytes }: Kernels, group: GroupName): number =>
+  align(lanes * pointBytes(GROUPS[group], cellBytes));
 
-  constructor(kernels: Kernels, table: PointTable, workAt: number) {
-    const { buffer } = kernels.memory;
-    const group = GROUPS[table.group];
-    this.#kernels = kernels;
-    this.#table = table;
-    this.#bytes = new Uint8Array(buffer);
-    this.#staged = workAt;
-    const listAt = workAt + align(BATCH * group.fileBytes);
-    this.#list = new Uint32Array(buffer, listAt, BATCH + 4);
-    this.#nextList = new Uint32Array(buffer, listAt + align(4 * (BATCH + 4)), BATCH + 4);
-    this.#work = listAt + 2 * align(4 * (BATCH + 4));
-    const point = pointBytes(group, kernels.cellBytes);
-    this.#filler = new Float64Array(buffer, this.#work + kernelWorkBytes(kernels, group), (kernels.lanes * point) / 8);
-    this.#freshFiller = this.#filler.slice().fill(0);
-    for (let i = 0; i < this.#freshFiller.length; i += (group.parts * kernels.cellBytes) / 8) this.#freshFiller[i] = 1;
-    this.#indices = new Uint32Array(buffer, table.indicesAt, table.points);
-  }
-
-  build(section: Uint8Array, first: number, n: number): void {
-    const { stored, spacingBits, at } = this.#table;
-    const group = GROUPS[this.#table.group];
-    const { cellBytes, lanes } = this.#kernels;
-    const step = pointBytes(group, cellBytes) / 16;
-    const functions = batchFunctions(this.#kernels, group);
-    for (let i = 0; i < n; i++) {
-      this.#list[i] = referenceTo(at) + (first + i) * stored * step;
-      const source = (this.#indices[first + i] as number) * group.fileBytes;
-      this.#bytes.set(section.subarray(source, source + group.fileBytes), this.#staged + i * group.fileBytes);
-    }
-    const filled = Math.ceil(n / lanes) * lanes;
-    for (let i = n; i < filled; i++) {
-      this.#list[i] = referenceTo(this.#filler.byteOffset) + (i - n) * step;
-    }
-    this.#read(filled);
-    for (let j = 1; j < stored; j++) {
-      for (let i = 0; i < filled; i++) {
-        this.#nextList[i] = (this.#list[i] as number) + (i < n ? step : 0);
+/**
+ * Fills `table` with the multiples of the points in the plain table `source`, which must have the same number of
+ * entries. `workAt` is the address of `precomputeWorkBytes` bytes of scratch space.
+ */
+export function precomputeMultiples(kernels: Kernels, table: PointTable, source: PointTable, workAt: number): void {
+  const { lanes, cellBytes, memory } = kernels;
+  const { copy, double } = batchFunctions(kernels, GROUPS[table.group]);
+  const step = pointBytes(GROUPS[table.group], cellBytes) / 16;
+  const previous = new Uint32Array(memory.buffer, workAt, BATCH);
+  const current = new Uint32Array(memory.buffer, workAt + 4 * BATCH, BATCH);
+  const paddingAt = workAt + 2 * 4 * BATCH;
+  const kernelWork = paddingAt + paddingBytes(kernels, table.group);
+  for (let first = 0; first < table.points; first += BATCH) {
+    const count = Math.min(BATCH, table.points - first);
+    // Unused SIMD lanes work on scratch copies of the last point.
+    const padded = Math.ceil(count / lanes) * lanes;
+    for (let i = 0; i < padded; i++) previous[i] = referenceTo(source.at) + (first + Math.min(i, count - 1)) * step;
+    for (let i = count; i < padded; i++) current[i] = referenceTo(paddingAt) + (i - count) * step;
+    for (let j = 0; j < table.stored; j++) {
+      for (let i = 0; i < count; i++) current[i] = referenceTo(table.at) + ((first + i) * table.stored + j) * step;
+      copy(current.byteOffset, previous.byteOffset, padded, kernelWork);
+      for (let bit = 0; j > 0 && bit < table.spacingBits; bit++) {
+        invariant(double(current.byteOffset, padded, kernelWork) === 0, 'a validated point must not have order two');
       }
-      this.#filler.set(this.#freshFiller);
-      functions.copy(this.#nextList.byteOffset, this.#list.byteOffset, filled, this.#work);
-      this.#list.set(this.#nextList);
-      for (let bit = 0; bit < spacingBits; bit++) {
-        if (functions.double(this.#list.byteOffset, filled, this.#work) !== 0) {
-          throw new ZkraftError('zkey_invalid', 'the zkey has a point outside its group: one of order two', {
-            field: 'zkey',
-          });
-        }
-      }
-    }
-  }
-
-  /** Staged points into the cells of the list; fillers read what lies behind, and are set afterwards. */
-  #read(filled: number): void {
-    const { lanes, cellBytes, exports } = this.#kernels;
-    const { fileBytes, parts } = GROUPS[this.#table.group];
-    const factor = this.#kernels.element('fq_snarkjs');
-    for (let part = 0; part < 2 * parts; part++) {
-      for (let i = 0; i < filled; i += lanes) {
-        exports.fq_read(this.#work, this.#staged + i * fileBytes + 32 * part, fileBytes, factor);
-        exports.fq_scatter(this.#list.byteOffset + 4 * i, part * cellBytes, this.#work);
-      }
+      previous.set(current);
     }
   }
 }

@@ -1,83 +1,135 @@
 /**
- * From a witness to the scalars of a proving key's H points.
+ * Computes the scalars of a proving key's H points from a witness.
  *
- * Groth16 (eprint 2016/260) needs h = (A B - C) / Z with A, B, C the polynomials whose values on the domain are the
- * rows' values, and Z = X^N - 1. snarkjs's H points are [L'_i(tau) / delta] for the Lagrange basis L' of the odd points
- * of the doubled domain, where Z is -2: its scalars are the values of A B - C there, and the factor is in the points.
+ * Groth16 (eprint 2016/260) needs the polynomial h = (A * B - C) / Z, where A, B and C interpolate the values of the
+ * R1CS rows and Z = X^N - 1 for the domain size N. In a snarkjs key, H point i is the G1 generator times L_i(tau) /
+ * delta, where L_i is the Lagrange polynomial of odd point i of the doubled domain. Z is the constant -2 at the odd
+ * points, and the H points already account for that constant, so the scalars are the values of A * B - C at the odd
+ * points:
  *
- *   evaluate A w and B w; C is their product, row by row, as the key has no C
- *   each of the three: inverse transform, forward transform to the odd points
- *   A' B' - N C' and 1 / N^2, where A', B', C' are N times too large as no transform divided by N
+ * 1. Evaluate A and B on the domain by multiplying the key's two constraint matrices by the witness. The key has no
+ *    matrix for C, so the values of C are the pointwise products of the values of A and B.
+ * 2. Move each vector to the odd points with an inverse NTT and a coset NTT, six NTTs in total.
+ * 3. Compute (A' * B' - N * C') / N^2, because the unnormalized NTTs scaled each vector by N.
  *
- * Six transforms: C is the remainder of A B by Z, and on the odd points that is not to be had from A and B alone. A key
- * with folded points (formats/folded-points.ts) needs four, and scalars for the rows in use alone: row-scalars.ts.
+ * Here A', B' and C' are the results of step 2. Tau and delta are secrets of the setup. The odd points of the doubled
+ * domain are the odd powers of the root of unity of order 2N.
+ *
+ * A key with folded points needs only four NTTs. Its scalar for domain point i is A_i * D(B)_i + B_i * D(A)_i, where
+ * D(p) = X * (dp/dX) / N for a polynomial p (see docs/design/kernels.md). Coefficient k of X * (dp/dX) is k times
+ * coefficient k of p, so D takes an inverse NTT, a pointwise multiplication and a forward NTT.
+ *
+ * The computation consists of QUOTIENT_STAGES, each of which can be divided among threads.
  */
 import type { ZkeyHeader } from '../../formats/index.ts';
 import type { Kernels } from '../../kernels/index.ts';
 import { Fr } from '../../reference/index.ts';
-import { arrayBytes, DOMAIN_WORK_PACKS, type Domain, type DomainOptions, layOutDomain, writeDomain } from './domain.ts';
+import { wipeMemory } from '../memory-regions.ts';
 import {
   AddressCounter,
   aligned,
   copyBytes,
   type PackShape,
+  rangeOf,
+  type Share,
+  WHOLE,
   WORDS_BYTES,
   writePack,
   writePlainPack,
 } from './kernel-memory.ts';
-import { crossRows, RAMP_WORK_PACKS, writeRamp } from './row-scalars.ts';
+import {
+  arrayBytes,
+  DOMAIN_WORK_PACKS,
+  type Domain,
+  type DomainOptions,
+  forwardColumns,
+  forwardRow,
+  inverseColumns,
+  inverseRow,
+  layOutDomain,
+  nttWorkPacks,
+  reversedBits,
+  rowBytes,
+  writeDomain,
+} from './ntt.ts';
 import {
   type CoefficientChunks,
   evaluateRows,
   type SparseRows,
-  SparseRowsDraft,
+  SparseRowsBuilder,
   wireCellsBytes,
   writeWireCells,
 } from './sparse-rows.ts';
-import { cosetTransform, inverseTransform, transformWorkPacks } from './transform.ts';
 
-/** What is read-only and in shared memory, as plain data: it crosses to threads by structured clone. */
+/** Addresses of the read-only quotient tables in shared memory. A plan is plain data and can be posted to threads. */
 export interface QuotientPlan {
   readonly domain: Domain;
   readonly rows: SparseRows;
-  /** For which H points the scalars are: snarkjs's, or folded ones. */
+  /**
+   * Constants for combining the transformed vectors into H scalars. The constants depend on whether the key has folded
+   * points.
+   */
   readonly join: OddPointsJoin | RowsJoin;
-  /** The work area that `computeHScalars` and its steps need. */
+  /** Number of scratch bytes that `computeHScalars` needs. */
   readonly workBytes: number;
 }
 
 interface OddPointsJoin {
   readonly points: 'odd';
-  /** Packs of N, in Montgomery form, and of 1 / N^2, plain. */
+  /** Address of the domain size N in Montgomery form, repeated in every SIMD lane. */
   readonly scale: number;
+  /** Address of 1 / N^2, where N is the domain size. This value is not in Montgomery form. */
   readonly factor: number;
 }
 
-/** See row-scalars.ts. */
+/**
+ * Constants for a key with folded points. `ramp` is the address of the factors that `writeRamp` computes for
+ * differentiating a polynomial.
+ */
 interface RowsJoin {
   readonly points: 'rows';
   readonly ramp: number;
 }
 
 export interface QuotientOptions extends Pick<DomainOptions, 'rowMax'> {
-  /** Whether the scalars are for folded points. Default false. */
+  /**
+   * Whether the key has folded points, which need different scalars (see docs/design/kernels.md). Defaults to false.
+   */
   readonly folded?: boolean;
 }
 
-/** Packs of scratch that each vector has for itself, so that threads may share the work. */
-const scratchPacks = (lanes: number): number => Math.max(transformWorkPacks(lanes), 3);
+/** Maximum number of shares into which a stage can be divided. Each share has its own scratch space. */
+const SHARES_MAX = 64;
+/** Number of scratch packs per share: enough for an NTT with four SIMD lanes, and for evaluating a matrix. */
+const SCRATCH_PACKS = nttWorkPacks(4);
+/** Number of packs that the stages between rows process at a time, so that the data stays in the CPU's cache. */
+const COLUMN_BLOCK_PACKS = 4096;
 
-/** Sizes first, then, once there is memory, the plan itself. */
-export class QuotientDraft {
+/** Returns the size in bytes of the scratch space that computing the H scalars of one proof needs. */
+export function quotientWorkBytes(
+  shape: PackShape,
+  header: Pick<ZkeyHeader, 'domainSize' | 'wires'>,
+  isFolded: boolean,
+): number {
+  return layOutWork(layOutDomain(shape, header.domainSize, 0).domain, shape, header.wires, isFolded, 0).end;
+}
+
+/** Returns the size in bytes of the scratch space that `QuotientBuilder.write` needs. */
+export const planWorkBytes = ({ packBytes }: PackShape): number => DOMAIN_WORK_PACKS * packBytes;
+
+/**
+ * A two-phase builder of a QuotientPlan: the constructor computes the sizes, and `write` fills the allocated memory.
+ */
+export class QuotientBuilder {
   readonly #shape: PackShape;
   readonly #domainSize: number;
   readonly #options: DomainOptions;
   readonly #folded: boolean;
-  readonly #rows: SparseRowsDraft;
+  readonly #rows: SparseRowsBuilder;
   readonly #domainBytes: number;
   readonly #wires: number;
 
-  /** `coefficients`: entries of the key's section, without its count. Throws `zkey_invalid` where one is out of range. */
+  /** Scans the key's coefficient entries. Throws `zkey_invalid` if an entry is out of range. */
   constructor(
     shape: PackShape,
     header: Pick<ZkeyHeader, 'domainSize' | 'wires'>,
@@ -91,15 +143,18 @@ export class QuotientDraft {
     this.#options = { ...options, isShifted: !folded };
     const { domain, bytes } = layOutDomain(shape, header.domainSize, 0, this.#options);
     this.#domainBytes = bytes;
-    this.#rows = new SparseRowsDraft(domain, shape.lanes, header.wires, coefficients);
+    this.#rows = new SparseRowsBuilder(domain, shape.lanes, header.wires, coefficients);
   }
 
-  /** Behind the last row that has terms: folded points must reach so far. */
+  /**
+   * One more than the index of the last non-empty row of the matrices A and B. If the key has folded points, those
+   * points must cover at least this many rows.
+   */
   get rowsEnd(): number {
     return this.#rows.rowsEnd;
   }
 
-  /** Read-only memory for the plan. */
+  /** Size in bytes of the plan's read-only tables. */
   get planBytes(): number {
     return this.#domainBytes + this.#rows.bytes + this.#joinBytes;
   }
@@ -109,23 +164,19 @@ export class QuotientDraft {
     return aligned(arrayBytes(layOutDomain(this.#shape, this.#domainSize, 0, this.#options).domain));
   }
 
-  /** Memory for each one that computes; writing the plan needs less. */
-  get workBytes(): number {
-    const { domain } = layOutDomain(this.#shape, this.#domainSize, 0, this.#options);
-    const writing = Math.max(DOMAIN_WORK_PACKS, RAMP_WORK_PACKS) * this.#shape.packBytes;
-    return Math.max(layOutWork(domain, this.#shape, this.#wires, 0).end, writing);
-  }
-
-  /** `at`: `planBytes`, a multiple of 64; `work`: `workBytes`. */
+  /**
+   * Writes the read-only tables (`planBytes` bytes) at the 64-byte-aligned address `at`, and returns the plan that
+   * describes them. `work` is the address of `planWorkBytes` bytes of scratch space.
+   */
   write(kernels: Kernels, at: number, work: number): QuotientPlan {
     const { domain, bytes } = layOutDomain(this.#shape, this.#domainSize, at, this.#options);
     writeDomain(kernels, domain, work);
     const addresses = new AddressCounter(at + bytes);
-    const rows = this.#rows.write(kernels, addresses.take(this.#rows.bytes), work);
+    const rows = this.#rows.write(kernels, addresses.allocate(this.#rows.bytes), work);
     const join = this.#folded
       ? writeRowsJoin(kernels, domain, addresses, work)
       : writeOddPointsJoin(kernels, domain, addresses, work);
-    return { domain, rows, join, workBytes: this.workBytes };
+    return { domain, rows, join, workBytes: layOutWork(domain, this.#shape, this.#wires, this.#folded, 0).end };
   }
 }
 
@@ -135,7 +186,7 @@ function writeOddPointsJoin(
   addresses: AddressCounter,
   work: number,
 ): OddPointsJoin {
-  const [scale, factor] = [addresses.take(packBytes), addresses.take(packBytes)];
+  const [scale, factor] = [addresses.allocate(packBytes), addresses.allocate(packBytes)];
   const n = BigInt(size);
   writePack(kernels, scale, [n], work);
   writePlainPack(kernels, factor, [Fr.inverse(n * n)], work);
@@ -143,45 +194,54 @@ function writeOddPointsJoin(
 }
 
 function writeRowsJoin(kernels: Kernels, domain: Domain, addresses: AddressCounter, work: number): RowsJoin {
-  const ramp = addresses.take(arrayBytes(domain));
+  const ramp = addresses.allocate(arrayBytes(domain));
   writeRamp(kernels, domain, ramp, work);
   return { points: 'rows', ramp };
 }
 
-/** The entries of a key's coefficient section, as a view. */
-export const coefficientEntries =
-  (section: Uint8Array): CoefficientChunks =>
-  () => [section.subarray(4)];
-
-type QuotientVector = 'a' | 'b' | 'c';
-
+/** The addresses of the arrays in the scratch space of one proof. */
 interface Work {
-  readonly vectors: Readonly<Record<QuotientVector, number>>;
-  readonly scratch: Readonly<Record<QuotientVector, number>>;
-  /** The witness, until C takes its place. */
-  readonly cells: number;
+  readonly a: number;
+  readonly b: number;
+  /**
+   * Holds the converted witness until the matrices have been evaluated. The array is then reused for the vector C, or
+   * for D(A) if the key has folded points (see the file header).
+   */
+  readonly c: number;
+  /** The vector D(B) (see the file header). Only a key with folded points needs this vector. */
+  readonly d: number;
+  readonly scratch: number;
   readonly end: number;
 }
 
-function layOutWork(domain: Domain, shape: PackShape, wires: number, at: number): Work {
+function layOutWork(domain: Domain, shape: PackShape, wires: number, isFolded: boolean, at: number): Work {
   const addresses = new AddressCounter(at);
-  // A pack behind each array takes what lanes without a row yield.
+  // Reserve an extra pack after each array. SIMD lanes that have no matrix row to evaluate write their output there.
   const array = arrayBytes(domain) + shape.packBytes;
-  const scratch = scratchPacks(shape.lanes) * shape.packBytes;
-  const [a, b] = [addresses.take(array), addresses.take(array)];
-  const c = addresses.take(Math.max(array, wireCellsBytes(wires, shape.lanes)));
   return {
-    vectors: { a, b, c },
-    cells: c,
-    scratch: { a: addresses.take(scratch), b: addresses.take(scratch), c: addresses.take(scratch) },
+    a: addresses.allocate(array),
+    b: addresses.allocate(array),
+    c: addresses.allocate(Math.max(array, wireCellsBytes(wires, shape.lanes))),
+    d: addresses.allocate(isFolded ? array : 0),
+    scratch: addresses.allocate(SHARES_MAX * scratchBytes(shape)),
     end: addresses.end,
   };
 }
 
-const workOf = (kernels: Kernels, plan: QuotientPlan, at: number): Work =>
-  layOutWork(plan.domain, kernels, plan.rows.wires, at);
+/** Returns the distance in bytes between the scratch spaces of two shares. The padding avoids false sharing. */
+const scratchBytes = ({ packBytes }: PackShape): number => aligned(SCRATCH_PACKS * packBytes) + 128;
 
-/** `witness`: words of all wires, each below r. `out`: words, one for each of N scalars. `work`: `plan.workBytes`. */
+/** The steps of computing the H scalars, in order. All shares of a stage must finish before the next stage starts. */
+export const QUOTIENT_STAGES = ['convert', 'evaluate', 'inverse-columns', 'rows', 'forward-columns'] as const;
+export type QuotientStage = (typeof QUOTIENT_STAGES)[number];
+
+/**
+ * Computes the scalars of the key's H points. The last three parameters are addresses:
+ *
+ * - `witness`: the input, one canonical 32-byte value per wire.
+ * - `out`: the output, one 32-byte scalar per domain point.
+ * - `work`: scratch space of `plan.workBytes` bytes, which contains secret data afterwards.
+ */
 export function computeHScalars(
   kernels: Kernels,
   plan: QuotientPlan,
@@ -189,68 +249,134 @@ export function computeHScalars(
   out: number,
   work: number,
 ): void {
-  loadWitness(kernels, plan, witness, work);
-  evaluateMatrix(kernels, plan, 'a', work);
-  evaluateMatrix(kernels, plan, 'b', work);
-  if (plan.join.points === 'rows') {
-    const { vectors, scratch } = workOf(kernels, plan, work);
-    const { a, b, c: free } = vectors;
-    crossRows(kernels, plan.domain, plan.join.ramp, { a, b, free }, out, scratch.a);
-    return;
-  }
-  multiplyMatrices(kernels, plan, work);
-  for (const vector of ['a', 'b', 'c'] as const) moveToOddPoints(kernels, plan, vector, work);
-  joinHScalars(kernels, plan, plan.join, out, work);
+  for (const stage of QUOTIENT_STAGES) runQuotientStage(kernels, plan, stage, WHOLE, { witness, out, work });
 }
 
-function loadWitness(kernels: Kernels, plan: QuotientPlan, witness: number, work: number): void {
-  const { cells, scratch } = workOf(kernels, plan, work);
-  writeWireCells(kernels, plan.rows.wires, witness, cells, scratch.a);
-}
-
-function evaluateMatrix(kernels: Kernels, plan: QuotientPlan, matrix: 'a' | 'b', work: number): void {
-  const { cells, scratch, vectors } = workOf(kernels, plan, work);
-  const bytes = arrayBytes(plan.domain);
-  evaluateRows(kernels, plan.rows, matrix === 'a' ? 0 : 1, cells, vectors[matrix], bytes, scratch[matrix]);
-}
-
-function multiplyMatrices(kernels: Kernels, plan: QuotientPlan, work: number): void {
-  const { a, b, c } = workOf(kernels, plan, work).vectors;
-  kernels.exports.fr_mul_n(c, a, b, plan.domain.rows * plan.domain.rowPacks);
-}
-
-function moveToOddPoints(kernels: Kernels, plan: QuotientPlan, vector: QuotientVector, work: number): void {
-  const { vectors, scratch } = workOf(kernels, plan, work);
-  inverseTransform(kernels, plan.domain, vectors[vector], scratch[vector]);
-  cosetTransform(kernels, plan.domain, vectors[vector], scratch[vector]);
-}
-
-function joinHScalars(
+/**
+ * Runs one thread's share of one stage of `computeHScalars`. See that function for the meaning of `addresses`.
+ * `share.count` must not exceed SHARES_MAX.
+ */
+export function runQuotientStage(
   kernels: Kernels,
   plan: QuotientPlan,
-  { scale, factor }: OddPointsJoin,
-  out: number,
-  work: number,
+  stage: QuotientStage,
+  share: Share,
+  addresses: { readonly witness: number; readonly out: number; readonly work: number },
 ): void {
-  const { domain } = plan;
-  const { vectors, scratch } = workOf(kernels, plan, work);
-  const join = (target: number, stride: number, pack: number, count: number): void => {
-    const [a, b, c] = [vectors.a, vectors.b, vectors.c].map((vector) => vector + pack * domain.packBytes) as [
-      number,
-      number,
-      number,
-    ];
-    kernels.exports.fr_ntt_join_row(target, stride, a, b, c, scale, factor, count);
-  };
-  if (domain.lanes === 1) {
-    for (let i = 0; i < domain.size; i++) {
-      join(scratch.a, WORDS_BYTES, i, 1);
-      copyBytes(kernels.memory, out + i * WORDS_BYTES, scratch.a, WORDS_BYTES);
+  const { exports: kernel, memory, packBytes } = kernels;
+  const { domain, rows: matrices, join } = plan;
+  const isFolded = join.points === 'rows';
+  const work = layOutWork(domain, kernels, matrices.wires, isFolded, addresses.work);
+  const { a, b, c, d } = work;
+  const scratch = work.scratch + share.index * scratchBytes(kernels);
+  const transformed = isFolded ? [c, d] : [a, b, c];
+  switch (stage) {
+    case 'convert': {
+      writeWireCells(kernels, matrices.wires, addresses.witness, c, scratch, share);
+      const [from, to] = rangeOf(share, domain.rows * domain.rowPacks);
+      for (const vector of [a, b]) wipeMemory(memory, vector + from * packBytes, (to - from) * packBytes);
+      return;
     }
-    return;
+    case 'evaluate':
+      evaluateRows(kernels, matrices, 0, c, a, scratch, share);
+      evaluateRows(kernels, matrices, 1, c, b, scratch, share);
+      return;
+    case 'inverse-columns':
+      for (const { first, packs } of columnBlocks(domain, share)) {
+        for (let row = 0, offset = first * packBytes; row < domain.rows; row++, offset += rowBytes(domain)) {
+          if (isFolded) {
+            copyBytes(memory, c + offset, a + offset, packs * packBytes);
+            copyBytes(memory, d + offset, b + offset, packs * packBytes);
+          } else {
+            kernel.fr_mul_n(c + offset, a + offset, b + offset, packs);
+          }
+        }
+        for (const vector of transformed) inverseColumns(kernels, domain, vector + first * packBytes, packs);
+      }
+      return;
+    case 'rows':
+      for (let [i, end] = rangeOf(share, transformed.length * domain.rows); i < end; i++) {
+        const [vector, row] = [transformed[Math.floor(i / domain.rows)] as number, i % domain.rows];
+        const offset = row * rowBytes(domain);
+        inverseRow(kernels, domain, vector, row, scratch, isFolded);
+        if (isFolded) kernel.fr_mul_n(vector + offset, vector + offset, join.ramp + offset, domain.rowPacks);
+        forwardRow(kernels, domain, vector, row, scratch);
+      }
+      return;
+    case 'forward-columns':
+      for (const block of columnBlocks(domain, share)) {
+        for (const vector of transformed)
+          forwardColumns(kernels, domain, vector + block.first * packBytes, block.packs);
+        writeScalars(kernels, plan, { ...work, scratch }, block, addresses.out);
+      }
   }
-  for (let row = 0; row < domain.rows; row++) {
-    const target = out + row * domain.rowSize * WORDS_BYTES;
-    join(target, domain.rowPacks * WORDS_BYTES, row * domain.rowPacks, domain.rowPacks);
+}
+
+/** The same range of packs in every row of an NTT array. */
+interface ColumnBlock {
+  readonly first: number;
+  readonly packs: number;
+}
+
+function* columnBlocks(domain: Domain, share: Share): Generator<ColumnBlock> {
+  const [from, to] = rangeOf(share, domain.rowPacks);
+  // `writeScalars` can handle only one pack at a time if the array uses a single SIMD lane.
+  const width = domain.lanes === 1 ? 1 : Math.max(16, COLUMN_BLOCK_PACKS / domain.rows);
+  for (let first = from; first < to; first += width) yield { first, packs: Math.min(width, to - first) };
+}
+
+/**
+ * Combines one block of the transformed vectors into H scalars, and writes the scalars to the array at address `out`.
+ */
+function writeScalars(
+  { exports: kernel, memory, packBytes }: Kernels,
+  { domain, join }: QuotientPlan,
+  { a, b, c, d, scratch }: Work,
+  { first, packs }: ColumnBlock,
+  out: number,
+): void {
+  for (let row = 0, offset = first * packBytes; row < domain.rows; row++, offset += rowBytes(domain)) {
+    const scalars = out + (row * domain.rowSize + first) * WORDS_BYTES;
+    // The kernels write every SIMD lane. If only lane 0 holds data, write to scratch space and copy the first value.
+    const [target, stride] = domain.lanes > 1 ? [scalars, domain.rowPacks * WORDS_BYTES] : [scratch, WORDS_BYTES];
+    if (join.points === 'odd') {
+      kernel.fr_ntt_join_row(target, stride, a + offset, b + offset, c + offset, join.scale, join.factor, packs);
+    } else {
+      kernel.fr_mul_n(c + offset, c + offset, b + offset, packs);
+      kernel.fr_mul_n(d + offset, a + offset, d + offset, packs);
+      // Add the two products with an NTT butterfly, which leaves their reduced sum in `d`.
+      kernel.fr_ntt_sum_row_tight(d + offset, c + offset, packs);
+      for (let i = 0; i < packs; i++) kernel.fr_write(target + i * WORDS_BYTES, stride, d + offset + i * packBytes);
+    }
+    if (target === scratch) copyBytes(memory, scalars, scratch, WORDS_BYTES);
+  }
+}
+
+/**
+ * Writes the ramp, the array of factors with which a polynomial's coefficients are differentiated, at address `at`. The
+ * factor for coefficient k is k / n^2, where n is the domain size. The array has the size and the bit-reversed order of
+ * the inverse NTT's output. `work` is the address of two scratch packs.
+ */
+function writeRamp(kernels: Kernels, domain: Domain, at: number, work: number): void {
+  const { exports: kernel, packBytes, lanes, memory } = kernels;
+  const { size, rows, rowSize, rowPacks } = domain;
+  const [factor, words] = [work, work + packBytes];
+  // `fr_read` multiplies each index k by `factor` and divides by the Montgomery radix R. To obtain k / n^2 in
+  // Montgomery form, set `factor` to R^2 / n^2. Then add zero, because `fr_add` applies the modular reduction that
+  // `fr_read` requires of its factor.
+  writePack(kernels, factor, [Fr.inverse(BigInt(size) ** 2n)], words);
+  kernel.fr_mul(factor, factor, kernels.element('fr_plain'));
+  wipeMemory(memory, words, packBytes);
+  kernel.fr_add(factor, factor, words);
+  const numbers = new Uint32Array(memory.buffer, words, (lanes * WORDS_BYTES) / 4);
+  const bits = Math.log2(size);
+  for (let row = 0, to = at; row < rows; row++) {
+    for (let pack = 0; pack < rowPacks; pack++, to += packBytes) {
+      for (let lane = 0; lane < lanes; lane++) {
+        const index = row * rowSize + pack + (lane < domain.lanes ? lane * rowPacks : 0);
+        numbers[(lane * WORDS_BYTES) / 4] = reversedBits(index, bits);
+      }
+      kernel.fr_read(to, words, WORDS_BYTES, factor);
+    }
   }
 }

@@ -1,13 +1,17 @@
-/** From a witness to the scalars of a key's H points. See README.md. */
+/** Computation of the Groth16 quotient: sparse matrix evaluation and NTTs. See docs/design/kernels.md. */
+
+export * from './h-scalars.ts';
+export type { Share } from './kernel-memory.ts';
 export {
   arrayBytes,
+  cosetNtt,
   DOMAIN_WORK_PACKS,
   type Domain,
+  elementOffset,
+  inverseNtt,
   layOutDomain,
-  placeOf,
+  nttWorkPacks,
   reversedBits,
   writeDomain,
-} from './domain.ts';
-export { coefficientEntries, computeHScalars, QuotientDraft, type QuotientPlan } from './h-scalars.ts';
+} from './ntt.ts';
 export type { CoefficientChunks } from './sparse-rows.ts';
-export { cosetTransform, inverseTransform, transformWorkPacks } from './transform.ts';

@@ -1,24 +1,24 @@
-/** Small moves between numbers and the kernels' memory: words, single packs, copies. */
+/** Helpers for laying out kernel memory and writing Fr values to it. */
 
 import type { KernelModule, Kernels } from '../../kernels/index.ts';
 import { Fr } from '../../reference/index.ts';
 
 export const WORDS_BYTES = 32;
 
-/** What layouts depend on. */
+/** The properties of a kernel module that determine memory layouts. */
 export type PackShape = Pick<KernelModule, 'lanes' | 'packBytes'>;
 
-/** Addresses of packs, points and tables are multiples of this: a cache line. */
+/** Alignment of arrays and tables in bytes, equal to one cache line. */
 export const ALIGNMENT = 64;
 export const aligned = (bytes: number): number => Math.ceil(bytes / ALIGNMENT) * ALIGNMENT;
 
-/** Hands out addresses one after the other; what it ends at is what is needed. */
+/** A bump allocator that only computes addresses. `end` is the first unused address. */
 export class AddressCounter {
   #next: number;
   constructor(start: number) {
     this.#next = start;
   }
-  take(bytes: number): number {
+  allocate(bytes: number): number {
     const at = this.#next;
     this.#next += aligned(bytes);
     return at;
@@ -33,12 +33,18 @@ export function writeWords(memory: WebAssembly.Memory, at: number, value: bigint
   for (let i = 0; i < 4; i++) view.setBigUint64(8 * i, (value >> BigInt(64 * i)) & 0xffff_ffff_ffff_ffffn, true);
 }
 
-/** Canonical values to the lanes of a pack, in Montgomery form; fewer values than lanes: over and over. `work`: 4 words. */
+/**
+ * Writes `values` in Montgomery form to the pack at address `at`, one per SIMD lane, repeating the values if there are
+ * more lanes than values. `work` is the address of 32 bytes of scratch space per lane.
+ */
 export function writePack(kernels: Kernels, at: number, values: readonly bigint[], work: number): void {
   fillPack(kernels, at, values, kernels.element('fr_plain'), work);
 }
 
-/** The same, but the lanes hold the values as they are: a product with them is no longer in Montgomery form. */
+/**
+ * Like `writePack`, but does not convert `values` to Montgomery form. A Montgomery multiplication by the resulting pack
+ * therefore also converts the other operand out of Montgomery form.
+ */
 export function writePlainPack(kernels: Kernels, at: number, values: readonly bigint[], work: number): void {
   fillPack(kernels, at, values, kernels.element('fr_one'), work);
 }
@@ -54,6 +60,16 @@ export function copyBytes(memory: WebAssembly.Memory, to: number, from: number, 
   new Uint8Array(memory.buffer).copyWithin(to, from, from + bytes);
 }
 
-export function clearBytes(memory: WebAssembly.Memory, at: number, bytes: number): void {
-  new Uint8Array(memory.buffer, at, bytes).fill(0);
+/** One of `count` nearly equal parts into which a computation is divided. `index` counts from 0. */
+export interface Share {
+  readonly index: number;
+  readonly count: number;
 }
+
+export const WHOLE: Share = { index: 0, count: 1 };
+
+/** Returns the half-open range of the items that belong to a share, out of `total` items. */
+export const rangeOf = ({ index, count }: Share, total: number): [from: number, to: number] => [
+  Math.floor((total * index) / count),
+  Math.floor((total * (index + 1)) / count),
+];

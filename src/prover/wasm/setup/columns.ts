@@ -1,9 +1,11 @@
 /**
- * The columns of A, B and C at tau: for each wire, the sum over its terms of coefficient times L_row(tau).
+ * Evaluates each wire's QAP polynomials at the setup's secret point tau. The value for a wire is the sum of
+ * coefficient * L_i(tau) over the wire's column of the constraint matrix A, B or C, where L_i is the Lagrange
+ * polynomial of row i.
  *
- * That is a sparse matrix times a vector, as a proof's rows times wires are (../quotient/sparse-rows.ts), with rows and
- * wires exchanged: what was a row's place is a wire's, and in place of the witness stand the Lagrange values. A and B
- * are read off the key's coefficient section, which has the rows of the public wires; C off the constraints.
+ * This module reuses the prover's sparse matrix-vector product (../quotient/sparse-rows.ts), with transposed matrices
+ * and the Lagrange values as the vector. A and B come from the key's coefficient section, which includes the rows of
+ * the public wires, and C comes from the R1CS.
  */
 import {
   COEFFICIENT_BYTES,
@@ -15,67 +17,78 @@ import {
   writeInteger,
 } from '../../formats/index.ts';
 import type { Kernels } from '../../kernels/index.ts';
+import { wipeMemory } from '../memory-regions.ts';
 import { aligned, type PackShape } from '../quotient/kernel-memory.ts';
 import {
   type CoefficientChunks,
   evaluateRows,
-  type RowPlaces,
+  type RowLayout,
   type SparseRows,
-  SparseRowsDraft,
+  SparseRowsBuilder,
 } from '../quotient/sparse-rows.ts';
 
-/** Entries exchanged at a time: what bounds the copy. */
+/** Number of matrix entries that are transposed at a time, which bounds the size of the temporary buffer. */
 const CHUNK_ENTRIES = 4096;
-/** Values that are remembered in the form of files: a circuit has few that differ. */
+/** Maximum number of memoized coefficient conversions. Most circuits have few distinct coefficients. */
 const DISTINCT_MAX = 65_536;
 const TERM_BYTES = 4 + SCALAR_BYTES;
 
 export type Column = 'a' | 'b' | 'c';
 
 export interface Columns {
-  readonly places: RowPlaces;
+  readonly layout: RowLayout;
   readonly ab: SparseRows;
   readonly c: SparseRows;
 }
 
-/** Wire i in lane i mod lanes of pack floor(i / lanes). */
-export function wirePlaces({ lanes, packBytes }: PackShape, wires: number): RowPlaces {
+/** Returns the layout of an array with one value per wire: wire i is in lane (i mod lanes) of pack floor(i / lanes). */
+export function wireLayout({ lanes, packBytes }: PackShape, wires: number): RowLayout {
   const rows = Math.ceil(wires / lanes);
   return { size: rows * lanes, rows, rowSize: lanes, rowPacks: 1, packBytes };
 }
 
-/** What a column's array takes; a pack behind it takes what lanes without a wire yield. */
+/**
+ * Returns the size in bytes of an array with one value per wire, including an extra pack to which unused SIMD lanes
+ * write.
+ */
 export const columnBytes = (shape: PackShape, wires: number): number =>
-  aligned((wirePlaces(shape, wires).rows + 1) * shape.packBytes);
+  aligned((wireLayout(shape, wires).rows + 1) * shape.packBytes);
 
-/** Sizes first, then, once there is memory, the programs. */
-export class ColumnsDraft {
-  readonly #places: RowPlaces;
-  readonly #ab: SparseRowsDraft;
-  readonly #c: SparseRowsDraft;
+/** A two-phase builder of the transposed matrices: the constructor computes their size, and `write` encodes them. */
+export class ColumnsBuilder {
+  readonly #layout: RowLayout;
+  readonly #ab: SparseRowsBuilder;
+  readonly #c: SparseRowsBuilder;
 
-  /** `coefficients`: the key's section without its count. */
+  /** Scans the matrices. `coefficients` is the key's coefficient section without its leading count. */
   constructor(shape: PackShape, r1cs: R1cs, domainSize: number, coefficients: Uint8Array) {
-    this.#places = wirePlaces(shape, r1cs.wires);
-    this.#ab = new SparseRowsDraft(this.#places, shape.lanes, domainSize, () => exchanged(coefficients));
-    this.#c = new SparseRowsDraft(this.#places, shape.lanes, domainSize, termsOfC(r1cs));
+    this.#layout = wireLayout(shape, r1cs.wires);
+    this.#ab = new SparseRowsBuilder(this.#layout, shape.lanes, domainSize, () => transposed(coefficients));
+    this.#c = new SparseRowsBuilder(this.#layout, shape.lanes, domainSize, termsOfC(r1cs));
   }
 
   get bytes(): number {
     return this.#ab.bytes + this.#c.bytes;
   }
 
-  /** `at`: `bytes`, a multiple of 64; `work`: three packs. */
+  /**
+   * Writes the encoded matrices (`this.bytes` bytes) at the 64-byte-aligned address `at`, and returns their addresses.
+   * `work` is the address of 3 scratch packs.
+   */
   write(kernels: Kernels, at: number, work: number): Columns {
     return {
-      places: this.#places,
+      layout: this.#layout,
       ab: this.#ab.write(kernels, at, work),
       c: this.#c.write(kernels, at + this.#ab.bytes, work),
     };
   }
 }
 
-/** One column of every wire to `target` (`columnBytes`), from the cells of the Lagrange values. `work`: three packs. */
+/**
+ * Multiplies the transpose of matrix A, B or C (selected by `column`) by the vector at address `cells`. Writes one
+ * value per wire to the array at address `target`, whose size is given by `columnBytes`. `work` is the address of 3
+ * scratch packs.
+ */
 export function evaluateColumn(
   kernels: Kernels,
   columns: Columns,
@@ -85,12 +98,13 @@ export function evaluateColumn(
   work: number,
 ): void {
   const rows = column === 'c' ? columns.c : columns.ab;
-  const { places } = columns;
-  evaluateRows(kernels, rows, column === 'b' ? 1 : 0, cells, target, places.rows * places.packBytes, work);
+  const { layout } = columns;
+  wipeMemory(kernels.memory, target, layout.rows * layout.packBytes);
+  evaluateRows(kernels, rows, column === 'b' ? 1 : 0, cells, target, work);
 }
 
-/** Entries with row and wire exchanged. */
-function* exchanged(entries: Uint8Array): Generator<Uint8Array> {
+/** Yields the coefficient entries with row and wire swapped. */
+function* transposed(entries: Uint8Array): Generator<Uint8Array> {
   const chunk = new Uint8Array(CHUNK_ENTRIES * COEFFICIENT_BYTES);
   const view = viewOf(chunk);
   for (let at = 0; at < entries.length; at += chunk.length) {
@@ -105,7 +119,10 @@ function* exchanged(entries: Uint8Array): Generator<Uint8Array> {
   }
 }
 
-/** C's terms as such entries, of matrix 0. */
+/**
+ * Returns a function that yields the terms of the transposed R1CS matrix C, encoded as zkey coefficient entries with
+ * matrix index 0.
+ */
 function termsOfC(r1cs: R1cs): CoefficientChunks {
   const stored = new Map<bigint, bigint>();
   return function* () {

@@ -1,15 +1,16 @@
 /**
- * Many multiples of a group's generator: the points of a key.
+ * Windowed fixed-base multiplication of a group generator, which computes the points of a new key.
  *
- * The table holds d 2^(c j) G for every window j and every d = 1 .. 2^(c - 1), a window after the other. A scalar's
- * digits are signed (../msm/recode.ts), so that half a table does, and a product is one addition a window and no
- * doubling. The products of a slice advance window by window together, each in a slot of its own: every window is one
- * batch of additions, which shares its inversion and reads a part of the table that the first caches hold.
+ * For the generator G and window width c, the table holds d * 2^(c * j) * G for every window j and d = 1 .. 2^(c - 1);
+ * signed digits (../msm/recode.ts) halve the table's size. A multiplication takes one addition per window and no
+ * doublings. All scalars of a call are processed one window at a time, so each window is one batch of additions with a
+ * shared inversion. Each batch reads only a cache-sized part of the table.
  *
- * Nothing meets an exception: below the digit of window j a scalar's own digits come to less than 2^(c j), and all of
- * them to no more than r/2. Slots would take one all the same.
+ * The two points of an addition are never equal or opposite, although SlotBatch can handle both cases. The reason is
+ * that, in absolute value, the digits below window j represent less than 2^(c * j), and the whole recoded scalar is at
+ * most half the group order.
  *
- * The table is public. Scalars, digits and sums in the making are not: who owns the memory wipes it.
+ * The table is public, but scalars, digits and partial sums are secret. The caller must wipe the memory.
  */
 import { invariant } from '../../../common/index.ts';
 import type { Kernels } from '../../kernels/index.ts';
@@ -19,12 +20,12 @@ import { RECODED_WORDS, Recoder, SCALAR_BITS } from '../msm/recode.ts';
 import { BATCH, SlotBatch, slotBatchBytes } from '../msm/slot-batch.ts';
 import { WORDS_BYTES, writeWords } from '../quotient/kernel-memory.ts';
 
-/** Products that one slice holds: as many as share an inversion. */
+/** Maximum number of scalars per `multiplyFixedBase` call, equal to the number of additions that share an inversion. */
 export const SLICE_PRODUCTS_MAX = BATCH;
 
-/** Below three bits signed digits do not reach r/2. */
+/** Minimum window width in bits. Narrower signed digits cannot represent scalars up to half the group order. */
 const WINDOW_BITS_MIN = 3;
-/** A window of G1 is then 640 KiB, which a second cache holds; the table 12 MB, of G2 24. */
+/** Maximum window width in bits, chosen so that the G1 table entries for one window fit in a typical L2 cache. */
 const WINDOW_BITS_MAX = 14;
 
 export interface FixedBaseShape {
@@ -33,13 +34,16 @@ export interface FixedBaseShape {
   readonly windows: number;
 }
 
-/** A table in the kernels' memory; plain data, the same to all threads. */
+/** A fixed-base table in kernel memory. The descriptor is plain data and can be posted to threads. */
 export interface FixedBaseTable extends FixedBaseShape {
-  /** Entry d of window j at + (j 2^(windowBits - 1) + d - 1) points. */
+  /** Address of the array of points. The point for digit d of window j is at index j * 2^(windowBits - 1) + d - 1. */
   readonly at: number;
 }
 
-/** The window for which table and products together take fewest additions. */
+/**
+ * Chooses the window width that minimizes the total number of point additions needed to build the table and then
+ * multiply the generator by `products` scalars.
+ */
 export function planFixedBase(group: GroupName, products: number): FixedBaseShape {
   const shapeOf = (windowBits: number): FixedBaseShape => ({
     group,
@@ -54,24 +58,28 @@ export function planFixedBase(group: GroupName, products: number): FixedBaseShap
   return best;
 }
 
-/** Entries of a window: digits are -2^(c - 1) .. 2^(c - 1) - 1. */
+/** Returns the number of table entries per window: one for each nonzero magnitude of a signed digit. */
 const digitsOf = ({ windowBits }: FixedBaseShape): number => 2 ** (windowBits - 1);
 const entriesOf = (shape: FixedBaseShape): number => shape.windows * digitsOf(shape);
 
-/** What a table takes, with what it is built in. */
+/** Returns the size in bytes of a table, including the scratch space for building it. */
 export function fixedBaseBytes(kernels: Kernels, shape: FixedBaseShape): number {
   return stagingBytes(kernels) + slotBatchBytes(kernels, GROUPS[shape.group], entriesOf(shape));
 }
 
-/** One pack, its words, and a list. */
+/** Returns the size in bytes of the scratch space of `writePoint`: one pack, 32 bytes per lane and a reference list. */
 const stagingBytes = ({ lanes, packBytes }: Kernels): number => align(packBytes) + align(lanes * WORDS_BYTES) + 64;
 
 /**
- * Builds the table of the group's generator in `fixedBaseBytes` at `at`, a multiple of 64: the powers of two in BigInt,
- * as they are few; then, for each of them, all smaller digits plus it, a batch over all windows.
+ * Builds the generator's table at address `at`, which must be 64-byte aligned and point to `fixedBaseBytes` bytes. The
+ * entries for power-of-two digits are computed in BigInt. Every other digit is 2^k + d with d < 2^k, so its entry is
+ * the sum of the entries for 2^k and d. These additions are batched across all windows.
  */
 export function buildFixedBase(kernels: Kernels, shape: FixedBaseShape, at: number): FixedBaseTable {
-  invariant(at + fixedBaseBytes(kernels, shape) <= kernels.memory.buffer.byteLength, 'memory for a table is there');
+  invariant(
+    at + fixedBaseBytes(kernels, shape) <= kernels.memory.buffer.byteLength,
+    'the fixed-base table must fit in kernel memory',
+  );
   const { group, windowBits, windows } = shape;
   const digits = digitsOf(shape);
   const slots = new SlotBatch(kernels, GROUPS[group], entriesOf(shape), at + stagingBytes(kernels));
@@ -100,7 +108,10 @@ export function buildFixedBase(kernels: Kernels, shape: FixedBaseShape, at: numb
   return { ...shape, at: entriesAt };
 }
 
-/** 2^i G for i < count: coordinates by their parts, x before y. */
+/**
+ * Returns 2^i times the generator of `group`, for 0 <= i < count. Each point is a list of the Fq components of its
+ * affine x coordinate, followed by those of y.
+ */
 function powersOfTwo(group: GroupName, count: number): (readonly bigint[])[] {
   const chain = <P>(start: P, double: (point: P) => P): P[] => {
     const points: P[] = [];
@@ -121,7 +132,10 @@ function powersOfTwo(group: GroupName, count: number): (readonly bigint[])[] {
   });
 }
 
-/** Coordinates to cells. `staging`: `stagingBytes`. */
+/**
+ * Writes a point's coordinates at address `at` in the kernels' representation. `staging` is the address of scratch
+ * space, whose size is given by `stagingBytes`.
+ */
 function writePoint(kernels: Kernels, coordinates: readonly bigint[], at: number, staging: number): void {
   const { exports: kernel, cellBytes, lanes, packBytes, memory } = kernels;
   const words = staging + align(packBytes);
@@ -134,7 +148,7 @@ function writePoint(kernels: Kernels, coordinates: readonly bigint[], at: number
   });
 }
 
-/** The work area of one that multiplies: the same for both groups. */
+/** Returns the size in bytes of the scratch space that `multiplyFixedBase` needs for either group. */
 export function multiplyWorkBytes(kernels: Kernels): number {
   return (
     align(BATCH * RECODED_WORDS * 4) +
@@ -147,9 +161,12 @@ export function multiplyWorkBytes(kernels: Kernels): number {
 }
 
 /**
- * The multiples of the table's generator by `count` scalars, at most SLICE_PRODUCTS_MAX of them, as a zkey has them:
- * affine, x then y, 2^256 times the coordinate, little-endian; zeros for the scalar 0.
- * `scalarsAt`: 32 bytes each, canonical, little-endian. `workAt`: `multiplyWorkBytes`, a multiple of 64.
+ * Multiplies the generator of the table's group by each scalar. Returns the points in zkey encoding: affine x and y in
+ * little-endian Montgomery form with radix 2^256, or zeros for infinity.
+ *
+ * - `scalarsAt`: the address of the canonical 32-byte little-endian scalars.
+ * - `count`: the number of scalars, from 1 to SLICE_PRODUCTS_MAX.
+ * - `workAt`: the 64-byte-aligned address of scratch space, whose size is given by `multiplyWorkBytes`.
  */
 export function multiplyFixedBase(
   kernels: Kernels,
@@ -158,8 +175,12 @@ export function multiplyFixedBase(
   count: number,
   workAt: number,
 ): Uint8Array {
-  if (count < 1 || count > SLICE_PRODUCTS_MAX) throw new RangeError(`a slice has no ${count} products`);
-  invariant(workAt + multiplyWorkBytes(kernels) <= kernels.memory.buffer.byteLength, 'memory for products is there');
+  if (count < 1 || count > SLICE_PRODUCTS_MAX)
+    throw new RangeError(`the scalar count must be from 1 to ${SLICE_PRODUCTS_MAX}, got ${count}`);
+  invariant(
+    workAt + multiplyWorkBytes(kernels) <= kernels.memory.buffer.byteLength,
+    'the scratch space for fixed-base multiplication must fit in kernel memory',
+  );
   const { buffer } = kernels.memory;
   const stagedAt = workAt + align(BATCH * RECODED_WORDS * 4);
   const convertAt = stagedAt + align(BATCH * GROUPS.g2.fileBytes);
@@ -181,7 +202,10 @@ function recode({ windowBits, windows }: FixedBaseShape, scalars: Uint32Array, c
   for (let i = 0; i < count; i++) recoder.recode(scalars, 8 * i, to, RECODED_WORDS * i);
 }
 
-/** One digit of every scalar to its slot's next addition. */
+/**
+ * For each of the `count` scalars in `recoded`, looks up the table point for its digit at position `window`, and
+ * schedules the addition of that point to the scalar's slot. Skips zero digits. `bytes` is the size of one table point.
+ */
 function addWindow(
   table: FixedBaseTable,
   window: number,
@@ -196,7 +220,7 @@ function addWindow(
   const bit = window * windowBits;
   const [first, shift] = [bit >>> 5, bit & 31];
   const step = bytes / 16;
-  // Of digit 0, which is not there.
+  // The window's entries start at digit 1. Compute the reference (address / 16) that an entry for digit 0 would have.
   const reference = table.at / 16 + (window * half - 1) * step;
   for (let i = 0, word = first; i < count; i++, word += RECODED_WORDS) {
     const low = (recoded[word] as number) >>> shift;
@@ -209,7 +233,10 @@ function addWindow(
   }
 }
 
-/** Slots to the form of files, by way of `staged`. `work`: two packs, a pack's words, a list. */
+/**
+ * Returns the points in the first `count` slots in zkey encoding. `staged` is the address of a temporary buffer for the
+ * encoded points. `work` is the address of scratch space that is one pack larger than `stagingBytes`.
+ */
 function writeOut(
   kernels: Kernels,
   group: GroupName,

@@ -1,4 +1,7 @@
-/** What a set-up computes on the kernels: a key's scalars, and the generators' multiples by them. */
+/**
+ * Key generation on the kernels: computes a scalar for each point of a key, and multiplies the group generator by that
+ * scalar.
+ */
 export {
   buildFixedBase,
   type FixedBaseShape,
@@ -17,4 +20,4 @@ export {
   keyCounts,
   TRAPDOOR_FIELDS,
 } from './key-scalars.ts';
-export { hasTwoPowerOrder, ORDER_WORK_PACKS } from './two-power-order.ts';
+export { hasTwoPowerOrder, ORDER_WORK_PACKS } from './lagrange.ts';

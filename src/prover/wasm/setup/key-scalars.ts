@@ -1,69 +1,77 @@
 /**
- * From constraints and trapdoor to the scalars of a proving key, on the kernels: the quadratic arithmetic program at tau.
+ * Computes the scalars of a proving key on the kernels, by evaluating the quadratic arithmetic program (QAP) at the
+ * secret point tau. Each point of the key is a group generator multiplied by one of these scalars.
  *
- * The layout is snarkjs's (formats/zkey.ts); the same in BigInt, and the oracle of this, is setup/qap.ts. The kernels'
- * memory is the caller's alone while this runs: it grows as it must, and everything that it holds afterwards is as
- * secret as the trapdoor. No BigInt is made of a secret.
+ * `KeyCounts` describes the order of the scalars, and `qapScalars` is the BigInt equivalent. The computation needs
+ * exclusive use of the kernel memory and grows that memory as necessary. The caller must wipe the memory afterwards,
+ * because the setup's secrets (the trapdoor) remain there. Secrets are never converted to BigInts, which cannot be
+ * wiped.
  */
 import { invariant } from '../../../common/index.ts';
 import { type R1cs, SCALAR_BYTES, usedRows } from '../../formats/index.ts';
 import { FIELD_CELL_STRIDE, type Kernels, RESERVED_BYTES } from '../../kernels/index.ts';
 import { Fr, rootOfUnity } from '../../reference/index.ts';
-import { MemoryRegions } from '../memory-regions.ts';
-import { clearBytes, WORDS_BYTES, writePack } from '../quotient/kernel-memory.ts';
-import { type Column, type Columns, ColumnsDraft, columnBytes, evaluateColumn, wirePlaces } from './columns.ts';
+import { MemoryRegions, wipeMemory } from '../memory-regions.ts';
+import { WORDS_BYTES, writePack } from '../quotient/kernel-memory.ts';
+import { type Column, type Columns, ColumnsBuilder, columnBytes, evaluateColumn, wireLayout } from './columns.ts';
 import { type Coset, LAGRANGE_WORK_PACKS, lagrangePacks, writeLagrange } from './lagrange.ts';
 
-/** 3 GiB: a circuit that needs more is beyond a one-party set-up long before. */
+/** Maximum number of bytes of kernel memory that `computeKeyScalars` may allocate. */
 const MEMORY_BYTES_MAX = 3 * 1024 ** 3;
 
-/** In the order in which they stand in memory, 32 bytes little-endian each. */
+/** Names of the setup's secret scalars (the trapdoor), in storage order. Each scalar is 32 little-endian bytes. */
 export const TRAPDOOR_FIELDS = ['tau', 'alpha', 'beta', 'gamma', 'delta'] as const;
 export type TrapdoorField = (typeof TRAPDOOR_FIELDS)[number];
 
 export interface KeyCounts {
-  /** alpha, beta, delta, then IC, A, B1, C, H, and the folded C and H. */
+  /** Number of G1 points, in the order alpha, beta, delta, IC, A, B1, C, H, folded C, folded H. */
   readonly g1: number;
-  /** beta, gamma, delta, then B2. */
+  /** Number of G2 points, in the order beta, gamma, delta, B2. */
   readonly g2: number;
 }
 
 export function keyCounts(r1cs: Pick<R1cs, 'wires' | 'constraints' | 'publics'>, domainSize: number): KeyCounts {
-  // IC and C together have one a wire.
+  // The sections A, B1 and folded C each have one point per wire. IC and C together also have one point per wire.
   return { g1: 3 + 4 * r1cs.wires + domainSize + usedRows(r1cs), g2: 3 + r1cs.wires };
 }
 
 export interface KeyCircuit {
   readonly r1cs: R1cs;
   readonly domainSize: number;
-  /** The key's section of that name, its count included: A's and B's terms, and the rows of the public wires. */
+  /**
+   * The key's coefficient section: an entry count, then the entries of the matrices A and B, including the rows that
+   * the setup appends for the public wires.
+   */
   readonly coefficients: Uint8Array;
 }
 
-/** Where the scalars go, 32 bytes little-endian each, in the order of `KeyCounts`. */
+/** Output buffers for 32-byte little-endian scalars, in the order described in `KeyCounts`. */
 export interface KeyScalars {
   readonly g1: Uint8Array;
   readonly g2: Uint8Array;
 }
 
-/** `trapdoor`: TRAPDOOR_FIELDS. Throws `overloaded` when the system has not enough memory. */
+/**
+ * Computes the scalar of every point of the circuit's proving key, and writes the scalars to `out`. `trapdoor` holds
+ * the setup's secrets in the order of TRAPDOOR_FIELDS. Throws `overloaded` if there is not enough memory.
+ */
 export function computeKeyScalars(kernels: Kernels, circuit: KeyCircuit, trapdoor: Uint8Array, out: KeyScalars): void {
   const counts = keyCounts(circuit.r1cs, circuit.domainSize);
   invariant(
     out.g1.length === counts.g1 * SCALAR_BYTES && out.g2.length === counts.g2 * SCALAR_BYTES,
-    'the scalars of a key have as many places as it has points',
+    'the output buffers must hold exactly one scalar per point of the proving key',
   );
-  new ScalarMaker(kernels, circuit, trapdoor).write(out);
+  new KeyScalarBuilder(kernels, circuit, trapdoor).write(out);
 }
 
-class ScalarMaker {
+class KeyScalarBuilder {
   readonly #kernels: Kernels;
   readonly #circuit: KeyCircuit;
   readonly #regions: MemoryRegions;
   readonly #trapdoor: Uint8Array;
   readonly #secrets: Readonly<Record<TrapdoorField, number>>;
   readonly #work: number;
-  /** Words of as many elements as the longest list has, in whole packs. */
+  /** Address of a staging buffer for 32-byte values, sized for the longest vector rounded up to full packs. */
   readonly #words: number;
   #cells: number | undefined;
 
@@ -74,7 +82,7 @@ class ScalarMaker {
     this.#regions = new MemoryRegions(kernels.memory, RESERVED_BYTES, MEMORY_BYTES_MAX);
     this.#work = this.#packs(LAGRANGE_WORK_PACKS);
     const longest = Math.max(circuit.r1cs.wires, circuit.domainSize, TRAPDOOR_FIELDS.length) + kernels.lanes;
-    this.#words = this.#take(longest * WORDS_BYTES);
+    this.#words = this.#allocate(longest * WORDS_BYTES);
     this.#bytes.set(trapdoor, this.#words);
     const secret = (field: TrapdoorField): number => {
       const pack = this.#packs(1);
@@ -108,7 +116,7 @@ class ScalarMaker {
     };
     const ofWires = (array: number): Uint8Array => this.#wordsOf(array, wires);
     const combined = this.#combine(columns);
-    const scaled = this.#take(columnBytes(this.#kernels, wires));
+    const scaled = this.#allocate(columnBytes(this.#kernels, wires));
     this.#scale(scaled, combined, this.#inverse('gamma'));
     to1(ofWires(scaled).subarray(0, (publics + 1) * WORDS_BYTES));
     to1(ofWires(columns.a));
@@ -119,7 +127,8 @@ class ScalarMaker {
     this.#scale(scaled, combined, inverseDelta);
     to1(ofWires(scaled).subarray((publics + 1) * WORDS_BYTES));
 
-    // snarkjs's H points are over the odd points of the doubled domain, and tau^2n - 1 vanishes on all of it.
+    // Compute the scalars of the H points. As in snarkjs, these scalars use the Lagrange basis at the odd-indexed
+    // points of the domain of size 2n, where n is `domainSize`. The vanishing polynomial of that domain is X^(2n) - 1.
     const odd: Coset = { size: domainSize, shift: rootOfUnity(2 * domainSize) };
     const h = this.#packs(lagrangePacks(odd, this.#kernels.lanes));
     const scale = this.#vanishing(2 * domainSize);
@@ -127,7 +136,8 @@ class ScalarMaker {
     writeLagrange(this.#kernels, odd, this.#secrets.tau, scale, h, this.#work);
     to1(this.#wordsOf(h, domainSize));
 
-    // The folded points: setup/qap.ts has the formulas. The H ones are ready first, and stand last.
+    // Compute the scalars of the folded points (see docs/design/kernels.md). The H scalars are computed first, but the
+    // output lists the C scalars first.
     const rows = this.#foldRows(lagrange, inverseDelta, h);
     const products = this.#column(program, 'c', lagrange);
     this.#scale(scaled, products, inverseDelta);
@@ -138,7 +148,9 @@ class ScalarMaker {
     to1(this.#wordsOf(rows, usedRows(r1cs)));
   }
 
-  /** L_i(tau), row by row. */
+  /**
+   * Evaluates the Lagrange polynomial of each domain point at the secret tau, and returns the address of the results.
+   */
   #lagrange(): number {
     const domain: Coset = { size: this.#circuit.domainSize, shift: 1n };
     const values = this.#packs(lagrangePacks(domain, this.#kernels.lanes));
@@ -148,40 +160,50 @@ class ScalarMaker {
 
   #program(): Columns {
     const { r1cs, domainSize, coefficients } = this.#circuit;
-    const draft = new ColumnsDraft(this.#kernels, r1cs, domainSize, coefficients.subarray(4));
-    return draft.write(this.#kernels, this.#take(draft.bytes), this.#work);
+    const builder = new ColumnsBuilder(this.#kernels, r1cs, domainSize, coefficients.subarray(4));
+    return builder.write(this.#kernels, this.#allocate(builder.bytes), this.#work);
   }
 
-  /** The sum of every wire's coefficients in A, B or C, times `values` of their rows. */
+  /**
+   * Multiplies the transpose of the constraint matrix A, B or C (selected by `column`) by the vector at address
+   * `values`, which has one element per domain point. Returns the address of the result, which has one element per
+   * wire.
+   */
   #column(program: Columns, column: Column, values: number): number {
     const { r1cs, domainSize } = this.#circuit;
     const { exports: kernel, lanes, packBytes, memory } = this.#kernels;
-    this.#cells ??= this.#take((domainSize + lanes) * FIELD_CELL_STRIDE);
+    this.#cells ??= this.#allocate((domainSize + lanes) * FIELD_CELL_STRIDE);
     for (let i = 0; i * lanes < domainSize; i++) {
       kernel.fr_spread(this.#cells + i * lanes * FIELD_CELL_STRIDE, values + i * packBytes);
     }
-    // A cell of zero behind them, to which lanes refer that have fewer terms than others.
-    clearBytes(memory, this.#cells + domainSize * FIELD_CELL_STRIDE, FIELD_CELL_STRIDE);
-    const target = this.#take(columnBytes(this.#kernels, r1cs.wires));
+    // Append a zero element to the vector. Short matrix rows are padded with terms that refer to this element.
+    wipeMemory(memory, this.#cells + domainSize * FIELD_CELL_STRIDE, FIELD_CELL_STRIDE);
+    const target = this.#allocate(columnBytes(this.#kernels, r1cs.wires));
     evaluateColumn(this.#kernels, program, column, this.#cells, target, this.#work);
     return target;
   }
 
-  /** L_i Z / delta to `target`, which it returns, and L_i (L_i - 1 - Z (n - 1) / n) in the place of L_i. */
+  /**
+   * Computes the per-row values for the key's folded points. Let L_i be the Lagrange values at address `lagrange`, n
+   * the domain size, and Z = tau^n - 1. `inverseDelta` is the address of 1 / delta.
+   *
+   * Writes the folded H scalars L_i * Z / delta at address `target`, and returns `target`. Overwrites each L_i with
+   * L_i * (L_i - 1 - Z * (n - 1) / n), the row's weight in the folded C scalars.
+   */
   #foldRows(lagrange: number, inverseDelta: number, target: number): number {
     const { exports: kernel, lanes, packBytes } = this.#kernels;
     const { domainSize } = this.#circuit;
-    const [factor, less] = [this.#packs(1), this.#vanishing(domainSize)];
+    const [factor, subtrahend] = [this.#packs(1), this.#vanishing(domainSize)];
     writePack(this.#kernels, factor, [BigInt(domainSize)], this.#work);
-    kernel.fr_mul(factor, factor, less);
+    kernel.fr_mul(factor, factor, subtrahend);
     kernel.fr_mul(factor, factor, inverseDelta);
     writePack(this.#kernels, this.#work, [BigInt(domainSize - 1)], this.#work + packBytes);
-    kernel.fr_mul(less, less, this.#work);
-    kernel.fr_add(less, less, this.#kernels.element('fr_one'));
+    kernel.fr_mul(subtrahend, subtrahend, this.#work);
+    kernel.fr_add(subtrahend, subtrahend, this.#kernels.element('fr_one'));
     for (let i = 0; i * lanes < domainSize; i++) {
       const value = lagrange + i * packBytes;
       kernel.fr_mul(target + i * packBytes, value, factor);
-      kernel.fr_sub(this.#work, value, less);
+      kernel.fr_sub(this.#work, value, subtrahend);
       kernel.fr_mul(value, value, this.#work);
     }
     return target;
@@ -193,7 +215,10 @@ class ScalarMaker {
     for (let at = 0; at < end; at += packBytes) kernel.fr_add(target + at, a + at, b + at);
   }
 
-  /** beta u + alpha v + w, in the place of w. */
+  /**
+   * Computes beta * a + alpha * b + c for each wire, from the arrays at addresses `a`, `b` and `c` and the trapdoor's
+   * alpha and beta. Stores the results in the array at `c` and returns that address.
+   */
   #combine({ a, b, c }: Readonly<Record<Column, number>>): number {
     const { exports: kernel, packBytes } = this.#kernels;
     const { alpha, beta } = this.#secrets;
@@ -214,7 +239,7 @@ class ScalarMaker {
     for (let at = 0; at < end; at += packBytes) kernel.fr_mul(target + at, source + at, factor);
   }
 
-  /** (tau^size - 1) / size; `size`: a power of two. */
+  /** Returns the address of a new pack with (tau^size - 1) / size. `size` must be a power of two. */
   #vanishing(size: number): number {
     const { exports: kernel, packBytes } = this.#kernels;
     const result = this.#packs(1);
@@ -237,7 +262,10 @@ class ScalarMaker {
     return this.#trapdoor.subarray(at, at + SCALAR_BYTES);
   }
 
-  /** The words of the first n elements of an array; good until they are asked for again. */
+  /**
+   * Returns the first `n` field elements of the packs at address `array` as canonical 32-byte values. The next call
+   * overwrites the returned bytes.
+   */
   #wordsOf(array: number, n: number): Uint8Array {
     const { exports: kernel, lanes, packBytes } = this.#kernels;
     for (let i = 0; i * lanes < n; i++) {
@@ -247,7 +275,7 @@ class ScalarMaker {
   }
 
   get #wirePacks(): number {
-    return wirePlaces(this.#kernels, this.#circuit.r1cs.wires).rows;
+    return wireLayout(this.#kernels, this.#circuit.r1cs.wires).rows;
   }
 
   get #bytes(): Uint8Array {
@@ -255,15 +283,15 @@ class ScalarMaker {
   }
 
   #packs(count: number): number {
-    return this.#take(count * this.#kernels.packBytes);
+    return this.#allocate(count * this.#kernels.packBytes);
   }
 
-  #take(bytes: number): number {
-    return this.#regions.take(bytes).at;
+  #allocate(bytes: number): number {
+    return this.#regions.allocate(bytes).at;
   }
 }
 
-/** Puts lists one behind the other. */
+/** Returns a function that appends byte arrays to `into`. */
 function appender(into: Uint8Array): (bytes: Uint8Array) => void {
   let at = 0;
   return (bytes) => {

@@ -1,26 +1,31 @@
 /**
- * Many proofs under one key for little more than one Miller's loop each: with random weights w_i (the small exponents
- * of Bellare, Garay, Rabin, EUROCRYPT 1998),
+ * Batch verification for one key, at little more than one Miller loop per proof. The batch equation uses random weights
+ * w_i (the small exponents test of Bellare, Garay and Rabin, EUROCRYPT 1998):
  *
- *   prod e(w_i A_i, B_i) . e(sum of w_i IC(s_i), -gamma) e(sum of w_i C_i, -delta) e((sum of w_i) alpha, -beta) = 1
+ *   prod e(w_i A_i, B_i) * e(sum of w_i IC(s_i), -gamma) e(sum of w_i C_i, -delta) e((sum of w_i) alpha, -beta) = 1
  *
- * Each proof's quotient of the equation's two sides lies in a group of prime order r (A, C and B having been checked to
- * be in theirs), so a wrong one escapes with a chance of one in the number of weights. When the product is not one, halves
- * are tried, down to single proofs; the weights stay, as they were drawn after the batch was fixed and no answer leaves
- * before the end.
+ * Here e is the pairing, and A_i, B_i and C_i are the points of proof i. IC(s_i) is the key's first IC point plus each
+ * later IC point multiplied by the corresponding value in s_i, the public signals of proof i. Alpha, beta, gamma and
+ * delta are points of the key.
  *
- * A weight is an element of Z[omega], omega a cube root of unity, which acts on G1 by (x, y) -> (beta x, y):
- *   w = sum of u_j 2^j, 0 <= j < 64, u_j among 0, 1, omega, omega^2
- * The four digits are the residues modulo 2, so the 2^128 weights all differ; each is below 2^65 in absolute value, and a
- * multiple of r in Z[omega] other than 0 has norm r at least, so they differ modulo r as well. Sixty-four doublings
- * instead of 128, and the three digits' points cost two products. A_i and C_i share the weight and hence the lanes.
+ * After the subgroup checks, the ratio between the two sides of each proof's verification equation is in a group of
+ * prime order r, so an invalid proof passes with probability about 2^-128. A failing batch is bisected. Bisection can
+ * safely reuse the weights, because they are sampled after all proofs have been received and no result is revealed
+ * until bisection has finished.
+ *
+ * A weight is an element of Z[omega], where the cube root of unity omega acts on G1 as (x, y) -> (CUBE_ROOT * x, y):
+ *   w = sum of u_j 2^j for 0 <= j < 64, with u_j in {0, 1, omega, omega^2}
+ * The four digit values are distinct modulo 2 in Z[omega], so all 2^128 weights are distinct. The weights are also
+ * distinct modulo r, because their magnitude is below 2^65 and a nonzero element that vanishes modulo r has norm at
+ * least r. Multiplying a point by a weight takes 64 doublings instead of 128. A_i and C_i have the same weight and are
+ * processed in two SIMD lanes.
  */
 import { invariant, R, ZkraftError } from '../../../common/core.ts';
-import { isMalformedClaim } from '../../formats/core.ts';
+import { isMalformedClaim, readPublicSignals } from '../../formats/core.ts';
 import type { Kernels } from '../../kernels/core.ts';
 import { G1, type G1Point } from '../../reference/core.ts';
 import { JACOBIAN_PACKS } from './fixed-bases.ts';
-import { type Room, WORDS_BYTES } from './lane-memory.ts';
+import { type BumpAllocator, WORDS_BYTES } from './lane-memory.ts';
 import { isInSubgroup } from './miller-loop.ts';
 import { ENDOMORPHISM_SCALAR, type PreparedKey } from './prepared-key.ts';
 import {
@@ -30,45 +35,51 @@ import {
   PROOF_POINTS_PACKS,
   type ProofPoints,
   proofPointsIn,
-  putMovingPoint,
   putProofPoints,
-} from './proof-points.ts';
-import { readProof, readSignals } from './proof-text.ts';
-import { Workspace } from './workspace.ts';
+  putVariablePoint,
+  readProof,
+} from './proof-input.ts';
+import { Workspace } from './verify.ts';
 
 export interface BatchItem {
   readonly proof: unknown;
   readonly publicSignals: unknown;
 }
 
-/** A member of the batch that does not hold; with the error that `verify` would throw, if it is malformed. */
-export interface BadMember {
+/** An invalid batch item. If it is malformed, `error` is the error that `verify` would throw. */
+export interface InvalidItem {
   readonly index: number;
   readonly error?: ZkraftError;
 }
 
 const WEIGHT_BYTES = 16;
 const WEIGHT_DIGITS = 64;
-/** The weighted points, Jacobian and then affine; the product of the Zs before this one. */
-const MEMBER_PACKS = PROOF_POINTS_PACKS + JACOBIAN_PACKS + 1;
+/**
+ * Number of packs per batch item. These packs hold the proof's points, the points A and C multiplied by the random
+ * weight, and a prefix product for the batch inversion.
+ */
+const ITEM_PACKS = PROOF_POINTS_PACKS + JACOBIAN_PACKS + 1;
 const BATCH_PACKS = 6 + JACOBIAN_PACKS + 3 + 17;
 
-interface MemberRoom {
+interface ItemLayout {
   readonly points: ProofPoints;
-  /** A in lane 0, C in lane 1. */
+  /** Address of the proof's points A (lane 0) and C (lane 1) after multiplication by the item's random weight. */
   readonly weighted: number;
   readonly before: number;
 }
-interface Candidate extends MemberRoom {
+interface Candidate extends ItemLayout {
   readonly index: number;
   readonly signals: readonly bigint[];
 }
-interface Member extends Candidate {
-  /** Modulo r. */
+interface WeightedItem extends Candidate {
+  /** The item's random weight, as an integer modulo the group order r. */
   readonly weight: bigint;
 }
 
-/** Bit j of `high` and of `low` are digit j: 00, 01, 10, 11 for 0, 1, omega, omega^2. */
+/**
+ * A random weight of 64 digits. Bit j of `high` and bit j of `low` together encode digit j: 00, 01, 10 and 11 mean 0,
+ * 1, omega and omega^2, where omega is a cube root of unity (see the file header).
+ */
 interface Weight {
   readonly high: bigint;
   readonly low: bigint;
@@ -76,16 +87,19 @@ interface Weight {
 
 const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 
-function drawWeight(randomBytes: (count: number) => Uint8Array): Weight {
+function sampleWeight(randomBytes: (count: number) => Uint8Array): Weight {
   for (let attempt = 0; attempt < 8; attempt++) {
     const view = viewOf(randomBytes(WEIGHT_BYTES));
     const weight = { high: view.getBigUint64(0, true), low: view.getBigUint64(8, true) };
     if (weight.high !== 0n || weight.low !== 0n) return weight;
   }
-  throw new ZkraftError('internal', 'the source of random bytes gives zeros only');
+  throw new ZkraftError(
+    'internal',
+    'cannot sample a weight for batch verification: the random source returned only zero bytes',
+  );
 }
 
-/** From the highest down: 0, or 1, 2, 3 for 1, omega, omega^2. */
+/** Returns the 64 digits of a weight, most significant first, as the two-bit codes described at `Weight`. */
 function digitsOf({ high, low }: Weight): number[] {
   const half = (word: bigint, bit: number): number => Number((word >> BigInt(bit)) & 0xffff_ffffn);
   const digits: number[] = [];
@@ -96,7 +110,10 @@ function digitsOf({ high, low }: Weight): number[] {
   return digits;
 }
 
-/** The weight modulo r: omega^2 = -1 - omega. */
+/**
+ * Converts a weight to an integer modulo the group order r. The cube root of unity omega in the weight's digits becomes
+ * ENDOMORPHISM_SCALAR, and omega^2 becomes -1 - omega.
+ */
 export function weightModuloR({ high, low }: Weight): bigint {
   const both = high & low;
   const [one, omega] = [(low ^ both) - both, (high ^ both) - both];
@@ -105,8 +122,11 @@ export function weightModuloR({ high, low }: Weight): bigint {
 
 class Batch {
   readonly #space: Workspace;
-  readonly #room: Room;
-  /** (x, y), (beta x, y), (beta^2 x, y) of A and C. */
+  readonly #allocator: BumpAllocator;
+  /**
+   * Address of the current proof's points A and C multiplied by each nonzero weight digit. For a point (x, y), these
+   * multiples are (x, y), (c * x, y) and (c^2 * x, y), where c is CUBE_ROOT.
+   */
   readonly #digitPoints: number;
   readonly #sum: number;
   readonly #sumWords: number;
@@ -115,44 +135,50 @@ class Batch {
 
   constructor(kernels: Kernels, prepared: PreparedKey, at: number) {
     const space = new Workspace(kernels, prepared, at);
-    const room = space.memory.room(space.end);
+    const allocator = space.memory.allocator(space.end);
     this.#space = space;
-    this.#room = room;
-    this.#digitPoints = room.packs(6);
-    this.#sum = room.packs(JACOBIAN_PACKS);
-    this.#sumWords = room.bytes(2 * JACOBIAN_PACKS * WORDS_BYTES);
-    this.#affine = room.packs(3);
-    this.#work = room.packs(17);
+    this.#allocator = allocator;
+    this.#digitPoints = allocator.packs(6);
+    this.#sum = allocator.packs(JACOBIAN_PACKS);
+    this.#sumWords = allocator.bytes(2 * JACOBIAN_PACKS * WORDS_BYTES);
+    this.#affine = allocator.packs(3);
+    this.#work = allocator.packs(17);
   }
 
-  /** Room for so many members, and all of it there. */
-  members(count: number): MemberRoom[] {
+  /** Lays out the memory for `count` items and checks that the layout fits in the kernel memory. */
+  allocateItems(count: number): ItemLayout[] {
     const { memory } = this.#space;
-    const rooms = Array.from({ length: count }, () => ({
-      points: proofPointsIn(memory, this.#room),
-      weighted: this.#room.packs(JACOBIAN_PACKS),
-      before: this.#room.packs(1),
+    const layouts = Array.from({ length: count }, () => ({
+      points: proofPointsIn(memory, this.#allocator),
+      weighted: this.#allocator.packs(JACOBIAN_PACKS),
+      before: this.#allocator.packs(1),
     }));
-    this.#space.begin(this.#room.end);
-    return rooms;
+    this.#space.begin(this.#allocator.end);
+    return layouts;
   }
 
-  /** Reads and checks all but the order of B and the equation. */
-  read(room: MemberRoom, index: number, { proof, publicSignals }: BatchItem): Candidate {
+  /**
+   * Parses a batch item, loads its points at the addresses in `layout`, and throws if a point is not on its curve. The
+   * subgroup check of the proof's point B is done later, because that check uses the result of the Miller loop.
+   */
+  read(layout: ItemLayout, index: number, { proof, publicSignals }: BatchItem): Candidate {
     const { memory, prepared, work } = this.#space;
     const coordinates = readProof(proof);
-    const signals = readSignals(publicSignals, prepared.key.nPublic);
-    putProofPoints(memory, prepared, room.points, coordinates, work);
-    this.#space.preparePair(room.points.pair);
-    return { ...room, index, signals };
+    const signals = readPublicSignals(publicSignals, prepared.key.nPublic);
+    putProofPoints(memory, prepared, layout.points, coordinates, work);
+    this.#space.preparePair(layout.points.pair);
+    return { ...layout, index, signals };
   }
 
-  /** w A and w C, in their lanes, to the member's room: from the highest digit that is not zero down. */
-  weigh(member: Candidate, weight: Weight): void {
+  /**
+   * Multiplies the proof's points A and C by `weight` using double-and-add, with one point in each SIMD lane. Writes
+   * the Jacobian results at address `entry.weighted`.
+   */
+  applyWeight(entry: Candidate, weight: Weight): void {
     const { memory, prepared } = this.#space;
     const { exports: k, packBytes } = memory;
-    const [t, points] = [member.weighted, this.#digitPoints];
-    const [x, y] = [member.points.ac, member.points.ac + packBytes];
+    const [t, points] = [entry.weighted, this.#digitPoints];
+    const [x, y] = [entry.points.ac, entry.points.ac + packBytes];
     for (const i of [0, 1, 2]) {
       if (i === 0) memory.copy(points, x, 1);
       else k.f2_scale(points + 2 * i * packBytes, x, prepared.cubeRoots + (i - 1) * packBytes);
@@ -173,20 +199,26 @@ class Batch {
     }
   }
 
-  /** All weighted points affine, by one inversion; and the weighted As made operands of Miller's loop. */
-  normalise(members: readonly Member[]): void {
+  /**
+   * Converts all weighted points to affine form with one inversion, and prepares each weighted A for the Miller loop.
+   */
+  normalise(entries: readonly WeightedItem[]): void {
     const { memory, work } = this.#space;
     const { exports: k, packBytes } = memory;
     const [product, inverse, square] = [0, 1, 2].map((i) => this.#affine + i * packBytes) as [number, number, number];
     memory.copy(product, memory.one, 1);
-    for (const { weighted, before } of members) {
+    for (const { weighted, before } of entries) {
       memory.copy(before, product, 1);
       k.fq_mul(product, product, weighted + 2 * packBytes);
     }
-    // Multiples of points of prime order, by weights below it: never infinity.
-    invariant(!memory.zeroLanes(product).includes(true), 'no weighted point is infinity');
+    // Check that the product of the Z coordinates is invertible. The points have prime order r and the weights are
+    // nonzero modulo r, so no weighted point can be at infinity (Z = 0).
+    invariant(
+      !memory.zeroLanes(product).includes(true),
+      'a proof point multiplied by its random weight must not be the point at infinity',
+    );
     k.fq_inverse(product, product, this.#work);
-    for (const { weighted, before, points } of members.toReversed()) {
+    for (const { weighted, before, points } of entries.toReversed()) {
       const [x, y, z] = [weighted, weighted + packBytes, weighted + 2 * packBytes];
       k.fq_mul(inverse, product, before);
       k.fq_mul(product, product, z);
@@ -196,15 +228,18 @@ class Batch {
       k.j1_redmul(y, y, square);
       memory.write(work, x);
       memory.write(work + 2 * WORDS_BYTES, y);
-      putMovingPoint(memory, points.pair.point, work, work + 2 * WORDS_BYTES);
+      putVariablePoint(memory, points.pair.point, work, work + 2 * WORDS_BYTES);
     }
   }
 
-  /** Miller's loop over the members, with the fixed pairs that belong to them. */
-  millerLoop(members: readonly Member[]): void {
+  /**
+   * Runs the Miller loop for the batch equation in the file header. The equation has one pair (weight * A, B) per item
+   * of `entries`, and three shared pairs for the key's gamma, delta and beta. `isProductOne` tests the result.
+   */
+  millerLoop(entries: readonly WeightedItem[]): void {
     const { prepared } = this.#space;
     const sums = new Array<bigint>(prepared.key.nPublic + 1).fill(0n);
-    for (const { weight, signals } of members) {
+    for (const { weight, signals } of entries) {
       sums[0] = (sums[0] as bigint) + weight;
       signals.forEach((s, i) => {
         sums[i + 1] = ((sums[i + 1] as bigint) + weight * s) % R;
@@ -213,17 +248,17 @@ class Batch {
     const scalars = sums.map((sum) => sum % R);
     const alpha = prepared.key.nPublic + 1;
     const fixed = this.#space.fixedPairs([
-      [this.#space.sumOfBases(0, 0, scalars, false), prepared.lines.gamma],
-      [this.#sumOfCs(members), prepared.lines.delta],
-      [this.#space.sumOfBases(1, alpha, scalars.slice(0, 1), false), prepared.lines.beta],
+      [this.#space.msmOfBases(0, 0, scalars, false), prepared.lines.gamma],
+      [this.#sumOfCs(entries), prepared.lines.delta],
+      [this.#space.msmOfBases(1, alpha, scalars.slice(0, 1), false), prepared.lines.beta],
     ]);
     this.#space.millerLoop(
-      members.map(({ points }) => points.pair),
+      entries.map(({ points }) => points.pair),
       fixed,
     );
   }
 
-  isOfOrderR({ points }: Member): boolean {
+  isOfOrderR({ points }: WeightedItem): boolean {
     return isInSubgroup(this.#space.memory, points.pair, this.#space.work);
   }
 
@@ -231,12 +266,15 @@ class Batch {
     return this.#space.isPairingProduct(this.#space.prepared.one);
   }
 
-  /** `undefined` where it is infinity. The members' weighted points must be affine. */
-  #sumOfCs(members: readonly Member[]): JacobianWords | undefined {
+  /**
+   * Sums the weighted C points of `entries`, which must be affine. Returns the addresses of the sum's coordinates, or
+   * undefined if the sum is the point at infinity.
+   */
+  #sumOfCs(entries: readonly WeightedItem[]): JacobianWords | undefined {
     const { memory } = this.#space;
     const { exports: k, packBytes } = memory;
     const t = this.#sum;
-    members.forEach(({ weighted }, i) => {
+    entries.forEach(({ weighted }, i) => {
       if (i > 0) {
         k.j1_add_affine(t, weighted, this.#work);
         return;
@@ -245,15 +283,22 @@ class Batch {
       memory.copy(t + 2 * packBytes, memory.one, 1);
     });
     const at = (i: number): number => this.#sumWords + (2 * i + 1) * WORDS_BYTES;
-    if (memory.zeroLanes(t + 2 * packBytes)[1]) return this.#plainSumOfCs(members, [at(0), at(1), at(2)]);
+    if (memory.zeroLanes(t + 2 * packBytes)[1]) return this.#referenceSumOfCs(entries, [at(0), at(1), at(2)]);
     for (let i = 0; i < JACOBIAN_PACKS; i++) memory.write(this.#sumWords + 2 * i * WORDS_BYTES, t + i * packBytes);
     return { x: at(0), y: at(1), z: at(2) };
   }
 
-  /** After an exception of the formulas. */
-  #plainSumOfCs(members: readonly Member[], [x, y, z]: readonly [number, number, number]): JacobianWords | undefined {
+  /**
+   * The BigInt fallback of `#sumOfCs`, used when the kernel's addition meets equal or opposite points. Writes the sum's
+   * coordinates to the addresses `x`, `y` and `z` and returns those addresses. Returns undefined if the sum is the
+   * point at infinity.
+   */
+  #referenceSumOfCs(
+    entries: readonly WeightedItem[],
+    [x, y, z]: readonly [number, number, number],
+  ): JacobianWords | undefined {
     const { memory } = this.#space;
-    const terms = members.map(({ weighted }) => {
+    const terms = entries.map(({ weighted }) => {
       const [wx, wy] = [memory.getFq2(weighted).c1, memory.getFq2(weighted + memory.packBytes).c1];
       return { x: wx, y: wy };
     });
@@ -266,27 +311,32 @@ class Batch {
   }
 }
 
-/** Those of the members that do not fulfil the equation; `product` says whether all of a list together do. */
-function bisect(members: readonly Member[], product: (members: readonly Member[]) => boolean): Member[] {
-  if (members.length === 1) return [...members];
-  const half = Math.ceil(members.length / 2);
-  const [left, right] = [members.slice(0, half), members.slice(half)];
-  const inLeft = product(left) ? [] : bisect(left, product);
-  // The whole was wrong: if the left half is right, the right one is wrong, and need not be asked.
-  const inRight = inLeft.length > 0 && product(right) ? [] : bisect(right, product);
+/** Finds the invalid items of a failing batch by bisection. `isValid` returns whether a subset passes verification. */
+function bisect(
+  entries: readonly WeightedItem[],
+  isValid: (entries: readonly WeightedItem[]) => boolean,
+): WeightedItem[] {
+  if (entries.length === 1) return [...entries];
+  const half = Math.ceil(entries.length / 2);
+  const [left, right] = [entries.slice(0, half), entries.slice(half)];
+  const inLeft = isValid(left) ? [] : bisect(left, isValid);
+  // The set `entries` is known to contain an invalid item. If the left half is valid, bisect the right half without a
+  // test, because that half must contain the invalid item.
+  const inRight = inLeft.length > 0 && isValid(right) ? [] : bisect(right, isValid);
   return [...inLeft, ...inRight];
 }
 
-/** Memory that `verifyBatch` works in. */
+/** Returns the size in bytes of the scratch space that `verifyBatch` needs for `count` items. */
 export function batchWorkBytes(kernels: Kernels, prepared: PreparedKey, count: number): number {
-  const member = MEMBER_PACKS * kernels.packBytes + PROOF_POINTS_BYTES;
+  const entry = ITEM_PACKS * kernels.packBytes + PROOF_POINTS_BYTES;
   const batch = BATCH_PACKS * kernels.packBytes + 2 * JACOBIAN_PACKS * WORDS_BYTES;
-  return new Workspace(kernels, prepared, 0).end + batch + count * member;
+  return new Workspace(kernels, prepared, 0).end + batch + count * entry;
 }
 
 /**
- * The members of a batch that do not hold, in order; none when all do. `randomBytes` must be unpredictable to whoever
- * made the proofs, such as node:crypto's. `work`: `batchWorkBytes`.
+ * Verifies all `items` against one key, and returns the invalid ones in index order. `randomBytes` must be a CSPRNG
+ * whose output the provers cannot predict. `work` is the address of scratch space, whose size is given by
+ * `batchWorkBytes`.
  */
 export function verifyBatch(
   kernels: Kernels,
@@ -294,39 +344,39 @@ export function verifyBatch(
   items: readonly BatchItem[],
   randomBytes: (count: number) => Uint8Array,
   work: number,
-): BadMember[] {
+): InvalidItem[] {
   const batch = new Batch(kernels, prepared, work);
-  const rooms = batch.members(items.length);
-  const bad: BadMember[] = [];
+  const layouts = batch.allocateItems(items.length);
+  const invalid: InvalidItem[] = [];
   const candidates: Candidate[] = [];
   items.forEach((item, index) => {
     try {
-      candidates.push(batch.read(rooms[index] as MemberRoom, index, item));
+      candidates.push(batch.read(layouts[index] as ItemLayout, index, item));
     } catch (thrown) {
       const error = ZkraftError.from(thrown);
       if (!isMalformedClaim(error)) throw thrown;
-      bad.push({ index, error });
+      invalid.push({ index, error });
     }
   });
-  // Only now, that all of the batch is fixed, are weights drawn.
-  let members = candidates.map((candidate): Member => {
-    const weight = drawWeight(randomBytes);
-    batch.weigh(candidate, weight);
+  // Sample the weights only after all items have been read, so that no item can depend on the weights.
+  let entries = candidates.map((candidate): WeightedItem => {
+    const weight = sampleWeight(randomBytes);
+    batch.applyWeight(candidate, weight);
     return { ...candidate, weight: weightModuloR(weight) };
   });
-  if (members.length > 0) batch.normalise(members);
-  const product = (some: readonly Member[]): boolean => {
-    batch.millerLoop(some);
+  if (entries.length > 0) batch.normalise(entries);
+  const isValid = (subset: readonly WeightedItem[]): boolean => {
+    batch.millerLoop(subset);
     return batch.isProductOne();
   };
-  let right = true;
-  if (members.length > 0) {
-    batch.millerLoop(members);
-    const outside = new Set(members.filter((member) => !batch.isOfOrderR(member)));
-    for (const { index } of outside) bad.push({ index, error: outsideSubgroup() });
-    members = members.filter((member) => !outside.has(member));
-    right = outside.size === 0 ? batch.isProductOne() : members.length === 0 || product(members);
+  let allValid = true;
+  if (entries.length > 0) {
+    batch.millerLoop(entries);
+    const outside = new Set(entries.filter((entry) => !batch.isOfOrderR(entry)));
+    for (const { index } of outside) invalid.push({ index, error: outsideSubgroup() });
+    entries = entries.filter((entry) => !outside.has(entry));
+    allValid = outside.size === 0 ? batch.isProductOne() : entries.length === 0 || isValid(entries);
   }
-  if (!right) bad.push(...bisect(members, product).map(({ index }) => ({ index })));
-  return bad.sort((a, b) => a.index - b.index);
+  if (!allValid) invalid.push(...bisect(entries, isValid).map(({ index }) => ({ index })));
+  return invalid.sort((a, b) => a.index - b.index);
 }

@@ -1,16 +1,18 @@
 /**
- * Sums of s_i P_i over fixed points of G1 (a key's IC, and alpha): tables once, additions only afterwards.
+ * A small fixed-base MSM whose base points are the G1 points of a verification key (IC and alpha).
  *
- * A scalar s, 0 < s < r, is made odd by adding r where it is even, and written in 64 digits of four bits, all of them odd,
- * -15 .. 15 (Joye, Tunstall 2009): d_j = (bits 4j .. 4j + 4 of s, the lowest set) - 16. No digit is zero, so both lanes
- * always add: lane 0 the even digits, lane 1 the odd ones. A table holds P, 3P, .. 15P times 16^j.
+ * An even scalar is made odd by adding the group order r. The scalar is then recoded into 64 odd base-16 digits in
+ * [-15, 15] (Joye and Tunstall 2009). No digit is zero, so both SIMD lanes always have a point to add. Each table holds
+ * the multiples P, 3P, ..., 15P of a base point P, times a power of 16. Lane 0 reads the even-numbered tables, and lane
+ * 1 reads the odd-numbered tables.
  *
- * `spacing` is how many digits share a table, with four doublings of the whole sum from one to the next: 1 for keys with
- * few public signals (41 KB a signal, no doubling), 32 for long ones (1.3 KB).
+ * Each table serves `spacing` consecutive digits, with four doublings between digits. Keys with at most
+ * NARROW_BASES_MAX base points use a spacing of 1 and need no doublings. Larger keys use a spacing of 32, which divides
+ * the number of tables by 32.
  *
- * Addition is Jacobian plus affine and has exceptions; then Z is 0 at the end, and whoever asked computes the sum another
- * way. Within one point no exception is possible but between the lanes' last two; between several points it would take
- * their discrete logarithms.
+ * The Jacobian addition formulas give Z = 0 for equal or opposite points, and the caller must then recompute the sum in
+ * BigInt. For a single base point, Z can become 0 only when the sums of the two lanes are added. To make multiples of
+ * different base points collide, an attacker would need the discrete logarithms of those points.
  */
 import { R } from '../../../common/core.ts';
 import { POINT_SCRATCH_PACKS } from '../../kernels/core.ts';
@@ -19,18 +21,21 @@ import type { LaneMemory } from './lane-memory.ts';
 
 const DIGIT_BITS = 4;
 const DIGITS = 64;
-/** 1, 3, .. 15. */
+/** Number of entries per table: the odd multiples P, 3P, ..., 15P of a point P. */
 const ODD_MULTIPLES = 8;
-/** Up to this many bases have a table for every digit. */
+/** Maximum number of base points for which each digit position gets its own table. Larger keys use WIDE_SPACING. */
 const NARROW_BASES_MAX = 64;
 const WIDE_SPACING = 32;
 
-export const spacingFor = (bases: number): number => (bases <= NARROW_BASES_MAX ? 1 : WIDE_SPACING);
+const spacingFor = (bases: number): number => (bases <= NARROW_BASES_MAX ? 1 : WIDE_SPACING);
 
 export const JACOBIAN_PACKS = 3;
-/** A list of references, an affine point, the lanes exchanged, the functions' own; and the scalar. */
-export const SUM_WORK_PACKS = 1 + 2 + JACOBIAN_PACKS + 6 + 1;
-/** Batched additions at once, when tables are made. */
+/**
+ * Number of scratch packs that `fixedBaseMsm` needs: for two table references, an affine point, a copy of the sum with
+ * its lanes swapped, the kernels' temporaries, and a scalar.
+ */
+export const MSM_WORK_PACKS = 1 + 2 + JACOBIAN_PACKS + 6 + 1;
+/** Number of additions per batch when building tables. */
 const BATCH = 1024;
 
 export interface FixedBases {
@@ -42,19 +47,22 @@ export interface FixedBases {
 const POINT_CELLS = 2;
 const tablesOf = (spacing: number): number => DIGITS / spacing;
 
-/** What is kept, for so many points. */
+/** Returns the size in bytes of the tables of precomputed multiples for `count` base points. */
 export function fixedBasesBytes(memory: LaneMemory, count: number): number {
   return count * tablesOf(spacingFor(count)) * ODD_MULTIPLES * POINT_CELLS * memory.cellBytes;
 }
 
-/** What making the tables needs behind them. */
+/** Returns the size in bytes of the scratch space that `writeFixedBases` needs for `count` base points. */
 export function fixedBasesWorkBytes(memory: LaneMemory, count: number): number {
   const twice = fixedBasesBytes(memory, count) / ODD_MULTIPLES;
   const powers = (count + 1) * POINT_CELLS * memory.cellBytes;
   return twice + powers + 8 * BATCH + (POINT_SCRATCH_PACKS + BATCH + 4) * memory.packBytes;
 }
 
-/** Makes the tables at `at`. `work`: `fixedBasesWorkBytes`. */
+/**
+ * Writes the tables of multiples of `points` at address `at`, and returns their descriptor. `work` is the address of
+ * scratch space, whose size is given by `fixedBasesWorkBytes`.
+ */
 export function writeFixedBases(
   memory: LaneMemory,
   points: readonly NonNullable<G1Point>[],
@@ -66,12 +74,15 @@ export function writeFixedBases(
   const spacing = spacingFor(points.length);
   const tables = tablesOf(spacing);
   const row = points.length * tables;
-  const room = memory.room(work);
-  const [twice, powers] = [room.bytes(row * bytes), room.bytes((points.length + 1) * bytes)];
-  const [targets, operands, scratch] = [room.bytes(4 * BATCH), room.bytes(4 * BATCH), room.packs(2)];
-  const additions = room.end;
+  const allocator = memory.allocator(work);
+  const [twice, powers] = [allocator.bytes(row * bytes), allocator.bytes((points.length + 1) * bytes)];
+  const [targets, operands, scratch] = [allocator.bytes(4 * BATCH), allocator.bytes(4 * BATCH), allocator.packs(2)];
+  const additions = allocator.end;
 
-  /** Refers to `count` points from `first` on, in batches of an even number. */
+  /**
+   * Processes two arrays of `count` points, at addresses `first` and `second`, in batches. For each batch, lists the
+   * points in `targets` and `operands` respectively, and calls `act` with the batch size. `count` must be even.
+   */
   const inBatches = (count: number, first: number, second: number, act: (n: number) => number): void => {
     for (let done = 0; done < count; done += BATCH) {
       const n = Math.min(BATCH, count - done);
@@ -84,7 +95,7 @@ export function writeFixedBases(
   };
   const double = (n: number): number => k.g1_double(targets, n, additions);
 
-  // One point more where their number is odd: lanes come in pairs.
+  // Pad to an even number of points, because the kernels process two lanes.
   const padded = points.length + (points.length % 2);
   for (let i = 0; i < padded; i++)
     putPoint(memory, powers + i * bytes, points[i] ?? (points[0] as Finite), scratch, targets);
@@ -96,16 +107,19 @@ export function writeFixedBases(
   memory.copyBytes(twice, at, row * bytes);
   inBatches(row, twice, twice, double);
   for (let m = 1; m < ODD_MULTIPLES; m++) {
-    const now = at + m * row * bytes;
-    memory.copyBytes(now, now - row * bytes, row * bytes);
-    inBatches(row, now, twice, (n) => k.g1_accumulate(targets, operands, n, additions));
+    const current = at + m * row * bytes;
+    memory.copyBytes(current, current - row * bytes, row * bytes);
+    inBatches(row, current, twice, (n) => k.g1_accumulate(targets, operands, n, additions));
   }
   return { count: points.length, spacing, at };
 }
 
 type Finite = NonNullable<G1Point>;
 
-/** As two cells. `scratch`: 2 packs; `list`: two references. */
+/**
+ * Writes the point (x, y) at address `at` in the kernels' representation. `scratch` and `list` are addresses of scratch
+ * space of 2 packs and 8 bytes respectively.
+ */
 function putPoint(memory: LaneMemory, at: number, { x, y }: Finite, scratch: number, list: number): void {
   memory.setUint32(list, at / 16);
   memory.setUint32(list + 4, at / 16);
@@ -116,11 +130,13 @@ function putPoint(memory: LaneMemory, at: number, { x, y }: Finite, scratch: num
 }
 
 /**
- * sum to `t`, the sum of scalars_i times base_(from + i), as a Jacobian point that is the same in both lanes.
- * Scalars are in [0, r). False: all of them are zero, and nothing was written. Z is 0 after an exception, see above.
- * `work`: SUM_WORK_PACKS.
+ * Multiplies base point `from + i` of `bases` by `scalars[i]`, writes the sum over all i to both lanes of the Jacobian
+ * point at address `t`, and returns true. If all scalars are zero, writes nothing and returns false.
+ *
+ * Scalars must be canonical Fr elements. If an addition had equal or opposite operands, the result's Z coordinate is 0
+ * and the caller must recompute the sum. `work` is the address of MSM_WORK_PACKS scratch packs.
  */
-export function sumOfFixedBases(
+export function fixedBaseMsm(
   memory: LaneMemory,
   bases: FixedBases,
   from: number,
@@ -129,9 +145,14 @@ export function sumOfFixedBases(
   work: number,
 ): boolean {
   const { exports: k, packBytes } = memory;
-  const room = memory.room(work);
-  const [list, q, swapped, own] = [room.packs(1), room.packs(2), room.packs(JACOBIAN_PACKS), room.packs(6)];
-  const digits = room.packs(1);
+  const allocator = memory.allocator(work);
+  const [list, q, swapped, scratch] = [
+    allocator.packs(1),
+    allocator.packs(2),
+    allocator.packs(JACOBIAN_PACKS),
+    allocator.packs(6),
+  ];
+  const digits = allocator.packs(1);
   const tables = tablesOf(bases.spacing);
   const bytes = POINT_CELLS * memory.cellBytes;
   const recoded = scalars.flatMap((s, i) =>
@@ -146,7 +167,7 @@ export function sumOfFixedBases(
   };
   let started = false;
   for (let round = bases.spacing - 1; round >= 0; round--) {
-    if (started) for (let bit = 0; bit < DIGIT_BITS; bit++) k.j1_double(t, own);
+    if (started) for (let bit = 0; bit < DIGIT_BITS; bit++) k.j1_double(t, scratch);
     for (const { base, digits: d } of recoded) {
       for (let j = 0; j < tables; j += 2) {
         memory.setUint32(list, reference(base, j, d[j * bases.spacing + round] as number));
@@ -155,7 +176,7 @@ export function sumOfFixedBases(
         k.fq_gather(into, list, 0);
         k.fq_gather_signed(into + packBytes, list, memory.cellBytes);
         if (started) {
-          k.j1_add_affine(t, q, own);
+          k.j1_add_affine(t, q, scratch);
         } else {
           memory.copy(t + 2 * packBytes, memory.one, 1);
           started = true;
@@ -164,11 +185,14 @@ export function sumOfFixedBases(
     }
   }
   for (let i = 0; i < JACOBIAN_PACKS; i++) k.j1_swap(swapped + i * packBytes, t + i * packBytes);
-  k.j1_add(t, swapped, own);
+  k.j1_add(t, swapped, scratch);
   return true;
 }
 
-/** 64 odd digits of 0 < s < r, or of s + r, which is the same scalar. `words`: 32 bytes. */
+/**
+ * Returns 64 odd signed base-16 digits for the scalar `s`, least significant first. If `s` is even, the group order is
+ * added to `s` first. `words` is the address of 32 bytes of scratch space.
+ */
 function oddDigits(memory: LaneMemory, words: number, s: bigint): Int8Array {
   memory.putWords(words, s % 2n === 0n ? s + R : s);
   const digits = new Int8Array(DIGITS);

@@ -1,5 +1,5 @@
-/** Groth16 verification on the kernels. See README.md. */
-export { type BadMember, type BatchItem, batchWorkBytes, verifyBatch } from './batch.ts';
-export { multiplyPoint, multiplyPointBytes } from './multiply-point.ts';
+/** Groth16 verification on the kernels. See docs/design/kernels.md. */
+export { type BatchItem, batchWorkBytes, type InvalidItem, verifyBatch } from './batch.ts';
+export { combineG2, type G2Term, multiplyPoint, multiplyPointBytes } from './multiply-point.ts';
 export { type PreparedKey, preparationBytes, prepareVerificationKey } from './prepared-key.ts';
-export { verificationWorkBytes, verify } from './verify.ts';
+export { matchesKeyPoint, verificationWorkBytes, verify } from './verify.ts';

@@ -1,8 +1,8 @@
 /**
- * Values into and out of the kernels' memory, and room in it.
+ * Transfers field elements between BigInts and the verifier's two-lane kernel memory.
  *
- * Pointers are byte addresses, multiples of 16. `words` are 32 bytes little-endian, plain and canonical; packs are the
- * kernels' own form, two lanes each.
+ * A pack holds one field element per SIMD lane, and is passed as a 16-byte-aligned address. In identifiers, "words"
+ * means a fully reduced field element stored as 32 little-endian bytes.
  */
 import { type KernelExports, type Kernels, type PairingExports, pairingExports } from '../../kernels/core.ts';
 import type { Fq2Element, Fq12Element } from '../../reference/core.ts';
@@ -10,8 +10,8 @@ import type { Fq2Element, Fq12Element } from '../../reference/core.ts';
 export const WORDS_BYTES = 32;
 const WORD = 0xffffffffffffffffn;
 
-/** Room from `at` on, handed out once and in order. */
-export class Room {
+/** An allocator that assigns consecutive 16-byte-aligned addresses and never frees them. */
+export class BumpAllocator {
   #next: number;
   readonly #packBytes: number;
   constructor(at: number, packBytes: number) {
@@ -39,12 +39,12 @@ export class LaneMemory {
   readonly one: number;
   readonly #plain: number;
   readonly #memory: WebAssembly.Memory;
-  /** A few words of its own. */
+  /** Address of the scratch space for conversions. */
   readonly #words: number;
   #view: DataView;
   #bytes: Uint8Array;
 
-  /** `words`: 64 bytes for its own use. */
+  /** Wraps a kernel instance. `words` is the address of 64 bytes of scratch space. */
   constructor(kernels: Kernels, words: number) {
     this.exports = pairingExports(kernels);
     this.packBytes = kernels.packBytes;
@@ -57,17 +57,21 @@ export class LaneMemory {
     this.#bytes = new Uint8Array(kernels.memory.buffer);
   }
 
-  /** Fails unless the memory reaches as far as `end`; sees memory that has grown. */
+  /**
+   * Ensures that the cached views of the memory cover its first `end` bytes, recreating the views if necessary. Throws
+   * a RangeError if the memory itself is too small.
+   */
   requireUpTo(end: number): void {
     if (end > this.#view.byteLength) {
       this.#view = new DataView(this.#memory.buffer);
       this.#bytes = new Uint8Array(this.#memory.buffer);
     }
-    if (end > this.#view.byteLength) throw new RangeError(`the memory ends at ${this.#view.byteLength}, before ${end}`);
+    if (end > this.#view.byteLength)
+      throw new RangeError(`the kernel memory has ${this.#view.byteLength} bytes, but ${end} are needed`);
   }
 
-  room(at: number): Room {
-    return new Room(at, this.packBytes);
+  allocator(at: number): BumpAllocator {
+    return new BumpAllocator(at, this.packBytes);
   }
 
   setUint32(at: number, value: number): void {
@@ -92,12 +96,15 @@ export class LaneMemory {
     return x;
   }
 
-  /** Lane 0 from the words at `first`, lane 1 from those at `second`. */
+  /**
+   * Fills the pack at address `pack` from two canonical 32-byte values: lane 0 from address `first`, and lane 1 from
+   * address `second`.
+   */
   read(pack: number, first: number, second: number): void {
     this.exports.fq_read(pack, first, second - first, this.#plain);
   }
 
-  /** Both lanes' canonical words to `at` and `at + 32`. */
+  /** Writes the two lanes of the pack at address `pack` as canonical 32-byte values at addresses `at` and `at + 32`. */
   write(at: number, pack: number): void {
     this.exports.fq_write(at, WORDS_BYTES, pack);
   }
@@ -110,7 +117,7 @@ export class LaneMemory {
     this.#bytes.copyWithin(target, source, source + count);
   }
 
-  /** The same number in both lanes. */
+  /** Writes the Fq element `x` to both lanes of the pack at address `pack`. */
   putFq(pack: number, x: bigint): void {
     this.putWords(this.#words, x);
     this.read(pack, this.#words, this.#words);
@@ -127,7 +134,7 @@ export class LaneMemory {
     return { c0: this.getWords(this.#words), c1: this.getWords(this.#words + WORDS_BYTES) };
   }
 
-  /** Whether lane 0 and lane 1 hold zero. */
+  /** Returns, for each lane of the pack at address `pack`, whether its field element is zero. */
   zeroLanes(pack: number): readonly [boolean, boolean] {
     this.write(this.#words, pack);
     const isZero = (at: number): boolean => {
@@ -143,7 +150,10 @@ export class LaneMemory {
     return first && second;
   }
 
-  /** The tower's coefficients to those of powers of w: c0 is w^0, w^2, w^4 and c1 is w^1, w^3, w^5. */
+  /**
+   * Writes the Fq12 element c0 + c1 * w as six packs at address `at`: its Fq2 coefficients of w^0 to w^5, where w
+   * generates Fq12 (see tower.ts). `c0` supplies the even powers and `c1` supplies the odd powers.
+   */
   putFq12(at: number, { c0, c1 }: Fq12Element): void {
     [c0.c0, c1.c0, c0.c1, c1.c1, c0.c2, c1.c2].forEach((c, i) => {
       this.putFq2(at + i * this.packBytes, c);

@@ -1,9 +1,12 @@
-/** Signed digits of the two constant numbers of the pairing, and of scalars that select from tables of odd multiples. */
+/** Converts non-negative integers to signed binary digits: the non-adjacent form (NAF) and its windowed variant. */
 
-/** Non-adjacent form: digits -1, 0, 1, lowest first, no two neighbours both non-zero. */
+/** Returns the non-adjacent form of n: digits -1, 0 and 1, least significant first, with no adjacent nonzero digits. */
 export const nonAdjacentForm = (n: bigint): number[] => windowForm(n, 2);
 
-/** Digits 0 or odd of magnitude below 2^(width - 1), lowest first; of `width` neighbours at most one is not zero. */
+/**
+ * Returns the windowed non-adjacent form of `n`: signed base-2 digits, least significant first. Nonzero digits are odd,
+ * below 2^(width - 1) in magnitude, and at least `width` positions apart.
+ */
 export function windowForm(n: bigint, width: number): number[] {
   const digits: number[] = [];
   const [modulus, half] = [1n << BigInt(width), 1n << BigInt(width - 1)];

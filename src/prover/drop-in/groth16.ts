@@ -1,0 +1,181 @@
+/**
+ * Groth16 functions with the signatures and results of snarkjs 0.7. All calls share one prover and one verifier, which
+ * start on first use. Settings come from the environment, because snarkjs's signatures have no parameter for these
+ * settings. See docs/guides/migrating-from-snarkjs.md.
+ */
+import { formatCalldata, toCalldata, ZkraftError } from '../../common/index.ts';
+import { THREADS_MAX } from '../allowed-threads.ts';
+import {
+  isMalformedClaim,
+  isOnDisk,
+  normalizeVerificationKey,
+  openFile,
+  type VerificationKey,
+} from '../formats/index.ts';
+import { createProver } from '../index.ts';
+import { checkVerificationKey } from '../setup/verification-key.ts';
+import type { CircuitInput, IntegerLike, ProofLike, ProveResult, VerificationKeyLike } from '../types.ts';
+import { createVerifier } from '../verifier/node.ts';
+import { cloneableInput } from '../witness/input.ts';
+import { CIRCUITS_MAX, cachedCircuit, toFileSource, type ZKArtifact } from './circuit-cache.ts';
+
+/** A proof in snarkjs JSON format. Coordinates are decimal strings. */
+export interface Groth16Proof {
+  pi_a: string[];
+  pi_b: string[][];
+  pi_c: string[];
+  protocol: string;
+  curve: string;
+}
+
+/** Decimal strings, in the circuit's order. */
+export type PublicSignals = string[];
+
+/** A logger such as `console`. */
+export interface Logger {
+  debug?(message: string): void;
+  info?(message: string): void;
+  error?(message: string): void;
+}
+
+interface ProofWithSignals {
+  proof: Groth16Proof;
+  publicSignals: PublicSignals;
+}
+
+// snarkjs has no queue limit or timeout, and callers often start all their proofs at once, so both limits are high.
+const QUEUE_MAX = 65_536;
+const TIMEOUT_MS = 24 * 3_600_000;
+
+/**
+ * Returns a function that creates a value on its first call and returns the same value on later calls. A failure is not
+ * cached.
+ */
+function lazily<T>(create: () => Promise<T>): () => Promise<T> {
+  let value: Promise<T> | undefined;
+  return () => {
+    value ??= create().catch((error: unknown) => {
+      value = undefined;
+      throw error;
+    });
+    return value;
+  };
+}
+
+const sharedVerifier = lazily(createVerifier);
+const sharedProver = lazily(async () => {
+  const { ZKRAFT_THREADS: threads } = process.env;
+  if (threads && !(/^\d+$/.test(threads) && Number(threads) <= THREADS_MAX)) {
+    const message = `ZKRAFT_THREADS is ${JSON.stringify(threads)}; it must be an integer from 0 to ${THREADS_MAX}`;
+    throw new ZkraftError('config_invalid', message, { field: 'ZKRAFT_THREADS' });
+  }
+  return await createProver({
+    // Do not use `auto`, which can fall back to snarkjs: this module must never load snarkjs.
+    backend: 'wasm',
+    queueMax: QUEUE_MAX,
+    circuitsMax: CIRCUITS_MAX,
+    ...(threads ? { threads: Number(threads) } : {}),
+  });
+});
+
+let hasWarned = false;
+
+/** Throws `key_refused` for a key that allows forgery. If the environment permits such keys, warns once instead. */
+function applyKeyPolicy(key: VerificationKey): void {
+  try {
+    checkVerificationKey(key);
+  } catch {
+    const problem = 'the key has no phase 2 contribution, so anyone can forge proofs';
+    if (!['1', 'true'].includes(process.env.ZKRAFT_ALLOW_INSECURE_KEY ?? '')) {
+      const remedy = 'run snarkjs zkey contribute first, or set ZKRAFT_ALLOW_INSECURE_KEY=1 for local development';
+      throw new ZkraftError('key_refused', `${problem}; ${remedy}`, { field: 'delta' });
+    }
+    if (!hasWarned)
+      process.emitWarning(`${problem}; do not use this key in production`, { code: 'ZKRAFT_INSECURE_KEY' });
+    hasWarned = true;
+  }
+}
+
+const proveOptions = (logger?: Logger | null) => ({
+  timeoutMs: TIMEOUT_MS,
+  onStage: (stage: string) => logger?.debug?.(`Starting the ${stage} stage`),
+});
+
+/**
+ * Copies a result. Under Jest, objects received from a thread have the prototypes of another realm, so a caller's
+ * `toStrictEqual` assertion would fail on the original.
+ */
+const copyResult = ({ proof, publicSignals }: ProveResult): ProofWithSignals =>
+  JSON.parse(JSON.stringify({ proof, publicSignals }));
+
+/** Calculates the witness for `input` and creates a proof. snarkjs's two option arguments have no effect. */
+export async function fullProve(
+  input: CircuitInput,
+  wasmFile: ZKArtifact,
+  zkeyFile: ZKArtifact,
+  logger?: Logger | null,
+  _witnessOptions?: unknown,
+  _proverOptions?: unknown,
+): Promise<ProofWithSignals> {
+  // Copy the input before the first `await`, as snarkjs does, so that the caller can reuse the object immediately.
+  const signals = cloneableInput(input);
+  const [circuit, prover] = await Promise.all([cachedCircuit(zkeyFile, wasmFile), sharedProver()]);
+  applyKeyPolicy(circuit.verificationKey);
+  return copyResult(await prover.prove(circuit, signals, proveOptions(logger)));
+}
+
+/** Creates a proof from a witness in .wtns format. snarkjs's option argument has no effect. */
+export async function prove(
+  zkeyFile: ZKArtifact,
+  witnessFile: ZKArtifact,
+  logger?: Logger | null,
+  _options?: unknown,
+): Promise<ProofWithSignals> {
+  // Copy an in-memory witness before the first `await`, so that the caller can reuse the buffer immediately.
+  const file = openFile(toFileSource(witnessFile), 'wtns');
+  const wtns = isOnDisk(file) ? file.path : file.slice();
+  try {
+    const [circuit, prover] = await Promise.all([cachedCircuit(zkeyFile), sharedProver()]);
+    applyKeyPolicy(circuit.verificationKey);
+    return copyResult(await prover.proveWitness(circuit, wtns, proveOptions(logger)));
+  } finally {
+    if (typeof wtns !== 'string') wtns.fill(0);
+  }
+}
+
+/**
+ * Verifies a proof on the calling thread. Returns false if the proof is invalid, or if the proof or the public signals
+ * are malformed, and in each case passes the reason to `logger.error`. Rejects an unusable key with `vkey_invalid` or
+ * `key_refused`.
+ */
+export async function verify(
+  verificationKey: VerificationKeyLike,
+  publicSignals: readonly IntegerLike[],
+  proof: ProofLike,
+  logger?: Logger | null,
+): Promise<boolean> {
+  const key = normalizeVerificationKey(verificationKey);
+  applyKeyPolicy(key);
+  // Copy the arguments before the first `await`, so that the result describes their values at the time of the call.
+  const claim = cloneableInput({ proof, publicSignals }) as { proof: ProofLike; publicSignals: IntegerLike[] };
+  try {
+    const verifier = await sharedVerifier();
+    if (await verifier.verify(key, claim.proof, claim.publicSignals, { allowInsecureKey: true })) {
+      logger?.info?.('OK!');
+      return true;
+    }
+    logger?.error?.('Invalid proof');
+  } catch (error) {
+    if (!(error instanceof ZkraftError && isMalformedClaim(error))) throw error;
+    logger?.error?.(error.message);
+  }
+  return false;
+}
+
+/**
+ * Formats the arguments of a Solidity verifier's `verifyProof`. The values are not validated as curve points or field
+ * elements, so that tests can send invalid proofs to a contract.
+ */
+export async function exportSolidityCallData(proof: ProofLike, publicSignals: readonly IntegerLike[]): Promise<string> {
+  return formatCalldata(toCalldata(proof, publicSignals));
+}

@@ -1,0 +1,119 @@
+/**
+ * Converts every form of Merkle proof request to validated paths, which are the only form that proving threads receive.
+ * The leaf, its index and its siblings are private, so no error message contains them.
+ */
+import { ZkraftError } from '../common/index.ts';
+import { merkleCircuitDepth } from './merkle/index.ts';
+import type { MerkleTree } from './merkle/merkle-tree.ts';
+import type { TreePath } from './merkle/path.ts';
+import { checkProvableShape, ELEMENT_RANGE, isElement } from './merkle/shape.ts';
+import type { MerkleBatch, MerkleItem, MerkleLeaves, MerkleStatement, PathStatement } from './types.ts';
+
+/** A valid statement, or the reason why a batch item cannot be proved. */
+export type ResolvedItem = PathStatement | ZkraftError;
+
+export type BuildTree = (source: MerkleLeaves) => Promise<MerkleTree>;
+
+/** Converts a statement to a validated `PathStatement`. Rejects if the statement is invalid for the circuit. */
+export async function resolveStatement(
+  circuitId: string,
+  statement: MerkleStatement,
+  build: BuildTree,
+): Promise<PathStatement> {
+  const path =
+    'path' in statement ? statement.path : (await treeOf(circuitId, statement, build)).path(statement.leafIndex);
+  return readPathStatement(circuitId, { path, externalHash: statement.externalHash });
+}
+
+/** Returns a generator that converts each item to a path on demand. Rejects if the batch as a whole is invalid. */
+export async function resolveBatch(
+  circuitId: string,
+  batch: MerkleBatch,
+  build: BuildTree,
+): Promise<Generator<ResolvedItem, void>> {
+  if ('paths' in batch) return resolveEach(batch.paths, (statement) => readPathStatement(circuitId, statement));
+  const tree = 'tree' in batch ? batch.tree : await treeOf(circuitId, batch, build);
+  checkProvableShape(tree.shape, 'tree');
+  checkCircuitDepth(circuitId, tree.depth);
+  const { root } = tree;
+  const resolve = ({ leafIndex, externalHash }: MerkleItem): PathStatement => {
+    if (tree.root !== root) {
+      const message = 'the tree changed during the batch; change the tree only after the batch has ended';
+      throw new ZkraftError('wrong_path', message, { field: 'tree' });
+    }
+    return readPathStatement(circuitId, { path: tree.path(leafIndex), externalHash });
+  };
+  if ('items' in batch) return resolveEach(batch.items, resolve);
+  const { leafIndices, externalHash } = batch;
+  checkExternalHash(externalHash);
+  for (const leafIndex of leafIndices) checkProvableLeaf(tree.leaf(leafIndex));
+  return resolveEach(leafIndices, (leafIndex) => resolve({ leafIndex, externalHash }));
+}
+
+function* resolveEach<T>(items: Iterable<T>, resolve: (item: T) => PathStatement): Generator<ResolvedItem, void> {
+  for (const item of items) {
+    let resolved: ResolvedItem;
+    try {
+      resolved = resolve(item);
+    } catch (error) {
+      resolved = ZkraftError.from(error);
+    }
+    yield resolved;
+  }
+}
+
+async function treeOf(circuitId: string, source: MerkleLeaves, build: BuildTree): Promise<MerkleTree> {
+  checkCircuitDepth(circuitId, source.depth);
+  if (source.leaves.length === 0) {
+    throw new ZkraftError('invalid_leaves', 'leaves is empty; pass at least one leaf', { field: 'leaves' });
+  }
+  const tree = await build(source);
+  if (source.root === undefined || source.root === tree.root) return tree;
+  throw new ZkraftError('wrong_path', 'the root computed from the leaves does not match the given root', {
+    field: 'root',
+  });
+}
+
+/**
+ * Validates a statement and returns a copy, so that the caller may reuse the original. Whether the path leads to its
+ * root is checked later, during witness generation.
+ */
+function readPathStatement(circuitId: string, { path, externalHash }: PathStatement): PathStatement {
+  const { root, leaf, leafIndex, siblings } = path;
+  const { index, zeroValue = 0n } = path as Partial<TreePath>;
+  checkProvableShape(
+    index === undefined ? { kind: 'fixed', depth: siblings.length, zeroValue } : { kind: 'lean' },
+    'path',
+  );
+  checkCircuitDepth(circuitId, siblings.length);
+  checkExternalHash(externalHash);
+  if (![root, leaf, ...siblings].every(isElement)) {
+    const message = `the root, leaf and siblings of path must be bigint values that are ${ELEMENT_RANGE}`;
+    throw new ZkraftError('invalid_input', message, { field: 'path' });
+  }
+  checkProvableLeaf(leaf);
+  const capacity = 2 ** siblings.length;
+  if (!Number.isInteger(leafIndex) || leafIndex < 0 || leafIndex >= capacity) {
+    const message = `leaf_index must be an integer from 0 to ${capacity - 1} in a tree of depth ${siblings.length}`;
+    throw new ZkraftError('invalid_leaf_index', message, { field: 'leaf_index' });
+  }
+  return { path: { root, leaf, leafIndex, siblings: [...siblings] }, externalHash };
+}
+
+/** Throws `invalid_leaf` if the leaf is zero. `field` names the part of the request that selected the leaf. */
+export function checkProvableLeaf(leaf: bigint, field = 'leaf_index'): void {
+  if (leaf !== 0n) return;
+  const message = `the leaf at ${field} is zero, which marks a removed leaf or an empty position; choose a non-zero leaf`;
+  throw new ZkraftError('invalid_leaf', message, { field });
+}
+
+function checkExternalHash(externalHash: bigint): void {
+  if (isElement(externalHash)) return;
+  throw new ZkraftError('invalid_external_hash', `external_hash must be ${ELEMENT_RANGE}`, { field: 'external_hash' });
+}
+
+function checkCircuitDepth(circuitId: string, depth: number): void {
+  if (merkleCircuitDepth(circuitId) === depth) return;
+  const message = `depth ${depth} does not match the circuit ${circuitId}; use the Merkle circuit of that depth`;
+  throw new ZkraftError('invalid_depth', message, { field: 'depth' });
+}

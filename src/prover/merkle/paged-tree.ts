@@ -1,0 +1,213 @@
+/**
+ * Merkle tree operations over immutable pages (see pages.ts), which the caller stores in memory or in a database.
+ *
+ * An operation reads only the pages that it needs and modifies none. An append or update returns only the new and
+ * rewritten pages. Long operations yield to the event loop. Every operation rejects with `data_corrupt` if
+ * a page is missing or has the wrong length, and with the errors of `TreeHasher.run` if hashing fails.
+ */
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { ELEMENT_BYTES, fromBytesBE, invariant, R, toBytesBE, ZkraftError } from '../../common/index.ts';
+import { CpuBlockHasher, type HashedLeaves, hashBlocks, leavesToBoundary, unlessAborted } from './block-hasher.ts';
+import type { NodeRun } from './hash-jobs.ts';
+import {
+  BLOCK_HEIGHT,
+  BLOCK_LEAVES,
+  elementAt,
+  nodeAt,
+  PAGE_LEAVES,
+  type PageId,
+  type Pages,
+  pageBytes,
+  pageOf,
+  pagesOfBlock,
+  pagesOnPaths,
+  rootOfBlock,
+  widthAt,
+} from './pages.ts';
+import type { TreePath } from './path.ts';
+import { capacityOf, checkLeaf, checkLeafIndex, depthOf, type TreeShape, type TreeState } from './shape.ts';
+import type { TreeHasher } from './tree-hasher.ts';
+
+/**
+ * A function that loads pages of one tree version. An operation calls the function at most once and requests only pages
+ * that exist.
+ */
+export type PageReader = (ids: readonly PageId[]) => Promise<Pages>;
+
+export interface TreeChange {
+  readonly state: TreeState;
+  /** The new contents of the pages that the change added or rewrote. */
+  readonly pages: Pages;
+}
+
+export interface LeafUpdate {
+  readonly leafIndex: number;
+  readonly leaf: bigint;
+}
+
+/** Number of updates, paths or blocks that an operation handles in one turn of the event loop. */
+const ITEMS_PER_TURN = 64;
+/** Most significant byte of the scalar field modulus. A 32-byte value with a smaller first byte is a field element. */
+const R_FIRST_BYTE = Number(R >> 248n);
+
+/** Returns the state of a tree without leaves. Such a tree has no pages. */
+export async function emptyTree(shape: TreeShape, hasher: TreeHasher): Promise<TreeState> {
+  const root = shape.kind === 'lean' ? 0n : ((await hasher.zeroRoots(shape))[shape.depth] as bigint);
+  return { shape, size: 0, root };
+}
+
+/** Appends leaves of 32 big-endian bytes each. Rejects with `tree_full`, `invalid_leaf` or `cancelled`. */
+export async function appendLeaves(
+  state: TreeState,
+  leaves: Uint8Array,
+  read: PageReader,
+  hasher: TreeHasher,
+  { signal }: { readonly signal?: AbortSignal | undefined } = {},
+): Promise<TreeChange> {
+  const count = leaves.length / ELEMENT_BYTES;
+  invariant(Number.isInteger(count), 'each appended leaf must have 32 bytes');
+  const capacity = capacityOf(state.shape);
+  if (state.size + count > capacity) {
+    const text = `the tree has ${state.size} of at most ${capacity} leaves, so ${count} more do not fit; use another tree`;
+    throw new ZkraftError('tree_full', text, { field: 'leaves' });
+  }
+  async function* pieces(): AsyncGenerator<Uint8Array, void> {
+    for (let from = 0, to = 0; from < count; from = to) {
+      to = Math.min(count, from + leavesToBoundary(state.size + from));
+      for (let i = from; i < to; i++) {
+        if ((leaves[i * ELEMENT_BYTES] as number) < R_FIRST_BYTE) continue;
+        checkLeaf(fromBytesBE(elementAt(leaves, i)), `leaves[${i}]`);
+      }
+      yield ownCopy(leaves.subarray(from * ELEMENT_BYTES, to * ELEMENT_BYTES));
+    }
+  }
+  const hashed = await hashBlocks(state.size, pieces(), new CpuBlockHasher(hasher), signal);
+  // Await the reader even after an abort, because the reader may be using the caller's database transaction.
+  const pages = await load(state, pagesOnPaths(state.shape, state.size, [state.size]), read);
+  return await unlessAborted(() => finishAppend(state, hashed, pages, hasher), signal);
+}
+
+/** Completes an append by hashing the nodes outside the complete blocks, which are already hashed. */
+export async function finishAppend(
+  state: TreeState,
+  { size, blocks, runs }: HashedLeaves,
+  oldPages: Pages,
+  hasher: TreeHasher,
+): Promise<{ state: TreeState; pages: Map<PageId, Uint8Array> }> {
+  if (size === state.size) return { state, pages: new Map() };
+  const start = widthAt(state.size, BLOCK_HEIGHT);
+  const roots = { height: BLOCK_HEIGHT, start, nodes: ownCopy(Buffer.concat(blocks.map(rootOfBlock))) };
+  const edge = copyPages(pagesOnPaths(state.shape, state.size, [state.size]), (id) => oldPages.get(id));
+  const { root, pages } = await rehash({ ...state, size }, edge, [...runs, roots], hasher);
+  for (const [i, block] of blocks.entries()) {
+    for (const [id, page] of pagesOfBlock(block, start + i)) pages.set(id, page);
+    if ((i + 1) % ITEMS_PER_TURN === 0) await nextTurn();
+  }
+  return { state: { shape: state.shape, size, root }, pages };
+}
+
+/**
+ * Replaces existing leaves, in order. `previous[i]` is the value that update i replaced. Rejects with
+ * `invalid_leaf_index` or `invalid_leaf`.
+ */
+export async function updateLeaves(
+  state: TreeState,
+  updates: readonly LeafUpdate[],
+  read: PageReader,
+  hasher: TreeHasher,
+): Promise<TreeChange & { readonly previous: readonly bigint[] }> {
+  const { shape, size } = state;
+  for (const [i, { leafIndex, leaf }] of updates.entries()) {
+    checkLeafIndex(leafIndex, size, `updates[${i}].leaf_index`);
+    checkLeaf(leaf, `updates[${i}].leaf`);
+    if ((i + 1) % ITEMS_PER_TURN === 0) await nextTurn();
+  }
+  // Sorting puts leaves with common ancestors into the same job.
+  const indices = [...Int32Array.from(new Set(updates.map((update) => update.leafIndex))).sort()];
+  const oldPages = await load(state, pagesOnPaths(shape, size, indices), read);
+  const latest = new Map<number, bigint>();
+  const previous: bigint[] = [];
+  for (const { leafIndex, leaf } of updates) {
+    previous.push(latest.get(leafIndex) ?? fromBytesBE(nodeAt(oldPages, 0, leafIndex)));
+    latest.set(leafIndex, leaf);
+    if (previous.length % ITEMS_PER_TURN === 0) await nextTurn();
+  }
+  const pages = new Map<PageId, Uint8Array>();
+  let { root } = state;
+  for (let at = 0; at < indices.length; at += ITEMS_PER_TURN) {
+    const group = indices.slice(at, at + ITEMS_PER_TURN);
+    const current = copyPages(pagesOnPaths(shape, size, group), (id) => pages.get(id) ?? oldPages.get(id));
+    const runs = group.map((start) => ({ height: 0, start, nodes: toBytesBE(latest.get(start) as bigint) }));
+    const result = await rehash(state, current, runs, hasher);
+    for (const [id, page] of result.pages) pages.set(id, page);
+    root = result.root;
+  }
+  return { state: { shape, size, root }, pages, previous };
+}
+
+/** Returns the paths of the given leaves, in the same order. Rejects with `invalid_leaf_index`. */
+export async function readPaths(
+  state: TreeState,
+  leafIndices: readonly number[],
+  read: PageReader,
+  hasher: TreeHasher,
+): Promise<TreePath[]> {
+  for (const leafIndex of leafIndices) checkLeafIndex(leafIndex, state.size);
+  const pages = await load(state, pagesOnPaths(state.shape, state.size, leafIndices), read);
+  const zeroRoots = await hasher.zeroRoots(state.shape);
+  const paths: TreePath[] = [];
+  for (const leafIndex of leafIndices) {
+    paths.push(pathIn(state, pages, zeroRoots, leafIndex));
+    if (paths.length % ITEMS_PER_TURN === 0) await nextTurn();
+  }
+  return paths;
+}
+
+/** Returns the path of an existing leaf from loaded pages. */
+export function pathIn(state: TreeState, pages: Pages, zeroRoots: readonly bigint[], leafIndex: number): TreePath {
+  const { shape, size, root } = state;
+  const siblings: bigint[] = [];
+  const pathIndices: number[] = [];
+  for (let height = 0, index = leafIndex; height < depthOf(state); height++, index >>= 1) {
+    const isStored = (index ^ 1) < widthAt(size, height);
+    if (!isStored && shape.kind === 'lean') continue;
+    siblings.push(isStored ? fromBytesBE(nodeAt(pages, height, index ^ 1)) : (zeroRoots[height] as bigint));
+    pathIndices.push(index & 1);
+  }
+  const path = { root, leaf: fromBytesBE(nodeAt(pages, 0, leafIndex)), leafIndex, siblings, pathIndices };
+  if (shape.kind === 'lean') return { ...path, index: pathIndices.reduceRight((index, bit) => 2 * index + bit, 0) };
+  return shape.zeroValue === 0n ? path : { ...path, zeroValue: shape.zeroValue };
+}
+
+/** Returns the leaves [from, to) as 32 big-endian bytes each. The range must lie within the tree. */
+export async function readLeaves(state: TreeState, from: number, to: number, read: PageReader): Promise<Uint8Array> {
+  invariant(from >= 0 && from <= to && to <= state.size, 'the range of leaves must lie within the tree');
+  const ids: PageId[] = [];
+  for (let index = from; index < to; index += PAGE_LEAVES - (index % PAGE_LEAVES)) ids.push(pageOf(0, index));
+  const pages = await load(state, ids, read);
+  const leaves = new Uint8Array((to - from) * ELEMENT_BYTES);
+  for (let i = 0; i < to - from; i++) {
+    leaves.set(nodeAt(pages, 0, from + i), i * ELEMENT_BYTES);
+    if ((i + 1) % BLOCK_LEAVES === 0) await nextTurn();
+  }
+  return leaves;
+}
+
+async function load({ size }: TreeState, ids: readonly PageId[], read: PageReader): Promise<Pages> {
+  const pages: Pages = ids.length === 0 ? new Map() : await read(ids);
+  if (ids.length > ITEMS_PER_TURN) await nextTurn();
+  if (ids.every((id) => pages.get(id)?.length === pageBytes(id, size))) return pages;
+  // The message omits the page ID, which would reveal most of a private leaf index.
+  throw new ZkraftError('data_corrupt', 'a page of the tree is missing or has the wrong length; restore the tree');
+}
+
+/** Copies bytes into a buffer of their own, because sending a view to a thread would copy the view's whole buffer. */
+const ownCopy = (bytes: Uint8Array): Uint8Array => new Uint8Array(bytes);
+
+const copyPages = (ids: readonly PageId[], page: (id: PageId) => Uint8Array | undefined): Pages =>
+  new Map(ids.map((id) => [id, ownCopy(page(id) as Uint8Array)]));
+
+async function rehash({ shape, size }: TreeState, pages: Pages, runs: readonly NodeRun[], hasher: TreeHasher) {
+  const zeroRoots = await hasher.zeroRoots(shape);
+  return await hasher.run({ name: 'rehash', input: { shape, size, zeroRoots, pages, runs } });
+}

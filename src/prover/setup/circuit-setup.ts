@@ -1,0 +1,294 @@
+/**
+ * The setup pipeline: compile a circuit, generate and validate its key, store the files, and pin the circuit (bind its
+ * ID to the manifest that lists those files).
+ *
+ * Concurrent setups of one circuit each generate a key, and all return the first key to be pinned. The heavy work runs
+ * off the calling thread. An aborted setup pins nothing, but may leave unreferenced files in the artifact store.
+ */
+
+import { join } from 'node:path';
+import { PACKAGE_ROOT, ZkraftError } from '../../common/index.ts';
+import { allowedThreads, checkThreads } from '../allowed-threads.ts';
+import {
+  type ArtifactStore,
+  type CircuitManifest,
+  checkCircuitFiles,
+  checkCircuitId,
+  encodeManifest,
+  type ManifestFile,
+  type PinnedCircuit,
+} from '../artifacts/index.ts';
+import { parseR1cs, type VerificationKey } from '../formats/index.ts';
+import { checkDepth, encodeWireNames, merkleCircuitDepth, merkleCircuitId, wireNamesOf } from '../merkle/index.ts';
+import { type JobContext, runInThread } from '../pool/one-shot.ts';
+import { type CircomSource, compileCircuit } from './compile.ts';
+import { type Phase2Stage, phase2Setup } from './phase2.ts';
+import { chooseArithmetic, type SetupArithmetic, singlePartySetup } from './single-party.ts';
+
+export type SetUpStage = 'compile' | 'key' | 'check' | 'store' | 'done';
+
+/** Input of a setup: circom source, or already compiled r1cs and wasm files. */
+export type CircuitSource =
+  | { readonly circom: CircomSource }
+  | {
+      readonly r1cs: Uint8Array;
+      readonly wasm: Uint8Array;
+      /** Names of the public signals in wire order. The default names are `public[0]`, `public[1]` and so on. */
+      readonly publicSignals?: readonly string[];
+    };
+
+export interface SetUpOptions {
+  readonly artifacts: ArtifactStore;
+  /**
+   * Path of a powers-of-tau file that has been prepared for phase 2. If set, snarkjs's phase 2 replaces the
+   * single-party setup.
+   */
+  readonly ptauPath?: string;
+  /**
+   * Number of threads for key generation, from 0 to 64. Not used if `ptauPath` is set. Default: the number of CPUs
+   * available to the process.
+   */
+  readonly threads?: number;
+  readonly signal?: AbortSignal;
+  /** Progress callback. `fraction` covers the entire setup and rises monotonically from 0 to 1. */
+  readonly onProgress?: (stage: SetUpStage, fraction: number) => void;
+}
+
+export interface SetUpCircuitOptions extends SetUpOptions {
+  readonly circuitId: string;
+  readonly source: CircuitSource;
+  /** Depth of the built-in Merkle circuit. Only `setUpMerkleCircuit` should set this option. */
+  readonly merkleDepth?: number;
+}
+
+export interface SetUpResult extends PinnedCircuit {
+  /**
+   * True if this call pinned the circuit; false if the circuit was already pinned or a concurrent setup finished first.
+   */
+  readonly created: boolean;
+}
+
+/** Fraction of the total setup time that precedes each stage, measured for the Merkle circuit of depth 20. */
+const STAGE_STARTS: Readonly<Record<SetUpStage, number>> = { compile: 0, key: 0.52, check: 0.76, store: 0.99, done: 1 };
+
+/**
+ * Returns the pinned circuit, first generating its keys if the ID is not yet pinned.
+ *
+ * Rejects with `invalid_request` for a malformed or reserved circuit ID, `invalid_input` for an invalid `threads`,
+ * `artifact_not_found` if a pinned circuit's file is missing, or `cancelled`. Errors from `compileCircuit`, key
+ * generation, `checkCircuitFiles` and the artifact store are passed on.
+ */
+export async function setUpCircuit(options: SetUpCircuitOptions): Promise<SetUpResult> {
+  const { artifacts, circuitId, source, merkleDepth, signal } = options;
+  checkCircuitId(circuitId);
+  if (options.threads !== undefined) checkThreads(options.threads, 'invalid_input');
+  if (merkleCircuitDepth(circuitId) !== merkleDepth) {
+    throw new ZkraftError(
+      'invalid_request',
+      `${circuitId} is reserved for the built-in Merkle circuit; choose another circuit ID`,
+      {
+        field: 'circuitId',
+      },
+    );
+  }
+  const report = (stage: SetUpStage, fraction = 0): void => {
+    const next = { compile: STAGE_STARTS.key, key: STAGE_STARTS.check, check: STAGE_STARTS.store, store: 1, done: 1 }[
+      stage
+    ];
+    options.onProgress?.(stage, STAGE_STARTS[stage] + (next - STAGE_STARTS[stage]) * fraction);
+  };
+  const step = (stage: SetUpStage): void => {
+    if (signal?.aborted) throw new ZkraftError('cancelled', `the setup of ${circuitId} was cancelled`);
+    report(stage);
+  };
+
+  const existing = await artifacts.circuits.find(circuitId);
+  if (existing) {
+    await checkFilesExist(artifacts, existing);
+    report('done');
+    return { ...existing, created: false };
+  }
+  step('compile');
+  const compiled = await resolveSource(source, signal);
+  step('key');
+  const key = await generateKey(compiled.r1cs, options, (fraction) => report('key', fraction));
+  step('check');
+  const vkey = new TextEncoder().encode(`${JSON.stringify(key.verificationKey, null, 1)}\n`);
+  const names = merkleDepth === undefined ? undefined : compiled.wireNames?.(key.wires);
+  const wireNames = names && merkleDepth !== undefined ? { depth: merkleDepth, names } : undefined;
+  await checkCircuitFiles(
+    { zkey: key.zkey, wasm: compiled.wasm, vkey, checksPoints: true, ...(wireNames ? { wireNames } : {}) },
+    signal,
+  );
+  step('store');
+  const put = async (bytes: Uint8Array): Promise<ManifestFile> => ({
+    digest: await artifacts.blobs.put(bytes),
+    bytes: bytes.length,
+  });
+  const manifest: CircuitManifest = {
+    version: 1,
+    circuitId,
+    circuitType: merkleDepth === undefined ? 'custom' : 'merkle',
+    ...(merkleDepth === undefined ? {} : { depth: merkleDepth }),
+    proofSystem: 'groth16',
+    curve: 'bn254',
+    // A key generated from a .ptau file is also marked single-party, because phase 2 has only one contribution. The
+    // operator who runs this setup could keep the secret delta and forge proofs.
+    trustedSetup: 'single-party',
+    setupCheck: 'made-here',
+    publicSignals: compiled.publicSignals(key.publics),
+    constraints: key.constraints,
+    wires: key.wires,
+    createdAt: new Date().toISOString(),
+    files: {
+      r1cs: await put(compiled.r1cs),
+      wasm: await put(compiled.wasm),
+      zkey: await put(key.zkey),
+      vkey: await put(vkey),
+      ...(names ? { wireNames: await put(names) } : {}),
+    },
+  };
+  const digest = await artifacts.blobs.put(encodeManifest(manifest));
+  const pinned = await artifacts.circuits.pin(circuitId, digest);
+  report('done');
+  return { ...pinned, created: pinned.digest === digest };
+}
+
+interface Compiled {
+  readonly r1cs: Uint8Array;
+  readonly wasm: Uint8Array;
+  publicSignals(count: number): readonly string[];
+  /** Encodes the wire name file. Available only if the circuit was compiled from source. */
+  wireNames?(wires: number): Uint8Array;
+}
+
+async function resolveSource(source: CircuitSource, signal: AbortSignal | undefined): Promise<Compiled> {
+  if ('circom' in source) {
+    const { r1cs, wasm, symbols } = await compileCircuit(source.circom, { signal });
+    return {
+      r1cs,
+      wasm,
+      publicSignals: (count) => publicNames(symbols, count),
+      wireNames: (wires) => encodeWireNames(symbols, wires),
+    };
+  }
+  const { r1cs, wasm, publicSignals } = source;
+  return {
+    r1cs,
+    wasm,
+    publicSignals: (count) => publicSignals ?? Array.from({ length: count }, (_, i) => `public[${i}]`),
+  };
+}
+
+/** Returns the names of wires 1 to `count` (outputs, then public inputs) without the `main.` prefix. */
+function publicNames(symbols: string, count: number): string[] {
+  const [, ...names] = wireNamesOf(symbols, count + 1);
+  return names.map((name, i) => name?.replace(/^main\./, '') ?? `public[${i}]`);
+}
+
+interface GeneratedKey {
+  readonly zkey: Uint8Array;
+  readonly verificationKey: VerificationKey;
+  readonly constraints: number;
+  readonly wires: number;
+  readonly publics: number;
+}
+
+/** Timeout for key generation. The largest circuits can take hours on one core. */
+const KEY_TIMEOUT_MS = 6 * 3_600_000;
+
+async function generateKey(
+  r1cs: Uint8Array,
+  options: SetUpOptions,
+  onFraction: (fraction: number) => void,
+): Promise<GeneratedKey> {
+  const { ptauPath, signal } = options;
+  const threads = options.threads ?? allowedThreads();
+  // The single-party setup runs in a job thread, which starts further threads. Phase 2 runs in a child process.
+  if (ptauPath === undefined) {
+    // Select the kernels before starting the job thread, because the selection may set process-wide V8 flags.
+    const request: KeyRequest = { r1cs, threads, arithmetic: await chooseArithmetic() };
+    return await runInThread(
+      { moduleUrl: import.meta.url, exportName: 'runKeyGeneration', args: request },
+      (result) => result as GeneratedKey,
+      { signal, timeoutMs: KEY_TIMEOUT_MS, onProgress: (fraction) => onFraction(fraction as number) },
+    );
+  }
+  const { constraints, wires, publics } = parseR1cs(r1cs);
+  const stages: Readonly<Record<Phase2Stage, number>> = { key: 0, contribution: 0.4, verification: 0.6 };
+  const key = await phase2Setup(r1cs, ptauPath, {
+    ...(signal ? { signal } : {}),
+    timeoutMs: KEY_TIMEOUT_MS,
+    onProgress: (stage) => onFraction(stages[stage]),
+  });
+  return { ...key, constraints, wires, publics };
+}
+
+interface KeyRequest {
+  readonly r1cs: Uint8Array;
+  readonly threads: number;
+  readonly arithmetic: SetupArithmetic;
+}
+
+/** Runs the single-party setup inside the job thread. */
+export async function runKeyGeneration(request: KeyRequest, context: JobContext): Promise<GeneratedKey> {
+  const { constraints, wires, publics } = parseR1cs(request.r1cs);
+  const { zkey, verificationKey } = await singlePartySetup(request.r1cs, {
+    threads: request.threads,
+    arithmetic: request.arithmetic,
+    onProgress: ({ done, total }) => context.progress(total > 0 ? done / total : 0),
+  });
+  return { zkey, verificationKey, constraints, wires, publics };
+}
+
+/**
+ * Throws `artifact_not_found` if a required file of a pinned circuit is missing. The file is not regenerated: repeating
+ * the setup would produce different keys, under which existing proofs would not verify.
+ */
+async function checkFilesExist({ blobs }: ArtifactStore, { circuitId, manifest }: PinnedCircuit): Promise<void> {
+  for (const [name, { digest }] of Object.entries(manifest.files)) {
+    // The r1cs file is optional: proving does not need it, and workers do not store it.
+    if (name === 'r1cs' || (await blobs.has(digest))) continue;
+    throw new ZkraftError(
+      'artifact_not_found',
+      `the ${name} file of ${circuitId} is missing (blob ${digest}) and cannot be regenerated without invalidating existing proofs; ` +
+        'restore it from a backup, or use another --data-dir',
+      { field: 'circuitId' },
+    );
+  }
+}
+
+const CIRCUIT_DIR = join(PACKAGE_ROOT, 'circuits/merkle/');
+
+/**
+ * Returns the circom source of the Merkle circuit for a depth from 1 to 32. Throws `invalid_depth` for any other depth.
+ */
+export function merkleSource(depth: number): CircomSource {
+  checkDepth(depth);
+  return {
+    text: [
+      'pragma circom 2.1.6;',
+      'include "merkle-inclusion.circom";',
+      `component main {public [root, externalHash]} = MerkleInclusion(${depth});`,
+      '',
+    ].join('\n'),
+    includePaths: [CIRCUIT_DIR],
+    poseidonInputs: 2,
+    simplification: 2,
+  };
+}
+
+export interface SetUpMerkleOptions extends SetUpOptions {
+  readonly depth: number;
+}
+
+/** Runs `setUpCircuit` for the built-in circuit `merkle-<depth>`. */
+export async function setUpMerkleCircuit(options: SetUpMerkleOptions): Promise<SetUpResult> {
+  const { depth, ...rest } = options;
+  return await setUpCircuit({
+    ...rest,
+    circuitId: merkleCircuitId(depth),
+    source: { circom: merkleSource(depth) },
+    merkleDepth: depth,
+  });
+}

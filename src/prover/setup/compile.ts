@@ -1,0 +1,194 @@
+/**
+ * Compiles circom 2 source to an r1cs file, a witness calculator and a symbol table, using the WebAssembly build of the
+ * compiler (circom2). The output is deterministic.
+ *
+ * circom2 is licensed under GPL-3.0, so only this module imports it, lazily and in a short-lived thread. The compiler
+ * can access the entire file system, because included files can be anywhere. The compiler's output goes to a temporary
+ * directory.
+ *
+ * The compiler writes diagnostics directly to file descriptors 1 and 2, so this module captures the diagnostics by
+ * replacing `writeSync` in the compiler's file system bindings. Every failure has exit code 1, and the diagnostics are
+ * the only explanation.
+ */
+import * as fs from 'node:fs';
+import { createRequire } from 'node:module';
+import { tmpdir } from 'node:os';
+import { dirname, join, resolve } from 'node:path';
+import { stripVTControlCharacters } from 'node:util';
+import { invariant, ZkraftError } from '../../common/index.ts';
+import { runInThread } from '../pool/one-shot.ts';
+
+export interface CircomSource {
+  /** Path of a .circom file with a `main` component. Specify exactly one of `file` and `text`. */
+  readonly file?: string;
+  readonly text?: string;
+  /** Additional include directories. circomlib is always on the include path. */
+  readonly includePaths?: readonly string[];
+  /**
+   * Number of inputs to circomlib's Poseidon, if every use in the circuit has the same number. The compiler then skips
+   * the constants for other input counts, which halves the compile time of a small circuit.
+   */
+  readonly poseidonInputs?: number;
+  /**
+   * Constraint simplification level (circom's --O0, --O1 or --O2). The default, 2, gives the fewest constraints but
+   * compiles slowest.
+   */
+  readonly simplification?: 0 | 1 | 2;
+}
+
+export interface CompiledCircuit {
+  readonly r1cs: Uint8Array;
+  readonly wasm: Uint8Array;
+  /** Contents of the .sym file: lines of `signal,wire,component,name`. Wire -1 marks an eliminated signal. */
+  readonly symbols: string;
+}
+
+export interface CompileOptions {
+  readonly signal?: AbortSignal | undefined;
+  readonly timeoutMs?: number;
+}
+
+/** Default time limit for compiling one circuit. */
+const COMPILE_TIMEOUT_MS = 600_000;
+/** Maximum number of characters of compiler output in an error message. */
+const DIAGNOSTIC_CHARS_MAX = 4_000;
+
+/**
+ * Compiles a circuit in a separate thread. Rejects with `compile_failed` (including the compiler's diagnostics),
+ * `invalid_request`, `file_not_found`, `cancelled`, `prover_timeout` or `prover_crashed`.
+ */
+export async function compileCircuit(source: CircomSource, options: CompileOptions = {}): Promise<CompiledCircuit> {
+  if ((source.file === undefined) === (source.text === undefined)) {
+    throw new ZkraftError('invalid_request', 'specify exactly one of source.file and source.text', { field: 'source' });
+  }
+  if (source.file !== undefined && !fs.existsSync(source.file)) {
+    throw new ZkraftError('file_not_found', `the circom source file ${source.file} does not exist`, {
+      field: 'source',
+    });
+  }
+  return await runInThread(
+    { moduleUrl: import.meta.url, exportName: 'runCompilation', args: source },
+    (result) => result as CompiledCircuit,
+    { signal: options.signal, timeoutMs: options.timeoutMs ?? COMPILE_TIMEOUT_MS },
+  );
+}
+
+/** Implements `compileCircuit` inside the job thread. That thread is blocked while the compiler runs. */
+export async function runCompilation(source: CircomSource): Promise<CompiledCircuit> {
+  const require = createRequire(import.meta.url);
+  const workDir = fs.mkdtempSync(join(tmpdir(), 'zkraft-circom-'));
+  try {
+    const input = source.file === undefined ? join(workDir, 'main.circom') : resolve(source.file);
+    if (source.text !== undefined) fs.writeFileSync(input, source.text);
+    const outDir = join(workDir, 'out');
+    fs.mkdirSync(outDir);
+    const library = circomlibDir(require);
+    const overrideDir = join(workDir, 'include');
+    fs.mkdirSync(overrideDir);
+    if (source.poseidonInputs !== undefined) {
+      for (const [name, text] of narrowPoseidon(library, source.poseidonInputs))
+        fs.writeFileSync(join(overrideDir, name), text);
+    }
+    const includes = [overrideDir, ...(source.includePaths ?? []), library];
+    const args = [
+      input,
+      '--r1cs',
+      '--wasm',
+      '--sym',
+      `--O${source.simplification ?? 2}`,
+      ...includes.flatMap((path) => ['-l', resolve(path)]),
+      '-o',
+      outDir,
+    ];
+    const output = await runCompiler(args, fs.readFileSync(require.resolve('circom2/circom.wasm')));
+    const name = input.replace(/^.*[\\/]/, '').replace(/\.[^.]*$/, '');
+    const wasmFile = join(outDir, `${name}_js`, `${name}.wasm`);
+    if (!fs.existsSync(wasmFile))
+      throw new ZkraftError(
+        'compile_failed',
+        output || 'the circom compiler produced neither a witness calculator nor an error message',
+      );
+    return {
+      r1cs: readTransferable(join(outDir, `${name}.r1cs`)),
+      wasm: readTransferable(wasmFile),
+      symbols: fs.readFileSync(join(outDir, `${name}.sym`), 'utf8'),
+    };
+  } finally {
+    fs.rmSync(workDir, { recursive: true, force: true });
+  }
+}
+
+function circomlibDir(require: NodeJS.Require): string {
+  return join(dirname(require.resolve('circomlib/package.json')), 'circuits');
+}
+
+/** Reads a file into its own ArrayBuffer, which can be transferred to another thread, unlike Node's pooled buffers. */
+function readTransferable(file: string): Uint8Array {
+  return Uint8Array.from(fs.readFileSync(file));
+}
+
+/** Runs the compiler and returns its diagnostics. Throws `compile_failed` if compilation fails. */
+async function runCompiler(args: readonly string[], compiler: Uint8Array): Promise<string> {
+  const { CircomRunner, bindings } = (await import('circom2')).default;
+  const output: Buffer[] = [];
+  const writeSync = (
+    fd: number,
+    bytes: Uint8Array,
+    offset = 0,
+    length = bytes.length,
+    position: number | null = null,
+  ) => {
+    if (fd !== 1 && fd !== 2) return fs.writeSync(fd, bytes, offset, length, position);
+    output.push(Buffer.from(bytes.subarray(offset, offset + length)));
+    return length;
+  };
+  const runner = new CircomRunner({
+    args,
+    env: {},
+    preopens: { '/': '/' },
+    bindings: { ...bindings, isTTY: () => false, fs: { ...fs, writeSync } },
+  });
+  try {
+    await runner.execute(compiler);
+  } catch (error) {
+    const text = diagnostic(output);
+    invariant(error instanceof Error, 'a value thrown by the circom compiler must be an Error');
+    throw new ZkraftError('compile_failed', text || `the circom compiler failed: ${error.message}`, { cause: error });
+  }
+  return diagnostic(output);
+}
+
+function diagnostic(output: readonly Buffer[]): string {
+  const text = stripVTControlCharacters(Buffer.concat(output).toString('utf8')).trim();
+  return text.length > DIAGNOSTIC_CHARS_MAX ? `${text.slice(0, DIAGNOSTIC_CHARS_MAX)}...` : text;
+}
+
+const TEMPLATES = 'poseidon.circom';
+const CONSTANTS = 'poseidon_constants.circom';
+
+/**
+ * Returns smaller versions of circomlib's Poseidon files, keyed by file name. These versions contain only the constants
+ * for the given number of inputs, and produce the same constraints.
+ *
+ * The original files have 2 MB of constants for 1 to 16 inputs, and parsing them dominates the compile time of a small
+ * circuit. Returns an empty map if the original files have an unexpected format.
+ */
+export function narrowPoseidon(circomlibDir: string, inputs: number): ReadonlyMap<string, string> {
+  const [templates, constants] = [TEMPLATES, CONSTANTS].map((name) => join(circomlibDir, name));
+  if (templates === undefined || constants === undefined || !fs.existsSync(constants)) return new Map();
+  // Keep only the branch for the state width t = inputs + 1. Each function in the constants file has the form:
+  // if (t==2) { return [...]; } else if (t==3) { ...
+  const [head = '', ...functions] = fs.readFileSync(constants, 'utf8').split(/^(?=function )/m);
+  const narrow = functions.map((text) => {
+    const name = /^function (\w+)\(t\) \{/.exec(text)?.[1];
+    const value = new RegExp(`if ?\\(t ?== ?${inputs + 1}\\) ?\\{\\s*(return\\s*\\[[^;{}]*\\];)\\s*\\}`).exec(
+      text,
+    )?.[1];
+    return name === undefined || value === undefined ? undefined : `function ${name}(t) {\n    ${value}\n}\n`;
+  });
+  if (narrow.length === 0 || narrow.includes(undefined)) return new Map();
+  return new Map([
+    [TEMPLATES, fs.readFileSync(templates, 'utf8')],
+    [CONSTANTS, head + narrow.join('\n')],
+  ]);
+}

@@ -1,0 +1,218 @@
+/** Runs the circuit validation checks, cheapest first. The checks block their thread and run in a child process. */
+import { createHash } from 'node:crypto';
+import { sha256Hex, ZkraftError } from '../../common/index.ts';
+import { estimateCost } from '../artifacts/cost.ts';
+import { checkCircuitId, encodeManifest, parseManifest, publicInputPositions } from '../artifacts/manifest.ts';
+import { type CircuitCost, type CircuitManifest, type ManifestFile, PUBLIC_SIGNALS_MAX } from '../artifacts/types.ts';
+import {
+  openFile,
+  openZkey,
+  parseR1cs,
+  readChunks,
+  readRange,
+  type VerificationKey,
+  type ZkeyFile,
+} from '../formats/index.ts';
+import { selectKernels } from '../kernels/index.ts';
+import { createInlineExecutor } from '../pool/proving-executors.ts';
+import { PooledProver } from '../pooled-prover.ts';
+import { verifyPhase2 } from '../setup/phase2.ts';
+import { checkKeyHeader } from '../setup/proving-key.ts';
+import type { CircuitInput, ProveResult, WitnessLimits } from '../types.ts';
+import { chainBytes, WasmHost, WasmThread } from '../wasm/index.ts';
+import { requireSameCircuit, WitnessCalculator } from '../witness/index.ts';
+import { readSignals, signalNameHash } from '../witness/input.ts';
+import { deriveBinding } from './binding.ts';
+import {
+  countConstraints,
+  countContributions,
+  describeSetup,
+  requireSameConstraints,
+  requireSameSizes,
+  uncontributed,
+} from './key-origin.ts';
+import type { ValidatedCircuit, ValidationProgress, ValidationRequest } from './types.ts';
+
+/** Duration below which the sample proof is timed again, because the first run includes WebAssembly compilation. */
+const REPEAT_BELOW_MS = 3_000;
+
+/** A circuit whose files have passed the checks that need no curve arithmetic on the whole key. */
+interface OpenedCircuit extends Pick<ValidatedCircuit, 'manifest' | 'vkey'> {
+  readonly key: ZkeyFile;
+  readonly verificationKey: VerificationKey;
+  readonly wasm: Uint8Array;
+  readonly witnessLimits: WitnessLimits;
+  readonly witnessBytes: number;
+}
+
+export async function runValidation(request: ValidationRequest, report: ValidationProgress): Promise<ValidatedCircuit> {
+  const { zkey, r1cs, ptau } = request.paths;
+  if (ptau !== undefined && r1cs === undefined) {
+    const message =
+      'the key cannot be verified against the ptau file without the r1cs file; add the circuit with --r1cs';
+    throw new ZkraftError('invalid_request', message, { field: 'r1cs' });
+  }
+  report('files', 0);
+  const circuit = openCircuit(request);
+  const cost = await loadAndProve(circuit, request, report);
+  if (ptau !== undefined && r1cs !== undefined) {
+    report('setup', 0);
+    await verifyPhase2({ zkey, r1cs, ptau }, circuit.key.header.domainSize);
+  }
+  return { manifest: parseManifest(encodeManifest(circuit.manifest)), vkey: circuit.vkey, cost };
+}
+
+function openCircuit(request: ValidationRequest): OpenedCircuit {
+  const { circuitId, paths, base, sampleInput } = request;
+  checkCircuitId(circuitId);
+  const key = openZkey(openFile(paths.zkey, 'zkey'));
+  const verificationKey = checkHeader(key);
+  const contributions = countContributions(key);
+  if (base) requireSameSizes(key, { wires: base.wires, publics: base.publicSignals.length }, base.circuitId);
+  const r1cs = paths.r1cs === undefined ? undefined : parseR1cs(readRange(openFile(paths.r1cs, 'r1cs')));
+  if (r1cs) requireSameConstraints(key, r1cs);
+
+  const wasm = readRange(openFile(paths.wasm, 'wasm'));
+  // Stay below the process limits, so that a faulty calculator causes `witness_memory_exceeded` or `witness_timeout`.
+  const witnessLimits = {
+    memoryBytes: Math.floor(request.memoryBytesMax / 2),
+    timeoutMs: Math.min(Math.ceil(request.timeoutMs / 2), 30_000 + key.header.wires),
+  };
+  const calculator = new WitnessCalculator(wasm, witnessLimits);
+  requireSameCircuit(calculator, key.header);
+  try {
+    if (sampleInput) calculator.run(sampleInput);
+  } catch (error) {
+    throw sampleError(error);
+  }
+
+  const vkey = new TextEncoder().encode(`${JSON.stringify(verificationKey, null, 1)}\n`);
+  const described = base ? withoutSetupDetails(base) : describeNewCircuit(request, key, calculator);
+  const manifest: CircuitManifest = {
+    ...described,
+    ...describeSetup(key, contributions, paths.ptau && describeFile(paths.ptau, 'ptau').digest),
+    files: {
+      ...described.files,
+      zkey: describeFile(paths.zkey, 'zkey'),
+      vkey: { digest: sha256Hex(vkey), bytes: vkey.length },
+    },
+  };
+  const bound = publicInputPositions(manifest).size;
+  if (!base && r1cs && r1cs.publicInputs !== bound) {
+    const message = `the r1cs file has ${r1cs.publicInputs} public input values, but ${bound} were found in the witness calculator; use files from one compilation, and list every public input in public_inputs`;
+    throw new ZkraftError('invalid_request', message, { field: 'public_inputs' });
+  }
+  return { manifest, vkey, key, verificationKey, wasm, witnessLimits, witnessBytes: calculator.memoryBytes };
+}
+
+function checkHeader(key: ZkeyFile): VerificationKey {
+  const { publics } = key.header;
+  if (publics > PUBLIC_SIGNALS_MAX) {
+    const message = `the circuit has ${publics} public signals, and the limit is ${PUBLIC_SIGNALS_MAX}; make a hash of the values public instead`;
+    throw new ZkraftError('circuit_too_large', message, { field: 'zkey' });
+  }
+  try {
+    return checkKeyHeader(key);
+  } catch (error) {
+    // Replace the message, because it suggests --allow-insecure-key, which applies only to local proving.
+    throw ZkraftError.from(error).field === 'delta' ? uncontributed('has no phase 2 contribution') : error;
+  }
+}
+
+const withoutSetupDetails = ({ createdAt: _createdAt, ptauDigest: _ptauDigest, ...rest }: CircuitManifest) => rest;
+
+/** Returns the manifest fields that remain the same when the key is replaced. */
+function describeNewCircuit(request: ValidationRequest, key: ZkeyFile, calculator: WitnessCalculator) {
+  const { circuitId, owner, paths, publicInputNames, sampleInput = {} } = request;
+  return {
+    version: 1,
+    circuitId,
+    ...(owner === undefined ? {} : { owner }),
+    circuitType: 'custom',
+    proofSystem: 'groth16',
+    curve: 'bn254',
+    ...deriveBinding(calculator, key.header.publics, publicInputNames, readSignals(sampleInput).keys()),
+    constraints: countConstraints(key),
+    wires: key.header.wires,
+    files: {
+      wasm: describeFile(paths.wasm, 'wasm'),
+      ...(paths.r1cs === undefined ? {} : { r1cs: describeFile(paths.r1cs, 'r1cs') }),
+    },
+  } as const;
+}
+
+function describeFile(path: string, field: string): ManifestFile {
+  const file = openFile(path, field);
+  const hash = createHash('sha256');
+  for (const chunk of readChunks(file, { offset: 0, length: file.length }, 2 ** 20)) hash.update(chunk);
+  return { digest: hash.digest('hex'), bytes: file.length };
+}
+
+/** Loads the key, validating every point and coefficient. Then proves the sample input if there is one. */
+async function loadAndProve(
+  { manifest, key, verificationKey, wasm, witnessLimits, witnessBytes }: OpenedCircuit,
+  { circuitId, sampleInput, memoryBytesMax, timeoutMs }: ValidationRequest,
+  report: ValidationProgress,
+): Promise<CircuitCost> {
+  report('key', 0);
+  // Stream the key's points from the file, unless there is a sample input and the points fit in `tableBytesMax`.
+  const tableBytesMax = sampleInput ? Math.floor(memoryBytesMax / 3) : 0;
+  const host = await WasmHost.create({ selected: await selectKernels('auto'), circuitsMax: 1, tableBytesMax });
+  const thread = await WasmThread.create(host.threadData);
+  const { digest } = manifest.files.zkey;
+  const startedAtMs = performance.now();
+  const loaded = await host.use(
+    { digest, key, verificationKey },
+    { concurrency: 1, run: (task) => thread.prepare(task) },
+    (fraction) => report('key', fraction),
+  ).ready;
+  const cost = {
+    ...estimateCost(manifest),
+    loadMs: Math.ceil(performance.now() - startedAtMs),
+    ...(loaded.circuit.isStreamed ? {} : { keyBytes: loaded.bytes }),
+    proofBytes: chainBytes(loaded.circuit) + 32 * manifest.wires + witnessBytes,
+    witnessBytes,
+  };
+  if (!sampleInput) return cost;
+
+  report('sample', 0);
+  const executor = await createInlineExecutor(1, host.threadData);
+  const prover = new PooledProver({ backend: 'wasm', executor, host, circuitsMax: 1, mode: 'throughput' });
+  const prove = (): Promise<ProveResult> =>
+    prover.prove({ digest, circuitId, zkey: key.file, wasm, verificationKey }, sampleInput, {
+      witnessLimits,
+      timeoutMs,
+    });
+  try {
+    const first = await prove();
+    checkBinding(manifest, sampleInput, first.publicSignals);
+    const { timings } = first.timings.witnessMs + first.timings.proveMs < REPEAT_BELOW_MS ? await prove() : first;
+    const proveMs = Math.ceil(timings.proveMs + timings.verifyMs);
+    return { ...cost, measured: true, witnessMs: Math.ceil(timings.witnessMs), proveMs };
+  } catch (error) {
+    throw sampleError(error);
+  }
+}
+
+/** Checks that the sample's public inputs appear at the positions that the manifest records. */
+function checkBinding({ publicInputs = [] }: CircuitManifest, sample: CircuitInput, signals: readonly string[]): void {
+  const given = new Map([...readSignals(sample)].map(([name, values]) => [signalNameHash(name), values]));
+  for (const { nameHash, position } of publicInputs) {
+    const changed = given.get(nameHash)?.findIndex((value, i) => String(value) !== signals[position + i]) ?? -1;
+    if (changed < 0) continue;
+    const message = `the witness calculator changed the input at public signal ${position + changed}; use the unmodified wasm file from circom`;
+    throw new ZkraftError('public_inputs_changed', message);
+  }
+}
+
+function sampleError(thrown: unknown): ZkraftError {
+  const { code, message } = ZkraftError.from(thrown);
+  if (code !== 'self_check_failed') {
+    return new ZkraftError(code, `the sample input cannot be proved: ${message}`, { field: 'sample_input' });
+  }
+  return new ZkraftError(
+    'circuit_wasm_invalid',
+    'the proof of the sample input does not verify, so the witness calculator and the zkey belong to different circuits or one is damaged; use files from one compilation',
+    { field: 'wasm' },
+  );
+}

@@ -1,0 +1,48 @@
+/** The request, result and messages of a circuit validation. */
+import type { ErrorJson } from '../../common/index.ts';
+import type { CircuitCost, CircuitManifest } from '../artifacts/types.ts';
+import type { CircuitInput } from '../types.ts';
+
+export type ValidationStage = 'files' | 'key' | 'sample' | 'setup';
+
+export interface ValidationRequest {
+  readonly circuitId: string;
+  readonly owner?: string | undefined;
+  /** The circuit's files. If `ptau` is given, `r1cs` is required and snarkjs verifies the phase 2 contributions. */
+  readonly paths: {
+    readonly zkey: string;
+    readonly wasm: string;
+    readonly r1cs?: string | undefined;
+    readonly ptau?: string | undefined;
+  };
+  /** Manifest of the circuit version whose key is being replaced. Only the key files and setup fields change. */
+  readonly base?: CircuitManifest | undefined;
+  /** Names of all public inputs, in any order. Required only if the calculator's input table cannot be read. */
+  readonly publicInputNames?: readonly string[] | undefined;
+  /** Confidential input for a sample proof that measures the cost. The input also supplies the public input names. */
+  readonly sampleInput?: CircuitInput | undefined;
+  /** Limit on the resident memory of the child process. */
+  readonly memoryBytesMax: number;
+  /** Time limit for the entire validation. */
+  readonly timeoutMs: number;
+}
+
+/** Receives the current stage and the completed fraction of that stage, from 0 to 1. */
+export type ValidationProgress = (stage: ValidationStage, fraction: number) => void;
+
+export interface ValidateOptions extends ValidationRequest {
+  readonly signal?: AbortSignal | undefined;
+  readonly onProgress?: ValidationProgress | undefined;
+}
+
+export interface ValidatedCircuit {
+  readonly manifest: CircuitManifest;
+  /** The verification key as UTF-8 JSON. */
+  readonly vkey: Uint8Array;
+  readonly cost: CircuitCost;
+}
+
+export type ValidationMessage =
+  | { readonly kind: 'progress'; readonly stage: ValidationStage; readonly fraction: number }
+  | { readonly kind: 'done'; readonly result: ValidatedCircuit }
+  | { readonly kind: 'failed'; readonly error: ErrorJson };
