@@ -1,4 +1,7 @@
-/** The audit log: what was done to tasks, keys and workers, by whom, under which request. Rows are only added. */
+/**
+ * Writes and reads the audit log, which records operations such as task submissions and API key changes. Each entry
+ * includes the actor and the request ID.
+ */
 import { ZkraftError } from '../common/index.ts';
 import type { Database, Row } from './database.ts';
 import type { AuditEntry, AuditLog, AuditRow } from './types.ts';
@@ -17,7 +20,10 @@ export class PgAuditLog implements AuditLog {
   async append({ actor, action, target, requestId, detail = {} }: AuditEntry): Promise<void> {
     const text = JSON.stringify(detail);
     if (!ACTION.test(action) || Buffer.byteLength(text) > DETAIL_BYTES_MAX) {
-      throw new ZkraftError('internal', `an audit row of ${action.slice(0, 64)} is not well formed or too large`);
+      throw new ZkraftError(
+        'internal',
+        `cannot write the audit entry "${action.slice(0, 64)}": the action must have the form subject.verb, and the detail must be at most ${DETAIL_BYTES_MAX} bytes`,
+      );
     }
     await this.#database.query(
       'writing an audit row',

@@ -1,18 +1,26 @@
 /**
- * Batches in PostgreSQL: inserted with their members in one statement, read with what became of them.
+ * Batch storage. A batch, its items (one task each) and their inputs are inserted in one statement.
  *
- * Members have ids that follow from the batch's and ascend with the leaf's index. The queue is in the order of age and
- * then of ids, so it shows neighbours in the tree one after the other, and whoever leases several at once reads on.
- * How many ended is counted in the batch's row by a trigger; the rest is counted when somebody asks.
+ * Item IDs are derived from the batch ID and ascend with the position in the request. Pending tasks of equal priority
+ * are ordered by creation time and then ID, so items are scheduled in request order. A trigger counts finished items in
+ * the batch row; the full counts by status are computed on demand.
  */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { fromHex, sha256, ZkraftError } from '../common/index.ts';
+import { fromHex, ZkraftError } from '../common/index.ts';
 import type { Database, Row, Run } from './database.ts';
-import { findKey, type KeyClaim, renameKey, takeKey } from './idempotency-keys.ts';
-import { type Ask, cancellationPending } from './task-control.ts';
-import { isTerminal, isUuid, optional, TASK_COLUMNS, taskRowOf, treeId } from './task-rows.ts';
-import { checkLeaves } from './tasks.ts';
+import type { DataKey, Keyring } from './encryption.ts';
+import { claimKey, type KeyClaim, rebindKey } from './idempotency-keys.ts';
+import { type ControlRequest, cancellationPending } from './task-control.ts';
+import {
+  encryptInput,
+  groupKeyOf,
+  keyedContentHash,
+  keyedRequestHash,
+  SMALL_INPUT_COLUMN,
+  withInputs,
+} from './task-inputs.ts';
+import { isTerminal, isUuid, lastFaultOf, optional, TASK_COLUMNS, taskRowOf, treeReferenceOf } from './task-rows.ts';
 import type { TerminalWaiters } from './terminal-waiters.ts';
 import {
   BATCH_SIZE_MAX,
@@ -26,64 +34,69 @@ import {
   TASK_STATUSES,
   type TaskStatus,
 } from './types.ts';
+import { waitingColumn, waitingReasonOf } from './waiting-reasons.ts';
 
-/** A batch can end, or a member be written, between two statements; the next look sees it. */
+/**
+ * Maximum number of attempts to insert a batch. After a conflict with an identical batch, the store looks up that
+ * batch. If that batch has failed or been cancelled in the meantime, the store retries the insert.
+ */
 const TRIES_MAX = 8;
-/** Between looks at members that somebody else is writing, which takes milliseconds. */
-const LOCKED_MS = 5;
-/** Marks that are tried for so long before the caller is told to try again. */
-const MARKS_MAX = 100;
+/** Delay between attempts to record a cancellation request on items that another transaction has locked. */
+const LOCK_RETRY_MS = 5;
+/** Maximum retries for recording a cancellation request on items that another transaction has locked. */
+const MARK_RETRIES_MAX = 100;
 
 const INSERT = `
-WITH blob AS (
-  -- One that is there is not touched: its lock would be held until the end of the transaction.
-  INSERT INTO blobs (digest, bytes, complete) VALUES ($1, octet_length($2::bytea), true) ON CONFLICT DO NOTHING
-), chunk AS (
-  INSERT INTO blob_chunks (digest, seq, content) VALUES ($1, 0, $2) ON CONFLICT DO NOTHING
-), tree AS (
-  INSERT INTO trees (id, depth, leaf_count, leaves_digest, root) VALUES ($3, $4, $5, $1, $6) ON CONFLICT DO NOTHING
-), batch AS (
-  INSERT INTO batches (id, owner, content_hash, fresh, circuit_id, circuit_digest, tree_id, depth, root, external_hash,
-                       priority, request_id, size)
-  VALUES ($7, $8, $9, $10, $11, $12, $3, $4, $6, $13, $14, $15, cardinality($16::uuid[]))
+WITH batch AS (
+  INSERT INTO batches (id, owner, content_hash, fresh, circuit_id, circuit_digest, priority, request_id, size)
+  VALUES ($1, $2, $3, $4, $5, $6, $7, $8, cardinality($9::uuid[]))
   ON CONFLICT (owner, content_hash) WHERE status NOT IN ('failed', 'cancelled') AND NOT fresh DO NOTHING
   RETURNING *
-), member AS (
-  -- Fresh: equal requests meet at the batch, and no member stands in the way of a task with the same content.
-  INSERT INTO tasks (id, batch_id, position, leaf_index, owner, content_hash, fresh, circuit_id, circuit_digest, tree_id,
-                     depth, root, external_hash, priority, request_id)
-  SELECT given.id, batch.id, given.position, given.leaf_index, owner, content_hash, true, circuit_id, circuit_digest,
-         tree_id, depth, root, external_hash, priority, request_id
-  FROM batch, unnest($16::uuid[], $17::integer[], $18::bigint[]) AS given (id, position, leaf_index)
-), noted AS (
+), items AS (
+  -- All items share the batch's content hash, so set fresh to exempt them from the check for duplicate tasks.
+  INSERT INTO tasks (id, batch_id, position, payload, owner, content_hash, fresh, circuit_id, circuit_digest, priority,
+                     request_id, group_key, tree_id, tree_version)
+  SELECT given.id, batch.id, given.number - 1, given.payload, owner, content_hash, true, circuit_id, circuit_digest,
+         priority, request_id, $12::bytea, $13::uuid, $14::bigint
+  FROM batch, unnest($9::uuid[], $10::jsonb[]) WITH ORDINALITY AS given (id, payload, number)
+), inputs AS (
+  INSERT INTO task_inputs (task_id, ciphertext)
+  SELECT given.* FROM batch, unnest($9::uuid[], $11::bytea[]) AS given (id, ciphertext)
+), audited AS (
   INSERT INTO audit (actor, action, target, request_id, detail)
   SELECT owner, 'task.submit', id::text, request_id,
-         jsonb_strip_nulls(jsonb_build_object('circuit_id', circuit_id, 'members', size, 'key_id', $19::text))
+         jsonb_strip_nulls(jsonb_build_object('circuit_id', circuit_id, 'members', size, 'key_id', $15::text))
   FROM batch
 )
 SELECT id FROM batch`;
 
 const FIND_SAME = `SELECT id, cancel_requested_at IS NOT NULL AND status = 'open' AND EXISTS (
-  SELECT FROM tasks WHERE batch_id = batches.id AND cancel_requested_at IS NOT NULL AND status <> 'completed') AS is_ending FROM batches
+  SELECT FROM tasks WHERE batch_id = batches.id AND cancel_requested_at IS NOT NULL AND status <> 'completed') AS is_cancelling FROM batches
 WHERE owner = $1 AND content_hash = $2 AND status NOT IN ('failed', 'cancelled') AND NOT fresh`;
 
-/** At most `BATCH_SIZE_MAX` members are counted, which are found by the batch. */
+/** Reads a batch with its item counts by status and the failed item with the lowest position, if any. */
 const FIND = `
-SELECT batches.*, now.*, first.position, first.leaf_index, first.error_code, first.error_message
+SELECT batches.*, counts.*, first_item.*, failure.*, ${waitingColumn('count_pending > 0')}
 FROM batches
 CROSS JOIN LATERAL (
-  SELECT ${TASK_STATUSES.map((status) => `count(*) FILTER (WHERE status = '${status}')::int AS now_${status}`).join(', ')},
+  SELECT payload, tree_id, tree_version FROM tasks WHERE batch_id = batches.id AND position = 0
+) AS first_item
+CROSS JOIN LATERAL (
+  SELECT ${TASK_STATUSES.map((status) => `count(*) FILTER (WHERE status = '${status}')::int AS count_${status}`).join(', ')},
          max(attempt) AS attempt, min(started_at) AS started_at
   FROM tasks WHERE batch_id = batches.id
-) AS now
+) AS counts
 LEFT JOIN LATERAL (
-  SELECT position, leaf_index, error_code, error_message FROM tasks
+  SELECT position, error_code, error_message, failures FROM tasks
   WHERE batch_id = batches.id AND status = 'failed' AND batches.failed > 0 ORDER BY position LIMIT 1
-) AS first ON true
+) AS failure ON true
 WHERE id = $1 AND ($2::text IS NULL OR owner = $2)`;
 
-/** Members that the projection is writing are left for the next look: to wait for them would be to deadlock with it. */
-const CANCEL_MEMBERS = `
+/**
+ * Marks a batch's unfinished items for cancellation. The statement skips locked items, because waiting for them could
+ * deadlock with the leader's task updates.
+ */
+const CANCEL_ITEMS = `
 WITH open AS (
   SELECT id FROM tasks WHERE batch_id = $1 AND cancel_requested_at IS NULL AND status IN ('pending', 'assigned', 'in_progress')
   FOR UPDATE SKIP LOCKED
@@ -91,57 +104,60 @@ WITH open AS (
 UPDATE tasks SET cancel_requested_at = now(), cancel_requested_by = $2, cancel_request_id = $3
 FROM open WHERE tasks.id = open.id`;
 
-const COUNT_UNASKED = `SELECT count(*)::int AS members FROM tasks
+const COUNT_UNMARKED = `SELECT count(*)::int AS items FROM tasks
 WHERE batch_id = $1 AND cancel_requested_at IS NULL AND status IN ('pending', 'assigned', 'in_progress')`;
 
 export class PgBatchStore implements BatchStore {
   readonly #database: Database;
+  readonly #keyring: Keyring;
   readonly #waiters: TerminalWaiters;
 
-  constructor(database: Database, waiters: TerminalWaiters) {
+  constructor(database: Database, keyring: Keyring, waiters: TerminalWaiters) {
     this.#database = database;
+    this.#keyring = keyring;
     this.#waiters = waiters;
   }
 
   async insertBatch(batch: NewBatch): Promise<{ batch: BatchRow; created: boolean }> {
-    checkLeaves(batch.leaves);
-    const { length } = batch.leafIndices;
+    const { length } = batch.items;
     if (length < 1 || length > BATCH_SIZE_MAX) {
-      throw new ZkraftError('invalid_leaf_index', `a batch of ${length} leaves; it is 1 to ${BATCH_SIZE_MAX}`);
+      throw new ZkraftError('invalid_request', `the batch has ${length} items; it must have 1 to ${BATCH_SIZE_MAX}`);
     }
     const id = batchId();
-    const doing = 'inserting a batch';
-    const { owner, contentHash, idempotencyKey: key } = batch;
-    const run: Run = (text, values, name) => this.#database.query(doing, text, values, name);
+    const operation = 'inserting a batch';
+    const { owner, idempotencyKey: key } = batch;
+    const dataKey = await this.#keyring.tasks();
+    const run: Run = (text, values, name) => this.#database.query(operation, text, values, name);
     const foundId =
       key === undefined
-        ? await insertOnce(id, batch, run)
-        : await this.#database.transaction(doing, async (within) => {
-            const claim: KeyClaim = { owner, key, contentHash, id, column: 'batch_id' };
-            const earlierId = await takeKey(claim, within);
+        ? await insertOnce(id, batch, dataKey, run)
+        : await this.#database.transaction(operation, async (runInTransaction) => {
+            const requestHash = keyedRequestHash(dataKey, owner, batch.requestHash ?? batch.contentHash);
+            const claim: KeyClaim = { owner, key, requestHash, id, column: 'batch_id' };
+            const earlierId = await claimKey(claim, runInTransaction);
             if (earlierId !== undefined) return earlierId;
-            const thereId = await insertOnce(id, batch, within);
-            if (thereId !== id) await renameKey(claim, thereId, within);
-            return thereId;
+            const storedId = await insertOnce(id, batch, dataKey, runInTransaction);
+            if (storedId !== id) await rebindKey(claim, storedId, runInTransaction);
+            return storedId;
           });
     const found = await this.findBatch(owner, foundId);
-    if (!found) throw new ZkraftError('database_unavailable', 'the batch was just deleted: try again');
+    if (!found) throw new ZkraftError('database_unavailable', 'the batch was deleted concurrently; retry the request');
     return { batch: found, created: foundId === id };
   }
 
-  async findSameBatch({ owner, contentHash, idempotencyKey: key, fresh }: NewBatch): Promise<BatchRow | undefined> {
-    const run: Run = (text, values) => this.#database.query('finding an equal batch', text, values);
-    const id = key === undefined ? undefined : await findKey({ owner, key, contentHash }, run);
-    if (id !== undefined || fresh) return id === undefined ? undefined : this.findBatch(owner, id);
-    const [same] = await run(FIND_SAME, [owner, contentHash]);
-    return same && same.is_ending !== true ? this.findBatch(owner, same.id as string) : undefined;
+  async findSameBatch(batch: NewBatch): Promise<BatchRow | undefined> {
+    const { owner, fresh } = batch;
+    if (fresh) return undefined;
+    const contentHash = keyedContentHash(await this.#keyring.tasks(), batch);
+    const [same] = await this.#database.query('looking for a duplicate batch', FIND_SAME, [owner, contentHash]);
+    return same && same.is_cancelling !== true ? this.findBatch(owner, same.id as string) : undefined;
   }
 
   findBatch(owner: string, id: string): Promise<BatchRow | undefined> {
     return this.#find(owner, id);
   }
 
-  /** `owner` undefined: whoever it belongs to. */
+  /** Finds a batch. An undefined `owner` matches any owner. */
   async #find(owner: string | undefined, id: string): Promise<BatchRow | undefined> {
     if (!isUuid(id)) return undefined;
     const [row] = await this.#database.query('finding a batch', FIND, [id, owner ?? null]);
@@ -150,7 +166,8 @@ export class PgBatchStore implements BatchStore {
 
   async waitBatch(owner: string, id: string, timeoutMs: number, signal?: AbortSignal): Promise<BatchRow | undefined> {
     if (!isUuid(id)) return undefined;
-    // Each member that ends wakes us, so what is read meanwhile is one small row.
+    // The wait also wakes when individual items finish, so read only the batch status on each wake-up. `findBatch` runs
+    // the more expensive count of items once, after the wait.
     await this.#waiters.wait(
       id.toLowerCase(),
       timeoutMs,
@@ -173,20 +190,20 @@ export class PgBatchStore implements BatchStore {
   ): Promise<ResultsPage | undefined> {
     if (!isUuid(id)) return undefined;
     const { after = -1, limit, waitMs } = query;
-    const doing = 'reading the results of a batch';
-    const [batch] = await this.#database.query(doing, 'SELECT size FROM batches WHERE id = $1 AND owner = $2', [
+    const operation = 'reading the results of a batch';
+    const [batch] = await this.#database.query(operation, 'SELECT size FROM batches WHERE id = $1 AND owner = $2', [
       id,
       owner,
     ]);
     if (!batch) return undefined;
     const size = batch.size as number;
-    if (after >= size - 1) return { members: [], size };
+    if (after >= size - 1) return { items: [], size };
     if (waitMs > 0) {
       await this.#waiters.wait(
         id.toLowerCase(),
         waitMs,
         () =>
-          this.#database.query(doing, 'SELECT status FROM tasks WHERE batch_id = $1 AND position = $2', [
+          this.#database.query(operation, 'SELECT status FROM tasks WHERE batch_id = $1 AND position = $2', [
             id,
             after + 1,
           ]),
@@ -195,101 +212,100 @@ export class PgBatchStore implements BatchStore {
       );
     }
     const rows = await this.#database.query(
-      doing,
-      `SELECT ${TASK_COLUMNS} FROM tasks WHERE batch_id = $1 AND position > $2 ORDER BY position LIMIT $3`,
+      operation,
+      `SELECT ${TASK_COLUMNS}, ${SMALL_INPUT_COLUMN} FROM tasks WHERE batch_id = $1 AND position > $2 ORDER BY position LIMIT $3`,
       [id, after, limit],
     );
+    // An empty result means that the batch was deleted after its size was read.
+    if (rows.length === 0) return undefined;
     const open = rows.findIndex((row) => !isTerminal(row.status as TaskStatus));
-    return { members: rows.slice(0, open === -1 ? rows.length : open).map(taskRowOf), size };
+    return { items: await withInputs(this.#keyring, open === -1 ? rows : rows.slice(0, open), taskRowOf), size };
   }
 
   cancelBatch(owner: string, id: string, requestId: string): Promise<BatchCancelOutcome | undefined> {
     return this.requestCancel({ id, owner, by: owner, requestId });
   }
 
-  async requestCancel({ id, owner, by, requestId }: Ask): Promise<BatchCancelOutcome | undefined> {
+  async requestCancel({ id, owner, by, requestId }: ControlRequest): Promise<BatchCancelOutcome | undefined> {
     const before = await this.#find(owner, id);
     if (before === undefined) return undefined;
-    if (before.completedAt !== undefined) return { batch: before, outcome: 'ended' };
-    const doing = 'asking to cancel a batch';
-    const [asked] = await this.#database.query(
-      doing,
+    if (before.completedAt !== undefined) return { batch: before, outcome: 'finished' };
+    const operation = 'requesting cancellation of a batch';
+    const [requested] = await this.#database.query(
+      operation,
       `UPDATE batches SET cancel_requested_at = now()
        WHERE id = $1 AND cancel_requested_at IS NULL AND status = 'open' RETURNING id`,
       [id],
     );
-    // Also when it was asked before: whoever asked may have been interrupted.
-    for (let looks = 0; ; looks += 1) {
-      await this.#database.query(doing, CANCEL_MEMBERS, [id, by, requestId]);
-      const [left] = await this.#database.query(doing, COUNT_UNASKED, [id]);
-      if (left?.members === 0) break;
-      if (looks >= MARKS_MAX) {
-        throw new ZkraftError('database_unavailable', 'members of the batch are being written without end: try again');
+    // Mark the items even if cancellation was already requested, because that request may have been interrupted.
+    for (let retries = 0; ; retries += 1) {
+      await this.#database.query(operation, CANCEL_ITEMS, [id, by, requestId]);
+      const [unmarked] = await this.#database.query(operation, COUNT_UNMARKED, [id]);
+      if (unmarked?.items === 0) break;
+      if (retries >= MARK_RETRIES_MAX) {
+        throw new ZkraftError(
+          'database_unavailable',
+          'some batch items stayed locked by other transactions and could not be cancelled; retry the request',
+        );
       }
-      await sleep(LOCKED_MS);
+      await sleep(LOCK_RETRY_MS);
     }
     const batch = (await this.#find(owner, id)) ?? before;
-    if (asked) return { batch, outcome: 'asked' };
-    return { batch, outcome: batch.cancelRequestedAt === undefined ? 'ended' : 'before' };
+    if (requested) return { batch, outcome: 'requested' };
+    return { batch, outcome: batch.cancelRequestedAt === undefined ? 'finished' : 'already_requested' };
   }
 }
 
-/** Resolves with the id of the new batch, which is `id`, or of the equal one that is there. */
-async function insertOnce(id: string, batch: NewBatch, run: Run): Promise<string> {
-  const values = valuesOf(id, batch);
+/** Inserts the batch unless it is a duplicate. Returns `id`, or the ID of the existing batch. */
+async function insertOnce(id: string, batch: NewBatch, key: DataKey, run: Run): Promise<string> {
+  const values = valuesOf(id, batch, key);
   for (let tries = 0; tries < TRIES_MAX; tries++) {
     const [inserted] = await run(INSERT, values);
     if (inserted) return id;
-    const [same] = await run(FIND_SAME, [batch.owner, batch.contentHash]);
-    if (same?.is_ending === true) throw cancellationPending('batch');
+    const [same] = await run(FIND_SAME, [batch.owner, keyedContentHash(key, batch)]);
+    if (same?.is_cancelling === true) throw cancellationPending('batch');
     if (same) return same.id as string;
   }
-  throw new ZkraftError('database_unavailable', 'equal batches end as fast as they are inserted: try again');
+  throw new ZkraftError(
+    'database_unavailable',
+    'could not store the batch because an identical batch was modified concurrently; retry the request',
+  );
 }
 
-function valuesOf(id: string, batch: NewBatch): unknown[] {
-  const { leaves, depth, leafIndices } = batch;
-  const members = leafIndices
-    .map((leafIndex, position) => ({ leafIndex, position }))
-    .sort((a, b) => a.leafIndex - b.leafIndex || a.position - b.position);
+function valuesOf(id: string, batch: NewBatch, key: DataKey): unknown[] {
+  const { items } = batch;
   return [
-    sha256(leaves),
-    leaves,
-    fromHex(treeId(depth, leaves)),
-    depth,
-    leaves.length / 32,
-    batch.root,
     id,
     batch.owner,
-    batch.contentHash,
+    keyedContentHash(key, batch),
     batch.fresh,
     batch.circuitId,
     fromHex(batch.circuitDigest),
-    batch.externalHash,
     batch.priority,
     batch.requestId,
-    members.map((_, i) => memberId(id, i)),
-    members.map(({ position }) => position),
-    members.map(({ leafIndex }) => leafIndex),
+    items.map((_, position) => itemId(id, position)),
+    items.map(({ payload }) => JSON.stringify(payload)),
+    items.map(({ input }, position) => encryptInput(key, itemId(id, position), input)),
+    groupKeyOf(key, batch),
+    batch.tree?.id ?? null,
+    batch.tree?.version ?? null,
     batch.keyId ?? null,
   ];
 }
 
-/** A random UUID whose last 16 bits are left to its members: 106 random bits remain. */
+/** Generates a batch ID: a UUID with 106 random bits. The last 16 bits of the UUID are reserved for item numbers. */
 const batchId = (): string => `${randomUUID().slice(0, -4)}0000`;
 
-const memberId = (id: string, place: number): string => id.slice(0, -4) + (place + 1).toString(16).padStart(4, '0');
+const itemId = (id: string, index: number): string => id.slice(0, -4) + (index + 1).toString(16).padStart(4, '0');
 
 function batchRowOf(row: Row): BatchRow {
-  const counts = Object.fromEntries(TASK_STATUSES.map((status) => [status, row[`now_${status}`] as number])) as Record<
-    TaskStatus,
-    number
-  >;
+  const counts = Object.fromEntries(
+    TASK_STATUSES.map((status) => [status, row[`count_${status}`] as number]),
+  ) as Record<TaskStatus, number>;
   const size = row.size as number;
-  const begun = counts.pending < size || (row.attempt as number) > 0;
-  const status = row.status === 'open' ? (begun ? 'in_progress' : 'pending') : (row.status as BatchStatus);
-  const binary = (value: unknown): Uint8Array => new Uint8Array(value as Buffer);
-  const time = (value: unknown): Date | undefined => optional(value, (given) => given as Date);
+  const started = counts.pending < size || (row.attempt as number) > 0;
+  const status = row.status === 'open' ? (started ? 'in_progress' : 'pending') : (row.status as BatchStatus);
+  const time = (value: unknown): Date | undefined => optional(value, (date) => date as Date);
   return {
     id: row.id as string,
     owner: row.owner as string,
@@ -298,14 +314,16 @@ function batchRowOf(row: Row): BatchRow {
     counts,
     circuitId: row.circuit_id as string,
     circuitDigest: (row.circuit_digest as Buffer).toString('hex'),
-    root: binary(row.root),
+    payload: row.payload,
+    ...treeReferenceOf(row),
     attempt: row.attempt as number,
+    ...lastFaultOf(row),
+    ...waitingReasonOf(row),
     failure:
       row.error_code === null
         ? undefined
         : {
             position: row.position as number,
-            leafIndex: Number(row.leaf_index),
             code: row.error_code as string,
             message: (row.error_message as string | null) ?? '',
           },

@@ -1,18 +1,19 @@
 /**
- * How a database is reached: from one URL or from discrete settings, to what `pg` wants.
+ * Converts a database URL or individual settings into a `pg` configuration, and opens maintenance sessions.
  *
- * TLS modes mean what they mean in libpq, in a URL as well as in a setting: `require` encrypts and checks nothing,
- * `verify-ca` checks the chain, `verify-full` the name too. `prefer` and `allow` are refused, because `pg` cannot try
- * twice and neither silent choice is safe.
+ * In both the URL and the settings, TLS modes mean the same as in libpq: `require` encrypts without verification,
+ * `verify-ca` verifies the certificate chain, and `verify-full` also verifies the host name. `prefer` and `allow` are
+ * rejected, because `pg` cannot fall back between encrypted and unencrypted connections.
  */
 import { Client, type ClientConfig } from 'pg';
 import { ZkraftError } from '../common/index.ts';
+import { mapPgError } from './pg-errors.ts';
 
 export const SSL_MODES = ['disable', 'require', 'verify-ca', 'verify-full'] as const;
 export type SslMode = (typeof SSL_MODES)[number];
 
 export interface DatabaseOptions {
-  /** `postgresql://...`; when given, the fields below are not read. */
+  /** A `postgresql://` URL. If it is set, the other fields are ignored. */
   readonly connectionString?: string;
   readonly host?: string;
   readonly port?: number;
@@ -24,7 +25,7 @@ export interface DatabaseOptions {
 
 const CONNECT_MS = 5_000;
 
-/** Rejects a URL or mode that cannot be used with `config_invalid`; the message never repeats the URL. */
+/** Builds a `pg` configuration. Throws `config_invalid` for an invalid URL or TLS mode, without quoting the URL. */
 export function clientConfig(options: DatabaseOptions, applicationName = 'zkraft'): ClientConfig {
   const common: ClientConfig = {
     application_name: applicationName,
@@ -35,13 +36,14 @@ export function clientConfig(options: DatabaseOptions, applicationName = 'zkraft
   if (options.connectionString !== undefined) {
     const config = { ...common, connectionString: libpqUrl(options.connectionString) };
     try {
-      // Reads the URL and the certificates that it names; connects to nothing.
+      // Construct a client only to validate the URL. The constructor parses the URL and reads the certificate files
+      // named in the URL, but does not connect.
       new Client(config);
     } catch {
-      // Without the cause, which repeats the URL.
+      // Omit the cause, which contains the URL and thus the password.
       throw new ZkraftError(
         'config_invalid',
-        'DATABASE_URL cannot be used: it is not of the form postgresql://user:password@host:port/database, or a certificate file that it names cannot be read',
+        'DATABASE_URL is invalid: it must have the form postgresql://user:password@host:port/database, and any certificate files named in the URL must be readable',
         { field: 'database.url' },
       );
     }
@@ -70,14 +72,16 @@ function sslOf(mode: string, field: string): ClientConfig['ssl'] {
     case 'verify-full':
       return {};
     default:
-      throw new ZkraftError('config_invalid', `${field} is "${mode}"; it is one of ${SSL_MODES.join(', ')}`, { field });
+      throw new ZkraftError('config_invalid', `${field} is "${mode}"; it must be one of ${SSL_MODES.join(', ')}`, {
+        field,
+      });
   }
 }
 
-/** The URL with TLS modes in libpq's meaning; `pg` gives some of them another one unless told. */
+/** Validates the URL and enables libpq's TLS semantics, which differ from the defaults of `pg`. */
 function libpqUrl(url: string): string {
   if (!/^(postgres|postgresql):\/\//.test(url)) {
-    throw new ZkraftError('config_invalid', 'DATABASE_URL does not begin with postgresql://', {
+    throw new ZkraftError('config_invalid', 'DATABASE_URL must begin with postgresql:// or postgres://', {
       field: 'database.url',
     });
   }
@@ -86,4 +90,38 @@ function libpqUrl(url: string): string {
   sslOf(mode, 'sslmode in DATABASE_URL');
   if (/[?&]uselibpqcompat=/.test(url)) return url;
   return `${url}&uselibpqcompat=true`;
+}
+
+/** The `application_name` that distinguishes maintenance sessions from those of coordinators and gateways. */
+export const DUMP_SESSION = 'zkraft-dump';
+
+/**
+ * Disables `transaction_timeout` (PostgreSQL 17 and later) for the session. A value set for the role or database could
+ * otherwise abort a dump's long transaction.
+ */
+const NO_TRANSACTION_TIMEOUT = `
+  SELECT set_config('transaction_timeout', '0', false) WHERE current_setting('server_version_num')::int >= 170000`;
+
+/**
+ * Runs `work` on a new connection that has no statement or transaction timeout. Errors are converted by `mapPgError`;
+ * `operation` completes the phrase "while ..." in the error messages.
+ */
+export async function withSession<T>(
+  options: DatabaseOptions,
+  operation: string,
+  work: (client: Client) => Promise<T>,
+): Promise<T> {
+  const client = new Client(clientConfig(options, DUMP_SESSION));
+  // Ignore error events, which would crash the process without a listener. The affected query reports the failure.
+  client.on('error', () => {});
+  try {
+    await client.connect();
+    await client.query('SET statement_timeout = 0; SET idle_in_transaction_session_timeout = 0');
+    await client.query(NO_TRANSACTION_TIMEOUT);
+    return await work(client);
+  } catch (error) {
+    throw mapPgError(error, operation);
+  } finally {
+    await client.end().catch(() => {});
+  }
 }

@@ -1,13 +1,13 @@
 /**
- * The pool of connections, with a limit on everything: connections, waiting callers, statements, locks, transactions.
+ * A connection pool with limits on connections, queued callers, statement time, lock waits and idle transactions.
  *
- * A server that is paused answers nothing at all, so beside PostgreSQL's own timeouts the driver has one, a little
- * longer; a connection that ran into it is thrown away.
+ * An unresponsive server cannot enforce its statement timeout, so the `pg` driver applies a slightly longer timeout on
+ * the client side. A connection whose query times out is discarded.
  */
 import { Pool, type PoolClient, type QueryResult, type QueryResultRow } from 'pg';
 import { type Logger, ZkraftError } from '../common/index.ts';
 import { clientConfig, type DatabaseOptions } from './connection.ts';
-import { assertSchemaFits } from './migrations/index.ts';
+import { assertSchemaCompatible } from './migrations/index.ts';
 import { mapPgError } from './pg-errors.ts';
 
 export interface PoolLimits {
@@ -15,33 +15,29 @@ export interface PoolLimits {
   readonly idleConnections: number;
   readonly connectionLifetimeMs: number;
   readonly statementTimeoutMs: number;
-  /** Of a whole transaction, as far as the server knows such a limit: from PostgreSQL 17 on. Absent: none. */
+  /** Time limit for an entire transaction. Ignored before PostgreSQL 17. Default: none. */
   readonly transactionTimeoutMs?: number;
-  /**
-   * Statements with a name are parsed once a connection and yet planned each time, by the size that tables have then. Else a
-   * plan is kept after some runs.
-   */
-  readonly plansAnew?: boolean;
-  /** Most callers that wait for a connection. */
+  /** PostgreSQL planner settings for every connection, by name. */
+  readonly plannerSettings?: Readonly<Record<string, string>>;
+  /** Maximum number of callers waiting for a connection. */
   readonly queueMax: number;
   readonly applicationName: string;
 }
 
 const IDLE_MS = 30_000;
-/** How much longer than PostgreSQL's timeout the driver waits. */
+/** Time added to the server's statement timeout to obtain the client-side query timeout of the `pg` driver. */
 const DRIVER_GRACE_MS = 1_000;
 
 /**
- * A client that is stopped between two messages of one statement keeps its locks, and to the server it is not idle: of all
- * time-outs this one alone ends it. Older servers would refuse the name at the start, so it is set afterwards.
+ * Sets `transaction_timeout`. If a client stalls partway through sending a statement, only this timeout releases the
+ * client's locks. The timeout is set by a query, because servers before PostgreSQL 17 would reject
+ * `transaction_timeout` as a connection parameter.
  */
 const LIMIT_TRANSACTIONS = `
 SELECT set_config('transaction_timeout', $1, false) WHERE current_setting('server_version_num')::int >= 170000`;
 
-const PLAN_ANEW = 'SET plan_cache_mode = force_custom_plan';
-
 export type Row = QueryResultRow;
-/** `name`: it is prepared under it, once a connection. */
+/** Executes a statement. If `name` is given, the statement is prepared once per connection under that name. */
 export type Run = (text: string, values?: readonly unknown[], name?: string) => Promise<Row[]>;
 
 export class Database {
@@ -61,47 +57,53 @@ export class Database {
       idle_in_transaction_session_timeout: limits.statementTimeoutMs,
       query_timeout: limits.statementTimeoutMs + DRIVER_GRACE_MS,
       onConnect: async (client) => {
-        const { transactionTimeoutMs, plansAnew } = limits;
+        const { transactionTimeoutMs, plannerSettings = {} } = limits;
         if (transactionTimeoutMs !== undefined) await client.query(LIMIT_TRANSACTIONS, [String(transactionTimeoutMs)]);
-        if (plansAnew) await client.query(PLAN_ANEW);
-        // Each anew: the database may have been away at the start, or be another one since.
-        await assertSchemaFits(client);
+        for (const setting of Object.entries(plannerSettings)) {
+          await client.query('SELECT set_config($1, $2, false)', setting);
+        }
+        // Check the schema on every new connection: the database may have been unavailable at startup, or replaced
+        // since.
+        await assertSchemaCompatible(client);
       },
     });
-    // A connection that is lent out, or on its way out, can break between queries. The next query rejects as well, so
-    // nothing is lost by not listening; but without a listener the process would end.
+    // Ignore error events from checked-out connections. Such a connection can fail between queries, and an unhandled
+    // error event would crash the process. The next query reports the failure.
     this.#pool.on('connect', (client) => {
       client.on('error', () => {});
     });
-    // An idle connection broke; the pool drops it.
+    // The pool emits this event when an idle connection fails. The pool also discards that connection, so logging is
+    // enough.
     this.#pool.on('error', (error) => {
-      logger.warn({ reason: mapPgError(error, 'idle').message }, 'a database connection broke');
+      logger.warn({ reason: mapPgError(error, 'idle').message }, 'an idle database connection failed');
     });
   }
 
   /**
-   * Runs one statement. `doing` completes "while ..." in an error. With a `name` it is prepared once a connection, and
-   * its plan kept, unless `plansAnew`: for statements that are run often, and whose best plan does not change as tables
-   * grow.
+   * Runs one statement.
+   *
+   * - `operation`: completes the phrase "while ..." in error messages.
+   * - `name`: if given, the statement is prepared under this name, and PostgreSQL may cache its plan. Unless
+   *   `plannerSettings` forces custom plans, pass a name only if the best plan does not depend on table sizes.
    */
-  async query(doing: string, text: string, values: readonly unknown[] = [], name?: string): Promise<Row[]> {
+  async query(operation: string, text: string, values: readonly unknown[] = [], name?: string): Promise<Row[]> {
     this.#assertQueue();
     try {
       const result: QueryResult<Row> = await this.#pool.query(queryOf(text, values, name));
       return result.rows;
     } catch (error) {
-      throw mapPgError(error, doing);
+      throw mapPgError(error, operation);
     }
   }
 
-  /** Runs `work` in a transaction: committed when it resolves, rolled back when it rejects. */
-  async transaction<T>(doing: string, work: (run: Run) => Promise<T>): Promise<T> {
+  /** Runs `work` in a transaction. Commits if `work` resolves, and rolls back if `work` rejects. */
+  async transaction<T>(operation: string, work: (run: Run) => Promise<T>): Promise<T> {
     this.#assertQueue();
     let client: PoolClient;
     try {
       client = await this.#pool.connect();
     } catch (error) {
-      throw mapPgError(error, doing);
+      throw mapPgError(error, operation);
     }
     let broken = false;
     try {
@@ -115,7 +117,7 @@ export class Database {
       await client.query('ROLLBACK').catch(() => {
         broken = true;
       });
-      const mapped = mapPgError(error, doing);
+      const mapped = mapPgError(error, operation);
       broken ||= mapped.code === 'database_unavailable';
       throw mapped;
     } finally {
@@ -123,14 +125,17 @@ export class Database {
     }
   }
 
-  /** Ends all connections. Statements that run may finish; new ones reject with `shutting_down`. */
+  /** Closes all connections. Running statements can finish; new ones reject with `shutting_down`. */
   async close(): Promise<void> {
     if (!this.#pool.ending) await this.#pool.end();
   }
 
   #assertQueue(): void {
     if (this.#pool.waitingCount < this.#queueMax) return;
-    throw new ZkraftError('overloaded', `${this.#queueMax} queries already wait for a database connection`);
+    throw new ZkraftError(
+      'overloaded',
+      `${this.#queueMax} queries are already waiting for a database connection; retry later`,
+    );
   }
 }
 

@@ -1,10 +1,16 @@
 /**
- * Rows that are asked for one by one, in one turn of the event loop, and read by one statement. What the leader writes in one
- * go wakes dozens who wait for their tasks, and what it leases in one go are tasks over as many trees.
+ * Combines the single-row lookups of one event-loop iteration into queries of up to `idsMax` IDs. Bursts of lookups are
+ * common: one write of task results can wake many long-polling requests, and one scheduling pass can need the inputs of
+ * many tasks.
  */
-const AT_ONCE_MS = 250;
 
-interface Reading<T> {
+/**
+ * A query for several IDs is retried only if it fails within this time. A fast failure suggests a broken connection
+ * rather than a slow server.
+ */
+const FAST_FAILURE_MS = 250;
+
+interface ReadGroup<T> {
   readonly ids: Set<string>;
   readonly found: Promise<ReadonlyMap<string, T>>;
 }
@@ -12,12 +18,12 @@ interface Reading<T> {
 export class GroupedReads<T> {
   readonly #read: (ids: readonly string[]) => Promise<ReadonlyMap<string, T>>;
   readonly #idsMax: number;
-  /** What is still to set off. */
-  #next: Reading<T> | undefined;
+  /** The group that is still collecting IDs. */
+  #next: ReadGroup<T> | undefined;
 
   /**
-   * `read` resolves with what it found, by id. For several it is tried once more when it failed at once: else all of them would
-   * fail with one broken connection. A server that is slow is not asked the same again.
+   * `read` returns the rows it found, by ID. A read of several IDs that fails quickly is retried once, so that one
+   * broken connection does not fail many requests.
    */
   constructor(read: (ids: readonly string[]) => Promise<ReadonlyMap<string, T>>, idsMax: number) {
     this.#read = read;
@@ -25,27 +31,27 @@ export class GroupedReads<T> {
   }
 
   async get(id: string): Promise<T | undefined> {
-    if (this.#next === undefined || this.#next.ids.size >= this.#idsMax) this.#next = this.#begin();
+    if (this.#next === undefined || this.#next.ids.size >= this.#idsMax) this.#next = this.#startGroup();
     const { ids, found } = this.#next;
     ids.add(id);
     return (await found).get(id);
   }
 
-  #begin(): Reading<T> {
+  #startGroup(): ReadGroup<T> {
     const ids = new Set<string>();
     const read = async (): Promise<ReadonlyMap<string, T>> => {
       await new Promise(setImmediate);
-      if (this.#next === reading) this.#next = undefined;
-      const asked = [...ids];
-      const begunMs = performance.now();
+      if (this.#next === group) this.#next = undefined;
+      const requested = [...ids];
+      const startMs = performance.now();
       try {
-        return await this.#read(asked);
+        return await this.#read(requested);
       } catch (error) {
-        if (asked.length === 1 || performance.now() - begunMs > AT_ONCE_MS) throw error;
-        return await this.#read(asked);
+        if (requested.length === 1 || performance.now() - startMs > FAST_FAILURE_MS) throw error;
+        return await this.#read(requested);
       }
     };
-    const reading = { ids, found: read() };
-    return reading;
+    const group = { ids, found: read() };
+    return group;
   }
 }

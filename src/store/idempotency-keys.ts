@@ -1,8 +1,9 @@
 /**
- * Idempotency keys: a key of an owner names one task, or one batch, for good; another body under it is refused.
+ * Idempotency keys. An owner's key identifies one task or batch, and reusing the key with a different request is an
+ * error.
  *
- * The key is taken first and in the transaction that inserts what it names, so two requests under one key wait for each
- * other, and never deadlock.
+ * The key is claimed first, in the transaction that inserts the task or batch. Concurrent requests with the same key
+ * are therefore serialized and cannot deadlock.
  */
 import { ZkraftError } from '../common/index.ts';
 import type { Run } from './database.ts';
@@ -10,47 +11,59 @@ import type { Run } from './database.ts';
 export interface KeyClaim {
   readonly owner: string;
   readonly key: string;
-  /** Of the canonical request; tasks and batches never share one. */
-  readonly contentHash: Uint8Array;
-  /** What the key is to name. */
+  /** Keyed hash of the request. A task and a batch never have the same hash. */
+  readonly requestHash: Uint8Array;
+  /** ID of the task or batch to bind the key to. */
   readonly id: string;
   readonly column: 'task_id' | 'batch_id';
 }
 
 const FIND = 'SELECT body_hash, coalesce(task_id, batch_id) AS id FROM idempotency_keys WHERE owner = $1 AND key = $2';
 
-/** Undefined: the key is taken for `id`. Else the id that it has named since an earlier request with the same body. */
-export async function takeKey(claim: KeyClaim, run: Run): Promise<string | undefined> {
-  const { owner, key, contentHash, id, column } = claim;
-  const [taken] = await run(
+/**
+ * Binds an unused idempotency key to `claim.id` and returns undefined. If an identical request already used the key,
+ * returns that request's task or batch ID. Rejects with `idempotency_conflict` if a different request used the key.
+ */
+export async function claimKey(claim: KeyClaim, run: Run): Promise<string | undefined> {
+  const { owner, key, requestHash, id, column } = claim;
+  const [inserted] = await run(
     `INSERT INTO idempotency_keys (owner, key, body_hash, ${column}) VALUES ($1, $2, $3, $4)
      ON CONFLICT (owner, key) DO NOTHING RETURNING key`,
-    [owner, key, contentHash, id],
+    [owner, key, requestHash, id],
   );
-  if (taken) return undefined;
+  if (inserted) return undefined;
   const earlier = await findKey(claim, run);
   if (earlier === undefined) {
-    throw new ZkraftError('database_unavailable', 'the idempotency key was just released: try again');
+    throw new ZkraftError('database_unavailable', 'the idempotency key was deleted concurrently; retry the request');
   }
   return earlier;
 }
 
-/** What the key names, if it names something. Rejects with `idempotency_conflict` when that had another body. */
+/**
+ * Returns the task or batch ID bound to the key, if any. Rejects with `idempotency_conflict` if the key was used for a
+ * different request.
+ */
 export async function findKey(
-  { owner, key, contentHash }: Pick<KeyClaim, 'owner' | 'key' | 'contentHash'>,
+  { owner, key, requestHash }: Pick<KeyClaim, 'owner' | 'key' | 'requestHash'>,
   run: Run,
 ): Promise<string | undefined> {
   const [earlier] = await run(FIND, [owner, key]);
   if (!earlier) return undefined;
-  if (Buffer.compare(earlier.body_hash as Buffer, contentHash) === 0) return earlier.id as string;
+  if (Buffer.compare(earlier.body_hash as Buffer, requestHash) === 0) return earlier.id as string;
   throw new ZkraftError(
     'idempotency_conflict',
-    'Idempotency-Key was used with another body before: send a new key, or the same body',
+    'this Idempotency-Key was already used with a different request body; use a new key or resend the original body',
     { field: 'Idempotency-Key' },
   );
 }
 
-/** The request was there already under another id: the key names that one. */
-export async function renameKey({ owner, key, column }: KeyClaim, id: string, run: Run): Promise<void> {
-  await run(`UPDATE idempotency_keys SET ${column} = $3 WHERE owner = $1 AND key = $2`, [owner, key, id]);
+/** Binds a claimed key to `id`, the existing task or batch that the request turned out to duplicate. */
+export async function rebindKey({ owner, key, column }: KeyClaim, id: string, run: Run): Promise<void> {
+  const [bound] = await run(
+    `UPDATE idempotency_keys SET ${column} = $3 WHERE owner = $1 AND key = $2
+       AND EXISTS (SELECT FROM ${column === 'task_id' ? 'tasks' : 'batches'} WHERE id = $3 FOR KEY SHARE) RETURNING key`,
+    [owner, key, id],
+  );
+  if (bound) return;
+  throw new ZkraftError('database_unavailable', 'an identical task was deleted concurrently; retry the request');
 }

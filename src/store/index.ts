@@ -1,7 +1,16 @@
-/** The record of tasks and artifacts in PostgreSQL, and a private PostgreSQL where there is none. See README.md. */
+/** PostgreSQL storage for tasks, batches, artifacts, API keys and the audit log. See README.md. */
 export { KEY_PATTERN, newApiKey } from './api-keys.ts';
-export { type DatabaseOptions, SSL_MODES, type SslMode } from './connection.ts';
-export * from './dump/index.ts';
+export { S3Bucket, type S3Options } from './blobs/index.ts';
+export { statusError } from './circuits/versions.ts';
+export {
+  clientConfig,
+  type DatabaseOptions,
+  DUMP_SESSION,
+  SSL_MODES,
+  type SslMode,
+  withSession,
+} from './connection.ts';
+export { checkMasterKeys, generateMasterKey, type MasterKeyStatus, masterKeyId, noMasterKey } from './encryption.ts';
 export {
   type MigrateDirection,
   type MigrateOptions,
@@ -9,18 +18,10 @@ export {
   type MigrateTarget,
   type MigrationStatus,
   migrate,
+  readSchemaVersion,
 } from './migrations/index.ts';
-export {
-  describePostgresBinaries,
-  type PostgresBinaries,
-  type PrivatePostgres,
-  type PrivatePostgresOptions,
-  removePrivatePostgres,
-  startPrivatePostgres,
-} from './private-postgres/index.ts';
 export { type Pruned, type PruneOptions, prune } from './prune.ts';
 export { PAGE_ROWS_MAX, PROJECTION_ROWS_MAX, PROJECTION_SESSION } from './scheduling.ts';
 export { openStore, type Store, type StoreOptions } from './store.ts';
-export { isTerminal, treeId } from './task-rows.ts';
-export { TREE_LEAVES_MAX } from './tasks.ts';
+export { isTerminal } from './task-rows.ts';
 export * from './types.ts';

@@ -1,13 +1,13 @@
 /**
- * Hears PostgreSQL's notifications on a connection of its own.
+ * Receives PostgreSQL notifications on a dedicated connection.
  *
- * Notifications sent while nobody listens are lost, so whenever the connection is made, the first time included, each
- * subscriber's `resync` is called and looks for itself. The connection is opened with the first subscription, proved
- * alive now and then, and made again with a growing, jittered pause when it breaks.
+ * The connection opens with the first subscription, is probed periodically, and is reopened with backoff after a
+ * failure. Notifications sent while the connection is down are lost, so each subscriber's `resync` is called whenever
+ * the connection opens.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'pg';
-import { type Logger, ZkraftError } from '../common/index.ts';
+import { backoffMs, type Logger, ZkraftError } from '../common/index.ts';
 import { clientConfig, type DatabaseOptions } from './connection.ts';
 import { mapPgError } from './pg-errors.ts';
 
@@ -16,11 +16,10 @@ export interface Subscription {
   readonly resync: () => void;
 }
 
-const PAUSE_MIN_MS = 50;
-const PAUSE_MAX_MS = 2_000;
+const RECONNECT_BACKOFF = { initialMs: 50, capMs: 2_000 };
 const PROBE_MS = 10_000;
-const ANSWER_MS = 5_000;
-const GOODBYE_MS_MAX = 1_000;
+const QUERY_TIMEOUT_MS = 5_000;
+const CLOSE_TIMEOUT_MS = 1_000;
 
 export class Listener {
   readonly #options: DatabaseOptions;
@@ -39,9 +38,9 @@ export class Listener {
     this.#logger = logger;
   }
 
-  /** Subscribes to a channel, a plain identifier. Returns the way to stop. */
+  /** Subscribes to `channel`, which must be a plain SQL identifier. Returns a function that unsubscribes. */
   subscribe(channel: string, subscription: Subscription): () => void {
-    if (this.#closed) throw new ZkraftError('shutting_down', 'the store is closed');
+    if (this.#closed) throw new ZkraftError('shutting_down', 'the database client is closed');
     const others = this.#channels.get(channel);
     if (others) others.add(subscription);
     else this.#channels.set(channel, new Set([subscription]));
@@ -64,14 +63,14 @@ export class Listener {
     clearTimeout(this.#timer);
     const client = this.#client ?? this.#opening;
     this.#client = undefined;
-    // A server that has fallen silent does not say goodbye.
-    await Promise.race([client?.end().catch(() => {}), sleep(GOODBYE_MS_MAX, undefined, { ref: false })]);
+    // Limit the wait, because `end` may never resolve if the server is unresponsive.
+    await Promise.race([client?.end().catch(() => {}), sleep(CLOSE_TIMEOUT_MS, undefined, { ref: false })]);
   }
 
   #open(): void {
     const client = new Client({
       ...clientConfig(this.#options, `${this.#applicationName}-listen`),
-      query_timeout: ANSWER_MS,
+      query_timeout: QUERY_TIMEOUT_MS,
     });
     this.#opening = client;
     client.on('error', () => this.#drop(client));
@@ -83,7 +82,10 @@ export class Listener {
       this.#opening = undefined;
       this.#failures += 1;
       if (this.#failures === 1 && !this.#closed) {
-        this.#logger.warn({ reason: mapPgError(error, 'listening').message }, 'notifications are not heard');
+        this.#logger.warn(
+          { reason: mapPgError(error, 'listening').message },
+          'could not listen for database notifications; retrying',
+        );
       }
       void client.end().catch(() => {});
       this.#reopenLater();
@@ -92,14 +94,14 @@ export class Listener {
 
   async #listen(client: Client): Promise<void> {
     await client.connect();
-    // Channels that are added meanwhile are caught by the second look.
-    const heard = new Set<string>();
+    // Repeat the loop to include channels that were added while the LISTEN statements were running.
+    const subscribed = new Set<string>();
     for (let more = true; more; ) {
       more = false;
       for (const channel of this.#channels.keys()) {
-        if (heard.has(channel)) continue;
+        if (subscribed.has(channel)) continue;
         await client.query(`LISTEN ${channel}`);
-        heard.add(channel);
+        subscribed.add(channel);
         more = true;
       }
     }
@@ -109,7 +111,7 @@ export class Listener {
       return;
     }
     this.#client = client;
-    if (this.#failures > 0) this.#logger.info('notifications are heard again');
+    if (this.#failures > 0) this.#logger.info('the database notification connection is restored');
     this.#failures = 0;
     this.#probeLater(client);
     for (const subscriptions of this.#channels.values()) {
@@ -117,7 +119,7 @@ export class Listener {
     }
   }
 
-  /** A server that is gone without a word is noticed by asking it something. */
+  /** Schedules a query that detects a server that disappeared without closing the connection. */
   #probeLater(client: Client): void {
     this.#timer = setTimeout(() => {
       client
@@ -134,7 +136,7 @@ export class Listener {
     if (this.#client !== client) return;
     this.#client = undefined;
     this.#failures += 1;
-    this.#logger.warn('the connection for notifications broke');
+    this.#logger.warn('the database notification connection was lost; reconnecting');
     void client.end().catch(() => {});
     this.#reopenLater();
   }
@@ -143,13 +145,12 @@ export class Listener {
     clearTimeout(this.#timer);
     this.#timer = undefined;
     if (this.#closed) return;
-    const pauseMs = Math.min(PAUSE_MAX_MS, PAUSE_MIN_MS * 2 ** Math.min(this.#failures, 10));
     this.#timer = setTimeout(
       () => {
         this.#timer = undefined;
         this.#open();
       },
-      pauseMs * (0.5 + Math.random() / 2),
+      backoffMs(this.#failures, RECONNECT_BACKOFF, Math.random()),
     );
     this.#timer.unref();
   }

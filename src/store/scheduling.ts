@@ -1,20 +1,21 @@
 /**
- * The leader's side: ready tasks, leaves, the claim on the database, the fenced projection.
+ * Queries with which the coordinator leader reads ready tasks, claims the database and writes task changes.
  *
- * `project` is one statement. Its first part moves the cursor by compare-and-set and thereby takes the lock on the
- * cluster's row; only if it did, the second part writes rows, each only if its fence is older and it has not ended. A
- * leader of the past finds another cursor, cluster or epoch, and changes nothing.
+ * `project` writes the changes in a single statement. The statement advances the cursor (the highest log index written)
+ * by compare-and-set, which also locks the cluster row. If the compare-and-set fails, no task is updated. The statement
+ * also skips any task that is finished or whose fence (the cluster epoch and log index of the task's last write) is not
+ * older than the change. Once a new leader has written, a deposed leader finds a different cursor, cluster ID or epoch,
+ * and changes nothing.
  */
-import { fromHex, type Logger, sha256Hex, toHex, ZkraftError } from '../common/index.ts';
-import { bytesArray, plainArray, timeArray } from './array-text.ts';
+import { fromHex, type Logger, toHex, ZkraftError } from '../common/index.ts';
 import type { Database, Row } from './database.ts';
-import { GroupedReads } from './grouped-reads.ts';
 import type { Listener } from './listener.ts';
 import { READY_COLUMNS, readyTaskOf } from './task-rows.ts';
 import type {
   CancelRequest,
   ClusterRow,
   LeasedTask,
+  ReadyFilter,
   ReadyKey,
   ReadyTask,
   SchedulingStore,
@@ -24,39 +25,46 @@ import type {
 
 const INSERTED_CHANNEL = 'zkraft_task_inserted';
 const CANCEL_CHANNEL = 'zkraft_task_cancel';
-/** By which a leader finds the session of the one before. */
+/**
+ * The `application_name` of the session in which a leader writes task changes. A new leader uses this name to find and
+ * terminate the previous leader's session.
+ */
 export const PROJECTION_SESSION = 'zkraft projection';
-/** A statement of this size stays far below the statement timeout. */
+/**
+ * Maximum number of task rows per `project` call. The same maximum applies separately to events. The limit keeps the
+ * call well within the statement timeout.
+ */
 export const PROJECTION_ROWS_MAX = 2_000;
 export const PAGE_ROWS_MAX = 10_000;
 
 /**
- * Each lane is one descent into `tasks_ready`, right to its key: what has ended before it is not walked over. No back-off is
- * two minutes long: what is to wait for more was written by a leader whose clock was ahead.
+ * Reads ready tasks. For each priority, the scan of `tasks_ready_idx` starts at a position given by the caller, which
+ * avoids rescanning the index entries of tasks that have left the queue. Retry backoff is always under two minutes, so
+ * a `not_before` more than two minutes ahead must come from a leader whose clock was ahead. Such a task is treated as
+ * ready.
+ *
+ * Table statistics describe a queue poorly, so the plan must not depend on them. Only `tasks_ready_idx` provides the
+ * requested order, and the session disables sorting. The priority is compared with `= ANY`, because a plain `=` would
+ * let the planner drop the priority from the sort key and scan `tasks_created_at_idx`, which includes finished tasks.
  */
 const READY = `
 SELECT ready.* FROM unnest($3::smallint[], $4::timestamptz[], $5::uuid[]) AS lane (priority, created_at, id)
 CROSS JOIN LATERAL (
   SELECT ${READY_COLUMNS} FROM tasks
-  WHERE status = 'pending' AND cancel_requested_at IS NULL AND id <> ALL($6::uuid[])
+  WHERE status = 'pending' AND cancel_requested_at IS NULL AND id <> ALL($6::uuid[]) AND circuit_digest <> ALL($7::bytea[])
     AND (not_before IS NULL OR not_before <= $2 OR not_before > $2 + interval '2 minutes')
-    AND tasks.priority = lane.priority AND (tasks.created_at, tasks.id) > (lane.created_at, lane.id)
-  ORDER BY tasks.created_at, tasks.id LIMIT $1
-) AS ready
-ORDER BY ready.priority DESC, ready.created_at, ready.id`;
+    AND tasks.priority = ANY(ARRAY[lane.priority]) AND (tasks.created_at, tasks.id) > (lane.created_at, lane.id)
+  ORDER BY tasks.priority DESC, tasks.created_at, tasks.id LIMIT $1
+) AS ready`;
 
-/** The leaves of a tree are one chunk. */
-const LEAVES = `
-SELECT trees.id, blobs.digest, chunk.content FROM trees JOIN blobs ON blobs.digest = trees.leaves_digest AND blobs.complete
-JOIN blob_chunks chunk ON chunk.digest = blobs.digest AND chunk.seq = 0 WHERE trees.id = ANY($1::bytea[])`;
-/** Of one statement; one has up to 32 KB. */
-const TREES_MAX = 32;
-
-/** The epoch rises, so that whatever was written before is older than all that is written from now on. */
+/**
+ * Transfers ownership of the database from cluster $2 to its successor, cluster $1. Incrementing the epoch makes the
+ * successor's writes count as newer than all earlier writes, even those with higher Raft log indices.
+ */
 const ADOPT = `UPDATE cluster SET cluster_id = $1, epoch = epoch + 1, cursor = 0 WHERE cluster_id = $2`;
 
-/** Of this database and role alone: nobody may end the sessions of others, nor would want to. */
-const END_OTHERS = `
+/** Terminates all other sessions with the given application name in the same database and role. */
+const TERMINATE_OTHER_SESSIONS = `
 SELECT pg_terminate_backend(pid) FROM pg_stat_activity
 WHERE application_name = $1 AND pid <> pg_backend_pid() AND datname = current_database() AND usename = current_user`;
 
@@ -66,9 +74,9 @@ WITH moved AS (
 ), decided AS (
   SELECT * FROM unnest($5::uuid[], $6::bigint[], $7::text[], $8::int[], $9::text[], $10::bigint[],
                        $11::timestamptz[], $12::timestamptz[], $13::timestamptz[], $14::bytea[], $15::bytea[],
-                       $16::text[], $17::text[])
+                       $16::text[], $17::text[], $18::jsonb[])
     AS row (id, fence_index, status, attempt, worker_id, lease_epoch, not_before, started_at, completed_at, proof,
-            public_signals, error_code, error_message)
+            public_signals, error_code, error_message, failures)
 ), written AS (
   UPDATE tasks SET
     status = decided.status, attempt = decided.attempt, worker_id = decided.worker_id,
@@ -76,66 +84,72 @@ WITH moved AS (
     not_before = decided.not_before, started_at = decided.started_at,
     completed_at = decided.completed_at, proof = decided.proof, public_signals = decided.public_signals,
     error_code = decided.error_code, error_message = decided.error_message,
+    failures = coalesce(decided.failures, tasks.failures),
     fence_epoch = moved.epoch, fence_index = decided.fence_index
   FROM moved, decided
   WHERE tasks.id = decided.id
     AND (tasks.fence_epoch, tasks.fence_index) < (moved.epoch, decided.fence_index)
     AND tasks.status NOT IN ('completed', 'failed', 'cancelled')
-), told AS (
+), recorded AS (
   INSERT INTO task_events (task_id, epoch, log_index, kind, at, attempt, worker_id, code, message, request_id)
-  SELECT story.task_id, moved.epoch, story.log_index, story.kind, story.at, story.attempt, story.worker_id, story.code,
-         story.message, story.request_id
-  FROM moved, unnest($18::uuid[], $19::bigint[], $20::text[], $21::timestamptz[], $22::int[], $23::text[],
-                     $24::text[], $25::text[], $26::text[])
-    AS story (task_id, log_index, kind, at, attempt, worker_id, code, message, request_id)
-  WHERE EXISTS (SELECT FROM tasks WHERE tasks.id = story.task_id)
+  SELECT events.task_id, moved.epoch, events.log_index, events.kind, events.at, events.attempt, events.worker_id, events.code,
+         events.message, events.request_id
+  FROM moved, unnest($19::uuid[], $20::bigint[], $21::text[], $22::timestamptz[], $23::int[], $24::text[],
+                     $25::text[], $26::text[], $27::text[])
+    AS events (task_id, log_index, kind, at, attempt, worker_id, code, message, request_id)
+  -- A finished task can be deleted at any time, which would violate the foreign key. Lock such a task, or skip its event
+  -- if the deletion has begun. Do not lock unfinished tasks: a locking read omits rows that this statement has updated.
+  WHERE (SELECT status NOT IN ('completed', 'failed', 'cancelled') FROM tasks WHERE tasks.id = events.task_id)
+    OR EXISTS (SELECT FROM tasks WHERE tasks.id = events.task_id FOR KEY SHARE SKIP LOCKED)
   ON CONFLICT DO NOTHING
 )
 SELECT epoch FROM moved`;
 
 export interface SchedulingParts {
   readonly database: Database;
-  /** Of one connection, under the name `PROJECTION_SESSION`. */
+  /** A single-connection pool whose application name is `PROJECTION_SESSION`. */
   readonly projection: Database;
+  /** A single-connection pool for the ready-task query, with `enable_sort` off. */
+  readonly queue: Database;
   readonly listener: Listener;
   readonly logger: Logger;
 }
 
-export class PgSchedulingStore implements SchedulingStore {
+export class PgSchedulingStore
+  implements Omit<SchedulingStore, 'checkEncryptionKey' | 'inputs' | 'circuitVersions' | 'suspendCircuit'>
+{
   readonly #database: Database;
   readonly #projection: Database;
+  readonly #queue: Database;
   readonly #listener: Listener;
   readonly #logger: Logger;
-  readonly #trees: GroupedReads<Row>;
 
-  constructor({ database, projection, listener, logger }: SchedulingParts) {
+  constructor({ database, projection, queue, listener, logger }: SchedulingParts) {
     this.#database = database;
     this.#projection = projection;
+    this.#queue = queue;
     this.#listener = listener;
     this.#logger = logger;
-    const read = async (ids: readonly string[]): Promise<ReadonlyMap<string, Row>> => {
-      const rows = await database.query('reading leaves', LEAVES, [ids.map(fromHex)]);
-      return new Map(rows.map((row) => [toHex(row.id as Buffer), row]));
-    };
-    this.#trees = new GroupedReads(read, TREES_MAX);
   }
 
   async readyTasks(
     after: readonly ReadyKey[],
     limit: number,
-    { nowMs = Date.now(), except = [] }: { readonly nowMs?: number; readonly except?: readonly string[] } = {},
+    { nowMs = Date.now(), except = [], exceptCircuits = [] }: ReadyFilter = {},
   ): Promise<readonly ReadyTask[]> {
     checkLimit(limit);
     const now = new Date(nowMs);
-    const rows = await this.#database.query('reading ready tasks', READY, [
+    const rows = await this.#queue.query('reading ready tasks', READY, [
       limit,
       now,
       plainArray(after.map(({ priority }) => priority)),
       after.map(({ createdAt }) => createdAt),
       plainArray(after.map(({ id }) => id)),
       plainArray(except),
+      bytesArray(exceptCircuits.map(fromHex)),
     ]);
-    return rows.map(readyTaskOf);
+    // The rows of each priority arrive in queue order, which the stable sort preserves.
+    return rows.map(readyTaskOf).sort((a, b) => b.priority - a.priority);
   }
 
   async leasedTasks(afterId: string | undefined, limit: number): Promise<readonly LeasedTask[]> {
@@ -154,20 +168,10 @@ export class PgSchedulingStore implements SchedulingStore {
     }));
   }
 
-  async leaves(treeId: string): Promise<Uint8Array> {
-    const row = await this.#trees.get(treeId);
-    if (!row) throw new ZkraftError('artifact_not_found', `no leaves of tree ${treeId} are stored`);
-    const leaves = new Uint8Array(row.content as Buffer);
-    if (sha256Hex(leaves) !== toHex(row.digest as Buffer)) {
-      throw new ZkraftError('artifact_corrupt', `the stored leaves of tree ${treeId} have another digest`);
-    }
-    return leaves;
-  }
-
   async cancelRequests(afterId: string | undefined, limit: number): Promise<readonly CancelRequest[]> {
     checkLimit(limit);
     const rows = await this.#database.query(
-      'reading requests to cancel',
+      'reading cancellation requests',
       `SELECT id, request_id, attempt, cancel_requested_by, cancel_request_id FROM tasks
        WHERE cancel_requested_at IS NOT NULL AND status IN ('pending', 'assigned', 'in_progress')
          AND ($1::uuid IS NULL OR id > $1) ORDER BY id LIMIT $2`,
@@ -192,7 +196,7 @@ export class PgSchedulingStore implements SchedulingStore {
 
   #on(channel: string, listener: () => void): () => void {
     let due = false;
-    // Many notifications of one moment are one call.
+    // Coalesce the notifications of one event-loop iteration into one call.
     const call = (): void => {
       if (due) return;
       due = true;
@@ -202,7 +206,7 @@ export class PgSchedulingStore implements SchedulingStore {
         try {
           listener();
         } catch (error) {
-          this.#logger.error({ reason: (error as Error).message }, 'a listener for notifications failed');
+          this.#logger.error({ reason: (error as Error).message }, 'a database notification handler failed');
         }
       });
     };
@@ -214,15 +218,21 @@ export class PgSchedulingStore implements SchedulingStore {
     };
   }
 
-  async claimCluster(clusterId: string, succeeds: readonly string[] = []): Promise<ClusterRow> {
-    const found = (await this.#cluster()) ?? (await this.#foundCluster(clusterId));
-    if (found === undefined || ![clusterId, ...succeeds].includes(found.clusterId)) {
+  async claimCluster(clusterId: string, predecessors: readonly string[] = []): Promise<ClusterRow> {
+    const found = (await this.#cluster()) ?? (await this.#insertCluster(clusterId));
+    if (found === undefined || ![clusterId, ...predecessors].includes(found.clusterId)) {
       throw foreignCluster(found, clusterId);
     }
-    // Only now, for it may be the leader of another cluster; and before anything waits for what that session holds.
-    await this.#projection.query('ending the session of the leader before', END_OTHERS, [PROJECTION_SESSION]);
+    // Terminate the previous leader's session. Do this after the ownership check, to avoid disconnecting another
+    // cluster's leader, and before any write that could wait for that session's locks.
+    await this.#projection.query("terminating the previous leader's session", TERMINATE_OTHER_SESSIONS, [
+      PROJECTION_SESSION,
+    ]);
     if (found.clusterId !== clusterId) {
-      await this.#projection.query('adopting the database of a lost cluster', ADOPT, [clusterId, found.clusterId]);
+      await this.#projection.query('adopting the database of the predecessor cluster', ADOPT, [
+        clusterId,
+        found.clusterId,
+      ]);
     }
     const claimed = await this.#cluster();
     if (claimed?.clusterId !== clusterId) throw foreignCluster(claimed, clusterId);
@@ -234,30 +244,42 @@ export class PgSchedulingStore implements SchedulingStore {
     expectedCursor: number,
     cursor: number,
     rows: readonly TaskProjection[],
-    story: readonly TaskEvent[] = [],
+    events: readonly TaskEvent[] = [],
   ): Promise<boolean> {
-    if (Math.max(rows.length, story.length) > PROJECTION_ROWS_MAX) {
+    if (Math.max(rows.length, events.length) > PROJECTION_ROWS_MAX) {
       throw new ZkraftError(
         'internal',
-        `${rows.length} rows, ${story.length} events in one projection; the most is ${PROJECTION_ROWS_MAX}`,
+        `too many task changes for one database write: ${rows.length} rows and ${events.length} events; the limit for each is ${PROJECTION_ROWS_MAX}`,
       );
     }
-    if (cursor < expectedCursor) throw new ZkraftError('internal', 'the cursor cannot go back');
+    if (cursor < expectedCursor)
+      throw new ZkraftError(
+        'internal',
+        `the Raft index stored in the database must not move back from ${expectedCursor} to ${cursor}`,
+      );
     const values = [
       cluster.clusterId,
       cluster.epoch,
       expectedCursor,
       cursor,
       ...columnsOf(newestPerTask(rows)),
-      ...storyColumnsOf(story),
+      ...eventColumnsOf(events),
     ];
-    const moved = await this.#projection.query('projecting the log', PROJECT, values, 'project');
+    const moved = await this.#projection.query('writing task changes', PROJECT, values, 'project');
     if (moved.length > 0) return true;
     const found = await this.#cluster();
     if (found?.clusterId !== cluster.clusterId || found.epoch !== cluster.epoch) {
       throw foreignCluster(found, cluster.clusterId, cluster.epoch);
     }
     return false;
+  }
+
+  async publishCapacity(clusterId: string, capacity: Readonly<Record<string, number>>): Promise<void> {
+    await this.#projection.query(
+      'storing the capacity of the workers',
+      'UPDATE cluster SET capacity = $2 WHERE cluster_id = $1',
+      [clusterId, JSON.stringify(capacity)],
+    );
   }
 
   async countPending(): Promise<number> {
@@ -268,8 +290,11 @@ export class PgSchedulingStore implements SchedulingStore {
     return Number(row?.tasks ?? 0);
   }
 
-  /** Only where there is no row yet: it would wait for whoever has just changed one. */
-  async #foundCluster(clusterId: string): Promise<ClusterRow | undefined> {
+  /**
+   * Inserts the cluster row. Call this only if the row does not exist, because the insert would otherwise wait for any
+   * uncommitted update of the row.
+   */
+  async #insertCluster(clusterId: string): Promise<ClusterRow | undefined> {
     await this.#projection.query(
       'claiming the database',
       'INSERT INTO cluster (cluster_id) VALUES ($1) ON CONFLICT (singleton) DO NOTHING',
@@ -279,14 +304,14 @@ export class PgSchedulingStore implements SchedulingStore {
   }
 
   async #cluster(): Promise<ClusterRow | undefined> {
-    const [row] = await this.#database.query('reading the cluster', 'SELECT cluster_id, epoch, cursor FROM cluster');
+    const [row] = await this.#database.query('reading the cluster ID', 'SELECT cluster_id, epoch, cursor FROM cluster');
     return row && clusterRowOf(row);
   }
 }
 
 function checkLimit(limit: number): void {
   if (Number.isSafeInteger(limit) && limit >= 1 && limit <= PAGE_ROWS_MAX) return;
-  throw new ZkraftError('internal', `limit is ${limit}; it is 1 to ${PAGE_ROWS_MAX}`);
+  throw new ZkraftError('internal', `the row limit is ${limit}; it must be 1 to ${PAGE_ROWS_MAX}`);
 }
 
 function clusterRowOf(row: Row): ClusterRow {
@@ -294,15 +319,15 @@ function clusterRowOf(row: Row): ClusterRow {
 }
 
 function foreignCluster(found: ClusterRow | undefined, clusterId: string, epoch?: number): ZkraftError {
-  const theirs = found ? `cluster ${found.clusterId}, epoch ${found.epoch}` : 'no cluster';
-  const ours = epoch === undefined ? `cluster ${clusterId}` : `cluster ${clusterId}, epoch ${epoch}`;
+  const databaseOwner = found ? `cluster ${found.clusterId}, epoch ${found.epoch}` : 'no cluster';
+  const logOwner = epoch === undefined ? `cluster ${clusterId}` : `cluster ${clusterId}, epoch ${epoch}`;
   return new ZkraftError(
     'foreign_cluster',
-    `the database belongs to ${theirs}, and the log to ${ours}: nothing was written. Point the coordinator to its own database or log directory, or begin anew with both empty`,
+    `the database belongs to ${databaseOwner}, but the Raft log belongs to ${logOwner}; nothing was written. Configure the matching database or Raft directory, or start with an empty database and an empty Raft directory`,
   );
 }
 
-/** One write per row: where the log decided several times about a task, the newest decision. */
+/** Keeps only the newest state of each task, because one statement can update a row only once. */
 function newestPerTask(rows: readonly TaskProjection[]): readonly TaskProjection[] {
   const newest = new Map<string, TaskProjection>();
   for (const row of rows) {
@@ -327,19 +352,40 @@ function columnsOf(rows: readonly TaskProjection[]): unknown[] {
     bytesArray(rows.map((row) => row.publicSignals)),
     rows.map((row) => row.errorCode),
     rows.map((row) => row.errorMessage),
+    rows.map(({ failures }) => (failures === undefined ? null : JSON.stringify(failures))),
   ];
 }
 
-function storyColumnsOf(story: readonly TaskEvent[]): unknown[] {
+function eventColumnsOf(events: readonly TaskEvent[]): unknown[] {
   return [
-    plainArray(story.map((event) => event.taskId)),
-    plainArray(story.map((event) => event.logIndex)),
-    plainArray(story.map((event) => event.kind)),
-    timeArray(story.map((event) => event.atMs)),
-    plainArray(story.map((event) => event.attempt)),
-    story.map((event) => event.workerId),
-    story.map((event) => event.code),
-    story.map((event) => event.message),
-    story.map((event) => event.requestId),
+    plainArray(events.map((event) => event.taskId)),
+    plainArray(events.map((event) => event.logIndex)),
+    plainArray(events.map((event) => event.kind)),
+    timeArray(events.map((event) => event.atMs)),
+    plainArray(events.map((event) => event.attempt)),
+    events.map((event) => event.workerId),
+    events.map((event) => event.code),
+    events.map((event) => event.message),
+    events.map((event) => event.requestId),
   ];
 }
+
+/**
+ * Formats a PostgreSQL array literal from already formatted elements. This is faster than passing an array to `pg`,
+ * which quotes every element and converts times to the local time zone.
+ */
+const arrayLiteral = (elements: readonly (string | number)[]): string => `{${elements.join(',')}}`;
+
+/**
+ * Formats a PostgreSQL array literal without quoting. Each element must be null, or non-empty and free of commas,
+ * spaces, quotes, braces and backslashes.
+ */
+const plainArray = (elements: readonly (string | number | null)[]): string =>
+  arrayLiteral(elements.map((element) => element ?? 'NULL'));
+
+/** Formats a PostgreSQL array literal of timestamps from times in milliseconds since the Unix epoch. */
+const timeArray = (times: readonly (number | null)[]): string =>
+  arrayLiteral(times.map((ms) => (ms === null ? 'NULL' : new Date(ms).toISOString())));
+
+const bytesArray = (elements: readonly (Uint8Array | null)[]): string =>
+  arrayLiteral(elements.map((bytes) => (bytes === null ? 'NULL' : `\\\\x${toHex(bytes)}`)));

@@ -1,64 +1,80 @@
-/** Opens the store: one pool, one listening connection, and the parts that use them. */
+/** Assembles the store from its connection pools, notification listener and query classes. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Logger, ZkraftError } from '../common/index.ts';
 import { silentLogger } from '../common/logging/index.ts';
-import { type ArtifactStore, BLOB_BYTES_MAX } from '../prover/index.ts';
 import { PgApiKeyStore } from './api-keys.ts';
 import { PgAuditLog } from './audit.ts';
 import { PgBatchStore } from './batches.ts';
-import { PgBlobStore } from './blobs.ts';
-import { PgCircuitRegistry } from './circuits.ts';
+import { Objects, PgBlobStore, PgUploadStore, S3Bucket, type S3Options } from './blobs/index.ts';
+import { PgRegistrationStore } from './circuits/registrations.ts';
+import { PgCircuitStore } from './circuits/versions.ts';
 import type { DatabaseOptions } from './connection.ts';
-import { Database } from './database.ts';
+import { Database, type PoolLimits } from './database.ts';
+import { Keyring } from './encryption.ts';
 import { Listener } from './listener.ts';
 import { PgSchedulingStore, PROJECTION_SESSION } from './scheduling.ts';
-import { PgTaskControl } from './task-control.ts';
-import { PgTaskStories } from './task-story.ts';
-import { endedTasks, PgTaskStore } from './tasks.ts';
+import { PgTaskControl, PgTaskHistory } from './task-control.ts';
+import { PgTaskInputs } from './task-inputs.ts';
+import { idsToWake, PgTaskStore } from './tasks.ts';
 import { TerminalWaiters } from './terminal-waiters.ts';
+import { PgTreeStore, TREE_POOL_LIMITS } from './trees/index.ts';
 import type {
   ApiKeyStore,
   AuditLog,
   BatchStore,
+  NetworkArtifacts,
   OperatorStore,
   SchedulingStore,
   StoreHealth,
   TaskStore,
+  TreeStore,
+  UploadStore,
 } from './types.ts';
 
 export interface StoreOptions extends DatabaseOptions {
   readonly logger?: Logger;
-  /** As PostgreSQL shows it in pg_stat_activity. */
+  /** Master keys, 32 bytes each. Without a key, operations on private data reject with `encryption_key_missing`. */
+  readonly encryptionKeys?: readonly Uint8Array[];
+  /** Name shown in `pg_stat_activity`. */
   readonly applicationName?: string;
-  /** Default 25; one more listens for notifications, and a coordinator that leads has one more for what it decides. */
+  /**
+   * Maximum connections in the pool. Default 25. Outside the pool, the store uses one connection for notifications. A
+   * leader uses two more connections: one for reading ready tasks and one for writing task changes. A gateway uses up
+   * to five more connections for changing trees.
+   */
   readonly maxConnections?: number;
-  /** Kept open while nothing is to be done. Default 5. */
+  /** Number of connections kept open when idle. Default 5. */
   readonly idleConnections?: number;
   /** A connection is replaced after this time. Default 5 minutes. */
   readonly connectionLifetimeMs?: number;
-  /** Limit on each statement, lock and idle transaction. Default 2 s. */
+  /** Time limit for each statement, lock wait and idle period within a transaction. Default 2 s. */
   readonly statementTimeoutMs?: number;
-  /** Most queries that wait for a connection; more reject with `overloaded`. Default 1000. */
+  /** Maximum queries waiting for a connection. Further queries reject with `overloaded`. Default 1,000. */
   readonly queueMax?: number;
-  /** Most callers of `waitTerminal`; more reject with `overloaded`. Default 10,000. */
+  /** Maximum concurrent waits for tasks and batches. Further waits reject with `overloaded`. Default 10,000. */
   readonly waitersMax?: number;
-  /** The safety net of `waitTerminal` looks this often. Default 2 s. */
+  /** Interval at which the store polls for finished tasks and batches, in case a notification was lost. Default 2 s. */
   readonly waitPollMs?: number;
-  readonly blobBytesMax?: number;
-  /** How long to wait at the start for a database that does not answer yet. Default 10 s. */
-  readonly connectPatienceMs?: number;
+  /** The bucket for uploaded files. If no bucket is set, new uploads are stored in PostgreSQL. */
+  readonly s3?: S3Options | undefined;
+  /** Time to keep retrying the initial connection. Default 10 s. */
+  readonly connectTimeoutMs?: number;
   /**
-   * Open although the database does not answer, unless a setting is wrong: calls reject with `database_unavailable` until it does. For services, which
-   * live through its outages and may be restarted in one. Nothing is waited for then.
+   * Whether to open the store even if the database is unreachable, so that services can restart during an outage. Calls
+   * then reject with `database_unavailable` until the database is reachable. A configuration error, such as a wrong
+   * password, still makes `openStore` fail.
    */
   readonly startsWithoutDatabase?: boolean;
 }
 
 export interface Store extends TaskStore, BatchStore, SchedulingStore, OperatorStore, StoreHealth {
-  readonly artifacts: ArtifactStore;
+  readonly artifacts: NetworkArtifacts;
+  readonly trees: TreeStore;
   readonly keys: ApiKeyStore;
+  readonly uploads: UploadStore;
   readonly audit: AuditLog;
-  /** Ends waits with `shutting_down`, then all connections. Idempotent. */
+  readonly encryption: Pick<Keyring, 'status' | 'rotate'>;
+  /** Rejects pending waits with `shutting_down` and closes all connections. Idempotent. */
   close(): Promise<void>;
 }
 
@@ -66,63 +82,67 @@ const CONNECT_RETRY_MS = 250;
 const PING = `SELECT current_setting('transaction_read_only')::boolean AS is_read_only`;
 
 /**
- * Rejects with `database_unavailable` when the database does not answer within the patience, with `schema_outdated`
- * when this build does not run on its schema, with `config_invalid` when the options make no connection.
+ * Opens the store. Rejects with `schema_outdated` if the schema is incompatible with this build, `config_invalid` if
+ * the connection options are invalid, or `database_unavailable` if no connection succeeds within `connectTimeoutMs`.
+ * With `startsWithoutDatabase`, an unreachable database is not an error.
  */
 export async function openStore(options: StoreOptions): Promise<Store> {
   const logger = options.logger ?? silentLogger;
   const applicationName = options.applicationName ?? 'zkraft';
-  const database = new Database(
-    options,
-    {
-      maxConnections: options.maxConnections ?? 25,
-      idleConnections: options.idleConnections ?? 5,
-      connectionLifetimeMs: options.connectionLifetimeMs ?? 300_000,
-      statementTimeoutMs: options.statementTimeoutMs ?? 2_000,
-      queueMax: options.queueMax ?? 1_000,
-      applicationName,
-    },
-    logger,
-  );
+  const limits: PoolLimits = {
+    maxConnections: options.maxConnections ?? 25,
+    idleConnections: options.idleConnections ?? 5,
+    connectionLifetimeMs: options.connectionLifetimeMs ?? 300_000,
+    statementTimeoutMs: options.statementTimeoutMs ?? 2_000,
+    queueMax: options.queueMax ?? 1_000,
+    applicationName,
+  };
+  const database = new Database(options, limits, logger);
   try {
-    await firstContact(database, options.startsWithoutDatabase ? 0 : (options.connectPatienceMs ?? 10_000));
+    await waitForDatabase(database, options.startsWithoutDatabase ? 0 : (options.connectTimeoutMs ?? 10_000));
   } catch (thrown) {
     const error = ZkraftError.from(thrown);
     if (!options.startsWithoutDatabase || error.code !== 'database_unavailable' || error.field !== undefined) {
       await database.close();
       throw error;
     }
-    logger.warn({ reason: error.message }, 'the database does not answer: starting without it, and asking again');
+    logger.warn({ reason: error.message }, 'the database is unavailable; starting without it and retrying');
   }
+  const keyring = new Keyring(database, options.encryptionKeys);
   const listener = new Listener(options, applicationName, logger);
   const waiters = new TerminalWaiters({
     listener,
-    ended: (ids) => endedTasks(database, ids),
+    idsToWake: (ids) => idsToWake(database, ids),
     pollMs: options.waitPollMs ?? 2_000,
     waitersMax: options.waitersMax ?? 10_000,
     logger,
   });
-  const control = new PgTaskControl(database);
-  const tasks = new PgTaskStore(database, waiters, control);
-  const batches = new PgBatchStore(database, waiters);
-  const stories = new PgTaskStories(database);
-  // A session of its own, by whose name the next leader finds it and ends it; opened when it is needed.
+  const control = new PgTaskControl(database, keyring);
+  const tasks = new PgTaskStore(database, keyring, waiters, control);
+  const batches = new PgBatchStore(database, keyring, waiters);
+  const inputs = new PgTaskInputs(database, keyring);
+  const history = new PgTaskHistory(database);
+  const singleSession = { ...limits, maxConnections: 1, idleConnections: 0, queueMax: 16 };
+  // A leader writes task changes in a dedicated session, which opens on first use. The next leader can find that
+  // session by name and terminate it.
   const projection = new Database(
     options,
     {
-      maxConnections: 1,
-      idleConnections: 0,
-      connectionLifetimeMs: options.connectionLifetimeMs ?? 300_000,
-      statementTimeoutMs: options.statementTimeoutMs ?? 2_000,
-      transactionTimeoutMs: options.statementTimeoutMs ?? 2_000,
-      plansAnew: true,
-      queueMax: 16,
+      ...singleSession,
+      transactionTimeoutMs: limits.statementTimeoutMs,
+      // Replan the prepared statement on every execution, because a cached generic plan ignores table growth.
+      plannerSettings: { plan_cache_mode: 'force_custom_plan' },
       applicationName: PROJECTION_SESSION,
     },
     logger,
   );
-  const scheduling = new PgSchedulingStore({ database, projection, listener, logger });
-  const blobs = new PgBlobStore(database, options.blobBytesMax ?? BLOB_BYTES_MAX);
+  const queue = new Database(options, { ...singleSession, plannerSettings: { enable_sort: 'off' } }, logger);
+  const scheduling = new PgSchedulingStore({ database, projection, queue, listener, logger });
+  const bucket = options.s3 && new S3Bucket(options.s3);
+  const objects = new Objects(database, bucket);
+  const blobs = new PgBlobStore(database, objects);
+  const treeWriter = new Database(options, { ...limits, ...TREE_POOL_LIMITS }, logger);
+  const circuits = new PgCircuitStore(database, blobs);
   let closing: Promise<void> | undefined;
   return {
     insert: (task) => tasks.insert(task),
@@ -131,7 +151,10 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     find: (owner, id) => tasks.find(owner, id),
     waitTerminal: (owner, id, timeoutMs, signal) => tasks.waitTerminal(owner, id, timeoutMs, signal),
     requestCancel: (owner, id, requestId) => tasks.requestCancel(owner, id, requestId),
-    resubmit: (owner, id, requestId, keyId) => tasks.resubmit(owner, id, requestId, keyId),
+    resubmit: (owner, id, requestId, options) => tasks.resubmit(owner, id, requestId, options),
+    deleteFinished: (owner, id, requestId, keyId) => control.deleteFinished(owner, id, requestId, keyId),
+    eraseInputs: (retentionMs) => inputs.erase(retentionMs),
+    findByIdempotencyKey: (owner, key, requestHash) => tasks.findByIdempotencyKey(owner, key, requestHash),
     findSameTask: (task) => tasks.findSameTask(task),
     findSameBatch: (batch) => batches.findSameBatch(batch),
     insertBatch: (batch) => batches.insertBatch(batch),
@@ -139,36 +162,46 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     waitBatch: (owner, id, timeoutMs, signal) => batches.waitBatch(owner, id, timeoutMs, signal),
     batchResults: (owner, id, query, signal) => batches.batchResults(owner, id, query, signal),
     cancelBatch: (owner, id, requestId) => batches.cancelBatch(owner, id, requestId),
-    listTasks: (filter) => stories.listTasks(filter),
-    taskStory: (id) => stories.taskStory(id),
+    listTasks: (filter) => history.listTasks(filter),
+    taskHistory: (id) => history.taskHistory(id),
     cancelAny: (id, by, requestId) => control.requestCancel({ id, owner: undefined, by, requestId }),
     cancelAnyBatch: (id, by, requestId) => batches.requestCancel({ id, owner: undefined, by, requestId }),
     resubmitAny: (id, by, requestId) => control.resubmit({ id, owner: undefined, by, requestId }),
     readyTasks: (after, limit, options) => scheduling.readyTasks(after, limit, options),
     leasedTasks: (afterId, limit) => scheduling.leasedTasks(afterId, limit),
-    leaves: (id) => scheduling.leaves(id),
-    onInserted: (heard) => scheduling.onInserted(heard),
+    inputs: (taskIds) => inputs.read(taskIds),
+    onInserted: (callback) => scheduling.onInserted(callback),
     cancelRequests: (afterId, limit) => scheduling.cancelRequests(afterId, limit),
-    onCancelRequested: (heard) => scheduling.onCancelRequested(heard),
-    claimCluster: (clusterId, succeeds) => scheduling.claimCluster(clusterId, succeeds),
-    project: (cluster, expectedCursor, cursor, rows, story) =>
-      scheduling.project(cluster, expectedCursor, cursor, rows, story),
+    onCancelRequested: (callback) => scheduling.onCancelRequested(callback),
+    claimCluster: (clusterId, predecessors) => scheduling.claimCluster(clusterId, predecessors),
+    project: (cluster, expectedCursor, cursor, rows, events) =>
+      scheduling.project(cluster, expectedCursor, cursor, rows, events),
+    circuitVersions: (digests) => circuits.byDigests(digests),
+    suspendCircuit: (digest, reason) => circuits.suspendVersion(digest, reason),
+    publishCapacity: (clusterId, capacity) => scheduling.publishCapacity(clusterId, capacity),
     countPending: () => scheduling.countPending(),
+    checkEncryptionKey: () => keyring.check(),
+    encryption: keyring,
     ping: async () => {
-      const [row] = await database.query('asking whether it is there', PING);
+      const [row] = await database.query('checking database health', PING);
       if (row?.is_read_only !== true) return;
       throw new ZkraftError(
         'database_unavailable',
-        'PostgreSQL takes no writes: it is a replica, or its disk is nearly full',
+        'PostgreSQL is read-only: it may be a replica or low on disk space',
       );
     },
-    artifacts: { blobs, circuits: new PgCircuitRegistry(database, blobs) },
+    artifacts: { blobs, circuits, registrations: new PgRegistrationStore(database, keyring) },
+    trees: new PgTreeStore(database, treeWriter, keyring),
     keys: new PgApiKeyStore(database),
+    uploads: new PgUploadStore(database, objects),
     audit: new PgAuditLog(database),
     close: () => {
       closing ??= (async () => {
         waiters.close();
+        bucket?.close();
         await listener.close();
+        await treeWriter.close();
+        await queue.close();
         await projection.close();
         await database.close();
       })();
@@ -177,8 +210,8 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   };
 }
 
-async function firstContact(database: Database, patienceMs: number): Promise<void> {
-  const end = performance.now() + patienceMs;
+async function waitForDatabase(database: Database, timeoutMs: number): Promise<void> {
+  const end = performance.now() + timeoutMs;
   for (;;) {
     try {
       await database.query('connecting', 'SELECT 1');

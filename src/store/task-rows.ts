@@ -1,46 +1,54 @@
-/** Rows of `tasks` as the contract's types: digests in hex, bytes as plain Uint8Array, 64-bit counters as numbers. */
-import { sha256Hex, toHex } from '../common/index.ts';
+/**
+ * Converts `tasks` rows to the store's types. Digests become hex strings, other binary columns become plain
+ * `Uint8Array`s, and bigint columns become numbers.
+ */
+import { toHex } from '../common/index.ts';
 import type { Row } from './database.ts';
 import type { ReadyTask, TaskRow, TaskStatus, TaskSummary } from './types.ts';
+import { waitingReasonOf } from './waiting-reasons.ts';
 
 export const TERMINAL: readonly TaskStatus[] = ['completed', 'failed', 'cancelled'];
 export const isTerminal = (status: TaskStatus): boolean => TERMINAL.includes(status);
 
-export const READY_COLUMNS =
-  'id, circuit_id, circuit_digest, tree_id, depth, leaf_index, root, external_hash, priority, attempt, request_id, created_at, batch_id, position';
-export const SUMMARY_COLUMNS = `${READY_COLUMNS}, owner, status, worker_id, error_code, error_message, started_at, completed_at, cancel_requested_at, cancel_requested_by, resubmitted_from`;
+const COMMON_COLUMNS =
+  'id, circuit_id, circuit_digest, payload, priority, attempt, request_id, created_at, batch_id, position, failures';
+export const READY_COLUMNS = `${COMMON_COLUMNS}, group_key, (SELECT octet_length(ciphertext) FROM task_inputs WHERE task_id = tasks.id) AS input_bytes`;
+export const SUMMARY_COLUMNS = `${COMMON_COLUMNS}, tree_id, tree_version, owner, status, worker_id, error_code, error_message, started_at, completed_at, cancel_requested_at, cancel_requested_by, resubmitted_from`;
 export const TASK_COLUMNS = `${SUMMARY_COLUMNS}, proof, public_signals`;
 
 const UUID = /^[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$/i;
 export const isUuid = (text: string): boolean => UUID.test(text);
 
-/** A tree's id: SHA-256, in hex, over depth and leaf count (4 bytes each, big-endian) and the leaves, 32 bytes each. */
-export function treeId(depth: number, leaves: Uint8Array): string {
-  const head = Buffer.alloc(8);
-  head.writeUInt32BE(depth, 0);
-  head.writeUInt32BE(leaves.length / 32, 4);
-  return sha256Hex(head, leaves);
-}
-
 const bytes = (value: unknown): Uint8Array => new Uint8Array(value as Buffer);
 export const optional = <T>(value: unknown, read: (value: unknown) => T): T | undefined =>
   value === null || value === undefined ? undefined : read(value);
 
-export function readyTaskOf(row: Row): ReadyTask {
+export const treeReferenceOf = (row: Row): Pick<TaskRow, 'tree'> =>
+  row.tree_id === null ? {} : { tree: { id: row.tree_id as string, version: Number(row.tree_version) } };
+
+export const lastFaultOf = ({ failures }: Row): Pick<TaskRow, 'fault'> =>
+  failures === null ? {} : { fault: failures.recent.at(-1).fault };
+
+export const readyTaskOf = (row: Row): ReadyTask => ({
+  ...commonFieldsOf(row),
+  groupKey: toHex(row.group_key as Buffer),
+  inputBytes: row.input_bytes ?? 0,
+  ...(row.failures !== null && { failures: row.failures }),
+});
+
+function commonFieldsOf(row: Row): Omit<ReadyTask, 'groupKey' | 'inputBytes'> {
   return {
     id: row.id as string,
     circuitId: row.circuit_id as string,
     circuitDigest: toHex(row.circuit_digest as Buffer),
-    treeId: toHex(row.tree_id as Buffer),
-    depth: row.depth as number,
-    leafIndex: Number(row.leaf_index),
-    root: bytes(row.root),
-    externalHash: bytes(row.external_hash),
+    payload: row.payload,
     priority: row.priority as number,
     attempt: row.attempt as number,
     requestId: row.request_id as string,
     createdAt: row.created_at as Date,
-    ...(row.batch_id === null ? {} : { member: { batchId: row.batch_id as string, position: row.position as number } }),
+    ...(row.batch_id === null
+      ? {}
+      : { batchItem: { batchId: row.batch_id as string, position: row.position as number } }),
   };
 }
 
@@ -54,12 +62,15 @@ export function taskRowOf(row: Row): TaskRow {
 
 export function taskSummaryOf(row: Row): TaskSummary {
   return {
-    ...readyTaskOf(row),
+    ...commonFieldsOf(row),
+    ...treeReferenceOf(row),
     owner: row.owner as string,
     status: row.status as TaskStatus,
     workerId: optional(row.worker_id, String),
     errorCode: optional(row.error_code, String),
     errorMessage: optional(row.error_message, String),
+    ...(row.status === 'failed' && lastFaultOf(row)),
+    ...waitingReasonOf(row),
     startedAt: optional(row.started_at, (value) => value as Date),
     completedAt: optional(row.completed_at, (value) => value as Date),
     cancelRequestedAt: optional(row.cancel_requested_at, (value) => value as Date),

@@ -1,24 +1,43 @@
 /**
- * The gateway's side: inserts tasks once, finds them, waits for their end.
+ * Task queries for the gateway: deduplicated inserts, lookups and waiting for results.
  *
- * An insert is one statement for leaves, tree, task and audit row, so it happened whole or not at all, and one for all
- * that is submitted within a moment (`insert-batches.ts`). The same request of the same owner meets the unique index and
- * gets the earlier task. With an idempotency key there is a transaction (`idempotency-keys.ts`).
+ * One atomic statement inserts the task, its input and an audit row, and concurrent submissions are combined into the
+ * same statement (insert-batcher.ts). An identical request from the same owner returns the existing task, unless that
+ * task failed or was cancelled, or either request sets `fresh`. A request with an idempotency key uses its own
+ * transaction (idempotency-keys.ts).
  */
 import { randomUUID } from 'node:crypto';
 import { ZkraftError } from '../common/index.ts';
-import { CHUNK_BYTES } from '../prover/index.ts';
 import type { Database, Row, Run } from './database.ts';
+import type { Keyring } from './encryption.ts';
 import { GroupedReads } from './grouped-reads.ts';
-import { findKey, type KeyClaim, renameKey, takeKey } from './idempotency-keys.ts';
-import { type IdentifiedTask, InsertBatches, insertTasks } from './insert-batches.ts';
+import { claimKey, findKey, type KeyClaim, rebindKey } from './idempotency-keys.ts';
+import { type EncryptedTask, InsertBatcher, insertTasks } from './insert-batcher.ts';
 import { cancellationPending, type PgTaskControl } from './task-control.ts';
-import { isTerminal, isUuid, SUMMARY_COLUMNS, TASK_COLUMNS, TERMINAL, taskRowOf, taskSummaryOf } from './task-rows.ts';
+import {
+  encryptInput,
+  groupKeyOf,
+  keyedContentHash,
+  keyedRequestHash,
+  SMALL_INPUT_COLUMN,
+  withInputs,
+} from './task-inputs.ts';
+import {
+  isTerminal,
+  isUuid,
+  SUMMARY_COLUMNS,
+  TASK_COLUMNS,
+  TERMINAL,
+  taskRowOf,
+  taskSummaryOf,
+  treeReferenceOf,
+} from './task-rows.ts';
 import type { TerminalWaiters } from './terminal-waiters.ts';
 import type {
   CancelOutcome,
   InsertOutcome,
   NewTask,
+  ResubmitOptions,
   ResubmitOutcome,
   SubmittedTask,
   TaskListQuery,
@@ -27,19 +46,22 @@ import type {
   TaskStore,
   TaskSummary,
 } from './types.ts';
+import { waitingColumn } from './waiting-reasons.ts';
 
-/** So many leaves fill one chunk, and a tree is written in one statement. */
-export const TREE_LEAVES_MAX = CHUNK_BYTES / 32;
-/** Of one page of a list. */
+/** Maximum page size for task lists. */
 const LIST_ROWS_MAX = 100;
-/** An insert can meet a task that ends in failure just then; the next try inserts. */
+/**
+ * Maximum insert attempts. After a conflict with an identical task, the store looks up that task. If that task has
+ * failed or been cancelled in the meantime, the store retries the insert.
+ */
 const TRIES_MAX = 8;
 
-const READ = `SELECT ${TASK_COLUMNS} FROM tasks WHERE id = ANY($1::uuid[])`;
-/** Of one statement; a row with a proof has 1 KB. */
+const READ = `SELECT ${TASK_COLUMNS}, ${SMALL_INPUT_COLUMN}, ${waitingColumn("status = 'pending'")}
+FROM tasks WHERE id = ANY($1::uuid[])`;
+/** Maximum rows per grouped read. A row with a proof and an input takes about 2 KB. */
 const READ_ROWS_MAX = 256;
-const OUTCOME_COLUMNS = 'id, owner, status, circuit_id';
-const FIND_SAME = `SELECT ${OUTCOME_COLUMNS}, cancel_requested_at IS NOT NULL AND status <> 'completed' AS is_ending FROM tasks
+const OUTCOME_COLUMNS = 'id, owner, status, circuit_id, tree_id, tree_version';
+const FIND_SAME = `SELECT ${OUTCOME_COLUMNS}, cancel_requested_at IS NOT NULL AND status <> 'completed' AS is_cancelling FROM tasks
 WHERE owner = $1 AND content_hash = $2 AND status NOT IN ('failed', 'cancelled') AND NOT fresh`;
 
 const COUNT_PENDING = `SELECT count(*)::int AS waiting FROM (
@@ -47,16 +69,18 @@ const COUNT_PENDING = `SELECT count(*)::int AS waiting FROM (
 
 const FIND = `SELECT ${OUTCOME_COLUMNS} FROM tasks WHERE id = $1`;
 
-export class PgTaskStore implements TaskStore {
+export class PgTaskStore implements Omit<TaskStore, 'deleteFinished' | 'eraseInputs'> {
   readonly #database: Database;
-  readonly #batches: InsertBatches;
+  readonly #keyring: Keyring;
+  readonly #batcher: InsertBatcher;
   readonly #reads: GroupedReads<Row>;
   readonly #waiters: TerminalWaiters;
   readonly #control: PgTaskControl;
 
-  constructor(database: Database, waiters: TerminalWaiters, control: PgTaskControl) {
+  constructor(database: Database, keyring: Keyring, waiters: TerminalWaiters, control: PgTaskControl) {
     this.#database = database;
-    this.#batches = new InsertBatches(database);
+    this.#keyring = keyring;
+    this.#batcher = new InsertBatcher(database);
     const read = async (ids: readonly string[]): Promise<ReadonlyMap<string, Row>> => {
       const rows = await database.query('finding a task', READ, [ids]);
       return new Map(rows.map((row) => [row.id as string, row]));
@@ -67,18 +91,27 @@ export class PgTaskStore implements TaskStore {
   }
 
   async insert(task: NewTask): Promise<InsertOutcome> {
-    checkLeaves(task.leaves);
-    const doing = 'inserting a task';
-    if (task.idempotencyKey === undefined) {
-      const given = { id: randomUUID(), task };
+    const dataKey = await this.#keyring.tasks();
+    const id = randomUUID();
+    const encrypted: EncryptedTask = {
+      id,
+      task,
+      ciphertext: encryptInput(dataKey, id, task.input),
+      contentHash: keyedContentHash(dataKey, task),
+      groupKey: groupKeyOf(dataKey, task),
+    };
+    const { owner, idempotencyKey: key } = task;
+    const operation = 'inserting a task';
+    if (key === undefined) {
       return insertOnce(
-        given,
-        () => this.#batches.insert(given),
-        (text, values) => this.#database.query(doing, text, values),
+        encrypted,
+        () => this.#batcher.insert(encrypted),
+        (text, values) => this.#database.query(operation, text, values),
       );
     }
-    const key = task.idempotencyKey;
-    return this.#database.transaction(doing, (run) => insertUnderKey(task, key, run));
+    const requestHash = keyedRequestHash(dataKey, owner, task.requestHash ?? task.contentHash);
+    const claim: KeyClaim = { owner, key, requestHash, id, column: 'task_id' };
+    return this.#database.transaction(operation, (run) => insertUnderKey(encrypted, claim, run));
   }
 
   async list(owner: string, { status, after, limit }: TaskListQuery): Promise<readonly TaskSummary[]> {
@@ -90,36 +123,47 @@ export class PgTaskStore implements TaskStore {
     }
     const rows = await this.#database.query(
       'listing tasks',
-      `SELECT ${SUMMARY_COLUMNS} FROM tasks WHERE ${where} ORDER BY created_at DESC, id DESC LIMIT $2`,
+      `SELECT ${SUMMARY_COLUMNS}, ${SMALL_INPUT_COLUMN} FROM tasks WHERE ${where} ORDER BY created_at DESC, id DESC LIMIT $2`,
       values,
     );
-    return rows.map(taskSummaryOf);
+    return withInputs(this.#keyring, rows, taskSummaryOf);
   }
 
-  async findSameTask({ owner, contentHash, idempotencyKey: key, fresh }: NewTask): Promise<SubmittedTask | undefined> {
-    const run: Run = (text, values) => this.#database.query('finding an equal task', text, values);
-    const id = key === undefined ? undefined : await findKey({ owner, key, contentHash }, run);
-    const rows = id !== undefined ? await run(FIND, [id]) : fresh ? [] : await run(FIND_SAME, [owner, contentHash]);
-    return rows[0] && rows[0].is_ending !== true ? earlier(rows[0]).task : undefined;
+  async findByIdempotencyKey(owner: string, key: string, hash: Uint8Array): Promise<string | undefined> {
+    const requestHash = keyedRequestHash(await this.#keyring.tasks(), owner, hash);
+    const run: Run = (text, values) => this.#database.query('looking up an idempotency key', text, values);
+    return findKey({ owner, key, requestHash }, run);
+  }
+
+  async findSameTask(task: NewTask): Promise<SubmittedTask | undefined> {
+    if (task.fresh) return undefined;
+    const contentHash = keyedContentHash(await this.#keyring.tasks(), task);
+    const [same] = await this.#database.query('looking for a duplicate task', FIND_SAME, [task.owner, contentHash]);
+    return same && same.is_cancelling !== true ? duplicateOutcome(same).task : undefined;
   }
 
   async countPendingOf(owner: string, atMost: number): Promise<number> {
-    const [row] = await this.#database.query('counting tasks that wait', COUNT_PENDING, [owner, atMost]);
+    const [row] = await this.#database.query('counting pending tasks', COUNT_PENDING, [owner, atMost]);
     return row?.waiting as number;
   }
 
   async find(owner: string, id: string): Promise<TaskRow | undefined> {
     if (!isUuid(id)) return undefined;
     const row = await this.#reads.get(id.toLowerCase());
-    return row?.owner === owner ? taskRowOf(row) : undefined;
+    return row?.owner === owner ? (await withInputs(this.#keyring, [row], taskRowOf))[0] : undefined;
   }
 
   requestCancel(owner: string, id: string, requestId: string): Promise<CancelOutcome | undefined> {
     return this.#control.requestCancel({ id, owner, by: owner, requestId });
   }
 
-  resubmit(owner: string, id: string, requestId: string, keyId?: string): Promise<ResubmitOutcome | undefined> {
-    return this.#control.resubmit({ id, owner, by: owner, requestId, keyId });
+  resubmit(
+    owner: string,
+    id: string,
+    requestId: string,
+    options?: ResubmitOptions,
+  ): Promise<ResubmitOutcome | undefined> {
+    return this.#control.resubmit({ id, owner, by: owner, requestId }, options);
   }
 
   async waitTerminal(owner: string, id: string, timeoutMs: number, signal?: AbortSignal): Promise<TaskRow | undefined> {
@@ -134,10 +178,13 @@ export class PgTaskStore implements TaskStore {
   }
 }
 
-/** Which of these tasks have ended, and which of these are batches, of whose members some may have: for the waiters' poll. */
-export async function endedTasks(database: Database, ids: readonly string[]): Promise<readonly string[]> {
+/**
+ * Returns the IDs among `ids` whose waiters should be woken: those of finished tasks and those of all batches. Even an
+ * unfinished batch may have new results.
+ */
+export async function idsToWake(database: Database, ids: readonly string[]): Promise<readonly string[]> {
   const rows = await database.query(
-    'polling for ended tasks',
+    'polling for finished tasks',
     `SELECT id FROM tasks WHERE id = ANY($1::uuid[]) AND status = ANY($2)
      UNION ALL SELECT id FROM batches WHERE id = ANY($1::uuid[])`,
     [ids, TERMINAL],
@@ -145,53 +192,50 @@ export async function endedTasks(database: Database, ids: readonly string[]): Pr
   return rows.map((row) => row.id as string);
 }
 
-export function checkLeaves(leaves: Uint8Array): void {
-  const count = leaves.length / 32;
-  if (Number.isInteger(count) && count >= 1 && count <= TREE_LEAVES_MAX) return;
-  throw new ZkraftError(
-    'invalid_leaves',
-    `leaves holds ${leaves.length} bytes; a tree is 1 to ${TREE_LEAVES_MAX} leaves of 32 bytes`,
-    { field: 'leaves' },
-  );
-}
-
-/** `insert` writes the task if no equal one is there, and says whether it did. */
+/** Inserts the task or returns its existing duplicate. `insert` resolves with false if the task is a duplicate. */
 async function insertOnce(
-  { id, task }: IdentifiedTask,
+  { id, task, contentHash }: EncryptedTask,
   insert: () => Promise<boolean>,
   run: Run,
 ): Promise<InsertOutcome> {
-  const { owner, circuitId, contentHash } = task;
+  const { owner, circuitId, tree } = task;
   for (let tries = 0; tries < TRIES_MAX; tries++) {
-    if (await insert()) return { task: { id, owner, circuitId, status: 'pending' }, created: true };
+    if (await insert())
+      return { task: { id, owner, circuitId, status: 'pending', ...(tree && { tree }) }, created: true };
     const [same] = await run(FIND_SAME, [owner, contentHash]);
-    if (same?.is_ending === true) throw cancellationPending('task');
-    if (same) return earlier(same);
+    if (same?.is_cancelling === true) throw cancellationPending('task');
+    if (same) return duplicateOutcome(same);
   }
-  throw new ZkraftError('database_unavailable', 'equal tasks end as fast as they are inserted: try again');
+  throw new ZkraftError(
+    'database_unavailable',
+    'could not store the task because an identical task was modified concurrently; retry the request',
+  );
 }
 
-const earlier = (row: Row): InsertOutcome => ({
+const duplicateOutcome = (row: Row): InsertOutcome => ({
   task: {
     id: row.id as string,
     owner: row.owner as string,
     status: row.status as TaskStatus,
     circuitId: row.circuit_id as string,
+    ...treeReferenceOf(row),
   },
   created: false,
 });
 
-async function insertUnderKey(task: NewTask, key: string, run: Run): Promise<InsertOutcome> {
-  const { owner, contentHash } = task;
-  const id = randomUUID();
-  const claim: KeyClaim = { owner, key, contentHash, id, column: 'task_id' };
-  const earlierId = await takeKey(claim, run);
+async function insertUnderKey(task: EncryptedTask, claim: KeyClaim, run: Run): Promise<InsertOutcome> {
+  const { id } = task;
+  const earlierId = await claimKey(claim, run);
   if (earlierId !== undefined) {
     const [row] = await run(FIND, [earlierId]);
-    if (!row) throw new ZkraftError('database_unavailable', 'the idempotency key was just released: try again');
-    return earlier(row);
+    if (!row)
+      throw new ZkraftError(
+        'database_unavailable',
+        'the task for this idempotency key was just deleted; retry the request',
+      );
+    return duplicateOutcome(row);
   }
-  const outcome = await insertOnce({ id, task }, async () => (await insertTasks([{ id, task }], run)).has(id), run);
-  if (outcome.task.id !== id) await renameKey(claim, outcome.task.id, run);
+  const outcome = await insertOnce(task, async () => (await insertTasks([task], run)).has(id), run);
+  if (outcome.task.id !== id) await rebindKey(claim, outcome.task.id, run);
   return outcome;
 }

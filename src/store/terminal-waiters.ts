@@ -1,8 +1,8 @@
 /**
- * Those who wait for a task to end, all on one LISTEN connection.
+ * Lets a limited number of callers wait for tasks or batches to finish, using one shared LISTEN connection.
  *
- * A notification names the task. A slow poll is the safety net for notifications that were lost: one query for all
- * waiters together. The number of waiters is limited, and one that gives up or is cancelled leaves at once.
+ * Each notification carries a task or batch ID. Notifications can be lost, so one periodic query also checks all
+ * awaited IDs.
  */
 import { type Logger, ZkraftError } from '../common/index.ts';
 import type { Listener } from './listener.ts';
@@ -11,8 +11,8 @@ const DONE_CHANNEL = 'zkraft_task_done';
 
 export interface WaiterOptions {
   readonly listener: Listener;
-  /** Which of these tasks have ended. */
-  readonly ended: (ids: readonly string[]) => Promise<readonly string[]>;
+  /** Returns the subset of `ids` whose waiters should be woken. */
+  readonly idsToWake: (ids: readonly string[]) => Promise<readonly string[]>;
   readonly pollMs: number;
   readonly waitersMax: number;
   readonly logger: Logger;
@@ -41,8 +41,9 @@ export class TerminalWaiters {
   }
 
   /**
-   * Reads with `read` until it returns something that `isFinal` or the time is up, woken in between; the last value
-   * read. Registers before the first read, so that an end between read and wait is not missed.
+   * Calls `read` initially and after each wake-up, until its result satisfies `isFinal` or `timeoutMs` elapses, and
+   * returns the last result. The waiter registers before the first read, so that a notification during that read is not
+   * missed.
    */
   async wait<T>(
     taskId: string,
@@ -52,21 +53,21 @@ export class TerminalWaiters {
     signal?: AbortSignal,
   ): Promise<T> {
     const end = performance.now() + timeoutMs;
-    const seat = this.#enter(taskId);
-    const onAbort = (): void => seat.end(new ZkraftError('cancelled', 'the wait was given up'));
+    const waiter = this.#register(taskId);
+    const onAbort = (): void => waiter.end(new ZkraftError('cancelled', 'the wait for a result was cancelled'));
     signal?.addEventListener('abort', onAbort, { once: true });
     if (signal?.aborted) onAbort();
     try {
       for (;;) {
-        const woken = seat.next();
-        const value = await Promise.race([read(), seat.ended]);
+        const woken = waiter.next();
+        const value = await Promise.race([read(), waiter.ended]);
         const leftMs = end - performance.now();
         if (isFinal(value) || leftMs <= 0) return value;
-        await Promise.race([woken, seat.ended, seat.timeout(leftMs)]);
+        await Promise.race([woken, waiter.ended, waiter.timeout(leftMs)]);
       }
     } finally {
       signal?.removeEventListener('abort', onAbort);
-      seat.leave();
+      waiter.leave();
     }
   }
 
@@ -75,14 +76,17 @@ export class TerminalWaiters {
     clearTimeout(this.#timer);
     this.#unsubscribe?.();
     for (const waiters of this.#byTask.values()) {
-      for (const waiter of waiters) waiter.end(new ZkraftError('shutting_down', 'the store is closing'));
+      for (const waiter of waiters) waiter.end(new ZkraftError('shutting_down', 'the database client is closing'));
     }
   }
 
-  #enter(taskId: string) {
-    if (this.#closed) throw new ZkraftError('shutting_down', 'the store is closed');
+  #register(taskId: string) {
+    if (this.#closed) throw new ZkraftError('shutting_down', 'the database client is closed');
     if (this.#count >= this.#options.waitersMax) {
-      throw new ZkraftError('overloaded', `${this.#count} requests already wait for tasks; ask again without waiting`);
+      throw new ZkraftError(
+        'overloaded',
+        `too many requests are waiting for task or batch results (limit ${this.#count}); retry later, or retry without waiting`,
+      );
     }
     this.#unsubscribe ??= this.#options.listener.subscribe(DONE_CHANNEL, {
       notified: (id) => this.#wake(id),
@@ -94,7 +98,7 @@ export class TerminalWaiters {
     const ended = new Promise<never>((_, reject) => {
       end = reject;
     });
-    // It may end while nobody races on it.
+    // Avoid an unhandled rejection if the wait is aborted while nothing awaits this promise.
     ended.catch(() => {});
     const waiter: Waiter = { wake: () => wakeNow(), end };
     const waiters = this.#byTask.get(taskId) ?? new Set();
@@ -146,9 +150,9 @@ export class TerminalWaiters {
     if (this.#polling || this.#count === 0) return;
     this.#polling = true;
     try {
-      for (const id of await this.#options.ended([...this.#byTask.keys()])) this.#wake(id);
+      for (const id of await this.#options.idsToWake([...this.#byTask.keys()])) this.#wake(id);
     } catch (error) {
-      this.#options.logger.debug({ reason: (error as Error).message }, 'the poll for ended tasks failed');
+      this.#options.logger.debug({ reason: (error as Error).message }, 'polling for finished tasks failed');
     } finally {
       this.#polling = false;
     }

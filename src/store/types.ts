@@ -1,39 +1,48 @@
 /**
- * The record of tasks in PostgreSQL, as its users see it.
+ * Interfaces and row types of the store.
  *
- * The gateway inserts and reads tasks. The coordinator's leader reads ready ones and writes what the replicated log
- * decided, each row under a fence, so that a leader of the past can change nothing.
+ * The gateway inserts and reads tasks. The coordinator leader reads ready tasks and writes the state that the Raft log
+ * has committed. Each such write carries its log index, so that a deposed leader cannot overwrite newer data.
  */
-import type { BatchCancelOutcome, BatchPlace } from './batch-types.ts';
-
-export * from './batch-types.ts';
+import type { ByteChunks, ManifestFile } from '../prover/artifacts/types.ts';
+import type { FailureHistory, Fault, TaskContent, TaskPayload } from '../tasks/index.ts';
+import type { ScheduledVersion } from './circuits/types.ts';
 
 export const TASK_STATUSES = ['pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled'] as const;
 export type TaskStatus = (typeof TASK_STATUSES)[number];
 
-export interface NewTask {
+/** The version of a stored tree from which a task's input was read. */
+export interface TreeReference {
+  readonly id: string;
+  readonly version: number;
+}
+
+/**
+ * The fields that a new task and a new batch share. The store writes `contentHash`, `requestHash` and `group` only as
+ * keyed hashes that also cover the owner.
+ */
+export interface Submission {
   readonly owner: string;
-  /** SHA-256 over the canonical request, 32 bytes. */
+  /** Hash of the statements to prove. Submissions of one owner with equal hashes are duplicates. */
   readonly contentHash: Uint8Array;
+  /** Hash of the request, used to detect reuse of an idempotency key for another request. Default: `contentHash`. */
+  readonly requestHash?: Uint8Array;
   readonly idempotencyKey?: string;
   readonly circuitId: string;
   /** Hex digest of the circuit's manifest. */
   readonly circuitDigest: string;
-  readonly depth: number;
-  readonly leafIndex: number;
-  /** 32 bytes each. */
-  readonly leaves: Uint8Array;
-  /** 32 bytes. */
-  readonly root: Uint8Array;
-  /** 32 bytes; zero when nothing is bound. */
-  readonly externalHash: Uint8Array;
+  /** Tasks with the same owner, circuit and group can share proving work. */
+  readonly group: string;
+  readonly tree?: TreeReference;
   readonly priority: number;
   readonly requestId: string;
-  /** Skips the idempotency by content. */
+  /** Whether to create a new task even if an identical one exists. */
   readonly fresh: boolean;
-  /** Id of the API key that asked, for the audit row that is written with a new task. */
+  /** ID of the caller's API key, for the audit log. */
   readonly keyId?: string;
 }
+
+export interface NewTask extends Submission, TaskContent<TaskPayload> {}
 
 export interface TaskRow {
   readonly id: string;
@@ -41,94 +50,119 @@ export interface TaskRow {
   readonly status: TaskStatus;
   readonly circuitId: string;
   readonly circuitDigest: string;
-  readonly treeId: string;
-  readonly depth: number;
-  readonly leafIndex: number;
-  readonly root: Uint8Array;
-  readonly externalHash: Uint8Array;
+  readonly payload: TaskPayload;
+  /**
+   * The private input. Only `find`, `waitTerminal`, `list` and `batchResults` return it, and they omit an input that is
+   * erased, cannot be decrypted or exceeds about 2 KB.
+   */
+  readonly input?: Uint8Array;
+  readonly tree?: TreeReference;
   readonly priority: number;
   readonly attempt: number;
   readonly workerId: string | undefined;
-  /** 256 bytes (see MerkleTask in proto), once completed. */
+  /** Groth16 proof of a completed task, in the 256-byte encoding of worker.proto. */
   readonly proof: Uint8Array | undefined;
-  /** 32 bytes each, concatenated, once completed. */
+  /** Concatenated public signals of a completed task, 32 bytes each. */
   readonly publicSignals: Uint8Array | undefined;
   readonly errorCode: string | undefined;
   readonly errorMessage: string | undefined;
+  /** Cause of the last attempt's failure, for a failed task. */
+  readonly fault?: Fault;
+  /** Reason why no worker can run a pending task. Only `find` and `waitTerminal` set this field. */
+  readonly waitingReason?: string;
   readonly requestId: string;
   readonly createdAt: Date;
   readonly startedAt: Date | undefined;
   readonly completedAt: Date | undefined;
-  /** Somebody asked to cancel it; it ends as cancelled unless the log has ended it before. */
+  /**
+   * Time of the first cancellation request. The task can still complete or fail until the leader commits the
+   * cancellation to the Raft log.
+   */
   readonly cancelRequestedAt: Date | undefined;
   readonly cancelRequestedBy: string | undefined;
-  /** The failed or cancelled task that this one repeats. */
+  /** ID of the failed or cancelled task from which this task was resubmitted. */
   readonly resubmittedFrom: string | undefined;
-  readonly member?: BatchPlace;
+  readonly batchItem?: BatchPosition;
 }
 
-/** `asked` now, asked `before`, or too late: the task has `ended`. */
+/** Result of a cancellation request. `finished` means that the task was already in a terminal state. */
 export interface CancelOutcome {
   readonly task: TaskRow;
-  readonly outcome: 'asked' | 'before' | 'ended';
+  readonly outcome: 'requested' | 'already_requested' | 'finished';
 }
 
-/** `repeated`: a new task. `there`: one that repeats it goes on or is completed. `refused`: it did not fail. */
+export interface ResubmitOptions {
+  /** ID of the caller's API key, for the audit log. */
+  readonly keyId?: string | undefined;
+  /** An admission check that runs only if a new task is needed. If the check rejects, the store creates no task. */
+  readonly admit?: (original: TaskRow) => Promise<void>;
+}
+
+/**
+ * Result of a resubmission. `duplicate` means that an unfinished or completed replacement already exists. `rejected`
+ * means that the task has neither failed nor been cancelled.
+ */
 export interface ResubmitOutcome {
-  /** The new task, or the one that is there; when refused, the task that was to be repeated. */
+  /** The new or existing replacement, or the original task if the request was rejected. */
   readonly task: TaskRow;
-  readonly outcome: 'repeated' | 'there' | 'refused';
+  readonly outcome: 'created' | 'duplicate' | 'rejected';
 }
 
-/** A task in a list: without its proof. */
+/** A task without its proof and public signals, for listings. */
 export type TaskSummary = Omit<TaskRow, 'proof' | 'publicSignals'>;
 
 export interface TaskListQuery {
   readonly status?: TaskStatus;
-  /** The last task of the page before. */
+  /** The last task of the previous page. */
   readonly after?: { readonly createdAt: Date; readonly id: string };
-  /** 1 to 100. */
+  /** Page size, from 1 to 100. */
   readonly limit: number;
 }
 
-/** What is said of a task when it is submitted. */
-export type SubmittedTask = Pick<TaskRow, 'id' | 'owner' | 'status' | 'circuitId'>;
+/** The task fields returned on submission. */
+export type SubmittedTask = Pick<TaskRow, 'id' | 'owner' | 'status' | 'circuitId' | 'tree'>;
 
 export interface InsertOutcome {
   readonly task: SubmittedTask;
-  /** False: the same request was there before. */
+  /** False if the request duplicated an existing task. */
   readonly created: boolean;
 }
 
-/** What the scheduler needs to lease a task. Leaves are fetched when it is leased. */
+/**
+ * The fields that the scheduler needs to lease a task. The input is read later, when the task is sent to a worker.
+ */
 export interface ReadyTask {
   readonly id: string;
   readonly circuitId: string;
   readonly circuitDigest: string;
-  readonly treeId: string;
-  readonly depth: number;
-  readonly leafIndex: number;
-  readonly root: Uint8Array;
-  readonly externalHash: Uint8Array;
+  readonly payload: TaskPayload;
+  /** Keyed hash of the owner, circuit and group, in hexadecimal. Tasks with equal keys can share proving work. */
+  readonly groupKey: string;
+  /** Size of the encrypted input. */
+  readonly inputBytes: number;
+  readonly failures?: FailureHistory | undefined;
   readonly priority: number;
   readonly attempt: number;
   readonly requestId: string;
   readonly createdAt: Date;
-  /** Of a task that was asked for with others. */
-  readonly member?: BatchPlace;
+  /** The task's batch and position within that batch. Absent for a task outside a batch. */
+  readonly batchItem?: BatchPosition;
 }
 
-/** A place in the order of ready tasks: priority descending, created_at, id. */
+/** A position in the ready queue, which is ordered by descending priority, then `created_at`, then `id`. */
 export type ReadyKey = Pick<ReadyTask, 'priority' | 'createdAt' | 'id'>;
 
-/** Before the first task of each priority, the highest first. */
+/**
+ * The `after` argument that makes `readyTasks` read from the start of the queue. The list has one position for each
+ * priority, highest priority first.
+ */
 export const READY_FROM_START: readonly ReadyKey[] = [9, 8, 7, 6, 5, 4, 3, 2, 1, 0].map((priority) => ({
   priority,
   createdAt: new Date(0),
   id: '00000000-0000-0000-0000-000000000000',
 }));
 
-/** A row that the database shows under a lease. */
+/** A task that is assigned or in progress according to the database. */
 export interface LeasedTask {
   readonly id: string;
   readonly attempt: number;
@@ -137,18 +171,18 @@ export interface LeasedTask {
   readonly requestId: string;
 }
 
-/** A task that somebody wants cancelled and that has not ended. */
+/** A cancellation request for an unfinished task. */
 export interface CancelRequest {
   readonly taskId: string;
-  /** Of the submission. */
+  /** Request ID of the task's submission. */
   readonly requestId: string;
   readonly attempt: number;
   readonly by: string;
-  /** Of the request to cancel. */
+  /** Request ID of the cancellation. */
   readonly cancelRequestId: string;
 }
 
-/** One line of a task's story: what the log decided about it at one index. */
+/** An entry in a task's event history. `logIndex` is the index of the Raft log entry that produced the event. */
 export interface TaskEvent {
   readonly taskId: string;
   readonly logIndex: number;
@@ -158,31 +192,36 @@ export interface TaskEvent {
   readonly workerId: string | null;
   readonly code: string | null;
   readonly message: string | null;
-  /** Of the submission. */
+  /** Request ID of the task's submission. */
   readonly requestId: string;
 }
 
-/** What the log decided about one task at `fenceIndex`; the whole new value of each named column. */
+/** A task's state as of log index `fenceIndex`. These values overwrite the matching columns of the task's row. */
 export interface TaskProjection {
   readonly taskId: string;
   readonly fenceIndex: number;
   readonly status: TaskStatus;
   readonly attempt: number;
-  /** Set while assigned or in progress, null while pending, who did it last once it has ended. */
+  /**
+   * ID of the worker that holds the lease, or that held the lease when the task completed or failed. Null if the task
+   * is pending or cancelled.
+   */
   readonly workerId: string | null;
-  /** Set while assigned or in progress; stored as null otherwise. */
+  /** Index of the Raft log entry that granted the lease. Stored as null unless the task is assigned or in progress. */
   readonly leaseEpoch: number | null;
-  /** Not ready before this time (back-off), in epoch milliseconds of the leader's clock. */
+  /** End of the retry backoff, in Unix milliseconds on the leader's clock. */
   readonly notBeforeMs: number | null;
   readonly startedAtMs: number | null;
-  /** When it ended: null before, and never null once completed. */
+  /** Time at which the task finished. Null for an unfinished task, and never null for a completed task. */
   readonly completedAtMs: number | null;
-  /** Set once completed and null otherwise, like `publicSignals`. */
+  /** The proof. This field and `publicSignals` are non-null if and only if the task is completed. */
   readonly proof: Uint8Array | null;
   readonly publicSignals: Uint8Array | null;
-  /** Set once failed, null once completed. */
+  /** Error code. Required for a failed task, and null for a completed one. */
   readonly errorCode: string | null;
   readonly errorMessage: string | null;
+  /** If absent, the stored history is kept. */
+  readonly failures?: FailureHistory | undefined;
 }
 
 export interface ClusterRow {
@@ -192,118 +231,183 @@ export interface ClusterRow {
   readonly cursor: number;
 }
 
-/** For the gateway. Rejects with `database_unavailable`, `idempotency_conflict`. */
+/** Task operations for the gateway. Methods can reject with `database_unavailable` or `overloaded`. */
 export interface TaskStore {
+  /**
+   * Inserts a task, or returns its existing duplicate. Can reject with `idempotency_conflict` or
+   * `cancellation_pending`.
+   */
   insert(task: NewTask): Promise<InsertOutcome>;
-  /** The owner's tasks, the newest first: keyset by (created_at, id). */
+  /** Lists the owner's tasks, newest first, with keyset pagination on (created_at, id). */
   list(owner: string, query: TaskListQuery): Promise<readonly TaskSummary[]>;
-  /** Undefined when there is none, or it is another owner's. */
+  /** Returns the task, or undefined if it does not exist or belongs to another owner. */
   find(owner: string, id: string): Promise<TaskRow | undefined>;
-  /** Writes down that the owner wants the task cancelled; the leader takes it up. Undefined: none of the owner's. */
+  /** Records a cancellation request for the leader to process. Returns undefined if the owner has no such task. */
   requestCancel(owner: string, id: string, requestId: string): Promise<CancelOutcome | undefined>;
-  /** A new task over the same tree as a failed or cancelled one. Undefined: none of the owner's. */
-  resubmit(owner: string, id: string, requestId: string, keyId?: string): Promise<ResubmitOutcome | undefined>;
-  /** The task that an insert would answer with instead of a new one. Rejects with `idempotency_conflict`. */
+  /**
+   * Creates a copy of a failed or cancelled task. Returns undefined if the owner has no such task. Rejects with
+   * `task_input_erased` or `data_corrupt` if the input is no longer available, and with `circuit_suspended` or
+   * `circuit_retired` unless the task's circuit version is ready.
+   */
+  resubmit(
+    owner: string,
+    id: string,
+    requestId: string,
+    options?: ResubmitOptions,
+  ): Promise<ResubmitOutcome | undefined>;
+  /**
+   * Returns the ID of the task or batch that an idempotency key is bound to, if any. Rejects with
+   * `idempotency_conflict` if the key was used for a different request.
+   */
+  findByIdempotencyKey(owner: string, key: string, requestHash: Uint8Array): Promise<string | undefined>;
+  /**
+   * Deletes a finished task or batch with its inputs, proofs, events and idempotency keys, and writes an audit row.
+   * Returns false, deleting nothing, for an unknown ID, an unfinished task or batch, or an item of a batch.
+   */
+  deleteFinished(owner: string, id: string, requestId: string, keyId?: string): Promise<boolean>;
+  /**
+   * Erases a bounded number of inputs whose tasks finished at least `retentionMs` ago by the database's clock. Returns
+   * true if more such inputs may remain.
+   */
+  eraseInputs(retentionMs: number): Promise<boolean>;
+  /** Returns the existing task that `task` duplicates by content, unless that task is being cancelled. */
   findSameTask(task: NewTask): Promise<SubmittedTask | undefined>;
-  /** The owner's tasks that wait for a worker, counted no further than `atMost`. */
+  /** Counts the owner's pending tasks, stopping at `atMost`. */
   countPendingOf(owner: string, atMost: number): Promise<number>;
-  /** Resolves when the task has become terminal or `timeoutMs` passed, with the row as it is then. */
+  /** Waits until the task is terminal or `timeoutMs` elapses, and returns its current row. */
   waitTerminal(owner: string, id: string, timeoutMs: number, signal?: AbortSignal): Promise<TaskRow | undefined>;
 }
 
-/** For the coordinator's leader. */
-export interface SchedulingStore {
+export interface ReadyFilter {
+  readonly nowMs?: number;
+  readonly except?: readonly string[];
+  readonly exceptCircuits?: readonly string[];
+}
+
+/** Operations for the coordinator leader. */
+export interface SchedulingStore extends Pick<StoreHealth, 'checkEncryptionKey'> {
   /**
-   * For each key the first `limit` ready tasks of its priority after it (keyset by created_at, id); together they come
-   * by priority descending, created_at, id. Those that are backing off, by `nowMs` on the leader's clock (default: this
-   * process's), or to be cancelled are left out, and so are those of `except`.
+   * Returns ready tasks in queue order.
+   *
+   * - `after`: one queue position for each priority to read. Only tasks that follow the position are returned.
+   * - `limit`: maximum number of tasks per priority.
+   * - `options.nowMs`: tasks whose retry backoff has not ended by this time are omitted. Default: the current time.
+   * - `options.except`: IDs of tasks to omit.
+   * - `options.exceptCircuits`: digests of the circuits whose tasks are omitted.
+   *
+   * Tasks with a cancellation request are always omitted.
    */
-  readyTasks(
-    after: readonly ReadyKey[],
-    limit: number,
-    options?: { readonly nowMs?: number; readonly except?: readonly string[] },
-  ): Promise<readonly ReadyTask[]>;
-  /** Rows in `assigned` or `in_progress`, by id after `afterId`: a leader looks for those that its state knows nothing of. */
+  readyTasks(after: readonly ReadyKey[], limit: number, options?: ReadyFilter): Promise<readonly ReadyTask[]>;
+  /**
+   * Lists assigned and in-progress tasks in ID order, so that the leader can find tasks that are leased in the database
+   * but have no lease in the Raft state.
+   */
   leasedTasks(afterId: string | undefined, limit: number): Promise<readonly LeasedTask[]>;
-  leaves(treeId: string): Promise<Uint8Array>;
-  /** Called (coalesced) when tasks were inserted; returns the way to stop. Reconnects by itself and then calls once. */
+  /**
+   * Returns decrypted inputs by task ID, omitting erased and corrupt inputs. Concurrent calls share a query. Can reject
+   * with `encryption_key_missing` or `encryption_key_wrong`.
+   */
+  inputs(taskIds: readonly string[]): Promise<ReadonlyMap<string, Uint8Array>>;
+  /**
+   * Calls `listener` when tasks have been inserted, and each time the notification connection is established. Several
+   * inserts may result in one call. Returns a function that unsubscribes.
+   */
   onInserted(listener: () => void): () => void;
-  /** Tasks that are to be cancelled and have not ended, by id after `afterId`. */
+  /** Lists unfinished tasks that have a cancellation request, in ID order. */
   cancelRequests(afterId: string | undefined, limit: number): Promise<readonly CancelRequest[]>;
-  /** Like `onInserted`, for requests to cancel. */
+  /** Subscribes to cancellation requests, in the same way as `onInserted`. */
   onCancelRequested(listener: () => void): () => void;
   /**
-   * Adopts an unowned database for this cluster, or one of a cluster that it `succeeds`, or checks that it is ours:
-   * `foreign_cluster`. Whoever else was projecting into it is cut off.
+   * Claims the database for this cluster and terminates any session in which a previous leader writes task changes.
+   * Rejects with `foreign_cluster` if the database belongs to another cluster that is not listed in `predecessors`.
    */
-  claimCluster(clusterId: string, succeeds?: readonly string[]): Promise<ClusterRow>;
+  claimCluster(clusterId: string, predecessors?: readonly string[]): Promise<ClusterRow>;
   /**
-   * One transaction: fenced rows, the story they belong to, and the cursor from `expectedCursor` to `cursor`. False
-   * when the cursor differs.
+   * Atomically writes task rows and their events, and advances `ClusterRow.cursor` from `expectedCursor` to `cursor`. A
+   * row is skipped if the stored task is terminal or was written in the same epoch with an equal or higher
+   * `fenceIndex`. Returns false, writing nothing, if the stored cursor is not `expectedCursor`. Rejects with
+   * `foreign_cluster` if the stored cluster ID or epoch differs from `cluster`.
    */
   project(
     cluster: { readonly clusterId: string; readonly epoch: number },
     expectedCursor: number,
     cursor: number,
     rows: readonly TaskProjection[],
-    story?: readonly TaskEvent[],
+    events?: readonly TaskEvent[],
   ): Promise<boolean>;
-  /** At a price that goes by them, and not by all that ever ended. */
+  /** Returns circuit versions of any owner and status by digest. Unknown digests are omitted. */
+  circuitVersions(digests: readonly string[]): Promise<ReadonlyMap<string, ScheduledVersion>>;
+  /** Suspends one circuit version and writes an audit row. Does nothing if the version is already suspended. */
+  suspendCircuit(digest: string, reason: string): Promise<void>;
+  /**
+   * Stores, for each task kind, the most memory in bytes that any one worker offers. Does nothing if another cluster
+   * owns the database.
+   */
+  publishCapacity(clusterId: string, capacity: Readonly<Record<string, number>>): Promise<void>;
+  /** Counts pending tasks. The cost does not grow with the number of finished tasks. */
   countPending(): Promise<number>;
 }
 
-/** Which tasks an operator wants to see: all owners', newest first. */
+/** Filter for an operator's task listing, which covers all owners and is ordered newest first. */
 export interface TaskFilter {
   readonly status?: TaskStatus;
   readonly owner?: string;
   readonly requestId?: string;
-  /** Keyset: tasks submitted before this one. */
+  /** The last task of the previous page. Only earlier tasks are listed. */
   readonly before?: { readonly createdAt: Date; readonly id: string };
   readonly limit: number;
 }
 
-export interface TaskStory {
+export interface TaskHistory {
   readonly task: TaskRow;
   readonly cancelRequestId: string | undefined;
-  /** Oldest first. */
+  /** Events in log order. */
   readonly events: readonly TaskEvent[];
-  /** Tasks that repeat this one, oldest first. */
+  /** IDs of the tasks resubmitted from `task`, oldest first. */
   readonly resubmittedAs: readonly string[];
 }
 
-/** For an operator: every owner's tasks. `by` is who asks, as the story will show. */
+/** Operator access to the tasks of all owners. `by` is the name recorded as the requester of an operation. */
 export interface OperatorStore {
   listTasks(filter: TaskFilter): Promise<readonly TaskRow[]>;
-  taskStory(id: string): Promise<TaskStory | undefined>;
+  taskHistory(id: string): Promise<TaskHistory | undefined>;
   cancelAny(id: string, by: string, requestId: string): Promise<CancelOutcome | undefined>;
   cancelAnyBatch(id: string, by: string, requestId: string): Promise<BatchCancelOutcome | undefined>;
   resubmitAny(id: string, by: string, requestId: string): Promise<ResubmitOutcome | undefined>;
 }
 
-/** Database reachability for health routes: rejects with `database_unavailable`. */
+/** Health check. `ping` rejects with `database_unavailable` if the database is unreachable or read-only. */
 export interface StoreHealth {
   ping(): Promise<void>;
+  /**
+   * Rejects with `encryption_key_missing` or `encryption_key_wrong` if the database uses a master key that this process
+   * does not have. A successful result is cached for up to 2 s.
+   */
+  checkEncryptionKey(): Promise<void>;
 }
 
-/** What a key may be used for. `admin` stands for all of them; no scope opens another owner's tasks. */
-export const SCOPES = ['submit', 'read', 'cancel', 'admin'] as const;
+/**
+ * API key permissions. `admin` implies all other scopes. No scope grants access to another owner's tasks, trees or
+ * circuits.
+ */
+export const SCOPES = ['submit', 'read', 'cancel', 'trees', 'leaves', 'circuits', 'admin'] as const;
 export type Scope = (typeof SCOPES)[number];
 
-/** A key as it is kept: without the key, and without its hash. */
+/** Metadata of an API key. The key itself and its hash are not included. */
 export interface ApiKeyRow {
   readonly id: string;
-  /** Owner of what is submitted with it. */
+  /** Key name, which is also the owner of the tasks submitted with the key. */
   readonly name: string;
   readonly scopes: readonly Scope[];
   readonly createdAt: Date;
   readonly expiresAt: Date | undefined;
   readonly revokedAt: Date | undefined;
-  /** To the minute. */
+  /** Approximate time of last use, updated at most once a minute. */
   readonly lastUsedAt: Date | undefined;
 }
 
 export interface NewApiKey {
-  /** 1 to 64 of [A-Za-z0-9._-]. */
+  /** Key name: 1 to 64 characters from [A-Za-z0-9._-]. */
   readonly name: string;
   /** SHA-256 of the key, 32 bytes. */
   readonly hash: Uint8Array;
@@ -311,35 +415,35 @@ export interface NewApiKey {
   readonly expiresInMs?: number;
 }
 
-/** Who did something, for the audit row that is written in the same statement. */
-export interface Doer {
+/** The actor and request to record in an audit row. */
+export interface AuditContext {
   readonly actor: string;
   readonly requestId: string;
 }
 
-/** Keys of the gateway's clients. Times are the database's. */
+/** Storage for the gateway's API keys. All times come from the database's clock. */
 export interface ApiKeyStore {
-  /** Rejects with `invalid_request` for a name, scopes or expiry that cannot be. */
-  create(key: NewApiKey, by: Doer): Promise<ApiKeyRow>;
-  /** All keys, revoked ones too, the oldest first, after `after`. */
+  /** Stores a key. Rejects with `invalid_request` if the name, scopes or expiry are invalid. */
+  create(key: NewApiKey, by: AuditContext): Promise<ApiKeyRow>;
+  /** Lists the keys that follow `after`, oldest first, including revoked keys. */
   list(after: ApiKeyRow | undefined, limit: number): Promise<readonly ApiKeyRow[]>;
   /**
-   * By id or by its beginning (4 characters at least). A key that is revoked already stays as it is. Rejects with
-   * `key_not_found`, and with `invalid_request` when several keys begin so.
+   * Revokes a key by its ID or an ID prefix of at least 4 characters. Idempotent. Rejects with `key_not_found`, or with
+   * `invalid_request` if the prefix is malformed or ambiguous.
    */
-  revoke(idOrPrefix: string, by: Doer): Promise<ApiKeyRow>;
-  /** Undefined when nobody has a key of this hash, or it has expired or was revoked. */
+  revoke(idOrPrefix: string, by: AuditContext): Promise<ApiKeyRow>;
+  /** Returns the key with this hash, or undefined if the key is unknown, expired or revoked. */
   findLive(hash: Uint8Array): Promise<ApiKeyRow | undefined>;
-  /** Notes that the key was used, at most once a minute. */
-  noteUse(id: string): Promise<void>;
+  /** Updates the key's `lastUsedAt`, at most once a minute. */
+  recordUse(id: string): Promise<void>;
 }
 
-export interface AuditEntry extends Doer {
-  /** `subject.verb`, lower case, such as task.cancel. */
+export interface AuditEntry extends AuditContext {
+  /** Name of the operation, in the lower-case form `subject.verb`, such as `task.submit`. */
   readonly action: string;
-  /** Id of what it was done to. */
+  /** ID of the affected object. */
   readonly target: string;
-  /** At most 4 KiB as JSON. Never a secret, leaf or key. */
+  /** Additional data, at most 4 KiB as JSON. It must not contain secrets, leaves or keys. */
   readonly detail?: Readonly<Record<string, string | number | boolean | readonly string[] | null>>;
 }
 
@@ -348,13 +452,139 @@ export interface AuditRow extends Required<AuditEntry> {
   readonly at: Date;
 }
 
-/** What was done, by whom. Rows are only added. */
+/** The append-only log of operations and their actors. */
 export interface AuditLog {
   append(entry: AuditEntry): Promise<void>;
-  /** In order of time, after the row `afterId`; at most `limit` (1 to 1000). */
+  /** Lists up to `limit` (1 to 1,000) rows after `afterId`, oldest first. */
   list(
     by: { readonly target: string } | { readonly requestId: string },
     afterId: number | undefined,
     limit: number,
   ): Promise<readonly AuditRow[]>;
+}
+
+/** Maximum number of items in a batch. */
+export const BATCH_SIZE_MAX = 1_000;
+
+export interface BatchPosition {
+  readonly batchId: string;
+  /** Zero-based position of the item in the request. */
+  readonly position: number;
+}
+
+export interface NewBatch extends Submission {
+  /** 1 to `BATCH_SIZE_MAX` items, in the order in which they are scheduled and returned. Duplicates are allowed. */
+  readonly items: readonly TaskContent<TaskPayload>[];
+}
+
+export type BatchStatus = 'pending' | 'in_progress' | 'completed' | 'failed' | 'cancelled';
+
+/**
+ * A batch: one request for several proofs. Each item is an independent task.
+ *
+ * A batch finishes when all of its items have finished. The final status is `completed` if every item completed,
+ * `failed` if any item failed, and `cancelled` otherwise.
+ */
+export interface BatchRow
+  extends Pick<
+    TaskRow,
+    | 'id'
+    | 'owner'
+    | 'circuitId'
+    | 'circuitDigest'
+    | 'tree'
+    | 'requestId'
+    | 'createdAt'
+    | 'startedAt'
+    | 'completedAt'
+    | 'fault'
+    | 'waitingReason'
+  > {
+  /** Payload of the first item. */
+  readonly payload: TaskPayload;
+  readonly status: BatchStatus;
+  readonly size: number;
+  /** Number of items in each status. The counts add up to `size`. */
+  readonly counts: Readonly<Record<TaskStatus, number>>;
+  /** Highest attempt number of any item. */
+  readonly attempt: number;
+  /** The first failed item in request order. */
+  readonly failure: { readonly position: number; readonly code: string; readonly message: string } | undefined;
+  readonly cancelRequestedAt: Date | undefined;
+}
+
+export interface BatchCancelOutcome {
+  readonly batch: BatchRow;
+  readonly outcome: CancelOutcome['outcome'];
+}
+
+export interface ResultsQuery {
+  /** Position of the last item of the previous page, or undefined for the first page. */
+  readonly after: number | undefined;
+  /** Page size, from 1 to `BATCH_SIZE_MAX`. */
+  readonly limit: number;
+  /** Maximum time to wait for the first result before returning an empty page. */
+  readonly waitMs: number;
+}
+
+export interface ResultsPage {
+  /** Finished items in request order, stopping before the first unfinished one. */
+  readonly items: readonly TaskRow[];
+  readonly size: number;
+}
+
+/**
+ * Batch operations for the gateway. Methods that take a batch ID return undefined if the owner has no such batch. All
+ * methods can reject with `database_unavailable` or `overloaded`.
+ */
+export interface BatchStore {
+  /** Inserts a batch and its items atomically, or returns the existing batch for a duplicate request. */
+  insertBatch(batch: NewBatch): Promise<{ readonly batch: BatchRow; readonly created: boolean }>;
+  /** Returns the existing batch that `batch` duplicates by content, unless that batch is being cancelled. */
+  findSameBatch(batch: NewBatch): Promise<BatchRow | undefined>;
+  findBatch(owner: string, id: string): Promise<BatchRow | undefined>;
+  /** Waits until the batch finishes or `timeoutMs` elapses, and returns its current state. */
+  waitBatch(owner: string, id: string, timeoutMs: number, signal?: AbortSignal): Promise<BatchRow | undefined>;
+  batchResults(owner: string, id: string, query: ResultsQuery, signal?: AbortSignal): Promise<ResultsPage | undefined>;
+  /** Requests cancellation of all unfinished items. */
+  cancelBatch(owner: string, id: string, requestId: string): Promise<BatchCancelOutcome | undefined>;
+}
+
+export * from './circuits/types.ts';
+export * from './trees/types.ts';
+
+/** Size of every part of an upload except the last. S3 requires at least 5 MiB per part and at most 10,000 parts. */
+export const UPLOAD_PART_BYTES = 8 * 2 ** 20;
+
+export interface Upload {
+  readonly id: string;
+  /** The parts that are not yet stored, numbered from 0. */
+  readonly missingParts: number[];
+}
+
+/**
+ * Resumable uploads of circuit files. An upload expires 24 hours after its last use. Methods reject with
+ * `upload_not_found` if the owner has no such upload, and with `storage_unavailable` if S3 fails.
+ */
+export interface UploadStore {
+  /**
+   * Creates an upload, or returns the owner's upload with the same digest. Can reject with `storage_quota_exceeded`.
+   */
+  start(owner: string, file: ManifestFile, ownerBytesMax: number): Promise<Upload>;
+  /** Stores a part, unless it is already stored. `chunks` must yield exactly `bytes` bytes, or throw. */
+  writePart(owner: string, id: string, part: number, bytes: number, chunks: ByteChunks): Promise<void>;
+  remove(owner: string, id: string): Promise<void>;
+  /**
+   * Returns an upload's digest and size. Rejects with `upload_incomplete` if a part is missing. `field` is the request
+   * field to report in an error.
+   */
+  requireComplete(owner: string, digest: string, field?: string): Promise<ManifestFile>;
+  /**
+   * Streams an upload to a local file, verifies the digest and then makes the upload a blob. This method is idempotent.
+   * The blob exists as long as the upload or a row of `circuit_files` refers to the blob. If the digest is wrong,
+   * discards the upload and rejects with `upload_digest_mismatch`.
+   */
+  commit(owner: string, digest: string, toPath: string, signal?: AbortSignal): Promise<ManifestFile>;
+  /** Deletes some expired uploads and unreferenced blobs. Returns whether more may remain. */
+  removeUnused(): Promise<boolean>;
 }

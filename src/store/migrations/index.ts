@@ -1,42 +1,46 @@
 /**
- * Brings the schema up, takes it down, says where it stands.
+ * Applies and reverts schema migrations, and checks that a database's schema is compatible with this build.
  *
- * Each migration runs in a transaction with its row in `schema_migrations`, so it happened whole or not at all. An
- * advisory lock lets one process at a time do this; the others wait and then find nothing left to do. A file that was
- * changed after it was applied stops everything: two databases with one version number would differ.
+ * Each migration runs in one transaction, which also updates `schema_migrations`. An advisory lock serializes
+ * concurrent runs. Editing an applied migration is an error, because databases with the same version would then differ.
  */
+
+import { readdirSync, readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { fileURLToPath } from 'node:url';
 import { Client, Pool } from 'pg';
-import { ZkraftError } from '../../common/index.ts';
+import { sha256Hex, ZkraftError } from '../../common/index.ts';
 import { clientConfig, type DatabaseOptions } from '../connection.ts';
 import { mapPgError } from '../pg-errors.ts';
-import { type Migration, readMigrations } from './files.ts';
 
 export type MigrateDirection = 'up' | 'down' | 'status';
 
 export interface MigrationStatus {
   readonly version: number;
   readonly name: string;
-  /** Undefined: not applied. */
+  /** Time at which the migration was applied, or undefined for a pending migration. */
   readonly appliedAt: Date | undefined;
 }
 
 export interface MigrateResult {
-  /** Version of the database now; 0 when it is empty. */
+  /** Current schema version of the database, or 0 if no migration is applied. */
   readonly current: number;
-  /** Version that this build expects. */
+  /** Schema version that this build expects. */
   readonly latest: number;
   readonly migrations: readonly MigrationStatus[];
 }
 
 export interface MigrateOptions {
-  /** Version to end at. Default: up to the newest; down by one. */
+  /**
+   * Target version. By default, `up` applies all migrations and `down` reverts the latest one. Reverting the first
+   * migration requires `to: 0`.
+   */
   readonly to?: number;
-  /** Overrides where the SQL files lie: for tests. */
+  /** Directory of the SQL files. Only tests override it. */
   readonly dir?: string;
 }
 
-/** A pool, a connection string, or discrete fields. */
+/** The database to migrate, given as a pool, a connection string or individual connection settings. */
 export type MigrateTarget = Pool | string | DatabaseOptions;
 
 export interface Queryable {
@@ -47,36 +51,40 @@ interface AppliedRow {
   readonly version: number;
   readonly name: string;
   readonly checksum: string;
-  readonly appliedAt: Date;
-  /** Null: recorded by a program that did not write it down. */
-  readonly compatibleFrom: number | null;
+  readonly applied_at: Date;
+  readonly compatible_from: number;
 }
 
-/** Of this project: any 64-bit number would do, if it stays the same. */
+/** Advisory lock key. The value is arbitrary, but must be the same in all releases. */
 const LOCK_KEY = 7_218_804_151_203n;
 const LOCK_WAIT_MS = 120_000;
 /**
- * Whoever uses a table waits behind a migration that waits for it, as it does for a backup that is being made. Longer than
- * `deadlock_timeout`, after which PostgreSQL ends a vacuum that is in the way; shorter than the patience of those who wait.
+ * Maximum wait for a table lock per attempt. The value lies between two limits:
+ *
+ * - It is below the store's default statement timeout, so that queries queued behind the waiting migration do not time
+ *   out.
+ * - It is above the default `deadlock_timeout`, so that PostgreSQL has time to cancel an autovacuum that holds the
+ *   lock.
  */
 const TABLE_LOCK_MS = 1_500;
-const TABLE_REST_MS = 2_000;
-const LOCK_NOT_FREE = '55P03';
+const TABLE_LOCK_RETRY_MS = 2_000;
+const LOCK_NOT_AVAILABLE = '55P03';
 const TABLE = `CREATE TABLE IF NOT EXISTS schema_migrations (
   version integer PRIMARY KEY CHECK (version >= 1),
   name text NOT NULL,
   checksum text NOT NULL CHECK (char_length(checksum) = 64),
   applied_at timestamptz(3) NOT NULL DEFAULT now(),
-  compatible_from integer
+  compatible_from integer NOT NULL
 )`;
-/** Of a table that an earlier program made. Altering it waits for all who read it, so it is done only where need be. */
-const LACKS_COLUMN = `SELECT NOT EXISTS (
-  SELECT FROM pg_attribute WHERE attrelid = 'schema_migrations'::regclass AND attname = 'compatible_from') AS lacks`;
-const ADD_COLUMN = 'ALTER TABLE schema_migrations ADD COLUMN compatible_from integer';
+/** First migration of the pre-release builds, whose databases cannot be upgraded. */
+const PRERELEASE_MIGRATION = '0001_artifacts';
 
 /**
- * `up` and `down` return the state they led to. Rejects with `migration_failed` (rolled back; the message names the
- * file), `invalid_request` for a `to` that does not exist, `database_unavailable`.
+ * Migrates the database and returns the resulting state. If `direction` is `status`, the database is not changed.
+ *
+ * Rejects with `migration_failed` (the failed migration is rolled back), `invalid_request` for an unknown target
+ * version, `usage` if `down` would revert the first migration without a target, `schema_outdated` for a pre-release
+ * database, or `database_unavailable`.
  */
 export async function migrate(
   target: MigrateTarget,
@@ -93,8 +101,6 @@ export async function migrate(
     try {
       await client.query(`SET lock_timeout = ${TABLE_LOCK_MS}`);
       await client.query(TABLE);
-      const { rows } = await client.query(LACKS_COLUMN);
-      if ((rows[0] as { lacks: boolean }).lacks) await patiently(() => client.query(ADD_COLUMN));
       const applied = await readApplied(client);
       checkHistory(migrations, direction === 'up' ? withoutCompatible(applied, migrations.length) : applied);
       if (direction === 'up') {
@@ -103,6 +109,13 @@ export async function migrate(
           await runOne(client, migration, 'up');
         }
       } else {
+        if (options.to === undefined && applied.length === 1) {
+          throw new ZkraftError(
+            'usage',
+            'reverting the first migration drops all zkraft tables and their data; to confirm, run zkraft migrate down --to 0',
+            { field: 'to' },
+          );
+        }
         const to = options.to ?? Math.max(0, applied.length - 1);
         for (const migration of migrations.slice(to, applied.length).toReversed()) {
           await runOne(client, migration, 'down');
@@ -111,50 +124,59 @@ export async function migrate(
       return resultOf(migrations, await readApplied(client));
     } finally {
       await client.query(`SELECT pg_advisory_unlock(${LOCK_KEY})`).catch(() => {
-        // The connection is gone, and the lock with it.
+        // Ignore the failure: if the connection was lost, the server releases the lock itself.
       });
     }
   });
 }
 
-let ofThisBuild: readonly Migration[] | undefined;
+let buildMigrations: readonly Migration[] | undefined;
 
 /**
- * Rejects with `schema_outdated` unless this build runs on the schema: it has all migrations of the build, unchanged, and
- * of later ones only such as say that earlier programs may go on. So a database is migrated before programs are replaced.
+ * Checks that this build can use the database, and rejects with `schema_outdated` if not. The database must have all of
+ * this build's migrations, unchanged. Later migrations are accepted if they declare compatibility with this build, so
+ * that an operator can migrate before a rolling upgrade.
  */
-export async function assertSchemaFits(client: Queryable): Promise<void> {
-  ofThisBuild ??= readMigrations();
-  const migrations = ofThisBuild;
+export async function assertSchemaCompatible(client: Queryable): Promise<void> {
+  buildMigrations ??= readMigrations();
+  const migrations = buildMigrations;
   const applied = await readApplied(client);
   if (applied.length < migrations.length) {
     throw new ZkraftError(
       'schema_outdated',
-      `the database schema is version ${applied.length}, and ${migrations.length} is expected: run zkraft migrate up`,
+      `the database schema is version ${applied.length}, but version ${migrations.length} is required: run zkraft migrate up`,
     );
   }
   for (const [i, migration] of migrations.entries()) {
     if (applied[i]?.checksum !== migration.checksum) {
       throw new ZkraftError(
         'schema_outdated',
-        `the database was migrated with another ${migration.name} than this zkraft has: use the zkraft that made it`,
+        `migration ${migration.name} in the database differs from the one in this build: use the zkraft version that migrated the database`,
       );
     }
   }
   if (withoutCompatible(applied, migrations.length).length > migrations.length) {
     throw new ZkraftError(
       'schema_outdated',
-      `the database schema is version ${applied.length}, too new for this zkraft, which knows ${migrations.length}: update zkraft`,
+      `database schema version ${applied.length} is too new for this build, which supports version ${migrations.length}: upgrade zkraft`,
     );
   }
 }
 
-/** Without the later migrations, if programs that know the first `known` run on all of them as well. */
+/** Returns the schema version, or 0 if no schema exists. Rejects with `schema_outdated` for a pre-release database. */
+export async function readSchemaVersion(client: Queryable): Promise<number> {
+  const version = (await readApplied(client)).at(-1)?.version;
+  // Another application may have created a `schema_migrations` table with text versions. Treat that as no schema.
+  return typeof version === 'number' ? version : 0;
+}
+
+/**
+ * Removes from `applied` the migrations that are newer than this build, whose schema version is `known`. Returns
+ * `applied` unchanged if any of those migrations is incompatible with this build.
+ */
 function withoutCompatible(applied: readonly AppliedRow[], known: number): readonly AppliedRow[] {
   const later = applied.slice(known);
-  return later.every(({ version, compatibleFrom }) => (compatibleFrom ?? version) <= known)
-    ? applied.slice(0, known)
-    : applied;
+  return later.every((row) => row.compatible_from <= known) ? applied.slice(0, known) : applied;
 }
 
 async function withClient<T>(target: MigrateTarget, work: (client: Queryable) => Promise<T>): Promise<T> {
@@ -162,20 +184,20 @@ async function withClient<T>(target: MigrateTarget, work: (client: Queryable) =>
     const client = await target.connect().catch((error: unknown) => {
       throw mapPgError(error, 'connecting');
     });
-    // It is thrown away below; whatever it still hears then is of no use to anybody.
+    // Ignore error events, which would crash the process without a listener. The affected query reports the failure.
     client.on('error', () => {});
     try {
       return await work(client);
     } catch (error) {
       throw mapPgError(error, 'migrating');
     } finally {
-      // Not back into the pool: its session has other timeouts now.
+      // Discard the connection, because its session timeouts were changed.
       client.release(true);
     }
   }
   const options = typeof target === 'string' ? { connectionString: target } : target;
   const client = new Client(clientConfig(options, 'zkraft-migrate'));
-  // A broken connection also rejects the query that runs.
+  // Ignore error events, which would crash the process without a listener. The affected query reports the failure.
   client.on('error', () => {});
   try {
     await client.connect();
@@ -187,26 +209,26 @@ async function withClient<T>(target: MigrateTarget, work: (client: Queryable) =>
   }
 }
 
-/** Again and again while others have the tables that it wants; they go on in between. */
-async function patiently<T>(work: () => Promise<T>): Promise<T> {
+/** Retries `work` after lock timeouts for up to `LOCK_WAIT_MS`, pausing so that blocked queries can proceed. */
+async function retryOnLockTimeout<T>(work: () => Promise<T>): Promise<T> {
   const endMs = performance.now() + LOCK_WAIT_MS;
   for (;;) {
     try {
       return await work();
     } catch (error) {
-      if ((error as { code?: string }).code !== LOCK_NOT_FREE || performance.now() > endMs) throw error;
+      if ((error as { code?: string }).code !== LOCK_NOT_AVAILABLE || performance.now() > endMs) throw error;
     }
-    await sleep(TABLE_REST_MS);
+    await sleep(TABLE_LOCK_RETRY_MS);
   }
 }
 
 async function runOne(client: Queryable, migration: Migration, direction: 'up' | 'down'): Promise<void> {
   try {
-    await patiently(() => tryOne(client, migration, direction));
+    await retryOnLockTimeout(() => tryOne(client, migration, direction));
   } catch (error) {
     const mapped = mapPgError(error, `running ${migration.name}.${direction}.sql`);
     if (mapped.retryable && mapped.code === 'database_unavailable') throw mapped;
-    // A migration holds no values of users, so PostgreSQL's own words may be shown.
+    // Migrations contain no user data, so PostgreSQL's message is safe to show.
     throw new ZkraftError(
       'migration_failed',
       `${migration.name}.${direction}.sql failed and was rolled back: ${(error as Error).message}`,
@@ -233,15 +255,17 @@ async function tryOne(client: Queryable, migration: Migration, direction: 'up' |
   }
 }
 
+/** Reads the applied migrations. Rejects with `schema_outdated` if a pre-release build created the database. */
 async function readApplied(client: Queryable): Promise<readonly AppliedRow[]> {
   try {
     const exists = await client.query(`SELECT to_regclass('schema_migrations') IS NOT NULL AS found`);
     if (!(exists.rows[0] as { found: boolean }).found) return [];
-    // The last column may be missing: an earlier program made the table.
-    const { rows } = await client.query(`
-      SELECT version, name, checksum, applied_at AS "appliedAt", (to_jsonb(m) ->> 'compatible_from')::integer AS "compatibleFrom"
-      FROM schema_migrations m ORDER BY version`);
-    return rows as AppliedRow[];
+    const rows = (await client.query('SELECT * FROM schema_migrations ORDER BY version')).rows as AppliedRow[];
+    if (rows[0]?.name !== PRERELEASE_MIGRATION) return rows;
+    throw new ZkraftError(
+      'schema_outdated',
+      'the database was created by a pre-release version of zkraft and cannot be upgraded; it was not modified. Create an empty database and run zkraft migrate up. For zkraft dev and zkraft cluster, use a new data directory (data.dir) instead',
+    );
   } catch (error) {
     throw mapPgError(error, 'reading the schema version');
   }
@@ -253,7 +277,7 @@ function checkHistory(migrations: readonly Migration[], applied: readonly Applie
     if (!migration || migration.name !== row.name) {
       throw new ZkraftError(
         'migration_failed',
-        `the database has migration ${row.name}, which this zkraft does not: use a zkraft at least as new as the database`,
+        `the database has migration ${row.name}, which is unknown to this build: upgrade zkraft`,
       );
     }
     if (migration.checksum !== row.checksum) {
@@ -267,7 +291,9 @@ function checkHistory(migrations: readonly Migration[], applied: readonly Applie
 
 function checkTo(to: number | undefined, latest: number): void {
   if (to === undefined || (Number.isSafeInteger(to) && to >= 0 && to <= latest)) return;
-  throw new ZkraftError('invalid_request', `to is ${to}; it is a whole number from 0 to ${latest}`, { field: 'to' });
+  throw new ZkraftError('invalid_request', `the target version is ${to}; it must be an integer from 0 to ${latest}`, {
+    field: 'to',
+  });
 }
 
 function resultOf(migrations: readonly Migration[], applied: readonly AppliedRow[]): MigrateResult {
@@ -277,7 +303,79 @@ function resultOf(migrations: readonly Migration[], applied: readonly AppliedRow
     migrations: migrations.map(({ version, name }) => ({
       version,
       name,
-      appliedAt: applied[version - 1]?.appliedAt,
+      appliedAt: applied[version - 1]?.applied_at,
     })),
   };
+}
+
+interface Migration {
+  readonly version: number;
+  /** File name without its suffix, such as `0001_initial_schema`. */
+  readonly name: string;
+  readonly up: string;
+  readonly down: string;
+  /** Lower-case hex SHA-256 of the up file. */
+  readonly checksum: string;
+  /**
+   * Schema version of the oldest zkraft build that can still use the database after this migration. The value
+   * comes from the line `-- compatible from: N` in the up file, and defaults to `version`.
+   */
+  readonly compatibleFrom: number;
+}
+
+const SQL_DIR = fileURLToPath(new URL('./sql/', import.meta.url));
+const COMPATIBLE = /^-- compatible from: (\d{1,4})$/m;
+const FILE = /^((\d{4})_[a-z0-9_]+)\.up\.sql$/;
+
+/**
+ * Reads the migration files in order. Throws `migration_failed` if there are no files, the numbering has a gap, a down
+ * file is missing or a `compatible from` version is out of range.
+ */
+function readMigrations(dir: string = SQL_DIR): readonly Migration[] {
+  const migrations = readdirSync(dir)
+    .sort()
+    .flatMap((file): Migration[] => {
+      const match = FILE.exec(file);
+      if (!match?.[1] || !match[2]) return [];
+      const up = readFileSync(`${dir}/${file}`, 'utf8');
+      return [
+        {
+          version: Number(match[2]),
+          name: match[1],
+          up,
+          down: readDown(dir, match[1]),
+          checksum: sha256Hex(up),
+          compatibleFrom: Number(COMPATIBLE.exec(up)?.[1] ?? match[2]),
+        },
+      ];
+    });
+  migrations.forEach((migration, i) => {
+    if (migration.version !== i + 1) {
+      throw new ZkraftError(
+        'migration_failed',
+        `migrations must be numbered consecutively, but ${migration.name} in ${dir} should have number ${i + 1}`,
+      );
+    }
+    if (migration.compatibleFrom < 1 || migration.compatibleFrom > migration.version) {
+      throw new ZkraftError(
+        'migration_failed',
+        `${migration.name}.up.sql: "compatible from" is ${migration.compatibleFrom}; it must be from 1 to ${migration.version}`,
+      );
+    }
+  });
+  if (migrations.length === 0)
+    throw new ZkraftError('migration_failed', `found no migrations in ${dir}; reinstall or rebuild zkraft`);
+  return migrations;
+}
+
+function readDown(dir: string, name: string): string {
+  try {
+    return readFileSync(`${dir}/${name}.down.sql`, 'utf8');
+  } catch (error) {
+    throw new ZkraftError(
+      'migration_failed',
+      `${name}.down.sql is missing or unreadable in ${dir}; every migration needs a down file`,
+      { cause: error },
+    );
+  }
 }

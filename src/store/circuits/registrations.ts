@@ -1,0 +1,275 @@
+/**
+ * The queue of circuit registrations, which gateways lease and validate. Each owner's registrations run one at a time
+ * in submission order, and owners take turns.
+ */
+import { randomUUID } from 'node:crypto';
+import { fromHex, toHex, ZkraftError } from '../../common/index.ts';
+import type { CircuitCost, PinnedCircuit } from '../../prover/artifacts/types.ts';
+import type { Database, Row, Run } from '../database.ts';
+import type { Keyring } from '../encryption.ts';
+import { isUuid } from '../task-rows.ts';
+import type {
+  CircuitActor,
+  CircuitName,
+  CircuitQuota,
+  NewRegistration,
+  Registration,
+  RegistrationLease,
+  RegistrationStore,
+} from './types.ts';
+import {
+  audit,
+  FINISH_REGISTRATION,
+  hasDefault,
+  insertVersion,
+  keyOf,
+  lockOwner,
+  setDefault,
+  storableText,
+} from './versions.ts';
+
+const COLUMNS = 'id, circuit_id, status, stage, progress, error_code, error_message, version_digest';
+const PRUNE_ROWS_MAX = 500;
+
+const LEASE = `
+UPDATE circuit_registrations SET status = 'validating', stage = 'starting', progress = 0, attempt = attempt + 1,
+  lease_id = $1, lease_expires_at = now() + $2 * interval '1 millisecond'
+WHERE id = (
+  SELECT id FROM circuit_registrations r
+  WHERE finished_at IS NULL AND (lease_expires_at IS NULL OR lease_expires_at <= now())
+    AND NOT EXISTS (SELECT FROM circuit_registrations WHERE owner = r.owner AND finished_at IS NULL AND seq < r.seq)
+  ORDER BY greatest(created_at, (SELECT max(finished_at) FROM circuit_registrations WHERE owner = r.owner)), seq
+  LIMIT 1 FOR UPDATE SKIP LOCKED)
+RETURNING id, attempt, request, sample_input, actor, request_id, key_id`;
+
+/** Unfinished registrations count as circuits and versions, so that a successful validation never exceeds a limit. */
+const USAGE = `
+WITH queued AS (SELECT circuit_id FROM circuit_registrations WHERE owner = $1 AND finished_at IS NULL),
+  ids AS (SELECT circuit_id FROM circuit_versions WHERE owner = $1 AND is_default UNION SELECT circuit_id FROM queued)
+SELECT (SELECT count(*)::int FROM queued) AS registrations, (SELECT count(*)::int FROM ids) AS circuits,
+  (SELECT count(*)::int FROM circuit_versions WHERE owner = $1) AS versions, $2 IN (SELECT circuit_id FROM ids) AS is_known`;
+
+const PRUNE = `
+WITH old AS (
+  SELECT id, finished_at IS NOT NULL AS is_finished FROM circuit_registrations
+  WHERE coalesce(finished_at, created_at) <= now() - $1 * interval '1 millisecond'
+  LIMIT ${PRUNE_ROWS_MAX} FOR UPDATE SKIP LOCKED
+), expired AS (
+  UPDATE circuit_registrations SET status = 'failed', error_code = 'validation_failed', error_message = $2,
+    ${FINISH_REGISTRATION}
+  WHERE id IN (SELECT id FROM old WHERE NOT is_finished)
+), deleted AS (
+  DELETE FROM circuit_registrations WHERE id IN (SELECT id FROM old WHERE is_finished)
+)
+SELECT FROM old`;
+
+const sampleIdentity = (id: string): string => `circuit_registrations/${id}`;
+
+export class PgRegistrationStore implements RegistrationStore {
+  readonly #database: Database;
+  readonly #keyring: Keyring;
+
+  constructor(database: Database, keyring: Keyring) {
+    this.#database = database;
+    this.#keyring = keyring;
+  }
+
+  async submit(registration: NewRegistration, quota: CircuitQuota, admit: () => Promise<unknown>) {
+    const { request, sampleInput, identity, by } = registration;
+    const { circuit } = request;
+    const id = randomUUID();
+    const key = await this.#keyring.tasks();
+    const hash = key.mac('circuit validation', ...keyOf(circuit), identity, sampleInput ?? '');
+    const values = [...keyOf(circuit), hash, by.actor, JSON.stringify(request)];
+    const insert = async (run: Run, ciphertext: Buffer | null): Promise<Registration> => {
+      await audit(run, circuit, 'register', by, { registration_id: id, ...request.files });
+      const [row] = await run(
+        `INSERT INTO circuit_registrations (owner, circuit_id, validation_hash, actor, request, id, request_id, key_id, sample_input)
+         VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9) RETURNING ${COLUMNS}`,
+        [...values, id, by.requestId, by.keyId ?? null, ciphertext],
+      );
+      return registrationOf(row as Row);
+    };
+    const reuse = async (run: Run): Promise<Registration | undefined> => {
+      await lockOwner(run, circuit);
+      const isSame = 'owner = $1 AND circuit_id = $2 AND validation_hash = $3';
+      const [queued] = await run(
+        `SELECT ${COLUMNS} FROM circuit_registrations WHERE ${isSame} AND actor = $4 AND request = $5 AND finished_at IS NULL`,
+        values,
+      );
+      if (queued) return registrationOf(queued);
+      // Do not reuse a version if the actor has an uncommitted upload of one of the version's files. A new validation
+      // commits that upload, which restores the file if it has disappeared from S3.
+      const [validated] = await run(
+        `SELECT digest FROM circuit_versions v WHERE ${isSame} AND retired_at IS NULL AND NOT EXISTS (
+           SELECT FROM circuit_files f JOIN uploads u ON u.digest = f.blob_digest
+           WHERE f.version_digest = v.digest AND u.owner = $4 AND u.blob_digest IS NULL)`,
+        values.slice(0, 4),
+      );
+      if (!validated) return undefined;
+      await insert(run, null);
+      return finish(run, { id, request, by }, toHex(validated.digest));
+    };
+    const operation = 'registering a circuit';
+    const existing = await this.#database.transaction(operation, reuse);
+    if (existing) return existing;
+    // `admit` may need its own database connection, so call `admit` between the two transactions.
+    await admit();
+    return this.#database.transaction(operation, async (run) => {
+      const concurrent = await reuse(run);
+      if (concurrent) return concurrent;
+      await checkQuota(run, circuit, quota);
+      return insert(run, sampleInput === undefined ? null : key.encrypt(sampleIdentity(id), Buffer.from(sampleInput)));
+    });
+  }
+
+  async find(actor: string, id: string): Promise<Registration | undefined> {
+    if (!isUuid(id)) return undefined;
+    const text = `SELECT ${COLUMNS} FROM circuit_registrations WHERE id = $1 AND actor = $2`;
+    const [row] = await this.#database.query('finding a registration', text, [id, actor]);
+    return row && registrationOf(row);
+  }
+
+  async cancel(id: string, by: CircuitActor): Promise<Registration | undefined> {
+    if (!isUuid(id)) return undefined;
+    await this.#database.transaction('cancelling a registration', async (run) => {
+      const [row] = await run(
+        `UPDATE circuit_registrations SET status = 'cancelled', ${FINISH_REGISTRATION}
+         WHERE id = $1 AND actor = $2 AND finished_at IS NULL RETURNING request`,
+        [id, by.actor],
+      );
+      if (row) await audit(run, row.request.circuit, 'cancel_registration', by, { registration_id: id });
+    });
+    return this.find(by.actor, id);
+  }
+
+  async lease(leaseMs: number): Promise<RegistrationLease | undefined> {
+    // A gateway that cannot decrypt sample inputs must not use up the attempts of a registration.
+    await this.#keyring.check();
+    const leaseId = randomUUID();
+    const [row] = await this.#database.query('leasing a registration', LEASE, [leaseId, leaseMs]);
+    if (!row) return undefined;
+    const { id, attempt, request, sample_input: ciphertext } = row;
+    return {
+      id,
+      leaseId,
+      attempt,
+      request,
+      by: { actor: row.actor, requestId: row.request_id, keyId: row.key_id ?? undefined },
+      readSampleInput: async () =>
+        ciphertext ? (await this.#keyring.tasks()).decrypt(sampleIdentity(id), ciphertext).toString() : undefined,
+    };
+  }
+
+  async renew({ id, leaseId }: RegistrationLease, leaseMs: number, stage: string, progress: number): Promise<boolean> {
+    const rows = await this.#database.query(
+      'renewing the lease of a registration',
+      `UPDATE circuit_registrations SET lease_expires_at = now() + $3 * interval '1 millisecond', stage = $4,
+         progress = least(1, greatest(0, $5::real))
+       WHERE id = $1 AND lease_id = $2 RETURNING id`,
+      [id, leaseId, leaseMs, storableText(stage, 128), progress],
+    );
+    return rows.length > 0;
+  }
+
+  async release({ id, leaseId }: RegistrationLease): Promise<void> {
+    await this.#database.query(
+      'releasing a registration',
+      `UPDATE circuit_registrations SET status = DEFAULT, stage = DEFAULT, progress = DEFAULT, attempt = attempt - 1,
+         lease_id = NULL, lease_expires_at = NULL
+       WHERE id = $1 AND lease_id = $2`,
+      [id, leaseId],
+    );
+  }
+
+  complete(lease: RegistrationLease, version: PinnedCircuit, cost: CircuitCost): Promise<boolean> {
+    const { circuit } = lease.request;
+    return this.#database.transaction('adding a circuit version', async (run) => {
+      await lockOwner(run, circuit);
+      const [held] = await run(
+        'SELECT validation_hash FROM circuit_registrations WHERE id = $1 AND lease_id = $2 FOR UPDATE',
+        [lease.id, lease.leaseId],
+      );
+      if (!held) return false;
+      await insertVersion(run, { ...version, ...circuit });
+      // A measured cost replaces the stored cost. An estimated cost is stored only if the version has no cost yet.
+      await run(
+        `UPDATE circuit_versions SET validation_hash = $2, cost = CASE WHEN $4 OR cost IS NULL THEN $3::jsonb ELSE cost END
+         WHERE digest = $1`,
+        [fromHex(version.digest), held.validation_hash, JSON.stringify(cost), cost.measured],
+      );
+      await finish(run, lease, version.digest);
+      return true;
+    });
+  }
+
+  fail({ id, leaseId, request, by }: RegistrationLease, { code, message }: NonNullable<Registration['error']>) {
+    return this.#database.transaction('recording a failed registration', async (run) => {
+      const [row] = await run(
+        `UPDATE circuit_registrations SET status = 'failed', error_code = $3, error_message = $4, ${FINISH_REGISTRATION}
+         WHERE id = $1 AND lease_id = $2 RETURNING id`,
+        [id, leaseId, code, storableText(message, 4_096)],
+      );
+      if (row) await audit(run, request.circuit, 'reject', by, { registration_id: id, code });
+    });
+  }
+
+  async prune(retentionMs: number): Promise<boolean> {
+    const message =
+      'the registration expired before a gateway validated it; set circuits.validators to 1 or more on a gateway, and register the files again';
+    const rows = await this.#database.query('pruning registrations', PRUNE, [retentionMs, message]);
+    return rows.length === PRUNE_ROWS_MAX;
+  }
+}
+
+/** Applies a registration's options to its version and marks the registration ready. Requires the owner's lock. */
+async function finish(
+  run: Run,
+  { id, request, by }: Pick<RegistrationLease, 'id' | 'request' | 'by'>,
+  digest: string,
+): Promise<Registration> {
+  const { circuit, isStaged, timeoutMs = null } = request;
+  await run('UPDATE circuit_versions SET timeout_ms = $2 WHERE digest = $1', [fromHex(digest), timeoutMs]);
+  const activated = !isStaged || !(await hasDefault(run, circuit));
+  if (activated) await setDefault(run, circuit, digest);
+  const verb = request.baseDigest === undefined ? 'add' : 'set_key';
+  await audit(run, circuit, verb, by, { registration_id: id, circuit_version: digest, activated });
+  const [row] = await run(
+    `UPDATE circuit_registrations SET status = 'ready', stage = 'done', progress = 1, version_digest = $2,
+       ${FINISH_REGISTRATION}
+     WHERE id = $1 RETURNING ${COLUMNS}`,
+    [id, fromHex(digest)],
+  );
+  return registrationOf(row as Row);
+}
+
+async function checkQuota(run: Run, circuit: CircuitName, quota: CircuitQuota): Promise<void> {
+  const { registrations, circuits, versions, is_known } = (await run(USAGE, keyOf(circuit)))[0] as Row;
+  const check = (subject: string, used: number, max: number, remedy: string): void => {
+    if (used < max) return;
+    throw new ZkraftError(
+      'circuit_limit_exceeded',
+      `the limit on ${subject} is reached (${used} of ${max}); ${remedy}`,
+    );
+  };
+  check(
+    'unfinished registrations',
+    registrations,
+    quota.ownerRegistrationsMax,
+    'wait for a registration to finish, cancel one, or raise circuits.owner_registrations_max',
+  );
+  if (!is_known) {
+    check('circuits', circuits, quota.ownerCircuitsMax, 'remove a circuit, or raise circuits.owner_circuits_max');
+  }
+  check('circuit versions', versions + registrations, quota.ownerVersionsMax, 'raise circuits.owner_versions_max');
+}
+
+const registrationOf = (row: Row): Registration => ({
+  id: row.id,
+  circuitId: row.circuit_id,
+  status: row.status,
+  stage: row.stage,
+  progress: row.progress,
+  ...(row.error_code !== null && { error: { code: row.error_code, message: row.error_message } }),
+  ...(row.version_digest !== null && { digest: toHex(row.version_digest) }),
+});

@@ -1,0 +1,290 @@
+/**
+ * Stores circuit versions. A circuit exists while one of its versions is the default. Version rows are never deleted,
+ * so that the verification key of every proof stays available. An advisory lock serializes each owner's changes.
+ */
+import { randomUUID } from 'node:crypto';
+import { fromHex, invariant, toHex, ZkraftError } from '../../common/index.ts';
+import { type BlobStore, checkCircuitId, estimateCost, type PinnedCircuit, parseManifest } from '../../prover/index.ts';
+import type { Database, Row, Run } from '../database.ts';
+import type { CircuitActor, CircuitName, CircuitStore, CircuitVersion, VersionSummary } from './types.ts';
+
+/** Value of the `owner` column for built-in circuits. No API key has an empty name. */
+const BUILT_IN = '';
+const REASON_CHARACTERS_MAX = 1_024;
+const STATE_COLUMNS = 'digest, owner, circuit_id, is_default, suspended_reason, retired_at, created_at';
+const SELECT = `SELECT ${STATE_COLUMNS}, manifest, cost, timeout_ms FROM circuit_versions`;
+
+/**
+ * The statement for `releaseFiles`. The two subqueries on `tasks` are separate, so that each can use a partial index
+ * that excludes finished tasks.
+ */
+const RELEASE_FILES = `
+WITH released AS (
+  UPDATE circuit_versions SET has_files = false WHERE digest = (
+    SELECT digest FROM circuit_versions v
+    WHERE has_files AND retired_at <= now() - $1 * interval '1 millisecond'
+      AND NOT EXISTS (SELECT FROM tasks WHERE status = 'pending' AND circuit_digest = v.digest)
+      AND NOT EXISTS (SELECT FROM tasks WHERE status IN ('assigned', 'in_progress') AND circuit_digest = v.digest)
+      AND NOT EXISTS (SELECT FROM circuit_registrations
+                      WHERE finished_at IS NULL AND request ->> 'baseDigest' = encode(v.digest, 'hex'))
+    LIMIT 1 FOR UPDATE SKIP LOCKED)
+  RETURNING digest, decode(manifest #>> '{files,vkey,digest}', 'hex') AS vkey_digest
+), deleted AS (
+  DELETE FROM circuit_files USING released WHERE version_digest = digest AND blob_digest NOT IN (digest, vkey_digest)
+)
+SELECT FROM released`;
+
+/** Assignments that every statement makes when it finishes a registration. */
+export const FINISH_REGISTRATION = 'finished_at = now(), sample_input = NULL, lease_id = NULL, lease_expires_at = NULL';
+
+export class PgCircuitStore implements CircuitStore {
+  readonly #database: Database;
+  readonly #blobs: BlobStore;
+
+  constructor(database: Database, blobs: BlobStore) {
+    this.#database = database;
+    this.#blobs = blobs;
+  }
+
+  async pin(circuitId: string, digest: string): Promise<PinnedCircuit> {
+    const earlier = await this.find(circuitId);
+    if (earlier) return earlier;
+    const manifest = parseManifest(await this.#blobs.get(digest));
+    if (manifest.circuitId !== circuitId) {
+      const text = `manifest ${digest} describes circuit ${manifest.circuitId}, not ${circuitId}`;
+      throw new ZkraftError('invalid_request', text, { field: 'circuitId' });
+    }
+    for (const { digest: file } of Object.values(manifest.files)) {
+      if (await this.#blobs.has(file)) continue;
+      throw new ZkraftError(
+        'artifact_not_found',
+        `cannot pin circuit ${circuitId}: its manifest refers to blob ${file}, which is not stored`,
+      );
+    }
+    const version = { circuitId, digest, manifest };
+    await this.#change(version, 'publish', { actor: 'setup', requestId: randomUUID() }, async (run) => {
+      if (await hasDefault(run, version)) return [];
+      await insertVersion(run, version);
+      return setDefault(run, version, digest);
+    });
+    const pinned = await this.find(circuitId);
+    invariant(pinned, `circuit ${circuitId} must exist after it was pinned`);
+    return pinned;
+  }
+
+  async find(circuitId: string): Promise<PinnedCircuit | undefined> {
+    checkCircuitId(circuitId);
+    const version = await this.findVersion(undefined, circuitId);
+    return version && pinnedOf(version);
+  }
+
+  async list(): Promise<readonly PinnedCircuit[]> {
+    return (await this.#select(`owner = '' AND is_default ORDER BY circuit_id`, [])).map(pinnedOf);
+  }
+
+  async findVersion(owner: string | undefined, circuitId: string, digest?: string) {
+    const [version] = await this.#select(
+      `owner IN ($1, '') AND circuit_id = $2 AND ${digest === undefined ? 'is_default' : 'digest = $3'} ORDER BY owner DESC`,
+      [owner ?? BUILT_IN, circuitId, ...(digest === undefined ? [] : [fromHex(digest)])],
+    );
+    return version;
+  }
+
+  listDefaults(owner: string, afterId: string | undefined, limit: number): Promise<readonly CircuitVersion[]> {
+    const condition = `owner IN ($1, '') AND is_default AND circuit_id > $2 ORDER BY circuit_id LIMIT $3`;
+    return this.#select(condition, [owner, afterId ?? '', limit]);
+  }
+
+  async listVersions(circuits: readonly CircuitName[]): Promise<readonly VersionSummary[]> {
+    const rows = await this.#database.query(
+      'listing circuit versions',
+      `SELECT ${STATE_COLUMNS}, manifest ->> 'trustedSetup' AS setup, manifest #>> '{files,vkey,digest}' AS vkey
+       FROM circuit_versions WHERE (owner, circuit_id) IN (SELECT * FROM unnest($1::text[], $2::text[]))
+       ORDER BY created_at DESC, digest`,
+      [circuits.map(({ owner }) => owner ?? BUILT_IN), circuits.map(({ circuitId }) => circuitId)],
+    );
+    return rows.map((row) => ({ ...stateOf(row), trustedSetup: row.setup, verificationKeyId: row.vkey }));
+  }
+
+  async hasAny(): Promise<boolean> {
+    return (await this.#select('is_default LIMIT 1', [])).length > 0;
+  }
+
+  async byDigests(digests: readonly string[]): Promise<ReadonlyMap<string, CircuitVersion>> {
+    const versions = await this.#select('digest = ANY($1::bytea[])', [digests.map((digest) => fromHex(digest))]);
+    return new Map(versions.map((version) => [version.digest, version]));
+  }
+
+  /** Suspends one version on behalf of the coordinator. */
+  async suspendVersion(digest: string, reason: string): Promise<void> {
+    const version = (await this.byDigests([digest])).get(digest);
+    if (version) await this.suspend(version, reason, { actor: 'coordinator', requestId: randomUUID() }, digest);
+  }
+
+  suspend(circuit: CircuitName, reason: string, by: CircuitActor, onlyDigest?: string): Promise<void> {
+    return this.#change(circuit, 'suspend', by, (run) =>
+      run(
+        `UPDATE circuit_versions SET suspended_reason = $3 WHERE owner = $1 AND circuit_id = $2
+           AND suspended_reason IS NULL AND ($4::text IS NULL OR digest = decode($4, 'hex')) RETURNING digest`,
+        [...keyOf(circuit), storableText(reason, REASON_CHARACTERS_MAX), onlyDigest ?? null],
+      ),
+    );
+  }
+
+  resume(circuit: CircuitName, by: CircuitActor): Promise<void> {
+    return this.#change(circuit, 'resume', by, (run) =>
+      run(
+        `UPDATE circuit_versions SET suspended_reason = NULL
+         WHERE owner = $1 AND circuit_id = $2 AND suspended_reason IS NOT NULL RETURNING digest`,
+        keyOf(circuit),
+      ),
+    );
+  }
+
+  activate(version: CircuitVersion, by: CircuitActor): Promise<void> {
+    return this.#change(version, 'activate', by, async (run) => {
+      await requireReady(run, version.digest);
+      return setDefault(run, version, version.digest);
+    });
+  }
+
+  retire(version: CircuitVersion, by: CircuitActor): Promise<void> {
+    const values = [fromHex(version.digest)];
+    return this.#change(version, 'retire', by, async (run) => {
+      if ((await run('SELECT FROM circuit_versions WHERE digest = $1 AND is_default', values)).length > 0) {
+        throw new ZkraftError(
+          'circuit_in_use',
+          `the default version of ${version.circuitId} cannot be retired; activate another version first`,
+        );
+      }
+      return run(
+        'UPDATE circuit_versions SET retired_at = now() WHERE digest = $1 AND retired_at IS NULL RETURNING digest',
+        values,
+      );
+    });
+  }
+
+  remove(circuit: CircuitName, by: CircuitActor): Promise<void> {
+    return this.#change(circuit, 'remove', by, (run) =>
+      run(
+        `WITH cancelled AS (
+           UPDATE circuit_registrations SET status = 'cancelled', ${FINISH_REGISTRATION}
+           WHERE owner = $1 AND circuit_id = $2 AND finished_at IS NULL
+         )
+         UPDATE circuit_versions SET retired_at = now(), is_default = false
+         WHERE owner = $1 AND circuit_id = $2 AND retired_at IS NULL RETURNING digest`,
+        keyOf(circuit),
+      ),
+    );
+  }
+
+  async releaseFiles(graceMs: number): Promise<boolean> {
+    return (await this.#database.query('releasing the files of retired circuits', RELEASE_FILES, [graceMs])).length > 0;
+  }
+
+  async #select(condition: string, values: readonly unknown[]): Promise<CircuitVersion[]> {
+    return (await this.#database.query('reading circuits', `${SELECT} WHERE ${condition}`, values)).map(versionOf);
+  }
+
+  /** Runs `update`, which returns the digests of the changed versions. Writes an audit row if any version changed. */
+  #change(circuit: CircuitName, verb: string, by: CircuitActor, update: (run: Run) => Promise<Row[]>): Promise<void> {
+    return this.#database.transaction('changing a circuit', async (run) => {
+      await lockOwner(run, circuit);
+      const [first, ...others] = await update(run);
+      if (first === undefined) return;
+      const detail = others.length > 0 ? { versions: others.length + 1 } : { circuit_version: toHex(first.digest) };
+      await audit(run, circuit, verb, by, detail);
+    });
+  }
+}
+
+/** Returns the values of the columns `owner` and `circuit_id`. */
+export const keyOf = ({ owner = BUILT_IN, circuitId }: CircuitName): [string, string] => [owner, circuitId];
+
+/** Truncates text and replaces NUL characters, which PostgreSQL rejects. */
+export const storableText = (text: string, max: number): string => text.slice(0, max).replaceAll('\0', ' ');
+
+export const lockOwner = (run: Run, { owner = BUILT_IN }: CircuitName) =>
+  run(`SELECT pg_advisory_xact_lock(hashtext('zkraft circuits'), hashtext($1))`, [owner]);
+
+/** Writes an audit row whose target is `OWNER/ID`, or the ID alone for a built-in circuit. */
+export const audit = (run: Run, circuit: CircuitName, verb: string, by: CircuitActor, detail: object) =>
+  run('INSERT INTO audit (actor, action, target, request_id, detail) VALUES ($1, $2, $3, $4, $5)', [
+    by.actor,
+    `circuit.${verb}`,
+    keyOf(circuit).filter(Boolean).join('/'),
+    by.requestId,
+    JSON.stringify({ ...detail, key_id: by.keyId }),
+  ]);
+
+export async function hasDefault(run: Run, circuit: CircuitName): Promise<boolean> {
+  const text = 'SELECT FROM circuit_versions WHERE owner = $1 AND circuit_id = $2 AND is_default';
+  return (await run(text, keyOf(circuit))).length > 0;
+}
+
+/** Makes a version the default. Returns its row, or no row if the version already was the default. */
+export async function setDefault(run: Run, circuit: CircuitName, digest: string): Promise<Row[]> {
+  // The unique index is checked after each row, so a single statement cannot move `is_default` between rows.
+  const values = [...keyOf(circuit), fromHex(digest)];
+  const update = 'UPDATE circuit_versions SET is_default = NOT is_default WHERE owner = $1 AND circuit_id = $2';
+  await run(`${update} AND digest <> $3 AND is_default`, values);
+  return run(`${update} AND digest = $3 AND NOT is_default RETURNING digest`, values);
+}
+
+/** Inserts a version or restores a retired version, and records the version's blobs in `circuit_files`. */
+export async function insertVersion(run: Run, version: PinnedCircuit & CircuitName): Promise<void> {
+  const { digest, manifest } = version;
+  await run(
+    `INSERT INTO circuit_versions AS v (owner, circuit_id, digest, manifest) VALUES ($1, $2, $3, $4)
+     ON CONFLICT (digest) DO UPDATE SET retired_at = NULL, suspended_reason = NULL, has_files = true
+     WHERE v.retired_at IS NOT NULL`,
+    [...keyOf(version), fromHex(digest), JSON.stringify(manifest)],
+  );
+  await run(
+    'INSERT INTO circuit_files (version_digest, blob_digest) SELECT $1, unnest($2::bytea[]) ON CONFLICT DO NOTHING',
+    [fromHex(digest), [version, ...Object.values(manifest.files)].map((file) => fromHex(file.digest))],
+  );
+}
+
+/** Returns an error that explains why a version accepts no new tasks, or undefined if the version is ready. */
+export function statusError({ status, circuitId, digest, suspendedReason }: CircuitVersion): ZkraftError | undefined {
+  if (status === 'ready') return undefined;
+  return status === 'retired'
+    ? new ZkraftError(
+        'circuit_retired',
+        `version ${digest} of ${circuitId} is retired; use a version that zkraft circuits show ${circuitId} lists as ready`,
+        { field: 'circuit_version' },
+      )
+    : new ZkraftError(
+        'circuit_suspended',
+        `circuit ${circuitId} is suspended (${suspendedReason}); add a corrected version, or run zkraft circuits resume ${circuitId}`,
+        { field: 'circuit_id' },
+      );
+}
+
+/** Rejects if the version with this digest is suspended or retired. */
+export async function requireReady(run: Run, digest: string): Promise<void> {
+  const [row] = await run(`${SELECT} WHERE digest = $1`, [fromHex(digest)]);
+  const error = row && statusError(versionOf(row));
+  if (error) throw error;
+}
+
+const pinnedOf = ({ circuitId, digest, manifest }: CircuitVersion): PinnedCircuit => ({ circuitId, digest, manifest });
+
+const stateOf = (row: Row): Omit<VersionSummary, 'trustedSetup' | 'verificationKeyId'> => ({
+  ...(row.owner !== BUILT_IN && { owner: row.owner }),
+  circuitId: row.circuit_id,
+  digest: toHex(row.digest),
+  status: row.retired_at !== null ? 'retired' : row.suspended_reason !== null ? 'suspended' : 'ready',
+  isDefault: row.is_default,
+  createdAt: row.created_at,
+});
+
+const versionOf = (row: Row): CircuitVersion => ({
+  ...stateOf(row),
+  manifest: row.manifest,
+  cost: row.cost ?? estimateCost(row.manifest),
+  ...(row.timeout_ms !== null && { timeoutMs: row.timeout_ms }),
+  isSuspended: row.suspended_reason !== null,
+  ...(row.suspended_reason !== null && { suspendedReason: row.suspended_reason }),
+});

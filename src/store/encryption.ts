@@ -1,0 +1,321 @@
+/**
+ * Encryption of private data at rest. Data keys encrypt the records: one key for all tasks (the task key), and one key
+ * for each tree. The table `data_keys` holds each data key wrapped (encrypted) with a master key, which is never in the
+ * database. See docs/design/encryption.md.
+ */
+import { createCipheriv, createDecipheriv, createHmac, hkdfSync, randomBytes } from 'node:crypto';
+import { LRUCache } from 'lru-cache';
+import { ZkraftError } from '../common/index.ts';
+import type { Database, Row, Run } from './database.ts';
+
+const CIPHER = 'aes-256-gcm';
+const KEY_BYTES = 32;
+const FINGERPRINT_BYTES = 8;
+const SALT_BYTES = 12;
+const NONCE_BYTES = 12;
+const TAG_BYTES = 16;
+const HEADER_BYTES = FINGERPRINT_BYTES + SALT_BYTES + NONCE_BYTES;
+
+/**
+ * A 32-byte key that encrypts records and computes keyed hashes. An encrypted record is 48 bytes longer than its
+ * plaintext: `fingerprint | salt | nonce | ciphertext | tag`.
+ */
+export class DataKey {
+  /** Public identifier of the key. */
+  readonly fingerprint: Buffer;
+  readonly #encryptionKey: Buffer;
+  readonly #macKey: Buffer;
+
+  constructor(secret: Uint8Array) {
+    const derive = (label: string, bytes: number) =>
+      Buffer.from(hkdfSync('sha256', secret, '', `zkraft ${label}`, bytes));
+    this.fingerprint = derive('fingerprint', FINGERPRINT_BYTES);
+    this.#encryptionKey = derive('encryption', KEY_BYTES);
+    this.#macKey = derive('mac', KEY_BYTES);
+  }
+
+  /**
+   * Encrypts a record. `identity` names the record and is authenticated, so one record cannot be substituted for
+   * another.
+   */
+  encrypt(identity: string, plaintext: Uint8Array): Buffer {
+    const header = Buffer.concat([this.fingerprint, randomBytes(SALT_BYTES + NONCE_BYTES)]);
+    const cipher = createCipheriv(CIPHER, ...this.#keyAndNonce(header)).setAAD(Buffer.from(identity));
+    return Buffer.concat([header, cipher.update(plaintext), cipher.final(), cipher.getAuthTag()]);
+  }
+
+  /** Decrypts a record. Throws `data_corrupt` unless this key encrypted these exact bytes for `identity`. */
+  decrypt(identity: string, record: Uint8Array): Buffer {
+    try {
+      const body = record.subarray(HEADER_BYTES);
+      const decipher = createDecipheriv(CIPHER, ...this.#keyAndNonce(record), { authTagLength: TAG_BYTES });
+      decipher.setAAD(Buffer.from(identity)).setAuthTag(body.subarray(-TAG_BYTES));
+      const plaintext = decipher.update(body.subarray(0, -TAG_BYTES));
+      decipher.final();
+      return plaintext;
+    } catch {
+      // The message omits the identity, because the identity of a tree page reveals a range of leaf indices.
+      throw new ZkraftError(
+        'data_corrupt',
+        'an encrypted record in the database is damaged or was modified; restore the database from a backup',
+      );
+    }
+  }
+
+  /** Returns the HMAC-SHA-256 of `purpose` and `parts`, each prefixed with its length in bytes. */
+  mac(purpose: string, ...parts: readonly (string | Uint8Array)[]): Buffer {
+    const hmac = createHmac('sha256', this.#macKey);
+    const length = Buffer.allocUnsafe(4);
+    for (const part of [purpose, ...parts]) {
+      length.writeUInt32BE(Buffer.byteLength(part));
+      hmac.update(length).update(part);
+    }
+    return hmac.digest();
+  }
+
+  /**
+   * Returns the AES key and nonce for a record's header. Each record has its own derived key, because a single AES-GCM
+   * key may encrypt only 2^32 messages with random nonces (NIST SP 800-38D, section 8.3), and a data key is never
+   * replaced.
+   */
+  #keyAndNonce(header: Uint8Array): [key: Buffer, nonce: Uint8Array] {
+    const nonceStart = HEADER_BYTES - NONCE_BYTES;
+    const key = createHmac('sha256', this.#encryptionKey).update(header.subarray(0, nonceStart)).digest();
+    return [key, header.subarray(nonceStart, HEADER_BYTES)];
+  }
+}
+
+/** Returns a new master key in the format of the `encryption.key` setting. */
+export const generateMasterKey = (): string => randomBytes(KEY_BYTES).toString('hex');
+
+/** Returns the public ID of a master key: 16 hexadecimal digits. */
+export const masterKeyId = (secret: Uint8Array): string => new DataKey(secret).fingerprint.toString('hex');
+
+/**
+ * Throws `encryption_key_missing` or `encryption_key_wrong` unless every required master key is configured. `subject`
+ * names the encrypted data in the message, for example `the backup`.
+ */
+export function checkMasterKeys(subject: string, requiredIds: readonly string[], configuredIds: readonly string[]) {
+  const absent = requiredIds.filter((id) => !configuredIds.includes(id));
+  if (absent.length === 0) return;
+  const requirement = `${subject} requires the master key with ID ${absent.join(' and the key with ID ')}`;
+  throw configuredIds.length === 0
+    ? new ZkraftError(
+        'encryption_key_missing',
+        `${requirement}, but encryption.key is not set; set ENCRYPTION_KEY_FILE to the path of the existing key file`,
+      )
+    : new ZkraftError(
+        'encryption_key_wrong',
+        `${requirement}, but encryption.key contains only ${configuredIds.join(', ')}; add the required key to encryption.key (ENCRYPTION_KEY_FILE)`,
+      );
+}
+
+export const noMasterKey = (): ZkraftError =>
+  new ZkraftError(
+    'encryption_key_missing',
+    'encryption.key is not set; create a key with zkraft encryption generate --out FILE, and set ENCRYPTION_KEY_FILE to that file for every gateway and coordinator',
+  );
+
+export interface MasterKeyStatus {
+  readonly id: string;
+  /** Whether this process has the key. */
+  readonly configured: boolean;
+  /** Whether new data keys are wrapped with the key. */
+  readonly active: boolean;
+  /** Number of data keys that the key wraps. */
+  readonly dataKeys: number;
+}
+
+/** ID of the task key's row. The master key that wraps this row is the active master key. */
+const TASK_KEY_ID = '00000000-0000-0000-0000-000000000000';
+/** Time after which the keyring reads the task key again, to detect a rotation or a replaced database. */
+const REFRESH_MS = 2_000;
+const TREE_KEYS_CACHED_MAX = 10_000;
+const ROTATION_ROWS_MAX = 500;
+
+const SELECT_KEY = 'SELECT id, master_key_id, wrapped FROM data_keys WHERE id = $1';
+const INSERT_KEY = 'INSERT INTO data_keys (id, master_key_id, wrapped, fingerprint) VALUES ($1, $2, $3, $4)';
+/** Reads the task key and the IDs of all master keys in use, with one index probe for each master key. */
+const SELECT_TASK_KEY = `
+WITH RECURSIVE used (id) AS (
+  SELECT min(master_key_id) FROM data_keys
+  UNION ALL
+  SELECT (SELECT min(master_key_id) FROM data_keys WHERE master_key_id > used.id) FROM used WHERE used.id IS NOT NULL
+)
+SELECT id, master_key_id, wrapped, ARRAY(SELECT id FROM used WHERE id IS NOT NULL) AS used_ids
+FROM data_keys WHERE id = '${TASK_KEY_ID}'`;
+const COUNT_KEYS = `
+SELECT master_key_id, count(*)::int AS count, bool_or(id = '${TASK_KEY_ID}') AS active
+FROM data_keys GROUP BY 1 ORDER BY 1`;
+const SELECT_TO_REWRAP = `
+SELECT id, master_key_id, wrapped FROM data_keys WHERE master_key_id <> $1 AND id >= $2
+ORDER BY id LIMIT ${ROTATION_ROWS_MAX}`;
+const REWRAP = `
+UPDATE data_keys k SET master_key_id = $1, wrapped = n.wrapped
+FROM unnest($2::uuid[], $3::bytea[]) AS n (id, wrapped) WHERE k.id = n.id`;
+
+/**
+ * Creates, unwraps and caches data keys. A method that needs a master key that is not configured rejects with
+ * `encryption_key_missing` or `encryption_key_wrong`.
+ */
+export class Keyring {
+  readonly #database: Database;
+  /** Master keys by ID, in the configured order. */
+  readonly #masterKeys: ReadonlyMap<string, DataKey>;
+  /**
+   * Cached data keys by tree ID. A tree's ID is random and the tree's key never changes, so an entry is valid for any
+   * database that contains the tree.
+   */
+  readonly #treeKeys = new LRUCache<string, DataKey>({ max: TREE_KEYS_CACHED_MAX });
+  #taskKey: DataKey | undefined;
+  #refreshAtMs = 0;
+  #refreshing: Promise<unknown> | undefined;
+  #creating: Promise<DataKey> | undefined;
+
+  constructor(database: Database, masterKeys: readonly Uint8Array[] = []) {
+    this.#database = database;
+    this.#masterKeys = new Map(masterKeys.map((secret) => [masterKeyId(secret), new DataKey(secret)]));
+  }
+
+  /**
+   * Returns the task key, and creates it on first use. Call this method outside transactions, because the method may
+   * need its own database connection. Just after the database is replaced, the result can be the previous database's
+   * key; see `confirm`.
+   */
+  async tasks(): Promise<DataKey> {
+    if (this.#taskKey !== undefined) {
+      // Check the keys in the background. A key error clears the cached task key, so the next call reports the error.
+      this.check().catch(() => {});
+      return this.#taskKey;
+    }
+    this.#creating ??= (async () => {
+      const existing = await this.#readTaskKey();
+      if (existing !== undefined) return existing;
+      await this.#insertTaskKey(this.#run);
+      return (await this.#readTaskKey()) ?? Promise.reject(databaseReplaced());
+    })().finally(() => {
+      this.#creating = undefined;
+    });
+    return this.#creating;
+  }
+
+  /**
+   * Rejects with `database_unavailable` if `taskKey` is no longer the database's task key. Call this method before
+   * concluding that a task's record is corrupt.
+   */
+  async confirm(taskKey: DataKey): Promise<void> {
+    if (!(await this.#readTaskKey())?.fingerprint.equals(taskKey.fingerprint)) throw databaseReplaced();
+  }
+
+  /**
+   * Creates a tree's key in the transaction of `run`. The key is wrapped with the database's active master key, so
+   * every process that can read the existing data can also read the new tree.
+   */
+  async create(id: string, run: Run): Promise<DataKey> {
+    // The lock makes a concurrent rotation wait for this transaction, so that the rotation sees the new key.
+    const lockTaskKey = async () => (await run(`${SELECT_KEY} FOR SHARE`, [TASK_KEY_ID]))[0];
+    const row = (await lockTaskKey()) ?? ((await this.#insertTaskKey(run).then(lockTaskKey)) as Row);
+    const secret = randomBytes(KEY_BYTES);
+    await run(INSERT_KEY, this.#rowValues(id, row.master_key_id, secret));
+    return new DataKey(secret);
+  }
+
+  /** Returns a tree's key. Rejects with `tree_not_found` if the key was deleted and is not cached. */
+  async get(id: string, run: Run = this.#run): Promise<DataKey> {
+    const cached = this.#treeKeys.get(id);
+    if (cached !== undefined) return cached;
+    const [row] = await run(SELECT_KEY, [id]);
+    if (row === undefined) throw new ZkraftError('tree_not_found', `tree ${id} was deleted`);
+    const key = new DataKey(this.#unwrap(row));
+    this.#treeKeys.set(id, key);
+    return key;
+  }
+
+  /**
+   * Checks that every master key that the database uses is configured. A database without data keys passes. For any
+   * other database, a successful check is cached for `REFRESH_MS`.
+   */
+  async check(): Promise<void> {
+    if (this.#taskKey !== undefined && performance.now() < this.#refreshAtMs) return;
+    this.#refreshing ??= this.#readTaskKey().finally(() => {
+      this.#refreshing = undefined;
+    });
+    await this.#refreshing;
+  }
+
+  /** Lists the configured master keys in order, followed by any others that the database uses. */
+  async status(): Promise<MasterKeyStatus[]> {
+    const used = new Map<string, Row>((await this.#run(COUNT_KEYS)).map((row) => [row.master_key_id, row]));
+    return [...new Set([...this.#masterKeys.keys(), ...used.keys()])].map((id) => ({
+      id,
+      configured: this.#masterKeys.has(id),
+      active: used.get(id)?.active ?? false,
+      dataKeys: used.get(id)?.count ?? 0,
+    }));
+  }
+
+  /**
+   * Makes the first configured master key active and rewraps every data key with it. Returns the number of rewrapped
+   * keys. Each statement commits separately, so a later call completes an interrupted rotation.
+   */
+  async rotate(signal?: AbortSignal): Promise<number> {
+    // In an empty database, creating the task key is what activates the first master key.
+    if ((await this.#readTaskKey()) === undefined) await this.#insertTaskKey(this.#run);
+    const targetId = this.#firstMasterKeyId();
+    // The task key has the lowest ID, so the first update activates the target key. The scan can miss the key of a tree
+    // that is created just before that update, so repeat the scan until no key is left to rewrap.
+    for (let count = 0, fromId = TASK_KEY_ID; ; ) {
+      signal?.throwIfAborted();
+      const rows = await this.#run(SELECT_TO_REWRAP, [targetId, fromId]);
+      if (rows.length === 0 && fromId === TASK_KEY_ID) return count;
+      const wrapped = rows.map((row) => this.#wrap(row.id, targetId, this.#unwrap(row)));
+      await this.#run(REWRAP, [targetId, rows.map((row) => row.id), wrapped]);
+      count += rows.length;
+      fromId = rows.at(-1)?.id ?? TASK_KEY_ID;
+    }
+  }
+
+  readonly #run: Run = (text, values) => this.#database.query('accessing the data keys', text, values);
+
+  async #readTaskKey(): Promise<DataKey | undefined> {
+    const [row] = await this.#run(SELECT_TASK_KEY);
+    this.#taskKey = undefined;
+    if (row === undefined) return undefined;
+    if (!row.used_ids.every((id: string) => this.#masterKeys.has(id))) this.#treeKeys.clear();
+    checkMasterKeys('the database', row.used_ids, [...this.#masterKeys.keys()]);
+    this.#taskKey = new DataKey(this.#unwrap(row));
+    this.#refreshAtMs = performance.now() + REFRESH_MS;
+    return this.#taskKey;
+  }
+
+  async #insertTaskKey(run: Run): Promise<void> {
+    const values = this.#rowValues(TASK_KEY_ID, this.#firstMasterKeyId(), randomBytes(KEY_BYTES));
+    await run(`${INSERT_KEY} ON CONFLICT DO NOTHING`, values);
+  }
+
+  #rowValues(id: string, masterId: string, secret: Uint8Array): unknown[] {
+    return [id, masterId, this.#wrap(id, masterId, secret), new DataKey(secret).fingerprint];
+  }
+
+  #wrap(id: string, masterId: string, secret: Uint8Array): Buffer {
+    return this.#masterKey(masterId).encrypt(`data_keys/${id}`, secret);
+  }
+
+  #unwrap(row: Row): Buffer {
+    return this.#masterKey(row.master_key_id).decrypt(`data_keys/${row.id}`, row.wrapped);
+  }
+
+  #masterKey(id: string): DataKey {
+    checkMasterKeys('the database', [id], [...this.#masterKeys.keys()]);
+    return this.#masterKeys.get(id) as DataKey;
+  }
+
+  #firstMasterKeyId(): string {
+    const [id] = this.#masterKeys.keys();
+    if (id === undefined) throw noMasterKey();
+    return id;
+  }
+}
+
+const databaseReplaced = (): ZkraftError =>
+  new ZkraftError('database_unavailable', 'the database was replaced or restored during the request; retry later');

@@ -1,0 +1,510 @@
+-- Data keys, each wrapped with a master key that is not in the database. A tree's key has the tree's ID, and the key for
+-- all tasks has the nil UUID. Every encrypted record starts with the fingerprint of its data key.
+
+CREATE TABLE data_keys (
+  id uuid PRIMARY KEY,
+  fingerprint bytea NOT NULL CHECK (octet_length(fingerprint) = 8),
+  master_key_id text NOT NULL CHECK (master_key_id ~ '^[0-9a-f]{16}$'),
+  wrapped bytea NOT NULL CHECK (octet_length(wrapped) = 80)
+);
+CREATE INDEX data_keys_master_key_id_idx ON data_keys (master_key_id);
+
+-- Artifacts: content-addressed blobs and the circuit registry.
+--
+-- An object holds bytes, either in blob_chunks or in S3. A blob maps a digest to an object whose content is verified.
+-- Chunks are stored uncompressed, because keys and field elements do not compress.
+
+CREATE TABLE blob_objects (
+  id uuid PRIMARY KEY,
+  bytes bigint NOT NULL CHECK (bytes >= 0),
+  s3_key text,
+  s3_upload_id text,
+  -- Cleanup skips the object until this time, even if no blob or upload refers to it.
+  keep_until timestamptz NOT NULL DEFAULT '-infinity'
+);
+
+CREATE TABLE blobs (
+  digest bytea PRIMARY KEY CHECK (octet_length(digest) = 32),
+  object_id uuid NOT NULL UNIQUE REFERENCES blob_objects (id),
+  -- A permanent blob is in PostgreSQL and is never deleted. Other blobs need a row in uploads or circuit_files.
+  permanent boolean NOT NULL DEFAULT false
+);
+
+CREATE TABLE uploads (
+  id uuid PRIMARY KEY REFERENCES blob_objects (id),
+  owner text NOT NULL CHECK (char_length(owner) BETWEEN 1 AND 256),
+  -- The digest that the client declared. blob_digest is set once the content has been verified.
+  digest bytea NOT NULL CHECK (octet_length(digest) = 32),
+  blob_digest bytea REFERENCES blobs (digest),
+  used_at timestamptz(3) NOT NULL DEFAULT now(),
+  UNIQUE (owner, digest)
+);
+CREATE INDEX uploads_blob_digest_idx ON uploads (blob_digest);
+
+CREATE TABLE upload_parts (
+  upload_id uuid NOT NULL REFERENCES uploads (id) ON DELETE CASCADE,
+  part integer NOT NULL CHECK (part >= 0),
+  etag text,
+  PRIMARY KEY (upload_id, part)
+);
+
+CREATE TABLE blob_chunks (
+  object_id uuid NOT NULL REFERENCES blob_objects (id) ON DELETE CASCADE,
+  seq integer NOT NULL CHECK (seq >= 0),
+  -- Every chunk except the last is exactly 256 KiB.
+  content bytea NOT NULL CHECK (octet_length(content) BETWEEN 1 AND 262144),
+  PRIMARY KEY (object_id, seq)
+);
+ALTER TABLE blob_chunks ALTER COLUMN content SET STORAGE EXTERNAL;
+
+-- A version is an immutable manifest. A circuit exists while one of its versions is the default.
+CREATE TABLE circuit_versions (
+  digest bytea PRIMARY KEY REFERENCES blobs (digest),
+  -- Empty for a built-in circuit.
+  owner text NOT NULL CHECK (char_length(owner) <= 256),
+  circuit_id text COLLATE "C" NOT NULL CHECK (char_length(circuit_id) BETWEEN 1 AND 128),
+  manifest jsonb NOT NULL,
+  -- Time and memory for one proof. If NULL, readers estimate them from the manifest.
+  cost jsonb,
+  timeout_ms integer CHECK (timeout_ms > 0),
+  -- Keyed hash of the files, options and sample input of the latest validation.
+  validation_hash bytea,
+  is_default boolean NOT NULL DEFAULT false,
+  suspended_reason text CHECK (char_length(suspended_reason) <= 1024),
+  retired_at timestamptz,
+  -- False once circuit_files lists only the manifest and the verification key.
+  has_files boolean NOT NULL DEFAULT true,
+  created_at timestamptz NOT NULL DEFAULT now(),
+  CONSTRAINT circuit_versions_manifest_check CHECK (
+    manifest ->> 'circuitId' IS NOT DISTINCT FROM circuit_id AND coalesce(manifest ->> 'owner', '') = owner),
+  CONSTRAINT circuit_versions_retired_check CHECK (CASE WHEN retired_at IS NULL THEN has_files ELSE NOT is_default END)
+);
+CREATE UNIQUE INDEX circuit_versions_default_key ON circuit_versions (owner, circuit_id) WHERE is_default;
+CREATE INDEX circuit_versions_circuit_idx ON circuit_versions (owner, circuit_id);
+CREATE INDEX circuit_versions_retired_at_idx ON circuit_versions (retired_at) WHERE has_files AND retired_at IS NOT NULL;
+
+-- Requests to add a version. A gateway leases each request and validates its files.
+CREATE TABLE circuit_registrations (
+  id uuid PRIMARY KEY,
+  seq bigint GENERATED ALWAYS AS IDENTITY,
+  -- The circuit's owner, as in circuit_versions. The actor made the request and owns the uploads.
+  owner text NOT NULL,
+  circuit_id text COLLATE "C" NOT NULL,
+  actor text NOT NULL CHECK (char_length(actor) BETWEEN 1 AND 256),
+  key_id text,
+  request_id text NOT NULL,
+  request jsonb NOT NULL,
+  validation_hash bytea NOT NULL CHECK (octet_length(validation_hash) = 32),
+  -- Encrypted with the task key.
+  sample_input bytea,
+  status text NOT NULL DEFAULT 'pending' CHECK (status IN ('pending', 'validating', 'ready', 'failed', 'cancelled')),
+  stage text NOT NULL DEFAULT 'waiting for a validator',
+  progress real NOT NULL DEFAULT 0 CHECK (progress BETWEEN 0 AND 1),
+  attempt integer NOT NULL DEFAULT 0,
+  lease_id uuid,
+  lease_expires_at timestamptz,
+  error_code text,
+  error_message text CHECK (char_length(error_message) <= 4096),
+  version_digest bytea REFERENCES circuit_versions (digest),
+  created_at timestamptz NOT NULL DEFAULT now(),
+  finished_at timestamptz,
+  CONSTRAINT circuit_registrations_state_check CHECK (
+    (status IN ('pending', 'validating')) = (finished_at IS NULL)
+    AND (status = 'validating') = (lease_id IS NOT NULL)
+    AND (status = 'ready') = (version_digest IS NOT NULL)
+    AND (status = 'failed') = (error_code IS NOT NULL)
+    AND (finished_at IS NULL OR sample_input IS NULL))
+);
+CREATE INDEX circuit_registrations_queue_idx ON circuit_registrations (owner, seq) WHERE finished_at IS NULL;
+CREATE INDEX circuit_registrations_owner_idx ON circuit_registrations (owner, finished_at);
+CREATE INDEX circuit_registrations_age_idx ON circuit_registrations (coalesce(finished_at, created_at));
+
+-- The blobs that each version needs, including its manifest.
+CREATE TABLE circuit_files (
+  version_digest bytea NOT NULL REFERENCES circuit_versions (digest),
+  blob_digest bytea NOT NULL REFERENCES blobs (digest),
+  PRIMARY KEY (version_digest, blob_digest)
+);
+CREATE INDEX circuit_files_blob_digest_idx ON circuit_files (blob_digest);
+
+-- A permanent blob must have all its bytes in PostgreSQL.
+CREATE FUNCTION zkraft_check_blob_size() RETURNS trigger LANGUAGE plpgsql AS $$
+DECLARE
+  stored bigint;
+BEGIN
+  SELECT coalesce(sum(octet_length(content)), 0) INTO stored FROM blob_chunks WHERE object_id = NEW.object_id;
+  IF stored <> (SELECT bytes FROM blob_objects WHERE id = NEW.object_id) THEN
+    RAISE EXCEPTION 'the blob is missing chunks' USING ERRCODE = 'check_violation', CONSTRAINT = 'blobs_size_check';
+  END IF;
+  RETURN NULL;
+END $$;
+CREATE CONSTRAINT TRIGGER blobs_check_size AFTER INSERT OR UPDATE ON blobs
+  FOR EACH ROW WHEN (NEW.permanent) EXECUTE FUNCTION zkraft_check_blob_size();
+
+-- A permanent blob is immutable.
+CREATE FUNCTION zkraft_reject_blob_update() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+  RAISE EXCEPTION 'a permanent blob cannot change'
+    USING ERRCODE = 'check_violation', CONSTRAINT = 'blobs_immutable_check';
+END $$;
+CREATE TRIGGER blobs_reject_update BEFORE UPDATE ON blobs FOR EACH ROW WHEN (OLD.permanent) EXECUTE FUNCTION zkraft_reject_blob_update();
+
+-- Batches and tasks. content_hash, group_key and body_hash are keyed hashes that also cover the owner.
+
+-- A batch is one request for several proofs. Each of its items is a row in tasks.
+CREATE TABLE batches (
+  id uuid PRIMARY KEY,
+  owner text NOT NULL CHECK (char_length(owner) BETWEEN 1 AND 256),
+  content_hash bytea NOT NULL CHECK (octet_length(content_hash) = 32),
+  fresh boolean NOT NULL DEFAULT false,
+  circuit_id text NOT NULL CHECK (char_length(circuit_id) BETWEEN 1 AND 128),
+  circuit_digest bytea NOT NULL CHECK (octet_length(circuit_digest) = 32),
+  priority smallint NOT NULL CHECK (priority BETWEEN 0 AND 9),
+  request_id text NOT NULL CHECK (char_length(request_id) BETWEEN 1 AND 256),
+  created_at timestamptz(3) NOT NULL DEFAULT now(),
+  size integer NOT NULL CHECK (size >= 1),
+
+  -- Counts of finished items. A trigger maintains them, so the projection does not need to handle batches.
+  completed integer NOT NULL DEFAULT 0 CHECK (completed >= 0),
+  failed integer NOT NULL DEFAULT 0 CHECK (failed >= 0),
+  cancelled integer NOT NULL DEFAULT 0 CHECK (cancelled >= 0),
+  -- A batch finishes with its last item, and is completed only if all items are.
+  status text NOT NULL GENERATED ALWAYS AS (CASE
+    WHEN completed + failed + cancelled < size THEN 'open'
+    WHEN failed > 0 THEN 'failed'
+    WHEN cancelled > 0 THEN 'cancelled'
+    ELSE 'completed' END) STORED,
+  ended_at timestamptz(3),
+  cancel_requested_at timestamptz(3),
+
+  CONSTRAINT batches_count_check CHECK (completed + failed + cancelled <= size),
+  CONSTRAINT batches_ended_at_check CHECK ((status = 'open') = (ended_at IS NULL))
+);
+
+-- Deduplicates identical requests from one owner, unless the earlier batch failed or was cancelled.
+CREATE UNIQUE INDEX batches_owner_content_hash_key ON batches (owner, content_hash)
+  WHERE status NOT IN ('failed', 'cancelled') AND NOT fresh;
+
+CREATE TABLE tasks (
+  id uuid PRIMARY KEY,
+  owner text NOT NULL CHECK (char_length(owner) BETWEEN 1 AND 256),
+  content_hash bytea NOT NULL CHECK (octet_length(content_hash) = 32),
+  fresh boolean NOT NULL DEFAULT false,
+  circuit_id text NOT NULL CHECK (char_length(circuit_id) BETWEEN 1 AND 128),
+  circuit_digest bytea NOT NULL CHECK (octet_length(circuit_digest) = 32),
+  -- The public part of the task. The private part is in task_inputs.
+  payload jsonb NOT NULL CHECK (jsonb_typeof(payload -> 'kind') IS NOT DISTINCT FROM 'string'),
+  -- Tasks with equal keys can share proving work.
+  group_key bytea NOT NULL CHECK (octet_length(group_key) = 32),
+  -- The stored tree version that the input was read from, if any. Not a foreign key: a task can outlive its tree.
+  tree_id uuid,
+  tree_version bigint CHECK (tree_version >= 0),
+  priority smallint NOT NULL CHECK (priority BETWEEN 0 AND 9),
+  request_id text NOT NULL CHECK (char_length(request_id) BETWEEN 1 AND 256),
+  -- Millisecond precision, so that pagination keys survive conversion to a JavaScript Date exactly.
+  created_at timestamptz(3) NOT NULL DEFAULT now(),
+
+  status text NOT NULL DEFAULT 'pending',
+  attempt integer NOT NULL DEFAULT 0 CHECK (attempt >= 0),
+  worker_id text CHECK (char_length(worker_id) BETWEEN 1 AND 128),
+  lease_epoch bigint CHECK (lease_epoch >= 0),
+  not_before timestamptz(3),
+  started_at timestamptz(3),
+  completed_at timestamptz(3),
+  -- 256 bytes: A.x A.y, B.x.c0 B.x.c1 B.y.c0 B.y.c1, C.x C.y.
+  proof bytea CHECK (octet_length(proof) = 256),
+  public_signals bytea CHECK (octet_length(public_signals) % 32 = 0),
+  error_code text CHECK (char_length(error_code) BETWEEN 1 AND 64),
+  error_message text CHECK (char_length(error_message) <= 4096),
+  -- The workers that recently failed the task, with the class of each fault.
+  failures jsonb,
+  -- The cluster epoch and log index that this row reflects. The projection only writes newer ones.
+  fence_epoch bigint NOT NULL DEFAULT 0 CHECK (fence_epoch >= 0),
+  fence_index bigint NOT NULL DEFAULT 0 CHECK (fence_index >= 0),
+
+  -- The first cancellation request. The leader proposes it to the Raft log, where it can lose to a result.
+  cancel_requested_at timestamptz(3),
+  cancel_requested_by text CHECK (char_length(cancel_requested_by) BETWEEN 1 AND 256),
+  cancel_request_id text CHECK (char_length(cancel_request_id) BETWEEN 1 AND 256),
+  -- Not a foreign key: the original task may be pruned, and a terminal row cannot be updated to clear the reference.
+  resubmitted_from uuid,
+  batch_id uuid REFERENCES batches (id) ON DELETE CASCADE,
+  -- Zero-based position in the batch request.
+  position integer CHECK (position >= 0),
+
+  CONSTRAINT tasks_batch_item_check CHECK ((batch_id IS NULL) = (position IS NULL)),
+  CONSTRAINT tasks_cancel_request_check CHECK (
+    (cancel_requested_at IS NULL) = (cancel_requested_by IS NULL)
+    AND (cancel_requested_at IS NULL) = (cancel_request_id IS NULL)),
+  CONSTRAINT tasks_tree_check CHECK ((tree_id IS NULL) = (tree_version IS NULL)),
+  CONSTRAINT tasks_status_check CHECK (status IN ('pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled')),
+  CONSTRAINT tasks_lease_check CHECK (
+    CASE WHEN status IN ('assigned', 'in_progress')
+      THEN lease_epoch IS NOT NULL AND worker_id IS NOT NULL AND attempt >= 1
+      ELSE lease_epoch IS NULL
+    END),
+  CONSTRAINT tasks_pending_check CHECK (status <> 'pending' OR worker_id IS NULL),
+  CONSTRAINT tasks_result_check CHECK (
+    CASE WHEN status = 'completed'
+      THEN proof IS NOT NULL AND public_signals IS NOT NULL AND completed_at IS NOT NULL AND error_code IS NULL
+      ELSE proof IS NULL AND public_signals IS NULL
+    END),
+  CONSTRAINT tasks_failure_check CHECK (status <> 'failed' OR error_code IS NOT NULL),
+  CONSTRAINT tasks_completed_at_check CHECK (status IN ('completed', 'failed', 'cancelled') OR completed_at IS NULL)
+);
+
+-- Deduplicates identical requests from one owner, unless the earlier task failed or was cancelled.
+CREATE UNIQUE INDEX tasks_owner_content_hash_key ON tasks (owner, content_hash)
+  WHERE status NOT IN ('failed', 'cancelled') AND NOT fresh;
+CREATE INDEX tasks_ready_idx ON tasks (priority DESC, created_at, id) WHERE status = 'pending';
+CREATE INDEX tasks_leased_idx ON tasks (id) WHERE status IN ('assigned', 'in_progress');
+CREATE INDEX tasks_cancel_requested_idx ON tasks (id)
+  WHERE cancel_requested_at IS NOT NULL AND status IN ('pending', 'assigned', 'in_progress');
+-- Do not add an index on status alone. It accumulates dead entries for pending rows until a vacuum, and the planner
+-- prefers it to tasks_ready_idx when it expects few pending tasks.
+CREATE INDEX tasks_unsuccessful_idx ON tasks (status, created_at, id) WHERE status IN ('failed', 'cancelled');
+CREATE INDEX tasks_owner_idx ON tasks (owner, created_at, id);
+CREATE INDEX tasks_owner_status_idx ON tasks (owner, status, created_at, id);
+CREATE INDEX tasks_created_at_idx ON tasks (created_at, id);
+CREATE INDEX tasks_request_id_idx ON tasks (request_id);
+CREATE UNIQUE INDEX tasks_batch_position_key ON tasks (batch_id, position) WHERE batch_id IS NOT NULL;
+-- A task has at most one resubmission that has not failed or been cancelled. Omitting NULLs keeps both indexes small.
+CREATE UNIQUE INDEX tasks_resubmitted_from_key ON tasks (resubmitted_from)
+  WHERE resubmitted_from IS NOT NULL AND status NOT IN ('failed', 'cancelled');
+CREATE INDEX tasks_resubmitted_from_idx ON tasks (resubmitted_from) WHERE resubmitted_from IS NOT NULL;
+CREATE INDEX tasks_tree_idx ON tasks (tree_id, id) WHERE tree_id IS NOT NULL;
+CREATE INDEX tasks_live_tree_idx ON tasks (tree_id, tree_version)
+  WHERE tree_id IS NOT NULL AND status IN ('pending', 'assigned', 'in_progress');
+
+-- The encrypted private input of each task. A separate table allows erasing the input of an immutable finished task.
+CREATE TABLE task_inputs (
+  task_id uuid PRIMARY KEY REFERENCES tasks (id) ON DELETE CASCADE,
+  -- The time at which the task finished, by the database's clock. A trigger on tasks sets it.
+  ended_at timestamptz,
+  ciphertext bytea NOT NULL
+);
+ALTER TABLE task_inputs ALTER COLUMN ciphertext SET STORAGE EXTERNAL;
+CREATE INDEX task_inputs_ended_at_idx ON task_inputs (ended_at) WHERE ended_at IS NOT NULL;
+
+-- Rejects inputs that are not encrypted with this database's task key. A process can still have another key in its
+-- cache after the database is replaced or restored.
+CREATE FUNCTION zkraft_check_input_key() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+  IF EXISTS (SELECT FROM inserted WHERE substring(ciphertext FOR 8) IS DISTINCT FROM
+      (SELECT fingerprint FROM data_keys WHERE id = '00000000-0000-0000-0000-000000000000')) THEN
+    RAISE EXCEPTION 'a task input is not encrypted with the task key of this database' USING ERRCODE = 'ZKKEY';
+  END IF;
+  RETURN NULL;
+END $$;
+CREATE TRIGGER task_inputs_check_key AFTER INSERT ON task_inputs REFERENCING NEW TABLE AS inserted
+  FOR EACH STATEMENT EXECUTE FUNCTION zkraft_check_input_key();
+
+-- The event history of each task, written in the same statement as the task's row.
+CREATE TABLE task_events (
+  task_id uuid NOT NULL REFERENCES tasks (id) ON DELETE CASCADE,
+  -- The cluster epoch. Log indexes can repeat after a cluster is recovered.
+  epoch bigint NOT NULL CHECK (epoch >= 1),
+  log_index bigint NOT NULL CHECK (log_index >= 1),
+  kind text NOT NULL CHECK (char_length(kind) BETWEEN 1 AND 64),
+  at timestamptz(3) NOT NULL,
+  attempt integer NOT NULL CHECK (attempt >= 0),
+  worker_id text CHECK (char_length(worker_id) BETWEEN 1 AND 128),
+  code text CHECK (char_length(code) BETWEEN 1 AND 64),
+  message text CHECK (char_length(message) <= 4096),
+  request_id text NOT NULL CHECK (char_length(request_id) BETWEEN 1 AND 256),
+  PRIMARY KEY (task_id, epoch, log_index, kind)
+);
+
+-- An owner's idempotency key identifies one task or batch. body_hash detects reuse with a different request.
+CREATE TABLE idempotency_keys (
+  owner text NOT NULL,
+  key text NOT NULL CHECK (char_length(key) BETWEEN 1 AND 128),
+  body_hash bytea NOT NULL CHECK (octet_length(body_hash) = 32),
+  task_id uuid REFERENCES tasks (id) ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED,
+  created_at timestamptz(3) NOT NULL DEFAULT now(),
+  batch_id uuid REFERENCES batches (id) ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED,
+  PRIMARY KEY (owner, key),
+  CONSTRAINT idempotency_keys_target_check CHECK (num_nonnulls(task_id, batch_id) = 1)
+);
+CREATE INDEX idempotency_keys_task_id_idx ON idempotency_keys (task_id);
+CREATE INDEX idempotency_keys_batch_id_idx ON idempotency_keys (batch_id) WHERE batch_id IS NOT NULL;
+
+-- A single row: the Raft cluster that owns this database, and the last log index projected into it.
+CREATE TABLE cluster (
+  singleton boolean PRIMARY KEY DEFAULT true CHECK (singleton),
+  cluster_id text NOT NULL CHECK (char_length(cluster_id) BETWEEN 1 AND 128),
+  epoch bigint NOT NULL DEFAULT 1 CHECK (epoch >= 1),
+  cursor bigint NOT NULL DEFAULT 0 CHECK (cursor >= 0),
+  -- For each task kind, the memory in bytes of the largest eligible worker. NULL until a leader has written it.
+  capacity jsonb,
+  claimed_at timestamptz(3) NOT NULL DEFAULT now()
+);
+
+-- Enforces what the projection also checks: terminal tasks are immutable, and a fence never decreases.
+CREATE FUNCTION zkraft_check_task_update() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+  IF OLD.status IN ('completed', 'failed', 'cancelled') THEN
+    RAISE EXCEPTION 'task % is % and cannot change', OLD.id, OLD.status
+      USING ERRCODE = 'check_violation', CONSTRAINT = 'tasks_terminal_check';
+  END IF;
+  IF (NEW.fence_epoch, NEW.fence_index) < (OLD.fence_epoch, OLD.fence_index) THEN
+    RAISE EXCEPTION 'the fence of task % cannot decrease', OLD.id
+      USING ERRCODE = 'check_violation', CONSTRAINT = 'tasks_fence_check';
+  END IF;
+  RETURN NEW;
+END $$;
+CREATE TRIGGER tasks_check_update BEFORE UPDATE ON tasks FOR EACH ROW EXECUTE FUNCTION zkraft_check_task_update();
+
+-- The payload is empty, so that PostgreSQL merges the notifications of one transaction.
+CREATE FUNCTION zkraft_notify_inserted() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+  PERFORM pg_notify('zkraft_task_inserted', '') WHERE EXISTS (SELECT FROM inserted);
+  RETURN NULL;
+END $$;
+CREATE TRIGGER tasks_inserted AFTER INSERT ON tasks REFERENCING NEW TABLE AS inserted
+  FOR EACH STATEMENT EXECUTE FUNCTION zkraft_notify_inserted();
+
+-- Starts the retention time of a finished task's input and wakes the task's waiters.
+CREATE FUNCTION zkraft_finish_task() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+  UPDATE task_inputs SET ended_at = now() WHERE task_id = NEW.id;
+  PERFORM pg_notify('zkraft_task_done', NEW.id::text);
+  RETURN NULL;
+END $$;
+CREATE TRIGGER tasks_done AFTER UPDATE OF status ON tasks FOR EACH ROW
+  WHEN (NEW.status IN ('completed', 'failed', 'cancelled') AND OLD.status <> NEW.status)
+  EXECUTE FUNCTION zkraft_finish_task();
+
+CREATE FUNCTION zkraft_notify_cancel() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+  PERFORM pg_notify('zkraft_task_cancel', '');
+  RETURN NULL;
+END $$;
+CREATE TRIGGER tasks_cancel_requested AFTER UPDATE OF cancel_requested_at ON tasks FOR EACH ROW
+  WHEN (OLD.cancel_requested_at IS NULL AND NEW.cancel_requested_at IS NOT NULL)
+  EXECUTE FUNCTION zkraft_notify_cancel();
+
+-- Counts a finished item in its batch and wakes the batch's waiters.
+CREATE FUNCTION zkraft_count_finished_item() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+  UPDATE batches SET
+    completed = completed + (NEW.status = 'completed')::int,
+    failed = failed + (NEW.status = 'failed')::int,
+    cancelled = cancelled + (NEW.status = 'cancelled')::int,
+    ended_at = CASE WHEN completed + failed + cancelled + 1 = size THEN coalesce(NEW.completed_at, now()) END
+  WHERE id = NEW.batch_id;
+  PERFORM pg_notify('zkraft_task_done', NEW.batch_id::text);
+  RETURN NULL;
+END $$;
+CREATE TRIGGER tasks_item_done AFTER UPDATE OF status ON tasks FOR EACH ROW
+  WHEN (NEW.batch_id IS NOT NULL AND NEW.status IN ('completed', 'failed', 'cancelled') AND OLD.status <> NEW.status)
+  EXECUTE FUNCTION zkraft_count_finished_item();
+
+-- API keys and the audit log.
+
+CREATE TABLE api_keys (
+  id uuid PRIMARY KEY,
+  -- The owner that the key authenticates. Several keys can share a name, which allows key rotation.
+  name text NOT NULL CHECK (name ~ '^[A-Za-z0-9._-]{1,64}$'),
+  -- SHA-256 of the key. The key itself is never stored.
+  hash bytea NOT NULL UNIQUE CHECK (octet_length(hash) = 32),
+  scopes text[] NOT NULL,
+  created_at timestamptz(3) NOT NULL DEFAULT now(),
+  expires_at timestamptz(3),
+  revoked_at timestamptz(3),
+  last_used_at timestamptz(3),
+  CONSTRAINT api_keys_scopes_check CHECK (
+    cardinality(scopes) >= 1 AND array_position(scopes, NULL) IS NULL
+    AND scopes <@ ARRAY['submit', 'read', 'cancel', 'trees', 'leaves', 'circuits', 'admin']),
+  CONSTRAINT api_keys_expiry_check CHECK (expires_at > created_at)
+);
+CREATE INDEX api_keys_created_at_idx ON api_keys (created_at, id);
+
+CREATE TABLE audit (
+  id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
+  at timestamptz(3) NOT NULL DEFAULT now(),
+  actor text NOT NULL CHECK (char_length(actor) BETWEEN 1 AND 256),
+  -- subject.verb, such as task.submit.
+  action text NOT NULL CHECK (action ~ '^[a-z_]{1,32}\.[a-z_]{1,32}$'),
+  target text NOT NULL CHECK (char_length(target) BETWEEN 1 AND 256),
+  request_id text NOT NULL CHECK (char_length(request_id) BETWEEN 1 AND 256),
+  detail jsonb NOT NULL DEFAULT '{}' CHECK (jsonb_typeof(detail) = 'object' AND octet_length(detail::text) <= 4096)
+);
+CREATE INDEX audit_target_idx ON audit (target, id);
+CREATE INDEX audit_request_id_idx ON audit (request_id, id);
+
+-- Audit rows cannot be updated. Deletion is allowed, for pruning.
+CREATE FUNCTION zkraft_reject_audit_update() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+  RAISE EXCEPTION 'an audit row cannot change' USING ERRCODE = 'check_violation', CONSTRAINT = 'audit_append_only_check';
+END $$;
+CREATE TRIGGER audit_reject_update BEFORE UPDATE ON audit FOR EACH ROW EXECUTE FUNCTION zkraft_reject_audit_update();
+
+-- Stored Merkle trees. Roots, updates and pages are encrypted with the tree's data key.
+
+CREATE TABLE trees (
+  id uuid PRIMARY KEY,
+  owner text NOT NULL CHECK (char_length(owner) BETWEEN 1 AND 256),
+  name text CHECK (char_length(name) BETWEEN 1 AND 64),
+  -- A lean tree has neither a depth nor a zero value.
+  depth smallint CHECK (depth BETWEEN 1 AND 32),
+  zero_value bytea CHECK (octet_length(zero_value) = 32),
+  public_leaves boolean NOT NULL,
+  version bigint NOT NULL DEFAULT 0,
+  oldest_version bigint NOT NULL DEFAULT 0,
+  storage_bytes bigint NOT NULL CHECK (storage_bytes >= 0),
+  -- Keyed hash of the owner and the idempotency key of the request that created the tree.
+  creation_key_hash bytea UNIQUE,
+  created_at timestamptz(3) NOT NULL DEFAULT now(),
+  -- A deleted tree has no data key. Its row remains until its other rows and its tasks' inputs have been removed.
+  deleted_at timestamptz(3),
+  -- The last task of a deleted tree whose input has been erased.
+  erased_through uuid NOT NULL DEFAULT '00000000-0000-0000-0000-000000000000',
+  UNIQUE (owner, name),
+  CONSTRAINT trees_shape_check CHECK ((depth IS NULL) = (zero_value IS NULL)),
+  CONSTRAINT trees_version_check CHECK (oldest_version BETWEEN 0 AND version)
+);
+CREATE INDEX trees_deleted_at_idx ON trees (deleted_at) WHERE deleted_at IS NOT NULL;
+
+CREATE TABLE tree_versions (
+  tree_id uuid NOT NULL REFERENCES trees (id) ON DELETE CASCADE,
+  version bigint NOT NULL,
+  size integer NOT NULL CHECK (size BETWEEN 0 AND 16777216),
+  root bytea NOT NULL,
+  change_type text NOT NULL CHECK (change_type IN ('create', 'append', 'update')),
+  change_count integer NOT NULL,
+  updates bytea,
+  -- Pages whose previous rows are needed only by earlier versions.
+  replaced_pages integer[] NOT NULL,
+  -- Keyed hashes of the idempotency key and of the request.
+  key_hash bytea,
+  request_hash bytea,
+  created_at timestamptz NOT NULL DEFAULT clock_timestamp(),
+  -- Set on a pruned version that remains only as an idempotency record.
+  pruned_at timestamptz(3),
+  PRIMARY KEY (tree_id, version)
+);
+ALTER TABLE tree_versions ALTER COLUMN updates SET STORAGE EXTERNAL;
+CREATE UNIQUE INDEX tree_versions_key_hash_key ON tree_versions (key_hash) WHERE key_hash IS NOT NULL;
+CREATE INDEX tree_versions_pruned_at_idx ON tree_versions (pruned_at) WHERE pruned_at IS NOT NULL;
+
+-- The next two tables have no foreign key, which would add a query for each imported row. Writers lock the tree's row.
+-- A page row is valid from its version until the next version of the same page.
+CREATE TABLE tree_pages (
+  tree_id uuid NOT NULL,
+  version bigint NOT NULL,
+  page_id integer NOT NULL,
+  content bytea NOT NULL,
+  PRIMARY KEY (tree_id, page_id, version)
+);
+ALTER TABLE tree_pages ALTER COLUMN content SET STORAGE EXTERNAL;
+
+-- Keyed tags of the current leaves, for lookup by value.
+CREATE TABLE tree_lookup (
+  tree_id uuid NOT NULL,
+  bucket smallint NOT NULL,
+  segment smallint NOT NULL,
+  entries bytea NOT NULL CHECK (octet_length(entries) % 8 = 0),
+  PRIMARY KEY (tree_id, bucket, segment)
+);
+ALTER TABLE tree_lookup ALTER COLUMN entries SET STORAGE EXTERNAL;

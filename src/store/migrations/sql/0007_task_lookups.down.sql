@@ -1,1 +1,0 @@
-DROP INDEX tasks_by_request, tasks_repeating, tasks_repeated_once;

@@ -1,0 +1,116 @@
+/** Removes expired tree versions and the rows of deleted trees, in steps of bounded size. */
+import type { Database, Run } from '../database.ts';
+import type { TreeRetention } from './types.ts';
+
+/** Bytes that each version row counts against the quota, in addition to the size of the row's encrypted updates. */
+export const VERSION_BYTES = 256;
+export const UNFINISHED = `status IN ('pending', 'assigned', 'in_progress')`;
+
+const STEP_TREES_MAX = 16;
+const STEP_VERSIONS_MAX = 256;
+const STEP_ROWS_MAX = 2_048;
+
+/** The oldest version of tree `t` that is among the newest $1 versions or is used by an unfinished task. */
+const OLDEST_MAX = `least(t.version - $1 + 1,
+  (SELECT min(tree_version) FROM tasks WHERE tree_id = t.id AND tree_version >= t.oldest_version AND ${UNFINISHED}))`;
+/** Whether a version replaced its predecessor at least $2 milliseconds ago. */
+const HAS_EXPIRED_PREDECESSOR = `created_at <= now() - $2 * interval '1 millisecond'`;
+
+const SELECT_PRUNABLE = `
+SELECT id FROM trees t
+WHERE deleted_at IS NULL AND version - oldest_version >= $1 AND oldest_version < ${OLDEST_MAX}
+  AND (SELECT ${HAS_EXPIRED_PREDECESSOR} FROM tree_versions WHERE tree_id = t.id AND version = t.oldest_version + 1)
+LIMIT ${STEP_TREES_MAX}`;
+const SELECT_SUCCESSORS = `
+SELECT v.* FROM trees t, LATERAL (
+  SELECT version, cardinality(replaced_pages) AS pages, ${HAS_EXPIRED_PREDECESSOR} AS is_due FROM tree_versions
+  WHERE tree_id = t.id AND version > t.oldest_version AND version <= ${OLDEST_MAX}
+  ORDER BY version LIMIT ${STEP_VERSIONS_MAX}
+) v WHERE t.id = $3 ORDER BY v.version`;
+/**
+ * Removes versions [$2, $3) and the pages that their successors replaced. A version row that has an idempotency key is
+ * only marked as pruned, so that the gateway can recognize a retried request for 24 more hours.
+ */
+const PRUNE = `
+WITH pages AS (
+  DELETE FROM tree_pages WHERE ctid = ANY (ARRAY(
+    SELECT (SELECT p.ctid FROM tree_pages p WHERE p.tree_id = $1 AND p.page_id = replaced.id AND p.version < v.version
+            ORDER BY p.version DESC LIMIT 1)
+    FROM tree_versions v, unnest(v.replaced_pages) AS replaced (id)
+    WHERE v.tree_id = $1 AND v.version > $2 AND v.version <= $3))
+  RETURNING octet_length(content) AS bytes
+), deleted AS (
+  DELETE FROM tree_versions WHERE tree_id = $1 AND version >= $2 AND version < $3 AND key_hash IS NULL
+), kept AS (
+  UPDATE tree_versions SET pruned_at = now(), updates = NULL, replaced_pages = '{}'
+  WHERE tree_id = $1 AND version >= $2 AND version < $3 AND key_hash IS NOT NULL
+)
+UPDATE trees SET oldest_version = $3, storage_bytes = storage_bytes - (SELECT coalesce(sum(bytes), 0) FROM pages) - (
+  SELECT sum(${VERSION_BYTES} + coalesce(octet_length(updates), 0)) FROM tree_versions
+  WHERE tree_id = $1 AND version >= $2 AND version < $3)
+WHERE id = $1`;
+
+const deleteSome = (table: string, condition: string): string => `
+DELETE FROM ${table} WHERE ctid = ANY (ARRAY(
+  SELECT ctid FROM ${table} WHERE ${condition} LIMIT ${STEP_ROWS_MAX} FOR UPDATE SKIP LOCKED)) RETURNING true`;
+
+/**
+ * Visits a bounded number of tasks of the deleted tree $1, starting after task ID $2, and erases the inputs of the
+ * finished tasks. Returns no row once all tasks have been visited.
+ */
+const ERASE_INPUTS = `
+WITH visited AS (
+  SELECT id, status FROM tasks WHERE tree_id = $1 AND id > $2 ORDER BY id LIMIT ${STEP_ROWS_MAX}
+), erased AS (
+  DELETE FROM task_inputs WHERE task_id = ANY (ARRAY(SELECT id FROM visited WHERE NOT ${UNFINISHED}))
+)
+UPDATE trees SET erased_through = last.id FROM (SELECT id FROM visited ORDER BY id DESC LIMIT 1) last
+WHERE trees.id = $1 RETURNING true`;
+
+/** Removes some expired versions and idempotency records. Returns whether more work may remain. */
+export async function pruneVersions(database: Database, retention: TreeRetention): Promise<boolean> {
+  const operation = 'pruning tree versions';
+  const limits = [retention.versionsKept, retention.versionRetentionMs];
+  const trees = await database.query(operation, SELECT_PRUNABLE, limits);
+  for (const { id } of trees) await database.transaction(operation, (run) => pruneTree(run, id, limits));
+  const records = await database.query(
+    operation,
+    deleteSome('tree_versions', `pruned_at < now() - interval '24 hours'`),
+  );
+  return trees.length > 0 || records.length === STEP_ROWS_MAX;
+}
+
+async function pruneTree(run: Run, id: string, limits: readonly number[]): Promise<void> {
+  const [tree] = await run('SELECT oldest_version FROM trees WHERE id = $1 AND deleted_at IS NULL FOR UPDATE', [id]);
+  if (tree === undefined) return;
+  let oldest: string | undefined;
+  let pages = 0;
+  for (const successor of await run(SELECT_SUCCESSORS, [...limits, id])) {
+    if (!successor.is_due || pages >= STEP_ROWS_MAX) break;
+    oldest = successor.version;
+    pages += successor.pages;
+  }
+  if (oldest !== undefined) await run(PRUNE, [id, tree.oldest_version, oldest]);
+}
+
+/**
+ * Removes some rows of the deleted tree `id`, or of any deleted tree if `id` is omitted. Returns false if no such tree
+ * is available.
+ */
+export function purgeDeleted(database: Database, id?: string): Promise<boolean> {
+  return database.transaction('removing a deleted tree', async (run) => {
+    const [tree] = await run(
+      id === undefined
+        ? 'SELECT id, erased_through FROM trees WHERE deleted_at IS NOT NULL ORDER BY deleted_at LIMIT 1 FOR UPDATE SKIP LOCKED'
+        : 'SELECT id, erased_through FROM trees WHERE deleted_at IS NOT NULL AND id = $1 FOR UPDATE',
+      id === undefined ? [] : [id],
+    );
+    if (tree === undefined) return false;
+    if ((await run(ERASE_INPUTS, [tree.id, tree.erased_through])).length > 0) return true;
+    for (const table of ['tree_pages', 'tree_lookup', 'tree_versions']) {
+      if ((await run(deleteSome(table, 'tree_id = $1'), [tree.id])).length === STEP_ROWS_MAX) return true;
+    }
+    await run('DELETE FROM trees WHERE id = $1', [tree.id]);
+    return true;
+  });
+}

@@ -1,0 +1,505 @@
+/** Versioned, encrypted Merkle trees in PostgreSQL. See docs/design/trees.md. */
+import { randomUUID } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
+import {
+  ELEMENT_BYTES,
+  fromBytesBE,
+  packElements,
+  toBytesBE,
+  unpackElements,
+  ZkraftError,
+} from '../../common/index.ts';
+import {
+  appendLeaves,
+  capacityOf,
+  checkLeafIndex,
+  emptyTree,
+  type LeafUpdate,
+  readLeaves,
+  readPaths,
+  type TreeChange,
+  type TreeHasher,
+  type TreeShape,
+  type TreeState,
+  updateLeaves,
+} from '../../prover/index.ts';
+import type { Database, PoolLimits, Row, Run } from '../database.ts';
+import type { DataKey, Keyring } from '../encryption.ts';
+import { pruneVersions, purgeDeleted, UNFINISHED, VERSION_BYTES } from './cleanup.ts';
+import { ENTRY_BYTES, LookupIndex } from './lookup-index.ts';
+import { VersionPages } from './pages.ts';
+import type {
+  LeafChange,
+  NewTree,
+  PathRequest,
+  StoredTree,
+  TreeCaller,
+  TreePaths,
+  TreeQuota,
+  TreeRetention,
+  TreeStore,
+  TreeVersion,
+  TreeWrite,
+} from './types.ts';
+import { WriteQueue } from './write-queue.ts';
+
+const WRITERS_MAX = 4;
+
+/**
+ * Limits of the connection pool for tree changes and cleanup. A change holds its transaction open while threads hash
+ * the leaves.
+ */
+export const TREE_POOL_LIMITS = {
+  maxConnections: WRITERS_MAX + 1,
+  idleConnections: 0,
+  statementTimeoutMs: 120_000,
+  // Force index scans, because an import grows the tables faster than PostgreSQL updates their statistics.
+  plannerSettings: { enable_seqscan: 'off', enable_bitmapscan: 'off', jit: 'off' },
+} satisfies Partial<PoolLimits>;
+
+/** Maximum number of cleanup steps that `delete` runs before returning. Periodic maintenance runs the rest. */
+const DELETE_STEPS_MAX = 8;
+const READ_ATTEMPTS_MAX = 3;
+const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
+
+const VERSION_COLUMNS = 'version, size, root, change_type, change_count, created_at AS changed_at';
+/**
+ * Selects the trees of owner $1 at version $2, or at their current versions if $2 is null. The version columns are null
+ * if the requested version is not retained.
+ */
+const SELECT_TREES = `
+SELECT t.id, name, depth, zero_value, public_leaves, t.version AS newest_version, oldest_version, storage_bytes,
+  t.created_at, v.*
+FROM trees t LEFT JOIN LATERAL (
+  SELECT ${VERSION_COLUMNS} FROM tree_versions
+  WHERE tree_id = t.id AND version = coalesce($2, t.version) AND pruned_at IS NULL LIMIT 1
+) v ON true
+WHERE owner = $1 AND deleted_at IS NULL`;
+const INSERT_TREE = `
+INSERT INTO trees (id, owner, name, depth, zero_value, public_leaves, creation_key_hash, storage_bytes)
+VALUES ($1, $2, $3, $4, $5, $6, $7, ${VERSION_BYTES}) ON CONFLICT DO NOTHING RETURNING true`;
+const INSERT_VERSION = `
+WITH inserted AS (
+  INSERT INTO tree_versions
+    (tree_id, version, size, root, change_type, change_count, updates, replaced_pages, key_hash, request_hash)
+  VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)
+)
+UPDATE trees SET version = $2, storage_bytes = $11 WHERE id = $1`;
+
+export class PgTreeStore implements TreeStore {
+  readonly #database: Database;
+  readonly #writer: Database;
+  readonly #keyring: Keyring;
+  readonly #queue = new WriteQueue(WRITERS_MAX);
+  readonly #read: Run = (text, values) => this.#database.query('reading a tree', text, values);
+
+  /** `writer` is a separate pool with `TREE_POOL_LIMITS`. */
+  constructor(database: Database, writer: Database, keyring: Keyring) {
+    this.#database = database;
+    this.#writer = writer;
+    this.#keyring = keyring;
+  }
+
+  async create(
+    caller: TreeCaller,
+    { name, shape, publicLeaves }: NewTree,
+    quota: TreeQuota,
+    hasher: TreeHasher,
+  ): Promise<TreeWrite> {
+    const { owner, idempotencyKey } = caller;
+    if (name !== null && UUID.test(name)) {
+      throw new ZkraftError('invalid_request', 'name must not have the form of a UUID; choose another name', {
+        field: 'name',
+      });
+    }
+    const state = await emptyTree(shape, hasher);
+    const taskKey = await this.#keyring.tasks();
+    const keyHash = idempotencyKey === undefined ? null : taskKey.mac('tree creation', owner, idempotencyKey);
+    return this.#database.transaction('creating a tree', async (run) => {
+      await lockOwner(run, owner);
+      const [earlier] = await run(`${SELECT_TREES} AND creation_key_hash = $3`, [owner, null, keyHash]);
+      if (earlier !== undefined) {
+        const tree = treeOf(earlier, await this.#keyring.get(earlier.id, run));
+        if (!isDeepStrictEqual([tree.name, tree.shape, tree.publicLeaves], [name, shape, publicLeaves]))
+          throw idempotencyConflict();
+        return { tree: { ...tree, ...state, version: 0 }, created: false };
+      }
+      const id = randomUUID();
+      const fixed = shape.kind === 'fixed' ? [shape.depth, toBytesBE(shape.zeroValue)] : [null, null];
+      if ((await run(INSERT_TREE, [id, owner, name, ...fixed, publicLeaves, keyHash])).length === 0) {
+        throw new ZkraftError(
+          'tree_name_taken',
+          `you already have a tree named ${name}; choose another name, or delete that tree`,
+          { field: 'name' },
+        );
+      }
+      if ((await checkBytes(run, owner, 0, quota)).trees > quota.ownerTreesMax) {
+        throw new ZkraftError(
+          'storage_quota_exceeded',
+          `the limit of ${quota.ownerTreesMax} trees per owner is reached; delete a tree or raise trees.owner_trees_max`,
+        );
+      }
+      const key = await this.#keyring.create(id, run);
+      await run(INSERT_VERSION, [
+        id,
+        0,
+        0,
+        encryptRoot(key, id, 0, state),
+        'create',
+        0,
+        null,
+        [],
+        null,
+        null,
+        VERSION_BYTES,
+      ]);
+      await audit(run, caller, 'tree.create', id, { name, kind: shape.kind });
+      return { tree: treeOf(await findTree(run, owner, id), key), created: true };
+    });
+  }
+
+  change(caller: TreeCaller, id: string, change: LeafChange, quota: TreeQuota, hasher: TreeHasher): Promise<TreeWrite> {
+    const { owner, idempotencyKey } = caller;
+    const write = async (run: Run): Promise<TreeWrite> => {
+      await lockTree(run, owner, id);
+      const { tree, key, row } = await this.#open(run, owner, id);
+      const isAppend = change.type === 'append';
+      const content = isAppend ? change.leaves : packUpdates(change.updates);
+      const keyHash = idempotencyKey === undefined ? null : key.mac('idempotency key', idempotencyKey);
+      const requestHash = keyHash && key.mac('tree change', change.type, `${change.expectedVersion}`, content);
+      if (requestHash !== null) {
+        const [earlier] = await run(`SELECT ${VERSION_COLUMNS}, request_hash FROM tree_versions WHERE key_hash = $1`, [
+          keyHash,
+        ]);
+        if (earlier && !requestHash.equals(earlier.request_hash)) throw idempotencyConflict();
+        if (earlier) return { tree: treeOf({ ...row, ...earlier }, key), created: false };
+      }
+      checkChange(tree, change);
+      // Before hashing, reject a change whose content alone exceeds the remaining quota. The exact size is checked
+      // below.
+      await checkBytes(run, owner, content.length, quota);
+
+      const { state, bytes, replaced } = await writeChange(run, key, tree, change, hasher);
+      const version = tree.version + 1;
+      const count = isAppend ? state.size - tree.size : change.updates.length;
+      const updates = isAppend ? null : key.encrypt(updatesIdentity(id, version), content);
+      const addedBytes = bytes + VERSION_BYTES + (updates?.length ?? count * ENTRY_BYTES);
+      const storageBytes = tree.storageBytes + addedBytes;
+      const root = encryptRoot(key, id, version, state);
+      await audit(run, caller, `tree.${change.type}`, id, { version, count });
+      await lockOwner(run, owner);
+      await checkBytes(run, owner, addedBytes, quota);
+      await run(INSERT_VERSION, [
+        id,
+        version,
+        state.size,
+        root,
+        change.type,
+        count,
+        updates,
+        replaced,
+        keyHash,
+        requestHash,
+        storageBytes,
+      ]);
+      return { tree: { ...tree, ...state, version, storageBytes }, created: true };
+    };
+    return this.#queue.run(id, () => this.#writer.transaction('changing a tree', write));
+  }
+
+  delete(caller: TreeCaller, id: string): Promise<void> {
+    return this.#queue.run(id, async () => {
+      await this.#writer.transaction('deleting a tree', async (run) => {
+        await lockTree(run, caller.owner, id);
+        if ((await run(`SELECT FROM tasks WHERE tree_id = $1 AND ${UNFINISHED} LIMIT 1`, [id])).length > 0) {
+          throw new ZkraftError(
+            'tree_in_use',
+            'the tree has unfinished tasks; wait for the tasks or cancel them, then delete the tree',
+          );
+        }
+        await run('UPDATE trees SET deleted_at = now(), name = NULL, creation_key_hash = NULL WHERE id = $1', [id]);
+        await run('DELETE FROM data_keys WHERE id = $1', [id]);
+        await audit(run, caller, 'tree.delete', id, {});
+      });
+      // The deletion is committed, so a failed step is not an error. Periodic maintenance repeats the step.
+      for (let step = 0; step < DELETE_STEPS_MAX; step++) {
+        if (!(await purgeDeleted(this.#writer, id).catch(() => false))) break;
+      }
+    });
+  }
+
+  async idOf(owner: string, reference: string): Promise<string> {
+    return (await findTree(this.#read, owner, reference)).id;
+  }
+
+  async get(owner: string, reference: string, version?: number): Promise<StoredTree> {
+    return (await this.#open(this.#read, owner, reference, version)).tree;
+  }
+
+  list(owner: string, limit: number, after?: Pick<StoredTree, 'createdAt' | 'id'>): Promise<StoredTree[]> {
+    return this.#inSnapshot(async (run) => {
+      const rows = await run(
+        `${SELECT_TREES} AND ($3::timestamptz IS NULL OR (t.created_at, t.id) < ($3, $4::uuid))
+         ORDER BY t.created_at DESC, t.id DESC LIMIT $5`,
+        [owner, null, after?.createdAt, after?.id, limit],
+      );
+      const trees: StoredTree[] = [];
+      for (const row of rows) trees.push(treeOf(row, await this.#keyring.get(row.id, run)));
+      return trees;
+    });
+  }
+
+  async versions(owner: string, reference: string, limit: number, before = Infinity): Promise<TreeVersion[]> {
+    const { tree, key, row } = await this.#open(this.#read, owner, reference);
+    const end = Math.min(before, tree.version + 1);
+    const rows = await this.#read(
+      `SELECT ${VERSION_COLUMNS} FROM tree_versions
+       WHERE tree_id = $1 AND version >= $2 AND version < $3 AND pruned_at IS NULL ORDER BY version DESC`,
+      [tree.id, end - limit, end],
+    );
+    return rows.map((version) => versionOf({ ...row, ...version }, key));
+  }
+
+  version(owner: string, reference: string, version: number): Promise<TreeVersion & { updates?: LeafUpdate[] }> {
+    return this.#inSnapshot(async (run) => {
+      const { key, row } = await this.#open(run, owner, reference, version);
+      if (row.change_type !== 'update') return versionOf(row, key);
+      const [stored] = await run('SELECT updates FROM tree_versions WHERE tree_id = $1 AND version = $2', [
+        row.id,
+        version,
+      ]);
+      return {
+        ...versionOf(row, key),
+        updates: unpackUpdates(key.decrypt(updatesIdentity(row.id, version), stored?.updates)),
+      };
+    });
+  }
+
+  async leaves(tree: StoredTree, from: number, to: number): Promise<Uint8Array> {
+    return readLeaves(tree, from, to, new VersionPages(this.#read, await this.#keyring.get(tree.id), tree).read);
+  }
+
+  paths(
+    owner: string,
+    reference: string,
+    version: number | undefined,
+    selection: readonly PathRequest[],
+    hasher: TreeHasher,
+  ): Promise<TreePaths> {
+    return this.#readPaths(hasher, async () => ({
+      ...(await this.#open(this.#read, owner, reference, version)),
+      selection,
+    }));
+  }
+
+  lookup(owner: string, reference: string, leaf: bigint, hasher: TreeHasher): Promise<TreePaths> {
+    // The lookup index describes only the current version, so read the version and the index in one database snapshot.
+    const select = async (run: Run) => {
+      const { tree, key } = await this.#open(run, owner, reference);
+      const { read } = new VersionPages(run, key, tree);
+      const holdsLeaf = async (i: number) =>
+        i < tree.size && fromBytesBE(await readLeaves(tree, i, i + 1, read)) === leaf;
+      const leafIndex = await new LookupIndex(run, key, tree).find(leaf, holdsLeaf);
+      if (leafIndex !== undefined) return { tree, key, selection: [{ leafIndex, field: 'leaf' }] };
+      throw new ZkraftError('leaf_not_found', `leaf is not in the current version (${tree.version}) of the tree`, {
+        field: 'leaf',
+      });
+    };
+    return this.#readPaths(hasher, () => this.#inSnapshot(select));
+  }
+
+  prune(retention: TreeRetention): Promise<boolean> {
+    return pruneVersions(this.#writer, retention);
+  }
+
+  purge(): Promise<boolean> {
+    return purgeDeleted(this.#writer);
+  }
+
+  /** Reads the paths that `select` chooses. Selects again if the chosen version is removed during the read. */
+  async #readPaths(
+    hasher: TreeHasher,
+    select: () => Promise<{ tree: StoredTree; key: DataKey; selection: readonly PathRequest[] }>,
+  ): Promise<TreePaths> {
+    for (let attempt = 1; ; attempt++) {
+      const { tree, key, selection } = await select();
+      for (const { leafIndex, field } of selection) checkLeafIndex(leafIndex, tree.size, field);
+      const leafIndices = selection.map(({ leafIndex }) => leafIndex);
+      try {
+        const paths = await readPaths(tree, leafIndices, new VersionPages(this.#read, key, tree).read, hasher);
+        return { treeId: tree.id, shape: tree.shape, version: tree.version, root: tree.root, paths };
+      } catch (error) {
+        if (attempt === READ_ATTEMPTS_MAX || ZkraftError.from(error).code !== 'tree_version_not_found') throw error;
+      }
+    }
+  }
+
+  async #open(run: Run, owner: string, reference: string, version?: number) {
+    const row = await findTree(run, owner, reference, version);
+    if (row.version === null) {
+      throw new ZkraftError(
+        'tree_version_not_found',
+        `the tree has no version ${version}; the retained versions are ${row.oldest_version} to ${row.newest_version}`,
+        { field: 'version' },
+      );
+    }
+    const key = await this.#keyring.get(row.id, run);
+    return { tree: treeOf(row, key), key, row };
+  }
+
+  #inSnapshot<T>(work: (run: Run) => Promise<T>): Promise<T> {
+    return this.#database.transaction('reading a tree', async (run) => {
+      await run('SET TRANSACTION ISOLATION LEVEL REPEATABLE READ READ ONLY');
+      return work(run);
+    });
+  }
+}
+
+/** Computes the tree's new node hashes for a change, and writes the changed pages and lookup index entries. */
+async function writeChange(run: Run, key: DataKey, tree: StoredTree, change: LeafChange, hasher: TreeHasher) {
+  // Serialize the statements. An append indexes and hashes its leaves concurrently, but a connection accepts only one
+  // statement at a time.
+  let last: Promise<Row[]> = Promise.resolve([]);
+  const runInOrder: Run = (text, values) => {
+    last = last.then(() => run(text, values));
+    return last;
+  };
+  const pages = new VersionPages(runInOrder, key, tree);
+  const index = new LookupIndex(runInOrder, key, tree);
+  let changed: TreeChange;
+  if (change.type === 'append') {
+    const work = [
+      appendLeaves(tree, change.leaves, pages.read, hasher),
+      index.append(tree.size, change.leaves),
+    ] as const;
+    // Wait for both operations even if one fails, so that no statement runs after the rollback.
+    await Promise.allSettled(work);
+    [changed] = await Promise.all(work);
+  } else {
+    const updated = await updateLeaves(tree, change.updates, pages.read, hasher);
+    await index.update(change.updates, updated.previous);
+    changed = updated;
+  }
+  return { state: changed.state, ...(await pages.writeNext(changed.pages)) };
+}
+
+function checkChange(tree: StoredTree, change: LeafChange): void {
+  if (change.expectedVersion !== undefined && change.expectedVersion !== tree.version) {
+    throw new ZkraftError(
+      'tree_version_conflict',
+      `expected_version is ${change.expectedVersion}, but the tree is at version ${tree.version}; read the tree again before changing it`,
+      { field: 'expected_version' },
+    );
+  }
+  if (change.type === 'update') return;
+  const count = change.leaves.length / ELEMENT_BYTES;
+  const capacity = capacityOf(tree.shape);
+  if (tree.size + count <= capacity) return;
+  throw new ZkraftError(
+    'tree_full',
+    `the tree holds ${tree.size} of at most ${capacity} leaves and cannot accept ${count} more; reuse removed positions with an update, or create another tree`,
+    { field: 'leaves' },
+  );
+}
+
+/** Rejects unless the owner's quota has room for `addedBytes`. Returns the owner's number of trees. */
+async function checkBytes(run: Run, owner: string, addedBytes: number, quota: TreeQuota): Promise<{ trees: number }> {
+  const [usage] = await run(
+    'SELECT count(*)::int AS trees, sum(storage_bytes) AS bytes FROM trees WHERE owner = $1 AND deleted_at IS NULL',
+    [owner],
+  );
+  const bytes = Number(usage?.bytes) + addedBytes;
+  if (bytes <= quota.ownerBytesMax) return { trees: usage?.trees };
+  throw new ZkraftError(
+    'storage_quota_exceeded',
+    `your trees would use at least ${bytes} bytes, and the limit is ${quota.ownerBytesMax}; delete a tree, wait for old versions to expire or raise trees.owner_bytes_max`,
+  );
+}
+
+async function findTree(run: Run, owner: string, reference: string, version?: number): Promise<Row> {
+  const [row] = await run(`${SELECT_TREES} AND ${UUID.test(reference) ? 't.id' : 'name'} = $3`, [
+    owner,
+    version,
+    reference,
+  ]);
+  if (row === undefined) throw treeNotFound();
+  return row;
+}
+
+async function lockTree(run: Run, owner: string, id: string): Promise<void> {
+  const rows = await run('SELECT FROM trees WHERE id = $1 AND owner = $2 AND deleted_at IS NULL FOR UPDATE', [
+    id,
+    owner,
+  ]);
+  if (rows.length === 0) throw treeNotFound();
+}
+
+/** Serializes the quota checks of an owner until the transaction ends. Take this lock after any tree lock. */
+const lockOwner = (run: Run, owner: string) =>
+  run(`SELECT pg_advisory_xact_lock(hashtext('zkraft tree quota'), hashtext($1))`, [owner]);
+
+function audit(run: Run, { owner, requestId, keyId }: TreeCaller, action: string, id: string, detail: object) {
+  const values = [owner, action, id, requestId, JSON.stringify({ ...detail, key_id: keyId })];
+  return run('INSERT INTO audit (actor, action, target, request_id, detail) VALUES ($1, $2, $3, $4, $5)', values);
+}
+
+const treeNotFound = (): ZkraftError =>
+  new ZkraftError(
+    'tree_not_found',
+    'tree not found; use the tree_id or name of one of your trees, which GET /api/v1/trees lists',
+    { field: 'tree_id' },
+  );
+
+const idempotencyConflict = (): ZkraftError =>
+  new ZkraftError(
+    'idempotency_conflict',
+    'the Idempotency-Key was already used for a different request; use a new key',
+    { field: 'Idempotency-Key' },
+  );
+
+/**
+ * Returns the identity under which a root is encrypted. The identity includes the tree's size and shape, so that
+ * decryption authenticates those columns.
+ */
+const rootIdentity = (id: string, version: number, size: number, shape: TreeShape): string =>
+  `tree_versions/${id}/${version}/root/${size}/${shape.kind === 'fixed' ? `${shape.depth}/${shape.zeroValue}` : 'lean'}`;
+
+const updatesIdentity = (id: string, version: number): string => `tree_versions/${id}/${version}/updates`;
+
+const encryptRoot = (key: DataKey, id: string, version: number, { size, shape, root }: TreeState): Buffer =>
+  key.encrypt(rootIdentity(id, version, size, shape), toBytesBE(root));
+
+const packUpdates = (updates: readonly LeafUpdate[]): Uint8Array =>
+  packElements(updates.flatMap(({ leafIndex, leaf }) => [BigInt(leafIndex), leaf]));
+
+function unpackUpdates(bytes: Uint8Array): LeafUpdate[] {
+  const values = unpackElements(bytes, 'updates');
+  return Array.from({ length: values.length / 2 }, (_, i) => ({
+    leafIndex: Number(values[2 * i]),
+    leaf: values[2 * i + 1] as bigint,
+  }));
+}
+
+function stateOf(row: Row, key: DataKey): TreeState & { version: number } {
+  const shape: TreeShape =
+    row.depth === null ? { kind: 'lean' } : { kind: 'fixed', depth: row.depth, zeroValue: fromBytesBE(row.zero_value) };
+  const version = Number(row.version);
+  const root = fromBytesBE(key.decrypt(rootIdentity(row.id, version, row.size, shape), row.root));
+  return { shape, version, size: row.size, root };
+}
+
+const treeOf = (row: Row, key: DataKey): StoredTree => ({
+  ...stateOf(row, key),
+  id: row.id,
+  name: row.name,
+  publicLeaves: row.public_leaves,
+  oldestVersion: Number(row.oldest_version),
+  storageBytes: Number(row.storage_bytes),
+  createdAt: row.created_at,
+});
+
+function versionOf(row: Row, key: DataKey): TreeVersion {
+  const { change_type: type, change_count: count } = row;
+  const change = { type, ...(type === 'append' && { start: row.size - count }), ...(type !== 'create' && { count }) };
+  return { ...stateOf(row, key), createdAt: row.changed_at, change };
+}

@@ -1,0 +1,130 @@
+/** The interface and limits of the tree store. */
+import type { LeafUpdate, TreeHasher, TreePath, TreeShape, TreeState } from '../../prover/index.ts';
+
+/** Maximum number of leaves in one append. */
+export const APPEND_LEAVES_MAX = 2 ** 18;
+/** Maximum number of leaf updates in one version. */
+export const UPDATES_MAX = 4_096;
+
+/** A tree at one version. */
+export interface StoredTree extends TreeState {
+  readonly id: string;
+  readonly name: string | null;
+  readonly publicLeaves: boolean;
+  readonly version: number;
+  readonly oldestVersion: number;
+  /** Bytes that the tree's retained versions count against the owner's quota. */
+  readonly storageBytes: number;
+  readonly createdAt: Date;
+}
+
+export interface TreeVersion extends TreeState {
+  readonly version: number;
+  readonly createdAt: Date;
+  readonly change:
+    | { readonly type: 'create' }
+    | { readonly type: 'append'; readonly start: number; readonly count: number }
+    | { readonly type: 'update'; readonly count: number };
+}
+
+export interface PathRequest {
+  readonly leafIndex: number;
+  /** The request field that selects the leaf. Errors name this field, because the index is private. */
+  readonly field: string;
+}
+
+export interface TreePaths {
+  readonly treeId: string;
+  readonly shape: TreeShape;
+  readonly version: number;
+  readonly root: bigint;
+  readonly paths: TreePath[];
+}
+
+/** The origin of a write, for access control, idempotency and the audit log. */
+export interface TreeCaller {
+  readonly owner: string;
+  readonly requestId: string;
+  readonly keyId?: string | undefined;
+  readonly idempotencyKey?: string | undefined;
+}
+
+export interface TreeQuota {
+  readonly ownerBytesMax: number;
+  readonly ownerTreesMax: number;
+}
+
+/**
+ * A version is retained while it is one of the newest `versionsKept` versions, or was current within the last
+ * `versionRetentionMs`. An unfinished task also retains the version that the task uses and all later versions.
+ */
+export interface TreeRetention {
+  readonly versionsKept: number;
+  readonly versionRetentionMs: number;
+}
+
+export type NewTree = Pick<StoredTree, 'name' | 'shape' | 'publicLeaves'>;
+
+/** The content of a new version. Appended leaves are 32 bytes each, big-endian. */
+export type LeafChange = { readonly expectedVersion?: number | undefined } & (
+  | { readonly type: 'append'; readonly leaves: Uint8Array }
+  | { readonly type: 'update'; readonly updates: readonly LeafUpdate[] }
+);
+
+export interface TreeWrite {
+  readonly tree: StoredTree;
+  /**
+   * False if the idempotency key matched an earlier request. `tree` is then the version that the earlier request
+   * created.
+   */
+  readonly created: boolean;
+}
+
+/**
+ * Versioned Merkle trees. A `reference` is a tree's ID or name, and an undefined `version` selects the current version.
+ * Methods reject with `tree_not_found` for another owner's tree, and with `tree_version_not_found` for a version that
+ * is not retained.
+ */
+export interface TreeStore {
+  /** Creates an empty tree. Can reject with `tree_name_taken`, `storage_quota_exceeded` or `idempotency_conflict`. */
+  create(caller: TreeCaller, tree: NewTree, quota: TreeQuota, hasher: TreeHasher): Promise<TreeWrite>;
+  /**
+   * Adds one version atomically. Changes wait in memory for their turn, so the caller must limit concurrent calls. Can
+   * reject with `tree_version_conflict`, `tree_full`, `invalid_leaf_index`, `storage_quota_exceeded` or
+   * `idempotency_conflict`.
+   */
+  change(caller: TreeCaller, id: string, change: LeafChange, quota: TreeQuota, hasher: TreeHasher): Promise<TreeWrite>;
+  /**
+   * Deletes a tree and its key. `purge` removes the remaining rows of a large tree. Rejects with `tree_in_use` if the
+   * tree has unfinished tasks.
+   */
+  delete(caller: TreeCaller, id: string): Promise<void>;
+  /** Returns a tree's ID without decrypting anything, so that a damaged tree can still be deleted. */
+  idOf(owner: string, reference: string): Promise<string>;
+  get(owner: string, reference: string, version?: number): Promise<StoredTree>;
+  /** Lists trees, newest first. */
+  list(owner: string, limit: number, after?: Pick<StoredTree, 'createdAt' | 'id'>): Promise<StoredTree[]>;
+  /** Lists retained versions below `before`, newest first. */
+  versions(owner: string, reference: string, limit: number, before?: number): Promise<TreeVersion[]>;
+  /** Returns one version. If an update created the version, `updates` lists the updates in request order. */
+  version(owner: string, reference: string, version: number): Promise<TreeVersion & { updates?: LeafUpdate[] }>;
+  /** Returns the packed leaves in [from, to) of a version that `get` returned. */
+  leaves(tree: StoredTree, from: number, to: number): Promise<Uint8Array>;
+  /** Returns paths in the order of `selection`. Rejects with `invalid_leaf_index` if an index is out of range. */
+  paths(
+    owner: string,
+    reference: string,
+    version: number | undefined,
+    selection: readonly PathRequest[],
+    hasher: TreeHasher,
+  ): Promise<TreePaths>;
+  /**
+   * Returns the path of the first leaf that equals `leaf` in the current version. Rejects with `leaf_not_found` if
+   * there is no such leaf, or if `leaf` is the tree's zero value.
+   */
+  lookup(owner: string, reference: string, leaf: bigint, hasher: TreeHasher): Promise<TreePaths>;
+  /** Removes a bounded number of expired versions. Returns whether more work may remain. */
+  prune(retention: TreeRetention): Promise<boolean>;
+  /** Removes a bounded number of rows of deleted trees. Returns whether more work may remain. */
+  purge(): Promise<boolean>;
+}
