@@ -1,14 +1,15 @@
 /**
- * The circuits that are pinned, as the leader needs them: which can be served, which blobs a worker may fetch, and the
- * key to verify with.
+ * Caches circuit versions and their verification keys by digest.
  *
- * A key is taken from the pinned manifest alone, never from what a worker or a task says; digests of what was read are
- * checked by the blob store.
+ * The coordinator always reads a verification key from the file that the version's manifest lists, never from a worker
+ * or a task. The blob store verifies the file's digest. A cached version stays usable during a database outage, because
+ * its manifest and key never change.
  */
-import { ZkraftError } from '../common/index.ts';
-import type { ArtifactStore, PinnedCircuit } from '../prover/artifacts/types.ts';
-import type { VerificationKey } from '../prover/formats/snarkjs-json.ts';
+import { LRUCache } from 'lru-cache';
+import { type VerificationKey, ZkraftError } from '../common/index.ts';
+import type { BlobStore } from '../prover/artifacts/types.ts';
 import { parseVerificationKey } from '../prover/index.ts';
+import type { ScheduledVersion, SchedulingStore } from '../store/types.ts';
 
 export interface VerifyingCircuit {
   readonly verificationKey: VerificationKey;
@@ -16,91 +17,100 @@ export interface VerifyingCircuit {
   readonly publicSignals: readonly string[];
 }
 
-/** So often, at most, the list of circuits is read again. */
+/** Age of a cache entry after which `refresh` reads the version again to detect a suspension or resumption. */
 const REFRESH_MS = 1_000;
-const KEYS_MAX = 64;
+/** Limits of each cache. The size of an entry is the length of its JSON. */
+const LIMITS = {
+  max: 4_096,
+  maxSize: 16 * 1024 * 1024,
+  sizeCalculation: (entry: object) => JSON.stringify(entry).length,
+};
+
+type VersionStore = Pick<SchedulingStore, 'circuitVersions' | 'suspendCircuit'>;
 
 export class CircuitCatalog {
-  readonly #artifacts: ArtifactStore;
-  readonly #keys = new Map<string, VerifyingCircuit>();
-  #byDigest: ReadonlyMap<string, PinnedCircuit> = new Map();
-  #blobs: ReadonlySet<string> = new Set();
-  #refreshedMs = Number.NEGATIVE_INFINITY;
-  #refreshing: Promise<void> | undefined;
+  readonly #store: VersionStore;
+  readonly #blobs: Pick<BlobStore, 'get'>;
+  readonly #versions = new LRUCache<string, { circuit: ScheduledVersion | undefined; readMs: number }>(LIMITS);
+  readonly #keys = new LRUCache<string, VerifyingCircuit>({
+    ...LIMITS,
+    ignoreFetchAbort: true,
+    fetchMethod: (digest) => this.#readKey(digest),
+  });
 
-  constructor(artifacts: ArtifactStore) {
-    this.#artifacts = artifacts;
+  constructor(store: VersionStore, blobs: Pick<BlobStore, 'get'>) {
+    this.#store = store;
+    this.#blobs = blobs;
+  }
+
+  /** Returns a version if it is cached. */
+  cached(digest: string): ScheduledVersion | undefined {
+    return this.#versions.get(digest)?.circuit;
+  }
+
+  /** Reads the given versions from the database, except those that were read within the last `REFRESH_MS`. */
+  async refresh(digests: readonly string[]): Promise<void> {
+    const oldestMs = performance.now() - REFRESH_MS;
+    const stale = digests.filter((digest) => (this.#versions.get(digest)?.readMs ?? oldestMs) <= oldestMs);
+    if (stale.length > 0) await this.#read(stale);
+  }
+
+  /** Returns a version, from the cache if possible. Rejects with `circuit_unavailable` for an unknown digest. */
+  async require(digest: string): Promise<ScheduledVersion> {
+    if (this.cached(digest) === undefined) await this.#read([digest]);
+    const circuit = this.cached(digest);
+    if (circuit !== undefined) return circuit;
+    throw new ZkraftError(
+      'circuit_unavailable',
+      `circuit version ${digest} is not in the database; publish the keys that were in use when the task was submitted`,
+    );
+  }
+
+  async suspend(digest: string, reason: string): Promise<void> {
+    await this.#store.suspendCircuit(digest, reason);
+    await this.#read([digest]);
+  }
+
+  verifying(digest: string): Promise<VerifyingCircuit> {
+    return this.#keys.forceFetch(digest);
   }
 
   /**
-   * Reads the list anew unless that was just done, and then, for whoever does not wait for it, the keys that are not known
-   * yet: a proof that comes while the database is away can be verified, whether or not one came before.
+   * Caches a version's verification key in case the database becomes unavailable. Ignores errors, because `verifying`
+   * repeats a failed read when the key is needed.
    */
-  refresh(): Promise<void> {
-    if (performance.now() - this.#refreshedMs < REFRESH_MS) return Promise.resolve();
-    this.#refreshing ??= this.#read().finally(() => {
-      this.#refreshing = undefined;
-    });
-    return this.#refreshing;
+  async prefetch(digest: string): Promise<void> {
+    await this.verifying(digest).catch(() => {});
   }
 
-  isServable(circuitDigest: string): boolean {
-    return this.#byDigest.has(circuitDigest);
-  }
-
-  /** Manifests and files of pinned circuits; nothing else that is stored is a worker's business. */
-  async allowsBlob(digest: string): Promise<boolean> {
-    if (!this.#blobs.has(digest)) await this.refresh();
-    return this.#blobs.has(digest);
-  }
-
-  idOf(circuitDigest: string): string | undefined {
-    return this.#byDigest.get(circuitDigest)?.circuitId;
-  }
-
-  /** Those that are known here. */
+  /** The verification keys that are currently cached. */
   get verificationKeys(): readonly VerificationKey[] {
     return [...this.#keys.values()].map(({ verificationKey }) => verificationKey);
   }
 
-  /** `circuit_unavailable` unless `circuitDigest` is what `circuitId` is pinned to. */
-  async verifying(circuitId: string, circuitDigest: string): Promise<VerifyingCircuit> {
-    const known = this.#keys.get(circuitDigest);
-    if (known !== undefined) return known;
-    const pinned = await this.#artifacts.circuits.find(circuitId);
-    if (pinned === undefined || pinned.digest !== circuitDigest) {
-      throw new ZkraftError(
-        'circuit_unavailable',
-        `circuit ${circuitId} is not pinned to the keys that the task names`,
-      );
+  async #read(digests: readonly string[]): Promise<void> {
+    const readMs = performance.now();
+    const found = await this.#store.circuitVersions(digests);
+    for (const digest of digests) {
+      // A read that started later may have finished first.
+      if ((this.#versions.get(digest)?.readMs ?? readMs) > readMs) continue;
+      this.#versions.set(digest, { circuit: found.get(digest), readMs });
     }
-    const bytes = await this.#artifacts.blobs.get(pinned.manifest.files.vkey.digest);
+  }
+
+  async #readKey(digest: string): Promise<VerifyingCircuit> {
+    const { circuitId, manifest } = await this.require(digest);
+    const bytes = await this.#blobs.get(manifest.files.vkey.digest);
     let json: unknown;
     try {
       json = JSON.parse(new TextDecoder().decode(bytes));
     } catch (error) {
-      throw new ZkraftError('vkey_invalid', `the verification key of ${circuitId} is not JSON`, { cause: error });
+      throw new ZkraftError(
+        'vkey_invalid',
+        `the verification key of circuit ${circuitId} is not valid JSON, so the coordinator cannot verify proofs for this circuit`,
+        { cause: error },
+      );
     }
-    const circuit = { verificationKey: parseVerificationKey(json), publicSignals: pinned.manifest.publicSignals };
-    if (this.#keys.size >= KEYS_MAX) this.#keys.clear();
-    this.#keys.set(circuitDigest, circuit);
-    return circuit;
-  }
-
-  async #read(): Promise<void> {
-    const pinned = await this.#artifacts.circuits.list();
-    this.#byDigest = new Map(pinned.map((circuit) => [circuit.digest, circuit]));
-    this.#blobs = new Set(
-      pinned.flatMap(({ digest, manifest }) => [digest, ...Object.values(manifest.files).map((file) => file.digest)]),
-    );
-    this.#refreshedMs = performance.now();
-    void this.#readKeys(pinned.slice(0, KEYS_MAX));
-  }
-
-  async #readKeys(pinned: readonly PinnedCircuit[]): Promise<void> {
-    for (const { circuitId, digest } of pinned) {
-      // Whoever needs a key that could not be read asks again, and is told why.
-      if (!this.#keys.has(digest)) await this.verifying(circuitId, digest).catch(() => {});
-    }
+    return { verificationKey: parseVerificationKey(json), publicSignals: manifest.publicSignals };
   }
 }

@@ -1,14 +1,14 @@
 /**
- * A coordinator: leases tasks to workers, judges their proofs, and writes what was decided into the database.
+ * The coordinator: leases tasks to workers, verifies their proofs and writes the results to PostgreSQL.
  *
- * `startCoordinator` binds both ports, opens the log, and leads as soon as the log says so. It owns the log it is
- * given and closes it; store, artifacts and verifier remain their owner's. See README.md.
+ * `startCoordinator` binds the gRPC and HTTP ports, opens the Raft log, and runs a `Leader` whenever this node is
+ * elected. The coordinator closes the log; the caller closes the store, the artifact store and the verifier.
  */
 import { EventEmitter, once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type HttpServer, listenHttp } from '../common/http/index.ts';
 import { type Logger, VERSION, ZkraftError } from '../common/index.ts';
-import { tellCertificateEnd } from '../common/metrics/index.ts';
+import { recordCertificateExpiry } from '../common/metrics/index.ts';
 import { RemoteError } from '../common/rpc/index.ts';
 import type { LogStatus, ReplicatedLog } from '../raft/index.ts';
 import { CircuitCatalog } from './circuits.ts';
@@ -25,10 +25,9 @@ import {
   createWorkerAuth,
   createWorkerService,
   type GrpcServer,
-  type LeaderFace,
-  ProofJudge,
+  type LeaderContext,
+  ProofValidator,
   Reports,
-  StatementCheck,
   startGrpcServer,
   TaskStreams,
 } from './service/index.ts';
@@ -44,26 +43,36 @@ export interface Coordinator {
   readonly httpPort: number;
   status(): CoordinatorStatus;
   /**
-   * Hands leadership over if another can lead, which takes three election timeouts at most, then stops within 5 s; what
-   * was accepted is in the log. Idempotent.
+   * Tries to transfer leadership if this node is the leader, then stops the coordinator. Accepted proofs are already
+   * durable in the Raft log. It is safe to call this method more than once.
    */
   close(): Promise<void>;
 }
 
 const TOKEN_CHARS_MIN = 16;
 const CALLS_GRACE_MS = 1_500;
-const ALONE_LEADS_WITHIN_MS = 30_000;
-const LEADS_AGAIN_MS = 20;
-/** Workers whose leader is gone and who are told nothing for so long look for the next by themselves. */
-const NEXT_LEADER_MS = 1_000;
-/** The most that a registration waits for a leader to be known: less than a worker waits for an answer. */
-const LEADER_KNOWN_MS = 2_000;
-/** A start has better to do. */
+const SINGLE_NODE_ELECTION_MS = 30_000;
+const READ_INDEX_RETRY_MS = 20;
+/**
+ * Maximum time that a deposed leader waits for the new leader's address in order to redirect workers there. After
+ * this time, the deposed leader closes the task streams without a redirect.
+ */
+const REDIRECT_WAIT_MS = 1_000;
+/**
+ * Maximum time that a worker's registration waits for a leader to be elected. This time must be shorter than the
+ * worker's deadline for the registration call.
+ */
+const ELECTION_WAIT_MS = 2_000;
+/**
+ * Delay before the verifier threads preload the verification keys, so that this work does not slow the coordinator's
+ * start-up.
+ */
 const WARM_AFTER_MS = 5_000;
 
 /**
- * Rejects with `port_in_use`, `already_running`, `log_corrupt`, `foreign_cluster`, `config_invalid`, having released
- * all that it took. A database that cannot be reached is waited for: /health says so meanwhile.
+ * Starts a coordinator. On failure, releases all resources and rejects with an error such as `port_in_use`,
+ * `already_running`, `log_corrupt`, `foreign_cluster`, `upgrade_needed` or `config_invalid`. An unreachable database is
+ * not an error: the coordinator keeps retrying and reports the outage at /health.
  */
 export async function startCoordinator(options: CoordinatorOptions): Promise<Coordinator> {
   const node = new CoordinatorNode(options);
@@ -86,27 +95,30 @@ class CoordinatorNode implements Coordinator {
   #log: ReplicatedLog<readonly StateEvent[]> | undefined;
   #replica: Replica | undefined;
   #leader: Leader | undefined;
-  #face: LeaderFace | undefined;
-  #judge: ProofJudge | undefined;
+  #leaderContext: LeaderContext | undefined;
+  #validator: ProofValidator | undefined;
   #grpc: GrpcServer | undefined;
   #http: HttpServer | undefined;
   #httpPort = 0;
   #leading: Promise<void> | undefined;
-  /** Says `leader` whenever who leads, or whether this node serves as the leader, has changed. */
-  readonly #news = new EventEmitter().setMaxListeners(0);
-  /** Counts how often leadership ended here. */
-  #reign = 0;
+  /** Emits `leader` when the known leader may have changed, and when this node starts or stops serving as leader. */
+  readonly #leaderEvents = new EventEmitter().setMaxListeners(0);
+  /**
+   * Incremented whenever the Raft log reports a state other than `Leader`, so that a running `#takeOver` can detect
+   * that leadership was lost.
+   */
+  #generation = 0;
   #isClosed = false;
-  #sending: NodeJS.Timeout | undefined;
-  #warming: NodeJS.Timeout | undefined;
-  /** Leaderships that are over and still let go of the database. */
+  #redirectTimer: NodeJS.Timeout | undefined;
+  #warmUpTimer: NodeJS.Timeout | undefined;
+  /** Promise that resolves when the `Leader` instances from this node's earlier periods of leadership have stopped. */
   #deposing: Promise<unknown> = Promise.resolve();
   #closing: Promise<void> | undefined;
 
   constructor(options: CoordinatorOptions) {
     this.#options = options;
     this.#logger = options.logger.child({ coordinator_id: options.id });
-    this.#catalog = new CircuitCatalog(options.artifacts);
+    this.#catalog = new CircuitCatalog(options.store, options.artifacts.blobs);
     this.#limits = limitsOf(options);
   }
 
@@ -125,42 +137,51 @@ class CoordinatorNode implements Coordinator {
       ['admin', adminToken],
     ] as const) {
       if (token === '' || token.length >= TOKEN_CHARS_MIN) continue;
-      throw new ZkraftError('config_invalid', `the ${name} token is shorter than ${TOKEN_CHARS_MIN} characters`, {
-        field: `coordinator.${name}_token`,
-      });
+      throw new ZkraftError(
+        'config_invalid',
+        `coordinator.${name}_token must have at least ${TOKEN_CHARS_MIN} characters`,
+        {
+          field: `coordinator.${name}_token`,
+        },
+      );
     }
-    // Ports first: a second coordinator on this machine is found out before it touches a log.
+    // Bind the ports first, so that a duplicate coordinator on this machine fails before it opens the log.
     this.#grpc = await this.#bindGrpc();
     await this.#bindHttp();
     const logger = this.#logger;
     const { versions = STATE_VERSIONS, grpcTls } = this.#options;
-    if (grpcTls !== undefined) tellCertificateEnd(this.#metrics.registry, 'grpc', grpcTls.cert);
+    if (grpcTls !== undefined) recordCertificateExpiry(this.#metrics.registry, 'grpc', grpcTls.cert);
     this.#log = await this.#options.openLog({
       clientAddress: this.#options.advertisedGrpcAddress ?? `${this.#options.grpcHost}:${this.grpcPort}`,
-      stateVersion: versions.understood,
+      stateVersion: versions.supported,
       registry: this.#metrics.registry,
       logger,
     });
     const replica = new Replica({ log: this.#log, now: Date.now, versions, logger });
     this.#replica = replica;
-    // So that it knows them if it comes to lead while the database is away.
-    this.#catalog.refresh().catch((error: unknown) => logger.debug({ err: error }, 'circuits were not read yet'));
-    this.#metrics.beforeScrape(() => this.#measure());
-    this.#log.onStateChange((status) => this.#followLog(status));
-    this.#warming = setTimeout(() => void this.#warmVerifier(), WARM_AFTER_MS).unref();
+    // Followers also cache the verification keys of leased tasks, because a follower may become leader during a
+    // database outage.
+    replica.onLeasedCircuit((digest) => void this.#catalog.prefetch(digest));
+    this.#metrics.beforeScrape(() => this.#updateGauges());
+    this.#log.onStateChange((status) => this.#onLogStatus(status));
+    this.#warmUpTimer = setTimeout(() => void this.#warmVerifier(), WARM_AFTER_MS).unref();
     await replica.start();
-    // Alone, it leads in a moment; with others it may never lead, and serves by saying who does.
-    if (replica.status().peers === 1) await this.#untilItLeads(replica);
+    // Wait for leadership only in a single-node cluster, where the node elects itself immediately. A member of a larger
+    // cluster may never be elected.
+    if (replica.status().peers === 1) await this.#waitUntilLeading(replica);
     logger.info({ grpc_port: this.grpcPort, http_port: this.#httpPort, id }, 'coordinator started');
   }
 
-  /** Whoever leads next accepts the first proof at once, and not when its threads have found their feet. */
+  /**
+   * Prepares the cached verification keys in the verifier threads, so that verifying the first proof after an election
+   * is not delayed.
+   */
   async #warmVerifier(): Promise<void> {
     const { verifier } = this.#options;
     try {
       for (const key of this.#catalog.verificationKeys) await verifier.warmVerifier(key);
     } catch (error) {
-      this.#logger.debug({ err: error }, 'the verifier was not made ready ahead of time');
+      this.#logger.debug({ err: error }, 'could not preload the verification keys in the verifier threads');
     }
   }
 
@@ -171,20 +192,20 @@ class CoordinatorNode implements Coordinator {
     let slots = 0;
     for (const worker of state?.workers.values() ?? []) {
       slots += worker.slots;
-      if (this.#leader !== undefined) workers[this.#leader.watch.liveness(worker.id, performance.now())] += 1;
+      if (this.#leader !== undefined) workers[this.#leader.heartbeats.liveness(worker.id, performance.now())] += 1;
     }
     return {
       coordinatorId: this.#options.id,
       raft: replica?.status() ?? this.#notStarted(),
       workers,
       capacity: { total: slots, used: state === undefined ? 0 : slotsUsed(state) },
-      scheduler: { ...(this.#leader?.driver.counts ?? { tasksAssigned: 0, assignmentsFailed: 0, pollCycles: 0 }) },
+      scheduler: { ...(this.#leader?.scheduler.counts ?? { tasksAssigned: 0, assignmentsFailed: 0, pollCycles: 0 }) },
       outbox: state?.outbox.size ?? 0,
       stateVersion: state?.version ?? 0,
-      refusal:
+      blockedBy:
         this.#closing === undefined
-          ? this.#leader?.refusal
-          : new ZkraftError('shutting_down', 'this coordinator is stopping'),
+          ? this.#leader?.blockedBy
+          : new ZkraftError('shutting_down', 'this coordinator is shutting down'),
     };
   }
 
@@ -194,15 +215,17 @@ class CoordinatorNode implements Coordinator {
   }
 
   async #shutDown(): Promise<void> {
-    // The next leader takes over while this one still answers: whoever works here is told where to go on.
+    // Transfer leadership while the gRPC server is still up, so that workers are redirected to the new leader.
     await this.#log?.handOver();
     this.#isClosed = true;
-    this.#news.emit('leader');
-    clearTimeout(this.#sending);
-    clearTimeout(this.#warming);
+    this.#leaderEvents.emit('leader');
+    clearTimeout(this.#redirectTimer);
+    clearTimeout(this.#warmUpTimer);
     this.#grpc?.setServing(false);
-    this.#streams.endAll(new ZkraftError('shutting_down', 'this coordinator is stopping; find the next leader'));
-    // Reports in flight are still decided and answered; only then do projection and log end.
+    this.#streams.endAll(
+      new ZkraftError('shutting_down', 'this coordinator is shutting down; connect to the next leader'),
+    );
+    // Give worker reports in progress time to commit before the database writer and the Raft log are closed.
     await this.#grpc?.close(CALLS_GRACE_MS);
     await this.#leader?.close();
     await this.#deposing;
@@ -211,59 +234,78 @@ class CoordinatorNode implements Coordinator {
     this.#logger.info('coordinator stopped');
   }
 
-  #followLog(status: LogStatus): void {
+  #onLogStatus(status: LogStatus): void {
     if (this.#isClosed) return;
     if (status.state === 'Leader') {
       if (this.#leading !== undefined) return;
-      clearTimeout(this.#sending);
-      this.#lead().catch((error: unknown) => this.#logger.error({ err: error }, 'could not begin to lead'));
+      clearTimeout(this.#redirectTimer);
+      this.#lead().catch((error: unknown) =>
+        this.#logger.error({ err: error }, 'this coordinator was elected leader, but could not start serving workers'),
+      );
       return;
     }
     const leader = this.#leader;
     this.#leading = undefined;
-    this.#reign += 1;
+    this.#generation += 1;
     this.#leader = undefined;
-    this.#face = undefined;
+    this.#leaderContext = undefined;
     this.#grpc?.setServing(false);
-    this.#news.emit('leader');
-    this.#sendWorkersOn(status);
+    this.#leaderEvents.emit('leader');
+    this.#redirectWorkers(status);
     if (leader !== undefined) {
       const { term, leaderId } = status;
-      this.#logger.info({ term, leader: leaderId }, 'this coordinator leads no more; it writes nothing from now on');
+      this.#logger.info({ term, leader: leaderId }, 'lost leadership; stopping database writes');
       const deposed = leader.depose().catch((error: unknown) => {
-        this.#logger.warn({ err: error }, 'leadership ended badly');
+        this.#logger.warn(
+          { err: error },
+          "could not stop the leader's work cleanly after this coordinator lost leadership",
+        );
       });
       this.#deposing = Promise.all([this.#deposing, deposed]);
     }
-    if (status.state !== 'Shutdown') return;
-    this.#options.onFatal?.(new ZkraftError('internal', 'the replicated log cannot be written; see the log'));
+    if (status.state === 'Shutdown') this.#options.onFatal?.(this.#logFailure());
   }
 
-  /** To the next leader, once there is one to name; that is a moment after the last one ceased to lead. */
-  #sendWorkersOn(status: LogStatus): void {
-    clearTimeout(this.#sending);
-    const send = (): void => this.#streams.endAll(notLeading(this.#replica?.status() ?? status));
+  #logFailure(): ZkraftError {
+    return (
+      this.#replica?.failure ??
+      new ZkraftError('internal', 'the Raft log has stopped after a fatal error; see the preceding log messages')
+    );
+  }
+
+  /**
+   * Closes the task streams with a redirect to the new leader. Waits up to `REDIRECT_WAIT_MS` if no leader is known
+   * yet.
+   */
+  #redirectWorkers(status: LogStatus): void {
+    clearTimeout(this.#redirectTimer);
+    const send = (): void => this.#streams.endAll(notLeaderError(this.#replica?.status() ?? status));
     if (status.leaderId !== undefined || status.state === 'Shutdown') send();
-    else this.#sending = setTimeout(send, NEXT_LEADER_MS).unref();
+    else this.#redirectTimer = setTimeout(send, REDIRECT_WAIT_MS).unref();
   }
 
-  /** Rejects with why a node that is alone must not lead. */
-  async #untilItLeads(replica: Replica): Promise<void> {
-    const deadlineMs = performance.now() + ALONE_LEADS_WITHIN_MS;
-    while (replica.status().state !== 'Leader' && performance.now() < deadlineMs) await sleep(2);
-    await this.#lead();
-    const refusal = this.#leader?.refusal;
-    if (refusal !== undefined) throw refusal;
+  /**
+   * Waits up to `SINGLE_NODE_ELECTION_MS` for a single-node cluster to elect this node. Rejects if the database is
+   * unusable for this cluster, or if the Raft log stops.
+   */
+  async #waitUntilLeading(replica: Replica): Promise<void> {
+    const deadlineMs = performance.now() + SINGLE_NODE_ELECTION_MS;
+    const isStopped = (): boolean => replica.status().state === 'Shutdown';
+    while (!replica.isLeader && !isStopped() && performance.now() < deadlineMs) await sleep(2);
+    if (!isStopped()) await this.#lead();
+    if (isStopped()) throw this.#logFailure();
+    const blockedBy = this.#leader?.blockedBy;
+    if (blockedBy !== undefined) throw blockedBy;
   }
 
   #lead(): Promise<void> {
-    this.#leading ??= this.#takeOver(this.#reign);
+    this.#leading ??= this.#takeOver(this.#generation);
     return this.#leading;
   }
 
-  async #takeOver(reign: number): Promise<void> {
+  async #takeOver(generation: number): Promise<void> {
     const replica = this.#replica;
-    if (replica === undefined || !(await this.#isUpToDate(replica, reign))) return;
+    if (replica === undefined || !(await this.#isUpToDate(replica, generation))) return;
     const now = () => performance.now();
     const leader = new Leader({
       replica,
@@ -281,9 +323,9 @@ class CoordinatorNode implements Coordinator {
     this.#leader = leader;
     await leader.start();
     if (this.#leader !== leader) return;
-    const { watch, leases, deliveries, driver, policy } = leader;
+    const { heartbeats, leases, deliveries, scheduler, fleet, policy } = leader;
     const { verifier, verifyWaitMs } = this.#options;
-    const judge = new ProofJudge({
+    const validator = new ProofValidator({
       verifier,
       catalog: this.#catalog,
       metrics: this.#metrics,
@@ -291,57 +333,57 @@ class CoordinatorNode implements Coordinator {
     });
     const reports = new Reports({
       replica,
-      judge,
-      statements: new StatementCheck({ hasher: verifier, leaves: (treeId) => deliveries.leaves(treeId) }),
+      validator,
       catalog: this.#catalog,
       leases,
-      driver,
+      fleet,
       metrics: this.#metrics,
       logger: this.#logger,
       now,
     });
-    this.#judge = judge;
-    this.#face = {
+    this.#validator = validator;
+    this.#leaderContext = {
       replica,
-      watch,
+      fleet,
+      heartbeats,
       leases,
       deliveries,
-      driver,
+      scheduler,
       policy,
       reports,
-      get refusal() {
-        return leader.refusal;
+      get blockedBy() {
+        return leader.blockedBy;
       },
     };
     this.#grpc?.setServing(true);
-    this.#news.emit('leader');
+    this.#leaderEvents.emit('leader');
   }
 
   async #leaderAfter(term: number): Promise<void> {
-    const late = AbortSignal.timeout(LEADER_KNOWN_MS);
-    while (!this.#isClosed && !late.aborted && !this.#knowsLeaderAfter(term)) {
-      await once(this.#news, 'leader', { signal: late }).catch(() => undefined);
+    const timeout = AbortSignal.timeout(ELECTION_WAIT_MS);
+    while (!this.#isClosed && !timeout.aborted && !this.#knowsLeaderAfter(term)) {
+      await once(this.#leaderEvents, 'leader', { signal: timeout }).catch(() => undefined);
     }
   }
 
   #knowsLeaderAfter(term: number): boolean {
-    if (this.#face !== undefined) return true;
+    if (this.#leaderContext !== undefined) return true;
     const status = this.#replica?.status();
     return status !== undefined && status.state !== 'Leader' && status.leaderId !== undefined && status.term > term;
   }
 
   /**
-   * True once all that earlier leaders decided is applied here, false if this reign is over before. Until an entry of
-   * its own term is applied, a new leader does not know what was decided.
+   * Waits until this node has applied an entry of its own term, and therefore all entries of earlier leaders. Returns
+   * false if this node loses leadership or shuts down first.
    */
-  async #isUpToDate(replica: Replica, reign: number): Promise<boolean> {
-    while (!this.#isClosed && this.#reign === reign) {
+  async #isUpToDate(replica: Replica, generation: number): Promise<boolean> {
+    while (!this.#isClosed && this.#generation === generation) {
       try {
         await replica.log.readIndex();
-        return this.#reign === reign && !this.#isClosed;
+        return this.#generation === generation && !this.#isClosed;
       } catch (error) {
-        this.#logger.debug({ err: error }, 'leads, but is not sure of it yet');
-        await sleep(LEADS_AGAIN_MS);
+        this.#logger.debug({ err: error }, 'leadership is not confirmed yet; retrying');
+        await sleep(READ_INDEX_RETRY_MS);
       }
     }
     return false;
@@ -352,8 +394,8 @@ class CoordinatorNode implements Coordinator {
     const service = createWorkerService({
       replica: () => this.#replica,
       streams: this.#streams,
-      artifacts: new ArtifactSender(artifacts.blobs, this.#catalog),
-      leader: () => this.#face,
+      artifacts: new ArtifactSender(artifacts),
+      leader: () => this.#leaderContext,
       leaderAfter: (term) => this.#leaderAfter(term),
       authenticate: createWorkerAuth(workerToken === '' ? undefined : workerToken),
       heartbeatIntervalMs: heartbeatIntervalMs ?? 5_000,
@@ -366,7 +408,7 @@ class CoordinatorNode implements Coordinator {
     const { adminToken } = this.#options;
     const admin = createAdminService({
       replica: () => this.#replica,
-      leader: () => (this.#face?.refusal === undefined && !this.#isClosed ? this.#face : undefined),
+      leader: () => (this.#leaderContext?.blockedBy === undefined && !this.#isClosed ? this.#leaderContext : undefined),
       authenticate: createAdminAuth(adminToken === '' ? undefined : adminToken),
       logger: this.#logger,
       now: () => performance.now(),
@@ -391,13 +433,14 @@ class CoordinatorNode implements Coordinator {
     this.#httpPort = port;
   }
 
-  #measure(): void {
-    // What was handed in before this node ceased to lead counts until it is answered.
+  #updateGauges(): void {
     this.#metrics.set('coordinator_state_version', this.#replica?.state.version ?? 0);
-    this.#metrics.set('coordinator_verify_waiting', this.#judge?.waiting ?? 0);
-    // Whoever led before tells nothing of it.
-    const told = this.#leader?.gauges();
-    for (const gauge of LEADER_GAUGES) this.#metrics.set(gauge, told?.[gauge] ?? 0);
+    // Report the verification queue even on a non-leader, because the queue can still hold proofs from an earlier term.
+    this.#metrics.set('coordinator_verify_waiting', this.#validator?.waiting ?? 0);
+    // Set the leader-only gauges to 0 on a non-leader. Otherwise a former leader would keep its last values, and a sum
+    // over all coordinators would count the workers twice.
+    const gauges = this.#leader?.gauges();
+    for (const gauge of LEADER_GAUGES) this.#metrics.set(gauge, gauges?.[gauge] ?? 0);
   }
 
   #notStarted(): CoordinatorStatus['raft'] {
@@ -405,7 +448,7 @@ class CoordinatorNode implements Coordinator {
       state: 'Follower',
       nodeId: this.#options.id,
       clusterId: '',
-      succeeds: [],
+      predecessors: [],
       leaderId: undefined,
       leaderAddress: undefined,
       term: 0,
@@ -417,9 +460,9 @@ class CoordinatorNode implements Coordinator {
   }
 }
 
-/** What ends streams when leadership does: whoever reads it goes on with the next leader, if there is one already. */
-const notLeading = ({ leaderId, leaderAddress }: LogStatus): RemoteError =>
-  new RemoteError('not_leader', 'this coordinator does not lead any more', {
+/** Builds the error that closes task streams when leadership is lost. The error names the new leader, if known. */
+const notLeaderError = ({ leaderId, leaderAddress }: LogStatus): RemoteError =>
+  new RemoteError('not_leader', 'this coordinator is no longer the leader', {
     ...(leaderId === undefined ? {} : { leaderId }),
     ...(leaderAddress === undefined ? {} : { leaderGrpcAddress: leaderAddress }),
   });

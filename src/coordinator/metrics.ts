@@ -1,9 +1,9 @@
 /**
- * Every metric of a coordinator but those of its log (`RAFT_METRICS`), in one table: name, type, labels, text.
+ * The coordinator's Prometheus metrics. docs/reference/metrics.md is generated from this table. Raft metrics are in
+ * `RAFT_METRICS`, and the registry adds process metrics such as `nodejs_eventloop_lag_*`.
  *
- * Label sets are closed: circuits are those that are pinned, backends and error codes those of our tables; a stranger's
- * word becomes `other`. docs/reference/metrics.md is compared with this table. Process metrics, the event loop's lag
- * among them (`nodejs_eventloop_lag_*`), come with the registry.
+ * Label values come only from bounded sets, such as the published circuits, the known backends and the error codes, so
+ * workers cannot create an unlimited number of time series.
  */
 import { Counter, Gauge, Histogram, type Registry } from 'prom-client';
 import { createRegistry } from '../common/metrics/index.ts';
@@ -19,64 +19,114 @@ const DISK_SECONDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25
 const WORK_SECONDS = [0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 120, 300, 900];
 
 export const COORDINATOR_METRICS = {
-  coordinator_workers_total: { type: 'gauge', help: 'Registered workers.' },
-  coordinator_workers_active: { type: 'gauge', help: 'Workers heard of within half the heartbeat timeout.' },
-  coordinator_workers_suspect: { type: 'gauge', help: 'Workers silent for more than half the heartbeat timeout.' },
-  coordinator_workers_dead: { type: 'gauge', help: 'Workers silent for the whole timeout, about to be removed.' },
-  coordinator_capacity_total: { type: 'gauge', help: 'Slots of all workers.' },
-  coordinator_capacity_used: { type: 'gauge', help: 'Slots in use.' },
-  coordinator_queue_depth: { type: 'gauge', help: 'Pending tasks in the database, as last counted.' },
+  coordinator_workers_total: { type: 'gauge', help: 'Registered workers. Always 0 on a non-leader.' },
+  coordinator_workers_active: {
+    type: 'gauge',
+    help: 'Workers that the leader has heard from within half of coordinator.heartbeat_timeout. Always 0 on a non-leader.',
+  },
+  coordinator_workers_suspect: {
+    type: 'gauge',
+    help: 'Workers that have sent no heartbeat for at least half of coordinator.heartbeat_timeout but have not yet timed out. Always 0 on a non-leader.',
+  },
+  coordinator_workers_dead: {
+    type: 'gauge',
+    help: 'Workers that have sent no heartbeat for coordinator.heartbeat_timeout and are about to be removed. Always 0 on a non-leader.',
+  },
+  coordinator_capacity_total: {
+    type: 'gauge',
+    help: 'Proving slots of all registered workers: the number of assignments that they can run concurrently. Always 0 on a non-leader.',
+  },
+  coordinator_capacity_used: {
+    type: 'gauge',
+    help: 'Proving slots in use. A task, or a group of batch tasks assigned together, uses one slot. Always 0 on a non-leader.',
+  },
+  coordinator_queue_depth: {
+    type: 'gauge',
+    help: 'Pending tasks in the database, counted by the leader every coordinator.cleanup_interval. Always 0 on a non-leader.',
+  },
   coordinator_workers_wanted: {
     type: 'gauge',
-    help: 'Workers for what is under way, and to clear the queue within a minute besides, at the measured speed.',
+    help: 'Estimated workers needed to run the assigned tasks and finish all pending tasks within one minute. Always 0 on a non-leader.',
   },
   coordinator_state_version: {
     type: 'gauge',
-    help: 'Of the replicated state; it rises once all coordinators of a rolling upgrade understand the next.',
+    help: 'Format version of the replicated state. The leader raises the version once all coordinators support a newer version.',
   },
   coordinator_database_ready: {
     type: 'gauge',
-    help: '1 while the leader has a database that is its own and takes results.',
+    help: '1 if this node is the leader, owns the database and can write to it; otherwise 0.',
   },
-  coordinator_outbox_size: { type: 'gauge', help: 'Decisions that are not in the database yet.' },
+  coordinator_outbox_size: {
+    type: 'gauge',
+    help: 'Tasks with changes that are committed to the Raft log but not yet written to the database. Always 0 on a non-leader.',
+  },
   coordinator_queue_wait_seconds: {
     type: 'histogram',
-    help: 'From submission to lease, first attempts.',
+    help: 'Time from the submission of a task to its first assignment to a worker.',
     buckets: WORK_SECONDS,
   },
-  coordinator_task_seconds: { type: 'histogram', help: 'From lease to accepted proof.', buckets: WORK_SECONDS },
-  coordinator_verify_seconds: { type: 'histogram', help: 'One verification, queue included.', buckets: DISK_SECONDS },
+  coordinator_task_seconds: {
+    type: 'histogram',
+    help: 'Time from the assignment of a task until the leader accepted its proof. A change of leader restarts the measurement.',
+    buckets: WORK_SECONDS,
+  },
+  coordinator_verify_seconds: {
+    type: 'histogram',
+    help: 'Time to verify one proof, including time in the verification queue.',
+    buckets: DISK_SECONDS,
+  },
   coordinator_verify_batch_proofs: {
     type: 'histogram',
-    help: 'Proofs verified together, by batch.',
+    help: 'Number of proofs per verification batch.',
     buckets: [1, 2, 4, 8, 16, 32, 64],
   },
-  coordinator_verify_waiting: { type: 'gauge', help: 'Proofs that wait to be verified.' },
-  coordinator_assignments_total: { type: 'counter', help: 'Leases granted; several tasks of a batch can share one.' },
+  coordinator_verify_waiting: { type: 'gauge', help: 'Proofs waiting in the verification queue.' },
+  coordinator_assignments_total: {
+    type: 'counter',
+    help: 'Task assignments to workers. Batch tasks that are assigned together count as one assignment.',
+  },
   coordinator_chunk_tasks: {
     type: 'histogram',
-    help: 'Tasks of a batch that were leased together.',
+    help: 'Number of tasks in each assignment that has more than one task.',
     buckets: [2, 4, 8, 16, 32, 64, 128],
   },
-  coordinator_tasks_total: { type: 'counter', help: 'Tasks that ended, by outcome.', labels: ['outcome'] },
-  coordinator_retries_total: { type: 'counter', help: 'Attempts that will be repeated, by cause.', labels: ['code'] },
+  coordinator_tasks_total: {
+    type: 'counter',
+    help: 'Tasks that reached a terminal state, by outcome (completed, failed or cancelled).',
+    labels: ['outcome'],
+  },
+  coordinator_retries_total: {
+    type: 'counter',
+    help: 'Task retries scheduled, by error code of the failed attempt.',
+    labels: ['code'],
+  },
   coordinator_proofs_total: {
     type: 'counter',
     help: 'Proofs accepted, by circuit and backend.',
     labels: ['circuit', 'backend'],
   },
-  coordinator_bad_proofs_total: { type: 'counter', help: 'Proofs that did not verify.' },
-  coordinator_stale_reports_total: { type: 'counter', help: 'Reports under a lease that was not live.' },
-  coordinator_projection_seconds: { type: 'histogram', help: 'One batch of rows.', buckets: DISK_SECONDS },
-  coordinator_projection_failures_total: { type: 'counter', help: 'Batches that the database did not take.' },
+  coordinator_bad_proofs_total: { type: 'counter', help: 'Proofs rejected as invalid or malformed.' },
+  coordinator_stale_reports_total: {
+    type: 'counter',
+    help: 'Worker reports rejected because the lease had ended or belonged to another worker.',
+  },
+  coordinator_projection_seconds: {
+    type: 'histogram',
+    help: 'Time to write one batch of task changes to the database.',
+    buckets: DISK_SECONDS,
+  },
+  coordinator_projection_failures_total: {
+    type: 'counter',
+    help: 'Failed attempts to write task changes to the database.',
+  },
   coordinator_rpc_total: {
     type: 'counter',
-    help: 'Calls of workers, by method and result.',
+    help: 'Worker RPCs and reports handled, by method or report type and by result code.',
     labels: ['method', 'code'],
   },
 } as const satisfies Readonly<Record<string, MetricRow>>;
 
-/** Told by the leader alone, who watches the workers and counts the queue; 0 on every other node. */
+/** Gauges that only the leader reports. They are 0 on all other nodes. */
 export const LEADER_GAUGES = [
   'coordinator_workers_total',
   'coordinator_workers_active',
@@ -100,11 +150,11 @@ export interface CoordinatorMetrics {
   readonly registry: Registry;
   set(name: Named<'gauge'>, value: number): void;
   add(name: Named<'counter'>, labels?: Readonly<Record<string, string>>): void;
-  /** Milliseconds in, seconds out. */
+  /** Converts `durationMs` to seconds and records the result in a histogram. */
   time(name: Named<'histogram'>, durationMs: number): void;
-  /** Of what is no time. */
+  /** Records a value without unit conversion. */
   observe(name: Named<'histogram'>, value: number): void;
-  /** Called before each scrape, to set gauges that are derived. */
+  /** Registers a callback that updates derived gauges before each scrape. */
   beforeScrape(refresh: () => void): void;
 }
 
@@ -122,7 +172,8 @@ export function createMetrics(): CoordinatorMetrics {
     else if (row.type === 'histogram') {
       histograms.set(name, new Histogram({ name, help, buckets: [...(row.buckets ?? [])], registers }));
     } else if (name === 'coordinator_workers_total') {
-      // The first metric in the table: its collection runs before all others, and so brings them up to date.
+      // Run the `beforeScrape` callbacks when this gauge is collected. This gauge is first in `COORDINATOR_METRICS`, so
+      // the other gauges are refreshed before the registry reads them.
       const collect = () => {
         for (const refresh of refreshers) refresh();
       };

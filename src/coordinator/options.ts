@@ -1,4 +1,4 @@
-/** What a coordinator can be told, and what holds where it is told nothing. */
+/** Coordinator options and their defaults. */
 import type { Registry } from 'prom-client';
 import type { Logger, ZkraftError } from '../common/index.ts';
 import type { ArtifactStore } from '../prover/artifacts/types.ts';
@@ -8,11 +8,16 @@ import type { SchedulingStore, StoreHealth } from '../store/types.ts';
 import type { GrpcTls } from './service/index.ts';
 import type { RetryRule, StateEvent, StateVersions } from './state/index.ts';
 
-/** What a log is told of its host, whose state machine it drives. */
+/** Information that the coordinator passes to `openLog` when opening the Raft log. */
 export interface LogHost {
-  /** host:port where workers reach this coordinator; told to those who ask another one. */
+  /**
+   * gRPC address (host:port) of this coordinator. Followers redirect workers to this address while this node is leader.
+   */
   readonly clientAddress: string;
-  /** Of the coordinators' state, the latest that this one understands; the log tells the others. */
+  /**
+   * Highest format version of the replicated state that this coordinator supports. The Raft node advertises this
+   * version to the other members.
+   */
   readonly stateVersion: number;
   readonly registry: Registry;
   readonly logger: Logger;
@@ -23,50 +28,56 @@ export interface CoordinatorOptions {
   readonly store: SchedulingStore & StoreHealth;
   readonly artifacts: ArtifactStore;
   readonly verifier: Prover;
-  /** The most that a proof waits for others to be verified with, where others come as often. Default 25. */
+  /** Maximum time that verification of a proof is delayed in order to fill a batch. Default 25 ms. */
   readonly verifyWaitMs?: number;
-  /** Opens the log, once the ports are bound. It is closed with the coordinator. */
+  /** Opens the Raft log after the ports are bound. The coordinator closes the log when it stops. */
   readonly openLog: (host: LogHost) => Promise<ReplicatedLog<readonly StateEvent[]>>;
   readonly grpcHost: string;
-  /** 0 takes any free port. */
+  /** gRPC port; 0 selects a free port. */
   readonly grpcPort: number;
-  /** Default: plain text. */
+  /** TLS credentials for the gRPC port. Default: no TLS. */
   readonly grpcTls?: GrpcTls;
-  /** Where workers reach the gRPC port. Default: host and port bound. */
+  /** gRPC address (host:port) used in redirects to this coordinator. Default: the bound address. */
   readonly advertisedGrpcAddress?: string;
   readonly httpHost: string;
   readonly httpPort: number;
   readonly metrics?: { readonly enabled: boolean; readonly path: string };
   readonly pollIntervalMs?: number;
-  /** A worker silent for so long is dead; also how long a lease lives without being renewed. */
+  /** Time without a heartbeat after which a worker is removed or a lease expires. Default 30 s. */
   readonly heartbeatTimeoutMs?: number;
   readonly heartbeatIntervalMs?: number;
-  /** The most that a task may stay delivered but not started. */
+  /** Maximum time that a task may stay assigned without starting. Default 5 min. */
   readonly staleTaskTimeoutMs?: number;
-  /** How often the database is compared with the state. */
+  /** Interval for reconciling the database with the replicated state and counting pending tasks. Default 1 min. */
   readonly cleanupIntervalMs?: number;
   readonly taskTimeoutMs?: number;
-  /** An assignment not acknowledged for so long is sent again; after three times the lease is lost. */
+  /**
+   * Time after which the leader resends an unacknowledged assignment. The lease expires after three such periods
+   * without an acknowledgement. Default 5 s.
+   */
   readonly deliveryTimeoutMs?: number;
   readonly maxAttempts?: number;
   readonly backoffBaseMs?: number;
   readonly backoffCapMs?: number;
-  /** A waiting task gains one priority for each such span. */
+  /** Time that a task must wait in the queue for its effective priority to rise by 1. Default 30 s. */
   readonly ageingMs?: number;
   readonly outboxMax?: number;
-  /** Workers of an older version get no tasks. Empty or absent: none is too old. */
+  /** Minimum software version that a worker needs to receive tasks. If empty or absent, there is no minimum. */
   readonly minWorkerVersion?: string;
-  /** The largest message taken from a worker. Default 1 MiB. */
+  /** Maximum size of a message from a worker. Default 1 MiB. */
   readonly messageBytesMax?: number;
-  /** At least 16 characters. Empty or absent: whoever reaches the port can be a worker. */
+  /** Bearer token for workers, at least 16 characters. If empty or absent, workers need no token. */
   readonly workerToken?: string;
-  /** At least 16 characters. Empty or absent: only callers on this machine may administer. */
+  /**
+   * Bearer token for the admin service, at least 16 characters. If the token is empty or absent, the service accepts
+   * only callers on a loopback address.
+   */
   readonly adminToken?: string;
   readonly reflection?: boolean;
-  /** Default: of this program. Another is a program of another release. */
+  /** Supported format versions of the replicated state. Tests override the default to simulate another release. */
   readonly versions?: StateVersions;
   readonly logger: Logger;
-  /** Called once if this node can no longer serve (its disk failed): the process should end and be restarted. */
+  /** Callback for an unrecoverable Raft log failure, such as a disk error. The process should then exit. */
   readonly onFatal?: (error: ZkraftError) => void;
 }
 
@@ -79,7 +90,7 @@ export interface LeaderLimits {
   readonly deliveryTimeoutMs: number;
   readonly ageingMs: number;
   readonly outboxMax: number;
-  /** Empty: no worker is too old. */
+  /** Minimum software version that a worker needs to receive tasks. If empty, there is no minimum. */
   readonly minWorkerVersion: string;
   readonly retry: RetryRule;
 }

@@ -1,24 +1,26 @@
 /**
- * This node's copy of the replicated state, and the only door to change it.
+ * This node's copy of the replicated state. All changes go through `propose`.
  *
- * `propose` stamps a command with the leader's time and resolves with the events of exactly that entry; `subscribe`
- * hears the events of every entry, whoever proposed it, from then on. Whoever subscribes reads the state first: what was
- * applied before is in it.
+ * `propose` stamps a command with the leader's time and resolves with the events that applying the command produced. A
+ * subscriber receives the events of all entries applied after it calls `subscribe`, and must read `state` to learn the
+ * effect of earlier entries.
  */
-import { type Logger, sha256Hex } from '../common/index.ts';
+import { type Logger, sha256Hex, ZkraftError } from '../common/index.ts';
 import type { LogEntry, LogStatus, ProposalOptions, ReplicatedLog, StateMachine } from '../raft/index.ts';
 import {
   applyEntry,
   type CommandBody,
   type CoordinatorState,
   createState,
+  decodeCommand,
   decodeState,
   encodeCommand,
   encodeState,
-  notYet,
+  isLive,
   STATE_VERSIONS,
   type StateEvent,
   type StateVersions,
+  upgradePendingError,
 } from './state/index.ts';
 
 export type EventListener = (event: StateEvent, index: number) => void;
@@ -30,15 +32,18 @@ export interface Decision {
 
 export interface ReplicaOptions {
   readonly log: ReplicatedLog<readonly StateEvent[]>;
-  /** Epoch milliseconds. */
+  /** Wall clock, in milliseconds since the Unix epoch. */
   readonly now: () => number;
   readonly logger: Logger;
-  /** Default: of this program. */
+  /** Supported format versions of the replicated state. Defaults to the versions that this release supports. */
   readonly versions?: StateVersions;
 }
 
-/** At `debug`, so often a node tells the hash of its state, to be held against what others tell. */
-const STATE_TOLD_EACH = 16;
+/**
+ * Interval, in Raft log entries, at which the replica logs a hash of its state at debug level. Comparing the hashes
+ * across nodes detects divergence.
+ */
+const STATE_HASH_INTERVAL = 16;
 
 export class Replica {
   readonly log: ReplicatedLog<readonly StateEvent[]>;
@@ -46,7 +51,9 @@ export class Replica {
   readonly #logger: Logger;
   readonly #versions: StateVersions;
   readonly #listeners = new Set<EventListener>();
+  #onLeasedCircuit: ((digest: string) => void) | undefined;
   #state: CoordinatorState = createState();
+  #failure: ZkraftError | undefined;
 
   constructor(options: ReplicaOptions) {
     this.log = options.log;
@@ -55,37 +62,51 @@ export class Replica {
     this.#versions = options.versions ?? STATE_VERSIONS;
   }
 
-  /** To be read only; whoever wants a change proposes it. */
+  /** The current state. Callers must not modify it. */
   get state(): CoordinatorState {
     return this.#state;
   }
 
+  /** The error thrown while applying an entry or restoring a snapshot, if any. Such an error stops the Raft log. */
+  get failure(): ZkraftError | undefined {
+    return this.#failure;
+  }
+
   async start(): Promise<void> {
     const machine: StateMachine<readonly StateEvent[]> = {
-      apply: (entry) => this.#apply(entry),
+      apply: (entry) => this.#recordingFailure(() => this.#apply(entry)),
       snapshot: () => encodeState(this.#state),
       restore: (bytes) => {
-        this.#state = decodeState(bytes, this.#versions.understood);
+        this.#state = this.#recordingFailure(() => decodeState(bytes, this.#versions.supported));
+        for (const taskId of this.#state.tasks.keys()) this.#announceCircuit(taskId);
       },
     };
     await this.log.start(machine);
   }
 
-  /** Rejects with what the log does, and with `upgrade_pending` for what the state's version does not have yet. */
+  /**
+   * Commits a command. Rejects with the Raft log's errors, or with `upgrade_pending` if the command needs a newer state
+   * version than the cluster uses.
+   */
   async propose(body: CommandBody, options?: ProposalOptions): Promise<Decision> {
     const since = this.#versions.since(body.kind);
-    if (since > this.#state.version) throw notYet(body.kind, since, this.#state.version);
+    if (since > this.#state.version) throw upgradePendingError(body.kind, since, this.#state.version);
     const nowMs = Math.max(this.#state.nowMs, Math.floor(this.#now()));
-    const applied = await this.log.propose(encodeCommand(body, nowMs), options);
+    const data = encodeCommand(body, nowMs);
+    // Validate the entry first, because committing a malformed entry would stop every coordinator.
+    if (decodeCommand(data) === undefined) {
+      throw new ZkraftError('internal', `the leader built a malformed ${body.kind} command and did not propose it`);
+    }
+    const applied = await this.log.propose(data, options);
     return { index: applied.index, events: applied.result };
   }
 
   /**
-   * On the leader: takes the state to the latest version that every member understands, this program included. Resolves
-   * with whether there was one; whoever leads calls it now and then, since members are upgraded at any time.
+   * Raises the state version to the highest version that all coordinators support, and returns whether the version
+   * changed. The leader calls this method periodically, because coordinators can be upgraded at any time.
    */
   async raiseVersion(): Promise<boolean> {
-    const to = Math.min(this.#versions.understood, this.status().hostVersion ?? 0);
+    const to = Math.min(this.#versions.supported, this.status().hostVersion ?? 0);
     if (to <= this.#state.version) return false;
     await this.propose({ kind: 'version_raised', to });
     return true;
@@ -98,24 +119,44 @@ export class Replica {
     };
   }
 
+  /** Sets the callback that receives the circuit digest of each applied assignment and of each lease in a snapshot. */
+  onLeasedCircuit(callback: (digest: string) => void): void {
+    this.#onLeasedCircuit = callback;
+  }
+
+  #announceCircuit(taskId: string): void {
+    const task = this.#state.tasks.get(taskId);
+    if (task !== undefined && isLive(task)) this.#onLeasedCircuit?.(task.spec.circuitDigest);
+  }
+
   status(): LogStatus {
     return this.log.status();
   }
 
   get term(): bigint {
-    return BigInt(this.log.outline().term);
+    return BigInt(this.log.briefStatus().term);
   }
 
-  get leads(): boolean {
-    return this.log.outline().state === 'Leader';
+  get isLeader(): boolean {
+    return this.log.briefStatus().state === 'Leader';
+  }
+
+  #recordingFailure<T>(step: () => T): T {
+    try {
+      return step();
+    } catch (error) {
+      this.#failure = ZkraftError.from(error);
+      throw error;
+    }
   }
 
   #apply(entry: LogEntry): readonly StateEvent[] {
     const events = applyEntry(this.#state, entry.data, entry.index, this.#versions);
-    if (entry.index % STATE_TOLD_EACH === 0 && this.#logger.isLevelEnabled('debug')) {
+    if (entry.index % STATE_HASH_INTERVAL === 0 && this.#logger.isLevelEnabled('debug')) {
       const hash = sha256Hex(encodeState(this.#state));
-      this.#logger.debug({ index: entry.index, state_sha256: hash }, 'state; the same on every node at this index');
+      this.#logger.debug({ index: entry.index, state_sha256: hash }, 'replicated state hash');
     }
+    if (events[0]?.kind === 'assigned') this.#announceCircuit(events[0].lease.taskId);
     for (const event of events) for (const listener of this.#listeners) listener(event, entry.index);
     return events;
   }

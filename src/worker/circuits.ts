@@ -1,35 +1,61 @@
 /**
- * The circuits this worker can prove: found in the local cache by digest, else fetched from the coordinator.
+ * Loads circuits by digest from the local cache, and downloads missing files.
  *
- * A worker never makes a key and never chooses one: the lease names a manifest by its digest, the manifest names the
- * files by theirs, and every byte is verified before it is used. One download of a circuit is under way at a time
- * whoever asks for it; it belongs to nobody, so that a cancelled task does not throw away what the next one needs.
- * The `CIRCUITS_MAX` circuits used last stay in memory.
+ * A worker never generates or chooses a proving key. The assignment identifies a manifest by digest, the manifest
+ * identifies each file by digest, and every file is verified before use. Tasks that need the same circuit share one
+ * load operation. Loading continues even if those tasks are cancelled, because later tasks are likely to need the
+ * circuit.
  */
-import { diskFailure, fromHex, type Logger, ZkraftError } from '../common/index.ts';
+import { setMaxListeners } from 'node:events';
+import { buffer } from 'node:stream/consumers';
+import { LRUCache } from 'lru-cache';
+import { type BackoffOptions, diskFailure, fromHex, type Logger, ZkraftError } from '../common/index.ts';
 import type { CircuitRef } from '../common/rpc/index.ts';
-import type { ArtifactStore, CircuitManifest } from '../prover/artifacts/types.ts';
-import { MANIFEST_BYTES_MAX, parseManifest } from '../prover/index.ts';
+import type { ArtifactStore, LocalArtifactStore, ManifestFile, PinnedCircuit } from '../prover/artifacts/types.ts';
+import {
+  collectChunks,
+  hasKeyChanged,
+  MANIFEST_BYTES_MAX,
+  parseManifest,
+  provingFiles,
+  verifyBlob,
+} from '../prover/index.ts';
 import type { CircuitArtifacts } from '../prover/types.ts';
 import type { CircuitName } from './assignment.ts';
-import type { BackoffOptions } from './backoff.ts';
 import { type Clock, untilAborted } from './clock.ts';
 import type { Connection } from './connection.ts';
-import { type BlobChunk, download } from './download.ts';
+import { DiskCache } from './disk-cache.ts';
+import { download } from './download.ts';
 import type { LoadCircuit } from './options.ts';
 
-/** zkeys of depth 32 are below 64 MiB; four of them in memory fit the reserve of budget.ts. */
-const CIRCUITS_MAX = 4;
-/** Above any file of a circuit of the project; what a hostile coordinator can make a worker hold. */
-const FILE_BYTES_MAX = 1024 * 1024 * 1024;
+/**
+ * Maximum number of loaded circuits. Every loaded circuit holds its witness calculator in memory. A Merkle circuit also
+ * holds its proving key.
+ */
+const LOADED_MAX = 8;
+/**
+ * Maximum total size of the loaded circuits' witness calculators. A circuit whose calculator exceeds this limit is
+ * still loaded, but evicts all other circuits.
+ */
+const LOADED_BYTES_MAX = 128 * 2 ** 20;
+/** Maximum number of cached circuits that the worker advertises when it registers with the leader. */
+const ADVERTISED_MAX = 256;
+/**
+ * Maximum size of a file that `scanCache` tries to parse as a manifest. A circuit with a larger manifest is advertised
+ * only after the worker has loaded that circuit.
+ */
+const SCANNED_BYTES_MAX = 64 * 1024;
+/** Size up to which a file is kept in memory if it cannot be written to the cache. */
+const UNCACHED_BYTES_MAX = 32 * 2 ** 20;
 
-/** What a damaged cache makes of loading; the same from a sound one is final. */
-const MENDABLE: ReadonlySet<string> = new Set(['artifact_corrupt', 'artifact_not_found']);
+/** Load errors that a corrupt cache can cause, and that a new download may therefore fix. */
+const CACHE_ERROR_CODES: ReadonlySet<string> = new Set(['artifact_corrupt', 'artifact_not_found']);
 
 export interface CircuitsOptions {
-  readonly artifacts: ArtifactStore;
+  readonly artifacts: LocalArtifactStore;
+  readonly cacheBytesMax: number;
   readonly loadCircuit: LoadCircuit;
-  readonly connected: (signal: AbortSignal) => Promise<Connection>;
+  readonly connected: (signal: AbortSignal) => Promise<Pick<Connection, 'fetchArtifact'>>;
   readonly backoff: BackoffOptions;
   readonly clock: Clock;
   readonly random: () => number;
@@ -37,165 +63,232 @@ export interface CircuitsOptions {
   readonly onFetched: (bytes: number) => void;
 }
 
+interface Description extends PinnedCircuit {
+  readonly manifestBytes: Uint8Array;
+  /** The manifest and the files that are needed for proving. */
+  readonly files: readonly ManifestFile[];
+}
+
 export class Circuits {
   readonly #options: CircuitsOptions;
-  readonly #loaded = new Map<string, Promise<CircuitArtifacts>>();
-  readonly #cached = new Map<string, CircuitRef>();
+  readonly #disk: DiskCache;
+  readonly #described = new LRUCache<string, Promise<Description>>({ max: LOADED_MAX });
+  readonly #loaded = new LRUCache<string, Promise<CircuitArtifacts>>({ max: LOADED_MAX, maxSize: LOADED_BYTES_MAX });
+  readonly #cached = new LRUCache<string, Pick<Description, 'circuitId' | 'files'>>({ max: ADVERTISED_MAX });
+  /** Downloads in progress, by file digest. Circuits that need the same file share one download. */
+  readonly #downloads = new Map<string, Promise<Uint8Array | undefined>>();
   readonly #stop = new AbortController();
 
   constructor(options: CircuitsOptions) {
     this.#options = options;
+    this.#disk = new DiskCache(options.cacheBytesMax, (digest) => this.#remove(digest));
+    setMaxListeners(0, this.#stop.signal);
   }
 
-  /** Learns what the local cache holds whole, to tell the coordinator. Never rejects: a damaged cache is mended by the tasks. */
-  async survey(): Promise<void> {
+  /**
+   * Records which files are on disk and which circuits are fully cached. The worker advertises those circuits when it
+   * registers. Never rejects.
+   */
+  async scanCache(): Promise<void> {
     const { artifacts, logger } = this.#options;
-    const { blobs, circuits } = artifacts;
     try {
-      for (const { circuitId, digest, manifest } of await circuits.list()) {
-        const needed = [digest, ...filesOf(manifest).map((file) => file.digest)];
-        const present = await Promise.all(needed.map((blob) => blobs.has(blob)));
-        if (present.every(Boolean)) this.#note(circuitId, digest);
+      const stored = (await artifacts.blobs.list()).sort((a, b) => a.writtenAtMs - b.writtenAtMs);
+      this.#disk.touch(stored);
+      const digests = new Set(stored.map(({ digest }) => digest));
+      for (const { digest } of stored.filter(({ bytes }) => bytes <= SCANNED_BYTES_MAX)) {
+        // Skip every file that is not an intact manifest.
+        const found = await artifacts.blobs
+          .get(digest)
+          .then((bytes) => describe(digest, bytes))
+          .catch(() => undefined);
+        if (found?.files.every((file) => digests.has(file.digest))) this.#markCached(found);
       }
     } catch (error) {
-      logger.warn({ err: error }, 'the cache of circuits is damaged; what is missing is fetched again');
+      logger.warn({ err: error }, 'could not scan the circuit cache; missing files will be downloaded when needed');
     }
   }
 
   cachedCircuits(): CircuitRef[] {
-    return [...this.#cached.values()];
+    return [...this.#cached].map(([digest, { circuitId }]) => ({ circuitId, manifestDigest: fromHex(digest) }));
   }
 
-  /** The circuit, verified. Rejects with ZkraftError, or with the reason of `signal` once that fires. */
-  get(name: CircuitName, signal: AbortSignal): Promise<CircuitArtifacts> {
-    const key = name.manifestDigest;
-    let loading = this.#loaded.get(key);
-    if (loading === undefined) {
-      loading = this.#load(name);
-      // A circuit that could not be had is tried afresh by the next task.
-      loading.catch(() => this.#loaded.delete(key));
-    }
-    // Last used, last out.
-    this.#loaded.delete(key);
-    this.#loaded.set(key, loading);
-    for (const oldest of this.#loaded.keys()) {
-      if (this.#loaded.size <= CIRCUITS_MAX) break;
-      this.#loaded.delete(oldest);
-    }
-    return untilAborted(
-      loading.then((circuit) => {
-        if (circuit.circuitId !== name.circuitId) throw otherCircuit(name, circuit.circuitId);
-        return circuit;
-      }),
+  /**
+   * Returns the verified circuit. Its files stay on disk until `signal` aborts, so the caller must abort the signal
+   * after use. Rejects with a `ZkraftError`, or with `signal.reason`.
+   */
+  async get({ circuitId, manifestDigest: digest }: CircuitName, signal: AbortSignal): Promise<CircuitArtifacts> {
+    const description = await untilAborted(
+      shared(this.#described, digest, () => this.#describe(digest)),
       signal,
     );
+    if (description.circuitId !== circuitId) {
+      throw new ZkraftError(
+        'invalid_input',
+        `manifest ${digest} describes circuit ${description.circuitId}, but the task is for ${circuitId}`,
+        { field: 'circuit.manifest_digest' },
+      );
+    }
+    await this.#disk.reserve(description.files, signal);
+    signal.throwIfAborted();
+    const size = Math.min(LOADED_BYTES_MAX, description.manifest.files.wasm.bytes + 1);
+    const load = () => shared(this.#loaded, digest, () => this.#load(description), { size });
+    const loading = load();
+    const circuit = await untilAborted(loading, signal);
+    if (!hasKeyChanged(circuit)) return circuit;
+    // An operator or another process has removed or replaced the key file.
+    if (this.#loaded.peek(digest) === loading) this.#loaded.delete(digest);
+    return untilAborted(load(), signal);
   }
 
   close(): void {
     this.#stop.abort(new ZkraftError('shutting_down', 'the worker is stopping'));
   }
 
-  async #load(name: CircuitName): Promise<CircuitArtifacts> {
-    const { artifacts, loadCircuit } = this.#options;
-    const { circuitId, manifestDigest: digest } = name;
-    const unkept = new Map<string, Uint8Array>();
-    const manifest = parseManifest(await this.#bring({ digest, bytesMax: MANIFEST_BYTES_MAX, unkept }));
-    if (manifest.circuitId !== circuitId) throw otherCircuit(name, manifest.circuitId);
-    for (const file of filesOf(manifest)) {
-      if (!(await artifacts.blobs.has(file.digest))) await this.#bring({ ...file, bytesMax: FILE_BYTES_MAX, unkept });
-    }
-    const pinned = { circuitId, digest, manifest };
-    const store = withUnkept(artifacts, unkept);
-    const circuit = await loadCircuit(store, pinned).catch(async (thrown) => {
-      if (!MENDABLE.has(ZkraftError.from(thrown).code)) throw thrown;
-      // A file of the cache is damaged: each is read whole, and fetched afresh where it is not sound.
-      for (const file of filesOf(manifest)) await this.#bring({ ...file, bytesMax: FILE_BYTES_MAX, unkept });
-      return loadCircuit(store, pinned);
-    });
-    this.#note(circuitId, digest);
-    // Only a note for the next start of what this cache holds; which key counts is said by each lease.
-    await artifacts.circuits.pin(circuitId, digest).catch(() => undefined);
-    return circuit;
+  async #describe(digest: string): Promise<Description> {
+    const bytes = await this.#options.artifacts.blobs
+      .get(digest)
+      .catch(() => this.#downloadToMemory(digest, MANIFEST_BYTES_MAX));
+    return describe(digest, bytes);
   }
 
-  /**
-   * The blob, from the cache if it is sound there, else from the coordinator and then into the cache; into `unkept` if the
-   * disk does not take it, for what it is fetched for.
-   */
-  async #bring({ digest, bytesMax, bytes, unkept }: Wanted): Promise<Uint8Array> {
-    const { artifacts, connected, backoff, clock, random, logger, onFetched } = this.#options;
-    const signal = this.#stop.signal;
+  async #load(description: Description): Promise<CircuitArtifacts> {
+    const { artifacts, loadCircuit } = this.#options;
     const { blobs } = artifacts;
-    if (await blobs.has(digest)) {
-      try {
-        return await blobs.get(digest);
-      } catch (error) {
-        logger.warn({ digest, code: ZkraftError.from(error).code }, 'a cached blob cannot be used; fetching it afresh');
+    const { digest, manifest, manifestBytes } = description;
+    const uncached = new Map([[digest, manifestBytes]]);
+    const fetchAndLoad = async (): Promise<CircuitArtifacts> => {
+      for (const file of provingFiles(manifest)) {
+        const content = await shared(this.#downloads, file.digest, () =>
+          this.#fetchFile(file).finally(() => this.#downloads.delete(file.digest)),
+        );
+        if (content) uncached.set(file.digest, content);
       }
+      return loadCircuit(withUncachedBlobs(artifacts, uncached), description);
+    };
+    // The load operation reserves the files separately, because loading continues if the waiting tasks are cancelled.
+    const reservation = new AbortController();
+    try {
+      await this.#disk.reserve(description.files, reservation.signal);
+      // Ignore a failure, because the manifest is also in memory.
+      await blobs.put(manifestBytes).catch(() => {});
+      const circuit = await fetchAndLoad().catch(async (thrown) => {
+        if (!CACHE_ERROR_CODES.has(ZkraftError.from(thrown).code)) throw thrown;
+        for (const file of provingFiles(manifest)) await verifyBlob(blobs, file).catch(() => this.#remove(file.digest));
+        return fetchAndLoad();
+      });
+      this.#markCached(description);
+      return circuit;
+    } finally {
+      reservation.abort();
     }
-    const open = async function* (offset: number): AsyncGenerator<BlobChunk> {
+  }
+
+  /** Downloads a file unless it is cached. Returns the content only if the file could not be written to the cache. */
+  async #fetchFile(file: ManifestFile): Promise<Uint8Array | undefined> {
+    const { artifacts, logger, onFetched } = this.#options;
+    if (await artifacts.blobs.has(file.digest)) return undefined;
+    try {
+      await this.#download(file.digest, file.bytes, (chunks) => artifacts.blobs.write(file, chunks));
+    } catch (thrown) {
+      const error = diskFailure(thrown, 'the circuit cache', 'storage_unavailable');
+      if (thrown instanceof ZkraftError || file.bytes > UNCACHED_BYTES_MAX) throw error;
+      logger.error(
+        { digest: file.digest, code: error.code },
+        `could not cache a circuit file; it will be downloaded again when needed: ${error.message}`,
+      );
+      return this.#downloadToMemory(file.digest, file.bytes);
+    }
+    onFetched(file.bytes);
+    logger.info({ digest: file.digest, bytes: file.bytes }, 'fetched a circuit file');
+    return undefined;
+  }
+
+  #downloadToMemory(digest: string, bytesMax: number): Promise<Uint8Array> {
+    return this.#download(digest, bytesMax, async (chunks) => {
+      const content = await buffer(chunks);
+      this.#options.onFetched(content.length);
+      return collectChunks({ digest, bytes: content.length }, [content]);
+    });
+  }
+
+  #download<T>(
+    digest: string,
+    bytesMax: number,
+    consume: (chunks: AsyncIterable<Uint8Array>) => Promise<T>,
+  ): Promise<T> {
+    const { connected, logger, backoff, clock, random } = this.#options;
+    const { signal } = this.#stop;
+    const open = async function* (offset: number) {
       yield* (await connected(signal)).fetchArtifact(digest, offset);
     };
-    const onResume = (offset: number, error: ZkraftError): void =>
-      logger.warn({ digest, offset, code: error.code }, 'download interrupted; resuming');
-    const blob = await download({
-      digest,
-      bytesMax,
-      ...(bytes === undefined ? {} : { bytes }),
-      open,
-      signal,
-      backoff,
-      clock,
-      random,
-      onResume,
-    });
-    onFetched(blob.length);
-    logger.info({ digest, bytes: blob.length }, 'fetched a circuit file');
-    await blobs.put(blob).catch((error: unknown) => {
-      const { code, message } = diskFailure(error, 'the cache of circuits', 'internal');
-      logger.error({ digest, code }, `a circuit file is not kept, and will be fetched again: ${message}`);
-      unkept.set(digest, blob);
-    });
-    return blob;
+    const onResume = (offset: number, { code, message }: ZkraftError): void =>
+      logger.warn(
+        { digest, offset, code, reason: message },
+        'the download of a circuit file was interrupted or corrupt; retrying',
+      );
+    return download({ digest, bytesMax, open, signal, backoff, clock, random, onResume }, consume);
   }
 
-  #note(circuitId: string, manifestDigest: string): void {
-    this.#cached.set(circuitId, { circuitId, manifestDigest: fromHex(manifestDigest) });
+  #markCached({ digest, circuitId, files }: Description): void {
+    this.#cached.set(digest, { circuitId, files });
+  }
+
+  async #remove(digest: string): Promise<void> {
+    const { artifacts, logger } = this.#options;
+    for (const [version, { files }] of [...this.#cached]) {
+      if (!files.some((file) => file.digest === digest)) continue;
+      this.#cached.delete(version);
+      this.#loaded.delete(version);
+    }
+    await artifacts.blobs
+      .remove(digest)
+      .catch((error) => logger.warn({ digest, err: error }, 'could not remove a file from the circuit cache'));
   }
 }
 
-interface Wanted {
-  readonly digest: string;
-  readonly bytesMax: number;
-  readonly bytes?: number;
-  readonly unkept: Map<string, Uint8Array>;
+interface PromiseCache<T> {
+  get(key: string): Promise<T> | undefined;
+  set(key: string, value: Promise<T>, options: { size?: number }): unknown;
+  delete(key: string): unknown;
 }
 
-/** The store, with what its disk did not take. */
-function withUnkept({ circuits, blobs }: ArtifactStore, unkept: ReadonlyMap<string, Uint8Array>): ArtifactStore {
+/** Returns the cached promise, or starts the operation. A failure is not cached, so that the next caller tries again. */
+function shared<T>(
+  cache: PromiseCache<T>,
+  key: string,
+  start: () => Promise<T>,
+  options: { size?: number } = {},
+): Promise<T> {
+  let result = cache.get(key);
+  if (result === undefined) {
+    result = start();
+    cache.set(key, result, options);
+    result.catch(() => cache.delete(key));
+  }
+  return result;
+}
+
+function describe(digest: string, manifestBytes: Uint8Array): Description {
+  const manifest = parseManifest(manifestBytes);
+  const files = [...provingFiles(manifest), { digest, bytes: manifestBytes.length }];
+  return { circuitId: manifest.circuitId, digest, manifest, manifestBytes, files };
+}
+
+/** Returns a view of the store that also contains the blobs that are only in memory. */
+function withUncachedBlobs(
+  { circuits, blobs }: ArtifactStore,
+  uncached: ReadonlyMap<string, Uint8Array>,
+): ArtifactStore {
   return {
     circuits,
     blobs: {
       put: (content) => blobs.put(content),
-      has: async (digest) => unkept.has(digest) || blobs.has(digest),
-      size: async (digest) => unkept.get(digest)?.length ?? blobs.size(digest),
-      get: async (digest) => unkept.get(digest) ?? blobs.get(digest),
+      write: (file, chunks) => blobs.write(file, chunks),
+      has: async (digest) => uncached.has(digest) || blobs.has(digest),
+      size: async (digest) => uncached.get(digest)?.length ?? blobs.size(digest),
+      get: async (digest) => uncached.get(digest) ?? blobs.get(digest),
       read: (digest, offset) => blobs.read(digest, offset),
+      pathOf: (digest) => (uncached.has(digest) ? undefined : blobs.pathOf?.(digest)),
     },
   };
 }
-
-/** What proving needs; the r1cs is only for setups. */
-const filesOf = ({ files }: CircuitManifest): CircuitManifest['files']['zkey'][] => [
-  files.vkey,
-  files.wasm,
-  files.zkey,
-  ...(files.wireNames ? [files.wireNames] : []),
-];
-
-const otherCircuit = (name: CircuitName, found: string): ZkraftError =>
-  new ZkraftError(
-    'invalid_input',
-    `the manifest ${name.manifestDigest} is of circuit ${found}, but the task is for ${name.circuitId}`,
-    { field: 'circuit.manifest_digest' },
-  );

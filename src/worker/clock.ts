@@ -1,14 +1,13 @@
 /**
- * Time as an argument: everything here that waits does so through a `Clock`, so that a test can let an hour pass.
- *
- * Only deadlines of gRPC calls are outside of it; those go by the machine's clock.
+ * An injectable clock, so that tests can control the worker's timers. RPC deadlines and the spool's flush timer use
+ * real time.
  */
 import { performance } from 'node:perf_hooks';
 
 export interface Clock {
-  /** Milliseconds of a clock that never runs backwards. */
+  /** Returns monotonic time in milliseconds. */
   nowMs(): number;
-  /** Calls `wake` once, after `ms`; returns the way to call it off. */
+  /** Calls `wake` once after `ms`. Returns a function that cancels the timer. */
   after(ms: number, wake: () => void): () => void;
 }
 
@@ -20,7 +19,7 @@ export const systemClock: Clock = {
   },
 };
 
-/** Resolves after `ms`, or at once when `signal` fires; look at the signal to know which. Never rejects. */
+/** Resolves after `ms`, or as soon as `signal` is aborted. Never rejects. */
 export function sleep(clock: Clock, ms: number, signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     if (signal.aborted) return resolve();
@@ -34,7 +33,7 @@ export function sleep(clock: Clock, ms: number, signal: AbortSignal): Promise<vo
   });
 }
 
-/** Whether `work` has settled, however that was, within `ms`. Never rejects. */
+/** Resolves with true if `work` settles within `ms`, and with false otherwise. Never rejects. */
 export function settledWithin(clock: Clock, ms: number, work: Promise<unknown>): Promise<boolean> {
   return new Promise((resolve) => {
     const cancel = clock.after(ms, () => resolve(false));
@@ -46,7 +45,7 @@ export function settledWithin(clock: Clock, ms: number, work: Promise<unknown>):
   });
 }
 
-/** Waits for `work`, but no longer than until `signal` fires: then rejects with the signal's reason. */
+/** Waits for `work`, but rejects with the signal's reason as soon as `signal` is aborted. */
 export function untilAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T> {
   return new Promise((resolve, reject) => {
     const stop = (): void => reject(signal.reason);

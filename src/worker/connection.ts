@@ -1,15 +1,17 @@
 /**
- * One gRPC connection to one coordinator, from the first call until it is over.
+ * A gRPC connection to one coordinator, and the classification of its errors.
  *
- * It is over once: when its task stream ends, when a call is answered with `not_leader` or `unknown_worker`, or when
- * its owner says so. From then on every call that is under way is cancelled and every new one refused, so that nobody
- * waits for an answer that cannot come. What surprises: grpc-js shares sockets between clients of one address unless
- * told not to; here each connection has its own, so that what one learned of a dead peer does not outlive it. Proxies
- * of the environment are not used: a cluster's inner traffic is not for them.
+ * The connection closes permanently when its task stream ends, when a call fails with `not_leader` or `unknown_worker`,
+ * or when its owner calls `end`. Calls in flight are then cancelled and new calls rejected.
+ *
+ * By default, grpc-js shares sockets among clients of the same address. Each `Connection` uses its own socket instead,
+ * to avoid inheriting the reconnect backoff of an earlier connection. Proxy environment variables are ignored for this
+ * internal traffic.
  */
 import {
   type CallOptions,
   ChannelCredentials,
+  type ClientDuplexStream,
   type ClientReadableStream,
   type ClientUnaryCall,
   Metadata,
@@ -19,6 +21,7 @@ import { fromHex } from '../common/index.ts';
 import {
   CoordinatorServiceClient,
   type FetchArtifactResponse,
+  fromErrorDetail,
   fromServiceError,
   type Lease,
   type ReceiveTasksResponse,
@@ -27,24 +30,28 @@ import {
   RemoteError,
   type ReportCompletionRequest,
   type ReportFailureRequest,
+  type SendHeartbeatRequest,
   type SendHeartbeatResponse,
   type SendReportsRequest,
+  type SendReportsResponse,
   WORKER_KEY_HEADER,
 } from '../common/rpc/index.ts';
-import { ReportStream } from './report-stream.ts';
 
-/** Registration waits for a commit; a silent coordinator must not hold a worker for longer than a failover takes. */
+/**
+ * Registration deadline. The deadline is long enough for a Raft commit, and limits the time spent on an unresponsive
+ * coordinator before the worker tries the next coordinator.
+ */
 const REGISTER_MS = 5_000;
-/** A report waits for verification and a commit. */
+/** Deadline for a completion or failure report. The leader must verify and commit the result within this time. */
 const REPORT_MS = 30_000;
 const NOTICE_MS = 5_000;
-/** An artifact may take long, but not without end; a broken one is resumed. */
+/** Deadline for one download stream. The caller resumes an interrupted download. */
 const FETCH_MS = 10 * 60_000;
-/** An assignment is at most 32 KB of leaves, an artifact chunk 256 KiB. */
-const MESSAGE_BYTES_MAX = 1024 * 1024;
+/** Maximum incoming message size. It must exceed the size of any assignment or artifact chunk. */
+const MESSAGE_BYTES_MAX = 4 * 1024 * 1024;
 
-/** Answers after which this connection is of no use: the leader is elsewhere, or does not know the session. */
-const ENDING = new Set(['not_leader', 'unknown_worker']);
+/** Error codes that close the connection: the coordinator is not the leader, or does not know the session. */
+const CLOSING_CODES = new Set(['not_leader', 'unknown_worker']);
 
 type Done<Response> = (error: ServiceError | null, response: Response) => void;
 type Start<Response> = (metadata: Metadata, options: Partial<CallOptions>, done: Done<Response>) => ClientUnaryCall;
@@ -53,26 +60,24 @@ export interface ConnectionOptions {
   readonly address: string;
   readonly workerId: string;
   readonly workerToken: string | undefined;
-  /** 64 hex digits; see worker-key.ts. */
+  /** The worker's secret key, as 64 hex digits; see worker-key.ts. */
   readonly workerKey: string;
   readonly credentials: ChannelCredentials | undefined;
 }
 
 export class Connection {
   readonly address: string;
-  /** Resolves, once, with why the connection is over. */
+  /** Promise that resolves with the reason when the connection closes. */
   readonly ended: Promise<RemoteError>;
-  /** Set by whoever registered. */
+  /** Session ID from the registration response. The caller of `register` sets this field. */
   sessionId = 0n;
-  /** Likewise: reports go over one call; a coordinator of an earlier release has one for each. */
-  takesReports = false;
   readonly #workerId: string;
   readonly #token: string | undefined;
   readonly #key: string;
   readonly #client: CoordinatorServiceClient;
   readonly #cancels = new Set<() => void>();
-  readonly #reports = new ReportStream(() => this.#client.sendReports(this.#metadata(undefined)));
-  #over: RemoteError | undefined;
+  readonly #reports = new ReportStream(() => this.#client.sendReports(this.#metadata()));
+  #closeReason: RemoteError | undefined;
   #resolveEnded: (error: RemoteError) => void = () => undefined;
 
   constructor(options: ConnectionOptions) {
@@ -90,7 +95,7 @@ export class Connection {
         'grpc.use_local_subchannel_pool': 1,
         'grpc.enable_http_proxy': 0,
         'grpc.service_config_disable_resolution': 1,
-        // What is to be tried again is so by whoever asked; keeping each message for it costs more than sending it.
+        // Disable gRPC's automatic retries and the message buffering that they need. Callers do their own retries.
         'grpc.enable_retries': 0,
         'grpc.per_rpc_retry_buffer_size': 1,
         'grpc.max_receive_message_length': MESSAGE_BYTES_MAX,
@@ -98,10 +103,10 @@ export class Connection {
     );
   }
 
-  /** Ends the connection; later reasons are ignored. */
+  /** Closes the connection. Only the first call has an effect. */
   end(reason: RemoteError): void {
-    if (this.#over !== undefined) return;
-    this.#over = reason;
+    if (this.#closeReason !== undefined) return;
+    this.#closeReason = reason;
     for (const cancel of [...this.#cancels]) cancel();
     this.#cancels.clear();
     this.#reports.end(untyped(reason));
@@ -109,68 +114,62 @@ export class Connection {
     this.#resolveEnded(reason);
   }
 
-  get isOver(): boolean {
-    return this.#over !== undefined;
+  get isClosed(): boolean {
+    return this.#closeReason !== undefined;
   }
 
   register(request: RegisterWorkerRequest): Promise<RegisterWorkerResponse> {
     return this.#unary((m, o, done) => this.#client.registerWorker(request, m, o, done), REGISTER_MS);
   }
 
-  heartbeat(heldLeases: Lease[], draining: boolean, deadlineMs: number): Promise<SendHeartbeatResponse> {
-    const request = { workerId: this.#workerId, sessionId: this.sessionId, heldLeases, draining };
+  heartbeat(
+    status: Omit<SendHeartbeatRequest, 'workerId' | 'sessionId'>,
+    deadlineMs: number,
+  ): Promise<SendHeartbeatResponse> {
+    const request = { workerId: this.#workerId, sessionId: this.sessionId, ...status };
     return this.#unary((m, o, done) => this.#client.sendHeartbeat(request, m, o, done), deadlineMs);
   }
 
-  async acknowledge(lease: Lease, requestId: string): Promise<void> {
-    const request = { lease, sessionId: this.sessionId };
-    if (this.takesReports) return await this.#report({ $case: 'acknowledgement', value: request }, NOTICE_MS);
-    await this.#unary((m, o, done) => this.#client.acknowledgeTask(request, m, o, done), NOTICE_MS, requestId);
+  acknowledge(lease: Lease): Promise<void> {
+    return this.#report({ $case: 'acknowledgement', value: { lease, sessionId: this.sessionId } }, NOTICE_MS);
   }
 
-  async start(lease: Lease, requestId: string): Promise<void> {
-    const request = { lease, sessionId: this.sessionId };
-    if (this.takesReports) return await this.#report({ $case: 'start', value: request }, NOTICE_MS);
-    await this.#unary((m, o, done) => this.#client.startTask(request, m, o, done), NOTICE_MS, requestId);
+  start(lease: Lease): Promise<void> {
+    return this.#report({ $case: 'start', value: { lease, sessionId: this.sessionId } }, NOTICE_MS);
   }
 
-  async reportCompletion(report: Omit<ReportCompletionRequest, 'sessionId'>, requestId: string): Promise<void> {
-    const request = { ...report, sessionId: this.sessionId };
-    if (this.takesReports) return await this.#report({ $case: 'completion', value: request }, REPORT_MS);
-    await this.#unary((m, o, done) => this.#client.reportCompletion(request, m, o, done), REPORT_MS, requestId);
+  reportCompletion(report: Omit<ReportCompletionRequest, 'sessionId'>): Promise<void> {
+    return this.#report({ $case: 'completion', value: { ...report, sessionId: this.sessionId } }, REPORT_MS);
   }
 
-  async reportFailure(report: Omit<ReportFailureRequest, 'sessionId'>, requestId: string): Promise<void> {
-    const request = { ...report, sessionId: this.sessionId };
-    if (this.takesReports) return await this.#report({ $case: 'failure', value: request }, REPORT_MS);
-    await this.#unary((m, o, done) => this.#client.reportFailure(request, m, o, done), REPORT_MS, requestId);
+  reportFailure(report: Omit<ReportFailureRequest, 'sessionId'>): Promise<void> {
+    return this.#report({ $case: 'failure', value: { ...report, sessionId: this.sessionId } }, REPORT_MS);
   }
 
-  /** Opens the task stream. When it ends, for whatever reason, the connection ends. */
+  /** Opens the task stream. The connection closes when the stream ends for any reason. */
   receiveTasks(onMessage: (message: ReceiveTasksResponse) => void): void {
-    const stream = this.#client.receiveTasks(
-      { workerId: this.#workerId, sessionId: this.sessionId },
-      this.#metadata(undefined),
-    );
+    const stream = this.#client.receiveTasks({ workerId: this.#workerId, sessionId: this.sessionId }, this.#metadata());
     this.#track(stream);
     stream.on('data', onMessage);
     stream.on('error', (error) => this.end(fromServiceError(error)));
-    stream.on('end', () => this.end(new RemoteError('coordinator_unavailable', 'the coordinator ended the stream')));
+    stream.on('end', () =>
+      this.end(new RemoteError('coordinator_unavailable', 'the coordinator closed the task stream')),
+    );
   }
 
-  /** Chunks of the blob from `offset` on. Throws RemoteError when the stream breaks. */
+  /** Yields the blob's chunks, starting at byte `offset`. Throws a `RemoteError` if the stream fails. */
   async *fetchArtifact(digestHex: string, offset: number): AsyncGenerator<FetchArtifactResponse> {
-    if (this.#over !== undefined) throw this.#over;
+    if (this.#closeReason !== undefined) throw this.#closeReason;
     const stream = this.#client.fetchArtifact(
       { workerId: this.#workerId, digest: fromHex(digestHex), offset: BigInt(offset) },
-      this.#metadata(undefined),
+      this.#metadata(),
       { deadline: Date.now() + FETCH_MS },
     );
     const untrack = this.#track(stream);
     try {
       for await (const message of stream) yield message as FetchArtifactResponse;
     } catch (error) {
-      throw this.#judged(error);
+      throw this.#handleError(error);
     } finally {
       untrack();
       stream.cancel();
@@ -184,41 +183,151 @@ export class Connection {
   }
 
   async #report(report: SendReportsRequest['report'], deadlineMs: number): Promise<void> {
-    if (this.#over !== undefined) throw untyped(this.#over);
+    if (this.#closeReason !== undefined) throw untyped(this.#closeReason);
     try {
       await this.#reports.send(report, deadlineMs);
     } catch (error) {
-      throw this.#judged(error);
+      throw this.#handleError(error);
     }
   }
 
-  #unary<Response>(start: Start<Response>, deadlineMs: number, requestId?: string): Promise<Response> {
-    if (this.#over !== undefined) return Promise.reject(this.#over);
+  #unary<Response>(start: Start<Response>, deadlineMs: number): Promise<Response> {
+    if (this.#closeReason !== undefined) return Promise.reject(this.#closeReason);
     return new Promise((resolve, reject) => {
-      const call = start(this.#metadata(requestId), { deadline: Date.now() + deadlineMs }, (error, response) => {
+      const call = start(this.#metadata(), { deadline: Date.now() + deadlineMs }, (error, response) => {
         this.#cancels.delete(cancel);
         if (error === null) resolve(response);
-        else reject(this.#judged(error));
+        else reject(this.#handleError(error));
       });
       const cancel = (): void => call.cancel();
       this.#cancels.add(cancel);
     });
   }
 
-  #judged(thrown: unknown): RemoteError {
+  #handleError(thrown: unknown): RemoteError {
     const error = fromServiceError(thrown);
-    if (ENDING.has(error.code)) this.end(error);
+    if (CLOSING_CODES.has(error.code)) this.end(error);
     return error;
   }
 
-  #metadata(requestId: string | undefined): Metadata {
+  #metadata(): Metadata {
     const metadata = new Metadata();
     metadata.set(WORKER_KEY_HEADER, this.#key);
     if (this.#token !== undefined && this.#token !== '') metadata.set('authorization', `Bearer ${this.#token}`);
-    if (requestId !== undefined && requestId !== '') metadata.set('x-request-id', requestId);
     return metadata;
   }
 }
 
-/** Why a connection ended is no answer to the reports that were on their way. */
+/**
+ * Copies an error without `isTyped`, the flag that marks an error as a coordinator's own response. With the flag, the
+ * error that closed a connection could be mistaken for a permanent rejection of a report.
+ */
 const untyped = ({ code, message }: RemoteError): RemoteError => new RemoteError(code, message);
+
+type ReportsCall = ClientDuplexStream<SendReportsRequest, SendReportsResponse>;
+
+interface PendingReport {
+  readonly resolve: () => void;
+  readonly reject: (error: RemoteError) => void;
+  readonly timer: NodeJS.Timeout;
+}
+
+/**
+ * Multiplexes reports over one `SendReports` call and matches responses by sequence number. A separate call per report
+ * would dominate the cost of reporting. The call is opened on demand, and reopened after a failure.
+ */
+class ReportStream {
+  readonly #open: () => ReportsCall;
+  #call: ReportsCall | undefined;
+  #waiting = new Map<bigint, PendingReport>();
+  #lastNumber = 0n;
+
+  constructor(open: () => ReportsCall) {
+    this.#open = open;
+  }
+
+  /**
+   * Sends a report and resolves when the coordinator acknowledges it. Rejects with the coordinator's error, the
+   * stream's error or `request_timeout`.
+   */
+  send(report: SendReportsRequest['report'], deadlineMs: number): Promise<void> {
+    return new Promise((resolve, reject) => {
+      this.#lastNumber += 1n;
+      const number = this.#lastNumber;
+      const onTimeout = (): void => {
+        const error = new RemoteError(
+          'request_timeout',
+          `the coordinator did not respond to a report within ${deadlineMs} ms`,
+        );
+        this.#settle(number)?.reject(error);
+      };
+      this.#waiting.set(number, { resolve, reject, timer: setTimeout(onTimeout, deadlineMs) });
+      this.#call ??= this.#openCall();
+      this.#call.write({ number, report });
+    });
+  }
+
+  /** Cancels the call and rejects all pending reports with `reason`. */
+  end(reason: RemoteError): void {
+    const waiting = [...this.#waiting.keys()];
+    this.#call?.cancel();
+    this.#call = undefined;
+    for (const number of waiting) this.#settle(number)?.reject(reason);
+  }
+
+  #openCall(): ReportsCall {
+    const call = this.#open();
+    const onFailure = (reason: RemoteError): void => {
+      if (this.#call === call) this.end(reason);
+    };
+    call.on('data', ({ number, error }: SendReportsResponse) => {
+      const waiting = this.#settle(number);
+      if (error === undefined) waiting?.resolve();
+      else waiting?.reject(fromErrorDetail(error));
+    });
+    call.on('error', (error) => onFailure(fromServiceError(error)));
+    call.on('end', () =>
+      onFailure(new RemoteError('coordinator_unavailable', 'the coordinator closed the report stream')),
+    );
+    return call;
+  }
+
+  #settle(number: bigint): PendingReport | undefined {
+    const waiting = this.#waiting.get(number);
+    this.#waiting.delete(number);
+    clearTimeout(waiting?.timer);
+    return waiting;
+  }
+}
+
+const RECOVERABLE_CODES = new Set(['unauthenticated', 'forbidden', 'cancelled', 'worker_quarantined']);
+
+const isOutcomeUnknown = (error: RemoteError): boolean => error.code === 'outcome_unknown';
+
+/**
+ * Returns whether a coordinator rejected a request in a way that retrying cannot fix. These errors are never permanent:
+ *
+ * - Transport errors (a broken connection, a proxy response, a deadline), which carry no `ErrorDetail`.
+ * - Credential errors and quarantine, which an operator can fix while the worker waits.
+ * - `cancelled`: the request was interrupted.
+ * - `outcome_unknown`: the leader was deposed during the request. The next leader will know whether the request was
+ *   committed.
+ */
+export function isPermanentRejection(thrown: unknown): boolean {
+  return (
+    thrown instanceof RemoteError &&
+    thrown.isTyped &&
+    !isOutcomeUnknown(thrown) &&
+    !RECOVERABLE_CODES.has(thrown.code) &&
+    (thrown.code === 'stale_lease' || !thrown.retryable)
+  );
+}
+
+/**
+ * Returns whether a rejection is permanent for a proof recovered from another worker's spool. Unlike
+ * `isPermanentRejection`, this function makes no exception for credential errors, quarantine or `cancelled`, because
+ * this worker may never be authorized to report for the other worker.
+ */
+export function isPermanentForOtherWorker(thrown: unknown): boolean {
+  return thrown instanceof RemoteError && thrown.isTyped && !isOutcomeUnknown(thrown) && !thrown.retryable;
+}

@@ -1,34 +1,29 @@
-/**
- * Brings one blob whole from a stream that may break, and believes only its digest.
- *
- * What has arrived is kept, and the next stream begins at the offset reached, whichever coordinator then answers. When
- * all of it is there the SHA-256 decides: a blob that differs is thrown away and fetched afresh, `CORRUPT_MAX` times,
- * then `artifact_corrupt`. A size above the limit is refused before anything is kept, and tries without progress end
- * the download with the error of the last one. A refusal that trying again cannot mend ends it at once.
- */
-import { createHash } from 'node:crypto';
-import { ZkraftError } from '../common/index.ts';
-import { type BackoffOptions, createBackoff } from './backoff.ts';
+/** Resumable downloads of circuit files, from the leader or from a presigned S3 URL that the leader supplies. */
+import { get as httpGet, type IncomingMessage } from 'node:http';
+import { get as httpsGet } from 'node:https';
+import { type BackoffOptions, backoffMs, systemCodeOf, ZkraftError } from '../common/index.ts';
+import type { FetchArtifactResponse } from '../common/rpc/index.ts';
 import { type Clock, sleep } from './clock.ts';
-import { isFinal } from './verdict.ts';
+import { isPermanentRejection } from './connection.ts';
 
 const CORRUPT_MAX = 3;
-/** Tries in a row that brought not one byte. */
-const IDLE_TRIES_MAX = 10;
-
-export interface BlobChunk {
-  readonly totalBytes: bigint;
-  readonly chunk: Uint8Array;
-}
+/** Maximum consecutive retries that receive no data. */
+const IDLE_RETRIES_MAX = 10;
+/**
+ * Replaces `IDLE_RETRIES_MAX` while the leader is busy or the worker has no lease for the circuit. Together these
+ * retries last several minutes, so that a download can continue under a later lease.
+ */
+const WAITING_RETRIES_MAX = 150;
+const WAITING_CODES: ReadonlySet<string> = new Set(['overloaded', 'forbidden']);
+/** Time without data after which a request to S3 is abandoned. */
+const STALLED_MS = 30_000;
 
 export interface DownloadOptions {
-  /** Lower-case hex SHA-256. */
   readonly digest: string;
-  /** More is `artifact_too_large`. */
+  /** Size limit. A larger file is treated as corrupt. */
   readonly bytesMax: number;
-  /** What the manifest says; another size is `artifact_corrupt`. */
-  readonly bytes?: number;
-  readonly open: (offset: number) => AsyncIterable<BlobChunk>;
+  /** Calls `FetchArtifact`. Every retry makes a new call, so an expired presigned URL is never reused. */
+  readonly open: (offset: number) => AsyncIterable<FetchArtifactResponse>;
   readonly signal: AbortSignal;
   readonly backoff: BackoffOptions;
   readonly clock: Clock;
@@ -36,96 +31,76 @@ export interface DownloadOptions {
   readonly onResume?: (offset: number, error: ZkraftError) => void;
 }
 
-/** The blob, verified. Rejects with ZkraftError; with the reason of `signal` once that fires. */
-export async function download(options: DownloadOptions): Promise<Uint8Array> {
-  const { digest, signal, clock } = options;
-  const backoff = createBackoff(options.backoff, options.random);
-  let part = new Part(options);
-  let corrupt = 0;
-  for (;;) {
-    const before = part.received;
-    let error: ZkraftError;
+/**
+ * Streams a file to `consume`, which must verify the digest and reject with `artifact_corrupt` on a mismatch. A corrupt
+ * file is downloaded again, up to a total of `CORRUPT_MAX` downloads. Rejects with `download_failed`, the error from
+ * `consume`, or `signal.reason`.
+ */
+export async function download<T>(
+  options: DownloadOptions,
+  consume: (chunks: AsyncIterable<Uint8Array>) => Promise<T>,
+): Promise<T> {
+  for (let copies = 1; ; copies++) {
     try {
-      for await (const message of options.open(part.received)) {
-        if (signal.aborted) throw signal.reason;
-        part.add(message);
-      }
-      if (part.isWhole) {
-        const whole = part.verified();
-        if (whole !== undefined) return whole;
-        corrupt += 1;
-        part = new Part(options);
-        error = new ZkraftError('artifact_corrupt', `what was sent as blob ${digest} does not have this digest`);
-        if (corrupt >= CORRUPT_MAX) throw error;
-      } else {
-        error = new ZkraftError('coordinator_unavailable', `the stream of blob ${digest} ended early`);
-      }
-    } catch (thrown) {
-      if (signal.aborted) throw signal.reason;
-      error = ZkraftError.from(thrown);
-      if (corrupt >= CORRUPT_MAX || error.code === 'artifact_too_large' || isFinal(thrown)) throw error;
-      // A stream that contradicts itself or its manifest: nothing of it can be kept.
-      if (error.code === 'artifact_corrupt') {
-        corrupt += 1;
-        part = new Part(options);
-        if (corrupt >= CORRUPT_MAX) throw error;
-      }
+      return await consume(resumingChunks(options));
+    } catch (error) {
+      if (systemCodeOf(error) !== 'artifact_corrupt' || copies === CORRUPT_MAX) throw error;
+      options.onResume?.(0, ZkraftError.from(error));
     }
-    if (part.received > before) backoff.reset();
-    // A coordinator that has too many downloads says so, and will have fewer: the task's own limit ends the wait.
-    else if (backoff.attempts >= IDLE_TRIES_MAX && error.code !== 'overloaded') throw error;
-    options.onResume?.(part.received, error);
-    await sleep(clock, backoff.nextMs(), signal);
-    if (signal.aborted) throw signal.reason;
   }
 }
 
-/** The bytes that have arrived so far. */
-class Part {
-  readonly #digest: string;
-  readonly #bytesMax: number;
-  readonly #expected: number | undefined;
-  readonly #chunks: Uint8Array[] = [];
-  readonly #hash = createHash('sha256');
-  #total: number | undefined;
-  received = 0;
-
-  constructor({ digest, bytesMax, bytes }: DownloadOptions) {
-    this.#digest = digest;
-    this.#bytesMax = bytesMax;
-    this.#expected = bytes;
-  }
-
-  add({ totalBytes, chunk }: BlobChunk): void {
-    const total = Number(totalBytes);
-    if (total > this.#bytesMax) {
-      throw new ZkraftError('artifact_too_large', `blob ${this.#digest} has ${total} bytes; at most ${this.#bytesMax}`);
+/** Yields the bytes of the file, and resumes at the current offset after an interruption. */
+async function* resumingChunks(options: DownloadOptions): AsyncGenerator<Uint8Array> {
+  const { digest, bytesMax, signal } = options;
+  let received = 0;
+  for (let retries = 0; ; retries++) {
+    try {
+      let total: number | undefined;
+      for await (const message of options.open(received)) {
+        total = Number(message.totalBytes);
+        for await (const chunk of message.url ? readUrl(message.url, received, signal) : [message.chunk]) {
+          signal.throwIfAborted();
+          received += chunk.length;
+          if (total > bytesMax || received > total) {
+            throw new ZkraftError('artifact_corrupt', `circuit file ${digest} is larger than expected`);
+          }
+          if (chunk.length > 0) retries = 0;
+          yield chunk;
+        }
+      }
+      if (received === total) return;
+      throw new ZkraftError('download_failed', 'the stream ended before all bytes were received');
+    } catch (thrown) {
+      signal.throwIfAborted();
+      const error = ZkraftError.from(thrown);
+      if (error.code === 'artifact_corrupt') throw error;
+      const retriesMax = WAITING_CODES.has(error.code) ? WAITING_RETRIES_MAX : IDLE_RETRIES_MAX;
+      if (isPermanentRejection(thrown) || retries >= retriesMax) {
+        throw new ZkraftError('download_failed', `circuit file ${digest} could not be downloaded: ${error.message}`);
+      }
+      options.onResume?.(received, error);
     }
-    const contradicts = this.#total !== undefined && this.#total !== total;
-    const unexpected = this.#expected !== undefined && this.#expected !== total;
-    if (contradicts || unexpected || this.received + chunk.length > total) {
-      throw new ZkraftError('artifact_corrupt', `the stream of blob ${this.#digest} is not as long as it should be`);
-    }
-    this.#total = total;
-    this.#chunks.push(chunk);
-    // As it comes, because hashing a large key at one go would hold up a heartbeat.
-    this.#hash.update(chunk);
-    this.received += chunk.length;
+    await sleep(options.clock, backoffMs(retries, options.backoff, options.random()), signal);
+    signal.throwIfAborted();
   }
+}
 
-  get isWhole(): boolean {
-    return this.#total === this.received;
+/** Reads an S3 object from `offset`. The URL is a credential, so errors never include the URL. */
+async function* readUrl(url: string, offset: number, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+  let reason: string;
+  try {
+    const response = await new Promise<IncomingMessage>((resolve, reject) => {
+      const get = url.startsWith('https:') ? httpsGet : httpGet;
+      const headers = offset > 0 ? { range: `bytes=${offset}-` } : {};
+      const request = get(url, { headers, signal, timeout: STALLED_MS, agent: false }, resolve);
+      request.on('error', reject).on('timeout', () => request.destroy());
+    });
+    if (response.statusCode === (offset > 0 ? 206 : 200)) return yield* response;
+    response.destroy();
+    reason = `S3 responded with HTTP ${response.statusCode}; check that the object exists, and check the s3 settings of the coordinators`;
+  } catch (thrown) {
+    reason = `the connection to S3 failed (${systemCodeOf(thrown)}); check that workers can reach s3.endpoint`;
   }
-
-  /** All bytes, if they have the digest. */
-  verified(): Uint8Array | undefined {
-    if (this.#hash.digest('hex') !== this.#digest) return undefined;
-    const out = new Uint8Array(this.received);
-    let at = 0;
-    for (const chunk of this.#chunks) {
-      out.set(chunk, at);
-      at += chunk.length;
-    }
-    return out;
-  }
+  throw new ZkraftError('storage_unavailable', reason);
 }

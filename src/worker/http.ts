@@ -1,9 +1,10 @@
 /**
- * The worker's HTTP face: is it alive, can it work, would it take a task now.
+ * The worker's health endpoints.
  *
- * /livez (of the shared server) is about the process alone: a probe that restarts must use it, since no restart mends
- * a coordinator that is away. /health is good while the worker is registered with a leader and its task stream is
- * open; /ready moreover says that it takes tasks, so it goes bad at once when a drain begins.
+ * - /livez (from the shared HTTP server) covers only the process. Use /livez for probes that restart the worker,
+ *   because a restart does not help when the coordinators are unavailable.
+ * - /health succeeds while the worker is registered with a leader and the task stream is open.
+ * - /ready additionally requires that the worker is not draining.
  */
 
 import type { Registry } from 'prom-client';
@@ -13,7 +14,7 @@ import type { Logger } from '../common/index.ts';
 export interface WorkerState {
   readonly workerId: string;
   readonly connected: boolean;
-  /** Where it is connected to. */
+  /** Address of the connected coordinator. */
   readonly coordinator: string | undefined;
   readonly term: bigint;
   readonly draining: boolean;
@@ -39,27 +40,27 @@ export function createWorkerHttp({ logger, registry, metricsPath, state }: Worke
     bodyLimitBytes: 1024,
   });
   app.get('/health', async (_request, reply) => {
-    const now = state();
-    reply.code(now.connected ? 200 : 503);
-    return { status: now.connected ? 'ok' : 'no coordinator', ...describe(now) };
+    const current = state();
+    reply.code(current.connected ? 200 : 503);
+    return { status: current.connected ? 'ok' : 'no coordinator', ...describe(current) };
   });
   app.get('/ready', async (_request, reply) => {
-    const now = state();
-    const status = now.draining ? 'draining' : now.connected ? 'ok' : 'no coordinator';
+    const current = state();
+    const status = current.draining ? 'draining' : current.connected ? 'ok' : 'no coordinator';
     reply.code(status === 'ok' ? 200 : 503);
-    return { status, ...describe(now) };
+    return { status, ...describe(current) };
   });
   return app;
 }
 
-const describe = (now: WorkerState): Record<string, unknown> => ({
-  worker_id: now.workerId,
-  connected: now.connected,
-  coordinator: now.coordinator ?? null,
-  term: Number(now.term),
-  draining: now.draining,
-  running: now.running,
-  queued: now.queued,
-  slots: now.slots,
-  reports_pending: now.reportsPending,
+const describe = (current: WorkerState): Record<string, unknown> => ({
+  worker_id: current.workerId,
+  connected: current.connected,
+  coordinator: current.coordinator ?? null,
+  term: Number(current.term),
+  draining: current.draining,
+  running: current.running,
+  queued: current.queued,
+  slots: current.slots,
+  reports_pending: current.reportsPending,
 });

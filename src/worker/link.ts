@@ -1,14 +1,16 @@
 /**
- * The worker's tie to the coordinators: finds the leader, registers, keeps the stream open, sends heartbeats, and
- * begins again whenever any of that ends, for ever.
+ * Maintains the worker's session with the leader: discovery, registration, the task stream, heartbeats and
+ * reconnection.
  *
- * Promises: one connection at a time; heartbeats go by a timer of their own and never wait for proofs or reports;
- * back-off grows until a heartbeat has been acknowledged, so a coordinator that accepts and hangs up is not called in
- * a hot loop; a message of an older term than one seen from the same cluster is ignored, until it registers anew.
- * What surprises: a heartbeat that fails is sent again at once, and only the second failure ends the connection,
- * because a deposed or paused leader often keeps its sockets open.
+ * - There is at most one connection at a time.
+ * - Heartbeats have their own timer and never wait for proofs or reports.
+ * - Two consecutive heartbeat failures close the connection, because a deposed or paused leader often keeps its sockets
+ *   open.
+ * - The reconnect backoff resets only after an acknowledged heartbeat, so a coordinator that accepts and then drops
+ *   connections does not cause a tight loop.
+ * - Messages from an older term than the highest seen since registration are ignored.
  */
-import { type Logger, ZkraftError } from '../common/index.ts';
+import { type BackoffOptions, backoffMs, type Logger, ZkraftError } from '../common/index.ts';
 import {
   type Backend,
   type CircuitRef,
@@ -19,23 +21,27 @@ import {
   type TaskAssignment,
   type TaskCancellation,
 } from '../common/rpc/index.ts';
-import { AddressBook, type Pace } from './addresses.ts';
-import { type Backoff, type BackoffOptions, createBackoff } from './backoff.ts';
+import { TASK_KINDS } from '../tasks/index.ts';
 import { type Clock, sleep } from './clock.ts';
 import { Connection } from './connection.ts';
 import type { WorkerAccess } from './options.ts';
+import { leaseKey } from './report.ts';
 
-/** What the link asks of, and tells, the agent. */
+/** Callbacks through which `Link` reads the worker's state and delivers events. */
 export interface LinkHost {
   heldLeases(): Lease[];
   cachedCircuits(): CircuitRef[];
-  /** `asked` are the leases that the registration named, `keep` those that are still live. */
-  onRegistered(asked: readonly Lease[], keep: readonly Lease[]): void;
+  /** Returns the manifest digests of the circuits whose keys are in memory. */
+  loadedCircuits(): Uint8Array[];
   onAssignment(assignment: TaskAssignment, connection: Connection): void;
   onCancellation(cancellation: TaskCancellation): void;
+  /** Called with the leases that the worker must give up, according to a registration or heartbeat response. */
   onDrop(leases: readonly Lease[]): void;
   onReconnect(): void;
-  /** The cluster's log went back: it may give leases again that there were before, for other work. */
+  /**
+   * Called when the cluster appears to have been restored from a backup. The leader may then grant leases with the same
+   * task ID, attempt and epoch as leases that the worker has already finished.
+   */
   onRestored(): void;
   onHeartbeat(lagMs: number, acknowledged: boolean): void;
 }
@@ -44,12 +50,13 @@ export interface LinkOptions {
   readonly workerId: string;
   readonly addresses: readonly string[];
   readonly slots: number;
+  readonly memoryBytes: number;
   readonly chunkMax: number;
   readonly backends: Backend[];
   readonly softwareVersion: string;
   readonly hostName: string;
   readonly heartbeatIntervalMs: number;
-  /** Give up after so many failed registrations in a row; 0: never. */
+  /** Number of consecutive failed registrations after which the worker stops trying to connect. 0 means unlimited. */
   readonly registerRetries: number;
   readonly backoff: BackoffOptions;
   readonly workerKey: string;
@@ -59,11 +66,14 @@ export interface LinkOptions {
   readonly logger: Logger;
 }
 
-/** The worker itself is misconfigured: trying again cannot help. Only believed before the first registration. */
-const HOPELESS = new Set(['invalid_worker_id', 'unauthenticated', 'forbidden']);
-/** So many within so long: a network that breaks ends sessions, too, but never by a second registration. */
+/** Error codes that indicate a misconfigured worker. They are fatal only before the first successful registration. */
+const FATAL_CODES = new Set(['invalid_worker_id', 'unauthenticated', 'forbidden']);
+/**
+ * Number of times that this worker's session must be replaced within `EVICTION_WINDOW_MS` before the worker concludes
+ * that a second process has the same worker ID.
+ */
 const EVICTIONS_MAX = 4;
-const EVICTIONS_MS = 300_000;
+const EVICTION_WINDOW_MS = 300_000;
 const HEARTBEAT_MS_MIN = 20;
 const HEARTBEAT_MS_MAX = 60_000;
 const HEARTBEAT_DEADLINE_MS_MIN = 500;
@@ -73,33 +83,32 @@ export class Link {
   readonly #options: LinkOptions;
   readonly #host: LinkHost;
   readonly #book: AddressBook;
-  readonly #backoff: Backoff;
   readonly #stop = new AbortController();
   readonly #waiters = new Set<() => void>();
   #connection: Connection | undefined;
   #everRegistered = false;
-  /** Of the attempt that is under way: it was registered; a heartbeat of it was acknowledged. */
+  /** Whether the current connection attempt has registered successfully. */
   #registered = false;
-  #settled = false;
+  #heartbeatAcknowledged = false;
   #draining = false;
   #failures = 0;
+  #retries = 0;
   #term = 0n;
   #clusterId = '';
-  /** Where it was registered last, and whether that is out of reach. */
-  #served: string | undefined;
-  #isLost = false;
-  /** When another process registered as this worker. */
+  /** Address of the coordinator that most recently accepted this worker's registration. */
+  #lastLeader: string | undefined;
+  #leaderLost = false;
+  /** Recent times at which another process registered under this worker's ID. */
   #evictedMs: number[] = [];
-  #beatNow: () => void = () => undefined;
+  #heartbeatNow: () => void = () => undefined;
 
   constructor(options: LinkOptions, host: LinkHost) {
     this.#options = options;
     this.#host = host;
     this.#book = new AddressBook(options.addresses);
-    this.#backoff = createBackoff(options.backoff, options.random);
   }
 
-  /** The registered connection with its stream open, if there is one now. */
+  /** The registered connection, or undefined while disconnected. */
   get current(): Connection | undefined {
     return this.#connection;
   }
@@ -108,7 +117,10 @@ export class Link {
     return this.#term;
   }
 
-  /** Waits for a registered connection. Rejects with the reason of `signal`, or `shutting_down` once closed. */
+  /**
+   * Waits for a registered connection. Rejects with the signal's reason if `signal` is aborted, or with `shutting_down`
+   * if the link is closed.
+   */
   async connected(signal?: AbortSignal): Promise<Connection> {
     for (;;) {
       if (signal?.aborted) throw signal.reason;
@@ -126,10 +138,10 @@ export class Link {
     }
   }
 
-  /** From now on heartbeats say so, the first of them at once. */
+  /** Makes all further heartbeats report that the worker is draining, and sends a heartbeat at once if connected. */
   drain(): void {
     this.#draining = true;
-    this.#beatNow();
+    this.#heartbeatNow();
   }
 
   close(): void {
@@ -138,63 +150,76 @@ export class Link {
     this.#wake();
   }
 
-  /** Runs until `close`. Rejects when registration is hopeless or was refused as often as is allowed. */
+  /**
+   * Connects and reconnects until `close` is called. Rejects if `registerRetries` is exhausted, if another process
+   * keeps using the worker's ID, or if a coordinator refuses the ID or credentials before the worker has ever
+   * registered.
+   */
   async run(): Promise<void> {
     const { clock, logger } = this.#options;
     while (!this.#stop.signal.aborted) {
       const address = this.#book.current;
       this.#registered = false;
-      this.#settled = false;
+      this.#heartbeatAcknowledged = false;
       const error = await this.#attempt(address);
       if (this.#stop.signal.aborted) return;
       if (this.#registered) this.#host.onReconnect();
-      // Whoever names the leader has answered.
+      // A redirect to the leader does not count as a failed registration.
       else if (error.leaderGrpcAddress === undefined || error.leaderGrpcAddress === '') this.#failures += 1;
-      const pace = this.#pace(error, this.#settled);
-      const waitMs = pace === 'now' ? 0 : this.#backoff.nextMs();
+      const timing = this.#retryTiming(error, this.#heartbeatAcknowledged);
+      const waitMs = timing === 'now' ? 0 : backoffMs(this.#retries++, this.#options.backoff, this.#options.random());
       logger.warn({ coordinator: address, code: error.code, retry_in_ms: Math.round(waitMs) }, error.message);
-      this.#giveUpIfHopeless(error);
-      if (this.#registered && error.code === 'worker_id_taken') this.#giveUpIfNotAlone();
+      this.#throwIfFatal(error);
+      if (this.#registered && error.code === 'worker_id_taken') this.#recordEviction();
       await sleep(clock, waitMs, this.#stop.signal);
     }
   }
 
-  #pace({ code, leaderGrpcAddress }: RemoteError, settled: boolean): Pace {
-    // A session that worked has just ended: begin with the same address. Not with one that went silent, though: it may be
-    // paused, and would cost a whole deadline again.
-    if (settled && !['not_leader', 'worker_quarantined', 'request_timeout'].includes(code)) return 'now';
-    // The others are asked for the next leader then, not for this one.
-    this.#isLost ||= this.#book.current === this.#served;
+  #retryTiming({ code, leaderGrpcAddress }: RemoteError, wasHealthy: boolean): RetryTiming {
+    // If the session had an acknowledged heartbeat, retry the same address first, unless that coordinator is no longer
+    // the leader, quarantined this worker or timed out. A coordinator that timed out may be paused, so a retry would
+    // probably time out too.
+    if (wasHealthy && !['not_leader', 'worker_quarantined', 'request_timeout'].includes(code)) return 'now';
+    // If the last known leader failed, later registrations carry that leader's term as `lostTerm`. A follower then
+    // waits for a newer leader instead of redirecting the worker to the failed leader.
+    this.#leaderLost ||= this.#book.current === this.#lastLeader;
     return code === 'not_leader' ? this.#book.redirected(leaderGrpcAddress) : this.#book.failed();
   }
 
-  /** Two that share id and key, as copies of one machine do, would end each other's sessions, and tasks, for ever. */
-  #giveUpIfNotAlone(): void {
+  /**
+   * Records that another registration replaced this worker's session, and throws `worker_id_taken` if that happens
+   * repeatedly. Without this check, two workers with the same ID and key, such as cloned machines, would replace each
+   * other's sessions forever.
+   */
+  #recordEviction(): void {
     const { clock, workerId } = this.#options;
     const nowMs = clock.nowMs();
-    this.#evictedMs = [...this.#evictedMs.filter((ms) => nowMs - ms < EVICTIONS_MS), nowMs];
+    this.#evictedMs = [...this.#evictedMs.filter((ms) => nowMs - ms < EVICTION_WINDOW_MS), nowMs];
     if (this.#evictedMs.length < EVICTIONS_MAX) return;
     throw new ZkraftError(
       'worker_id_taken',
-      `another process runs as worker ${workerId}, with a copy of the same folder: give each its own worker.id and data.dir`,
+      `this worker's registration was repeatedly replaced, so another process is probably running as worker ${workerId} with a copy of the same data directory: give each process its own worker.id and data.dir`,
       { field: 'worker.id' },
     );
   }
 
-  #giveUpIfHopeless(error: RemoteError): void {
+  #throwIfFatal(error: RemoteError): void {
     const { registerRetries } = this.#options;
-    // A proxy says as much of its own accord, without a word of the coordinator.
-    if (!this.#everRegistered && error.isTyped && HOPELESS.has(error.code)) throw error;
+    // Treat a code in `FATAL_CODES` as fatal only if the error has an `ErrorDetail` (`isTyped`), which shows that a
+    // coordinator sent the error. A proxy can return the same gRPC status codes.
+    if (!this.#everRegistered && error.isTyped && FATAL_CODES.has(error.code)) throw error;
     if (registerRetries > 0 && this.#failures >= registerRetries) {
       throw new ZkraftError(
         'coordinator_unavailable',
-        `gave up after ${this.#failures} failed registrations in a row (worker.register_retries); the last: ${error.message}`,
+        `the worker could not register with a coordinator and gave up after ${this.#failures} consecutive failed registrations (worker.register_retries); last error: ${error.message}`,
         { cause: error, field: 'worker.coordinator_address' },
       );
     }
   }
 
-  /** One connection, from its first call to its end; resolves with why it ended. */
+  /**
+   * Connects, registers and receives tasks until the connection closes. Resolves with the error that ended the attempt.
+   */
   async #attempt(address: string): Promise<RemoteError> {
     const { workerId, workerKey, access } = this.#options;
     const { workerToken, credentials } = access();
@@ -208,8 +233,9 @@ export class Link {
       stopHeartbeats = this.#startHeartbeats(connection, intervalMs);
       this.#connection = connection;
       this.#wake();
-      // Registered anew, it is taken for one that goes on.
-      if (this.#draining) this.#beatNow();
+      // If the worker is draining, report that in an immediate heartbeat, because the coordinator assumes that a newly
+      // registered worker accepts tasks.
+      if (this.#draining) this.#heartbeatNow();
       return await connection.ended;
     } catch (thrown) {
       return thrown instanceof RemoteError ? thrown : new RemoteError('internal', String(thrown), { cause: thrown });
@@ -217,51 +243,57 @@ export class Link {
       stopHeartbeats();
       this.#connection = undefined;
       this.#stop.signal.removeEventListener('abort', stop);
-      connection.end(new RemoteError('coordinator_unavailable', 'the connection is over'));
+      connection.end(new RemoteError('coordinator_unavailable', 'the connection to the coordinator is closed'));
     }
   }
 
-  /** Registers and returns the heartbeat interval to keep. */
+  /** Registers and returns the heartbeat interval in milliseconds. */
   async #register(connection: Connection): Promise<number> {
     const { workerId, softwareVersion, slots, chunkMax, backends, hostName, logger } = this.#options;
-    const asked = this.#host.heldLeases();
-    const answer = await connection.register({
+    const held = this.#host.heldLeases();
+    const response = await connection.register({
       workerId,
       softwareVersion,
       slots,
+      memoryBytes: BigInt(this.#options.memoryBytes),
       backends,
       cachedCircuits: this.#host.cachedCircuits(),
-      heldLeases: asked,
+      heldLeases: held,
       host: hostName,
       chunkMax,
-      lostTerm: this.#isLost ? this.#term : 0n,
+      taskKinds: [...TASK_KINDS],
+      lostTerm: this.#leaderLost ? this.#term : 0n,
     });
-    this.#enterTerm(answer);
-    connection.sessionId = answer.sessionId;
-    connection.takesReports = answer.takesReports;
+    this.#enterTerm(response);
+    connection.sessionId = response.sessionId;
     this.#failures = 0;
     this.#registered = true;
     this.#everRegistered = true;
-    this.#served = connection.address;
-    this.#isLost = false;
+    this.#lastLeader = connection.address;
+    this.#leaderLost = false;
     logger.info(
-      { coordinator: connection.address, term: String(answer.term), held: asked.length, kept: answer.keep.length },
-      'registered',
+      { coordinator: connection.address, term: String(response.term), held: held.length, kept: response.keep.length },
+      'registered with the leader',
     );
-    if (answer.notice !== '') logger.warn(`the coordinator gives this worker no tasks: ${answer.notice.slice(0, 300)}`);
-    this.#host.onRegistered(asked, answer.keep);
-    const toldMs = Number(answer.heartbeatIntervalMs);
-    const intervalMs = toldMs > 0 ? toldMs : this.#options.heartbeatIntervalMs;
+    if (response.notice !== '')
+      logger.warn(`the coordinator will not assign tasks to this worker: ${response.notice.slice(0, 300)}`);
+    const kept = new Set(response.keep.map(leaseKey));
+    this.#host.onDrop(held.filter((lease) => !kept.has(leaseKey(lease))));
+    const requestedMs = Number(response.heartbeatIntervalMs);
+    const intervalMs = requestedMs > 0 ? requestedMs : this.#options.heartbeatIntervalMs;
     return Math.min(HEARTBEAT_MS_MAX, Math.max(HEARTBEAT_MS_MIN, intervalMs));
   }
 
   /**
-   * Terms of different clusters cannot be compared. A lower one of the same means that its log went back, to a backup:
-   * who registers a worker has just committed that, which a leader that was deposed could not have done.
+   * Adopts the term of a registration response. A deposed leader cannot commit a registration, so a lower term from the
+   * same cluster means that the cluster was restored from a backup. Terms of different clusters are not comparable.
    */
   #enterTerm({ clusterId, term }: RegisterWorkerResponse): void {
     if (clusterId === this.#clusterId && term < this.#term) {
-      this.#options.logger.warn({ term: String(term), seen: String(this.#term) }, 'the coordinator was restored');
+      this.#options.logger.warn(
+        { term: String(term), seen: String(this.#term) },
+        'the Raft term decreased; assuming the cluster was restored from a backup',
+      );
       this.#host.onRestored();
     }
     this.#clusterId = clusterId;
@@ -270,7 +302,10 @@ export class Link {
 
   #isStale(term: bigint): boolean {
     if (term < this.#term) {
-      this.#options.logger.warn({ term: String(term), seen: String(this.#term) }, 'ignored a message of an older term');
+      this.#options.logger.warn(
+        { term: String(term), seen: String(this.#term) },
+        'ignored a coordinator message from an older Raft term',
+      );
       return true;
     }
     this.#term = term;
@@ -278,23 +313,26 @@ export class Link {
   }
 
   #onMessage({ term, event }: ReceiveTasksResponse, connection: Connection): void {
-    if (connection.isOver || this.#isStale(term)) return;
+    if (connection.isClosed || this.#isStale(term)) return;
     if (event?.$case === 'assignment') this.#host.onAssignment(event.value, connection);
     else if (event?.$case === 'cancellation') this.#host.onCancellation(event.value);
-    else this.#options.logger.warn('ignored a stream message of a kind that this version does not know');
+    else
+      this.#options.logger.warn(
+        'ignored a coordinator message of an unsupported kind; the coordinator may run a newer release',
+      );
   }
 
-  /** Begins the beats of this connection; returns the way to end them. */
+  /** Starts periodic heartbeats. Returns a function that stops them. */
   #startHeartbeats(connection: Connection, intervalMs: number): () => void {
     const { clock } = this.#options;
     let cancel: () => void = () => undefined;
-    let beating = false;
+    let inFlight = false;
     const beat = async (lagMs: number): Promise<void> => {
-      // One at a time: while the coordinator is slow, more of them would only make it slower.
-      if (beating) return;
-      beating = true;
-      await this.#beat(connection, intervalMs, lagMs);
-      beating = false;
+      // Skip this heartbeat while another is in flight, to avoid adding load to a slow coordinator.
+      if (inFlight) return;
+      inFlight = true;
+      await this.#sendHeartbeat(connection, intervalMs, lagMs);
+      inFlight = false;
     };
     const schedule = (): void => {
       const dueMs = clock.nowMs() + intervalMs;
@@ -303,26 +341,32 @@ export class Link {
         void beat(clock.nowMs() - dueMs);
       });
     };
-    // Not held back by a beat under way, which may have been sent before there was something to say.
-    this.#beatNow = () => void this.#beat(connection, intervalMs, 0);
+    // `#heartbeatNow` announces that the worker is draining. The function sends a heartbeat even if another is in
+    // flight, because the earlier heartbeat may have been sent before draining began.
+    this.#heartbeatNow = () => void this.#sendHeartbeat(connection, intervalMs, 0);
     schedule();
     return () => {
-      this.#beatNow = () => undefined;
+      this.#heartbeatNow = () => undefined;
       cancel();
     };
   }
 
-  /** Sends one heartbeat, and again at once if it fails. The second failure ends the connection. */
-  async #beat(connection: Connection, intervalMs: number, lagMs: number): Promise<void> {
+  /** Sends a heartbeat and, if it fails, retries once immediately. A second failure closes the connection. */
+  async #sendHeartbeat(connection: Connection, intervalMs: number, lagMs: number): Promise<void> {
     const deadlineMs = Math.min(HEARTBEAT_DEADLINE_MS_MAX, Math.max(intervalMs, HEARTBEAT_DEADLINE_MS_MIN));
-    for (let tries = 1; !connection.isOver; tries += 1) {
+    for (let tries = 1; !connection.isClosed; tries += 1) {
       try {
-        const { term, drop } = await connection.heartbeat(this.#host.heldLeases(), this.#draining, deadlineMs);
+        const status = {
+          heldLeases: this.#host.heldLeases(),
+          draining: this.#draining,
+          loadedCircuits: this.#host.loadedCircuits(),
+        };
+        const { term, drop } = await connection.heartbeat(status, deadlineMs);
         this.#host.onHeartbeat(lagMs, true);
-        if (connection.isOver || this.#isStale(term)) return;
-        this.#settled = true;
-        this.#book.settled();
-        this.#backoff.reset();
+        if (connection.isClosed || this.#isStale(term)) return;
+        this.#heartbeatAcknowledged = true;
+        this.#book.succeeded();
+        this.#retries = 0;
         if (drop.length > 0) this.#host.onDrop(drop);
         return;
       } catch (thrown) {
@@ -336,5 +380,65 @@ export class Link {
 
   #wake(): void {
     for (const wake of [...this.#waiters]) wake();
+  }
+}
+
+const REDIRECTS_MAX = 3;
+
+export type RetryTiming = 'now' | 'wait';
+
+/**
+ * Chooses the next coordinator address to try.
+ *
+ * The configured addresses are tried in order. A redirect to the leader is followed immediately, even to an unlisted
+ * address. The caller must wait after each unsuccessful pass through the list and after more than `REDIRECTS_MAX`
+ * consecutive redirects, so that coordinators that redirect to each other do not cause a tight loop.
+ */
+export class AddressBook {
+  readonly #listed: readonly string[];
+  #index = 0;
+  #leader: string | undefined;
+  #failures = 0;
+  #redirects = 0;
+
+  /** `listed` contains the configured coordinator addresses as `host:port`. The list must not be empty. */
+  constructor(listed: readonly string[]) {
+    this.#listed = listed;
+  }
+
+  get current(): string {
+    return this.#leader ?? (this.#listed[this.#index] as string);
+  }
+
+  /** Records a successful heartbeat to the current address, which resets the failure and redirect counts. */
+  succeeded(): void {
+    this.#failures = 0;
+    this.#redirects = 0;
+  }
+
+  /** Advances to the next configured address after a failure. Returns whether to connect now or wait first. */
+  failed(): RetryTiming {
+    const failed = this.current;
+    // Advance in the list even if the failed address came from a redirect, because the coordinator that sent the
+    // redirect would only repeat the redirect.
+    this.#leader = undefined;
+    this.#index = (this.#index + 1) % this.#listed.length;
+    // Skip the next configured address if it is the one that just failed, which can happen after a redirect.
+    if (this.current === failed) this.#index = (this.#index + 1) % this.#listed.length;
+    this.#failures += 1;
+    return this.#failures % this.#listed.length === 0 ? this.#backOff() : 'now';
+  }
+
+  /** Handles a `not_leader` response. `leader` is the address in the response, if any. */
+  redirected(leader: string | undefined): RetryTiming {
+    if (leader === undefined || leader === this.current) return this.failed();
+    this.#leader = leader;
+    this.#redirects += 1;
+    return this.#redirects > REDIRECTS_MAX ? this.#backOff() : 'now';
+  }
+
+  #backOff(): RetryTiming {
+    this.#redirects = 0;
+    return 'wait';
   }
 }

@@ -1,30 +1,23 @@
 /**
- * Every metric of the worker, in one table; all else that /metrics shows is common to all processes.
+ * Worker-specific metrics. The common registry adds process metrics, such as event-loop lag.
  *
- * Label sets are closed: a circuit that is none of the project's Merkle circuits counts as `other`, so that no
- * coordinator can make the series grow without limit. Event-loop lag is among the common ones
- * (`nodejs_eventloop_lag_seconds`).
+ * Each label has a fixed set of values. Any circuit other than the built-in Merkle circuits is labelled `other`, so
+ * that a coordinator cannot create an unbounded number of series.
  */
 import { Counter, Gauge, Histogram, type Registry } from 'prom-client';
 
-export const OUTCOMES = [
-  'completed',
-  'failed',
-  'timeout',
-  'cancelled',
-  'dropped',
-  'handed_back',
-  'stale',
-  'refused',
-] as const;
 /**
- * How a task ended here. completed: the proof was acknowledged; failed, timeout: reported as such; cancelled, dropped:
- * the coordinator took it back; handed_back: given back in a drain; stale, refused: the proof was not accepted.
+ * The outcome of a task on this worker.
+ *
+ * - `completed`: the coordinator accepted the proof.
+ * - `failed`, `timeout`: the worker reported a failure.
+ * - `cancelled`, `dropped`: the coordinator revoked the lease.
+ * - `released`: the worker returned the task while draining.
+ * - `stale`, `refused`: the coordinator rejected the proof, for a stale lease or for another reason.
  */
-export type Outcome = (typeof OUTCOMES)[number];
+export type Outcome = 'completed' | 'failed' | 'timeout' | 'cancelled' | 'dropped' | 'released' | 'stale' | 'refused';
 
-export const STAGES = ['fetch', 'queue', 'witness', 'prove', 'verify', 'report'] as const;
-export type Stage = (typeof STAGES)[number];
+export type Stage = 'fetch' | 'queue' | 'witness' | 'prove' | 'verify' | 'report';
 
 interface MetricRow {
   readonly name: string;
@@ -38,40 +31,55 @@ export const WORKER_METRICS = {
     name: 'worker_tasks_total',
     type: 'counter',
     labels: ['circuit', 'backend', 'outcome'],
-    help: 'Tasks by how they ended here.',
+    help: 'Tasks finished on this worker, by circuit, backend and outcome: completed, failed, timeout, cancelled or dropped (the coordinator revoked the lease), released (returned during shutdown), stale (the proof arrived after the lease ended) or refused (the proof was rejected for another reason).',
   },
   stages: {
     name: 'worker_stage_duration_seconds',
     type: 'histogram',
     labels: ['stage'],
-    help: 'Time a task spent fetching keys, queued for a thread, in witness, proof and self-check, and being reported.',
+    help: 'Seconds per task stage: fetch (loading the circuit), queue (waiting for a thread), witness (computing the witness), prove, verify and report (waiting for the coordinator to respond to the result).',
   },
-  running: { name: 'worker_tasks_running', type: 'gauge', labels: [], help: 'Tasks being proved.' },
-  queued: { name: 'worker_tasks_queued', type: 'gauge', labels: [], help: 'Tasks waiting for a free slot.' },
-  slots: { name: 'worker_slots', type: 'gauge', labels: [], help: 'Proofs that may be made at the same time.' },
+  running: {
+    name: 'worker_tasks_running',
+    type: 'gauge',
+    labels: [],
+    help: 'Assignments being proved. Batch tasks that are assigned together count as one assignment.',
+  },
+  queued: {
+    name: 'worker_tasks_queued',
+    type: 'gauge',
+    labels: [],
+    help: 'Assignments waiting because this worker is at its concurrency limit. Batch tasks that are assigned together count as one assignment.',
+  },
+  slots: {
+    name: 'worker_slots',
+    type: 'gauge',
+    labels: [],
+    help: 'Maximum number of assignments that this worker proves concurrently.',
+  },
   reportsPending: {
     name: 'worker_reports_pending',
     type: 'gauge',
     labels: [],
-    help: 'Reports that the coordinator has not answered yet.',
+    help: 'Proof and failure reports that the coordinator has not yet acknowledged.',
   },
   spooled: {
     name: 'worker_spooled_proofs',
     type: 'gauge',
     labels: [],
-    help: 'Finished proofs on disk, not acknowledged yet.',
+    help: 'Proofs saved on disk that the coordinator has not yet acknowledged.',
   },
   connected: {
     name: 'worker_connected',
     type: 'gauge',
     labels: [],
-    help: '1 while registered with a leader and its task stream is open.',
+    help: '1 while the worker is registered with a leader and its task stream is open, otherwise 0.',
   },
   reconnects: {
     name: 'worker_reconnects_total',
     type: 'counter',
     labels: [],
-    help: 'Connections that were registered and ended.',
+    help: 'Times the worker lost its connection to a coordinator after registering, and began to reconnect.',
   },
   heartbeats: {
     name: 'worker_heartbeats_total',
@@ -83,7 +91,7 @@ export const WORKER_METRICS = {
     name: 'worker_heartbeat_lag_seconds',
     type: 'histogram',
     labels: [],
-    help: 'How much later than planned a heartbeat was sent.',
+    help: 'Seconds between the scheduled and the actual send time of a heartbeat.',
   },
   fetchedBytes: {
     name: 'worker_artifact_fetched_bytes_total',
@@ -93,7 +101,7 @@ export const WORKER_METRICS = {
   },
 } as const satisfies Record<string, MetricRow>;
 
-/** What the gauges show at the moment of a scrape. */
+/** Functions that supply the gauge values at scrape time. */
 export interface GaugeSource {
   running(): number;
   queued(): number;
@@ -149,7 +157,7 @@ export class WorkerMetrics {
     gauge(WORKER_METRICS.connected, () => (source.connected() ? 1 : 0));
   }
 
-  taskEnded(circuitId: string, backend: string, outcome: Outcome): void {
+  taskFinished(circuitId: string, backend: string, outcome: Outcome): void {
     this.#tasks.inc({ circuit: MERKLE_CIRCUIT.test(circuitId) ? circuitId : 'other', backend, outcome });
   }
 

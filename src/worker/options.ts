@@ -1,99 +1,127 @@
-/** What a worker is told when it is started, and the limits it keeps whatever it is told. */
+/** Worker options, their defaults and their validation. */
 import type { ChannelCredentials } from '@grpc/grpc-js';
-import { type Logger, ZkraftError } from '../common/index.ts';
-import type { ArtifactStore, PinnedCircuit } from '../prover/artifacts/types.ts';
+import { type BackoffOptions, type Logger, ZkraftError } from '../common/index.ts';
+import type { ArtifactStore, LocalArtifactStore, PinnedCircuit } from '../prover/artifacts/types.ts';
 import type { CircuitArtifacts, Prover } from '../prover/types.ts';
-import type { BackoffOptions } from './backoff.ts';
 import type { Clock } from './clock.ts';
 
 export type LoadCircuit = (artifacts: ArtifactStore, circuit: PinnedCircuit) => Promise<CircuitArtifacts>;
 
-/** How a worker shows that it may be one. */
+/** Credentials with which a worker authenticates to the coordinators. */
 export interface WorkerAccess {
   readonly workerToken?: string | undefined;
-  /** Undefined: plain text. */
+  /** TLS credentials. Without them, the connection is unencrypted. */
   readonly credentials?: ChannelCredentials | undefined;
-  /** The one in `credentials`, as PEM, so that metrics can tell when it ends. */
+  /** The client certificate in `credentials`, as PEM, for the certificate expiry metric. */
   readonly certificate?: string | undefined;
 }
 
 export interface WorkerOptions {
-  /** 1 to 128 of [A-Za-z0-9._-]; one process at a time may use it. */
+  /** Worker ID: 1 to 128 characters from [A-Za-z0-9._-]. Only one process may use an ID at a time. */
   readonly id: string;
-  /** host:port, at least one; the leader is found among them, or through them. */
+  /**
+   * Coordinator addresses as `host:port`; at least one is required. The worker follows redirects, so the leader need
+   * not be listed.
+   */
   readonly coordinatorAddresses: readonly string[];
-  /** Not closed by the worker. */
+  /** The prover to use. The caller remains responsible for closing it. */
   readonly prover: Prover;
   /** The local cache of circuits. */
-  readonly artifacts: ArtifactStore;
-  /** Reads a circuit that is whole in the cache, and checks its keys. Default: the prover's. */
+  readonly artifacts: LocalArtifactStore;
+  /** Size limit of `artifacts`. To make room, the worker removes the least recently used files. Default 20 GiB. */
+  readonly cacheBytesMax?: number;
+  /** Loads a fully cached circuit and checks its keys. Default: `loadCircuit` from src/prover. */
   readonly loadCircuit?: LoadCircuit;
   readonly softwareVersion: string;
   readonly logger: Logger;
-  /** Proofs made at the same time. Default: the prover's threads, or fewer where memory allows fewer. */
+  /** Number of assignments proved concurrently. Default: the prover's thread count, limited by `readBudget`. */
   readonly concurrency?: number;
-  /** Where finished proofs outlive the process until acknowledged. Without it they are kept in memory only. */
+  /** Memory that the worker offers for proving keys and proofs in progress. Default: `provingMemoryBytes()`. */
+  readonly memoryBytes?: number;
+  /** Directory for unacknowledged proofs and the worker key. If no directory is set, both are kept only in memory. */
   readonly spoolDir?: string;
-  /** Until the coordinator says otherwise. Default 5 s. */
+  /** Heartbeat interval, used if the coordinator does not specify one. Default 5 s. */
   readonly heartbeatIntervalMs?: number;
-  /** Give up after so many failed registrations in a row; 0, the default: never. */
+  /** Number of consecutive failed registrations after which the worker stops. Default 0 (unlimited). */
   readonly registerRetries?: number;
-  /** The most that one attempt may take here; the coordinator's limit counts too. Default 5 min. */
+  /**
+   * Time limit for proving one assignment. The worker uses the lower of this value and the coordinator's limit. Default
+   * 24 h.
+   */
   readonly taskTimeoutMs?: number;
-  /** Asked for each connection, so that a token or certificate that was replaced counts. Default: plain text, no token. */
+  /**
+   * Returns the worker's credentials. Called for each new connection, so that a rotated token or certificate takes
+   * effect without a restart. Default: no TLS and no token.
+   */
   readonly access?: () => WorkerAccess;
-  /** With a port, /livez, /health, /ready and the metrics are served. */
+  /**
+   * Bind address for the health and metrics endpoints, which are served only if `httpPort` is set. Default 127.0.0.1.
+   */
   readonly httpHost?: string;
   readonly httpPort?: number;
-  readonly metricsPath?: string;
-  /** Shown to operators. Default: the machine's name. */
+  /** Settings of the metrics endpoint. Default: enabled, at /metrics. */
+  readonly metrics?: { readonly enabled: boolean; readonly path: string };
+  /** Host name shown to operators. Default: `os.hostname()`. */
   readonly hostName?: string;
-  /** How long `close` lets running proofs go on, then how long it waits for reports to be answered. */
+  /** Time that `close` allows for running proofs to finish. Default 20 s. */
   readonly drainMs?: number;
+  /** Time that `close` allows for reports to be acknowledged, after it has waited for running proofs. Default 5 s. */
   readonly flushMs?: number;
-  /** Tasks held beyond those running. */
+  /** Maximum assignments waiting for a slot. Default 64. */
   readonly queueMax?: number;
-  /** The most tasks of a batch that it takes at once, for one slot. 1: none but single ones. */
+  /** Maximum number of a batch's tasks in one assignment. With 1, every task is assigned separately. Default 128. */
   readonly chunkMax?: number;
   readonly backoff?: BackoffOptions;
   readonly clock?: Clock;
-  /** In [0, 1). */
+  /** Source of backoff jitter, in [0, 1). */
   readonly random?: () => number;
 }
 
 export const DEFAULTS = {
   heartbeatIntervalMs: 5_000,
-  taskTimeoutMs: 5 * 60_000,
+  cacheBytesMax: 20 * 2 ** 30,
+  taskTimeoutMs: 24 * 3_600_000,
   drainMs: 20_000,
   flushMs: 5_000,
   queueMax: 64,
   chunkMax: 128,
-  /** A failover takes 3 to 5 s; at the cap a worker is back within one of them. */
+  /** Retry delays. The cap is low so that workers reconnect soon after a leader failover. */
   backoff: { initialMs: 100, capMs: 5_000 },
 } as const;
 
 const WORKER_ID = /^[A-Za-z0-9._-]{1,128}$/;
 const ADDRESS = /^(?:\[[0-9a-fA-F:]+\]|[^\s:/[\]]+):\d{1,5}$/;
 
-/** Throws `invalid_worker_id` or `config_invalid` naming the setting. */
+/**
+ * Validates the worker ID, coordinator addresses and concurrency. Throws an `invalid_worker_id` or `config_invalid`
+ * error that names the invalid setting.
+ */
 export function checkOptions(options: WorkerOptions): void {
   if (!WORKER_ID.test(options.id)) {
-    throw new ZkraftError('invalid_worker_id', 'worker.id must be 1 to 128 of letters, digits, dot, _ and -', {
-      field: 'worker.id',
-    });
+    throw new ZkraftError(
+      'invalid_worker_id',
+      'worker.id must be 1 to 128 letters, digits, dots, underscores or hyphens',
+      {
+        field: 'worker.id',
+      },
+    );
   }
-  const wrong = options.coordinatorAddresses.find((address) => !ADDRESS.test(address));
-  if (wrong !== undefined || options.coordinatorAddresses.length === 0) {
+  const invalid = options.coordinatorAddresses.find((address) => !ADDRESS.test(address));
+  if (invalid !== undefined || options.coordinatorAddresses.length === 0) {
     throw new ZkraftError(
       'config_invalid',
-      `worker.coordinator_address ${wrong === undefined ? 'is empty' : `"${wrong}" is no address`}; write host:port`,
+      `worker.coordinator_address ${invalid === undefined ? 'is empty' : `"${invalid}" is invalid`}; expected host:port`,
       { field: 'worker.coordinator_address' },
     );
   }
   const { concurrency = 1 } = options;
   if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > 256) {
-    throw new ZkraftError('config_invalid', `worker.concurrency is ${concurrency}; it must be 1 to 256`, {
-      field: 'worker.concurrency',
-    });
+    throw new ZkraftError(
+      'config_invalid',
+      `worker.concurrency is ${concurrency}; it must be an integer from 1 to 256`,
+      {
+        field: 'worker.concurrency',
+      },
+    );
   }
 }

@@ -1,30 +1,29 @@
 /**
- * Reports that the coordinator has not answered yet.
+ * Delivers proof and failure reports to the coordinator.
  *
- * A report is sent until it is acknowledged or refused for good, over any number of connections and leaders; there is
- * no time after which a finished proof is given up. Refused for good means: the coordinator itself said, typed, that
- * trying again cannot help (`stale_lease` above all). What only the transport says, or what is about the worker's
- * credentials and not about the proof, never ends a report. A proof that waits for its answer is put on disk, too.
+ * The outbox resends a report, across connections and leaders and without a time limit, until the coordinator
+ * acknowledges it or rejects it permanently (see `isPermanentRejection`). The outbox also writes a proof to the on-disk
+ * spool if the proof is not acknowledged within `SPOOL_AFTER_MS`.
  */
 import { setMaxListeners } from 'node:events';
-import type { Logger } from '../common/index.ts';
+import { type BackoffOptions, backoffMs, type Logger } from '../common/index.ts';
 import { type Lease, RemoteError } from '../common/rpc/index.ts';
-import { type BackoffOptions, createBackoff } from './backoff.ts';
 import { type Clock, sleep } from './clock.ts';
 import type { Connection } from './connection.ts';
-import { aboutTask, leaseKey } from './lease.ts';
+import { isPermanentForOtherWorker, isPermanentRejection } from './connection.ts';
 import type { CompletionReport, Report } from './report.ts';
+import { leaseKey, taskLogFields } from './report.ts';
 import type { Spool } from './spool.ts';
-import { isFinal, isFinalForOther } from './verdict.ts';
 
 /**
- * Reports under way at the same time: a replay of a full spool must not flood a leader that has just begun, and it verifies
- * those together that come together.
+ * Maximum reports in flight. The limit is high enough for the leader to verify proofs in batches, and low enough that
+ * resending many saved proofs does not flood a new leader.
  */
 const SENDING_MAX = 32;
 /**
- * So long a proof is in memory alone. Nearly all are answered for by then, and each write would cost an fsync. Of a worker
- * that is killed within that time the proof is lost, and its task is leased again.
+ * Delay before an unacknowledged proof is written to the spool. Nearly all proofs are acknowledged sooner and need no
+ * disk write. If the worker is killed during the delay, a proof that has not reached the leader is lost and its task is
+ * assigned again.
  */
 const SPOOL_AFTER_MS = 1_000;
 
@@ -32,30 +31,31 @@ export type Settlement = 'acknowledged' | 'stale' | 'refused';
 
 export interface OutboxOptions {
   readonly workerId: string;
-  /** Waits for a registered connection; rejects once `signal` fires. */
+  /** Waits for a registered connection; rejects once `signal` is aborted. */
   readonly connected: (signal: AbortSignal) => Promise<Connection>;
   readonly spool: Spool | undefined;
   readonly backoff: BackoffOptions;
   readonly clock: Clock;
   readonly random: () => number;
   readonly logger: Logger;
-  /** `tookMs`: from when the outbox took the report over. */
-  readonly onSettled: (report: Report, settlement: Settlement, tookMs: number) => void;
+  /** Called when a report is acknowledged or permanently rejected. `elapsedMs` is the time since the call to `add`. */
+  readonly onSettled: (report: Report, settlement: Settlement, elapsedMs: number) => void;
 }
 
 export class Outbox {
   readonly #options: OutboxOptions;
   readonly #pending = new Map<string, Report>();
-  /** Proofs that are in memory alone; each with the way to call their writing off. */
+  /** Proofs not yet spooled, each with a function that cancels its scheduled write. */
   readonly #unwritten = new Map<CompletionReport, () => void>();
   readonly #stop = new AbortController();
-  readonly #turns: (() => void)[] = [];
+  readonly #sendQueue: (() => void)[] = [];
   #sending = 0;
-  #emptied: (() => void)[] = [];
+  #drainWaiters: (() => void)[] = [];
 
   constructor(options: OutboxOptions) {
     this.#options = options;
-    // Each report that waits listens, and without a leader all of them wait.
+    // Every waiting report adds an abort listener, and all reports wait while there is no leader, so disable Node's
+    // warning about too many listeners.
     setMaxListeners(0, this.#stop.signal);
   }
 
@@ -71,7 +71,7 @@ export class Outbox {
     return [...this.#pending.values()].map(({ lease }) => lease);
   }
 
-  /** Takes the report over. `spooled`: it is on disk already. */
+  /** Starts delivering a report. `spooled` is true if the report is already saved on disk. */
   add(report: Report, spooled = false): void {
     const key = leaseKey(report.lease);
     if (this.#pending.has(key)) return;
@@ -79,70 +79,75 @@ export class Outbox {
     void this.#deliver(key, report, spooled);
   }
 
-  /** Resolves when nothing is pending, or when `signal` fires. */
+  /** Resolves when every report has been acknowledged or permanently rejected, or when `signal` is aborted. */
   async drained(signal: AbortSignal): Promise<void> {
     while (this.#pending.size > 0 && !signal.aborted) {
       await new Promise<void>((resolve) => {
-        this.#emptied.push(resolve);
+        this.#drainWaiters.push(resolve);
         signal.addEventListener('abort', () => resolve(), { once: true });
       });
     }
   }
 
-  /** Stops sending. What was not answered for goes to the disk, if it is not there, and stays for the next process. */
+  /** Stops sending. If there is a spool, starts writing the remaining proofs to it, to be reported after a restart. */
   close(): void {
     this.#stop.abort();
     for (const report of [...this.#unwritten.keys()]) this.#write(report);
-    for (const turn of this.#turns.splice(0)) turn();
+    for (const resume of this.#sendQueue.splice(0)) resume();
   }
 
   async #deliver(key: string, report: Report, spooled: boolean): Promise<void> {
     const { clock, onSettled } = this.#options;
-    const beganMs = clock.nowMs();
+    const startMs = clock.nowMs();
     if (report.kind === 'completion' && !spooled) this.#writeLater(report);
     const settlement = await this.#send(report);
     if (settlement === undefined) return;
     if (report.kind === 'completion') this.#forget(report);
     this.#pending.delete(key);
-    onSettled(report, settlement, clock.nowMs() - beganMs);
-    if (this.#pending.size === 0) for (const resolve of this.#emptied.splice(0)) resolve();
+    onSettled(report, settlement, clock.nowMs() - startMs);
+    if (this.#pending.size === 0) for (const resolve of this.#drainWaiters.splice(0)) resolve();
   }
 
-  /** Sends until there is an answer; undefined when the outbox was closed before. */
+  /** Sends a report until it is acknowledged or permanently rejected. Returns undefined if the outbox closes first. */
   async #send(report: Report): Promise<Settlement | undefined> {
     const { backoff, clock, random, connected, logger } = this.#options;
     const signal = this.#stop.signal;
-    const wait = createBackoff(backoff, random);
-    while (!signal.aborted) {
-      const release = await this.#turn();
+    for (let retries = 0; !signal.aborted; retries++) {
+      const release = await this.#acquireSendSlot();
       try {
         const connection = await connected(signal);
         await (report.kind === 'completion' ? sendCompletion(connection, report) : sendFailure(connection, report));
-        logger.info({ ...aboutTask(report), report: report.kind }, 'report acknowledged');
+        logger.info({ ...taskLogFields(report), report: report.kind }, 'the coordinator acknowledged the task result');
         return 'acknowledged';
       } catch (thrown) {
         if (signal.aborted) return undefined;
         const code = thrown instanceof RemoteError ? thrown.code : 'internal';
-        const about = { ...aboutTask(report), report: report.kind };
+        const fields = { ...taskLogFields(report), report: report.kind };
         const foreign = report.lease.workerId !== this.#options.workerId;
-        if (isFinal(thrown) || (foreign && isFinalForOther(thrown))) {
-          logger.warn({ ...about, code }, 'the coordinator refused the report for good; dropping it');
+        if (isPermanentRejection(thrown) || (foreign && isPermanentForOtherWorker(thrown))) {
+          logger.warn(
+            { ...fields, code },
+            'the coordinator permanently rejected the task result; discarding the result',
+          );
           return code === 'stale_lease' ? 'stale' : 'refused';
         }
-        logger.warn({ ...about, code, tries: wait.attempts + 1 }, 'report not acknowledged; will try again');
+        logger.warn(
+          { ...fields, code, tries: retries + 1 },
+          'the coordinator did not acknowledge the task result; sending the result again',
+        );
       } finally {
         release();
       }
-      await sleep(clock, wait.nextMs(), signal);
+      await sleep(clock, backoffMs(retries, backoff, random()), signal);
     }
     return undefined;
   }
 
-  async #turn(): Promise<() => void> {
-    if (this.#sending >= SENDING_MAX) await new Promise<void>((resolve) => this.#turns.push(resolve));
+  async #acquireSendSlot(): Promise<() => void> {
+    if (this.#sending >= SENDING_MAX) await new Promise<void>((resolve) => this.#sendQueue.push(resolve));
     else this.#sending += 1;
     return () => {
-      const next = this.#turns.shift();
+      const next = this.#sendQueue.shift();
       if (next === undefined) this.#sending -= 1;
       else next();
     };
@@ -161,13 +166,13 @@ export class Outbox {
     );
   }
 
-  /** Nobody waits for it: a disk that hangs holds no report up. */
+  /** Saves a proof to the on-disk spool in the background, so that a stalled disk does not delay reports. */
   #write(report: CompletionReport): void {
     this.#unwritten.get(report)?.();
     this.#unwritten.delete(report);
     this.#options.spool?.put(report).catch((error) => {
-      const fields = { ...aboutTask(report), err: error };
-      this.#options.logger.error(fields, 'the proof is not on disk, only in memory, until acknowledged');
+      const fields = { ...taskLogFields(report), err: error };
+      this.#options.logger.error(fields, 'could not save the proof to disk; keeping it in memory until acknowledged');
     });
   }
 
@@ -178,26 +183,23 @@ export class Outbox {
 }
 
 function sendCompletion(connection: Connection, report: CompletionReport): Promise<void> {
-  const { lease, proof, publicSignals, backend, timings, requestId } = report;
-  const wholeMs = (ms: number): bigint => BigInt(Math.max(0, Math.round(ms)));
-  return connection.reportCompletion(
-    {
-      lease,
-      proof,
-      publicSignals: [...publicSignals],
-      backend,
-      timings: {
-        queueMs: wholeMs(timings.queueMs),
-        witnessMs: wholeMs(timings.witnessMs),
-        proveMs: wholeMs(timings.proveMs),
-        verifyMs: wholeMs(timings.verifyMs),
-      },
+  const { lease, proof, publicSignals, backend, timings } = report;
+  const roundedMs = (ms: number): bigint => BigInt(Math.max(0, Math.round(ms)));
+  return connection.reportCompletion({
+    lease,
+    proof,
+    publicSignals: [...publicSignals],
+    backend,
+    timings: {
+      queueMs: roundedMs(timings.queueMs),
+      witnessMs: roundedMs(timings.witnessMs),
+      proveMs: roundedMs(timings.proveMs),
+      verifyMs: roundedMs(timings.verifyMs),
     },
-    requestId,
-  );
+  });
 }
 
 function sendFailure(connection: Connection, report: Report & { kind: 'failure' }): Promise<void> {
-  const { lease, code, message, requestId } = report;
-  return connection.reportFailure({ lease, code, message }, requestId);
+  const { lease, code, location } = report;
+  return connection.reportFailure({ lease, code, location });
 }

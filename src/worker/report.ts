@@ -1,17 +1,18 @@
-/** What a worker has to say about a task it held: a proof, or why there is none. */
-import { type ErrorCode, parseElement, toBytesBE } from '../common/index.ts';
+/** Task reports (a proof or a failure), and the lease keys that identify them. */
+import { type ErrorCode, parseElement, toBytesBE, type ZkraftError } from '../common/index.ts';
 import type { Lease } from '../common/rpc/index.ts';
 import { proofToBytes } from '../prover/index.ts';
 import type { ProveResult, ProveTimings } from '../prover/types.ts';
+import type { FaultLocation } from '../tasks/index.ts';
 
 export interface CompletionReport {
   readonly kind: 'completion';
   readonly lease: Lease;
   readonly requestId: string;
   readonly circuitId: string;
-  /** 256 bytes, as worker.proto has it. */
+  /** The Groth16 proof in the 256-byte encoding of worker.proto. */
   readonly proof: Uint8Array;
-  /** 32 bytes each, big-endian, in the circuit's order. */
+  /** Public signals: 32 bytes each, big-endian, in the circuit's order. */
   readonly publicSignals: readonly Uint8Array[];
   readonly backend: string;
   readonly timings: ProveTimings;
@@ -23,12 +24,31 @@ export interface FailureReport {
   readonly requestId: string;
   readonly circuitId: string;
   readonly code: ErrorCode;
-  readonly message: string;
+  readonly location?: FaultLocation;
 }
 
 export type Report = CompletionReport | FailureReport;
 
-/** The report of a proof. Throws `internal` when the prover's answer is not as its types say. */
+/**
+ * Extracts the location of an input or circuit fault from the prover's error. The error message itself is never sent to
+ * the coordinator.
+ */
+export function locationOf({ code, message, field }: ZkraftError): FaultLocation {
+  if (code === 'invalid_input') {
+    if (message.endsWith('is not an input of this circuit')) return { field, expectedValues: 0 };
+    const [, count] = /the circuit expects (\d{1,9})/.exec(message) ?? [];
+    return count === undefined ? { field } : { field, expectedValues: Number(count) };
+  }
+  if (code === 'unsatisfied_constraint') {
+    const [, template, line] = /template ([\w$]+), line (\d{1,7})/.exec(message) ?? [];
+    return template === undefined ? {} : { template, line: Number(line) };
+  }
+  if (code !== 'public_signals_mismatch' && code !== 'public_inputs_changed') return {};
+  const [, position] = /public signal (\d{1,4})/.exec(message) ?? [];
+  return position === undefined ? {} : { signalPosition: Number(position) };
+}
+
+/** Encodes a prover result as a report. Throws if the result is malformed. */
 export function completionOf(
   lease: Lease,
   requestId: string,
@@ -46,3 +66,15 @@ export function completionOf(
     timings,
   };
 }
+
+/** Returns the key that identifies a lease in maps and logs. */
+export const leaseKey = (lease: Lease): string => `${lease.taskId}/${lease.attempt}@${lease.epoch}`;
+
+/**
+ * Returns the log fields that identify a task. The worker uses these fields instead of a child logger per task, because
+ * creating a child logger costs as much as writing a log line.
+ */
+export const taskLogFields = ({ lease, requestId }: { readonly lease: Lease; readonly requestId: string }) => ({
+  request_id: requestId,
+  lease: leaseKey(lease),
+});

@@ -1,61 +1,70 @@
 /**
- * The key by which coordinators tell this worker from others (see common/rpc/worker-key.ts), made once.
+ * Creates and stores the secret key with which a worker proves its identity to the coordinators.
  *
- * It lies in the spool's folder, because what it must outlive with is the proofs: a worker that comes back under its id,
- * or takes over what another id left there, has the right to report them. Where it cannot be kept, each start has its
- * own, and a worker with a fixed id may have to wait until its former self is counted out.
+ * The key is stored in the spool directory, because a process needs the key to report proofs that it recovers from the
+ * spool. If the key cannot be stored, each process generates a new one. A worker that restarts with the same ID may
+ * then have to wait for its previous registration to expire.
  */
 import { randomBytes } from 'node:crypto';
 import { link, mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type Logger, syncFolder } from '../common/index.ts';
+import { type Logger, syncDirectory } from '../common/index.ts';
 import { WORKER_KEY } from '../common/rpc/index.ts';
 
 const FILE = 'key';
 
-/** 64 hex digits; the same for the same folder. Never rejects. */
+/**
+ * Returns the worker key (64 hex digits) stored in `dir`, creating the key if necessary. Returns a temporary key if
+ * `dir` is undefined or the key cannot be stored. Never rejects.
+ */
 export async function openWorkerKey(dir: string | undefined, logger: Logger): Promise<string> {
   const fresh = randomBytes(32).toString('hex');
   if (dir === undefined) return fresh;
   try {
-    const kept = await keepFirst(dir, fresh);
-    if (WORKER_KEY.test(kept)) return kept;
-    // What a disk made of it; with a key drawn at each start this worker would be another one each time.
-    logger.warn({ file: join(dir, FILE) }, 'the key of this worker was damaged; it has a new one');
-    await removeDamaged(dir, fresh);
-    return await keepFirst(dir, fresh);
+    const stored = await loadOrStore(dir, fresh);
+    if (WORKER_KEY.test(stored)) return stored;
+    // Replace a corrupt file. Otherwise, the worker would have a different identity after every restart.
+    logger.warn({ file: join(dir, FILE) }, 'the worker key file is corrupt; generating a new key');
+    await removeCorrupt(dir, fresh);
+    return await loadOrStore(dir, fresh);
   } catch (error) {
-    logger.warn({ err: error }, 'the key of this worker could not be kept; it holds until the process ends');
+    logger.warn(
+      { err: error },
+      'could not read or store the worker key; using a temporary key for this process. Check that the spool directory is readable and writable',
+    );
     return fresh;
   }
 }
 
-/** Workers that start together over one folder come to one key: whoever links it first decides. */
-async function keepFirst(dir: string, fresh: string): Promise<string> {
+/**
+ * Stores `fresh` unless a key exists, and returns the stored key. If several workers do this concurrently, all of them
+ * get the key of the worker whose link(2) call succeeds.
+ */
+async function loadOrStore(dir: string, fresh: string): Promise<string> {
   const path = join(dir, FILE);
-  // First, for a disk that is full can still be read.
-  const there = await readFile(path, 'utf8').catch(() => undefined);
-  if (there !== undefined) return there.trim();
+  // Read before writing, so that an existing key can be loaded even if the disk is full.
+  const existing = await readFile(path, 'utf8').catch(() => undefined);
+  if (existing !== undefined) return existing.trim();
   await mkdir(dir, { recursive: true, mode: 0o700 });
-  const aside = `${path}.${fresh.slice(0, 8)}.tmp`;
-  await writeFile(aside, fresh, { mode: 0o600, flush: true });
+  const tempPath = `${path}.${fresh.slice(0, 8)}.tmp`;
+  await writeFile(tempPath, fresh, { mode: 0o600, flush: true });
   try {
-    await link(aside, path);
-    await syncFolder(dir);
+    await link(tempPath, path);
+    await syncDirectory(dir);
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error;
   } finally {
-    await rm(aside, { force: true });
+    await rm(tempPath, { force: true });
   }
   return (await readFile(path, 'utf8')).trim();
 }
 
-/** Looks at what it took away: another worker may just have put a new key there. */
-async function removeDamaged(dir: string, fresh: string): Promise<void> {
+/** Removes a corrupt key file. If another worker has just stored a valid key in that file, restores the file. */
+async function removeCorrupt(dir: string, fresh: string): Promise<void> {
   const path = join(dir, FILE);
-  const taken = `${path}.${fresh.slice(0, 8)}.taken`;
-  await rename(path, taken).catch(() => undefined);
-  const text = await readFile(taken, 'utf8').catch(() => '');
-  if (WORKER_KEY.test(text.trim())) await link(taken, path).catch(() => undefined);
-  await rm(taken, { force: true });
+  const claimedPath = `${path}.${fresh.slice(0, 8)}.taken`;
+  await rename(path, claimedPath).catch(() => undefined);
+  const text = await readFile(claimedPath, 'utf8').catch(() => '');
+  if (WORKER_KEY.test(text.trim())) await link(claimedPath, path).catch(() => undefined);
+  await rm(claimedPath, { force: true });
 }

@@ -1,4 +1,4 @@
-/** From decisions to rows. See README.md. */
+/** The projection, which writes committed changes of the replicated state to PostgreSQL. */
+
+export * from './ownership.ts';
 export * from './projector.ts';
-export * from './reconcile.ts';
-export * from './rows.ts';

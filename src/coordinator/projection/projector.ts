@@ -1,52 +1,61 @@
 /**
- * Writes the outbox into PostgreSQL, in order, and tells the log how far it came.
+ * Writes the outbox (the committed task changes that are not yet in the database) to PostgreSQL in log order, then
+ * records the progress in the Raft log.
  *
- * A batch is whole: it ends where the next index begins, so "everything up to the cursor is in the database" is
- * exactly true. A batch whose answer was lost is found again by the database's cursor, and rows are fenced by the
- * index of their decision, so writing one twice changes nothing. What is decided within a moment is written together: a
- * statement costs a good part of what all its rows do, and of a task only the newest decision is written. While the
- * database is away decisions wait in the outbox, which is replicated and survives us.
+ * The database stores a cursor: the log index up to which all changes have been written. If PostgreSQL's response is
+ * lost, the cursor shows whether the batch was written. Each row also stores the log index of its last change and
+ * accepts only newer changes, which makes writes idempotent.
+ *
+ * Changes are batched because each statement has a high fixed cost, and only the latest state of a task is written.
+ * During a database outage, changes stay in the replicated outbox and survive a leader failure.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Logger, ZkraftError } from '../../common/index.ts';
+import { backoffMs, type Logger, ZkraftError } from '../../common/index.ts';
 import type { ClusterRow, SchedulingStore, TaskEvent, TaskProjection } from '../../store/types.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
 import type { Replica } from '../replica.ts';
-import { eventOf, rowOf } from './rows.ts';
+import type { HistoryRecord, Task } from '../state/index.ts';
 
 export interface ProjectorOptions {
   readonly replica: Replica;
   readonly store: Pick<SchedulingStore, 'project' | 'claimCluster'>;
   readonly metrics: CoordinatorMetrics;
   readonly logger: Logger;
-  /** Uniform in [0, 1). */
+  /** Source of backoff jitter, uniform in [0, 1). */
   readonly random: () => number;
-  /** The database is another cluster's, or newer than this log: this node must not lead until `claim` finds it ours. */
-  readonly onForeign: (error: ZkraftError) => void;
+  /** Callback for an error that matches `blocksLeadership`. The projector then pauses until `claim` succeeds. */
+  readonly onBlocked: (error: ZkraftError) => void;
 }
 
 const BATCH_ROWS = 256;
-/** From the beginning of one batch to that of the next. Whoever waits for a task waits half of it more, under load alone. */
+/** A batch is full once its base64-encoded public signals reach this size, regardless of the number of rows. */
+const BATCH_BYTES = 1024 * 1024;
+/**
+ * Minimum interval between the starts of two batch writes. Under load, this limit delays the write of each task's
+ * result by half the interval on average.
+ */
 const BATCH_MS_MIN = 20;
-/** A decision that changes more tasks than this (the outbox refilled) is written in several statements. */
+/**
+ * Maximum rows per SQL statement. A batch can exceed this limit and need several statements, because the changes of one
+ * Raft log entry are never split between batches, and an entry such as `outbox_refilled` can change every task.
+ */
 const STATEMENT_ROWS_MAX = 1_000;
-const BACKOFF_BASE_MS = 100;
-const BACKOFF_CAP_MS = 5_000;
+const BACKOFF = { initialMs: 100, capMs: 5_000 };
 
-/** Errors that no waiting mends: an operator must look before anything is written. */
-export const mustNotLead = ({ code }: ZkraftError): boolean =>
+/** Returns whether a database error needs an operator's intervention before the leader may write again. */
+export const blocksLeadership = ({ code }: ZkraftError): boolean =>
   code === 'foreign_cluster' || code === 'log_corrupt' || code === 'schema_outdated';
 
 export class Projector {
   readonly #options: ProjectorOptions;
   #cluster: ClusterRow | undefined;
-  /** Something went wrong, or long ago it was looked whose the database is: it is claimed again before the next write. */
-  #isDoubtful = false;
+  /** Whether the database must be claimed again before the next write. Set after a failure, and periodically. */
+  #needsClaim = false;
   #woken = false;
   #running: Promise<void> | undefined;
   #closed = false;
   #failures = 0;
-  /** When the last batch began. */
+  /** Start time of the last batch write, on the `performance.now()` clock. */
   #batchMs = Number.NEGATIVE_INFINITY;
   #backoff: { timer: NodeJS.Timeout; resolve: () => void } | undefined;
 
@@ -54,47 +63,48 @@ export class Projector {
     this.#options = options;
   }
 
-  /** True once the database is known to be ours. */
+  /** Whether the database has been claimed for this cluster. */
   get claimed(): boolean {
     return this.#cluster !== undefined;
   }
 
-  /** True while the database is ours and takes what is written: false from a failure to the next success. */
-  get serves(): boolean {
+  /** Whether the database is claimed and the last write or ownership check succeeded. */
+  get isHealthy(): boolean {
     return this.claimed && this.#failures === 0;
   }
 
   /**
-   * Makes the database ours or checks that it is, ends the session of the leader before, and squares its cursor with the
-   * state. Rejects with `not_leader`, `foreign_cluster`, `log_corrupt` (the database has seen more than this log holds), `schema_outdated`,
-   * `database_unavailable`.
+   * Claims the database for this cluster, terminates the previous leader's database session, and reconciles the
+   * database cursor with the replicated state. Rejects with `not_leader`, `foreign_cluster`, `log_corrupt` (the
+   * database is ahead of the log), `schema_outdated` or `database_unavailable`.
    */
   async claim(): Promise<void> {
     const { replica, store, logger } = this.#options;
-    // A leader of the past must not end the session of the next.
+    // Confirm leadership first: a deposed leader must not terminate the new leader's database session.
     await replica.log.readIndex();
-    const { clusterId, succeeds } = replica.status();
-    const row = await store.claimCluster(clusterId, succeeds);
-    // Once more: another may lead by now, and have written what this node has not heard of.
+    const { clusterId, predecessors } = replica.status();
+    const row = await store.claimCluster(clusterId, predecessors);
+    // Confirm leadership again. A newer leader may have advanced the database's cursor beyond this node's commit index,
+    // and the check below would then wrongly report that this node's Raft log has lost entries.
     await replica.log.readIndex();
     const { commitIndex } = replica.status();
     if (row.cursor > commitIndex) {
       throw new ZkraftError(
         'log_corrupt',
-        `the database has seen decision ${row.cursor} of this cluster, but this log ends at ${commitIndex}: it is an ` +
-          'older copy. Nothing was written. Start with the newest raft directory, or restore database and directory ' +
-          'from the same backup',
+        `the database is at Raft index ${row.cursor}, but the committed log ends at ${commitIndex}, so the Raft directory is an ` +
+          'older copy; start with the newest Raft directory, or restore the database and the directory from the same backup',
         { field: 'raft_dir' },
       );
     }
     if (row.cursor < replica.state.projectedIndex) {
       logger.warn(
         { cursor: row.cursor, projected: replica.state.projectedIndex },
-        'the database is older than the log (restored from a backup?); writing again all that is still held',
+        'the database is behind the Raft log (was the database restored from a backup?); writing all replicated tasks to the database again',
       );
       await replica.propose({ kind: 'outbox_refilled' });
     } else if (row.cursor > replica.state.projectedIndex) {
-      // The last batch was written, but the log was not told: everything up to the cursor is there.
+      // A batch reached the database, but its `projected` entry was not committed to the Raft log. Propose that entry
+      // now.
       await replica.propose({ kind: 'projected', upto: row.cursor });
     }
     this.#cluster = row;
@@ -108,13 +118,19 @@ export class Projector {
     });
   }
 
-  /** Soon, and between two batches: whose the database is, and how far it came, by what it says itself. */
-  lookAgain(): void {
-    this.#isDoubtful = true;
+  /**
+   * Makes the projector check, before its next write, which cluster owns the database and up to which log index the
+   * database has been updated.
+   */
+  recheckOwnership(): void {
+    this.#needsClaim = true;
     this.wake();
   }
 
-  /** Writes what it can within `graceMs`; the rest stays in the outbox, which is on disk. */
+  /**
+   * Writes the remaining task changes to the database for up to `graceMs`, then stops. Unwritten changes remain durable
+   * in the Raft log.
+   */
   async close(graceMs: number): Promise<void> {
     if (this.#failures === 0) this.wake();
     const timer = setTimeout(() => this.stop(), graceMs);
@@ -124,7 +140,7 @@ export class Projector {
     this.stop();
   }
 
-  /** After the batch that is under way, if one is, nothing more is written. */
+  /** Stops writing after the current batch. */
   stop(): void {
     this.#closed = true;
     clearTimeout(this.#backoff?.timer);
@@ -132,98 +148,143 @@ export class Projector {
   }
 
   async #loop(): Promise<void> {
-    while (this.#woken && !this.#closed) {
+    while (this.#woken && !this.#closed && this.claimed) {
       this.#woken = false;
       try {
-        if (this.#isDoubtful) {
+        if (this.#needsClaim) {
           await this.claim();
-          this.#isDoubtful = false;
+          this.#needsClaim = false;
         }
-        // Under load there is no end to it, so each batch that is written counts.
-        while (!this.#closed && !this.#isDoubtful && (await this.#projectBatch())) this.#wellAgain();
-        this.#wellAgain();
+        // Reset the failure count after each successful batch, because under continuous load this loop may never end.
+        while (!this.#closed && !this.#needsClaim && (await this.#projectBatch())) this.#resetFailures();
+        this.#resetFailures();
       } catch (error) {
         await this.#afterFailure(ZkraftError.from(error));
       }
     }
   }
 
-  #wellAgain(): void {
-    if (this.#failures > 0) this.#options.logger.info('the database takes results again');
+  #resetFailures(): void {
+    if (this.#failures > 0) this.#options.logger.info('database writes have resumed');
     this.#failures = 0;
   }
 
   async #afterFailure(error: ZkraftError): Promise<void> {
-    const { logger, metrics, random, onForeign } = this.#options;
+    const { logger, metrics, random, onBlocked } = this.#options;
     if (error.code === 'shutting_down') return;
     const isLeadershipOver = error.code === 'not_leader';
     if (!isLeadershipOver) metrics.add('coordinator_projection_failures_total');
-    if (mustNotLead(error)) {
+    if (blocksLeadership(error)) {
       this.#cluster = undefined;
-      onForeign(error);
+      onBlocked(error);
       return;
     }
-    const waits = 'results wait in the outbox until the database takes them';
-    // An outage is said once; anything else is a fault that somebody must see each time.
-    if (isLeadershipOver) logger.debug({ err: error }, waits);
-    else if (error.code !== 'database_unavailable') logger.error({ err: error }, waits);
-    else if (this.#failures === 0) logger.warn({ err: error }, waits);
+    const message = 'could not write to the database; the task changes are kept in the replicated state';
+    // Log an outage only once, but log every unexpected error.
+    if (isLeadershipOver) logger.debug({ err: error }, message);
+    else if (error.code !== 'database_unavailable') logger.error({ err: error }, message);
+    else if (this.#failures === 0) logger.warn({ err: error }, message);
     this.#failures += 1;
-    // Whoever holds what we waited for leads no more: a claim ends its session. And what comes back after an outage may
-    // be another database, or an older one.
-    this.#isDoubtful = true;
-    const capMs = Math.min(BACKOFF_CAP_MS, BACKOFF_BASE_MS * 2 ** Math.min(10, this.#failures - 1));
+    // Claim the database again before retrying. The claim terminates any database session of a deposed leader, because
+    // that session may hold the locks that blocked this write. The claim also detects a database that was replaced or
+    // restored during the outage.
+    this.#needsClaim = true;
+    const delayMs = backoffMs(this.#failures - 1, BACKOFF, random());
     await new Promise<void>((resolve) => {
-      this.#backoff = { timer: setTimeout(resolve, capMs * (0.5 + random() / 2)), resolve };
+      this.#backoff = { timer: setTimeout(resolve, delayMs), resolve };
     });
     this.#woken = true;
   }
 
-  /** True when there may be more. */
+  /** Writes one batch of changes to the database. Returns whether the outbox may contain more changes. */
   async #projectBatch(): Promise<boolean> {
     const { replica, store, metrics } = this.#options;
     const cluster = this.#cluster;
     if (cluster === undefined || replica.state.outbox.size === 0) return false;
     const gatherMs = this.#batchMs + BATCH_MS_MIN - performance.now();
     if (gatherMs > 0) await sleep(gatherMs);
-    // Stopped, or deposed, meanwhile.
+    // Write nothing if the projector was stopped during the sleep.
     if (this.#closed) return false;
-    const { rows, story, upto } = this.#collect();
+    const { rows, history, upto } = this.#collect();
     const startedMs = performance.now();
     this.#batchMs = startedMs;
     const cursor = Math.max(upto, cluster.cursor);
     let moved = true;
-    const most = Math.max(rows.length, story.length);
-    for (let at = 0; moved && at < most; at += STATEMENT_ROWS_MAX) {
+    const longest = Math.max(rows.length, history.length);
+    for (let at = 0; moved && at < longest; at += STATEMENT_ROWS_MAX) {
       const end = at + STATEMENT_ROWS_MAX;
-      const next = end >= most ? cursor : cluster.cursor;
-      moved = await store.project(cluster, cluster.cursor, next, rows.slice(at, end), story.slice(at, end));
+      const next = end >= longest ? cursor : cluster.cursor;
+      moved = await store.project(cluster, cluster.cursor, next, rows.slice(at, end), history.slice(at, end));
     }
     if (!moved) {
-      // Our last answer was lost, the database went back in time, or somebody else writes: the cursor tells.
+      // The write was rejected because the database's cursor (the last log index written) differs from the expected
+      // value. Claim the database again to read the current cursor. The values differ after a lost response, a database
+      // restore or a write by another leader.
       await this.claim();
       return true;
     }
     this.#cluster = { ...cluster, cursor };
     metrics.time('coordinator_projection_seconds', performance.now() - startedMs);
-    await replica.propose({ kind: 'projected', upto }, { patient: true });
+    await replica.propose({ kind: 'projected', upto }, { deferrable: true });
     return true;
   }
 
-  #collect(): { rows: TaskProjection[]; story: TaskEvent[]; upto: number } {
+  #collect(): { rows: TaskProjection[]; history: TaskEvent[]; upto: number } {
     const { state } = this.#options.replica;
     const rows: TaskProjection[] = [];
     const nowMs = Date.now();
     const aheadMs = Math.max(0, state.nowMs - nowMs);
     let upto = 0;
+    let bytes = 0;
     for (const [id, index] of state.outbox) {
-      if (rows.length >= BATCH_ROWS && index > upto) break;
+      if ((rows.length >= BATCH_ROWS || bytes >= BATCH_BYTES) && index > upto) break;
       const task = state.tasks.get(id);
       if (task !== undefined) rows.push(rowOf(task, index, nowMs, aheadMs));
+      bytes += task?.publicSignals?.length ?? 0;
       upto = index;
     }
-    const told = state.story.findIndex((record) => record.index > upto);
-    const story = (told === -1 ? state.story : state.story.slice(0, told)).map((record) => eventOf(record, nowMs));
-    return { rows, story, upto };
+    const firstLater = state.history.findIndex((record) => record.index > upto);
+    const history = (firstLater === -1 ? state.history : state.history.slice(0, firstLater)).map((record) =>
+      eventOf(record, nowMs),
+    );
+    return { rows, history, upto };
   }
 }
+
+const bytesOf = (text: string | null): Uint8Array | null => (text === null ? null : Buffer.from(text, 'base64'));
+
+/**
+ * Converts a task to its database row.
+ *
+ * - `fenceIndex`: index of the log entry that last changed the task.
+ * - `nowMs`: this node's wall-clock time.
+ * - `aheadMs`: amount by which the time in the replicated state is ahead of `nowMs`.
+ *
+ * The replicated time never decreases, so a previous leader with a fast clock can leave that time ahead of `nowMs`.
+ * This function corrects the row's timestamps for the difference; otherwise retries would be delayed and results would
+ * be dated in the future.
+ */
+function rowOf(task: Task, fenceIndex: number, nowMs: number, aheadMs: number): TaskProjection {
+  return {
+    taskId: task.spec.id,
+    fenceIndex,
+    status: task.phase,
+    attempt: task.attempt,
+    workerId: task.workerId,
+    leaseEpoch: task.phase === 'assigned' || task.phase === 'in_progress' ? task.epoch : null,
+    notBeforeMs: task.notBeforeMs === null ? null : task.notBeforeMs - aheadMs,
+    startedAtMs: task.startedAtMs === null ? null : Math.min(task.startedAtMs, nowMs),
+    completedAtMs: task.completedAtMs === null ? null : Math.min(task.completedAtMs, nowMs),
+    proof: bytesOf(task.proof),
+    publicSignals: bytesOf(task.publicSignals),
+    errorCode: task.error?.code ?? null,
+    errorMessage: task.error?.message ?? null,
+    failures: task.failures,
+  };
+}
+
+const eventOf = ({ index, atMs, ...record }: HistoryRecord, nowMs: number): TaskEvent => ({
+  ...record,
+  atMs: Math.min(atMs, nowMs),
+  logIndex: index,
+});

@@ -1,29 +1,36 @@
 /**
- * Takes up requests to cancel from the database and proposes them to the log, which decides.
+ * Reads cancellation requests from the database and proposes them to the Raft log. If a task is cancelled and completed
+ * concurrently, the entry that comes first in the log wins.
  *
- * Woken by notifications and by a poll, so a lost notification costs time and nothing else. A task that ended in the
- * state, or was forgotten since the rows were read, is left alone: its row says so, or will. One pass at a time; what
- * a pass did not reach (outbox full, log away) the next one finds again.
+ * Both database notifications and polling trigger a pass over the requests, so a lost notification only delays a
+ * cancellation. A pass skips tasks that are terminal or were evicted from the replicated state during the pass.
+ * Requests that one pass cannot process are found again by the next pass.
  */
 import { type Logger, ZkraftError } from '../../common/index.ts';
 import type { CancelRequest, SchedulingStore } from '../../store/types.ts';
 import type { Replica } from '../replica.ts';
 import { isLive } from '../state/index.ts';
-import type { ForgottenTasks } from './forgotten.ts';
+import type { EvictedTasks } from './evicted-tasks.ts';
 
 export interface CancellationsOptions {
   readonly replica: Replica;
   readonly store: Pick<SchedulingStore, 'cancelRequests'>;
-  readonly forgotten: ForgottenTasks;
+  readonly evicted: EvictedTasks;
   readonly pollIntervalMs: number;
-  /** Nothing more is taken up while more decisions than this wait for the database. */
+  /**
+   * The leader stops processing cancellation requests while at least this many tasks have changes that are not yet
+   * written to the database.
+   */
   readonly outboxMax: number;
-  /** This node leads, and the database is ours. */
-  readonly mayDecide: () => boolean;
+  /** Returns whether the leader currently owns the database. */
+  readonly ownsDatabase: () => boolean;
   readonly logger: Logger;
 }
 
-/** Proposals that share a pass over the log. */
+/**
+ * Number of cancellation requests read per query. The requests are proposed concurrently so that their Raft log entries
+ * share a disk write.
+ */
 const PAGE_ROWS = 64;
 
 export class Cancellations {
@@ -66,17 +73,17 @@ export class Cancellations {
         this.#failing = false;
       } catch (error) {
         if (!this.#failing)
-          this.#options.logger.warn({ err: error }, 'requests to cancel wait; again at the next poll');
+          this.#options.logger.warn({ err: error }, 'could not read cancellation requests; retrying at the next poll');
         this.#failing = true;
       }
     }
   }
 
   async #pass(): Promise<void> {
-    const { replica, store, forgotten, outboxMax, mayDecide } = this.#options;
-    const window = forgotten.open();
+    const { replica, store, evicted, outboxMax, ownsDatabase } = this.#options;
+    const window = evicted.open();
     try {
-      for (let after: string | undefined; !this.#closed && mayDecide(); ) {
+      for (let after: string | undefined; !this.#closed && ownsDatabase(); ) {
         if (replica.state.outbox.size >= outboxMax) return;
         const page = await store.cancelRequests(after, PAGE_ROWS);
         const open = page.filter(({ taskId }) => !window.has(taskId) && this.#isOpen(taskId));
@@ -89,7 +96,9 @@ export class Cancellations {
     }
   }
 
-  /** False when the log has ended the task already; unknown tasks are pending ones. */
+  /**
+   * Returns whether a task can still be cancelled. A task that is not in the replicated state is treated as pending.
+   */
   #isOpen(taskId: string): boolean {
     const task = this.#options.replica.state.tasks.get(taskId);
     return task === undefined || isLive(task) || task.phase === 'pending';
@@ -103,7 +112,7 @@ export class Cancellations {
     } catch (thrown) {
       const error = ZkraftError.from(thrown);
       if (error.code !== 'shutting_down')
-        logger.warn({ err: error, task_id: taskId }, 'a cancellation was not decided');
+        logger.warn({ err: error, task_id: taskId }, 'could not commit a task cancellation to the Raft log');
     }
   }
 }

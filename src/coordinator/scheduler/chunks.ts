@@ -1,47 +1,301 @@
 /**
- * How much of a batch a worker gets at once: about two seconds of its work, as neighbours in the tree. Pure.
+ * Groups related tasks into chunks of about two seconds of work, based on each worker's measured speed.
  *
- * Neighbours proved together cost a fraction of each alone, and one lease for many costs the log one entry; but what a
- * worker holds is lost with it, and the last chunks of a batch keep others waiting. Two seconds are much beside what a
- * lease costs, and little to do again. The queue shows the leaves of a batch in their order, so a chunk is what comes
- * next; it ends where a subtree does, if that leaves it at least half as large as it may be.
+ * Tasks with the same group key are much cheaper to prove together, and assigning a chunk needs only one log entry.
+ * However, with large chunks a worker failure loses more work, and other workers sit idle at the end of a batch. Two
+ * seconds is a compromise.
+ *
+ * The store derives a task's group key from the task's owner, among other values, so a chunk never spans two owners.
  */
-import type { ReadyTask } from '../../store/types.ts';
-import type { WorkerView } from './policy.ts';
+
+import { LRUCache } from 'lru-cache';
+import type { ReadyTask, ScheduledVersion } from '../../store/types.ts';
+import type { LeaseRef } from '../state/index.ts';
+import { WORKER_CIRCUITS_MAX } from './fleet.ts';
+import { bytesToAdd, type WorkerView } from './policy.ts';
 
 const CHUNK_MS = 2_000;
-/** For a worker whose speed is not known: enough to measure it by, and soon over on the slowest. */
-const FIRST_MEMBERS = 4;
-const MEMBERS_MAX = 128;
-/** Of one worker, over all its slots: a heartbeat names each of its leases, and takes 1,000 with those that wait for an answer. */
-const HELD_MAX = 512;
+/**
+ * A chunk of a slower circuit grows to `EFFICIENT_CHUNK_SIZE` tasks, but to at most `SLOW_CHUNK_MS` of work. The first
+ * proof of each chunk shares no work, and proofs that arrive together share verification and Raft round trips.
+ */
+const EFFICIENT_CHUNK_SIZE = 16;
+const SLOW_CHUNK_MS = 6_000;
+/**
+ * Number of tasks per chunk for a worker of unknown speed. Such a chunk is large enough to measure the speed, but small
+ * enough for a slow worker.
+ */
+const INITIAL_CHUNK_SIZE = 4;
+const CHUNK_SIZE_MAX = 128;
+/**
+ * Maximum leased tasks per worker. A heartbeat may list at most 1,024 leases, including those of finished tasks whose
+ * reports are not yet acknowledged. Half of that capacity is reserved for the finished tasks.
+ */
+const WORKER_LEASES_MAX = 512;
 
-export function chunkSize({ slots, chunkMax = 1 }: Pick<WorkerView, 'slots' | 'chunkMax'>, eachMs?: number): number {
-  const most = Math.min(chunkMax, MEMBERS_MAX, Math.floor(HELD_MAX / slots));
-  const wanted = eachMs === undefined ? FIRST_MEMBERS : Math.round(CHUNK_MS / Math.max(1, eachMs));
-  return Math.max(1, Math.min(most, wanted));
+export function chunkSize({ slots, chunkMax }: Pick<WorkerView, 'slots' | 'chunkMax'>, msPerProof?: number): number {
+  const limit = Math.min(chunkMax, CHUNK_SIZE_MAX, Math.floor(WORKER_LEASES_MAX / slots));
+  if (msPerProof === undefined) return Math.max(1, Math.min(limit, INITIAL_CHUNK_SIZE));
+  const tasksIn = (ms: number): number => Math.round(ms / Math.max(1, msPerProof));
+  const wanted = Math.max(tasksIn(CHUNK_MS), Math.min(EFFICIENT_CHUNK_SIZE, tasksIn(SLOW_CHUNK_MS)));
+  return Math.max(1, Math.min(limit, wanted));
 }
 
-/** Tasks of one batch, gathered for one lease. */
-export class Chunk {
+/**
+ * Maximum total size of a chunk's private inputs. The same limit applies separately to the chunk's public signals. A
+ * task that exceeds the limit is assigned alone.
+ */
+const CHUNK_BYTES_MAX = 1024 * 1024;
+
+/** Rounds an input size up to a power of two, at least 8 KiB. All tasks of a chunk have the same rounded size. */
+const roundedInputBytes = ({ inputBytes }: ReadyTask): number =>
+  2 ** Math.ceil(Math.log2(Math.max(inputBytes, CHUNK_BYTES_MAX / CHUNK_SIZE_MAX)));
+
+/** Estimates the size of one proof's public signals in the replicated state, where they are base64-encoded. */
+export const resultBytes = ({ manifest }: ScheduledVersion): number => 43 * manifest.publicSignals.length;
+
+/** Errors after which a task is retried alone, because one slow task may have caused its whole chunk to fail. */
+const TIMEOUT_CODES: ReadonlySet<string> = new Set(['witness_timeout', 'prover_timeout', 'task_skipped']);
+
+const runsAlone = ({ failures }: ReadyTask): boolean =>
+  failures?.recent.some(({ code }) => TIMEOUT_CODES.has(code)) === true;
+
+/**
+ * Returns the maximum number of tasks in the chunk that `row` starts. `msPerProof` is the worker's observed time per
+ * proof. If that time is unknown, the size is derived from the circuit's cost, and is at most `INITIAL_CHUNK_SIZE`
+ * unless the cost was measured.
+ */
+export function plannedSize(
+  row: ReadyTask,
+  circuit: ScheduledVersion,
+  worker: WorkerView,
+  msPerProof?: number,
+): number {
+  if (runsAlone(row)) return 1;
+  const { cost } = circuit;
+  const byTime = chunkSize(worker, msPerProof ?? cost.witnessMs + cost.proveMs);
+  const byBytes = Math.floor(CHUNK_BYTES_MAX / Math.max(roundedInputBytes(row), resultBytes(circuit)));
+  let size = Math.min(byTime, byBytes, cost.measured ? byTime : chunkSize(worker, msPerProof));
+  while (size > 1 && bytesToAdd(worker, { circuitDigest: row.circuitDigest, cost }, size) > worker.freeBytes) size -= 1;
+  return Math.max(1, size);
+}
+
+/** Tasks that are being collected into a single assignment. */
+export interface Chunk {
   readonly worker: WorkerView;
-  readonly rows: [ReadyTask, ...ReadyTask[]];
-  readonly #size: number;
+  /** Maximum number of tasks. */
+  readonly size: number;
+  rows: ReadyTask[];
+}
 
-  constructor(worker: WorkerView, first: ReadyTask, size: number) {
-    this.worker = worker;
-    this.rows = [first];
-    this.#size = size;
+interface Group {
+  readonly chunks: Chunk[];
+  /** The tasks of all chunks in this group, in queue order. */
+  readonly rows: ReadyTask[];
+}
+
+/**
+ * Returns the key that tasks must have in common to share a chunk. The key includes the priority, so that a
+ * low-priority task cannot overtake other tasks by joining a high-priority chunk.
+ */
+const groupOf = (row: ReadyTask): string =>
+  `${row.groupKey}/${row.priority}/${row.payload.kind}/${row.circuitId}/${row.circuitDigest}/${roundedInputBytes(row)}`;
+
+const fullness = ({ rows, size }: Chunk): number => rows.length / size;
+
+/** The chunks that a scheduling pass has started but not yet leased. */
+export class ChunkPlan {
+  readonly #groups = new Map<string, Group>();
+  readonly #chunks: Chunk[] = [];
+  #tasks = 0;
+  #capacity = 0;
+
+  get tasks(): number {
+    return this.#tasks;
   }
 
-  /** Is this row, the next of the queue, the next of the chunk, too? */
-  takes({ member, leafIndex }: ReadyTask): boolean {
-    const last = this.rows.at(-1) ?? this.rows[0];
-    if (member === undefined || member.batchId !== last.member?.batchId) return false;
-    if (this.rows.length >= this.#size) return false;
-    return this.rows.length < this.#size / 2 || heightOver(last.leafIndex, leafIndex) <= Math.log2(this.#size);
+  get hasRoom(): boolean {
+    return this.#tasks < this.#capacity;
+  }
+
+  hasRoomFor(circuitDigest: string): boolean {
+    return this.#chunks.some((chunk) => chunk.rows[0]?.circuitDigest === circuitDigest && fullness(chunk) < 1);
+  }
+
+  /** Starts a chunk of at most `size` tasks. The caller must deduct one of the worker's free slots. */
+  start(row: ReadyTask, worker: WorkerView, size: number): void {
+    const group = this.#groups.get(groupOf(row)) ?? { chunks: [], rows: [] };
+    const chunk = { worker, size, rows: [row] };
+    group.chunks.push(chunk);
+    group.rows.push(row);
+    this.#groups.set(groupOf(row), group);
+    this.#chunks.push(chunk);
+    this.#tasks += 1;
+    this.#capacity += size;
+  }
+
+  /**
+   * Adds a task to the least full chunk of the task's group. Returns false if no chunk can take the task. If `allowed`
+   * is given, only the chunks of the workers in `allowed` are considered.
+   */
+  join(row: ReadyTask, allowed?: readonly WorkerView[]): boolean {
+    const group = this.#groups.get(groupOf(row));
+    if (group === undefined || runsAlone(row)) return false;
+    let best: Chunk | undefined;
+    for (const chunk of group.chunks) {
+      if (allowed?.includes(chunk.worker) === false) continue;
+      if (fullness(chunk) < (best === undefined ? 1 : fullness(best))) best = chunk;
+    }
+    if (best === undefined) return false;
+    best.rows.push(row);
+    group.rows.push(row);
+    this.#tasks += 1;
+    return true;
+  }
+
+  /**
+   * Removes and returns all chunks. Tasks that were submitted consecutively tend to share the most work, so the tasks
+   * that are on their first attempt are redistributed within each group to give each chunk consecutive tasks. A retried
+   * task stays with the worker that was chosen for it.
+   */
+  take(): Chunk[] {
+    for (const { chunks, rows } of this.#groups.values()) {
+      const firstAttempts = rows.filter(({ attempt }) => attempt === 0);
+      for (const chunk of chunks) {
+        const retries = chunk.rows.filter(({ attempt }) => attempt > 0);
+        chunk.rows = [...retries, ...firstAttempts.splice(0, chunk.rows.length - retries.length)];
+      }
+    }
+    this.#groups.clear();
+    this.#tasks = 0;
+    this.#capacity = 0;
+    return this.#chunks.splice(0);
   }
 }
 
-/** Of the smallest subtree that holds both leaves. */
-const heightOver = (a: number, b: number): number => 32 - Math.clz32(a ^ b);
+const LOOKAHEAD_ROWS_MIN = 8;
+const LOOKAHEAD_ROWS_MAX = 1_024;
+const LOOKAHEAD_ROWS_PER_MS = 1;
+const LOOKAHEAD_ROWS_PER_MATCH = 16;
+
+/**
+ * A token bucket that limits how many queue rows the scheduler skips while it searches for tasks to fill its chunks.
+ * Both time and successful matches refill the bucket, so a backlog of unrelated tasks adds little database load.
+ */
+export class LookaheadBudget {
+  #rows = 0;
+  #refilledMs = Number.NEGATIVE_INFINITY;
+
+  get isSpent(): boolean {
+    return this.#rows <= 0;
+  }
+
+  refill(nowMs: number): void {
+    this.#add((nowMs - this.#refilledMs) * LOOKAHEAD_ROWS_PER_MS);
+    this.#refilledMs = nowMs;
+  }
+
+  matched(): void {
+    this.#add(LOOKAHEAD_ROWS_PER_MATCH);
+  }
+
+  skipped(): void {
+    this.#rows -= 1;
+  }
+
+  #add(rows: number): void {
+    this.#rows = Math.max(LOOKAHEAD_ROWS_MIN, Math.min(LOOKAHEAD_ROWS_MAX, this.#rows + rows));
+  }
+}
+
+/** Maximum number of assignments being timed. Beyond this limit, the least recently used timing is discarded. */
+const RUNNING_MAX = 10_000;
+/**
+ * Normal delay between the start of proving and the worker's start report. After a slow circuit download, the worker
+ * sends the report without this delay.
+ */
+const START_REPORT_DELAY_MS = 200;
+
+/**
+ * Estimates the time per proof for each worker and circuit: the duration of an assignment divided by the number of its
+ * accepted proofs. Timing starts when the lease is granted, or later if the start report shows that proving was
+ * delayed, for example by a proving key download.
+ */
+export class WorkerSpeeds {
+  /** Assignments being timed, by lease epoch. */
+  readonly #running = new LRUCache<number, { startedMs: number; completed: number }>({ max: RUNNING_MAX });
+  /** Milliseconds per proof, by worker ID and circuit digest. */
+  readonly #msPerProof = new Map<string, Map<string, number>>();
+
+  #slotMs: number | undefined;
+
+  /** Starts timing an assignment. Further leases of the same chunk are ignored. */
+  leased({ epoch }: LeaseRef, nowMs: number): void {
+    if (this.#running.has(epoch)) return;
+    this.#running.set(epoch, { startedMs: nowMs, completed: 0 });
+  }
+
+  /** Corrects the start time of an assignment when the worker's start report arrives. */
+  started({ epoch }: LeaseRef, nowMs: number): void {
+    const work = this.#running.get(epoch);
+    if (work?.completed === 0) work.startedMs = Math.max(work.startedMs, nowMs - START_REPORT_DELAY_MS);
+  }
+
+  /**
+   * Records an accepted proof.
+   *
+   * - `isLast`: whether no other task of the same assignment is still leased.
+   * - `elapsedMs`: time since this leader granted or inherited the lease.
+   *
+   * A lease inherited from a previous leader has no known start time, so its proof does not update the worker's speed
+   * estimate.
+   */
+  completed(
+    { workerId, epoch }: LeaseRef,
+    circuitDigest: string,
+    isLast: boolean,
+    elapsedMs: number,
+    nowMs: number,
+  ): void {
+    const work = this.#running.get(epoch);
+    if (work !== undefined) work.completed += 1;
+    const msPerProof = work === undefined ? elapsedMs : Math.min(elapsedMs, (nowMs - work.startedMs) / work.completed);
+    this.#slotMs = this.#slotMs === undefined ? msPerProof : this.#slotMs * 0.9 + msPerProof * 0.1;
+    if (work === undefined || !isLast) return;
+    this.#running.delete(epoch);
+    const byCircuit = this.#msPerProof.get(workerId) ?? new Map<string, number>();
+    if (byCircuit.size >= WORKER_CIRCUITS_MAX) byCircuit.clear();
+    byCircuit.set(circuitDigest, msPerProof);
+    this.#msPerProof.set(workerId, byCircuit);
+  }
+
+  /** Discards the timings of running assignments. Called while a full disk keeps the leader from accepting proofs. */
+  discardRunning(): void {
+    this.#running.clear();
+  }
+
+  /**
+   * Estimates the workers needed to run the current leases and clear the queue within a minute. Running tasks are
+   * included because the queue is empty while the workers keep up with the load, and an estimate of zero would make an
+   * autoscaler remove those workers.
+   */
+  workersWanted(queueDepth: number, slotsUsed: number, slotsPerWorker: number): number {
+    // Without a speed estimate, request one extra slot if any task is pending.
+    const slots = this.#slotMs === undefined ? Math.min(queueDepth, 1) : (queueDepth * this.#slotMs) / 60_000;
+    return Math.ceil((slotsUsed + slots) / slotsPerWorker);
+  }
+
+  /** Moving average of the time that one proof occupies a slot, over all workers and circuits. */
+  get slotMs(): number | undefined {
+    return this.#slotMs;
+  }
+
+  /** Returns the worker's milliseconds per proof for a circuit, or undefined if that time has not been measured. */
+  of(workerId: string, circuitDigest: string): number | undefined {
+    return this.#msPerProof.get(workerId)?.get(circuitDigest);
+  }
+
+  forget(workerId: string): void {
+    this.#msPerProof.delete(workerId);
+  }
+}

@@ -1,55 +1,65 @@
 /**
- * Gets an assignment onto its worker's stream: fetches the leaves, builds the message, pushes it.
+ * Sends assignments to workers: loads the task inputs, builds the message and writes it to the worker's task stream.
  *
- * A push that fails is not retried here; the lease table notices that nothing was acknowledged and asks again, until
- * it gives the lease up. Leaves are cached by tree, since tasks of one submission share theirs.
+ * This module does not retry. The lease table requests a resend until the worker acknowledges the assignment or the
+ * lease expires. Inputs are private, so the leader reads them for each send and does not cache them.
  */
 import type { Logger } from '../../common/index.ts';
 import { fromHex, ZkraftError } from '../../common/index.ts';
-import type { ReceiveTasksResponse } from '../../common/rpc/index.ts';
+import type { AssignmentItem, ReceiveTasksResponse } from '../../common/rpc/index.ts';
 import type { SchedulingStore } from '../../store/types.ts';
+import type { CircuitCatalog } from '../circuits.ts';
 import type { Replica } from '../replica.ts';
-import { heldWith, type LeaseRef, liveLease, type Task } from '../state/index.ts';
+import { type LeaseRef, liveLease, tasksSharingEpoch } from '../state/index.ts';
+import { circuitLimits, type Deadlines } from './circuit-limits.ts';
+import { type EncryptionKeyCheck, isEncryptionKeyError } from './encryption-key.ts';
 import type { LeaseTable } from './lease-table.ts';
 
-/** The streams to the workers. */
+/** The task streams to all workers. */
 export interface TaskChannel {
-  /** False when the worker has no stream, or its queue is full. */
+  /** Sends a message. Returns false if the worker has no stream or the stream's send buffer is full. */
   push(workerId: string, message: ReceiveTasksResponse): boolean;
   isOpen(workerId: string): boolean;
 }
 
 export interface DeliveriesOptions {
   readonly replica: Replica;
-  readonly store: Pick<SchedulingStore, 'leaves'>;
+  readonly store: Pick<SchedulingStore, 'inputs'>;
+  readonly encryptionKey: Pick<EncryptionKeyCheck, 'report'>;
+  /** Returns whether the leader currently owns the database. */
+  readonly ownsDatabase: () => boolean;
   readonly channel: TaskChannel;
   readonly leases: LeaseTable;
   readonly leaseMs: number;
-  readonly timeoutMs: number;
+  readonly catalog: Pick<CircuitCatalog, 'require'>;
+  readonly deadlines: Deadlines;
   readonly now: () => number;
   readonly logger: Logger;
 }
 
-/** They are read together. */
+/**
+ * Maximum concurrent deliveries. Each delivery queries the database for the task inputs, but the limit can
+ * exceed the number of database connections because the store combines concurrent reads into shared queries.
+ */
 const FETCHES_MAX = 64;
-/** Trees of up to 1000 leaves, 32 KB each. */
-const TREES_MAX = 256;
 
 export class Deliveries {
   readonly #options: DeliveriesOptions;
-  readonly #trees = new Map<string, Promise<Uint8Array>>();
-  /** By epoch. */
+  /** Queued assignments, by lease epoch. */
   readonly #waiting = new Map<number, LeaseRef>();
-  readonly #underWay = new Set<number>();
+  readonly #inFlight = new Set<number>();
   #running = 0;
 
   constructor(options: DeliveriesOptions) {
     this.#options = options;
   }
 
-  /** Queues the assignment, of all that was leased with it; each is queued once, however many of a chunk ask for it. */
+  /**
+   * Queues the assignment that contains `lease`, unless that assignment is already queued or being sent. Tasks
+   * that were leased together form one assignment.
+   */
   send(lease: LeaseRef): void {
-    if (this.#underWay.has(lease.epoch)) return;
+    if (this.#inFlight.has(lease.epoch)) return;
     this.#waiting.set(lease.epoch, lease);
     this.#next();
   }
@@ -67,90 +77,89 @@ export class Deliveries {
       if (first.done) return;
       const [epoch, lease] = first.value;
       this.#waiting.delete(epoch);
-      this.#underWay.add(epoch);
+      this.#inFlight.add(epoch);
       this.#running += 1;
       this.#deliver(lease)
-        .catch((error: unknown) => {
-          const { code, retryable } = ZkraftError.from(error);
-          if (retryable) this.#holdBack(lease);
-          // Those that wait for their turn would fare no better.
-          if (code === 'database_unavailable') for (const next of this.#waiting.values()) this.#holdBack(next);
-          this.#options.logger.warn({ err: error, task_id: lease.taskId }, 'assignment not sent yet; trying again');
-        })
+        .catch((thrown: unknown) => this.#onFailure(lease, ZkraftError.from(thrown)))
         .finally(() => {
           this.#running -= 1;
-          this.#underWay.delete(epoch);
+          this.#inFlight.delete(epoch);
           this.#next();
         });
     }
   }
 
-  /** The database is away or slow: no fault of the worker, and no reason to count an attempt. */
-  #holdBack(lease: LeaseRef): void {
-    const { replica, leases, now } = this.#options;
-    for (const task of heldWith(replica.state, lease)) {
-      const live = liveLease(task);
-      if (live !== undefined) leases.heldBack(live, now());
+  /**
+   * Handles a failed delivery. After a retryable error or an encryption key error, extends the delivery deadlines so
+   * that the error does not use up the tasks' attempts.
+   */
+  #onFailure(lease: LeaseRef, error: ZkraftError): void {
+    const { encryptionKey, leases, now, logger } = this.#options;
+    if (isEncryptionKeyError(error)) {
+      encryptionKey.report(error);
+      for (const live of this.#chunkOf(lease)) leases.restartDelivery(live, now());
+      return;
     }
+    if (error.retryable) {
+      // A database outage also delays the queued assignments.
+      const delayed = error.code === 'database_unavailable' ? [lease, ...this.#waiting.values()] : [lease];
+      for (const live of delayed.flatMap((next) => this.#chunkOf(next))) leases.postponeDelivery(live, now());
+    }
+    logger.warn(
+      { err: error, task_id: lease.taskId },
+      'could not send a task assignment to its worker; will retry until the lease expires',
+    );
+  }
+
+  /** Returns the live leases of the assignment that contains `lease`. */
+  #chunkOf(lease: LeaseRef): LeaseRef[] {
+    return tasksSharingEpoch(this.#options.replica.state, lease).flatMap((task) => liveLease(task) ?? []);
   }
 
   async #deliver(lease: LeaseRef): Promise<void> {
-    const { replica, channel, leases, now, logger } = this.#options;
-    const [before] = heldWith(replica.state, lease);
-    if (before === undefined || !channel.isOpen(lease.workerId)) return;
-    const leaves = await this.leaves(before.spec.treeId);
-    // Some may have been cancelled meanwhile.
-    const [task, ...more] = heldWith(replica.state, lease);
-    const first = liveLease(task);
-    if (task === undefined || first === undefined) return;
-    if (channel.push(lease.workerId, this.#message(first, task, more, leaves))) {
-      for (const sent of [task, ...more]) leases.sent(liveLease(sent) ?? first, now());
-      const fields = { request_id: task.spec.requestId, task_id: first.taskId, worker_id: lease.workerId };
-      logger.debug({ ...fields, attempt: first.attempt, more: more.length }, 'assignment sent');
+    const { replica, store, channel, leases, leaseMs, catalog, deadlines, now, logger } = this.#options;
+    const { workerId, epoch } = lease;
+    const tasks = tasksSharingEpoch(replica.state, lease);
+    const [first] = tasks;
+    if (first === undefined || !channel.isOpen(workerId)) return;
+    const { staleMs, timeoutMs, witness } = circuitLimits(await catalog.require(first.spec.circuitDigest), deadlines);
+    const inputs = await store.inputs(tasks.map(({ spec }) => spec.id));
+    await this.#failLostInputs(this.#chunkOf(lease).filter(({ taskId }) => !inputs.has(taskId)));
+    // Read the state again: tasks may have been cancelled while the inputs were loading.
+    const items = tasksSharingEpoch(replica.state, lease).flatMap(({ spec, attempt }): AssignmentItem[] => {
+      const { id: taskId, requestId, payload } = spec;
+      const input = inputs.get(taskId);
+      return input === undefined ? [] : [{ taskId, attempt, requestId, payload: JSON.stringify(payload), input }];
+    });
+    if (items.length === 0) return;
+    const circuit = { circuitId: first.spec.circuitId, manifestDigest: fromHex(first.spec.circuitDigest) };
+    const value = {
+      workerId,
+      epoch: BigInt(epoch),
+      leaseMs: BigInt(leaseMs),
+      timeoutMs: BigInt(timeoutMs),
+      // The worker's preparation timeout is shorter than `staleMs`, so that the worker can report an infrastructure
+      // fault before the leader expires the lease.
+      preparationMs: BigInt(Math.ceil(staleMs * 0.9)),
+      witnessLimits: { memoryBytes: BigInt(witness.memoryBytes), timeoutMs: BigInt(witness.timeoutMs) },
+      circuit,
+      items,
+    };
+    if (!channel.push(workerId, { term: replica.term, event: { $case: 'assignment', value } })) return;
+    for (const { taskId, attempt, requestId } of items) {
+      leases.sent({ taskId, workerId, attempt, epoch }, now());
+      logger.debug({ request_id: requestId, task_id: taskId, worker_id: workerId, attempt }, 'assignment sent');
     }
   }
 
-  #message(lease: LeaseRef, { spec }: Task, more: readonly Task[], leaves: Uint8Array): ReceiveTasksResponse {
-    const { replica, leaseMs, timeoutMs } = this.#options;
-    return {
-      term: replica.term,
-      event: {
-        $case: 'assignment',
-        value: {
-          lease: { ...lease, epoch: BigInt(lease.epoch) },
-          leaseMs: BigInt(leaseMs),
-          timeoutMs: BigInt(timeoutMs),
-          circuit: { circuitId: spec.circuitId, manifestDigest: fromHex(spec.circuitDigest) },
-          requestId: spec.requestId,
-          task: {
-            $case: 'merkle',
-            value: {
-              depth: spec.depth,
-              leafIndex: spec.leafIndex,
-              leaves,
-              root: Buffer.from(spec.root, 'base64'),
-              externalHash: Buffer.from(spec.externalHash, 'base64'),
-            },
-          },
-          more: more.map((other) => ({
-            taskId: other.spec.id,
-            attempt: other.attempt,
-            leafIndex: other.spec.leafIndex,
-          })),
-        },
-      },
-    };
-  }
-
-  /** Of the tree, 32 bytes each. */
-  leaves(treeId: string): Promise<Uint8Array> {
-    const known = this.#trees.get(treeId);
-    if (known !== undefined) return known;
-    const oldest = this.#trees.keys().next();
-    if (this.#trees.size >= TREES_MAX && !oldest.done) this.#trees.delete(oldest.value);
-    const fetched = this.#options.store.leaves(treeId);
-    this.#trees.set(treeId, fetched);
-    fetched.catch(() => this.#trees.delete(treeId));
-    return fetched;
+  async #failLostInputs(lost: readonly LeaseRef[]): Promise<void> {
+    const { replica, ownsDatabase } = this.#options;
+    if (lost.length > 0 && !ownsDatabase()) {
+      throw new ZkraftError(
+        'database_unavailable',
+        'task inputs are missing, but the leader has not confirmed that the database belongs to this cluster',
+      );
+    }
+    await Promise.all(lost.map((lease) => replica.propose({ kind: 'input_lost', lease })));
   }
 }

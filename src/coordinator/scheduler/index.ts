@@ -1,13 +1,14 @@
-/** Who gets which task, and what becomes of a lease. See README.md. */
+/** Task scheduling, assignment delivery, and the expiry of leases and workers. */
 export * from './cancellations.ts';
 export * from './chunks.ts';
+export * from './circuit-limits.ts';
 export * from './deliveries.ts';
-export * from './driver.ts';
-export * from './failed-holders.ts';
-export * from './forgotten.ts';
+export * from './encryption-key.ts';
+export * from './evicted-tasks.ts';
+export * from './fleet.ts';
 export * from './lease-table.ts';
+export * from './liveness.ts';
 export * from './policy.ts';
 export * from './ready-scan.ts';
-export * from './versions.ts';
-export * from './work-speeds.ts';
-export * from './worker-watch.ts';
+export * from './reputation.ts';
+export * from './scheduler.ts';

@@ -1,29 +1,26 @@
 /**
- * The leader's clock on every live lease: when it was granted, delivered, started, last renewed.
+ * The deadlines of all live leases. `sweep` returns the assignments to resend and the leases to expire.
  *
- * Pure: time comes in as milliseconds of a monotonic clock. It is memory of the leader alone; a new leader begins
- * anew with a full period for each lease, because it cannot know what the old one heard. `sweep` says what is due:
- * send again, or give up and why. What the leader could not hear, because its own process did not run, counts against
- * nobody (`forgive`): it waits to be read, and often enough it is a proof.
+ * Callers pass in monotonic time in milliseconds. The table is not replicated: a new leader does not know when leases
+ * were last renewed, so it gives each lease a full timeout.
  */
 import type { LeaseRef } from '../state/index.ts';
+import type { Deadlines } from './circuit-limits.ts';
 
-export interface LeaseLimits {
-  /** A lease that no heartbeat renews for so long is lost. */
+export interface LeaseLimits extends Deadlines {
+  /** Time without a renewal after which a lease expires. */
   readonly leaseMs: number;
-  /** An assignment that is not acknowledged for so long is sent again. */
+  /** Time after which an unacknowledged assignment is resent. */
   readonly deliveryMs: number;
   readonly sendsMax: number;
-  /** The most that a lease may stay delivered but not started, or wait for what is to be delivered. */
-  readonly staleMs: number;
-  /** The most that an attempt may take from its start. */
-  readonly timeoutMs: number;
+  /** Returns the deadlines of the lease's circuit, which replace `staleMs` and `timeoutMs`. */
+  readonly deadlinesOf?: (lease: LeaseRef) => Deadlines | undefined;
 }
 
-export type LeaseVerdict =
-  | { readonly act: 'send'; readonly lease: LeaseRef; readonly sends: number }
+export type LeaseAction =
+  | { readonly kind: 'send'; readonly lease: LeaseRef; readonly sends: number }
   | {
-      readonly act: 'expire';
+      readonly kind: 'expire';
       readonly lease: LeaseRef;
       readonly code: 'delivery_failed' | 'lease_expired' | 'prover_timeout';
       readonly message: string;
@@ -32,19 +29,28 @@ export type LeaseVerdict =
 interface Entry {
   readonly lease: LeaseRef;
   grantedMs: number;
-  /** Since when nothing but the worker is in the way of the delivery. */
+  /**
+   * Time from which the delivery timeout is measured. `postponeDelivery` resets this time when a temporary error keeps
+   * the leader from loading the task's input.
+   */
   deliverableMs: number;
   renewedMs: number;
   startedMs: number | undefined;
   delivered: boolean;
   sends: number;
   sentMs: number;
-  /** An expiry was proposed; nothing more is said until the log has decided. */
-  condemnedMs: number | undefined;
+  /**
+   * Time at which `sweep` last returned this lease as expired. Later sweeps skip the lease until `EXPIRY_RETRY_MS` has
+   * passed.
+   */
+  expiryProposedMs: number | undefined;
 }
 
-/** A proposal to expire that was lost (overload) is made again after this time. */
-const CONDEMNED_AGAIN_MS = 5_000;
+/**
+ * Delay before the leader proposes a lease's expiry to the Raft log again, in case the previous proposal was not
+ * committed.
+ */
+const EXPIRY_RETRY_MS = 5_000;
 
 export class LeaseTable {
   readonly #limits: LeaseLimits;
@@ -58,7 +64,7 @@ export class LeaseTable {
     return this.#entries.size;
   }
 
-  /** A lease as the log granted it, now or under an earlier leader. */
+  /** Starts tracking a lease that was just granted or was inherited from the previous leader. */
   grant(lease: LeaseRef, nowMs: number, started = false): void {
     this.#entries.set(lease.taskId, {
       lease,
@@ -69,7 +75,7 @@ export class LeaseTable {
       delivered: started,
       sends: 0,
       sentMs: nowMs,
-      condemnedMs: undefined,
+      expiryProposedMs: undefined,
     });
   }
 
@@ -80,14 +86,28 @@ export class LeaseTable {
     entry.sentMs = nowMs;
   }
 
-  /** It could not be sent for a reason that is not the worker's: that has its whole time again, up to `staleMs`. */
-  heldBack(lease: LeaseRef, nowMs: number): void {
+  /**
+   * Restarts the delivery timeout after the leader failed to load the task's input. `staleMs` still limits the total
+   * delay.
+   */
+  postponeDelivery(lease: LeaseRef, nowMs: number): void {
     const entry = this.#entry(lease);
     if (entry !== undefined) entry.deliverableMs = nowMs;
   }
 
-  /** The worker showed that it holds the lease: an acknowledgement, a start, a heartbeat that names it. */
-  held(lease: LeaseRef, nowMs: number): void {
+  /**
+   * Restarts all timeouts of an undelivered lease. Unlike `postponeDelivery`, this method can extend a lease
+   * indefinitely.
+   */
+  restartDelivery(lease: LeaseRef, nowMs: number): void {
+    if (this.#entry(lease)?.delivered === false) this.grant(lease, nowMs);
+  }
+
+  /**
+   * Renews a lease and marks its assignment as delivered. Called when a report, heartbeat or registration shows that
+   * the worker holds the lease.
+   */
+  renew(lease: LeaseRef, nowMs: number): void {
     const entry = this.#entry(lease);
     if (entry === undefined) return;
     entry.delivered = true;
@@ -95,17 +115,18 @@ export class LeaseTable {
   }
 
   started(lease: LeaseRef, nowMs: number): void {
-    this.held(lease, nowMs);
+    this.renew(lease, nowMs);
     const entry = this.#entry(lease);
     if (entry !== undefined) entry.startedMs ??= nowMs;
   }
 
   /**
-   * Takes `absentMs`, in which nobody was listening, out of every period that runs. Some may have begun after it: none
-   * begins later than now.
+   * Extends all deadlines by `pausedMs`, a period in which the leader could not receive messages. The deadlines are
+   * computed from each lease's timestamps, so this method advances those timestamps. The timestamps are capped at
+   * `nowMs`, because a timestamp recorded after the pause could otherwise move into the future.
    */
-  forgive(absentMs: number, nowMs: number): void {
-    const later = (sinceMs: number): number => Math.min(nowMs, sinceMs + absentMs);
+  extendDeadlines(pausedMs: number, nowMs: number): void {
+    const later = (sinceMs: number): number => Math.min(nowMs, sinceMs + pausedMs);
     for (const entry of this.#entries.values()) {
       entry.grantedMs = later(entry.grantedMs);
       entry.deliverableMs = later(entry.deliverableMs);
@@ -119,40 +140,43 @@ export class LeaseTable {
     if (this.#entry(lease) !== undefined) this.#entries.delete(lease.taskId);
   }
 
-  clear(): void {
-    this.#entries.clear();
-  }
-
-  /** Milliseconds since the lease was granted or taken over. */
+  /**
+   * Returns the milliseconds since this leader granted or inherited the lease, excluding pauses passed to
+   * `extendDeadlines`. Returns 0 for an unknown lease.
+   */
   ageMs(lease: LeaseRef, nowMs: number): number {
     const entry = this.#entry(lease);
     return entry === undefined ? 0 : nowMs - entry.grantedMs;
   }
 
-  /** What a worker was not seen to have: to be sent again when its stream opens. */
+  /**
+   * Returns the leases whose assignments a worker has not acknowledged. The leader resends those assignments when the
+   * worker opens a task stream.
+   */
   undelivered(workerId: string): LeaseRef[] {
     return [...this.#entries.values()]
       .filter((entry) => entry.lease.workerId === workerId && !entry.delivered)
       .map((entry) => entry.lease);
   }
 
-  sweep(nowMs: number): LeaseVerdict[] {
-    const verdicts: LeaseVerdict[] = [];
+  sweep(nowMs: number): LeaseAction[] {
+    const actions: LeaseAction[] = [];
     for (const entry of this.#entries.values()) {
-      if (entry.condemnedMs !== undefined && nowMs - entry.condemnedMs < CONDEMNED_AGAIN_MS) continue;
-      const verdict = this.#judge(entry, nowMs);
-      if (verdict === undefined) continue;
-      if (verdict.act === 'expire') entry.condemnedMs = nowMs;
-      verdicts.push(verdict);
+      if (entry.expiryProposedMs !== undefined && nowMs - entry.expiryProposedMs < EXPIRY_RETRY_MS) continue;
+      const action = this.#dueAction(entry, nowMs);
+      if (action === undefined) continue;
+      if (action.kind === 'expire') entry.expiryProposedMs = nowMs;
+      actions.push(action);
     }
-    return verdicts;
+    return actions;
   }
 
-  #judge(entry: Entry, nowMs: number): LeaseVerdict | undefined {
-    const { leaseMs, deliveryMs, sendsMax, staleMs, timeoutMs } = this.#limits;
+  #dueAction(entry: Entry, nowMs: number): LeaseAction | undefined {
+    const { leaseMs, deliveryMs, sendsMax, deadlinesOf } = this.#limits;
     const { lease } = entry;
-    const expire = (code: 'delivery_failed' | 'lease_expired' | 'prover_timeout', message: string): LeaseVerdict => ({
-      act: 'expire',
+    const { staleMs, timeoutMs } = deadlinesOf?.(lease) ?? this.#limits;
+    const expire = (code: 'delivery_failed' | 'lease_expired' | 'prover_timeout', message: string): LeaseAction => ({
+      kind: 'expire',
       lease,
       code,
       message,
@@ -160,21 +184,30 @@ export class LeaseTable {
     if (!entry.delivered) {
       if (nowMs - entry.sentMs < deliveryMs) return undefined;
       if (entry.deliverableMs > entry.grantedMs && nowMs - entry.grantedMs >= staleMs) {
-        return expire('delivery_failed', `the leaves of the task could not be read for ${staleMs} ms`);
+        return expire(
+          'delivery_failed',
+          `the task was not delivered within ${staleMs} ms because reading its input failed`,
+        );
       }
       if (entry.sends >= sendsMax || nowMs - entry.deliverableMs >= deliveryMs * sendsMax) {
-        return expire('delivery_failed', `worker ${lease.workerId} did not acknowledge the assignment`);
+        return expire('delivery_failed', `worker ${lease.workerId} did not acknowledge the task assignment in time`);
       }
-      return { act: 'send', lease, sends: entry.sends };
+      return { kind: 'send', lease, sends: entry.sends };
     }
     if (nowMs - entry.renewedMs >= leaseMs) {
       return expire('lease_expired', `worker ${lease.workerId} did not renew the lease for ${leaseMs} ms`);
     }
     if (entry.startedMs === undefined && nowMs - entry.grantedMs >= staleMs) {
-      return expire('lease_expired', `worker ${lease.workerId} held the task for ${staleMs} ms and did not start it`);
+      return expire(
+        'lease_expired',
+        `worker ${lease.workerId} held the task for ${staleMs} ms and did not start it (coordinator.stale_task_timeout)`,
+      );
     }
     if (entry.startedMs !== undefined && nowMs - entry.startedMs >= timeoutMs) {
-      return expire('prover_timeout', `the attempt took longer than task_timeout, ${timeoutMs} ms`);
+      return expire(
+        'prover_timeout',
+        `the proving attempt exceeded ${timeoutMs} ms; raise the circuit's timeout or, if it has none, coordinator.task_timeout`,
+      );
     }
     return undefined;
   }

@@ -1,71 +1,117 @@
 /**
- * Who gets which task: pure, behind an interface, so that a simulation can run it and another policy can replace it.
+ * The scheduling policy: pure functions that rank tasks and choose a worker for each task.
  *
- * A task's rank is its priority plus one for each `ageingMs` it has waited: a task of priority 0 overtakes fresh ones
- * of priority 9 after nine such spans, so nothing starves. Among the workers that can do a task, one that has the
- * circuit in its cache comes first, then the one with most free slots in proportion, then the one that had the
- * neighbouring leaves, then the lower id.
+ * A task's rank is its priority plus 1 for each `ageingMs` of waiting time, so no task starves. Among eligible workers,
+ * the policy prefers, in this order, the worker that has the key loaded, has the circuit on disk, has the larger
+ * fraction of free slots, or has the lower ID.
  *
- * A task that failed goes to a worker that proved more than it lost lately (`trust.ts`) and has not failed it, if one lives;
- * else to any that has not failed it; else to any. It waits for the first kind while all of it are busy, which they are for the
- * task timeout at most. So a worker that fails all it is given costs a task one attempt, and so do many of one maker, who
- * would have to prove as much as they spoil.
+ * A retry goes to the best tier (`retryTier`) that contains an eligible worker, and waits if all workers in that tier
+ * are busy. As long as a reliable worker is eligible and has not failed the task, the task therefore loses at most one
+ * attempt to workers that always fail.
  */
-import { compareVersions } from './versions.ts';
+import compare from 'semver/functions/compare.js';
+import valid from 'semver/functions/valid.js';
+import type { CircuitCost } from '../../prover/artifacts/types.ts';
+import type { Failure } from '../../tasks/index.ts';
+import { claimsUnprovable } from '../state/index.ts';
 
-export interface TaskView {
-  readonly id: string;
-  readonly circuitId: string;
+export interface CircuitView {
   readonly circuitDigest: string;
-  readonly priority: number;
-  readonly createdAtMs: number;
-  /** Worker that had the leaves before these, of the same batch: it has the tree. */
-  readonly neighbourOf?: string | undefined;
+  readonly cost: Pick<CircuitCost, 'keyBytes' | 'proofBytes'>;
+}
+
+export interface TaskView extends CircuitView {
+  readonly kind: string;
+  /** See `FailureHistory.recent`. */
+  readonly failures: readonly Failure[];
 }
 
 export interface WorkerView {
   readonly id: string;
   readonly sessionId: number;
   readonly slots: number;
-  /** Counted down by whoever leases within a pass. */
+  /** Free slots. The scheduler decrements this field as it assigns tasks during a pass. */
   freeSlots: number;
+  readonly memoryBytes: number;
+  /** The part of `memoryBytes` not set aside for leased or planned tasks. Valid only if the worker has a free slot. */
+  freeBytes: number;
+  /** Number of leased or planned tasks, by circuit digest. Valid only if the worker has a free slot. */
+  readonly running: Map<string, number>;
+  /** Whether the worker has an open task stream and a recent heartbeat. If false, `freeSlots` is 0. */
+  readonly isConnected: boolean;
+  /** Whether the current scheduling pass has reserved the worker for a waiting task. */
+  isReserved: boolean;
   readonly softwareVersion: string;
   readonly backends: readonly string[];
-  /** The most tasks that it takes under one lease. Absent: one. */
-  readonly chunkMax?: number;
+  /** Maximum number of tasks that the worker accepts in one assignment. */
+  readonly chunkMax: number;
+  /** Kinds of task that the worker can prove. */
+  readonly taskKinds: readonly string[];
+  /** Digests of the circuits on the worker's disk. */
   readonly cachedCircuits: ReadonlySet<string>;
-  /** It proved more tasks than it lost lately. */
-  readonly proven: boolean;
+  /** Digests of the circuits whose keys are in the worker's memory. */
+  readonly loadedCircuits: ReadonlySet<string>;
+  /** Whether the worker's reputation score (recent accepted proofs minus recent failed assignments) is positive. */
+  readonly reliable: boolean;
 }
 
 export interface SchedulingPolicy {
-  /** Higher goes first. For equal priorities the older task must not rank lower: the scan relies on it. */
+  /**
+   * Ranks a task; higher ranks run first. `scanReady` requires that, at equal priority, an older task never ranks lower
+   * than a newer task.
+   */
   rank(priority: number, createdAtMs: number, nowMs: number): number;
-  /** Could this worker do the task if it had a free slot? `fetchable`: the coordinator can serve the circuit's files. */
-  canRun(task: TaskView, worker: WorkerView, fetchable: boolean): boolean;
-  /** Why a worker of this version gets no tasks at all; undefined when it may. */
-  refusesVersion(softwareVersion: string): string | undefined;
-  /** `workers` are all that live, busy ones too; `failed` are the ids of those that failed this task before. */
-  choose(
-    task: TaskView,
-    workers: readonly WorkerView[],
-    fetchable: boolean,
-    failed?: ReadonlySet<string>,
-  ): WorkerView | undefined;
+  /** Returns whether the worker could run the task if the worker were idle. */
+  canRun(task: TaskView, worker: WorkerView): boolean;
+  /** Returns the reason why workers of this version get no tasks, or undefined if the version is acceptable. */
+  versionProblem(softwareVersion: string): string | undefined;
+  /** Chooses a worker for the task, or returns undefined if the task must wait. `workers` must include busy workers. */
+  choose(task: TaskView, workers: readonly WorkerView[]): WorkerView | undefined;
+  /**
+   * Chooses the worker to keep free for a task that must wait. The choice does not depend on the workers' load, so
+   * successive passes reserve the same worker until it has enough free memory.
+   */
+  chooseReserved(task: TaskView, workers: readonly WorkerView[]): WorkerView | undefined;
+  /** Returns the workers that may receive the task, whether or not they are busy. */
+  candidates(task: TaskView, workers: readonly WorkerView[]): WorkerView[];
 }
 
-/** What can prove Groth16 over BN254. */
+/** Backends that can generate Groth16 proofs over BN254. */
 const GROTH16_BACKENDS: ReadonlySet<string> = new Set(['snarkjs', 'wasm', 'webgpu']);
 
 export interface PolicyOptions {
   readonly ageingMs?: number;
-  /** Of this coordinator: a worker of another major version is not given tasks. */
+  /** The coordinator's version. Workers with a different major version get no tasks. */
   readonly softwareVersion: string;
-  /** A worker of an older version is not given tasks. Empty or absent: none is too old. */
+  /** Minimum software version that a worker needs to receive tasks. If empty or absent, there is no minimum. */
   readonly minWorkerVersion?: string;
 }
 
-const NOBODY: ReadonlySet<string> = new Set();
+/**
+ * Returns the additional memory that a worker needs for `tasks` more tasks of a circuit. The circuit's tasks share one
+ * copy of the proving key. The tasks of a chunk can run in parallel on idle threads, so each task counts as a running
+ * proof, up to the worker's number of slots.
+ */
+export function bytesToAdd(
+  { running, slots }: WorkerView,
+  { circuitDigest, cost }: CircuitView,
+  tasks: number,
+): number {
+  const before = running.get(circuitDigest) ?? 0;
+  const proofs = Math.min(slots, before + tasks) - Math.min(slots, before);
+  return (before === 0 ? cost.keyBytes : 0) + proofs * cost.proofBytes;
+}
+
+export function addTasks(worker: WorkerView, circuit: CircuitView, tasks: number): void {
+  worker.freeBytes -= bytesToAdd(worker, circuit, tasks);
+  worker.running.set(circuit.circuitDigest, (worker.running.get(circuit.circuitDigest) ?? 0) + tasks);
+}
+
+/** Compares by Semantic Versioning precedence. An invalid version sorts lowest, so it never satisfies a minimum. */
+export function compareVersions(a: string, b: string): number {
+  const [left, right] = [valid(a), valid(b)];
+  return left === null || right === null ? Number(left !== null) - Number(right !== null) : compare(left, right);
+}
 
 const majorOf = (version: string): string => version.split('.', 1)[0] ?? '';
 
@@ -73,66 +119,75 @@ export function createPolicy(options: PolicyOptions): SchedulingPolicy {
   const ageingMs = options.ageingMs ?? 30_000;
   const major = majorOf(options.softwareVersion);
 
-  const whyRefused = (version: string): string | undefined => {
-    if (majorOf(version) !== major) return `version ${version} does not fit coordinator ${options.softwareVersion}`;
+  const checkVersion = (version: string): string | undefined => {
+    if (majorOf(version) !== major)
+      return `worker version ${version} has a different major version than the coordinator (${options.softwareVersion}); run the same release on both`;
     const { minWorkerVersion = '' } = options;
     if (minWorkerVersion === '' || compareVersions(version, minWorkerVersion) >= 0) return undefined;
-    return `version ${version} is older than coordinator.min_worker_version ${minWorkerVersion}`;
+    return `worker version ${version} is older than coordinator.min_worker_version ${minWorkerVersion}; upgrade the worker`;
   };
 
-  // Asked for every task and worker, who run the same version, or nearly all of them.
-  let last = { version: '', why: whyRefused('') };
-  const refusesVersion = (version: string): string | undefined => {
-    if (version !== last.version) last = { version, why: whyRefused(version) };
-    return last.why;
+  // Cache the last result: this check runs for every task and worker, and most workers have the same version.
+  let last = { version: '', reason: checkVersion('') };
+  const versionProblem = (version: string): string | undefined => {
+    if (version !== last.version) last = { version, reason: checkVersion(version) };
+    return last.reason;
   };
 
-  const canRun: SchedulingPolicy['canRun'] = (task, worker, fetchable) =>
-    refusesVersion(worker.softwareVersion) === undefined &&
+  const canRun: SchedulingPolicy['canRun'] = (task, worker) =>
+    versionProblem(worker.softwareVersion) === undefined &&
+    worker.taskKinds.includes(task.kind) &&
     worker.backends.some((backend) => GROTH16_BACKENDS.has(backend)) &&
-    (fetchable || worker.cachedCircuits.has(task.circuitDigest));
+    task.cost.keyBytes + task.cost.proofBytes <= worker.memoryBytes;
 
-  /** The best kind of worker for a task that failed, of those that live. */
-  const trustIn = (
-    task: TaskView,
-    workers: readonly WorkerView[],
-    fetchable: boolean,
-    failed: ReadonlySet<string>,
-  ): number =>
-    workers.reduce((best, worker) => {
-      const trust = trustOf(worker, failed);
-      return trust > best && canRun(task, worker, fetchable) ? trust : best;
-    }, 0);
+  const candidates: SchedulingPolicy['candidates'] = (task, workers) => {
+    const able = workers.filter((worker) => canRun(task, worker));
+    if (task.failures.length === 0) return able;
+    const best = Math.max(...able.map((worker) => retryTier(worker, task.failures)));
+    return able.filter((worker) => retryTier(worker, task.failures) === best);
+  };
 
   return {
     rank: (priority, createdAtMs, nowMs) => priority + Math.max(0, nowMs - createdAtMs) / ageingMs,
     canRun,
-    refusesVersion,
-    choose(task, workers, fetchable, failed = NOBODY) {
-      const trust = failed.size === 0 ? 0 : trustIn(task, workers, fetchable, failed);
+    versionProblem,
+    candidates,
+    choose(task, workers) {
       let best: WorkerView | undefined;
-      for (const worker of workers) {
-        if (worker.freeSlots <= 0 || trustOf(worker, failed) < trust || !canRun(task, worker, fetchable)) continue;
+      for (const worker of candidates(task, workers)) {
+        if (worker.freeSlots <= 0 || bytesToAdd(worker, task, 1) > worker.freeBytes) continue;
         if (best === undefined || prefer(task, worker, best)) best = worker;
       }
       return best;
     },
+    chooseReserved: (task, workers) =>
+      candidates(task, workers).find(({ isConnected, isReserved }) => isConnected && !isReserved),
   };
 }
 
-/** 2: is proven, and has not failed this task. 1: has not failed it. 0: has. */
-function trustOf({ id, proven }: WorkerView, failed: ReadonlySet<string>): number {
-  if (failed.has(id)) return 0;
-  return proven ? 2 : 1;
+/**
+ * Ranks a worker for a retry; a higher value is better. From best to worst, the tiers are: reliable connected workers,
+ * other connected workers, reconnecting workers, workers that failed the task (an earlier failure ranks higher), and
+ * workers that reported the task as unprovable.
+ */
+function retryTier({ id, reliable, isConnected }: WorkerView, failures: readonly Failure[]): number {
+  const index = failures.findIndex(({ workerId }) => workerId === id);
+  const failure = failures[index];
+  if (failure !== undefined) return claimsUnprovable(failure) ? -failures.length : -index;
+  if (!isConnected) return 1;
+  return reliable ? 3 : 2;
+}
+
+function keyLocality({ circuitDigest }: TaskView, { loadedCircuits, cachedCircuits }: WorkerView): number {
+  if (loadedCircuits.has(circuitDigest)) return 2;
+  return cachedCircuits.has(circuitDigest) ? 1 : 0;
 }
 
 function prefer(task: TaskView, a: WorkerView, b: WorkerView): boolean {
-  const cachedA = a.cachedCircuits.has(task.circuitDigest);
-  const cachedB = b.cachedCircuits.has(task.circuitDigest);
-  if (cachedA !== cachedB) return cachedA;
+  const locality = keyLocality(task, a) - keyLocality(task, b);
+  if (locality !== 0) return locality > 0;
   const freeA = a.freeSlots / a.slots;
   const freeB = b.freeSlots / b.slots;
   if (freeA !== freeB) return freeA > freeB;
-  if (task.neighbourOf === a.id || task.neighbourOf === b.id) return task.neighbourOf === a.id;
   return a.id < b.id;
 }

@@ -1,10 +1,10 @@
 /**
- * All ready tasks, highest rank first, a page at a time.
+ * Iterates over ready tasks in descending rank order, keeping one page of rows per priority in memory.
  *
- * The store gives the tasks of each priority in the order of age. So merging the priorities by rank gives the exact
- * order with ageing, though only a page of each is in memory, and an aged task is found behind any backlog above it.
- * One query opens all of them; a priority whose page is used up is read on alone, by pages that grow: who comes so far
- * walks a backlog.
+ * The store returns the tasks of each priority oldest first, which is also their rank order. Merging these lists
+ * therefore gives the exact overall order, regardless of backlog size. One query reads the first page of every
+ * priority. Later pages are read per priority and grow in size, because a scan that needs them is probably working
+ * through a long backlog.
  */
 import { READY_FROM_START, type ReadyKey, type ReadyTask, type SchedulingStore } from '../../store/types.ts';
 import type { SchedulingPolicy } from './policy.ts';
@@ -16,44 +16,55 @@ export interface ReadyScanOptions {
   readonly store: Pick<SchedulingStore, 'readyTasks'>;
   readonly rank: SchedulingPolicy['rank'];
   readonly nowMs: number;
-  /** Of the first page. */
+  /** Rows per priority in the first query. */
   readonly pageRows?: number;
-  /** Tasks to pass over. */
+  /** IDs of tasks to exclude. */
   readonly except?: readonly string[];
-  /** Where each priority begins. Default: at its first task. */
+  /** Digests of circuits whose tasks are excluded. A digest added during the scan applies to subsequent queries. */
+  readonly exceptCircuits?: ReadonlySet<string>;
+  /** Called when the caller has processed the last task of a priority. */
+  readonly onLaneEnd?: (priority: number) => void;
+  /** Start position for each priority. Default: the head of the queue. */
   readonly from?: readonly ReadyKey[];
 }
 
-/** The tasks of one priority. */
+/** Scan state for one priority. */
 interface Lane {
   readonly priority: number;
   rows: readonly ReadyTask[];
-  /** How many of `rows` were yielded. */
+  /** Number of elements of `rows` that the scan has already yielded. */
   used: number;
-  /** Asked for when the rows were read. */
+  /** Row limit of the query that returned `rows`. */
   pageRows: number;
-  /** Where the next page starts; undefined when there is no further page. */
+  /** Start of the next page; undefined after the last page. */
   after: ReadyKey | undefined;
 }
 
 export async function* scanReady(options: ReadyScanOptions): AsyncGenerator<ReadyTask> {
   const { store, pageRows = PAGE_ROWS_MAX, from = READY_FROM_START, except = [] } = options;
   const lanes = from.map((key): Lane => ({ priority: key.priority, rows: [], used: 0, pageRows, after: key }));
-  const first = await store.readyTasks(from, pageRows, { except });
+  const filter = () => ({ except, exceptCircuits: [...(options.exceptCircuits ?? [])] });
+  const first = await store.readyTasks(from, pageRows, filter());
   for (const lane of lanes) fill(lane, first);
+  for (const { rows, priority } of lanes) if (rows.length === 0) options.onLaneEnd?.(priority);
   for (;;) {
     const lane = highest(lanes, options);
     const row = lane?.rows[lane.used];
     if (lane === undefined || row === undefined) return;
     lane.used += 1;
     yield row;
-    if (lane.used < lane.rows.length || lane.after === undefined) continue;
-    lane.pageRows = Math.max(lane.pageRows, Math.min(PAGE_ROWS_MAX, lane.pageRows * PAGE_GROWTH));
-    fill(lane, await store.readyTasks([lane.after], lane.pageRows, { except }));
+    if (lane.used === lane.rows.length && lane.after !== undefined) {
+      lane.pageRows = Math.max(lane.pageRows, Math.min(PAGE_ROWS_MAX, lane.pageRows * PAGE_GROWTH));
+      fill(lane, await store.readyTasks([lane.after], lane.pageRows, filter()));
+    }
+    if (lane.used === lane.rows.length) options.onLaneEnd?.(lane.priority);
   }
 }
 
-/** Takes the lane's tasks out of what was read; a page that is not full was its last. */
+/**
+ * Fills `lane` with the rows of `page` whose priority is `lane.priority`. If there are fewer than `lane.pageRows` such
+ * rows, that priority has no further pages.
+ */
 function fill(lane: Lane, page: readonly ReadyTask[]): void {
   lane.rows = page.filter((row) => row.priority === lane.priority);
   lane.used = 0;
@@ -73,4 +84,91 @@ function highest(lanes: readonly Lane[], { rank, nowMs }: ReadyScanOptions): Lan
     }
   }
   return best;
+}
+
+/**
+ * Overlap between scheduling passes. The queue of each priority is ordered by creation time. A pass starts at a
+ * position at least this much older than the newest task that earlier passes saw.
+ *
+ * A task gets its creation time when its insert starts, so the task can become visible after newer tasks. If an insert
+ * takes longer than the overlap, the next poll finds the task by scanning from the head of the queue. A larger overlap
+ * would make each pass revisit more rows of tasks that are already leased.
+ */
+export const MARK_LAG_MS = 500;
+
+/**
+ * Saves a queue position (a mark) for each priority, so that the next scheduling pass starts after the tasks already
+ * leased.
+ *
+ * PostgreSQL keeps dead index entries until a vacuum, so scanning from the head of the queue would revisit every task
+ * leased since the last vacuum. Marks are only an optimisation. A retry or a slow insert can place a task before the
+ * mark, so the scheduler clears the marks at each poll, when a retry becomes due and when an assignment fails.
+ */
+export class ReadyMarks {
+  readonly #marks = new Map<number, ReadyKey>();
+  /**
+   * For each priority, the ID of the task that the pass is considering. Entries are added by `visit` and removed by
+   * `consume`, so an entry that remains at the next `visit` identifies a skipped task.
+   */
+  readonly #open = new Map<number, string>();
+  /**
+   * Priorities in which this pass skipped a task. The pass must not advance the saved queue positions of these
+   * priorities any further.
+   */
+  readonly #skipped = new Set<number>();
+  #newestMs = 0;
+  #isFrozen = false;
+
+  /** Starts a pass and returns its start position for each priority. */
+  begin(): readonly ReadyKey[] {
+    this.#open.clear();
+    this.#skipped.clear();
+    this.#isFrozen = false;
+    const latest = new Date(Math.max(0, this.#newestMs - MARK_LAG_MS));
+    return READY_FROM_START.map((start) => {
+      const mark = this.#marks.get(start.priority);
+      if (mark === undefined) return start;
+      return mark.createdAt <= latest ? mark : { ...start, createdAt: latest };
+    });
+  }
+
+  /** Records that the pass reached a task. Tasks of one priority must be visited in queue order. */
+  visit({ priority, createdAt, id }: ReadyKey): void {
+    if (this.#open.has(priority)) this.#skipped.add(priority);
+    this.#open.set(priority, id);
+    this.#newestMs = Math.max(this.#newestMs, createdAt.getTime());
+  }
+
+  /**
+   * Records that the task just visited is leased or finished, so the saved queue position may advance past that task.
+   */
+  consume({ priority, createdAt, id }: ReadyKey): void {
+    this.#open.delete(priority);
+    if (this.#isFrozen || this.#skipped.has(priority)) return;
+    this.#marks.set(priority, { priority, createdAt, id });
+  }
+
+  /**
+   * Records that the scan has read all tasks of a priority. Unless one of those tasks is still waiting, the priority's
+   * saved position moves to the creation time of the newest task seen, so that later queries do not scan older tasks of
+   * excluded circuits again.
+   */
+  finish(priority: number): void {
+    const start = READY_FROM_START.find((key) => key.priority === priority);
+    if (start !== undefined && !this.#open.has(priority))
+      this.consume({ ...start, createdAt: new Date(this.#newestMs) });
+  }
+
+  /**
+   * Stops saving queue positions in this pass. Called when the scan starts to omit tasks that the next pass must read.
+   */
+  freeze(): void {
+    this.#isFrozen = true;
+  }
+
+  /** Makes the next pass start at the head of the queue. A pass in progress saves no further queue positions. */
+  clear(): void {
+    this.#marks.clear();
+    this.#isFrozen = true;
+  }
 }

@@ -1,71 +1,76 @@
 /**
- * The RPCs of admin.proto: what operators see of workers and do to them.
+ * Implements admin.proto, with which operators inspect, drain, quarantine and release workers. Only the leader handles
+ * these calls.
  *
- * A change goes through the log like any other, so it outlives leaders and registrations; the answer is the worker as
- * it is after the entry was applied. Served by the leader alone.
+ * Changes are committed to the Raft log, so they survive failover and re-registration. Each response describes the
+ * worker after the change.
  */
 import type { handleUnaryCall, Metadata, ServerUnaryCall } from '@grpc/grpc-js';
 import { type Logger, ZkraftError } from '../../common/index.ts';
 import { type AdminServiceServer, RemoteError, toServiceError, type WorkerInfo } from '../../common/rpc/index.ts';
 import type { Replica } from '../replica.ts';
-import type { SchedulingPolicy, WorkerWatch } from '../scheduler/index.ts';
-import { CONDUCT_MAX, loadOf, tasksOf } from '../state/index.ts';
+import type { HeartbeatTable, SchedulingPolicy } from '../scheduler/index.ts';
+import { loadOf, STANDINGS_MAX, tasksOf } from '../state/index.ts';
 import { checkWorkerId } from './requests.ts';
 
-/** What of the leader an operator sees. */
-export interface AdminFace {
+/** The leader components that the admin service uses. */
+export interface AdminContext {
   readonly replica: Replica;
-  readonly watch: WorkerWatch;
-  readonly policy: Pick<SchedulingPolicy, 'refusesVersion'>;
+  readonly heartbeats: HeartbeatTable;
+  readonly policy: Pick<SchedulingPolicy, 'versionProblem'>;
 }
 
 export interface AdminServiceOptions {
-  /** Undefined while this node does not lead. */
-  readonly leader: () => AdminFace | undefined;
-  /** Undefined until the log is open. */
+  /** Returns the leader's components, or undefined if this node is not serving as leader. */
+  readonly leader: () => AdminContext | undefined;
+  /** Returns this node's replica of the state, or undefined until the Raft log is open. */
   readonly replica: () => Replica | undefined;
   /** Throws unless the caller is an operator. */
   readonly authenticate: (metadata: Metadata, peer: string) => void;
   readonly logger: Logger;
-  /** Milliseconds, monotonic. */
+  /** Monotonic clock, in milliseconds. */
   readonly now: () => number;
 }
 
 const PAGE_MAX = 1_000;
 
-interface OfOneWorker {
+interface WorkerRequest {
   readonly workerId: string;
 }
 
 export function createAdminService(options: AdminServiceOptions): AdminServiceServer {
   const { logger, now } = options;
 
-  function requireLeader(): AdminFace {
+  function requireLeader(): AdminContext {
     const leader = options.leader();
     if (leader !== undefined) return leader;
     const status = options.replica()?.status();
-    const named = status?.state === 'Leader' ? undefined : status;
-    throw new RemoteError('not_leader', 'this coordinator does not lead; ask the one that does', {
-      ...(named?.leaderId === undefined ? {} : { leaderId: named.leaderId }),
-      ...(named?.leaderAddress === undefined ? {} : { leaderGrpcAddress: named.leaderAddress }),
-    });
+    const redirect = status?.state === 'Leader' ? undefined : status;
+    throw new RemoteError(
+      'not_leader',
+      'this coordinator is not the leader, or is not yet ready to lead; retry the request on the current leader',
+      {
+        ...(redirect?.leaderId === undefined ? {} : { leaderId: redirect.leaderId }),
+        ...(redirect?.leaderAddress === undefined ? {} : { leaderGrpcAddress: redirect.leaderAddress }),
+      },
+    );
   }
 
   function unary<Request, Response>(
     method: string,
-    handle: (leader: AdminFace, request: Request, peer: string) => Response | Promise<Response>,
+    handle: (leader: AdminContext, request: Request, peer: string) => Response | Promise<Response>,
   ): handleUnaryCall<Request, Response> {
     return (call: ServerUnaryCall<Request, Response>, callback) => {
-      const answer = async () => {
+      const run = async () => {
         options.authenticate(call.metadata, call.getPeer());
         return handle(requireLeader(), call.request, call.getPeer());
       };
-      answer().then(
+      run().then(
         (response) => callback(null, response),
         (thrown: unknown) => {
           const error = ZkraftError.from(thrown);
           if (error.code === 'internal') logger.error({ err: thrown, method }, 'admin call failed');
-          else logger.info({ method, code: error.code, peer: call.getPeer() }, 'admin call refused');
+          else logger.info({ method, code: error.code, peer: call.getPeer() }, 'admin call rejected');
           callback(toServiceError(thrown));
         },
       );
@@ -73,48 +78,60 @@ export function createAdminService(options: AdminServiceOptions): AdminServiceSe
   }
 
   const change = (method: string, to: 'drained' | 'quarantined' | 'released') =>
-    unary(method, async (leader, { workerId }: OfOneWorker, peer) => {
+    unary(method, async (leader, { workerId }: WorkerRequest, peer) => {
       const { state } = leader.replica;
       checkWorkerId(workerId);
-      // A name can be kept out before it ever registers; nothing else is done to workers that nobody knows.
+      // An operator can quarantine a worker ID before any worker registers with that ID. Draining and releasing require
+      // a known worker.
       if (to !== 'quarantined') describe(leader, workerId);
-      else if (!state.workers.has(workerId) && !state.conduct.has(workerId) && state.conduct.size >= CONDUCT_MAX) {
-        throw new ZkraftError('overloaded', `${CONDUCT_MAX} workers have a record; release some of them first`);
+      else if (
+        !state.workers.has(workerId) &&
+        !state.standings.has(workerId) &&
+        state.standings.size >= STANDINGS_MAX
+      ) {
+        throw new ZkraftError(
+          'overloaded',
+          `the cluster already tracks ${STANDINGS_MAX} workers that are quarantined, are drained or have sent invalid proofs, and cannot track more; first remove some of these records with zkraft workers release`,
+        );
       }
       const before = state.workers.has(workerId) || to === 'quarantined' ? undefined : describe(leader, workerId);
       await leader.replica.propose({ kind: 'worker_state', workerId, to });
-      logger.warn({ worker_id: workerId, to, peer }, 'an operator changed a worker');
-      const worker = infoOf(leader, workerId) ?? { ...(before ?? describe(leader, workerId)), ...NOTHING_AGAINST };
+      logger.warn({ worker_id: workerId, to, peer }, 'worker state changed by an operator');
+      const worker = infoOf(leader, workerId) ?? { ...(before ?? describe(leader, workerId)), ...CLEAN_STANDING };
       return { worker };
     });
 
-  function describe(leader: AdminFace, workerId: string): WorkerInfo {
+  function describe(leader: AdminContext, workerId: string): WorkerInfo {
     const info = infoOf(leader, workerId);
     if (info !== undefined) return info;
-    throw new ZkraftError('worker_not_found', `no worker ${workerId} is registered; zkraft workers ls names them`, {
-      field: 'worker_id',
-    });
+    throw new ZkraftError(
+      'worker_not_found',
+      `worker ${workerId} is not registered; list the workers with zkraft workers ls`,
+      {
+        field: 'worker_id',
+      },
+    );
   }
 
-  function infoOf({ replica, watch, policy }: AdminFace, workerId: string): WorkerInfo | undefined {
+  function infoOf({ replica, heartbeats, policy }: AdminContext, workerId: string): WorkerInfo | undefined {
     const { state } = replica;
     const worker = state.workers.get(workerId);
-    const conduct = state.conduct.get(workerId);
-    if (worker === undefined && conduct === undefined) return undefined;
-    const drained = conduct?.drained ?? false;
-    const quarantined = conduct?.quarantined ?? false;
+    const standing = state.standings.get(workerId);
+    if (worker === undefined && standing === undefined) return undefined;
+    const drained = standing?.drained ?? false;
+    const quarantined = standing?.quarantined ?? false;
     const stopping = worker?.draining ?? false;
-    const version = worker === undefined ? undefined : policy.refusesVersion(worker.softwareVersion);
+    const versionProblem = worker === undefined ? undefined : policy.versionProblem(worker.softwareVersion);
     const reasons = [
       ...(quarantined ? ['quarantined'] : []),
       ...(drained ? ['drained'] : []),
       ...(stopping ? ['stopping'] : []),
-      ...(version === undefined ? [] : [version]),
+      ...(versionProblem === undefined ? [] : [versionProblem]),
     ];
     return {
       workerId,
       registered: worker !== undefined,
-      liveness: worker === undefined ? '' : watch.liveness(workerId, now()),
+      liveness: worker === undefined ? '' : heartbeats.liveness(workerId, now()),
       slots: worker?.slots ?? 0,
       used: loadOf(state, workerId),
       softwareVersion: worker?.softwareVersion ?? '',
@@ -124,7 +141,7 @@ export function createAdminService(options: AdminServiceOptions): AdminServiceSe
       stopping,
       drained,
       quarantined,
-      badProofs: conduct?.badProofs ?? 0,
+      badProofs: standing?.badProofs ?? 0,
       refusedBecause: reasons.join('; '),
       leases: [],
       cachedCircuits: worker?.cachedCircuits.length ?? 0,
@@ -136,12 +153,14 @@ export function createAdminService(options: AdminServiceOptions): AdminServiceSe
       'ListWorkers',
       (leader, { pageSize, afterWorkerId }: { pageSize: number; afterWorkerId: string }) => {
         const { state } = leader.replica;
-        const ids = [...new Set([...state.workers.keys(), ...state.conduct.keys()])].filter((id) => id > afterWorkerId);
+        const ids = [...new Set([...state.workers.keys(), ...state.standings.keys()])].filter(
+          (id) => id > afterWorkerId,
+        );
         const page = ids.sort().slice(0, Math.min(pageSize || PAGE_MAX, PAGE_MAX));
         return { workers: page.flatMap((id) => infoOf(leader, id) ?? []) };
       },
     ),
-    getWorker: unary('GetWorker', (leader, { workerId }: OfOneWorker) => {
+    getWorker: unary('GetWorker', (leader, { workerId }: WorkerRequest) => {
       const worker = describe(leader, checkWorkerId(workerId));
       const { state } = leader.replica;
       const leases = tasksOf(state, workerId).map((task) => ({
@@ -159,5 +178,8 @@ export function createAdminService(options: AdminServiceOptions): AdminServiceSe
   };
 }
 
-/** Of a worker that was known by its record alone, once that is gone. */
-const NOTHING_AGAINST = { drained: false, quarantined: false, badProofs: 0, refusedBecause: '' } as const;
+/**
+ * Response fields for an unregistered worker that was just released. Releasing a worker deletes its `WorkerStanding`
+ * record, so the replicated state no longer describes this worker.
+ */
+const CLEAN_STANDING = { drained: false, quarantined: false, badProofs: 0, refusedBecause: '' } as const;

@@ -1,49 +1,58 @@
 /**
- * Streams a blob to a worker, from an offset on, no faster than it reads.
+ * Streams circuit artifacts to workers with backpressure. A worker can resume a download from any byte offset.
  *
- * Only manifests and files of pinned circuits are served. The worker checks the digest of what it has; here only the
- * size is told, with each chunk. Downloads are bounded, over all and for each worker.
+ * A worker may download the files of built-in circuits and of circuits for which it holds a lease. The lease is checked
+ * only when a download starts. For a file in S3, the worker receives a presigned URL instead of the content. The worker
+ * verifies each file's digest. Concurrent downloads are limited in total and per worker.
  */
 import { constants, type ServerHttp2Stream } from 'node:http2';
 import type { ServerWritableStream } from '@grpc/grpc-js';
+import { LRUCache } from 'lru-cache';
 import { toHex, ZkraftError } from '../../common/index.ts';
 import type { FetchArtifactRequest, FetchArtifactResponse } from '../../common/rpc/index.ts';
-import type { BlobStore } from '../../prover/artifacts/types.ts';
-import type { CircuitCatalog } from '../circuits.ts';
+import { type ArtifactStore, parseManifest, provingFiles } from '../../prover/index.ts';
+import { type CoordinatorState, isLive } from '../state/index.ts';
 import { checkCount, checkDigest } from './requests.ts';
 
 export type ArtifactCall = ServerWritableStream<FetchArtifactRequest, FetchArtifactResponse>;
 
-const CHUNK_BYTES_MAX = 256 * 1024;
+const MANIFESTS_MAX = 1_024;
 const DOWNLOADS_MAX = 64;
 const DOWNLOADS_PER_WORKER_MAX = 8;
-/** A reader that takes nothing for so long is given up. */
+/** Time without progress after which a download is cancelled. */
 const STALLED_MS = 30_000;
-/** So is one that is slower than this all along; whoever has a slow line goes on where it was. */
+/**
+ * Minimum download rate. A download may take `STALLED_MS` plus the transfer time at this rate. After that time the
+ * coordinator cancels the call, and the worker can resume the download.
+ */
 const BYTES_PER_MS_MIN = 256;
 
 export class ArtifactSender {
-  readonly #blobs: BlobStore;
-  readonly #catalog: CircuitCatalog;
+  readonly #artifacts: ArtifactStore;
+  /** Digests of the files that are needed for proving, by manifest digest. */
+  readonly #files = new LRUCache<string, readonly string[]>({ max: MANIFESTS_MAX });
   readonly #perWorker = new Map<string, number>();
   #running = 0;
 
-  constructor(blobs: BlobStore, catalog: CircuitCatalog) {
-    this.#blobs = blobs;
-    this.#catalog = catalog;
+  constructor(artifacts: ArtifactStore) {
+    this.#artifacts = artifacts;
   }
 
-  async send(call: ArtifactCall): Promise<void> {
+  async send(call: ArtifactCall, state: CoordinatorState): Promise<void> {
     const { workerId } = call.request;
     const digest = toHex(checkDigest(call.request.digest, 'digest'));
     const offset = checkCount(call.request.offset, 'offset');
-    const mine = this.#perWorker.get(workerId) ?? 0;
-    if (this.#running >= DOWNLOADS_MAX || mine >= DOWNLOADS_PER_WORKER_MAX) {
-      throw new ZkraftError('overloaded', 'too many downloads at once; try again later');
+    const active = this.#perWorker.get(workerId) ?? 0;
+    if (this.#running >= DOWNLOADS_MAX || active >= DOWNLOADS_PER_WORKER_MAX) {
+      throw new ZkraftError(
+        'overloaded',
+        `too many concurrent downloads (limit ${DOWNLOADS_PER_WORKER_MAX} per worker, ${DOWNLOADS_MAX} in total); retry later`,
+      );
     }
     this.#running += 1;
-    this.#perWorker.set(workerId, mine + 1);
+    this.#perWorker.set(workerId, active + 1);
     try {
+      await this.#authorize(state, workerId, digest);
       await this.#send(call, digest, offset);
     } finally {
       this.#running -= 1;
@@ -53,26 +62,49 @@ export class ArtifactSender {
     }
   }
 
-  async #send(call: ArtifactCall, digest: string, offset: number): Promise<void> {
-    if (!(await this.#catalog.allowsBlob(digest))) {
-      throw new ZkraftError('artifact_not_found', `no pinned circuit has a file ${digest}`, { field: 'digest' });
+  async #authorize(state: CoordinatorState, workerId: string, digest: string): Promise<void> {
+    const tasks = [...(state.leases.get(workerId)?.keys() ?? [])].flatMap((id) => state.tasks.get(id) ?? []);
+    for (const version of new Set(tasks.filter(isLive).map(({ spec }) => spec.circuitDigest))) {
+      if (await this.#belongsTo(version, digest)) return;
     }
-    const total = await this.#blobs.size(digest);
+    for (const builtIn of await this.#artifacts.circuits.list()) {
+      if (await this.#belongsTo(builtIn.digest, digest)) return;
+    }
+    throw new ZkraftError('forbidden', `worker ${workerId} holds no lease for a circuit that needs file ${digest}`, {
+      field: 'digest',
+    });
+  }
+
+  async #belongsTo(version: string, digest: string): Promise<boolean> {
+    if (digest === version) return true;
+    const files =
+      this.#files.get(version) ??
+      provingFiles(parseManifest(await this.#artifacts.blobs.get(version))).map((file) => file.digest);
+    this.#files.set(version, files);
+    return files.includes(digest);
+  }
+
+  async #send(call: ArtifactCall, digest: string, offset: number): Promise<void> {
+    const { blobs } = this.#artifacts;
+    const total = await blobs.size(digest);
     if (offset > total) {
-      throw new ZkraftError('invalid_request', `offset is ${offset}, but the blob has ${total} bytes`, {
-        field: 'offset',
-      });
+      throw new ZkraftError(
+        'invalid_request',
+        `the download offset is ${offset}, but must not exceed the artifact's size of ${total} bytes`,
+        {
+          field: 'offset',
+        },
+      );
     }
     const totalBytes = BigInt(total);
     const endMs = performance.now() + STALLED_MS + (total - offset) / BYTES_PER_MS_MIN;
-    if (offset === total) await taken(call, { totalBytes, chunk: new Uint8Array(0) }, endMs);
+    const url = (offset < total && (await blobs.downloadUrl?.(digest))) || '';
+    if (call.cancelled) return;
+    if (offset === total || url !== '') await writeChunk(call, { totalBytes, chunk: new Uint8Array(0), url }, endMs);
     else {
-      for await (const bytes of this.#blobs.read(digest, offset)) {
-        for (let at = 0; at < bytes.length; at += CHUNK_BYTES_MAX) {
-          if (call.cancelled) return;
-          const chunk = bytes.subarray(at, at + CHUNK_BYTES_MAX);
-          await taken(call, { totalBytes, chunk }, endMs);
-        }
+      for await (const chunk of blobs.read(digest, offset)) {
+        if (call.cancelled) return;
+        await writeChunk(call, { totalBytes, chunk, url }, endMs);
       }
     }
     call.end();
@@ -80,35 +112,44 @@ export class ArtifactSender {
 }
 
 /**
- * Resolves once the network has taken the message, or the call was cancelled. The stream itself would take the next fifteen
- * without waiting, and so would everybody who asks for what he does not read. Rejects with `request_timeout`.
+ * Writes one chunk and waits until it is flushed or the call is cancelled. Relying on the stream's own backpressure
+ * would instead buffer 16 chunks for every client that stops reading. Rejects with `request_timeout` if the chunk is
+ * not flushed within `STALLED_MS`, or by the deadline `endMs` if that is earlier.
  */
-function taken(call: ArtifactCall, message: FetchArtifactResponse, endMs: number): Promise<void> {
+function writeChunk(call: ArtifactCall, message: FetchArtifactResponse, endMs: number): Promise<void> {
   return new Promise((resolve, reject) => {
-    const over = (): void => {
+    const cleanUp = (): void => {
       clearTimeout(timer);
       call.off('cancelled', onCancelled);
     };
     const onCancelled = (): void => {
-      over();
+      cleanUp();
       resolve();
     };
-    const late = (): void => {
-      over();
-      cut(call);
-      reject(new ZkraftError('request_timeout', 'the download was read too slowly; go on from where it ended'));
+    const onTimeout = (): void => {
+      cleanUp();
+      resetStream(call);
+      reject(
+        new ZkraftError(
+          'request_timeout',
+          'the download stalled or was too slow; resume it after the last byte received',
+        ),
+      );
     };
-    const timer = setTimeout(late, Math.max(0, Math.min(STALLED_MS, endMs - performance.now())));
+    const timer = setTimeout(onTimeout, Math.max(0, Math.min(STALLED_MS, endMs - performance.now())));
     call.once('cancelled', onCancelled);
     call.write(message, () => {
-      over();
+      cleanUp();
       resolve();
     });
   });
 }
 
-/** An error alone would wait behind what is not read. grpc-js has no other way to the stream. */
-function cut(call: ArtifactCall): void {
+/**
+ * Aborts a download by resetting its HTTP/2 stream. A gRPC error status would instead queue behind the data that the
+ * worker has not read. This function uses a private field, because grpc-js has no public API for a reset.
+ */
+function resetStream(call: ArtifactCall): void {
   const { stream } = (call as unknown as { call?: { stream?: ServerHttp2Stream } }).call ?? {};
   stream?.close(constants.NGHTTP2_CANCEL);
 }

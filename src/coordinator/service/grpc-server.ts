@@ -1,14 +1,13 @@
-/**
- * The gRPC server: the worker and the admin service, health, and reflection if it is wanted; bound, limited, stopped.
- */
-import { fileURLToPath } from 'node:url';
+/** The coordinator's gRPC server, with the worker, admin and health services and optional reflection. */
+
+import { join } from 'node:path';
 import { Server, ServerCredentials } from '@grpc/grpc-js';
 import { HealthImplementation } from 'grpc-health-check';
-import { ZkraftError } from '../../common/index.ts';
+import { PACKAGE_ROOT, ZkraftError } from '../../common/index.ts';
 import { type AdminServiceServer, AdminServiceService, type CoordinatorServiceServer } from '../../common/rpc/index.ts';
-import { ServedToWorkers } from './report-memory.ts';
+import { WorkerServiceDefinition } from './report-streams.ts';
 
-/** PEM. With `clientCa` only workers with a certificate of it are let in. */
+/** PEM-encoded TLS credentials. If `clientCa` is set, clients must present a certificate signed by that CA. */
 export interface GrpcTls {
   readonly cert: string;
   readonly key: string;
@@ -22,20 +21,20 @@ export interface GrpcServerOptions {
   readonly tls: GrpcTls | undefined;
   readonly admin: AdminServiceServer;
   readonly reflection: boolean;
-  /** Of one message from a worker. The largest honest one is a heartbeat with 1,024 leases, some 200 KB. */
+  /** Maximum size of a received message, in bytes. */
   readonly receiveBytesMax: number;
 }
 
 export interface GrpcServer {
   readonly port: number;
-  /** What health probes are told. */
+  /** Sets the status that the gRPC health service reports. */
   setServing(serving: boolean): void;
-  /** Waits `graceMs` for calls in flight, then cuts them off. */
+  /** Waits up to `graceMs` for in-flight calls to finish, then cancels the remaining calls. */
   close(graceMs: number): Promise<void>;
 }
 
 const SERVICE = 'zkraft.v1.CoordinatorService';
-/** The largest that we send is an artifact's chunk of 256 KiB. */
+/** Maximum size of a sent message. In practice, the largest message is a 256 KiB artifact chunk. */
 const SEND_BYTES_MAX = 4 * 1024 * 1024;
 
 export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcServer> {
@@ -43,12 +42,12 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
     'grpc.max_receive_message_length': options.receiveBytesMax,
     'grpc.max_send_message_length': SEND_BYTES_MAX,
     'grpc.max_concurrent_streams': 256,
-    // A worker behind a dead link is noticed by the connection too, not only by its missing heartbeats.
+    // Send keepalive pings, so that the server detects and closes connections whose network path has failed.
     'grpc.keepalive_time_ms': 20_000,
     'grpc.keepalive_timeout_ms': 10_000,
     'grpc.keepalive_permit_without_calls': 1,
   });
-  server.addService(ServedToWorkers, options.service);
+  server.addService(WorkerServiceDefinition, options.service);
   server.addService(AdminServiceService, options.admin);
   const health = new HealthImplementation({ '': 'NOT_SERVING', [SERVICE]: 'NOT_SERVING' });
   health.addToServer(server);
@@ -93,7 +92,7 @@ function bind(server: Server, host: string, port: number, credentials: ServerCre
           inUse ? 'port_in_use' : 'config_invalid',
           inUse
             ? `${address} is in use; stop the process that listens there, or set coordinator.grpc_port to a free port`
-            : `cannot listen on ${address}: ${error.message}`,
+            : `cannot listen on ${address} for gRPC: ${error.message}; check coordinator.grpc_host and coordinator.grpc_port`,
           { field: 'coordinator.grpc_port', cause: error },
         ),
       );
@@ -101,13 +100,13 @@ function bind(server: Server, host: string, port: number, credentials: ServerCre
   });
 }
 
-/** Loaded only when asked for: it reads the contract from `proto/`, beside `src/` and `dist/`. */
+/** Adds the reflection service. Its dependencies and the .proto files are loaded only when reflection is enabled. */
 async function addReflection(server: Server): Promise<void> {
   const [{ ReflectionService }, { loadSync }] = await Promise.all([
     import('@grpc/reflection'),
     import('@grpc/proto-loader'),
   ]);
-  const dir = fileURLToPath(new URL('../../../proto', import.meta.url));
+  const dir = join(PACKAGE_ROOT, 'proto');
   new ReflectionService(
     loadSync(['zkraft/v1/worker.proto', 'zkraft/v1/admin.proto'], { includeDirs: [dir] }),
   ).addToServer(server);

@@ -1,14 +1,16 @@
 /**
- * The HTTP face for operators: /health (can it do its work), /ready (may it be sent work), /metrics, / and /livez.
+ * The coordinator's HTTP endpoints: /, /health, /ready, /livez and /metrics.
  *
- * /health and /ready are not 200 when there is no leader or no database; a restart mends neither, so probes that
- * restart must ask /livez, which speaks of the process alone.
+ * /health and /ready return 503 if no leader is known, the database is unreachable or unusable, the encryption key is
+ * missing or wrong, or this node is shutting down. A restart alone fixes none of these conditions, so liveness probes
+ * must use /livez, which checks only the process.
  */
 import type { Registry } from 'prom-client';
 import { createHttpServer, type HttpServer } from '../../common/http/index.ts';
 import { type Logger, VERSION, ZkraftError } from '../../common/index.ts';
 import type { LogStatus } from '../../raft/index.ts';
 import type { StoreHealth } from '../../store/types.ts';
+import { isEncryptionKeyError } from '../scheduler/index.ts';
 
 export interface WorkerCounts {
   readonly total: number;
@@ -28,15 +30,15 @@ export interface CoordinatorStatus {
     readonly pollCycles: number;
   };
   readonly outbox: number;
-  /** Of the replicated state. */
+  /** Format version of the replicated state. */
   readonly stateVersion: number;
-  /** Why this node must not lead, or why it is stopping. */
-  readonly refusal: ZkraftError | undefined;
+  /** The reason why this node cannot serve: an unusable database, or a shutdown in progress. */
+  readonly blockedBy: ZkraftError | undefined;
 }
 
 export interface StatusHttpOptions {
   readonly store: StoreHealth;
-  /** Served at `metricsPath`, default /metrics, if given. */
+  /** Metrics to serve at `metricsPath` (default /metrics). If absent, the endpoint is disabled. */
   readonly registry?: Registry;
   readonly metricsPath?: string;
   readonly status: () => CoordinatorStatus;
@@ -44,8 +46,8 @@ export interface StatusHttpOptions {
 }
 
 const PING_MS = 2_000;
-/** However many probes ask, the database is asked this often. */
-const PING_AGAIN_MS = 500;
+/** Time for which a database ping result is cached, so that frequent probes do not load the database. */
+const PING_CACHE_MS = 500;
 
 export function createStatusHttp(options: StatusHttpOptions): HttpServer {
   const { registry, logger, status, metricsPath } = options;
@@ -61,32 +63,32 @@ export function createStatusHttp(options: StatusHttpOptions): HttpServer {
   app.get('/', async () => ({ service: 'coordinator', version: VERSION, coordinator_id: status().coordinatorId }));
 
   app.get('/health', async (_request, reply) => {
-    const now = status();
-    const problems = await problemsOf(now, database);
+    const current = status();
+    const problems = await problemsOf(current, database);
     reply.code(problems.length === 0 ? 200 : 503);
     return {
       status: problems.length === 0 ? 'healthy' : 'unhealthy',
       ...(problems.length === 0 ? {} : { problems }),
-      coordinator_id: now.coordinatorId,
+      coordinator_id: current.coordinatorId,
       version: VERSION,
       raft: {
-        state: now.raft.state,
-        is_leader: now.raft.state === 'Leader',
-        leader_address: now.raft.leaderAddress ?? '',
-        node_id: now.raft.nodeId,
-        term: now.raft.term,
-        commit_index: now.raft.commitIndex,
-        applied_index: now.raft.appliedIndex,
+        state: current.raft.state,
+        is_leader: current.raft.state === 'Leader',
+        leader_address: current.raft.leaderAddress ?? '',
+        node_id: current.raft.nodeId,
+        term: current.raft.term,
+        commit_index: current.raft.commitIndex,
+        applied_index: current.raft.appliedIndex,
       },
-      workers: now.workers,
-      capacity: { ...now.capacity, available: Math.max(0, now.capacity.total - now.capacity.used) },
+      workers: current.workers,
+      capacity: { ...current.capacity, available: Math.max(0, current.capacity.total - current.capacity.used) },
       scheduler: {
-        tasks_assigned: now.scheduler.tasksAssigned,
-        assignments_failed: now.scheduler.assignmentsFailed,
-        poll_cycles: now.scheduler.pollCycles,
+        tasks_assigned: current.scheduler.tasksAssigned,
+        assignments_failed: current.scheduler.assignmentsFailed,
+        poll_cycles: current.scheduler.pollCycles,
       },
-      outbox: now.outbox,
-      state_version: now.stateVersion,
+      outbox: current.outbox,
+      state_version: current.stateVersion,
     };
   });
 
@@ -99,54 +101,70 @@ export function createStatusHttp(options: StatusHttpOptions): HttpServer {
   return app;
 }
 
-const NO_LEADER = 'the coordinators have no leader';
+const NO_LEADER =
+  'no leader is known to this coordinator; if this persists, check that a majority of the coordinators are running and can reach each other';
 const NO_CLUSTER =
-  'this coordinator is in no cluster yet: the first of coordinator.raft.peers begins one, with coordinator.raft.bootstrap, ' +
-  'once a majority of them runs; if there is one already, its leader adds this coordinator when it is listed there, or by ' +
-  'zkraft raft add-peer';
+  'this coordinator has not joined a cluster; to create one, set coordinator.raft.bootstrap on the first node in ' +
+  'coordinator.raft.peers and start a majority of the peers; to join an existing cluster, list this node in the ' +
+  "leader's coordinator.raft.peers or run zkraft raft add-peer";
 
 interface Problem {
   readonly code: string;
   readonly message: string;
 }
 
-async function problemsOf(now: CoordinatorStatus, database: () => Promise<Problem | undefined>): Promise<Problem[]> {
+async function problemsOf(status: CoordinatorStatus, database: () => Promise<Problem | undefined>): Promise<Problem[]> {
   const problems: Problem[] = [];
-  if (now.raft.leaderId === undefined) {
-    problems.push({ code: 'no_leader', message: now.raft.isWaiting === true ? NO_CLUSTER : NO_LEADER });
+  if (status.raft.leaderId === undefined) {
+    problems.push({ code: 'no_leader', message: status.raft.isWaiting === true ? NO_CLUSTER : NO_LEADER });
   }
-  if (now.refusal !== undefined) problems.push({ code: now.refusal.code, message: now.refusal.message });
-  const away = await database();
-  if (away !== undefined) problems.push(away);
+  if (status.blockedBy !== undefined) problems.push({ code: status.blockedBy.code, message: status.blockedBy.message });
+  const outage = await database();
+  if (outage !== undefined) problems.push(outage);
   return problems;
 }
 
 function createPing(store: StoreHealth): () => Promise<Problem | undefined> {
-  let askedMs = Number.NEGATIVE_INFINITY;
-  let answer: Promise<Problem | undefined> = Promise.resolve(undefined);
+  let pingedMs = Number.NEGATIVE_INFINITY;
+  let result: Promise<Problem | undefined> = Promise.resolve(undefined);
   const ping = async (): Promise<Problem | undefined> => {
     let timer: NodeJS.Timeout | undefined;
-    const late = new Promise<never>((_, reject) => {
-      timer = setTimeout(() => reject(new ZkraftError('database_unavailable', 'PostgreSQL did not answer')), PING_MS);
+    const timeout = new Promise<never>((_, reject) => {
+      timer = setTimeout(
+        () =>
+          reject(
+            new ZkraftError(
+              'database_unavailable',
+              `PostgreSQL did not respond to a health check within ${PING_MS} ms`,
+            ),
+          ),
+        PING_MS,
+      );
     });
     try {
-      await Promise.race([store.ping(), late]);
+      await Promise.race([store.ping().then(() => store.checkEncryptionKey()), timeout]);
       return undefined;
     } catch (thrown) {
-      const { code } = ZkraftError.from(thrown);
-      // What exactly failed is for the log: it may name hosts and users.
+      const error = ZkraftError.from(thrown);
+      const { code } = error;
+      if (isEncryptionKeyError(error)) return { code, message: error.row.text };
+      // Do not expose the original message: it may contain host and user names.
       return code === 'schema_outdated'
-        ? { code, message: 'the database has the schema of another release: zkraft migrate up' }
-        : { code: 'database_unavailable', message: 'PostgreSQL cannot be reached, or takes no writes' };
+        ? {
+            code,
+            message:
+              'the database schema does not match this release; run zkraft migrate up if the schema is older, or upgrade zkraft if the schema is newer',
+          }
+        : { code: 'database_unavailable', message: 'PostgreSQL is unreachable or read-only' };
     } finally {
       clearTimeout(timer);
     }
   };
   return () => {
-    if (performance.now() - askedMs >= PING_AGAIN_MS) {
-      askedMs = performance.now();
-      answer = ping();
+    if (performance.now() - pingedMs >= PING_CACHE_MS) {
+      pingedMs = performance.now();
+      result = ping();
     }
-    return answer;
+    return result;
   };
 }

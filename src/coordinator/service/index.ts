@@ -1,11 +1,10 @@
-/** The faces of a coordinator: gRPC for workers, HTTP for operators. See README.md. */
+/** The coordinator's gRPC and HTTP services. */
 export * from './admin-service.ts';
 export * from './artifact-sender.ts';
+export * from './auth.ts';
 export * from './grpc-server.ts';
 export * from './http.ts';
 export * from './reports.ts';
-export * from './statement-check.ts';
 export * from './task-streams.ts';
 export * from './verification.ts';
-export * from './worker-auth.ts';
 export * from './worker-service.ts';

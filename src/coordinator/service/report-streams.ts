@@ -1,12 +1,13 @@
 /**
- * Reports of a worker that come over one call, each answered by itself: SendReports.
+ * Implements SendReports, the stream on which a worker sends its reports. Each report gets its own response.
  *
- * What each of them does is what its own RPC does. What is the caller's, token, certificate and key, is looked at once: a
- * call has one connection. That, and the headers of a call, cost more than the report of a quick proof.
+ * The coordinator reads the bearer token, client certificate and worker key once per stream. With one RPC per report,
+ * authentication and headers would cost more CPU time than handling the report itself.
  */
 import type { ServerDuplexStream, ServerUnaryCall } from '@grpc/grpc-js';
 import {
   type AcknowledgeTaskRequest,
+  CoordinatorServiceService,
   type ReportCompletionRequest,
   type ReportFailureRequest,
   type SendReportsRequest,
@@ -14,63 +15,63 @@ import {
   type StartTaskRequest,
   toErrorDetail,
 } from '../../common/rpc/index.ts';
-import type { ShownCertificate } from './certificate-name.ts';
+import type { TlsAuthContext } from './auth.ts';
 
-/** Whoever calls, by what came with the call. */
+/** The credentials that a worker presented with a call. */
 export interface Caller {
-  readonly shown: ShownCertificate;
+  readonly authContext: TlsAuthContext;
   readonly keyHash: string;
 }
 
-export interface Served<Request, Response> {
-  /** As its own RPC is called. */
+export interface Handler<Request, Response> {
+  /** Value of the `method` label in metrics and logs. */
   readonly method: string;
-  readonly answer: (caller: Caller, request: Request) => Promise<Response>;
+  readonly respond: (caller: Caller, request: Request) => Promise<Response>;
 }
 
-export interface ServedReports {
-  readonly acknowledgement: Served<AcknowledgeTaskRequest, object>;
-  readonly start: Served<StartTaskRequest, object>;
-  readonly completion: Served<ReportCompletionRequest, object>;
-  readonly failure: Served<ReportFailureRequest, { readonly willRetry: boolean }>;
+export interface ReportHandlers {
+  readonly acknowledgement: Handler<AcknowledgeTaskRequest, object>;
+  readonly start: Handler<StartTaskRequest, object>;
+  readonly completion: Handler<ReportCompletionRequest, object>;
+  readonly failure: Handler<ReportFailureRequest, { readonly willRetry: boolean }>;
 }
 
 export interface ReportStreamsOptions {
-  readonly reports: ServedReports;
-  /** Throws for a caller that is not let in. */
+  readonly reports: ReportHandlers;
+  /** Authenticates a call, and throws if its credentials are invalid. */
   readonly callerOf: (call: Pick<ServerUnaryCall<unknown, unknown>, 'metadata' | 'getAuthContext'>) => Caller;
-  /** Logs and counts it. */
-  readonly refusal: (method: string, thrown: unknown) => Error;
+  /** Logs and counts an error, and converts it to a gRPC error. */
+  readonly recordError: (method: string, thrown: unknown) => Error;
 }
 
 type ReportsCall = ServerDuplexStream<SendReportsRequest, SendReportsResponse>;
 
-/** Of one call, whose answers are not on their way yet; what comes then waits in the connection. Workers have a dozen or two. */
-const UNDER_WAY_MAX = 256;
+/** Number of unanswered reports at which the coordinator pauses reading from a stream. */
+const IN_FLIGHT_MAX = 256;
 
 export function createReportStreams(options: ReportStreamsOptions): (call: ReportsCall) => void {
-  const { reports, callerOf, refusal } = options;
+  const { reports, callerOf, recordError } = options;
 
-  async function answer(caller: Caller, { number, report }: SendReportsRequest): Promise<SendReportsResponse> {
+  async function respond(caller: Caller, { number, report }: SendReportsRequest): Promise<SendReportsResponse> {
     const done = { number, error: undefined, willRetry: false };
-    // A later kind, which no worker sends that was not told of it.
+    // Ignore report types that this release does not know.
     if (report === undefined) return done;
     try {
       switch (report.$case) {
         case 'acknowledgement':
-          await reports.acknowledgement.answer(caller, report.value);
+          await reports.acknowledgement.respond(caller, report.value);
           return done;
         case 'start':
-          await reports.start.answer(caller, report.value);
+          await reports.start.respond(caller, report.value);
           return done;
         case 'completion':
-          await reports.completion.answer(caller, report.value);
+          await reports.completion.respond(caller, report.value);
           return done;
         case 'failure':
-          return { ...done, ...(await reports.failure.answer(caller, report.value)) };
+          return { ...done, ...(await reports.failure.respond(caller, report.value)) };
       }
     } catch (thrown) {
-      refusal(reports[report.$case].method, thrown);
+      recordError(reports[report.$case].method, thrown);
       return { ...done, error: toErrorDetail(thrown) };
     }
   }
@@ -81,27 +82,62 @@ export function createReportStreams(options: ReportStreamsOptions): (call: Repor
     try {
       caller = callerOf(call);
     } catch (thrown) {
-      call.emit('error', refusal('SendReports', thrown));
+      call.emit('error', recordError('SendReports', thrown));
       return;
     }
-    let underWay = 0;
+    let inFlight = 0;
     let isEnded = false;
     const onWritten = (): void => {
-      underWay -= 1;
+      inFlight -= 1;
       if (call.isPaused()) call.resume();
-      if (isEnded && underWay === 0) call.end();
+      if (isEnded && inFlight === 0) call.end();
     };
     call.on('data', (request: SendReportsRequest) => {
-      underWay += 1;
-      if (underWay >= UNDER_WAY_MAX) call.pause();
-      void answer(caller, request).then((response) => {
+      inFlight += 1;
+      if (inFlight >= IN_FLIGHT_MAX) call.pause();
+      void respond(caller, request).then((response) => {
         if (call.cancelled) onWritten();
         else call.write(response, onWritten);
       });
     });
     call.on('end', () => {
       isEnded = true;
-      if (underWay === 0) call.end();
+      if (inFlight === 0) call.end();
     });
   };
 }
+
+/** Message size above which a proof is copied out of its message, so that the message buffer can be freed. */
+const MESSAGE_BYTES_MAX = 16 * 1024;
+const BACKEND_CHARS_MAX = 32;
+
+const { sendReports } = CoordinatorServiceService;
+
+/**
+ * The worker service definition, with a decoder that copies proofs out of oversized messages. Decoded byte fields are
+ * views of the message buffer, so a 256-byte proof awaiting verification could otherwise retain a megabyte.
+ */
+export const WorkerServiceDefinition = {
+  ...CoordinatorServiceService,
+  sendReports: {
+    ...sendReports,
+    requestDeserialize(bytes: Buffer): SendReportsRequest {
+      const request = sendReports.requestDeserialize(bytes);
+      const { number, report } = request;
+      if (bytes.length <= MESSAGE_BYTES_MAX || report?.$case !== 'completion') return request;
+      return { number, report: { ...report, value: detach(report.value) } };
+    },
+  },
+};
+
+/**
+ * Copies a report's fields out of the message buffer. The copies need no size limit, because `ProofValidator` rejects
+ * oversized proofs and signals before it queues them.
+ */
+const detach = (report: ReportCompletionRequest): ReportCompletionRequest => ({
+  ...report,
+  proof: new Uint8Array(report.proof),
+  publicSignals: report.publicSignals.map((signal) => new Uint8Array(signal)),
+  // Replace an overlong backend name instead of truncating it, because in V8 a substring keeps the whole string alive.
+  backend: report.backend.length <= BACKEND_CHARS_MAX ? report.backend : 'other',
+});

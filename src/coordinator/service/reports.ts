@@ -1,101 +1,83 @@
 /**
- * What workers report about leases: started, proved, failed.
+ * Handles workers' acknowledgement, start, completion and failure reports.
  *
- * The lease is the right to report, in the hands of the worker that it was given to (see worker-key.ts); the session is
- * not asked, because a worker that registered again keeps its leases and its finished proofs. The lease is looked at
- * first, so that a stale report costs no pairing, and once more by the log itself. Whoever reports under a lease of
- * another is told the same as if it did not exist, so that guessing tells nothing. A refusal that makes a worker drop
- * a proof is confirmed with the log before it is given.
+ * A report is authorised by its lease and the worker's key. The session is not checked, because leases survive
+ * re-registration. The lease of a completion report is checked before verification, so that no CPU time is spent on a
+ * stale proof, and again when the log entry is applied.
+ *
+ * A report on another worker's lease gets the same `stale_lease` error as a report on an unknown lease, so a caller
+ * cannot discover which leases exist. That error makes a worker discard its proof, and a deposed leader may not know
+ * the newest leases, so the leader confirms its leadership before returning the error.
  */
-import { type ErrorCode, isErrorCode, type Logger, ZkraftError } from '../../common/index.ts';
-import type { ReportCompletionRequest, ReportFailureRequest } from '../../common/rpc/index.ts';
+import { ERROR_TABLE, type ErrorCode, isErrorCode, type Logger, ZkraftError } from '../../common/index.ts';
+import { RemoteError, type ReportCompletionRequest, type ReportFailureRequest } from '../../common/rpc/index.ts';
+import { type Failure, kindOf } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
 import type { Decision, Replica } from '../replica.ts';
-import type { Driver, LeaseTable } from '../scheduler/index.ts';
-import { heldWith, type LeaseRef, liveLease, mayAct, type Task, taskUnder } from '../state/index.ts';
-import { isTransient, refusedForNow } from './refused-for-now.ts';
+import type { Fleet, LeaseTable } from '../scheduler/index.ts';
+import {
+  claimsUnprovable,
+  type LeaseRef,
+  type LiveTask,
+  liveLease,
+  mayAct,
+  type Task,
+  tasksSharingEpoch,
+  taskUnder,
+} from '../state/index.ts';
+import { CircuitSuspender, describeClaim, type FaultVerdict, judgeClaim } from './faults.ts';
 import { checkLease } from './requests.ts';
-import type { StatementCheck } from './statement-check.ts';
-import type { ProofJudge } from './verification.ts';
+import type { ProofValidator } from './verification.ts';
 
 export interface ReportsOptions {
   readonly replica: Replica;
-  readonly judge: ProofJudge;
-  readonly statements: StatementCheck;
+  readonly validator: ProofValidator;
   readonly catalog: CircuitCatalog;
   readonly leases: LeaseTable;
-  readonly driver: Driver;
+  readonly fleet: Fleet;
   readonly metrics: CoordinatorMetrics;
   readonly logger: Logger;
   readonly now: () => number;
 }
 
-/**
- * Codes that no retry of the same request mends, but another worker, or the same one later, can: they speak of the
- * worker, not of the task.
- */
-const WORKER_BOUND: ReadonlySet<ErrorCode> = new Set([
-  'prover_aborted',
-  'cancelled',
-  'backend_unavailable',
-  'artifact_not_found',
-  'artifact_too_large',
-  'circuit_wasm_invalid',
-  'zkey_invalid',
-  'vkey_invalid',
-  'key_refused',
-  'file_not_found',
-  'config_invalid',
-  'unauthenticated',
-  'forbidden',
-  'worker_quarantined',
-  'stale_lease',
-  'proof_invalid',
-  'proof_malformed',
-] satisfies ErrorCode[]);
-
-/** Does this speak of the worker, or of the moment, rather than of the task? */
-export function isRetryable(code: ErrorCode): boolean {
-  return new ZkraftError(code, '').retryable || WORKER_BOUND.has(code);
-}
-
 const BACKENDS: ReadonlySet<string> = new Set(['snarkjs', 'wasm', 'webgpu']);
-const MESSAGE_CHARS_MAX = 500;
 
 export class Reports {
   readonly #options: ReportsOptions;
-  /** Completions being verified, by lease: a report sent twice is verified once. */
+  /** Completion reports in progress, by lease, so that a duplicate report is not verified again. */
   readonly #verifying = new Map<string, Promise<void>>();
-  /** The same of failures, whose statement may have to be checked. */
+  /** Failure reports in progress, by lease, so that a duplicate report is not proposed again. */
   readonly #failing = new Map<string, Promise<boolean>>();
+  readonly #suspender: CircuitSuspender;
 
   constructor(options: ReportsOptions) {
     this.#options = options;
+    this.#suspender = new CircuitSuspender(options.catalog, options.logger);
   }
 
   async acknowledge(lease: LeaseRef, keyHash: string): Promise<void> {
-    if (!this.#isHolder(lease, keyHash)) return await this.#refuse(lease);
+    if (!this.#isHolder(lease, keyHash)) return await this.#rejectStale(lease);
     await this.#liveTask(lease);
     const { replica, leases, now } = this.#options;
-    // They came in one message.
-    for (const task of heldWith(replica.state, lease)) leases.held(liveLease(task) ?? lease, now());
+    // Tasks that were assigned together are delivered in one message, so one acknowledgement renews all their leases.
+    for (const task of tasksSharingEpoch(replica.state, lease)) leases.renew(liveLease(task) ?? lease, now());
   }
 
   async start(lease: LeaseRef, keyHash: string): Promise<void> {
     const { replica, leases, logger, now } = this.#options;
-    if (!this.#isHolder(lease, keyHash)) return await this.#refuse(lease);
+    if (!this.#isHolder(lease, keyHash)) return await this.#rejectStale(lease);
     const task = await this.#liveTask(lease);
     leases.started(lease, now());
     if (task.phase === 'in_progress') return;
-    const { events } = await replica.propose({ kind: 'task_started', lease }, { patient: true });
-    if (events[0]?.kind !== 'started') await this.#refuse(lease);
+    const { events } = await replica.propose({ kind: 'task_started', lease }, { deferrable: true });
+    if (events[0]?.kind !== 'started') await this.#rejectStale(lease);
     logger.info(this.#fields(lease, task), 'proving started');
   }
 
   async complete(request: ReportCompletionRequest, keyHash: string): Promise<void> {
     const lease = checkLease(request.lease);
-    if (!this.#isHolder(lease, keyHash)) return await this.#refuse(lease);
+    if (!this.#isHolder(lease, keyHash)) return await this.#rejectStale(lease);
     const key = keyOf(lease);
     const running = this.#verifying.get(key);
     if (running !== undefined) return await running;
@@ -104,10 +86,10 @@ export class Reports {
     await done;
   }
 
-  /** True when the task will be tried again. */
+  /** Handles a failure report. Returns whether the task will be retried. */
   async fail(request: ReportFailureRequest, keyHash: string): Promise<boolean> {
     const lease = checkLease(request.lease);
-    if (!this.#isHolder(lease, keyHash)) return await this.#refuse(lease);
+    if (!this.#isHolder(lease, keyHash)) return await this.#rejectStale(lease);
     const key = keyOf(lease);
     const running = this.#failing.get(key);
     if (running !== undefined) return await running;
@@ -120,46 +102,63 @@ export class Reports {
     const { replica, logger } = this.#options;
     const task = await this.#liveTask(lease);
     const code: ErrorCode = isErrorCode(request.code) ? request.code : 'internal';
-    const message = request.message.slice(0, MESSAGE_CHARS_MAX).replaceAll(/\p{Cc}/gu, ' ');
-    logger.warn({ ...this.#fields(lease, task), code, reason: message }, 'the worker reports a failure');
+    const fault = kindOf(task.spec.payload).faultOf(code);
+    const failure = { workerId: lease.workerId, fault, code };
+    const verdict = claimsUnprovable(failure) ? await this.#judge(task, failure) : 'retry';
+    const message = claimsUnprovable(failure)
+      ? describeClaim(code, request.location ?? {})
+      : `${ERROR_TABLE[code].text} See the log of worker ${lease.workerId} for details.`;
+    logger.warn({ ...this.#fields(lease, task), code, fault }, 'worker reported a task failure');
     const decision = await replica.propose({
       kind: 'task_failed',
       lease,
       code,
       message,
-      // The log carries the answer, so that all nodes agree.
-      retryable: isRetryable(code) || (await this.#isWrong(lease, task, code)),
+      fault,
+      // The command records whether the leader considers the error retryable, so that all nodes apply the same outcome.
+      retryable: verdict === 'retry',
       badProof: false,
     });
-    if (decision.events[0]?.kind === 'stale') await this.#refuse(lease);
+    if (decision.events[0]?.kind === 'stale') await this.#rejectStale(lease);
+    // An unconfirmed fault counts towards suspending the circuit only if no other worker is registered.
+    if (fault === 'circuit' && (verdict === 'confirmed' || replica.state.workers.size === 1)) {
+      await this.#suspender.recordFault(task.spec.circuitDigest, code);
+    }
     return willRetry(decision);
   }
 
-  /** The worker says that nobody can prove the task. */
-  async #isWrong(lease: LeaseRef, task: Task, code: ErrorCode): Promise<boolean> {
-    if (!(await this.#options.statements.mayBeTrue(task.spec))) return false;
-    const fields = { ...this.#fields(lease, task), code };
-    this.#options.logger.error(fields, 'the worker says that the task cannot be proved, but its statement is true');
-    return true;
+  async #judge({ spec, failures }: LiveTask, failure: Failure): Promise<FaultVerdict> {
+    const { catalog, fleet } = this.#options;
+    const { circuitDigest, payload } = spec;
+    const { cost } = await catalog.require(circuitDigest);
+    const earlier = failures?.recent ?? [];
+    return judgeClaim(
+      failure,
+      earlier,
+      fleet.ableToRun({ circuitDigest, cost, kind: payload.kind, failures: earlier }),
+    );
   }
 
   async #complete(lease: LeaseRef, request: ReportCompletionRequest): Promise<void> {
-    const { replica, judge, catalog, leases, driver, metrics, logger, now } = this.#options;
+    const { replica, validator, catalog, leases, metrics, logger, now } = this.#options;
     if (this.#wasCompletedUnder(lease)) return;
     const task = await this.#liveTask(lease);
     const fields = this.#fields(lease, task);
-    leases.held(lease, now());
-    const isWanted = () => replica.leads && taskUnder(replica.state, lease) !== undefined;
+    leases.renew(lease, now());
+    const isWanted = () => replica.isLeader && taskUnder(replica.state, lease) !== undefined;
     const { proof, publicSignals: signals } = request;
-    const handedIn = { workerId: lease.workerId, proof, signals, isWanted };
-    const verdict = await judge.judge(task.spec, handedIn).catch((thrown: unknown): never => {
+    const submitted = { workerId: lease.workerId, proof, signals, isWanted };
+    const verdict = await validator.validate(task.spec, submitted).catch((thrown: unknown): never => {
       const error = ZkraftError.from(thrown);
       if (!isTransient(error)) throw thrown;
-      logger.warn({ ...fields, err: error }, 'the proof could not be verified; the worker hands it in again');
-      throw refusedForNow(error);
+      logger.warn(
+        { ...fields, err: error },
+        'verification is temporarily unavailable; the worker will resubmit the proof',
+      );
+      throw asRetryable(error);
     });
-    if (verdict === undefined) return await this.#refuse(lease);
-    if (!verdict.ok) return await this.#badProof(lease, task, verdict.why);
+    if (verdict === undefined) return await this.#rejectStale(lease);
+    if (!verdict.ok) return await this.#badProof(lease, task, verdict.reason);
     const { events } = await replica.propose({
       kind: 'task_completed',
       lease,
@@ -168,10 +167,14 @@ export class Reports {
     });
     if (events[0]?.kind !== 'completed') {
       if (this.#wasCompletedUnder(lease)) return;
-      await this.#refuse(lease);
+      await this.#rejectStale(lease);
     }
-    driver.learn(lease.workerId, task.spec.circuitDigest);
-    const circuit = catalog.idOf(task.spec.circuitDigest) ?? 'other';
+    const { circuitId, circuitDigest } = task.spec;
+    this.#suspender.recordSuccess(circuitDigest);
+    // Label the metric with the circuit ID only for built-in circuits. Owners choose the IDs of registered circuits, so
+    // those IDs would make the set of label values unbounded.
+    const version = catalog.cached(circuitDigest);
+    const circuit = version !== undefined && version.owner === undefined ? circuitId : 'other';
     metrics.add('coordinator_proofs_total', {
       circuit,
       backend: BACKENDS.has(request.backend) ? request.backend : 'other',
@@ -179,23 +182,27 @@ export class Reports {
     logger.info({ ...fields, backend: request.backend.slice(0, 32) }, 'proof verified and accepted');
   }
 
-  async #badProof(lease: LeaseRef, task: Task, why: string): Promise<never> {
+  async #badProof(lease: LeaseRef, task: Task, reason: string): Promise<never> {
     const { replica, metrics, logger } = this.#options;
     metrics.add('coordinator_bad_proofs_total');
-    logger.error({ ...this.#fields(lease, task), why }, 'the worker handed in a bad proof');
+    logger.error({ ...this.#fields(lease, task), reason }, 'worker submitted an invalid proof');
     const { events } = await replica.propose({
       kind: 'task_failed',
       lease,
       code: 'proof_invalid',
-      message: why,
-      retryable: isRetryable('proof_invalid'),
+      message: reason,
+      fault: 'worker',
+      retryable: true,
       badProof: true,
     });
-    if (events[0]?.kind === 'stale') await this.#refuse(lease);
-    throw new ZkraftError('proof_invalid', `the proof was not accepted: ${why}. Drop it`, { field: 'proof' });
+    if (events[0]?.kind === 'stale') await this.#rejectStale(lease);
+    throw new ZkraftError('proof_invalid', `proof rejected: ${reason}; do not resubmit this proof`, { field: 'proof' });
   }
 
-  /** The answer to the first report was lost, and this is it once more. */
+  /**
+   * Returns whether the task was already completed under this lease, as happens when a worker resends its proof after a
+   * lost response.
+   */
   #wasCompletedUnder(lease: LeaseRef): boolean {
     const task = this.#options.replica.state.tasks.get(lease.taskId);
     return (
@@ -206,17 +213,17 @@ export class Reports {
     );
   }
 
-  /** False for a caller that is not the worker which the lease names, while that one is registered. */
+  /** Returns false if the lease's worker is registered with a key other than the caller's. */
   #isHolder(lease: LeaseRef, keyHash: string): boolean {
     const worker = this.#options.replica.state.workers.get(lease.workerId);
     return worker === undefined || mayAct(worker, keyHash);
   }
 
-  async #liveTask(lease: LeaseRef): Promise<Task> {
-    return taskUnder(this.#options.replica.state, lease) ?? (await this.#refuse(lease));
+  async #liveTask(lease: LeaseRef): Promise<LiveTask> {
+    return taskUnder(this.#options.replica.state, lease) ?? (await this.#rejectStale(lease));
   }
 
-  async #refuse(lease: LeaseRef): Promise<never> {
+  async #rejectStale(lease: LeaseRef): Promise<never> {
     const { replica, metrics, logger } = this.#options;
     await replica.log.readIndex();
     metrics.add('coordinator_stale_reports_total');
@@ -224,11 +231,11 @@ export class Reports {
     const requestId = replica.state.tasks.get(taskId)?.spec.requestId;
     logger.info(
       { request_id: requestId, task_id: taskId, worker_id: workerId, attempt },
-      'stale report; nothing changed',
+      'rejected a worker report because the worker does not hold the current lease',
     );
     throw new ZkraftError(
       'stale_lease',
-      `the lease of task ${taskId}, attempt ${attempt}, epoch ${lease.epoch}, is not live; drop the task`,
+      `this worker holds no current lease on task ${taskId} (attempt ${attempt}, epoch ${lease.epoch}); discard the task`,
       { field: 'lease' },
     );
   }
@@ -243,7 +250,29 @@ export class Reports {
   }
 }
 
-/** All of the lease: a report that names another worker or attempt shares no other report's answer. */
+/**
+ * Builds a deduplication key from all lease fields, so that a report with a forged lease is never treated as a
+ * duplicate of a valid report.
+ */
 const keyOf = ({ taskId, workerId, attempt, epoch }: LeaseRef): string => `${taskId}/${workerId}/${attempt}/${epoch}`;
 
 const willRetry = (decision: Decision): boolean => decision.events.some((event) => event.kind === 'retry_scheduled');
+
+/**
+ * Error codes that indicate a temporary problem on the coordinator when they occur during verification, such as an
+ * aborted verifier thread or a missing verification key. The leader marks these errors as retryable, regardless of the
+ * error table, so that the worker sends its proof again.
+ */
+const TRANSIENT: ReadonlySet<string> = new Set([
+  'prover_aborted',
+  'cancelled',
+  'schema_outdated',
+  'circuit_unavailable',
+  'artifact_not_found',
+] satisfies ErrorCode[]);
+
+const isTransient = ({ code }: ZkraftError): boolean => TRANSIENT.has(code);
+
+/** Marks a coordinator-side error as retryable, so that the worker keeps its proof and submits it again. */
+export const asRetryable = ({ code, message, field }: ZkraftError): RemoteError =>
+  new RemoteError(code, message, { retryable: true, ...(field === undefined ? {} : { field }) });

@@ -1,8 +1,7 @@
-/**
- * What a worker sends, checked before anything is done with it. Every refusal names the field and what it must be.
- */
+/** Validation of worker requests. Each error names the invalid field and the rule that the field violates. */
 import { type ErrorCode, toHex, ZkraftError } from '../../common/index.ts';
 import type { Lease, RegisterWorkerRequest } from '../../common/rpc/index.ts';
+import { WORKER_CIRCUITS_MAX } from '../scheduler/index.ts';
 import type { CommandBody, LeaseRef } from '../state/index.ts';
 
 const WORKER_ID = /^[A-Za-z0-9._-]{1,128}$/;
@@ -11,34 +10,35 @@ const TEXT_CHARS_MAX = 128;
 const UNPRINTABLE = /[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/u;
 export const SLOTS_MAX = 256;
 const BACKENDS_MAX = 8;
-const CIRCUITS_MAX = 256;
+const TASK_KINDS_MAX = 16;
 const LEASES_MAX = 1_024;
 
-function refuse(field: string, what: string, code: ErrorCode = 'invalid_request'): never {
-  throw new ZkraftError(code, `${field} ${what}`, { field });
+function rejectField(field: string, problem: string, code: ErrorCode = 'invalid_request'): never {
+  throw new ZkraftError(code, `${field} ${problem}`, { field });
 }
 
 export function checkWorkerId(id: string): string {
-  if (!WORKER_ID.test(id)) refuse('worker_id', 'must be 1 to 128 of [A-Za-z0-9._-]', 'invalid_worker_id');
+  if (!WORKER_ID.test(id))
+    rejectField('worker_id', 'must be 1 to 128 characters from [A-Za-z0-9._-]', 'invalid_worker_id');
   return id;
 }
 
-/** An unsigned 64-bit number that can be a log index or a count. */
+/** Converts a uint64 field to a number, and rejects values that would lose precision. */
 export function checkCount(value: bigint, field: string): number {
-  if (value > BigInt(Number.MAX_SAFE_INTEGER)) refuse(field, 'is larger than any index can be');
+  if (value > BigInt(Number.MAX_SAFE_INTEGER)) rejectField(field, 'must not exceed 2^53 - 1');
   return Number(value);
 }
 
 function checkText(text: string, field: string): string {
-  if (text.length > TEXT_CHARS_MAX) refuse(field, `is longer than ${TEXT_CHARS_MAX} characters`);
-  // Operators see it in a terminal, which would obey them.
-  if (UNPRINTABLE.test(text)) refuse(field, 'has characters that cannot be printed');
+  if (text.length > TEXT_CHARS_MAX) rejectField(field, `is longer than ${TEXT_CHARS_MAX} characters`);
+  // Reject unprintable characters, because operators view this text in a terminal, which interprets escape sequences.
+  if (UNPRINTABLE.test(text)) rejectField(field, 'must contain only printable characters');
   return text;
 }
 
 export function checkLease(lease: Lease | undefined, field = 'lease'): LeaseRef {
-  if (lease === undefined) return refuse(field, 'is missing');
-  if (!UUID.test(lease.taskId)) refuse(`${field}.task_id`, 'is not a UUID in lower case');
+  if (lease === undefined) return rejectField(field, 'is missing');
+  if (!UUID.test(lease.taskId)) rejectField(`${field}.task_id`, 'must be a lower-case UUID');
   return {
     taskId: lease.taskId,
     workerId: checkWorkerId(lease.workerId),
@@ -48,10 +48,12 @@ export function checkLease(lease: Lease | undefined, field = 'lease'): LeaseRef 
 }
 
 export function checkLeases(leases: readonly Lease[], workerId: string): LeaseRef[] {
-  if (leases.length > LEASES_MAX) refuse('held_leases', `are ${leases.length}; at most ${LEASES_MAX} are taken`);
+  if (leases.length > LEASES_MAX)
+    rejectField('held_leases', `has ${leases.length} entries; the limit is ${LEASES_MAX}`);
   return leases.map((lease, i) => {
     const checked = checkLease(lease, `held_leases[${i}]`);
-    if (checked.workerId !== workerId) refuse(`held_leases[${i}].worker_id`, 'is not the worker that calls');
+    if (checked.workerId !== workerId)
+      rejectField(`held_leases[${i}].worker_id`, 'must be the ID of the calling worker');
     return checked;
   });
 }
@@ -62,32 +64,45 @@ export function checkRegistration(
 ): Extract<CommandBody, { kind: 'worker_added' }> {
   const id = checkWorkerId(request.workerId);
   const { slots } = request;
-  if (slots < 1 || slots > SLOTS_MAX) refuse('slots', `must be 1 to ${SLOTS_MAX}`);
+  if (slots < 1 || slots > SLOTS_MAX) rejectField('slots', `must be 1 to ${SLOTS_MAX}`);
   if (request.backends.length < 1 || request.backends.length > BACKENDS_MAX) {
-    refuse('backends', `must name 1 to ${BACKENDS_MAX} backends`);
+    rejectField('backends', `must have 1 to ${BACKENDS_MAX} entries`);
   }
-  if (request.cachedCircuits.length > CIRCUITS_MAX) refuse('cached_circuits', `are more than ${CIRCUITS_MAX}`);
+  if (request.taskKinds.length < 1 || request.taskKinds.length > TASK_KINDS_MAX) {
+    rejectField('task_kinds', `must have 1 to ${TASK_KINDS_MAX} entries; upgrade the worker if it sends none`);
+  }
+  if (request.cachedCircuits.length > WORKER_CIRCUITS_MAX)
+    rejectField('cached_circuits', `must have at most ${WORKER_CIRCUITS_MAX} entries`);
+  if (request.memoryBytes === 0n) rejectField('memory_bytes', 'must be positive; upgrade the worker if it sends none');
   const softwareVersion = checkText(request.softwareVersion, 'software_version');
-  if (softwareVersion === '') refuse('software_version', 'is missing');
+  if (softwareVersion === '') rejectField('software_version', 'is missing');
   return {
     kind: 'worker_added',
     worker: {
       id,
       slots,
+      memoryBytes: checkCount(request.memoryBytes, 'memory_bytes'),
       softwareVersion,
       backends: request.backends.map((backend, i) => checkText(backend.name, `backends[${i}].name`)),
       cachedCircuits: request.cachedCircuits.map((circuit, i) =>
         toHex(checkDigest(circuit.manifestDigest, `cached_circuits[${i}].manifest_digest`)),
       ),
       host: checkText(request.host, 'host'),
-      ...(keyHash === '' ? {} : { keyHash }),
-      ...(request.chunkMax > 1 ? { chunkMax: request.chunkMax } : {}),
+      keyHash,
+      chunkMax: Math.max(1, request.chunkMax),
+      taskKinds: request.taskKinds.map((kind, i) => checkText(kind, `task_kinds[${i}]`)),
     },
     held: checkLeases(request.heldLeases, id),
   };
 }
 
+export function checkLoadedCircuits(digests: readonly Uint8Array[]): string[] {
+  if (digests.length > WORKER_CIRCUITS_MAX)
+    rejectField('loaded_circuits', `must have at most ${WORKER_CIRCUITS_MAX} entries`);
+  return digests.map((digest, i) => toHex(checkDigest(digest, `loaded_circuits[${i}]`)));
+}
+
 export function checkDigest(digest: Uint8Array, field: string): Uint8Array {
-  if (digest.length !== 32) refuse(field, 'must be a SHA-256 of 32 bytes');
+  if (digest.length !== 32) rejectField(field, 'must be a 32-byte SHA-256 digest');
   return digest;
 }

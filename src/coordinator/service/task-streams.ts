@@ -1,9 +1,9 @@
 /**
- * The open task streams, one a worker.
+ * The open task streams, one per worker.
  *
- * A newer stream of a worker ends the older one; the end of an older one never removes the newer (it is compared by
- * identity, not by name). What a client does not read is bounded: a stream with too much unread is ended, and the
- * lease table sends again on the next one.
+ * When a worker opens a new stream, that stream replaces the worker's old stream. A late close event from the old
+ * stream does not affect the new stream. The coordinator closes a stream with too many unread messages, and resends the
+ * unacknowledged assignments on the worker's next stream.
  */
 import type { ServerWritableStream } from '@grpc/grpc-js';
 import { ZkraftError } from '../../common/index.ts';
@@ -12,13 +12,16 @@ import type { TaskChannel } from '../scheduler/index.ts';
 
 export type TaskStreamCall = ServerWritableStream<ReceiveTasksRequest, ReceiveTasksResponse>;
 
-/** Messages written to a stream and not yet taken by the connection. An assignment has up to 32 KB. */
+/** Maximum number of messages per stream that are written but not yet flushed to the worker. */
 const UNREAD_MAX = 256;
+/** Maximum size of a stream's unflushed task inputs. An assignment that would exceed this limit is sent later. */
+const UNREAD_BYTES_MAX = 64 * 1024 * 1024;
 
 interface TaskStream {
   readonly call: TaskStreamCall;
   readonly sessionId: number;
   unread: number;
+  unreadBytes: number;
 }
 
 export class TaskStreams implements TaskChannel {
@@ -30,14 +33,14 @@ export class TaskStreams implements TaskChannel {
 
   open(workerId: string, sessionId: number, call: TaskStreamCall): void {
     const older = this.#streams.get(workerId);
-    const stream: TaskStream = { call, sessionId, unread: 0 };
+    const stream: TaskStream = { call, sessionId, unread: 0, unreadBytes: 0 };
     this.#streams.set(workerId, stream);
-    const gone = () => {
+    const remove = () => {
       if (this.#streams.get(workerId) === stream) this.#streams.delete(workerId);
     };
-    call.on('cancelled', gone);
-    call.on('error', gone);
-    call.on('close', gone);
+    call.on('cancelled', remove);
+    call.on('error', remove);
+    call.on('close', remove);
     older?.call.end();
   }
 
@@ -49,17 +52,28 @@ export class TaskStreams implements TaskChannel {
     const stream = this.#streams.get(workerId);
     if (stream === undefined || stream.call.cancelled) return false;
     if (stream.unread >= UNREAD_MAX) {
-      this.end(workerId, new ZkraftError('overloaded', 'the task stream is not read; open it again and read faster'));
+      this.end(
+        workerId,
+        new ZkraftError(
+          'overloaded',
+          `the task stream reached the limit of ${UNREAD_MAX} unread messages; the worker must open a new stream and read messages as they arrive`,
+        ),
+      );
       return false;
     }
+    const items = message.event?.$case === 'assignment' ? message.event.value.items : [];
+    const bytes = items.reduce((sum, { input }) => sum + input.length, 0);
+    if (stream.unreadBytes + bytes > UNREAD_BYTES_MAX) return false;
+    stream.unreadBytes += bytes;
     stream.unread += 1;
     stream.call.write(message, () => {
+      stream.unreadBytes -= bytes;
       stream.unread -= 1;
     });
     return true;
   }
 
-  /** Ends the worker's stream with `error`; with `sessionId`, only if it is that session's. */
+  /** Closes a worker's stream with `error`. If `sessionId` is given, a stream of any other session stays open. */
   end(workerId: string, error: ZkraftError, sessionId?: number): void {
     const stream = this.#streams.get(workerId);
     if (stream === undefined || (sessionId !== undefined && stream.sessionId !== sessionId)) return;

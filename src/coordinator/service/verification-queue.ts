@@ -1,67 +1,81 @@
 /**
- * Proofs on their way to the verifier's threads: which go together, which go alone, and who waits for whom.
+ * Queues proofs for the verifier threads and groups them into batches.
  *
- * Many proofs under one key cost less than half of what each costs by itself, so what arrives while a thread is busy goes
- * together, up to 64 under one key; and one that finds a thread idle waits a few milliseconds for company, if there is
- * some to expect: the one before it came less than so many milliseconds before. Bad members cost their batch a search for
- * them, as long as one or two more batches where one is bad and seven or eight where all are, and a second look in BigInt
- * at four of them at most, 80 ms each. So that nobody pays for another's more often than that:
+ * Batch verification more than halves the cost per proof, so up to 64 queued proofs with the same verification key are
+ * verified together. If proofs arrive less than `waitMs` apart, they wait up to `waitMs` for a batch to fill.
  *
- *   - A worker has no more proofs in batches at a time than it had good ones since its last bad one. A newcomer, and one
- *     whose last proof was bad, has each proof verified alone; trust grows with use, and is lost at once. Whoever was
- *     trusted spoils the batches in which it is when its first bad proof is found, one a thread at most, and then none
- *     before its next good proof.
- *   - Proofs that go alone go one at a time, whatever the number of threads, and between two of them a batch of the
- *     others goes first. However many bad proofs come from those without trust, others lose one second look a batch.
- *   - Of many bad members some get no second look (see `BadProof.confirmed`). They are judged again, alone, as are all
- *     members of a batch that failed as a whole: a proof that ends a thread ends it for itself only.
- *   - A worker has a quarter of the waiting places at most, and a proof whose lease has ended gives its place up.
+ * Invalid proofs are expensive. Locating one invalid proof in a batch costs as much as one or two extra batch
+ * verifications, and the cost rises to seven or eight batch verifications if all proofs are invalid. Up to four invalid
+ * proofs per batch are then confirmed by the BigInt verifier, at 80 ms each. These rules limit the effect on honest
+ * workers:
  *
- * The record of who is trusted is the leader's own, in memory: after a change of leaders everybody begins anew.
+ * - A worker's credit is the number of its valid proofs since its last invalid one, up to 64. The worker can have at
+ *   most that many proofs in running batches, and can cause at most one batch per thread to fail before the credit is
+ *   reset.
+ * - Proofs from workers without credit are verified individually, on one thread at a time, alternating with batches.
+ * - A proof is verified again individually if its rejection is unconfirmed (`BadProof.confirmed` is false) or if
+ *   verifying its batch threw an error. A proof that crashes a thread therefore causes no other proof to fail.
+ * - One worker can fill at most a quarter of the queue. Proofs whose lease has ended are dropped.
+ *
+ * Credit is not replicated: after a failover every worker starts with zero credit.
  */
+import { LRUCache } from 'lru-cache';
+import type { VerificationKey } from '../../common/index.ts';
 import { ZkraftError } from '../../common/index.ts';
-import type { VerificationKey } from '../../prover/formats/snarkjs-json.ts';
 import { BATCH_SLICE, type BadProof, type ProofClaim, type Prover } from '../../prover/index.ts';
 
 export interface QueuedProof {
-  /** Of the pinned manifest: names the key. */
+  /** Digest of the pinned manifest, which identifies the verification key. */
   readonly circuitDigest: string;
   readonly verificationKey: VerificationKey;
   readonly workerId: string;
   readonly claim: ProofClaim;
-  /** False once nobody wants the answer any more. */
+  /** Returns false if the result is no longer needed. */
   readonly isWanted: () => boolean;
 }
 
-/** `undefined`: it was not wanted when its turn came, and nothing was verified. `error`: where the proof is malformed. */
-export type ProofAnswer = { readonly good: boolean; readonly error?: ZkraftError } | undefined;
+/**
+ * The result of verifying one proof, or undefined if the proof was skipped because `isWanted` returned false. `error`
+ * is set for a malformed proof.
+ */
+export type VerificationResult = { readonly valid: boolean; readonly error?: ZkraftError } | undefined;
 
 export interface VerificationQueueOptions {
   readonly verifier: Pick<Prover, 'verifyBatch' | 'threads'>;
-  /** Most proofs waiting. */
+  /** Maximum number of queued proofs. */
   readonly queueMax: number;
-  /** The most that a proof waits for others while a thread is idle, a second at most; none does whose last one was longer ago. */
+  /** Maximum time that a proof waits for its batch to fill while a thread is idle. Capped at one second. */
   readonly waitMs: number;
-  /** Of one batch, in the threads. */
+  /** Timeout for verifying one batch. */
   readonly timeoutMs: number;
-  /** Told the size of each batch, when it sets off. */
+  /** Callback that receives the size of each batch when it is dispatched. */
   readonly onBatch?: (proofs: number) => void;
 }
 
-/** A thread that is idle is a thread that verifies nothing: longer than this nobody waits for company, whatever is set. */
+/** Upper bound on `waitMs`, so that a misconfiguration cannot leave the threads idle for long. */
 const WAIT_MS_MAX = 1_000;
-/** Of those that wait, for each refusal: asking all of them each time would cost more than it frees. */
-const ASKED_EACH = 64;
-/** So many workers' records are kept, those heard of last; who is forgotten is a newcomer. */
-const RECORDS_MAX = 10_000;
+/**
+ * Limit on the cost of making room in a full queue. The queue makes room by scanning for proofs whose result is no
+ * longer needed. A queue of n proofs is scanned only after n / CHECKS_PER_REJECTION arriving proofs have found no room,
+ * so each rejection costs about CHECKS_PER_REJECTION calls of `isWanted`.
+ */
+const CHECKS_PER_REJECTION = 64;
+/**
+ * Maximum number of workers whose credit (count of consecutive valid proofs) is cached. A worker that is evicted from
+ * the cache starts again with zero credit.
+ */
+const CREDITS_MAX = 10_000;
 
 interface Entry extends QueuedProof {
-  /** When it need not wait for company any longer. */
+  /** Time at which the proof stops waiting for its batch to fill. */
   readonly dueMs: number;
-  readonly resolve: (answer: ProofAnswer) => void;
+  readonly resolve: (result: VerificationResult) => void;
   readonly reject: (error: unknown) => void;
-  /** It was in a batch whose answer was not about itself. */
-  alone: boolean;
+  /**
+   * Whether the proof must be verified individually, because batch verification did not establish whether this proof is
+   * valid.
+   */
+  individual: boolean;
 }
 
 export class VerificationQueue {
@@ -69,17 +83,23 @@ export class VerificationQueue {
   readonly #slots: number;
   readonly #waitMs: number;
   #waiting: Entry[] = [];
-  /** Good proofs since the last bad one, by worker, those heard of last at the end; none is 0. */
-  readonly #records = new Map<string, number>();
-  readonly #inThreads = new Tally();
+  /**
+   * Credit by worker ID: the number of valid proofs since the worker's last invalid one, capped at the maximum batch
+   * size. Workers with zero credit have no entry.
+   */
+  readonly #credits = new LRUCache<string, number>({ max: CREDITS_MAX });
+  readonly #inFlight = new Tally();
   readonly #waitingOf = new Tally();
-  /** Refusals since all that wait were asked whether they are wanted. */
-  #refused = 0;
-  /** When the last one came. */
+  /**
+   * Number of arriving proofs that exceeded a queue limit since the queue was last scanned for proofs whose result is
+   * no longer needed.
+   */
+  #overflows = 0;
+  /** Arrival time of the previous proof. */
   #lastMs = Number.NEGATIVE_INFINITY;
   #running = 0;
-  #aloneIsRunning = false;
-  #aloneWasLast = false;
+  #individualIsRunning = false;
+  #individualWasLast = false;
   #timer: NodeJS.Timeout | undefined;
 
   constructor(options: VerificationQueueOptions) {
@@ -93,49 +113,56 @@ export class VerificationQueue {
   }
 
   /**
-   * Rejects with `overloaded` when the queue is full, of proofs that go alone half full, or the worker has its share of it; with what the verifier's threads
-   * reject with; and with `internal` where they refuse the public signals, which are the task's. The last two are faults
-   * of ours, which say nothing about the proof or the worker.
+   * Queues a proof and resolves with its result.
+   *
+   * Rejects with `overloaded` if the queue is full or this worker's proofs fill a quarter of the queue. Once any worker
+   * has credit, a worker without credit also gets `overloaded` while proofs awaiting individual verification fill half
+   * the queue. Also rejects with the verifier's errors, and with `internal` if the task's public signals or
+   * verification key are malformed. A rejected promise never means that the proof is invalid.
    */
-  verify(proof: QueuedProof): Promise<ProofAnswer> {
-    const refusal = this.#refusal(proof.workerId);
-    if (refusal) return Promise.reject(refusal);
+  verify(proof: QueuedProof): Promise<VerificationResult> {
+    const overload = this.#overloadError(proof.workerId);
+    if (overload) return Promise.reject(overload);
     return new Promise((resolve, reject) => {
       const nowMs = performance.now();
       const dueMs = nowMs - this.#lastMs < this.#waitMs ? nowMs + this.#waitMs : nowMs;
       this.#lastMs = nowMs;
-      this.#waiting.push({ ...proof, dueMs, resolve, reject, alone: false });
+      this.#waiting.push({ ...proof, dueMs, resolve, reject, individual: false });
       this.#waitingOf.add(proof.workerId, 1);
       this.#dispatch();
     });
   }
 
-  #refusal(workerId: string): ZkraftError | undefined {
+  #overloadError(workerId: string): ZkraftError | undefined {
     const { queueMax } = this.#options;
-    const ownMax = Math.max(1, Math.floor(queueMax / 4));
-    // To a leader that has just begun all are strangers.
-    const isFullOfStrangers = (): boolean =>
-      this.#records.size > 0 &&
-      this.#record(workerId) === 0 &&
+    const workerMax = Math.max(1, Math.floor(queueMax / 4));
+    // Reject a proof from a worker without credit (no record of consecutive valid proofs) if proofs awaiting individual
+    // verification fill half the queue. Skip this limit while no worker has credit, as is the case under a new leader.
+    const exceedsNoCreditLimit = (): boolean =>
+      this.#credits.size > 0 &&
+      this.#creditOf(workerId) === 0 &&
       this.#waiting.length >= queueMax / 2 &&
-      this.#waiting.filter((entry) => this.#goesAlone(entry)).length >= queueMax / 2;
+      this.#waiting.filter((entry) => this.#isIndividual(entry)).length >= queueMax / 2;
     const full = (): boolean =>
-      this.#waiting.length >= queueMax || this.#waitingOf.count(workerId) >= ownMax || isFullOfStrangers();
+      this.#waiting.length >= queueMax || this.#waitingOf.count(workerId) >= workerMax || exceedsNoCreditLimit();
     if (!full()) return undefined;
-    this.#refused += 1;
-    if (this.#refused * ASKED_EACH >= this.#waiting.length) this.#dropUnwanted();
+    this.#overflows += 1;
+    if (this.#overflows * CHECKS_PER_REJECTION >= this.#waiting.length) this.#dropUnwanted();
     if (!full()) return undefined;
-    const isOwn = this.#waitingOf.count(workerId) >= ownMax;
-    const waiting = isOwn ? `${ownMax} proofs of this worker` : `${this.#waiting.length} proofs`;
-    return new ZkraftError('overloaded', `${waiting} wait to be verified; report again later`);
+    const isWorkerLimit = this.#waitingOf.count(workerId) >= workerMax;
+    const waiting = isWorkerLimit ? `${workerMax} proofs from this worker` : `${this.#waiting.length} proofs`;
+    return new ZkraftError('overloaded', `verification queue limit reached (${waiting} waiting); retry later`);
   }
 
   #dropUnwanted(): void {
-    this.#refused = 0;
+    this.#overflows = 0;
     this.#take(this.#waiting.filter((entry) => !entry.isWanted()));
   }
 
-  /** Out of the queue; those that nobody wants any more are told so. Returns the others. */
+  /**
+   * Removes `entries` from the queue and returns those whose result is still needed. Resolves the others with
+   * undefined.
+   */
   #take(entries: readonly Entry[]): readonly Entry[] {
     const taken = new Set(entries);
     this.#waiting = this.#waiting.filter((entry) => !taken.has(entry));
@@ -161,35 +188,42 @@ export class VerificationQueue {
     }
   }
 
-  /** What goes now; or the milliseconds until something may; or nothing before something comes back. */
+  /**
+   * Returns the proofs to dispatch now, or the milliseconds to wait for a batch to fill. Returns undefined if a running
+   * verification must finish first.
+   */
   #next(): readonly Entry[] | number | undefined {
-    const alone = this.#aloneIsRunning ? undefined : this.#waiting.find((entry) => this.#goesAlone(entry));
-    if (alone !== undefined && !this.#aloneWasLast) return [alone];
+    const individual = this.#individualIsRunning ? undefined : this.#waiting.find((entry) => this.#isIndividual(entry));
+    if (individual !== undefined && !this.#individualWasLast) return [individual];
     const batch = this.#batch();
     const [first] = batch;
-    if (first === undefined) return alone && [alone];
+    if (first === undefined) return individual && [individual];
     const leftMs = first.dueMs - performance.now();
-    // Where one waits that goes alone, it is its turn next, and it may take long.
-    return alone !== undefined || leftMs <= 0 || batch.length === BATCH_SLICE ? batch : leftMs;
+    // Dispatch a partial batch early if a proof is waiting for individual verification. Otherwise the batch could be
+    // delayed by that verification, which may be slow.
+    return individual !== undefined || leftMs <= 0 || batch.length === BATCH_SLICE ? batch : leftMs;
   }
 
-  #record(workerId: string): number {
-    return this.#records.get(workerId) ?? 0;
+  #creditOf(workerId: string): number {
+    return this.#credits.peek(workerId) ?? 0;
   }
 
-  #goesAlone(entry: Entry): boolean {
-    return entry.alone || this.#record(entry.workerId) === 0;
+  #isIndividual(entry: Entry): boolean {
+    return entry.individual || this.#creditOf(entry.workerId) === 0;
   }
 
-  /** The oldest that may go together, all under the key of the first. */
+  /**
+   * Selects the next batch: the oldest proofs that share a verification key. The number of a worker's proofs in all
+   * running batches must not exceed that worker's credit (its count of consecutive valid proofs).
+   */
   #batch(): readonly Entry[] {
     const batch: Entry[] = [];
     const room = new Map<string, number>();
     for (const entry of this.#waiting) {
       if (batch.length === BATCH_SLICE) break;
-      if (this.#goesAlone(entry) || entry.circuitDigest !== (batch[0] ?? entry).circuitDigest) continue;
+      if (this.#isIndividual(entry) || entry.circuitDigest !== (batch[0] ?? entry).circuitDigest) continue;
       const { workerId } = entry;
-      const left = room.get(workerId) ?? this.#record(workerId) - this.#inThreads.count(workerId);
+      const left = room.get(workerId) ?? this.#creditOf(workerId) - this.#inFlight.count(workerId);
       if (left <= 0) continue;
       room.set(workerId, left - 1);
       batch.push(entry);
@@ -199,76 +233,78 @@ export class VerificationQueue {
 
   async #run(batch: readonly Entry[]): Promise<void> {
     const [first] = batch as readonly [Entry];
-    const alone = this.#goesAlone(first);
+    const individual = this.#isIndividual(first);
     this.#running += 1;
-    this.#aloneWasLast = alone;
-    if (alone) this.#aloneIsRunning = true;
-    for (const { workerId } of batch) this.#inThreads.add(workerId, 1);
+    this.#individualWasLast = individual;
+    if (individual) this.#individualIsRunning = true;
+    for (const { workerId } of batch) this.#inFlight.add(workerId, 1);
     try {
       const { verifier, timeoutMs, onBatch } = this.#options;
       onBatch?.(batch.length);
       const claims = batch.map(({ claim }) => claim);
       const bad = await verifier.verifyBatch(first.verificationKey, claims, { signal: AbortSignal.timeout(timeoutMs) });
-      this.#answer(batch, bad);
+      this.#settle(batch, bad);
     } catch (error) {
       if (batch.length === 1) first.reject(error);
-      else this.#judgeAgain(batch);
+      else this.#retryIndividually(batch);
     } finally {
-      for (const { workerId } of batch) this.#inThreads.add(workerId, -1);
+      for (const { workerId } of batch) this.#inFlight.add(workerId, -1);
       this.#running -= 1;
-      if (alone) this.#aloneIsRunning = false;
+      if (individual) this.#individualIsRunning = false;
       this.#dispatch();
     }
   }
 
-  #answer(batch: readonly Entry[], bad: readonly BadProof[]): void {
-    const badAt = new Map(bad.map((member) => [member.index, member]));
-    const again: Entry[] = [];
-    // Good ones first, so that a worker's last word counts.
+  #settle(batch: readonly Entry[], bad: readonly BadProof[]): void {
+    const badAt = new Map(bad.map((item) => [item.index, item]));
+    const unconfirmed: Entry[] = [];
+    // Process valid proofs first. A valid proof adds to its worker's credit and an invalid proof resets the credit, so
+    // a worker with both valid and invalid proofs in this batch ends with zero credit.
     for (const [i, entry] of batch.entries()) {
       if (badAt.has(i)) continue;
-      this.#praise(entry.workerId);
-      entry.resolve({ good: true });
+      this.#addCredit(entry.workerId);
+      entry.resolve({ valid: true });
     }
     for (const { index, error, confirmed } of badAt.values()) {
       const entry = batch[index] as Entry;
       if (error !== undefined && error.code !== 'proof_malformed') {
-        // The signals are the task's, the key is ours.
+        // Report an internal error without penalizing the worker. The verifier rejected the public signals or the key,
+        // which the coordinator supplied.
         entry.reject(
-          new ZkraftError('internal', `the verifier refused what is not the worker's: ${error.message}`, {
+          new ZkraftError('internal', `the verifier rejected the task's public signals or key: ${error.message}`, {
             cause: error,
           }),
         );
         continue;
       }
-      // Forgotten, not kept as 0: so that workers whose proofs are bad put nobody out who is trusted.
-      this.#records.delete(entry.workerId);
-      if (!confirmed && batch.length > 1) again.push(entry);
-      else entry.resolve({ good: false, ...(error ? { error } : {}) });
+      // Reset the worker's credit by deleting its record. A record with value 0 would occupy the cache and could evict
+      // the record of an honest worker.
+      this.#credits.delete(entry.workerId);
+      if (!confirmed && batch.length > 1) unconfirmed.push(entry);
+      else entry.resolve({ valid: false, ...(error ? { error } : {}) });
     }
-    this.#judgeAgain(again);
+    this.#retryIndividually(unconfirmed);
   }
 
-  /** Before all others: they have waited for one answer already. */
-  #judgeAgain(entries: readonly Entry[]): void {
+  /**
+   * Requeues proofs for individual verification. The proofs go to the front of the queue, because they have already
+   * waited once.
+   */
+  #retryIndividually(entries: readonly Entry[]): void {
     for (const entry of entries) {
-      entry.alone = true;
+      entry.individual = true;
       this.#waitingOf.add(entry.workerId, 1);
     }
     this.#waiting = [...entries, ...this.#waiting];
   }
 
-  /** One good proof more. */
-  #praise(workerId: string): void {
-    const good = Math.min(BATCH_SLICE, this.#record(workerId) + 1);
-    this.#records.delete(workerId);
-    this.#records.set(workerId, good);
-    const [oldest] = this.#records.keys();
-    if (this.#records.size > RECORDS_MAX && oldest !== undefined) this.#records.delete(oldest);
+  #addCredit(workerId: string): void {
+    const credit = Math.min(BATCH_SLICE, this.#creditOf(workerId) + 1);
+    this.#credits.set(workerId, credit);
   }
 }
 
-/** Proofs by worker. */
+/** A count of proofs per worker. */
 class Tally {
   readonly #counts = new Map<string, number>();
 

@@ -1,109 +1,99 @@
 /**
- * Is this proof what the task asked for? Asked of every proof before it counts.
+ * Validates workers' results before the leader commits them.
  *
- * The public signals must be, byte for byte, those of the task: what a worker sends is compared, never believed. The
- * key is the pinned one. Points are checked and paired in the verifier's threads, for this one has leases to renew; how
- * many wait for it is bounded, and one whose lease ended while it waited is not verified at all: a worker that hands in
- * many bad proofs at once is quarantined at the third, and the rest cost nothing. Which proofs are verified together, and
- * in what order, is verification-queue.ts's.
+ * A proof's public signals must be canonical field elements, and must equal the expected values wherever the task
+ * specifies such values. The proof must verify against those signals and the circuit's published verification key.
+ *
+ * All curve arithmetic runs in the verifier threads (verification-queue.ts), so the main thread stays free to renew
+ * leases. A queued proof is skipped if its lease ends. Quarantine ends all leases of a worker, so that worker's queued
+ * proofs are never verified.
  */
-import { ELEMENT_BYTES, fromBytesBE, ZkraftError } from '../../common/index.ts';
-import { spellProof } from '../../prover/index.ts';
+import { ELEMENT_BYTES, fromBytesBE, R } from '../../common/index.ts';
+import { decodeProofUnchecked } from '../../prover/index.ts';
 import type { Prover } from '../../prover/types.ts';
+import { kindOf } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
 import type { TaskSpec } from '../state/index.ts';
 import { VerificationQueue } from './verification-queue.ts';
 
-export interface ProofJudgeOptions {
+export interface ProofValidatorOptions {
   readonly verifier: Pick<Prover, 'verifyBatch' | 'threads'>;
   readonly catalog: Pick<CircuitCatalog, 'verifying'>;
   readonly metrics: CoordinatorMetrics;
   /**
-   * Most proofs waiting for a thread. Default 1,024: half a second of work. One that is refused comes again, and costs both
-   * sides as much each time as one that is taken.
+   * Maximum number of queued proofs. Default 1,024. A queue that is too small wastes CPU time, because workers resend
+   * each proof that is rejected with `overloaded`.
    */
   readonly queueMax?: number;
-  /** The most that a proof waits for others to be verified with, where others come as often. Default 25: eight together at 300 a second. */
+  /** Maximum time that verification of a proof is delayed in order to fill a batch. Default 25 ms. */
   readonly waitMs?: number;
   readonly timeoutMs?: number;
 }
 
-/** What a worker handed in, and whether anybody still wants to know. */
-export interface HandedIn {
+/** A proof as submitted by a worker. */
+export interface SubmittedProof {
   readonly workerId: string;
   readonly proof: Uint8Array;
-  /** 32 bytes each, in the circuit's order. */
+  /** Public signals, 32 bytes each, in the circuit's order. */
   readonly signals: readonly Uint8Array[];
-  /** Asked when the proof's turn comes. Default: always. */
+  /**
+   * Returns whether the result is still needed. If not, verification is skipped. Without this callback, verification is
+   * never skipped.
+   */
   readonly isWanted?: () => boolean;
 }
 
-/** `ok`, or why the proof is bad. Faults of ours (no key, no thread) are thrown instead: they are not the worker's. */
-export type ProofVerdict = { readonly ok: true } | { readonly ok: false; readonly why: string };
+/**
+ * The outcome of validating a proof. For a coordinator-side failure, such as a missing verification key, `validate`
+ * rejects instead of returning a verdict.
+ */
+export type ProofVerdict = { readonly ok: true } | { readonly ok: false; readonly reason: string };
 
 const PROOF_BYTES = 256;
 
-export class ProofJudge {
-  readonly #options: ProofJudgeOptions;
+export class ProofValidator {
+  readonly #options: ProofValidatorOptions;
   readonly #queue: VerificationQueue;
 
-  constructor(options: ProofJudgeOptions) {
+  constructor(options: ProofValidatorOptions) {
     this.#options = options;
     const { verifier, metrics, queueMax = 1_024, waitMs = 25, timeoutMs = 30_000 } = options;
     const onBatch = (proofs: number): void => metrics.observe('coordinator_verify_batch_proofs', proofs);
     this.#queue = new VerificationQueue({ verifier, queueMax, waitMs, timeoutMs, onBatch });
   }
 
-  /** Proofs that wait for a thread. */
+  /** Number of proofs in the verification queue. */
   get waiting(): number {
     return this.#queue.waiting;
   }
 
-  /** `undefined` when it was not wanted any more, and nothing was verified. */
-  async judge(
+  /**
+   * Validates a proof against its task. If `isWanted` returns false, skips verification and resolves with undefined.
+   */
+  async validate(
     task: TaskSpec,
-    { workerId, proof, signals, isWanted = () => true }: HandedIn,
+    { workerId, proof, signals, isWanted = () => true }: SubmittedProof,
   ): Promise<ProofVerdict | undefined> {
     const startedMs = performance.now();
-    const { circuitId, circuitDigest } = task;
-    const { verificationKey, publicSignals: names } = await this.#options.catalog.verifying(circuitId, circuitDigest);
-    const expected = expectedSignals(task, names);
-    if (proof.length !== PROOF_BYTES) return { ok: false, why: `proof is ${proof.length} bytes, not ${PROOF_BYTES}` };
-    if (signals.length !== expected.length) {
-      return { ok: false, why: `there are ${signals.length} public signals, not ${expected.length}` };
+    const { circuitDigest, payload } = task;
+    const { verificationKey, publicSignals: names } = await this.#options.catalog.verifying(circuitDigest);
+    if (proof.length !== PROOF_BYTES)
+      return { ok: false, reason: `the proof has ${proof.length} bytes, expected ${PROOF_BYTES}` };
+    if (signals.length !== names.length) {
+      return { ok: false, reason: `received ${signals.length} public signals, expected ${names.length}` };
     }
-    for (const [i, signal] of signals.entries()) {
-      if (Buffer.compare(signal, expected[i] ?? new Uint8Array()) !== 0) {
-        return { ok: false, why: `public signal ${names[i]} is not the task's` };
-      }
+    const values = signals.map((signal) => (signal.length === ELEMENT_BYTES ? fromBytesBE(signal) : R));
+    const invalid = values.findIndex((value) => value >= R);
+    if (invalid !== -1) return { ok: false, reason: `public signal ${invalid} is not a canonical field element` };
+    if (!kindOf(payload).matchesSignals(payload, values, names)) {
+      return { ok: false, reason: 'a public signal does not match the task' };
     }
-    const publicSignals = expected.map((signal) => fromBytesBE(signal).toString());
-    const claim = { proof: spellProof(proof), publicSignals };
-    const answer = await this.#queue.verify({ circuitDigest, verificationKey, workerId, claim, isWanted });
-    if (answer === undefined) return undefined;
+    const publicSignals = values.map(String);
+    const claim = { proof: decodeProofUnchecked(proof), publicSignals };
+    const result = await this.#queue.verify({ circuitDigest, verificationKey, workerId, claim, isWanted });
+    if (result === undefined) return undefined;
     this.#options.metrics.time('coordinator_verify_seconds', performance.now() - startedMs);
-    return answer.good ? { ok: true } : { ok: false, why: answer.error?.message ?? 'the proof does not verify' };
-  }
-}
-
-/** The public signals of the task, 32 bytes each, in the circuit's order. */
-export function expectedSignals(task: TaskSpec, names: readonly string[]): Uint8Array[] {
-  return names.map((name) => {
-    const value = signalOf(task, name);
-    if (value.length !== ELEMENT_BYTES) throw new ZkraftError('internal', `task ${task.id} lacks its ${name}`);
-    return value;
-  });
-}
-
-function signalOf(task: TaskSpec, name: string): Uint8Array {
-  switch (name) {
-    case 'root':
-      return Buffer.from(task.root, 'base64');
-    case 'externalHash':
-    case 'external_hash':
-      return Buffer.from(task.externalHash, 'base64');
-    default:
-      throw new ZkraftError('circuit_unavailable', `nobody knows what public signal "${name}" must be for a task`);
+    return result.valid ? { ok: true } : { ok: false, reason: result.error?.message ?? 'the proof does not verify' };
   }
 }

@@ -1,9 +1,8 @@
 /**
- * The RPCs of worker.proto, one function each, behind one gate: token, leadership, limits, errors, counts.
+ * Implements worker.proto. Every call is authenticated, checked for leadership and counted in the metrics.
  *
- * Handlers are served by the leader alone. A session is the index of the registration; calls of an older one are
- * told to register again, except reports about a lease, whose right is the lease itself, in the hands of the worker
- * that it was given to. A call in the name of a worker that registered with a key must show that key.
+ * A session ID is the log index of the worker's registration. Heartbeats and task streams need the current session,
+ * whereas reports need only a live lease. Every call must carry the key with which the worker registered.
  */
 import type { handleUnaryCall, Metadata, ServerUnaryCall, ServerWritableStream } from '@grpc/grpc-js';
 import { type Logger, ZkraftError } from '../../common/index.ts';
@@ -23,37 +22,50 @@ import {
 } from '../../common/rpc/index.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
 import type { Replica } from '../replica.ts';
-import type { Deliveries, Driver, LeaseTable, SchedulingPolicy, WorkerWatch } from '../scheduler/index.ts';
+import type { Deliveries, Fleet, HeartbeatTable, LeaseTable, Scheduler, SchedulingPolicy } from '../scheduler/index.ts';
 import { isQuarantined, type LeaseRef, mayAct, taskUnder, type Worker } from '../state/index.ts';
 import type { ArtifactCall, ArtifactSender } from './artifact-sender.ts';
-import { requireOwnName, type ShownCertificate } from './certificate-name.ts';
-import { refusedForNow } from './refused-for-now.ts';
-import { type Caller, createReportStreams, type Served, type ServedReports } from './report-streams.ts';
+import { requireCertificateName, type TlsAuthContext, workerKeyHash } from './auth.ts';
+import { type Caller, createReportStreams, type Handler, type ReportHandlers } from './report-streams.ts';
 import type { Reports } from './reports.ts';
-import { checkCount, checkLease, checkLeases, checkRegistration, checkWorkerId } from './requests.ts';
+import { asRetryable } from './reports.ts';
+import {
+  checkCount,
+  checkLease,
+  checkLeases,
+  checkLoadedCircuits,
+  checkRegistration,
+  checkWorkerId,
+} from './requests.ts';
 import type { TaskStreams } from './task-streams.ts';
-import { workerKeyHash } from './worker-auth.ts';
 
-/** What exists only while this node leads. */
-export interface LeaderFace {
+/** The leader components that the worker service uses. */
+export interface LeaderContext {
   readonly replica: Replica;
-  readonly watch: WorkerWatch;
+  readonly heartbeats: HeartbeatTable;
   readonly leases: LeaseTable;
   readonly deliveries: Deliveries;
-  readonly driver: Driver;
-  readonly policy: Pick<SchedulingPolicy, 'refusesVersion'>;
+  readonly scheduler: Scheduler;
+  readonly fleet: Fleet;
+  readonly policy: Pick<SchedulingPolicy, 'versionProblem'>;
   readonly reports: Reports;
-  readonly refusal: ZkraftError | undefined;
+  readonly blockedBy: ZkraftError | undefined;
 }
 
 export interface WorkerServiceOptions {
-  /** Undefined until the log is open: the port is bound before. */
+  /**
+   * Returns this node's replica of the state, or undefined until the Raft log is open. The gRPC port accepts calls
+   * before then.
+   */
   readonly replica: () => Replica | undefined;
   readonly streams: TaskStreams;
   readonly artifacts: ArtifactSender;
-  /** Undefined while this node does not lead. */
-  readonly leader: () => LeaderFace | undefined;
-  /** Resolves when a leader of a later term than `term` is known and serves, or after a moment. */
+  /** Returns the leader's components, or undefined if this node is not serving as leader. */
+  readonly leader: () => LeaderContext | undefined;
+  /**
+   * Resolves when this node serves as leader or knows a leader with a term above `term`. Also resolves after a short
+   * timeout.
+   */
   readonly leaderAfter: (term: number) => Promise<void>;
   readonly authenticate: (metadata: Metadata) => void;
   readonly heartbeatIntervalMs: number;
@@ -63,7 +75,10 @@ export interface WorkerServiceOptions {
   readonly isClosing: () => boolean;
 }
 
-/** More would be a mistake or an attack; each costs a place in every snapshot. */
+/**
+ * Maximum number of registered workers. This limit bounds the snapshot size if a client floods the leader with
+ * registrations.
+ */
 const WORKERS_MAX = 10_000;
 
 const toWire = (lease: LeaseRef): Lease => ({ ...lease, epoch: BigInt(lease.epoch) });
@@ -71,108 +86,125 @@ const toWire = (lease: LeaseRef): Lease => ({ ...lease, epoch: BigInt(lease.epoc
 export function createWorkerService(options: WorkerServiceOptions): CoordinatorServiceServer {
   const { streams, artifacts, metrics, logger, now } = options;
 
-  function requireLeader(metadata: Metadata): LeaderFace {
+  function requireLeader(metadata: Metadata): LeaderContext {
     options.authenticate(metadata);
     return requireLeading();
   }
 
-  function requireLeading(): LeaderFace {
+  function requireLeading(): LeaderContext {
     if (options.isClosing())
-      throw new ZkraftError('shutting_down', 'this coordinator is stopping; find the next leader');
+      throw new ZkraftError('shutting_down', 'this coordinator is shutting down; connect to the next leader');
     const leader = options.leader();
-    if (leader === undefined || !leader.replica.leads) {
+    if (leader === undefined || !leader.replica.isLeader) {
       const status = options.replica()?.status();
-      // A node that leads but is not ready yet names nobody: following it back here would be a circle.
-      const named = status?.state === 'Leader' ? undefined : status;
-      throw new RemoteError('not_leader', 'this coordinator does not lead', {
-        ...(named?.leaderId === undefined ? {} : { leaderId: named.leaderId }),
-        ...(named?.leaderAddress === undefined ? {} : { leaderGrpcAddress: named.leaderAddress }),
-      });
+      // Omit the redirect if this node is elected but not yet serving, because the redirect would point back to this
+      // node.
+      const redirect = status?.state === 'Leader' ? undefined : status;
+      throw new RemoteError(
+        'not_leader',
+        'this coordinator is not the leader, or is not yet ready to lead; retry the request on the current leader',
+        {
+          ...(redirect?.leaderId === undefined ? {} : { leaderId: redirect.leaderId }),
+          ...(redirect?.leaderAddress === undefined ? {} : { leaderGrpcAddress: redirect.leaderAddress }),
+        },
+      );
     }
-    if (leader.refusal !== undefined) throw refusedForNow(leader.refusal);
+    if (leader.blockedBy !== undefined) throw asRetryable(leader.blockedBy);
     return leader;
   }
 
-  function requireSession({ replica }: LeaderFace, workerId: string, sessionId: bigint, keyHash: string): Worker {
+  function requireSession({ replica }: LeaderContext, workerId: string, sessionId: bigint, keyHash: string): Worker {
     const worker = replica.state.workers.get(checkWorkerId(workerId));
     requireKey(worker, keyHash);
     if (worker === undefined || worker.sessionId !== checkCount(sessionId, 'session_id')) {
-      throw new ZkraftError('unknown_worker', `worker ${workerId} is not registered in this session; register again`);
+      throw new ZkraftError(
+        'unknown_worker',
+        `worker ${workerId} is not registered with this session ID; register again`,
+      );
     }
-    requireGoodConduct(replica, workerId);
+    requireNotQuarantined(replica, workerId);
     return worker;
   }
 
   function requireKey(worker: Worker | undefined, keyHash: string): void {
     if (worker === undefined || mayAct(worker, keyHash)) return;
-    throw taken(worker.id);
+    throw workerIdTaken(worker.id);
   }
 
-  function requireGoodConduct(replica: Replica, workerId: string): void {
+  function requireNotQuarantined(replica: Replica, workerId: string): void {
     if (!isQuarantined(replica.state, workerId)) return;
-    throw new ZkraftError('worker_quarantined', `worker ${workerId} is quarantined; an operator must release it`);
+    throw new ZkraftError(
+      'worker_quarantined',
+      `worker ${workerId} is quarantined; an operator must release it with zkraft workers release ${workerId}`,
+    );
   }
 
-  /** Logs and counts a refusal, and makes it what grpc-js sends. */
-  function refusal(method: string, thrown: unknown): ReturnType<typeof toServiceError> {
+  /** Logs and counts an error, and converts it to a gRPC error. */
+  function recordError(method: string, thrown: unknown): ReturnType<typeof toServiceError> {
     const error = ZkraftError.from(thrown);
     metrics.add('coordinator_rpc_total', { method, code: error.code });
-    if (error.code === 'internal') logger.error({ err: thrown, method }, 'call failed');
-    else logger.debug({ method, code: error.code, reason: error.message }, 'call refused');
+    if (error.code === 'internal') logger.error({ err: thrown, method }, 'worker call failed');
+    else logger.debug({ method, code: error.code, reason: error.message }, 'worker call rejected');
     return toServiceError(thrown);
   }
 
-  /** `whose`: the worker in whose name the call is made. */
-  function served<Request, Response>(
+  /**
+   * Wraps a handler with the leadership and certificate checks. `workerIdOf` extracts the worker ID that the caller
+   * claims.
+   */
+  function handler<Request, Response>(
     method: string,
-    whose: (request: Request) => string | undefined,
-    handle: (leader: LeaderFace, request: Request, keyHash: string) => Promise<Response>,
-  ): Served<Request, Response> {
-    const answer = async ({ shown, keyHash }: Caller, request: Request): Promise<Response> => {
+    workerIdOf: (request: Request) => string | undefined,
+    handle: (leader: LeaderContext, request: Request, keyHash: string) => Promise<Response>,
+  ): Handler<Request, Response> {
+    const respond = async ({ authContext, keyHash }: Caller, request: Request): Promise<Response> => {
       const leader = requireLeading();
-      requireOwnName(shown, whose(request));
+      requireCertificateName(authContext, workerIdOf(request));
       const response = await handle(leader, request, keyHash);
       metrics.add('coordinator_rpc_total', { method, code: 'ok' });
       return response;
     };
-    return { method, answer };
+    return { method, respond };
   }
 
-  /** Throws for a caller without the token. */
+  /** Returns the caller's credentials. Throws if the token or the worker key is missing or invalid. */
   function callerOf(call: Pick<ServerUnaryCall<unknown, unknown>, 'metadata' | 'getAuthContext'>): Caller {
     options.authenticate(call.metadata);
-    return { shown: call.getAuthContext() as ShownCertificate, keyHash: workerKeyHash(call.metadata) };
+    return { authContext: call.getAuthContext() as TlsAuthContext, keyHash: workerKeyHash(call.metadata) };
   }
 
-  function unary<Request, Response>({ method, answer }: Served<Request, Response>): handleUnaryCall<Request, Response> {
+  function unary<Request, Response>({
+    method,
+    respond,
+  }: Handler<Request, Response>): handleUnaryCall<Request, Response> {
     return (call: ServerUnaryCall<Request, Response>, callback) => {
-      const answered = async () => await answer(callerOf(call), call.request);
-      answered().then(
+      const run = async () => await respond(callerOf(call), call.request);
+      run().then(
         (response) => callback(null, response),
-        (thrown: unknown) => callback(refusal(method, thrown)),
+        (thrown: unknown) => callback(recordError(method, thrown)),
       );
     };
   }
 
   async function register(
-    leader: LeaderFace,
+    leader: LeaderContext,
     request: RegisterWorkerRequest,
     keyHash: string,
   ): Promise<RegisterWorkerResponse> {
     const { replica } = leader;
     const command = checkRegistration(request, keyHash);
     const { id } = command.worker;
-    requireGoodConduct(replica, id);
+    requireNotQuarantined(replica, id);
     requireKey(replica.state.workers.get(id), keyHash);
     if (replica.state.workers.size >= WORKERS_MAX && !replica.state.workers.has(id)) {
-      throw new ZkraftError('overloaded', `${WORKERS_MAX} workers are registered; no more are taken`);
+      throw new ZkraftError('overloaded', `the limit of ${WORKERS_MAX} registered workers is reached; retry later`);
     }
     const { index, events } = await replica.propose(command);
     const [event] = events;
-    // Somebody else was quicker.
-    if (event?.kind === 'worker_refused') throw taken(id);
+    // A concurrent registration with a different key was committed first.
+    if (event?.kind === 'worker_refused') throw workerIdTaken(id);
     const kept = event?.kind === 'worker_added' ? event.kept : [];
-    for (const lease of kept) leader.leases.held(lease, now());
+    for (const lease of kept) leader.leases.renew(lease, now());
     const { term, clusterId } = replica.status();
     return {
       sessionId: BigInt(index),
@@ -181,57 +213,62 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
       clusterId,
       keep: kept.map(toWire),
       notice: noticeFor(leader, command.worker),
-      takesReports: true,
     };
   }
 
-  /** Why the worker will wait in vain, if so. */
-  function noticeFor({ replica, policy }: LeaderFace, worker: { id: string; softwareVersion: string }): string {
-    const version = policy.refusesVersion(worker.softwareVersion);
-    if (version !== undefined) return version;
-    return replica.state.conduct.get(worker.id)?.drained === true ? 'drained by an operator' : '';
+  /**
+   * Returns a notice for a worker that will get no tasks, either because the worker's version is not accepted or
+   * because an operator drained the worker. Otherwise returns an empty string.
+   */
+  function noticeFor({ replica, policy }: LeaderContext, worker: { id: string; softwareVersion: string }): string {
+    const versionProblem = policy.versionProblem(worker.softwareVersion);
+    if (versionProblem !== undefined) return versionProblem;
+    return replica.state.standings.get(worker.id)?.drained === true ? 'drained by an operator' : '';
   }
 
   async function heartbeat(
-    leader: LeaderFace,
+    leader: LeaderContext,
     request: SendHeartbeatRequest,
     keyHash: string,
   ): Promise<SendHeartbeatResponse> {
     const { replica } = leader;
     const worker = requireSession(leader, request.workerId, request.sessionId, keyHash);
     const held = checkLeases(request.heldLeases, worker.id);
-    leader.watch.seen(worker.id, now());
+    leader.heartbeats.seen(worker.id, now());
+    leader.fleet.recordLoaded(worker, checkLoadedCircuits(request.loadedCircuits));
     const drop: LeaseRef[] = [];
     for (const lease of held) {
       if (taskUnder(replica.state, lease) === undefined) drop.push(lease);
-      else leader.leases.held(lease, now());
+      else leader.leases.renew(lease, now());
     }
     if (request.draining !== worker.draining) {
       const to = request.draining ? 'draining' : 'active';
       await replica.propose({ kind: 'worker_state', workerId: worker.id, to });
-      leader.driver.wake();
+      leader.scheduler.wake();
     }
-    // A worker throws away what it is told to drop, so the log must say that we still lead.
+    // Confirm leadership before telling the worker to discard leases, because a deposed leader may not know about
+    // leases that its successor granted.
     if (drop.length > 0) await replica.log.readIndex();
     return { term: replica.term, drop: drop.map(toWire) };
   }
 
   function receiveTasks(call: ServerWritableStream<ReceiveTasksRequest, ReceiveTasksResponse>): void {
-    // A client that goes away is no fault; without a listener it would end the process.
+    // Ignore stream errors. A client disconnect emits an `error` event, which would crash the process if there were no
+    // listener.
     call.on('error', () => {});
     try {
       const leader = requireLeader(call.metadata);
       const { workerId, sessionId } = call.request;
-      requireOwnName(call.getAuthContext() as ShownCertificate, workerId);
+      requireCertificateName(call.getAuthContext() as TlsAuthContext, workerId);
       const worker = requireSession(leader, workerId, sessionId, workerKeyHash(call.metadata));
-      leader.watch.seen(worker.id, now());
+      leader.heartbeats.seen(worker.id, now());
       streams.open(worker.id, worker.sessionId, call);
       metrics.add('coordinator_rpc_total', { method: 'ReceiveTasks', code: 'ok' });
       logger.info({ worker_id: worker.id, session: worker.sessionId }, 'task stream opened');
       for (const lease of leader.leases.undelivered(worker.id)) leader.deliveries.send(lease);
-      leader.driver.wake();
+      leader.scheduler.wake();
     } catch (thrown) {
-      call.emit('error', refusal('ReceiveTasks', thrown));
+      call.emit('error', recordError('ReceiveTasks', thrown));
     }
   }
 
@@ -239,61 +276,64 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     call.on('error', () => {});
     const send = async () => {
       const { replica } = requireLeader(call.metadata);
-      requireOwnName(call.getAuthContext() as ShownCertificate, call.request.workerId);
+      requireCertificateName(call.getAuthContext() as TlsAuthContext, call.request.workerId);
       const worker = replica.state.workers.get(checkWorkerId(call.request.workerId));
       requireKey(worker, workerKeyHash(call.metadata));
       if (worker === undefined) {
-        throw new ZkraftError('unknown_worker', `worker ${call.request.workerId} is not registered; register first`);
+        throw new ZkraftError(
+          'unknown_worker',
+          `worker ${call.request.workerId} is not registered; a worker must register before it downloads circuit files`,
+        );
       }
-      await artifacts.send(call);
+      await artifacts.send(call, replica.state);
       metrics.add('coordinator_rpc_total', { method: 'FetchArtifact', code: 'ok' });
     };
-    send().catch((thrown: unknown) => call.emit('error', refusal('FetchArtifact', thrown)));
+    send().catch((thrown: unknown) => call.emit('error', recordError('FetchArtifact', thrown)));
   }
 
-  const itsOwn = (request: { readonly workerId: string }): string => request.workerId;
-  const ofLease = (request: { lease: Lease | undefined }): string | undefined => request.lease?.workerId;
-  const reports: ServedReports = {
-    acknowledgement: served('AcknowledgeTask', ofLease, async (leader, request, keyHash) => {
+  const requestWorkerId = (request: { readonly workerId: string }): string => request.workerId;
+  const leaseWorkerId = (request: { lease: Lease | undefined }): string | undefined => request.lease?.workerId;
+  const reports: ReportHandlers = {
+    acknowledgement: handler('AcknowledgeTask', leaseWorkerId, async (leader, request, keyHash) => {
       await leader.reports.acknowledge(checkLease(request.lease), keyHash);
       return {};
     }),
-    start: served('StartTask', ofLease, async (leader, request, keyHash) => {
+    start: handler('StartTask', leaseWorkerId, async (leader, request, keyHash) => {
       await leader.reports.start(checkLease(request.lease), keyHash);
       return {};
     }),
-    completion: served('ReportCompletion', ofLease, async (leader, request: ReportCompletionRequest, keyHash) => {
-      await leader.reports.complete(request, keyHash);
-      return {};
-    }),
-    failure: served('ReportFailure', ofLease, async (leader, request: ReportFailureRequest, keyHash) => ({
+    completion: handler(
+      'ReportCompletion',
+      leaseWorkerId,
+      async (leader, request: ReportCompletionRequest, keyHash) => {
+        await leader.reports.complete(request, keyHash);
+        return {};
+      },
+    ),
+    failure: handler('ReportFailure', leaseWorkerId, async (leader, request: ReportFailureRequest, keyHash) => ({
       willRetry: await leader.reports.fail(request, keyHash),
     })),
   };
-  const registration = served('RegisterWorker', itsOwn, register);
+  const registration = handler('RegisterWorker', requestWorkerId, register);
   return {
     registerWorker: unary({
       ...registration,
-      // Whoever lost its leader is told of the next as soon as there is one, and need not ask again and again.
-      answer: async (caller, request) => {
+      // Hold the request during an election, so that the worker learns the new leader without polling.
+      respond: async (caller, request) => {
         await options.leaderAfter(checkCount(request.lostTerm, 'lost_term'));
-        return await registration.answer(caller, request);
+        return await registration.respond(caller, request);
       },
     }),
-    sendHeartbeat: unary(served('SendHeartbeat', itsOwn, heartbeat)),
+    sendHeartbeat: unary(handler('SendHeartbeat', requestWorkerId, heartbeat)),
     receiveTasks,
-    acknowledgeTask: unary(reports.acknowledgement),
-    startTask: unary(reports.start),
-    reportCompletion: unary(reports.completion),
-    reportFailure: unary(reports.failure),
-    sendReports: createReportStreams({ reports, callerOf, refusal }),
+    sendReports: createReportStreams({ reports, callerOf, recordError }),
     fetchArtifact,
   };
 }
 
-const taken = (workerId: string): ZkraftError =>
+const workerIdTaken = (workerId: string): ZkraftError =>
   new ZkraftError(
     'worker_id_taken',
-    `worker ${workerId} is registered, with another key; give this worker another worker.id, or wait until that one is gone`,
+    `worker ${workerId} is already registered with a different key; choose another worker.id, or wait until that registration expires`,
     { field: 'worker_id' },
   );

@@ -1,17 +1,18 @@
 /**
- * `apply(state, entry) -> events`: the whole of what the cluster decides, deterministic and total. (Throws for one thing
- * alone: a version of the state that this program does not understand. See versions.ts.)
+ * The state transition function: applies a log entry to the state and returns the resulting events.
  *
- * No clock, no randomness, no I/O. A command that does not fit the state (a stale lease, a full worker, a task that
- * ended) changes nothing and says so in an event. Leader time is clamped to what was seen before, so it never runs
- * backwards, whoever leads.
+ * The function is deterministic and uses no clock, randomness or I/O. It throws only for a malformed or unsupported
+ * entry (see versions.ts). A valid command whose preconditions do not hold, such as a report on a stale lease, changes
+ * no task or worker. `state.nowMs` is the highest timestamp of any applied command, so that field never decreases.
  */
+
+import { backoffMs } from '../../common/core.ts';
+import type { Fault } from '../../tasks/index.ts';
 import { type Command, decodeCommand } from './commands.ts';
-import type { RejectReason, StateEvent } from './events.ts';
+import { pruneHistory, recordHistory } from './history.ts';
 import {
-  type Conduct,
   type CoordinatorState,
-  heldWith,
+  claimsUnprovable,
   isDraining,
   isLive,
   isQuarantined,
@@ -19,41 +20,58 @@ import {
   liveLease,
   loadOf,
   mayAct,
+  type RejectReason,
+  type RetryRule,
+  type StateEvent,
   sameLease,
   type Task,
-  type TaskSpec,
   tasksOf,
+  tasksSharingEpoch,
   taskUnder,
+  type WorkerStanding,
 } from './model.ts';
-import { type Cause, settleFailure } from './retry.ts';
-import { forgetStory, tell } from './story.ts';
-import { notUnderstood, STATE_VERSIONS, type StateVersions } from './versions.ts';
+import { checkStateVersion, STATE_VERSIONS, type StateVersions, unreadableError } from './versions.ts';
 
-/** So many proofs that do not verify, and a worker gets no more tasks. One could be a flipped bit, three are not. */
+/**
+ * Number of invalid proofs at which a worker is quarantined. The limit is greater than 1 in order to tolerate
+ * occasional hardware errors.
+ */
 export const BAD_PROOFS_MAX = 3;
-/** Records of conduct kept; beyond it the oldest clean one goes. */
-export const CONDUCT_MAX = 10_000;
+/**
+ * Limit on `WorkerStanding` records. At the limit, adding a record evicts the oldest record whose worker is neither
+ * quarantined nor drained.
+ */
+export const STANDINGS_MAX = 10_000;
 const MESSAGE_CHARS_MAX = 500;
+/** Limit on `FailureHistory.excused`, so that a permanent infrastructure fault eventually fails the task. */
+export const EXCUSED_ATTEMPTS_MAX = 20;
+const RECENT_FAILURES_MAX = 8;
 
-/** Throws `upgrade_needed`, having changed nothing. */
+/**
+ * Decodes and applies an entry. Throws without changing the state if the entry is not a valid command in the current
+ * state version, or if the entry sets an unsupported state version. A new leader's empty entry produces no events.
+ */
 export function applyEntry(
   state: CoordinatorState,
   data: Uint8Array,
   index: number,
-  { understood, since }: StateVersions = STATE_VERSIONS,
+  { supported, since }: StateVersions = STATE_VERSIONS,
 ): StateEvent[] {
-  const command = data.length === 0 ? undefined : decodeCommand(data);
-  if (command?.kind === 'version_raised' && command.to > understood) throw notUnderstood(command.to, understood);
-  state.index = index;
-  if (data.length === 0) return [{ kind: 'ignored', why: 'empty' }];
-  // To those who know the command it is not there before its version, as to those who do not.
-  if (command === undefined || since(command.kind) > state.version) return [{ kind: 'ignored', why: 'unknown' }];
+  if (data.length === 0) {
+    state.index = index;
+    return [];
+  }
+  const command = decodeCommand(data);
+  if (command === undefined || since(command.kind) > state.version) {
+    throw unreadableError(`Raft log entry ${index} contains a command or task payload`);
+  }
+  if (command.kind === 'version_raised') checkStateVersion(command.to, supported);
   return apply(state, command, index);
 }
 
 export function apply(state: CoordinatorState, command: Command, index: number): StateEvent[] {
   const events = decide(state, command, index);
-  tell(state, events, index);
+  recordHistory(state, events, index);
   return events;
 }
 
@@ -67,8 +85,6 @@ function decide(state: CoordinatorState, command: Command, index: number): State
       return removeWorker(state, command, index);
     case 'worker_state':
       return changeWorker(state, command, index);
-    case 'task_assigned':
-      return assign(state, command, index);
     case 'chunk_assigned':
       return assignChunk(state, command, index);
     case 'task_started':
@@ -77,12 +93,16 @@ function decide(state: CoordinatorState, command: Command, index: number): State
       return complete(state, command, index);
     case 'task_failed':
       return fail(state, command, index);
+    case 'input_lost': {
+      const task = taskUnder(state, command.lease);
+      return task === undefined ? [stale(state, command.lease.taskId)] : endLease(state, task, INPUT_LOST, index);
+    }
     case 'lease_expired': {
       const { lease, code, message } = command;
       const task = taskUnder(state, lease);
       return task === undefined
         ? [stale(state, lease.taskId)]
-        : endLease(state, task, { code, message, retryable: true }, index);
+        : endLease(state, task, { code, message, fault: 'worker', retryable: true }, index);
     }
     case 'task_cancelled':
       return cancel(state, command, index);
@@ -101,13 +121,12 @@ function decide(state: CoordinatorState, command: Command, index: number): State
   }
 }
 
-type Of<Kind extends Command['kind']> = Extract<Command, { kind: Kind }>;
+type CommandOf<Kind extends Command['kind']> = Extract<Command, { kind: Kind }>;
 
-function addWorker(state: CoordinatorState, { worker, held }: Of<'worker_added'>, index: number): StateEvent[] {
+function addWorker(state: CoordinatorState, { worker, held }: CommandOf<'worker_added'>, index: number): StateEvent[] {
   const before = state.workers.get(worker.id);
-  const { keyHash = '' } = worker;
-  if (before !== undefined && !mayAct(before, keyHash)) return [{ kind: 'worker_refused', workerId: worker.id }];
-  state.workers.set(worker.id, { ...worker, keyHash, sessionId: index, draining: false });
+  if (before !== undefined && !mayAct(before, worker.keyHash)) return [{ kind: 'worker_refused', workerId: worker.id }];
+  state.workers.set(worker.id, { ...worker, sessionId: index, draining: false });
   const kept: LeaseRef[] = [];
   const epochs = new Set<number>();
   const events: StateEvent[] = [];
@@ -118,36 +137,42 @@ function addWorker(state: CoordinatorState, { worker, held }: Of<'worker_added'>
       kept.push(lease);
       epochs.add(lease.epoch);
     } else {
-      const message = 'the worker registered anew and did not hold the task any more';
-      events.push(...endLease(state, task, { code: 'lease_expired', message, retryable: true }, index));
+      const message = 'the worker registered again and either did not list this lease or had no slot for it';
+      events.push(
+        ...endLease(state, task, { code: 'lease_expired', message, fault: 'worker', retryable: true }, index),
+      );
     }
   }
   const replacedSessionId = before?.sessionId;
   return [{ kind: 'worker_added', workerId: worker.id, sessionId: index, replacedSessionId, kept }, ...events];
 }
 
-function removeWorker(state: CoordinatorState, command: Of<'worker_removed'>, index: number): StateEvent[] {
+function removeWorker(state: CoordinatorState, command: CommandOf<'worker_removed'>, index: number): StateEvent[] {
   const { workerId, sessionId, reason } = command;
   const worker = state.workers.get(workerId);
-  // A removal decided against an older session must not hit the worker that came back.
+  // A removal proposed for an old session must not affect a worker that has since registered again.
   if (worker === undefined || worker.sessionId !== sessionId) return [];
-  const events = endAllLeases(state, workerId, `the worker is gone: ${reason}`, index);
+  const events = endAllLeases(state, workerId, `the worker was removed: ${reason}`, index);
   state.workers.delete(workerId);
   return [{ kind: 'worker_removed', workerId, sessionId, reason }, ...events];
 }
 
-function changeWorker(state: CoordinatorState, { workerId, to }: Of<'worker_state'>, index: number): StateEvent[] {
+function changeWorker(
+  state: CoordinatorState,
+  { workerId, to }: CommandOf<'worker_state'>,
+  index: number,
+): StateEvent[] {
   const worker = state.workers.get(workerId);
   if (to === 'released') {
-    state.conduct.delete(workerId);
+    state.standings.delete(workerId);
     return [{ kind: 'worker_changed', workerId, to }];
   }
   if (to === 'quarantined') {
-    conductOf(state, workerId).quarantined = true;
+    standingOf(state, workerId).quarantined = true;
     return [{ kind: 'worker_changed', workerId, to }, ...endAllLeases(state, workerId, 'worker quarantined', index)];
   }
   if (to === 'drained') {
-    conductOf(state, workerId).drained = true;
+    standingOf(state, workerId).drained = true;
     return [{ kind: 'worker_changed', workerId, to }];
   }
   if (worker === undefined) return [];
@@ -155,39 +180,34 @@ function changeWorker(state: CoordinatorState, { workerId, to }: Of<'worker_stat
   return [{ kind: 'worker_changed', workerId, to }];
 }
 
-function assign(state: CoordinatorState, command: Of<'task_assigned'>, index: number): StateEvent[] {
-  const { task: spec, retry, attempt, workerId } = command;
-  const reject = (why: RejectReason): StateEvent[] => [{ kind: 'rejected', taskId: spec.id, why }];
-  if (state.tasks.has(spec.id)) return reject('task_held');
-  const why = whyNotTo(state, command);
-  if (why !== undefined) return reject(why);
-  if (attempt < 1) return reject('bad_attempt');
-  return [grant(state, newTask(spec, retry, attempt), workerId, index)];
-}
-
-/** All of them or none: the leader, who chose them by rows that may be old, looks again. */
-function assignChunk(state: CoordinatorState, command: Of<'chunk_assigned'>, index: number): StateEvent[] {
-  const { shared, members, retry, workerId } = command;
-  const [first] = members;
+/**
+ * Leases all tasks of a chunk atomically, or rejects the whole chunk. A later scheduling pass can lease the tasks of a
+ * rejected chunk.
+ */
+function assignChunk(state: CoordinatorState, command: CommandOf<'chunk_assigned'>, index: number): StateEvent[] {
+  const { circuitId, circuitDigest, items, retry, workerId } = command;
+  const [first] = items;
   if (first === undefined) return [];
-  const reject = (taskId: string, why: RejectReason): StateEvent[] => [{ kind: 'rejected', taskId, why }];
-  const why = whyNotTo(state, command);
-  if (why !== undefined) return reject(first.id, why);
+  const reject = (taskId: string, reason: RejectReason): StateEvent[] => [{ kind: 'rejected', taskId, reason }];
+  const reason = rejectionFor(state, command);
+  if (reason !== undefined) return reject(first.id, reason);
   const { chunkMax = 1 } = state.workers.get(workerId) ?? {};
-  if (members.length > chunkMax) return reject(first.id, 'chunk_too_large');
+  if (items.length > chunkMax) return reject(first.id, 'chunk_too_large');
   const seen = new Set<string>();
-  for (const { id, attempt } of members) {
+  for (const { id, attempt } of items) {
     if (state.tasks.has(id) || seen.has(id)) return reject(id, 'task_held');
     if (attempt < 1) return reject(id, 'bad_attempt');
     seen.add(id);
   }
-  return members.map(({ id, leafIndex, attempt }) =>
-    grant(state, newTask({ id, ...shared, leafIndex }, retry, attempt), workerId, index),
-  );
+  return items.map(({ id, requestId, payload, attempt, failures }) => {
+    const task = newTask({ id, requestId, circuitId, circuitDigest, payload }, retry, attempt);
+    if (failures !== undefined) task.failures = failures;
+    return grant(state, task, workerId, index);
+  });
 }
 
-/** Why this worker gets nothing now. */
-function whyNotTo(
+/** Returns the reason why a worker cannot take an assignment, or undefined if there is no such reason. */
+function rejectionFor(
   state: CoordinatorState,
   { workerId, sessionId }: { readonly workerId: string; readonly sessionId: number },
 ): RejectReason | undefined {
@@ -214,7 +234,7 @@ function start(state: CoordinatorState, lease: LeaseRef, index: number): StateEv
   const task = taskUnder(state, lease);
   if (task === undefined) return [stale(state, lease.taskId)];
   if (task.phase === 'in_progress') return [{ kind: 'started', lease }];
-  return heldWith(state, lease).map((other) => {
+  return tasksSharingEpoch(state, lease).map((other) => {
     other.phase = 'in_progress';
     other.startedAtMs = state.nowMs;
     touch(state, other.spec.id, index);
@@ -222,8 +242,11 @@ function start(state: CoordinatorState, lease: LeaseRef, index: number): StateEv
   });
 }
 
-/** From `assigned` too: a result for a live lease counts, whether or not the start was ever heard of. */
-function complete(state: CoordinatorState, command: Of<'task_completed'>, index: number): StateEvent[] {
+/**
+ * Completes a task. The task may still be in the `assigned` phase, because workers send no start report for a proof
+ * that finishes quickly.
+ */
+function complete(state: CoordinatorState, command: CommandOf<'task_completed'>, index: number): StateEvent[] {
   const { lease, proof, publicSignals } = command;
   const task = taskUnder(state, lease);
   if (task === undefined) return [stale(state, lease.taskId)];
@@ -235,27 +258,29 @@ function complete(state: CoordinatorState, command: Of<'task_completed'>, index:
   task.publicSignals = publicSignals;
   task.error = null;
   touch(state, lease.taskId, index);
-  return [{ kind: 'completed', lease }];
+  return [{ kind: 'completed', lease, circuitDigest: task.spec.circuitDigest }];
 }
 
-function fail(state: CoordinatorState, command: Of<'task_failed'>, index: number): StateEvent[] {
-  const { lease, code, message, badProof } = command;
+function fail(state: CoordinatorState, command: CommandOf<'task_failed'>, index: number): StateEvent[] {
+  const { lease, code, message, fault, retryable, badProof } = command;
   const task = taskUnder(state, lease);
   if (task === undefined) return [stale(state, lease.taskId)];
-  const events = endLease(state, task, { code, message, retryable: command.retryable }, index, true);
+  const events = endLease(state, task, { code, message, fault, retryable }, index, true);
   if (!badProof) return events;
-  const conduct = conductOf(state, lease.workerId);
-  conduct.badProofs += 1;
-  events.push({ kind: 'bad_proof', workerId: lease.workerId, badProofs: conduct.badProofs });
-  if (conduct.badProofs >= BAD_PROOFS_MAX && !conduct.quarantined) {
-    conduct.quarantined = true;
+  const standing = standingOf(state, lease.workerId);
+  standing.badProofs += 1;
+  events.push({ kind: 'bad_proof', workerId: lease.workerId, badProofs: standing.badProofs });
+  if (standing.badProofs >= BAD_PROOFS_MAX && !standing.quarantined) {
+    standing.quarantined = true;
     events.push({ kind: 'worker_changed', workerId: lease.workerId, to: 'quarantined' });
-    events.push(...endAllLeases(state, lease.workerId, 'the worker handed in bad proofs', index));
+    events.push(
+      ...endAllLeases(state, lease.workerId, 'the worker was quarantined for submitting invalid proofs', index),
+    );
   }
   return events;
 }
 
-function cancel(state: CoordinatorState, command: Of<'task_cancelled'>, index: number): StateEvent[] {
+function cancel(state: CoordinatorState, command: CommandOf<'task_cancelled'>, index: number): StateEvent[] {
   const { taskId, requestId, attempt, reason } = command;
   const held = state.tasks.get(taskId);
   if (held !== undefined && !isLive(held) && held.phase !== 'pending') return [stale(state, taskId)];
@@ -265,7 +290,7 @@ function cancel(state: CoordinatorState, command: Of<'task_cancelled'>, index: n
     dropLease(state, held);
     events.push({ kind: 'lease_ended', lease, code: 'task_cancelled', reported: false });
   }
-  const task = held ?? newTask(nameOnly(taskId, requestId), NO_RETRY, attempt);
+  const task = held ?? newTask({ id: taskId, requestId }, NO_RETRY, attempt);
   task.phase = 'cancelled';
   task.workerId = null;
   task.epoch = null;
@@ -277,32 +302,37 @@ function cancel(state: CoordinatorState, command: Of<'task_cancelled'>, index: n
   return [...events, { kind: 'cancelled', taskId }];
 }
 
-function adoptOrphan(state: CoordinatorState, command: Of<'task_orphaned'>, index: number): StateEvent[] {
+function adoptOrphan(state: CoordinatorState, command: CommandOf<'task_orphaned'>, index: number): StateEvent[] {
   const { taskId, requestId, retry, attempt } = command;
-  if (state.tasks.has(taskId)) return [{ kind: 'rejected', taskId, why: 'task_held' }];
-  const task = newTask(nameOnly(taskId, requestId), retry, Math.max(1, attempt));
+  if (state.tasks.has(taskId)) return [{ kind: 'rejected', taskId, reason: 'task_held' }];
+  const task = newTask({ id: taskId, requestId }, retry, Math.max(1, attempt));
   state.tasks.set(taskId, task);
   touch(state, taskId, index);
-  const message = 'the coordinators know nothing of the lease that the database shows';
-  return [settleFailure(task, { code: 'lease_expired', message, retryable: true }, state.nowMs)];
+  const message = 'the lease exists in the database but not in the replicated state';
+  return [
+    settleFailure(task, { code: 'lease_expired', message, fault: 'infrastructure', retryable: true }, state.nowMs),
+  ];
 }
 
-/** Drops from the outbox what is in the database, and forgets each task whose last word has been written. */
+/**
+ * Removes from the outbox the changes up to log index `upto`, which are now in the database. Also removes each affected
+ * task from the replicated state, unless the task is still leased.
+ */
 function prune(state: CoordinatorState, upto: number): StateEvent[] {
-  const reach = Math.min(upto, state.index);
-  const forgotten: string[] = [];
+  const prunedIndex = Math.min(upto, state.index);
+  const evicted: string[] = [];
   for (const [id, changedAt] of state.outbox) {
-    if (changedAt > reach) break;
+    if (changedAt > prunedIndex) break;
     state.outbox.delete(id);
     const task = state.tasks.get(id);
     if (task !== undefined && !isLive(task)) {
       state.tasks.delete(id);
-      forgotten.push(id);
+      evicted.push(id);
     }
   }
-  forgetStory(state, reach);
-  state.projectedIndex = Math.max(state.projectedIndex, reach);
-  return [{ kind: 'projected', upto: reach, forgotten }];
+  pruneHistory(state, prunedIndex);
+  state.projectedIndex = Math.max(state.projectedIndex, prunedIndex);
+  return [{ kind: 'projected', upto: prunedIndex, evicted }];
 }
 
 function endLease(state: CoordinatorState, task: Task, cause: Cause, index: number, reported = false): StateEvent[] {
@@ -312,33 +342,30 @@ function endLease(state: CoordinatorState, task: Task, cause: Cause, index: numb
   const message = plainText(cause.message);
   const outcome = settleFailure(task, { ...cause, message }, state.nowMs);
   touch(state, lease.taskId, index);
-  return [{ kind: 'lease_ended', lease, code: cause.code, reported }, outcome];
+  return [{ kind: 'lease_ended', lease, code: cause.code, fault: cause.fault, reported }, outcome];
 }
 
 function endAllLeases(state: CoordinatorState, workerId: string, message: string, index: number): StateEvent[] {
-  const cause = { code: 'lease_expired', message, retryable: true };
+  const cause: Cause = { code: 'lease_expired', message, fault: 'worker', retryable: true };
   return tasksOf(state, workerId).flatMap((task) => endLease(state, task, cause, index));
 }
 
-/** Bounded, and without control characters: a NUL in a worker's words is a row that PostgreSQL never takes. */
+/**
+ * Truncates text and replaces control characters with spaces. PostgreSQL rejects text that contains NUL, so one such
+ * message would block all later writes of the outbox.
+ */
 const plainText = (text: string): string => text.slice(0, MESSAGE_CHARS_MAX).replaceAll(/\p{Cc}/gu, ' ');
 
 const NO_RETRY: Task['retry'] = { attemptsMax: 1, backoffBaseMs: 0, backoffCapMs: 0 };
 
-/** For a task that is here only until its row is written: it is never leased from here, so nobody asks for the rest. */
-const nameOnly = (id: string, requestId: string): TaskSpec => ({
-  id,
-  requestId,
-  circuitId: '',
-  circuitDigest: '',
-  treeId: '',
-  depth: 0,
-  leafIndex: 0,
-  root: '',
-  externalHash: '',
-});
+const INPUT_LOST: Cause = {
+  code: 'data_corrupt',
+  message: "the task's private input is missing from the database or corrupt; submit the task again",
+  fault: 'infrastructure',
+  retryable: false,
+};
 
-function newTask(spec: TaskSpec, retry: Task['retry'], attempt: number): Task {
+function newTask(spec: Task['spec'], retry: Task['retry'], attempt: number): Task {
   return {
     spec,
     retry,
@@ -362,7 +389,10 @@ const stale = (state: CoordinatorState, taskId: string): StateEvent => ({
   phase: state.tasks.get(taskId)?.phase,
 });
 
-/** Moves the task to the end of the outbox: one row a task, its latest. */
+/**
+ * Records in the outbox that the log entry at `index` changed a task. Any earlier outbox entry for the task is deleted
+ * first, so that the outbox stays in log order.
+ */
 function touch(state: CoordinatorState, taskId: string, index: number): void {
   state.outbox.delete(taskId);
   state.outbox.set(taskId, index);
@@ -381,17 +411,79 @@ function dropLease(state: CoordinatorState, task: Task): void {
   if (held?.size === 0) state.leases.delete(task.workerId);
 }
 
-function conductOf(state: CoordinatorState, workerId: string): Conduct {
-  const known = state.conduct.get(workerId);
-  if (known !== undefined) return known;
-  if (state.conduct.size >= CONDUCT_MAX) {
-    for (const [id, conduct] of state.conduct) {
-      if (conduct.quarantined || conduct.drained) continue;
-      state.conduct.delete(id);
+function standingOf(state: CoordinatorState, workerId: string): WorkerStanding {
+  const existing = state.standings.get(workerId);
+  if (existing !== undefined) return existing;
+  if (state.standings.size >= STANDINGS_MAX) {
+    for (const [id, standing] of state.standings) {
+      if (standing.quarantined || standing.drained) continue;
+      state.standings.delete(id);
       break;
     }
   }
-  const conduct: Conduct = { badProofs: 0, quarantined: false, drained: false };
-  state.conduct.set(workerId, conduct);
-  return conduct;
+  const standing: WorkerStanding = { badProofs: 0, quarantined: false, drained: false };
+  state.standings.set(workerId, standing);
+  return standing;
+}
+
+interface Cause {
+  readonly code: string;
+  readonly message: string;
+  readonly fault: Fault;
+  /**
+   * Whether the task may be retried. The state machine does not derive this flag from `code`, because coordinators of
+   * different releases could classify the same code differently.
+   */
+  readonly retryable: boolean;
+}
+
+/**
+ * Returns the retry delay after attempt number `attempt` has failed. The delay has no jitter, because all nodes must
+ * compute the same value.
+ */
+export function retryDelayMs(rule: RetryRule, attempt: number): number {
+  return backoffMs(Math.max(0, attempt - 1), { initialMs: rule.backoffBaseMs, capMs: rule.backoffCapMs });
+}
+
+/**
+ * Schedules a retry, or fails the task if the error is not retryable or no attempts remain. Every failed attempt ends
+ * here, whether the worker reported a failure, the worker was removed, or the lease expired or was orphaned. The caller
+ * must already have dropped the lease.
+ */
+function settleFailure(task: Task, cause: Cause, nowMs: number): StateEvent {
+  const taskId = task.spec.id;
+  const { attempt } = task;
+  const excused = recordFailure(task, cause);
+  task.epoch = null;
+  task.assignedAtMs = null;
+  if (cause.retryable && attempt - excused < task.retry.attemptsMax) {
+    task.phase = 'pending';
+    task.workerId = null;
+    task.startedAtMs = null;
+    task.notBeforeMs = claimsUnprovable(cause) ? nowMs : nowMs + retryDelayMs(task.retry, attempt);
+    task.error = { code: cause.code, message: cause.message };
+    return { kind: 'retry_scheduled', taskId, attempt, notBeforeMs: task.notBeforeMs, code: cause.code };
+  }
+  task.phase = 'failed';
+  task.notBeforeMs = null;
+  task.completedAtMs = nowMs;
+  task.error = cause.retryable
+    ? {
+        code: 'attempts_exhausted',
+        message: `failed ${attempt} times; last error: ${cause.code}: ${cause.message}`,
+      }
+    : { code: cause.code, message: cause.message };
+  return { kind: 'failed', taskId, attempt, code: task.error.code };
+}
+
+/**
+ * Adds a failure to the task's history. Returns the number of excused attempts, which do not count towards the attempt
+ * limit.
+ */
+function recordFailure(task: Task, { fault, code }: Cause): number {
+  const { workerId, failures = { excused: 0, recent: [] } } = task;
+  const excused = Math.min(EXCUSED_ATTEMPTS_MAX, failures.excused + Number(fault !== 'worker'));
+  const others = failures.recent.filter((failure) => failure.workerId !== workerId);
+  task.failures = { excused, recent: [...others, { workerId, fault, code }].slice(-RECENT_FAILURES_MAX) };
+  return excused;
 }

@@ -1,20 +1,21 @@
 /**
- * The commands of the log, and their encoding: JSON, one object an entry, with `kind`, `v` and `nowMs`.
+ * Raft log commands and their encoding: one JSON object per entry, with `kind`, `v` and `nowMs`.
  *
- * JSON, because an entry is a few hundred bytes and its fsync costs a thousand times what parsing it does, because a
- * log that a person can read is worth much on a bad day, and because unknown fields of a newer version do no harm.
- * Commands carry all that is not determined by the state: the leader's time, ids, and the leader's judgement whether
- * an error is worth another try. An entry that is no command decodes to `undefined`: every node ignores it alike, since
- * commands of a later release come only after `version_raised`, at which an older program stops.
+ * JSON is readable during an incident and tolerates unknown fields, and parsing an entry costs far less than syncing
+ * the entry to disk. Commands carry every non-deterministic input: the leader's time, IDs, and whether an error is
+ * retryable.
+ *
+ * A node stops on a committed entry that `decodeCommand` rejects, so `Replica` decodes every entry before proposing it.
  */
+
+import { FAULTS, type FailureHistory, type Fault, isTaskPayload } from '../../tasks/index.ts';
 import type { LeaseRef, RetryRule, TaskSpec } from './model.ts';
 
 export const COMMAND_VERSION = 1;
 
-export interface ChunkMember {
-  readonly id: string;
-  readonly leafIndex: number;
+export interface ChunkItem extends Pick<TaskSpec, 'id' | 'requestId' | 'payload'> {
   readonly attempt: number;
+  readonly failures?: FailureHistory | undefined;
 }
 
 export type CommandBody =
@@ -23,16 +24,19 @@ export type CommandBody =
       readonly worker: {
         readonly id: string;
         readonly slots: number;
+        readonly memoryBytes: number;
         readonly softwareVersion: string;
         readonly backends: readonly string[];
         readonly cachedCircuits: readonly string[];
         readonly host: string;
-        /** Absent in entries of older versions, and of workers that show no key. */
-        readonly keyHash?: string;
-        /** The most tasks that it takes under one lease; absent: one. */
-        readonly chunkMax?: number;
+        /** Hex SHA-256 of the worker's key. */
+        readonly keyHash: string;
+        /** Maximum number of tasks that the worker accepts in one assignment. */
+        readonly chunkMax: number;
+        /** Kinds of task that the worker can prove. */
+        readonly taskKinds: readonly string[];
       };
-      /** What it still works on; its other live leases end. */
+      /** Leases that the worker claims to hold. Applying the command expires the worker's other leases. */
       readonly held: readonly LeaseRef[];
     }
   | { readonly kind: 'worker_removed'; readonly workerId: string; readonly sessionId: number; readonly reason: string }
@@ -40,29 +44,23 @@ export type CommandBody =
       readonly kind: 'worker_state';
       readonly workerId: string;
       /**
-       * `active` and `draining` are the worker's own word; `drained` and `quarantined` hold, over registrations, until
-       * `released`, which forgets the bad proofs too.
+       * The worker's new state. Workers set `active` and `draining` themselves. The states `drained` and `quarantined`
+       * persist even if the worker registers again. The value `released` clears `drained` and `quarantined` and resets
+       * the worker's count of invalid proofs.
        */
       readonly to: 'active' | 'draining' | 'drained' | 'quarantined' | 'released';
     }
   | {
-      readonly kind: 'task_assigned';
-      readonly task: TaskSpec;
-      readonly retry: RetryRule;
-      readonly attempt: number;
-      readonly workerId: string;
-      readonly sessionId: number;
-    }
-  | {
-      /** Several tasks over one tree, which differ in nothing but what `members` says: one lease, in one slot. */
+      /** Assignment of a chunk: one or more tasks that share a lease epoch and occupy one slot. */
       readonly kind: 'chunk_assigned';
-      readonly shared: Omit<TaskSpec, 'id' | 'leafIndex'>;
-      readonly members: readonly ChunkMember[];
+      readonly circuitId: string;
+      readonly circuitDigest: string;
+      readonly items: readonly ChunkItem[];
       readonly retry: RetryRule;
       readonly workerId: string;
       readonly sessionId: number;
     }
-  /** With it all that is held under the same epoch has begun. */
+  /** Start of proving, for the task of `lease` and all tasks that were assigned together with that task. */
   | { readonly kind: 'task_started'; readonly lease: LeaseRef }
   | {
       readonly kind: 'task_completed';
@@ -75,21 +73,24 @@ export type CommandBody =
       readonly lease: LeaseRef;
       readonly code: string;
       readonly message: string;
+      readonly fault: Fault;
       readonly retryable: boolean;
-      /** The leader checked the proof and it is wrong: counts against the worker too. */
+      /** Whether the leader rejected the worker's proof as invalid. Each invalid proof counts towards quarantine. */
       readonly badProof: boolean;
     }
+  /** Final failure of a leased task whose private input is corrupt or is missing from the database. */
+  | { readonly kind: 'input_lost'; readonly lease: LeaseRef }
   | { readonly kind: 'lease_expired'; readonly lease: LeaseRef; readonly code: string; readonly message: string }
   | {
       readonly kind: 'task_cancelled';
       readonly taskId: string;
       readonly requestId: string;
-      /** As the database has it; counts only when the state does not hold the task. */
+      /** Attempt number from the database row. Used only if the task is not in the replicated state. */
       readonly attempt: number;
       readonly reason: string;
     }
   | {
-      /** Leased by the database's account, unknown to the state. */
+      /** Expiry of a lease that exists in the database but not in the replicated state. */
       readonly kind: 'task_orphaned';
       readonly taskId: string;
       readonly requestId: string;
@@ -97,9 +98,9 @@ export type CommandBody =
       readonly attempt: number;
     }
   | { readonly kind: 'projected'; readonly upto: number }
-  /** The database went back in time: everything that is still held is written again. */
+  /** Request to write every task in the replicated state to the database again, after a restore from a backup. */
   | { readonly kind: 'outbox_refilled' }
-  /** All members understand that version; it holds from here on. */
+  /** Upgrade of the replicated state to version `to`, which all coordinators support. */
   | { readonly kind: 'version_raised'; readonly to: number };
 
 export type Command = CommandBody & { readonly nowMs: number };
@@ -112,7 +113,7 @@ export function encodeCommand(body: CommandBody, nowMs: number): Uint8Array {
   return encoder.encode(JSON.stringify({ v: COMMAND_VERSION, nowMs, ...body }));
 }
 
-/** Total: undefined for whatever is not a well-formed command of this version. */
+/** Decodes an entry, or returns undefined if it is not a well-formed command. Never throws. */
 export function decodeCommand(data: Uint8Array): Command | undefined {
   let json: unknown;
   try {
@@ -129,22 +130,35 @@ type Fields = Readonly<Record<string, unknown>>;
 
 const isRecord = (value: unknown): value is Fields =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
-const isText = (value: unknown): value is string => typeof value === 'string';
+const isString = (value: unknown): value is string => typeof value === 'string';
 const isCount = (value: unknown): value is number => Number.isSafeInteger(value) && (value as number) >= 0;
-const isTexts = (value: unknown): boolean => Array.isArray(value) && value.every(isText);
+const isStringArray = (value: unknown): boolean => Array.isArray(value) && value.every(isString);
 
 const isLease = (value: unknown): boolean =>
-  isRecord(value) && isText(value.taskId) && isText(value.workerId) && isCount(value.attempt) && isCount(value.epoch);
-
-const isShared = (value: unknown): value is Fields =>
   isRecord(value) &&
-  ['requestId', 'circuitId', 'circuitDigest', 'treeId', 'root', 'externalHash'].every((key) => isText(value[key])) &&
-  isCount(value.depth);
+  isString(value.taskId) &&
+  isString(value.workerId) &&
+  isCount(value.attempt) &&
+  isCount(value.epoch);
 
-const isSpec = (value: unknown): boolean => isShared(value) && isText(value.id) && isCount(value.leafIndex);
+const isFault = (value: unknown): boolean => FAULTS.some((fault) => fault === value);
 
-const isMember = (value: unknown): boolean =>
-  isRecord(value) && isText(value.id) && isCount(value.leafIndex) && isCount(value.attempt);
+const isFailure = (value: unknown): boolean =>
+  isRecord(value) &&
+  (value.workerId === null || isString(value.workerId)) &&
+  isFault(value.fault) &&
+  isString(value.code);
+
+const isFailureHistory = (value: unknown): boolean =>
+  isRecord(value) && isCount(value.excused) && Array.isArray(value.recent) && value.recent.every(isFailure);
+
+const isChunkItem = (value: unknown): boolean =>
+  isRecord(value) &&
+  isString(value.id) &&
+  isString(value.requestId) &&
+  isTaskPayload(value.payload) &&
+  (value.failures === undefined || isFailureHistory(value.failures)) &&
+  isCount(value.attempt);
 
 const isRule = (value: unknown): boolean =>
   isRecord(value) && isCount(value.attemptsMax) && isCount(value.backoffBaseMs) && isCount(value.backoffCapMs);
@@ -154,41 +168,44 @@ const WORKER_STATES: readonly unknown[] = ['active', 'draining', 'drained', 'qua
 const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
   worker_added: ({ worker, held }) =>
     isRecord(worker) &&
-    isText(worker.id) &&
+    isString(worker.id) &&
     isCount(worker.slots) &&
-    isText(worker.softwareVersion) &&
-    isTexts(worker.backends) &&
-    isTexts(worker.cachedCircuits) &&
-    isText(worker.host) &&
-    (worker.keyHash === undefined || isText(worker.keyHash)) &&
-    (worker.chunkMax === undefined || isCount(worker.chunkMax)) &&
+    isCount(worker.memoryBytes) &&
+    isString(worker.softwareVersion) &&
+    isStringArray(worker.backends) &&
+    isStringArray(worker.cachedCircuits) &&
+    isString(worker.host) &&
+    isString(worker.keyHash) &&
+    isCount(worker.chunkMax) &&
+    isStringArray(worker.taskKinds) &&
     Array.isArray(held) &&
     held.every(isLease),
-  worker_removed: ({ workerId, sessionId, reason }) => isText(workerId) && isCount(sessionId) && isText(reason),
-  worker_state: ({ workerId, to }) => isText(workerId) && WORKER_STATES.includes(to),
-  task_assigned: ({ task, retry, attempt, workerId, sessionId }) =>
-    isSpec(task) && isRule(retry) && isCount(attempt) && isText(workerId) && isCount(sessionId),
-  chunk_assigned: ({ shared, members, retry, workerId, sessionId }) =>
-    isShared(shared) &&
-    Array.isArray(members) &&
-    members.length > 0 &&
-    members.every(isMember) &&
+  worker_removed: ({ workerId, sessionId, reason }) => isString(workerId) && isCount(sessionId) && isString(reason),
+  worker_state: ({ workerId, to }) => isString(workerId) && WORKER_STATES.includes(to),
+  chunk_assigned: ({ circuitId, circuitDigest, items, retry, workerId, sessionId }) =>
+    isString(circuitId) &&
+    isString(circuitDigest) &&
+    Array.isArray(items) &&
+    items.length > 0 &&
+    items.every(isChunkItem) &&
     isRule(retry) &&
-    isText(workerId) &&
+    isString(workerId) &&
     isCount(sessionId),
   task_started: ({ lease }) => isLease(lease),
-  task_completed: ({ lease, proof, publicSignals }) => isLease(lease) && isText(proof) && isText(publicSignals),
-  task_failed: ({ lease, code, message, retryable, badProof }) =>
+  task_completed: ({ lease, proof, publicSignals }) => isLease(lease) && isString(proof) && isString(publicSignals),
+  task_failed: ({ lease, code, message, fault, retryable, badProof }) =>
+    isFault(fault) &&
     isLease(lease) &&
-    isText(code) &&
-    isText(message) &&
+    isString(code) &&
+    isString(message) &&
     typeof retryable === 'boolean' &&
     typeof badProof === 'boolean',
-  lease_expired: ({ lease, code, message }) => isLease(lease) && isText(code) && isText(message),
+  input_lost: ({ lease }) => isLease(lease),
+  lease_expired: ({ lease, code, message }) => isLease(lease) && isString(code) && isString(message),
   task_cancelled: ({ taskId, requestId, attempt, reason }) =>
-    isText(taskId) && isText(requestId) && isCount(attempt) && isText(reason),
+    isString(taskId) && isString(requestId) && isCount(attempt) && isString(reason),
   task_orphaned: ({ taskId, requestId, retry, attempt }) =>
-    isText(taskId) && isText(requestId) && isRule(retry) && isCount(attempt),
+    isString(taskId) && isString(requestId) && isRule(retry) && isCount(attempt),
   projected: ({ upto }) => isCount(upto),
   outbox_refilled: () => true,
   version_raised: ({ to }) => isCount(to),

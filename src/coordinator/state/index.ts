@@ -1,10 +1,6 @@
-/** The replicated state of the coordinators: pure, deterministic, snapshot-able. See README.md. */
+/** The coordinators' deterministic replicated state machine. */
 export * from './apply.ts';
 export * from './commands.ts';
-export * from './events.ts';
-export * from './invariants.ts';
 export * from './model.ts';
-export * from './retry.ts';
 export * from './snapshot.ts';
-export * from './story.ts';
 export * from './versions.ts';

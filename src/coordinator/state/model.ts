@@ -1,16 +1,19 @@
 /**
- * What every coordinator holds in common: workers, live leases, and decisions that the database has not seen yet.
+ * The replicated state: workers, live leases, and changes that are not yet in the database.
  *
- * It is small on purpose. A task is here from the moment it is leased until its last decision is in PostgreSQL; a
- * pending task that the database knows as pending is not here at all. Binary fields are base64 text, so that commands
- * and snapshots are plain JSON. All times are the leader's, in epoch milliseconds, and never run backwards.
+ * The state is deliberately small. A task enters the state when the task is leased or cancelled, or when the leader
+ * finds that the task is leased only in the database. The task is evicted once it has no live lease and its last change
+ * is in PostgreSQL. Binary fields are base64 strings, so commands and snapshots are plain JSON. Times are milliseconds
+ * since the Unix epoch on the leader's clock, and never decrease.
  */
+import type { Failure, FailureHistory, Fault, TaskPayload } from '../../tasks/index.ts';
 
-import { FIRST_STATE_VERSION } from './versions.ts';
+/** State version of a new cluster. Lower numbers belong to unsupported pre-release formats. See versions.ts. */
+export const FIRST_STATE_VERSION = 4;
 
 /**
- * A worker's right to one task. `epoch` is the index of the entry that granted it. Tasks that were leased together, a
- * chunk, share it; each is reported, lost and ended by itself all the same.
+ * A worker's exclusive right to prove one task. `epoch` is the index of the log entry that granted the lease. The tasks
+ * of a chunk (tasks assigned together) share an epoch, but each task completes, fails or expires individually.
  */
 export interface LeaseRef {
   readonly taskId: string;
@@ -19,22 +22,19 @@ export interface LeaseRef {
   readonly epoch: number;
 }
 
-/** What is to be proved; all of it that the leader needs after a restart, except the leaves. */
+/**
+ * The statement to prove. It contains everything that a new leader needs to resend the task, except the private input.
+ */
 export interface TaskSpec {
   readonly id: string;
   readonly requestId: string;
   readonly circuitId: string;
-  /** Hex digest of the pinned manifest. */
+  /** Hex digest of the circuit's manifest. */
   readonly circuitDigest: string;
-  readonly treeId: string;
-  readonly depth: number;
-  readonly leafIndex: number;
-  /** 32 bytes, base64. */
-  readonly root: string;
-  readonly externalHash: string;
+  readonly payload: TaskPayload;
 }
 
-/** How often and how soon a task may be tried again; fixed by the leader when it leases the task. */
+/** Retry limits, fixed by the leader when it leases the task. */
 export interface RetryRule {
   readonly attemptsMax: number;
   readonly backoffBaseMs: number;
@@ -49,83 +49,113 @@ export interface TaskError {
 }
 
 export interface Task {
-  readonly spec: TaskSpec;
+  /**
+   * The task's specification. Contains only `id` and `requestId` if the task entered the state without a lease, through
+   * `task_cancelled` or `task_orphaned`.
+   */
+  readonly spec: TaskSpec | Pick<TaskSpec, 'id' | 'requestId'>;
   readonly retry: RetryRule;
   phase: TaskPhase;
   attempt: number;
-  /** Of the live lease; once the task is terminal, of the lease that ended it. Null while pending. */
+  /**
+   * ID of the worker that holds the lease, or that held the last lease of a completed or failed task. Null if the task
+   * is pending or cancelled, or if its last lease existed only in the database.
+   */
   workerId: string | null;
   epoch: number | null;
   assignedAtMs: number | null;
   startedAtMs: number | null;
   completedAtMs: number | null;
-  /** Back-off: not to be leased before. */
+  /** Earliest time for the next attempt. */
   notBeforeMs: number | null;
-  /** 256 bytes and 32 bytes a signal, base64; only when completed. */
+  /**
+   * `proof` holds 256 bytes and `publicSignals` holds 32 bytes per signal. Both fields are base64-encoded, and are null
+   * unless the task is completed.
+   */
   proof: string | null;
   publicSignals: string | null;
   error: TaskError | null;
+  /** The history of failed attempts. Absent if no failed attempt is known. */
+  failures?: FailureHistory;
+}
+
+/** A task with a live lease. */
+export interface LiveTask extends Task {
+  readonly spec: TaskSpec;
 }
 
 export interface Worker {
   readonly id: string;
-  /** Index of its `worker_added`. */
+  /** Log index of the worker's latest registration. */
   readonly sessionId: number;
   readonly slots: number;
+  /** Memory that the worker offers for keys and running proofs. */
+  readonly memoryBytes: number;
   readonly softwareVersion: string;
   readonly backends: readonly string[];
-  /** Hex manifest digests it said it had when it registered. */
+  /** Hex manifest digests of the circuits that the worker had cached when it registered. */
   readonly cachedCircuits: readonly string[];
   readonly host: string;
-  /** SHA-256, in hex, of the key that the worker showed; empty when it showed none, as older workers do. */
+  /** Hex SHA-256 of the key with which the worker registered. */
   readonly keyHash: string;
-  /** The most tasks that it takes under one lease. Absent: one, as older workers do. */
-  readonly chunkMax?: number;
+  /** Maximum number of tasks that the worker accepts in one assignment. */
+  readonly chunkMax: number;
+  /** Kinds of task that the worker can prove. */
+  readonly taskKinds: readonly string[];
   draining: boolean;
 }
 
-/** Outlives registrations, so that a worker cannot clear its record by registering again. */
-export interface Conduct {
+/**
+ * Penalties and restrictions on a worker ID. They are stored separately from the `Worker` record, so registering again
+ * does not clear them.
+ */
+export interface WorkerStanding {
   badProofs: number;
   quarantined: boolean;
-  /** By an operator, until released; `draining` of a worker is what the worker says itself. */
+  /** Whether an operator drained the worker. `Worker.draining`, in contrast, is set by the worker itself. */
   drained: boolean;
 }
 
-/** One decision about a task, until the database has it. */
-export interface StoryRecord {
+/** One event in a task's history. The state retains the record until it is written to the database. */
+export interface HistoryRecord {
   readonly taskId: string;
   readonly requestId: string;
-  /** Of the log entry. */
+  /** Index of the log entry that caused the event. */
   readonly index: number;
   readonly atMs: number;
   readonly kind: 'assigned' | 'started' | 'completed' | 'retry_scheduled' | 'failed' | 'cancelled';
   readonly attempt: number;
-  /** Who held it when that was decided; null when nobody did. */
+  /** The lease holder at the time of the event, or null if the task was not leased. */
   readonly workerId: string | null;
   readonly code: string | null;
   readonly message: string | null;
 }
 
 export interface CoordinatorState {
-  /** What it is decided by; see versions.ts. */
+  /** State version, which determines the valid commands and rules (versions.ts). */
   version: number;
-  /** Of the last entry applied. */
+  /** Index of the last applied entry. */
   index: number;
-  /** The latest leader time seen. */
+  /** Highest timestamp of any applied command, in milliseconds since the Unix epoch. */
   nowMs: number;
-  /** Every decision up to here is in the database. */
+  /** Log index up to which all changes are in the database. */
   projectedIndex: number;
   readonly workers: Map<string, Worker>;
-  readonly conduct: Map<string, Conduct>;
+  readonly standings: Map<string, WorkerStanding>;
   readonly tasks: Map<string, Task>;
-  /** The outbox: task ids by the index of their last change that is not projected, oldest first. */
-  readonly outbox: Map<string, number>;
-  /** What is to be told of them, oldest first; each record's task is in the outbox. */
-  readonly story: StoryRecord[];
   /**
-   * Derived from `tasks`: what each worker holds, with the epoch; those of a chunk stand together. A worker's load is counted
-   * from that each time, and kept nowhere.
+   * Tasks with changes that are not yet in the database. Maps each task ID to the log index of the task's latest
+   * change, in ascending index order.
+   */
+  readonly outbox: Map<string, number>;
+  /**
+   * Task events that are not yet in the database, oldest first. Every task with a record here also has an entry in
+   * `outbox`.
+   */
+  readonly history: HistoryRecord[];
+  /**
+   * Index of live leases, derived from `tasks`. For each worker ID, the inner map associates task IDs with lease
+   * epochs. The tasks of a chunk are adjacent in iteration order, which `loadOf` relies on.
    */
   readonly leases: Map<string, Map<string, number>>;
 }
@@ -137,17 +167,24 @@ export function createState(): CoordinatorState {
     nowMs: 0,
     projectedIndex: 0,
     workers: new Map(),
-    conduct: new Map(),
+    standings: new Map(),
     tasks: new Map(),
     outbox: new Map(),
-    story: [],
+    history: [],
     leases: new Map(),
   };
 }
 
-export const isLive = (task: Task): boolean => task.phase === 'assigned' || task.phase === 'in_progress';
+/** Returns whether a failure says that no worker can prove the task. The leader cannot check such a claim itself. */
+export const claimsUnprovable = ({ fault }: Pick<Failure, 'fault'>): boolean =>
+  fault === 'input' || fault === 'circuit';
 
-/** Slots in use: a chunk takes one, until the last of it has ended. */
+export const isLive = (task: Task): task is LiveTask => task.phase === 'assigned' || task.phase === 'in_progress';
+
+/**
+ * Counts a worker's occupied slots. Tasks that were assigned together occupy one slot until the last of their leases
+ * ends.
+ */
 export function loadOf(state: CoordinatorState, workerId: string): number {
   let load = 0;
   let last: number | undefined;
@@ -159,16 +196,16 @@ export function loadOf(state: CoordinatorState, workerId: string): number {
 }
 
 export const isQuarantined = (state: CoordinatorState, workerId: string): boolean =>
-  state.conduct.get(workerId)?.quarantined === true;
+  state.standings.get(workerId)?.quarantined === true;
 
-/** Is a caller with a key of this hash the registered worker? One that registered without a key is whoever has its id. */
-export const mayAct = (worker: Worker, keyHash: string): boolean => worker.keyHash === '' || worker.keyHash === keyHash;
+/** Returns whether a caller with this key hash may act as the registered worker. */
+export const mayAct = (worker: Worker, keyHash: string): boolean => worker.keyHash === keyHash;
 
-/** Gets nothing new: it is stopping, or an operator wants it empty. */
+/** Returns whether a worker takes no new tasks, because it is shutting down or an operator drained it. */
 export const isDraining = (state: CoordinatorState, worker: Worker): boolean =>
-  worker.draining || state.conduct.get(worker.id)?.drained === true;
+  worker.draining || state.standings.get(worker.id)?.drained === true;
 
-/** The live lease of a task, or undefined. */
+/** Returns the live lease of a task, if it has one. */
 export function liveLease(task: Task | undefined): LeaseRef | undefined {
   if (task === undefined || !isLive(task) || task.workerId === null || task.epoch === null) return undefined;
   return { taskId: task.spec.id, workerId: task.workerId, attempt: task.attempt, epoch: task.epoch };
@@ -177,12 +214,15 @@ export function liveLease(task: Task | undefined): LeaseRef | undefined {
 export const slotsUsed = (state: CoordinatorState): number =>
   [...state.leases.keys()].reduce((sum, workerId) => sum + loadOf(state, workerId), 0);
 
-/** All that is live under the epoch of `lease`, by the same worker: the lease's own task, or what is left of a chunk. */
-export function heldWith(state: CoordinatorState, { workerId, epoch }: LeaseRef): Task[] {
-  const tasks: Task[] = [];
-  for (const [id, its] of state.leases.get(workerId) ?? []) {
-    const task = its === epoch ? state.tasks.get(id) : undefined;
-    if (task !== undefined) tasks.push(task);
+/**
+ * Returns the tasks that are still leased under the same assignment as the given lease, that is, with the same worker
+ * and epoch.
+ */
+export function tasksSharingEpoch(state: CoordinatorState, { workerId, epoch }: LeaseRef): LiveTask[] {
+  const tasks: LiveTask[] = [];
+  for (const [id, taskEpoch] of state.leases.get(workerId) ?? []) {
+    const task = taskEpoch === epoch ? state.tasks.get(id) : undefined;
+    if (task !== undefined && isLive(task)) tasks.push(task);
   }
   return tasks;
 }
@@ -198,10 +238,62 @@ export const sameLease = (a: LeaseRef | undefined, b: LeaseRef): boolean =>
   a.attempt === b.attempt &&
   a.epoch === b.epoch;
 
-/** The task, when `lease` is its live lease. */
-export function taskUnder(state: CoordinatorState, lease: LeaseRef): Task | undefined {
+/** Returns the task if `lease` is its live lease, otherwise undefined. */
+export function taskUnder(state: CoordinatorState, lease: LeaseRef): LiveTask | undefined {
   const task = state.tasks.get(lease.taskId);
   if (task === undefined || !isLive(task)) return undefined;
   const { workerId, attempt, epoch } = task;
   return workerId === lease.workerId && attempt === lease.attempt && epoch === lease.epoch ? task : undefined;
 }
+
+export type RejectReason =
+  | 'task_held'
+  | 'unknown_worker'
+  | 'worker_draining'
+  | 'worker_quarantined'
+  | 'no_free_slot'
+  | 'bad_attempt'
+  | 'chunk_too_large';
+
+/** The effect of an applied command. All nodes compute the same events, but only the leader acts on them. */
+export type StateEvent =
+  | {
+      readonly kind: 'worker_added';
+      readonly workerId: string;
+      readonly sessionId: number;
+      readonly replacedSessionId: number | undefined;
+      readonly kept: readonly LeaseRef[];
+    }
+  /** A rejected registration: the worker ID is already registered with a different key. */
+  | { readonly kind: 'worker_refused'; readonly workerId: string }
+  | { readonly kind: 'worker_removed'; readonly workerId: string; readonly sessionId: number; readonly reason: string }
+  | { readonly kind: 'worker_changed'; readonly workerId: string; readonly to: string }
+  | { readonly kind: 'bad_proof'; readonly workerId: string; readonly badProofs: number }
+  | { readonly kind: 'assigned'; readonly lease: LeaseRef }
+  | { readonly kind: 'rejected'; readonly taskId: string; readonly reason: RejectReason }
+  | { readonly kind: 'started'; readonly lease: LeaseRef }
+  | { readonly kind: 'completed'; readonly lease: LeaseRef; readonly circuitDigest: string }
+  /** A lease that ended without an accepted proof. The next event gives the outcome for the task. */
+  | {
+      readonly kind: 'lease_ended';
+      readonly lease: LeaseRef;
+      readonly code: string;
+      /** The kind of fault that ended the lease. Absent if the task was cancelled. */
+      readonly fault?: Fault;
+      /** Whether the worker's own report ended the lease. If so, the leader need not send the worker a cancellation. */
+      readonly reported: boolean;
+    }
+  | {
+      readonly kind: 'retry_scheduled';
+      readonly taskId: string;
+      readonly attempt: number;
+      readonly notBeforeMs: number;
+      readonly code: string;
+    }
+  | { readonly kind: 'failed'; readonly taskId: string; readonly attempt: number; readonly code: string }
+  | { readonly kind: 'cancelled'; readonly taskId: string }
+  /** A command that had no effect because its lease or task had already ended. */
+  | { readonly kind: 'stale'; readonly taskId: string; readonly phase: TaskPhase | undefined }
+  | { readonly kind: 'projected'; readonly upto: number; readonly evicted: readonly string[] }
+  | { readonly kind: 'outbox_refilled'; readonly tasks: number }
+  | { readonly kind: 'version_raised'; readonly to: number };

@@ -1,33 +1,33 @@
 /**
- * The state as bytes and back: JSON, maps as lists in their order, so that equal states are equal bytes.
+ * Snapshot encoding. A snapshot is JSON with maps stored as ordered lists, so equal states produce equal bytes.
  *
- * What is derived (the leases of each worker) is left out and made again. A snapshot is written in the version that the
- * state has, whatever later ones the program knows, so that all nodes write the same; one of a version that is not
- * understood is refused.
+ * `state.leases` is omitted and rebuilt from the tasks on load. A node writes the cluster's current state version even
+ * if the node supports a newer version, so all nodes write identical snapshots during a rolling upgrade.
  */
-import { ZkraftError } from '../../common/index.ts';
+
+import { isTaskPayload } from '../../tasks/index.ts';
 import { holdLease } from './apply.ts';
 import {
-  type Conduct,
   type CoordinatorState,
   createState,
+  type HistoryRecord,
   isLive,
-  type StoryRecord,
   type Task,
   type Worker,
+  type WorkerStanding,
 } from './model.ts';
-import { FIRST_STATE_VERSION, notUnderstood, STATE_VERSION } from './versions.ts';
+import { checkStateVersion, STATE_VERSION, unreadableError } from './versions.ts';
 
 interface SnapshotJson {
   readonly version: number;
   readonly index: number;
   readonly nowMs: number;
   readonly projectedIndex: number;
-  readonly workers: readonly (Omit<Worker, 'keyHash'> & Partial<Worker>)[];
-  readonly conduct: readonly (readonly [string, Omit<Conduct, 'drained'> & Partial<Conduct>])[];
+  readonly workers: readonly Worker[];
+  readonly standings: readonly (readonly [string, WorkerStanding])[];
   readonly tasks: readonly Task[];
   readonly outbox: readonly (readonly [string, number])[];
-  readonly story?: readonly StoryRecord[];
+  readonly history: readonly HistoryRecord[];
 }
 
 export function encodeState(state: CoordinatorState): Uint8Array {
@@ -37,34 +37,48 @@ export function encodeState(state: CoordinatorState): Uint8Array {
     nowMs: state.nowMs,
     projectedIndex: state.projectedIndex,
     workers: [...state.workers.values()],
-    conduct: [...state.conduct],
+    standings: [...state.standings],
     tasks: [...state.tasks.values()],
     outbox: [...state.outbox],
-    story: state.story,
+    history: state.history,
   };
   return new TextEncoder().encode(JSON.stringify(json));
 }
 
-/** Throws `upgrade_needed`, `log_corrupt`. */
-export function decodeState(bytes: Uint8Array, understood: number = STATE_VERSION): CoordinatorState {
-  const json = JSON.parse(new TextDecoder().decode(bytes)) as SnapshotJson;
-  if (!Number.isSafeInteger(json.version) || json.version < FIRST_STATE_VERSION) {
-    throw new ZkraftError('log_corrupt', `the snapshot holds state of version ${json.version}, which there never was`);
+function parseSnapshot(bytes: Uint8Array): SnapshotJson | null {
+  try {
+    return JSON.parse(new TextDecoder().decode(bytes));
+  } catch {
+    return null;
   }
-  if (json.version > understood) throw notUnderstood(json.version, understood);
+}
+
+/** Decodes a snapshot. Throws if its format, its state version or one of its task payloads is unsupported. */
+export function decodeState(bytes: Uint8Array, supported: number = STATE_VERSION): CoordinatorState {
+  const json = parseSnapshot(bytes);
+  if (json?.version !== undefined) checkStateVersion(json.version, supported);
+  if (
+    json?.version === undefined ||
+    ![json.workers, json.standings, json.tasks, json.outbox, json.history].every(Array.isArray)
+  ) {
+    throw unreadableError('the Raft snapshot has a format');
+  }
+  if (json.tasks.some((task) => isLive(task) && !isTaskPayload(task.spec.payload))) {
+    throw unreadableError('the Raft snapshot contains a task payload');
+  }
   const state = createState();
   state.version = json.version;
   state.index = json.index;
   state.nowMs = json.nowMs;
   state.projectedIndex = json.projectedIndex;
-  for (const worker of json.workers) state.workers.set(worker.id, { ...worker, keyHash: worker.keyHash ?? '' });
-  for (const [id, conduct] of json.conduct) state.conduct.set(id, { ...conduct, drained: conduct.drained ?? false });
+  for (const worker of json.workers) state.workers.set(worker.id, worker);
+  for (const [id, standing] of json.standings) state.standings.set(id, standing);
   for (const task of json.tasks) {
     state.tasks.set(task.spec.id, task);
     const { workerId, epoch } = task;
     if (isLive(task) && workerId !== null && epoch !== null) holdLease(state, workerId, task.spec.id, epoch);
   }
   for (const [id, index] of json.outbox) state.outbox.set(id, index);
-  state.story.push(...(json.story ?? []));
+  state.history.push(...json.history);
   return state;
 }

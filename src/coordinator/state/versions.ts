@@ -1,56 +1,68 @@
 /**
- * The versions of the state: which commands and rules it is decided by, so that coordinators of different releases never
- * come to different states.
+ * Versioning of the replicated state, which keeps coordinators of different releases from diverging during a rolling
+ * upgrade.
  *
- * The version is itself replicated. It begins at 1, and `version_raised` takes it up once every member has said that it
- * understands the later one. Whatever comes with a version, a command, a field that counts, a changed rule, is used from
- * then on and not before: commands by `since`, rules by asking `state.version`. A coordinator that meets a version which
- * it does not understand, in an entry or in a snapshot, stops: to skip what it cannot read would be another state.
+ * The state version is itself replicated. The leader commits `version_raised` once all members support a newer version.
+ * A coordinator stops on an entry or snapshot with an unsupported version or with contents that it cannot decode.
  *
- * A release that adds something raises `STATE_VERSION` by one and says here what came with it:
- *
- * 1: all that there was at first.
- * 2: `chunk_assigned`, and with it leases that share an epoch. Whatever counts leases or epochs comes to the same as
- *    before while each epoch is of one lease, so these rules need not ask for the version.
+ * To add a command, task kind, field or rule, increment `STATE_VERSION`. List new commands in `INTRODUCED_IN`, and make
+ * the other additions conditional on `state.version`.
  */
 import { ZkraftError } from '../../common/index.ts';
 import type { CommandKind } from './commands.ts';
+import { FIRST_STATE_VERSION } from './model.ts';
 
-export const FIRST_STATE_VERSION = 1;
+/** Highest state version that this release supports. */
+export const STATE_VERSION = 4;
 
-/** The latest that this program understands. */
-export const STATE_VERSION = 2;
-
-/** From which on several tasks can be leased together. */
-export const CHUNKS_SINCE = 2;
-
-/** Commands that came with a later version than the first. */
-const CAME_WITH: Readonly<Partial<Record<CommandKind, number>>> = { chunk_assigned: CHUNKS_SINCE };
+/** For each command added after `FIRST_STATE_VERSION`, the state version that introduced the command. */
+const INTRODUCED_IN: Readonly<Partial<Record<CommandKind, number>>> = {};
 
 export interface StateVersions {
-  readonly understood: number;
-  /** The version with which a command came. */
+  readonly supported: number;
+  /** Returns the state version that introduced a command. */
   readonly since: (kind: CommandKind) => number;
 }
 
-/** Of this program. */
+/** The state versions of this release. */
 export const STATE_VERSIONS: StateVersions = {
-  understood: STATE_VERSION,
-  since: (kind) => CAME_WITH[kind] ?? FIRST_STATE_VERSION,
+  supported: STATE_VERSION,
+  since: (kind) => INTRODUCED_IN[kind] ?? FIRST_STATE_VERSION,
 };
 
-/** Why a program must not go on: what it would be given is not for it. */
-export const notUnderstood = (version: number, understood: number): ZkraftError =>
-  new ZkraftError(
-    'upgrade_needed',
-    `the coordinators' state is of version ${version}, and this program understands up to ${understood}: run the later ` +
-      'program, the one that the other coordinators run; nothing was skipped and nothing is lost',
-  );
+/** Throws `upgrade_needed` for a version above `supported`, and `log_corrupt` for an obsolete or invalid version. */
+export function checkStateVersion(version: number, supported: number): void {
+  if (!Number.isSafeInteger(version) || version < FIRST_STATE_VERSION) {
+    throw new ZkraftError(
+      'log_corrupt',
+      `the replicated state has version ${version}, but this release requires at least ${FIRST_STATE_VERSION}; ` +
+        'this state cannot be upgraded, so create a new cluster with empty Raft directories and a new database',
+    );
+  }
+  if (version > supported) {
+    throw new ZkraftError(
+      'upgrade_needed',
+      `the replicated state has version ${version}, but this release supports up to ${supported}; ` +
+        'run the same release as the other coordinators (no data was lost)',
+    );
+  }
+}
 
-/** Why a command is not proposed yet. */
-export const notYet = (kind: CommandKind, since: number, version: number): ZkraftError =>
+/** Builds the error for a command that the current state version does not allow yet. */
+export const upgradePendingError = (kind: CommandKind, since: number, version: number): ZkraftError =>
   new ZkraftError(
     'upgrade_pending',
-    `${kind} needs version ${since} of the coordinators' state, and it is at ${version}: not all of them run a program that ` +
-      'understands it yet. Upgrade the others; zkraft raft list-peers --json shows the state_version of each',
+    `the command ${kind} requires state version ${since}, but the cluster is at version ${version}; upgrade the remaining ` +
+      'coordinators (zkraft raft list-peers --json shows the state_version of each)',
+  );
+
+/**
+ * Builds the error that stops a coordinator when it cannot decode an entry or snapshot. `subject` begins the message
+ * and describes the unreadable data without quoting that data.
+ */
+export const unreadableError = (subject: string): ZkraftError =>
+  new ZkraftError(
+    'upgrade_needed',
+    `${subject} that this release does not understand; the coordinator stopped without applying or removing it. ` +
+      'Run the release that wrote this data, or a newer one',
   );

@@ -1,0 +1,47 @@
+/** Derives the deadlines and witness calculator limits of an assignment from its circuit's cost. */
+import type { ScheduledVersion } from '../../store/types.ts';
+
+export interface Deadlines {
+  /**
+   * Maximum time from granting a lease to the start of proving, including the time to download and load the circuit.
+   */
+  readonly staleMs: number;
+  /** Maximum duration of an attempt, measured from the start of proving. */
+  readonly timeoutMs: number;
+}
+
+export interface CircuitLimits extends Deadlines {
+  readonly witness: { readonly memoryBytes: number; readonly timeoutMs: number };
+}
+
+const MIB = 1024 * 1024;
+/** Factor by which a worker may be slower than the circuit's cost predicts. */
+const SLOWDOWN_MAX = 10;
+const DOWNLOAD_BYTES_PER_MS_MIN = 1_000;
+const WITNESS_MS_MIN = 10_000;
+/**
+ * Time added to the timeout that a circuit's owner registered, because a task can be delayed by other tasks in the same
+ * chunk or on the same worker.
+ */
+const SHARING_MS = 30_000;
+
+/**
+ * Computes the limits for a circuit version. The deadlines in `defaults` come from the coordinator's settings, and are
+ * extended if the circuit needs more time. If the owner registered a timeout, that timeout plus `SHARING_MS` replaces
+ * `defaults.timeoutMs`.
+ */
+export function circuitLimits({ cost, manifest, timeoutMs }: ScheduledVersion, defaults: Deadlines): CircuitLimits {
+  const { zkey, wasm } = manifest.files;
+  const preparationMs = (zkey.bytes + wasm.bytes) / DOWNLOAD_BYTES_PER_MS_MIN + SLOWDOWN_MAX * cost.loadMs;
+  const provingMs = Math.max(defaults.timeoutMs, SLOWDOWN_MAX * (cost.witnessMs + cost.proveMs));
+  return {
+    staleMs: Math.ceil(Math.max(defaults.staleMs, preparationMs)),
+    timeoutMs: Math.ceil(timeoutMs === undefined ? provingMs : timeoutMs + SHARING_MS),
+    witness: {
+      // Add a fixed margin. The scheduler reserves no memory for the margin, so the margin must not grow with
+      // `witnessBytes`, which the circuit's owner controls.
+      memoryBytes: Math.ceil(cost.witnessBytes) + (cost.measured ? 64 : 256) * MIB,
+      timeoutMs: Math.ceil(timeoutMs ?? Math.max(WITNESS_MS_MIN, SLOWDOWN_MAX * cost.witnessMs)),
+    },
+  };
+}

@@ -1,0 +1,133 @@
+/** Combines the replicated state with the leader's own observations into the scheduler's view of the workers. */
+import type { CircuitCatalog } from '../circuits.ts';
+import type { Replica } from '../replica.ts';
+import { isDraining, isLive, isQuarantined, loadOf, tasksOf, type Worker } from '../state/index.ts';
+import type { TaskChannel } from './deliveries.ts';
+import type { HeartbeatTable } from './liveness.ts';
+import { addTasks, type SchedulingPolicy, type TaskView, type WorkerView } from './policy.ts';
+import { Reputation } from './reputation.ts';
+
+export interface FleetOptions {
+  readonly replica: Pick<Replica, 'state'>;
+  readonly policy: SchedulingPolicy;
+  readonly catalog: Pick<CircuitCatalog, 'cached'>;
+  readonly channel: Pick<TaskChannel, 'isOpen'>;
+  readonly heartbeats: Pick<HeartbeatTable, 'liveness'>;
+  /** Time for which a worker without a task stream stays eligible. */
+  readonly reconnectMs: number;
+  /** Monotonic clock, in milliseconds. */
+  readonly now: () => number;
+}
+
+/** Maximum number of circuits that the leader tracks for one worker. */
+export const WORKER_CIRCUITS_MAX = 256;
+
+interface Observations {
+  readonly cachedCircuits: Set<string>;
+  loadedCircuits: Set<string>;
+}
+
+export class Fleet {
+  readonly reputation = new Reputation();
+  readonly #options: FleetOptions;
+  /**
+   * The circuits that each worker is known to have. Each registration creates a new `Worker` record, which discards the
+   * earlier observations.
+   */
+  readonly #observations = new WeakMap<Worker, Observations>();
+  /** Time at which the leader first noticed that a worker had no task stream, by worker ID. */
+  readonly #disconnectedMs = new Map<string, number>();
+
+  constructor(options: FleetOptions) {
+    this.#options = options;
+  }
+
+  /** Records an accepted proof, which raises the worker's reputation and shows that the worker has the circuit. */
+  recordSuccess(workerId: string, circuitDigest: string): void {
+    const worker = this.#options.replica.state.workers.get(workerId);
+    if (worker === undefined) return;
+    this.reputation.recordSuccess(workerId);
+    const { cachedCircuits, loadedCircuits } = this.#observed(worker);
+    for (const digests of [cachedCircuits, loadedCircuits]) {
+      digests.add(circuitDigest);
+      const [oldest = ''] = digests;
+      if (digests.size > WORKER_CIRCUITS_MAX) digests.delete(oldest);
+    }
+  }
+
+  /** Lowers a worker's reputation for the failed assignment that `epoch` identifies. Ignores unregistered workers. */
+  recordFailure(workerId: string, epoch: number): void {
+    if (this.#options.replica.state.workers.has(workerId)) this.reputation.recordFailure({ workerId, epoch });
+  }
+
+  recordLoaded(worker: Worker, circuitDigests: readonly string[]): void {
+    this.#observed(worker).loadedCircuits = new Set(circuitDigests);
+  }
+
+  forget(workerId: string): void {
+    this.reputation.forget(workerId);
+    this.#disconnectedMs.delete(workerId);
+  }
+
+  /** Returns the workers that are eligible for tasks, including busy and reconnecting workers, in a stable order. */
+  workers(): WorkerView[] {
+    const { replica, policy } = this.#options;
+    const { state } = replica;
+    return [...state.workers.values()]
+      .filter((worker) => !isDraining(state, worker) && !isQuarantined(state, worker.id))
+      .filter(({ id, softwareVersion }) => policy.versionProblem(softwareVersion) === undefined && !this.#isAbsent(id))
+      .map((worker) => this.#viewOf(worker));
+  }
+
+  /** Returns the IDs of the eligible workers that could run the task if they were idle. */
+  ableToRun(task: TaskView): string[] {
+    return this.workers().flatMap((worker) => (this.#options.policy.canRun(task, worker) ? [worker.id] : []));
+  }
+
+  /**
+   * Returns whether the worker has had no task stream for at least `reconnectMs`. Such a worker is ineligible even if
+   * it sends heartbeats, so that retried tasks do not wait for that worker indefinitely.
+   */
+  #isAbsent(workerId: string): boolean {
+    const { channel, reconnectMs, now } = this.#options;
+    if (channel.isOpen(workerId)) {
+      this.#disconnectedMs.delete(workerId);
+      return false;
+    }
+    const sinceMs = this.#disconnectedMs.get(workerId) ?? now();
+    this.#disconnectedMs.set(workerId, sinceMs);
+    return now() - sinceMs >= reconnectMs;
+  }
+
+  #viewOf(worker: Worker): WorkerView {
+    const { replica, catalog, channel, heartbeats, now } = this.#options;
+    const { id, slots, memoryBytes } = worker;
+    const isConnected = channel.isOpen(id) && heartbeats.liveness(id, now()) === 'active';
+    const view: WorkerView = {
+      ...worker,
+      ...this.#observed(worker),
+      isConnected,
+      isReserved: false,
+      freeSlots: isConnected ? Math.max(0, slots - loadOf(replica.state, id)) : 0,
+      freeBytes: memoryBytes,
+      running: new Map(),
+      reliable: this.reputation.isReliable(id),
+    };
+    // The free memory matters only if the worker has a free slot.
+    if (view.freeSlots === 0) return view;
+    for (const { spec } of tasksOf(replica.state, id).filter(isLive)) {
+      const cost = catalog.cached(spec.circuitDigest)?.cost;
+      if (cost !== undefined) addTasks(view, { circuitDigest: spec.circuitDigest, cost }, 1);
+    }
+    return view;
+  }
+
+  #observed(worker: Worker): Observations {
+    const observed = this.#observations.get(worker) ?? {
+      cachedCircuits: new Set(worker.cachedCircuits),
+      loadedCircuits: new Set<string>(),
+    };
+    this.#observations.set(worker, observed);
+    return observed;
+  }
+}

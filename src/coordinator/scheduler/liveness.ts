@@ -1,0 +1,157 @@
+/** Failure detection on the leader: tracks worker heartbeats, resends assignments, and expires leases and workers. */
+import { type Logger, ZkraftError } from '../../common/index.ts';
+import type { Replica } from '../replica.ts';
+import { type CommandBody, liveLease } from '../state/index.ts';
+import type { Deliveries, TaskChannel } from './deliveries.ts';
+import type { LeaseAction, LeaseTable } from './lease-table.ts';
+
+/** A worker becomes suspect after half the heartbeat timeout without contact, and dead after the full timeout. */
+export type Liveness = 'active' | 'suspect' | 'dead';
+
+/** The time of each worker's last contact, in monotonic milliseconds. */
+export class HeartbeatTable {
+  readonly #timeoutMs: number;
+  readonly #seenMs = new Map<string, number>();
+
+  constructor(timeoutMs: number) {
+    this.#timeoutMs = timeoutMs;
+  }
+
+  seen(workerId: string, nowMs: number): void {
+    this.#seenMs.set(workerId, nowMs);
+  }
+
+  /** Extends each worker's deadline by `pausedMs`, but to no more than a full timeout after `nowMs`. */
+  extendDeadlines(pausedMs: number, nowMs: number): void {
+    for (const [workerId, seenMs] of this.#seenMs) this.#seenMs.set(workerId, Math.min(nowMs, seenMs + pausedMs));
+  }
+
+  forget(workerId: string): void {
+    this.#seenMs.delete(workerId);
+  }
+
+  liveness(workerId: string, nowMs: number): Liveness {
+    const seenMs = this.#seenMs.get(workerId);
+    if (seenMs === undefined) return 'dead';
+    const silentMs = nowMs - seenMs;
+    if (silentMs >= this.#timeoutMs) return 'dead';
+    return silentMs >= this.#timeoutMs / 2 ? 'suspect' : 'active';
+  }
+}
+
+export interface LivenessMonitorOptions {
+  readonly replica: Replica;
+  readonly heartbeats: HeartbeatTable;
+  readonly leases: LeaseTable;
+  readonly deliveries: Deliveries;
+  readonly channel: TaskChannel;
+  readonly heartbeatTimeoutMs: number;
+  readonly deliveryTimeoutMs: number;
+  /** Monotonic clock, in milliseconds. */
+  readonly now: () => number;
+  readonly logger: Logger;
+}
+
+/**
+ * Enforces lease and heartbeat deadlines. The monitor extends the deadlines by the time for which the leader was
+ * stalled or not serving.
+ */
+export class LivenessMonitor {
+  /** Interval at which the leader must call `sweep`, `skipSweep` or `resetDeadlines`. */
+  readonly intervalMs: number;
+  readonly #options: LivenessMonitorOptions;
+  readonly #removing = new Set<string>();
+  #lastSweepMs = 0;
+
+  constructor(options: LivenessMonitorOptions) {
+    this.#options = options;
+    this.intervalMs = Math.max(20, Math.min(1_000, options.heartbeatTimeoutMs / 20, options.deliveryTimeoutMs / 5));
+  }
+
+  /** Gives every worker and lease in the replicated state a full timeout, starting now. */
+  resetDeadlines(): void {
+    const { replica, heartbeats, leases, now } = this.#options;
+    const nowMs = now();
+    this.#lastSweepMs = nowMs;
+    for (const worker of replica.state.workers.values()) heartbeats.seen(worker.id, nowMs);
+    for (const task of replica.state.tasks.values()) {
+      const lease = liveLease(task);
+      if (lease !== undefined) leases.grant(lease, nowMs, task.phase === 'in_progress');
+    }
+  }
+
+  /** Extends all deadlines by the time since the previous sweep, and expires nothing. */
+  skipSweep(): void {
+    const nowMs = this.#options.now();
+    this.#extend(nowMs - this.#lastSweepMs, nowMs);
+    this.#lastSweepMs = nowMs;
+  }
+
+  sweep(): void {
+    const { replica, heartbeats, leases, heartbeatTimeoutMs, now } = this.#options;
+    const nowMs = now();
+    this.#compensateForPause(nowMs);
+    for (const action of leases.sweep(nowMs)) this.#execute(action);
+    for (const { id: workerId, sessionId } of replica.state.workers.values()) {
+      if (heartbeats.liveness(workerId, nowMs) !== 'dead' || this.#removing.has(workerId)) continue;
+      this.#removing.add(workerId);
+      const reason = `no heartbeat for ${heartbeatTimeoutMs} ms`;
+      void this.#propose({ kind: 'worker_removed', workerId, sessionId, reason }).then(() =>
+        this.#removing.delete(workerId),
+      );
+    }
+  }
+
+  /**
+   * Extends the deadlines if this sweep is at least one interval late, which indicates that the coordinator process or
+   * its machine was paused. Heartbeats and proofs sent during the pause are still in the socket buffers, so the workers
+   * are not at fault.
+   */
+  #compensateForPause(nowMs: number): void {
+    const { heartbeatTimeoutMs, logger } = this.#options;
+    const pausedMs = nowMs - this.#lastSweepMs - this.intervalMs;
+    this.#lastSweepMs = nowMs;
+    if (pausedMs < this.intervalMs) return;
+    this.#extend(pausedMs, nowMs);
+    if (pausedMs < heartbeatTimeoutMs / 2) return;
+    logger.warn(
+      { paused_ms: Math.round(pausedMs) },
+      'the coordinator process stalled; extending lease and heartbeat deadlines by the length of the stall',
+    );
+  }
+
+  #extend(pausedMs: number, nowMs: number): void {
+    this.#options.leases.extendDeadlines(pausedMs, nowMs);
+    this.#options.heartbeats.extendDeadlines(pausedMs, nowMs);
+  }
+
+  #execute(action: LeaseAction): void {
+    const { replica, deliveries, channel, logger } = this.#options;
+    const { lease } = action;
+    const requestId = replica.state.tasks.get(lease.taskId)?.spec.requestId;
+    const fields = { request_id: requestId, task_id: lease.taskId, worker_id: lease.workerId, attempt: lease.attempt };
+    if (action.kind === 'send') {
+      if (action.sends > 0 && channel.isOpen(lease.workerId))
+        logger.warn(fields, 'the worker has not acknowledged its assignment; sending the assignment again');
+      deliveries.send(lease);
+      return;
+    }
+    const { code, message } = action;
+    logger.warn({ ...fields, code }, message);
+    void this.#propose({ kind: 'lease_expired', lease, code, message });
+  }
+
+  /** Proposes a command. Never rejects: if the proposal fails, a later sweep proposes the command again. */
+  async #propose(command: CommandBody): Promise<void> {
+    try {
+      await this.#options.replica.propose(command);
+    } catch (thrown) {
+      const error = ZkraftError.from(thrown);
+      if (error.code === 'shutting_down') return;
+      this.#options.logger.warn(
+        { err: error },
+        `could not commit the ${command.kind} command to the Raft log; will retry`,
+      );
+    }
+  }
+}

@@ -1,0 +1,105 @@
+/**
+ * Authentication of workers and operators by bearer token, worker key and client certificate. Tokens are compared in
+ * constant time. Tokens and keys are never logged.
+ */
+import { timingSafeEqual } from 'node:crypto';
+import type { Metadata } from '@grpc/grpc-js';
+import { isLoopback, sha256, sha256Hex, workerIdPrefix, ZkraftError } from '../../common/index.ts';
+import { WORKER_KEY, WORKER_KEY_HEADER } from '../../common/rpc/index.ts';
+
+/**
+ * Returns a check that throws `unauthenticated` unless a call carries the worker token. If no token is configured, all
+ * calls pass.
+ */
+export function createWorkerAuth(workerToken: string | undefined): (metadata: Metadata) => void {
+  if (workerToken === undefined) return () => {};
+  return bearer(
+    workerToken,
+    'the worker token is missing or incorrect; set worker.token to the value of coordinator.worker_token',
+  );
+}
+
+/**
+ * Returns the authentication check for admin calls. If a token is configured, every call must carry that token.
+ * Otherwise the check allows loopback callers and throws `forbidden` for all others. `peer` is the caller's address and
+ * port as reported by grpc-js.
+ */
+export function createAdminAuth(adminToken: string | undefined): (metadata: Metadata, peer: string) => void {
+  if (adminToken !== undefined) {
+    return bearer(
+      adminToken,
+      "the admin token is missing or incorrect; set COORDINATOR_ADMIN_TOKEN to the value of the coordinator's coordinator.admin_token setting",
+    );
+  }
+  return (_metadata, peer) => {
+    const host = peer.replace(/:\d+$/, '');
+    if (isLoopback(host)) return;
+    throw new ZkraftError('forbidden', 'remote administration is disabled; set coordinator.admin_token to enable it', {
+      field: 'coordinator.admin_token',
+    });
+  };
+}
+
+/**
+ * Returns the hex SHA-256 of the caller's worker key, a secret that each worker generates for itself. All workers share
+ * one bearer token, so the coordinator uses the key to distinguish the workers. Throws `invalid_request` if the key is
+ * missing or malformed.
+ */
+export function workerKeyHash(metadata: Metadata): string {
+  const values = metadata.get(WORKER_KEY_HEADER);
+  const [key] = values;
+  if (values.length === 1 && typeof key === 'string' && WORKER_KEY.test(key)) return sha256Hex(key);
+  throw new ZkraftError(
+    'invalid_request',
+    `the call must have exactly one ${WORKER_KEY_HEADER} header of 64 hex digits`,
+    {
+      field: WORKER_KEY_HEADER,
+    },
+  );
+}
+
+function bearer(secret: string, remedy: string): (metadata: Metadata) => void {
+  // Compare digests, because timingSafeEqual requires inputs of equal length.
+  const expected = sha256(secret);
+  return (metadata) => {
+    const header = metadata.get('authorization')[0];
+    const token = typeof header === 'string' ? /^Bearer +(\S+)$/i.exec(header)?.[1] : undefined;
+    if (token === undefined || !timingSafeEqual(sha256(token), expected)) {
+      throw new ZkraftError('unauthenticated', remedy, { field: 'authorization' });
+    }
+  };
+}
+
+/**
+ * The TLS authentication context of a gRPC call. `sslPeerCertificate` is absent if the client presented no certificate.
+ */
+export interface TlsAuthContext {
+  readonly sslPeerCertificate?: { readonly subject?: { readonly CN?: string | readonly string[] } };
+}
+
+/**
+ * Throws `forbidden` unless the worker ID equals the prefix derived from the client certificate's common name,
+ * optionally followed by a hyphen and a suffix. This check keeps a compromised worker from impersonating others. The
+ * check is skipped if the call has no client certificate or no worker ID; request validation rejects a missing ID
+ * later.
+ */
+export function requireCertificateName(authContext: TlsAuthContext, workerId: string | undefined): void {
+  if (authContext.sslPeerCertificate === undefined || workerId === undefined) return;
+  const name = authContext.sslPeerCertificate.subject?.CN;
+  const prefix = typeof name === 'string' ? workerIdPrefix(name) : '';
+  if (prefix === '') {
+    throw new ZkraftError(
+      'forbidden',
+      "the client certificate must have exactly one non-empty common name; issue a certificate with the worker's name",
+      {
+        field: 'worker_id',
+      },
+    );
+  }
+  if (workerId === prefix || workerId.startsWith(`${prefix}-`)) return;
+  throw new ZkraftError(
+    'forbidden',
+    `worker ID ${workerId.slice(0, 128)} does not match the client certificate; use ${prefix} or an ID that starts with ${prefix}-`,
+    { field: 'worker_id' },
+  );
+}

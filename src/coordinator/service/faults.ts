@@ -1,0 +1,92 @@
+/**
+ * Decides what a worker's failure report means for the task and for its circuit.
+ *
+ * The leader cannot check an input or circuit fault without running the circuit's witness calculator, so the leader
+ * requires a second worker to confirm the fault, if another eligible worker exists.
+ */
+import { LRUCache } from 'lru-cache';
+import { ERROR_TABLE, type ErrorCode, type Logger } from '../../common/index.ts';
+import type { Failure, FaultLocation } from '../../tasks/index.ts';
+import type { CircuitCatalog } from '../circuits.ts';
+import { claimsUnprovable } from '../state/index.ts';
+
+/**
+ * The leader's decision on a reported fault. With `retry`, another worker attempts the task. The task fails with
+ * `confirmed` (two workers agree) and with `unconfirmed` (no other worker is left to confirm the fault).
+ */
+export type FaultVerdict = 'retry' | 'confirmed' | 'unconfirmed';
+
+/**
+ * Decides whether a reported input or circuit fault fails the task. `able` lists the IDs of the workers that could run
+ * the task.
+ */
+export function judgeClaim(report: Failure, earlier: readonly Failure[], able: readonly string[]): FaultVerdict {
+  const claims = earlier.filter((failure) => claimsUnprovable(failure) && failure.workerId !== report.workerId);
+  if (claims.some(({ fault }) => fault === report.fault)) return 'confirmed';
+  const claimants = new Set([report, ...claims].map(({ workerId }) => workerId));
+  return able.every((id) => claimants.has(id)) ? 'unconfirmed' : 'retry';
+}
+
+const TEMPLATE = /^[A-Za-z_$][\w$]{0,63}$/;
+const FIELD = /^[A-Za-z_$][\w$.[\]]{0,95}$/;
+
+/**
+ * Builds the task's error message for an input or circuit fault. Omits any worker-supplied template or field name that
+ * is not a short identifier.
+ */
+export function describeClaim(
+  code: ErrorCode,
+  { template = '', line, field = '', expectedValues, signalPosition }: FaultLocation,
+): string {
+  if (code === 'invalid_input' && FIELD.test(field) && expectedValues !== undefined) {
+    if (expectedValues === 0) return `${field} is not an input of this circuit; check the name of the signal`;
+    const hint = field === 'input' ? '; check whether a signal is missing' : '';
+    return `${field} has the wrong number of values: the circuit expects ${expectedValues}${hint}`;
+  }
+  const places = [
+    ...(TEMPLATE.test(template) && line !== undefined ? [`template ${template}, line ${line}`] : []),
+    ...(FIELD.test(field) ? [`field ${field}`] : []),
+    ...(signalPosition === undefined ? [] : [`public signal ${signalPosition}`]),
+  ];
+  return `${ERROR_TABLE[code].text}${places.length === 0 ? '' : ` Location: ${places.join('; ')}.`}`;
+}
+
+/** A circuit version is suspended after this many calls to `recordFault` with no accepted proof between them. */
+export const CIRCUIT_FAULTS_MAX = 3;
+
+/** Suspends registered circuit versions that keep failing. The fault counts are reset when the leader changes. */
+export class CircuitSuspender {
+  readonly #catalog: Pick<CircuitCatalog, 'cached' | 'suspend'>;
+  readonly #logger: Logger;
+  readonly #faults = new LRUCache<string, number>({ max: 4_096 });
+
+  constructor(catalog: Pick<CircuitCatalog, 'cached' | 'suspend'>, logger: Logger) {
+    this.#catalog = catalog;
+    this.#logger = logger;
+  }
+
+  recordSuccess(digest: string): void {
+    this.#faults.delete(digest);
+  }
+
+  /** Counts a circuit fault, and suspends a registered version at `CIRCUIT_FAULTS_MAX` faults. Never rejects. */
+  async recordFault(digest: string, code: ErrorCode): Promise<void> {
+    const circuit = this.#catalog.cached(digest);
+    if (circuit === undefined || circuit.owner === undefined || circuit.isSuspended) return;
+    const faults = (this.#faults.get(digest) ?? 0) + 1;
+    this.#faults.set(digest, faults);
+    if (faults !== CIRCUIT_FAULTS_MAX) return;
+    const fields = { circuit: circuit.circuitId, circuit_version: digest, code };
+    try {
+      await this.#catalog.suspend(
+        digest,
+        `${faults} consecutive tasks failed with a circuit fault (last error: ${code})`,
+      );
+      this.#faults.delete(digest);
+      this.#logger.warn(fields, 'suspended a circuit version after repeated circuit faults');
+    } catch (error) {
+      this.#faults.set(digest, faults - 1);
+      this.#logger.warn({ ...fields, err: error }, 'could not suspend a circuit version; will retry at its next fault');
+    }
+  }
+}

@@ -1,0 +1,269 @@
+/**
+ * The `circuit` task kind: a proof for any registered circuit. See docs/design/circuit-tasks.md.
+ *
+ * A public signal is bound if the task fixes its value, either as a public input or as an expected output.
+ *
+ * The private input has this encoding, with big-endian integers and 32-byte field elements:
+ * - the number of bound signals (u16), then each bound signal's position (u16), input flag (u8) and value
+ * - for each input signal, in name order: the length of its name (u16), the name, the value count (u32) and the values
+ */
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import {
+  DIGEST_HEX,
+  ELEMENT_BYTES,
+  type ErrorCode,
+  fromBytesBE,
+  packElements,
+  sha256Hex,
+  toBytesBE,
+  unpackElements,
+  ZkraftError,
+} from '../common/index.ts';
+import { type CircuitManifest, PUBLIC_SIGNALS_MAX } from '../prover/artifacts/types.ts';
+import { flattenSignals, proveSequentially, publicInputPositions, signalNameHash } from '../prover/index.ts';
+import type { BatchItem, CircuitInput } from '../prover/types.ts';
+import type { Fault } from './faults.ts';
+import { environmentFault, type TaskContent, type TaskOperations } from './operations.ts';
+
+export interface CircuitPayload {
+  readonly kind: 'circuit';
+  /** A bit mask in hexadecimal. Bit i is set if public signal i is bound. */
+  readonly bound: string;
+  /** SHA-256 of the bound values in position order, in hexadecimal. */
+  readonly digest: string;
+}
+
+export interface CircuitDescription {
+  readonly circuit_type: 'custom';
+}
+
+/** Upper bound on the size of an encoded input, which must fit in one message to a worker. */
+export const TASK_INPUT_BYTES_MAX = 2 * 1024 * 1024;
+
+const BOUND_SIGNAL_BYTES = 3 + ELEMENT_BYTES;
+const SIGNAL_HEADER_BYTES = 6;
+/** Upper bound on the encoded size of the input signals. The rest of the input is reserved for bound signals. */
+const SIGNALS_BYTES_MAX = TASK_INPUT_BYTES_MAX - 2 - PUBLIC_SIGNALS_MAX * BOUND_SIGNAL_BYTES;
+const INPUT_NAME = /^[\w$.[\]]{1,256}$/;
+/** Number of names and values that `encodeSignals` converts per turn of the event loop. */
+const VALUES_PER_TURN = 1_024;
+
+/** The input signals of one task. Inputs that give the same values to the same names have the same encoding. */
+export type EncodedSignals = readonly { readonly nameHash: string; readonly record: Buffer }[];
+
+/** Values that the public signals must have, by position. A null entry accepts any value. */
+export type ExpectedSignals = readonly (bigint | null)[];
+
+interface BoundSignal {
+  readonly position: number;
+  readonly isInput: boolean;
+  readonly value: Uint8Array;
+}
+
+const invalidInput = (problem: string): ZkraftError => new ZkraftError('invalid_input', problem, { field: 'input' });
+
+/** Validates and encodes circom input JSON, yielding to the event loop regularly. Rejects with `invalid_input`. */
+export async function encodeSignals(input: CircuitInput, bytesMax = SIGNALS_BYTES_MAX): Promise<EncodedSignals> {
+  const limit = Math.min(bytesMax, SIGNALS_BYTES_MAX);
+  const signals = new Map<string, EncodedSignals[number]>();
+  let [bytes, converted] = [0, 0];
+  for (const { name, length, valueAt } of flattenSignals(input)) {
+    if (!INPUT_NAME.test(name)) {
+      throw invalidInput('a signal name is malformed; use 1 to 256 letters, digits and the characters _ $ . [ ]');
+    }
+    if (signals.has(name)) throw invalidInput(`${name} is given twice`);
+    const valuesAt = SIGNAL_HEADER_BYTES + name.length;
+    bytes += valuesAt + length * ELEMENT_BYTES;
+    if (bytes > limit) {
+      throw invalidInput(
+        `the signals need more than ${limit} bytes, at ${ELEMENT_BYTES} bytes per value; send fewer values, or raise server.task_input_bytes_max`,
+      );
+    }
+    const record = Buffer.alloc(valuesAt + length * ELEMENT_BYTES);
+    record.write(name, record.writeUInt16BE(name.length), 'latin1');
+    record.writeUInt32BE(length, valuesAt - 4);
+    for (let i = 0; i < length; i++) {
+      record.write(
+        valueAt(i)
+          .toString(16)
+          .padStart(2 * ELEMENT_BYTES, '0'),
+        valuesAt + i * ELEMENT_BYTES,
+        'hex',
+      );
+      if (++converted % VALUES_PER_TURN === 0) await nextTurn();
+    }
+    signals.set(name, { nameHash: signalNameHash(name), record });
+    if (++converted % VALUES_PER_TURN === 0) await nextTurn();
+  }
+  return [...signals].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, signal]) => signal);
+}
+
+/** Reads the input signal that starts at offset `at`. Throws a RangeError if the signal is truncated. */
+function readRecord(bytes: Buffer, at: number): { name: string; values: Buffer; end: number } {
+  const valuesAt = at + SIGNAL_HEADER_BYTES + bytes.readUInt16BE(at);
+  const end = valuesAt + bytes.readUInt32BE(valuesAt - 4) * ELEMENT_BYTES;
+  if (end > bytes.length) throw new RangeError('the signal is truncated');
+  return { name: bytes.toString('latin1', at + 2, valuesAt - 4), values: bytes.subarray(valuesAt, end), end };
+}
+
+/**
+ * Builds the payload and input of a task for a registered circuit. Throws `invalid_input` unless `signals` give each
+ * public input exactly once and `expected` has the right length. Throws `public_signals_mismatch` if a public input
+ * differs from its value in `expected`.
+ */
+export function circuitTask(
+  manifest: CircuitManifest,
+  signals: EncodedSignals,
+  expected?: ExpectedSignals,
+): TaskContent<CircuitPayload> {
+  const count = manifest.publicSignals.length;
+  if (expected !== undefined && expected.length !== count) {
+    throw invalidInput(
+      `expected_public_signals has ${expected.length} entries, but the circuit has ${count} public signals; list the outputs and then the public inputs, with null for a free position`,
+    );
+  }
+  const inputs = publicInputValues(manifest, signals);
+  const bound: BoundSignal[] = [];
+  for (let position = 0; position < count; position++) {
+    const [given, wanted] = [inputs.get(position), expected?.[position] ?? null];
+    if (given !== undefined && wanted !== null && fromBytesBE(given) !== wanted) throw mismatch(position);
+    const value = given ?? (wanted === null ? undefined : toBytesBE(wanted));
+    if (value !== undefined) bound.push({ position, isInput: given !== undefined, value });
+  }
+  const header = Buffer.alloc(2 + bound.length * BOUND_SIGNAL_BYTES);
+  header.writeUInt16BE(bound.length);
+  for (const [i, { position, isInput, value }] of bound.entries()) {
+    const at = 2 + i * BOUND_SIGNAL_BYTES;
+    header.writeUInt16BE(position, at);
+    header.writeUInt8(Number(isInput), at + 2);
+    header.set(value, at + 3);
+  }
+  return { payload: payloadOf(bound), input: Buffer.concat([header, ...signals.map(({ record }) => record)]) };
+}
+
+/** Returns the value of each public input by position. */
+function publicInputValues(manifest: CircuitManifest, signals: EncodedSignals): Map<number, Uint8Array> {
+  const publicInputs = new Map(manifest.publicInputs?.map((input) => [input.nameHash, input]));
+  const found = new Map<number, Uint8Array>();
+  for (const { nameHash, record } of signals) {
+    const input = publicInputs.get(nameHash);
+    if (input === undefined) continue;
+    const { name, values } = readRecord(record, 0);
+    const length = values.length / ELEMENT_BYTES;
+    if (length !== input.length)
+      throw invalidInput(`${name} has ${length} values; the circuit expects ${input.length}`);
+    for (let i = 0; i < length; i++) {
+      if (found.has(input.position + i))
+        throw invalidInput(`${name} is also given under another name, as part of a bus`);
+      found.set(input.position + i, values.subarray(i * ELEMENT_BYTES, (i + 1) * ELEMENT_BYTES));
+    }
+  }
+  for (const position of publicInputPositions(manifest)) {
+    if (!found.has(position)) throw invalidInput(`the public input ${manifest.publicSignals[position]} is missing`);
+  }
+  return found;
+}
+
+const payloadOf = (bound: readonly BoundSignal[]): CircuitPayload => ({
+  kind: 'circuit',
+  bound: bound.reduce((mask, { position }) => mask | (1n << BigInt(position)), 0n).toString(16),
+  digest: sha256Hex(...bound.map(({ value }) => value)),
+});
+
+/**
+ * Splits a task's input into bound signals and input signals, without converting the values. Throws `invalid_input` if
+ * the input is truncated or does not match the payload.
+ */
+function readTask({ payload, input }: TaskContent<CircuitPayload>) {
+  const bytes = Buffer.from(input.buffer, input.byteOffset, input.byteLength);
+  const bound: BoundSignal[] = [];
+  const signals: ReturnType<typeof readRecord>[] = [];
+  try {
+    let at = 2;
+    for (; bound.length < bytes.readUInt16BE(0); at += BOUND_SIGNAL_BYTES) {
+      const value = bytes.subarray(at + 3, at + BOUND_SIGNAL_BYTES);
+      bound.push({ position: bytes.readUInt16BE(at), isInput: bytes[at + 2] === 1, value });
+    }
+    while (at < bytes.length) {
+      const signal = readRecord(bytes, at);
+      signals.push(signal);
+      at = signal.end;
+    }
+  } catch {
+    throw invalidInput('the input of the task is truncated');
+  }
+  const actual = payloadOf(bound);
+  if (actual.bound === payload.bound && actual.digest === payload.digest) return { bound, signals };
+  throw invalidInput('the input of the task does not match its payload');
+}
+
+const mismatch = (position: number): ZkraftError =>
+  new ZkraftError(
+    'public_signals_mismatch',
+    `public signal ${position} differs from its value in expected_public_signals; correct the input or the expected value`,
+    { field: 'expected_public_signals' },
+  );
+
+/** Replaces a proof that has wrong public signals with an error, so that an honest worker never reports the proof. */
+function checkItem(item: BatchItem, bound: readonly BoundSignal[]): BatchItem {
+  if ('error' in item) return item;
+  const wrong = bound.filter(
+    ({ position, value }) => item.result.publicSignals[position] !== String(fromBytesBE(value)),
+  );
+  // Report a public input that the calculator changed in preference to a wrong output, which the change may explain.
+  const first = wrong.find(({ isInput }) => isInput) ?? wrong[0];
+  if (first === undefined) return item;
+  if (!first.isInput) return { position: item.position, error: mismatch(first.position) };
+  const message = `the witness calculator changed the input at public signal ${first.position}; register the unmodified wasm file from circom`;
+  return { position: item.position, error: new ZkraftError('public_inputs_changed', message) };
+}
+
+const FAULTS: Readonly<Partial<Record<ErrorCode, Fault>>> = {
+  invalid_input: 'input',
+  unsatisfied_constraint: 'input',
+  public_signals_mismatch: 'input',
+  circuit_wasm_invalid: 'circuit',
+  witness_timeout: 'circuit',
+  witness_memory_exceeded: 'circuit',
+  public_inputs_changed: 'circuit',
+  zkey_invalid: 'circuit',
+  key_refused: 'circuit',
+  // The owner's calculator can produce a witness that does not satisfy the key's constraints.
+  self_check_failed: 'circuit',
+};
+
+export const circuitOperations: TaskOperations<CircuitPayload, CircuitDescription> = {
+  isPayload: (fields) =>
+    Object.keys(fields).length === 3 &&
+    typeof fields.bound === 'string' &&
+    /^(?:0|[1-9a-f][0-9a-f]{0,255})$/.test(fields.bound) &&
+    typeof fields.digest === 'string' &&
+    DIGEST_HEX.test(fields.digest),
+
+  checkInput: (task) => void readTask(task),
+
+  matchesSignals({ bound, digest }, signals, names) {
+    const mask = BigInt(`0x${bound}`);
+    const values = signals.filter((_, position) => ((mask >> BigInt(position)) & 1n) === 1n);
+    return signals.length === names.length && sha256Hex(packElements(values)) === digest;
+  },
+
+  faultOf: (code) => FAULTS[code] ?? environmentFault(code),
+
+  async *prove(tasks, { prover, circuit, signal, witnessLimits }) {
+    const parts = tasks.map(readTask);
+    const inputs = parts.map(({ signals }) =>
+      Object.fromEntries(signals.map(({ name, values }) => [name, unpackElements(values, name)])),
+    );
+    // The worker enforces the task's deadline through `signal`, so the prover's own timeout must not apply.
+    const options = { signal, witnessLimits, timeoutMs: Number.POSITIVE_INFINITY };
+    // Unlike a batch item, a single proof can be split across idle threads.
+    const items =
+      inputs.length === 1
+        ? proveSequentially(inputs, (input) => prover.prove(circuit, input, options), options)
+        : prover.proveBatch(circuit, inputs, options);
+    for await (const item of items) yield checkItem(item, parts[item.position]?.bound ?? []);
+  },
+
+  describe: () => ({ circuit_type: 'custom' }),
+};

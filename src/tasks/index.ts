@@ -1,0 +1,35 @@
+/** Task kinds. Other subsystems treat a task's payload and input as opaque, and call `kindOf` to act on them. */
+import { type CircuitDescription, type CircuitPayload, circuitOperations } from './circuit.ts';
+import { type MerkleDescription, type MerklePayload, merkleOperations } from './merkle.ts';
+import type { TaskOperations } from './operations.ts';
+
+export {
+  type CircuitPayload,
+  circuitTask,
+  type ExpectedSignals,
+  encodeSignals,
+  TASK_INPUT_BYTES_MAX,
+} from './circuit.ts';
+export * from './faults.ts';
+export { type MerklePayload, merkleTask, readMerkleTask } from './merkle.ts';
+export type { ProvingContext, TaskContent } from './operations.ts';
+
+export type TaskPayload = MerklePayload | CircuitPayload;
+export type TaskDescription =
+  | MerkleDescription
+  | (CircuitDescription & Partial<Omit<MerkleDescription, 'circuit_type'>>);
+/** The operations of one task kind. */
+export type TaskKind = TaskOperations<TaskPayload, TaskDescription>;
+
+const KINDS: Readonly<Record<TaskPayload['kind'], TaskKind>> = { merkle: merkleOperations, circuit: circuitOperations };
+
+/** Names of the task kinds that this release supports. */
+export const TASK_KINDS: readonly string[] = Object.keys(KINDS);
+
+export const kindOf = (payload: TaskPayload): TaskKind => KINDS[payload.kind];
+
+/** Returns whether a JSON value is a valid payload of a kind that this release supports. */
+export function isTaskPayload(value: unknown): value is TaskPayload {
+  if (typeof value !== 'object' || value === null || !('kind' in value)) return false;
+  return Object.entries(KINDS).some(([name, kind]) => value.kind === name && kind.isPayload(value));
+}

@@ -1,0 +1,65 @@
+/** The interface that each task kind implements. */
+import type { ErrorCode } from '../common/index.ts';
+import type { BatchItem, CircuitArtifacts, Prover, WitnessLimits } from '../prover/types.ts';
+import type { Fault } from './faults.ts';
+
+/** The data that defines a task. */
+export interface TaskContent<Payload> {
+  /** Public data: tagged JSON that is stored unencrypted in the database and in the Raft log. */
+  readonly payload: Payload;
+  /**
+   * Private data in the task kind's own encoding. The input is encrypted in the database and never enters the Raft log.
+   */
+  readonly input: Uint8Array;
+}
+
+export interface ProvingContext {
+  readonly prover: Prover;
+  readonly circuit: CircuitArtifacts;
+  readonly signal: AbortSignal;
+  readonly witnessLimits?: WitnessLimits | undefined;
+}
+
+const INFRASTRUCTURE_ERRORS: ReadonlySet<ErrorCode> = new Set([
+  'artifact_not_found',
+  'artifact_corrupt',
+  'circuit_not_found',
+  'circuit_unavailable',
+  'database_unavailable',
+  'download_failed',
+  'storage_unavailable',
+  'artifact_too_large',
+  'disk_full',
+  'preparation_timeout',
+  'task_skipped',
+  'overloaded',
+  'shutting_down',
+]);
+
+/**
+ * Classifies an error as an infrastructure fault or a worker fault. The caller must have ruled out the task's input and
+ * circuit as the cause.
+ */
+export const environmentFault = (code: ErrorCode): Fault =>
+  INFRASTRUCTURE_ERRORS.has(code) ? 'infrastructure' : 'worker';
+
+export interface TaskOperations<Payload, Description> {
+  /** Returns whether a JSON object is a valid payload of this kind and has no extra fields. Must be deterministic. */
+  isPayload(fields: Readonly<Record<string, unknown>>): boolean;
+  /** Throws `invalid_input` if the input is malformed or does not fit the circuit. The error never quotes the input. */
+  checkInput(task: TaskContent<Payload>, circuitId: string): void;
+  /**
+   * Returns whether a proof's public signals have the values that the task requires. `names` are the names of the
+   * circuit's public signals. Throws `circuit_unavailable` if this kind cannot use a circuit with those signals.
+   */
+  matchesSignals(payload: Payload, signals: readonly bigint[], names: readonly string[]): boolean;
+  /** Returns the fault class of an error that a worker reported, assuming that the report is true. */
+  faultOf(code: ErrorCode): Fault;
+  /**
+   * Proves tasks that passed `checkInput`. All tasks must belong to one owner, because the prover shares work between
+   * the tasks. Yields a result or an error for each task, or throws an error that applies to all remaining tasks.
+   */
+  prove(tasks: readonly TaskContent<Payload>[], context: ProvingContext): AsyncIterableIterator<BatchItem>;
+  /** Returns the task's fields for API responses. Private fields are included only if `input` is given. */
+  describe(payload: Payload, input?: Uint8Array): Description;
+}

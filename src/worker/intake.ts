@@ -1,0 +1,145 @@
+/**
+ * Handles assignments and lease revocations from the coordinator.
+ *
+ * The coordinator resends an assignment until the worker acknowledges it or the lease expires. `AssignmentIntake`
+ * recognizes such duplicates, so that the worker generates at most one proof per lease.
+ */
+import { type Logger, ZkraftError } from '../common/index.ts';
+import type { AssignmentItem, Lease, TaskAssignment } from '../common/rpc/index.ts';
+import { checkItem, cleanRequestId, readLease } from './assignment.ts';
+import type { Clock } from './clock.ts';
+import type { Connection } from './connection.ts';
+import { leaseKey, taskLogFields } from './report.ts';
+import type { Reporter } from './reporter.ts';
+import { NOTICE_DELAY_MS, type Task, type TaskRunner } from './task-runner.ts';
+
+/** Maximum leases listed in a registration or heartbeat. Coordinators reject messages that list more than 1,024. */
+const HELD_LEASES_MAX = 1_000;
+
+export interface IntakeOptions {
+  readonly workerId: string;
+  /** The worker's time limit per proving attempt. If an assignment specifies a lower limit, the lower limit applies. */
+  readonly taskTimeoutMs: number;
+  readonly tasks: TaskRunner;
+  readonly reporter: Reporter;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+/** An assignment item whose lease is valid for this worker. */
+interface LeasedItem {
+  readonly item: AssignmentItem;
+  readonly lease: Lease;
+  readonly requestId: string;
+}
+
+export class AssignmentIntake {
+  readonly #options: IntakeOptions;
+
+  constructor(options: IntakeOptions) {
+    this.#options = options;
+  }
+
+  /** Lists this worker's leases that are queued, running or waiting for a report to be acknowledged. */
+  heldLeases(): Lease[] {
+    const { workerId, tasks, reporter } = this.#options;
+    // Exclude the leases of reports that were recovered from another worker's spool.
+    const reporting = reporter.outbox.leases().filter((lease) => lease.workerId === workerId);
+    return [...tasks.leases(), ...reporting].slice(0, HELD_LEASES_MAX);
+  }
+
+  /** Stops the task of a revoked lease. A proof that is already waiting to be reported is still sent. */
+  revoke(lease: Lease, outcome: 'cancelled' | 'dropped', reason = ''): void {
+    const { workerId, tasks, logger } = this.#options;
+    const key = leaseKey(lease);
+    if (lease.workerId === workerId && tasks.revoke(key, outcome)) {
+      logger.info({ lease: key, outcome, reason: reason.slice(0, 200) }, 'the coordinator revoked the lease');
+    }
+  }
+
+  receive(assignment: TaskAssignment, connection: Connection): void {
+    const { tasks, reporter, clock, logger } = this.#options;
+    const chunk = this.#leasedItems(assignment);
+    const [first] = chunk;
+    if (first === undefined) return;
+    const fields = taskLogFields(first);
+    const acknowledge = ({ lease }: LeasedItem): void => {
+      connection.acknowledge(lease).catch((error) => {
+        const { code } = ZkraftError.from(error);
+        logger.warn(
+          { ...fields, code },
+          'could not acknowledge the assignment; the coordinator may send the assignment again',
+        );
+      });
+    };
+    const fresh = chunk.filter(({ lease }) => !tasks.has(leaseKey(lease)) && !reporter.isFinished(leaseKey(lease)));
+    if (fresh.length === 0) {
+      logger.info(fields, 'received a duplicate assignment');
+      acknowledge(first);
+      return;
+    }
+    const { draining, queued } = tasks;
+    const isOutboxFull = reporter.outbox.size >= HELD_LEASES_MAX;
+    if (draining || tasks.isFull || isOutboxFull) {
+      logger.warn({ ...fields, draining, queued }, 'declined an assignment: the worker is draining or at capacity');
+      // The coordinator resends an unacknowledged assignment for a while before reassigning its tasks. To speed up the
+      // reassignment, a draining worker reports the tasks as failed, unless the worker already has too many
+      // unacknowledged reports.
+      if (draining && !isOutboxFull) this.#release(fresh, assignment.circuit?.circuitId ?? '');
+      return;
+    }
+    this.#accept(assignment, fresh);
+    // A start report or a result also acknowledges the assignment, so send an explicit acknowledgement only if a task
+    // is still waiting for a slot or for its circuit.
+    clock.after(NOTICE_DELAY_MS, () => {
+      const waiting = fresh.find(({ lease }) => tasks.isWaiting(leaseKey(lease)));
+      if (waiting !== undefined && !connection.isClosed) acknowledge(waiting);
+    });
+  }
+
+  #leasedItems(assignment: TaskAssignment): LeasedItem[] {
+    const { workerId, logger } = this.#options;
+    if (assignment.items.length === 0)
+      logger.error('ignored an assignment without items; run the same release on the worker and the coordinators');
+    return assignment.items.flatMap((item) => {
+      const requestId = cleanRequestId(item.requestId);
+      const lease = readLease(assignment, item, workerId);
+      if (typeof lease !== 'string') return [{ item, lease, requestId }];
+      logger.error({ request_id: requestId }, `ignored an assigned task: ${lease}`);
+      return [];
+    });
+  }
+
+  /** Queues the valid items as one chunk, and reports each invalid item as failed. */
+  #accept(assignment: TaskAssignment, chunk: readonly LeasedItem[]): void {
+    const { taskTimeoutMs, tasks, reporter, logger } = this.#options;
+    const assignedTimeoutMs = Number(assignment.timeoutMs);
+    const timeoutMs = assignedTimeoutMs > 0 ? Math.min(taskTimeoutMs, assignedTimeoutMs) : taskTimeoutMs;
+    const preparationMs = Number(assignment.preparationMs) || timeoutMs;
+    const limits = assignment.witnessLimits;
+    const witnessLimits = limits && { memoryBytes: Number(limits.memoryBytes), timeoutMs: Number(limits.timeoutMs) };
+    const circuitId = assignment.circuit?.circuitId ?? '';
+    const accepted: Task[] = [];
+    for (const { item, lease, requestId } of chunk) {
+      const fields = taskLogFields({ lease, requestId });
+      try {
+        accepted.push({ ...checkItem(assignment, item), lease, requestId, timeoutMs, preparationMs, witnessLimits });
+        // Consecutive tasks of one request share a log line.
+        if (requestId === accepted.at(-2)?.requestId) continue;
+        logger.info({ ...fields, circuit: circuitId, tasks: chunk.length }, 'task accepted');
+      } catch (thrown) {
+        const { code, message } = ZkraftError.from(thrown);
+        logger.error({ ...fields, code }, message);
+        reporter.reportFailure({ kind: 'failure', lease, requestId, circuitId, code }, 'failed');
+      }
+    }
+    tasks.add(...accepted);
+  }
+
+  /** Releases leases that the coordinator granted before it learned that this worker is draining. */
+  #release(chunk: readonly LeasedItem[], circuitId: string): void {
+    for (const { lease, requestId } of chunk) {
+      this.#options.reporter.outbox.add({ kind: 'failure', lease, requestId, circuitId, code: 'shutting_down' });
+    }
+  }
+}

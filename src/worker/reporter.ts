@@ -1,0 +1,134 @@
+/** Turns task progress and results into reports to the coordinator, log records and metrics. */
+import { LRUCache } from 'lru-cache';
+import { ZkraftError } from '../common/index.ts';
+import type { ProveResult, Prover } from '../prover/types.ts';
+import type { Connection } from './connection.ts';
+import { isPermanentRejection } from './connection.ts';
+import type { Outcome, WorkerMetrics } from './metrics.ts';
+import { Outbox, type OutboxOptions, type Settlement } from './outbox.ts';
+import { completionOf, type FailureReport, leaseKey, locationOf, type Report, taskLogFields } from './report.ts';
+import type { Task, TaskResult } from './task-runner.ts';
+
+/** Number of finished leases to remember, so that a late duplicate of an assignment is not proved again. */
+const FINISHED_LEASES_MAX = 1_024;
+const START_NOTICE_RETRY_MS = 2_000;
+
+export interface ReporterOptions extends Omit<OutboxOptions, 'onSettled'> {
+  readonly prover: Pick<Prover, 'backend'>;
+  readonly metrics: WorkerMetrics;
+  /** Returns the registered connection, if there is one. */
+  readonly currentConnection: () => Connection | undefined;
+  /** Returns whether the task with this lease key is still queued or running. */
+  readonly isActive: (key: string) => boolean;
+}
+
+export class Reporter {
+  readonly outbox: Outbox;
+  readonly #options: ReporterOptions;
+  readonly #finished = new LRUCache<string, true>({ max: FINISHED_LEASES_MAX });
+
+  constructor(options: ReporterOptions) {
+    this.#options = options;
+    this.outbox = new Outbox({ ...options, onSettled: (...args) => this.#onSettled(...args) });
+  }
+
+  /** Returns whether the lease has a pending report, or was recently reported or revoked. */
+  isFinished(key: string): boolean {
+    return this.outbox.has(key) || this.#finished.has(key);
+  }
+
+  forgetFinished(): void {
+    this.#finished.clear();
+  }
+
+  /**
+   * Reports that proving has started. After a temporary failure, retries for as long as the task runs, because the
+   * coordinator would otherwise consider the task unstarted.
+   */
+  reportStart(task: Task): void {
+    const { currentConnection, isActive, clock, logger } = this.#options;
+    const retryLater = (): void => {
+      clock.after(START_NOTICE_RETRY_MS, () => {
+        if (isActive(leaseKey(task.lease))) this.reportStart(task);
+      });
+    };
+    const connection = currentConnection();
+    if (connection === undefined) {
+      retryLater();
+      return;
+    }
+    connection.start(task.lease).catch((error) => {
+      if (!isPermanentRejection(error)) retryLater();
+      logger.debug(
+        { ...taskLogFields(task), code: ZkraftError.from(error).code },
+        'the coordinator did not acknowledge the report that the task has started',
+      );
+    });
+  }
+
+  /** Reports a proof or a failure. If the task's lease was revoked, only records the outcome locally. */
+  reportResult(task: Task, result: TaskResult): void {
+    if (result.kind === 'proved') this.#onProved(task, result.result);
+    else if (result.kind === 'failed') this.#onFailed(task, result.error, result.outcome);
+    else {
+      this.#finished.set(leaseKey(task.lease), true);
+      this.#count(task.circuit.circuitId, result.outcome);
+    }
+  }
+
+  reportFailure(report: FailureReport, outcome: Outcome): void {
+    this.#count(report.circuitId, outcome);
+    this.outbox.add(report);
+  }
+
+  #onProved(task: Task, result: ProveResult): void {
+    const { metrics, logger } = this.#options;
+    const { timings, backend } = result;
+    const { circuitId } = task.circuit;
+    try {
+      const report = completionOf(task.lease, task.requestId, circuitId, result);
+      logger.info({ ...taskLogFields(task), circuit: circuitId, backend, timings }, 'proof generated');
+      this.outbox.add(report);
+    } catch (thrown) {
+      this.#onFailed(task, ZkraftError.from(thrown), 'failed');
+      return;
+    }
+    metrics.stage('queue', timings.queueMs);
+    metrics.stage('witness', timings.witnessMs);
+    metrics.stage('prove', timings.proveMs);
+    metrics.stage('verify', timings.verifyMs);
+  }
+
+  #onFailed(task: Task, error: ZkraftError, outcome: Outcome): void {
+    const { code } = error;
+    const { logger } = this.#options;
+    const { lease, requestId } = task;
+    const { circuitId } = task.circuit;
+    const fields = { ...taskLogFields(task), circuit: circuitId, code };
+    if (code === 'internal')
+      logger.error({ ...fields, ...originOf(error) }, 'the task failed with an unexpected exception');
+    else logger.error(fields, error.message);
+    this.reportFailure({ kind: 'failure', lease, requestId, circuitId, code, location: locationOf(error) }, outcome);
+  }
+
+  #onSettled(report: Report, settlement: Settlement, elapsedMs: number): void {
+    this.#finished.set(leaseKey(report.lease), true);
+    this.#options.metrics.stage('report', elapsedMs);
+    if (report.kind === 'completion') {
+      this.#count(report.circuitId, settlement === 'acknowledged' ? 'completed' : settlement);
+    }
+  }
+
+  #count(circuitId: string, outcome: Outcome): void {
+    this.#options.metrics.taskFinished(circuitId, this.#options.prover.backend, outcome);
+  }
+}
+
+/**
+ * Returns log fields that show where an unexpected exception was thrown. The fields omit the exception's message, which
+ * could quote private input.
+ */
+function originOf(error: ZkraftError): Record<string, unknown> {
+  const { name, code, stack = '' }: NodeJS.ErrnoException = error.cause instanceof Error ? error.cause : error;
+  return { exception: name, exception_code: code, frames: stack.match(/(?<=^ {4}at ).*/gm) };
+}

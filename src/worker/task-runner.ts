@@ -1,0 +1,328 @@
+/**
+ * Queues the worker's tasks and runs at most `concurrency` assignments at a time. The tasks of one assignment (a chunk)
+ * share a slot, but finish individually.
+ *
+ * A running assignment is aborted when the coordinator revokes the lease of the assignment's last unfinished task
+ * (nothing is reported), when the assignment times out (`preparation_timeout` or `prover_timeout`) or when the worker
+ * stops (reported as `shutting_down`, so that the coordinator reassigns the tasks). If the prover still produces a
+ * proof despite the abort, the proof is reported, unless the lease was revoked.
+ */
+import { ZkraftError } from '../common/index.ts';
+import type { Lease } from '../common/rpc/index.ts';
+import type { CircuitArtifacts, ProveResult, Prover, WitnessLimits } from '../prover/types.ts';
+import { kindOf } from '../tasks/index.ts';
+import type { CheckedItem, CircuitName } from './assignment.ts';
+import type { Clock } from './clock.ts';
+import type { Outcome, Stage } from './metrics.ts';
+import { leaseKey } from './report.ts';
+
+/** Time after an abort at which the assignment's slot is freed for other work, even if the prover has not stopped. */
+const ABORT_GRACE_MS = 5_000;
+/**
+ * Delay before the worker explicitly acknowledges an assignment or reports that proving has started. For an assignment
+ * that finishes sooner, the worker sends only the results.
+ */
+export const NOTICE_DELAY_MS = 200;
+
+export interface Task extends CheckedItem {
+  readonly lease: Lease;
+  readonly requestId: string;
+  /** Time limit for downloading and loading the circuit. */
+  readonly preparationMs: number;
+  /** Time limit for proving the whole assignment, measured from the moment the circuit is loaded. */
+  readonly timeoutMs: number;
+  readonly witnessLimits: WitnessLimits | undefined;
+}
+
+/** The result of a task. A `revoked` result is not reported, because the coordinator itself ended the lease. */
+export type TaskResult =
+  | { readonly kind: 'proved'; readonly result: ProveResult }
+  | { readonly kind: 'failed'; readonly error: ZkraftError; readonly outcome: Outcome }
+  | { readonly kind: 'revoked'; readonly outcome: Outcome };
+
+export interface TaskRunnerOptions {
+  readonly concurrency: number;
+  readonly queueMax: number;
+  readonly prover: Prover;
+  readonly circuit: (name: CircuitName, signal: AbortSignal) => Promise<CircuitArtifacts>;
+  readonly clock: Clock;
+  readonly onStart: (task: Task) => void;
+  /**
+   * Called once per assignment when proving has lasted `NOTICE_DELAY_MS`, or as soon as proving starts if loading the
+   * circuit took that long. `task` is an unfinished task that represents the whole assignment.
+   */
+  readonly onLongRunning: (task: Task) => void;
+  readonly onEnd: (task: Task, end: TaskResult) => void;
+  readonly onStageMs: (stage: Stage, ms: number) => void;
+}
+
+/** The abort reason of a running assignment. `end` is the result for the assignment's unfinished tasks. */
+class RunAborted extends Error {
+  readonly end: TaskResult;
+
+  constructor(end: TaskResult) {
+    super(end.kind);
+    this.end = end;
+  }
+}
+
+/** The tasks of one assignment. They occupy one slot. */
+interface Job {
+  /** All tasks in assignment order. */
+  readonly tasks: readonly [Task, ...Task[]];
+  /** Unfinished tasks by lease key. */
+  readonly unfinished: Map<string, Task>;
+  readonly abort: AbortController;
+  running: boolean;
+  /** True once the circuit is loaded and proving has started. */
+  started: boolean;
+}
+
+export class TaskRunner {
+  readonly #options: TaskRunnerOptions;
+  /** Queued and running jobs in arrival order. */
+  readonly #jobs = new Set<Job>();
+  readonly #byKey = new Map<string, Job>();
+  #running = 0;
+  #draining = false;
+  #idleWaiters: (() => void)[] = [];
+
+  constructor(options: TaskRunnerOptions) {
+    this.#options = options;
+  }
+
+  /** Slots in use. */
+  get running(): number {
+    return this.#running;
+  }
+
+  get queued(): number {
+    return this.#jobs.size - this.#running;
+  }
+
+  get draining(): boolean {
+    return this.#draining;
+  }
+
+  get isFull(): boolean {
+    return this.queued >= this.#options.queueMax;
+  }
+
+  has(key: string): boolean {
+    return this.#byKey.has(key);
+  }
+
+  /** Returns whether the task is waiting for a slot or for its circuit. */
+  isWaiting(key: string): boolean {
+    return this.#byKey.get(key)?.started === false;
+  }
+
+  leases(): Lease[] {
+    return [...this.#jobs].flatMap(({ unfinished }) => [...unfinished.values()].map(({ lease }) => lease));
+  }
+
+  /** Queues the tasks of one assignment as a single `Job`. The tasks must share an owner, a kind and a circuit. */
+  add(...assigned: readonly Task[]): void {
+    const [first, ...more] = assigned.filter((task) => !this.#byKey.has(leaseKey(task.lease)));
+    if (first === undefined) return;
+    const tasks = [first, ...more] as const;
+    const unfinished = new Map(tasks.map((task) => [leaseKey(task.lease), task]));
+    const job: Job = { tasks: [...tasks], unfinished, abort: new AbortController(), running: false, started: false };
+    this.#jobs.add(job);
+    for (const key of unfinished.keys()) this.#byKey.set(key, job);
+    this.#next();
+  }
+
+  /** Stops a task whose lease the coordinator revoked. Returns false if the task is not queued or running. */
+  revoke(key: string, outcome: 'cancelled' | 'dropped'): boolean {
+    return this.#abortTask(key, { kind: 'revoked', outcome });
+  }
+
+  /**
+   * Stops starting tasks and returns the queued ones to the coordinator. Resolves when no task is running or `signal`
+   * is aborted.
+   */
+  async drain(signal: AbortSignal): Promise<void> {
+    this.#draining = true;
+    for (const [key, { running }] of [...this.#byKey]) if (!running) this.#release(key);
+    while (this.#running > 0 && !signal.aborted) {
+      await new Promise<void>((resolve) => {
+        this.#idleWaiters.push(resolve);
+        signal.addEventListener('abort', () => resolve(), { once: true });
+      });
+    }
+  }
+
+  /** Returns all tasks to the coordinator for reassignment, aborting those that are running. */
+  releaseAll(): void {
+    this.#draining = true;
+    for (const key of [...this.#byKey.keys()]) this.#release(key);
+  }
+
+  #release(key: string): void {
+    this.#abortTask(key, { kind: 'failed', error: releasedError(), outcome: 'released' });
+  }
+
+  #abortTask(key: string, result: TaskResult): boolean {
+    const job = this.#byKey.get(key);
+    if (job === undefined) return false;
+    // Abort a running job only if this task is the job's last unfinished task. Otherwise, the job continues and any
+    // proof for this task is ignored.
+    if (job.running && job.unfinished.size === 1) job.abort.abort(new RunAborted(result));
+    else this.#finish(job, key, result);
+    return true;
+  }
+
+  #next(): void {
+    if (this.#draining) return;
+    for (const job of this.#jobs) {
+      if (this.#running >= this.#options.concurrency) return;
+      if (job.running) continue;
+      job.running = true;
+      this.#running += 1;
+      void this.#run(job).then((result) => {
+        this.#running -= 1;
+        for (const key of [...job.unfinished.keys()]) this.#finish(job, key, result);
+        this.#next();
+        if (this.#running === 0) for (const resolve of this.#idleWaiters.splice(0)) resolve();
+      });
+    }
+  }
+
+  #finish(job: Job, key: string, result: TaskResult): void {
+    const task = job.unfinished.get(key);
+    if (task === undefined) return;
+    // Report the result before removing the task, so that an unacknowledged lease is always listed by this runner or by
+    // the outbox.
+    this.#options.onEnd(task, result);
+    job.unfinished.delete(key);
+    this.#byKey.delete(key);
+    if (job.unfinished.size === 0) this.#jobs.delete(job);
+  }
+
+  /** Runs a job and resolves with the result for all tasks that are still unfinished. Never rejects. */
+  async #run(job: Job): Promise<TaskResult> {
+    const { abort, tasks } = job;
+    const [first] = tasks;
+    const { clock, circuit, prover, onStart, onLongRunning, onStageMs } = this.#options;
+    const abortAfter = (ms: number, code: 'preparation_timeout' | 'prover_timeout', message: string) =>
+      clock.after(ms, () => {
+        abort.abort(new RunAborted({ kind: 'failed', error: new ZkraftError(code, message), outcome: 'timeout' }));
+      });
+    let cancelTimeout = abortAfter(
+      first.preparationMs,
+      'preparation_timeout',
+      `the circuit was not downloaded and loaded within ${first.preparationMs} ms; check the artifact storage or raise coordinator.stale_task_timeout`,
+    );
+    let cancelNotice = (): void => undefined;
+    try {
+      const startMs = clock.nowMs();
+      const artifacts = await circuit(first.circuit, abort.signal);
+      if (prover.loadedCircuits?.includes(artifacts.digest) === false) {
+        const options = { signal: abort.signal, witnessLimits: first.witnessLimits, precompute: false };
+        await this.#withGrace(prover.warm(artifacts, options), abort.signal);
+      }
+      cancelTimeout();
+      cancelTimeout = abortAfter(
+        first.timeoutMs,
+        'prover_timeout',
+        `the proof was not completed within ${first.timeoutMs} ms, the lower of worker.task_timeout and the assignment's deadline`,
+      );
+      const fetchMs = clock.nowMs() - startMs;
+      onStageMs('fetch', fetchMs);
+      job.started = true;
+      const [firstUnfinished = first] = job.unfinished.values();
+      onStart(firstUnfinished);
+      const notify = (): void => {
+        const [unfinished] = job.unfinished.values();
+        if (unfinished) onLongRunning(unfinished);
+      };
+      // If loading the circuit was slow, send the start report immediately. Without that report, the coordinator would
+      // count the loading time as proving time.
+      if (fetchMs >= NOTICE_DELAY_MS) notify();
+      else cancelNotice = clock.after(NOTICE_DELAY_MS, notify);
+      return await this.#proveChunk(job, artifacts);
+    } catch (thrown) {
+      const reason = abort.signal.reason;
+      if (reason instanceof RunAborted) return reason.end;
+      return { kind: 'failed', error: failureOf(thrown), outcome: 'failed' };
+    } finally {
+      cancelTimeout();
+      cancelNotice();
+      // Aborting the signal allows the disk cache to remove the circuit's files.
+      abort.abort();
+    }
+  }
+
+  /**
+   * Proves a job's unfinished tasks. Each task finishes as soon as its own proof or error is available. Returns the
+   * failure to report for any task that the prover omitted.
+   */
+  async #proveChunk(job: Job, artifacts: CircuitArtifacts): Promise<TaskResult> {
+    const { signal } = job.abort;
+    const remaining = [...job.unfinished.values()];
+    const { prover } = this.#options;
+    const [{ payload, witnessLimits }] = job.tasks;
+    const items = kindOf(payload).prove(remaining, { prover, circuit: artifacts, signal, witnessLimits });
+    try {
+      for (;;) {
+        const { done, value } = await this.#withGrace(items.next(), signal);
+        if (signal.reason instanceof RunAborted && signal.reason.end.kind === 'revoked') return signal.reason.end;
+        if (done === true) break;
+        const task = remaining[value.position];
+        if (task === undefined) continue;
+        const result: TaskResult =
+          'result' in value
+            ? { kind: 'proved', result: value.result }
+            : { kind: 'failed', error: failureOf(value.error), outcome: 'failed' };
+        this.#finish(job, leaseKey(task.lease), result);
+        if (job.unfinished.size === 0) break;
+        // Witness generation could also time out for each remaining task, so skip those tasks and free the slot.
+        if (result.kind === 'failed' && result.error.code === 'witness_timeout') return skipped();
+      }
+    } finally {
+      // Close the prover's iterator without waiting, because waiting for a hung prover would keep the slot occupied.
+      items.return?.().catch(() => undefined);
+    }
+    const error = new ZkraftError('prover_crashed', 'the prover finished the batch without a result for this task');
+    return { kind: 'failed', error, outcome: 'failed' };
+  }
+
+  /** Waits for the prover, but for at most `ABORT_GRACE_MS` after `signal` is aborted. */
+  #withGrace<T>(proving: Promise<T>, signal: AbortSignal): Promise<T> {
+    return new Promise((resolve, reject) => {
+      let cancel: () => void = () => undefined;
+      const startTimer = (): void => {
+        cancel = this.#options.clock.after(ABORT_GRACE_MS, () => reject(signal.reason));
+      };
+      if (signal.aborted) startTimer();
+      else signal.addEventListener('abort', startTimer, { once: true });
+      const settled = (): void => {
+        signal.removeEventListener('abort', startTimer);
+        cancel();
+      };
+      proving.finally(settled).then(resolve, reject);
+    });
+  }
+}
+
+const skipped = (): TaskResult => ({
+  kind: 'failed',
+  error: new ZkraftError(
+    'task_skipped',
+    'returned the task to the coordinator because another task of its chunk timed out',
+  ),
+  outcome: 'released',
+});
+
+const releasedError = (): ZkraftError =>
+  new ZkraftError('shutting_down', 'the worker is stopping and returned the unfinished task to the coordinator');
+
+/** Converts an exception from circuit loading or proving into the error to report. */
+function failureOf(thrown: unknown): ZkraftError {
+  const error = ZkraftError.from(thrown);
+  // `#run` handles the aborts that the worker requested. Any other abort is unexpected, so report it as a retryable
+  // prover crash.
+  if (error.code === 'prover_aborted') return new ZkraftError('prover_crashed', 'the prover aborted unexpectedly');
+  return error;
+}
