@@ -1,12 +1,15 @@
 /**
- * The SDK's one object: submits Merkle tasks to a gateway and brings the proofs.
+ * The SDK client: submits tasks to a gateway and retrieves their proofs.
  *
- * Waiting is a long-poll, repeated; a gateway that is away for a while is waited for, within `timeoutMs`. A submit may
- * be sent twice by a retry: without `fresh` the gateway knows the same request again, and with `fresh` an idempotency
- * key is made here, so that it stays one task.
+ * `waitForTask` and `batchResults` repeat long polls and tolerate gateway outages until the call times out. Retrying a
+ * submission is safe, because the gateway deduplicates identical requests. Unless the caller supplies an idempotency
+ * key, the client generates a key for requests that set `fresh` (which disables deduplication), use a stored tree
+ * (which can change between attempts) or use a registered circuit.
  */
-import { formatDurationMs, ZkraftError } from '../common/core.ts';
-import { cancelled, pause, Transport, timeoutSignal } from './transport.ts';
+import { backoffMs, formatDurationMs, ZkraftError } from '../common/core.ts';
+import { createCircuitClient } from './circuits.ts';
+import { callOptions, cancelled, pause, Transport, timeoutSignal, withQuery } from './transport.ts';
+import { createTreeClient } from './trees.ts';
 import type {
   BatchResult,
   CallOptions,
@@ -18,12 +21,13 @@ import type {
   ResultsOptions,
   SubmittedTask,
   Task,
-  VerificationKey,
   WaitOptions,
 } from './types.ts';
+import { type FileAccess, WEB_FILES } from './upload.ts';
 import {
+  proveBody,
   type ResultsPage,
-  readCircuits,
+  readCalldata,
   readHealth,
   readResults,
   readSubmitted,
@@ -33,35 +37,41 @@ import {
 } from './wire.ts';
 
 const POLL_MS = 20_000;
-/** What an answer may be late by beyond the time it was asked to wait. */
+/** Time allowed for a long poll's response in addition to the requested wait. */
 const POLL_SLACK_MS = 10_000;
 const WAIT_MS = 10 * 60_000;
 const RESULTS_MS = 60 * 60_000;
-/** From one question for results to the next; a full page is followed by the next at once. */
-const RESULTS_GATHER_MS = 400;
-/** Of a page, when nobody says otherwise. */
+/** Minimum interval between requests for batch results, unless the previous response contained a full page. */
+const RESULTS_INTERVAL_MS = 400;
+/** Number of batch results in a full page. This value equals the gateway's default page size. */
 const PAGE_RESULTS = 100;
-/** Between polls that came back at once and unchanged: from a gateway whose long-polls are all taken. */
-const IDLE_MS_MIN = 250;
-const IDLE_MS_MAX = 2_000;
+/**
+ * Delays between long polls that return almost immediately, for example because the gateway allows only very short
+ * waits.
+ */
+const IDLE_BACKOFF = { initialMs: 250, capMs: 2_000 };
 
 const FINAL: ReadonlySet<string> = new Set(['completed', 'failed', 'cancelled']);
 
-/** Throws `invalid_request` when `url` is none. */
-export function createClient(options: ClientOptions): Client {
+/** Creates a client. Throws `invalid_request` if `url` is not an HTTP(S) URL or contains credentials. */
+export const createClient = (options: ClientOptions): Client => createClientWith(options, WEB_FILES);
+
+export function createClientWith(options: ClientOptions, files: FileAccess): Client {
   const transport = new Transport(options);
 
-  async function submit(
-    request: MerkleTaskRequest | MerkleBatchRequest,
-    { signal }: CallOptions = {},
-  ): Promise<SubmittedTask> {
-    const key = request.idempotencyKey ?? (request.fresh === true ? globalThis.crypto.randomUUID() : undefined);
+  async function submitMerkle(request: MerkleTaskRequest | MerkleBatchRequest, options?: CallOptions) {
+    const needsKey = request.fresh === true || request.treeId !== undefined;
+    const key = request.idempotencyKey ?? (needsKey ? globalThis.crypto.randomUUID() : undefined);
+    return await submit('merkle', submitBody(request), key, options);
+  }
+
+  async function submit(route: string, request: object, key: string | undefined, options: CallOptions = {}) {
     const { status, body } = await transport.send({
       method: 'POST',
-      path: 'api/v1/tasks/merkle',
-      body: submitBody(request),
+      path: `api/v1/tasks/${route}`,
+      body: request,
       ...(key === undefined ? {} : { headers: { 'idempotency-key': key } }),
-      ...(signal === undefined ? {} : { signal }),
+      ...callOptions(options),
     });
     return readSubmitted(body, status === 202);
   }
@@ -80,30 +90,31 @@ export function createClient(options: ClientOptions): Client {
   async function waitForTask(taskId: string, options: WaitOptions = {}): Promise<Task> {
     const { signal, timeoutMs = WAIT_MS, onUpdate } = options;
     const deadline = timeoutSignal(timeoutMs);
-    const both = signal === undefined ? deadline : AbortSignal.any([signal, deadline]);
+    const combinedSignal = signal === undefined ? deadline : AbortSignal.any([signal, deadline]);
     const endMs = performance.now() + timeoutMs;
     let last: Task | undefined;
-    let idleMs = IDLE_MS_MIN;
+    let idlePolls = 0;
     try {
       for (;;) {
-        const askedMs = performance.now();
-        // The first answer comes at once, so that the caller sees where the task stands.
-        const waitMs = last === undefined ? 0 : Math.min(POLL_MS, Math.max(1, Math.ceil(endMs - askedMs)));
-        const task = await poll(taskId, waitMs, Number.POSITIVE_INFINITY, both);
-        const changed = last?.status !== task.status || last.attempt !== task.attempt;
-        const atOnce = last !== undefined && performance.now() - askedMs < IDLE_MS_MIN;
+        const requestedMs = performance.now();
+        // The first poll does not wait, so that `onUpdate` reports the current status promptly.
+        const waitMs = last === undefined ? 0 : Math.min(POLL_MS, Math.max(1, Math.ceil(endMs - requestedMs)));
+        const task = await poll(taskId, waitMs, Number.POSITIVE_INFINITY, combinedSignal);
+        const changed =
+          last?.status !== task.status || last.attempt !== task.attempt || last.waitingReason !== task.waitingReason;
+        const wasImmediate = last !== undefined && performance.now() - requestedMs < IDLE_BACKOFF.initialMs;
         last = task;
         if (changed) onUpdate?.(task);
         if (FINAL.has(task.status)) return task;
-        idleMs = atOnce && !changed ? Math.min(IDLE_MS_MAX, idleMs * 2) : IDLE_MS_MIN;
-        if (atOnce) await pause(idleMs, both);
+        idlePolls = wasImmediate && !changed ? idlePolls + 1 : 0;
+        if (wasImmediate) await pause(backoffMs(idlePolls, IDLE_BACKOFF), combinedSignal);
       }
     } catch (thrown) {
       if (signal?.aborted) throw cancelled(signal);
       if (!deadline.aborted) throw thrown;
       throw new ZkraftError(
         'request_timeout',
-        `task ${taskId} is ${last?.status ?? 'not known yet'} after ${formatDurationMs(timeoutMs)}; it goes on, wait again`,
+        `timed out waiting: task ${taskId} is ${last?.status ?? 'in an unknown state'} after ${formatDurationMs(timeoutMs)}; the timeout does not cancel the task, so you can wait for the task again`,
         { cause: thrown },
       );
     }
@@ -112,10 +123,10 @@ export function createClient(options: ClientOptions): Client {
   async function* batchResults(taskId: string, options: ResultsOptions = {}): AsyncGenerator<BatchResult, void> {
     const { signal, timeoutMs = RESULTS_MS, after } = options;
     const deadline = timeoutSignal(timeoutMs);
-    const both = signal === undefined ? deadline : AbortSignal.any([signal, deadline]);
+    const combinedSignal = signal === undefined ? deadline : AbortSignal.any([signal, deadline]);
     let next = after;
     for (;;) {
-      const askedMs = performance.now();
+      const requestedMs = performance.now();
       const query = new URLSearchParams({ wait: `${POLL_MS}ms`, ...(next === undefined ? {} : { after: `${next}` }) });
       let page: ResultsPage;
       try {
@@ -124,7 +135,7 @@ export function createClient(options: ClientOptions): Client {
           path: `api/v1/tasks/${encodeURIComponent(taskId)}/results?${query}`,
           timeoutMs: POLL_MS + POLL_SLACK_MS,
           retriesMax: Number.POSITIVE_INFINITY,
-          signal: both,
+          signal: combinedSignal,
         });
         page = readResults(body);
       } catch (thrown) {
@@ -132,38 +143,43 @@ export function createClient(options: ClientOptions): Client {
         if (!deadline.aborted) throw thrown;
         throw new ZkraftError(
           'request_timeout',
-          `batch ${taskId} has not ended after ${formatDurationMs(timeoutMs)}; it goes on, read on from the last position`,
+          `not all results of batch ${taskId} arrived within ${formatDurationMs(timeoutMs)}; the timeout does not cancel the batch, so you can resume by passing the last position received as the "after" option`,
           { cause: thrown },
         );
       }
       yield* page.results;
       if (page.nextAfter === undefined) return;
       next = page.nextAfter;
-      // Results come one by one; to ask for each would be to run into the gateway's rate limit.
-      const earlyMs = RESULTS_GATHER_MS - (performance.now() - askedMs);
-      if (earlyMs > 0 && page.results.length < PAGE_RESULTS) await pause(earlyMs, signal);
+      // Pause so that the next request returns more results. One request per result could exceed the gateway's rate
+      // limit.
+      const remainingMs = RESULTS_INTERVAL_MS - (performance.now() - requestedMs);
+      if (remainingMs > 0 && page.results.length < PAGE_RESULTS) await pause(remainingMs, signal);
     }
   }
 
-  const post = (taskId: string, what: 'cancel' | 'resubmit', { signal }: CallOptions, onRetry = () => {}) =>
+  const post = (taskId: string, action: 'cancel' | 'resubmit', options: CallOptions, onRetry = () => {}) =>
     transport.send({
       method: 'POST',
-      path: `api/v1/tasks/${encodeURIComponent(taskId)}/${what}`,
+      path: `api/v1/tasks/${encodeURIComponent(taskId)}/${action}`,
       onRetry,
-      ...(signal === undefined ? {} : { signal }),
+      ...callOptions(options),
     });
 
   async function cancelTask(taskId: string, options: CallOptions = {}): Promise<CancelledTask> {
-    let isRepeated = false;
+    let wasRetried = false;
     const onRetry = (): void => {
-      isRepeated = true;
+      wasRetried = true;
     };
     try {
-      const { created: _, ...answer } = readSubmitted((await post(taskId, 'cancel', options, onRetry)).body, false);
-      return answer;
+      const { created: _, ...cancellation } = readSubmitted(
+        (await post(taskId, 'cancel', options, onRetry)).body,
+        false,
+      );
+      return cancellation;
     } catch (error) {
-      // The first try may have ended it, and only its answer was lost.
-      if (!isRepeated || !(error instanceof ZkraftError) || error.code !== 'task_ended') throw error;
+      // If a retried request fails with `task_ended`, check whether the task is cancelled. An earlier attempt may have
+      // succeeded even though its response was lost.
+      if (!wasRetried || !(error instanceof ZkraftError) || error.code !== 'task_ended') throw error;
       const task = await poll(taskId, 0, undefined, options.signal).catch(() => undefined);
       if (task?.status !== 'cancelled') throw error;
       return { taskId, status: task.status, message: 'the task is cancelled', requestId: task.requestId };
@@ -175,39 +191,34 @@ export function createClient(options: ClientOptions): Client {
     return readSubmitted(body, status === 202);
   }
 
-  const get = (path: string, { signal }: CallOptions, accept?: readonly number[]) =>
+  const get = (path: string, options: CallOptions, accept?: readonly number[]) =>
     transport.send({
       method: 'GET',
       path,
-      ...(signal === undefined ? {} : { signal }),
+      ...callOptions(options),
       ...(accept === undefined ? {} : { accept }),
     });
 
   return {
-    submitMerkleTask: submit,
-    submitMerkleBatch: submit,
+    ...createTreeClient(transport),
+    ...createCircuitClient(transport, files),
+    submitMerkleTask: submitMerkle,
+    submitMerkleBatch: submitMerkle,
+    submitProof: async (request, call) =>
+      await submit('prove', proveBody(request), request.idempotencyKey ?? globalThis.crypto.randomUUID(), call),
     batchResults,
-    getTask: (taskId, { signal } = {}) => poll(taskId, 0, undefined, signal),
-    tasks: async ({ status, limit, cursor, ...callOptions } = {}) => {
-      const query = new URLSearchParams();
-      for (const [name, value] of Object.entries({ status, limit, cursor })) {
-        if (value !== undefined) query.set(name, String(value));
-      }
-      return readTasks((await get(`api/v1/tasks${query.size > 0 ? `?${query}` : ''}`, callOptions)).body);
-    },
+    getTask: (taskId, { signal, retriesMax } = {}) => poll(taskId, 0, retriesMax, signal),
+    tasks: async ({ status, limit, cursor, ...call } = {}) =>
+      readTasks((await get(withQuery('api/v1/tasks', { status, limit, cursor }), call)).body),
     waitForTask,
     cancelTask,
     resubmitTask,
-    circuits: async (callOptions = {}) => readCircuits((await get('api/v1/circuits', callOptions)).body),
-    verificationKey: async (circuitId, callOptions = {}) => {
-      const { body } = await get(`api/v1/circuits/${encodeURIComponent(circuitId)}/verification-key`, callOptions);
-      if (body.protocol !== 'groth16' || !Array.isArray(body.IC)) {
-        throw new ZkraftError('vkey_invalid', `what the gateway sent for ${circuitId} is no Groth16 verification key`);
-      }
-      return body as unknown as VerificationKey;
-    },
-    health: async (callOptions = {}) => {
-      const { status, body } = await get('health', callOptions, [503]);
+    deleteTask: (taskId, call = {}) =>
+      transport.delete(`api/v1/tasks/${encodeURIComponent(taskId)}`, 'task_not_found', call),
+    taskCalldata: async (taskId, call = {}) =>
+      readCalldata((await get(`api/v1/tasks/${encodeURIComponent(taskId)}/calldata`, call)).body),
+    health: async (call = {}) => {
+      const { status, body } = await get('health', call, [503]);
       return readHealth(body, status === 200);
     },
   };

@@ -1,26 +1,4 @@
-/** The SDK for TypeScript programs: `createClient({ url })`. Needs nothing but the global fetch. See README.md. */
-export { type ErrorCode, ZkraftError } from '../common/core.ts';
+/** The client SDK, `zkraft/client`. It uses only standard web APIs, such as `fetch`. See README.md. */
+export { type ErrorCode, formatCalldata, toCalldata, ZkraftError } from '../common/core.ts';
 export { createClient } from './client.ts';
-export type {
-  BatchResult,
-  CallOptions,
-  CancelledTask,
-  Circuit,
-  Client,
-  ClientOptions,
-  GatewayHealth,
-  Groth16Proof,
-  MerkleBatchRequest,
-  MerkleTaskRequest,
-  ResultsOptions,
-  RetryOptions,
-  SubmittedTask,
-  Task,
-  TaskPage,
-  TaskStatus,
-  TaskSummary,
-  TasksOptions,
-  TrustedSetup,
-  VerificationKey,
-  WaitOptions,
-} from './types.ts';
+export type * from './types.ts';

@@ -1,40 +1,73 @@
 /**
- * HTTP with limits: one request, tried again while that makes sense, and errors with the codes of the table.
+ * HTTP transport for the SDK, with timeouts, retries and coded errors.
  *
- * What is retried: no connection, a try that took too long, and answers whose code the table calls retryable; never
- * what the caller aborted. A `Retry-After` is kept, and one above `RETRY_AFTER_MS_MAX` ends the tries. Every request
- * of the SDK may be sent twice without harm; see client.ts for how that is made true for submits. What surprises: an
- * answer that is not JSON was not written by a gateway but by something in front of it, so its text is not repeated.
+ * The transport retries connection failures, timeouts and errors that the error table marks as retryable. The transport
+ * honours `Retry-After`, but gives up if the requested delay exceeds `RETRY_AFTER_MS_MAX`. Every SDK request is safe to
+ * repeat (see client.ts). An error response that is not JSON is assumed to come from a proxy rather than a gateway, so
+ * the thrown error does not quote the body of such a response.
  */
-import { type ErrorCode, isErrorCode, timerMs, ZkraftError } from '../common/core.ts';
-import type { ClientOptions, RetryOptions } from './types.ts';
+import { backoffMs, type ErrorCode, isErrorCode, systemCodeOf, timerMs, ZkraftError } from '../common/core.ts';
+import type { CallOptions, ClientOptions, RetryOptions } from './types.ts';
 
 const RETRY_AFTER_MS_MAX = 60_000;
 const MESSAGE_CHARS_MAX = 2_000;
 
 export interface Request {
-  readonly method: 'GET' | 'POST';
-  /** Under the gateway's URL, without a slash in front. */
+  readonly method: 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE';
+  /** Path relative to the gateway URL, without a leading slash. */
   readonly path: string;
+  /** A string is sent as text/plain, bytes as application/octet-stream, and any other value as JSON. */
   readonly body?: unknown;
+  /** Whether a successful response is text/plain instead of JSON. */
+  readonly isText?: boolean;
+  /** Whether the body of a successful response is returned unread, as `stream`. */
+  readonly isStream?: boolean;
   readonly headers?: Readonly<Record<string, string>>;
   readonly signal?: AbortSignal;
-  /** Instead of the client's, for long-polls. */
+  /** Override of the client's timeout, for long polls. */
   readonly timeoutMs?: number;
   readonly retriesMax?: number;
-  /** Statuses to hand back rather than throw. */
+  /** HTTP error status codes for which `send` returns the JSON response instead of throwing. */
   readonly accept?: readonly number[];
-  /** Called before each further try: the one before may have been heard, though its answer was not. */
+  /** Callback invoked before each retry. The previous attempt may have taken effect. */
   readonly onRetry?: () => void;
 }
 
-export interface Answer {
+export interface GatewayResponse {
   readonly status: number;
   readonly headers: Headers;
+  /** The parsed JSON body, or an empty object for a text or stream response. */
   readonly body: Readonly<Record<string, unknown>>;
+  readonly text: string;
+  readonly stream?: Response['body'];
 }
 
-/** Why one try brought no answer, and whether and when the next may. */
+/** Returns the request fields that correspond to a call's options. */
+export const callOptions = ({ signal, retriesMax }: CallOptions): Pick<Request, 'signal' | 'retriesMax'> => ({
+  ...(signal === undefined ? {} : { signal }),
+  ...(retriesMax === undefined ? {} : { retriesMax }),
+});
+
+/** Encodes an ID or name for use in a path. */
+export function pathSegment(value: string, field: string): string {
+  // Reject "", "." and "..", because the resulting URL would address another route.
+  if (!/^\.{0,2}$/.test(value)) return encodeURIComponent(value);
+  throw new ZkraftError('invalid_request', `${field} must be an ID or a name, not empty, "." or ".."`, { field });
+}
+
+/** Appends `parameters` to `path` as a query string, and omits the parameters whose value is undefined. */
+export function withQuery(path: string, parameters: Readonly<Record<string, string | number | undefined>>): string {
+  const query = new URLSearchParams();
+  for (const [name, value] of Object.entries(parameters)) {
+    if (value !== undefined) query.set(name, String(value));
+  }
+  return query.size > 0 ? `${path}?${query}` : path;
+}
+
+/**
+ * The error of one failed HTTP attempt. `retry` says whether the request may be retried, and `afterMs` is the minimum
+ * delay before that retry.
+ */
 class Failure extends Error {
   readonly error: ZkraftError;
   readonly retry: boolean;
@@ -49,81 +82,142 @@ class Failure extends Error {
 }
 
 /**
- * Aborts after `ms`, of which a caller may have calculated any: a fraction, less than nothing, `Infinity` (24 days, then). Throws
+ * Returns a signal that aborts after `ms`. Accepts fractional, negative and infinite values (see `timerMs`). Throws
  * `invalid_request` for NaN.
  */
 export function timeoutSignal(ms: number): AbortSignal {
-  if (Number.isNaN(ms)) throw new ZkraftError('invalid_request', 'timeoutMs is NaN', { field: 'timeoutMs' });
+  if (Number.isNaN(ms))
+    throw new ZkraftError('invalid_request', 'timeoutMs is NaN; pass a number of milliseconds', { field: 'timeoutMs' });
   return AbortSignal.timeout(timerMs(ms));
 }
 
 export class Transport {
+  /** The default timeout of each HTTP attempt. */
+  readonly timeoutMs: number;
   readonly #base: URL;
   readonly #options: ClientOptions;
   readonly #fetch: typeof globalThis.fetch;
   readonly #retry: Required<RetryOptions>;
 
   constructor(options: ClientOptions) {
-    this.#base = baseOf(options.url);
+    this.#base = parseBaseUrl(options.url);
     this.#options = options;
+    this.timeoutMs = options.timeoutMs ?? 30_000;
     this.#fetch = options.fetch ?? ((input, init) => globalThis.fetch(input, init));
     this.#retry = { retriesMax: 5, initialMs: 200, capMs: 5_000, ...options.retry };
   }
 
-  /** Rejects with ZkraftError: the gateway's, or `gateway_unavailable`, `request_timeout`, `cancelled`. */
-  async send(request: Request): Promise<Answer> {
-    const { initialMs, capMs } = this.#retry;
+  /**
+   * Sends a request, with retries. Rejects with the error of the last attempt, or with `cancelled` if `request.signal`
+   * aborts.
+   */
+  async send(request: Request): Promise<GatewayResponse> {
     const retriesMax = request.retriesMax ?? this.#retry.retriesMax;
-    for (let tries = 0; ; tries += 1) {
+    for (let retries = 0; ; retries += 1) {
       try {
-        return await this.#try(request);
+        return await this.#attempt(request);
       } catch (thrown) {
         if (request.signal?.aborted) throw cancelled(request.signal);
         if (!(thrown instanceof Failure)) throw thrown;
-        if (!thrown.retry || tries >= retriesMax || thrown.afterMs > RETRY_AFTER_MS_MAX) throw thrown.error;
-        // Between half and all of it, so that many clients do not come back in one instant.
-        const backoffMs = Math.min(capMs, initialMs * 2 ** Math.min(tries, 30)) * (0.5 + Math.random() / 2);
-        await pause(Math.max(backoffMs, thrown.afterMs), request.signal);
+        if (!thrown.retry || retries >= retriesMax || thrown.afterMs > RETRY_AFTER_MS_MAX) throw thrown.error;
+        await pause(Math.max(backoffMs(retries, this.#retry, Math.random()), thrown.afterMs), request.signal);
         request.onRetry?.();
       }
     }
   }
 
-  async #try({ method, path, body, headers, signal, timeoutMs, accept = [] }: Request): Promise<Answer> {
-    const limit = timeoutSignal(timeoutMs ?? this.#options.timeoutMs ?? 30_000);
+  /**
+   * Deletes a resource. After a retry, an error with the code `notFound` counts as success, because an earlier attempt
+   * may have taken effect.
+   */
+  async delete(path: string, notFound: ErrorCode, options: CallOptions): Promise<void> {
+    let wasRetried = false;
+    const onRetry = (): void => {
+      wasRetried = true;
+    };
+    try {
+      await this.send({ method: 'DELETE', path, onRetry, ...callOptions(options) });
+    } catch (error) {
+      if (!wasRetried || ZkraftError.from(error).code !== notFound) throw error;
+    }
+  }
+
+  /** Yields a response body of any size. The client's timeout applies to each chunk instead of the whole response. */
+  async *download(path: string, options: CallOptions): AsyncGenerator<Uint8Array, void> {
+    const stop = new AbortController();
+    const signal = options.signal === undefined ? stop.signal : AbortSignal.any([options.signal, stop.signal]);
+    const withTimeout = <T>(step: Promise<T>): Promise<T> => {
+      const timer = setTimeout(() => stop.abort(), timerMs(this.timeoutMs));
+      return step.finally(() => clearTimeout(timer));
+    };
+    try {
+      const request = { path, isStream: true, ...callOptions({ ...options, signal }) };
+      const reader = (await withTimeout(this.send({ method: 'GET', ...request }))).stream?.getReader();
+      while (reader !== undefined) {
+        signal.throwIfAborted();
+        const { done, value } = await withTimeout(reader.read());
+        if (done) return;
+        yield value;
+      }
+    } catch (cause) {
+      if (options.signal?.aborted) throw cancelled(options.signal);
+      if (cause instanceof ZkraftError && !stop.signal.aborted) throw cause;
+      const message = `the download from ${this.#base.origin} ${stop.signal.aborted ? 'stalled' : 'was interrupted'}; check the gateway and the network, then retry`;
+      throw new ZkraftError(stop.signal.aborted ? 'request_timeout' : 'gateway_unavailable', message, { cause });
+    } finally {
+      stop.abort();
+    }
+  }
+
+  async #attempt(request: Request): Promise<GatewayResponse> {
+    const { method, path, body, headers, signal, timeoutMs, isText, isStream, accept = [] } = request;
+    const encoded = body === undefined ? undefined : encodeBody(body);
+    const limit = timeoutSignal(timeoutMs ?? this.timeoutMs);
+    // `download` applies its own timeout through `signal`.
+    const attemptSignal = signal === undefined ? limit : isStream ? signal : AbortSignal.any([signal, limit]);
     const url = new URL(path, this.#base);
     const { apiKey } = this.#options;
     try {
       const response = await this.#fetch(url, {
         method,
         headers: {
-          accept: 'application/json',
-          ...(body === undefined ? {} : { 'content-type': 'application/json' }),
+          accept: isText || isStream ? '*/*' : 'application/json',
+          ...(encoded && { 'content-type': encoded.type }),
           ...(apiKey === undefined ? {} : { authorization: `Bearer ${apiKey}` }),
           ...headers,
         },
-        ...(body === undefined ? {} : { body: JSON.stringify(body) }),
-        // The key must not be carried to wherever an answer points.
+        ...(encoded && { body: encoded.content }),
+        // Do not follow redirects, so that the API key is never sent to a redirect target.
         redirect: 'manual',
-        signal: signal === undefined ? limit : AbortSignal.any([signal, limit]),
+        signal: attemptSignal,
       });
-      const parsed = parseObject(await this.#readBody(response));
-      if (parsed !== undefined && (response.ok || accept.includes(response.status))) {
-        return { status: response.status, headers: response.headers, body: parsed };
+      if (isStream && response.ok) {
+        return { status: response.status, headers: response.headers, body: {}, text: '', stream: response.body };
       }
-      throw refusalOf(response, parsed, this.#base);
+      const text = await this.#readBody(response);
+      const parsed = isText && response.ok ? {} : parseObject(text);
+      if (parsed !== undefined && (response.ok || accept.includes(response.status))) {
+        return { status: response.status, headers: response.headers, body: parsed, text };
+      }
+      throw failureOf(response, parsed, this.#base);
     } catch (thrown) {
       if (thrown instanceof Failure) throw thrown;
       if (limit.aborted) {
         throw new Failure(
-          new ZkraftError('request_timeout', `${this.#base.origin} did not answer in time`, { cause: thrown }),
+          new ZkraftError(
+            'request_timeout',
+            `${this.#base.origin} did not send a complete response before the request timed out; check the gateway and the network, then retry`,
+            {
+              cause: thrown,
+            },
+          ),
           true,
         );
       }
       throw new Failure(
         new ZkraftError(
           'gateway_unavailable',
-          `${this.#base.origin} cannot be reached${reasonOf(thrown)}; is the gateway running there?`,
+          `${this.#base.origin} cannot be reached or the connection was lost${reasonOf(thrown)}; is the gateway running there?`,
           {
             field: 'url',
             cause: thrown,
@@ -135,7 +229,7 @@ export class Transport {
   }
 
   async #readBody(response: Response): Promise<string> {
-    const bytesMax = this.#options.answerBytesMax ?? 8 * 1024 * 1024;
+    const bytesMax = this.#options.responseBytesMax ?? 8 * 1024 * 1024;
     const decoder = new TextDecoder();
     let text = '';
     let bytes = 0;
@@ -146,7 +240,13 @@ export class Transport {
       bytes += value.length;
       if (bytes > bytesMax) {
         await reader.cancel();
-        throw new Failure(new ZkraftError('internal', `the answer is larger than ${bytesMax} bytes`), false);
+        throw new Failure(
+          new ZkraftError(
+            'internal',
+            `the gateway's response is larger than the limit of ${bytesMax} bytes; raise the client option responseBytesMax`,
+          ),
+          false,
+        );
       }
       text += decoder.decode(value, { stream: true });
     }
@@ -154,10 +254,16 @@ export class Transport {
   }
 }
 
-export const cancelled = (signal: AbortSignal): ZkraftError =>
-  new ZkraftError('cancelled', 'the call was aborted', { cause: signal.reason });
+function encodeBody(body: unknown) {
+  if (typeof body === 'string') return { type: 'text/plain', content: body };
+  if (ArrayBuffer.isView(body)) return { type: 'application/octet-stream', content: body as Uint8Array<ArrayBuffer> };
+  return { type: 'application/json', content: JSON.stringify(body) };
+}
 
-/** Resolves after `ms`; rejects with `cancelled` when `signal` fires first. */
+export const cancelled = (signal: AbortSignal): ZkraftError =>
+  new ZkraftError('cancelled', 'the gateway request was cancelled by its AbortSignal', { cause: signal.reason });
+
+/** Resolves after `ms`; rejects with `cancelled` when `signal` is aborted first. */
 export function pause(ms: number, signal: AbortSignal | undefined): Promise<void> {
   return new Promise((resolve, reject) => {
     if (signal?.aborted) return reject(cancelled(signal));
@@ -173,23 +279,27 @@ export function pause(ms: number, signal: AbortSignal | undefined): Promise<void
   });
 }
 
-/** Why a connection did not come about, as the system or TLS calls it: ` (CERT_HAS_EXPIRED)`. */
+/** Formats the system or TLS code of a connection failure as a message suffix, such as ` (CERT_HAS_EXPIRED)`. */
 function reasonOf(thrown: unknown): string {
-  const cause = thrown instanceof Error ? (thrown.cause as { code?: unknown } | undefined) : undefined;
-  return typeof cause?.code === 'string' ? ` (${cause.code})` : '';
+  const code = systemCodeOf((thrown as Error | undefined)?.cause);
+  return typeof code === 'string' ? ` (${code})` : '';
 }
 
-function baseOf(text: string): URL {
+function parseBaseUrl(text: string): URL {
   let url: URL | undefined;
   try {
     url = new URL(text);
   } catch {
-    // Reported below.
+    // `url` stays undefined, and the check below throws.
   }
   if (url === undefined || (url.protocol !== 'http:' && url.protocol !== 'https:') || url.username || url.password) {
-    throw new ZkraftError('invalid_request', 'url must be http:// or https://, with no user in it; keys go in apiKey', {
-      field: 'url',
-    });
+    throw new ZkraftError(
+      'invalid_request',
+      'url must be an http:// or https:// URL without credentials; pass the API key as apiKey',
+      {
+        field: 'url',
+      },
+    );
   }
   url.search = '';
   url.hash = '';
@@ -208,7 +318,7 @@ function parseObject(text: string): Record<string, unknown> | undefined {
   }
 }
 
-function refusalOf(response: Response, body: Record<string, unknown> | undefined, base: URL): Failure {
+function failureOf(response: Response, body: Record<string, unknown> | undefined, base: URL): Failure {
   const { status, headers } = response;
   const afterMs = retryAfterMs(headers.get('retry-after'));
   const code = body?.code;
@@ -216,19 +326,26 @@ function refusalOf(response: Response, body: Record<string, unknown> | undefined
     const requestId = typeof body.request_id === 'string' ? ` (request ${body.request_id})` : '';
     const message = `${body.error.slice(0, MESSAGE_CHARS_MAX)}${code === 'internal' ? requestId : ''}`;
     if (isErrorCode(code)) {
-      const error = new ZkraftError(code, message);
+      const error = new ZkraftError(code, message, typeof body.field === 'string' ? { field: body.field } : {});
       return new Failure(error, error.retryable, afterMs);
     }
-    // A code of a newer gateway: the status has to do.
+    // A newer gateway can send a code that this client does not know. Fall back to the HTTP status.
     return new Failure(new ZkraftError(codeOfStatus(status), `${code}: ${message}`), status === 503, afterMs);
   }
   if (status === 0 || (status >= 300 && status < 400)) {
-    const error = new ZkraftError('invalid_request', `${base.href} redirects; use the URL that it points to`, {
-      field: 'url',
-    });
+    const error = new ZkraftError(
+      'invalid_request',
+      `${base.href} redirects, and this client does not follow redirects; use the target URL instead`,
+      {
+        field: 'url',
+      },
+    );
     return new Failure(error, false);
   }
-  const error = new ZkraftError(codeOfStatus(status), `${base.origin} answered ${status}, but not as a gateway does`);
+  const error = new ZkraftError(
+    codeOfStatus(status),
+    `${base.origin} returned HTTP ${status} with a body that is not a gateway response; check the gateway URL and any proxy in front of the gateway`,
+  );
   return new Failure(error, error.code === 'gateway_unavailable' || error.code === 'rate_limited', afterMs);
 }
 
@@ -242,7 +359,10 @@ function codeOfStatus(status: number): ErrorCode {
   return 'internal';
 }
 
-/** RFC 9110, 10.2.3: seconds or an HTTP date. 0 when there is none. */
+/**
+ * Parses Retry-After (seconds or an HTTP date; RFC 9110, 10.2.3) into milliseconds. Returns 0 if the header is absent
+ * or invalid.
+ */
 function retryAfterMs(header: string | null): number {
   if (header === null) return 0;
   if (/^\d{1,9}$/.test(header)) return Number(header) * 1_000;

@@ -1,140 +1,219 @@
 /**
- * What the SDK takes and gives. On the wire the same in snake_case: see /openapi.json of a gateway.
+ * Request and response types of the SDK. The corresponding JSON fields of the HTTP API are in snake_case (see
+ * /openapi.json).
  *
- * Field elements are decimal or 0x strings, or bigints; answers hold decimal strings. Times are RFC 3339, UTC.
+ * Requests accept field elements as decimal strings, 0x-prefixed hexadecimal strings or bigints. Responses use decimal
+ * strings. Timestamps are RFC 3339 in UTC.
  */
+import type { Calldata, Groth16Proof, VerificationKey } from '../common/core.ts';
+
+export type { Calldata, Groth16Proof, VerificationKey };
 export type TaskStatus = 'pending' | 'assigned' | 'in_progress' | 'completed' | 'failed' | 'cancelled';
 export type TrustedSetup = 'single-party' | 'ceremony' | 'unknown';
+/** The party or component to which a task's failure is attributed. */
+export type Fault = 'input' | 'circuit' | 'worker' | 'infrastructure';
 
-export type G1Json = readonly [string, string, string];
-export type G2Json = readonly [readonly [string, string], readonly [string, string], readonly [string, string]];
+export type FieldElement = string | bigint;
 
-/** snarkjs's proof.json. */
-export interface Groth16Proof {
-  readonly pi_a: G1Json;
-  readonly pi_b: G2Json;
-  readonly pi_c: G1Json;
-  readonly protocol: 'groth16';
-  readonly curve: 'bn128';
+/** Fields that must not be set. */
+type Without<Name extends string> = { readonly [K in Name]?: undefined };
+
+/** A tree that is sent with the request. */
+export interface InlineTreeSource extends Without<'treeId' | 'version' | 'path'> {
+  /** The tree's leaves in order: 1 to 1000 field elements. A zero leaf cannot be proved. */
+  readonly leaves: readonly FieldElement[];
+  /** Tree depth, 1 to 32. By default the gateway chooses a depth at which the tree can hold all leaves. */
+  readonly depth?: number | undefined;
 }
 
-/** snarkjs's verification_key.json. */
-export interface VerificationKey {
-  readonly protocol: 'groth16';
-  readonly curve: 'bn128';
-  readonly nPublic: number;
-  readonly vk_alpha_1: G1Json;
-  readonly vk_beta_2: G2Json;
-  readonly vk_gamma_2: G2Json;
-  readonly vk_delta_2: G2Json;
-  readonly vk_alphabeta_12?: unknown;
-  readonly IC: readonly G1Json[];
+export interface StoredTreeSource extends Without<'leaves' | 'depth' | 'path'> {
+  /** ID or name of a stored tree. The tree's `kind` must be `fixed`, and its `zeroValue` must be 0. */
+  readonly treeId: string;
+  /** The tree version to prove against. Defaults to the version that is current at submission. */
+  readonly version?: number | undefined;
 }
 
-/** What one leaf and several are asked for with. */
-interface TreeRequest {
-  /** In order, 1 to 1000, below r, not zero. */
-  readonly leaves: readonly (string | bigint)[];
-  /** Of the tree, 1 to 32; left out, the gateway chooses. */
-  readonly depth?: number;
-  /** 0 to 9, the highest first. */
-  readonly priority?: number;
-  /** Bound into the proof as a public signal, so that it is good for one use. */
-  readonly externalHash?: string | bigint;
-  /** A new task even if the same request was there before. */
+export type TreeSource = InlineTreeSource | StoredTreeSource;
+
+/** The path of one leaf. `treePath`, `lookupLeaf` and the prover's `MerkleTree.path` return this shape. */
+export interface MerklePath {
+  readonly root: FieldElement;
+  readonly leaf: FieldElement;
+  readonly leafIndex: number;
+  /** Sibling nodes, from the leaf upwards. */
+  readonly siblings: readonly FieldElement[];
+  /** The `index` field of a LeanIMT proof, which can differ from `leafIndex`. Present only for a lean tree. */
+  readonly index?: number;
+  readonly zeroValue?: FieldElement;
+}
+
+/** One proof of a batch, bound to its own external hash. */
+export interface BatchItem {
+  readonly leafIndex: number;
+  readonly externalHash: FieldElement;
+}
+
+/** Fields common to single and batch submissions. */
+interface SubmissionOptions {
+  /** Priority from 0 (default) to 9. Higher values are scheduled first. */
+  readonly priority?: number | undefined;
+  /**
+   * An application-defined field element, such as a message hash. It becomes a public signal, so the proof is valid
+   * only for this value. Default 0.
+   */
+  readonly externalHash?: FieldElement | undefined;
+  /** Digest of the circuit version that the task must use. */
+  readonly circuitVersion?: string | undefined;
+  /** Whether to create a new task even if an identical one exists. */
   readonly fresh?: boolean;
-  /** The same key answers with the same task. */
+  /** Key of 1 to 128 printable ASCII characters. Repeating a request with the same key returns the original task. */
   readonly idempotencyKey?: string;
 }
 
-export interface MerkleTaskRequest extends TreeRequest {
-  readonly leafIndex: number;
+export type MerkleTaskRequest = SubmissionOptions &
+  (
+    | (TreeSource & { readonly leafIndex: number })
+    | ({ readonly path: MerklePath } & Without<'leaves' | 'depth' | 'treeId' | 'version' | 'leafIndex'>)
+  );
+
+/**
+ * A batch of 1 to 1000 proofs, whose results are returned in request order. A leaf index may occur more than once. With
+ * `leafIndices`, all proofs have the same public signals and are interchangeable. With `items`, each proof is bound to
+ * its own external hash.
+ */
+export type MerkleBatchRequest = SubmissionOptions &
+  TreeSource &
+  (
+    | ({ readonly leafIndices: readonly number[] } & Without<'items'>)
+    | ({ readonly items: readonly BatchItem[] } & Without<'leafIndices' | 'externalHash'>)
+  );
+
+/** The value of an input signal. A `number` must be a safe integer. An object is a circom bus. */
+export type SignalValue =
+  | FieldElement
+  | number
+  | boolean
+  | ArrayLike<SignalValue>
+  | { readonly [field: string]: SignalValue };
+
+/** circom's input JSON: the value of each input signal, by name. */
+export type CircuitInput = Readonly<Record<string, SignalValue>>;
+
+/** The required value of each public signal, in order, with null for a position that may have any value. */
+export type ExpectedSignals = readonly (FieldElement | null)[];
+
+/** One proof (`input`) or a batch of 1 to 1000 proofs (`inputs`) of a registered circuit. */
+export type ProofRequest = Omit<SubmissionOptions, 'externalHash'> & { readonly circuitId: string } & (
+    | ({
+        readonly input: CircuitInput;
+        readonly expectedPublicSignals?: ExpectedSignals | undefined;
+      } & Without<'inputs'>)
+    | ({
+        readonly inputs: readonly CircuitInput[];
+        readonly expectedPublicSignals?: readonly ExpectedSignals[] | undefined;
+      } & Without<'input'>)
+  );
+
+/** The stored tree that a task uses, if any, and the tree version that was selected at submission. */
+interface TreeReference {
+  readonly treeId?: string;
+  readonly version?: number;
 }
 
-export interface MerkleBatchRequest extends TreeRequest {
-  /** 1 to 1000, in the order in which results are wanted; repeats are allowed. */
-  readonly leafIndices: readonly number[];
-}
-
-export interface SubmittedTask {
+export interface SubmittedTask extends TreeReference {
   readonly taskId: string;
   readonly status: TaskStatus;
   readonly message: string;
   readonly requestId: string;
-  /** False when the same request was there before. */
+  /** False if the gateway returned an existing task. */
   readonly created: boolean;
 }
 
 export interface CancelledTask {
   readonly taskId: string;
-  /** When the request was stored; the task ends as `cancelled` soon, unless its proof is accepted before. */
+  /**
+   * The task's status when the gateway recorded the cancellation request. The task soon becomes `cancelled`, unless it
+   * finishes first.
+   */
   readonly status: TaskStatus;
   readonly message: string;
   readonly requestId: string;
 }
 
-export interface Task {
+export interface Task extends TreeReference {
   readonly taskId: string;
   readonly status: TaskStatus;
   readonly circuitId: string;
-  /** Once completed. */
+  /** The proof, present when the status is `completed`. */
   readonly proof?: Groth16Proof;
   readonly publicSignals?: readonly string[];
   readonly merkleRoot?: string;
   readonly circuitType?: string;
+  /** Digest that identifies the circuit and its keys. Pass this digest to `verificationKey`. */
+  readonly circuitVersion?: string;
   readonly trustedSetup?: TrustedSetup;
   /** SHA-256 of the verification key. */
   readonly verificationKeyId?: string;
-  /** Why it failed: for people, and as a code of the error table. */
+  /** Human-readable failure reason. `code` is the corresponding error code. */
   readonly error?: string;
   readonly code?: string;
+  readonly fault?: Fault;
+  /** The reason why no worker can run this pending task at present. */
+  readonly waitingReason?: string;
   readonly attempt: number;
   readonly workerId?: string;
   readonly createdAt: string;
   readonly startedAt?: string;
   readonly completedAt?: string;
-  /** Somebody asked to cancel it. */
+  /** Time at which cancellation was requested. */
   readonly cancelRequestedAt?: string;
-  /** The failed or cancelled task that it repeats. */
+  /** ID of the failed or cancelled task from which this task was resubmitted. */
   readonly resubmittedFrom?: string;
-  /** Of a batch: how many leaves it is to prove, and how many of them are in which status. */
+  /** Number of items, if this task is a batch. `counts` gives the number of items in each status. */
   readonly size?: number;
   readonly counts?: Readonly<Record<TaskStatus, number>>;
-  /** Of a leaf of a batch: which batch, and its place in `leafIndices`. */
+  /** ID of the batch that contains this task, if any. `position` is the task's index in the batch request. */
   readonly batchId?: string;
   readonly position?: number;
   readonly requestId: string;
-  /** The answer as it was sent. */
+  /** The gateway's unmodified JSON response. */
   readonly raw: Readonly<Record<string, unknown>>;
 }
 
-/** What became of one leaf of a batch. */
+/** The result of one item of a batch. */
 export interface BatchResult {
-  /** In `leafIndices`, from 0. */
+  /** Zero-based position of the item in the batch request. */
   readonly position: number;
-  readonly leafIndex: number;
-  /** Each leaf is a task of its own. */
+  /** Leaf index of a Merkle task. Absent after the task's private input has been erased. */
+  readonly leafIndex?: number;
+  readonly externalHash?: string;
+  /** ID of the individual task for this item. */
   readonly taskId: string;
   readonly status: TaskStatus;
-  /** Once completed. */
+  /** The proof, present when the status is `completed`. */
   readonly proof?: Groth16Proof;
   readonly publicSignals?: readonly string[];
   readonly error?: string;
   readonly code?: string;
+  readonly fault?: Fault;
+  readonly circuitVersion?: string;
 }
 
-/** A task in a list: without its proof. */
-export interface TaskSummary {
+/** A task list entry, which omits the proof. */
+export interface TaskSummary extends TreeReference {
   readonly taskId: string;
   readonly status: TaskStatus;
   readonly circuitId: string;
-  readonly merkleRoot: string;
-  readonly leafIndex: number;
-  /** The batch that it was asked for in. */
+  readonly circuitVersion?: string;
+  readonly merkleRoot?: string;
+  /** Leaf index of a Merkle task. Absent after the task's private input has been erased. */
+  readonly leafIndex?: number;
+  /** ID of the containing batch, if any. */
   readonly batchId?: string;
   readonly priority: number;
   readonly error?: string;
   readonly code?: string;
+  readonly fault?: Fault;
   readonly attempt: number;
   readonly workerId?: string;
   readonly createdAt: string;
@@ -143,107 +222,467 @@ export interface TaskSummary {
 }
 
 export interface TaskPage {
-  /** The newest first. */
+  /** Tasks, newest first. */
   readonly tasks: readonly TaskSummary[];
-  /** For the next page; undefined when there is none. */
+  /** Cursor for the next page. The cursor is defined whenever this page is full, so the next page may be empty. */
   readonly nextCursor: string | undefined;
 }
 
-export interface TasksOptions extends CallOptions {
+export interface TasksOptions extends PageOptions {
   readonly status?: TaskStatus;
-  /** 1 to 100. Default: the gateway's, 20. */
-  readonly limit?: number;
-  /** `nextCursor` of the page before. */
-  readonly cursor?: string;
 }
 
-export interface Circuit {
+export interface PageOptions extends CallOptions {
+  /** Maximum number of entries per page, 1 to 100. Default 20. */
+  readonly limit?: number;
+  /** The `nextCursor` of the previous page. */
+  readonly cursor?: string | undefined;
+}
+
+export type CircuitStatus = 'ready' | 'suspended' | 'retired';
+export type CircuitFileName = 'zkey' | 'wasm' | 'r1cs' | 'vkey';
+
+export interface CircuitVersion {
+  /** Digest of the version's immutable manifest. */
+  readonly circuitVersion: string;
+  readonly status: CircuitStatus;
+  /** Whether this version is used for tasks that do not specify a circuit version. */
+  readonly isDefault: boolean;
+  /**
+   * Origin of the keys. With `single-party`, the party that generated the keys could have kept the secrets needed to
+   * forge proofs.
+   */
+  readonly trustedSetup: TrustedSetup;
+  /** SHA-256 of the verification key. */
+  readonly verificationKeyId: string;
+  readonly createdAt: string;
+}
+
+/** One version of a circuit. */
+export interface Circuit extends CircuitVersion {
   readonly circuitId: string;
   readonly circuitType: string;
   readonly depth?: number;
   readonly proofSystem: string;
   readonly curve: string;
-  /** `single-party`: whoever made the key could have kept what it takes to forge proofs. */
-  readonly trustedSetup: TrustedSetup;
+  /**
+   * How the key's origin was established: `made-here` (generated by zkraft), `verified` (checked against the r1cs and
+   * ptau files) or `unverified`.
+   */
   readonly setupCheck: string;
-  /** Names, in order. */
+  /** Number of phase 2 contributions that the key lists. */
+  readonly contributions?: number;
+  /** SHA-256 of the powers-of-tau file against which the key was verified. */
+  readonly ptauDigest?: string;
+  readonly suspendedReason?: string;
+  /** Time limit for each proof, if a limit was set at registration. */
+  readonly timeoutMs?: number;
+  /** Names of the public signals, in order. */
   readonly publicSignals: readonly string[];
   readonly constraints: number;
   readonly manifestId: string;
-  readonly verificationKeyId: string;
-  readonly createdAt: string;
+  /**
+   * The public signals. If `bound` is true, the coordinator checks that the signal's value in each proof matches the
+   * submitted input.
+   */
+  readonly signals: readonly { readonly position: number; readonly name: string; readonly bound: boolean }[];
+  /** All versions of the circuit, newest first. */
+  readonly versions: readonly CircuitVersion[];
+  /** SHA-256 and size of each file. */
+  readonly files: { readonly [Name in 'zkey' | 'wasm' | 'r1cs']?: { readonly digest: string; readonly bytes: number } };
+  readonly cost: CircuitCost;
+  /** The gateway's unmodified JSON. */
+  readonly raw: Readonly<Record<string, unknown>>;
+}
+
+export interface CircuitCost {
+  /**
+   * Whether the figures come from a proof of the sample input. Otherwise the figures are estimated from the circuit's
+   * size.
+   */
+  readonly measured: boolean;
+  readonly witnessMs: number;
+  /** Proving time on one thread. */
+  readonly proveMs: number;
+  readonly loadMs: number;
+  /** Memory used by the loaded proving key. All proofs on a worker share one copy of the key. */
+  readonly keyBytes: number;
+  /** Additional memory used by each proof while it is being generated. */
+  readonly proofBytes: number;
+}
+
+/** The contents of a file. The client of `zkraft/client/node` also accepts a file path. */
+export type CircuitFile = Blob | Uint8Array | string;
+
+export interface NewCircuitKey {
+  readonly circuitId: string;
+  readonly zkey: CircuitFile;
+  /** The powers-of-tau file against which snarkjs verifies the key. */
+  readonly ptau: CircuitFile;
+  /** Whether to add the version without making it the default. */
+  readonly stage?: boolean | undefined;
+}
+
+export interface NewCircuit extends Omit<NewCircuitKey, 'ptau'> {
+  /** circom's witness calculator. */
+  readonly wasm: CircuitFile;
+  readonly r1cs?: CircuitFile | undefined;
+  /** The powers-of-tau file against which snarkjs verifies the key. Requires `r1cs`. */
+  readonly ptau?: CircuitFile | undefined;
+  /** Names of the public inputs. Required only if their positions cannot be derived from the witness calculator. */
+  readonly publicInputs?: readonly string[] | undefined;
+  /**
+   * An input that satisfies the circuit. During validation, the network proves this input to test the files and to
+   * measure time and memory.
+   */
+  readonly sampleInput?: CircuitInput | undefined;
+  /** Time limit for each proof. By default, the limit is derived from the circuit's cost. */
+  readonly timeoutMs?: number | undefined;
+}
+
+export interface RegisterProgress {
+  readonly phase: 'hashing' | 'uploading' | 'validating';
+  /** The file that is being hashed or uploaded, such as `zkey`, or the stage of the validation. */
+  readonly step: string;
+  /** Completed fraction, 0 to 1. */
+  readonly fraction: number;
+  /** Present in the `validating` phase. */
+  readonly registrationId?: string;
+}
+
+export interface RegisterOptions extends CallOptions {
+  readonly onProgress?: (progress: RegisterProgress) => void;
+}
+
+/** A request to validate uploaded files and add them as a circuit version. */
+export interface Registration {
+  readonly registrationId: string;
+  readonly status: 'pending' | 'validating' | 'ready' | 'failed' | 'cancelled';
+  readonly stage?: string;
+  readonly progress: number;
+  readonly circuitId: string;
+  /** The new version, present when the status is `ready`. */
+  readonly circuitVersion?: string;
+  readonly error?: string;
+  readonly code?: string;
+  /** The gateway's unmodified JSON. */
+  readonly raw: Readonly<Record<string, unknown>>;
+}
+
+/**
+ * The methods for circuits. An omitted `version` means the default version. Changing a registered circuit requires the
+ * `circuits` scope. Changing a built-in circuit requires the `admin` scope.
+ */
+export interface CircuitClient {
+  /**
+   * Uploads the files, waits for their validation and returns the ready version, or rejects with the reason for which
+   * validation failed. Repeating the call sends only the parts that the gateway lacks. Aborting cancels the validation
+   * and keeps the uploaded parts. The client of `zkraft/client` reads each file into memory to hash it; use
+   * `zkraft/client/node` for large files.
+   */
+  addCircuit(circuit: NewCircuit, options?: RegisterOptions): Promise<Circuit>;
+  /**
+   * Adds a circuit version with a new proving key. The network must already have the circuit's r1cs file. Uploading,
+   * validation and aborting work as in `addCircuit`.
+   */
+  setCircuitKey(key: NewCircuitKey, options?: RegisterOptions): Promise<Circuit>;
+  /** Deletes the uploaded parts of a file before they expire, to free quota. Registered versions keep their files. */
+  discardUpload(file: CircuitFile, options?: CallOptions): Promise<void>;
+  getRegistration(registrationId: string, options?: CallOptions): Promise<Registration>;
+  cancelRegistration(registrationId: string, options?: CallOptions): Promise<Registration>;
+  /** Lists the built-in circuits and all the caller's circuits. */
+  circuits(options?: CallOptions): Promise<readonly Circuit[]>;
+  getCircuit(circuitId: string, version?: string, options?: CallOptions): Promise<Circuit>;
+  /** Makes the gateway reject new tasks for the circuit. Pending tasks wait until the circuit is resumed. */
+  suspendCircuit(circuitId: string, options?: CallOptions & { readonly reason?: string | undefined }): Promise<Circuit>;
+  /**
+   * Resumes all suspended versions of a circuit. To resume the pending tasks of a removed circuit, set
+   * `options.version` to any version of that circuit.
+   */
+  resumeCircuit(circuitId: string, options?: CallOptions & { readonly version?: string | undefined }): Promise<Circuit>;
+  /** Makes a version the default. */
+  activateCircuitVersion(circuitId: string, version: string, options?: CallOptions): Promise<Circuit>;
+  /** Makes the gateway reject new tasks for a version. Tasks that were already accepted still finish. */
+  retireCircuitVersion(circuitId: string, version: string, options?: CallOptions): Promise<Circuit>;
+  /** Removes a circuit. Its verification keys remain available by version. */
+  deleteCircuit(circuitId: string, options?: CallOptions): Promise<void>;
+  /**
+   * Returns a verification key. To verify a task's proof, pass the task's `circuitVersion`, because the default version
+   * can change.
+   */
+  verificationKey(circuitId: string, version?: string, options?: CallOptions): Promise<VerificationKey>;
+  /**
+   * Returns the source of the `Groth16Verifier` contract, which is generated from snarkjs's template and licensed under
+   * GPL-3.0.
+   */
+  solidityVerifier(circuitId: string, version?: string, options?: CallOptions): Promise<string>;
+  /** Yields the bytes of a file without checking its digest. `exportCircuit` of `zkraft/client/node` checks digests. */
+  circuitFile(
+    circuitId: string,
+    name: CircuitFileName,
+    version?: string,
+    options?: CallOptions,
+  ): AsyncIterableIterator<Uint8Array>;
 }
 
 export interface GatewayHealth {
   readonly healthy: boolean;
   readonly status: string;
   readonly version: string | undefined;
-  /** By part: `ok`, or the code of what is wrong. */
+  /** Result of each dependency check: `ok` or an error code. */
   readonly checks: Readonly<Record<string, string>>;
 }
 
 export interface CallOptions {
-  readonly signal?: AbortSignal;
+  readonly signal?: AbortSignal | undefined;
+  /** Override of the client's `retry.retriesMax` for each request of this call. */
+  readonly retriesMax?: number;
 }
 
-export interface WaitOptions extends CallOptions {
-  /** Give up waiting, not the task, after this time. Default 10 min. */
+export interface WaitOptions extends Pick<CallOptions, 'signal'> {
+  /**
+   * Maximum time in milliseconds to wait for the task to finish. A timeout does not cancel the task. Default 10
+   * minutes.
+   */
   readonly timeoutMs?: number;
-  /** Called with the first answer and at each change of status or attempt. */
+  /**
+   * Callback invoked with the task after the first poll, and whenever a later poll returns a different status,
+   * attempt number or waiting reason.
+   */
   readonly onUpdate?: (task: Task) => void;
 }
 
-export interface ResultsOptions extends CallOptions {
-  /** Give up waiting, not the batch, after this time. Default 1 h. */
+export interface ResultsOptions extends Pick<CallOptions, 'signal'> {
+  /** Maximum time in milliseconds to read all results. A timeout does not cancel the batch. Default 1 hour. */
   readonly timeoutMs?: number;
-  /** `position` of the last result that you have, to go on after a restart. */
+  /** The `position` of the last result already received. Set this option to resume an interrupted read. */
   readonly after?: number;
 }
 
 export interface RetryOptions {
-  /** Tries after the first. Default 5, which is three seconds at least. */
+  /**
+   * Maximum retries after the first attempt. Default 5. With the default backoff, five retries take at least 3 seconds.
+   */
   readonly retriesMax?: number;
+  /**
+   * Backoff delay in milliseconds before the first retry. The delay doubles with each retry, up to `capMs`, and random
+   * jitter shortens each delay by up to half. Default 200.
+   */
   readonly initialMs?: number;
+  /**
+   * Upper limit of the backoff delay in milliseconds. A Retry-After header can require a longer delay. Default 5000.
+   */
   readonly capMs?: number;
 }
 
 export interface ClientOptions {
-  /** Of the gateway, such as https://prove.example:8080; a path in it is kept. */
+  /** Gateway URL, such as https://prove.example:8080. It may include a path prefix. */
   readonly url: string;
   readonly apiKey?: string;
-  /** Default: the global fetch. */
+  /** Replacement for the global `fetch`. */
   readonly fetch?: typeof globalThis.fetch;
-  /** Of one try. Default 30 s. */
+  /** Timeout of each HTTP attempt, in milliseconds. Long polls use a separate timeout. Default 30 seconds. */
   readonly timeoutMs?: number;
   readonly retry?: RetryOptions;
-  /** The largest answer that is read. Default 8 MiB. */
-  readonly answerBytesMax?: number;
+  /** Maximum size of a response body. Default 8 MiB. */
+  readonly responseBytesMax?: number;
 }
 
-export interface Client {
-  /** Submits; the same request again is the same task, so a submit that is sent twice by a retry is one task. */
+export interface NewTree {
+  /** A name that is unique among the owner's trees: 1 to 64 letters, digits, dots, hyphens and underscores. */
+  readonly name?: string | undefined;
+  /**
+   * The kind of tree. `fixed` (default) is compatible with @zk-kit/imt using Poseidon, and `lean` is compatible with
+   * @zk-kit/lean-imt.
+   */
+  readonly kind?: 'fixed' | 'lean' | undefined;
+  /** Depth of a fixed tree, 1 to 32. Default 20. */
+  readonly depth?: number | undefined;
+  /** Value of the empty and removed leaves of a fixed tree. Default 0, which the built-in circuit requires. */
+  readonly zeroValue?: FieldElement | undefined;
+  /** Declares that the leaves are not secret. */
+  readonly publicLeaves?: boolean | undefined;
+}
+
+/** A stored tree at one version. */
+export interface Tree {
+  readonly treeId: string;
+  readonly name: string | null;
+  readonly kind: 'fixed' | 'lean';
+  readonly depth: number;
+  readonly zeroValue: string;
+  readonly publicLeaves: boolean;
+  /** Number of appended leaves, including removed leaves. */
+  readonly size: number;
+  readonly version: number;
+  /** The oldest version that is still retained. */
+  readonly oldestVersion: number;
+  /**
+   * The Merkle root. The root of a lean tree with one leaf equals that leaf, so for such a tree this field is null
+   * unless the API key has the `leaves` scope.
+   */
+  readonly root: string | null;
+  readonly storageBytes: number;
+  readonly createdAt: string;
+  /** The gateway's unmodified JSON. */
+  readonly raw: Readonly<Record<string, unknown>>;
+}
+
+export interface TreePage {
+  readonly trees: readonly Tree[];
+  readonly nextCursor: string | undefined;
+}
+
+export interface LeafUpdate {
+  readonly leafIndex: number;
+  readonly leaf: FieldElement;
+}
+
+export interface TreeVersion extends Pick<Tree, 'version' | 'root' | 'size' | 'createdAt' | 'raw'> {
+  readonly change:
+    | { readonly type: 'create' }
+    | { readonly type: 'append'; readonly start: number; readonly count: number }
+    | { readonly type: 'update'; readonly count: number };
+  /** The leaf updates, in the order in which they were applied. Only `treeVersion` returns this field. */
+  readonly updates?: readonly LeafUpdate[];
+}
+
+export interface TreeVersionPage {
+  /** Versions, newest first. */
+  readonly versions: readonly TreeVersion[];
+  readonly nextCursor: string | undefined;
+}
+
+export interface TreePath extends MerklePath, Pick<Tree, 'version' | 'raw'> {
+  readonly root: string;
+  readonly leaf: string;
+  readonly siblings: readonly string[];
+  /** For each sibling, 0 if the sibling is on the right and 1 if it is on the left. */
+  readonly pathIndices: readonly number[];
+}
+
+export interface ChangeOptions extends CallOptions {
+  /** The version that the tree must have. Otherwise the change is rejected with `tree_version_conflict`. */
+  readonly expectedVersion?: number | undefined;
+  /**
+   * Key that the gateway uses to recognize a repeated change. By default, each call generates a random key, which makes
+   * only the automatic retries of that call safe. Supply a key if the application may repeat the call.
+   */
+  readonly idempotencyKey?: string | undefined;
+}
+
+export interface VersionOptions extends CallOptions {
+  /** The tree version to read, which must still be retained. Defaults to the current version. */
+  readonly version?: number | undefined;
+}
+
+export interface LeavesOptions extends VersionOptions {
+  /** Index of the first leaf. Default 0. */
+  readonly start?: number;
+  /** Maximum number of leaves to read. By default, the client reads to the end of the tree. */
+  readonly count?: number;
+}
+
+/** Leaves in order. An entry may be an array of leaves, which avoids the cost of one iteration step per leaf. */
+export type LeafSource =
+  | Iterable<FieldElement | readonly FieldElement[]>
+  | AsyncIterable<FieldElement | readonly FieldElement[]>;
+
+export interface ImportOptions extends CallOptions {
+  /** Index at which the source's first leaf is stored. The index must not exceed the tree's size. Default 0. */
+  readonly start?: number | undefined;
+  /**
+   * Number of leaves in the source, if known. If this count exceeds the tree's capacity from `start` onwards, the
+   * import fails before it changes the tree.
+   */
+  readonly count?: number;
+  /** Maximum leaves per append, 1 to 2^18. Default 2^16. */
+  readonly appendLeavesMax?: number | undefined;
+  /** Callback that receives the number of source leaves that the tree is known to hold. */
+  readonly onProgress?: (progress: { readonly imported: number; readonly tree: Tree }) => void;
+}
+
+export interface ImportResult {
+  readonly tree: Tree;
+  readonly appended: number;
+  /** Number of source leaves that the tree already held. */
+  readonly skipped: number;
+}
+
+/**
+ * The methods for stored trees. A `tree` argument is a tree's ID or name. Each append, update or removal request
+ * atomically creates one version.
+ */
+export interface TreeClient {
+  createTree(tree?: NewTree, options?: Omit<ChangeOptions, 'expectedVersion'>): Promise<Tree>;
+  getTree(tree: string, options?: CallOptions): Promise<Tree>;
+  /** Lists one page of the caller's trees. */
+  trees(options?: PageOptions): Promise<TreePage>;
+  /** Deletes a tree and all its versions. Rejects with `tree_in_use` while the tree has unfinished tasks. */
+  deleteTree(tree: string, options?: CallOptions): Promise<void>;
+  /** Appends 1 to 2^18 leaves. */
+  appendLeaves(tree: string, leaves: readonly FieldElement[], options?: ChangeOptions): Promise<Tree>;
+  /** Applies 1 to 4096 updates in order. */
+  updateLeaves(tree: string, updates: readonly LeafUpdate[], options?: ChangeOptions): Promise<Tree>;
+  /** Sets 1 to 4096 leaves to the tree's zero value. All other leaves keep their indices. */
+  removeLeaves(tree: string, leafIndices: readonly number[], options?: ChangeOptions): Promise<Tree>;
+  /**
+   * Stores the leaves from index `options.start` onwards as a series of appends, and retries each append for long
+   * enough to tolerate a gateway restart. If the tree already has leaves at those indices, the client compares them
+   * with the source and skips them, so repeating the call resumes the import. The comparison requires the `leaves`
+   * scope. Rejects with `tree_version_conflict` at the first leaf that differs. After any error, including an invalid
+   * leaf, the earlier appends remain.
+   */
+  importLeaves(tree: string, leaves: LeafSource, options?: ImportOptions): Promise<ImportResult>;
+  /** Yields the leaves of one version in order, in arrays of up to 2^16. The result is a valid `LeafSource`. */
+  treeLeaves(tree: string, options?: LeavesOptions): AsyncIterableIterator<string[]>;
+  /** Lists one page of the tree's versions and their roots, newest first. */
+  treeVersions(tree: string, options?: PageOptions): Promise<TreeVersionPage>;
+  /** Returns one version together with its updates. */
+  treeVersion(tree: string, version: number, options?: CallOptions): Promise<TreeVersion>;
+  treePath(tree: string, leafIndex: number, options?: VersionOptions): Promise<TreePath>;
+  /** Returns the path of the first matching leaf in the current version, or rejects with `leaf_not_found`. */
+  lookupLeaf(tree: string, leaf: FieldElement, options?: CallOptions): Promise<TreePath>;
+}
+
+/** A gateway client. Every method reports failure with a `ZkraftError`. */
+export interface Client extends TreeClient, CircuitClient {
+  /**
+   * Submits a task to prove membership of one leaf. An identical request returns the existing task, unless `fresh` is
+   * set or that task failed or was cancelled.
+   */
   submitMerkleTask(request: MerkleTaskRequest, options?: CallOptions): Promise<SubmittedTask>;
   /**
-   * Submits many leaves of one tree as one task, the batch, which costs less than a task for each. `waitForTask` waits
-   * until all have ended, `batchResults` brings their proofs as they come.
+   * Submits a batch that proves the membership of several leaves of one tree, with one proof per leaf. Use
+   * `batchResults` to stream the proofs, or `waitForTask` to wait for the whole batch.
    */
   submitMerkleBatch(request: MerkleBatchRequest, options?: CallOptions): Promise<SubmittedTask>;
+  /** Submits a task or batch for a registered circuit. The operator and the workers can read the private inputs. */
+  submitProof(request: ProofRequest, options?: CallOptions): Promise<SubmittedTask>;
   /**
-   * The results of a batch, in the order asked, each as soon as it and all before it are there. Throws `request_timeout`
-   * when the whole takes longer than `timeoutMs`.
+   * Yields the results of a batch in request order. An item's result is yielded when that item and all earlier items
+   * have finished. Throws `request_timeout` after `timeoutMs`.
    */
   batchResults(taskId: string, options?: ResultsOptions): AsyncIterableIterator<BatchResult>;
   getTask(taskId: string, options?: CallOptions): Promise<Task>;
-  /** A page of your own tasks. */
+  /** Lists one page of the caller's tasks. */
   tasks(options?: TasksOptions): Promise<TaskPage>;
-  /** The task once it is completed, failed or cancelled. `request_timeout` when that takes longer than `timeoutMs`. */
+  /** Waits until the task is completed, failed or cancelled. Rejects with `request_timeout` after `timeoutMs`. */
   waitForTask(taskId: string, options?: WaitOptions): Promise<Task>;
-  /** Asks for the end of a task. `task_ended` when it has ended; asking twice is asking once. */
+  /** Requests cancellation of a task. Rejects with `task_ended` if the task has already finished. */
   cancelTask(taskId: string, options?: CallOptions): Promise<CancelledTask>;
-  /** Does a failed or cancelled task again, as a new task; asking twice makes one. `task_not_failed` for others. */
+  /**
+   * Creates a new task from a failed or cancelled one. Repeating the call returns the same new task. Rejects with
+   * `task_not_failed` if the original task has any other status.
+   */
   resubmitTask(taskId: string, options?: CallOptions): Promise<SubmittedTask>;
-  circuits(options?: CallOptions): Promise<readonly Circuit[]>;
-  verificationKey(circuitId: string, options?: CallOptions): Promise<VerificationKey>;
-  /** Does not reject when the gateway answers that it is unwell; only when it cannot be reached. */
+  /** Erases a finished task or batch, including its private input and its proofs. */
+  deleteTask(taskId: string, options?: CallOptions): Promise<void>;
+  /** Returns the proof of a completed task or batch item as the arguments of a Solidity verifier. */
+  taskCalldata(taskId: string, options?: CallOptions): Promise<Calldata>;
+  /**
+   * Returns the gateway's health. If the gateway reports that it is unhealthy, resolves with `healthy: false`. Rejects
+   * if the gateway is unreachable.
+   */
   health(options?: CallOptions): Promise<GatewayHealth>;
 }

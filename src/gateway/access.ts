@@ -1,9 +1,11 @@
 /**
- * Who may pass, before a body is read: the Host check, authentication, the rate limit, the scope of the route.
+ * Access control, applied before the request body is read: Host header check, authentication, rate limit and scope
+ * check, in that order. The Host header is checked only if authentication is disabled and no proxy is trusted. The
+ * other checks apply only to routes under /api/v1.
  *
- * In this order: a request that names nobody counts against its address, so that keys cannot be guessed fast; one that
- * names a key counts against that key, wherever it comes from, by what it asks for: submits, reads, cancellations. An address that used its guesses up is refused before
- * the database is asked for one more. Routes outside /api/v1 are open and cheap.
+ * A request without a valid key counts against the rate limit of the client's IP address, which slows key guessing.
+ * Once that limit is reached, unknown keys are rejected without a database lookup. An authenticated request counts
+ * against the rate limit of the key's owner, separately for each scope.
  */
 import { performance } from 'node:perf_hooks';
 import type { FastifyReply, FastifyRequest } from 'fastify';
@@ -12,44 +14,62 @@ import { addressKey, invariant, ZkraftError } from '../common/index.ts';
 import type { Scope } from '../store/types.ts';
 import type { Authenticator, Identity } from './authentication.ts';
 import type { GatewayMetrics } from './metrics.ts';
-import { isLoopback, type RateLimitOptions } from './options.ts';
+import { isPlainLoopback, type RateLimitOptions } from './options.ts';
 import { addressMatcher, TokenBuckets } from './rate-limit.ts';
 
 declare module 'fastify' {
   interface FastifyRequest {
-    /** Whose tasks these are; set on every route below /api/v1. */
+    /** Owner of the tasks and trees that this request can access. Set on every route under /api/v1. */
     owner: string;
-    /** What the client is counted by: its key's name or its address. */
+    /** Identifier for per-client limits, based on the key's owner or the client address. */
     client: string;
-    /** The key that was sent, if it is one of the database. */
+    /** ID of the request's API key, if that key is stored in the database. */
     keyId: string | undefined;
+    /** Whether the response may disclose the leaves of stored trees. */
+    mayReadLeaves: boolean;
+    /** Whether the request may change built-in circuits. */
+    isAdmin: boolean;
   }
   interface FastifyContextConfig {
-    /** What a key must be allowed to do to use the route. Every route below /api/v1 names it. */
+    /** Scope that an API key needs for this route. Required on every route under /api/v1. */
     scope?: Scope;
   }
 }
 
 const CLIENTS_MAX = 20_000;
-/** Times the burst: behind one address there may be many who have keys. */
-const LOOKUPS = 5;
+/**
+ * Number of API key lookups in the database that one IP address may cause in a burst, as a multiple of
+ * `rateLimit.burst`. The factor is above 1 because many clients with different keys can share one address.
+ */
+const LOOKUP_BURST_FACTOR = 5;
 
 export interface AccessOptions {
   readonly authenticator: Authenticator;
-  /** True when clients are known by keys; false when all are the same anonymous owner. */
+  /** Whether clients are identified by API key. If false, all clients share the anonymous owner. */
   readonly byKey: boolean;
+  /** Whether the gateway listens only on loopback and trusts no proxy. */
+  readonly isLocal: boolean;
   readonly rateLimit: RateLimitOptions;
   readonly metrics: GatewayMetrics;
 }
 
-/** Makes every route of `api` ask who it is and how fast it comes. */
-export function guard(api: HttpServer, options: AccessOptions): void {
+/** Adds authentication, rate limiting and the scope check to every route of `api`. */
+export function addAccessControl(api: HttpServer, options: AccessOptions): void {
   const { authenticator, rateLimit, metrics } = options;
   const buckets = new TokenBuckets({ ...rateLimit, clientsMax: CLIENTS_MAX });
   const exempt = addressMatcher(rateLimit.whitelist, 'rate_limit.whitelist');
-  /** Of keys in the database, by address: so many guesses that come at once get there, and no more. */
-  const lookups = new TokenBuckets({ ...rateLimit, burst: LOOKUPS * rateLimit.burst, clientsMax: CLIENTS_MAX });
-  const count = (request: FastifyRequest, reply: FastifyReply, by: 'key' | 'address', wait: () => number): void => {
+  /** Per-address limit on API key lookups, so that a burst of guessed keys cannot flood the database. */
+  const lookups = new TokenBuckets({
+    ...rateLimit,
+    burst: LOOKUP_BURST_FACTOR * rateLimit.burst,
+    clientsMax: CLIENTS_MAX,
+  });
+  const enforceLimit = (
+    request: FastifyRequest,
+    reply: FastifyReply,
+    by: 'key' | 'address',
+    wait: () => number,
+  ): void => {
     if (!rateLimit.enabled || exempt(request.ip)) return;
     const waitMs = wait();
     if (waitMs === 0) return;
@@ -58,80 +78,104 @@ export function guard(api: HttpServer, options: AccessOptions): void {
     reply.header('retry-after', String(seconds));
     throw new ZkraftError(
       'rate_limited',
-      `more than ${rateLimit.requestsPerSecond} requests a second after a burst of ${rateLimit.burst}; ` +
-        `wait ${seconds} s`,
+      `rate limit exceeded (${rateLimit.requestsPerSecond} requests per second, burst ${rateLimit.burst}); retry in ${seconds} s`,
     );
   };
   api.decorateRequest('owner', '');
   api.decorateRequest('client', '');
   api.decorateRequest('keyId', undefined);
+  api.decorateRequest('mayReadLeaves', false);
+  api.decorateRequest('isAdmin', false);
   api.addHook('onRoute', ({ url, config }) => {
-    invariant(config?.scope !== undefined, `the route ${url} names the scope that it needs`);
+    invariant(config?.scope !== undefined, `route ${url} must declare a scope`);
   });
   api.addHook('onRequest', async (request, reply) => {
     const address = `address ${addressKey(request.ip)}`;
     const nowMs = performance.now();
     let isLookedUp = false;
-    let isGuess = false;
+    let isInvalidKey = false;
     let identity: Identity | undefined;
     try {
-      identity = await authenticator.authenticate(onlyOne(request, 'authorization'), () => {
-        count(request, reply, 'address', () => buckets.look(address, nowMs) || lookups.take(address, nowMs));
+      identity = await authenticator.authenticate(singleHeader(request, 'authorization'), () => {
+        enforceLimit(request, reply, 'address', () => buckets.peek(address, nowMs) || lookups.take(address, nowMs));
         isLookedUp = true;
       });
-      isGuess = identity === undefined;
+      isInvalidKey = identity === undefined;
     } finally {
-      if (isLookedUp && !isGuess) lookups.give(address);
+      if (isLookedUp && !isInvalidKey) lookups.refund(address);
     }
     if (identity === undefined) {
-      count(request, reply, 'address', () => buckets.take(address, performance.now()));
+      enforceLimit(request, reply, 'address', () => buckets.take(address, performance.now()));
       reply.header('www-authenticate', 'Bearer');
-      throw new ZkraftError('unauthenticated', 'send an API key of this gateway: Authorization: Bearer KEY');
+      throw new ZkraftError('unauthenticated', 'missing or invalid API key; send it as Authorization: Bearer KEY');
     }
     request.owner = identity.owner;
     request.keyId = identity.keyId;
+    request.mayReadLeaves = hasScope(identity.scopes, 'leaves');
+    request.isAdmin = options.byKey ? hasScope(identity.scopes, 'admin') : options.isLocal;
     request.client = options.byKey ? `key ${identity.owner}` : address;
     const { scope } = request.routeOptions.config;
-    // Whoever reads what became of many tasks must not be kept from submitting more.
-    const counted = `${request.client} ${scope}`;
-    count(request, reply, options.byKey ? 'key' : 'address', () => buckets.take(counted, performance.now()));
+    // Count each scope separately, so that polling for results does not block submissions.
+    const bucketKey = `${request.client} ${scope}`;
+    enforceLimit(request, reply, options.byKey ? 'key' : 'address', () => buckets.take(bucketKey, performance.now()));
     checkScope(identity.scopes, scope);
+    if (!options.byKey && scope === 'circuits') checkOrigin(request, reply);
   });
 }
 
-/** Throws `forbidden`, naming what is missing. */
-function checkScope(scopes: readonly Scope[], needed: Scope | undefined): void {
-  invariant(needed !== undefined, 'a route below /api/v1 names its scope');
-  if (scopes.includes(needed) || scopes.includes('admin')) return;
+/**
+ * Rejects a request from a web page whose origin the CORS settings do not allow. Browsers send a cross-origin POST that
+ * has no body without a preflight request. Without this check, any page could therefore suspend a circuit on an
+ * unauthenticated gateway.
+ */
+function checkOrigin(request: FastifyRequest, reply: FastifyReply): void {
+  if (request.headers.origin === undefined || reply.hasHeader('access-control-allow-origin')) return;
   throw new ZkraftError(
     'forbidden',
-    `this key lacks the scope ${needed}; use one that has it (zkraft keys create --scopes ${needed},...)`,
+    'authentication is disabled, so a web page can change circuits only if cors.enabled is true and cors.allowed_origins lists its origin',
   );
 }
 
-/** A header's value; two of it could be read differently by a proxy and by us, so they count as none. */
-function onlyOne(request: FastifyRequest, name: string): string | undefined {
+const hasScope = (scopes: readonly Scope[], needed: Scope): boolean =>
+  scopes.includes(needed) || scopes.includes('admin');
+
+/** Throws `forbidden` unless `scopes` includes the required scope or `admin`. */
+function checkScope(scopes: readonly Scope[], needed: Scope | undefined): void {
+  invariant(needed !== undefined, 'a route under /api/v1 must declare a scope');
+  if (hasScope(scopes, needed)) return;
+  throw new ZkraftError(
+    'forbidden',
+    `this API key lacks the scope ${needed}; use a key with that scope, or create one with zkraft keys create --scopes ${needed}`,
+  );
+}
+
+/**
+ * Returns a header's value. A repeated header is treated as absent, because a proxy and the gateway could otherwise act
+ * on different values.
+ */
+function singleHeader(request: FastifyRequest, name: string): string | undefined {
   const values = request.raw.headersDistinct[name];
   return values?.length === 1 ? values[0] : undefined;
 }
 
 /**
- * Refuses names that are not this machine's own. A gateway without authentication listens on loopback only, but a web
- * page can let its own name point there (DNS rebinding) and would then read answers as one of its own.
+ * Rejects requests whose Host header is not a loopback name. Otherwise a web page could reach an unauthenticated
+ * loopback gateway through DNS rebinding.
  */
 export function checkHostNames(app: HttpServer): void {
   app.addHook('onRequest', async (request) => {
     const host = request.headers.host;
-    // Browsers always send it; HTTP/1.0 clients need not.
+    // Accept a request without a Host header. Such a request cannot come from a browser, and HTTP/1.0 clients may omit
+    // the header.
     if (host === undefined || host === '') return;
     const name = host
       .replace(/:\d*$/, '')
       .replace(/^\[(.*)\]$/, '$1')
       .toLowerCase();
-    if (isLoopback(name) || name.endsWith('.localhost')) return;
+    if (isPlainLoopback(name) || name.endsWith('.localhost')) return;
     throw new ZkraftError(
       'host_not_allowed',
-      'this gateway asks nobody who they are and answers only as localhost; ' +
+      'authentication is disabled, so this gateway accepts only loopback host names; ' +
         'use http://127.0.0.1, or set auth.mode to keys to serve other names',
     );
   });

@@ -1,78 +1,93 @@
 /**
- * Who asks. An API key travels as `Authorization: Bearer KEY`; only its SHA-256 is known here, and the key's name owns
- * the tasks that are submitted with it.
+ * Authenticates API keys, sent as `Authorization: Bearer KEY`. The key's name becomes the owner of the tasks submitted
+ * with that key.
  *
- * Keys of the settings are compared by digest, in constant time and always against all of them, so that time tells
- * neither how much of a key is right nor which one it was. They work without a database. Other keys are looked up in
- * the database, and what was found is believed for `KNOWN_MS`: a revocation is in force after that at the latest. When
- * the database cannot be asked, the look-up rejects with `database_unavailable`; nobody passes on a guess. What is
- * unknown, expired or revoked is not remembered and not told apart. A key must be random (32 bytes, say): a digest
- * does not slow a guesser down.
+ * Keys are stored as SHA-256 digests. That hash is fast to compute, so keys must be long and random (32 bytes, for
+ * example) to resist guessing. Static keys from the settings need no database and are compared in constant time. Other
+ * keys are looked up in the database and cached for `CACHE_TTL_MS`, so a revocation takes effect within that time. If
+ * the database query fails, the request fails too. Unknown, expired and revoked keys are not cached and are
+ * indistinguishable to the client.
  */
 import { timingSafeEqual } from 'node:crypto';
+import { LRUCache } from 'lru-cache';
 import { DIGEST_HEX, fromHex, type Logger, sha256, toHex, ZkraftError } from '../common/index.ts';
 import type { ApiKeyStore, Scope } from '../store/types.ts';
-import type { AuthenticationOptions } from './options.ts';
+
+export type AuthenticationOptions =
+  | { readonly mode: 'none' }
+  | {
+      readonly mode: 'keys';
+      /** Static keys from the settings. May be empty if `lookup` is set. */
+      readonly keys: readonly ApiKey[];
+      /** Access to the keys stored in the database. */
+      readonly lookup?: KeyLookup;
+    };
 
 export interface Identity {
-  /** Tasks are this owner's, and nobody else sees them. */
+  /** Owner name. Tasks are visible only to their owner. */
   readonly owner: string;
   readonly scopes: readonly Scope[];
-  /** Of a key of the database. */
+  /** ID of the API key. Absent for static keys and anonymous clients. */
   readonly keyId?: string;
 }
 
-/** Asked once a request, before the body is read. */
 export interface Authenticator {
-  /** Undefined when the header names nobody. `beforeLookup` may throw, and is called before the database is asked. */
+  /**
+   * Resolves to the caller's identity, or undefined if the key is missing or invalid. Calls `beforeLookup` before
+   * querying the database for a key that is not already known to be valid. The callback may throw to prevent the query.
+   */
   authenticate(authorization: string | undefined, beforeLookup: () => void): Promise<Identity | undefined>;
 }
 
 export interface ApiKey {
   readonly name: string;
-  /** Of the key, 64 hex digits. */
+  /** SHA-256 of the key, as 64 hexadecimal digits. */
   readonly sha256: string;
 }
 
-export type KeyLookup = Pick<ApiKeyStore, 'findLive' | 'noteUse'>;
+export type KeyLookup = Pick<ApiKeyStore, 'findLive' | 'recordUse'>;
 
-/** Owner of all tasks while nobody is asked who they are. */
+/** Owner of all tasks when authentication is disabled. */
 export const ANONYMOUS_OWNER = 'anonymous';
-/** Of whoever is not limited otherwise: nobody is asked, or the key is one of the settings. */
-const USUAL_SCOPES: readonly Scope[] = ['submit', 'read', 'cancel'];
+/** Scopes of anonymous clients and static keys. */
+const DEFAULT_SCOPES: readonly Scope[] = ['submit', 'read', 'cancel', 'trees', 'leaves', 'circuits'];
 
 const BEARER = /^Bearer +([\x21-\x7e]{1,256})$/i;
-/** How keys of the database look (see KEY_PATTERN of the store); what looks otherwise is not looked up. */
+/** Format of the API keys stored in the database. A key in any other format is never looked up there. */
 const DATABASE_KEY = /^zkr_[A-Za-z0-9_-]{43}$/;
-const KNOWN_MS = 2_000;
-const KNOWN_MAX = 10_000;
-const NOTE_USE_MS = 60_000;
+const CACHE_TTL_MS = 2_000;
+const CACHED_KEYS_MAX = 10_000;
+const RECORD_USE_INTERVAL_MS = 60_000;
 
 export function createAuthenticator(options: AuthenticationOptions, logger: Logger): Authenticator {
   if (options.mode === 'none') {
-    return { authenticate: async () => ({ owner: ANONYMOUS_OWNER, scopes: USUAL_SCOPES }) };
+    return { authenticate: async () => ({ owner: ANONYMOUS_OWNER, scopes: DEFAULT_SCOPES }) };
   }
-  const find = settingsKeys(options.keys);
-  const known = options.lookup ? new KnownKeys(options.lookup, logger) : undefined;
+  const find = staticKeyMatcher(options.keys);
+  const cache = options.lookup ? new KeyCache(options.lookup, logger) : undefined;
   return {
     authenticate: async (authorization, beforeLookup) => {
       const key = BEARER.exec(authorization ?? '')?.[1];
       if (key === undefined) return undefined;
       const hash = sha256(key);
       const owner = find(hash);
-      if (owner !== undefined) return { owner, scopes: USUAL_SCOPES };
-      return DATABASE_KEY.test(key) ? await known?.find(hash, beforeLookup) : undefined;
+      if (owner !== undefined) return { owner, scopes: DEFAULT_SCOPES };
+      return DATABASE_KEY.test(key) ? await cache?.find(hash, beforeLookup) : undefined;
     },
   };
 }
 
-/** The name of the setting's key with this hash. */
-function settingsKeys(given: readonly ApiKey[]): (hash: Uint8Array) => string | undefined {
-  const keys = given.map(({ name, sha256: digest }, i) => {
+/** Returns a function that maps a key digest to the owner of the matching static key. */
+function staticKeyMatcher(staticKeys: readonly ApiKey[]): (hash: Uint8Array) => string | undefined {
+  const keys = staticKeys.map(({ name, sha256: digest }, i) => {
     if (!DIGEST_HEX.test(digest)) {
-      throw new ZkraftError('config_invalid', `auth.keys[${i}] has no SHA-256 of 64 hex digits`, {
-        field: 'auth.keys',
-      });
+      throw new ZkraftError(
+        'config_invalid',
+        `auth.keys[${i}] must contain a SHA-256 digest of 64 hexadecimal digits in lower case`,
+        {
+          field: 'auth.keys',
+        },
+      );
     }
     return { name, digest: fromHex(digest) };
   });
@@ -85,18 +100,21 @@ function settingsKeys(given: readonly ApiKey[]): (hash: Uint8Array) => string | 
   };
 }
 
-interface KnownKey {
+interface CachedKey {
   readonly identity: Promise<Identity | undefined>;
-  untilMs: number;
-  /** The database had it once: whoever has it is no guesser, and may always have it looked up again. */
-  isGood: boolean;
+  expiresMs: number;
+  /** Whether an earlier lookup found the key valid. If so, further lookups of the key are not rate limited. */
+  isVerified: boolean;
 }
 
-/** Keys that the database had a moment ago, by hash; bounded, the oldest look-up leaves first. */
-class KnownKeys {
+/**
+ * Short-lived cache of API key lookups in the database, indexed by the key's digest. Expired entries are kept, so that
+ * a key that was valid before can be looked up again without being rate limited.
+ */
+class KeyCache {
   readonly #lookup: KeyLookup;
   readonly #logger: Logger;
-  readonly #known = new Map<string, KnownKey>();
+  readonly #entries = new LRUCache<string, CachedKey>({ max: CACHED_KEYS_MAX });
 
   constructor(lookup: KeyLookup, logger: Logger) {
     this.#lookup = lookup;
@@ -104,42 +122,40 @@ class KnownKeys {
   }
 
   find(hash: Uint8Array, beforeLookup: () => void): Promise<Identity | undefined> {
-    const name = toHex(hash);
+    const hashHex = toHex(hash);
     const nowMs = performance.now();
-    const known = this.#known.get(name);
-    if (known && known.untilMs > nowMs) return known.identity;
-    const wasGood = known?.isGood === true;
-    if (!wasGood) beforeLookup();
-    const identity = this.#ask(hash);
-    // Requests that come while it is looked up share the answer; only a key that is good stays.
-    const entry: KnownKey = { identity, untilMs: nowMs + KNOWN_MS, isGood: wasGood };
-    this.#known.delete(name);
-    this.#known.set(name, entry);
-    const forget = (): void => {
-      if (this.#known.get(name) === entry) this.#known.delete(name);
+    const cached = this.#entries.get(hashHex);
+    if (cached && cached.expiresMs > nowMs) return cached.identity;
+    const wasVerified = cached?.isVerified === true;
+    if (!wasVerified) beforeLookup();
+    const identity = this.#lookUp(hash);
+    // Concurrent requests share this lookup. The entry is removed if the key is invalid.
+    const entry: CachedKey = { identity, expiresMs: nowMs + CACHE_TTL_MS, isVerified: wasVerified };
+    this.#entries.set(hashHex, entry);
+    const evict = (): void => {
+      if (this.#entries.get(hashHex) === entry) this.#entries.delete(hashHex);
     };
-    const failed = (): void => {
-      if (wasGood) entry.untilMs = 0;
-      else forget();
+    const onLookupError = (): void => {
+      if (wasVerified) entry.expiresMs = 0;
+      else evict();
     };
     identity.then((found) => {
-      if (found === undefined) forget();
-      else entry.isGood = true;
-    }, failed);
-    if (this.#known.size > KNOWN_MAX) {
-      const oldest = this.#known.keys().next();
-      if (!oldest.done) this.#known.delete(oldest.value);
-    }
+      if (found === undefined) evict();
+      else entry.isVerified = true;
+    }, onLookupError);
     return identity;
   }
 
-  async #ask(hash: Uint8Array): Promise<Identity | undefined> {
+  async #lookUp(hash: Uint8Array): Promise<Identity | undefined> {
     const row = await this.#lookup.findLive(hash);
     if (row === undefined) return undefined;
-    if (row.lastUsedAt === undefined || Date.now() - row.lastUsedAt.getTime() > NOTE_USE_MS) {
-      // Nobody waits for it, and a request does not fail because of it.
-      this.#lookup.noteUse(row.id).catch((thrown: unknown) => {
-        this.#logger.warn({ code: ZkraftError.from(thrown).code, key_id: row.id }, 'the use of a key was not noted');
+    if (row.lastUsedAt === undefined || Date.now() - row.lastUsedAt.getTime() > RECORD_USE_INTERVAL_MS) {
+      // Best effort: recording the last use must not delay or fail the request.
+      this.#lookup.recordUse(row.id).catch((thrown: unknown) => {
+        this.#logger.warn(
+          { code: ZkraftError.from(thrown).code, key_id: row.id },
+          'failed to record the last use of an API key',
+        );
       });
     }
     return { owner: row.name, scopes: row.scopes, keyId: row.id };

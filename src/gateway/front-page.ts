@@ -1,8 +1,9 @@
 /**
- * The page at `/` for browsers: what this is, a curl to paste, an example to submit and its status as it changes.
+ * The HTML page at `/`: an introduction, a curl example and a button that submits a sample task and shows the task's
+ * status.
  *
- * Self-contained: no resource from elsewhere, no inline handler. The policy allows this one script and this one style
- * by their hashes and connections to this origin only; all text from answers is set as text, never as markup.
+ * The page is self-contained. Its Content Security Policy allows one script and one style by hash, and only same-origin
+ * connections. Response data is inserted as text, never as markup.
  */
 import { createHash } from 'node:crypto';
 import { VERSION } from '../common/index.ts';
@@ -22,17 +23,17 @@ dt { font-weight: 600; } dd { margin: 0 0 .4rem; overflow-wrap: anywhere; }
 `;
 
 const SCRIPT = `
-const at = (id) => document.getElementById(id);
+const byId = (id) => document.getElementById(id);
 const headers = () => {
-  const key = at('key') ? at('key').value.trim() : '';
+  const key = byId('key') ? byId('key').value.trim() : '';
   return key ? { authorization: 'Bearer ' + key } : {};
 };
-const say = (text) => { at('status').textContent = text; };
-const ask = async (path, options = {}) => {
+const showStatus = (text) => { byId('status').textContent = text; };
+const request = async (path, options = {}) => {
   const response = await fetch(path, { ...options, headers: { ...headers(), ...options.headers } });
-  const answer = await response.json();
-  if (!response.ok) throw new Error(answer.code + ': ' + answer.error);
-  return answer;
+  const result = await response.json();
+  if (!response.ok) throw new Error(result.code + ': ' + result.error);
+  return result;
 };
 let watched = '';
 const watch = async (id) => {
@@ -40,25 +41,25 @@ const watch = async (id) => {
   location.hash = id;
   try {
     for (;;) {
-      const task = await ask('/api/v1/tasks/' + encodeURIComponent(id) + '?wait=20s');
+      const task = await request('/api/v1/tasks/' + encodeURIComponent(id) + '?wait=20s');
       if (watched !== id) return;
-      say(task.status);
-      at('answer').textContent = JSON.stringify(task, null, 2);
+      showStatus(task.status);
+      byId('result').textContent = JSON.stringify(task, null, 2);
       if (['completed', 'failed', 'cancelled'].includes(task.status)) return;
       await new Promise((resolve) => setTimeout(resolve, 500));
     }
-  } catch (error) { say(error.message); }
+  } catch (error) { showStatus(error.message); }
 };
-at('submit').addEventListener('click', async () => {
-  say('submitting');
-  at('answer').textContent = '';
+byId('submit').addEventListener('click', async () => {
+  showStatus('submitting');
+  byId('result').textContent = '';
   try {
     const leaf = String(1 + Math.floor(Math.random() * 1e9));
     const body = JSON.stringify({ leaves: ['1', '2', leaf], leaf_index: 2 });
-    const { task_id } = await ask('/api/v1/tasks/merkle', { method: 'POST', body, headers: { 'content-type': 'application/json' } });
-    say('pending');
+    const { task_id } = await request('/api/v1/tasks/merkle', { method: 'POST', body, headers: { 'content-type': 'application/json' } });
+    showStatus('pending');
     await watch(task_id);
-  } catch (error) { say(error.message); }
+  } catch (error) { showStatus(error.message); }
 });
 if (/^#[0-9a-f-]{36}$/.test(location.hash)) watch(location.hash.slice(1));
 `;
@@ -80,7 +81,9 @@ export function createFrontPage(options: { readonly withKey: boolean }): FrontPa
   };
 }
 
-/** `origin` has no character that means something in HTML or a shell; the caller has checked it. */
+/**
+ * Renders the page. `origin` is inserted into the curl examples without escaping, so the caller must validate `origin`.
+ */
 export function renderFrontPage(page: FrontPage, origin: string): string {
   const authorization = page.withKey ? `  -H 'Authorization: Bearer YOUR_KEY' \\\n` : '';
   const keyField = page.withKey
@@ -92,8 +95,8 @@ export function renderFrontPage(page: FrontPage, origin: string): string {
 <meta name="viewport" content="width=device-width, initial-scale=1"><style>${STYLE}</style></head>
 <body>
 <h1>zkraft gateway</h1>
-<p>Version ${VERSION}. Send the leaves of a Merkle tree and an index; get a zero-knowledge proof that the leaf at
-that index is in the tree with this root, without showing which it is.</p>
+<p>Version ${VERSION}. Submit the leaves of a Merkle tree and the index of one leaf. You receive a zero-knowledge proof
+of membership that reveals the tree's root, but not the leaf or its index.</p>
 <pre>curl -sS ${origin}/api/v1/tasks/merkle \\
 ${authorization}  -H 'Content-Type: application/json' \\
   -d '{"leaves":["1","2","3"],"leaf_index":1}'
@@ -101,8 +104,8 @@ ${authorization}  -H 'Content-Type: application/json' \\
 curl -sS '${origin}/api/v1/tasks/TASK_ID?wait=20s'${page.withKey ? " -H 'Authorization: Bearer YOUR_KEY'" : ''}</pre>
 <h2>Try it</h2>
 ${keyField}<p><button id="submit" type="button">Submit an example</button> <strong id="status" role="status"></strong></p>
-<pre id="answer"></pre>
-<p><a href="/openapi.json">The interface (OpenAPI 3.1)</a> | <a href="/api/v1/circuits">circuits and their keys</a> |
+<pre id="result"></pre>
+<p><a href="/openapi.json">API reference (OpenAPI 3.1)</a> | <a href="/api/v1/circuits">circuits and verification keys</a> |
 <a href="/health">health</a></p>
 <script>${SCRIPT}</script>
 </body>

@@ -1,54 +1,68 @@
 /**
- * The HTTP face: puts the parts together, listens, and closes.
+ * Assembles and starts the HTTP gateway.
  *
- * A submit is validated, its root computed and its row committed before 202 goes out; nothing else is kept here, so
- * that gateways can be many and each can die at any time.
+ * The gateway commits a task to the database before it responds with 202, and keeps no durable state itself. Any number
+ * of gateways can run, and any of them can crash without losing an accepted task.
  */
 import cors from '@fastify/cors';
 import { addProcessRoutes, createHttpServer, type HttpServer, listenHttp } from '../common/http/index.ts';
-import { createRegistry, tellCertificateEnd } from '../common/metrics/index.ts';
-import { checkHostNames, guard } from './access.ts';
+import { createRegistry, recordCertificateExpiry } from '../common/metrics/index.ts';
+import { addAccessControl, checkHostNames } from './access.ts';
 import { createAuthenticator } from './authentication.ts';
 import { Backlog } from './backlog.ts';
-import { addBatchRoutes } from './batch-routes.ts';
 import { addCircuitRoutes } from './circuit-routes.ts';
 import { Circuits } from './circuits.ts';
-import { addControlRoutes } from './control-routes.ts';
 import { createFrontPage } from './front-page.ts';
-import { HealthChecks } from './health.ts';
 import { LongPolls } from './long-polls.ts';
+import { runMaintenance } from './maintenance.ts';
 import { createGatewayMetrics, type GatewayMetrics, methodLabel } from './metrics.ts';
-import { collectOpenApi } from './openapi.ts';
-import { type CorsOptions, checkBind, DEFAULTS, type GatewayOptions } from './options.ts';
-import { TreeRoots } from './roots.ts';
-import { addServiceRoutes, liveSchema, metricsSchema } from './service-routes.ts';
-import { addTaskList } from './task-list.ts';
+import { addOnChainRoutes } from './onchain-routes.ts';
+import { type CorsOptions, checkBind, DEFAULTS, type GatewayOptions, isPlainLoopback } from './options.ts';
+import { addRegistrationRoutes } from './registration-routes.ts';
+import { addOpenApiRoute, addServiceRoutes, HealthChecks, liveSchema, metricsSchema } from './service-routes.ts';
 import { addTaskRoutes } from './task-routes.ts';
+import { addTreeRoutes } from './tree-routes.ts';
+import { addUploadRoutes } from './upload-routes.ts';
+import { Validators } from './validators.ts';
 
 export interface Gateway extends AsyncDisposable {
   readonly port: number;
-  /** Such as http://127.0.0.1:8080. */
+  /** Base URL, such as http://127.0.0.1:8080. */
   readonly url: string;
-  /** Answers what is in flight, ends long-polls at once and the rest within two seconds. Idempotent. */
+  /**
+   * Stops the gateway. Long polls return immediately, and other requests in flight get a short grace period to finish.
+   * Idempotent.
+   */
   close(): Promise<void>;
 }
 
-/** So that submits, probes and connections that are kept open find a place however many wait. */
-const CONNECTIONS_BESIDE_WAITS = 1_024;
+/** Connections allowed beyond the long-poll limit, so that long polls cannot block submissions and health probes. */
+const RESERVED_CONNECTIONS = 1_024;
+/**
+ * Minimum time for which the files of a retired circuit version are kept, so that submissions that were in flight at
+ * retirement can still be proved.
+ */
+const RETIRED_FILES_GRACE_MS = 600_000;
+const REGISTRATION_RETENTION_MS = 86_400_000;
 
-/** Rejects with `bind_unauthenticated`, `port_in_use` or `config_invalid`, and then leaves nothing behind. */
-export async function startGateway(given: GatewayOptions): Promise<Gateway> {
-  checkBind(given.host, given.authentication.mode);
+/**
+ * Starts a gateway. On failure, leaves no port open and rejects with `bind_unauthenticated`, `port_in_use` or
+ * `config_invalid`.
+ */
+export async function startGateway(overrides: GatewayOptions): Promise<Gateway> {
+  checkBind(overrides.host, overrides.authentication.mode);
   const options = {
     ...DEFAULTS,
-    ...given,
-    rateLimit: { ...DEFAULTS.rateLimit, ...given.rateLimit },
-    cors: { ...DEFAULTS.cors, ...given.cors },
-    metrics: { ...DEFAULTS.metrics, ...given.metrics },
+    ...overrides,
+    rateLimit: { ...DEFAULTS.rateLimit, ...overrides.rateLimit },
+    treeLimits: { ...DEFAULTS.treeLimits, ...overrides.treeLimits },
+    circuitLimits: { ...DEFAULTS.circuitLimits, ...overrides.circuitLimits },
+    cors: { ...DEFAULTS.cors, ...overrides.cors },
+    metrics: { ...DEFAULTS.metrics, ...overrides.metrics },
   };
   const byKey = options.authentication.mode === 'keys';
   const registry = createRegistry('gateway');
-  if (options.tls) tellCertificateEnd(registry, 'gateway', options.tls.cert);
+  if (options.tls) recordCertificateExpiry(registry, 'gateway', options.tls.cert);
   const app = createHttpServer({
     logger: options.logger,
     service: 'gateway',
@@ -59,18 +73,20 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
     requestTimeoutMs: options.readTimeoutMs,
     writeTimeoutMs: options.writeTimeoutMs,
     keepAliveTimeoutMs: options.idleTimeoutMs,
-    connectionsMax: options.longPollsMax + CONNECTIONS_BESIDE_WAITS,
+    connectionsMax: options.longPollsMax + RESERVED_CONNECTIONS,
   });
   const { longPollsMax, longPollsPerClientMax = Math.ceil(longPollsMax / 2) } = options;
   const longPolls = new LongPolls({ max: longPollsMax, perClientMax: longPollsPerClientMax });
   const metrics = createGatewayMetrics(registry, () => longPolls.open);
-  const circuits = new Circuits(options.artifacts);
+  const isLocal = isPlainLoopback(options.host) && !options.trustProxy?.length;
+  const circuits = new Circuits(options.artifacts, { allowsSingleParty: isLocal || options.allowSinglePartyKeys });
+  const validators = new Validators({ ...options, metrics });
   const authenticator = createAuthenticator(options.authentication, options.logger);
 
-  measure(app, metrics);
+  addRequestMetrics(app, metrics);
   if (!byKey && !options.trustProxy?.length) checkHostNames(app);
   if (options.cors.enabled) await allowOrigins(app, options.cors);
-  await collectOpenApi(app, byKey);
+  await addOpenApiRoute(app, byKey);
   addProcessRoutes(
     app,
     { service: 'gateway', ...(options.metrics.enabled ? { registry, metricsPath: options.metrics.path } : {}) },
@@ -80,29 +96,41 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
   await app.register(
     async (scope) => {
       const api = scope as HttpServer;
-      guard(api, { authenticator, byKey, rateLimit: options.rateLimit, metrics });
+      addAccessControl(api, { authenticator, byKey, isLocal, rateLimit: options.rateLimit, metrics });
       const backlog = new Backlog({
         max: options.pendingTasksMax,
         count: (owner, atMost) => options.tasks.countPendingOf(owner, atMost),
       });
-      const roots = new TreeRoots(options.prover);
-      addTaskRoutes(api, { ...options, circuits, longPolls, metrics, roots, backlog });
-      addBatchRoutes(api, { ...options, longPolls, metrics });
-      addTaskList(api, options.tasks);
-      addControlRoutes(api, options);
-      addCircuitRoutes(api, circuits);
+      addTaskRoutes(api, { ...options, circuits, longPolls, metrics, backlog });
+      addUploadRoutes(api, options.uploads, { ...DEFAULTS.uploadLimits, ...options.uploadLimits });
+      addTreeRoutes(api, { ...options, metrics });
+      addOnChainRoutes(api, { ...options, circuits });
+      addCircuitRoutes(api, { ...options, circuits });
+      addRegistrationRoutes(api, { ...options, circuits, validators, longPolls, metrics });
     },
     { prefix: '/api/v1' },
   );
 
   let closed: Promise<void> | undefined;
   const close = (): Promise<void> => {
-    closed ??= app.close();
+    closed ??= Promise.all([app.close(), validators.close()]).then(() => {});
     return closed;
   };
   try {
     const { port, url } = await listenHttp(app, { host: options.host, port: options.port, portSetting: 'server.port' });
-    options.logger.info({ url }, 'gateway listens');
+    options.logger.info({ url }, 'gateway listening');
+    validators.start();
+    void runMaintenance(
+      {
+        erase_inputs: () => options.tasks.eraseInputs(options.inputRetentionMs),
+        remove_files: () => options.uploads.removeUnused(),
+        prune_versions: () => options.trees.prune(options.treeLimits),
+        release_circuit_files: () => options.artifacts.circuits.releaseFiles(RETIRED_FILES_GRACE_MS),
+        prune_registrations: () => options.artifacts.registrations.prune(REGISTRATION_RETENTION_MS),
+        purge_trees: () => options.trees.purge(),
+      },
+      { intervalMs: options.maintenanceIntervalMs, signal: app.closing, logger: options.logger, metrics },
+    );
     return { port, url, close, [Symbol.asyncDispose]: close };
   } catch (thrown) {
     await close();
@@ -116,21 +144,30 @@ async function allowOrigins(app: HttpServer, options: CorsOptions): Promise<void
     origin: all ? '*' : [...options.allowedOrigins],
     methods: [...options.allowedMethods],
     allowedHeaders: [...options.allowedHeaders],
-    exposedHeaders: ['X-Request-ID', 'X-Cache', 'X-Trusted-Setup', 'Retry-After', 'Location', 'ETag'],
-    // Keys travel in a header that a page must set itself; cookies play no part.
+    exposedHeaders: [
+      'X-Request-ID',
+      'X-Cache',
+      'X-Trusted-Setup',
+      'Retry-After',
+      'Location',
+      'ETag',
+      'X-Tree-Version',
+      'X-Tree-Size',
+    ],
+    // Do not allow cross-origin cookies. Clients authenticate with the Authorization header instead.
     credentials: false,
     maxAge: 600,
     strictPreflight: false,
   });
 }
 
-function measure(app: HttpServer, metrics: GatewayMetrics): void {
+function addRequestMetrics(app: HttpServer, metrics: GatewayMetrics): void {
   app.addHook('onResponse', async (request, reply) => {
     const route = request.is404 ? 'none' : (request.routeOptions.url ?? 'none');
     const method = methodLabel(request.method);
     metrics.requests.inc({ route, method, status: `${Math.floor(reply.statusCode / 100)}xx` });
     const query: unknown = request.query;
-    const waits = typeof query === 'object' && query !== null && 'wait' in query;
-    if (!waits) metrics.durations.observe({ route, method }, reply.elapsedTime / 1_000);
+    const isLongPoll = typeof query === 'object' && query !== null && 'wait' in query;
+    if (!isLongPoll) metrics.durations.observe({ route, method }, reply.elapsedTime / 1_000);
   });
 }

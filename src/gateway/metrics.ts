@@ -1,18 +1,7 @@
-/**
- * Every metric of the gateway. All label sets are closed: a client cannot make a new series.
- *
- * | name | kind | labels |
- * |---|---|---|
- * | gateway_http_requests_total | counter | route (pattern or `none`), method, status (`2xx` ...) |
- * | gateway_http_request_duration_seconds | histogram | route, method; long-polls are not in it |
- * | gateway_submissions_total | counter | outcome: created, repeated, refused, failed |
- * | gateway_rate_limited_total | counter | by: key, address |
- * | gateway_long_polls_open | gauge | |
- * | gateway_long_polls_total | counter | outcome: ended, timeout, gone, closed, refused |
- */
+/** Prometheus metrics of the gateway. Label values come from fixed sets, so clients cannot create new series. */
 import { Counter, Gauge, Histogram, type Registry } from 'prom-client';
 
-const METHODS = new Set(['GET', 'HEAD', 'POST', 'OPTIONS']);
+const METHODS = new Set(['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE', 'OPTIONS']);
 
 export type GatewayMetrics = ReturnType<typeof createGatewayMetrics>;
 
@@ -20,7 +9,7 @@ export function createGatewayMetrics(registry: Registry, openLongPolls: () => nu
   const registers = [registry];
   new Gauge({
     name: 'gateway_long_polls_open',
-    help: 'Requests that wait for a task to end.',
+    help: 'Number of long polls (requests with ?wait=) currently waiting for a task, a batch or a circuit registration.',
     registers,
     collect() {
       this.set(openLongPolls());
@@ -29,32 +18,56 @@ export function createGatewayMetrics(registry: Registry, openLongPolls: () => nu
   return {
     requests: new Counter({
       name: 'gateway_http_requests_total',
-      help: 'Requests answered.',
+      help: 'HTTP requests served, by route pattern (none if no route matched), method and status class (such as 2xx).',
       labelNames: ['route', 'method', 'status'],
       registers,
     }),
     durations: new Histogram({
       name: 'gateway_http_request_duration_seconds',
-      help: 'Time from request to answer, without long-polls.',
+      help: 'HTTP request duration in seconds, excluding long polls (requests with ?wait=).',
       labelNames: ['route', 'method'],
       buckets: [0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10],
       registers,
     }),
     submissions: new Counter({
       name: 'gateway_submissions_total',
-      help: 'Submitted tasks: created, repeated (the same request again), refused (4xx), failed (5xx).',
+      help: 'Task submissions by outcome: created, repeated (deduplicated), refused (4xx) or failed (5xx).',
       labelNames: ['outcome'],
+      registers,
+    }),
+    treeVersions: new Counter({
+      name: 'gateway_tree_versions_total',
+      help: 'Tree versions created, by type of change: append or update.',
+      labelNames: ['type'],
+      registers,
+    }),
+    treeLeaves: new Counter({
+      name: 'gateway_tree_leaves_written_total',
+      help: 'Leaves written to stored trees, by type of change: append or update.',
+      labelNames: ['type'],
+      registers,
+    }),
+    validations: new Counter({
+      name: 'gateway_circuit_validations_total',
+      help: 'Circuit validation attempts by outcome: ready, rejected (invalid files or a limit), error (infrastructure failure) or interrupted (cancellation, shutdown or a lost lease).',
+      labelNames: ['outcome'],
+      registers,
+    }),
+    maintenanceFailures: new Counter({
+      name: 'gateway_maintenance_failures_total',
+      help: 'Failed database cleanup steps, by operation: erase_inputs, prune_registrations, release_circuit_files, prune_versions or purge_trees.',
+      labelNames: ['operation'],
       registers,
     }),
     rateLimited: new Counter({
       name: 'gateway_rate_limited_total',
-      help: 'Requests refused for coming too fast, by what the client was known by.',
+      help: 'Requests rejected by the rate limit, by how the client was identified: key or address.',
       labelNames: ['by'],
       registers,
     }),
     longPolls: new Counter({
       name: 'gateway_long_polls_total',
-      help: 'Long-polls: the task ended, time ran out, the client went away, the gateway closed, no place was free.',
+      help: 'Long polls by outcome: ended (result available), timeout, gone (client disconnected), closed (gateway shut down) or refused (limit reached).',
       labelNames: ['outcome'],
       registers,
     }),

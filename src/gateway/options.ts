@@ -1,81 +1,135 @@
-/** What a gateway needs to start, and the one combination that is refused. */
+/** Gateway options, their defaults and the bind address check. */
 import type { TlsIdentity } from '../common/http/index.ts';
 import { type Logger, ZkraftError } from '../common/index.ts';
-import type { ArtifactStore } from '../prover/artifacts/types.ts';
-import type { Prover } from '../prover/types.ts';
-import type { BatchStore, StoreHealth, TaskStore } from '../store/types.ts';
-import type { ApiKey, KeyLookup } from './authentication.ts';
+import { MERKLE_LEAVES_MAX, type TreeHasher, type validateCircuit } from '../prover/index.ts';
+import type {
+  BatchStore,
+  CircuitQuota,
+  NetworkArtifacts,
+  StoreHealth,
+  TaskStore,
+  TreeQuota,
+  TreeRetention,
+  TreeStore,
+  UploadStore,
+} from '../store/types.ts';
+import type { AuthenticationOptions } from './authentication.ts';
 
 export interface GatewayOptions {
   readonly host: string;
-  /** 0 takes any free port. */
+  /** TCP port; 0 selects a free port. */
   readonly port: number;
   readonly tasks: TaskStore;
   readonly batches: BatchStore;
   readonly health: StoreHealth;
-  readonly artifacts: ArtifactStore;
-  /** Computes roots, in threads of its own. */
-  readonly prover: Pick<Prover, 'merkleRoot'>;
+  readonly artifacts: NetworkArtifacts;
+  readonly circuitLimits?: Partial<CircuitLimits>;
+  /** Replacement for `validateCircuit`, for tests. */
+  readonly validate?: typeof validateCircuit;
+  /** Whether to accept tasks for keys from a single-party trusted setup, even if other hosts can reach the gateway. */
+  readonly allowSinglePartyKeys?: boolean;
+  readonly trees: TreeStore;
+  /** Hasher for stored trees and submitted leaves. The caller must close the hasher. */
+  readonly hasher: TreeHasher;
+  readonly treeLimits?: Partial<TreeLimits>;
+  readonly uploads: UploadStore;
+  readonly uploadLimits?: Partial<UploadLimits>;
+  /** Interval between runs of the cleanup jobs, such as the removal of expired task inputs and tree versions. */
+  readonly maintenanceIntervalMs?: number;
   readonly logger: Logger;
-  /** Depth of a task that names none, if its leaves fit. */
+  /** Tree depth for requests that specify none. A larger depth is chosen if the request's leaves do not fit. */
   readonly defaultDepth?: number;
   readonly leavesMax?: number;
   readonly bodyLimitBytes?: number;
+  /** Maximum encoded size of the input signals of one task for a registered circuit. */
+  readonly inputBytesMax?: number;
   readonly rateLimit?: Partial<RateLimitOptions>;
   readonly cors?: Partial<CorsOptions>;
-  /** Addresses or networks of the proxies whose X-Forwarded-For is believed. Empty: nobody's. */
+  /** Addresses or CIDR ranges of the proxies whose X-Forwarded-For header is trusted. */
   readonly trustProxy?: readonly string[];
   readonly readTimeoutMs?: number;
   readonly writeTimeoutMs?: number;
   readonly idleTimeoutMs?: number;
-  /** Longest wait of a long-poll; a client that asks for more waits this long. */
+  /** Maximum duration of a long poll. Longer requested waits are reduced to this limit. */
   readonly longPollMaxMs?: number;
   readonly longPollsMax?: number;
-  /** Default: half of them. */
+  /** Maximum concurrent long polls per client. Default: half of `longPollsMax`, rounded up. */
   readonly longPollsPerClientMax?: number;
-  /** Of one owner. */
+  /** Maximum pending tasks per owner. */
   readonly pendingTasksMax?: number;
+  /** Time for which a task's private input is kept after the task ends. */
+  readonly inputRetentionMs?: number;
   readonly authentication: AuthenticationOptions;
-  /** With it the gateway speaks HTTPS only. */
+  /** Server certificate and private key. If set, the gateway accepts only HTTPS. */
   readonly tls?: TlsIdentity;
   readonly metrics?: { readonly enabled: boolean; readonly path: string };
+}
+
+export interface CircuitLimits extends CircuitQuota {
+  /** Maximum number of circuit registrations that this gateway validates concurrently. */
+  readonly validators: number;
+  readonly validationTimeoutMs: number;
+  readonly validationMemoryBytesMax: number;
+  /** Maximum proving timeout that an owner can set when registering a circuit. */
+  readonly proofTimeoutMsMax: number;
+}
+
+export interface TreeLimits extends TreeQuota, TreeRetention {
+  /** Maximum time to receive the body of a text/plain append. If `readTimeoutMs` is longer, that timeout applies. */
+  readonly uploadTimeoutMs: number;
+}
+
+export interface UploadLimits {
+  readonly ownerBytesMax: number;
+  /** Maximum time to receive one part of an upload. If `readTimeoutMs` is longer, that timeout applies. */
+  readonly partTimeoutMs: number;
 }
 
 export interface RateLimitOptions {
   readonly enabled: boolean;
   readonly requestsPerSecond: number;
   readonly burst: number;
-  /** Addresses or networks that are not limited. */
+  /** Addresses or CIDR ranges exempt from the limit. */
   readonly whitelist: readonly string[];
 }
 
 export interface CorsOptions {
   readonly enabled: boolean;
-  /** Origins such as https://app.example; `*` for all. */
+  /** Origins that may send cross-origin requests, such as https://app.example. The entry `*` allows all origins. */
   readonly allowedOrigins: readonly string[];
   readonly allowedMethods: readonly string[];
   readonly allowedHeaders: readonly string[];
 }
 
-export type AuthenticationOptions =
-  | { readonly mode: 'none' }
-  | {
-      readonly mode: 'keys';
-      /** Of the settings. May be empty when there is a `lookup`. */
-      readonly keys: readonly ApiKey[];
-      /** Keys in the database. */
-      readonly lookup?: KeyLookup;
-    };
-
 export const DEFAULTS = {
   defaultDepth: 8,
-  leavesMax: 1_000,
+  leavesMax: MERKLE_LEAVES_MAX,
   bodyLimitBytes: 5 * 1024 * 1024,
+  inputBytesMax: 1024 * 1024,
+  treeLimits: {
+    ownerBytesMax: 8 * 2 ** 30,
+    ownerTreesMax: 1_000,
+    versionsKept: 100,
+    versionRetentionMs: 86_400_000,
+    uploadTimeoutMs: 300_000,
+  },
+  uploadLimits: { ownerBytesMax: 16 * 2 ** 30, partTimeoutMs: 300_000 },
+  circuitLimits: {
+    ownerCircuitsMax: 100,
+    ownerVersionsMax: 1_000,
+    ownerRegistrationsMax: 10,
+    validators: 1,
+    validationTimeoutMs: 3_600_000,
+    validationMemoryBytesMax: 4 * 2 ** 30,
+    proofTimeoutMsMax: 600_000,
+  },
+  allowSinglePartyKeys: false,
+  maintenanceIntervalMs: 10_000,
   rateLimit: { enabled: true, requestsPerSecond: 10, burst: 20, whitelist: [] },
   cors: {
     enabled: false,
     allowedOrigins: [],
-    allowedMethods: ['GET', 'POST'],
+    allowedMethods: ['GET', 'POST', 'PUT', 'PATCH', 'DELETE'],
     allowedHeaders: ['Content-Type', 'Authorization', 'Idempotency-Key', 'X-Request-ID'],
   },
   readTimeoutMs: 30_000,
@@ -84,21 +138,25 @@ export const DEFAULTS = {
   longPollMaxMs: 30_000,
   longPollsMax: 1_000,
   pendingTasksMax: 1_000_000,
+  inputRetentionMs: 86_400_000,
   metrics: { enabled: true, path: '/metrics' },
 } as const;
 
-/** A name or address that only this machine can reach. */
-export function isLoopback(host: string): boolean {
-  return host === 'localhost' || host === '::1' || /^127\.\d{1,3}\.\d{1,3}\.\d{1,3}$/.test(host);
-}
-
-/** Throws `bind_unauthenticated` when others than this machine could reach a gateway that asks nobody who they are. */
+/** Throws `bind_unauthenticated` if authentication is disabled and `host` is not a loopback address. */
 export function checkBind(host: string, mode: AuthenticationOptions['mode']): void {
-  if (mode !== 'none' || isLoopback(host)) return;
+  if (mode !== 'none' || isPlainLoopback(host)) return;
   throw new ZkraftError(
     'bind_unauthenticated',
-    `server.host is ${host || 'empty'}, which other machines can reach, and auth.mode is none; ` +
-      'set auth.mode to keys and make API keys (zkraft keys create), or set server.host to 127.0.0.1',
+    `server.host is ${host || 'empty'}, which is not a recognized loopback address, and auth.mode is none; ` +
+      'set auth.mode to keys and create API keys (zkraft keys create), or set server.host to 127.0.0.1',
     { field: 'server.host' },
   );
+}
+
+/**
+ * Returns whether `host` is `localhost`, `::1` or 127.x.x.x. Unlike `isLoopback` in src/common, this function returns
+ * false for IPv4-mapped IPv6 addresses.
+ */
+export function isPlainLoopback(host: string): boolean {
+  return host === 'localhost' || host === '::1' || /^127\.\d{1,3}\.\d{1,3}\.\d{1,3}$/.test(host);
 }

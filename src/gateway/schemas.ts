@@ -1,101 +1,44 @@
 /**
- * The shapes of requests and answers, once: Ajv validates by them, Fastify serializes by them, /openapi.json shows them.
+ * Request and response schemas, used for validation, serialization and /openapi.json.
  *
- * `x-error-code` is the code that a violation is answered with (without it `invalid_request`); the description is what
- * the message then says to do. What no schema can say (below r, below the count, fits the depth) is in submission.ts.
+ * A request that violates a schema is rejected with that schema's `x-error-code` (default `invalid_request`), and the
+ * schema's description is appended to the error message. The routes perform the checks that a schema cannot
+ * express.
  */
 import Type, { type Static, type TObject } from 'typebox';
 import { ERROR_TABLE, type ErrorCode } from '../common/index.ts';
-import { BATCH_SIZE_MAX, TASK_STATUSES } from '../store/types.ts';
+import { TASK_STATUSES } from '../store/types.ts';
+import { FAULTS } from '../tasks/index.ts';
 
-/** `0|[1-9][0-9]*` or 0x hex; whether it is below r is checked after this. */
-const ELEMENT = '^(0|[1-9][0-9]{0,77}|0x[0-9a-fA-F]{1,64})$';
+/**
+ * Pattern of a field element: a decimal or 0x hexadecimal integer. The range check against the BN254 scalar field is in
+ * `parseElement`.
+ */
+export const ELEMENT = '^(0|[1-9][0-9]{0,77}|0x[0-9a-fA-F]{1,64})$';
 const DECIMAL = '^(0|[1-9][0-9]*)$';
-const UUID = '^[0-9a-fA-F]{8}-[0-9a-fA-F]{4}-[0-9a-fA-F]{4}-[0-9a-fA-F]{4}-[0-9a-fA-F]{12}$';
+export const UUID = '^[0-9a-fA-F]{8}-[0-9a-fA-F]{4}-[0-9a-fA-F]{4}-[0-9a-fA-F]{4}-[0-9a-fA-F]{12}$';
 
-const closed = { additionalProperties: false };
+export const closed = { additionalProperties: false };
 
-export const submitBody = (leavesMax: number, defaultDepth: number) =>
-  Type.Object(
-    {
-      leaves: Type.Array(
-        Type.String({
-          pattern: ELEMENT,
-          'x-error-code': 'invalid_leaf',
-          description: 'write a leaf as a decimal or 0x string, such as "7" or "0x1f", below r and not zero',
-        }),
-        {
-          minItems: 1,
-          maxItems: leavesMax,
-          'x-error-code': 'invalid_leaves',
-          description: `the leaves of the tree, 1 to ${leavesMax} strings, in order`,
-          examples: [['1', '2', '0x2a']],
-        },
-      ),
-      leaf_index: Type.Optional(
-        Type.Integer({
-          minimum: 0,
-          maximum: leavesMax - 1,
-          'x-error-code': 'invalid_leaf_index',
-          description: 'which leaf to prove: a whole number from 0, below the number of leaves',
-          examples: [1],
-        }),
-      ),
-      leaf_indices: Type.Optional(
-        Type.Array(
-          Type.Integer({
-            minimum: 0,
-            maximum: leavesMax - 1,
-            'x-error-code': 'invalid_leaf_index',
-            description: 'a whole number from 0, below the number of leaves',
-          }),
-          {
-            minItems: 1,
-            maxItems: BATCH_SIZE_MAX,
-            'x-error-code': 'invalid_leaf_index',
-            description:
-              `instead of leaf_index: several leaves to prove, as one batch, 1 to ${BATCH_SIZE_MAX} indices in the order ` +
-              'in which you want the results; repeats are allowed',
-            examples: [[0, 1, 2]],
-          },
-        ),
-      ),
-      depth: Type.Optional(
-        Type.Integer({
-          minimum: 1,
-          maximum: 32,
-          'x-error-code': 'invalid_depth',
-          description:
-            `the depth of the tree, 1 to 32; left out, it is ${defaultDepth} if the leaves fit, ` +
-            'else the smallest listed depth in which they do',
-          examples: [8],
-        }),
-      ),
-      priority: Type.Optional(
-        Type.Integer({
-          minimum: 0,
-          maximum: 9,
-          'x-error-code': 'invalid_priority',
-          description: 'a whole number from 0 to 9, the highest first; 0 when left out',
-        }),
-      ),
-      external_hash: Type.Optional(
-        Type.String({
-          pattern: ELEMENT,
-          'x-error-code': 'invalid_external_hash',
-          description:
-            'a field element as a decimal or 0x string, below r; it becomes a public signal, ' +
-            'so that the proof is good for one use only',
-        }),
-      ),
-      fresh: Type.Optional(
-        Type.Boolean({ description: 'true makes a new task even if the same request was there before' }),
-      ),
-    },
-    closed,
-  );
-
-export type SubmitBody = Static<ReturnType<typeof submitBody>>;
+/** Body fields that a submission of any task kind accepts. */
+export const submitFields = {
+  circuit_version: Type.Optional(
+    Type.String({
+      pattern: '^[0-9a-f]{64}$',
+      description:
+        'the required version of the circuit and its keys: a circuit_version from GET /api/v1/circuits; if omitted, the default version',
+    }),
+  ),
+  priority: Type.Optional(
+    Type.Integer({
+      minimum: 0,
+      maximum: 9,
+      'x-error-code': 'invalid_priority',
+      description: 'an integer from 0 (default) to 9; higher priorities are scheduled first',
+    }),
+  ),
+  fresh: Type.Optional(Type.Boolean({ description: 'if true, create a new task even if an identical task exists' })),
+};
 
 export const submitHeaders = Type.Object({
   'idempotency-key': Type.Optional(
@@ -103,8 +46,7 @@ export const submitHeaders = Type.Object({
       pattern: '^[\\x20-\\x7e]{1,128}$',
       'x-error-code': 'invalid_idempotency_key',
       description:
-        '1 to 128 printable ASCII characters of your choice; the same key answers with the same task, ' +
-        'and with 409 when the body is another',
+        '1 to 128 printable ASCII characters; repeating a request with the same key returns the original task, and a different request with that key gets HTTP 409',
     }),
   ),
 });
@@ -113,7 +55,7 @@ export const taskParams = Type.Object({
   id: Type.String({
     pattern: UUID,
     'x-error-code': 'invalid_task_id',
-    description: 'the task_id that the submit answered with, a UUID',
+    description: 'the task_id (a UUID) returned by the submission',
   }),
 });
 
@@ -123,8 +65,7 @@ export const waitQuery = Type.Object(
       Type.String({
         pattern: '^\\d{1,9}(ms|s|m|h)$',
         description:
-          'answer when the task has ended, or after this time with what it is then; a duration such as 20s. ' +
-          'Longer than the server allows means as long as it allows',
+          'maximum time to wait for the task to finish, as a duration such as 20s; capped at server.long_poll_max',
         examples: ['20s'],
       }),
     ),
@@ -137,14 +78,14 @@ export const resultsQuery = Type.Object(
     after: Type.Optional(
       Type.String({
         pattern: '^(-1|[0-9]{1,6})$',
-        description: 'the next_after of the page before; left out, the first page',
+        description: 'the next_after value of the previous page; omit for the first page',
         examples: ['99'],
       }),
     ),
     limit: Type.Optional(
       Type.String({
         pattern: '^([1-9][0-9]?|100)$',
-        description: 'how many results a page holds at most, 1 to 100; 100 when left out',
+        description: 'maximum number of results per page, 1 to 100 (default 100)',
         examples: ['50'],
       }),
     ),
@@ -152,8 +93,7 @@ export const resultsQuery = Type.Object(
       Type.String({
         pattern: '^\\d{1,9}(ms|s|m|h)$',
         description:
-          'when there is no further result yet: answer with the next one, or after this time with none; a duration such ' +
-          'as 20s. Longer than the server allows means as long as it allows',
+          'maximum time to wait for the next result, as a duration such as 20s; capped at server.long_poll_max',
         examples: ['20s'],
       }),
     ),
@@ -166,18 +106,18 @@ export const listQuery = Type.Object(
     limit: Type.Optional(
       Type.String({
         pattern: '^([1-9][0-9]?|100)$',
-        description: 'how many tasks a page holds, 1 to 100; 20 when left out',
+        description: 'maximum number of tasks per page, 1 to 100 (default 20)',
         examples: ['50'],
       }),
     ),
     cursor: Type.Optional(
       Type.String({
         pattern: '^[A-Za-z0-9_-]{1,128}$',
-        description: 'the next_cursor of the page before; left out, the first page',
+        description: 'the next_cursor value of the previous page; omit for the first page',
       }),
     ),
     status: Type.Optional(
-      Type.Enum([...TASK_STATUSES], { description: `only tasks that are now one of ${TASK_STATUSES.join(', ')}` }),
+      Type.Enum([...TASK_STATUSES], { description: `filter by status, one of ${TASK_STATUSES.join(', ')}` }),
     ),
   },
   closed,
@@ -189,110 +129,174 @@ export const circuitParams = Type.Object({
   id: Type.String({
     pattern: '^[A-Za-z0-9._-]{1,64}$',
     'x-error-code': 'circuit_not_found',
-    description: 'a circuit id, such as merkle-8; GET /api/v1/circuits lists them',
+    description: 'a circuit id, such as merkle-8; GET /api/v1/circuits lists the available circuits',
   }),
 });
 
-const requestId = Type.String({ description: 'of this request, also in X-Request-ID; the logs have it' });
-const time = (description: string) => Type.String({ format: 'date-time', description: `${description} (UTC)` });
-const status = Type.Enum([...TASK_STATUSES], { description: 'completed, failed and cancelled are final' });
-const trustedSetup = Type.Enum(['single-party', 'ceremony', 'unknown'], {
-  description: 'how the key was made; single-party: whoever made it could have kept what it takes to forge proofs',
+export const requestId = Type.String({ description: 'request ID, also in the X-Request-ID header and the server log' });
+export const time = (description: string) => Type.String({ format: 'date-time', description: `${description} (UTC)` });
+const status = Type.Enum([...TASK_STATUSES], { description: 'task status; completed, failed and cancelled are final' });
+export const trustedSetup = Type.Enum(['single-party', 'ceremony', 'unknown'], {
+  description:
+    'origin of the circuit keys; with single-party, the party that generated the keys could have retained the secrets needed to forge proofs',
 });
-const decimal = Type.String({ pattern: DECIMAL });
+export const decimal = Type.String({ pattern: DECIMAL });
 const g1 = Type.Array(decimal, { minItems: 3, maxItems: 3 });
 const g2 = Type.Array(Type.Array(decimal, { minItems: 2, maxItems: 2 }), { minItems: 3, maxItems: 3 });
 
-export const submitAnswer = Type.Object({
+const treeFields = {
+  tree_id: Type.Optional(Type.String({ format: 'uuid', description: 'ID of the stored tree, if the task uses one' })),
+  version: Type.Optional(Type.Integer({ minimum: 0, description: 'version of the stored tree, fixed at submission' })),
+};
+
+export const submitResponse = Type.Object({
   success: Type.Literal(true),
   task_id: Type.String({ format: 'uuid' }),
   status,
   message: Type.String(),
+  ...treeFields,
   request_id: requestId,
 });
 
-export const controlAnswer = Type.Object({
+export const controlResponse = Type.Object({
   success: Type.Literal(true),
   task_id: Type.String({ format: 'uuid' }),
   status,
   message: Type.String(),
-  resubmitted_from: Type.Optional(Type.String({ format: 'uuid', description: 'the task that this one repeats' })),
+  resubmitted_from: Type.Optional(
+    Type.String({ format: 'uuid', description: 'ID of the original task that was resubmitted' }),
+  ),
   request_id: requestId,
 });
 
-/** 409 of a route that asks something of a task in the wrong state. */
-export const endedAnswer = (code: ErrorCode) =>
+export const deleteResponse = Type.Object({
+  success: Type.Literal(true),
+  task_id: Type.String({ format: 'uuid' }),
+  request_id: requestId,
+});
+
+/**
+ * Builds the schema of the 409 response for an operation that the task's status does not allow. `others` lists the
+ * route's other 409 error codes, whose responses have no `status` field.
+ */
+export const statusConflictResponse = (code: ErrorCode, others: readonly ErrorCode[] = []) =>
   Type.Object(
     {
       success: Type.Literal(false),
       error: Type.String(),
-      code: Type.Enum([code]),
-      status,
+      code: Type.Enum([code, ...others]),
+      status: others.length > 0 ? Type.Optional(status) : status,
       request_id: requestId,
     },
-    { description: `${code}: ${ERROR_TABLE[code].text} The status says what it is.` },
+    {
+      description: [
+        `${code}: ${ERROR_TABLE[code].text} The status field gives the current status of the task.`,
+        ...others.map((other) => `${other}: ${ERROR_TABLE[other].text}`),
+      ].join(' '),
+    },
   );
 
-/** What a completed task has. */
-const proved = {
+const fault = Type.Optional(Type.Enum(FAULTS, { description: 'cause of the failure of a failed task' }));
+
+/** Fields present only on a completed task. */
+const proofFields = {
   proof: Type.Optional(
     Type.Object(
       { pi_a: g1, pi_b: g2, pi_c: g1, protocol: Type.Literal('groth16'), curve: Type.Literal('bn128') },
-      { description: "the proof as snarkjs's proof.json" },
+      { description: 'the proof, in snarkjs proof.json format' },
     ),
   ),
-  public_signals: Type.Optional(Type.Array(decimal, { description: "as snarkjs's public.json" })),
+  public_signals: Type.Optional(
+    Type.Array(decimal, { description: 'the public signals, in snarkjs public.json format' }),
+  ),
 };
 
-export const taskAnswer = Type.Object({
+/** Fields that describe what a task proves. */
+const statementFields = {
+  circuit_type: Type.String(),
+  circuit_id: Type.String(),
+  circuit_version: Type.String({ description: "SHA-256 of the circuit's manifest" }),
+  merkle_root: Type.Optional(
+    Type.String({ pattern: DECIMAL, description: 'Merkle root, in decimal (Merkle tasks only)' }),
+  ),
+  external_hash: Type.Optional(
+    Type.String({ pattern: DECIMAL, description: 'external hash, in decimal; for a batch, see the results' }),
+  ),
+  leaf_index: Type.Optional(
+    Type.Integer({
+      minimum: 0,
+      description:
+        'index of the leaf; absent for a batch, and once the private input is erased (server.task_input_retention)',
+    }),
+  ),
+  ...treeFields,
+};
+
+export const taskResponse = Type.Object({
   success: Type.Literal(true),
   task_id: Type.String({ format: 'uuid' }),
   status,
-  ...proved,
-  merkle_root: Type.Optional(Type.String({ pattern: DECIMAL, description: 'the root, decimal' })),
-  circuit_type: Type.Optional(Type.String()),
-  circuit_id: Type.Optional(Type.String()),
+  ...proofFields,
+  ...statementFields,
   trusted_setup: Type.Optional(trustedSetup),
-  verification_key_id: Type.Optional(Type.String({ description: 'SHA-256 of the verification key to verify with' })),
-  error: Type.Optional(Type.String({ description: 'why it failed' })),
-  code: Type.Optional(Type.String({ description: 'why it failed, as a code of the error table' })),
-  attempt: Type.Integer({ minimum: 0, description: 'how often it was given to a worker' }),
+  verification_key_id: Type.Optional(Type.String({ description: 'SHA-256 of the verification key for this proof' })),
+  verification_key_url: Type.Optional(Type.String({ description: 'path of that key, valid after a key rotation' })),
+  error: Type.Optional(Type.String({ description: 'human-readable failure reason' })),
+  code: Type.Optional(Type.String({ description: 'error code of the failure' })),
+  fault,
+  waiting_reason: Type.Optional(
+    Type.String({ description: 'human-readable reason why no worker can run a pending task' }),
+  ),
+  attempt: Type.Integer({ minimum: 0, description: 'number of proving attempts so far' }),
   worker_id: Type.Optional(Type.String()),
-  created_at: time('submitted'),
-  started_at: Type.Optional(time('the last attempt began, within a fifth of a second')),
-  completed_at: Type.Optional(time('ended')),
-  cancel_requested_at: Type.Optional(time('its owner or an operator asked to cancel it')),
-  resubmitted_from: Type.Optional(Type.String({ format: 'uuid', description: 'the earlier task that it repeats' })),
-  batch_id: Type.Optional(Type.String({ format: 'uuid', description: 'the batch that it was asked for in' })),
-  position: Type.Optional(Type.Integer({ minimum: 0, description: 'its place in leaf_indices' })),
-  size: Type.Optional(Type.Integer({ minimum: 1, description: 'of a batch: how many leaves it is to prove' })),
+  created_at: time('submission time'),
+  started_at: Type.Optional(time('approximate time at which the latest proving attempt started')),
+  completed_at: Type.Optional(time('time at which the task reached a final status')),
+  cancel_requested_at: Type.Optional(time('time at which the owner or an operator requested cancellation')),
+  resubmitted_from: Type.Optional(
+    Type.String({ format: 'uuid', description: 'ID of the original task that was resubmitted' }),
+  ),
+  batch_id: Type.Optional(
+    Type.String({ format: 'uuid', description: 'ID of the batch that contains this task (batch items only)' }),
+  ),
+  position: Type.Optional(
+    Type.Integer({
+      minimum: 0,
+      description: 'zero-based position of this task in the batch request (batch items only)',
+    }),
+  ),
+  size: Type.Optional(Type.Integer({ minimum: 1, description: 'number of items (batches only)' })),
   counts: Type.Optional(
     Type.Object(Object.fromEntries(TASK_STATUSES.map((name) => [name, Type.Integer({ minimum: 0 })])), {
-      description: 'of a batch: how many of them are in which status',
+      description: 'number of items in each status (batches only)',
     }),
   ),
   request_id: requestId,
 });
 
 const batchResult = Type.Object({
-  position: Type.Integer({ minimum: 0, description: 'in leaf_indices, from 0' }),
-  leaf_index: Type.Integer({ minimum: 0 }),
-  task_id: Type.String({ format: 'uuid', description: 'each leaf is a task of its own' }),
+  position: Type.Integer({
+    minimum: 0,
+    description: 'zero-based position of this item in the batch request',
+  }),
+  ...statementFields,
+  task_id: Type.String({ format: 'uuid', description: 'ID of the individual task for this item' }),
   status,
-  ...proved,
-  error: Type.Optional(Type.String({ description: 'why it failed' })),
-  code: Type.Optional(Type.String({ description: 'why it failed, as a code of the error table' })),
+  ...proofFields,
+  error: Type.Optional(Type.String({ description: 'human-readable failure reason' })),
+  code: Type.Optional(Type.String({ description: 'error code of the failure' })),
+  fault,
 });
 
-export type BatchResultAnswer = Static<typeof batchResult>;
+export type BatchResultJson = Static<typeof batchResult>;
 
-export const resultsAnswer = Type.Object({
+export const resultsResponse = Type.Object({
   success: Type.Literal(true),
   task_id: Type.String({ format: 'uuid' }),
-  size: Type.Integer({ minimum: 1, description: 'how many results there are to be' }),
+  size: Type.Integer({ minimum: 1, description: 'total number of items in the batch' }),
   results: Type.Array(batchResult),
   next_after: Type.Optional(
-    Type.Integer({ description: 'send it as after for what follows; absent once all results were read' }),
+    Type.Integer({ description: 'value of the "after" query parameter for the next page; absent on the last page' }),
   ),
   request_id: requestId,
 });
@@ -300,57 +304,35 @@ export const resultsAnswer = Type.Object({
 const taskSummary = Type.Object({
   task_id: Type.String({ format: 'uuid' }),
   status,
-  merkle_root: Type.String({ pattern: DECIMAL, description: 'the root, decimal' }),
-  leaf_index: Type.Integer({ minimum: 0 }),
-  batch_id: Type.Optional(Type.String({ format: 'uuid', description: 'the batch that it was asked for in' })),
-  circuit_id: Type.String(),
+  ...statementFields,
+  batch_id: Type.Optional(
+    Type.String({ format: 'uuid', description: 'ID of the batch that contains this task (batch items only)' }),
+  ),
   priority: Type.Integer({ minimum: 0, maximum: 9 }),
-  error: Type.Optional(Type.String({ description: 'why it failed' })),
-  code: Type.Optional(Type.String({ description: 'why it failed, as a code of the error table' })),
-  attempt: Type.Integer({ minimum: 0, description: 'how often it was given to a worker' }),
+  error: Type.Optional(Type.String({ description: 'human-readable failure reason' })),
+  code: Type.Optional(Type.String({ description: 'error code of the failure' })),
+  fault,
+  attempt: Type.Integer({ minimum: 0, description: 'number of proving attempts so far' }),
   worker_id: Type.Optional(Type.String()),
-  created_at: time('submitted'),
-  started_at: Type.Optional(time('the last attempt began, within a fifth of a second')),
-  completed_at: Type.Optional(time('ended')),
+  created_at: time('submission time'),
+  started_at: Type.Optional(time('approximate time at which the latest proving attempt started')),
+  completed_at: Type.Optional(time('time at which the task reached a final status')),
 });
 
-export type TaskSummaryAnswer = Static<typeof taskSummary>;
+export type TaskSummaryJson = Static<typeof taskSummary>;
 
-export const tasksAnswer = Type.Object({
+export const tasksResponse = Type.Object({
   success: Type.Literal(true),
   tasks: Type.Array(taskSummary),
-  next_cursor: Type.Optional(Type.String({ description: 'for the next page; absent when there is none' })),
+  next_cursor: Type.Optional(
+    Type.String({ description: 'cursor for the next page; present if this page is full, even if no tasks remain' }),
+  ),
   request_id: requestId,
 });
 
-export type TaskAnswer = Static<typeof taskAnswer>;
+export type TaskResponse = Static<typeof taskResponse>;
 
-const circuit = Type.Object({
-  circuit_id: Type.String(),
-  circuit_type: Type.String(),
-  depth: Type.Optional(Type.Integer()),
-  proof_system: Type.String(),
-  curve: Type.String(),
-  trusted_setup: trustedSetup,
-  setup_check: Type.String(),
-  public_signals: Type.Array(Type.String(), { description: 'names, in order' }),
-  constraints: Type.Integer(),
-  manifest_id: Type.String({ description: 'SHA-256 that stands for all files of the circuit' }),
-  verification_key_id: Type.String({ description: 'SHA-256 of the verification key' }),
-  verification_key_url: Type.String(),
-  created_at: time('keys made'),
-});
-
-export type CircuitAnswer = Static<typeof circuit>;
-
-export const circuitsAnswer = Type.Object({
-  success: Type.Literal(true),
-  circuits: Type.Array(circuit),
-  request_id: requestId,
-});
-export const circuitAnswer = Type.Object({ success: Type.Literal(true), circuit, request_id: requestId });
-
-/** The verification key travels as the bytes that were pinned; this describes them and serializes nothing. */
+/** Schema of the verification key, used only in the OpenAPI document. The route sends the published bytes unchanged. */
 export const verificationKey = Type.Object(
   {
     protocol: Type.Literal('groth16'),
@@ -362,41 +344,50 @@ export const verificationKey = Type.Object(
     vk_delta_2: g2,
     IC: Type.Array(g1),
   },
-  { description: "snarkjs's verification_key.json", additionalProperties: true },
+  { description: 'the verification key, in snarkjs verification_key.json format', additionalProperties: true },
 );
 
-export const checksAnswer = Type.Object({
+export const checksResponse = Type.Object({
   status: Type.String(),
   service: Type.String(),
   version: Type.String(),
   checks: Type.Record(Type.String(), Type.String()),
 });
 
-export const unavailableAnswer = Type.Object({
+export const unavailableResponse = Type.Object({
   success: Type.Literal(false),
   error: Type.String(),
-  code: Type.Enum(['database_unavailable', 'circuit_unavailable', 'shutting_down']),
+  code: Type.Enum([
+    'database_unavailable',
+    'schema_outdated',
+    'overloaded',
+    'encryption_key_missing',
+    'encryption_key_wrong',
+    'data_corrupt',
+    'circuit_unavailable',
+    'shutting_down',
+  ]),
   request_id: requestId,
-  // Absent when the process is stopping and was not asked.
-  ...Type.Partial(checksAnswer).properties,
+  // These fields are absent during shutdown, when no checks run.
+  ...Type.Partial(checksResponse).properties,
 });
 
-export const liveAnswer = Type.Object({
+export const liveResponse = Type.Object({
   status: Type.Literal('ok'),
   service: Type.String(),
   version: Type.String(),
   uptime_s: Type.Integer(),
 });
 
-export const frontAnswer = Type.Object({
+export const frontResponse = Type.Object({
   service: Type.String(),
   version: Type.String(),
   openapi: Type.String(),
   routes: Type.Array(Type.String()),
 });
 
-/** What any route may answer. */
-const ANY_REFUSALS: readonly ErrorCode[] = [
+/** Errors that any route can return. */
+const COMMON_ERRORS: readonly ErrorCode[] = [
   'invalid_request',
   'request_timeout',
   'host_not_allowed',
@@ -405,9 +396,9 @@ const ANY_REFUSALS: readonly ErrorCode[] = [
   'internal',
 ];
 
-/** What any route below /api/v1 may answer. */
-export const API_REFUSALS: readonly ErrorCode[] = [
-  ...ANY_REFUSALS,
+/** Errors that any route under /api/v1 can return. */
+export const API_ERRORS: readonly ErrorCode[] = [
+  ...COMMON_ERRORS,
   'unauthenticated',
   'forbidden',
   'rate_limited',
@@ -417,8 +408,16 @@ export const API_REFUSALS: readonly ErrorCode[] = [
   'artifact_corrupt',
 ];
 
-/** Answers by status for codes of the error table, each with its codes and texts. */
-export function refusals(codes: readonly ErrorCode[]): Record<number, TObject> {
+/** Errors for a circuit version that accepts no tasks. */
+export const CIRCUIT_TASK_ERRORS: readonly ErrorCode[] = [
+  'circuit_not_found',
+  'circuit_suspended',
+  'circuit_retired',
+  'single_party_key',
+];
+
+/** Builds the response schemas for a list of error codes, grouped by HTTP status. */
+export function errorResponses(codes: readonly ErrorCode[]): Record<number, TObject> {
   const byStatus: Record<number, ErrorCode[]> = {};
   for (const code of codes) {
     const { http } = ERROR_TABLE[code];
@@ -430,8 +429,9 @@ export function refusals(codes: readonly ErrorCode[]): Record<number, TObject> {
       Type.Object(
         {
           success: Type.Literal(false),
-          error: Type.String({ description: 'what is wrong and what to do, for people' }),
-          code: Type.Enum(list, { description: 'what is wrong, for programs' }),
+          error: Type.String({ description: 'human-readable description of the error' }),
+          code: Type.Enum(list, { description: 'machine-readable error code' }),
+          field: Type.Optional(Type.String({ description: 'the part of the request that caused the error' })),
           request_id: requestId,
         },
         { description: list.map((code) => `${code}: ${ERROR_TABLE[code].text}`).join(' ') },
@@ -440,4 +440,4 @@ export function refusals(codes: readonly ErrorCode[]): Record<number, TObject> {
   );
 }
 
-export const serviceRefusals = refusals(ANY_REFUSALS);
+export const serviceErrorResponses = errorResponses(COMMON_ERRORS);

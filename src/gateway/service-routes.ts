@@ -1,50 +1,64 @@
-/** GET /health, /ready and /: is it well, and what is it. */
+/** Routes that need no authentication: `/`, `/health`, `/ready` and `/openapi.json`. */
+
+import { performance } from 'node:perf_hooks';
+import { setTimeout as sleep } from 'node:timers/promises';
+import swagger from '@fastify/swagger';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import Type from 'typebox';
-import { errorAnswer, type HttpServer } from '../common/http/index.ts';
-import { VERSION } from '../common/index.ts';
+import { errorResponse, type HttpServer } from '../common/http/index.ts';
+import { VERSION, ZkraftError } from '../common/index.ts';
+import type { StoreHealth } from '../store/types.ts';
+import type { Circuits } from './circuits.ts';
 import { type FrontPage, renderFrontPage } from './front-page.ts';
-import type { Checked, HealthChecks } from './health.ts';
 import * as schemas from './schemas.ts';
 
 const SERVICE = 'zkraft gateway';
 
 export const liveSchema = {
   operationId: 'live',
-  summary: 'Does the process live',
-  description: 'About the process alone. What restarts must ask this, and nothing else.',
+  summary: 'Check that the process is alive',
+  description:
+    'Does not check the database or the circuit keys. Use this route for liveness probes, which restart the process if the probe fails.',
   tags: ['service'],
   security: [],
-  response: { 200: { description: 'Yes.', ...schemas.liveAnswer }, ...schemas.serviceRefusals },
+  response: {
+    200: { description: 'The process is alive.', ...schemas.liveResponse },
+    ...schemas.serviceErrorResponses,
+  },
 };
 
 export const metricsSchema = {
   operationId: 'metrics',
-  summary: 'Metrics for Prometheus',
+  summary: 'Get Prometheus metrics',
   tags: ['service'],
   security: [],
   response: {
-    200: { description: 'The metrics.', content: { 'text/plain': { schema: Type.String() } } },
-    ...schemas.serviceRefusals,
+    200: { description: 'Metrics in Prometheus text format.', content: { 'text/plain': { schema: Type.String() } } },
+    ...schemas.serviceErrorResponses,
   },
 };
 
 export function addServiceRoutes(app: HttpServer, checks: HealthChecks, page: FrontPage): void {
-  const answer = (request: FastifyRequest, reply: FastifyReply, { checks: parts, error }: Checked, good: string) => {
-    const shown = { status: error ? 'unavailable' : good, service: 'gateway', version: VERSION, checks: parts };
-    if (!error) return reply.code(200).send(shown);
+  const respond = (
+    request: FastifyRequest,
+    reply: FastifyReply,
+    { checks: parts, error }: CheckResult,
+    okStatus: string,
+  ) => {
+    const body = { status: error ? 'unavailable' : okStatus, service: 'gateway', version: VERSION, checks: parts };
+    if (!error) return reply.code(200).send(body);
     request.errorCode = error.code;
     return reply
       .code(503)
       .header('retry-after', '1')
-      .send({ ...errorAnswer(error, request.id), ...shown });
+      .send({ ...errorResponse(error, request.id), ...body });
   };
   const unavailable = {
-    ...schemas.serviceRefusals,
+    ...schemas.serviceErrorResponses,
     503: {
-      ...schemas.unavailableAnswer,
+      ...schemas.unavailableResponse,
       description:
-        'The answer is no: the database is away, takes no writes or has an unfit schema, or (for /ready) no circuit has keys.',
+        'The gateway is shutting down, its database is unusable (unreachable, overloaded, read-only or with an incompatible schema), or (for /ready) the gateway lacks a required master key or no circuit has published keys.',
     },
   };
 
@@ -53,13 +67,13 @@ export function addServiceRoutes(app: HttpServer, checks: HealthChecks, page: Fr
     {
       schema: {
         operationId: 'health',
-        summary: 'Can the gateway do its work',
+        summary: 'Check that the gateway can use its database',
         tags: ['service'],
         security: [],
-        response: { 200: { description: 'Yes.', ...schemas.checksAnswer }, ...unavailable },
+        response: { 200: { description: 'The gateway is healthy.', ...schemas.checksResponse }, ...unavailable },
       },
     },
-    async (request, reply) => answer(request, reply, await checks.health(), 'ok'),
+    async (request, reply) => respond(request, reply, await checks.health(), 'ok'),
   );
 
   app.get(
@@ -67,26 +81,26 @@ export function addServiceRoutes(app: HttpServer, checks: HealthChecks, page: Fr
     {
       schema: {
         operationId: 'ready',
-        summary: 'Should it be sent requests',
+        summary: 'Check that the gateway is ready to accept tasks',
         tags: ['service'],
         security: [],
-        response: { 200: { description: 'Yes.', ...schemas.checksAnswer }, ...unavailable },
+        response: { 200: { description: 'The gateway is ready.', ...schemas.checksResponse }, ...unavailable },
       },
     },
-    async (request, reply) => answer(request, reply, await checks.ready(), 'ready'),
+    async (request, reply) => respond(request, reply, await checks.ready(), 'ready'),
   );
 
   const frontSchema = {
     operationId: 'front',
-    summary: 'What this is; a page for browsers, by Accept',
+    summary: 'Get service information as JSON or HTML, depending on the Accept header',
     tags: ['service'],
     security: [],
     response: {
       200: {
-        description: 'Service, version and routes.',
-        content: { 'application/json': { schema: schemas.frontAnswer }, 'text/html': { schema: Type.String() } },
+        description: 'The service name, its version and its main routes.',
+        content: { 'application/json': { schema: schemas.frontResponse }, 'text/html': { schema: Type.String() } },
       },
-      ...schemas.serviceRefusals,
+      ...schemas.serviceErrorResponses,
     },
   };
   app.get('/', { schema: frontSchema }, async (request, reply) => {
@@ -101,13 +115,42 @@ export function addServiceRoutes(app: HttpServer, checks: HealthChecks, page: Fr
       openapi: '/openapi.json',
       routes: [
         'POST /api/v1/tasks/merkle',
+        'POST /api/v1/tasks/prove',
         'GET /api/v1/tasks',
         'GET /api/v1/tasks/{id}?wait=20s',
+        'GET /api/v1/tasks/{id}/calldata',
+        'GET /api/v1/tasks/{id}/results',
         'POST /api/v1/tasks/{id}/cancel',
         'POST /api/v1/tasks/{id}/resubmit',
+        'DELETE /api/v1/tasks/{id}',
+        'POST /api/v1/trees',
+        'GET /api/v1/trees',
+        'GET /api/v1/trees/{id}',
+        'DELETE /api/v1/trees/{id}',
+        'POST /api/v1/trees/{id}/leaves',
+        'PATCH /api/v1/trees/{id}/leaves',
+        'GET /api/v1/trees/{id}/leaves',
+        'GET /api/v1/trees/{id}/versions',
+        'GET /api/v1/trees/{id}/versions/{version}',
+        'GET /api/v1/trees/{id}/path',
+        'POST /api/v1/trees/{id}/lookup',
         'GET /api/v1/circuits',
         'GET /api/v1/circuits/{id}',
         'GET /api/v1/circuits/{id}/verification-key',
+        'GET /api/v1/circuits/{id}/verifier.sol',
+        'GET /api/v1/circuits/{id}/files/{file}',
+        'POST /api/v1/circuits',
+        'DELETE /api/v1/circuits/{id}',
+        'POST /api/v1/circuits/{id}/keys',
+        'POST /api/v1/circuits/{id}/suspend',
+        'POST /api/v1/circuits/{id}/resume',
+        'POST /api/v1/circuits/{id}/versions/{digest}/activate',
+        'POST /api/v1/circuits/{id}/versions/{digest}/retire',
+        'GET /api/v1/registrations/{id}',
+        'DELETE /api/v1/registrations/{id}',
+        'POST /api/v1/uploads',
+        'PUT /api/v1/uploads/{id}/parts/{part}',
+        'DELETE /api/v1/uploads/{id}',
         'GET /livez',
         'GET /health',
         'GET /ready',
@@ -117,10 +160,133 @@ export function addServiceRoutes(app: HttpServer, checks: HealthChecks, page: Fr
   });
 }
 
-/** Where the browser found us. A Host header that is no host is not repeated. */
+/** Returns the origin that the client used, or a default if the Host header is not a valid host name. */
 function originOf(request: FastifyRequest): string {
   const host = request.host;
   return /^[A-Za-z0-9.-]{1,253}(:\d{1,5})?$|^\[[0-9a-fA-F:]{2,45}\](:\d{1,5})?$/.test(host)
     ? `${request.protocol === 'https' ? 'https' : 'http'}://${host}`
     : 'http://127.0.0.1:8080';
+}
+
+/** Time for which a check result is reused, so that frequent probes do not load the database. */
+const CHECK_CACHE_MS = 250;
+const CHECK_TIMEOUT_MS = 2_000;
+
+export interface CheckResult {
+  /** Result of each dependency check: `ok` or an error code. */
+  readonly checks: Readonly<Record<string, string>>;
+  readonly error: ZkraftError | undefined;
+}
+
+/**
+ * Dependency checks. `/health` requires a usable database. `/ready` also requires the database's master keys and at
+ * least one circuit with published keys. Load balancers should probe `/ready`.
+ */
+export class HealthChecks {
+  readonly #checkDatabase: () => Promise<ZkraftError | undefined>;
+  readonly #checkKey: () => Promise<ZkraftError | undefined>;
+  readonly #checkCircuits: () => Promise<ZkraftError | undefined>;
+
+  constructor(health: StoreHealth, circuits: Circuits) {
+    this.#checkDatabase = cachedCheck(() => health.ping());
+    this.#checkKey = cachedCheck(() => health.checkEncryptionKey());
+    this.#checkCircuits = cachedCheck(async () => {
+      if (await circuits.hasAny()) return;
+      throw new ZkraftError('circuit_unavailable', 'no circuit has published keys; run zkraft setup with --publish');
+    });
+  }
+
+  async health(): Promise<CheckResult> {
+    const error = await this.#checkDatabase();
+    return { checks: { database: error?.code ?? 'ok' }, error };
+  }
+
+  async ready(): Promise<CheckResult> {
+    const { checks, error } = await this.health();
+    if (error) return { checks: { ...checks, encryption_key: 'unknown', circuits: 'unknown' }, error };
+    const [keyError, missing] = await Promise.all([this.#checkKey(), this.#checkCircuits()]);
+    return {
+      checks: { ...checks, encryption_key: keyError?.code ?? 'ok', circuits: missing?.code ?? 'ok' },
+      error: keyError ?? missing,
+    };
+  }
+}
+
+/** Wraps `check` so that calls within `CHECK_CACHE_MS` share one result. */
+function cachedCheck(check: () => Promise<void>): () => Promise<ZkraftError | undefined> {
+  let last: { readonly error: Promise<ZkraftError | undefined>; readonly untilMs: number } | undefined;
+  return () => {
+    const nowMs = performance.now();
+    if (last === undefined || last.untilMs <= nowMs)
+      last = { error: errorOf(check()), untilMs: nowMs + CHECK_CACHE_MS };
+    return last.error;
+  };
+}
+
+/** Awaits `check` with a timeout. Resolves to the error if the check fails or times out, and to undefined otherwise. */
+async function errorOf(check: Promise<void>): Promise<ZkraftError | undefined> {
+  const timer = new AbortController();
+  const timeout = sleep(CHECK_TIMEOUT_MS, undefined, { signal: timer.signal }).then(() => {
+    throw new ZkraftError('database_unavailable', `PostgreSQL did not respond within ${CHECK_TIMEOUT_MS / 1_000} s`);
+  });
+  timeout.catch(() => {});
+  try {
+    await Promise.race([check, timeout]);
+    return undefined;
+  } catch (thrown) {
+    const error = ZkraftError.from(thrown);
+    return error.code === 'internal'
+      ? new ZkraftError(
+          'database_unavailable',
+          'the PostgreSQL health check failed unexpectedly; check the PostgreSQL server and the database settings',
+        )
+      : error;
+  } finally {
+    timer.abort();
+  }
+}
+
+/** Adds `/openapi.json` (OpenAPI 3.1), generated from the schemas of all routes added after this call. */
+export async function addOpenApiRoute(app: HttpServer, withKeys: boolean): Promise<void> {
+  await app.register(swagger, {
+    openapi: {
+      openapi: '3.1.0',
+      info: {
+        title: 'zkraft gateway',
+        version: VERSION,
+        description:
+          'Submit Merkle tasks and fetch Groth16 proofs over BN254. Every error response has the form ' +
+          '{success: false, error, code, field?, request_id}, even if the request is not valid HTTP.',
+        license: { name: 'MIT', identifier: 'MIT' },
+      },
+      servers: [{ url: '/' }],
+      tags: [
+        { name: 'tasks', description: 'Submit and manage proving tasks' },
+        { name: 'trees', description: 'Stored Merkle trees, their versions and their paths' },
+        { name: 'circuits', description: 'Available circuits and their verification keys' },
+        { name: 'service', description: 'Service information, health and metrics' },
+      ],
+      ...(withKeys
+        ? {
+            components: { securitySchemes: { apiKey: { type: 'http' as const, scheme: 'bearer' } } },
+            security: [{ apiKey: [] }],
+          }
+        : {}),
+    },
+  });
+  let text: string | undefined;
+  const schema = {
+    operationId: 'openapi',
+    summary: 'Get the OpenAPI document',
+    tags: ['service'],
+    security: [],
+    response: {
+      200: { description: 'The OpenAPI 3.1 document.', content: { 'application/json': { schema: Type.Unknown() } } },
+      ...schemas.serviceErrorResponses,
+    },
+  };
+  app.get('/openapi.json', { schema }, async (_request, reply) => {
+    text ??= JSON.stringify(app.swagger());
+    return reply.type('application/json; charset=utf-8').header('cache-control', 'public, max-age=300').send(text);
+  });
 }

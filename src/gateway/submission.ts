@@ -1,98 +1,92 @@
+/** Stores a submission of any task kind, applying idempotency keys, deduplication and the pending task limit. */
+import { createHash } from 'node:crypto';
+import { ZkraftError } from '../common/index.ts';
+import type { PinnedCircuit } from '../prover/artifacts/types.ts';
+import type { BatchRow, BatchStore, NewBatch, NewTask, Submission, SubmittedTask, TaskStore } from '../store/types.ts';
+import type { TaskContent, TaskPayload } from '../tasks/index.ts';
+import type { Backlog } from './backlog.ts';
+
+/** A request that has passed every check that does not depend on stored data. */
+export interface TaskRequest {
+  /** Hash of the request. The hash must not depend on stored data, so that a retry always has the same hash. */
+  readonly hash: Uint8Array;
+  /** Reads the stored data that the request refers to, such as a circuit and a tree. */
+  resolve(): Promise<ResolvedRequest>;
+}
+
+export interface ResolvedRequest extends Pick<Submission, 'group' | 'tree'> {
+  readonly circuit: Pick<PinnedCircuit, 'circuitId' | 'digest'>;
+  /** One task, or the items of a batch. */
+  readonly content: TaskContent<TaskPayload> | Pick<NewBatch, 'items'>;
+}
+
+export type SubmitOptions = Pick<Submission, 'owner' | 'requestId' | 'idempotencyKey' | 'keyId' | 'priority' | 'fresh'>;
+
+export interface SubmissionDependencies {
+  readonly tasks: TaskStore;
+  readonly batches: BatchStore;
+  readonly backlog: Backlog;
+}
+
+/** Creates the requested task or batch. For a retried or duplicate request, returns the existing task or batch. */
+export async function submit(
+  request: TaskRequest,
+  options: SubmitOptions,
+  deps: SubmissionDependencies,
+): Promise<{ row: SubmittedTask | BatchRow; created: boolean }> {
+  const { tasks, batches, backlog } = deps;
+  let requested: NewTask | NewBatch | undefined;
+  try {
+    const resolved = await request.resolve();
+    const { circuit, content, ...source } = resolved;
+    requested = {
+      ...options,
+      ...source,
+      ...content,
+      circuitId: circuit.circuitId,
+      circuitDigest: circuit.digest,
+      contentHash: contentHash(resolved),
+      requestHash: request.hash,
+    };
+    await backlog.admit(options.owner, 'items' in requested ? requested.items.length : 1);
+  } catch (error) {
+    if (ZkraftError.from(error).code === 'database_unavailable') throw error;
+    // The client may have missed an earlier response. If a matching task or batch exists, return it even though a new
+    // task cannot be created, for example because the tree was deleted or the owner has reached the limit on pending
+    // tasks.
+    const row =
+      (await findOriginal(request, options, deps)) ??
+      (requested && (await ('items' in requested ? batches.findSameBatch(requested) : tasks.findSameTask(requested))));
+    if (row === undefined) throw error;
+    return { row, created: false };
+  }
+  if ('items' in requested) {
+    const { batch, created } = await batches.insertBatch(requested);
+    return { row: batch, created };
+  }
+  const { task, created } = await tasks.insert(requested);
+  return { row: task, created };
+}
+
+/** Returns the task or batch that the request's idempotency key is bound to, if any. */
+async function findOriginal(
+  request: TaskRequest,
+  { owner, idempotencyKey }: SubmitOptions,
+  { tasks, batches }: SubmissionDependencies,
+): Promise<SubmittedTask | BatchRow | undefined> {
+  if (idempotencyKey === undefined) return undefined;
+  const id = await tasks.findByIdempotencyKey(owner, idempotencyKey, request.hash);
+  return id === undefined ? undefined : ((await tasks.find(owner, id)) ?? (await batches.findBatch(owner, id)));
+}
+
 /**
- * From a body that has the right shape to the task that it asks for.
- *
- * What is decided here is what no schema can say: leaves below r and not zero, an index below the count, a depth in
- * which the leaves fit and for which there are keys.
+ * Computes the hash by which submissions are deduplicated. The hash covers the stored tree and its version, so that a
+ * returned duplicate reports the tree that was requested. Priority is excluded because it does not affect the proof.
  */
-
-import { invariant, packElements, parseElement, toBytesBE, ZkraftError } from '../common/index.ts';
-import { depthFor } from '../prover/index.ts';
-import type { NewBatch, NewTask } from '../store/types.ts';
-import type { Circuits } from './circuits.ts';
-import { batchHash, contentHash } from './content-hash.ts';
-import type { TreeRoots } from './roots.ts';
-import type { SubmitBody } from './schemas.ts';
-
-export interface SubmissionParts {
-  readonly circuits: Circuits;
-  readonly roots: TreeRoots;
-  readonly defaultDepth: number;
-}
-
-export interface Submitter {
-  readonly owner: string;
-  readonly requestId: string;
-  readonly idempotencyKey?: string;
-  readonly keyId?: string;
-}
-
-/** A batch when the body names several leaves, which may be one: who asks for a list gets a list. */
-export async function readSubmission(
-  body: SubmitBody,
-  submitter: Submitter,
-  parts: SubmissionParts,
-): Promise<NewTask | NewBatch> {
-  const { leaf_index: leafIndex, leaf_indices: leafIndices } = body;
-  if ((leafIndex === undefined) === (leafIndices === undefined)) throw unclearWhich(leafIndex !== undefined);
-  const leaves = packElements(body.leaves.map(parseLeaf));
-  const count = body.leaves.length;
-  if (leafIndex !== undefined) checkIndex(leafIndex, count, 'leaf_index');
-  for (const [i, index] of (leafIndices ?? []).entries()) checkIndex(index, count, `leaf_indices[${i}]`);
-  const depth = depthFor(count, body.depth, parts.defaultDepth);
-  const externalHash = parseElement(body.external_hash ?? '0', 'external_hash', 'invalid_external_hash');
-  const circuit = await parts.circuits.merkle(depth);
-  const root = await parts.roots.root(leaves, depth);
-  const statement = { circuitDigest: circuit.digest, depth, leaves };
-  const hashed = { ...statement, externalHash };
-  const shared = {
-    ...statement,
-    owner: submitter.owner,
-    ...(submitter.idempotencyKey === undefined ? {} : { idempotencyKey: submitter.idempotencyKey }),
-    ...(submitter.keyId === undefined ? {} : { keyId: submitter.keyId }),
-    circuitId: circuit.circuitId,
-    root: toBytesBE(root),
-    externalHash: toBytesBE(externalHash),
-    priority: body.priority ?? 0,
-    requestId: submitter.requestId,
-    fresh: body.fresh ?? false,
-  };
-  if (leafIndices !== undefined) return { ...shared, leafIndices, contentHash: batchHash(hashed, leafIndices) };
-  invariant(leafIndex !== undefined, 'one of the two was given');
-  return { ...shared, leafIndex, contentHash: contentHash({ ...hashed, leafIndex }) };
-}
-
-const unclearWhich = (both: boolean): ZkraftError =>
-  both
-    ? new ZkraftError(
-        'invalid_request',
-        'leaf_indices and leaf_index were sent together: send leaf_index for one leaf, or leaf_indices for several',
-        { field: 'leaf_indices' },
-      )
-    : new ZkraftError(
-        'invalid_request',
-        'leaf_index is missing: send which leaf to prove, a whole number from 0, or several as leaf_indices',
-        { field: 'leaf_index' },
-      );
-
-function checkIndex(index: number, count: number, field: string): void {
-  if (index >= count) {
-    throw new ZkraftError(
-      'invalid_leaf_index',
-      `${field} is ${index}, but the ${count} leaves have the indices 0 to ${count - 1}`,
-      { field },
-    );
+export function contentHash({ circuit, tree, content }: Omit<ResolvedRequest, 'group'>): Uint8Array {
+  const hash = createHash('sha256').update(JSON.stringify([circuit.digest, tree?.id, tree?.version]));
+  for (const { payload, input } of 'items' in content ? content.items : [content]) {
+    hash.update(JSON.stringify([payload, input.length])).update(input);
   }
-}
-
-function parseLeaf(text: string, index: number): bigint {
-  const field = `leaves[${index}]`;
-  const leaf = parseElement(text, field, 'invalid_leaf');
-  if (leaf === 0n) {
-    throw new ZkraftError(
-      'invalid_leaf',
-      `${field} is zero, which is the padding of the tree and cannot be proved; use another value`,
-      { field },
-    );
-  }
-  return leaf;
+  return hash.digest();
 }

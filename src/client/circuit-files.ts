@@ -1,0 +1,112 @@
+/** Circuit files on disk (Node.js only): reads them for uploads and writes them for exports, in bounded memory. */
+import { createHash } from 'node:crypto';
+import { mkdtemp, open, rename, rm, stat, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { diskFailure, makeDirectory, ZkraftError } from '../common/index.ts';
+import type { CallOptions, Circuit, CircuitClient, CircuitFileName } from './types.ts';
+import { type FileAccess, type UploadSource, WEB_FILES } from './upload.ts';
+
+const HASH_CHUNK_BYTES = 1024 * 1024;
+const VKEY_BYTES_MAX = 8 * 1024 * 1024;
+
+export const NODE_FILES: FileAccess = {
+  open: (file, field) => (typeof file === 'string' ? openPath(file, field) : WEB_FILES.open(file, field)),
+  async digest(source, onProgress) {
+    const hash = createHash('sha256');
+    for (let start = 0; start < source.bytes; start += HASH_CHUNK_BYTES) {
+      onProgress(start / source.bytes);
+      hash.update(await source.read(start, Math.min(source.bytes, start + HASH_CHUNK_BYTES)));
+    }
+    return hash.digest('hex');
+  },
+};
+
+async function openPath(path: string, field: string): Promise<UploadSource> {
+  const name = `the ${field} file ${path}`;
+  const fail = (cause: Error): never => {
+    throw new ZkraftError('file_not_found', `${name} cannot be read: ${cause.message}`, { field, cause });
+  };
+  const original = await stat(path).catch(fail);
+  if (!original.isFile()) throw new ZkraftError('file_invalid', `${name} is not a regular file`, { field });
+  return {
+    bytes: original.size,
+    async read(start, end) {
+      const file = await open(path).catch(fail);
+      try {
+        const { buffer, bytesRead } = await file.read(new Uint8Array(end - start), 0, end - start, start).catch(fail);
+        const { size, mtimeMs } = await file.stat().catch(fail);
+        if (bytesRead === buffer.length && size === original.size && mtimeMs === original.mtimeMs) return buffer;
+        const message = `${name} changed during the upload; try again when the file is complete`;
+        throw new ZkraftError('file_invalid', message, { field });
+      } finally {
+        await file.close();
+      }
+    },
+  };
+}
+
+export interface ExportRequest {
+  readonly circuitId: string;
+  /** The version to export. Defaults to the circuit's default version. */
+  readonly circuitVersion?: string | undefined;
+  /** The output directory. */
+  readonly out: string;
+}
+
+export interface ExportOptions extends CallOptions {
+  readonly onProgress?: (progress: { readonly file: string; readonly fraction: number }) => void;
+}
+
+const EXPORTED_NAMES: readonly (readonly [CircuitFileName, string])[] = [
+  ['r1cs', 'circuit.r1cs'],
+  ['wasm', 'circuit.wasm'],
+  ['zkey', 'circuit.zkey'],
+  ['vkey', 'verification_key.json'],
+];
+
+/**
+ * Writes one version's `circuit.r1cs` (if the network has it), `circuit.wasm`, `circuit.zkey`, `verification_key.json`
+ * and `Verifier.sol`, and returns the names of the written files. Existing files are replaced only after all downloads
+ * have succeeded. Rejects with `artifact_corrupt` if a download does not match its digest.
+ */
+export async function exportCircuit(
+  client: CircuitClient,
+  { circuitId, circuitVersion, out }: ExportRequest,
+  options: ExportOptions = {},
+): Promise<{ circuit: Circuit; files: string[] }> {
+  const circuit = await client.getCircuit(circuitId, circuitVersion, options);
+  const published = { ...circuit.files, vkey: { digest: circuit.verificationKeyId, bytes: VKEY_BYTES_MAX } };
+
+  async function* checkedChunks(name: CircuitFileName, file: string): AsyncGenerator<Uint8Array> {
+    const { digest, bytes = 0 } = published[name] ?? {};
+    const hash = createHash('sha256');
+    let received = 0;
+    for await (const chunk of client.circuitFile(circuitId, name, circuit.circuitVersion, options)) {
+      hash.update(chunk);
+      received += chunk.length;
+      if (received > bytes) break;
+      options.onProgress?.({ file, fraction: received / bytes });
+      yield chunk;
+    }
+    if (hash.digest('hex') === digest) return;
+    const message = `the download of ${file} does not match its digest ${digest}; check any proxy in front of the gateway, then retry`;
+    throw new ZkraftError('artifact_corrupt', message);
+  }
+
+  let staging: string | undefined;
+  try {
+    await makeDirectory(out);
+    staging = await mkdtemp(join(out, '.export-'));
+    const downloads = EXPORTED_NAMES.filter(([name]) => published[name] !== undefined);
+    for (const [name, file] of downloads) await writeFile(join(staging, file), checkedChunks(name, file));
+    const verifier = await client.solidityVerifier(circuitId, circuit.circuitVersion, options);
+    await writeFile(join(staging, 'Verifier.sol'), verifier);
+    const files = [...downloads.map(([, file]) => file), 'Verifier.sol'];
+    for (const file of files) await rename(join(staging, file), join(out, file));
+    return { circuit, files };
+  } catch (error) {
+    throw diskFailure(error, out, 'file_invalid');
+  } finally {
+    if (staging !== undefined) await rm(staging, { recursive: true, force: true });
+  }
+}

@@ -1,0 +1,12 @@
+/** The client SDK for Node.js, `zkraft/client/node`: all of `zkraft/client`, and the functions that use files. */
+import { NODE_FILES } from './circuit-files.ts';
+import { createClientWith } from './client.ts';
+import type { Client, ClientOptions } from './types.ts';
+
+export { type ExportOptions, type ExportRequest, exportCircuit } from './circuit-files.ts';
+export * from './index.ts';
+export { type JobOptions, type JobRequest, type JobSummary, proveItems } from './job.ts';
+export { JobDirectory, type JobItem, type JobPass, type JobResult, readItems } from './job-files.ts';
+
+/** Creates a client that also accepts paths as circuit files, and uploads files of any size in bounded memory. */
+export const createClient = (options: ClientOptions): Client => createClientWith(options, NODE_FILES);

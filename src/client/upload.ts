@@ -1,0 +1,86 @@
+/**
+ * Resumable uploads. The gateway identifies an upload by the owner and the file's digest, and reports which parts are
+ * missing, so the client keeps no state between runs.
+ */
+import { ZkraftError } from '../common/core.ts';
+import { callOptions, type Transport } from './transport.ts';
+import type { CallOptions, CircuitFile } from './types.ts';
+import { readUpload } from './wire.ts';
+
+/** Maximum concurrent part uploads. With two, the client sends one part while the gateway stores the other. */
+const PARTS_MAX = 2;
+/** The slowest transfer rate that the timeout of a part allows for. */
+const BYTES_PER_MS_MIN = 32;
+
+export interface UploadSource {
+  readonly bytes: number;
+  read(start: number, end: number): Promise<Uint8Array>;
+}
+
+/** The operations on files that differ between browsers and Node.js. */
+export interface FileAccess {
+  /** Opens a file. `field` names the file in errors. */
+  open(file: CircuitFile, field: string): Promise<UploadSource>;
+  /** Returns the hexadecimal SHA-256. `onProgress` may throw to stop the computation. */
+  digest(source: UploadSource, onProgress: (fraction: number) => void): Promise<string>;
+}
+
+export const WEB_FILES: FileAccess = {
+  async open(file, field) {
+    if (ArrayBuffer.isView(file)) return { bytes: file.length, read: async (start, end) => file.subarray(start, end) };
+    if (typeof file === 'string' || typeof file?.arrayBuffer !== 'function') {
+      const message = `${field} must be a Blob or a Uint8Array; to pass a path, import createClient from zkraft/client/node`;
+      throw new ZkraftError('invalid_request', message, { field });
+    }
+    const fail = (cause: unknown): never => {
+      throw new ZkraftError('file_invalid', `${field} cannot be read; open the file again`, { field, cause });
+    };
+    return {
+      bytes: file.size,
+      read: async (start, end) => new Uint8Array(await file.slice(start, end).arrayBuffer().catch(fail)),
+    };
+  },
+  // Web Crypto has no incremental digest, so this implementation reads the whole file into memory.
+  async digest(source) {
+    const digest = await globalThis.crypto.subtle.digest('SHA-256', await source.read(0, source.bytes));
+    return Array.from(new Uint8Array(digest), (byte) => byte.toString(16).padStart(2, '0')).join('');
+  },
+};
+
+/** Starts an upload on the gateway, or returns the existing upload of the same file. */
+export async function beginUpload(transport: Transport, digest: string, bytes: number, options: CallOptions) {
+  const request = { path: 'api/v1/uploads', body: { digest, bytes }, ...callOptions(options) };
+  const { uploadId, ...parts } = readUpload((await transport.send({ method: 'POST', ...request })).body);
+  return { path: `api/v1/uploads/${encodeURIComponent(uploadId)}`, ...parts };
+}
+
+/** Sends the parts that the gateway lacks. `onProgress` receives the fraction of the parts that the gateway holds. */
+export async function upload(
+  transport: Transport,
+  source: UploadSource,
+  digest: string,
+  options: CallOptions,
+  onProgress: (fraction: number) => void,
+): Promise<void> {
+  const { path, partBytes, missingParts } = await beginUpload(transport, digest, source.bytes, options);
+  let missing = missingParts.length;
+  const report = (): void => onProgress(1 - missing / Math.ceil(source.bytes / partBytes));
+  report();
+  const finished = new AbortController();
+  const signal = options.signal === undefined ? finished.signal : AbortSignal.any([options.signal, finished.signal]);
+  const queue = missingParts.values();
+  async function sendParts(): Promise<void> {
+    for (const part of queue) {
+      await transport.send({
+        method: 'PUT',
+        path: `${path}/parts/${part}`,
+        body: await source.read(part * partBytes, Math.min(source.bytes, (part + 1) * partBytes)),
+        timeoutMs: transport.timeoutMs + partBytes / BYTES_PER_MS_MIN,
+        ...callOptions({ ...options, signal }),
+      });
+      missing -= 1;
+      report();
+    }
+  }
+  await Promise.all(Array.from({ length: PARTS_MAX }, sendParts)).finally(() => finished.abort());
+}

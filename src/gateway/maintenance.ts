@@ -1,0 +1,41 @@
+/** Runs periodic database cleanup. All gateways run the same jobs, which are safe to run concurrently. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type Logger, ZkraftError } from '../common/index.ts';
+import type { GatewayMetrics } from './metrics.ts';
+
+/** A function that does a bounded amount of work and returns whether more work may remain. */
+export type MaintenanceStep = () => Promise<boolean>;
+
+/**
+ * Runs the jobs until `signal` aborts. Each job runs until it has no more work, and then waits for `intervalMs`. The
+ * jobs take turns, so that one job's backlog does not delay the others. A failed job is retried after the interval.
+ * Never rejects.
+ */
+export async function runMaintenance(
+  jobs: Readonly<Record<string, MaintenanceStep>>,
+  options: {
+    intervalMs: number;
+    signal: AbortSignal;
+    logger: Logger;
+    metrics: Pick<GatewayMetrics, 'maintenanceFailures'>;
+  },
+): Promise<void> {
+  const { intervalMs, signal, logger, metrics } = options;
+  const queue = Object.entries(jobs).map(([name, step]) => ({ name, step, dueMs: performance.now() + intervalMs }));
+  for (;;) {
+    const job = queue.reduce((first, other) => (other.dueMs < first.dueMs ? other : first));
+    let hasMore = false;
+    try {
+      await sleep(Math.max(0, job.dueMs - performance.now()), undefined, { signal, ref: false });
+      hasMore = await job.step();
+    } catch (thrown) {
+      if (signal.aborted) return;
+      metrics.maintenanceFailures.inc({ operation: job.name });
+      logger.warn(
+        { operation: job.name, reason: ZkraftError.from(thrown).message },
+        'database cleanup failed and will be retried',
+      );
+    }
+    job.dueMs = performance.now() + (hasMore ? 0 : intervalMs);
+  }
+}

@@ -1,0 +1,227 @@
+/** Request and response schemas of the routes under /api/v1/trees. schemas.ts describes the conventions. */
+import Type, { type TProperties } from 'typebox';
+import { APPEND_LEAVES_MAX, UPDATES_MAX } from '../store/types.ts';
+import { closed, decimal, ELEMENT, listQuery, requestId, time } from './schemas.ts';
+
+export const DEPTH_DEFAULT = 20;
+/**
+ * Maximum number of leaves in a JSON append. A body with this many leaves is within the default body size limit and the
+ * JSON parser's limit on the number of values.
+ */
+const JSON_LEAVES_MAX = 2 ** 15;
+const NAME = '^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$';
+const EXPECTED_VERSION = 'a version number; the change is rejected with HTTP 409 unless the tree is at this version';
+const LEAF_INDEX = {
+  'x-error-code': 'invalid_leaf_index',
+  description: 'a zero-based leaf index, less than the size of the tree',
+};
+
+const digits = (options: { description: string }) => Type.String({ pattern: '^[0-9]{1,15}$', ...options });
+const optionalDigits = (description: string) => Type.Optional(digits({ description }));
+const nullable = (description: string) => Type.Unsafe<string | null>({ type: ['string', 'null'], description });
+const response = <T extends TProperties>(description: string, properties: T) =>
+  Type.Object({ success: Type.Literal(true), ...properties, request_id: requestId }, { description });
+
+const kind = Type.Enum(['fixed', 'lean'], {
+  description: 'fixed (default) matches @zk-kit/imt and fixed-merkle-tree, and lean matches @zk-kit/lean-imt',
+});
+const leaf = Type.String({
+  pattern: ELEMENT,
+  'x-error-code': 'invalid_leaf',
+  description:
+    'a leaf must be a field element written as a decimal or 0x-prefixed hexadecimal string, such as "7" or "0x1f"',
+});
+const expectedVersion = Type.Optional(
+  Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER, description: EXPECTED_VERSION }),
+);
+const selectedVersion = optionalDigits('a retained version number (default: the current version)');
+const limit = Type.Optional(
+  Type.String({
+    pattern: '^([1-9][0-9]?|100)$',
+    description: 'maximum number of entries per page, 1 to 100 (default 20)',
+  }),
+);
+
+export const params = Type.Object({
+  id: Type.String({
+    pattern: NAME,
+    'x-error-code': 'tree_not_found',
+    description: 'the tree_id or the name of a tree',
+  }),
+});
+export const versionParams = Type.Object({
+  ...params.properties,
+  version: digits({ description: 'a retained version number' }),
+});
+
+export const writeHeaders = Type.Object({
+  'idempotency-key': Type.Optional(
+    Type.String({
+      pattern: '^[\\x20-\\x7e]{1,128}$',
+      'x-error-code': 'invalid_idempotency_key',
+      description:
+        '1 to 128 printable ASCII characters; repeating a request with the same key changes nothing and returns the original version, with X-Cache: HIT',
+    }),
+  ),
+});
+
+export const treesQuery = Type.Object({ limit, cursor: listQuery.properties.cursor }, closed);
+export const versionsQuery = Type.Object(
+  { limit, cursor: optionalDigits('the next_cursor value of the previous page; omit for the first page') },
+  closed,
+);
+export const appendQuery = Type.Object({ expected_version: optionalDigits(EXPECTED_VERSION) }, closed);
+export const pathQuery = Type.Object({ leaf_index: digits(LEAF_INDEX), version: selectedVersion }, closed);
+export const leavesQuery = Type.Object(
+  {
+    version: selectedVersion,
+    start: optionalDigits('index of the first leaf (default 0)'),
+    count: optionalDigits('maximum number of leaves (default: all)'),
+  },
+  closed,
+);
+
+export const createBody = Type.Object(
+  {
+    name: Type.Optional(
+      Type.String({
+        pattern: NAME,
+        description:
+          'a name that is unique among your trees: 1 to 64 letters, digits, dots, underscores or hyphens, starting with a letter or digit',
+        examples: ['members'],
+      }),
+    ),
+    kind: Type.Optional(kind),
+    depth: Type.Optional(
+      Type.Integer({
+        minimum: 1,
+        maximum: 32,
+        'x-error-code': 'invalid_depth',
+        description: `depth of a fixed tree, 1 to 32 (default ${DEPTH_DEFAULT})`,
+      }),
+    ),
+    zero_value: Type.Optional(
+      Type.String({
+        pattern: ELEMENT,
+        description:
+          'the field element at empty and removed positions of a fixed tree, as a string (default "0", which the built-in circuits require)',
+      }),
+    ),
+    public_leaves: Type.Optional(
+      Type.Boolean({
+        description:
+          'whether the owner declares the leaves to be public (default false); encryption and scopes apply in either case',
+      }),
+    ),
+  },
+  closed,
+);
+
+export const appendJson = Type.Object(
+  {
+    leaves: Type.Array(leaf, {
+      minItems: 1,
+      maxItems: JSON_LEAVES_MAX,
+      'x-error-code': 'invalid_leaves',
+      description: `an array of 1 to ${JSON_LEAVES_MAX} leaves; a text/plain body may have ${APPEND_LEAVES_MAX}`,
+    }),
+    expected_version: expectedVersion,
+  },
+  closed,
+);
+export const appendBody = {
+  content: {
+    'application/json': { schema: appendJson },
+    'text/plain': { schema: Type.String({ description: 'one leaf per line' }) },
+  },
+};
+
+export const updateBody = Type.Object(
+  {
+    updates: Type.Array(
+      Type.Object({ leaf_index: Type.Integer({ minimum: 0, maximum: 2 ** 32 - 1, ...LEAF_INDEX }), leaf }, closed),
+      {
+        minItems: 1,
+        maxItems: UPDATES_MAX,
+        description: `1 to ${UPDATES_MAX} objects of the form {leaf_index, leaf}, applied in order`,
+      },
+    ),
+    expected_version: expectedVersion,
+  },
+  closed,
+);
+
+export const lookupBody = Type.Object({ leaf }, closed);
+
+const treeId = Type.String({ format: 'uuid' });
+const zeroValue = Type.String({ description: 'value of a removed leaf, in decimal; 0 for a lean tree' });
+const nextCursor = Type.Optional(Type.String({ description: 'cursor for the next page; absent on the last page' }));
+const state = {
+  size: Type.Integer({ description: 'number of leaves, including removed leaves' }),
+  version: Type.Integer(),
+  root: nullable(
+    'Merkle root, in decimal; the root of a lean tree with one leaf equals that leaf, so it is null without the leaves scope',
+  ),
+};
+const tree = {
+  tree_id: treeId,
+  name: nullable('null for an unnamed tree'),
+  kind,
+  depth: Type.Integer({ description: 'tree depth; the depth of a lean tree grows with its size' }),
+  zero_value: zeroValue,
+  public_leaves: Type.Boolean(),
+  ...state,
+  oldest_version: Type.Integer({ description: 'the oldest retained version' }),
+  storage_bytes: Type.Integer({ description: 'bytes that the tree counts against trees.owner_bytes_max' }),
+  created_at: time('time at which the tree was created'),
+};
+const version = {
+  ...state,
+  created_at: time('time at which the version was created'),
+  change: Type.Object({
+    type: Type.Enum(['create', 'append', 'update']),
+    start: Type.Optional(Type.Integer({ description: 'index of the first appended leaf' })),
+    count: Type.Optional(Type.Integer({ description: 'number of appended leaves or of updates' })),
+  }),
+};
+
+export const treeResponse = (description: string) => response(description, tree);
+export const treesResponse = response('A page of trees.', {
+  trees: Type.Array(Type.Object(tree)),
+  next_cursor: nextCursor,
+});
+export const deleteResponse = response('The tree was deleted.', { tree_id: treeId });
+export const versionsResponse = response('A page of versions.', {
+  versions: Type.Array(Type.Object(version)),
+  next_cursor: nextCursor,
+});
+export const versionResponse = response('The version.', {
+  ...version,
+  updates: Type.Optional(
+    Type.Array(Type.Object({ leaf_index: Type.Integer(), leaf: decimal }), {
+      description: 'the updates in request order, if an update created the version',
+    }),
+  ),
+});
+export const leavesResponse = {
+  description: 'One decimal leaf per line. The X-Tree-Version and X-Tree-Size headers give the version and its size.',
+  content: { 'text/plain': { schema: Type.String() } },
+};
+export const pathResponse = response('The Merkle path.', {
+  tree_id: treeId,
+  kind,
+  zero_value: zeroValue,
+  version: Type.Integer(),
+  root: decimal,
+  leaf: decimal,
+  leaf_index: Type.Integer(),
+  siblings: Type.Unsafe<readonly string[]>(
+    Type.Array(decimal, { description: 'siblings from the leaf upwards; a lean tree omits absent siblings' }),
+  ),
+  path_indices: Type.Unsafe<readonly number[]>(
+    Type.Array(Type.Integer(), { description: 'for each sibling, 1 if the sibling is on the left and 0 otherwise' }),
+  ),
+  index: Type.Optional(
+    Type.Integer({ description: 'path_indices as an integer, as in a LeanIMT proof (lean trees only)' }),
+  ),
+});
