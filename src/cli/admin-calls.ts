@@ -1,31 +1,27 @@
-/**
- * Calls of an operator to the coordinator's admin service: token, deadline, and the way to the leader.
- *
- * A coordinator that does not lead names the one that does; that is followed, a few times at most.
- */
+/** Client for the coordinator's admin service. Each call follows up to `HOPS_MAX` redirects to reach the leader. */
 import { ChannelCredentials, Metadata, type ServiceError } from '@grpc/grpc-js';
 import { AdminServiceClient, fromServiceError, type RemoteError, type WorkerInfo } from '../common/rpc/index.ts';
 
 export type WorkerChange = 'drain' | 'quarantine' | 'release';
 
 export interface AdminTarget {
-  /** host:port */
+  /** The coordinator's gRPC address, as host:port. */
   readonly address: string;
-  /** Empty: none is sent, which is enough on the coordinator's own machine. */
+  /** Admin token. If the string is empty, the client sends no token. */
   readonly token: string;
-  /** Undefined: plain text. */
+  /** TLS credentials. If undefined, the connection is unencrypted. */
   readonly credentials?: ChannelCredentials | undefined;
-  /** Of each call. Default 10 s. */
+  /** Timeout of each call. Default 10 seconds. */
   readonly deadlineMs?: number;
 }
 
-type Done<T> = (error: ServiceError | null, answer: T) => void;
+type Callback<T> = (error: ServiceError | null, response: T) => void;
 
 const DEADLINE_MS = 10_000;
 const HOPS_MAX = 3;
 const PAGE_SIZE = 500;
 
-/** All workers, by id. */
+/** Lists all workers, ordered by ID. */
 export async function listWorkers(target: AdminTarget): Promise<WorkerInfo[]> {
   const workers: WorkerInfo[] = [];
   for (;;) {
@@ -39,33 +35,35 @@ export async function listWorkers(target: AdminTarget): Promise<WorkerInfo[]> {
 }
 
 export async function getWorker(target: AdminTarget, workerId: string): Promise<WorkerInfo> {
-  return workerOf(await call<OneWorker>(target, (client, m, o, done) => client.getWorker({ workerId }, m, o, done)));
+  return workerOf(
+    await call<WorkerResponse>(target, (client, m, o, done) => client.getWorker({ workerId }, m, o, done)),
+  );
 }
 
-/** The worker as it is afterwards. */
-export async function changeWorker(target: AdminTarget, what: WorkerChange, workerId: string): Promise<WorkerInfo> {
+/** Drains, quarantines or releases a worker and returns its new state. */
+export async function changeWorker(target: AdminTarget, action: WorkerChange, workerId: string): Promise<WorkerInfo> {
   const request = { workerId };
   return workerOf(
-    await call<OneWorker>(target, (client, m, o, done) => {
-      if (what === 'drain') client.drainWorker(request, m, o, done);
-      else if (what === 'quarantine') client.quarantineWorker(request, m, o, done);
+    await call<WorkerResponse>(target, (client, m, o, done) => {
+      if (action === 'drain') client.drainWorker(request, m, o, done);
+      else if (action === 'quarantine') client.quarantineWorker(request, m, o, done);
       else client.releaseWorker(request, m, o, done);
     }),
   );
 }
 
-interface OneWorker {
+interface WorkerResponse {
   readonly worker: WorkerInfo | undefined;
 }
 
-function workerOf({ worker }: OneWorker): WorkerInfo {
-  if (worker === undefined) throw fromServiceError(new Error('the coordinator answered without a worker'));
+function workerOf({ worker }: WorkerResponse): WorkerInfo {
+  if (worker === undefined) throw fromServiceError(new Error("the coordinator's response contains no worker"));
   return worker;
 }
 
 async function call<T>(
   target: AdminTarget,
-  start: (client: AdminServiceClient, metadata: Metadata, options: { deadline: number }, done: Done<T>) => void,
+  start: (client: AdminServiceClient, metadata: Metadata, options: { deadline: number }, done: Callback<T>) => void,
 ): Promise<T> {
   const metadata = new Metadata();
   if (target.token !== '') metadata.set('authorization', `Bearer ${target.token}`);
@@ -74,8 +72,8 @@ async function call<T>(
     const client = new AdminServiceClient(address, target.credentials ?? ChannelCredentials.createInsecure());
     try {
       return await new Promise<T>((resolve, reject) => {
-        start(client, metadata, { deadline: Date.now() + (target.deadlineMs ?? DEADLINE_MS) }, (error, answer) => {
-          if (error === null) resolve(answer);
+        start(client, metadata, { deadline: Date.now() + (target.deadlineMs ?? DEADLINE_MS) }, (error, response) => {
+          if (error === null) resolve(response);
           else reject(fromServiceError(error));
         });
       });

@@ -1,8 +1,8 @@
-/** What `zkraft backup` and `zkraft restore` have in common: which parts, where they lie, and how far it has come. */
+/** Options and progress reporting shared by `zkraft backup` and `zkraft restore`. */
 import type { Argv } from 'yargs';
 import { ZkraftError } from '../common/index.ts';
 import type { Config } from '../config/index.ts';
-import { settingsFlags } from './settings-flags.ts';
+import { settingsFlags } from './options.ts';
 import type { Terminal } from './terminal.ts';
 
 export type BackupPart = 'database' | 'raft';
@@ -14,42 +14,45 @@ export interface PartArgs {
   readonly 'pg-bin'?: string;
 }
 
-export const partFlags = <T>(yargs: Argv<T>, programs: string) =>
+export const partFlags = <T>(yargs: Argv<T>, executable: string) =>
   settingsFlags(yargs, ['database'])
     .option('raft-dir', {
       type: 'string',
       requiresArg: true,
-      describe: 'Raft directory of a node that does not run [default: coordinator.raft.raft_dir, where that is set]',
+      describe: 'Raft directory of a stopped node [default: coordinator.raft.raft_dir, if set]',
     })
     .option('only', {
       choices: ['database', 'raft'] as const,
       requiresArg: true,
-      describe: 'This part alone',
+      describe: 'Process only the database or only the Raft directory',
     })
     .option('pg-bin', {
       type: 'string',
       requiresArg: true,
-      describe: `Folder of ${programs} [default: wherever they are found]`,
+      describe: `Directory containing ${executable} [default: detected automatically]`,
     })
-    .option('json', { type: 'boolean', default: false, describe: 'One JSON object a line: progress, then the answer' });
+    .option('json', { type: 'boolean', default: false, describe: 'Print progress and the result as JSON lines' });
 
-/** The flag, or the setting unless that is only its default. */
+/** Returns `--raft-dir`, or else `coordinator.raft.raft_dir` if that setting was given explicitly. */
 export function raftDirOf(argv: PartArgs, config: Config): string | undefined {
   if (argv['raft-dir'] !== undefined) return argv['raft-dir'];
   const key = 'coordinator.raft.raft_dir';
   return config.sourceOf(key) === 'default' ? undefined : config.get(key);
 }
 
-/** For a command line that says both `--only database` and where the Raft directory is. */
-export function refuseIdleFlag({ only, ...argv }: PartArgs): void {
+/** Throws a `usage` error if `--only database` is combined with `--raft-dir`. */
+export function checkPartFlags({ only, ...argv }: PartArgs): void {
   if (only !== 'database' || argv['raft-dir'] === undefined) return;
-  throw new ZkraftError('usage', '--only database leaves the Raft directory; give --raft-dir or --only database', {
+  throw new ZkraftError('usage', '--only database cannot be combined with --raft-dir; remove one of them', {
     field: 'only',
   });
 }
 
-/** A bar on a terminal, a line a stage in a pipe, an object a stage with `--json`. */
-export function stages(terminal: Terminal, title: string) {
+/**
+ * Returns a progress reporter. It prints one JSON object per stage under `--json`. Otherwise it draws a bar if standard
+ * error is a terminal, or prints one line per stage.
+ */
+export function stageProgress(terminal: Terminal, title: string) {
   const progress = terminal.progress(title);
   let last = '';
   return {

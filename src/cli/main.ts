@@ -1,6 +1,13 @@
 #!/usr/bin/env node
-/** The command line. What it knows is in program.ts, one file a command in `commands/`; what they do lives elsewhere. */
-import { hideBin } from 'yargs/helpers';
-import { program } from './program.ts';
+/** Entry point of the `zkraft` executable. */
+import { createRequire } from 'node:module';
 
-await program(hideBin(process.argv)).parseAsync();
+// On Node 20, the AWS SDK would otherwise print a plain-text notice among the JSON log lines.
+process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED ??= 'true';
+
+const argv = process.argv.slice(2);
+// Start-up is a large part of the run time of these commands, so they run from a bundle, which loads faster.
+const { program } = ['prove', 'verify', 'tree'].includes(argv[0] ?? '')
+  ? (createRequire(import.meta.url)('../../bundles/local-commands.cjs') as typeof import('./local-commands.ts'))
+  : await import('./program.ts');
+await program(argv).parseAsync();

@@ -1,8 +1,6 @@
 /**
- * Calls of an operator to a node of the replicated log.
- *
- * A change that is asked of a node that does not lead is taken to the one that it names, a few times at most; questions
- * are answered by whom they are put to.
+ * Client for the Raft admin service. A read-only query is served by the node that receives it. A request that changes
+ * membership or leadership follows up to `HOPS_MAX` redirects to reach the leader.
  */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import type { Socket } from 'node:net';
@@ -12,28 +10,28 @@ import { RemoteError, raftAdmin } from '../common/rpc/index.ts';
 import { operatorChannel, type raftSecurity } from '../launch/raft.ts';
 
 export interface RaftTarget {
-  /** host:port of the Raft port. */
+  /** The node's Raft address, as host:port. */
   readonly address: string;
   readonly security: ReturnType<typeof raftSecurity>;
 }
 
 type Client = raftAdmin.RaftAdminServiceClient;
-type Done<T> = (error: ServiceError | null, answer: T) => void;
-type Call<T> = (client: Client, metadata: Metadata, options: { deadline: number }, done: Done<T>) => void;
+type Callback<T> = (error: ServiceError | null, response: T) => void;
+type Call<T> = (client: Client, metadata: Metadata, options: { deadline: number }, done: Callback<T>) => void;
 
-const QUESTION_MS = 10_000;
-/** Longer than a transfer may take. */
-const CHANGE_MS = 30_000;
+const QUERY_TIMEOUT_MS = 10_000;
+/** Timeout for membership and leadership changes. The timeout must exceed the duration of a leadership transfer. */
+const CHANGE_TIMEOUT_MS = 30_000;
 const HOPS_MAX = 3;
 
 export const raftStatus = (target: RaftTarget) =>
-  ask<raftAdmin.StatusResponse>(target, (client, m, o, done) => client.status({}, m, o, done));
+  call<raftAdmin.StatusResponse>(target, (client, m, o, done) => client.status({}, m, o, done));
 
 export const listPeers = async (target: RaftTarget): Promise<raftAdmin.Peer[]> =>
-  (await ask<raftAdmin.ListPeersResponse>(target, (client, m, o, done) => client.listPeers({}, m, o, done))).peers;
+  (await call<raftAdmin.ListPeersResponse>(target, (client, m, o, done) => client.listPeers({}, m, o, done))).peers;
 
 export const snapshotInfo = async (target: RaftTarget): Promise<raftAdmin.Snapshot[]> =>
-  (await ask<raftAdmin.SnapshotInfoResponse>(target, (client, m, o, done) => client.snapshotInfo({}, m, o, done)))
+  (await call<raftAdmin.SnapshotInfoResponse>(target, (client, m, o, done) => client.snapshotInfo({}, m, o, done)))
     .snapshots;
 
 export const addPeer = async (target: RaftTarget, raftAddress: string): Promise<raftAdmin.Peer | undefined> =>
@@ -58,21 +56,24 @@ export const transferLeadership = async (target: RaftTarget, to: string): Promis
 export const stepDown = (target: RaftTarget) =>
   change<raftAdmin.StepDownResponse>(target, (client, m, o, done) => client.stepDown({}, m, o, done));
 
-const change = <T>(target: RaftTarget, start: Call<T>): Promise<T> => ask(target, start, CHANGE_MS);
+const change = <T>(target: RaftTarget, start: Call<T>): Promise<T> => call(target, start, CHANGE_TIMEOUT_MS);
 
-/** Throws what the node said, or `peer_refused`, `peer_unreachable`, `request_timeout` with what is to be done. */
-async function ask<T>(target: RaftTarget, start: Call<T>, deadlineMs = QUESTION_MS): Promise<T> {
+/**
+ * Performs one admin call, following redirects to the leader. Throws if the address is malformed, the connection fails,
+ * the call times out or the node returns an error.
+ */
+async function call<T>(target: RaftTarget, start: Call<T>, deadlineMs = QUERY_TIMEOUT_MS): Promise<T> {
   let address = checkAddress(target.address);
   for (let hops = 0; ; hops += 1) {
     const sockets: Socket[] = [];
-    const note = (made: unknown): void => void sockets.push((made as { readonly socket: Socket }).socket);
-    subscribe(CLIENT_SOCKETS, note);
+    const trackSocket = (event: unknown): void => void sockets.push((event as { readonly socket: Socket }).socket);
+    subscribe(CLIENT_SOCKETS, trackSocket);
     const { credentials, options, reason } = operatorChannel(address, target.security);
     const client = new raftAdmin.RaftAdminServiceClient(address, credentials, options);
     try {
       return await new Promise<T>((resolve, reject) => {
-        start(client, new Metadata(), { deadline: Date.now() + deadlineMs }, (error, answer) => {
-          if (error === null) resolve(answer);
+        start(client, new Metadata(), { deadline: Date.now() + deadlineMs }, (error, response) => {
+          if (error === null) resolve(response);
           else reject(error);
         });
       });
@@ -85,25 +86,34 @@ async function ask<T>(target: RaftTarget, start: Call<T>, deadlineMs = QUESTION_
       address = leader;
     } finally {
       client.close();
-      unsubscribe(CLIENT_SOCKETS, note);
-      // gRPC leaves one open whose other side takes connections and says nothing, and this process would wait for it.
+      unsubscribe(CLIENT_SOCKETS, trackSocket);
+      // Destroy the call's sockets. If the peer accepts a connection but never responds, grpc-js leaves the socket
+      // open, which would keep this process alive.
       for (const socket of sockets) socket.destroy();
     }
   }
 }
 
-/** Node tells of every socket that it makes for a client. This process makes no others while it asks. */
+/**
+ * Diagnostics channel that reports every new client socket in this process. The CLI opens no unrelated sockets during
+ * an admin call, so `call` can safely destroy all reported sockets.
+ */
 const CLIENT_SOCKETS = 'net.client.socket';
 
 function withHint(error: ZkraftError, address: string, deadlineMs: number): ZkraftError {
   switch (error.code) {
     case 'not_leader':
-      return new ZkraftError('not_leader', `${error.message}. zkraft raft list-peers shows what ${address} knows`);
+      return new ZkraftError(
+        'not_leader',
+        `${error.message}; run zkraft raft list-peers to see the members known to ${address}`,
+      );
     case 'request_timeout':
       return new ZkraftError(
         'request_timeout',
-        `${address} did not answer within ${deadlineMs / 1_000} s; its process may be stopped, or its disk stuck` +
-          (deadlineMs === CHANGE_MS ? '. The change may be made all the same: look before you ask again' : ''),
+        `${address} did not respond within ${deadlineMs / 1_000} s; its process may be paused or its disk stalled` +
+          (deadlineMs === CHANGE_TIMEOUT_MS
+            ? '; the change may still take effect, so run zkraft raft list-peers before retrying'
+            : ''),
       );
     default:
       return error;
@@ -112,5 +122,5 @@ function withHint(error: ZkraftError, address: string, deadlineMs: number): Zkra
 
 function checkAddress(address: string): string {
   if (/^(\[[0-9a-fA-F:.]+\]|[^:\s/]+):\d{1,5}$/.test(address)) return address;
-  throw new ZkraftError('usage', `--address ${address} is no address; give host:port`, { field: 'address' });
+  throw new ZkraftError('usage', `--address must be host:port, got ${address}`, { field: 'address' });
 }

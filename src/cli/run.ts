@@ -1,28 +1,35 @@
 /**
- * The frame around every command: errors become a message and an exit code, and SIGINT becomes an AbortSignal.
- *
- * The exit code is that of the error table (see docs/reference/errors.md): 0 done, 1 failed, 2 wrong input, 3 the
- * proof does not verify, 4 something needed cannot be reached, 130 interrupted.
+ * Runs a command handler. Converts errors to a message and an exit code (see docs/reference/errors.md), and converts
+ * termination signals to an AbortSignal.
  */
 import { ZkraftError } from '../common/index.ts';
 import { Terminal } from './terminal.ts';
 
 export interface CommandContext {
   readonly terminal: Terminal;
-  /** Aborted at the first SIGINT or SIGTERM; one more, a second later or more, ends the process at once. */
+  /**
+   * Aborts on the first SIGINT or SIGTERM. If another SIGINT or SIGTERM arrives more than a second later, the process
+   * exits immediately.
+   */
   readonly signal: AbortSignal;
 }
 
-/** Longer than any part takes to close: a worker finishes what it proves for up to 25 s. */
+/**
+ * Time limit for a graceful shutdown. The limit must exceed the time that a worker may take to finish and report its
+ * tasks.
+ */
 const STOP_MS_MAX = 60_000;
 
-const ECHO_MS = 1_000;
+const DUPLICATE_SIGNAL_MS = 1_000;
 
-/** What is still open after a command has ended, such as a connection to a server that has fallen silent, ends with it. */
-const LEFT_OPEN_MS_MAX = 5_000;
+/**
+ * Delay between the end of a command and a forced exit. An open handle, such as a connection to an unresponsive server,
+ * would otherwise keep the process alive.
+ */
+const EXIT_GRACE_MS = 5_000;
 
-/** Whoever reads us may stop reading (`| head`): that is no failure. A full disk is one. */
-function surviveClosedOutput(): void {
+/** Ignores EPIPE on the output streams (as with `| head`). Other write errors, such as a full disk, set exit code 1. */
+function handleOutputErrors(): void {
   for (const stream of [process.stdout, process.stderr]) {
     stream.on('error', (error: NodeJS.ErrnoException) => {
       if (error.code !== 'EPIPE') process.exitCode = 1;
@@ -30,26 +37,27 @@ function surviveClosedOutput(): void {
   }
 }
 
-/** Runs `body` and ends the process with its exit code (0 when it returns nothing). */
+/** Runs `body` and uses its result as the exit code. An undefined result means 0. */
 export async function run(
   json: boolean,
   body: (context: CommandContext) => Promise<number | undefined>,
 ): Promise<void> {
   const terminal = new Terminal(json);
   const abort = new AbortController();
-  let askedMs = 0;
+  let firstSignalMs = 0;
   const onSignal = (): void => {
     if (abort.signal.aborted) {
-      // npm passes on what the terminal, or systemd, has sent to both of us.
-      if (performance.now() - askedMs > ECHO_MS) process.exit(130);
+      // Ignore a signal that closely follows the first. Under npm, one signal can arrive twice: directly from the
+      // terminal or systemd, and again from npm, which forwards signals.
+      if (performance.now() - firstSignalMs > DUPLICATE_SIGNAL_MS) process.exit(130);
       return;
     }
-    askedMs = performance.now();
+    firstSignalMs = performance.now();
     abort.abort(new ZkraftError('cancelled', 'interrupted'));
-    // Whatever does not end by then never will.
+    // Force an exit if the shutdown hangs.
     setTimeout(() => process.exit(130), STOP_MS_MAX).unref();
   };
-  surviveClosedOutput();
+  handleOutputErrors();
   process.on('SIGINT', onSignal);
   process.on('SIGTERM', onSignal);
   try {
@@ -59,26 +67,29 @@ export async function run(
   } finally {
     process.off('SIGINT', onSignal);
     process.off('SIGTERM', onSignal);
-    setTimeout(exitOnceWritten, LEFT_OPEN_MS_MAX).unref();
+    setTimeout(exitOnceWritten, EXIT_GRACE_MS).unref();
   }
 }
 
-/** Whoever reads our output may be slower than we are. */
+/** Exits once buffered output has been flushed, so that a slow reader receives all of it. */
 function exitOnceWritten(): void {
-  const owes = [process.stdout, process.stderr].some((stream) => !stream.errored && stream.writableLength > 0);
-  if (owes) setTimeout(exitOnceWritten, 100).unref();
+  const hasBufferedOutput = [process.stdout, process.stderr].some(
+    (stream) => !stream.errored && stream.writableLength > 0,
+  );
+  if (hasBufferedOutput) setTimeout(exitOnceWritten, 100).unref();
   else process.exit();
 }
 
+/** Prints an error and returns its exit code. */
 export function report(terminal: Terminal, error: ZkraftError): number {
   if (terminal.json) process.stdout.write(`${JSON.stringify({ success: false, error: error.toJSON() }, null, 2)}\n`);
   else process.stderr.write(`zkraft: ${error.message} [${error.code}]\n`);
-  // A fault of ours: its stack helps whoever reads the report.
+  // An internal error indicates a bug, so print the stack trace of its cause.
   if (error.code === 'internal' && error.cause instanceof Error) process.stderr.write(`${error.cause.stack}\n`);
   return error.row.exit;
 }
 
-/** Resolves when the process is asked to stop. */
+/** Resolves when `signal` aborts. */
 export function stopped(signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     if (signal.aborted) resolve();

@@ -1,10 +1,13 @@
-/** What the commands `gateway`, `coordinator` and `worker` share: run one part until a signal, then stop cleanly. */
+/**
+ * Shared implementation of the `gateway`, `coordinator` and `worker` commands. Each command runs one service until a
+ * termination signal arrives or the service stops by itself. The command then closes the service's resources.
+ */
 import type { CommandModule } from 'yargs';
 import type { Logger } from '../common/index.ts';
-import type { Config } from '../config/index.ts';
-import type { Running, RunningGroup } from '../launch/running.ts';
+import type { Config, SettingKey } from '../config/index.ts';
+import type { RunningService, ServiceGroup } from '../launch/lifecycle.ts';
+import { printConfigFlag, printConfigIfRequested, settingsFlags, settingsOf } from './options.ts';
 import { run, stopped } from './run.ts';
-import { printConfigFlag, printedConfig, settingsFlags, settingsOf } from './settings-flags.ts';
 
 export interface ServiceArgs {
   readonly json: boolean;
@@ -14,44 +17,47 @@ export interface ServiceArgs {
 export function serviceCommand(definition: {
   readonly name: string;
   readonly describe: string;
+  /**
+   * Sections of the settings table that the command accepts as flags, in addition to `data`, `logging` and `metrics`.
+   */
   readonly sections: readonly string[];
+  /** Settings whose flags `--help` lists. `--help-all` also lists the others. */
+  readonly mainSettings: readonly SettingKey[];
   readonly examples: readonly (readonly [string, string])[];
-  /** Starts the part; what it opened on the way goes into `group`. */
-  readonly start: (config: Config, group: RunningGroup, logger: Logger) => Promise<Running>;
+  /** Starts the service. Adds each opened resource to `group`, which closes the resources on shutdown. */
+  readonly start: (config: Config, group: ServiceGroup, logger: Logger) => Promise<RunningService>;
 }): CommandModule<object, ServiceArgs> {
   return {
     command: definition.name,
     describe: definition.describe,
     builder: (yargs) => {
       for (const [command, text] of definition.examples) yargs.example(command, text);
-      return printConfigFlag(settingsFlags(yargs, ['data', ...definition.sections, 'logging', 'metrics'])).option(
-        'json',
-        {
-          type: 'boolean',
-          default: false,
-          describe: 'One JSON object a line: ready, stopped',
-        },
-      );
+      const sections = ['data', ...definition.sections, 'logging', 'metrics'];
+      return printConfigFlag(settingsFlags(yargs, sections, definition.mainSettings)).option('json', {
+        type: 'boolean',
+        default: false,
+        describe: 'Print a JSON line when the service is ready and when it has stopped',
+      });
     },
     handler: (argv) =>
       run(argv.json, async ({ terminal, signal }) => {
         const config = settingsOf(argv as unknown as Record<string, unknown>);
-        if (printedConfig(argv, config, terminal)) return 0;
+        if (printConfigIfRequested(argv, config, terminal)) return 0;
         const { createLogger } = await import('../common/logging/index.ts');
         const logger = createLogger({
           level: config.get('logging.level'),
           format: config.get('logging.format'),
           output: config.get('logging.output'),
         });
-        const { RunningGroup } = await import('../launch/running.ts');
-        const group = new RunningGroup(logger);
+        const { ServiceGroup } = await import('../launch/lifecycle.ts');
+        const group = new ServiceGroup(logger);
         try {
-          const part = group.add(await definition.start(config, group, logger));
-          const shown = Object.entries(part.addresses).map(([role, address]) => `${role} ${address}`);
-          terminal.event({ event: 'ready', service: part.name, ...part.addresses }, [
-            `${part.name} is ready: ${shown.join(', ')}`,
+          const service = group.add(await definition.start(config, group, logger));
+          const addresses = Object.entries(service.addresses).map(([role, address]) => `${role} ${address}`);
+          terminal.event({ event: 'ready', service: service.name, ...service.addresses }, [
+            `${service.name} is ready: ${addresses.join(', ')}`,
           ]);
-          await Promise.race([stopped(signal), part.done ?? stopped(signal)]);
+          await Promise.race([stopped(signal), service.done ?? stopped(signal)]);
         } finally {
           await group.close();
         }

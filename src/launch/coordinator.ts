@@ -1,32 +1,32 @@
-/** Starts a coordinator, with its replicated log, from settings. */
+/** Starts a coordinator and its Raft node from settings. */
 import type { TlsIdentity } from '../common/http/index.ts';
-import { type Logger, refuseOpenBind, ZkraftError } from '../common/index.ts';
+import { checkBindAddress, type Logger, ZkraftError } from '../common/index.ts';
 import type { Config } from '../config/index.ts';
 import { startCoordinator } from '../coordinator/index.ts';
 import type { Prover } from '../prover/index.ts';
 import type { Store } from '../store/index.ts';
-import { coordinatorLog, type LogPlace } from './coordinator-log.ts';
-import type { Running } from './running.ts';
+import type { RunningService } from './lifecycle.ts';
+import { configureRaftNode, type RaftNodeLocation } from './raft.ts';
 import { readCertificates, readTlsIdentity } from './tls.ts';
 
 export async function launchCoordinator(
   config: Config,
-  parts: { store: Store; verifier: Prover; logger: Logger; log?: LogPlace },
-): Promise<Running> {
+  dependencies: { store: Store; verifier: Prover; logger: Logger; log?: RaftNodeLocation },
+): Promise<RunningService> {
   const token = config.get('coordinator.worker_token');
   for (const key of ['coordinator.grpc_host', 'coordinator.http_host'] as const) {
-    refuseOpenBind(config.get(key), key, token !== '', 'set coordinator.worker_token');
+    checkBindAddress(config.get(key), key, token !== '', 'set coordinator.worker_token');
   }
   const advertised = config.get('coordinator.advertise_address');
   const grpcTls = grpcTlsOf(config);
   const { promise: done, reject: fail } = withRejection();
   const coordinator = await startCoordinator({
     id: config.get('coordinator.id'),
-    store: parts.store,
-    artifacts: parts.store.artifacts,
-    verifier: parts.verifier,
+    store: dependencies.store,
+    artifacts: dependencies.store.artifacts,
+    verifier: dependencies.verifier,
     verifyWaitMs: config.ms('coordinator.verify_wait'),
-    openLog: coordinatorLog(config, parts.log ?? { dir: config.get('coordinator.raft.raft_dir') }, fail),
+    openLog: configureRaftNode(config, dependencies.log ?? { dir: config.get('coordinator.raft.raft_dir') }, fail),
     grpcHost: config.get('coordinator.grpc_host'),
     grpcPort: config.get('coordinator.grpc_port'),
     ...(advertised === '' ? {} : { advertisedGrpcAddress: advertised }),
@@ -47,7 +47,7 @@ export async function launchCoordinator(
     metrics: { enabled: config.get('metrics.enabled'), path: config.get('metrics.path') },
     messageBytesMax: config.get('zkp.max_proof_size_mb') * 1024 * 1024,
     onFatal: fail,
-    logger: parts.logger.child({ service: 'coordinator' }),
+    logger: dependencies.logger.child({ service: 'coordinator' }),
   });
   const { grpcPort, httpPort } = coordinator;
   return {
@@ -61,13 +61,13 @@ export async function launchCoordinator(
   };
 }
 
-/** A promise that rejects when it is told to, and never resolves. */
+/** Returns a promise that never resolves, and a function that rejects the promise. */
 function withRejection(): { promise: Promise<void>; reject: (error: Error) => void } {
   let reject: (error: Error) => void = () => {};
   const promise = new Promise<void>((_, fail) => {
     reject = fail;
   });
-  // Whoever runs the part may not be listening yet.
+  // Avoid an unhandled rejection if the coordinator fails before the caller awaits the promise.
   promise.catch(() => {});
   return { promise, reject };
 }
@@ -78,7 +78,7 @@ function grpcTlsOf(config: Config): (TlsIdentity & { clientCa?: string }) | unde
   if (identity === undefined && clientCa !== undefined) {
     throw new ZkraftError(
       'config_invalid',
-      'coordinator.tls_client_ca_file is set, but coordinator.tls_cert_file is empty; workers show certificates over TLS only, so set that and coordinator.tls_key_file',
+      'coordinator.tls_client_ca_file requires TLS; also set coordinator.tls_cert_file and coordinator.tls_key_file',
       { field: 'coordinator.tls_cert_file' },
     );
   }

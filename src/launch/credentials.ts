@@ -1,23 +1,23 @@
-/** How a coordinator is called over gRPC, by workers and by operators. */
+/** Builds the gRPC credentials with which workers and operator commands connect to a coordinator. */
 import { ChannelCredentials } from '@grpc/grpc-js';
 import type { TlsIdentity } from '../common/http/index.ts';
 import { ZkraftError } from '../common/index.ts';
 import type { Config } from '../config/index.ts';
 import { readCertificates, readTlsIdentity } from './tls.ts';
 
-/** How the settings of section `worker` say that a coordinator is reached; undefined: in plain text. */
+/** Builds credentials from the `worker.tls_*` settings. Returns undefined for a plaintext connection. */
 export function coordinatorCredentials(config: Config): ChannelCredentials | undefined {
   return credentialsOf(config, readTlsIdentity(config, 'worker.tls_cert_file', 'worker.tls_key_file'));
 }
 
-/** TLS with the authority that the settings name; undefined: plain text. The coordinator's name is checked. */
+/** Builds credentials that trust `worker.tls_ca_file` and present `identity`. Returns undefined if neither is set. */
 export function credentialsOf(config: Config, identity: TlsIdentity | undefined): ChannelCredentials | undefined {
   const ca = readCertificates(config, 'worker.tls_ca_file');
   if (ca === undefined) {
     if (identity === undefined) return undefined;
     throw new ZkraftError(
       'config_invalid',
-      'worker.tls_cert_file is set, but worker.tls_ca_file is empty; name the authority that signed the coordinator, or leave all three out for plain text',
+      "worker.tls_cert_file requires worker.tls_ca_file; set worker.tls_ca_file to the certificate of the CA that signed the coordinator's certificate, or unset worker.tls_cert_file and worker.tls_key_file to connect without TLS",
       { field: 'worker.tls_ca_file' },
     );
   }

@@ -1,8 +1,10 @@
-/** The store that the settings name. */
+/** Opens the PostgreSQL store from the `database` settings. */
 import { type Logger, ZkraftError } from '../common/index.ts';
 import { silentLogger } from '../common/logging/index.ts';
 import type { Config } from '../config/index.ts';
 import { openStore, type Store } from '../store/index.ts';
+import { masterKeysOf } from './encryption.ts';
+import { s3OptionsOf } from './s3.ts';
 
 const WAITERS_MIN = 10_000;
 
@@ -25,32 +27,49 @@ export function databaseOptions(config: Config) {
   };
 }
 
-/** An unreachable database, with where it was looked for: the host, never what a connection string holds besides. */
-export async function namingDatabase<T>(config: Config, work: Promise<T>): Promise<T> {
+/**
+ * Awaits `work`. If it rejects with `database_unavailable`, adds the configured host and port to the message. A
+ * connection URL may contain a password, so the message shows the name DATABASE_URL instead of the URL.
+ */
+export async function withDatabaseAddress<T>(config: Config, work: Promise<T>): Promise<T> {
   try {
     return await work;
   } catch (thrown) {
     const error = ZkraftError.from(thrown);
     if (error.code !== 'database_unavailable') throw thrown;
-    const where = placeOf(config);
-    throw new ZkraftError(error.code, `${error.message} (looked for at ${where}; set DATABASE_URL or database.host)`, {
-      field: 'database',
-      cause: error,
-    });
+    const address = describeAddress(config);
+    throw new ZkraftError(
+      error.code,
+      `${error.message} (connecting to ${address}; check DATABASE_URL or database.host)`,
+      {
+        field: 'database',
+        cause: error,
+      },
+    );
   }
 }
 
 export function openConfiguredStore(config: Config, logger: Logger = silentLogger): Promise<Store> {
-  return namingDatabase(config, openStore({ ...databaseOptions(config), logger }));
+  return withDatabaseAddress(
+    config,
+    openStore({ ...databaseOptions(config), encryptionKeys: masterKeysOf(config), s3: s3OptionsOf(config), logger }),
+  );
 }
 
-/** The same for a service, which starts without its database if need be. */
+/** Opens the store for a long-running service, which must be able to start while the database is unavailable. */
 export function openServiceStore(config: Config, logger: Logger): Promise<Store> {
-  const named = logger.child({ database: placeOf(config) });
+  const storeLogger = logger.child({ database: describeAddress(config) });
   const waitersMax = Math.max(WAITERS_MIN, config.get('server.long_polls_max'));
-  const options = { ...databaseOptions(config), logger: named, startsWithoutDatabase: true, waitersMax };
-  return namingDatabase(config, openStore(options));
+  const options = {
+    ...databaseOptions(config),
+    encryptionKeys: masterKeysOf(config),
+    s3: s3OptionsOf(config),
+    logger: storeLogger,
+    startsWithoutDatabase: true,
+    waitersMax,
+  };
+  return withDatabaseAddress(config, openStore(options));
 }
 
-const placeOf = (config: Config): string =>
+const describeAddress = (config: Config): string =>
   config.get('database.url') === '' ? `${config.get('database.host')}:${config.get('database.port')}` : 'DATABASE_URL';

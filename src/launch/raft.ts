@@ -1,12 +1,245 @@
-/** What `zkraft raft` needs of settings, of the Raft port of a node that runs, and of the folders of those that do not. */
-import { ZkraftError } from '../common/index.ts';
-import type { Config } from '../config/index.ts';
-import type { TransportSecurity } from '../raft/index.ts';
+/**
+ * Validates the `coordinator.raft` settings and opens a coordinator's Raft node.
+ *
+ * All coordinators share one `peers` list, in which each coordinator finds its own entry by node ID. Only the first
+ * listed node may bootstrap the cluster, and only if no peer reports an existing cluster. The leader then adds the
+ * other nodes.
+ */
+import { checkBindAddress, isLoopback, type Logger, ZkraftError } from '../common/index.ts';
+import { recordCertificateExpiry } from '../common/metrics/index.ts';
+import { raftAdmin } from '../common/rpc/index.ts';
+import type { Config, SettingKey } from '../config/index.ts';
+import type { CoordinatorOptions, StateEvent } from '../coordinator/index.ts';
+import {
+  createRaftAdminService,
+  createRaftMetrics,
+  grpcTransport,
+  type ListedPeer,
+  openRaftNode,
+  type RaftNode,
+  singleNodeTransport,
+  type TransportSecurity,
+} from '../raft/index.ts';
 import { readCertificates, readTlsIdentity } from './tls.ts';
 
-export { type FolderReport, inspectFolder, operatorChannel, type Recovered, recoverFolder } from '../raft/index.ts';
+type OpenLog = CoordinatorOptions['openLog'];
+type Result = readonly StateEvent[];
 
-/** For calls to the Raft port of any node: plain text when no certificate is set at all. Throws `config_invalid`. */
+export interface RaftNodeLocation {
+  readonly dir: string;
+  /** Override for `coordinator.raft.raft_port`. The value 0 disables the Raft listener. */
+  readonly raftPort?: number;
+}
+
+/**
+ * Validates the settings and returns a function that opens the Raft node. Throws `config_invalid` or
+ * `bind_unauthenticated`.
+ */
+export function configureRaftNode(
+  config: Config,
+  location: RaftNodeLocation,
+  onFatal: (error: ZkraftError) => void,
+): OpenLog {
+  const name = config.get('coordinator.raft.node_id') || config.get('coordinator.id');
+  const peers = listedPeers(config, name);
+  const port = location.raftPort ?? config.get('coordinator.raft.raft_port');
+  const host = config.get('coordinator.raft.raft_host');
+  const security = securityOf(config);
+  checkBindAddress(host, 'coordinator.raft.raft_host', security.mode === 'mutual-tls', TLS_REMEDY);
+  if (peers.length > 1) checkMultiNodeSettings(peers, port, security);
+  const listedAddress = peers.find((peer) => peer.name === name)?.raftAddress;
+  if (listedAddress === undefined && port !== 0 && isWildcard(host)) {
+    throw invalid(
+      PEERS,
+      `peers cannot connect to the wildcard address ${host} in coordinator.raft.raft_host; list this node with a reachable address`,
+    );
+  }
+  if (
+    peers.length > 1 &&
+    isWildcard(config.get('coordinator.grpc_host')) &&
+    !config.get('coordinator.advertise_address')
+  ) {
+    throw invalid(
+      'coordinator.advertise_address',
+      'required in a multi-node cluster when coordinator.grpc_host is a wildcard address; specify the host:port to which other coordinators should redirect workers',
+    );
+  }
+  checkTimeouts(config);
+  checkTimeoutRatio(config);
+  const raftAddress = listedAddress ?? `${host}:${port}`;
+  const isFirst = peers.length === 0 || peers[0]?.name === name;
+
+  return async ({ clientAddress, stateVersion, registry, logger }) => {
+    if (peers.length > 1) warnAboutShortTimeouts(config, logger);
+    if (security.mode === 'mutual-tls') recordCertificateExpiry(registry, 'raft', security.cert);
+    const metrics = createRaftMetrics(registry);
+    const node: RaftNode<Result> = await openRaftNode<Result>({
+      dir: location.dir,
+      name,
+      raftAddress,
+      clientAddress,
+      hostVersion: stateVersion,
+      bootstrap: config.get('coordinator.raft.bootstrap') && isFirst,
+      peers,
+      connect:
+        port === 0
+          ? singleNodeTransport
+          : grpcTransport({
+              listen: `${host}:${port}`,
+              security,
+              logger,
+              observer: metrics.transport,
+              addServices: (server) =>
+                server.addService(raftAdmin.RaftAdminServiceService, createRaftAdminService(node, logger)),
+            }),
+      heartbeatTimeoutMs: config.ms('coordinator.raft.heartbeat_timeout'),
+      // Promote learners to voters after two heartbeat timeouts of uninterrupted contact, instead of the default 10 s,
+      // so that the peers listed in the settings form a cluster quickly.
+      ...(peers.length > 1 && { promoteAfterActiveMs: 2 * config.ms('coordinator.raft.heartbeat_timeout') }),
+      electionTimeoutMs: config.ms('coordinator.raft.election_timeout'),
+      commitTimeoutMs: config.ms('coordinator.raft.commit_timeout'),
+      maxAppendEntries: config.get('coordinator.raft.max_append_entries'),
+      snapshotIntervalMs: config.ms('coordinator.raft.snapshot_interval'),
+      snapshotThreshold: config.get('coordinator.raft.snapshot_threshold'),
+      observer: metrics.node,
+      logger,
+      onFatal,
+    });
+    metrics.watch(node);
+    return node;
+  };
+}
+
+const TIMEOUTS = ['coordinator.raft.heartbeat_timeout', 'coordinator.raft.election_timeout'] as const;
+/**
+ * Minimum heartbeat or election timeout. The Raft clock ticks ten times per heartbeat timeout, so a smaller value would
+ * need ticks of less than 5 ms, which timers cannot deliver accurately.
+ */
+const TIMEOUT_MS_MIN = 50;
+const TIMEOUT_MS_MAX = 60_000;
+const TIMEOUT_RATIO_MAX = 10;
+/**
+ * Recommended minimum for the heartbeat and election timeouts. With shorter timeouts, a busy event loop or a slow fsync
+ * can trigger an election.
+ */
+const TIMEOUT_MS_RECOMMENDED = 250;
+const PEERS = 'coordinator.raft.peers' satisfies SettingKey;
+const TLS_REMEDY =
+  'set coordinator.raft.tls_enabled to true, and set cert_file, key_file and ca_file under coordinator.raft';
+
+function listedPeers(config: Config, name: string): readonly ListedPeer[] {
+  const peers = config.get(PEERS).map(({ id, address }) => ({ name: id, raftAddress: address }));
+  if (peers.length === 0) return [];
+  const names = peers.map((peer) => peer.name);
+  for (const { name: peer, raftAddress } of peers) {
+    const port = Number(/^[^\s]+:(\d{1,5})$/.exec(raftAddress)?.[1]);
+    if (!(port >= 1 && port <= 65_535)) {
+      throw invalid(
+        PEERS,
+        `peer "${peer}" has the invalid address "${raftAddress}"; use host:port with that node's Raft port`,
+      );
+    }
+  }
+  for (const [property, values] of [
+    ['id', names],
+    ['address', peers.map(({ raftAddress }) => raftAddress)],
+  ] as const) {
+    const duplicate = values.find((value, i) => values.indexOf(value) !== i);
+    if (duplicate !== undefined)
+      throw invalid(PEERS, `two peers have the ${property} "${duplicate}"; each ${property} must be unique`);
+  }
+  if (names.includes(name)) return peers;
+  throw invalid(
+    PEERS,
+    `this node, "${name}", is not among the peers ${names.join(', ')}; add this node to the list, or set coordinator.raft.node_id to a listed name`,
+  );
+}
+
+function securityOf(config: Config): TransportSecurity {
+  const isEnabled = config.get('coordinator.raft.tls_enabled');
+  const security = raftSecurity(config);
+  if (isEnabled && security.mode === 'insecure') {
+    throw invalid(
+      'coordinator.raft.cert_file',
+      'required when coordinator.raft.tls_enabled is true; set cert_file, key_file and ca_file under coordinator.raft',
+    );
+  }
+  if (!isEnabled && security.mode === 'mutual-tls') {
+    throw invalid(
+      'coordinator.raft.tls_enabled',
+      'must be true when cert_file is set; enable TLS, or unset cert_file, key_file and ca_file',
+    );
+  }
+  return security;
+}
+
+function checkMultiNodeSettings(peers: readonly ListedPeer[], port: number, security: TransportSecurity): void {
+  if (port === 0) {
+    throw invalid(
+      'coordinator.raft.raft_port',
+      "0 disables the Raft listener, but other peers are configured; set this node's Raft port",
+    );
+  }
+  const remote = peers.find(({ raftAddress }) => !isLoopback(raftAddress.slice(0, raftAddress.lastIndexOf(':'))));
+  if (remote === undefined || security.mode === 'mutual-tls') return;
+  throw invalid(
+    'coordinator.raft.tls_enabled',
+    `mutual TLS is required because ${remote.name} has the non-loopback address ${remote.raftAddress}; ${TLS_REMEDY} (see zkraft certs)`,
+  );
+}
+
+function checkTimeouts(config: Config): void {
+  for (const field of TIMEOUTS) {
+    const ms = config.ms(field);
+    if (ms >= TIMEOUT_MS_MIN && ms <= TIMEOUT_MS_MAX) continue;
+    throw invalid(
+      field,
+      `${ms}ms is outside the range ${TIMEOUT_MS_MIN}ms to ${TIMEOUT_MS_MAX / 1_000}s; 1s is recommended`,
+    );
+  }
+}
+
+/**
+ * Rejects a heartbeat timeout of more than `TIMEOUT_RATIO_MAX` times the election timeout. One tick of the Raft clock
+ * is a tenth of the heartbeat timeout, so a larger ratio would make the election timeout shorter than one tick.
+ */
+function checkTimeoutRatio(config: Config): void {
+  const [heartbeat, election] = TIMEOUTS.map((field) => config.ms(field)) as [number, number];
+  if (heartbeat <= TIMEOUT_RATIO_MAX * election) return;
+  throw invalid(
+    TIMEOUTS[0],
+    `${heartbeat}ms is more than ${TIMEOUT_RATIO_MAX} times ${TIMEOUTS[1]} (${election}ms); lower the heartbeat timeout or raise the election timeout (equal values are recommended)`,
+  );
+}
+
+function warnAboutShortTimeouts(config: Config, logger: Logger): void {
+  for (const field of TIMEOUTS) {
+    const ms = config.ms(field);
+    if (ms >= TIMEOUT_MS_RECOMMENDED) continue;
+    logger.warn(
+      { setting: field, ms },
+      `${field} is ${ms}ms, so a briefly busy leader can trigger elections, which pause work but lose no data; use ${TIMEOUT_MS_RECOMMENDED}ms or more`,
+    );
+  }
+}
+
+const isWildcard = (host: string): boolean => ['0.0.0.0', '::', '[::]', ''].includes(host);
+
+const invalid = (field: SettingKey, problem: string): ZkraftError =>
+  new ZkraftError('config_invalid', `${field}: ${problem}`, { field });
+
+// Re-exported for `zkraft raft`, because the CLI layer does not import src/raft.
+export {
+  type DirectoryReport,
+  inspectDirectory,
+  operatorChannel,
+  type RecoveryResult,
+  recoverDirectory,
+} from '../raft/index.ts';
+
+/**
+ * Loads the TLS files for Raft connections, or selects plaintext if no TLS file is configured. Throws `config_invalid`.
+ */
 export function raftSecurity(config: Config): TransportSecurity {
   const identity = readTlsIdentity(config, 'coordinator.raft.cert_file', 'coordinator.raft.key_file');
   const ca = readCertificates(config, 'coordinator.raft.ca_file');
@@ -15,7 +248,7 @@ export function raftSecurity(config: Config): TransportSecurity {
     const missing = identity === undefined ? 'coordinator.raft.cert_file' : 'coordinator.raft.ca_file';
     throw new ZkraftError(
       'config_invalid',
-      `${missing} is empty; the Raft port wants a certificate from both sides: set cert_file, key_file and ca_file`,
+      `${missing} is not set; mutual TLS on the Raft port requires cert_file, key_file and ca_file`,
       { field: missing },
     );
   }

@@ -1,8 +1,6 @@
 /**
- * Certificates and keys that settings name, read and checked before anything listens or connects.
- *
- * A file that is missing, holds something else or does not belong to the other is `config_invalid` and names the
- * setting. Files are read once, at the start: a new certificate is taken up by a restart.
+ * Reads and validates the TLS files named in the settings. A missing, malformed or mismatched file causes a
+ * `config_invalid` error that identifies the setting.
  */
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { readFileSync, statSync } from 'node:fs';
@@ -12,7 +10,10 @@ import type { Config, SettingKey } from '../config/index.ts';
 
 const FILE_BYTES_MAX = 1024 * 1024;
 
-/** Certificate (with its chain) and key, or undefined when neither is set. */
+/**
+ * Reads a PEM certificate chain and its private key. `certKey` and `keyKey` name the settings that hold the two paths.
+ * Returns undefined if both settings are empty.
+ */
 export function readTlsIdentity(config: Config, certKey: SettingKey, keyKey: SettingKey): TlsIdentity | undefined {
   const certFile = String(config.get(certKey));
   const keyFile = String(config.get(keyKey));
@@ -21,18 +22,21 @@ export function readTlsIdentity(config: Config, certKey: SettingKey, keyKey: Set
     [certKey, keyKey, certFile],
     [keyKey, certKey, keyFile],
   ] as const) {
-    if (value === '') throw invalid(missing, `is empty, but ${given} is set; set both, or neither`);
+    if (value === '') throw invalid(missing, `required when ${given} is set; set both or neither`);
   }
   const cert = readPem(certKey, certFile);
   const key = readPem(keyKey, keyFile);
   const certificate = parseCertificate(certKey, certFile, cert);
   if (!certificate.checkPrivateKey(parsePrivateKey(keyKey, keyFile, key))) {
-    throw invalid(keyKey, `${keyFile} is not the key of the certificate ${certFile} (${certKey})`);
+    throw invalid(
+      keyKey,
+      `${keyFile} is not the key of the certificate ${certFile} (${certKey}); use the private key that belongs to this certificate`,
+    );
   }
   return { cert, key };
 }
 
-/** Certificates of authorities, or undefined when the setting is empty. */
+/** Reads a PEM bundle of CA certificates. Returns undefined if the setting is empty. */
 export function readCertificates(config: Config, setting: SettingKey): string | undefined {
   const file = String(config.get(setting));
   if (file === '') return undefined;
@@ -41,14 +45,15 @@ export function readCertificates(config: Config, setting: SettingKey): string | 
   return pem;
 }
 
-/** Whom a certificate (PEM) names, if it names anybody. */
+/** Returns the subject common name of a PEM certificate, if it has one. */
 export function commonNameOf(cert: string): string | undefined {
   return /^CN=(.+)$/m.exec(new X509Certificate(cert).subject)?.[1];
 }
 
 function readPem(setting: SettingKey, file: string): string {
   try {
-    if (statSync(file).size > FILE_BYTES_MAX) throw new Error(`larger than ${FILE_BYTES_MAX} bytes`);
+    if (statSync(file).size > FILE_BYTES_MAX)
+      throw new Error(`the file is larger than the limit of ${FILE_BYTES_MAX} bytes`);
     return readFileSync(file, 'utf8');
   } catch (cause) {
     throw invalid(setting, `${file} cannot be read: ${(cause as Error).message}`, cause);
@@ -59,20 +64,20 @@ function parseCertificate(setting: SettingKey, file: string, pem: string): X509C
   try {
     return new X509Certificate(pem);
   } catch (cause) {
-    throw invalid(setting, `${file} holds no certificate in PEM`, cause);
+    throw invalid(setting, `${file} does not contain a PEM certificate`, cause);
   }
 }
 
-/** The message does not say what the file holds instead: it may be a secret all the same. */
+/** Parses a private key. The parser's error is discarded, because it could reveal secret file contents. */
 function parsePrivateKey(setting: SettingKey, file: string, pem: string): KeyObject {
   try {
     return createPrivateKey(pem);
   } catch {
-    throw invalid(setting, `${file} holds no private key in PEM that can be used without a passphrase`);
+    throw invalid(setting, `${file} does not contain an unencrypted PEM private key`);
   }
 }
 
 function invalid(setting: SettingKey, problem: string, cause?: unknown): ZkraftError {
-  const more = cause === undefined ? {} : { cause };
-  return new ZkraftError('config_invalid', `${setting}: ${problem}`, { field: setting, ...more });
+  const extra = cause === undefined ? {} : { cause };
+  return new ZkraftError('config_invalid', `${setting}: ${problem}`, { field: setting, ...extra });
 }

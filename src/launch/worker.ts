@@ -2,43 +2,48 @@
 import { randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
-import { type Logger, refuseOpenBind, VERSION, workerIdPrefix } from '../common/index.ts';
+import { checkBindAddress, type Logger, VERSION, workerIdPrefix } from '../common/index.ts';
 import type { Config } from '../config/index.ts';
 import { createProver, openDirectoryArtifacts, type Prover } from '../prover/index.ts';
-import { readBudget, startWorker, type WorkerAccess } from '../worker/index.ts';
+import { provingMemoryBytes, readBudget, startWorker, type WorkerAccess } from '../worker/index.ts';
 import { credentialsOf } from './credentials.ts';
-import type { Running } from './running.ts';
+import type { RunningService } from './lifecycle.ts';
 import { commonNameOf, readTlsIdentity } from './tls.ts';
 
-/** It proves on for up to 25 s, then reports. */
+/**
+ * Time allowed for the worker to stop. This time must cover the wait for running tasks and the reporting of their
+ * results.
+ */
 const CLOSE_MS_MAX = 35_000;
 
 export async function launchWorker(
   config: Config,
-  parts: {
+  dependencies: {
     prover: Prover;
     logger: Logger;
     coordinatorAddresses?: readonly string[];
-    /** How long a close may take; the worker's own defaults suit a service. */
+    /** Overrides for the worker's shutdown timeouts. */
     limits?: { drainMs: number; flushMs: number };
   },
-): Promise<Running> {
+): Promise<RunningService> {
   const identity = readTlsIdentity(config, 'worker.tls_cert_file', 'worker.tls_key_file');
   const id = config.get('worker.id') || defaultWorkerId((identity && commonNameOf(identity.cert)) ?? hostname());
-  refuseOpenBind(
+  checkBindAddress(
     config.get('worker.http_host'),
     'worker.http_host',
     config.get('worker.token') !== '',
     'set worker.token',
   );
-  const access = accessOf(config);
+  const access = accessLoader(config);
   const dir = join(config.get('data.dir'), 'worker');
   const worker = await startWorker({
     id,
-    coordinatorAddresses: [...(parts.coordinatorAddresses ?? config.get('worker.coordinator_address'))],
-    concurrency: parts.prover.threads,
-    prover: parts.prover,
+    coordinatorAddresses: [...(dependencies.coordinatorAddresses ?? config.get('worker.coordinator_address'))],
+    concurrency: dependencies.prover.threads,
+    memoryBytes: memoryBytesOf(config),
+    prover: dependencies.prover,
     artifacts: await openDirectoryArtifacts(join(dir, 'artifacts')),
+    cacheBytesMax: config.get('worker.cache_bytes_max'),
     spoolDir: join(dir, 'spool'),
     heartbeatIntervalMs: config.ms('worker.heartbeat_interval'),
     registerRetries: config.get('worker.register_retries'),
@@ -46,10 +51,10 @@ export async function launchWorker(
     access,
     httpHost: config.get('worker.http_host'),
     httpPort: config.get('metrics.port'),
-    metricsPath: config.get('metrics.path'),
-    ...parts.limits,
+    metrics: { enabled: config.get('metrics.enabled'), path: config.get('metrics.path') },
+    ...dependencies.limits,
     softwareVersion: VERSION,
-    logger: parts.logger.child({ service: 'worker', worker_id: id }),
+    logger: dependencies.logger.child({ service: 'worker', worker_id: id }),
   });
   return {
     name: 'worker',
@@ -60,25 +65,29 @@ export async function launchWorker(
   };
 }
 
-/** By what its files hold at the time; what cannot be read then, or is half replaced, stays as it was. */
-function accessOf(config: Config): () => WorkerAccess {
+const memoryBytesOf = (config: Config): number => config.get('worker.memory_mb') * 2 ** 20 || provingMemoryBytes();
+
+/** Returns a function that reloads the worker's TLS files and token, so that they can be rotated without a restart. */
+function accessLoader(config: Config): () => WorkerAccess {
   const read = (): WorkerAccess => {
     const identity = readTlsIdentity(config, 'worker.tls_cert_file', 'worker.tls_key_file');
     return { credentials: credentialsOf(config, identity), certificate: identity?.cert };
   };
-  let known = read();
+  let lastValid = read();
   return () => {
     try {
-      known = read();
+      lastValid = read();
     } catch {
-      // Whoever refuses the old ones will say so.
+      // The files are unreadable or only partly replaced. Keep the last valid credentials.
     }
     const token = config.latest('worker.token');
-    return token === '' ? known : { ...known, workerToken: token };
+    return token === '' ? lastValid : { ...lastValid, workerToken: token };
   };
 }
 
-/** The prover of a worker. Its threads: as many as set, else what processors and memory allow. */
+/**
+ * Creates a worker's prover. If `worker.concurrency` is 0, the thread count is derived from available CPUs and memory.
+ */
 export function createWorkerProver(config: Config, logger: Logger): Promise<Prover> {
   const concurrency = config.get('worker.concurrency');
   return createProver({
@@ -87,12 +96,17 @@ export function createWorkerProver(config: Config, logger: Logger): Promise<Prov
     gpuAdapter: config.get('zkp.gpu_adapter'),
     circuitsMax: config.get('zkp.compile_cache_size'),
     threads: concurrency > 0 ? concurrency : readBudget().concurrency,
-    tableCacheDir: join(config.get('data.dir'), 'tables'),
-    onTrouble: (message) => logger.warn(message),
+    memoryBytesMax: memoryBytesOf(config),
+    tableBytesMax: config.get('zkp.table_memory_mb') * 2 ** 20,
+    cacheDir: join(config.get('data.dir'), 'key-checks'),
+    onWarning: (message) => logger.warn(message),
   });
 }
 
-/** The name of the certificate, else of the host, and a random suffix, so that two workers of one name differ. */
+/**
+ * Appends a random suffix to the certificate name or host name, so that workers with the same certificate or host get
+ * distinct IDs.
+ */
 function defaultWorkerId(name: string): string {
   return `${workerIdPrefix(name) || 'worker'}-${randomBytes(4).toString('hex')}`;
 }

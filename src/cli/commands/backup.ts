@@ -1,10 +1,10 @@
-/** `zkraft backup`: the database and a node's Raft directory into a folder. */
+/** `zkraft backup`: copies the database and a node's Raft directory to a backup directory. */
 import type { CommandModule } from 'yargs';
 import { ZkraftError } from '../../common/index.ts';
-import { type PartArgs, partFlags, raftDirOf, refuseIdleFlag, stages } from '../backup-flags.ts';
+import { checkPartFlags, type PartArgs, partFlags, raftDirOf, stageProgress } from '../backup-flags.ts';
+import { settingsOf } from '../options.ts';
 import { run } from '../run.ts';
-import { settingsOf } from '../settings-flags.ts';
-import { table } from '../text-table.ts';
+import { table } from '../terminal.ts';
 
 interface Args extends PartArgs {
   readonly to: string;
@@ -12,34 +12,33 @@ interface Args extends PartArgs {
 
 export const backup: CommandModule<object, Args> = {
   command: 'backup',
-  describe: 'Backs up the database, and the Raft directory of a node that does not run',
+  describe: "Back up the database and a stopped node's Raft directory",
   builder: (yargs) =>
     partFlags(yargs, 'pg_dump')
       .option('to', {
         type: 'string',
         requiresArg: true,
         demandOption: true,
-        describe: 'Folder of the backup: a new one, or an empty one',
+        describe: 'Backup directory (must be new or empty)',
       })
-      .example('$0 backup --to /backups/monday', 'The database, while all goes on')
-      .example(
-        '$0 backup --to /backups/monday --raft-dir /var/lib/zkp/raft',
-        'And the directory of a stopped coordinator',
-      )
-      .example('$0 backup --to /backups/c1 --only raft --config c1.yaml', 'That alone, where the settings say it is'),
+      .example('$0 backup --to /backups/monday', 'Back up the database while it is in use')
+      .example('$0 backup --to /backups/monday --raft-dir /var/lib/zkp/raft', 'Also back up a stopped coordinator')
+      .example('$0 backup --to /backups/c1 --only raft --config c1.yaml', 'Back up only the configured Raft directory'),
   handler: (argv) =>
     run(argv.json, async ({ terminal, signal }) => {
-      refuseIdleFlag(argv);
-      const { databaseOptions, namingDatabase } = await import('../../launch/database.ts');
-      const { makeBackup } = await import('../../launch/backup/index.ts');
+      checkPartFlags(argv);
+      const { databaseOptions, withDatabaseAddress } = await import('../../launch/database.ts');
+      const { createBackup } = await import('../../ops/backup/index.ts');
       const config = settingsOf(argv as unknown as Record<string, unknown>);
       const { only } = argv;
       const raftDir = only === 'database' ? undefined : raftDirOf(argv, config);
       if (only === 'raft' && raftDir === undefined) {
-        throw new ZkraftError('usage', 'which Raft directory? Name it: --raft-dir', { field: 'raft-dir' });
+        throw new ZkraftError('usage', '--only raft requires --raft-dir or the coordinator.raft.raft_dir setting', {
+          field: 'raft-dir',
+        });
       }
-      const progress = stages(terminal, 'Backing up');
-      const work = makeBackup({
+      const progress = stageProgress(terminal, 'Backing up');
+      const work = createBackup({
         to: argv.to,
         database: only === 'raft' ? undefined : databaseOptions(config),
         raftDir,
@@ -48,26 +47,38 @@ export const backup: CommandModule<object, Args> = {
         signal,
         onProgress: progress.update,
       });
-      const { dir, manifest, bytes } = await namingDatabase(config, work).finally(progress.stop);
+      const { dir, manifest, bytes } = await withDatabaseAddress(config, work).finally(progress.stop);
       const { database, raft, files } = manifest;
       terminal.event({ event: 'backup', success: true, dir, bytes, files: files.length, database, raft }, [
-        `${dir} is a whole backup: ${files.length} files, ${(bytes / 1e6).toFixed(1)} MB`,
+        `Backup complete: ${dir}, ${files.length} files, ${(bytes / 1e6).toFixed(1)} MB`,
         ...table(undefined, [
           ...(database === null
             ? []
-            : [['database', `${database.name}, schema ${database.schema_version}, ${tasksOf(database.tasks)}`]]),
+            : [
+                ['database', `${database.name}, schema version ${database.schema_version}, ${tasksOf(database.tasks)}`],
+              ]),
           ...(raft === null
             ? []
-            : [['Raft directory', `${raft.node}, epoch ${raft.epoch}, up to entry ${raft.last_index}`]]),
+            : [['Raft directory', `${raft.node}, epoch ${raft.epoch}, up to log entry ${raft.last_index}`]]),
         ]),
-        ...(database !== null && raft === null ? ['The Raft directory is not in it; see docs/guides/operate.md'] : []),
-        'Whoever can read it can read all leaves: keep it as you keep the database.',
+        ...(database !== null && raft === null
+          ? ['The backup does not include a Raft directory; see docs/guides/operate.md']
+          : []),
+        ...(database?.s3_keys.length
+          ? [
+              `The backup does not contain the ${database.s3_keys.length} circuit files in S3 (s3_keys in manifest.json). Back up the bucket separately.`,
+            ]
+          : []),
+        ...(database?.master_key_ids ?? []).map(
+          (id) =>
+            `The backup requires the master key with ID ${id}, which it does not contain. Store that key separately.`,
+        ),
       ]);
       return 0;
     }),
 };
 
 const tasksOf = (tasks: Readonly<Record<string, number>>): string => {
-  const told = Object.entries(tasks).map(([status, count]) => `${count} ${status}`);
-  return told.length === 0 ? 'no tasks' : `tasks: ${told.join(', ')}`;
+  const counts = Object.entries(tasks).map(([status, count]) => `${count} ${status}`);
+  return counts.length === 0 ? 'no tasks' : `tasks: ${counts.join(', ')}`;
 };

@@ -1,11 +1,11 @@
-/** `zkraft bench`: how fast this machine is, beside a baseline that runs in turn with it. */
+/** `zkraft bench`: runs benchmarks of the prover, of Raft or of a whole cluster on this machine. */
 import { resolve } from 'node:path';
 import type { Argv, CommandModule } from 'yargs';
 import { writeJson, writeOut } from '../inputs.ts';
+import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../options.ts';
+import { cliCommand } from '../process-info.ts';
 import { run } from '../run.ts';
-import { settingsFlags, settingsOf } from '../settings-flags.ts';
 import type { Terminal } from '../terminal.ts';
-import { thisProgram } from '../this-program.ts';
 
 interface Args {
   readonly name: string;
@@ -17,57 +17,95 @@ interface Args {
   readonly runs?: string;
   readonly launches?: string;
   readonly node?: string;
-  readonly 'vs-binary'?: string;
+  readonly circuits?: string;
+  readonly zkey?: string;
+  readonly wasm?: string;
+  readonly input?: string;
+  readonly measures?: string;
+  readonly contenders?: string;
+  readonly rapidsnark?: string;
+  readonly 'cache-dir'?: string;
   readonly seconds?: string;
   readonly workers?: string;
   readonly rate?: string;
   readonly history?: string;
   readonly tasks?: string;
+  readonly sizes?: string;
   readonly out?: string;
   readonly json: boolean;
 }
 
-/** The names of bench/registry.ts, which is only loaded when a bench is run, and those without a baseline. */
+/**
+ * Benchmark names for the help text. The names are repeated here so that printing help does not load the benchmarks.
+ */
 const NAMES =
-  'prove, prove-throughput, batch, batch-random, setup, verify, verify-batch, hash, tree, msm, ntt, field, all of these, gpu, raft, or cluster';
+  'prove, prove-throughput, batch, batch-random, setup, verify, verify-batch, hash, tree, msm, ntt, field, all (all of the above), circuits, gpu, raft, cluster, network, or trees';
 
-const text = (describe: string) => ({ type: 'string', requiresArg: true, describe }) as const;
+/** Declares an option that `--help-all` shows and `--help` omits. */
+const advancedOption = (describe: string) => ({ ...stringOption(describe), hidden: true });
 
 export const bench: CommandModule<object, Args> = {
   command: 'bench <name>',
-  describe: 'Measures this machine, with a baseline (snarkjs and what is under it) in turn in the same run',
+  describe: 'Benchmark this machine against a baseline such as snarkjs',
   builder: (yargs) =>
     (settingsFlags(yargs, ['data']) as Argv<object>)
       .positional('name', { type: 'string', demandOption: true, describe: NAMES })
-      .option('depth', text('Depth of the Merkle circuit, 1 to 32 [default: 20]'))
-      .option('threads', text('Threads of each side [default: all cores]'))
-      .option('batch', text('Of batch and batch-random: proofs of one batch, 1 to 1000 [default: 256]'))
-      .option('trees', text('Of gpu: log2 of the leaves of each tree [default: 16,18,20,22,24]'))
-      .option('kernel', text('Kernels that our proofs are made with: auto, fma2, fma4, int2 [default: auto]'))
+      .option('depth', stringOption('Depth of the Merkle circuit, 1 to 32 [default: 20]'))
+      .option('threads', stringOption('Threads for each benchmarked implementation [default: all cores]'))
+      .option('batch', stringOption('Proofs per batch [default: 256; trees: 200; network: 100]'))
+      .option('trees', advancedOption('gpu: tree sizes, as log2 of the leaf count [default: 16,18,20,22,24]'))
+      .option('kernel', advancedOption('WebAssembly kernel: auto, fma2, fma4 or int2 [default: auto]'))
       .option(
         'runs',
-        text('Samples of each side in one launch [default: 3 to 10, as the bench goes]; of raft: kills [50]'),
+        stringOption(
+          'Samples per process [default: 2 to 10]; circuits, network, trees: samples [default: 3]; raft: failovers [default: 50]',
+        ),
       )
-      .option('launches', text('Times that everything is started afresh [default: 3]'))
-      .option('node', text('Node binary to measure under, or several: path,path [default: this one]'))
-      .option('vs-binary', text('With prove: a foreign prover, "prover {zkey} {wtns} {proof} {public}"'))
-      .option('seconds', text('Of cluster: measured time of each step [default: 15]'))
-      .option('workers', text('Of cluster: how many, one step after the other [default: 1,8,64]'))
-      .option('rate', text('Of cluster: tasks a second where latencies are told; default: half of the best'))
-      .option('history', text('Of cluster: rows of tasks that ended before, one step after the other: 1000,1000000'))
-      .option('tasks', text('Of cluster: as many more in a long run, with the memory of each process'))
-      .option('out', text('File that gets what --json prints'))
-      .option('json', { type: 'boolean', default: false, describe: 'The answer as JSON' })
-      .example('$0 bench prove --depth 20', 'One proof on all cores, beside snarkjs')
-      .example('$0 bench batch --batch 256', 'A proof of many over one tree, beside snarkjs')
-      .example('$0 bench gpu', 'Trees and proofs on a GPU, beside our own kernels; in software a little of each')
-      .example('$0 bench raft', 'A replicated log of three processes: commits a second, failover, transfer')
-      .example('$0 bench cluster', 'Tasks a second through gateway, PostgreSQL, three coordinators, workers')
-      .example('$0 bench field --node ~/node24/bin/node --json', 'The kernels under another Node'),
+      .option('launches', advancedOption('Number of fresh processes in which each implementation is run [default: 3]'))
+      .option('node', stringOption('Comma-separated Node.js binaries to benchmark [default: the current one]'))
+      .option(
+        'circuits',
+        stringOption(
+          'circuits: list of merkle-20, semaphore-20, sha256 and dense-16 to dense-20 [default: merkle-20,semaphore-20,sha256,dense-16]',
+        ),
+      )
+      .option('zkey', stringOption('circuits, network: proving key of your own circuit'))
+      .option('wasm', stringOption('circuits, network: witness calculator of your own circuit'))
+      .option('input', stringOption('circuits: JSON input for your own circuit; network: array of inputs'))
+      .option(
+        'measures',
+        advancedOption(
+          'circuits: timings to take [default: first,repeat,warm]; trees: measures to take [default: local,path,update,task,queue]',
+        ),
+      )
+      .option('contenders', advancedOption('circuits: JavaScript provers to measure [default: zkraft,snarkjs]'))
+      .option('rapidsnark', stringOption('circuits: also measure the rapidsnark executable at this path'))
+      .option(
+        'cache-dir',
+        advancedOption('circuits, network: directory for the built-in circuits [default: DATA_DIR/bench]'),
+      )
+      .option('seconds', stringOption('cluster: duration of each measurement, in seconds [default: 15]'))
+      .option('workers', stringOption('cluster: numbers of workers to measure throughput with [default: 1,8,64]'))
+      .option('rate', advancedOption('cluster: tasks/s in latency and failover tests [default: half the peak rate]'))
+      .option('history', advancedOption('cluster: numbers of stored tasks to test with, such as 1000,5000'))
+      .option('tasks', advancedOption('cluster: task count of an extra long run that records memory use'))
+      .option(
+        'sizes',
+        advancedOption('trees: sizes of the stored trees, as log2 of the leaf count [default: 10,15,20]'),
+      )
+      .option('out', stringOption('Write the JSON result to this file'))
+      .option('json', JSON_OPTION)
+      .example('$0 bench circuits', 'Compare CLI and in-process proving with snarkjs')
+      .example('$0 bench batch --batch 256', 'Compare batch proving with snarkjs')
+      .example('$0 bench raft', 'Measure Raft commit rate and failover time')
+      .example('$0 bench cluster', 'Measure end-to-end task throughput'),
   handler: (argv) =>
     run(argv.json, async ({ terminal, signal }) => {
+      if (argv.name === 'circuits') return await runCircuits(argv, terminal, signal);
       if (argv.name === 'raft') return await runRaft(argv, terminal, signal);
       if (argv.name === 'cluster') return await runCluster(argv, terminal, signal);
+      if (argv.name === 'network') return await runNetwork(argv, terminal, signal);
+      if (argv.name === 'trees') return await runTrees(argv, terminal, signal);
       const { gpuBenchFlags, parseBenchOptions, reportLines, runBenches } = await import('../../../bench/index.ts');
       const options = parseBenchOptions(argv.name, argv.name === 'gpu' ? await gpuBenchFlags(argv) : argv);
       const dataDir = settingsOf(argv as unknown as Record<string, unknown>).get('data.dir');
@@ -79,10 +117,10 @@ export const bench: CommandModule<object, Args> = {
           onProgress: (fraction, stage) => progress.update(fraction, stage),
         });
         progress.stop();
-        const answer = reports.length === 1 ? reports[0] : reports;
-        if (argv.out !== undefined) await writeOut(argv.out, (path) => writeJson(path, answer, 2));
-        terminal.answer(
-          answer,
+        const result = reports.length === 1 ? reports[0] : reports;
+        if (argv.out !== undefined) await writeOut(argv.out, (path) => writeJson(path, result, 2));
+        terminal.result(
+          result,
           reports.map((report) => reportLines(report).join('\n')),
         );
         return 0;
@@ -92,23 +130,48 @@ export const bench: CommandModule<object, Args> = {
     }),
 };
 
-/** Three processes of a replicated log; --runs is how many leaders are killed, and transfers, at each timeout. */
-async function runRaft(argv: Args, terminal: Terminal, signal: AbortSignal): Promise<number> {
-  const { parseRounds, raftReportLines, runRaftBench } = await import('../../../bench/raft/index.ts');
-  const progress = terminal.progress('Bench raft');
+function cacheDirOf(argv: Args): string {
+  const dataDir = settingsOf(argv as unknown as Record<string, unknown>).get('data.dir');
+  return resolve(argv['cache-dir'] ?? resolve(dataDir, 'bench'));
+}
+
+async function runCircuits(argv: Args, terminal: Terminal, signal: AbortSignal): Promise<number> {
+  const { circuitsReportLines, parseCircuitsOptions, runCircuitsBench } = await import(
+    '../../../bench/circuits/index.ts'
+  );
+  const options = parseCircuitsOptions(argv);
+  const progress = terminal.progress('Bench circuits');
+  let lastStage = '';
   try {
-    const report = await runRaftBench({
-      rounds: parseRounds(argv.runs),
+    const report = await runCircuitsBench(options, {
+      cliArgs: cliCommand().args,
+      cacheDir: cacheDirOf(argv),
       signal,
-      onProgress: (fraction, stage) => progress.update(fraction, stage),
+      onProgress: (fraction, stage) => {
+        progress.update(fraction, stage);
+        // The progress bar appears only on a terminal, so print each stage when standard error is redirected.
+        if (!process.stderr.isTTY && stage !== lastStage) terminal.note(stage);
+        lastStage = stage;
+      },
+      onReport: async (partial) => {
+        if (argv.out !== undefined) await writeOut(argv.out, (path) => writeJson(path, partial, 2));
+      },
     });
     progress.stop();
-    if (argv.out !== undefined) await writeOut(argv.out, (path) => writeJson(path, report, 2));
-    terminal.answer(report, raftReportLines(report));
+    terminal.result(report, circuitsReportLines(report));
     return 0;
   } finally {
     progress.stop();
   }
+}
+
+/** Benchmarks a three-process Raft cluster. `--runs` sets the number of failovers and leadership transfers to time. */
+async function runRaft(argv: Args, terminal: Terminal, signal: AbortSignal): Promise<number> {
+  const { parseRounds, raftReportLines, runRaftBench } = await import('../../../bench/raft/index.ts');
+  const rounds = parseRounds(argv.runs);
+  return await runAndReport(argv, terminal, raftReportLines, (onProgress) =>
+    runRaftBench({ rounds, signal, onProgress }),
+  );
 }
 
 async function runCluster(argv: Args, terminal: Terminal, signal: AbortSignal): Promise<number> {
@@ -116,18 +179,37 @@ async function runCluster(argv: Args, terminal: Terminal, signal: AbortSignal): 
     '../../../bench/cluster/index.ts'
   );
   const options = parseClusterBenchOptions(argv);
-  const progress = terminal.progress('Bench cluster');
-  try {
-    const report = await runClusterBench(options, {
-      main: thisProgram(),
-      signal,
-      onProgress: (fraction, stage) => progress.update(fraction, stage),
-    });
-    progress.stop();
-    if (argv.out !== undefined) await writeOut(argv.out, (path) => writeJson(path, report, 2));
-    terminal.answer(report, clusterReportLines(report));
-    return 0;
-  } finally {
-    progress.stop();
-  }
+  return await runAndReport(argv, terminal, clusterReportLines, (onProgress) =>
+    runClusterBench(options, { main: cliCommand(), signal, onProgress }),
+  );
+}
+
+async function runNetwork(argv: Args, terminal: Terminal, signal: AbortSignal): Promise<number> {
+  const { networkReportLines, parseNetworkOptions, runNetworkBench } = await import('../../../bench/network/index.ts');
+  const options = parseNetworkOptions(argv);
+  return await runAndReport(argv, terminal, networkReportLines, (onProgress) =>
+    runNetworkBench(options, { main: cliCommand(), cacheDir: cacheDirOf(argv), signal, onProgress }),
+  );
+}
+
+async function runTrees(argv: Args, terminal: Terminal, signal: AbortSignal): Promise<number> {
+  const { parseTreesOptions, runTreesBench, treesReportLines } = await import('../../../bench/trees/index.ts');
+  const options = parseTreesOptions(argv);
+  return await runAndReport(argv, terminal, treesReportLines, (onProgress) =>
+    runTreesBench(options, { main: cliCommand(), signal, onProgress }),
+  );
+}
+
+/** Runs a benchmark with a progress bar, writes the report to `--out` and prints the report. */
+async function runAndReport<Report>(
+  argv: Args,
+  terminal: Terminal,
+  linesOf: (report: Report) => string[],
+  measure: (onProgress: (fraction: number, stage: string) => void) => Promise<Report>,
+): Promise<number> {
+  const progress = terminal.progress(`Bench ${argv.name}`);
+  const report = await measure((fraction, stage) => progress.update(fraction, stage)).finally(() => progress.stop());
+  if (argv.out !== undefined) await writeOut(argv.out, (path) => writeJson(path, report, 2));
+  terminal.result(report, linesOf(report));
+  return 0;
 }

@@ -1,6 +1,7 @@
-/** `zkraft certs`: a development authority, and certificates of nodes. */
+/** `zkraft certs`: creates a development certificate authority (CA) and issues node certificates. */
 import type { Argv, CommandModule } from 'yargs';
 import { ZkraftError } from '../../common/index.ts';
+import { JSON_OPTION } from '../options.ts';
 import { run } from '../run.ts';
 
 interface Args {
@@ -23,25 +24,25 @@ const text = (describe: string, byDefault: string) =>
 
 const common = <T>(yargs: Argv<T>, days: string) =>
   yargs
-    .option('dir', text('Folder of the authority and its certificates', 'certs'))
-    .option('days', text('How long it is good, from now', days))
-    .option('force', { type: 'boolean', default: false, describe: 'Takes the place of what is there' })
-    .option('json', { type: 'boolean', default: false, describe: 'The answer as JSON' });
+    .option('dir', text('Directory for the CA and its certificates', 'certs'))
+    .option('days', text('Validity of the certificate, in days', days))
+    .option('force', { type: 'boolean', default: false, describe: 'Overwrite existing files' })
+    .option('json', JSON_OPTION);
 
 const init: CommandModule<object, InitArgs> = {
   command: 'init',
-  describe: 'Makes an authority: ca.crt, which every node must have, and ca.key, which stays here',
+  describe: 'Create a certificate authority (ca.crt and ca.key)',
   builder: (yargs) =>
     common(yargs, '3650')
-      .option('name', text('Name of the authority', 'zkraft development authority'))
-      .example('$0 certs init --dir certs', 'Once for a cluster'),
+      .option('name', text('Common name of the CA certificate', 'zkraft development authority'))
+      .example('$0 certs init --dir certs', 'Create the CA (once per cluster)'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const { writeAuthority } = await import('../../certs/index.ts');
-      const files = await writeAuthority(argv.name, writing(argv));
-      terminal.answer({ success: true, name: argv.name, cert_file: files.certFile, key_file: files.keyFile }, [
-        `${files.certFile} is the authority's certificate: every node must have it.`,
-        `${files.keyFile} is its key: whoever has it can make nodes. Keep it here.`,
+      const { writeCa } = await import('../../dev/certs/index.ts');
+      const files = await writeCa(argv.name, writeOptions(argv));
+      terminal.result({ success: true, name: argv.name, cert_file: files.certFile, key_file: files.keyFile }, [
+        `${files.certFile} is the CA certificate. Copy it to every node.`,
+        `${files.keyFile} is the CA private key. Keep it secret: it can issue certificates for any node.`,
         `Next: zkraft certs issue NODE --dir ${argv.dir}`,
       ]);
       return 0;
@@ -50,25 +51,26 @@ const init: CommandModule<object, InitArgs> = {
 
 const issue: CommandModule<object, IssueArgs> = {
   command: 'issue <name>',
-  describe: 'Issues a certificate to a node, for both ends of its connections: NAME.crt, NAME.key',
+  describe: 'Issue a node certificate for client and server use (NAME.crt and NAME.key)',
   builder: (yargs) =>
     common(yargs, '365')
-      .positional('name', { type: 'string', demandOption: true, describe: "The node's name, as its settings say" })
-      .option(
-        'hosts',
-        text('Hosts and IP addresses where it is reached, with commas between', 'localhost,127.0.0.1,::1'),
-      )
-      .example('$0 certs issue coordinator-1 --hosts c1.example.org,10.0.0.5', 'For a node of a cluster'),
+      .positional('name', {
+        type: 'string',
+        demandOption: true,
+        describe: 'Name to put in the certificate, such as the Raft node ID or worker ID',
+      })
+      .option('hosts', text('Comma-separated host names and IP addresses of the node', 'localhost,127.0.0.1,::1'))
+      .example('$0 certs issue coordinator-1 --hosts c1.example.org,10.0.0.5', 'Issue a certificate for a coordinator'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const { authorityFiles, writeCertificate } = await import('../../certs/index.ts');
+      const { caFiles, writeCertificate } = await import('../../dev/certs/index.ts');
       const hosts = argv.hosts.split(',').map((host) => host.trim());
-      const files = await writeCertificate(argv.name, hosts, writing(argv));
-      const caFile = authorityFiles(argv.dir).certFile;
-      const answer = { success: true, name: argv.name, hosts, ca_file: caFile };
-      terminal.answer({ ...answer, cert_file: files.certFile, key_file: files.keyFile }, [
-        `${files.certFile} and ${files.keyFile} are for ${argv.name} (${hosts.join(', ')}).`,
-        `Give it these two and ${caFile}.`,
+      const files = await writeCertificate(argv.name, hosts, writeOptions(argv));
+      const caFile = caFiles(argv.dir).certFile;
+      const result = { success: true, name: argv.name, hosts, ca_file: caFile };
+      terminal.result({ ...result, cert_file: files.certFile, key_file: files.keyFile }, [
+        `Issued ${files.certFile} and ${files.keyFile} for ${argv.name} (${hosts.join(', ')}).`,
+        `Copy both files and ${caFile} to that node.`,
       ]);
       return 0;
     }),
@@ -76,20 +78,20 @@ const issue: CommandModule<object, IssueArgs> = {
 
 export const certs: CommandModule = {
   command: 'certs <action>',
-  describe: 'Makes an authority and certificates for development',
+  describe: 'Create a development CA and TLS certificates',
   builder: (yargs) =>
     yargs
       .command(init)
       .command(issue)
-      .demandCommand(1, 'Name an action: init, issue.')
-      .option('json', { type: 'boolean', default: false, describe: 'The answer as JSON' })
-      .example('$0 certs issue coordinator-1', 'After zkraft certs init'),
+      .demandCommand(1, 'a subcommand is required')
+      .option('json', JSON_OPTION)
+      .example('$0 certs issue coordinator-1', 'Issue a certificate (after zkraft certs init)'),
   handler: () => {},
 };
 
-function writing({ dir, days, force }: Args): { dir: string; days: number; force: boolean; now: Date } {
+function writeOptions({ dir, days, force }: Args): { dir: string; days: number; force: boolean; now: Date } {
   if (!/^\d{1,6}$/.test(days)) {
-    throw new ZkraftError('usage', `--days ${days} is not a whole number of days`, { field: 'days' });
+    throw new ZkraftError('usage', `--days must be a positive integer, got ${days}`, { field: 'days' });
   }
   return { dir, days: Number(days), force, now: new Date() };
 }

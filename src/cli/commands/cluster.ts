@@ -1,12 +1,13 @@
-/** `zkraft cluster`: a whole cluster as separate processes on this machine, and how it stands. */
+/** `zkraft cluster`: runs and inspects a multi-process cluster on this machine. */
 import { availableParallelism } from 'node:os';
 import type { Argv, CommandModule } from 'yargs';
 import { ZkraftError } from '../../common/index.ts';
-import type { ProcessStatus, RunningCluster } from '../../launch/index.ts';
+import type { ProcessStatus, RunningCluster } from '../../dev/cluster/index.ts';
 import { parseDepths } from '../inputs.ts';
+import { JSON_OPTION } from '../options.ts';
+import { cliCommand } from '../process-info.ts';
 import { run, stopped } from '../run.ts';
-import { table } from '../text-table.ts';
-import { thisProgram } from '../this-program.ts';
+import { table } from '../terminal.ts';
 
 interface Args {
   readonly dir: string;
@@ -27,48 +28,64 @@ const common = <T>(yargs: Argv<T>) =>
       type: 'string',
       requiresArg: true,
       default: './.zkraft-cluster',
-      describe: 'Folder of the cluster: certificates, settings, logs, data',
+      describe: "Directory for the cluster's certificates, settings, logs and data",
     })
-    .option('json', { type: 'boolean', default: false, describe: 'The answer as JSON' });
+    .option('json', JSON_OPTION);
 
 const SIZES = [1, 3, 5, 7] as const;
 const WORKERS_MAX = 16;
-/** The usual ports of each part; with --first-port all follow one another from there, in blocks of ten or more. */
+/**
+ * Default first port for each kind of listener. With `--first-port`, the gateway uses that port instead, and the first
+ * port of each following kind is `BLOCK` higher than that of the preceding kind.
+ */
 const PORTS = { gateway: 8080, grpc: 9090, http: 8090, raft: 7000, worker: 9464 } as const;
 const BLOCK = 10;
 
 const up: CommandModule<object, UpArgs> = {
   command: 'up',
-  describe: 'Runs coordinators, gateway, workers and a private PostgreSQL as processes here, in the foreground',
+  describe: 'Run coordinators, a gateway, workers and PostgreSQL in the foreground',
   builder: (yargs) =>
     common(yargs)
-      .option('coordinators', { type: 'number', requiresArg: true, default: 3, choices: SIZES, describe: 'How many' })
-      .option('workers', { type: 'number', requiresArg: true, default: 2, describe: 'How many' })
+      .option('coordinators', {
+        type: 'number',
+        requiresArg: true,
+        default: 3,
+        choices: SIZES,
+        describe: 'Number of coordinators',
+      })
+      .option('workers', {
+        type: 'number',
+        requiresArg: true,
+        default: 2,
+        describe: `Number of workers, 0 to ${WORKERS_MAX}`,
+      })
       .option('depths', {
         type: 'string',
         requiresArg: true,
-        default: '8,16',
-        describe: 'Depths whose keys are made before the cluster is ready',
+        default: '8,16,20',
+        describe: 'Comma-separated Merkle tree depths whose circuit keys are prepared at startup',
       })
       .option('first-port', {
         type: 'number',
         requiresArg: true,
-        describe: 'All ports from here on, in place of the usual ones (8080, 8090, 9090, 7000, 9464 and up)',
+        describe: 'Gateway port; all other listeners use higher ports [default: the standard ports of each service]',
       })
       .option('raft-timeout', {
         type: 'string',
         requiresArg: true,
         default: '1s',
-        describe: 'How long coordinators wait for their leader before they elect another',
+        describe: 'Raft heartbeat timeout and election timeout, such as 500ms or 1s',
       })
-      .example('$0 cluster up', 'Three coordinators, two workers; Ctrl-C stops them all')
-      .example('$0 cluster up --coordinators 5 --first-port 20000', 'Five, beside other things that run here'),
+      .example('$0 cluster up', 'Start three coordinators and two workers')
+      .example('$0 cluster up --coordinators 5 --first-port 20000', 'Start five coordinators on non-default ports'),
   handler: (argv) =>
     run(argv.json, async ({ terminal, signal }) => {
       if (!Number.isInteger(argv.workers) || argv.workers < 0 || argv.workers > WORKERS_MAX) {
-        throw new ZkraftError('usage', `--workers is ${argv.workers}; give 0 to ${WORKERS_MAX}`, { field: 'workers' });
+        throw new ZkraftError('usage', `--workers must be an integer from 0 to ${WORKERS_MAX}, got ${argv.workers}`, {
+          field: 'workers',
+        });
       }
-      const { launchCluster } = await import('../../launch/cluster/index.ts');
+      const { launchCluster } = await import('../../dev/cluster/index.ts');
       const progress = terminal.progress('Starting');
       const { createLogger } = await import('../../common/logging/index.ts');
       const logger = createLogger({ level: 'warn', format: 'console', output: 'stderr' });
@@ -81,7 +98,7 @@ const up: CommandModule<object, UpArgs> = {
         ports: portsFrom(argv['first-port']),
         raftTimeout: argv['raft-timeout'],
         depths: parseDepths(argv.depths, 'depths'),
-        main: thisProgram(),
+        main: cliCommand(),
         logger,
         signal,
         onProgress: (fraction, stage) => {
@@ -116,17 +133,23 @@ const up: CommandModule<object, UpArgs> = {
 
 const status: CommandModule<object, Args> = {
   command: 'status',
-  describe: 'Shows the processes of the cluster that runs from a folder; exits 1 if one is not well',
-  builder: (yargs) => common(yargs).example('$0 cluster status', 'While zkraft cluster up runs elsewhere'),
+  describe: 'Show the processes of a local cluster; exit with 1 if any is unhealthy or down',
+  builder: (yargs) => common(yargs).example('$0 cluster status', 'Inspect the cluster started by zkraft cluster up'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const { clusterStatus } = await import('../../launch/cluster/status.ts');
+      const { clusterStatus } = await import('../../dev/cluster/control.ts');
       const { gatewayUrl, leader, processes } = await clusterStatus(argv.dir);
-      const rows = processes.map((one) => [one.name, String(one.pid ?? '-'), one.health, one.url, one.doing]);
-      terminal.answer({ success: true, gateway_url: gatewayUrl, leader, processes: processes.map(rowOf) }, [
-        ...table(['PROCESS', 'PID', 'HEALTH', 'ADDRESS', 'DOING'], rows),
+      const rows = processes.map((child) => [
+        child.name,
+        String(child.pid ?? '-'),
+        child.health,
+        child.url,
+        child.activity,
+      ]);
+      terminal.result({ success: true, gateway_url: gatewayUrl, leader, processes: processes.map(rowOf) }, [
+        ...table(['PROCESS', 'PID', 'HEALTH', 'ADDRESS', 'ACTIVITY'], rows),
         ...processes.flatMap(({ name, problems, logFile, health }) =>
-          health === 'ok' ? [] : [`${name}: ${problems.join('; ') || 'does not answer'} (${logFile})`],
+          health === 'ok' ? [] : [`${name}: ${problems.join('; ') || 'not responding'} (${logFile})`],
         ),
       ]);
       return processes.every(({ health }) => health === 'ok') ? 0 : 1;
@@ -135,28 +158,28 @@ const status: CommandModule<object, Args> = {
 
 const down: CommandModule<object, Args> = {
   command: 'down',
-  describe: 'Stops the cluster that runs from a folder; what it keeps there stays',
-  builder: (yargs) => common(yargs).example('$0 cluster down', 'As Ctrl-C does where it runs'),
+  describe: 'Stop a local cluster and keep its data',
+  builder: (yargs) => common(yargs).example('$0 cluster down', 'Stop the cluster from another terminal'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const { stopCluster } = await import('../../launch/cluster/down.ts');
+      const { stopCluster } = await import('../../dev/cluster/control.ts');
       const count = await stopCluster(argv.dir);
-      terminal.answer({ success: true, processes: count }, [`${count} processes have stopped.`]);
+      terminal.result({ success: true, processes: count }, [`${count} processes have stopped.`]);
       return 0;
     }),
 };
 
 export const cluster: CommandModule = {
   command: 'cluster',
-  describe: 'Runs a whole cluster on this machine, and shows how it stands',
+  describe: 'Run and inspect a multi-process cluster on this machine',
   builder: (yargs) =>
     yargs
       .command(up)
       .command(status)
       .command(down)
-      .option('json', { type: 'boolean', default: false, describe: 'The answer as JSON' })
-      .demandCommand(1, 'Name what to do: up, status or down.')
-      .example('$0 cluster up', 'A cluster on 127.0.0.1:8080'),
+      .option('json', JSON_OPTION)
+      .demandCommand(1, 'a subcommand is required')
+      .example('$0 cluster up', 'Start a cluster with its gateway on 127.0.0.1:8080'),
   handler: () => {},
 };
 
@@ -164,9 +187,13 @@ function portsFrom(first: number | undefined) {
   if (first === undefined) return PORTS;
   const last = first + 5 * BLOCK + WORKERS_MAX;
   if (!Number.isInteger(first) || first < 1 || last > 65_535) {
-    throw new ZkraftError('usage', `--first-port is ${first}; give 1 to ${65_535 - 5 * BLOCK - WORKERS_MAX}`, {
-      field: 'first-port',
-    });
+    throw new ZkraftError(
+      'usage',
+      `--first-port must be an integer from 1 to ${65_535 - 5 * BLOCK - WORKERS_MAX}, got ${first}`,
+      {
+        field: 'first-port',
+      },
+    );
   }
   return {
     gateway: first,
@@ -177,13 +204,13 @@ function portsFrom(first: number | undefined) {
   };
 }
 
-const rowOf = ({ name, kind, pid, url, health, doing, problems, logFile }: ProcessStatus) => ({
+const rowOf = ({ name, kind, pid, url, health, activity, problems, logFile }: ProcessStatus) => ({
   name,
   pid,
   kind,
   url,
   health,
-  doing,
+  activity,
   problems,
   log_file: logFile,
 });
@@ -201,8 +228,8 @@ function banner({ gatewayUrl, processes, dir, databaseUrl }: RunningCluster): st
     '',
     `  zkraft submit --url ${gatewayUrl} --leaves examples/leaves.json --index 1`,
     '',
-    'See how it stands, kill what you like, see again:  zkraft cluster status',
-    'Its keys are single-party: good for trying, not for production. Ctrl-C stops everything.',
+    'To watch a failover, kill the leader process. To see the leader and its PID, run:  zkraft cluster status',
+    'The circuit keys come from a single-party setup and are not for production. Press Ctrl-C to stop.',
     '',
   ];
 }

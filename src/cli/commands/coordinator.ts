@@ -1,20 +1,36 @@
-/** `zkraft coordinator`: leases tasks to workers and verifies what they prove. */
+/** `zkraft coordinator`: runs a coordinator, which leases tasks to workers and verifies their proofs. */
 import { serviceCommand } from '../service-command.ts';
 
 export const coordinator = serviceCommand({
   name: 'coordinator',
-  describe: 'Runs a coordinator',
-  sections: ['coordinator', 'database', 'zkp'],
-  examples: [['DATABASE_URL=postgres://... $0 coordinator --coordinator-raft-raft-dir ./raft', 'A coordinator of one']],
+  describe: 'Run a coordinator',
+  mainSettings: [
+    'coordinator.id',
+    'coordinator.grpc_host',
+    'coordinator.grpc_port',
+    'coordinator.http_port',
+    'coordinator.raft.raft_dir',
+    'coordinator.raft.peers',
+    'database.url',
+  ],
+  sections: ['coordinator', 'database', 'encryption', 's3', 'zkp'],
+  examples: [
+    [
+      'DATABASE_URL=postgres://... ENCRYPTION_KEY_FILE=encryption.key $0 coordinator --coordinator-raft-raft-dir ./raft',
+      'Run a single-node coordinator',
+    ],
+  ],
   start: async (config, group, logger) => {
-    const { keepHeapSmall, keepPausesShort } = await import('../../launch/small-heap.ts');
+    const { keepHeapSmall, keepPausesShort } = await import('../../launch/gc-tuning.ts');
     keepHeapSmall();
     keepPausesShort();
     const { openServiceStore } = await import('../../launch/database.ts');
+    const { checkKeyAtStartup } = await import('../../launch/encryption.ts');
     const { createLightProver } = await import('../../launch/light-prover.ts');
     const { launchCoordinator } = await import('../../launch/coordinator.ts');
     const store = await openServiceStore(config, logger);
     group.addClosable('store', () => store.close());
+    await checkKeyAtStartup('coordinator', config, store, logger);
     const verifier = await createLightProver(config, config.get('coordinator.verify_threads'));
     group.addClosable('verifier', () => verifier.close());
     return launchCoordinator(config, { store, verifier, logger });

@@ -1,11 +1,26 @@
-/** `zkraft dev`: the whole network in the foreground, on this machine. */
+/** `zkraft dev`: runs all services in one foreground process, with a private PostgreSQL server. */
 import type { CommandModule } from 'yargs';
-import type { DevNetwork } from '../../launch/index.ts';
+import type { DevNetwork } from '../../dev/network.ts';
 import { parseDepths } from '../inputs.ts';
+import { printConfigFlag, printConfigIfRequested, settingsFlags, settingsOf } from '../options.ts';
 import { run, stopped } from '../run.ts';
-import { printConfigFlag, printedConfig, settingsFlags, settingsOf } from '../settings-flags.ts';
 
-const SECTIONS = ['data', 'server', 'coordinator', 'worker', 'zkp', 'rate_limit', 'cors', 'auth', 'logging', 'metrics'];
+const SECTIONS = [
+  'data',
+  'server',
+  'trees',
+  's3',
+  'uploads',
+  'circuits',
+  'coordinator',
+  'worker',
+  'zkp',
+  'rate_limit',
+  'cors',
+  'auth',
+  'logging',
+  'metrics',
+];
 
 interface Args {
   readonly json: boolean;
@@ -15,22 +30,26 @@ interface Args {
 
 export const dev: CommandModule<object, Args> = {
   command: 'dev',
-  describe: 'Runs gateway, coordinator, worker and a private PostgreSQL here, in the foreground',
+  describe: 'Run a gateway, coordinator, worker and PostgreSQL locally',
   builder: (yargs) =>
-    printConfigFlag(settingsFlags(yargs, SECTIONS))
+    printConfigFlag(settingsFlags(yargs, SECTIONS, ['data.dir', 'server.port', 'worker.concurrency', 'zkp.backend']))
       .option('depths', {
         type: 'string',
-        default: '8,16',
-        describe: 'Depths whose keys are made before the network is ready',
+        default: '8,16,20',
+        describe: 'Comma-separated Merkle tree depths whose circuit keys are prepared at startup',
       })
-      .option('json', { type: 'boolean', default: false, describe: 'One JSON object a line: progress, ready, stopped' })
-      .example('$0 dev', 'The network on 127.0.0.1:8080, its data in ./.zkraft')
-      .example('$0 dev --depths 8,20 --server-port 9000', 'Another port, and keys for depth 20'),
+      .option('json', {
+        type: 'boolean',
+        default: false,
+        describe: 'Report startup steps, readiness and shutdown as JSON lines',
+      })
+      .example('$0 dev', 'Serve on 127.0.0.1:8080 with data in ./.zkraft')
+      .example('$0 dev --depths 8,20 --server-port 9000', 'Use port 9000 and tree depths 8 and 20'),
   handler: (argv) =>
     run(argv.json, async ({ terminal, signal }) => {
       const config = settingsOf(argv as unknown as Record<string, unknown>);
-      if (printedConfig(argv, config, terminal)) return 0;
-      const { launchDev } = await import('../../launch/dev.ts');
+      if (printConfigIfRequested(argv, config, terminal)) return 0;
+      const { launchDev } = await import('../../dev/network.ts');
       const { createLogger } = await import('../../common/logging/index.ts');
       const logger = createLogger({
         level: config.sourceOf('logging.level') === 'default' ? 'warn' : config.get('logging.level'),
@@ -89,7 +108,7 @@ function banner(network: DevNetwork): string[] {
     '',
     `  curl -s '${network.gatewayUrl}/api/v1/tasks/TASK_ID?wait=20s'`,
     '',
-    'Its keys are single-party: good for trying, not for production. Ctrl-C stops everything.',
+    'The circuit keys come from a single-party setup and are not for production. Press Ctrl-C to stop.',
     '',
   ];
 }

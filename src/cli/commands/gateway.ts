@@ -1,22 +1,39 @@
-/** `zkraft gateway`: the HTTP face, over a PostgreSQL that exists. */
+/** `zkraft gateway`: runs the HTTP gateway against an existing PostgreSQL database. */
 import { serviceCommand } from '../service-command.ts';
 
 export const gateway = serviceCommand({
   name: 'gateway',
-  describe: 'Runs the HTTP gateway',
-  sections: ['server', 'auth', 'database', 'rate_limit', 'cors', 'zkp'],
-  examples: [['DATABASE_URL=postgres://... $0 gateway --server-port 8080', 'A gateway over that database']],
+  describe: 'Run the HTTP gateway',
+  mainSettings: ['server.host', 'server.port', 'auth.mode', 'database.url', 'logging.level'],
+  sections: [
+    'server',
+    'trees',
+    'auth',
+    'database',
+    'encryption',
+    's3',
+    'uploads',
+    'circuits',
+    'rate_limit',
+    'cors',
+    'zkp',
+  ],
+  examples: [
+    [
+      'DATABASE_URL=postgres://... ENCRYPTION_KEY_FILE=encryption.key $0 gateway --server-port 8080',
+      'Serve the API on port 8080',
+    ],
+  ],
   start: async (config, group, logger) => {
-    const { keepOldHeapLarge, keepPausesShort } = await import('../../launch/small-heap.ts');
+    const { keepOldHeapLarge, keepPausesShort } = await import('../../launch/gc-tuning.ts');
     keepPausesShort();
     keepOldHeapLarge();
     const { openServiceStore } = await import('../../launch/database.ts');
-    const { createLightProver } = await import('../../launch/light-prover.ts');
+    const { checkKeyAtStartup } = await import('../../launch/encryption.ts');
     const { launchGateway } = await import('../../launch/gateway.ts');
     const store = await openServiceStore(config, logger);
     group.addClosable('store', () => store.close());
-    const prover = await createLightProver(config);
-    group.addClosable('prover', () => prover.close());
-    return launchGateway(config, { store, prover, logger });
+    await checkKeyAtStartup('gateway', config, store, logger);
+    return launchGateway(config, { store, logger });
   },
 });

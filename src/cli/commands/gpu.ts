@@ -1,63 +1,64 @@
-/** `zkraft gpu`: which GPUs this machine has, and whether they compute rightly. */
+/** `zkraft gpu`: lists this machine's GPUs and tests their arithmetic. */
 import type { Argv, CommandModule } from 'yargs';
 import { ZkraftError } from '../../common/index.ts';
 import type { GpuSurvey } from '../../prover/index.ts';
+import { JSON_OPTION, settingsFlags, settingsOf } from '../options.ts';
 import { type CommandContext, run } from '../run.ts';
-import { settingsFlags, settingsOf } from '../settings-flags.ts';
 
 interface Args {
   readonly json: boolean;
 }
 
-const common = <T>(yargs: Argv<T>) =>
-  settingsFlags(yargs, ['zkp']).option('json', { type: 'boolean', default: false, describe: 'The answer as JSON' });
+const common = <T>(yargs: Argv<T>) => settingsFlags(yargs, ['zkp'], ['zkp.gpu_adapter']).option('json', JSON_OPTION);
 
-/** What drivers say while they are loaded explains why a GPU is not found. */
+/** Builds the GPU options. Driver warnings are printed because they can explain a failure to find a GPU. */
 function options(argv: Args, { terminal, signal }: CommandContext) {
   const adapter = settingsOf(argv as unknown as Record<string, unknown>).get('zkp.gpu_adapter');
-  return { signal, onTrouble: (line: string) => terminal.note(line), ...(adapter === '' ? {} : { adapter }) };
+  return { signal, onWarning: (line: string) => terminal.note(line), ...(adapter === '' ? {} : { adapter }) };
 }
 
 const info: CommandModule<object, Args> = {
   command: 'info',
-  describe: 'Shows the GPUs that WebGPU finds, the one that is used and how quick it is, or what to install',
-  builder: (yargs) => common(yargs).example('$0 gpu info --zkp-gpu-adapter nvidia', 'Another than the system prefers'),
+  describe: 'List the WebGPU adapters and show the speed and limits of the selected one',
+  builder: (yargs) => common(yargs).example('$0 gpu info --zkp-gpu-adapter nvidia', 'Select an adapter by name'),
   handler: (argv) =>
     run(argv.json, async (context) => {
       const { surveyGpus } = await import('../../prover/index.ts');
       const survey = await surveyGpus(options(argv, context));
-      context.terminal.answer({ success: true, ...jsonOf(survey) }, linesOf(survey));
+      context.terminal.result({ success: true, ...jsonOf(survey) }, linesOf(survey));
       return 0;
     }),
 };
 
 const test: CommandModule<object, Args> = {
   command: 'test',
-  describe: 'Has the GPU compute what is known, in both fields, and compares',
-  builder: (yargs) => common(yargs).example('$0 gpu test', 'After a driver was installed or updated'),
+  describe: 'Run known-answer tests on the GPU for the BN254 base and scalar fields',
+  builder: (yargs) => common(yargs).example('$0 gpu test', 'Check the GPU after a driver update'),
   handler: (argv) =>
     run(argv.json, async (context) => {
       const { checkGpu } = await import('../../prover/index.ts');
-      const { device, asked, wrong } = await checkGpu(options(argv, context));
-      if (wrong.length > 0) {
-        const text = `${device} computes wrongly; update its driver, or use backend wasm. ${wrong.join('\n')}`;
+      const { device, checked, failures } = await checkGpu(options(argv, context));
+      if (failures.length > 0) {
+        const text = `${device} computed incorrect results; update its driver or use the wasm backend. ${failures.join('\n')}`;
         throw new ZkraftError('self_check_failed', text);
       }
-      context.terminal.answer({ success: true, device, answers: asked }, [`${device}: ${asked} answers, all right`]);
+      context.terminal.result({ success: true, device, answers: checked }, [
+        `${device}: all ${checked} results are correct`,
+      ]);
       return 0;
     }),
 };
 
 export const gpu: CommandModule = {
   command: 'gpu',
-  describe: 'Shows and tests the GPUs of this machine',
+  describe: "List and test this machine's GPUs",
   builder: (yargs) =>
     yargs
       .command(info)
       .command(test)
-      .option('json', { type: 'boolean', default: false, describe: 'The answer as JSON' })
-      .demandCommand(1, 'Name what to do; zkraft gpu --help lists it.')
-      .example('$0 gpu info', 'What there is, and what to install where there is nothing'),
+      .option('json', JSON_OPTION)
+      .demandCommand(1, 'a subcommand is required')
+      .example('$0 gpu info', 'List the GPUs, or show which driver to install'),
   handler: () => {},
 };
 
@@ -87,10 +88,12 @@ function linesOf({ adapters, chosen, chosenBecause, tuning }: GpuSurvey): string
   const { device, description, software, limits, features } = chosen;
   return [
     ...adapters.map(({ name, backend }) => `found ${name} (${backend})`),
-    `used: ${device}, ${description}; ${chosenBecause}`,
-    ...(software ? ['  it computes on the CPU, where backend wasm is quicker: for tests only'] : []),
-    `  ${Math.round(tuning.productsPerSecond / 1e6)} million products a second, in limbs of ${tuning.limbBits} bits`,
-    `  buffers of ${mebibytes(limits.bufferBytesMax)}, ${mebibytes(limits.bindingBytesMax)} of one at a time, ${limits.buffersMax} in a shader`,
+    `selected: ${device}, ${description}; ${chosenBecause}`,
+    ...(software
+      ? ['  this adapter is emulated in software; use it only for testing, because the wasm backend is faster']
+      : []),
+    `  ${Math.round(tuning.productsPerSecond / 1e6)} million field multiplications per second with ${tuning.limbBits}-bit limbs`,
+    `  limits: ${mebibytes(limits.bufferBytesMax)} per buffer, ${mebibytes(limits.bindingBytesMax)} per binding, ${limits.buffersMax} buffers per shader`,
     `  features: ${features.join(', ')}`,
   ];
 }

@@ -1,10 +1,10 @@
-/** `zkraft info`: what this machine and this folder offer. */
+/** `zkraft info`: describes the installation, the machine and the circuits in the data directory. */
 import { availableParallelism, totalmem } from 'node:os';
 import { resolve } from 'node:path';
 import type { CommandModule } from 'yargs';
 import { VERSION } from '../../common/index.ts';
+import { JSON_OPTION, settingsFlags, settingsOf } from '../options.ts';
 import { run } from '../run.ts';
-import { settingsFlags, settingsOf } from '../settings-flags.ts';
 
 interface Args {
   readonly json: boolean;
@@ -12,15 +12,15 @@ interface Args {
 
 export const info: CommandModule<object, Args> = {
   command: 'info',
-  describe: 'Shows versions, prover backends, PostgreSQL binaries and the circuits that have keys here',
+  describe: 'Show versions, available backends and local circuits',
   builder: (yargs) =>
     settingsFlags(yargs, ['data', 'zkp'])
-      .option('json', { type: 'boolean', default: false, describe: 'The answer as JSON' })
-      .example('$0 info --json', 'For scripts and bug reports'),
+      .option('json', JSON_OPTION)
+      .example('$0 info --json', 'Collect details for a bug report'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const { describeBackends, openDirectoryArtifacts } = await import('../../prover/index.ts');
-      const { describePostgresBinaries } = await import('../../store/index.ts');
+      const { describePostgresBinaries } = await import('../../dev/postgres/index.ts');
       const config = settingsOf(argv as unknown as Record<string, unknown>);
       const dataDir = resolve(config.get('data.dir'));
       const artifacts = await openDirectoryArtifacts(resolve(dataDir, 'artifacts'));
@@ -40,7 +40,7 @@ export const info: CommandModule<object, Args> = {
         processors: availableParallelism(),
         memory_bytes: totalmem(),
       };
-      terminal.answer(
+      terminal.result(
         {
           success: true,
           version: VERSION,
@@ -56,7 +56,7 @@ export const info: CommandModule<object, Args> = {
           `zkraft ${VERSION} on Node ${process.version}, ${machine.platform}, ${machine.processors} processors, ${Math.round(machine.memory_bytes / 2 ** 30)} GiB`,
           ...backends.map((b) => `backend ${b.name}: ${b.available ? 'available' : 'not available'}; ${b.detail}`),
           `postgres: ${postgres ? `${postgres.version}, from ${postgres.source}` : 'no binaries found'}`,
-          `circuits in ${dataDir}: ${circuits.length === 0 ? 'none yet (zkraft setup --depth 8)' : ''}`,
+          `circuits in ${dataDir}: ${circuits.length === 0 ? 'none yet (create one with zkraft setup --depth 8)' : ''}`,
           ...circuits.map(
             (c) => `  ${c.circuit_id}  ${c.trusted_setup}  ${c.constraints} constraints  ${c.digest.slice(0, 16)}`,
           ),

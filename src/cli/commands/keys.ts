@@ -1,9 +1,9 @@
-/** `zkraft keys`: the API keys that a gateway with `auth.mode` keys asks for. */
+/** `zkraft keys`: manages the API keys that a gateway requires when `auth.mode` is `keys`. */
 import type { CommandModule } from 'yargs';
 import type { ApiKeyRow, Scope, Store } from '../../store/index.ts';
-import { operator } from '../operator.ts';
+import { JSON_OPTION, settingsFlags, settingsOf } from '../options.ts';
+import { auditIdentity } from '../process-info.ts';
 import { run } from '../run.ts';
-import { settingsFlags, settingsOf } from '../settings-flags.ts';
 import type { Terminal } from '../terminal.ts';
 
 interface Args {
@@ -19,30 +19,31 @@ const PAGE_ROWS = 500;
 
 export const keys: CommandModule<object, Args> = {
   command: 'keys <action> [key]',
-  describe: 'Makes, lists and revokes the API keys of the gateway',
+  describe: 'Create, list and revoke gateway API keys',
   builder: (yargs) =>
     settingsFlags(yargs, ['database'])
       .positional('action', { choices: ['create', 'ls', 'revoke'] as const, demandOption: true })
-      .positional('key', { type: 'string', describe: 'revoke: id of the key, or its first 4 or more characters' })
+      .positional('key', { type: 'string', describe: 'For revoke: the key ID, or at least its first 4 characters' })
       .option('name', {
         type: 'string',
         requiresArg: true,
-        describe: 'create: who has the key, and so owns what is submitted with it. Several keys may have one name',
+        describe: 'For create: the owner of the tasks submitted with the key. An owner can have several keys',
       })
       .option('scopes', {
         type: 'string',
         requiresArg: true,
-        describe: 'create: what it may do, of submit, read, cancel and admin [default: submit,read,cancel]',
+        describe:
+          'For create: comma-separated scopes from submit, read, cancel, trees (change trees), leaves (read leaves and paths), circuits (register circuits) and admin [default: all except admin]',
       })
       .option('expires', {
         type: 'string',
         requiresArg: true,
-        describe: 'create: how long it is good, such as 90d or 12h [default: until it is revoked]',
+        describe: 'For create: lifetime of the key, such as 90d or 12h [default: no expiry]',
       })
-      .option('json', { type: 'boolean', default: false, describe: 'The answer as JSON' })
-      .example('$0 keys create --name acme --expires 90d', 'Shows the new key, this once')
-      .example('$0 keys ls', 'All keys, without what must be kept secret')
-      .example('$0 keys revoke 1f0c7a52', 'In force within seconds'),
+      .option('json', JSON_OPTION)
+      .example('$0 keys create --name acme --expires 90d', 'Create a key; its secret is shown only once')
+      .example('$0 keys ls', 'List all keys, without their secrets')
+      .example('$0 keys revoke 1f0c7a52', 'Revoke a key (effective within seconds)'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const request = await requestOf(argv);
@@ -59,31 +60,39 @@ export const keys: CommandModule<object, Args> = {
 
 type Request = (store: Store, terminal: Terminal) => Promise<void>;
 
-/** What is asked for, checked before the database is. Rejects with `usage` and `invalid_request`. */
+/**
+ * Parses the arguments and returns the action to run, so that usage errors are reported before a database connection is
+ * opened.
+ */
 async function requestOf({ action, key, name, scopes, expires }: Args): Promise<Request> {
   const { ZkraftError } = await import('../../common/index.ts');
-  const needs = (flag: string, example: string): never => {
-    throw new ZkraftError('usage', `zkraft keys ${action} needs ${flag}: zkraft keys ${example}`, { field: flag });
+  const missing = (flag: string, example: string): never => {
+    throw new ZkraftError('usage', `zkraft keys ${action} requires ${flag}; example: zkraft keys ${example}`, {
+      field: flag,
+    });
   };
   if (action !== 'revoke' && key !== undefined) {
-    throw new ZkraftError('usage', `zkraft keys ${action} takes no key; only revoke does`, { field: 'key' });
+    throw new ZkraftError('usage', `zkraft keys ${action} does not take a key ID; only revoke does`, { field: 'key' });
   }
   if (action === 'ls') return list;
   if (action === 'revoke') {
-    const id = key ?? needs('the id of a key', 'revoke ID');
+    const id = key ?? missing('a key ID', 'revoke ID');
     return (store, terminal) => revoke(store, terminal, id);
   }
   const { parseDurationMs } = await import('../../common/index.ts');
   const expiresInMs = expires === undefined ? undefined : (daysMs(expires) ?? parseDurationMs(expires, 'expires'));
-  const made = {
-    name: name ?? needs('--name', 'create --name acme'),
-    scopes: (scopes ?? 'submit,read,cancel').split(',').map((scope) => scope.trim() as Scope),
+  const newKey = {
+    name: name ?? missing('--name', 'create --name acme'),
+    scopes: (scopes ?? 'submit,read,cancel,trees,leaves,circuits').split(',').map((scope) => scope.trim() as Scope),
     ...(expiresInMs === undefined ? {} : { expiresInMs }),
   };
-  return (store, terminal) => create(store, terminal, made);
+  return (store, terminal) => create(store, terminal, newKey);
 }
 
-/** Keys live for days rather than hours; elsewhere days are no unit. */
+/**
+ * Converts a duration in days, such as `90d`, to milliseconds; `parseDurationMs` does not support days. Returns
+ * undefined for any other text.
+ */
 function daysMs(text: string): number | undefined {
   const days = /^(\d{1,6})d$/.exec(text)?.[1];
   return days === undefined ? undefined : Number(days) * 86_400_000;
@@ -92,15 +101,15 @@ function daysMs(text: string): number | undefined {
 async function create(
   store: Store,
   terminal: Terminal,
-  given: { name: string; scopes: readonly Scope[]; expiresInMs?: number },
+  newKey: { name: string; scopes: readonly Scope[]; expiresInMs?: number },
 ): Promise<void> {
   const { newApiKey } = await import('../../store/index.ts');
   const { key, hash } = newApiKey();
-  const row = await store.keys.create({ ...given, hash }, operator());
-  terminal.answer({ success: true, key, ...shown(row) }, [
+  const row = await store.keys.create({ ...newKey, hash }, auditIdentity());
+  terminal.result({ success: true, key, ...keyJson(row) }, [
     key,
-    `is the key of ${row.name} (id ${row.id}; ${row.scopes.join(', ')}; ${expiry(row)}).`,
-    'It is shown this once and kept nowhere. Send it as Authorization: Bearer KEY.',
+    `Created a key for ${row.name} (ID ${row.id}; ${row.scopes.join(', ')}; ${expiry(row)}).`,
+    'Save the key now: it cannot be shown again. Send it in the header Authorization: Bearer KEY.',
   ]);
 }
 
@@ -117,23 +126,23 @@ async function list(store: Store, terminal: Terminal): Promise<void> {
       row.name,
       row.scopes.join(','),
       stateOf(row),
-      row.lastUsedAt ? `used ${day(row.lastUsedAt)}` : 'never used',
+      row.lastUsedAt ? `used ${formatTime(row.lastUsedAt)}` : 'never used',
     ].join('  '),
   );
-  terminal.answer(
-    { success: true, keys: rows.map(shown) },
-    lines.length > 0 ? lines : ['There are no keys. Make one: zkraft keys create --name NAME'],
+  terminal.result(
+    { success: true, keys: rows.map(keyJson) },
+    lines.length > 0 ? lines : ['There are no keys. Create one with: zkraft keys create --name NAME'],
   );
 }
 
 async function revoke(store: Store, terminal: Terminal, id: string): Promise<void> {
-  const row = await store.keys.revoke(id, operator());
-  terminal.answer({ success: true, ...shown(row) }, [
-    `Key ${row.id} of ${row.name} is revoked; gateways refuse it within seconds.`,
+  const row = await store.keys.revoke(id, auditIdentity());
+  terminal.result({ success: true, ...keyJson(row) }, [
+    `Key ${row.id} of ${row.name} is revoked. Gateways will reject it within seconds.`,
   ]);
 }
 
-function shown(row: ApiKeyRow): Record<string, unknown> {
+function keyJson(row: ApiKeyRow): Record<string, unknown> {
   return {
     id: row.id,
     name: row.name,
@@ -145,11 +154,12 @@ function shown(row: ApiKeyRow): Record<string, unknown> {
   };
 }
 
-const day = (time: Date): string => time.toISOString().slice(0, 16).replace('T', ' ');
-const expiry = (row: ApiKeyRow): string => (row.expiresAt ? `expires ${day(row.expiresAt)} UTC` : 'does not expire');
+const formatTime = (time: Date): string => time.toISOString().slice(0, 16).replace('T', ' ');
+const expiry = (row: ApiKeyRow): string =>
+  row.expiresAt ? `expires ${formatTime(row.expiresAt)} UTC` : 'does not expire';
 
 function stateOf(row: ApiKeyRow): string {
-  if (row.revokedAt) return `revoked ${day(row.revokedAt)}`;
-  if (row.expiresAt && row.expiresAt.getTime() <= Date.now()) return `expired ${day(row.expiresAt)}`;
-  return row.expiresAt ? `good until ${day(row.expiresAt)}` : 'good';
+  if (row.revokedAt) return `revoked ${formatTime(row.revokedAt)}`;
+  if (row.expiresAt && row.expiresAt.getTime() <= Date.now()) return `expired ${formatTime(row.expiresAt)}`;
+  return row.expiresAt ? `valid until ${formatTime(row.expiresAt)}` : 'valid';
 }

@@ -1,7 +1,7 @@
-/** `zkraft migrate`: the database schema. */
+/** `zkraft migrate`: manages the database schema. */
 import type { CommandModule } from 'yargs';
+import { JSON_OPTION, settingsFlags, settingsOf } from '../options.ts';
 import { run } from '../run.ts';
-import { settingsFlags, settingsOf } from '../settings-flags.ts';
 
 interface Args {
   readonly json: boolean;
@@ -11,27 +11,27 @@ interface Args {
 
 export const migrate: CommandModule<object, Args> = {
   command: 'migrate <direction>',
-  describe: 'Brings the database schema up, takes it down, or shows where it stands',
+  describe: 'Apply, revert or list database migrations',
   builder: (yargs) =>
     settingsFlags(yargs, ['database'])
       .positional('direction', { choices: ['up', 'down', 'status'] as const, demandOption: true })
       .option('to', {
         type: 'number',
-        describe: 'Number of the migration to stop at (down: the last one to keep; 0 drops all)',
+        describe: 'Number of the last migration to apply (up) or to keep (down); down --to 0 reverts all migrations',
       })
-      .option('json', { type: 'boolean', default: false, describe: 'The answer as JSON' })
-      .example('DATABASE_URL=postgres://... $0 migrate up', 'Creates or updates the schema')
-      .example('$0 migrate status --json', 'Applied and pending migrations'),
+      .option('json', JSON_OPTION)
+      .example('DATABASE_URL=postgres://... $0 migrate up', 'Create or update the schema')
+      .example('$0 migrate status --json', 'List applied and pending migrations'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const { databaseOptions, namingDatabase } = await import('../../launch/database.ts');
+      const { databaseOptions, withDatabaseAddress } = await import('../../launch/database.ts');
       const { migrate: runMigrations } = await import('../../store/index.ts');
       const config = settingsOf(argv as unknown as Record<string, unknown>);
-      const { migrations } = await namingDatabase(
+      const { migrations } = await withDatabaseAddress(
         config,
         runMigrations(databaseOptions(config), argv.direction, argv.to === undefined ? {} : { to: argv.to }),
       );
-      terminal.answer(
+      terminal.result(
         { success: true, migrations },
         migrations.map((m) => `${m.appliedAt ? 'applied' : 'pending'}  ${m.name}`),
       );

@@ -1,28 +1,45 @@
-/** `zkraft prove`: a proof on this machine, without a network: a Merkle leaf, or any circom circuit. */
+/** `zkraft prove`: generates proofs locally, for Merkle leaves or for any circom circuit. */
+
+import { createWriteStream } from 'node:fs';
+import { rename } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
+import { Readable } from 'node:stream';
+import { pipeline } from 'node:stream/promises';
 import type { Argv, CommandModule } from 'yargs';
-import { makeFolder, parseDurationMs, parseElement, timerMs, ZkraftError } from '../../common/index.ts';
+import { makeDirectory, parseDurationMs, parseElement, timerMs, ZkraftError } from '../../common/index.ts';
 import type {
   BackendChoice,
+  BatchItem,
   CircuitArtifacts,
   CircuitInput,
+  MerkleItem,
+  MerklePath,
+  MerkleTree,
   ProveOptions,
   ProveResult,
   Prover,
   ProverConfig,
   ProveTimings,
 } from '../../prover/index.ts';
-import { parseIndex, readBytes, readJson, readLeaves, writeJson, writeOut } from '../inputs.ts';
-import { proveMany } from '../prove-many.ts';
+import { parseDepth, parseIndex, parseRanges, type Range, readJson, writeJson, writeOut } from '../inputs.ts';
+import { type LeafArgs, leafFileOf, leafFlags } from '../leaf-flags.ts';
+import {
+  ALLOW_INSECURE_KEY_OPTION,
+  INSECURE_KEY_WARNING,
+  JSON_OPTION,
+  settingsFlags,
+  settingsOf,
+  stringOption,
+} from '../options.ts';
 import { type CommandContext, run } from '../run.ts';
-import { settingsFlags, settingsOf } from '../settings-flags.ts';
 
-interface Args {
+interface Args extends LeafArgs {
   readonly json: boolean;
   readonly out: string;
   readonly backend: BackendChoice;
   readonly timeout?: string;
-  readonly leaves?: string;
+  readonly path?: string;
+  readonly items?: string;
   readonly index?: string;
   readonly indices?: string;
   readonly bundle: boolean;
@@ -31,66 +48,92 @@ interface Args {
   readonly zkey?: string;
   readonly wasm?: string;
   readonly input?: string;
+  readonly wtns?: string;
+  readonly threads?: number;
+  readonly 'allow-insecure-key': boolean;
 }
-
-const text = (describe: string) => ({ type: 'string', requiresArg: true, describe }) as const;
 
 export const prove: CommandModule<object, Args> = {
   command: 'prove',
-  describe: 'Proves on this machine: a Merkle leaf (--leaves, --index) or any circuit (--zkey, --wasm, --input)',
+  describe: 'Prove Merkle membership or any circom circuit locally',
   builder: (yargs) =>
-    (settingsFlags(yargs, ['data']) as Argv<object>)
-      .option('out', { ...text('Folder for proof.json, public.json and verification_key.json'), demandOption: true })
+    leafFlags(settingsFlags(yargs, ['data']) as Argv<object>)
+      .option('out', { ...stringOption('Output directory for the proof and verification key'), demandOption: true })
       .option('backend', {
         choices: ['auto', 'wasm', 'webgpu', 'snarkjs'] as const,
         default: 'auto' as const,
-        describe: 'What makes the proof',
+        describe: 'Prover backend',
       })
-      .option('timeout', text('Give up after this time, such as 5m'))
-      .option('leaves', text('Leaves: a JSON array of strings, or one a line'))
-      .option('index', text('Index of the leaf to prove, from 0'))
-      .option('indices', text('Leaves to prove together, for a fraction of the time each: 0..255, 3,7,9 or all'))
+      .option('timeout', stringOption('Time limit, such as 5m. Key generation counts only with --indices and --items'))
+      .option('index', stringOption('Zero-based index of the leaf to prove'))
+      .option('indices', stringOption('Leaf indices to prove as a batch, such as "0..255", "3,7,9" or "all"'))
+      .option('items', stringOption('JSON or CSV file of leaf_index and external_hash pairs. Run again to resume'))
+      .option('path', stringOption('Output of "zkraft tree path --json", instead of --leaves and --index'))
       .option('bundle', {
         type: 'boolean',
         default: false,
-        describe: 'With --indices: one proofs.json, key included, in place of proofs.ndjson with a line a proof',
+        describe: 'With --indices, write one proofs.json that includes the verification key, instead of proofs.ndjson',
       })
-      .option(
-        'depth',
-        text('Depth of the tree; else 8 if the leaves fit, else the smallest of 8, 16, 20, 32 that does'),
+      .option('depth', stringOption('Tree depth [default: the smallest of 8, 16, 20, 32 that holds all leaves]'))
+      .option('external-hash', stringOption('Public field element that binds the proof to one context'))
+      .option('zkey', stringOption('Proving key of a custom BN254 Groth16 circuit'))
+      .option('wasm', stringOption('Witness calculator of the custom circuit (circom 2)'))
+      .option('input', stringOption("JSON file of the custom circuit's inputs, by signal name"))
+      .option('wtns', stringOption('Witness file of the custom circuit, instead of --wasm and --input'))
+      .option('allow-insecure-key', ALLOW_INSECURE_KEY_OPTION)
+      .option('threads', { type: 'number', requiresArg: true, describe: 'Proving threads [default: one per CPU]' })
+      .option('json', JSON_OPTION)
+      .hide('format')
+      .hide('backend')
+      .hide('timeout')
+      .hide('bundle')
+      .hide('allow-insecure-key')
+      .example(
+        '$0 prove --leaves examples/leaves.json --index 3 --out ./proof',
+        'Prove one leaf, generating keys if needed',
       )
-      .option('external-hash', text('Field element that the proof is bound to'))
-      .option('zkey', text('Proving key of any Groth16 circuit over BN254'))
-      .option('wasm', text('Its witness program, as circom 2 writes it'))
-      .option('input', text('Its inputs, JSON by signal name'))
-      .option('json', { type: 'boolean', default: false, describe: 'The answer as JSON' })
-      .example('$0 prove --leaves examples/leaves.json --index 3 --out ./proof', 'Makes the keys if they are missing')
-      .example('$0 prove --leaves examples/leaves.json --indices all --out ./proofs', 'All of them, a line each')
-      .example('$0 prove --zkey c.zkey --wasm c.wasm --input in.json --out ./proof', 'Any circom circuit')
-      .conflicts('leaves', ['zkey', 'wasm', 'input'])
-      .conflicts('index', ['zkey', 'wasm', 'input', 'indices'])
-      .conflicts('indices', ['zkey', 'wasm', 'input'])
+      .example(
+        '$0 prove --leaves leaves.txt --items items.csv --out ./job',
+        'Prove each item with its own external hash',
+      )
+      .example('$0 prove --zkey c.zkey --wasm c.wasm --input in.json --out ./proof', 'Prove a custom circuit')
+      .conflicts('leaves', ['zkey', 'wasm', 'input', 'wtns'])
+      .conflicts('index', ['zkey', 'wasm', 'input', 'wtns', 'indices'])
+      .conflicts('indices', ['zkey', 'wasm', 'input', 'wtns'])
+      .conflicts('zkey', ['depth', 'external-hash'])
+      .conflicts('wtns', ['wasm', 'input'])
+      .conflicts('items', ['index', 'indices', 'external-hash'])
+      .conflicts('path', ['leaves', 'index', 'depth', 'zkey', 'wasm', 'input', 'wtns'])
+      .implies('items', 'leaves')
       .implies('indices', 'leaves'),
   handler: (argv) =>
     run(argv.json, async (context) => {
-      if (argv.indices !== undefined) return await leavesTogether(argv, argv.indices, context);
-      const job =
-        argv.zkey !== undefined || argv.wasm !== undefined || argv.input !== undefined
-          ? anyCircuit(argv, context.signal)
-          : merkleLeaf(argv, context);
-      const { circuit, start } = await job;
+      const { indices, items } = argv;
+      if (argv.bundle && indices === undefined) {
+        throw new ZkraftError('usage', '--bundle requires --indices; add --indices or omit --bundle', {
+          field: 'bundle',
+        });
+      }
+      if (indices !== undefined) return await withTimeout(argv, context, (timed) => proveIndices(argv, indices, timed));
+      if (items !== undefined) return await withTimeout(argv, context, (timed) => proveItems(argv, items, timed));
+      const isCustom = [argv.zkey, argv.wasm, argv.input, argv.wtns].some((path) => path !== undefined);
+      const limits = argv.timeout === undefined ? {} : { timeoutMs: parseDurationMs(argv.timeout, 'timeout') };
       const { createProver } = await import('../../prover/index.ts');
-      const prover = await createProver(proverConfig(argv));
+      // Create the prover first, so that its threads start while the main thread opens the circuit.
+      await using prover = await createProver(proverConfig(argv));
+      const { circuit, start } = await (isCustom ? customCircuitJob(argv) : merkleJob(argv, context));
       const progress = context.terminal.progress('Proving');
       try {
         const result = await start(prover, {
+          ...limits,
           signal: context.signal,
-          onStage: (stage) => progress.update({ witness: 0.1, prove: 0.2, verify: 0.9 }[stage], stage),
-          ...(argv.timeout === undefined ? {} : { timeoutMs: parseDurationMs(argv.timeout, 'timeout') }),
+          onProgress: (phase, fraction) =>
+            progress.update(fraction, phase === 'load' ? 'loading the key' : 'computing the proof'),
+          onStage: (stage) => stage === 'prove' && progress.update(0, 'computing the proof'),
         });
         progress.stop();
         const out = await writeProof(argv.out, result, circuit);
-        context.terminal.answer(
+        context.terminal.result(
           {
             success: true,
             out,
@@ -103,13 +146,12 @@ export const prove: CommandModule<object, Args> = {
             `Proved and verified (${circuit.circuitId}, ${result.backend}, ${Math.round(result.timings.witnessMs + result.timings.proveMs)} ms).`,
             `Public signals: ${result.publicSignals.join(', ')}`,
             `Written to ${out}: proof.json, public.json, verification_key.json`,
-            `Check: zkraft verify --vkey ${join(argv.out, 'verification_key.json')} --proof ${join(argv.out, 'proof.json')} --public ${join(argv.out, 'public.json')}`,
+            `Check: zkraft verify --vkey ${join(argv.out, 'verification_key.json')} --proof ${join(argv.out, 'proof.json')} --public ${join(argv.out, 'public.json')}${argv['allow-insecure-key'] ? ' --allow-insecure-key' : ''}`,
           ],
         );
         return 0;
       } finally {
         progress.stop();
-        await prover.close();
       }
     }),
 };
@@ -120,30 +162,33 @@ function proverConfig(argv: Args): ProverConfig {
     backend: argv.backend,
     kernel: settings.get('zkp.kernel'),
     gpuAdapter: settings.get('zkp.gpu_adapter'),
-    tableCacheDir: resolve(settings.get('data.dir'), 'tables'),
+    tableBytesMax: settings.get('zkp.table_memory_mb') * 2 ** 20,
+    cacheDir: resolve(settings.get('data.dir'), 'key-checks'),
+    onWarning: (message) => process.stderr.write(`Warning: ${message}\n`),
+    ...(argv.threads === undefined ? {} : { threads: argv.threads }),
   };
 }
 
-async function leavesTogether(argv: Args, indices: string, context: CommandContext): Promise<number> {
-  const { leaves = '', out, bundle, timeout } = argv;
-  const limits = timeout === undefined ? [] : [AbortSignal.timeout(timerMs(parseDurationMs(timeout, 'timeout')))];
-  const order = {
-    leaves,
-    indices,
-    out,
-    bundle,
-    depth: depthOf(argv),
-    externalHash: argv['external-hash'],
-    dataDir: settingsOf(argv as unknown as Record<string, unknown>).get('data.dir'),
-    prover: proverConfig(argv),
-  };
-  return await proveMany(order, { ...context, signal: AbortSignal.any([context.signal, ...limits]) });
-}
-
-function depthOf({ depth }: Args): number | undefined {
-  if (depth === undefined) return undefined;
-  if (/^\d{1,2}$/.test(depth)) return Number(depth);
-  throw new ZkraftError('invalid_depth', `--depth ${depth} is not a number from 1 to 32`, { field: 'depth' });
+/** Runs `body` with a signal that also aborts when `--timeout` expires. */
+async function withTimeout(
+  { timeout }: Args,
+  context: CommandContext,
+  body: (context: CommandContext) => Promise<number>,
+): Promise<number> {
+  if (timeout === undefined) return await body(context);
+  // Use an explicit timer. A signal from AbortSignal.timeout can be garbage collected inside AbortSignal.any.
+  const expiry = new AbortController();
+  const timer = setTimeout(() => expiry.abort(), timerMs(parseDurationMs(timeout, 'timeout')));
+  try {
+    return await body({ ...context, signal: AbortSignal.any([context.signal, expiry.signal]) });
+  } catch (error) {
+    if (!expiry.signal.aborted || context.signal.aborted) throw error;
+    throw new ZkraftError('prover_timeout', `the batch took longer than ${timeout}; increase --timeout`, {
+      field: 'timeout',
+    });
+  } finally {
+    clearTimeout(timer);
+  }
 }
 
 interface Job {
@@ -151,25 +196,60 @@ interface Job {
   readonly start: (prover: Prover, options: ProveOptions) => Promise<ProveResult>;
 }
 
-async function merkleLeaf(argv: Args, { terminal, signal }: CommandContext): Promise<Job> {
+async function merkleJob(argv: Args, context: CommandContext): Promise<Job> {
+  const { checkProvableLeaf } = await import('../../prover/index.ts');
+  const externalHash = externalHashOf(argv);
+  // Validate the input before the slow key generation.
+  const path = await pathOf(argv, context);
+  checkProvableLeaf(path.leaf);
+  const circuit = await merkleCircuit(argv, path.siblings.length, context);
+  return { circuit, start: (prover, options) => prover.proveMerkle(circuit, { path, externalHash }, options) };
+}
+
+const externalHashOf = (argv: Args): bigint =>
+  parseElement(argv['external-hash'] ?? '0', 'external-hash', 'invalid_external_hash');
+
+/** Reads the Merkle path from the `--path` file, or computes the path of leaf `--index` from the `--leaves` file. */
+async function pathOf(argv: Args, context: CommandContext): Promise<MerklePath> {
+  if (argv.path !== undefined) {
+    const { pathFromJson } = await import('../../prover/index.ts');
+    return pathFromJson(await readJson(argv.path, 'path'));
+  }
   if (argv.leaves === undefined || argv.index === undefined) {
-    throw new ZkraftError('usage', 'give --leaves FILE with --index N or --indices, or --zkey, --wasm and --input', {
-      field: argv.leaves === undefined ? 'leaves' : 'index',
-    });
+    const message =
+      'specify --leaves with --index, --indices or --items; or --path; or --zkey with either --wasm and --input or --wtns';
+    throw new ZkraftError('usage', message, { field: argv.leaves === undefined ? 'leaves' : 'index' });
   }
   const leafIndex = parseIndex(argv.index, 'index');
-  const givenDepth = depthOf(argv);
-  const { checkLeafIndex, checkLeaves, depthFor, loadCircuit, openDirectoryArtifacts, setUpMerkleCircuit } =
-    await import('../../prover/index.ts');
-  const leaves = (await readLeaves(argv.leaves)).map((leaf, i) => parseElement(leaf, `leaves[${i}]`, 'invalid_leaf'));
-  const depth = depthFor(leaves.length, givenDepth);
-  // Before keys are made for leaves that cannot be proved anyway.
-  checkLeaves(leaves, depth);
-  checkLeafIndex(leafIndex, leaves.length);
-  const externalHash =
-    argv['external-hash'] === undefined
-      ? 0n
-      : parseElement(argv['external-hash'], 'external-hash', 'invalid_external_hash');
+  return (await buildTree(argv, context)).path(leafIndex);
+}
+
+async function buildTree(argv: Args, { terminal, signal }: CommandContext): Promise<MerkleTree> {
+  const { MerkleTree } = await import('../../prover/index.ts');
+  const depth = argv.depth === undefined ? undefined : parseDepth(argv.depth, 'depth');
+  const { threads, kernel } = proverConfig(argv);
+  const progress = terminal.progress('Tree');
+  try {
+    const leaves = await leafFileOf({ ...argv, leaves: argv.leaves as string }, (bytesRead, bytesTotal) =>
+      progress.update(bytesTotal ? bytesRead / bytesTotal : 0, 'hashing the leaves'),
+    );
+    const tree = await MerkleTree.build({ leaves, depth, threads, kernel, signal });
+    if (tree.leafCount > 0) return tree;
+    throw new ZkraftError('invalid_leaves', `--leaves ${argv.leaves} must contain at least one leaf`, {
+      field: 'leaves',
+    });
+  } finally {
+    progress.stop();
+  }
+}
+
+/** Loads the Merkle circuit from the data directory, and generates its keys first if necessary. */
+async function merkleCircuit(
+  argv: Args,
+  depth: number,
+  { terminal, signal }: CommandContext,
+): Promise<CircuitArtifacts> {
+  const { loadCircuit, openDirectoryArtifacts, setUpMerkleCircuit } = await import('../../prover/index.ts');
   const artifacts = await openDirectoryArtifacts(
     resolve(settingsOf(argv as unknown as Record<string, unknown>).get('data.dir'), 'artifacts'),
   );
@@ -181,28 +261,26 @@ async function merkleLeaf(argv: Args, { terminal, signal }: CommandContext): Pro
       signal,
       onProgress: (stage, fraction) => progress.update(fraction, stage),
     });
-    const circuit = await loadCircuit(artifacts, pinned);
-    const statement = { leaves, leafIndex, depth, externalHash };
-    return { circuit, start: (prover, options) => prover.proveMerkle(circuit, statement, options) };
+    return await loadCircuit(artifacts, pinned);
   } finally {
     progress.stop();
   }
 }
 
-async function anyCircuit(argv: Args, signal: AbortSignal): Promise<Job> {
-  for (const flag of ['zkey', 'wasm', 'input'] as const) {
-    if (argv[flag] === undefined)
-      throw new ZkraftError('usage', `--${flag} is missing: --zkey, --wasm and --input go together`, { field: flag });
+async function customCircuitJob(argv: Args): Promise<Job> {
+  const { zkey, wasm, wtns, 'allow-insecure-key': allowInsecureKey } = argv;
+  for (const flag of wtns === undefined ? (['zkey', 'wasm', 'input'] as const) : (['zkey'] as const)) {
+    if (argv[flag] !== undefined) continue;
+    const message = `--${flag} is missing; a custom circuit needs --zkey with either --wasm and --input or --wtns`;
+    throw new ZkraftError('usage', message, { field: flag });
   }
+  if (allowInsecureKey) process.stderr.write(INSECURE_KEY_WARNING);
   const { circuitFromFiles } = await import('../../prover/index.ts');
-  const circuit = await circuitFromFiles({
-    zkey: await readBytes(argv.zkey as string, 'zkey'),
-    wasm: await readBytes(argv.wasm as string, 'wasm'),
-    signal,
-  });
+  const circuit = await circuitFromFiles({ zkey: zkey as string, wasm, allowInsecureKey });
+  if (wtns !== undefined) return { circuit, start: (prover, options) => prover.proveWitness(circuit, wtns, options) };
   const input = await readJson(argv.input as string, 'input');
   if (input === null || typeof input !== 'object' || Array.isArray(input)) {
-    throw new ZkraftError('invalid_input', '--input must hold a JSON object: the inputs by signal name', {
+    throw new ZkraftError('invalid_input', '--input must contain a JSON object that maps signal names to values', {
       field: 'input',
     });
   }
@@ -211,12 +289,200 @@ async function anyCircuit(argv: Args, signal: AbortSignal): Promise<Job> {
 
 const writeProof = (out: string, result: ProveResult, circuit: CircuitArtifacts): Promise<string> =>
   writeOut(out, async (dir) => {
-    await makeFolder(dir);
+    await makeDirectory(dir);
     await writeJson(join(dir, 'proof.json'), result.proof);
     await writeJson(join(dir, 'public.json'), result.publicSignals);
     await writeJson(join(dir, 'verification_key.json'), circuit.verificationKey);
   });
 
-/** Tenths of a millisecond: more would be noise. */
+/** Rounds timings to 0.1 ms. */
 const rounded = (timings: ProveTimings): Record<string, number> =>
   Object.fromEntries(Object.entries(timings).map(([stage, ms]) => [stage, Math.round(ms * 10) / 10]));
+
+/**
+ * Proves the items in the `--items` file as a resumable job, and appends each result to the job's results file. Returns
+ * the exit code: 0 if every item has a proof, otherwise 1.
+ */
+async function proveItems(argv: Args, file: string, context: CommandContext): Promise<number> {
+  const { terminal, signal } = context;
+  const { checkLeafIndex, checkProvableLeaf, createProver } = await import('../../prover/index.ts');
+  const { JobDirectory, readItems } = await import('../../client/node.ts');
+  const items = await readItems(file);
+  const tree = await buildTree(argv, context);
+  items.forEach(({ leafIndex }, position) => {
+    const field = `items[${position}].leaf_index`;
+    checkLeafIndex(leafIndex, tree.leafCount, field);
+    checkProvableLeaf(tree.leaf(leafIndex), field);
+  });
+  function* itemsAt(positions: readonly number[]): Generator<MerkleItem> {
+    for (const position of positions) yield items[position] as MerkleItem;
+  }
+  const circuit = await merkleCircuit(argv, tree.depth, context);
+  const [out, root] = [resolve(argv.out), String(tree.root)];
+  const job = await JobDirectory.open(out, items, { root, key: circuit.digest });
+  const resumed = job.proved;
+  if (resumed > 0) terminal.note(`Resuming: ${resumed} of ${items.length} items already have a proof.`);
+  const startedMs = performance.now();
+  const progress = terminal.progress('Proving');
+  try {
+    await job.writeJson('verification_key.json', circuit.verificationKey);
+    await using prover = await createProver(proverConfig(argv));
+    await job.run(async ({ positions, done, append }) => {
+      const batch = { tree, items: itemsAt(positions.slice(done)) };
+      for await (const item of prover.proveMerkleBatch(circuit, batch, { signal })) {
+        append('error' in item ? { code: item.error.code, error: item.error.message } : item.result);
+        progress.update(job.proved / items.length, `${job.proved} of ${items.length}`);
+      }
+    });
+  } finally {
+    progress.stop();
+    job.close();
+  }
+  const seconds = (performance.now() - startedMs) / 1000;
+  const failed = job.failed.length;
+  terminal.result(
+    {
+      success: failed === 0,
+      out,
+      file: 'results.jsonl',
+      circuit_id: circuit.circuitId,
+      merkle_root: root,
+      proved: job.proved,
+      resumed,
+      failed,
+      seconds: Number(seconds.toFixed(3)),
+    },
+    [
+      `Proved and verified ${job.proved} of ${items.length} items (${circuit.circuitId}). This run took ${seconds.toFixed(1)} s.`,
+      `Written to ${out}: results.jsonl, verification_key.json`,
+      ...(failed === 0 ? [] : ['Run the command again to retry the failed items.']),
+    ],
+  );
+  return failed === 0 ? 0 : 1;
+}
+
+interface Counts {
+  proved: number;
+  failed: number;
+  additions: number;
+  additionsAlone: number;
+}
+
+/**
+ * Proves several leaves of one tree (`--indices`). Proofs are streamed to disk, so memory use does not grow with the
+ * number of proofs. Returns the exit code: 0 if every leaf was proved, otherwise 1.
+ */
+async function proveIndices(argv: Args, selection: string, context: CommandContext): Promise<number> {
+  const { terminal, signal } = context;
+  const { checkProvableLeaf, createProver } = await import('../../prover/index.ts');
+  const externalHash = externalHashOf(argv);
+  const ranges = selection === 'all' ? undefined : parseRanges(selection, 'indices');
+  const tree = await buildTree(argv, context);
+  let count = 0;
+  for (const { leafIndex } of selectedItems(tree, ranges, externalHash)) {
+    checkProvableLeaf(tree.leaf(leafIndex), `indices[${count++}]`);
+  }
+  const circuit = await merkleCircuit(argv, tree.depth, context);
+  const progress = terminal.progress('Proving');
+  try {
+    await using prover = await createProver(proverConfig(argv));
+    const startedMs = performance.now();
+    const counts: Counts = { proved: 0, failed: 0, additions: 0, additionsAlone: 0 };
+    const items = prover.proveMerkleBatch(
+      circuit,
+      { tree, items: selectedItems(tree, ranges, externalHash) },
+      { signal },
+    );
+    const selected = selectedItems(tree, ranges, externalHash);
+    async function* lines(): AsyncGenerator<string> {
+      for await (const item of items) {
+        const { leafIndex } = selected.next().value as MerkleItem;
+        tally(counts, item);
+        progress.update((counts.proved + counts.failed) / count, `${counts.proved} of ${count}`);
+        yield JSON.stringify(lineOf(leafIndex, item));
+      }
+    }
+    const head = { circuit_id: circuit.circuitId, merkle_root: tree.root.toString(), external_hash: `${externalHash}` };
+    const written = await writeOut(argv.out, async (dir) => {
+      await makeDirectory(dir);
+      await writeJson(join(dir, 'verification_key.json'), circuit.verificationKey);
+      if (argv.bundle) {
+        const path = join(dir, 'proofs.json');
+        const key = { ...head, verification_key: circuit.verificationKey };
+        await writeText(`${path}.part`, asBundle(key, lines()));
+        await rename(`${path}.part`, path);
+      } else {
+        await writeText(join(dir, 'proofs.ndjson'), asLines(lines()));
+      }
+    });
+    progress.stop();
+    const seconds = (performance.now() - startedMs) / 1000;
+    const file = argv.bundle ? 'proofs.json' : 'proofs.ndjson';
+    terminal.result(
+      {
+        success: counts.failed === 0,
+        out: written,
+        file,
+        ...head,
+        proved: counts.proved,
+        failed: counts.failed,
+        seconds: Number(seconds.toFixed(3)),
+        additions: counts.additions,
+        additions_alone: counts.additionsAlone,
+      },
+      [
+        `Proved and verified ${counts.proved} of ${count} leaves (${circuit.circuitId}) in ${seconds.toFixed(1)} s.`,
+        `Written to ${written}: ${file}, verification_key.json`,
+      ],
+    );
+    return counts.failed === 0 ? 0 : 1;
+  } finally {
+    progress.stop();
+  }
+}
+
+/** Yields an item for each index in `ranges`. Without `ranges`, yields an item for each leaf that was not removed. */
+function* selectedItems(
+  tree: MerkleTree,
+  ranges: readonly Range[] | undefined,
+  externalHash: bigint,
+): Generator<MerkleItem> {
+  for (const { from, to } of ranges ?? [{ from: 0, to: tree.leafCount - 1 }]) {
+    for (let leafIndex = from; leafIndex <= to; leafIndex++) {
+      if (ranges !== undefined || tree.leaf(leafIndex) !== 0n) yield { leafIndex, externalHash };
+    }
+  }
+}
+
+function tally(counts: Counts, item: BatchItem): void {
+  if ('error' in item) {
+    counts.failed += 1;
+    return;
+  }
+  counts.proved += 1;
+  counts.additions += item.result.sharing?.additions ?? 0;
+  counts.additionsAlone += item.result.sharing?.additionsAlone ?? 0;
+}
+
+const lineOf = (leafIndex: number, item: BatchItem) =>
+  'error' in item
+    ? { leaf_index: leafIndex, error: item.error.message, code: item.error.code }
+    : { leaf_index: leafIndex, proof: item.result.proof, public_signals: item.result.publicSignals };
+
+async function* asLines(lines: AsyncIterable<string>): AsyncGenerator<string> {
+  for await (const line of lines) yield `${line}\n`;
+}
+
+async function* asBundle(head: object, lines: AsyncIterable<string>): AsyncGenerator<string> {
+  yield `${JSON.stringify(head).slice(0, -1)},"proofs":[`;
+  let separator = '\n';
+  for await (const line of lines) {
+    yield separator + line;
+    separator = ',\n';
+  }
+  yield '\n]}\n';
+}
+
+async function writeText(path: string, text: AsyncIterable<string>): Promise<void> {
+  await pipeline(Readable.from(text), createWriteStream(path));
+}

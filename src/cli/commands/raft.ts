@@ -1,17 +1,9 @@
-/** `zkraft raft`: the members of a replicated log, its leader, its snapshots; and the way out when a majority is lost. */
+/** `zkraft raft`: inspects Raft nodes, changes membership and leadership, and recovers from the loss of a quorum. */
 import type { Argv, CommandModule } from 'yargs';
-import {
-  folderPeers,
-  folderSnapshots,
-  type PeerRow,
-  peerRow,
-  refusalRow,
-  type SnapshotRow,
-  snapshotRow,
-} from '../raft-rows.ts';
+import type { raftAdmin } from '../../common/rpc/index.ts';
+import { JSON_OPTION, settingsOf, stringOption } from '../options.ts';
 import { run } from '../run.ts';
-import { settingsOf } from '../settings-flags.ts';
-import { table } from '../text-table.ts';
+import { table } from '../terminal.ts';
 
 interface Args {
   readonly json: boolean;
@@ -21,7 +13,7 @@ interface Args {
   readonly 'ca-file'?: string;
 }
 
-interface PlaceArgs extends Args {
+interface NodeOrDirectoryArgs extends Args {
   readonly dir?: string;
 }
 
@@ -30,24 +22,26 @@ interface NameArgs extends Args {
   readonly force: boolean;
 }
 
-const JSON_OPTION = { type: 'boolean', default: false, describe: 'The answer as JSON' } as const;
-const text = (describe: string) => ({ type: 'string', requiresArg: true, describe }) as const;
-
-const target = <T>(yargs: Argv<T>) =>
+const targetFlags = <T>(yargs: Argv<T>) =>
   yargs
     .option('address', {
-      ...text('Raft port of any node, host:port; changes find the leader from it'),
+      ...stringOption(
+        'Raft address (host:port) of any node. Commands that change the cluster are redirected to the leader',
+      ),
       default: '127.0.0.1:7000',
     })
-    .option('cert-file', text('Certificate (PEM) to show; else COORDINATOR_RAFT_CERT_FILE'))
-    .option('key-file', text('Its private key (PEM); else COORDINATOR_RAFT_KEY_FILE'))
-    .option('ca-file', text('Authority (PEM) of the cluster; else COORDINATOR_RAFT_CA_FILE'))
+    .option('cert-file', stringOption('PEM client certificate [env: COORDINATOR_RAFT_CERT_FILE]'))
+    .option('key-file', stringOption('PEM private key [env: COORDINATOR_RAFT_KEY_FILE]'))
+    .option('ca-file', stringOption('PEM CA certificate of the cluster [env: COORDINATOR_RAFT_CA_FILE]'))
     .option('json', JSON_OPTION);
 
-const onlineOrFolder = <T>(yargs: Argv<T>) =>
-  target(yargs).option('dir', text('Raft directory of a node that does not run, instead of --address'));
+const nodeOrDirectoryFlags = <T>(yargs: Argv<T>) =>
+  targetFlags(yargs).option(
+    'dir',
+    stringOption('Read the Raft directory of a stopped node instead of using --address'),
+  );
 
-async function calls(argv: Args) {
+async function loadClient(argv: Args) {
   const raft = await import('../raft-calls.ts');
   const { raftSecurity } = await import('../../launch/raft.ts');
   const flags = Object.fromEntries(
@@ -60,12 +54,12 @@ async function calls(argv: Args) {
 
 const status: CommandModule<object, Args> = {
   command: 'status',
-  describe: 'Shows how a node stands: its state, its leader, its log',
-  builder: (yargs) => target(yargs).example('$0 raft status --address 10.0.0.5:7000', 'That node'),
+  describe: "Show a node's state, leader and log indexes",
+  builder: (yargs) => targetFlags(yargs).example('$0 raft status --address 10.0.0.5:7000', 'Query a remote node'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const { raft, at } = await calls(argv);
-      const s = await raft.raftStatus(at);
+      const { raft, at: endpoint } = await loadClient(argv);
+      const s = await raft.raftStatus(endpoint);
       const json = {
         state: s.state,
         waiting: s.waiting,
@@ -82,32 +76,32 @@ const status: CommandModule<object, Args> = {
         peers: s.peers,
       };
       const refusals = s.refusals.map(refusalRow);
-      terminal.answer({ success: true, ...json, refusals }, [
+      terminal.result({ success: true, ...json, refusals }, [
         ...table(
           undefined,
           Object.entries(json).map(([key, value]) => [key.replaceAll('_', ' '), value === '' ? '-' : String(value)]),
         ),
-        ...(s.waiting ? ['this node has no log: it waits until a leader adds it (zkraft raft add-peer)'] : []),
+        ...(s.waiting ? ['this node has no log and is waiting to be added to a cluster (zkraft raft add-peer)'] : []),
         ...refusals.map(
           ({ peer, reason, count, ago_ms }) =>
-            `not let in: ${peer}, ${count} times, last ${Math.round(ago_ms / 1_000)} s ago: ${reason}`,
+            `this node rejected peer ${peer} ${count} times, most recently ${Math.round(ago_ms / 1_000)} s ago: ${reason}`,
         ),
       ]);
       return 0;
     }),
 };
 
-const list: CommandModule<object, PlaceArgs> = {
+const list: CommandModule<object, NodeOrDirectoryArgs> = {
   command: 'list-peers',
-  describe: 'Lists the members, with or without a leader; with --dir from the folder of a node that does not run',
+  describe: 'List the cluster members (works without a leader)',
   builder: (yargs) =>
-    onlineOrFolder(yargs)
-      .example('$0 raft list-peers', 'As the node on this machine knows them')
-      .example('$0 raft list-peers --dir /var/lib/zkp/raft', 'While nothing runs'),
+    nodeOrDirectoryFlags(yargs)
+      .example('$0 raft list-peers', 'Query the local node')
+      .example('$0 raft list-peers --dir /var/lib/zkp/raft', 'Read the directory of a stopped node'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const folder = argv.dir === undefined ? undefined : await folderPeers(argv.dir);
-      const peers = folder?.peers ?? (await onlinePeers(argv));
+      const offline = argv.dir === undefined ? undefined : await offlinePeers(argv.dir);
+      const peers = offline?.peers ?? (await onlinePeers(argv));
       const rows = peers.map((peer) => [
         peer.node || '-',
         peer.role,
@@ -119,43 +113,43 @@ const list: CommandModule<object, PlaceArgs> = {
         peer.link ?? '',
         String(peer.incarnation),
       ]);
-      const columns = ['NODE', 'ROLE', 'LEADER', 'RAFT', 'CLIENTS', 'LAG', 'IN TOUCH', 'LINK', 'INCARNATION'];
-      terminal.answer(
-        { success: true, peers, ...folder },
+      const columns = ['NODE', 'ROLE', 'LEADER', 'RAFT', 'CLIENTS', 'LAG', 'IN CONTACT', 'LINK', 'INCARNATION'];
+      terminal.result(
+        { success: true, peers, ...offline },
         peers.length === 0
-          ? ['this node is a member of no cluster yet: a leader must add it (zkraft raft add-peer)']
+          ? ['this node is not a member of a cluster yet; add it with zkraft raft add-peer']
           : [
               ...table(columns, rows),
               ...peers.flatMap(({ node, link_problem }) => (link_problem ? [`${node}: ${link_problem}`] : [])),
-              ...(folder === undefined
+              ...(offline === undefined
                 ? []
-                : [`its log ends with entry ${folder.last_index}, of term ${folder.last_term}`]),
+                : [`last log entry: index ${offline.last_index}, term ${offline.last_term}`]),
             ],
       );
       return 0;
     }),
 };
 
-const snapshots: CommandModule<object, PlaceArgs> = {
+const snapshots: CommandModule<object, NodeOrDirectoryArgs> = {
   command: 'snapshot-info',
-  describe: 'Shows the snapshots on a node, with or without a leader; with --dir each is verified',
-  builder: (yargs) => onlineOrFolder(yargs).example('$0 raft snapshot-info', 'Those of the node on this machine'),
+  describe: "List a node's snapshots; with --dir, also verify them",
+  builder: (yargs) => nodeOrDirectoryFlags(yargs).example('$0 raft snapshot-info', 'Query the local node'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const found = argv.dir === undefined ? await onlineSnapshots(argv) : await folderSnapshots(argv.dir);
-      terminal.answer(
+      const found = argv.dir === undefined ? await onlineSnapshots(argv) : await offlineSnapshots(argv.dir);
+      terminal.result(
         { success: true, snapshots: found },
         found.length === 0
-          ? ['no snapshot was made yet']
+          ? ['this node has no snapshots']
           : table(
               ['INDEX', 'TERM', 'VOTERS', 'LEARNERS', 'BYTES', 'PROBLEM'],
-              found.map((one) => [
-                String(one.index),
-                String(one.term),
-                String(one.voters.length),
-                String(one.learners.length),
-                one.bytes === undefined ? '' : String(one.bytes),
-                one.problem ?? '',
+              found.map((snapshot) => [
+                String(snapshot.index),
+                String(snapshot.term),
+                String(snapshot.voters.length),
+                String(snapshot.learners.length),
+                snapshot.bytes === undefined ? '' : String(snapshot.bytes),
+                snapshot.problem ?? '',
               ]),
             ),
       );
@@ -165,54 +159,62 @@ const snapshots: CommandModule<object, PlaceArgs> = {
 
 const add: CommandModule<object, Args & { readonly peer: string }> = {
   command: 'add-peer <peer>',
-  describe: 'Adds the node that waits at an address, as a learner; again, it brings its addresses up to date',
+  describe: "Add a new node as a non-voting learner, or update a member's addresses",
   builder: (yargs) =>
-    target(yargs)
-      .positional('peer', { type: 'string', demandOption: true, describe: 'Raft port of the new node, host:port' })
-      .example('$0 raft add-peer 10.0.0.8:7000', 'A learner, and a voter once it has caught up'),
+    targetFlags(yargs)
+      .positional('peer', { type: 'string', demandOption: true, describe: 'Raft address (host:port) of the new node' })
+      .example('$0 raft add-peer 10.0.0.8:7000', 'Add the node at this address as a learner'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const { raft, at } = await calls(argv);
-      const peer = await raft.addPeer(at, argv.peer);
+      const { raft, at: endpoint } = await loadClient(argv);
+      const peer = await raft.addPeer(endpoint, argv.peer);
       const row = peer === undefined ? undefined : peerRow(peer);
-      terminal.answer({ success: true, peer: row }, [
+      terminal.result({ success: true, peer: row }, [
         `${row?.node ?? argv.peer} is a ${row?.role ?? 'learner'}`,
-        ...(row?.role === 'learner' ? [`Once it has caught up: zkraft raft promote ${row.node}`] : []),
+        ...(row?.role === 'learner'
+          ? [`When the learner has caught up with the leader, run: zkraft raft promote ${row.node}`]
+          : []),
       ]);
       return 0;
     }),
 };
 
 const named = <A extends NameArgs>(yargs: Argv<object>, force: string) =>
-  target(yargs)
+  targetFlags(yargs)
     .positional('name', { type: 'string', demandOption: true, describe: 'Name of the node' })
     .option('force', { type: 'boolean', default: false, describe: force }) as unknown as Argv<A>;
 
 const promote: CommandModule<object, NameArgs> = {
   command: 'promote <name>',
-  describe: 'Makes a voter of a learner that has caught up',
+  describe: 'Promote an up-to-date learner to a voting member',
   builder: (yargs) =>
-    named<NameArgs>(yargs, 'Also one that lags, or was not in touch for long').example('$0 raft promote c3', ''),
+    named<NameArgs>(
+      yargs,
+      'Promote even if the learner lags behind or has not been in contact with the leader long enough',
+    ).example('$0 raft promote c3', ''),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const { raft, at } = await calls(argv);
-      await raft.promotePeer(at, argv.name, argv.force);
-      terminal.answer({ success: true, node: argv.name, role: 'voter' }, [`${argv.name} is a voter`]);
+      const { raft, at: endpoint } = await loadClient(argv);
+      await raft.promotePeer(endpoint, argv.name, argv.force);
+      terminal.result({ success: true, node: argv.name, role: 'voter' }, [`${argv.name} is a voter`]);
       return 0;
     }),
 };
 
 const remove: CommandModule<object, NameArgs> = {
   command: 'remove-peer <name>',
-  describe: 'Removes a member',
+  describe: 'Remove a member from the cluster',
   builder: (yargs) =>
-    named<NameArgs>(yargs, 'Also where no majority would be in touch').example('$0 raft remove-peer c3', ''),
+    named<NameArgs>(yargs, 'Remove even if the remaining voters would lack a reachable majority').example(
+      '$0 raft remove-peer c3',
+      '',
+    ),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const { raft, at } = await calls(argv);
-      await raft.removePeer(at, argv.name, argv.force);
-      terminal.answer({ success: true, node: argv.name }, [
-        `${argv.name} is no member any more; stop its process if it still runs`,
+      const { raft, at: endpoint } = await loadClient(argv);
+      await raft.removePeer(endpoint, argv.name, argv.force);
+      terminal.result({ success: true, node: argv.name }, [
+        `${argv.name} was removed; stop its process if it is still running`,
       ]);
       return 0;
     }),
@@ -220,58 +222,62 @@ const remove: CommandModule<object, NameArgs> = {
 
 const transfer: CommandModule<object, Args & { readonly to?: string }> = {
   command: 'transfer-leadership',
-  describe: 'Hands leadership over, without an election timeout',
+  describe: 'Transfer leadership without waiting for an election timeout',
   builder: (yargs) =>
-    target(yargs)
-      .option('to', text('Name of the voter that is to lead [default: the one that has most of the log]'))
-      .example('$0 raft transfer-leadership --to c2', 'Before c1 is taken down'),
+    targetFlags(yargs)
+      .option('to', stringOption('Name of the new leader [default: the most up-to-date voter]'))
+      .example('$0 raft transfer-leadership --to c2', 'Make c2 the leader before maintenance on c1'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const { raft, at } = await calls(argv);
-      const leader = await raft.transferLeadership(at, argv.to ?? '');
-      terminal.answer({ success: true, leader }, [`${leader} leads`]);
+      const { raft, at: endpoint } = await loadClient(argv);
+      const leader = await raft.transferLeadership(endpoint, argv.to ?? '');
+      terminal.result({ success: true, leader }, [`${leader} is the leader`]);
       return 0;
     }),
 };
 
 const down: CommandModule<object, Args> = {
   command: 'step-down',
-  describe: 'Ends the leadership of the leader, whether or not somebody can take over',
-  builder: (yargs) => target(yargs).example('$0 raft step-down', 'The leader is found from any node'),
+  describe: 'Force the Raft leader to step down, even if no other node can take over',
+  builder: (yargs) =>
+    targetFlags(yargs).example('$0 raft step-down', 'Find the leader through the local node and make it step down'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const { raft, at } = await calls(argv);
-      await raft.stepDown(at);
-      terminal.answer({ success: true }, ['the leader has stepped down']);
+      const { raft, at: endpoint } = await loadClient(argv);
+      await raft.stepDown(endpoint);
+      terminal.result({ success: true }, ['the leader has stepped down']);
       return 0;
     }),
 };
 
 const recover: CommandModule<object, { readonly json: boolean; readonly dir: string; readonly force: boolean }> = {
   command: 'recover',
-  describe: 'When a majority is lost for good: makes a new cluster of one node from its folder, while it does not run',
+  describe: 'Turn a stopped node into a new cluster after permanent quorum loss',
   builder: (yargs) =>
     yargs
-      .option('dir', { ...text('Raft directory of the node with the longest log'), demandOption: true })
+      .option('dir', { ...stringOption('Raft directory of the node with the most up-to-date log'), demandOption: true })
       .option('force-new-cluster', {
         type: 'boolean',
         default: false,
         describe:
-          'That you know: what this node does not have is lost, and the other nodes must be wiped and added anew',
+          'Confirm that log entries missing from this node will be lost, and that the other nodes must rejoin with empty Raft directories',
       })
       .option('json', JSON_OPTION)
-      .example('$0 raft recover --dir /var/lib/zkp/raft --force-new-cluster', 'The last way out') as unknown as Argv<{
+      .example(
+        '$0 raft recover --dir /var/lib/zkp/raft --force-new-cluster',
+        'As a last resort, make this node the only member of a new cluster',
+      ) as unknown as Argv<{
       json: boolean;
       dir: string;
       force: boolean;
     }>,
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const { recoverFolder } = await import('../../launch/raft.ts');
+      const { recoverDirectory } = await import('../../launch/raft.ts');
       const consent = (argv as unknown as Record<string, unknown>)['force-new-cluster'] === true;
-      const recovered = await recoverFolder({ dir: argv.dir, consent });
+      const recovered = await recoverDirectory({ dir: argv.dir, consent });
       const { name, clusterId, oldClusterId, epoch, lastIndex, backup } = recovered;
-      terminal.answer(
+      terminal.result(
         {
           success: true,
           node: name,
@@ -282,9 +288,9 @@ const recover: CommandModule<object, { readonly json: boolean; readonly dir: str
           backup,
         },
         [
-          `${name} is a cluster of its own, ${clusterId}, with all ${lastIndex} entries that it had`,
-          `the old files are in ${backup}`,
-          'start it, wipe the raft directories of the other nodes, and add them anew: zkraft raft add-peer',
+          `${name} is now the only member of the new cluster ${clusterId}, with its log up to index ${lastIndex}`,
+          `the old Raft files are in ${backup}`,
+          'start this node, then wipe the Raft directories of the other nodes and add them with zkraft raft add-peer',
         ],
       );
       return 0;
@@ -293,7 +299,7 @@ const recover: CommandModule<object, { readonly json: boolean; readonly dir: str
 
 export const raft: CommandModule = {
   command: 'raft',
-  describe: 'Looks at and changes the members of the replicated log',
+  describe: 'Inspect and manage the Raft cluster',
   builder: (yargs) =>
     yargs
       .command(status)
@@ -306,17 +312,107 @@ export const raft: CommandModule = {
       .command(down)
       .command(recover)
       .option('json', JSON_OPTION)
-      .demandCommand(1, 'Name what to do; zkraft raft --help lists it.')
-      .example('$0 raft list-peers', 'Members, as the node on this machine knows them'),
+      .demandCommand(1, 'a subcommand is required')
+      .example('$0 raft list-peers', 'List the members known to the local node'),
   handler: () => {},
 };
 
 async function onlinePeers(argv: Args): Promise<PeerRow[]> {
-  const { raft, at } = await calls(argv);
-  return (await raft.listPeers(at)).map(peerRow);
+  const { raft, at: endpoint } = await loadClient(argv);
+  return (await raft.listPeers(endpoint)).map(peerRow);
 }
 
 async function onlineSnapshots(argv: Args): Promise<SnapshotRow[]> {
-  const { raft, at } = await calls(argv);
-  return (await raft.snapshotInfo(at)).map(snapshotRow);
+  const { raft, at: endpoint } = await loadClient(argv);
+  return (await raft.snapshotInfo(endpoint)).map(snapshotRow);
+}
+
+interface PeerRow {
+  readonly node: string;
+  readonly role: string;
+  readonly leader: boolean;
+  readonly raft_address: string;
+  readonly client_address: string;
+  readonly incarnation: number;
+  /**
+   * Newest version of the coordinator's replicated state format that the node supports. Absent if the node has not
+   * reported a version.
+   */
+  readonly state_version?: number;
+  readonly match_index?: number;
+  readonly lag_entries?: number;
+  readonly in_touch?: boolean;
+  /** State of the connection from the queried node to this peer. */
+  readonly link?: string;
+  readonly link_problem?: string;
+}
+
+const refusalRow = ({ peer, reason, count, agoMs }: raftAdmin.Refusal) => ({
+  peer,
+  reason,
+  count,
+  ago_ms: Number(agoMs),
+});
+
+const peerRow = (peer: raftAdmin.Peer): PeerRow => ({
+  node: peer.name,
+  role: peer.role,
+  leader: peer.leader,
+  raft_address: peer.raftAddress,
+  client_address: peer.clientAddress,
+  incarnation: Number(peer.incarnation),
+  ...(peer.hostVersion > 0 && { state_version: peer.hostVersion }),
+  ...(peer.progress !== undefined && {
+    match_index: Number(peer.progress.matchIndex),
+    lag_entries: Number(peer.progress.lagEntries),
+    in_touch: peer.progress.inTouch,
+  }),
+  ...(peer.link !== undefined && {
+    link: peer.link.state,
+    ...(peer.link.problem !== '' && { link_problem: peer.link.problem }),
+  }),
+});
+
+async function offlinePeers(
+  dir: string,
+): Promise<{ readonly peers: PeerRow[]; readonly last_term: number; readonly last_index: number }> {
+  const { inspectDirectory } = await import('../../launch/raft.ts');
+  const { peers, lastTerm, lastIndex } = await inspectDirectory(dir);
+  const rows = peers.map((peer) => ({
+    node: peer.name,
+    role: peer.role,
+    leader: false,
+    raft_address: peer.raftAddress,
+    client_address: peer.clientAddress,
+    incarnation: peer.nodeId,
+  }));
+  return { peers: rows, last_term: lastTerm, last_index: lastIndex };
+}
+
+interface SnapshotRow {
+  readonly index: number;
+  readonly term: number;
+  readonly voters: readonly number[];
+  readonly learners: readonly number[];
+  readonly bytes?: number;
+  readonly problem?: string;
+}
+
+const snapshotRow = ({ index, term, voters, learners }: raftAdmin.Snapshot): SnapshotRow => ({
+  index: Number(index),
+  term: Number(term),
+  voters: voters.map(Number),
+  learners: learners.map(Number),
+});
+
+async function offlineSnapshots(dir: string): Promise<SnapshotRow[]> {
+  const { inspectDirectory } = await import('../../launch/raft.ts');
+  return (await inspectDirectory(dir)).snapshots.map(({ index, term, confState, bytes, problem }) => ({
+    index,
+    term,
+    voters: confState.voters,
+    learners: confState.learners,
+    ...(bytes !== undefined && { bytes }),
+    ...(problem !== undefined && { problem }),
+  }));
 }

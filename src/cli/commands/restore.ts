@@ -1,54 +1,75 @@
-/** `zkraft restore`: a backup back into a database and a Raft directory. */
+/** `zkraft restore`: restores a database and a Raft directory from a backup. */
 import type { CommandModule } from 'yargs';
-import { type PartArgs, partFlags, raftDirOf, refuseIdleFlag, stages } from '../backup-flags.ts';
+import { checkPartFlags, type PartArgs, partFlags, raftDirOf, stageProgress } from '../backup-flags.ts';
+import { settingsOf } from '../options.ts';
 import { run } from '../run.ts';
-import { settingsOf } from '../settings-flags.ts';
 
 interface Args extends PartArgs {
   readonly from: string;
   readonly 'replace-database'?: string;
   readonly 'replace-raft-dir'?: string;
   readonly 'force-new-cluster': boolean;
+  readonly 'skip-key-check': boolean;
+  readonly 'skip-s3-check': boolean;
 }
 
 export const restore: CommandModule<object, Args> = {
   command: 'restore',
-  describe: 'Puts a backup back: verifies all of it first, and writes over nothing that is not named',
+  describe: 'Verify and restore a backup',
   builder: (yargs) =>
     partFlags(yargs, 'pg_restore')
-      .option('from', { type: 'string', requiresArg: true, demandOption: true, describe: 'Folder of the backup' })
+      .option('from', { type: 'string', requiresArg: true, demandOption: true, describe: 'Backup directory' })
       .option('replace-database', {
         type: 'string',
         requiresArg: true,
-        describe: 'Name of the database, if it is not empty: what is in it is dropped',
+        describe: 'Allow dropping the contents of a non-empty database. The value must be the name of that database',
       })
       .option('replace-raft-dir', {
         type: 'string',
         requiresArg: true,
-        describe: 'The Raft directory, if it is not empty: what is in it is moved aside, into before-restore-...',
+        describe:
+          'Allow replacing a non-empty Raft directory. The value must be the path of that directory. The old files are moved to a before-restore-* directory',
       })
       .option('force-new-cluster', {
         type: 'boolean',
         default: false,
         describe:
-          'Makes a new cluster of the node alone, which takes the database over; needed where it was one of several',
+          'Restore the node as a new single-node cluster that takes over the database. Required if the node had peers',
       })
-      .example('$0 restore --from /backups/monday --raft-dir /var/lib/zkp/raft', 'Into an empty database and folder')
+      .option('skip-key-check', {
+        type: 'boolean',
+        default: false,
+        describe: 'Restore even if encryption.key (ENCRYPTION_KEY_FILE) lacks a master key that the backup requires',
+      })
+      .option('skip-s3-check', {
+        type: 'boolean',
+        default: false,
+        describe: 'Restore even if s3.bucket (S3_BUCKET) lacks circuit files to which the backup refers',
+      })
+      .example(
+        '$0 restore --from /backups/monday --raft-dir /var/lib/zkp/raft',
+        'Restore into an empty database and directory',
+      )
       .example(
         '$0 restore --from /backups/monday --only database --replace-database zkp_network',
-        'Over what is there',
+        'Replace an existing database',
       ),
   handler: (argv) =>
     run(argv.json, async ({ terminal, signal }) => {
-      refuseIdleFlag(argv);
-      const { databaseOptions, namingDatabase } = await import('../../launch/database.ts');
-      const { restoreBackup } = await import('../../launch/backup/index.ts');
+      checkPartFlags(argv);
+      const { databaseOptions, withDatabaseAddress } = await import('../../launch/database.ts');
+      const { masterKeysOf } = await import('../../launch/encryption.ts');
+      const { s3OptionsOf } = await import('../../launch/s3.ts');
+      const { restoreBackup } = await import('../../ops/backup/index.ts');
       const config = settingsOf(argv as unknown as Record<string, unknown>);
-      const progress = stages(terminal, 'Restoring');
+      const progress = stageProgress(terminal, 'Restoring');
       const work = restoreBackup({
         from: argv.from,
         only: argv.only,
         database: databaseOptions(config),
+        encryptionKeys: argv['skip-key-check'] ? undefined : masterKeysOf(config),
+        s3: s3OptionsOf(config),
+        skipS3Check: argv['skip-s3-check'],
         raftDir: raftDirOf(argv, config),
         replaceDatabase: argv['replace-database'],
         replaceRaftDir: argv['replace-raft-dir'],
@@ -59,7 +80,7 @@ export const restore: CommandModule<object, Args> = {
         signal,
         onProgress: progress.update,
       });
-      const { manifest, database, raft } = await namingDatabase(config, work).finally(progress.stop);
+      const { manifest, database, raft } = await withDatabaseAddress(config, work).finally(progress.stop);
       const recovered = raft?.recovered;
       terminal.event(
         {
@@ -67,22 +88,29 @@ export const restore: CommandModule<object, Args> = {
           success: true,
           taken_at: manifest.started_at,
           database: database === undefined ? null : { name: database.name, tasks: database.tasks },
-          raft: raft === undefined ? null : { dir: raft.dir, kept_in: raft.keptIn ?? null, node: manifest.raft?.node },
+          raft:
+            raft === undefined
+              ? null
+              : { dir: raft.dir, kept_in: raft.previousDataDir ?? null, node: manifest.raft?.node },
           cluster_id: recovered?.clusterId ?? manifest.raft?.cluster_id ?? null,
           new_cluster: recovered !== undefined,
         },
         [
-          ...(database === undefined ? [] : [`the database ${database.name} is as it was at ${manifest.started_at}`]),
-          ...(raft === undefined ? [] : [`${raft.dir} is the Raft directory of ${manifest.raft?.node} again`]),
-          ...(raft?.keptIn === undefined ? [] : [`what was there is in ${raft.keptIn}`]),
+          ...(database === undefined
+            ? []
+            : [`restored database ${database.name} to its state at ${manifest.started_at}`]),
+          ...(raft === undefined ? [] : [`restored the Raft directory of ${manifest.raft?.node} to ${raft.dir}`]),
+          ...(raft?.previousDataDir === undefined
+            ? []
+            : [`the previous contents of the Raft directory were moved to ${raft.previousDataDir}`]),
           ...(recovered === undefined
             ? []
             : [
-                `it is a cluster of its own, ${recovered.clusterId}: start it, wipe the Raft directories of the others, and add them: zkraft raft add-peer`,
+                `this node now forms the new cluster ${recovered.clusterId}; start this node, then wipe the Raft directories of the other nodes and add them with zkraft raft add-peer`,
               ]),
           ...(database !== undefined && raft === undefined
             ? [
-                'coordinators that go on with their Raft directories write again what they still hold: docs/guides/operate.md',
+                'coordinators that still have their Raft directories will write their task state to the restored database; see docs/guides/operate.md',
               ]
             : []),
         ],

@@ -1,45 +1,56 @@
-/** `zkraft setup`: makes the keys of the Merkle circuit, once for each depth. */
+/** `zkraft setup`: generates the keys of the Merkle circuit for each requested depth, or of a circom source file. */
+import { existsSync } from 'node:fs';
+import { mkdir, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import type { CommandModule } from 'yargs';
 import { ZkraftError } from '../../common/index.ts';
 import type { ArtifactStore } from '../../prover/index.ts';
-import { parseDepths } from '../inputs.ts';
-import { run } from '../run.ts';
-import { settingsFlags, settingsOf } from '../settings-flags.ts';
+import { parseDepths, writeJson, writeOut } from '../inputs.ts';
+import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../options.ts';
+import { type CommandContext, run } from '../run.ts';
 
 interface Args {
   readonly json: boolean;
-  readonly depth: string;
+  readonly depth?: string;
+  readonly circom?: string;
+  readonly out?: string;
   readonly ptau?: string;
   readonly publish: boolean;
 }
 
 export const setup: CommandModule<object, Args> = {
   command: 'setup',
-  describe: 'Makes the proving and verification keys of the Merkle circuit',
+  describe: 'Generate proving and verification keys for the Merkle circuit or your own circuit',
   builder: (yargs) =>
     settingsFlags(yargs, ['data', 'database'])
       .option('depth', {
         type: 'string',
-        demandOption: true,
         requiresArg: true,
-        describe: 'Depth, or several: 8,16,20,32',
+        describe: 'Tree depth, or a list such as 8,16,20,32',
       })
       .option('ptau', {
         type: 'string',
         requiresArg: true,
-        describe: 'Powers-of-tau file of a ceremony; without it the set-up is a quick single-party one',
+        describe: 'Powers-of-tau (.ptau) file from a ceremony. By default, all setup secrets are generated locally',
       })
       .option('publish', {
         type: 'boolean',
         default: false,
-        describe: 'Also stores the keys in the database, for gateway, coordinator and workers',
+        describe: 'Also store the keys in the database for gateways, coordinators and workers',
       })
-      .option('json', { type: 'boolean', default: false, describe: 'The answer as JSON' })
-      .example('$0 setup --depth 20', 'Single-party keys for depth 20, in ./.zkraft/artifacts')
-      .example('DATABASE_URL=postgres://... $0 setup --depth 8,16 --publish', 'For a network'),
+      .option('circom', stringOption('Compile this circom file and generate development keys for it'))
+      .option('out', stringOption('Directory for the files that --circom generates'))
+      .option('json', JSON_OPTION)
+      .example('$0 setup --depth 20', 'Generate keys without a ceremony and store them in ./.zkraft/artifacts')
+      .example('$0 setup --circom range.circom --out keys', 'Includes can come from circomlib and ./node_modules')
+      .example(
+        'DATABASE_URL=postgres://... $0 setup --depth 8,16 --publish',
+        'Generate keys and publish them to a cluster',
+      ),
   handler: (argv) =>
     run(argv.json, async ({ terminal, signal }) => {
+      if (argv.circom !== undefined) return await setUpSource(argv.circom, argv, { terminal, signal });
+      if (argv.depth === undefined || argv.out !== undefined) throw usageError();
       const config = settingsOf(argv as unknown as Record<string, unknown>);
       const depths = parseDepths(argv.depth, 'depth');
       const dir = resolve(config.get('data.dir'), 'artifacts');
@@ -50,13 +61,13 @@ export const setup: CommandModule<object, Args> = {
         : undefined;
       const progress = terminal.progress('Keys');
       try {
-        const made = [];
+        const circuits = [];
         for (const depth of depths) {
           if (argv.ptau !== undefined) {
-            await refuseOtherKeys(local, depth, `in ${dir}; choose another --data-dir`);
-            if (store) await refuseOtherKeys(store.artifacts, depth, 'in the database, for the whole network');
+            await checkNoExistingKeys(local, depth, `in ${dir}; choose another --data-dir`);
+            if (store) await checkNoExistingKeys(store.artifacts, depth, 'in the database; omit --ptau to use them');
           }
-          // The network's keys are the ones to prove with, if it has some.
+          // Reuse the cluster's published keys instead of generating different ones.
           if (store && !(await local.circuits.find(`merkle-${depth}`))) await fetchKeys(store.artifacts, local, depth);
           const circuit = await setUpMerkleCircuit({
             depth,
@@ -66,23 +77,33 @@ export const setup: CommandModule<object, Args> = {
             onProgress: (stage, fraction) => progress.update(fraction, `depth ${depth}: ${stage}`),
           });
           const pinned = store ? await publishCircuit(local, store.artifacts, circuit.circuitId) : circuit;
-          made.push({
-            circuit_id: pinned.circuitId,
-            digest: pinned.digest,
-            trusted_setup: pinned.manifest.trustedSetup,
-            constraints: pinned.manifest.constraints,
-            made: circuit.made,
-            published: store !== undefined && pinned.digest === circuit.digest,
-            elsewhere: store !== undefined && pinned.digest !== circuit.digest,
+          // Accept a match with any published version, because after a key rotation the local keys belong to an earlier
+          // version.
+          if (store && !(await store.artifacts.circuits.findVersion(undefined, circuit.circuitId, circuit.digest))) {
+            throw new ZkraftError(
+              'already_set_up',
+              `the database has other keys for ${circuit.circuitId}, so the keys in ${dir} were not published; use another ` +
+                '--data-dir to download the published keys, or replace them with zkraft circuits set-key',
+              { field: 'publish' },
+            );
+          }
+          circuits.push({
+            circuit_id: circuit.circuitId,
+            digest: circuit.digest,
+            trusted_setup: circuit.manifest.trustedSetup,
+            constraints: circuit.manifest.constraints,
+            made: circuit.created,
+            published: store !== undefined,
+            ...(pinned.digest !== circuit.digest && { replaced_by: pinned.digest }),
           });
         }
         progress.stop();
-        terminal.answer({ success: true, artifacts: dir, circuits: made }, [
-          ...made.map(
+        terminal.result({ success: true, artifacts: dir, circuits }, [
+          ...circuits.map(
             (c) =>
-              `${c.circuit_id}  ${c.trusted_setup}  ${c.constraints} constraints  ${c.digest.slice(0, 16)}  ${c.made ? 'made' : 'was there'}${c.published ? ', published' : ''}${c.elsewhere ? ': the network has other keys than this folder; use another --data-dir to get them' : ''}`,
+              `${c.circuit_id}  ${c.trusted_setup}  ${c.constraints} constraints  ${c.digest.slice(0, 16)}  ${c.made ? 'generated' : 'already present'}${c.published ? ', published' : ''}${c.replaced_by ? `; the network's default version is ${c.replaced_by.slice(0, 16)}` : ''}`,
           ),
-          `Kept in ${join(dir)}.`,
+          `The keys are stored in ${join(dir)}.`,
         ]);
         return 0;
       } finally {
@@ -92,19 +113,68 @@ export const setup: CommandModule<object, Args> = {
     }),
 };
 
+const usageError = (): ZkraftError =>
+  new ZkraftError('usage', 'specify either --depth, optionally with --ptau and --publish, or --circom with --out');
+
+/** Compiles a circom file, runs a single-party setup and writes the results to `--out`. */
+async function setUpSource(
+  file: string,
+  { out, depth, ptau, publish }: Args,
+  { terminal, signal }: CommandContext,
+): Promise<number> {
+  if (out === undefined || depth !== undefined || ptau !== undefined || publish) throw usageError();
+  const files = {
+    r1cs: resolve(out, 'circuit.r1cs'),
+    wasm: resolve(out, 'circuit.wasm'),
+    zkey: resolve(out, 'circuit.zkey'),
+    verification_key: resolve(out, 'verification_key.json'),
+  };
+  if (existsSync(files.zkey)) {
+    const message = `${files.zkey} already exists; choose another --out, or delete the key if no verifier depends on it`;
+    throw new ZkraftError('already_set_up', message, { field: 'out' });
+  }
+  const { compileCircuit, singlePartySetup } = await import('../../prover/index.ts');
+  const progress = terminal.progress('Keys');
+  try {
+    progress.update(0, 'compile');
+    const { r1cs, wasm } = await compileCircuit({ file, includePaths: ['node_modules'] }, { signal });
+    const { zkey, verificationKey } = await singlePartySetup(r1cs, {
+      signal,
+      onProgress: ({ stage, done, total }) => progress.update(total && done / total, stage),
+    });
+    await writeOut(out, async (directory) => {
+      await mkdir(directory, { recursive: true });
+      await writeFile(files.r1cs, r1cs);
+      await writeFile(files.wasm, wasm);
+      await writeJson(files.verification_key, verificationKey);
+      await writeFile(files.zkey, zkey);
+    });
+  } finally {
+    progress.stop();
+  }
+  terminal.result({ success: true, trusted_setup: 'single-party', files }, [
+    ...Object.values(files).map((path) => `Wrote ${path}`),
+    'Use these keys only for development: the machine that runs a single-party setup could forge proofs.',
+  ]);
+  return 0;
+}
+
 async function fetchKeys(network: ArtifactStore, local: ArtifactStore, depth: number): Promise<void> {
   const circuitId = `merkle-${depth}`;
   const { publishCircuit } = await import('../../prover/index.ts');
   if (await network.circuits.find(circuitId)) await publishCircuit(network, local, circuitId);
 }
 
-/** Whoever names a ceremony's file must not be left with keys that were made before, without it. */
-async function refuseOtherKeys(store: ArtifactStore, depth: number, where: string): Promise<void> {
+/**
+ * Throws `already_set_up` if the circuit already has keys. This check applies to `--ptau`, where reusing existing keys
+ * would silently ignore the ceremony file.
+ */
+async function checkNoExistingKeys(store: ArtifactStore, depth: number, location: string): Promise<void> {
   const circuit = await store.circuits.find(`merkle-${depth}`);
   if (!circuit) return;
   throw new ZkraftError(
     'already_set_up',
-    `${circuit.circuitId} has keys already, ${where}; they are not replaced, since proofs and clients rely on them`,
+    `${circuit.circuitId} already has keys ${location} (setup never replaces keys; zkraft circuits set-key rotates the key of a network)`,
     { field: 'ptau' },
   );
 }

@@ -1,144 +1,226 @@
-/** `zkraft submit`: Merkle tasks to a gateway, and their proofs back. */
-import { join, resolve } from 'node:path';
+/** `zkraft submit`: submits Merkle tasks or circuit inputs to a gateway and downloads their proofs. */
+import { resolve } from 'node:path';
 import type { CommandModule } from 'yargs';
-import type { Client, Task } from '../../client/index.ts';
-import { makeFolder, parseDurationMs, ZkraftError } from '../../common/index.ts';
-import { submitBatch } from '../batch-submission.ts';
-import { parseDepths, parseIndices, readLeaves, writeJson, writeOut } from '../inputs.ts';
-import { run } from '../run.ts';
+import type { CircuitInput, ExpectedSignals, MerkleTaskRequest, TreeSource } from '../../client/index.ts';
+import type { JobRequest } from '../../client/node.ts';
+import { parseDurationMs, timerMs, ZkraftError } from '../../common/index.ts';
+import { type GatewayArgs, type GatewayContext, gatewayFlags, integerFlag, runWithClient } from '../gateway-calls.ts';
+import { parseDepth, parseIndices, readJson } from '../inputs.ts';
+import { type LeafArgs, leafFileOf, leafFlags } from '../leaf-flags.ts';
+import { stringOption } from '../options.ts';
+import { ProofCollector } from '../proof-collector.ts';
 
-interface Args {
-  readonly json: boolean;
-  readonly url: string;
-  readonly leaves: string;
+const INLINE_LEAVES_MAX = 1000;
+const FAILURES_SHOWN_MAX = 20;
+
+interface Args extends GatewayArgs, LeafArgs {
+  readonly circuit?: string;
+  readonly input?: string;
+  readonly inputs?: string;
+  readonly 'expected-public-signals'?: string;
+  readonly tree?: string;
+  readonly 'tree-version'?: string;
+  readonly path?: string;
   readonly index?: string;
   readonly indices?: string;
+  readonly items?: string;
   readonly depth?: string;
   readonly priority?: number;
   readonly 'external-hash'?: string;
+  readonly 'circuit-version'?: string;
   readonly fresh: boolean;
   readonly wait: boolean;
-  readonly timeout: string;
+  readonly timeout?: string;
   readonly out?: string;
 }
 
-const text = (describe: string) => ({ type: 'string', requiresArg: true, describe }) as const;
-
 export const submit: CommandModule<object, Args> = {
   command: 'submit',
-  describe: 'Submits Merkle tasks to a gateway and waits for the proofs',
+  describe: 'Submit tasks to a gateway and wait for the proofs',
   builder: (yargs) =>
-    yargs
-      .option('url', {
-        ...text('Gateway; else ZKRAFT_URL'),
-        default: process.env.ZKRAFT_URL ?? 'http://127.0.0.1:8080',
-      })
-      .option('leaves', { ...text('Leaves: a JSON array of strings, or one a line'), demandOption: true })
-      .option('index', text('Index of the leaf to prove, or several, each as a task of its own: 0,3,5..9'))
-      .option('indices', text('Leaves to prove as one batch, which costs less: 0,3,5..9, at most 1000'))
-      .option('depth', text('Depth of the tree; else the gateway chooses'))
-      .option('priority', { type: 'number', describe: '0 (least) to 9' })
-      .option('external-hash', text('Field element that the proof is bound to'))
+    leafFlags(gatewayFlags(yargs))
+      .option('depth', stringOption('Tree depth for --leaves [default: chosen by the gateway]'))
+      .option('tree', stringOption('ID or name of a stored tree'))
+      .option('tree-version', stringOption('Version of the stored tree [default: the current version]'))
+      .option('path', stringOption('File with the path of one leaf, from zkraft tree path or trees path'))
+      .option('index', stringOption('Leaf indices to prove as separate tasks, such as 3 or 0,3,5..9'))
+      .option('indices', stringOption('Up to 1000 leaf indices to prove as one batch (faster per proof)'))
+      .option('items', stringOption('File of leaf_index,external_hash pairs to prove as a resumable job'))
+      .option('circuit', stringOption('ID of a registered circuit'))
+      .option('input', stringOption('File with the input JSON for --circuit'))
+      .option('inputs', stringOption('File with a JSON array of up to 1000 inputs (one batch)'))
+      .option(
+        'expected-public-signals',
+        stringOption(
+          'File with a JSON array of the required public signals (null: any value); with --inputs, an array of such arrays',
+        ),
+      )
+      .option('priority', { type: 'number', describe: 'Scheduling priority, 0 (lowest) to 9 (highest)' })
+      .option('external-hash', stringOption('Public input that binds the proof to a context, such as a message hash'))
+      .option('circuit-version', stringOption('Digest of the circuit version to use'))
       .option('fresh', {
         type: 'boolean',
         default: false,
-        describe: 'A new task even if the same request is there already',
+        describe: 'Create a new task even if an identical one exists',
       })
       .option('wait', {
         type: 'boolean',
         default: true,
-        describe: 'Waits for the proofs; --no-wait prints the task ids',
+        describe: 'Wait for the proofs; --no-wait exits after submitting',
       })
-      .option('timeout', { ...text('Give up waiting after this time'), default: '10m' })
+      .option('timeout', stringOption('Maximum time to wait [default: 10m, or no limit with --items]'))
       .option(
         'out',
-        text('Folder for TASK_ID/proof.json, public.json and verification_key.json; of a batch, TASK_ID/PLACE/'),
+        stringOption(
+          'Output directory. Proofs go in TASK_ID/, in TASK_ID/N/ for a batch, or in results.jsonl with --items',
+        ),
       )
-      .option('json', { type: 'boolean', default: false, describe: 'The answer as JSON' })
-      .epilogue('An API key is read from ZKRAFT_API_KEY.')
-      .check(({ index, indices }) => {
-        if ((index === undefined) !== (indices === undefined)) return true;
-        throw new ZkraftError('usage', 'name the leaves to prove: either --index or --indices (zkraft submit --help)');
-      })
-      .example('$0 submit --leaves examples/leaves.json --index 3', 'One leaf')
-      .example('$0 submit --leaves examples/leaves.json --indices 0,3,5..9 --out ./proofs', 'Seven leaves, one batch'),
+      .showHidden('help-all', 'Show help including advanced options')
+      .hide('format')
+      .hide('column')
+      .hide('depth')
+      .hide('tree-version')
+      .hide('priority')
+      .hide('fresh')
+      .hide('timeout')
+      .hide('wait')
+      .check(checkFlags)
+      .example('$0 submit --circuit range --input input.json', 'Prove a registered circuit')
+      .example('$0 submit --leaves leaves.json --index 3', 'Prove one leaf of a small tree')
+      .example('$0 submit --tree members --items items.csv --out ./job', 'Prove many items; run it again to resume'),
   handler: (argv) =>
-    run(argv.json, async ({ terminal, signal }) => {
-      const apiKey = process.env.ZKRAFT_API_KEY;
-      const { createClient } = await import('../../client/index.ts');
-      const client = createClient({ url: argv.url, ...(apiKey ? { apiKey } : {}) });
-      const leaves = await readLeaves(argv.leaves);
-      const timeoutMs = parseDurationMs(argv.timeout, 'timeout');
-      const [depth] = argv.depth === undefined ? [] : parseDepths(argv.depth, 'depth');
-      const common = {
-        leaves,
-        fresh: argv.fresh,
-        ...(depth === undefined ? {} : { depth }),
-        ...(argv.priority === undefined ? {} : { priority: argv.priority }),
-        ...(argv['external-hash'] === undefined ? {} : { externalHash: argv['external-hash'] }),
-      };
+    runWithClient(argv, async (context) => {
+      const { client, signal } = context;
+      const { items, wait, out, priority, 'circuit-version': circuitVersion } = argv;
+      const timeoutMs = parseDurationMs(argv.timeout ?? '10m', 'timeout');
+      if (items !== undefined && out !== undefined) {
+        const request = { ...(await sourceOf(argv)), items, out, priority, circuitVersion };
+        return await submitJob(context, request, argv.timeout === undefined ? undefined : timeoutMs);
+      }
+      const collector = new ProofCollector(context, { wait, timeoutMs, out });
+      if (argv.circuit !== undefined) return await submitInputs(argv.circuit, argv, context, collector);
+      const common = { fresh: argv.fresh, priority, circuitVersion, externalHash: argv['external-hash'] };
       if (argv.indices !== undefined) {
-        const leafIndices = parseIndices(argv.indices, 'indices');
-        const { wait, out } = argv;
-        return await submitBatch({
-          client,
-          request: { ...common, leafIndices },
-          wait,
-          timeoutMs,
-          out,
-          terminal,
-          signal,
-        });
+        const request = { ...common, ...(await sourceOf(argv)), leafIndices: parseIndices(argv.indices, 'indices') };
+        const requested = request.leafIndices.map((leafIndex) => ({ leafIndex }));
+        return await collector.collectBatch(await client.submitMerkleBatch(request, { signal }), requested);
       }
-      const indices = parseIndices(argv.index ?? '', 'index');
+      const requests = await singleRequests(argv, context);
+      const requested = requests.map(({ path, leafIndex }) => ({ leafIndex: path?.leafIndex ?? leafIndex }));
       const submitted = [];
-      for (const leafIndex of indices)
-        submitted.push(await client.submitMerkleTask({ ...common, leafIndex }, { signal }));
-      if (!argv.wait) {
-        terminal.answer(
-          {
-            success: true,
-            tasks: submitted.map((s, i) => ({ leaf_index: indices[i], task_id: s.taskId, status: s.status })),
-          },
-          submitted.map((s, i) => `leaf ${indices[i]}  ${s.taskId}  ${s.status}`),
-        );
-        return 0;
-      }
-      const progress = terminal.progress('Proofs');
-      try {
-        let done = 0;
-        const tasks = await Promise.all(
-          submitted.map(async (s) => {
-            const task = await client.waitForTask(s.taskId, { signal, timeoutMs });
-            done += 1;
-            progress.update(done / submitted.length, `${done} of ${submitted.length}`);
-            if (argv.out !== undefined && task.status === 'completed') await save(argv.out, task, client);
-            return task;
-          }),
-        );
-        progress.stop();
-        const completed = tasks.filter((task) => task.status === 'completed').length;
-        terminal.answer(
-          { success: completed === tasks.length, tasks: tasks.map((t, i) => ({ leaf_index: indices[i], ...t.raw })) },
-          [
-            ...tasks.map((t, i) => `leaf ${indices[i]}  ${t.taskId}  ${t.status}${t.error ? `  ${t.error}` : ''}`),
-            `${completed} of ${tasks.length} proved.${argv.out === undefined ? '' : ` Written to ${resolve(argv.out)}.`}`,
-          ],
-        );
-        return completed === tasks.length ? 0 : 1;
-      } finally {
-        progress.stop();
-      }
+      for (const request of requests)
+        submitted.push(await client.submitMerkleTask({ ...common, ...request }, { signal }));
+      return await collector.collectTasks(submitted, requested);
     }),
 };
 
-async function save(out: string, task: Task, client: Client): Promise<void> {
-  const verificationKey = await client.verificationKey(task.circuitId);
-  await writeOut(out, async (dir) => {
-    const own = join(dir, task.taskId);
-    await makeFolder(own);
-    await writeJson(join(own, 'proof.json'), task.proof);
-    await writeJson(join(own, 'public.json'), task.publicSignals);
-    await writeJson(join(own, 'verification_key.json'), verificationKey);
-  });
+function checkFlags(argv: Readonly<Record<string, unknown>>): true {
+  const given = (...flags: string[]): number => flags.filter((flag) => argv[flag] !== undefined).length;
+  const selections = given('index', 'indices', 'items');
+  const rules: readonly (readonly [isBroken: unknown, message: string])[] = [
+    [given('circuit', 'tree', 'leaves', 'path') !== 1, 'specify exactly one of --circuit, --tree, --leaves and --path'],
+    [given('circuit') && given('input', 'inputs') !== 1, '--circuit requires exactly one of --input and --inputs'],
+    [
+      given('circuit') && selections + given('external-hash'),
+      '--index, --indices, --items and --external-hash apply only to Merkle tasks, so omit them with --circuit',
+    ],
+    [
+      !given('circuit') && given('input', 'inputs', 'expected-public-signals'),
+      '--input, --inputs and --expected-public-signals require --circuit',
+    ],
+    [given('path') && selections > 0, '--path selects its own leaf, so omit --index, --indices and --items'],
+    [!given('path', 'circuit') && selections !== 1, 'specify exactly one of --index, --indices and --items'],
+    [given('tree-version') && !given('tree'), '--tree-version requires --tree'],
+    [given('depth') && !given('leaves'), '--depth requires --leaves; a stored tree or a path has its own depth'],
+    [given('items') && !given('out'), '--items requires --out, the directory for the results'],
+    [given('items', 'external-hash') === 2, 'each item of --items has its own external hash, so omit --external-hash'],
+    [given('items') && !argv.wait, '--items cannot be used with --no-wait, because a job submits its items gradually'],
+  ];
+  const broken = rules.find(([isBroken]) => isBroken);
+  if (broken !== undefined) throw new ZkraftError('usage', `${broken[1]} (see zkraft submit --help)`);
+  return true;
+}
+
+async function sourceOf(argv: Args): Promise<TreeSource> {
+  if (argv.tree !== undefined) return { treeId: argv.tree, version: integerFlag(argv, 'tree-version') };
+  const depth = argv.depth === undefined ? undefined : parseDepth(argv.depth, 'depth');
+  const leaves: bigint[] = [];
+  for await (const batch of (await leafFileOf({ ...argv, leaves: argv.leaves ?? '' })).values()) {
+    if (leaves.length + batch.length > INLINE_LEAVES_MAX) {
+      throw new ZkraftError(
+        'invalid_leaves',
+        `--leaves ${argv.leaves} has more than ${INLINE_LEAVES_MAX} leaves; store them with zkraft trees import and use --tree, or compute a path with zkraft tree path and use --path`,
+        { field: 'leaves' },
+      );
+    }
+    leaves.push(...batch);
+  }
+  return { leaves, depth };
+}
+
+/** Returns the requests for `--path` or `--index`. Requests for a stored tree all use the same version. */
+async function singleRequests(argv: Args, { client, signal }: GatewayContext): Promise<MerkleTaskRequest[]> {
+  if (argv.path !== undefined) {
+    const { pathFromJson } = await import('../../prover/index.ts');
+    return [{ path: pathFromJson(await readJson(argv.path, 'path')) }];
+  }
+  const indices = parseIndices(argv.index ?? '', 'index');
+  let source = await sourceOf(argv);
+  if (source.treeId !== undefined && source.version === undefined && indices.length > 1) {
+    const { treeId, version } = await client.getTree(source.treeId, { signal });
+    source = { treeId, version };
+  }
+  return indices.map((leafIndex) => ({ ...source, leafIndex }));
+}
+
+/** Runs or resumes the job for `--items`. Returns the exit code. */
+async function submitJob(context: GatewayContext, request: JobRequest, timeoutMs: number | undefined): Promise<number> {
+  const { client, terminal } = context;
+  const { proveItems } = await import('../../client/node.ts');
+  const deadline = timeoutMs === undefined ? undefined : AbortSignal.timeout(timerMs(timeoutMs));
+  const signal = deadline === undefined ? context.signal : AbortSignal.any([context.signal, deadline]);
+  const progress = terminal.progress('Proofs');
+  const { total, proved, failed, root, treeId, version, resultsPath } = await proveItems(client, request, {
+    signal,
+    onProgress: (job) => progress.update(job.proved / job.total, `${job.proved} of ${job.total}`),
+  })
+    .catch((cause: unknown) => {
+      if (!signal.aborted) throw cause;
+      const message = `the job ${deadline?.aborted ? 'reached --timeout' : 'was interrupted'}; run the same command to resume it`;
+      throw new ZkraftError(deadline?.aborted ? 'request_timeout' : 'cancelled', message, { cause });
+    })
+    .finally(() => progress.stop());
+  const success = failed.length === 0;
+  const results = resolve(resultsPath);
+  const lines = [
+    `${proved} of ${total} proved${root === undefined ? '' : ` for root ${root}`}. Written to ${results}.`,
+  ];
+  if (!success) {
+    lines.push(
+      `Failed positions: ${failed.slice(0, FAILURES_SHOWN_MAX).join(', ')}${failed.length > FAILURES_SHOWN_MAX ? ', ...' : ''}`,
+      'The results file gives the reasons. Run the same command to retry the failed items.',
+    );
+  }
+  terminal.result({ success, total, proved, failed, root, tree_id: treeId, version, results }, lines);
+  return success ? 0 : 1;
+}
+
+/** Submits `--input` or `--inputs` and returns the exit code. The SDK and the gateway validate the files' contents. */
+async function submitInputs(circuitId: string, argv: Args, context: GatewayContext, collector: ProofCollector) {
+  const { client, signal } = context;
+  const read = async <T>(flag: 'input' | 'inputs' | 'expected-public-signals') => {
+    const path = argv[flag];
+    return (path === undefined ? undefined : await readJson(path, flag)) as T;
+  };
+  const common = { circuitId, circuitVersion: argv['circuit-version'], priority: argv.priority, fresh: argv.fresh };
+  if (argv.inputs === undefined) {
+    const expected = await read<ExpectedSignals | undefined>('expected-public-signals');
+    const request = { ...common, input: await read<CircuitInput>('input'), expectedPublicSignals: expected };
+    return await collector.collectTasks([await client.submitProof(request, { signal })], [{ expected }]);
+  }
+  const inputs = await read<CircuitInput[]>('inputs');
+  const expected = await read<ExpectedSignals[] | undefined>('expected-public-signals');
+  const batch = await client.submitProof({ ...common, inputs, expectedPublicSignals: expected }, { signal });
+  const requested = inputs.map((_, i) => ({ expected: expected?.[i] }));
+  return await collector.collectBatch(batch, requested);
 }

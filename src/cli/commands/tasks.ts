@@ -1,18 +1,21 @@
-/** `zkraft tasks`: every owner's tasks, for an operator with the database: list, story, cancel, do again. */
+/**
+ * `zkraft tasks`: administers the tasks of all owners through a direct database connection. The exception is `tasks
+ * rm`, which calls a gateway.
+ */
 import type { Argv, CommandModule } from 'yargs';
 import { ZkraftError } from '../../common/index.ts';
-import type { BatchRow, OperatorStore, TaskEvent, TaskRow, TaskStatus, TaskStory } from '../../store/types.ts';
-import { operator } from '../operator.ts';
+import type { BatchRow, OperatorStore, TaskEvent, TaskHistory, TaskRow, TaskStatus } from '../../store/types.ts';
+import { type GatewayArgs, gatewayFlags, runWithClient } from '../gateway-calls.ts';
+import { JSON_OPTION, settingsFlags, settingsOf } from '../options.ts';
+import { auditIdentity } from '../process-info.ts';
 import { run } from '../run.ts';
-import { settingsFlags, settingsOf } from '../settings-flags.ts';
-import { prune } from '../tasks-prune.ts';
-import { table } from '../text-table.ts';
+import { table } from '../terminal.ts';
 
 interface Args {
   readonly json: boolean;
 }
 
-interface OneArgs extends Args {
+interface IdArgs extends Args {
   readonly id: string;
 }
 
@@ -26,14 +29,9 @@ interface ListArgs extends Args {
 
 const STATUSES = ['pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled'] as const;
 
-const common = <T>(yargs: Argv<T>) =>
-  settingsFlags(yargs, ['database']).option('json', {
-    type: 'boolean',
-    default: false,
-    describe: 'The answer as JSON',
-  });
+const common = <T>(yargs: Argv<T>) => settingsFlags(yargs, ['database']).option('json', JSON_OPTION);
 
-const one = <T>(yargs: Argv<T>, describe = 'Id of the task') =>
+const withIdArgument = <T>(yargs: Argv<T>, describe = 'Task ID') =>
   common(yargs).positional('id', { type: 'string', demandOption: true, describe });
 
 async function withStore<T>(argv: object, work: (store: OperatorStore) => Promise<T>): Promise<T> {
@@ -49,20 +47,28 @@ async function withStore<T>(argv: object, work: (store: OperatorStore) => Promis
 
 const ls: CommandModule<object, ListArgs> = {
   command: 'ls',
-  describe: 'Lists tasks of all owners, newest first',
+  describe: 'List the tasks of all owners, newest first',
   builder: (yargs) =>
     common(yargs)
-      .option('status', { choices: STATUSES, describe: 'Only those that are so' })
-      .option('owner', { type: 'string', requiresArg: true, describe: 'Only those of this owner' })
-      .option('request', { type: 'string', requiresArg: true, describe: 'Only those that this request submitted' })
-      .option('limit', { type: 'number', default: 20, describe: 'At most so many, up to 1000' })
-      .option('before', { type: 'string', requiresArg: true, describe: 'Id of a task: those submitted before it' })
-      .example('DATABASE_URL=postgres://... $0 tasks ls --status failed', 'The latest that failed'),
+      .option('status', { choices: STATUSES, describe: 'Filter by status' })
+      .option('owner', { type: 'string', requiresArg: true, describe: 'Filter by owner (the name of the API key)' })
+      .option('request', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Filter by the X-Request-ID of the HTTP request that submitted the task',
+      })
+      .option('limit', { type: 'number', default: 20, describe: 'Maximum number of tasks to list, up to 1000' })
+      .option('before', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'List only tasks submitted before the task with this ID',
+      })
+      .example('DATABASE_URL=postgres://... $0 tasks ls --status failed', 'List the most recent failed tasks'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const { status, owner, request, limit, before } = argv;
       const tasks = await withStore(argv, async (store) => {
-        const last = before === undefined ? undefined : found(await store.taskStory(before), before).task;
+        const last = before === undefined ? undefined : requireTask(await store.taskHistory(before), before).task;
         return store.listTasks({
           limit,
           ...(status === undefined ? {} : { status }),
@@ -71,10 +77,10 @@ const ls: CommandModule<object, ListArgs> = {
           ...(last === undefined ? {} : { before: last }),
         });
       });
-      terminal.answer(
+      terminal.result(
         { success: true, tasks: tasks.map(taskJson) },
         table(
-          ['TASK', 'STATUS', 'CIRCUIT', 'ATTEMPT', 'OWNER', 'SUBMITTED', 'WORKER', 'WHY'],
+          ['TASK', 'STATUS', 'CIRCUIT', 'ATTEMPT', 'OWNER', 'SUBMITTED', 'WORKER', 'ERROR'],
           tasks.map((task) => [
             task.id,
             statusOf(task),
@@ -91,69 +97,86 @@ const ls: CommandModule<object, ListArgs> = {
     }),
 };
 
-const show: CommandModule<object, OneArgs> = {
+const show: CommandModule<object, IdArgs> = {
   command: 'show <id>',
-  describe: 'Tells the story of a task: who, when, which attempt, why',
-  builder: (yargs) => one(yargs).example('$0 tasks show TASK_ID --json', 'Its row and every decision about it'),
+  describe: 'Show a task and its event history',
+  builder: (yargs) =>
+    withIdArgument(yargs).example('$0 tasks show TASK_ID --json', 'Print the task and its events as JSON'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const story = found(await withStore(argv, (store) => store.taskStory(argv.id)), argv.id);
-      terminal.answer({ success: true, ...storyJson(story) }, storyLines(story));
+      const history = requireTask(await withStore(argv, (store) => store.taskHistory(argv.id)), argv.id);
+      terminal.result({ success: true, ...historyJson(history) }, historyLines(history));
       return 0;
     }),
 };
 
-const cancel: CommandModule<object, OneArgs> = {
+const cancel: CommandModule<object, IdArgs> = {
   command: 'cancel <id>',
-  describe: 'Asks for the end of a task or a batch, whoever it belongs to',
+  describe: 'Cancel a task or batch, regardless of its owner',
   builder: (yargs) =>
-    one(yargs, 'Id of the task or the batch').example(
+    withIdArgument(yargs, 'Task or batch ID').example(
       '$0 tasks cancel TASK_ID',
-      'It ends as cancelled, even in mid-proof',
+      'Cancel the task, even if it is being proved',
     ),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const { actor, requestId } = operator();
-      const asked = await withStore(argv, async (store) => {
+      const { actor, requestId } = auditIdentity();
+      const cancellation = await withStore(argv, async (store) => {
         const task = await store.cancelAny(argv.id, actor, requestId);
         return task ?? (await store.cancelAnyBatch(argv.id, actor, requestId));
       });
-      const { outcome, ...what } = found(asked, argv.id);
-      const kind = 'batch' in what ? 'batch' : 'task';
-      const { id, status } = 'batch' in what ? what.batch : what.task;
-      if (outcome === 'ended') {
-        throw new ZkraftError('task_ended', `${kind} ${id} is ${status}; what has ended cannot be cancelled`);
+      const { outcome, ...subject } = requireTask(cancellation, argv.id);
+      const kind = 'batch' in subject ? 'batch' : 'task';
+      const { id, status } = 'batch' in subject ? subject.batch : subject.task;
+      if (outcome === 'finished') {
+        throw new ZkraftError('task_ended', `${kind} ${id} is already ${status} and cannot be cancelled`);
       }
-      const said = outcome === 'asked' ? 'is being cancelled' : 'was being cancelled already';
-      const json = 'batch' in what ? { batch: batchJson(what.batch) } : { task: taskJson(what.task) };
-      terminal.answer({ success: true, ...json }, [`${id}  ${said}; it was ${status}.`]);
+      const summary = outcome === 'requested' ? 'is being cancelled' : 'is already being cancelled';
+      const json = 'batch' in subject ? { batch: batchJson(subject.batch) } : { task: taskJson(subject.task) };
+      terminal.result({ success: true, ...json }, [`${id}  ${summary}; its status was ${status}.`]);
       return 0;
     }),
 };
 
-const requeue: CommandModule<object, OneArgs> = {
+const requeue: CommandModule<object, IdArgs> = {
   command: 'requeue <id>',
-  describe: 'Does a failed or cancelled task again, as a new task of its owner',
-  builder: (yargs) => one(yargs).example('$0 tasks requeue TASK_ID', 'Prints the id of the new task'),
+  describe: 'Resubmit a failed or cancelled task as a new task for the same owner (requires the encryption key)',
+  builder: (yargs) =>
+    withIdArgument(yargs).example('$0 tasks requeue TASK_ID', 'Resubmit the task and print the new ID'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const { actor, requestId } = operator();
-      const again = await withStore(argv, (store) => store.resubmitAny(argv.id, actor, requestId));
-      const { task, outcome } = found(again, argv.id);
-      if (outcome === 'refused') {
-        const what = `task ${task.id} is ${task.status}; only a failed or cancelled one is done again`;
-        throw new ZkraftError('task_not_failed', what);
+      const { actor, requestId } = auditIdentity();
+      const resubmission = await withStore(argv, (store) => store.resubmitAny(argv.id, actor, requestId));
+      const { task, outcome } = requireTask(resubmission, argv.id);
+      if (outcome === 'rejected') {
+        const message = `task ${task.id} is ${task.status}; only a failed or cancelled task can be requeued`;
+        throw new ZkraftError('task_not_failed', message);
       }
-      terminal.answer({ success: true, created: outcome === 'repeated', task: taskJson(task) }, [
-        `${task.id}  ${task.status}${outcome === 'repeated' ? '' : ' (there already)'}`,
+      terminal.result({ success: true, created: outcome === 'created', task: taskJson(task) }, [
+        `${task.id}  ${task.status}${outcome === 'created' ? '' : ' (already requeued)'}`,
       ]);
+      return 0;
+    }),
+};
+
+const rm: CommandModule<object, IdArgs & GatewayArgs> = {
+  command: 'rm <id>',
+  describe: 'Erase one of your finished tasks or batches through a gateway',
+  builder: (yargs) =>
+    gatewayFlags(yargs)
+      .positional('id', { type: 'string', demandOption: true, describe: 'Task or batch ID' })
+      .example('$0 tasks rm TASK_ID', "Erase the task's private input and proof"),
+  handler: (argv) =>
+    runWithClient(argv, async ({ client, terminal, signal }) => {
+      await client.deleteTask(argv.id, { signal });
+      terminal.result({ success: true, task_id: argv.id }, [`Deleted task ${argv.id}.`]);
       return 0;
     }),
 };
 
 export const tasks: CommandModule = {
   command: 'tasks',
-  describe: 'Lists, shows, cancels, requeues and deletes tasks of all owners (needs the database)',
+  describe: 'Inspect and manage tasks (all but rm need database access)',
   builder: (yargs) =>
     yargs
       .command(ls)
@@ -161,30 +184,33 @@ export const tasks: CommandModule = {
       .command(cancel)
       .command(requeue)
       .command(prune)
-      .option('json', { type: 'boolean', default: false, describe: 'The answer as JSON' })
-      .demandCommand(1, 'Name what to do; zkraft tasks --help lists it.')
-      .example('DATABASE_URL=postgres://... $0 tasks ls', 'The latest tasks'),
+      .command(rm)
+      .option('json', JSON_OPTION)
+      .demandCommand(1, 'a subcommand is required')
+      .example('DATABASE_URL=postgres://... $0 tasks ls', 'List the most recent tasks'),
   handler: () => {},
 };
 
-function found<T>(value: T | undefined, id: string): T {
+function requireTask<T>(value: T | undefined, id: string): T {
   if (value !== undefined) return value;
-  throw new ZkraftError('task_not_found', `no task ${id}; zkraft tasks ls names them`, { field: 'id' });
+  throw new ZkraftError('task_not_found', `task ${id} not found; run zkraft tasks ls to list tasks`, { field: 'id' });
 }
 
 const statusOf = (task: TaskRow): string =>
-  task.cancelRequestedAt !== undefined && task.completedAt === undefined ? `${task.status}, to cancel` : task.status;
+  task.cancelRequestedAt !== undefined && task.completedAt === undefined ? `${task.status}, cancelling` : task.status;
 
 const batchJson = ({ id, owner, status, size, counts }: BatchRow) => ({ batch_id: id, owner, status, size, counts });
 
 const taskJson = (task: TaskRow) => ({
   task_id: task.id,
-  batch_id: task.member?.batchId ?? null,
+  batch_id: task.batchItem?.batchId ?? null,
   owner: task.owner,
   status: task.status,
   circuit_id: task.circuitId,
-  leaf_index: task.leafIndex,
-  tree_id: task.treeId,
+  circuit_version: task.circuitDigest,
+  payload: task.payload,
+  tree_id: task.tree?.id ?? null,
+  version: task.tree?.version ?? null,
   priority: task.priority,
   attempt: task.attempt,
   worker_id: task.workerId ?? null,
@@ -210,14 +236,14 @@ const eventJson = (event: TaskEvent) => ({
   log_index: event.logIndex,
 });
 
-const storyJson = ({ task, cancelRequestId, events, resubmittedAs }: TaskStory) => ({
+const historyJson = ({ task, cancelRequestId, events, resubmittedAs }: TaskHistory) => ({
   task: { ...taskJson(task), cancel_request_id: cancelRequestId ?? null, resubmitted_as: resubmittedAs },
   events: events.map(eventJson),
 });
 
-/** The row in a few lines, then what happened, in the order of time. */
-function storyLines({ task, cancelRequestId, events, resubmittedAs }: TaskStory): string[] {
-  const told: [number, string, string, string, string][] = [
+/** Formats a task summary followed by its events in chronological order. */
+function historyLines({ task, cancelRequestId, events, resubmittedAs }: TaskHistory): string[] {
+  const rows: [number, string, string, string, string][] = [
     [task.createdAt.getTime(), 'submitted', '', '', `by ${task.owner}, request ${task.requestId}`],
     ...events.map((event): [number, string, string, string, string] => [
       event.atMs,
@@ -228,26 +254,74 @@ function storyLines({ task, cancelRequestId, events, resubmittedAs }: TaskStory)
     ]),
   ];
   if (task.cancelRequestedAt !== undefined) {
-    const why = `by ${task.cancelRequestedBy ?? 'nobody'}, request ${cancelRequestId ?? 'unknown'}`;
-    told.push([task.cancelRequestedAt.getTime(), 'cancel_requested', '', '', why]);
+    const detail = `by ${task.cancelRequestedBy ?? 'unknown'}, request ${cancelRequestId ?? 'unknown'}`;
+    rows.push([task.cancelRequestedAt.getTime(), 'cancel_requested', '', '', detail]);
   }
-  const inOrder = told.map((line, i) => ({ line, i })).sort((a, b) => a.line[0] - b.line[0] || a.i - b.i);
+  const inOrder = rows.map((line, i) => ({ line, i })).sort((a, b) => a.line[0] - b.line[0] || a.i - b.i);
   return [
     ...table(undefined, [
       ['task', task.id],
-      ...(task.member === undefined ? [] : [['batch', `${task.member.batchId}, position ${task.member.position}`]]),
+      ...(task.batchItem === undefined
+        ? []
+        : [['batch', `${task.batchItem.batchId}, position ${task.batchItem.position}`]]),
       ['status', statusOf(task)],
-      ['circuit', `${task.circuitId}, leaf ${task.leafIndex}`],
-      ['tree', task.treeId],
+      ['circuit', task.circuitId],
+      ['payload', JSON.stringify(task.payload)],
+      ...(task.tree === undefined ? [] : [['tree', `${task.tree.id}, version ${task.tree.version}`]]),
       ['owner', task.owner],
       ['priority', String(task.priority)],
-      ...(task.resubmittedFrom === undefined ? [] : [['repeats', task.resubmittedFrom]]),
-      ...resubmittedAs.map((id) => ['repeated by', id]),
+      ...(task.resubmittedFrom === undefined ? [] : [['resubmitted from', task.resubmittedFrom]]),
+      ...resubmittedAs.map((id) => ['resubmitted as', id]),
     ]),
     '',
     ...table(
-      ['AT', 'WHAT', 'ATTEMPT', 'WORKER', 'WHY'],
+      ['TIME', 'EVENT', 'ATTEMPT', 'WORKER', 'DETAIL'],
       inOrder.map(({ line: [atMs, ...cells] }) => [new Date(atMs).toISOString(), ...cells]),
     ),
   ];
 }
+
+interface PruneArgs extends Args {
+  readonly days: number;
+}
+
+const DAY_MS = 86_400_000;
+
+const prune: CommandModule<object, PruneArgs> = {
+  command: 'prune',
+  describe: 'Delete old finished tasks and batches with their inputs, proofs and audit rows',
+  builder: (yargs) =>
+    settingsFlags(yargs, ['database'])
+      .option('days', {
+        type: 'number',
+        requiresArg: true,
+        demandOption: true,
+        describe: 'Delete tasks that finished more than this many days ago (at least 1)',
+      })
+      .option('json', JSON_OPTION)
+      .example('$0 tasks prune --days 90', 'Keep 90 days of history (safe on a running cluster)'),
+  handler: (argv) =>
+    run(argv.json, async ({ terminal, signal }) => {
+      const { days } = argv;
+      if (!(days >= 1 && days <= 36_500)) {
+        throw new ZkraftError('usage', `--days must be from 1 to 36500, got ${days}`, { field: 'days' });
+      }
+      const { databaseOptions, withDatabaseAddress } = await import('../../launch/database.ts');
+      const { prune: deleteOld } = await import('../../store/index.ts');
+      const config = settingsOf(argv as unknown as Record<string, unknown>);
+      const before = new Date(Date.now() - days * DAY_MS);
+      const progress = terminal.progress('Deleting');
+      const work = deleteOld(databaseOptions(config), {
+        before,
+        ...auditIdentity(),
+        signal,
+        onProgress: ({ tasks }) => progress.update(0, `${tasks} tasks`),
+      });
+      const { tasks, batches, auditRows } = await withDatabaseAddress(config, work).finally(progress.stop);
+      terminal.result({ success: true, before: before.toISOString(), tasks, batches, audit_rows: auditRows }, [
+        `Deleted ${tasks} tasks, ${batches} batches and ${auditRows} audit rows from before ${before.toISOString()}.`,
+        'PostgreSQL will reuse the freed disk space. Run VACUUM FULL to return the space to the operating system.',
+      ]);
+      return 0;
+    }),
+};

@@ -1,9 +1,9 @@
-/** `zkraft top`: how a whole cluster stands, live. */
+/** `zkraft top`: shows a live view of a cluster. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { CommandModule } from 'yargs';
 import { parseDurationMs, ZkraftError } from '../../common/index.ts';
+import { settingsOf } from '../options.ts';
 import { run } from '../run.ts';
-import { settingsOf } from '../settings-flags.ts';
 
 interface Args {
   readonly json: boolean;
@@ -24,47 +24,46 @@ const urls = (describe: string) => ({ type: 'string', array: true, requiresArg: 
 
 export const top: CommandModule<object, Args> = {
   command: 'top',
-  describe: 'Shows live how coordinators, queue, workers, gateways and database stand',
+  describe: 'Show live cluster health, queue depth and throughput',
   builder: (yargs) =>
     yargs
-      .option('coordinator', urls('HTTP port of a coordinator, http://host:8090; once for each'))
-      .option('gateway', urls('A gateway, http://host:8080; once for each'))
-      .option('worker', urls('HTTP port of a worker, http://host:9464, for its speed; once for each'))
+      .option('coordinator', urls('Coordinator URL, such as http://host:8090 (repeatable)'))
+      .option('gateway', urls('Gateway URL, such as http://host:8080 (repeatable)'))
+      .option('worker', urls('Worker URL, such as http://host:9464 (repeatable)'))
       .option('dir', {
         type: 'string',
         requiresArg: true,
-        describe: 'Folder of a zkraft cluster up, instead of addresses',
+        describe: 'Read the service URLs from this directory, created by zkraft cluster up',
       })
       .option('interval', {
         type: 'string',
         requiresArg: true,
         default: '2s',
-        describe: 'How long from frame to frame',
+        describe: 'Time between refreshes of the display',
       })
       .option('once', {
         type: 'boolean',
         default: false,
-        describe: 'One frame; speeds are those of the interval before it',
+        describe: 'Measure for one interval, print the result and exit',
       })
       .option('coordinator-admin-token', {
         type: 'string',
         requiresArg: true,
         describe:
-          'Admin token, for the list of workers; else COORDINATOR_ADMIN_TOKEN. Not needed on its machine. With TLS set WORKER_TLS_CA_FILE, as for workers',
+          'Admin token for listing workers [env: COORDINATOR_ADMIN_TOKEN]. For TLS, also set WORKER_TLS_CA_FILE',
       })
-      .option('config', { type: 'string', requiresArg: true, describe: 'YAML file with settings' })
-      .option('json', { type: 'boolean', default: false, describe: 'One JSON object a frame' })
-      .example('$0 top', 'Coordinator and gateway of this machine, as the settings say')
-      .example('$0 top --dir ./.zkraft-cluster', 'The cluster that zkraft cluster up keeps there')
-      .example('$0 top --coordinator c1:8090 --coordinator c2:8090 --gateway gw:8080', 'Those')
-      .example('$0 top --once --json', 'For a script'),
+      .option('config', { type: 'string', requiresArg: true, describe: 'YAML settings file' })
+      .option('json', { type: 'boolean', default: false, describe: 'Print one JSON line per refresh' })
+      .example('$0 top', 'Watch the local coordinator and gateway')
+      .example('$0 top --dir ./.zkraft-cluster', 'Watch a cluster started by zkraft cluster up')
+      .example('$0 top --coordinator c1:8090 --coordinator c2:8090 --gateway gw:8080', 'Watch remote services')
+      .example('$0 top --once --json', 'Print one sample as JSON'),
   handler: (argv) =>
     run(argv.json, async ({ terminal, signal }) => {
       const intervalMs = intervalOf(argv.interval);
-      const { askRound, frameOf, topTargets } = await import('../../launch/top/index.ts');
+      const { pollCluster, frameOf, topTargets } = await import('../../ops/top/index.ts');
       const { listWorkers } = await import('../admin-calls.ts');
-      const { Screen } = await import('../screen.ts');
-      const { topLines } = await import('../top-lines.ts');
+      const { Screen, topLines } = await import('../top-view.ts');
       const { config: file, 'coordinator-admin-token': token } = argv as unknown as Record<string, string | undefined>;
       const settings = settingsOf({
         config: file,
@@ -73,27 +72,27 @@ export const top: CommandModule<object, Args> = {
       const { coordinator = [], gateway = [], worker = [], dir } = argv;
       const targets = topTargets({ coordinators: coordinator, gateways: gateway, workers: worker, dir }, settings);
       const { adminToken, credentials } = targets;
-      const over = AbortSignal.any([signal, outputClosed()]);
+      const stopSignal = AbortSignal.any([signal, outputClosed()]);
       const list = (address: string) => listWorkers({ address, token: adminToken, credentials, deadlineMs: LIST_MS });
-      const ask = () => askRound(targets, list, over);
+      const poll = () => pollCluster(targets, list, stopSignal);
       const screen = terminal.json ? undefined : new Screen(process.stdout, !argv.once);
       try {
-        let before: Awaited<ReturnType<typeof ask>> | undefined;
-        for (let frames = 0; !over.aborted; ) {
-          const begunMs = performance.now();
-          const now = await ask();
-          if (over.aborted) break;
-          // One frame alone has speeds too.
-          if (!argv.once || before !== undefined) {
-            const frame = frameOf(now, before);
+        let previous: Awaited<ReturnType<typeof poll>> | undefined;
+        for (let frames = 0; !stopSignal.aborted; ) {
+          const startedMs = performance.now();
+          const current = await poll();
+          if (stopSignal.aborted) break;
+          // With --once, print nothing until the second sample, because a rate is computed from two samples.
+          if (!argv.once || previous !== undefined) {
+            const frame = frameOf(current, previous);
             if (screen === undefined) terminal.event({ ...frame }, []);
             else screen.show(topLines(frame, screen.paint));
             frames += 1;
           }
           if (argv.once && frames > 0) break;
-          before = now;
-          const restMs = Math.max(0, intervalMs - (performance.now() - begunMs));
-          await sleep(restMs, undefined, { signal: over }).catch(() => {});
+          previous = current;
+          const remainingMs = Math.max(0, intervalMs - (performance.now() - startedMs));
+          await sleep(remainingMs, undefined, { signal: stopSignal }).catch(() => {});
         }
       } finally {
         screen?.close();
@@ -107,14 +106,14 @@ function intervalOf(text: string): number {
   if (intervalMs >= INTERVAL_MS_MIN && intervalMs <= INTERVAL_MS_MAX) return intervalMs;
   throw new ZkraftError(
     'usage',
-    `--interval is ${text}; give ${INTERVAL_MS_MIN}ms to ${INTERVAL_MS_MAX / 3_600_000}h`,
+    `--interval must be from ${INTERVAL_MS_MIN}ms to ${INTERVAL_MS_MAX / 3_600_000}h, got ${text}`,
     {
       field: 'interval',
     },
   );
 }
 
-/** Aborted when whoever reads us stops reading, as `| head` does. */
+/** Returns a signal that aborts when a write to standard output fails, for example after `| head` has exited. */
 function outputClosed(): AbortSignal {
   const closed = new AbortController();
   process.stdout.once('error', () => closed.abort());

@@ -1,13 +1,17 @@
-/** `zkraft tree`: Merkle trees of files of leaves, on this machine: what they come to, and paths in them. */
-import { resolve } from 'node:path';
+/** `zkraft tree`: builds a Merkle tree locally from a file of leaves and prints the root or a Merkle path. */
+import { writeFile } from 'node:fs/promises';
 import type { Argv, CommandModule } from 'yargs';
-import { ZkraftError } from '../../common/index.ts';
+import { parseElement, ZkraftError } from '../../common/index.ts';
 import type { MerkleTree } from '../../prover/index.ts';
-import { parseIndex, writeJson, writeOut } from '../inputs.ts';
+import { parseIndex, writeOut } from '../inputs.ts';
+import { type LeafArgs, leafFileOf, leafFlags } from '../leaf-flags.ts';
+import { JSON_OPTION, stringOption } from '../options.ts';
 import { type CommandContext, run } from '../run.ts';
 
-interface Args {
+interface Args extends LeafArgs {
   readonly leaves: string;
+  readonly kind?: 'fixed' | 'lean';
+  readonly 'zero-value'?: string;
   readonly depth?: string;
   readonly threads?: string;
   readonly out?: string;
@@ -18,28 +22,34 @@ interface PathArgs extends Args {
   readonly index: string;
 }
 
-const text = (describe: string) => ({ type: 'string', requiresArg: true, describe }) as const;
-
 const common = <T>(yargs: Argv<T>) =>
-  yargs
-    .option('leaves', { ...text('File of leaves: a JSON array of strings, or one a line'), demandOption: true })
-    .option('depth', text('Depth of the tree; else 8 if the leaves fit, else the smallest of 8, 16, 20, 32 that does'))
-    .option('threads', text('Threads to hash in, 0 to 64; 0: in the main one [default: all cores]'))
-    .option('out', text('File that gets what --json prints'))
-    .option('json', { type: 'boolean', default: false, describe: 'The answer as JSON' });
+  leafFlags(yargs)
+    .demandOption('leaves')
+    .option('kind', {
+      ...stringOption('Tree kind: fixed depth with padding, or LeanIMT as in Semaphore v4 [default: fixed]'),
+      choices: ['fixed', 'lean'] as const,
+    })
+    .option(
+      'depth',
+      stringOption('Depth of a fixed tree [default: the smallest of 8, 16, 20, 32 that holds all leaves]'),
+    )
+    .option('zero-value', stringOption('Value of the unused positions of a fixed tree [default: 0]'))
+    .option('threads', stringOption('Number of hashing threads, 0 to 64; 0 uses the main thread [default: all cores]'))
+    .option('out', stringOption('Write the JSON result to this file'))
+    .option('json', JSON_OPTION);
 
 const build: CommandModule<object, Args> = {
   command: 'build',
-  describe: 'Builds a tree and says what it is: leaves, depth, root, and how long it took',
+  describe: 'Build a tree and print its leaf count, depth, root and build time',
   builder: (yargs) =>
-    common(yargs).example('$0 tree build --leaves examples/leaves.json --depth 20', 'The root, and how long it took'),
+    common(yargs).example('$0 tree build --leaves examples/leaves.json --depth 20', 'Build a tree of depth 20'),
   handler: (argv) =>
     run(argv.json, async (context) => {
-      const beganAtMs = performance.now();
+      const startedMs = performance.now();
       const tree = await buildTree(argv, context);
-      const seconds = (performance.now() - beganAtMs) / 1000;
+      const seconds = (performance.now() - startedMs) / 1000;
       const value = { success: true, ...summaryOf(tree), seconds: Number(seconds.toFixed(3)) };
-      await answer(argv, context, value, [
+      await printResult(argv, context, value, [
         `${tree.leafCount} leaves, depth ${tree.depth}, in ${seconds.toFixed(2)} s`,
         `Root: ${tree.root}`,
       ]);
@@ -49,85 +59,80 @@ const build: CommandModule<object, Args> = {
 
 const root: CommandModule<object, Args> = {
   command: 'root',
-  describe: 'Prints the root of a tree',
-  builder: (yargs) => common(yargs).example('$0 tree root --leaves examples/leaves.json --depth 20', 'A number alone'),
+  describe: 'Print the root of a tree',
+  builder: (yargs) =>
+    common(yargs).example('$0 tree root --leaves examples/leaves.json --depth 20', 'Print only the root, in decimal'),
   handler: (argv) =>
     run(argv.json, async (context) => {
       const tree = await buildTree(argv, context);
-      await answer(argv, context, { success: true, ...summaryOf(tree) }, [tree.root.toString()]);
+      await printResult(argv, context, { success: true, ...summaryOf(tree) }, [tree.root.toString()]);
       return 0;
     }),
 };
 
 const path: CommandModule<object, PathArgs> = {
   command: 'path',
-  describe: 'Prints the path of a leaf: its siblings from the leaf up, as the Merkle circuit takes them',
+  describe: 'Print the Merkle path of a leaf as JSON',
   builder: (yargs) =>
     common(yargs)
-      .option('index', { ...text('Index of the leaf, from 0'), demandOption: true })
-      .example('$0 tree path --leaves examples/leaves.json --index 3 --json', 'Leaf, siblings, path bits, root'),
+      .option('index', { ...stringOption('Zero-based index of the leaf'), demandOption: true })
+      .example(
+        '$0 tree path --leaves examples/leaves.json --index 3 --out path.json',
+        'Save a path for prove --path or submit --path',
+      ),
   handler: (argv) =>
     run(argv.json, async (context) => {
       const index = parseIndex(argv.index, 'index');
       const tree = await buildTree(argv, context);
-      const { siblings } = tree.path(index);
-      const { indexBits } = await import('../../prover/index.ts');
-      const value = {
-        success: true,
-        ...summaryOf(tree),
-        leaf_index: index,
-        leaf: tree.leaf(index).toString(),
-        siblings: siblings.map(String),
-        path_bits: indexBits(index, siblings.length),
-      };
-      await answer(argv, context, value, [
-        `Leaf ${index}: ${value.leaf}`,
-        ...value.siblings.map((sibling, height) => `  ${String(height).padStart(2)}  ${sibling}`),
-        `Root: ${value.root}`,
-      ]);
+      const { pathToJson } = await import('../../prover/index.ts');
+      const value = { success: true, ...summaryOf(tree), ...pathToJson(tree.path(index)) };
+      await printResult(argv, context, value, JSON.stringify(value, null, 2).split('\n'));
       return 0;
     }),
 };
 
 export const tree: CommandModule = {
   command: 'tree',
-  describe: 'Builds Merkle trees of up to 2^24 leaves: roots and paths',
+  describe: 'Compute roots and paths of Merkle trees with up to 2^24 leaves',
   builder: (yargs) =>
     yargs
       .command(build)
       .command(root)
       .command(path)
-      .option('json', { type: 'boolean', default: false, describe: 'The answer as JSON' })
-      .demandCommand(1, 'Name what to do; zkraft tree --help lists it.')
-      .example('$0 tree root --leaves examples/leaves.json', 'The root of twelve leaves'),
+      .option('json', JSON_OPTION)
+      .demandCommand(1, 'a subcommand is required')
+      .example('$0 tree root --leaves examples/leaves.json', 'Print the root of the example tree'),
   handler: () => {},
 };
 
-const summaryOf = (made: MerkleTree) => ({
-  depth: made.depth,
-  leaf_count: made.leafCount,
-  root: made.root.toString(),
+const summaryOf = ({ shape, depth, leafCount, root }: MerkleTree) => ({
+  kind: shape.kind,
+  depth,
+  ...(shape.kind === 'fixed' && shape.zeroValue !== 0n ? { zero_value: shape.zeroValue.toString() } : {}),
+  leaf_count: leafCount,
+  root: root.toString(),
 });
 
 async function buildTree(argv: Args, { terminal, signal }: CommandContext): Promise<MerkleTree> {
-  const depth = whole(argv.depth, 'depth', 'invalid_depth', 'from 1 to 32');
-  const threads = whole(argv.threads, 'threads', 'usage', 'from 0 to 64');
-  const { LeafFile, MerkleTree } = await import('../../prover/index.ts');
-  const progress = terminal.progress('Tree');
+  const depth = parseInteger(argv.depth, 'depth', 'invalid_depth', 'from 1 to 32');
+  const threads = parseInteger(argv.threads, 'threads', 'usage', 'from 0 to 64');
+  const zeroValue = parseElement(argv['zero-value'] ?? '0', 'zero-value', 'usage');
+  const { MerkleTree } = await import('../../prover/index.ts');
   let fraction = 0;
-  const leaves = new LeafFile(resolve(argv.leaves), {
-    name: `--leaves ${argv.leaves}`,
-    onRead: (bytes, bytesTotal) => {
-      fraction = bytes / bytesTotal;
-    },
+  const leaves = await leafFileOf(argv, (bytes, bytesTotal) => {
+    fraction = bytes / bytesTotal;
   });
+  const progress = terminal.progress('Tree');
   try {
     return await MerkleTree.build({
       leaves,
+      kind: argv.kind,
+      depth,
+      zeroValue,
+      threads,
       signal,
-      ...(depth === undefined ? {} : { depth }),
-      ...(threads === undefined ? {} : { threads }),
-      // What is read is soon hashed: the reader is kept a few blocks ahead.
+      // The total number of leaves is not known yet. Estimate progress as the fraction of the file that has been read,
+      // times the ratio of leaves hashed to leaves read.
       onProgress: ({ leavesRead, leavesHashed }) =>
         progress.update(fraction * (leavesHashed / Math.max(1, leavesRead)), `${leavesHashed} leaves`),
     });
@@ -136,23 +141,25 @@ async function buildTree(argv: Args, { terminal, signal }: CommandContext): Prom
   }
 }
 
-function whole(
-  given: string | undefined,
+function parseInteger(
+  text: string | undefined,
   flag: string,
   code: 'usage' | 'invalid_depth',
   range: string,
 ): number | undefined {
-  if (given === undefined) return undefined;
-  if (/^\d{1,3}$/.test(given)) return Number(given);
-  throw new ZkraftError(code, `--${flag} ${given} is not a whole number ${range}`, { field: flag });
+  if (text === undefined) return undefined;
+  if (/^\d{1,3}$/.test(text)) return Number(text);
+  throw new ZkraftError(code, `--${flag} must be an integer ${range}, got ${text}`, { field: flag });
 }
 
-async function answer(
+async function printResult(
   { out }: Args,
   { terminal }: CommandContext,
   value: Readonly<Record<string, unknown>>,
   lines: readonly string[],
 ): Promise<void> {
-  if (out !== undefined) await writeOut(out, (path) => writeJson(path, value, 2));
-  terminal.answer(value, lines);
+  // A Merkle path contains private leaves, so a new path file is readable only by its owner.
+  const options = 'leaf' in value ? { mode: 0o600 } : {};
+  if (out !== undefined) await writeOut(out, (path) => writeFile(path, `${JSON.stringify(value, null, 2)}\n`, options));
+  terminal.result(value, lines);
 }

@@ -1,6 +1,8 @@
-/** `zkraft verify`: says whether a proof verifies, by its exit code too. */
+/** `zkraft verify`: verifies a proof and reports the result through the command's output and exit code. */
 import type { CommandModule } from 'yargs';
+import type { IntegerLike, ProofLike, VerificationKeyLike } from '../../prover/index.ts';
 import { readJson } from '../inputs.ts';
+import { ALLOW_INSECURE_KEY_OPTION, INSECURE_KEY_WARNING, JSON_OPTION } from '../options.ts';
 import { run } from '../run.ts';
 
 interface Args {
@@ -8,36 +10,38 @@ interface Args {
   readonly vkey: string;
   readonly proof: string;
   readonly public: string;
+  readonly 'allow-insecure-key': boolean;
 }
 
 const file = (describe: string) => ({ type: 'string', requiresArg: true, demandOption: true, describe }) as const;
 
 export const verify: CommandModule<object, Args> = {
   command: 'verify',
-  describe: 'Checks a proof. Exit code 0: it verifies; 3: it does not; 2: a file is malformed',
+  describe: 'Verify a proof (exit code 0: valid, 3: invalid, 2: malformed input)',
   builder: (yargs) =>
     yargs
-      .option('vkey', file("Verification key, snarkjs's JSON"))
-      .option('proof', file('proof.json'))
-      .option('public', file('public.json'))
-      .option('json', { type: 'boolean', default: false, describe: 'The answer as JSON' })
+      .option('vkey', file('Verification key file, in snarkjs format'))
+      .option('proof', file('Proof file (proof.json)'))
+      .option('public', file('Public signals file (public.json)'))
+      .option('allow-insecure-key', ALLOW_INSECURE_KEY_OPTION)
+      .option('json', JSON_OPTION)
       .example('$0 verify --vkey verification_key.json --proof proof.json --public public.json', ''),
   handler: (argv) =>
-    run(argv.json, async ({ terminal, signal }) => {
-      const { checkVerificationKey, createProver, parseProof, parsePublicSignals, parseVerificationKey } = await import(
-        '../../prover/index.ts'
-      );
-      const vkey = parseVerificationKey(await readJson(argv.vkey, 'vkey'));
-      checkVerificationKey(vkey);
-      const proof = parseProof(await readJson(argv.proof, 'proof'));
-      const signals = parsePublicSignals(await readJson(argv.public, 'public'), vkey.nPublic);
-      const prover = await createProver({ threads: 1 });
+    run(argv.json, async ({ terminal }) => {
+      const { createVerifier } = await import('../../prover/verifier/node.ts');
+      // These casts are safe, because the verifier validates the key, the proof and the public signals.
+      const key = (await readJson(argv.vkey, 'vkey')) as VerificationKeyLike;
+      const proof = (await readJson(argv.proof, 'proof')) as ProofLike;
+      const signals = (await readJson(argv.public, 'public')) as IntegerLike[];
+      const allowInsecureKey = argv['allow-insecure-key'];
+      if (allowInsecureKey) process.stderr.write(INSECURE_KEY_WARNING);
+      const verifier = await createVerifier();
       try {
-        const valid = await prover.verify(vkey, proof, signals, { signal });
-        terminal.answer({ success: true, valid }, [valid ? 'The proof verifies.' : 'The proof does NOT verify.']);
+        const valid = await verifier.verify(key, proof, signals, { allowInsecureKey });
+        terminal.result({ success: true, valid }, [valid ? 'The proof verifies.' : 'The proof does NOT verify.']);
         return valid ? 0 : 3;
       } finally {
-        await prover.close();
+        verifier.close();
       }
     }),
 };

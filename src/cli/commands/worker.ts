@@ -1,15 +1,23 @@
-/** `zkraft worker`: an agent that proves. */
+/** `zkraft worker`: runs a worker, which proves the tasks that a coordinator assigns to it. */
 import { serviceCommand } from '../service-command.ts';
 
 export const worker = serviceCommand({
   name: 'worker',
-  describe: 'Runs a worker agent',
+  describe: 'Run a proving worker',
+  mainSettings: [
+    'data.dir',
+    'worker.coordinator_address',
+    'worker.concurrency',
+    'worker.token',
+    'zkp.backend',
+    'metrics.port',
+  ],
   sections: ['worker', 'zkp'],
   examples: [
-    ['$0 worker --worker-coordinator-address 127.0.0.1:9090', 'Proves for that coordinator'],
+    ['$0 worker --worker-coordinator-address 127.0.0.1:9090', 'Connect to a local coordinator'],
     [
       'WORKER_TOKEN_FILE=/run/secrets/worker $0 worker --worker-concurrency 4',
-      'Four proofs at a time, token from a file',
+      'Use four threads and read the worker token from a file',
     ],
   ],
   start: async (config, group, logger) => {

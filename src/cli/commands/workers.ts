@@ -1,9 +1,9 @@
-/** `zkraft workers`: which workers there are, and what an operator does to them. */
+/** `zkraft workers`: inspects and manages workers through the coordinator's admin service. */
 import type { Argv, CommandModule } from 'yargs';
 import type { WorkerInfo } from '../../common/rpc/index.ts';
+import { JSON_OPTION, settingsOf } from '../options.ts';
 import { run } from '../run.ts';
-import { settingsOf } from '../settings-flags.ts';
-import { table } from '../text-table.ts';
+import { table } from '../terminal.ts';
 
 interface Args {
   readonly json: boolean;
@@ -11,31 +11,31 @@ interface Args {
   readonly 'coordinator-admin-token'?: string;
 }
 
-interface OneArgs extends Args {
+interface IdArgs extends Args {
   readonly id: string;
 }
 
-const target = <T>(yargs: Argv<T>) =>
+const targetFlags = <T>(yargs: Argv<T>) =>
   yargs
     .option('coordinator', {
       type: 'string',
       requiresArg: true,
       default: '127.0.0.1:9090',
-      describe:
-        'Address of a coordinator, host:port; the leader is found from it. With TLS set WORKER_TLS_CA_FILE, as for workers',
+      describe: 'gRPC address (host:port) of any coordinator. For TLS, set WORKER_TLS_CA_FILE',
     })
     .option('coordinator-admin-token', {
       type: 'string',
       requiresArg: true,
-      describe: 'Admin token; else COORDINATOR_ADMIN_TOKEN or COORDINATOR_ADMIN_TOKEN_FILE. Not needed on its machine',
+      describe:
+        'Admin token, required if the coordinator sets coordinator.admin_token [env: COORDINATOR_ADMIN_TOKEN or COORDINATOR_ADMIN_TOKEN_FILE]',
     })
-    .option('json', { type: 'boolean', default: false, describe: 'The answer as JSON' });
+    .option('json', JSON_OPTION);
 
-async function calls(argv: Args) {
+async function loadClient(argv: Args) {
   const { changeWorker, getWorker, listWorkers } = await import('../admin-calls.ts');
-  const { coordinator: address, 'coordinator-admin-token': given } = argv;
+  const { coordinator: address, 'coordinator-admin-token': tokenFlag } = argv;
   const { coordinatorCredentials } = await import('../../launch/credentials.ts');
-  const config = settingsOf(given === undefined ? {} : { 'coordinator-admin-token': given });
+  const config = settingsOf(tokenFlag === undefined ? {} : { 'coordinator-admin-token': tokenFlag });
   const token = config.get('coordinator.admin_token');
   const credentials = coordinatorCredentials(config);
   return { changeWorker, getWorker, listWorkers, at: { address, token, credentials } };
@@ -43,16 +43,17 @@ async function calls(argv: Args) {
 
 const ls: CommandModule<object, Args> = {
   command: 'ls',
-  describe: 'Lists the workers: load, version, and why one gets no tasks',
-  builder: (yargs) => target(yargs).example('$0 workers ls --coordinator 10.0.0.5:9090', 'Workers of that cluster'),
+  describe: 'List workers with their state, load and version',
+  builder: (yargs) =>
+    targetFlags(yargs).example('$0 workers ls --coordinator 10.0.0.5:9090', 'List the workers of a remote cluster'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const { listWorkers, at } = await calls(argv);
-      const workers = await listWorkers(at);
-      terminal.answer(
+      const { listWorkers, at: endpoint } = await loadClient(argv);
+      const workers = await listWorkers(endpoint);
+      terminal.result(
         { success: true, workers: workers.map(workerJson) },
         table(
-          ['WORKER', 'STATE', 'LOAD', 'VERSION', 'BACKENDS', 'HOST', 'GETS NO TASKS BECAUSE'],
+          ['WORKER', 'STATE', 'LOAD', 'VERSION', 'BACKENDS', 'HOST', 'UNSCHEDULABLE REASON'],
           workers.map((worker) => [
             worker.workerId,
             worker.registered ? worker.liveness : 'not registered',
@@ -68,57 +69,69 @@ const ls: CommandModule<object, Args> = {
     }),
 };
 
-const show: CommandModule<object, OneArgs> = {
+const show: CommandModule<object, IdArgs> = {
   command: 'show <id>',
-  describe: 'Shows one worker and the tasks that it holds',
+  describe: 'Show a worker and the tasks assigned to it',
   builder: (yargs) =>
-    target(yargs)
-      .positional('id', { type: 'string', demandOption: true, describe: 'Name of the worker' })
-      .example('$0 workers show worker-1 --json', 'All that is known of it'),
+    targetFlags(yargs)
+      .positional('id', { type: 'string', demandOption: true, describe: 'Worker ID' })
+      .example('$0 workers show worker-1 --json', 'Print the details of worker-1 as JSON'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const { getWorker, at } = await calls(argv);
-      const worker = await getWorker(at, argv.id);
-      terminal.answer({ success: true, worker: workerJson(worker) }, linesOf(worker));
+      const { getWorker, at: endpoint } = await loadClient(argv);
+      const worker = await getWorker(endpoint, argv.id);
+      terminal.result({ success: true, worker: workerJson(worker) }, linesOf(worker));
       return 0;
     }),
 };
 
 const change = (
-  what: 'drain' | 'quarantine' | 'release',
+  action: 'drain' | 'quarantine' | 'release',
   describe: string,
   example: string,
-): CommandModule<object, OneArgs> => ({
-  command: `${what} <id>`,
+): CommandModule<object, IdArgs> => ({
+  command: `${action} <id>`,
   describe,
   builder: (yargs) =>
-    target(yargs)
-      .positional('id', { type: 'string', demandOption: true, describe: 'Name of the worker' })
-      .example(`$0 workers ${what} worker-1`, example),
+    targetFlags(yargs)
+      .positional('id', { type: 'string', demandOption: true, describe: 'Worker ID' })
+      .example(`$0 workers ${action} worker-1`, example),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const { changeWorker, at } = await calls(argv);
-      const worker = await changeWorker(at, what, argv.id);
-      terminal.answer({ success: true, worker: workerJson(worker) }, linesOf(worker));
+      const { changeWorker, at: endpoint } = await loadClient(argv);
+      const worker = await changeWorker(endpoint, action, argv.id);
+      terminal.result({ success: true, worker: workerJson(worker) }, linesOf(worker));
       return 0;
     }),
 });
 
 export const workers: CommandModule = {
   command: 'workers',
-  describe: 'Lists, drains, quarantines and releases the workers of a coordinator',
+  describe: 'List, drain, quarantine and release workers',
   builder: (yargs) =>
     yargs
       .command(ls)
       .command(show)
       .command(
-        change('drain', 'Gives a worker nothing new; it finishes what it holds', 'Before its machine is taken down'),
+        change(
+          'drain',
+          'Stop assigning tasks to a worker and let its current tasks finish',
+          'Prepare worker-1 for maintenance',
+        ),
       )
-      .command(change('quarantine', 'Ends what a worker holds and refuses it', 'A worker that is not to be trusted'))
-      .command(change('release', 'Lifts drain and quarantine', 'It gets tasks again'))
-      .option('json', { type: 'boolean', default: false, describe: 'The answer as JSON' })
-      .demandCommand(1, 'Name what to do; zkraft workers --help lists it.')
-      .example('$0 workers ls', 'Workers of the coordinator on this machine'),
+      .command(
+        change(
+          'quarantine',
+          "Revoke a worker's current tasks and assign it no new ones",
+          'Block a worker that is no longer trusted',
+        ),
+      )
+      .command(
+        change('release', 'Return a drained or quarantined worker to service', 'Allow worker-1 to receive tasks again'),
+      )
+      .option('json', JSON_OPTION)
+      .demandCommand(1, 'a subcommand is required')
+      .example('$0 workers ls', 'List the workers of the local coordinator'),
   handler: () => {},
 };
 
@@ -157,7 +170,7 @@ function linesOf(worker: WorkerInfo): string[] {
       ['backends', worker.backends.join(', ')],
       ['host', worker.host],
       ['bad proofs', String(worker.badProofs)],
-      ['gets tasks', worker.refusedBecause === '' ? 'yes' : `no: ${worker.refusedBecause}`],
+      ['schedulable', worker.refusedBecause === '' ? 'yes' : `no: ${worker.refusedBecause}`],
     ]),
     ...worker.leases.map(
       ({ taskId, attempt, started, requestId }) =>

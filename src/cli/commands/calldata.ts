@@ -1,0 +1,30 @@
+/** `zkraft calldata`: formats a proof as the arguments of a Solidity verifier. */
+import type { Groth16Proof } from '../../client/index.ts';
+import { formatCalldata, toCalldata, ZkraftError } from '../../common/index.ts';
+import { gatewayCommand, gatewayFlags } from '../gateway-calls.ts';
+import { readJson } from '../inputs.ts';
+import { stringOption } from '../options.ts';
+
+export const calldata = gatewayCommand(
+  'calldata',
+  'Print a proof as the arguments of a Solidity verifier',
+  (yargs) =>
+    gatewayFlags(yargs)
+      .option('proof', { ...stringOption('Proof file (proof.json)'), implies: 'public' })
+      .option('public', { ...stringOption('Public signals file (public.json)'), implies: 'proof' })
+      .option('task', stringOption('ID of a completed task or batch item, whose proof is read from the gateway'))
+      .check(({ proof, task }) => {
+        if ((proof === undefined) !== (task === undefined)) return true;
+        throw new ZkraftError('usage', 'specify either --proof and --public, or --task (see zkraft calldata --help)');
+      })
+      .example('$0 calldata --proof proof.json --public public.json', 'Format local files without a gateway'),
+  async ({ task, proof = '', public: signals = '' }, { client, terminal, signal }) => {
+    // These casts are safe, because toCalldata validates its arguments.
+    const args =
+      task === undefined
+        ? toCalldata((await readJson(proof, 'proof')) as Groth16Proof, (await readJson(signals, 'public')) as string[])
+        : await client.taskCalldata(task, { signal });
+    const text = formatCalldata(args);
+    terminal.result({ success: true, calldata: text, arguments: args }, [text]);
+  },
+);

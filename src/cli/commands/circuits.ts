@@ -1,0 +1,327 @@
+/** `zkraft circuits`: registers circuits with a network, and manages their versions and keys. */
+import { resolve } from 'node:path';
+import type { Argv, CommandModule } from 'yargs';
+import type { Circuit, CircuitInput, RegisterOptions, Registration } from '../../client/index.ts';
+import { formatDurationMs, parseDurationMs, ZkraftError } from '../../common/index.ts';
+import { type GatewayContext, gatewayCommand, gatewayFlags } from '../gateway-calls.ts';
+import { readJson } from '../inputs.ts';
+import { JSON_OPTION, stringOption } from '../options.ts';
+import { type Progress, type Terminal, table } from '../terminal.ts';
+
+const LICENCE_NOTE = "The Solidity verifier is generated from snarkjs's template and is licensed under GPL-3.0.";
+
+const required = (describe: string) => ({ ...stringOption(describe), demandOption: true }) as const;
+const argument = (describe: string) => ({ type: 'string', demandOption: true, describe }) as const;
+const VERSION_OPTION = stringOption('Digest of a version [default: the default version]');
+const STAGE_OPTION = { type: 'boolean', describe: 'Add the version without making it the default' } as const;
+
+const circuitArgument = (yargs: Argv<object>) => gatewayFlags(yargs).positional('id', argument('Circuit ID'));
+const versionArguments = (yargs: Argv<object>) =>
+  circuitArgument(yargs).positional('digest', argument('Digest of the version, from zkraft circuits show'));
+
+const add = gatewayCommand(
+  'add <id>',
+  'Register a circuit; run it again to resume',
+  (yargs) =>
+    circuitArgument(yargs)
+      .option('zkey', required('Groth16 proving key'))
+      .option('wasm', required('Witness calculator'))
+      .option('public-inputs', stringOption('Comma-separated names of the public inputs [default: derived]'))
+      .option('r1cs', stringOption('Constraint system, which --ptau and zkraft circuits set-key require'))
+      .option('ptau', { ...stringOption('Powers-of-tau file against which the key is verified'), implies: 'r1cs' })
+      .option('sample-input', stringOption('Input file that validation proves, to measure time and memory'))
+      .option('proof-timeout', stringOption("Time limit for one proof [default: derived from the circuit's cost]"))
+      .option('stage', STAGE_OPTION)
+      .example('$0 circuits add range --zkey c.zkey --wasm c.wasm', 'Upload the files and wait for their validation'),
+  async (argv, context) => {
+    const { id: circuitId, zkey, wasm, r1cs, ptau, stage, 'sample-input': sample, 'proof-timeout': timeout } = argv;
+    const publicInputs = argv['public-inputs']?.split(/[\s,]+/).filter((name) => name !== '');
+    const sampleInput = sample === undefined ? undefined : ((await readJson(sample, 'sample-input')) as CircuitInput);
+    const timeoutMs = timeout === undefined ? undefined : parseDurationMs(timeout, 'proof-timeout');
+    const circuit = { circuitId, zkey, wasm, r1cs, ptau, stage, publicInputs, sampleInput, timeoutMs };
+    await register(context, (options) => context.client.addCircuit(circuit, options));
+  },
+);
+
+const setKey = gatewayCommand(
+  'set-key <id>',
+  'Verify a ceremony key and add it as a new version',
+  (yargs) =>
+    circuitArgument(yargs)
+      .option('zkey', required('Final proving key of the ceremony'))
+      .option('ptau', required('Powers-of-tau file from which the ceremony started'))
+      .option('stage', STAGE_OPTION)
+      .example('$0 circuits set-key merkle-20 --zkey final.zkey --ptau pot.ptau', 'Rotate the key'),
+  ({ id: circuitId, zkey, ptau, stage }, context) =>
+    register(context, (options) => context.client.setCircuitKey({ circuitId, zkey, ptau, stage }, options)),
+);
+
+const ls = gatewayCommand(
+  'ls',
+  'List the built-in circuits and your circuits',
+  (yargs) => gatewayFlags(yargs).example('$0 circuits ls', 'Show the default version of each circuit'),
+  async (_, { client, terminal, signal }) => {
+    const circuits = await client.circuits({ signal });
+    terminal.result(
+      { success: true, circuits: circuits.map(({ raw }) => raw) },
+      table(
+        ['CIRCUIT', 'STATUS', 'CONSTRAINTS', 'SETUP', 'VERSION'],
+        circuits.map((c) => [c.circuitId, c.status, String(c.constraints), c.trustedSetup, c.circuitVersion]),
+      ),
+    );
+  },
+);
+
+const show = gatewayCommand(
+  'show <id>',
+  'Show public signals, versions, setup and cost',
+  (yargs) =>
+    circuitArgument(yargs)
+      .option('circuit-version', VERSION_OPTION)
+      .example('$0 circuits show range', 'See which public signals are bound to the input'),
+  async (argv, { client, terminal, signal }) =>
+    printCircuit(terminal, await client.getCircuit(argv.id, argv['circuit-version'], { signal })),
+);
+
+const exportFiles = gatewayCommand(
+  'export <id>',
+  'Download the circuit, its keys and its verifier',
+  (yargs) =>
+    circuitArgument(yargs)
+      .option('out', required('Directory for circuit.{r1cs,wasm,zkey}, verification_key.json and Verifier.sol'))
+      .option('circuit-version', VERSION_OPTION)
+      .example('$0 circuits export merkle-20 --out circuit', 'Download the files for a ceremony'),
+  async ({ id: circuitId, out, 'circuit-version': circuitVersion }, { client, terminal, signal }) => {
+    const { exportCircuit } = await import('../../client/node.ts');
+    const progress = terminal.progress('Downloading');
+    const { circuit, files } = await exportCircuit(
+      client,
+      { circuitId, circuitVersion, out },
+      { signal, onProgress: ({ file, fraction }) => progress.update(fraction, file) },
+    ).finally(progress.stop);
+    terminal.result(
+      { success: true, circuit_id: circuitId, circuit_version: circuit.circuitVersion, out: resolve(out), files },
+      [`Exported version ${circuit.circuitVersion} to ${resolve(out)}:`, ...files.map((file) => `  ${file}`)],
+    );
+    terminal.note(LICENCE_NOTE);
+  },
+);
+
+const vkey = gatewayCommand(
+  'vkey <id>',
+  'Print the verification key of any version',
+  (yargs) =>
+    circuitArgument(yargs)
+      .option('circuit-version', VERSION_OPTION)
+      .example('$0 circuits vkey range > verification_key.json', 'Save the key of the default version'),
+  async (argv, { client, signal }) => {
+    // Print the downloaded bytes unchanged, so that the SHA-256 of the output equals the verification_key_id.
+    for await (const chunk of client.circuitFile(argv.id, 'vkey', argv['circuit-version'], { signal })) {
+      process.stdout.write(chunk);
+    }
+  },
+);
+
+const verifier = gatewayCommand(
+  'verifier <id>',
+  'Print the Solidity verifier (GPL-3.0) of any version',
+  (yargs) =>
+    circuitArgument(yargs)
+      .option('circuit-version', VERSION_OPTION)
+      .example('$0 circuits verifier range > Verifier.sol', 'Save the contract for the default version'),
+  async (argv, { client, terminal, signal }) => {
+    const source = await client.solidityVerifier(argv.id, argv['circuit-version'], { signal });
+    terminal.result({ success: true, source }, [source.trimEnd()]);
+    terminal.note(LICENCE_NOTE);
+  },
+);
+
+const activate = gatewayCommand(
+  'activate <id> <digest>',
+  'Make a version the default for new tasks',
+  (yargs) => versionArguments(yargs).example('$0 circuits activate merkle-20 DIGEST', 'Switch to a staged key'),
+  async ({ id, digest }, { client, terminal, signal }) =>
+    printVersions(terminal, await client.activateCircuitVersion(id, digest, { signal })),
+);
+
+const retire = gatewayCommand(
+  'retire <id> <digest>',
+  'Stop accepting tasks for a version',
+  (yargs) => versionArguments(yargs).example('$0 circuits retire merkle-20 DIGEST', 'Accepted tasks still finish'),
+  async ({ id, digest }, { client, terminal, signal }) =>
+    printVersions(terminal, await client.retireCircuitVersion(id, digest, { signal })),
+);
+
+const suspend = gatewayCommand(
+  'suspend <id>',
+  'Reject new tasks and hold pending tasks',
+  (yargs) =>
+    circuitArgument(yargs)
+      .option('reason', stringOption('The reason to show to submitters'))
+      .example('$0 circuits suspend range', 'Suspend all versions'),
+  async ({ id, reason }, { client, terminal, signal }) =>
+    printVersions(terminal, await client.suspendCircuit(id, { reason, signal })),
+);
+
+const resume = gatewayCommand(
+  'resume <id>',
+  'End the suspension of a circuit',
+  (yargs) =>
+    circuitArgument(yargs)
+      .option('circuit-version', stringOption('Any version of the circuit; required only if the circuit was removed'))
+      .example('$0 circuits resume range', 'Resume all suspended versions'),
+  async ({ id, 'circuit-version': version }, { client, terminal, signal }) =>
+    printVersions(terminal, await client.resumeCircuit(id, { version, signal })),
+);
+
+const rm = gatewayCommand(
+  'rm <id>',
+  'Remove a registered circuit',
+  (yargs) => circuitArgument(yargs).example('$0 circuits rm range', 'Retire all versions'),
+  async ({ id }, { client, terminal, signal }) => {
+    await client.deleteCircuit(id, { signal });
+    terminal.result({ success: true, circuit_id: id }, [
+      `Removed circuit ${id}. Its verification keys remain available by version.`,
+    ]);
+  },
+);
+
+const registration = gatewayCommand(
+  'registration <id>',
+  'Show or cancel a validation',
+  (yargs) =>
+    gatewayFlags(yargs)
+      .positional('id', argument('Registration ID, which add and set-key print'))
+      .option('cancel', { type: 'boolean', describe: 'Cancel the registration unless it has finished' })
+      .example('$0 circuits registration ID --cancel', 'Stop the validation that a killed command started'),
+  async ({ id, cancel }, { client, terminal, signal }) => {
+    const found = await (cancel ? client.cancelRegistration(id, { signal }) : client.getRegistration(id, { signal }));
+    terminal.result(found.raw, [registrationLine(found)]);
+  },
+);
+
+const discardUpload = gatewayCommand(
+  'discard-upload <file>',
+  'Delete the upload of a file before it expires',
+  (yargs) =>
+    gatewayFlags(yargs)
+      .positional('file', argument('The local file, whose digest identifies the upload'))
+      .example('$0 circuits discard-upload pot.ptau', 'Free storage quota'),
+  async ({ file }, { client, terminal, signal }) => {
+    await client.discardUpload(file, { signal });
+    terminal.result({ success: true }, [`Discarded the upload of ${file}. Registered versions keep their files.`]);
+  },
+);
+
+export const circuits: CommandModule = {
+  command: 'circuits',
+  describe: "Register circuits, and manage a network's circuit versions and keys",
+  builder: (yargs) =>
+    yargs
+      .command(add)
+      .command(ls)
+      .command(show)
+      .command(exportFiles)
+      .command(vkey)
+      .command(verifier)
+      .command(setKey)
+      .command(activate)
+      .command(retire)
+      .command(suspend)
+      .command(resume)
+      .command(rm)
+      .command(registration)
+      .command(discardUpload)
+      .option('json', JSON_OPTION)
+      .demandCommand(1, 'a subcommand is required')
+      .example('$0 circuits ls', 'List the circuits'),
+  handler: () => {},
+};
+
+/** Runs an upload and its validation, with a note and a progress bar for each step, and prints the new version. */
+async function register(
+  { terminal, signal }: GatewayContext,
+  start: (options: RegisterOptions) => Promise<Circuit>,
+): Promise<void> {
+  let current: { title: string; progress: Progress; isValidating: boolean } | undefined;
+  const circuit = await start({
+    signal,
+    onProgress({ phase, step, fraction, registrationId }) {
+      const isValidating = phase === 'validating';
+      const title = isValidating ? `Validating (registration ${registrationId})` : `Uploading the ${step} file`;
+      if (current?.title !== title) {
+        current?.progress.stop();
+        terminal.note(title);
+        current = { title, progress: terminal.progress(''), isValidating };
+      }
+      current.progress.update(fraction, isValidating ? step : phase);
+    },
+  })
+    .catch((cause: unknown) => {
+      if (!signal.aborted || current?.isValidating) throw cause;
+      throw new ZkraftError('cancelled', 'the upload was interrupted; run the same command to resume it', { cause });
+    })
+    .finally(() => current?.progress.stop());
+  printCircuit(terminal, circuit);
+  if (!circuit.isDefault) {
+    const command = `zkraft circuits activate ${circuit.circuitId} ${circuit.circuitVersion}`;
+    terminal.note(`\nTo make this version the default, run: ${command}`);
+  }
+}
+
+function registrationLine({ circuitId, status, stage, progress, circuitVersion, error }: Registration): string {
+  const detail = status === 'validating' ? `${stage}, ${Math.floor(progress * 100)}%` : (error ?? circuitVersion);
+  return `${circuitId}  ${status}${detail === undefined ? '' : `  ${detail}`}`;
+}
+
+const SETUP_CHECKS: Readonly<Record<string, string>> = {
+  'made-here': 'generated by zkraft',
+  verified: 'verified against the r1cs and ptau files',
+  unverified: 'not verified against a ptau file',
+};
+
+function printCircuit(terminal: Terminal, circuit: Circuit): void {
+  const { cost, signals, suspendedReason, timeoutMs } = circuit;
+  const ms = (value: number): string => `${Math.ceil(value)} ms`;
+  const mib = (bytes: number): string => `${Math.ceil(bytes / 2 ** 20)} MiB`;
+  const basis = cost.measured ? 'measured' : 'estimated';
+  const facts = Object.entries({
+    Circuit: circuit.circuitId,
+    Version: circuit.circuitVersion,
+    Status: suspendedReason === undefined ? circuit.status : `${circuit.status}: ${suspendedReason}`,
+    Constraints: circuit.constraints,
+    Setup: `${circuit.trustedSetup} (${SETUP_CHECKS[circuit.setupCheck] ?? circuit.setupCheck})`,
+    Contributions: circuit.contributions,
+    'Ptau SHA-256': circuit.ptauDigest,
+    Time: `witness ${ms(cost.witnessMs)}, proof ${ms(cost.proveMs)} on one thread, key load ${ms(cost.loadMs)} (${basis})`,
+    Memory: `key ${mib(cost.keyBytes)}, each proof ${mib(cost.proofBytes)} (${basis})`,
+    'Time limit': timeoutMs === undefined ? undefined : formatDurationMs(timeoutMs),
+  }).flatMap(([name, value]) => (value === undefined ? [] : [[name, String(value)]]));
+  terminal.result({ success: true, ...circuit.raw }, [
+    ...table(undefined, facts),
+    '',
+    ...table(
+      ['POSITION', 'PUBLIC SIGNAL', 'BINDING'],
+      signals.map(({ position, name, bound }) => [String(position), name, bound ? 'bound' : 'unbound']),
+    ),
+    ...(signals.every(({ bound }) => bound)
+      ? []
+      : ['Unbound positions are not checked against the request. Pin them with submit --expected-public-signals.']),
+    '',
+    ...versionLines(circuit),
+  ]);
+}
+
+const printVersions = (terminal: Terminal, circuit: Circuit): void =>
+  terminal.result({ success: true, ...circuit.raw }, versionLines(circuit));
+
+const versionLines = ({ versions }: Circuit): string[] =>
+  table(
+    ['VERSION', 'STATUS', 'SETUP', 'CREATED'],
+    versions.map((v) => [
+      v.circuitVersion,
+      `${v.status}${v.isDefault ? ', default' : ''}`,
+      v.trustedSetup,
+      v.createdAt,
+    ]),
+  );

@@ -1,0 +1,93 @@
+/** `zkraft encryption`: manages the master keys that protect leaves and private inputs in the database. */
+import type { CommandModule } from 'yargs';
+import { ZkraftError } from '../../common/index.ts';
+import type { Store } from '../../store/index.ts';
+import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../options.ts';
+import { run } from '../run.ts';
+import { type Terminal, table } from '../terminal.ts';
+
+interface Args {
+  readonly json: boolean;
+  readonly action: 'generate' | 'status' | 'rotate';
+  readonly out?: string;
+}
+
+export const encryption: CommandModule<object, Args> = {
+  command: 'encryption <action>',
+  describe: 'Generate, check and rotate the master encryption key',
+  builder: (yargs) =>
+    settingsFlags(yargs, ['database', 'encryption'])
+      .positional('action', { choices: ['generate', 'status', 'rotate'] as const, demandOption: true })
+      .option('out', stringOption('For generate: new file for the key [default: standard output]'))
+      .option('json', JSON_OPTION)
+      .example('$0 encryption generate --out encryption.key', 'Create a key file that only its owner can read')
+      .example('ENCRYPTION_KEY_FILE=encryption.key $0 encryption status', 'Check that the file has every required key')
+      .example(
+        'ENCRYPTION_KEY_FILE=encryption.key $0 encryption rotate',
+        'Switch the database to the first key in the file. Every gateway and coordinator must already have that key',
+      ),
+  handler: (argv) =>
+    run(argv.json, async ({ terminal, signal }) => {
+      if (argv.action === 'generate') return generate(argv.out, terminal);
+      if (argv.out !== undefined) {
+        throw new ZkraftError('usage', '--out applies only to zkraft encryption generate', { field: 'out' });
+      }
+      const { openConfiguredStore } = await import('../../launch/database.ts');
+      const store = await openConfiguredStore(settingsOf(argv as unknown as Record<string, unknown>));
+      try {
+        return await (argv.action === 'rotate' ? rotate(store, terminal, signal) : status(store, terminal));
+      } finally {
+        await store.close();
+      }
+    }),
+};
+
+async function generate(file: string | undefined, terminal: Terminal): Promise<number> {
+  const { createKeyFile } = await import('../../launch/encryption.ts');
+  const { generateMasterKey, masterKeyId } = await import('../../store/index.ts');
+  const key = generateMasterKey();
+  const id = masterKeyId(Buffer.from(key, 'hex'));
+  if (file === undefined) {
+    terminal.result({ success: true, key_id: id, key }, [key]);
+    return 0;
+  }
+  await createKeyFile(file, key);
+  terminal.result({ success: true, key_id: id, file }, [
+    `Wrote the master key with ID ${id} to ${file}.`,
+    'Keep a copy apart from your database backups. Without the key, stored trees and task inputs cannot be read.',
+  ]);
+  return 0;
+}
+
+/** Lists the master keys. Returns exit code 1 if the database uses a key that is not configured. */
+async function status(store: Store, terminal: Terminal): Promise<number> {
+  const keys = await store.encryption.status();
+  const success = keys.every((key) => key.configured);
+  const yesOrNo = (value: boolean) => (value ? 'yes' : 'no');
+  terminal.result(
+    { success, master_keys: keys.map(({ id, dataKeys, ...flags }) => ({ key_id: id, ...flags, data_keys: dataKeys })) },
+    [
+      ...table(
+        ['MASTER KEY', 'CONFIGURED', 'ACTIVE', 'DATA KEYS'],
+        keys.map((key) => [key.id, yesOrNo(key.configured), yesOrNo(key.active), String(key.dataKeys)]),
+      ),
+      ...(keys.some((key) => key.active) ? [] : ['The database has no encrypted data yet.']),
+      ...(success
+        ? []
+        : ['The database uses a key that is not configured; add it to encryption.key (ENCRYPTION_KEY_FILE).']),
+    ],
+  );
+  return success ? 0 : 1;
+}
+
+async function rotate(store: Store, terminal: Terminal, signal: AbortSignal): Promise<number> {
+  const rewrapped = await store.encryption.rotate(signal);
+  const [first] = await store.encryption.status();
+  terminal.result({ success: true, key_id: first?.id, rewrapped }, [
+    `The database now requires only the master key with ID ${first?.id} (data keys rewrapped: ${rewrapped}).`,
+    rewrapped === 0
+      ? 'To switch to another key, put that key first in encryption.key and run this command again.'
+      : 'You can remove the other keys from encryption.key. Keep copies of them for restoring earlier backups.',
+  ]);
+  return 0;
+}

@@ -1,0 +1,368 @@
+/** `zkraft trees`: manages the Merkle trees that a network stores. `zkraft tree` works on local files instead. */
+import { rename, rm, stat, writeFile } from 'node:fs/promises';
+import { pipeline } from 'node:stream/promises';
+import type { Argv, CommandModule } from 'yargs';
+import type { LeafUpdate, Tree, TreePath, TreeVersion } from '../../client/index.ts';
+import { parseElement, systemCodeOf, ZkraftError } from '../../common/index.ts';
+import { gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
+import { parseDepth, parseIndex, parseIndices, readJson, writeOut } from '../inputs.ts';
+import { leafFileOf, leafFlags } from '../leaf-flags.ts';
+import { JSON_OPTION, stringOption } from '../options.ts';
+import { type Terminal, table } from '../terminal.ts';
+
+const UPDATES_MAX = 4096;
+const STDIN_CHARS_MAX = 4096;
+/** Files that contain leaves are readable only by their owner. */
+const PRIVATE_FILE = { mode: 0o600 };
+
+const VERSION_OPTION = stringOption('A retained version of the tree [default: the current version]');
+const LEAF_OPTION = stringOption('Leaf value. Omit it to read standard input, which other users cannot see');
+const PATH_OUT_OPTION = stringOption('Write the path to this file, for zkraft prove --path or zkraft submit --path');
+const CHANGE_OPTIONS = {
+  'expected-version': stringOption('Fail unless the tree has this version'),
+  'idempotency-key': stringOption('Apply the change only once, even if the command is repeated with this key'),
+};
+const PAGE_OPTIONS = {
+  limit: { type: 'number', default: 20, describe: 'Maximum number of entries, up to 100' },
+  cursor: stringOption('The cursor that the previous page printed'),
+} as const;
+
+const treeArgument = (yargs: Argv<object>) =>
+  gatewayFlags(yargs).positional('tree', { type: 'string', demandOption: true, describe: 'Tree ID or name' });
+
+const create = gatewayCommand(
+  'create [name]',
+  'Create an empty tree',
+  (yargs) =>
+    gatewayFlags(yargs)
+      .positional('name', { type: 'string', describe: 'A name that other commands accept in place of the tree ID' })
+      .option('kind', { choices: ['fixed', 'lean'] as const, describe: 'Fixed depth (default) or LeanIMT' })
+      .option('depth', stringOption('Depth of a fixed tree, 1 to 32 [default: 20]'))
+      .option('zero-value', stringOption('Value of the empty leaves of a fixed tree [default: 0]'))
+      .option('public-leaves', { type: 'boolean', describe: 'Declare that the leaves are not secret' })
+      .example('$0 trees create members', 'Create a tree for up to 2^20 leaves'),
+  async (argv, { client, terminal, signal }) => {
+    const { name, kind, 'zero-value': zeroValue, 'public-leaves': publicLeaves } = argv;
+    const depth = argv.depth === undefined ? undefined : parseDepth(argv.depth, 'depth');
+    printTree(terminal, await client.createTree({ name, kind, depth, zeroValue, publicLeaves }, { signal }));
+  },
+);
+
+const ls = gatewayCommand(
+  'ls',
+  'List your trees',
+  (yargs) => gatewayFlags(yargs).options(PAGE_OPTIONS).example('$0 trees ls --limit 100', 'List up to 100 trees'),
+  async ({ limit, cursor }, { client, terminal, signal }) => {
+    const { trees, nextCursor } = await client.trees({ limit, cursor, signal });
+    terminal.result(
+      { success: true, trees: trees.map(({ raw }) => raw), next_cursor: nextCursor },
+      table(
+        ['TREE', 'NAME', 'KIND', 'DEPTH', 'SIZE', 'VERSION', 'BYTES'],
+        trees.map((t) => [t.treeId, t.name ?? '', t.kind, t.depth, t.size, t.version, t.storageBytes].map(String)),
+      ),
+    );
+    if (nextCursor !== undefined) terminal.note(`Next page: --cursor ${nextCursor}`);
+  },
+);
+
+const show = gatewayCommand(
+  'show <tree>',
+  'Show the size, version and root of a tree',
+  (yargs) => treeArgument(yargs).example('$0 trees show members --json', 'Print the tree as JSON'),
+  async ({ tree }, { client, terminal, signal }) => printTree(terminal, await client.getTree(tree, { signal })),
+);
+
+const importFile = gatewayCommand(
+  'import <tree>',
+  'Add the leaves of a file; run it again to resume',
+  (yargs) =>
+    leafFlags(treeArgument(yargs))
+      .demandOption('leaves')
+      .option('start', stringOption("Index in the tree of the file's first leaf [default: 0]"))
+      .option('append-size', stringOption('Maximum leaves per request, up to 262144 [default: 65536]'))
+      .example('$0 trees import members --leaves all.txt', 'Append the leaves that the tree still lacks')
+      .example('$0 trees import members --leaves new.txt --start 5000', 'Add a file to a tree that has 5000 leaves'),
+  async (argv, { client, terminal, signal }) => {
+    const options = { start: integerFlag(argv, 'start'), appendLeavesMax: integerFlag(argv, 'append-size'), signal };
+    // A failed `stat` does not throw here, because LeafFile reports why the file cannot be read.
+    const fileState = () => stat(argv.leaves).then(({ ino, size, mtimeMs }) => `${ino} ${size} ${mtimeMs}`, String);
+    const validatedState = await fileState();
+    async function checkUnchanged(): Promise<void> {
+      if ((await fileState()) === validatedState) return;
+      const message = `--leaves ${argv.leaves} changed during the import; run the command again when the file is complete`;
+      throw new ZkraftError('file_invalid', message, { field: 'leaves' });
+    }
+    async function* validatedLeaves(): AsyncGenerator<bigint[]> {
+      for await (const batch of (await leafFileOf(argv)).values()) {
+        await checkUnchanged();
+        yield batch;
+      }
+      await checkUnchanged();
+    }
+    let progress = terminal.progress('Validating');
+    try {
+      let count = 0;
+      const file = await leafFileOf(argv, (bytes, total) => progress.update(bytes / total, `${count} leaves`));
+      for await (const batch of file.values()) {
+        signal.throwIfAborted();
+        count += batch.length;
+      }
+      progress.stop();
+      progress = terminal.progress('Importing');
+      const { tree, appended, skipped } = await client.importLeaves(argv.tree, validatedLeaves(), {
+        ...options,
+        count,
+        onProgress: ({ imported }) => progress.update(imported / count, `${imported} of ${count} leaves`),
+      });
+      progress.stop();
+      const later = tree.size - (options.start ?? 0) - count;
+      terminal.result({ ...tree.raw, appended, skipped }, [
+        `Leaves appended: ${appended}. Already in the tree: ${skipped}.`,
+        ...(later > 0 ? [`The tree has ${later} more after the file's last leaf.`] : []),
+        ...treeLines(tree),
+      ]);
+    } finally {
+      progress.stop();
+    }
+  },
+);
+
+const append = gatewayCommand(
+  'append <tree>',
+  'Append one leaf',
+  (yargs) =>
+    treeArgument(yargs)
+      .option('leaf', LEAF_OPTION)
+      .options(CHANGE_OPTIONS)
+      .example('$0 trees append members < leaf.txt', 'Add a member'),
+  async (argv, { client, terminal, signal }) => {
+    const leaf = await readLeaf(argv.leaf, terminal, signal);
+    printTree(terminal, await client.appendLeaves(argv.tree, [leaf], changeOptions(argv, signal)));
+  },
+);
+
+const update = gatewayCommand(
+  'update <tree>',
+  'Replace leaves',
+  (yargs) =>
+    treeArgument(yargs)
+      .option('index', stringOption('Index of the leaf to replace'))
+      .option('leaf', { ...LEAF_OPTION, implies: 'index' })
+      .option('updates', stringOption(`File with a JSON array of up to ${UPDATES_MAX} {leaf_index, leaf} objects`))
+      .options(CHANGE_OPTIONS)
+      .check(({ index, updates }) => {
+        if ((index === undefined) !== (updates === undefined)) return true;
+        throw new ZkraftError('usage', 'specify either --index or --updates (see zkraft trees update --help)');
+      })
+      .example('$0 trees update members --index 3 < leaf.txt', 'Replace one leaf'),
+  async (argv, { client, terminal, signal }) => {
+    const updates =
+      argv.updates === undefined
+        ? [{ leafIndex: parseIndex(argv.index ?? '', 'index'), leaf: await readLeaf(argv.leaf, terminal, signal) }]
+        : await readUpdates(argv.updates);
+    printTree(terminal, await client.updateLeaves(argv.tree, updates, changeOptions(argv, signal)));
+  },
+);
+
+const remove = gatewayCommand(
+  'remove <tree>',
+  'Remove leaves by setting them to the zero value',
+  (yargs) =>
+    treeArgument(yargs)
+      .option('index', { ...stringOption(`Up to ${UPDATES_MAX} indices, such as 3 or 0,3,5..9`), demandOption: true })
+      .options(CHANGE_OPTIONS)
+      .example('$0 trees remove members --index 3,7', 'Remove two leaves in one version'),
+  async (argv, { client, terminal, signal }) => {
+    const indices = parseIndices(argv.index, 'index', UPDATES_MAX);
+    printTree(terminal, await client.removeLeaves(argv.tree, indices, changeOptions(argv, signal)));
+  },
+);
+
+const versions = gatewayCommand(
+  'versions <tree>',
+  'List the retained versions and their roots, newest first',
+  (yargs) =>
+    treeArgument(yargs)
+      .options(PAGE_OPTIONS)
+      .option('tree-version', stringOption('Show only this version, with its updates'))
+      .example('$0 trees versions members', 'Show the root history'),
+  async (argv, { client, terminal, signal }) => {
+    const number = integerFlag(argv, 'tree-version');
+    if (number !== undefined) {
+      const version = await client.treeVersion(argv.tree, number, { signal });
+      const updates = (version.updates ?? []).map(({ leafIndex, leaf }) => `leaf ${leafIndex} = ${leaf}`);
+      return terminal.result(version.raw, [...versionLines([version]), ...updates]);
+    }
+    const page = await client.treeVersions(argv.tree, { limit: argv.limit, cursor: argv.cursor, signal });
+    terminal.result(
+      { success: true, versions: page.versions.map(({ raw }) => raw), next_cursor: page.nextCursor },
+      versionLines(page.versions),
+    );
+    if (page.nextCursor !== undefined) terminal.note(`Next page: --cursor ${page.nextCursor}`);
+  },
+);
+
+const path = gatewayCommand(
+  'path <tree>',
+  'Print the Merkle path of a leaf as JSON',
+  (yargs) =>
+    treeArgument(yargs)
+      .option('index', { ...stringOption('Index of the leaf'), demandOption: true })
+      .option('tree-version', VERSION_OPTION)
+      .option('out', PATH_OUT_OPTION)
+      .example('$0 trees path members --index 3 --out path.json', 'Save the path of leaf 3'),
+  async (argv, { client, terminal, signal }) => {
+    const options = { version: integerFlag(argv, 'tree-version'), signal };
+    await printPath(terminal, await client.treePath(argv.tree, parseIndex(argv.index, 'index'), options), argv.out);
+  },
+);
+
+const lookup = gatewayCommand(
+  'lookup <tree>',
+  'Find a leaf by value and print its path as JSON',
+  (yargs) =>
+    treeArgument(yargs)
+      .option('leaf', LEAF_OPTION)
+      .option('out', PATH_OUT_OPTION)
+      .example('$0 trees lookup members < leaf.txt', 'Find the first leaf with this value'),
+  async ({ tree, leaf, out }, { client, terminal, signal }) =>
+    await printPath(terminal, await client.lookupLeaf(tree, await readLeaf(leaf, terminal, signal), { signal }), out),
+);
+
+const exportLeaves = gatewayCommand(
+  'export <tree>',
+  'Download the leaves, one per line',
+  (yargs) =>
+    treeArgument(yargs)
+      .option('tree-version', VERSION_OPTION)
+      .option('out', stringOption('Output file [default: standard output]'))
+      .check(({ json, out }) => {
+        if (!json || out !== undefined) return true;
+        throw new ZkraftError('usage', '--json requires --out, because the exported leaves are not JSON');
+      })
+      .example('$0 trees export members --out leaves.txt', 'Save the current leaves'),
+  async (argv, { client, terminal, signal }) => {
+    const version = integerFlag(argv, 'tree-version') ?? (await client.getTree(argv.tree, { signal })).version;
+    let size = 0;
+    async function* lines(): AsyncGenerator<string> {
+      for await (const leaves of client.treeLeaves(argv.tree, { version, signal })) {
+        size += leaves.length;
+        yield `${leaves.join('\n')}\n`;
+      }
+    }
+    if (argv.out === undefined) {
+      return await pipeline(lines, process.stdout, { end: false }).catch((error: unknown) => {
+        if (systemCodeOf(error) !== 'EPIPE') throw error;
+      });
+    }
+    // A truncated list would look like a smaller tree, so write a temporary file and rename it once it is complete.
+    const out = await writeOut(argv.out, async (file) => {
+      const existing = await stat(file).catch(() => undefined);
+      if (existing?.isFile() === false) throw new Error('it is not a regular file');
+      const partial = `${file}.${process.pid}.partial`;
+      try {
+        await writeFile(partial, lines(), PRIVATE_FILE);
+        await rename(partial, file);
+      } finally {
+        await rm(partial, { force: true });
+      }
+    });
+    terminal.result({ success: true, version, size, out }, [`Wrote ${size} leaves of version ${version} to ${out}.`]);
+  },
+);
+
+const deleteTree = gatewayCommand(
+  'rm <tree>',
+  'Delete a tree and all its versions',
+  (yargs) => treeArgument(yargs).example('$0 trees rm members', 'Delete the tree; earlier backups still contain it'),
+  async ({ tree }, { client, terminal, signal }) => {
+    await client.deleteTree(tree, { signal });
+    terminal.result({ success: true, tree }, [`Deleted tree ${tree}.`]);
+  },
+);
+
+export const trees: CommandModule = {
+  command: 'trees',
+  describe: 'Manage the Merkle trees that a network stores',
+  builder: (yargs) =>
+    yargs
+      .command(create)
+      .command(ls)
+      .command(show)
+      .command(importFile)
+      .command(append)
+      .command(update)
+      .command(remove)
+      .command(versions)
+      .command(path)
+      .command(lookup)
+      .command(exportLeaves)
+      .command(deleteTree)
+      .option('json', JSON_OPTION)
+      .demandCommand(1, 'a subcommand is required')
+      .example('$0 trees create members', 'Create a tree'),
+  handler: () => {},
+};
+
+function changeOptions(argv: Record<keyof typeof CHANGE_OPTIONS, string | undefined>, signal: AbortSignal) {
+  return { expectedVersion: integerFlag(argv, 'expected-version'), idempotencyKey: argv['idempotency-key'], signal };
+}
+
+/** Returns the leaf that `--leaf` gives or, without that flag, the leaf on standard input. */
+async function readLeaf(flag: string | undefined, terminal: Terminal, signal: AbortSignal): Promise<bigint> {
+  if (flag !== undefined) return parseElement(flag, '--leaf', 'invalid_leaf');
+  const { stdin } = process;
+  if (stdin.isTTY) terminal.note('Enter the leaf:');
+  signal.addEventListener('abort', () => stdin.destroy(signal.reason));
+  let text = '';
+  for await (const chunk of stdin) {
+    text += chunk;
+    if (stdin.isTTY || text.length > STDIN_CHARS_MAX) break;
+  }
+  return parseElement(text.trim(), 'the leaf on standard input', 'invalid_leaf');
+}
+
+/** Reads `--updates`. The gateway validates the indices. */
+async function readUpdates(file: string): Promise<LeafUpdate[]> {
+  const updates = await readJson(file, 'updates');
+  if (!Array.isArray(updates)) {
+    const message = `--updates ${file} must be a JSON array of {leaf_index, leaf} objects`;
+    throw new ZkraftError('file_invalid', message, { field: 'updates' });
+  }
+  return updates.map((entry, i) => ({
+    leafIndex: entry?.leaf_index,
+    leaf: parseElement(entry?.leaf, `updates[${i}].leaf`, 'invalid_leaf'),
+  }));
+}
+
+const rootText = (root: string | null): string => root ?? '(requires the leaves scope)';
+
+const treeLines = (tree: Tree): string[] =>
+  table(undefined, [
+    ['Tree', tree.name === null ? tree.treeId : `${tree.treeId} (${tree.name})`],
+    ['Kind', `${tree.kind}, depth ${tree.depth}${tree.kind === 'fixed' ? `, zero value ${tree.zeroValue}` : ''}`],
+    ['Leaves', `${tree.size} (${tree.storageBytes} bytes stored)`],
+    ['Version', `${tree.version} (oldest retained: ${tree.oldestVersion})`],
+    ['Root', rootText(tree.root)],
+  ]);
+
+const printTree = (terminal: Terminal, tree: Tree): void => terminal.result(tree.raw, treeLines(tree));
+
+const versionLines = (list: readonly TreeVersion[]): string[] =>
+  table(
+    ['VERSION', 'CREATED', 'CHANGE', 'SIZE', 'ROOT'],
+    list.map(({ version, createdAt, change, size, root }) => [
+      String(version),
+      createdAt,
+      change.type === 'create' ? change.type : `${change.type} ${change.count}`,
+      String(size),
+      rootText(root),
+    ]),
+  );
+
+async function printPath(terminal: Terminal, { raw, version }: TreePath, out: string | undefined): Promise<void> {
+  const json = JSON.stringify(raw, null, 2);
+  if (out === undefined) return terminal.result(raw, [json]);
+  const file = await writeOut(out, (target) => writeFile(target, `${json}\n`, PRIVATE_FILE));
+  terminal.result({ success: true, version, out: file }, [`Wrote the path at version ${version} to ${file}.`]);
+}

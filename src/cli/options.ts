@@ -1,0 +1,84 @@
+/** Options shared by commands, including the flags derived from the settings table. */
+import type { Argv } from 'yargs';
+import {
+  type Config,
+  flagOf,
+  loadConfig,
+  SETTING_KEYS,
+  SETTINGS,
+  type Setting,
+  type SettingKey,
+  sectionOf,
+} from '../config/index.ts';
+import type { Terminal } from './terminal.ts';
+
+export const JSON_OPTION = { type: 'boolean', default: false, describe: 'Print the result as JSON' } as const;
+
+export const stringOption = (describe: string) => ({ type: 'string', requiresArg: true, describe }) as const;
+
+/**
+ * Adds `--config` and a flag for every setting in `sections`. `--help` shows only the settings that are also in
+ * `mainSettings`; `--help-all` adds the others, grouped by section.
+ */
+export function settingsFlags<T>(
+  yargs: Argv<T>,
+  sections: readonly string[],
+  mainSettings: readonly SettingKey[] = ['data.dir', 'database.url'],
+): Argv<T & { config?: string }> {
+  yargs.showHidden('help-all', 'Show help including all settings');
+  for (const key of SETTING_KEYS) {
+    if (!sections.includes(sectionOf(key))) continue;
+    const row = SETTINGS[key] as Setting;
+    const isList = Array.isArray(row.default);
+    yargs.option(flagOf(key), {
+      type: 'string',
+      ...(isList ? { array: true } : {}),
+      ...(mainSettings.includes(key) ? {} : { hidden: true, group: `Settings (${sectionOf(key)}):` }),
+      describe: `${row.text} [default: ${row.secret ? 'none' : JSON.stringify(row.default)}]`,
+      requiresArg: true,
+    });
+  }
+  return yargs.option('config', {
+    type: 'string',
+    describe: 'YAML settings file [env: ZKRAFT_CONFIG]',
+    requiresArg: true,
+  });
+}
+
+/** Adds `--print-config` to a long-running command. */
+export function printConfigFlag<T>(yargs: Argv<T>): Argv<T & { 'print-config'?: boolean }> {
+  return yargs.option('print-config', {
+    type: 'boolean',
+    describe: 'Print the effective settings without secrets, then exit',
+  });
+}
+
+/** Loads the settings from the flags, the environment and the file named by `--config` or ZKRAFT_CONFIG. */
+export function settingsOf(argv: Readonly<Record<string, unknown>>, env: NodeJS.ProcessEnv = process.env): Config {
+  const file = typeof argv.config === 'string' ? argv.config : env.ZKRAFT_CONFIG;
+  return loadConfig({ flags: argv, env, file: file === '' ? undefined : file });
+}
+
+/**
+ * Prints the settings if `--print-config` was given. Returns true if the settings were printed, in which case the
+ * command should exit.
+ */
+export function printConfigIfRequested(
+  argv: { 'print-config'?: boolean | undefined },
+  config: Config,
+  terminal: Terminal,
+): boolean {
+  if (argv['print-config'] !== true) return false;
+  terminal.result(config.toJSON(), [config.toYaml().trimEnd()]);
+  return true;
+}
+
+export const ALLOW_INSECURE_KEY_OPTION = {
+  type: 'boolean',
+  default: false,
+  describe: 'Accept a key without a phase 2 contribution (for local development only: anyone can forge proofs)',
+} as const;
+
+/** The line that a command writes to standard error when `--allow-insecure-key` is set, even with `--json`. */
+export const INSECURE_KEY_WARNING =
+  'Warning: --allow-insecure-key accepts keys for which anyone can forge proofs. Use it only for local development.\n';

@@ -1,0 +1,184 @@
+/**
+ * Waits for submitted tasks, then verifies and saves their proofs. Each proof is verified locally with the key of its
+ * task's circuit version.
+ */
+import { join, resolve } from 'node:path';
+import type { BatchResult, ExpectedSignals, SubmittedTask, Task, VerificationKey } from '../client/index.ts';
+import { makeDirectory, ZkraftError } from '../common/index.ts';
+import type { ProofVerifier } from '../prover/verifier/node.ts';
+import type { GatewayContext } from './gateway-calls.ts';
+import { writeJson, writeOut } from './inputs.ts';
+
+/** Interval at which the collector checks whether a batch is waiting for a suitable worker. */
+const WAITING_CHECK_MS = 5_000;
+
+export interface CollectOptions {
+  readonly wait: boolean;
+  readonly timeoutMs: number;
+  readonly out: string | undefined;
+}
+
+/** The leaf index and the expected public signals of one requested proof, if the caller knows them. */
+export interface RequestedProof {
+  readonly leafIndex?: number | undefined;
+  readonly expected?: ExpectedSignals | undefined;
+}
+
+export class ProofCollector {
+  readonly #context: GatewayContext;
+  readonly #options: CollectOptions;
+  /** Verification keys by circuit version. The tasks of one command can use different versions after a key rotation. */
+  readonly #keys = new Map<string | undefined, Promise<VerificationKey>>();
+  #verifier: Promise<ProofVerifier> | undefined;
+  #waitingReason: string | undefined;
+
+  constructor(context: GatewayContext, options: CollectOptions) {
+    this.#context = context;
+    this.#options = options;
+  }
+
+  /** Collects one proof for each task, prints the result and returns the exit code. */
+  async collectTasks(submitted: readonly SubmittedTask[], requested: readonly RequestedProof[]): Promise<number> {
+    const { client, terminal, signal } = this.#context;
+    const { wait, timeoutMs, out } = this.#options;
+    if (!wait) {
+      const tasks = submitted.map((s, i) => ({
+        leaf_index: requested[i]?.leafIndex,
+        task_id: s.taskId,
+        status: s.status,
+      }));
+      const lines = submitted.map((task, i) => statusLine(task, requested, i));
+      terminal.result({ success: true, tasks }, lines);
+      return 0;
+    }
+    const progress = terminal.progress('Proofs');
+    let done = 0;
+    const tasks = await Promise.all(
+      submitted.map(async ({ taskId }, i) => {
+        const task = await client.waitForTask(taskId, { signal, timeoutMs, onUpdate: this.#noteWaiting });
+        if (task.status === 'completed') {
+          const key = await this.#keyOf(task);
+          await this.#verify(key, task, requested[i]);
+          await this.#save(taskId, { proof: task.proof, public: task.publicSignals, verification_key: key });
+        }
+        done += 1;
+        progress.update(done / submitted.length, `${done} of ${submitted.length}`);
+        return task;
+      }),
+    ).finally(progress.stop);
+    const completed = tasks.filter((task) => task.status === 'completed').length;
+    const success = completed === tasks.length;
+    const dir = tasks.length === 1 ? (tasks[0] as Task).taskId : '';
+    const written = out === undefined || completed === 0 ? '' : ` Written to ${resolve(out, dir)}.`;
+    terminal.result({ success, tasks: tasks.map(({ raw }, i) => ({ leaf_index: requested[i]?.leafIndex, ...raw })) }, [
+      ...tasks.map((task, i) => statusLine(task, requested, i)),
+      `${completed} of ${tasks.length} proved and verified.${written}`,
+    ]);
+    return success ? 0 : 1;
+  }
+
+  /** Collects the proofs of a batch as they arrive, prints the result and returns the exit code. */
+  async collectBatch(submitted: SubmittedTask, requested: readonly RequestedProof[]): Promise<number> {
+    const { client, terminal, signal } = this.#context;
+    const { wait, timeoutMs, out } = this.#options;
+    const { taskId, status, treeId, version } = submitted;
+    const size = requested.length;
+    const identity = { task_id: taskId, tree_id: treeId, version, size };
+    if (!wait) {
+      terminal.result({ success: true, ...identity, status }, [`${size} items  ${taskId}  ${status}`]);
+      return 0;
+    }
+    const batch = await client.getTask(taskId, { signal });
+    const key = await this.#keyOf(batch);
+    await this.#save(taskId, { verification_key: key });
+    const progress = terminal.progress('Proofs');
+    const checkWaiting = () => client.getTask(taskId, { signal, retriesMax: 0 }).then(this.#noteWaiting, () => {});
+    const timer = setInterval(checkWaiting, WAITING_CHECK_MS);
+    const results: BatchResult[] = [];
+    try {
+      for await (const result of client.batchResults(taskId, { signal, timeoutMs })) {
+        timer.refresh();
+        results.push(result);
+        progress.update(results.length / size, `${results.length} of ${size}`);
+        if (result.status !== 'completed') continue;
+        await this.#verify(key, result, requested[result.position]);
+        await this.#save(join(taskId, String(result.position)), { proof: result.proof, public: result.publicSignals });
+      }
+    } finally {
+      clearInterval(timer);
+      progress.stop();
+    }
+    const unproved = results.filter((result) => result.status !== 'completed');
+    const completed = results.length - unproved.length;
+    terminal.result(
+      {
+        success: completed === size,
+        ...identity,
+        circuit_id: batch.circuitId,
+        circuit_version: batch.circuitVersion,
+        results: results.map(
+          ({ leafIndex: _, externalHash, taskId: id, publicSignals, circuitVersion, ...result }) => ({
+            ...result,
+            leaf_index: requested[result.position]?.leafIndex,
+            external_hash: externalHash,
+            task_id: id,
+            public_signals: publicSignals,
+            circuit_version: circuitVersion,
+          }),
+        ),
+      },
+      [
+        ...unproved.map((result) => statusLine(result, requested, result.position)),
+        `${completed} of ${size} proved and verified, as task ${taskId}.${out === undefined ? '' : ` Written to ${resolve(out, taskId)}.`}`,
+      ],
+    );
+    return completed === size ? 0 : 1;
+  }
+
+  readonly #noteWaiting = ({ waitingReason }: Task): void => {
+    if (waitingReason === undefined || waitingReason === this.#waitingReason) return;
+    this.#waitingReason = waitingReason;
+    this.#context.terminal.note(`Waiting: ${waitingReason}`);
+  };
+
+  #keyOf({ circuitId, circuitVersion }: Task): Promise<VerificationKey> {
+    const { client, signal } = this.#context;
+    const key = this.#keys.get(circuitVersion) ?? client.verificationKey(circuitId, circuitVersion, { signal });
+    this.#keys.set(circuitVersion, key);
+    return key;
+  }
+
+  /** Throws `proof_invalid` unless the proof verifies and has the expected public signals. */
+  async #verify(key: VerificationKey, result: Task | BatchResult, { expected }: RequestedProof = {}): Promise<void> {
+    const { taskId, proof, publicSignals = [] } = result;
+    const invalid = (reason: string) =>
+      new ZkraftError('proof_invalid', `the proof of task ${taskId} ${reason}; report this to the network's operator`);
+    this.#verifier ??= import('../prover/verifier/node.ts').then(({ createVerifier }) => createVerifier());
+    if (proof === undefined || !(await (await this.#verifier).verify(key, proof, publicSignals))) {
+      throw invalid("does not verify with the key of the task's circuit version");
+    }
+    for (const [position, value] of expected?.entries() ?? []) {
+      if (value === null || BigInt(value).toString() === publicSignals[position]) continue;
+      throw invalid(`does not have the expected public signal at position ${position}`);
+    }
+  }
+
+  /** Writes each entry of `files` to `<out>/<subdirectory>/<name>.json`. Does nothing if `--out` is not set. */
+  async #save(subdirectory: string, files: Readonly<Record<string, unknown>>): Promise<void> {
+    if (this.#options.out === undefined) return;
+    await writeOut(join(this.#options.out, subdirectory), async (dir) => {
+      await makeDirectory(dir);
+      for (const [name, value] of Object.entries(files)) await writeJson(join(dir, `${name}.json`), value);
+    });
+  }
+}
+
+function statusLine(
+  { taskId, status, error, fault }: Pick<Task, 'taskId' | 'status' | 'error' | 'fault'>,
+  requested: readonly RequestedProof[],
+  position: number,
+): string {
+  const leafIndex = requested[position]?.leafIndex;
+  const label = leafIndex === undefined ? `input ${position}` : `leaf ${leafIndex}`;
+  return `${label}  ${taskId}  ${status}${fault ? ` (${fault} fault)` : ''}${error ? `  ${error}` : ''}`;
+}

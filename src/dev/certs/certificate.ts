@@ -1,0 +1,182 @@
+/**
+ * Creates X.509 v3 certificates with ECDSA P-256 keys (RFC 5280, RFC 5480): a CA that cannot have intermediate CAs, and
+ * node certificates that are valid for both TLS servers and TLS clients.
+ */
+import { createPrivateKey, KeyObject, webcrypto, X509Certificate } from 'node:crypto';
+import { isIP } from 'node:net';
+import type { JsonGeneralName } from '@peculiar/x509';
+import { ZkraftError } from '../../common/index.ts';
+
+/** A certificate and its unencrypted private key, both PEM-encoded. */
+export interface CertificatePair {
+  readonly cert: string;
+  readonly key: string;
+}
+
+/** A validity period. It starts one hour before `now`, to allow for clock skew, and ends `days` after `now`. */
+export interface Validity {
+  readonly now: Date;
+  readonly days: number;
+}
+
+const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };
+const DAY_MS = 86_400_000;
+const CLOCK_SKEW_MS = 3_600_000;
+const DAYS_MAX = 36_500;
+/** Maximum length of a common name, as specified by X.520. */
+const NAME_CHARS_MAX = 64;
+const HOSTS_MAX = 64;
+const DNS_LABEL = /^(?!-)[A-Za-z0-9-]{1,63}(?<!-)$/;
+
+/** Creates a self-signed CA. Rejects with `usage` for an invalid name or validity period. */
+export async function createCa(name: string, validity: Validity): Promise<CertificatePair> {
+  if (name.length === 0 || name.length > NAME_CHARS_MAX || /\p{Cc}/u.test(name)) {
+    throw usage('name', `the CA name must have 1 to ${NAME_CHARS_MAX} printable characters`);
+  }
+  const x509 = await loadX509();
+  const keys = await generateKeys();
+  const certificate = await x509.X509CertificateGenerator.createSelfSigned({
+    name: new x509.Name([{ CN: [{ utf8String: name }] }]),
+    ...validityDates(validity),
+    keys,
+    signingAlgorithm: ALGORITHM,
+    extensions: [
+      new x509.BasicConstraintsExtension(true, 0, true),
+      new x509.KeyUsagesExtension(x509.KeyUsageFlags.keyCertSign | x509.KeyUsageFlags.cRLSign, true),
+      await x509.SubjectKeyIdentifierExtension.create(keys.publicKey),
+    ],
+  });
+  return toPem(certificate.rawData, keys.privateKey);
+}
+
+/**
+ * Issues a certificate whose common name is `name`. The subject alternative names are `hosts`, plus `name` if `name` is
+ * a valid DNS name. The certificate expires no later than the CA.
+ *
+ * Rejects with `usage` for an invalid argument and with `config_invalid` for an unusable CA.
+ */
+export async function issueCertificate(
+  ca: CertificatePair,
+  name: string,
+  hosts: readonly string[],
+  validity: Validity,
+): Promise<CertificatePair> {
+  const signingKey = await importCaKey(ca, validity.now);
+  const altNames = subjectAltNames(checkNodeName(name), hosts);
+  const x509 = await loadX509();
+  const issuer = new x509.X509Certificate(new X509Certificate(ca.cert).raw);
+  // Tools derive key identifiers in different ways, and a certificate must refer to its issuer by the issuer's own
+  // identifier. Derive an identifier only if the CA certificate has none.
+  const { keyId } =
+    issuer.getExtension(x509.SubjectKeyIdentifierExtension) ??
+    (await x509.SubjectKeyIdentifierExtension.create(issuer.publicKey));
+  const { privateKey, publicKey } = await generateKeys();
+  const certificate = await x509.X509CertificateGenerator.create({
+    subject: new x509.Name([{ CN: [{ utf8String: name }] }]),
+    issuer: issuer.subjectName,
+    ...validityDates(validity, issuer.notAfter.getTime()),
+    publicKey,
+    signingKey,
+    signingAlgorithm: ALGORITHM,
+    extensions: [
+      new x509.BasicConstraintsExtension(false, undefined, true),
+      new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
+      new x509.ExtendedKeyUsageExtension([x509.ExtendedKeyUsage.serverAuth, x509.ExtendedKeyUsage.clientAuth]),
+      ...(altNames.length > 0 ? [new x509.SubjectAlternativeNameExtension(altNames)] : []),
+      await x509.SubjectKeyIdentifierExtension.create(publicKey),
+      new x509.AuthorityKeyIdentifierExtension(keyId),
+    ],
+  });
+  return toPem(certificate.rawData, privateKey);
+}
+
+/** Returns `name` if it is valid both as a common name and as a portable file name. Throws `usage` otherwise. */
+export function checkNodeName(name: string): string {
+  if (/^[A-Za-z0-9][A-Za-z0-9._-]*$/.test(name) && name.length <= NAME_CHARS_MAX && !name.endsWith('.')) return name;
+  throw usage(
+    'name',
+    `invalid node name "${name}"; use up to ${NAME_CHARS_MAX} letters, digits, dots, hyphens and underscores, starting with a letter or digit and not ending with a dot`,
+  );
+}
+
+/**
+ * Loads @peculiar/x509 on first use, because the package is large and requires a polyfill that modifies the global
+ * `Reflect`.
+ */
+async function loadX509() {
+  await import('reflect-metadata');
+  return await import('@peculiar/x509');
+}
+
+/**
+ * Returns the CA's private key. Throws `config_invalid` unless `cert` is a CA certificate that has not expired at `now`
+ * and `key` is the matching P-256 key.
+ */
+function importCaKey({ cert, key }: CertificatePair, now: Date): Promise<webcrypto.CryptoKey> {
+  const invalid = (message: string, cause?: unknown): ZkraftError =>
+    new ZkraftError('config_invalid', message, { field: 'dir', cause });
+  let certificate: X509Certificate;
+  let privateKey: KeyObject;
+  try {
+    certificate = new X509Certificate(cert);
+    privateKey = createPrivateKey(key);
+  } catch (error) {
+    throw invalid('the CA must consist of a PEM certificate and an unencrypted PEM private key', error);
+  }
+  if (privateKey.asymmetricKeyDetails?.namedCurve !== 'prime256v1') {
+    throw invalid('the CA key is not an ECDSA P-256 key; issue certificates with the tool that created this CA');
+  }
+  if (!certificate.checkPrivateKey(privateKey))
+    throw invalid('the CA key does not match the CA certificate; restore the matching key or create a new CA');
+  if (!certificate.ca)
+    throw invalid(
+      'the issuer certificate is not a CA certificate, so it cannot sign node certificates; create a CA with zkraft certs init',
+    );
+  if (Date.parse(certificate.validTo) <= now.getTime()) {
+    throw invalid(
+      `the CA expired on ${certificate.validTo}; run zkraft certs init --force, then reissue all certificates`,
+    );
+  }
+  const pkcs8 = privateKey.export({ type: 'pkcs8', format: 'der' });
+  return webcrypto.subtle.importKey('pkcs8', pkcs8, ALGORITHM, false, ['sign']);
+}
+
+function validityDates({ now, days }: Validity, latestMs = Number.POSITIVE_INFINITY) {
+  if (!Number.isSafeInteger(days) || days < 1 || days > DAYS_MAX) {
+    throw usage('days', `days must be an integer from 1 to ${DAYS_MAX}; got ${days}`);
+  }
+  // Round down to whole seconds, because RFC 5280 does not allow fractional seconds in validity dates.
+  const nowMs = Math.floor(now.getTime() / 1_000) * 1_000;
+  return { notBefore: new Date(nowMs - CLOCK_SKEW_MS), notAfter: new Date(Math.min(nowMs + days * DAY_MS, latestMs)) };
+}
+
+function subjectAltNames(name: string, hosts: readonly string[]): JsonGeneralName[] {
+  if (hosts.length > HOSTS_MAX) {
+    throw usage('hosts', `a certificate can list at most ${HOSTS_MAX} hosts; got ${hosts.length}`);
+  }
+  return [...new Set([...(isDnsName(name) ? [name] : []), ...hosts])].map((host) => {
+    if (isDnsName(host)) return { type: 'dns', value: host };
+    if (isIP(host) === 4) return { type: 'ip', value: host };
+    if (isIP(host) === 0) throw usage('hosts', `host "${host}" is not a DNS name or an IP address`);
+    // Drop the zone ID, and let the URL parser convert an embedded IPv4 address to hexadecimal groups.
+    return { type: 'ip', value: new URL(`http://[${host.split('%', 1)[0]}]`).hostname.slice(1, -1) };
+  });
+}
+
+/** Checks DNS name syntax. The first label may be a wildcard if at least two labels follow it. */
+function isDnsName(name: string): boolean {
+  const labels = name.split('.');
+  const [first = '', ...rest] = labels;
+  // Reject a name whose last label is numeric, because such a name is an IPv4 address, possibly a mistyped one.
+  if (name.length > 253 || /^\d+$/.test(labels.at(-1) ?? '')) return false;
+  return (DNS_LABEL.test(first) || (first === '*' && rest.length >= 2)) && rest.every((label) => DNS_LABEL.test(label));
+}
+
+const generateKeys = () => webcrypto.subtle.generateKey(ALGORITHM, true, ['sign', 'verify']);
+
+const toPem = (der: ArrayBuffer, privateKey: webcrypto.CryptoKey): CertificatePair => ({
+  cert: new X509Certificate(new Uint8Array(der)).toString(),
+  key: KeyObject.from(privateKey).export({ type: 'pkcs8', format: 'pem' }).toString(),
+});
+
+const usage = (field: string, message: string): ZkraftError => new ZkraftError('usage', message, { field });

@@ -1,0 +1,236 @@
+/**
+ * Inspects and stops a local cluster from another process, using the `cluster.json` file that the cluster's supervisor
+ * writes.
+ */
+import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { ZkraftError } from '../../common/index.ts';
+import type { ProcessKind } from './plan.ts';
+
+export interface ClusterRecord {
+  /** PID of the supervisor, `zkraft cluster up`. */
+  readonly pid: number;
+  readonly gatewayUrl: string;
+  readonly databaseUrl: string;
+  readonly processes: readonly RecordedProcess[];
+}
+
+export interface RecordedProcess {
+  readonly name: string;
+  readonly kind: ProcessKind;
+  readonly url: string;
+  readonly logFile: string;
+  readonly settingsFile: string;
+  /** Process ID, or undefined if the process was not running when the record was written. */
+  readonly pid?: number;
+}
+
+const recordPath = (dir: string): string => join(dir, 'cluster.json');
+
+/** Replaces cluster.json atomically. The file has mode 0600 because it contains the database URL. */
+export function writeRecord(dir: string, record: ClusterRecord): void {
+  const temporary = `${recordPath(dir)}.tmp`;
+  writeFileSync(temporary, `${JSON.stringify(record, null, 2)}\n`, { mode: 0o600 });
+  renameSync(temporary, recordPath(dir));
+}
+
+export function removeRecord(dir: string): void {
+  rmSync(recordPath(dir), { force: true });
+}
+
+/**
+ * Reads cluster.json, even if the cluster is no longer running. Returns undefined if the file does not exist; throws
+ * `config_invalid` if it cannot be read or parsed.
+ */
+export function readClusterRecord(dir: string): ClusterRecord | undefined {
+  try {
+    return JSON.parse(readFileSync(recordPath(dir), 'utf8')) as ClusterRecord;
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
+    throw new ZkraftError(
+      'config_invalid',
+      `cannot read ${recordPath(dir)} (${(error as Error).message}); remove the file`,
+      {
+        field: 'dir',
+      },
+    );
+  }
+}
+
+/**
+ * Checks whether the supervisor is running. The PID may have been reused, so the process's command line, if available,
+ * must also contain `cluster up`.
+ */
+export function isSupervisorRunning({ pid }: ClusterRecord): boolean {
+  if (!isAlive(pid)) return false;
+  const commandLine = commandLineOf(pid);
+  return commandLine === '' || /\0cluster\0up(\0|$)/.test(commandLine);
+}
+
+function isAlive(pid: number): boolean {
+  try {
+    process.kill(pid, 0);
+    return true;
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === 'EPERM';
+  }
+}
+
+/**
+ * Returns the PIDs of recorded services that are still running. To guard against PID reuse, a process counts only if
+ * its command line names the service's settings file. The result is therefore empty on systems without /proc.
+ */
+export function orphansOf(record: ClusterRecord): number[] {
+  return record.processes.flatMap(({ pid, settingsFile }) =>
+    pid !== undefined && isAlive(pid) && commandLineOf(pid).includes(settingsFile) ? [pid] : [],
+  );
+}
+
+/** Returns a process's NUL-separated command line, or an empty string if /proc does not provide it. */
+function commandLineOf(pid: number): string {
+  try {
+    return readFileSync(`/proc/${pid}/cmdline`, 'utf8');
+  } catch {
+    return '';
+  }
+}
+
+export interface ProcessStatus {
+  readonly name: string;
+  readonly kind: RecordedProcess['kind'];
+  readonly url: string;
+  /** Result of the /health request. `unavailable` means that there was no valid response. */
+  readonly health: 'ok' | 'unhealthy' | 'unavailable';
+  /** Short human-readable description of the current activity. */
+  readonly activity: string;
+  readonly problems: readonly string[];
+  readonly logFile: string;
+  /** Last recorded process ID, if any. */
+  readonly pid: number | undefined;
+}
+
+export interface ClusterStatus {
+  readonly gatewayUrl: string;
+  /** Name of the coordinator that reports itself as leader. */
+  readonly leader: string | undefined;
+  readonly processes: readonly ProcessStatus[];
+}
+
+const RESPONSE_TIMEOUT_MS = 3_000;
+
+/**
+ * Returns the Raft state that each coordinator reports. The result is `Waiting` for a follower that knows no leader,
+ * and undefined for a coordinator that does not respond.
+ */
+export async function raftStates(urls: readonly string[]): Promise<(string | undefined)[]> {
+  const results = urls.map(async (url) => {
+    const response = await fetch(`${url}/health`, { signal: AbortSignal.timeout(RESPONSE_TIMEOUT_MS) });
+    const { raft } = (await response.json()) as { raft?: { state?: string; leader_address?: string } };
+    // A node that has not joined the cluster yet also reports `Follower`, so return `Waiting` for a follower that knows
+    // no leader.
+    return raft?.state === 'Follower' && raft.leader_address === '' ? 'Waiting' : raft?.state;
+  });
+  return await Promise.all(results.map((response) => response.catch(() => undefined)));
+}
+
+/**
+ * Queries /health of every process in the cluster. Rejects with `cluster_not_running` if the supervisor is not running.
+ */
+export async function clusterStatus(dir: string): Promise<ClusterStatus> {
+  const record = readClusterRecord(dir);
+  if (record === undefined || !isSupervisorRunning(record)) {
+    throw new ZkraftError('cluster_not_running', `no cluster is running in ${dir}; start one with zkraft cluster up`, {
+      field: 'dir',
+    });
+  }
+  const results = await Promise.all(record.processes.map(fetchStatus));
+  const leader = results.find(({ isLeader }) => isLeader)?.status.name;
+  return { gatewayUrl: record.gatewayUrl, leader, processes: results.map(({ status }) => status) };
+}
+
+type Fields = Readonly<Record<string, unknown>>;
+
+async function fetchStatus(
+  process: RecordedProcess,
+): Promise<{ readonly status: ProcessStatus; readonly isLeader: boolean }> {
+  const { name, kind, url, logFile, pid } = process;
+  const identity = { name, kind, url, logFile, pid };
+  try {
+    const response = await fetch(`${url}/health`, { signal: AbortSignal.timeout(RESPONSE_TIMEOUT_MS) });
+    const body = (await response.json()) as Fields;
+    const problems = Array.isArray(body.problems)
+      ? body.problems.map((problem: Fields) => String(problem.message ?? problem.code ?? problem))
+      : [];
+    const health = response.ok ? 'ok' : 'unhealthy';
+    const raft = (body.raft ?? {}) as Fields;
+    return {
+      status: { ...identity, health, activity: describeActivity(kind, body), problems },
+      isLeader: raft.is_leader === true,
+    };
+  } catch {
+    return { status: { ...identity, health: 'unavailable', activity: '', problems: [] }, isLeader: false };
+  }
+}
+
+function describeActivity(kind: RecordedProcess['kind'], body: Fields): string {
+  if (kind === 'coordinator') {
+    const raft = (body.raft ?? {}) as Fields;
+    const workers = (body.workers ?? {}) as Fields;
+    const capacity = (body.capacity ?? {}) as Fields;
+    const leases = raft.is_leader === true ? `, ${capacity.used} of ${capacity.total} slots in use` : '';
+    return `${raft.state}, term ${raft.term}, applied ${raft.applied_index}, ${workers.total} workers${leases}`;
+  }
+  if (kind === 'worker')
+    return `${body.running} of ${body.slots} slots in use, coordinator ${body.coordinator ?? 'none'}`;
+  return '';
+}
+
+/** Time allowed for the whole cluster to stop. */
+const STOP_MS_MAX = 90_000;
+const POLL_INTERVAL_MS = 50;
+
+/**
+ * Stops a cluster, even if its supervisor was killed, and returns the number of services stopped. Rejects with
+ * `cluster_not_running` or `request_timeout`.
+ */
+export async function stopCluster(dir: string): Promise<number> {
+  const record = readClusterRecord(dir);
+  const deadlineMs = performance.now() + STOP_MS_MAX;
+  let count = 0;
+  if (record !== undefined && isSupervisorRunning(record)) {
+    count = record.processes.filter(({ pid }) => pid !== undefined).length;
+    await stopAll([record.pid], deadlineMs);
+  }
+  // Stop any processes that outlived the supervisor.
+  const last = readClusterRecord(dir) ?? record;
+  const orphans = last === undefined ? [] : orphansOf(last);
+  await stopAll(orphans, deadlineMs);
+  if (count + orphans.length === 0) {
+    throw new ZkraftError('cluster_not_running', `no cluster is running in ${dir}`, { field: 'dir' });
+  }
+  removeRecord(dir);
+  return Math.max(count, orphans.length);
+}
+
+async function stopAll(pids: readonly number[], deadlineMs: number): Promise<void> {
+  for (const pid of pids) terminate(pid);
+  while (pids.some(isAlive)) {
+    if (performance.now() > deadlineMs) {
+      throw new ZkraftError(
+        'request_timeout',
+        `process ${pids.find(isAlive)} did not stop within ${STOP_MS_MAX} ms after SIGTERM; stop it manually`,
+      );
+    }
+    await sleep(POLL_INTERVAL_MS);
+  }
+}
+
+function terminate(pid: number): void {
+  try {
+    process.kill(pid, 'SIGTERM');
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ESRCH') return;
+    throw new ZkraftError('cluster_failed', `cannot stop process ${pid}: ${(error as Error).message}`);
+  }
+}

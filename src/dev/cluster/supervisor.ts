@@ -1,0 +1,213 @@
+/**
+ * Supervises the processes of a local cluster: restarts them with backoff, rotates their logs and sets their CPU
+ * priority.
+ */
+import { type ChildProcess, spawn } from 'node:child_process';
+import { closeSync, openSync, writeFileSync } from 'node:fs';
+import { copyFile, stat, truncate } from 'node:fs/promises';
+import { getPriority, setPriority } from 'node:os';
+import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { backoffMs, type Logger, ZkraftError } from '../../common/index.ts';
+import type { ProcessKind } from './plan.ts';
+
+export interface SupervisedProcessOptions {
+  readonly name: string;
+  readonly command: string;
+  readonly args: readonly string[];
+  readonly env: NodeJS.ProcessEnv;
+  /** File to which standard error is appended. `rotateLog` rotates the file. */
+  readonly logFile: string;
+  readonly logger: Logger;
+  /** Callback invoked after every spawn, including the first. */
+  readonly onSpawn: (pid: number) => void;
+  /** Time between SIGTERM and SIGKILL when stopping the process. */
+  readonly stopMsMax: number;
+}
+
+const READY_MS_MAX = 120_000;
+const LOG_ROTATION_INTERVAL_MS = 60_000;
+const RESTART_BACKOFF = { initialMs: 500, capMs: 10_000 };
+/** Uptime after which the restart backoff is reset. */
+const STABLE_UPTIME_MS = 30_000;
+/** Exit code for invalid arguments or settings, which a restart cannot fix. */
+const EXIT_INVALID_INPUT = 2;
+
+export class SupervisedProcess {
+  readonly #options: SupervisedProcessOptions;
+  readonly #stop = new AbortController();
+  #child: ChildProcess | undefined;
+  /** The last child terminated by `kill()`, whose exit is expected. */
+  #killed: ChildProcess | undefined;
+  #exited: Promise<unknown> = Promise.resolve();
+  #running: Promise<void> | undefined;
+
+  constructor(options: SupervisedProcessOptions) {
+    this.#options = options;
+  }
+
+  get pid(): number | undefined {
+    return this.#child?.exitCode === null && this.#child.signalCode === null ? this.#child.pid : undefined;
+  }
+
+  /**
+   * Starts the process and waits until it prints its `ready` event. Rejects with `cluster_failed` if the process exits
+   * first, the wait times out or `stop()` is called.
+   */
+  async start(): Promise<void> {
+    const { name, logFile } = this.#options;
+    const rotationTimer = setInterval(() => void rotateLog(logFile), LOG_ROTATION_INTERVAL_MS);
+    rotationTimer.unref();
+    this.#stop.signal.addEventListener('abort', () => clearInterval(rotationTimer), { once: true });
+    const { ready, exited } = this.#spawn();
+    const stopped = new Promise<false>((resolve) => {
+      this.#stop.signal.addEventListener('abort', () => resolve(false), { once: true });
+    });
+    const isReady = await Promise.race([
+      ready.then(() => true),
+      exited.then(() => false),
+      stopped,
+      timeout(READY_MS_MAX),
+    ]);
+    if (isReady !== true) {
+      if (!this.#stop.signal.aborted) this.#child?.kill('SIGKILL');
+      throw new ZkraftError('cluster_failed', `${name} did not become ready; see ${logFile}`);
+    }
+    this.#running = this.#keepRunning(exited).catch((error: unknown) => {
+      this.#options.logger.error(
+        { process: name, err: error },
+        'failed to restart a cluster process; it stays down until the cluster is restarted',
+      );
+    });
+  }
+
+  /**
+   * Sends SIGTERM and waits for the process to exit. Sends SIGKILL if the process is still running after `stopMsMax`.
+   */
+  async stop(): Promise<void> {
+    this.#stop.abort();
+    this.#child?.kill('SIGTERM');
+    const timer = setTimeout(() => this.#child?.kill('SIGKILL'), this.#options.stopMsMax);
+    await Promise.all([this.#running, this.#exited]);
+    clearTimeout(timer);
+  }
+
+  /** Simulates a crash with SIGKILL. The process is then restarted. */
+  kill(): void {
+    this.#killed = this.#child;
+    this.#child?.kill('SIGKILL');
+  }
+
+  async #keepRunning(first: Promise<number | null>): Promise<void> {
+    const { name, logger } = this.#options;
+    let exited = first;
+    let retry = 0;
+    let startedMs = performance.now();
+    for (;;) {
+      const code = await exited;
+      if (this.#stop.signal.aborted) return;
+      if (code === EXIT_INVALID_INPUT) {
+        logger.error(
+          { process: name },
+          'process exited and will not be restarted, because its exit code indicates invalid input or settings',
+        );
+        return;
+      }
+      retry = performance.now() - startedMs > STABLE_UPTIME_MS ? 0 : retry + 1;
+      const delayMs = backoffMs(retry, RESTART_BACKOFF);
+      const fields = { process: name, exit_code: code, restart_in_ms: delayMs };
+      if (this.#killed === this.#child)
+        logger.info(fields, 'process was killed on request to simulate a crash, and will be restarted');
+      else logger.warn(fields, 'process exited unexpectedly and will be restarted');
+      await sleep(delayMs, undefined, { signal: this.#stop.signal }).catch(() => {});
+      if (this.#stop.signal.aborted) return;
+      startedMs = performance.now();
+      ({ exited } = this.#spawn());
+    }
+  }
+
+  #spawn(): { readonly ready: Promise<void>; readonly exited: Promise<number | null> } {
+    const { command, args, env, logFile } = this.#options;
+    const log = openSync(logFile, 'a', 0o600);
+    try {
+      // Use a separate process group, so that Ctrl-C reaches only the supervisor, which then stops the child.
+      this.#child = spawn(command, [...args], { env, detached: true, stdio: ['ignore', 'pipe', log] });
+    } finally {
+      closeSync(log);
+    }
+    const child = this.#child;
+    const exited = new Promise<number | null>((resolve) => {
+      child.once('exit', (code) => resolve(code));
+      child.once('error', () => resolve(null));
+    });
+    const ready = new Promise<void>((resolve) => {
+      if (child.stdout === null) return;
+      createInterface({ input: child.stdout }).on('line', (line) => {
+        if (line.startsWith('{') && line.includes('"event":"ready"')) resolve();
+      });
+    });
+    this.#exited = exited;
+    if (child.pid !== undefined) this.#options.onSpawn(child.pid);
+    return { ready, exited };
+  }
+}
+
+const timeout = (ms: number): Promise<undefined> => sleep(ms, undefined, { ref: false });
+
+const LOG_BYTES_MAX = 64 * 1024 * 1024;
+
+/**
+ * If `file` is larger than `bytesMax`, copies it to `<file>.1` and truncates the original, so that the writer need not
+ * reopen the file. Lines written between the two steps are lost. The original is truncated even if the copy fails, for
+ * example on a full disk. Never rejects.
+ */
+export async function rotateLog(file: string, bytesMax = LOG_BYTES_MAX): Promise<void> {
+  try {
+    if ((await stat(file)).size <= bytesMax) return;
+    await copyFile(file, `${file}.1`).catch(() => {});
+    await truncate(file);
+  } catch {
+    // The log file does not exist yet or cannot be truncated. The next rotation tries again.
+  }
+}
+
+/**
+ * Amounts added to each process's nice value, so that the gateway has the highest CPU priority, followed by the
+ * coordinators and then the workers. Each increment of 1 reduces the process's scheduling weight by about 20%.
+ *
+ * At 200 tasks/s on two cores, these values cut p99 submit latency from 27 ms to 22 ms without reducing peak
+ * throughput. Increments of 3 for coordinators and 10 for workers reduced peak throughput by 8%.
+ */
+const NICE_INCREMENTS: Readonly<Record<ProcessKind, number>> = { gateway: 0, coordinator: 2, worker: 5 };
+
+const NICE_MAX = 19;
+/**
+ * Delay before retrying a write to /proc/PID/autogroup. Linux allows unprivileged users ten such writes per second,
+ * system-wide.
+ */
+const AUTOGROUP_RETRY_MS = 120;
+const AUTOGROUP_ATTEMPTS_MAX = 100;
+
+/**
+ * Sets the CPU priority of a process that has just started in its own session. Threads that the process creates later
+ * inherit the priority. Failures are ignored, because they affect only latency.
+ */
+export async function setNiceness(pid: number, kind: ProcessKind): Promise<void> {
+  const niceness = Math.min(NICE_MAX, getPriority() + NICE_INCREMENTS[kind]);
+  try {
+    setPriority(pid, niceness);
+  } catch {
+    return;
+  }
+  for (let tries = 0; tries < AUTOGROUP_ATTEMPTS_MAX; tries++) {
+    try {
+      // With Linux autogroup scheduling, a process's nice value applies only within its session, so also set the nice
+      // value of the session's autogroup. See sched(7).
+      writeFileSync(`/proc/${pid}/autogroup`, String(niceness), { flag: 'r+' });
+      return;
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== 'EAGAIN') return;
+    }
+    await sleep(AUTOGROUP_RETRY_MS, undefined, { ref: false });
+  }
+}

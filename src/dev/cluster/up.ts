@@ -1,0 +1,291 @@
+/**
+ * Starts a local cluster for development and fault testing. The cluster has a private PostgreSQL server. The
+ * coordinators, the gateway and the workers run as supervised processes. Raft and worker connections use mutual TLS.
+ *
+ * The cluster directory contains `certs/`, `config/`, `logs/`, `postgres/`, `artifacts/`, `encryption.key` and a data
+ * directory for each coordinator and worker.
+ */
+import { existsSync, readFileSync } from 'node:fs';
+import { mkdir, writeFile } from 'node:fs/promises';
+import { join, resolve } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { parse, stringify } from 'yaml';
+import { isPortFree, type Logger, makeDirectory, ZkraftError } from '../../common/index.ts';
+import { envOf, SETTING_KEYS } from '../../config/index.ts';
+import { ServiceGroup } from '../../launch/lifecycle.ts';
+import { migrate } from '../../store/index.ts';
+import { checkDataFormat, encryptionKeyFile, openStoreWithKeyFile, publishKeys } from '../data-directory.ts';
+import { startPrivatePostgres } from '../postgres/index.ts';
+import { ensureCertificates } from './certificates.ts';
+import { isSupervisorRunning, orphansOf, raftStates, readClusterRecord, removeRecord, writeRecord } from './control.ts';
+import { type ClusterTopology, type PlannedProcess, type ProcessKind, planCluster } from './plan.ts';
+import { SupervisedProcess, setNiceness } from './supervisor.ts';
+
+export interface ClusterOptions extends ClusterTopology {
+  /** Merkle tree depths for which keys are published during startup. */
+  readonly depths: readonly number[];
+  /**
+   * Additional settings by process kind. Each top-level section replaces the section of the same name that
+   * `planCluster` generates.
+   */
+  readonly settings?: Partial<Readonly<Record<ProcessKind, PlannedProcess['settings']>>>;
+  /** Command that runs the zkraft CLI: the Node executable and the entry module. */
+  readonly main: { readonly command: string; readonly args: readonly string[] };
+  readonly logger: Logger;
+  readonly signal?: AbortSignal;
+  readonly onProgress?: (fraction: number, stage: string) => void;
+}
+
+export interface RunningCluster {
+  readonly dir: string;
+  readonly gatewayUrl: string;
+  readonly databaseUrl: string;
+  readonly processes: readonly PlannedProcess[];
+  /** Returns the PID of the named process, or undefined while the process is not running. */
+  readonly pidOf: (name: string) => number | undefined;
+  /** Sends SIGKILL to the named process, which is then restarted. */
+  readonly kill: (name: string) => void;
+  /** A promise that rejects when PostgreSQL exits. */
+  readonly done: Promise<never>;
+  close(): Promise<void>;
+}
+
+const FORMATION_TIMEOUT_MS = 60_000;
+/**
+ * Time between SIGTERM and SIGKILL for one process. This time must be long enough for a worker to finish its running
+ * tasks and report their results.
+ */
+const PROCESS_STOP_MS = 40_000;
+const PROCESSES_STOP_MS = PROCESS_STOP_MS + 5_000;
+const POLL_INTERVAL_MS = 100;
+
+/**
+ * Starts the cluster and waits until all coordinators are voters. Rejects with `already_running`, `port_in_use`,
+ * `config_invalid`, `cluster_failed` or `postgres_failed`.
+ */
+export async function launchCluster(options: ClusterOptions): Promise<RunningCluster> {
+  const { logger, signal, main } = options;
+  const dir = resolve(options.dir);
+  const plan = planCluster({ ...options, dir }).map((planned) => ({
+    ...planned,
+    settings: { ...planned.settings, ...options.settings?.[planned.kind] },
+  }));
+  const group = new ServiceGroup(logger);
+  const step = (fraction: number, stage: string): void => {
+    signal?.throwIfAborted();
+    options.onProgress?.(fraction, stage);
+  };
+  checkNotRunning(dir);
+  for (const { name, kind } of plan) if (kind === 'coordinator') checkDataFormat(dir, join(name, 'raft'), 'dir');
+  try {
+    checkRaftPortsUnchanged(dir, plan);
+    await checkPortsFree(plan);
+    await createDirectories(dir);
+    step(0, 'issuing certificates');
+    await ensureCertificates(dir, plan, new Date());
+    await writeSettings(dir, plan);
+    step(0.02, 'starting PostgreSQL');
+    const abortable = signal === undefined ? {} : { signal };
+    const postgres = await startPrivatePostgres({ dir: join(dir, 'postgres'), logger, ...abortable });
+    group.addClosable('postgres', () => postgres.stop());
+    const done = postgres.exited.then((): never => {
+      throw new ZkraftError(
+        'postgres_failed',
+        `the private PostgreSQL server in ${dir} exited unexpectedly; restart the cluster`,
+      );
+    });
+    done.catch(() => {});
+    await migrate(postgres.connectionString, 'up');
+    const store = await openStoreWithKeyFile(dir, { connectionString: postgres.connectionString, logger });
+    await publishKeys({
+      dir: join(dir, 'artifacts'),
+      store,
+      depths: options.depths,
+      onProgress: (fraction, stage) => step(0.05 + 0.75 * fraction, stage),
+      ...abortable,
+    }).finally(() => store.close());
+
+    const gatewayUrl = plan.find(({ kind }) => kind === 'gateway')?.url ?? '';
+    const saveRecord = (): void => {
+      const record = {
+        pid: process.pid,
+        gatewayUrl,
+        databaseUrl: postgres.connectionString,
+        processes: plan.map(({ name, kind, url }, i) => {
+          const pid = processes[i]?.pid;
+          const files = { logFile: logFile(dir, name), settingsFile: settingsFile(dir, name) };
+          return { name, kind, url, ...files, ...(pid === undefined ? {} : { pid }) };
+        }),
+      };
+      try {
+        writeRecord(dir, record);
+      } catch (error) {
+        // A write failure, such as a full disk, must not stop supervision.
+        logger.warn(
+          { err: error },
+          'failed to write cluster.json; cluster status and cluster down may use outdated PIDs',
+        );
+      }
+    };
+    const processes: SupervisedProcess[] = plan.map((planned) => {
+      const supervised = new SupervisedProcess({
+        name: planned.name,
+        command: main.command,
+        args: [...main.args, planned.kind, '--config', settingsFile(dir, planned.name), '--json'],
+        env: {
+          ...environmentWithoutSettings(),
+          ...(planned.kind !== 'worker' && memoryTuning()),
+          ...(planned.usesDatabase && {
+            DATABASE_URL: postgres.connectionString,
+            ENCRYPTION_KEY_FILE: encryptionKeyFile(dir),
+          }),
+        },
+        logFile: logFile(dir, planned.name),
+        logger,
+        onSpawn: (pid) => {
+          void setNiceness(pid, planned.kind);
+          saveRecord();
+        },
+        stopMsMax: PROCESS_STOP_MS,
+      });
+      return supervised;
+    });
+    // Stop the processes concurrently, because each worker may first wait for its running tasks to finish.
+    const stopAll = async (): Promise<void> => void (await Promise.all(processes.map((child) => child.stop())));
+    group.addClosable('processes', stopAll, PROCESSES_STOP_MS);
+    signal?.addEventListener('abort', () => void stopAll(), { once: true });
+    step(0.8, 'starting the coordinators');
+    const isCoordinator = (i: number): boolean => plan[i]?.kind === 'coordinator';
+    await Promise.all(processes.filter((_, i) => isCoordinator(i)).map((child) => child.start()));
+    step(0.9, 'starting the gateway and workers');
+    await Promise.all(processes.filter((_, i) => !isCoordinator(i)).map((child) => child.start()));
+    step(0.95, 'waiting for all coordinators to become voters');
+    await waitForVoters(
+      plan.filter(({ kind }) => kind === 'coordinator').map(({ url }) => url),
+      signal,
+    );
+    step(1, 'ready');
+    return {
+      dir,
+      gatewayUrl,
+      databaseUrl: postgres.connectionString,
+      processes: plan,
+      pidOf: (name) => processes.find((_, i) => plan[i]?.name === name)?.pid,
+      kill: (name) => processes.find((_, i) => plan[i]?.name === name)?.kill(),
+      done,
+      close: async () => {
+        await group.close();
+        removeRecord(dir);
+      },
+    };
+  } catch (error) {
+    await group.close();
+    if (readClusterRecord(dir)?.pid === process.pid) removeRecord(dir);
+    throw error;
+  }
+}
+
+/** Waits for a leader and for all coordinators to become voters, so that the cluster has its full fault tolerance. */
+async function waitForVoters(urls: readonly string[], signal: AbortSignal | undefined): Promise<void> {
+  const deadlineMs = performance.now() + FORMATION_TIMEOUT_MS;
+  for (;;) {
+    signal?.throwIfAborted();
+    const states = await raftStates(urls);
+    if (states.includes('Leader') && states.every((state) => state === 'Leader' || state === 'Follower')) return;
+    if (performance.now() > deadlineMs) {
+      const summary = states.map((state) => state ?? 'unavailable').join(', ');
+      throw new ZkraftError(
+        'cluster_failed',
+        `the coordinators did not form a cluster with all of them as voters within ${FORMATION_TIMEOUT_MS} ms (states: ${summary}); see logs/ in the cluster directory`,
+      );
+    }
+    await sleep(POLL_INTERVAL_MS);
+  }
+}
+
+/**
+ * Returns this process's environment without the variables for zkraft settings. In a child process, those variables
+ * would override the generated configuration files.
+ */
+function environmentWithoutSettings(): NodeJS.ProcessEnv {
+  const names = new Set(SETTING_KEYS.flatMap(envOf).flatMap((name) => [name, `${name}_FILE`]));
+  return Object.fromEntries(Object.entries(process.env).filter(([name]) => !names.has(name)));
+}
+
+/**
+ * Returns environment variables that tune coordinators and gateways, as in the Docker images:
+ * - `MALLOC_ARENA_MAX` limits the number of malloc arenas, which saves memory.
+ * - `--max-semi-space-size` keeps V8's young generation small, which saves memory and shortens GC pauses.
+ * - `--v8-pool-size` gives V8 one helper thread instead of four. At 200 tasks/s, this option cut p99.9 submit latency
+ *   from 73 ms to 62 ms.
+ *
+ * See also src/launch/gc-tuning.ts.
+ */
+const memoryTuning = (): NodeJS.ProcessEnv => ({
+  MALLOC_ARENA_MAX: process.env.MALLOC_ARENA_MAX ?? '2',
+  NODE_OPTIONS: `--max-semi-space-size=4 --v8-pool-size=1 ${process.env.NODE_OPTIONS ?? ''}`.trim(),
+});
+
+const settingsFile = (dir: string, name: string): string => join(dir, 'config', `${name}.yaml`);
+const logFile = (dir: string, name: string): string => join(dir, 'logs', `${name}.log`);
+
+function checkNotRunning(dir: string): void {
+  const last = readClusterRecord(dir);
+  if (last === undefined) return;
+  if (isSupervisorRunning(last) || orphansOf(last).length > 0) {
+    throw new ZkraftError(
+      'already_running',
+      `a cluster is already running in ${dir}; stop it with zkraft cluster down`,
+    );
+  }
+}
+
+async function createDirectories(dir: string): Promise<void> {
+  try {
+    await makeDirectory(dir, 0o700);
+    for (const name of ['config', 'logs']) await mkdir(join(dir, name), { recursive: true, mode: 0o700 });
+  } catch (cause) {
+    throw new ZkraftError('config_invalid', `cannot create --dir ${dir}: ${(cause as Error).message}`, {
+      field: 'dir',
+      cause,
+    });
+  }
+}
+
+async function writeSettings(dir: string, plan: readonly PlannedProcess[]): Promise<void> {
+  for (const { name, settings } of plan) await writeFile(settingsFile(dir, name), stringify(settings), { mode: 0o600 });
+}
+
+/**
+ * Throws `config_invalid` if a coordinator's Raft port differs from that of the previous run, because the Raft
+ * membership stored on disk still contains the old address.
+ */
+function checkRaftPortsUnchanged(dir: string, plan: readonly PlannedProcess[]): void {
+  for (const { name, settings, kind } of plan) {
+    if (kind !== 'coordinator' || !existsSync(join(dir, name, 'raft')) || !existsSync(settingsFile(dir, name)))
+      continue;
+    const before = parse(readFileSync(settingsFile(dir, name), 'utf8')) as typeof settings;
+    const portOf = (values: typeof settings): unknown =>
+      (values.coordinator as { raft?: { raft_port?: unknown } } | undefined)?.raft?.raft_port;
+    if (portOf(before) === portOf(settings)) continue;
+    throw new ZkraftError(
+      'config_invalid',
+      `the Raft port of ${name} in ${dir} cannot change from ${portOf(before)} to ${portOf(settings)}; use the previous --first-port or another --dir`,
+      { field: 'first-port' },
+    );
+  }
+}
+
+/** Checks all ports up front, so that a conflict is reported before any process starts. */
+async function checkPortsFree(plan: readonly PlannedProcess[]): Promise<void> {
+  for (const { name, ports } of plan) {
+    for (const port of ports) {
+      if (await isPortFree(port)) continue;
+      throw new ZkraftError(
+        'port_in_use',
+        `port ${port}, required by ${name}, is in use; free the port or choose other ports with --first-port`,
+        { field: 'first-port' },
+      );
+    }
+  }
+}

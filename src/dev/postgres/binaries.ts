@@ -1,0 +1,134 @@
+/**
+ * Locates the PostgreSQL binaries. Binaries downloaded by `npm run postgres` take precedence over those installed on
+ * the system.
+ *
+ * Binaries are accepted only if the server's account can execute them with `--version`. This check excludes
+ * inaccessible directories, `noexec` mounts and builds for another libc.
+ */
+
+import { execFileSync } from 'node:child_process';
+import { existsSync, mkdirSync, readdirSync } from 'node:fs';
+import { delimiter, dirname, join } from 'node:path';
+import { PACKAGE_ROOT, ZkraftError } from '../../common/index.ts';
+import { type Account, canEnter, chooseAccount, spawnIdentity, USE_EXTERNAL_SERVER } from './account.ts';
+import { openSystemRoot, SYSTEM_ROOT } from './layout.ts';
+
+/** Oldest supported major version of PostgreSQL. */
+const MAJOR_MIN = 14;
+const PROBE_MS = 10_000;
+/**
+ * Paths at which `npm run postgres` may have linked its download. The first path is inside the zkraft package. The
+ * second is a system-wide path that every account can reach.
+ */
+const FETCHED = [join(PACKAGE_ROOT, '.cache'), SYSTEM_ROOT].map((directory) => join(directory, 'postgresql'));
+
+export interface Binaries {
+  readonly bin: string;
+  /** Full version, such as 18.6. */
+  readonly version: string;
+  readonly major: number;
+}
+
+export interface BinaryQuery {
+  readonly account: Account;
+  /** Major version of the existing data, which the binaries must match. */
+  readonly dataMajor: number | undefined;
+  /** If set, the only directory to search. */
+  readonly binDir?: string | undefined;
+}
+
+/**
+ * Returns the path at which `npm run postgres` should install PostgreSQL. The path is accessible to the server's
+ * account.
+ */
+export function downloadPath(): string {
+  const [here = '', shared = ''] = FETCHED;
+  const account = chooseAccount(undefined);
+  mkdirSync(dirname(here), { recursive: true });
+  if (!account.switchesUser || canEnter(account, dirname(here))) return here;
+  openSystemRoot();
+  return shared;
+}
+
+/**
+ * Returns the first usable binaries. Throws `postgres_missing` if there are none, or `postgres_failed` if usable
+ * binaries exist but none of them has the major version of the existing data.
+ */
+export function findBinaries(query: BinaryQuery): Binaries {
+  const { account, dataMajor, binDir } = query;
+  const tried: string[] = [];
+  const otherMajors = new Set<number>();
+  for (const bin of binDir === undefined ? binDirectories(['postgres', 'initdb']) : [binDir]) {
+    const found = probe(bin, account);
+    if (typeof found === 'string') tried.push(found);
+    else if (found.major < MAJOR_MIN)
+      tried.push(`PostgreSQL in ${bin} is version ${found.version}, older than ${MAJOR_MIN}`);
+    else if (dataMajor !== undefined && found.major !== dataMajor) otherMajors.add(found.major);
+    else return found;
+  }
+  if (dataMajor !== undefined && otherMajors.size > 0) {
+    throw new ZkraftError(
+      'postgres_failed',
+      `the private database was created by PostgreSQL ${dataMajor}, but only PostgreSQL ${[...otherMajors].join(', ')} is installed: install PostgreSQL ${dataMajor}, or rename the zkraft data directory to start with an empty database`,
+      { field: 'data_dir' },
+    );
+  }
+  throw new ZkraftError(
+    'postgres_missing',
+    `no usable PostgreSQL binaries were found: install PostgreSQL ${MAJOR_MIN} or newer (in a clone of zkraft: npm run postgres), or ${USE_EXTERNAL_SERVER}${tried.length === 0 ? '' : ` (${tried.join('; ')})`}`,
+  );
+}
+
+/** Lists the directories that contain all the given executables, in order of preference. */
+export function binDirectories(executables: readonly string[]): string[] {
+  const directories = FETCHED.map((home) => join(home, 'bin'));
+  try {
+    directories.push(
+      execFileSync('pg_config', ['--bindir'], { encoding: 'utf8', timeout: PROBE_MS, stdio: 'pipe' }).trim(),
+    );
+  } catch {
+    // pg_config is not installed, but the directories below may still contain the binaries.
+  }
+  for (const root of ['/usr/lib/postgresql', '/usr/local/opt', '/opt/homebrew/opt', '/usr']) {
+    for (const entry of newestFirst(root)) directories.push(join(root, entry, 'bin'));
+  }
+  directories.push(...(process.env.PATH ?? '').split(delimiter).filter((directory) => directory.startsWith('/')));
+  return [...new Set(directories)].filter((bin) =>
+    executables.every((executable) => existsSync(join(bin, executable))),
+  );
+}
+
+function newestFirst(root: string): string[] {
+  try {
+    return readdirSync(root)
+      .filter((entry) => /^(\d+|postgresql(@\d+)?|pgsql-\d+)$/.test(entry))
+      .sort((a, b) => Number(/\d+/.exec(b)?.[0] ?? 0) - Number(/\d+/.exec(a)?.[0] ?? 0));
+  } catch {
+    return [];
+  }
+}
+
+/**
+ * Runs `initdb --version` and `postgres --version` from `bin` as `account`. Returns the location and version of the
+ * binaries, or a string that explains why they are unusable.
+ */
+function probe(bin: string, account: Account): Binaries | string {
+  try {
+    let text = '';
+    for (const executable of ['initdb', 'postgres']) {
+      text = execFileSync(join(bin, executable), ['--version'], {
+        encoding: 'utf8',
+        timeout: PROBE_MS,
+        stdio: 'pipe',
+        cwd: '/',
+        ...spawnIdentity(account),
+      });
+    }
+    const version = /PostgreSQL\) (\d+)(?:[.\d]*)/.exec(text);
+    if (!version) return `the postgres executable in ${bin} did not report a recognizable version`;
+    return { bin, version: version[0].replace('PostgreSQL) ', ''), major: Number(version[1]) };
+  } catch (error) {
+    const stderr = (error as { stderr?: string }).stderr?.trim().split('\n')[0];
+    return `cannot run the executables in ${bin} as user ${account.name}: ${stderr || ((error as NodeJS.ErrnoException).code ?? 'it failed')}`;
+  }
+}

@@ -1,0 +1,203 @@
+/**
+ * Runs a PostgreSQL server that is private to one zkraft data directory and needs no setup by the user. See README.md.
+ */
+import { mkdirSync, realpathSync, rmSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { type DirLock, type Logger, lockDir, ZkraftError } from '../../common/index.ts';
+import { silentLogger } from '../../common/logging/index.ts';
+import { chooseAccount, USE_EXTERNAL_SERVER } from './account.ts';
+import { findBinaries } from './binaries.ts';
+import {
+  chooseLayout,
+  closeSocketDir,
+  dataMajor,
+  openSocketDir,
+  readLayoutRecord,
+  writeLayoutRecord,
+} from './layout.ts';
+import { stopOrphanedServer } from './orphans.ts';
+import { connectionString, initializeCluster, type ServerOptions, startServer } from './server-process.ts';
+
+export { binDirectories, downloadPath } from './binaries.ts';
+
+const LOCK = { file: 'postgres.lock', field: 'data_dir', code: 'postgres_failed' } as const;
+
+export interface PrivatePostgresOptions {
+  /** Directory for the server's files, its log and the lock file. The directory is created if necessary. */
+  readonly dir: string;
+  readonly logger?: Logger;
+  /**
+   * Signal that cancels startup, in which case `startPrivatePostgres` rejects with `cancelled`. The signal does not
+   * stop a running server.
+   */
+  readonly signal?: AbortSignal;
+  /** Whether to use fsync. Defaults to true. Without fsync, a machine crash can destroy all data. */
+  readonly durable?: boolean;
+  /**
+   * Directory of the PostgreSQL binaries. By default, zkraft uses the binaries from `npm run postgres` and falls back
+   * to those installed on the system.
+   */
+  readonly binDir?: string;
+}
+
+export interface PrivatePostgres {
+  /** URL of the `zkraft` database, over a Unix socket. */
+  readonly connectionString: string;
+  readonly pid: number;
+  readonly dir: string;
+  /**
+   * Directory that holds the server's files. This directory is outside `dir` if the server's account cannot reach
+   * `dir`.
+   */
+  readonly serverDir: string;
+  /** Server version, such as 18.6. */
+  readonly version: string;
+  /** Promise that resolves when the server stops or crashes. Awaiting the promise does not keep this process alive. */
+  readonly exited: Promise<void>;
+  /**
+   * Requests a PostgreSQL fast shutdown, followed if necessary by an immediate shutdown and then SIGKILL. Resolves when
+   * all server processes have exited. Idempotent.
+   */
+  stop(): Promise<void>;
+}
+
+/**
+ * Starts the private PostgreSQL for `dir`, running initdb on first use. First stops any server orphaned by an earlier
+ * run. Rejects with `already_running`, `postgres_missing`, `postgres_failed` or `cancelled`.
+ */
+export async function startPrivatePostgres(options: PrivatePostgresOptions): Promise<PrivatePostgres> {
+  const { signal, logger = silentLogger, durable = true } = options;
+  if (process.platform === 'win32') {
+    throw new ZkraftError(
+      'postgres_missing',
+      `zkraft cannot run its private PostgreSQL server on Windows: use WSL, or ${USE_EXTERNAL_SERVER}`,
+    );
+  }
+  const dir = openDir(options.dir);
+  const locks: DirLock[] = [await lockDir(dir, LOCK)];
+  const releaseAll = (): void => {
+    for (const lock of locks.toReversed()) lock.release();
+  };
+  try {
+    const record = readLayoutRecord(dir);
+    const account = chooseAccount(record?.uid);
+    const layout = chooseLayout(dir, account, record);
+    if (!record) writeLayoutRecord(layout, { uid: account.uid });
+    if (!layout.insideDir) locks.push(await lockDir(layout.serverDir, LOCK));
+    if ((await stopOrphanedServer(layout.data)) === 'stopped')
+      logger.warn({ dir }, 'stopped a PostgreSQL server orphaned by an earlier run');
+
+    const major = dataMajor(layout);
+    const binaries = findBinaries({ account, dataMajor: major, binDir: options.binDir });
+    const socketDir = openSocketDir(layout, account, record);
+    writeLayoutRecord(layout, {
+      uid: account.uid,
+      socket_dir: socketDir,
+      binaries: binaries.bin,
+      postgres_version: binaries.version,
+    });
+    const logFile = join(dir, 'postgres.log');
+    const serverOptions: ServerOptions = { binaries, account, data: layout.data, socketDir, logFile, durable, signal };
+    try {
+      throwIfAborted(signal);
+      if (major === undefined) await initializeCluster(serverOptions);
+      const server = await startServer(serverOptions);
+      logger.info(
+        { dir, serverDir: layout.serverDir, version: binaries.version, pid: server.pid },
+        'private PostgreSQL started',
+      );
+      let stopping: Promise<void> | undefined;
+      const stop = async (): Promise<void> => {
+        await server.stop();
+        closeSocketDir(socketDir);
+        releaseAll();
+      };
+      return {
+        connectionString: connectionString(socketDir),
+        pid: server.pid,
+        dir,
+        serverDir: layout.serverDir,
+        version: binaries.version,
+        exited: server.exited,
+        stop: () => {
+          stopping ??= stop();
+          return stopping;
+        },
+      };
+    } catch (error) {
+      closeSocketDir(socketDir);
+      throw error;
+    }
+  } catch (error) {
+    releaseAll();
+    if (signal?.aborted) throw new ZkraftError('cancelled', 'PostgreSQL startup was cancelled', { cause: error });
+    if (error instanceof ZkraftError) throw error;
+    throw new ZkraftError('postgres_failed', `PostgreSQL could not be started: ${(error as Error).message}`, {
+      cause: error,
+    });
+  }
+}
+
+/**
+ * Deletes the private database of `dir`, even if the database files are outside `dir`. Rejects with `already_running`
+ * if another caller holds the lock on `dir`.
+ */
+export async function removePrivatePostgres(dir: string): Promise<void> {
+  const directory = openDir(dir);
+  const lock = await lockDir(directory, LOCK);
+  try {
+    const record = readLayoutRecord(directory);
+    if (!record) return;
+    const layout = chooseLayout(directory, chooseAccount(record.uid), record);
+    await stopOrphanedServer(layout.data);
+    if (record.socket_dir !== undefined) closeSocketDir(record.socket_dir);
+    rmSync(layout.serverDir, { recursive: true, force: true });
+    for (const file of ['postgres.json', 'postgres.log', 'postgres.log.1'])
+      rmSync(join(directory, file), { force: true });
+  } finally {
+    lock.release();
+  }
+}
+
+export interface PostgresBinaries {
+  /** Full version, such as 18.6. */
+  readonly version: string;
+  /** Directory that contains the binaries. */
+  readonly source: string;
+}
+
+/** Returns the binaries that `startPrivatePostgres` would use with these options, or undefined if none are usable. */
+export async function describePostgresBinaries(
+  options: { readonly dir?: string | undefined; readonly binDir?: string } = {},
+): Promise<PostgresBinaries | undefined> {
+  const { dir, binDir } = options;
+  try {
+    const record = dir === undefined ? undefined : readLayoutRecord(dir);
+    const account = chooseAccount(record?.uid);
+    const data = dir === undefined || !record ? undefined : dataMajor(chooseLayout(dir, account, record));
+    const { version, bin } = findBinaries({ account, dataMajor: data, binDir });
+    return { version, source: bin };
+  } catch {
+    return undefined;
+  }
+}
+
+function openDir(dir: string): string {
+  try {
+    mkdirSync(dir, { recursive: true });
+    return realpathSync(resolve(dir));
+  } catch (error) {
+    throw new ZkraftError(
+      'postgres_failed',
+      `could not create the data directory ${dir}: ${(error as Error).message}`,
+      {
+        field: 'data_dir',
+        cause: error,
+      },
+    );
+  }
+}
+
+function throwIfAborted(signal: AbortSignal | undefined): void {
+  if (signal?.aborted) throw new ZkraftError('cancelled', 'PostgreSQL startup was cancelled');
+}

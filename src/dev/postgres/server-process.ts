@@ -1,0 +1,310 @@
+/**
+ * Initializes, starts and stops the PostgreSQL server process.
+ *
+ * The server uses trust authentication and listens only on a Unix socket in a directory with mode 0700. The server runs
+ * in its own session, so that Ctrl-C reaches only zkraft, which stops its services before it stops the server. A
+ * watchdog shell reads a pipe from this process; if this process dies, the pipe closes and the shell stops the server.
+ */
+import { type ChildProcess, spawn } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
+import {
+  closeSync,
+  existsSync,
+  mkdirSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+} from 'node:fs';
+import { basename, dirname, join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Client } from 'pg';
+import { ZkraftError } from '../../common/index.ts';
+import { type Account, spawnIdentity, USE_EXTERNAL_SERVER } from './account.ts';
+import type { Binaries } from './binaries.ts';
+import { stopOrphanedServer } from './orphans.ts';
+
+const SUPERUSER = 'zkraft';
+const DATABASE = 'zkraft';
+/** Port number that appears in the name of the Unix socket file. The server opens no TCP port. */
+const PORT = 5432;
+const READY_MS = 60_000;
+const READY_POLL_MS = 40;
+const STOP_FAST_MS = 5_000;
+const STOP_IMMEDIATE_MS = 3_000;
+const LOG_TAIL_BYTES = 2_000;
+const LOG_BYTES_MAX = 8 * 1024 * 1024;
+
+/**
+ * Server settings. By default, fsync, full_page_writes and synchronous_commit are all on, so that accepted tasks
+ * survive power loss. The option `durable: false` turns off fsync and full_page_writes.
+ */
+const SETTINGS: Readonly<Record<string, string>> = {
+  listen_addresses: '',
+  port: String(PORT),
+  unix_socket_permissions: '0700',
+  max_connections: '200',
+  shared_buffers: '64MB',
+  synchronous_commit: 'on',
+  fsync: 'on',
+  max_wal_size: '512MB',
+  jit: 'off',
+  // Use GMT, which equals UTC, because PostgreSQL needs no time zone file for GMT.
+  timezone: 'GMT',
+  log_timezone: 'GMT',
+  logging_collector: 'off',
+  log_destination: 'stderr',
+  // Do not log failed statements or rows, because both can contain private Merkle leaves.
+  log_min_error_statement: 'panic',
+  log_error_verbosity: 'terse',
+  lc_messages: 'C',
+};
+
+const WATCHDOG = `read -r _; [ "$(head -n 1 "$1" 2>/dev/null)" = "$0" ] && kill -INT "$0"`;
+
+export interface ServerProcess {
+  readonly pid: number;
+  /** Promise that resolves when the server exits for any reason. */
+  readonly exited: Promise<void>;
+  stop(): Promise<void>;
+}
+
+export interface ServerOptions {
+  readonly binaries: Binaries;
+  readonly account: Account;
+  readonly data: string;
+  readonly socketDir: string;
+  readonly logFile: string;
+  /** Whether initdb and the server use fsync. */
+  readonly durable: boolean;
+  readonly signal?: AbortSignal | undefined;
+}
+
+export function connectionString(socketDir: string, database = DATABASE): string {
+  return `postgresql://${SUPERUSER}@/${database}?host=${encodeURIComponent(socketDir)}&port=${PORT}`;
+}
+
+/**
+ * Creates an empty database cluster in `data` atomically. Rejects with `postgres_failed`, or with `cancelled` if the
+ * signal is aborted. No initdb process remains in either case.
+ */
+export async function initializeCluster(options: ServerOptions): Promise<void> {
+  await removeUnfinished(options.data);
+  const fresh = `${options.data}.${randomUUID()}`;
+  const flags = ['--auth=trust', '--encoding=UTF8', '--locale=C', '--no-instructions', '--data-checksums'];
+  if (!options.durable) flags.push('--no-sync');
+  const log = openLog(options.logFile);
+  try {
+    const child = spawn(
+      join(options.binaries.bin, 'initdb'),
+      [`--pgdata=${fresh}`, `--username=${SUPERUSER}`, ...flags],
+      childOptions(options, log),
+    );
+    // Kill the process group, because initdb has child processes.
+    const kill = (): void => {
+      if (child.pid !== undefined) signalGroup(child.pid, 'SIGKILL');
+    };
+    options.signal?.addEventListener('abort', kill, { once: true });
+    const ended = await new Promise<number | string | null>((resolve) => {
+      child.once('error', (error) => resolve(error.message));
+      child.once('exit', (code, signal) => resolve(signal ?? code));
+    });
+    options.signal?.removeEventListener('abort', kill);
+    if (options.signal?.aborted) throw new ZkraftError('cancelled', 'PostgreSQL startup was cancelled');
+    if (ended !== 0) throw failure(options, `initdb failed (exit code, signal or error: ${ended})`);
+  } catch (error) {
+    await removeUnfinished(options.data);
+    throw error;
+  } finally {
+    closeSync(log);
+  }
+  renameSync(fresh, options.data);
+}
+
+/** Removes the directories of interrupted initdb runs, after stopping any processes that still use them. */
+async function removeUnfinished(data: string): Promise<void> {
+  for (const entry of readdirSync(dirname(data))) {
+    if (!entry.startsWith(`${basename(data)}.`)) continue;
+    const unfinished = join(dirname(data), entry);
+    await stopOrphanedServer(unfinished);
+    rmSync(unfinished, { recursive: true, force: true, maxRetries: 3 });
+  }
+}
+
+function signalGroup(pid: number, signal: NodeJS.Signals): void {
+  try {
+    process.kill(-pid, signal);
+  } catch {
+    // The process group has already exited.
+  }
+}
+
+/**
+ * Starts the server and resolves once the `zkraft` database accepts queries. Rejects with `postgres_failed` or
+ * `cancelled`.
+ */
+export async function startServer(options: ServerOptions): Promise<ServerProcess> {
+  const log = openLog(options.logFile);
+  const settings = {
+    ...SETTINGS,
+    ...(options.durable ? {} : { fsync: 'off', full_page_writes: 'off' }),
+    unix_socket_directories: quoteList(options.socketDir),
+  };
+  const flags = Object.entries(settings).flatMap(([name, value]) => ['-c', `${name}=${value}`]);
+  let child: ChildProcess;
+  try {
+    child = spawn(join(options.binaries.bin, 'postgres'), ['-D', options.data, ...flags], childOptions(options, log));
+  } finally {
+    closeSync(log);
+  }
+  let ended: string | undefined;
+  const exited = new Promise<void>((resolve) => {
+    child.once('error', (error) => {
+      ended = error.message;
+      resolve();
+    });
+    child.once('exit', (code, signal) => {
+      ended = `PostgreSQL exited with ${signal ?? `code ${code}`}`;
+      resolve();
+    });
+  });
+  const pid = child.pid ?? 0;
+  // Let this process exit even if the caller never calls stop(). The watchdog then stops the server.
+  child.unref();
+  const watchdog = pid > 0 ? startWatchdog(options, pid) : undefined;
+  void exited.then(() => watchdog?.dismiss());
+
+  let stopping: Promise<void> | undefined;
+  const stop = (): Promise<void> => {
+    stopping ??= stopChild(child, exited, () => ended !== undefined, options.data);
+    return stopping;
+  };
+  try {
+    await waitReady(options, () => ended);
+  } catch (error) {
+    await stop();
+    throw error;
+  }
+  return { pid, exited, stop };
+}
+
+function childOptions(options: ServerOptions, log: number) {
+  return {
+    // Start in /, because the server's account may have no access to this process's working directory.
+    cwd: '/',
+    detached: true,
+    stdio: ['ignore', log, log] as ['ignore', number, number],
+    env: { PATH: process.env.PATH ?? '/usr/bin:/bin', LC_ALL: 'C', TZ: 'UTC' },
+    ...spawnIdentity(options.account),
+  };
+}
+
+function quoteList(path: string): string {
+  return `"${path.replaceAll('"', '""')}"`;
+}
+
+function startWatchdog(options: ServerOptions, pid: number): { dismiss(): void } {
+  const shell = spawn('/bin/sh', ['-c', WATCHDOG, String(pid), join(options.data, 'postmaster.pid')], {
+    cwd: '/',
+    detached: true,
+    stdio: ['pipe', 'ignore', 'ignore'],
+    ...spawnIdentity(options.account),
+  });
+  // If the watchdog shell cannot start, continue without it. If the server is later orphaned, the next run of zkraft
+  // stops that server.
+  shell.on('error', () => {});
+  shell.stdin.on('error', () => {});
+  shell.unref();
+  (shell.stdin as unknown as { unref?: () => void }).unref?.();
+  return { dismiss: () => shell.kill('SIGKILL') };
+}
+
+async function waitReady(options: ServerOptions, ended: () => string | undefined): Promise<void> {
+  const end = Date.now() + READY_MS;
+  let last = 'its socket was not created';
+  while (Date.now() < end) {
+    if (options.signal?.aborted) throw new ZkraftError('cancelled', 'PostgreSQL startup was cancelled');
+    const reason = ended();
+    if (reason !== undefined) throw failure(options, reason);
+    if (existsSync(join(options.socketDir, `.s.PGSQL.${PORT}`))) {
+      try {
+        await ensureDatabase(options.socketDir);
+        return;
+      } catch (error) {
+        last = (error as Error).message;
+      }
+    }
+    await sleep(READY_POLL_MS);
+  }
+  throw failure(options, `PostgreSQL was not ready within ${READY_MS / 1000} s (${last})`);
+}
+
+async function ensureDatabase(socketDir: string): Promise<void> {
+  const client = new Client({
+    connectionString: connectionString(socketDir, 'postgres'),
+    connectionTimeoutMillis: 5_000,
+  });
+  // A connection error also rejects the running query, so the event needs no handling.
+  client.on('error', () => {});
+  try {
+    await client.connect();
+    const { rowCount } = await client.query('SELECT 1 FROM pg_database WHERE datname = $1', [DATABASE]);
+    if (rowCount === 0) await client.query(`CREATE DATABASE ${DATABASE}`);
+  } finally {
+    await client.end().catch(() => {});
+  }
+}
+
+async function stopChild(
+  child: ChildProcess,
+  exited: Promise<void>,
+  hasExited: () => boolean,
+  data: string,
+): Promise<void> {
+  for (const [signal, limitMs] of [
+    ['SIGINT', STOP_FAST_MS],
+    ['SIGQUIT', STOP_IMMEDIATE_MS],
+    ['SIGKILL', STOP_IMMEDIATE_MS],
+  ] as const) {
+    if (hasExited()) break;
+    child.kill('SIGCONT');
+    child.kill(signal);
+    await within(exited, limitMs);
+  }
+  // Stop any remaining backend processes, which can outlive a main server process that was killed with SIGKILL.
+  await stopOrphanedServer(data);
+}
+
+/**
+ * Waits up to `limitMs` for `exited`. The timer keeps the event loop alive during the wait. The child process handle
+ * cannot keep the loop alive, because `startServer` calls `unref` on that handle.
+ */
+async function within(exited: Promise<void>, limitMs: number): Promise<void> {
+  const timer = new AbortController();
+  await Promise.race([exited, sleep(limitMs, undefined, { signal: timer.signal }).catch(() => {})]);
+  timer.abort();
+}
+
+function openLog(path: string): number {
+  mkdirSync(dirname(path), { recursive: true });
+  if ((statSync(path, { throwIfNoEntry: false })?.size ?? 0) > LOG_BYTES_MAX) renameSync(path, `${path}.1`);
+  return openSync(path, 'a', 0o600);
+}
+
+function failure(options: ServerOptions, reason: string): ZkraftError {
+  const tail = logTail(options.logFile);
+  const remedy = tail.includes('could not look up effective user ID')
+    ? `this process runs under a user ID that has no name: add an entry for that ID to /etc/passwd, or ${USE_EXTERNAL_SERVER}`
+    : `see ${options.logFile}, or ${USE_EXTERNAL_SERVER}`;
+  return new ZkraftError('postgres_failed', `${reason}; ${remedy}. The PostgreSQL log ends with:\n${tail}`);
+}
+
+function logTail(path: string): string {
+  try {
+    return readFileSync(path).subarray(-LOG_TAIL_BYTES).toString('utf8').trim();
+  } catch {
+    return '(no log)';
+  }
+}

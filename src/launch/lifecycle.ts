@@ -1,0 +1,72 @@
+/**
+ * Shuts down the services of a process in reverse start order. If one service fails to close or times out, the error is
+ * logged and the other services are still closed.
+ */
+import type { Logger } from '../common/index.ts';
+
+export interface RunningService {
+  /** Service name for logs, for example `gateway`. */
+  readonly name: string;
+  /** Listening addresses by protocol: `http` or `grpc`. */
+  readonly addresses: Readonly<Record<string, string>>;
+  /** A promise that rejects on a fatal error, after which the process should exit. */
+  readonly done?: Promise<void>;
+  /** Timeout for `close`. Defaults to 20 s. */
+  readonly closeMsMax?: number;
+  /** Stops the service and releases its resources. Idempotent. */
+  close(): Promise<void>;
+}
+
+const CLOSE_MS_MAX = 20_000;
+
+export class ServiceGroup {
+  readonly #services: RunningService[] = [];
+  readonly #logger: Logger;
+  #closing: Promise<void> | undefined;
+
+  constructor(logger: Logger) {
+    this.#logger = logger;
+  }
+
+  add<T extends RunningService>(service: T): T {
+    this.#services.push(service);
+    return service;
+  }
+
+  /** Adds a resource that has no address, such as a connection pool. */
+  addClosable(name: string, close: () => Promise<void>, closeMsMax = CLOSE_MS_MAX): void {
+    this.#services.push({ name, addresses: {}, close, closeMsMax });
+  }
+
+  close(): Promise<void> {
+    this.#closing ??= this.#closeAll();
+    return this.#closing;
+  }
+
+  async #closeAll(): Promise<void> {
+    for (const service of this.#services.reverse()) {
+      const startedMs = performance.now();
+      try {
+        await withTimeout(service.close(), service.closeMsMax ?? CLOSE_MS_MAX);
+        this.#logger.debug(
+          { component: service.name, ms: Math.round(performance.now() - startedMs) },
+          'component closed',
+        );
+      } catch (error) {
+        this.#logger.error({ component: service.name, err: error }, 'component did not close cleanly');
+      }
+    }
+  }
+}
+
+async function withTimeout(work: Promise<void>, ms: number): Promise<void> {
+  let timer: NodeJS.Timeout | undefined;
+  const limit = new Promise<never>((_, reject) => {
+    timer = setTimeout(() => reject(new Error(`closing the component timed out after ${ms} ms`)), ms);
+  });
+  try {
+    await Promise.race([work, limit]);
+  } finally {
+    clearTimeout(timer);
+  }
+}

@@ -1,0 +1,252 @@
+/** Inspects, dumps and restores the database, using pg_dump and pg_restore. */
+
+import { open } from 'node:fs/promises';
+import type { Client } from 'pg';
+import { diskFailure, ZkraftError } from '../../common/index.ts';
+import { type DatabaseOptions, DUMP_SESSION, readSchemaVersion, withSession } from '../../store/index.ts';
+import { findPgTool, libpqEnvironment, runPgTool } from './pg-tools.ts';
+import { listS3Keys } from './s3-objects.ts';
+
+/** A description of a database and its server, used to write the backup manifest and to check a restore. */
+export interface DatabaseSummary {
+  readonly name: string;
+  /** PostgreSQL version, for example `18.4`. */
+  readonly serverVersion: string;
+  readonly serverMajor: number;
+  /** Version of the latest applied migration, or 0 if the database has no zkraft schema. */
+  readonly schemaVersion: number;
+  /** The cluster that owns the database, or undefined if no leader has claimed the database yet. */
+  readonly cluster:
+    | {
+        readonly clusterId: string;
+        readonly epoch: number;
+        /** Index of the last Raft log entry whose changes have been written to the database. */
+        readonly cursor: number;
+      }
+    | undefined;
+  /** Task counts by status. */
+  readonly tasks: Readonly<Record<string, number>>;
+  /** Size of the database on the server's disk. */
+  readonly bytes: number;
+}
+
+async function readSummary(client: Client): Promise<DatabaseSummary> {
+  const { rows } = await client.query(
+    `SELECT current_database() AS name, current_setting('server_version_num')::int AS version,
+            pg_database_size(current_database()) AS bytes, to_regclass('schema_migrations') IS NOT NULL AS migrated`,
+  );
+  const [{ name, version, bytes, migrated }] = rows as [Record<string, unknown>];
+  const serverMajor = Math.floor((version as number) / 10_000);
+  const server = { serverMajor, serverVersion: `${serverMajor}.${(version as number) % 10_000}` };
+  const base = { name: name as string, bytes: Number(bytes), ...server };
+  if (migrated !== true) return { ...base, schemaVersion: 0, cluster: undefined, tasks: {} };
+  const schemaVersion = await readSchemaVersion(client);
+  // The migration table can exist without the other tables, for example after `migrate down`.
+  const tables = await client.query(
+    `SELECT to_regclass('tasks') IS NOT NULL AND to_regclass('cluster') IS NOT NULL AS is`,
+  );
+  if (tables.rows[0]?.is !== true) return { ...base, schemaVersion, cluster: undefined, tasks: {} };
+  const cluster = await client.query('SELECT cluster_id, epoch, cursor FROM cluster');
+  const tasks = await client.query('SELECT status, count(*) AS tasks FROM tasks GROUP BY status ORDER BY status');
+  const row = cluster.rows[0];
+  return {
+    ...base,
+    schemaVersion,
+    cluster: row && { clusterId: row.cluster_id, epoch: Number(row.epoch), cursor: Number(row.cursor) },
+    tasks: Object.fromEntries(tasks.rows.map(({ status, tasks: count }) => [status, Number(count)])),
+  };
+}
+
+/** Throws `schema_outdated` if the database has no zkraft schema. */
+function requireSchema({ name, schemaVersion }: DatabaseSummary): void {
+  if (schemaVersion > 0) return;
+  throw new ZkraftError(
+    'schema_outdated',
+    `database ${name} has no zkraft schema; check DATABASE_URL or database.database, or run zkraft migrate up`,
+    { field: 'database' },
+  );
+}
+
+export interface DumpOptions {
+  readonly database: DatabaseOptions;
+  /** Output file, written in PostgreSQL's custom format. The file must not exist yet. */
+  readonly file: string;
+  /** Base environment of pg_dump, to which the connection variables are added. */
+  readonly env: NodeJS.ProcessEnv;
+  readonly binDir?: string | undefined;
+  readonly signal?: AbortSignal | undefined;
+  /** Progress callback. `databaseBytes` is the size of the database on the server; the dump is usually smaller. */
+  readonly onProgress?: (writtenBytes: number, databaseBytes: number) => void;
+}
+
+export interface Dump extends DatabaseSummary {
+  /** pg_dump version, for example `18.4`. */
+  readonly pgDumpVersion: string;
+  /** IDs of the master keys that wrap the data keys in the dump. */
+  readonly masterKeyIds: readonly string[];
+  readonly s3Keys: readonly string[];
+}
+
+/**
+ * Dumps the database without blocking writers. The returned summary is read from the same snapshot as the dump.
+ *
+ * Resolves when the file is durable and pg_restore can list its contents. Rejects with `postgres_missing`,
+ * `schema_outdated`, `backup_failed`, `disk_full`, `cancelled` or `database_unavailable`.
+ */
+export async function dumpDatabase(options: DumpOptions): Promise<Dump> {
+  const { database, binDir, signal } = options;
+  return await withSession(database, 'dumping the database', async (client) => {
+    await client.query('BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY');
+    const { rows } = await client.query('SELECT pg_export_snapshot() AS snapshot');
+    const summary = await readSummary(client);
+    requireSchema(summary);
+    const masterKeys = await client.query('SELECT DISTINCT master_key_id AS id FROM data_keys ORDER BY 1');
+    const s3Keys = await listS3Keys(client);
+    const because = `the server is PostgreSQL ${summary.serverVersion}`;
+    const tool = await findPgTool('pg_dump', { majorMin: summary.serverMajor, because, binDir });
+    signal?.throwIfAborted();
+    await writeDump(options, tool.path, rows[0]?.snapshot as string, summary.bytes);
+    await verifyDump(options, tool.major);
+    await client.query('COMMIT');
+    return { ...summary, s3Keys, pgDumpVersion: tool.version, masterKeyIds: masterKeys.rows.map(({ id }) => id) };
+  });
+}
+
+async function writeDump(options: DumpOptions, path: string, snapshot: string, databaseBytes: number): Promise<void> {
+  const throwDiskFailure = (error: unknown): never => {
+    throw diskFailure(error, options.file, 'backup_failed');
+  };
+  const file = await open(options.file, 'wx', 0o600).catch(throwDiskFailure);
+  try {
+    const { child, exited } = runPgTool({
+      path,
+      args: ['--format=custom', '--no-password', `--snapshot=${snapshot}`],
+      env: libpqEnvironment(options.database, options.env),
+      code: 'backup_failed',
+      consequence: 'no backup was created',
+      signal: options.signal,
+    });
+    let writtenBytes = 0;
+    if (child.stdout === null) throw new ZkraftError('internal', 'the standard output of pg_dump is not a pipe');
+    try {
+      for await (const chunk of child.stdout as AsyncIterable<Buffer>) {
+        await file.writeFile(chunk);
+        writtenBytes += chunk.length;
+        options.onProgress?.(writtenBytes, databaseBytes);
+      }
+    } catch (error) {
+      child.kill('SIGKILL');
+      await exited.catch(() => {});
+      options.signal?.throwIfAborted();
+      throwDiskFailure(error);
+    }
+    await exited;
+    await file.sync().catch(throwDiskFailure);
+  } finally {
+    await file.close().catch(throwDiskFailure);
+  }
+}
+
+/** Checks that pg_restore can read the dump's table of contents. */
+async function verifyDump(options: DumpOptions, majorMin: number): Promise<void> {
+  const { file, env, binDir, signal } = options;
+  const because = `it must verify a dump written by pg_dump ${majorMin}`;
+  const { path } = await findPgTool('pg_restore', { majorMin, because, binDir });
+  const consequence = 'the new dump could not be verified';
+  const { child, exited } = runPgTool({
+    path,
+    args: ['--list', file],
+    env,
+    code: 'backup_failed',
+    consequence,
+    signal,
+  });
+  child.stdout?.resume();
+  await exited;
+}
+
+export interface TargetSummary extends DatabaseSummary {
+  /** Whether the database has no tables, views or sequences, other than those of extensions. */
+  readonly isEmpty: boolean;
+  /** Number of zkraft sessions connected to the database, excluding backup, restore and pruning sessions. */
+  readonly sessions: number;
+}
+
+const RELATIONS = `
+SELECT count(*) AS relations FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+WHERE c.relkind IN ('r', 'p', 'v', 'm', 'S', 'f') AND n.nspname <> 'information_schema' AND n.nspname !~ '^pg_'
+  AND NOT EXISTS (SELECT FROM pg_depend d WHERE d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.deptype = 'e')`;
+
+const SESSIONS = `
+SELECT count(*) AS sessions FROM pg_stat_activity
+WHERE datname = current_database() AND application_name LIKE 'zkraft%' AND application_name <> $1`;
+
+/**
+ * Inspects the target database of a restore. Rejects with `database_unavailable` if the database cannot be reached, or
+ * with `schema_outdated` if it has a pre-release schema.
+ */
+export async function inspectTarget(database: DatabaseOptions): Promise<TargetSummary> {
+  return await withSession(database, 'inspecting the target database', async (client) => {
+    const relations = await client.query(RELATIONS);
+    const sessions = await client.query(SESSIONS, [DUMP_SESSION]);
+    return {
+      ...(await readSummary(client)),
+      isEmpty: Number(relations.rows[0]?.relations) === 0,
+      sessions: Number(sessions.rows[0]?.sessions),
+    };
+  });
+}
+
+export interface RestoreOptions {
+  readonly database: DatabaseOptions;
+  readonly file: string;
+  /** Major version of the `pg_dump` that wrote the file. */
+  readonly pgDumpMajor: number;
+  /**
+   * Whether to drop existing objects that the dump also contains. The objects are dropped in the transaction that
+   * restores the dump.
+   */
+  readonly replace: boolean;
+  readonly env: NodeJS.ProcessEnv;
+  readonly binDir?: string | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+/**
+ * Finds a pg_restore that can read a dump from the given major version. Rejects with `postgres_missing` if there is
+ * none.
+ */
+export const findPgRestore = (pgDumpMajor: number, binDir: string | undefined) =>
+  findPgTool('pg_restore', { majorMin: pgDumpMajor, because: `pg_dump ${pgDumpMajor} wrote the dump`, binDir });
+
+/**
+ * Restores a dump in one transaction and returns a summary of the restored database. Rejects with `restore_failed` if
+ * pg_restore fails, or with `cancelled` if `signal` interrupts pg_restore.
+ */
+export async function restoreDatabase(options: RestoreOptions): Promise<DatabaseSummary> {
+  const { database, file, pgDumpMajor, replace, binDir, signal } = options;
+  const tool = await findPgRestore(pgDumpMajor, binDir);
+  const env = libpqEnvironment(database, options.env);
+  if (env.PGDATABASE === undefined)
+    throw new ZkraftError('config_invalid', 'no database name is configured; set DATABASE_URL');
+  const { child, exited } = runPgTool({
+    path: tool.path,
+    args: [
+      ...['--single-transaction', '--exit-on-error', '--no-owner', '--no-privileges', '--no-password'],
+      ...(replace ? ['--clean', '--if-exists'] : []),
+      `--dbname=dbname='${env.PGDATABASE.replaceAll(/['\\]/g, '\\$&')}'`,
+      file,
+    ],
+    env,
+    code: 'restore_failed',
+    consequence: 'the restore was rolled back and the database is unchanged',
+    signal,
+  });
+  child.stdout?.resume();
+  await exited;
+  return await withSession(database, 'analyzing the restored database', async (client) => {
+    // Collect planner statistics. Without them, a coordinator's first queries could time out.
+    await client.query('ANALYZE');
+    return await readSummary(client);
+  });
+}

@@ -1,0 +1,184 @@
+/** Finds and runs pg_dump and pg_restore. */
+import { type ChildProcess, execFile, spawn } from 'node:child_process';
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { rootCertificates } from 'node:tls';
+import { promisify } from 'node:util';
+import { Client } from 'pg';
+import { ZkraftError } from '../../common/index.ts';
+import { binDirectories } from '../../dev/postgres/index.ts';
+import { clientConfig, type DatabaseOptions, DUMP_SESSION } from '../../store/index.ts';
+
+export type PgToolName = 'pg_dump' | 'pg_restore';
+
+export interface PgTool {
+  readonly path: string;
+  /** Full version, for example `18.4`. */
+  readonly version: string;
+  readonly major: number;
+}
+
+export interface PgToolQuery {
+  /** Minimum acceptable major version. */
+  readonly majorMin: number;
+  /** Reason for `majorMin`. The error message reads "... or newer is required because <reason>". */
+  readonly because: string;
+  /** The only directory to search, if set. */
+  readonly binDir?: string | undefined;
+}
+
+const PROBE_MS = 10_000;
+
+/**
+ * Finds the tool with the lowest major version that is at least `majorMin`. An older tool is preferred because a newer
+ * tool may set parameters that the server does not recognize. Rejects with `postgres_missing` if no version qualifies.
+ */
+export async function findPgTool(name: PgToolName, query: PgToolQuery): Promise<PgTool> {
+  const { majorMin, because, binDir } = query;
+  const directories =
+    binDir === undefined ? binDirectories([name]) : [binDir].filter((dir) => existsSync(join(dir, name)));
+  const found: PgTool[] = [];
+  for (const subdirectory of directories) {
+    const tool = await probe(join(subdirectory, name));
+    if (tool !== undefined) found.push(tool);
+  }
+  const suitable = found.filter(({ major }) => major >= majorMin).sort((a, b) => a.major - b.major)[0];
+  if (suitable !== undefined) return suitable;
+  const others = [...new Set(found.map(({ path, version }) => `${path} is version ${version}`))].join(', ');
+  const where = binDir === undefined ? 'on this machine' : `in ${binDir}`;
+  throw new ZkraftError(
+    'postgres_missing',
+    `${name} ${majorMin} or newer is required because ${because}; ${others === '' ? `none was found ${where}` : others}. ` +
+      `Install the package postgresql-client-${majorMin}, or specify the directory of the executables with --pg-bin`,
+    { field: 'pg-bin' },
+  );
+}
+
+async function probe(path: string): Promise<PgTool | undefined> {
+  try {
+    const { stdout } = await promisify(execFile)(path, ['--version'], { timeout: PROBE_MS });
+    const version = /\(PostgreSQL\) ((\d+)[.\d]*)/.exec(stdout);
+    if (version?.[1] === undefined) return undefined;
+    return { path, version: version[1], major: Number(version[2]) };
+  } catch {
+    return undefined;
+  }
+}
+
+export interface PgToolProcess {
+  readonly child: ChildProcess;
+  /**
+   * Resolves when the tool exits with code 0. Otherwise rejects with `cancelled` if the signal aborted, or with
+   * `PgToolOptions.code` and a message that includes the last part of stderr.
+   */
+  readonly exited: Promise<void>;
+}
+
+export interface PgToolOptions {
+  readonly path: string;
+  readonly args: readonly string[];
+  readonly env: NodeJS.ProcessEnv;
+  readonly code: 'backup_failed' | 'restore_failed';
+  /** Consequence of a failure, included in the error message. */
+  readonly consequence: string;
+  readonly signal?: AbortSignal | undefined;
+}
+
+const STDERR_CHARS_MAX = 2_000;
+/** Time between SIGTERM and SIGKILL on cancellation. */
+const KILL_DELAY_MS = 5_000;
+
+export function runPgTool({ path, args, env, code, consequence, signal }: PgToolOptions): PgToolProcess {
+  const child = spawn(path, [...args], { env, stdio: ['ignore', 'pipe', 'pipe'] });
+  let stderr = '';
+  child.stderr?.setEncoding('utf8').on('data', (text: string) => {
+    stderr = (stderr + text).slice(-STDERR_CHARS_MAX);
+  });
+  let timer: NodeJS.Timeout | undefined;
+  const stop = (): void => {
+    child.kill('SIGTERM');
+    timer = setTimeout(() => child.kill('SIGKILL'), KILL_DELAY_MS);
+  };
+  signal?.addEventListener('abort', stop, { once: true });
+  if (signal?.aborted) stop();
+  const exited = new Promise<void>((resolve, reject) => {
+    child.once('error', (error) =>
+      reject(new ZkraftError(code, `cannot run ${path}: ${error.message}`, { cause: error })),
+    );
+    child.once('close', (exitCode, killedBy) => {
+      // Exit code 0 means that the work was completed, even if cancellation was requested.
+      if (exitCode === 0) resolve();
+      else if (signal?.aborted) reject(new ZkraftError('cancelled', `${path} was interrupted`));
+      else {
+        const reason = stderr.trim() || `exited with ${exitCode ?? killedBy}`;
+        reject(new ZkraftError(code, `${path} failed; ${consequence}. Output:\n${reason}`));
+      }
+    });
+  }).finally(() => {
+    clearTimeout(timer);
+    signal?.removeEventListener('abort', stop);
+  });
+  // Avoid an unhandled rejection while the caller is still reading standard output.
+  exited.catch(() => {});
+  return { child, exited };
+}
+
+/**
+ * Returns the environment `base` plus the libpq connection variables. Passing the connection details in the environment
+ * keeps the password off the command line, which other users can read.
+ */
+export function libpqEnvironment(options: DatabaseOptions, base: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
+  const { host, port, user, database, password } = new Client(clientConfig(options));
+  const query = new URLSearchParams(options.connectionString?.split('?')[1] ?? '');
+  const sslMode = options.connectionString === undefined ? (options.sslMode ?? 'disable') : query.get('sslmode');
+  const variables: readonly (readonly [string, string | null | undefined])[] = [
+    ['PGHOST', host],
+    ['PGPORT', String(port)],
+    ['PGUSER', user],
+    ['PGDATABASE', database],
+    ['PGPASSWORD', password],
+    ['PGSSLMODE', sslMode],
+    ['PGSSLROOTCERT', query.get('sslrootcert') ?? caFileFor(sslMode, base)],
+    ['PGSSLCERT', query.get('sslcert')],
+    ['PGSSLKEY', query.get('sslkey')],
+    ['PGAPPNAME', DUMP_SESSION],
+  ];
+  const env = { ...base };
+  for (const [name, value] of variables) if (value) env[name] = value;
+  return env;
+}
+
+/**
+ * Returns a CA file for sslmode verify-ca or verify-full, unless PGSSLROOTCERT is already set. The file is needed
+ * because libpq uses neither Node's built-in CAs nor NODE_EXTRA_CA_CERTS.
+ */
+const caFileFor = (sslMode: string | null | undefined, base: NodeJS.ProcessEnv): string | undefined =>
+  sslMode?.startsWith('verify-') === true && base.PGSSLROOTCERT === undefined
+    ? caBundleFile(base.NODE_EXTRA_CA_CERTS)
+    : undefined;
+
+const caBundles = new Map<string, string>();
+
+/**
+ * Writes Node's root CAs and the PEM file `extra` to a temporary file that is removed on exit, and returns the path of
+ * the temporary file. Like Node.js, this function ignores an unreadable `extra` file.
+ */
+function caBundleFile(extra = ''): string {
+  const cached = caBundles.get(extra);
+  if (cached !== undefined) return cached;
+  const dir = mkdtempSync(join(tmpdir(), 'zkraft-ca-'));
+  process.once('exit', () => rmSync(dir, { recursive: true, force: true }));
+  const file = join(dir, 'ca.pem');
+  writeFileSync(file, [...rootCertificates, readOptionalFile(extra)].join('\n'));
+  caBundles.set(extra, file);
+  return file;
+}
+
+function readOptionalFile(file: string): string {
+  try {
+    return file === '' ? '' : readFileSync(file, 'utf8');
+  } catch {
+    return '';
+  }
+}

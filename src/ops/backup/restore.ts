@@ -1,0 +1,370 @@
+/**
+ * Restores a backup in five steps. Existing data is not modified until step 4.
+ *
+ * 1. Verify the digest of every file in the backup.
+ * 2. Check the master keys, the S3 objects, the target database and the target Raft directory.
+ * 3. Copy the Raft data to a staging directory and validate the copy.
+ * 4. Restore the database in a single transaction.
+ * 5. Rename the staged Raft data into place.
+ *
+ * A member of a multi-node cluster can be restored only as a new cluster. The backup lacks the votes and log entries
+ * that the member stored after the backup was created. If the member rejoined its old cluster, that cluster could lose
+ * committed entries.
+ */
+import { copyFile, mkdir, readdir, rm, rmdir } from 'node:fs/promises';
+import { dirname, join, resolve } from 'node:path';
+import { diskFailure, makeDirectory, ZkraftError } from '../../common/index.ts';
+import {
+  inspectDirectory,
+  lockDirectory,
+  type RecoveryResult,
+  recoverDirectory,
+  swapDirectory,
+} from '../../raft/index.ts';
+import { checkMasterKeys, type DatabaseOptions, masterKeyId, type S3Options } from '../../store/index.ts';
+import type { DatabaseSummary } from './database.ts';
+import { findPgRestore, inspectTarget, restoreDatabase } from './database.ts';
+import {
+  type DatabasePart,
+  DUMP_FILE,
+  listFiles,
+  type Manifest,
+  RAFT_DIRECTORY,
+  type RaftPart,
+  readManifest,
+  syncAndDigest,
+  verifyFiles,
+} from './manifest.ts';
+import { checkS3Objects } from './s3-objects.ts';
+
+export interface RestoreBackupOptions {
+  readonly from: string;
+  /** Component to restore, or undefined to restore everything in the backup. */
+  readonly only: 'database' | 'raft' | undefined;
+  readonly database: DatabaseOptions;
+  /** Configured master keys, which must include every key that the backup requires. Omit to skip this check. */
+  readonly encryptionKeys?: readonly Uint8Array[] | undefined;
+  /** The bucket that must contain the objects to which the backup refers, unless `skipS3Check` is set. */
+  readonly s3?: S3Options | undefined;
+  readonly skipS3Check?: boolean;
+  /** Destination of the Raft data. */
+  readonly raftDir: string | undefined;
+  /** Name of the target database, as confirmation that its contents may be replaced. */
+  readonly replaceDatabase?: string | undefined;
+  /** Path of the target Raft directory, as confirmation that its contents may be moved aside. */
+  readonly replaceRaftDir?: string | undefined;
+  /** Number of entries in `coordinator.raft.peers`. Both 0 and 1 mean a single-node cluster. */
+  readonly peersListed?: number;
+  /** Whether to restore the node as a new single-node cluster with a higher epoch. */
+  readonly forceNewCluster: boolean;
+  /** Directory that contains pg_restore. By default, the directories from `binDirectories` are searched. */
+  readonly binDir?: string | undefined;
+  readonly env: NodeJS.ProcessEnv;
+  readonly signal?: AbortSignal;
+  readonly onProgress?: (fraction: number, stage: string) => void;
+}
+
+export interface RestoredBackup {
+  readonly manifest: Manifest;
+  /** Summary of the restored database, or undefined if the database was not restored. */
+  readonly database: DatabaseSummary | undefined;
+  readonly raft:
+    | {
+        readonly dir: string;
+        /** Directory to which the previous contents of the Raft directory were moved, if there were any. */
+        readonly previousDataDir: string | undefined;
+        /** Details of the new cluster, if `forceNewCluster` was set. */
+        readonly recovered: RecoveryResult | undefined;
+      }
+    | undefined;
+}
+
+const STAGING = 'restore-new';
+/** Directory entries that are ignored when checking whether the target directory is empty. */
+const IGNORED_ENTRIES = new Set([STAGING, 'lost+found']);
+const REJOIN_REMEDY =
+  'If a majority of the cluster is available, remove this node and add it again with an empty directory. If all nodes are lost, retry with --force-new-cluster';
+
+/**
+ * Restores a backup. Rejects with `backup_invalid`, `usage`, `file_invalid`, `target_not_empty`, `already_running`,
+ * `postgres_missing`, `schema_outdated`, `restore_failed`, `disk_full`, `cancelled`, `database_unavailable`,
+ * `encryption_key_missing`, `encryption_key_wrong` or an error of `checkS3Objects`.
+ */
+export async function restoreBackup(options: RestoreBackupOptions): Promise<RestoredBackup> {
+  const { signal, onProgress } = options;
+  const from = resolve(options.from);
+  const manifest = await readManifest(from);
+  const totalBytes = manifest.files.reduce((sum, { bytes }) => sum + bytes, 0);
+  let read = 0;
+  const onBytes = (bytes: number): void => {
+    read += bytes;
+    onProgress?.((0.3 * read) / Math.max(1, totalBytes), 'verifying the backup');
+  };
+  await verifyFiles(from, manifest.files, { signal, onBytes });
+  const parts = selectParts(manifest, options);
+  if (parts.database !== undefined) await checkDatabase(parts.database, options);
+  if (!options.skipS3Check) await checkS3Objects(parts.database?.s3_keys ?? [], options.s3, signal);
+  const target = parts.raft && (await checkRaftDir(options));
+  const recovered = target && (await stage(from, manifest, target, options));
+  let database: DatabaseSummary | undefined;
+  try {
+    signal?.throwIfAborted();
+    onProgress?.(0.5, 'restoring the database');
+    database = parts.database && (await restoreAndVerifyDatabase(from, parts.database, options));
+  } catch (error) {
+    if (target !== undefined) await unstage(target);
+    throw error;
+  }
+  onProgress?.(0.95, 'installing the Raft directory');
+  const previousDataDir = target && (await installRaftDir(target, database !== undefined));
+  onProgress?.(1, 'done');
+  return { manifest, database, raft: target && { dir: target.dir, previousDataDir, recovered } };
+}
+
+/** Moves the staged Raft data into place. Returns the new location of the previous contents, if there were any. */
+async function installRaftDir({ dir, hasData }: RaftTarget, isDatabaseDone: boolean): Promise<string | undefined> {
+  const previousDataDir = hasData
+    ? join(dir, `before-restore-${new Date().toISOString().replace(/[:.]/g, '-')}`)
+    : undefined;
+  try {
+    // Check again, because a process supervisor may have started a coordinator since `checkRaftDir` ran.
+    if (hasData) await checkNotRunning(dir);
+    await swapDirectory(dir, join(dir, STAGING), previousDataDir);
+  } catch (error) {
+    const hint = isDatabaseDone ? '. The database was restored; retry with --only raft' : '';
+    const reason = `cannot install the restored Raft directory: ${(error as Error).message}${hint}`;
+    throw new ZkraftError('restore_failed', reason, { field: 'raft-dir', cause: error });
+  }
+  return previousDataDir;
+}
+
+interface Parts {
+  readonly database: DatabasePart | undefined;
+  readonly raft: RaftPart | undefined;
+}
+
+/**
+ * Selects the components to restore. Throws `usage` if the backup lacks the requested component, or if the Raft
+ * directory has no destination or cannot be restored safely.
+ */
+function selectParts(manifest: Manifest, options: RestoreBackupOptions): Parts {
+  const { only, raftDir, forceNewCluster, peersListed = 0 } = options;
+  const database = only === 'raft' ? undefined : (manifest.database ?? undefined);
+  const raft = only === 'database' ? undefined : (manifest.raft ?? undefined);
+  const failure = (reason: string, field: string): ZkraftError => new ZkraftError('usage', reason, { field });
+  if (only === 'database' && database === undefined)
+    throw failure('the backup does not contain a database; omit --only or use another backup', 'only');
+  if (only === 'raft' && raft === undefined)
+    throw failure('the backup does not contain a Raft directory; omit --only or use another backup', 'only');
+  if (raft === undefined) return { database, raft };
+  if (raftDir === undefined) {
+    throw failure(
+      'the backup contains a Raft directory; specify its destination with --raft-dir, or skip it with --only database',
+      'raft-dir',
+    );
+  }
+  if (forceNewCluster) return { database, raft };
+  const { node, members } = raft;
+  if (members.length > 1) {
+    throw failure(
+      `${node} was one of ${members.length} members (${members.join(', ')}) and cannot safely rejoin them from a backup, because the backup lacks the votes and log entries that the node stored later. ${REJOIN_REMEDY}`,
+      'force-new-cluster',
+    );
+  }
+  if (peersListed > 1) {
+    throw failure(
+      `${node} was a single-node cluster when it was backed up, but the settings list ${peersListed} coordinators, so the restored node could elect itself while the other coordinators have their own leader. ${REJOIN_REMEDY}`,
+      'force-new-cluster',
+    );
+  }
+  const appliedIndex = database?.applied_index ?? 0;
+  if (appliedIndex > raft.last_index) {
+    throw failure(
+      `the backup's Raft log ends at entry ${raft.last_index}, but the backup's database has applied entry ${appliedIndex}; retry with --force-new-cluster so that a new cluster takes over the database`,
+      'force-new-cluster',
+    );
+  }
+  return { database, raft };
+}
+
+async function checkDatabase(
+  { server_version, pg_dump_version, schema_version, master_key_ids }: DatabasePart,
+  options: RestoreBackupOptions,
+): Promise<void> {
+  if (options.encryptionKeys !== undefined) {
+    checkMasterKeys('nothing was restored: the backup', master_key_ids, options.encryptionKeys.map(masterKeyId));
+  }
+  await findPgRestore(majorOf(pg_dump_version), options.binDir);
+  const found = await inspectTarget(options.database);
+  const { name, serverMajor, schemaVersion, isEmpty, sessions } = found;
+  if (serverMajor < majorOf(server_version)) {
+    throw new ZkraftError(
+      'restore_failed',
+      `a dump from PostgreSQL ${server_version} cannot be restored to PostgreSQL ${found.serverVersion}; use the same or a newer major version. Nothing was restored`,
+      { field: 'database' },
+    );
+  }
+  if (sessions > 0) {
+    throw new ZkraftError(
+      'already_running',
+      `zkraft processes such as coordinators or gateways have ${sessions} open sessions in database ${name}; stop those processes before restoring`,
+      { field: 'database' },
+    );
+  }
+  const { replaceDatabase } = options;
+  if (replaceDatabase !== undefined && replaceDatabase !== name) {
+    throw new ZkraftError(
+      'usage',
+      `--replace-database ${replaceDatabase} does not match the configured database ${name}; correct the flag or DATABASE_URL`,
+      {
+        field: 'replace-database',
+      },
+    );
+  }
+  if (isEmpty) return;
+  if (replaceDatabase === undefined) {
+    throw new ZkraftError(
+      'target_not_empty',
+      `database ${name} is not empty; use an empty database, or replace it with --replace-database ${name}`,
+      { field: 'replace-database' },
+    );
+  }
+  if (schemaVersion === 0) {
+    throw new ZkraftError(
+      'target_not_empty',
+      `database ${name} is not a zkraft database and will not be replaced; use an empty database`,
+      { field: 'replace-database' },
+    );
+  }
+  if (schemaVersion > schema_version) {
+    throw new ZkraftError(
+      'target_not_empty',
+      `database ${name} has schema version ${schemaVersion}, newer than version ${schema_version} in the backup, so a restore could leave objects of the newer schema behind; use an empty database`,
+      { field: 'replace-database' },
+    );
+  }
+}
+
+async function restoreAndVerifyDatabase(
+  from: string,
+  part: DatabasePart,
+  options: RestoreBackupOptions,
+): Promise<DatabaseSummary> {
+  const { database, replaceDatabase, binDir, env, signal } = options;
+  const summary = await restoreDatabase({
+    database,
+    file: join(from, DUMP_FILE),
+    pgDumpMajor: majorOf(part.pg_dump_version),
+    replace: replaceDatabase !== undefined,
+    binDir,
+    env,
+    signal,
+  });
+  const found = JSON.stringify([summary.schemaVersion, summary.cluster?.cursor ?? null, summary.tasks]);
+  if (found === JSON.stringify([part.schema_version, part.applied_index, part.tasks])) return summary;
+  throw new ZkraftError(
+    'restore_failed',
+    `database ${summary.name} was restored, but its schema version, applied index or task counts differ from the manifest; the restored values are ${found}. Make sure that no zkraft process uses the database, and restore again`,
+  );
+}
+
+interface RaftTarget {
+  readonly dir: string;
+  /** Whether the restore creates the directory. */
+  readonly isNew: boolean;
+  /** Whether the directory has contents that must be moved aside. */
+  readonly hasData: boolean;
+}
+
+async function checkRaftDir({ raftDir, replaceRaftDir }: RestoreBackupOptions): Promise<RaftTarget> {
+  const dir = resolve(raftDir ?? '');
+  if (replaceRaftDir !== undefined && resolve(replaceRaftDir) !== dir) {
+    throw new ZkraftError(
+      'usage',
+      `--replace-raft-dir ${replaceRaftDir} does not match the Raft directory ${dir}; correct --replace-raft-dir or --raft-dir`,
+      {
+        field: 'replace-raft-dir',
+      },
+    );
+  }
+  const names = await readdir(dir).catch((error: NodeJS.ErrnoException) => {
+    if (error.code === 'ENOENT') return undefined;
+    throw new ZkraftError('file_invalid', `--raft-dir ${dir} is not a readable directory: ${error.message}`, {
+      field: 'raft-dir',
+    });
+  });
+  if (names === undefined) return { dir, isNew: true, hasData: false };
+  if (names.every((name) => IGNORED_ENTRIES.has(name))) return { dir, isNew: false, hasData: false };
+  if (replaceRaftDir === undefined) {
+    throw new ZkraftError(
+      'target_not_empty',
+      `${dir} is not empty; use an empty directory, or move its contents aside with --replace-raft-dir ${dir}`,
+      { field: 'replace-raft-dir' },
+    );
+  }
+  await checkNotRunning(dir);
+  return { dir, isNew: false, hasData: true };
+}
+
+async function checkNotRunning(dir: string): Promise<void> {
+  try {
+    await (await lockDirectory(dir)).release();
+  } catch (error) {
+    // Ignore other errors: a corrupt or missing log may be the reason for the restore.
+    if (ZkraftError.from(error).code === 'already_running') {
+      throw new ZkraftError(
+        'already_running',
+        `a running coordinator is using ${dir}; stop the coordinator before restoring`,
+        {
+          field: 'raft-dir',
+          cause: error,
+        },
+      );
+    }
+  }
+}
+
+/**
+ * Copies the Raft data to the staging directory and validates the copy. If `forceNewCluster` is set, also converts the
+ * copy to a new single-node cluster and returns the details of that cluster.
+ */
+async function stage(
+  from: string,
+  { files }: Manifest,
+  target: RaftTarget,
+  { forceNewCluster, signal, onProgress }: RestoreBackupOptions,
+): Promise<RecoveryResult | undefined> {
+  const stagingDir = join(target.dir, STAGING);
+  onProgress?.(0.3, 'copying the Raft directory');
+  try {
+    await makeDirectory(target.dir, 0o700);
+    await rm(stagingDir, { recursive: true, force: true });
+    for (const { path } of files) {
+      if (!path.startsWith(`${RAFT_DIRECTORY}/`)) continue;
+      signal?.throwIfAborted();
+      const to = join(stagingDir, path.slice(RAFT_DIRECTORY.length + 1));
+      await mkdir(dirname(to), { recursive: true, mode: 0o700 });
+      await copyFile(join(from, path), to);
+    }
+    onProgress?.(0.4, 'verifying the Raft directory');
+    await inspectDirectory(stagingDir);
+    const recovered = forceNewCluster ? await recoverDirectory({ dir: stagingDir, consent: true }) : undefined;
+    // `recoverDirectory` saves a copy of the original data. Delete that copy, because the backup already contains the
+    // data.
+    if (recovered !== undefined) await rm(recovered.backup, { recursive: true });
+    for (const path of await listFiles(stagingDir)) await syncAndDigest(stagingDir, path);
+    return recovered;
+  } catch (error) {
+    await unstage(target);
+    throw diskFailure(error, stagingDir, 'restore_failed');
+  }
+}
+
+async function unstage({ dir, isNew }: RaftTarget): Promise<void> {
+  await rm(join(dir, STAGING), { recursive: true, force: true });
+  // Remove the directory if the restore created it. If another process has added files, rmdir fails and the directory
+  // remains.
+  if (isNew) await rmdir(dir).catch(() => {});
+}
+
+const majorOf = (version: string): number => Number.parseInt(version, 10);

@@ -1,0 +1,49 @@
+/** Lists and checks the S3 objects to which a database refers. A backup does not contain these objects. */
+import type { Client } from 'pg';
+import { ZkraftError } from '../../common/index.ts';
+import { S3Bucket, type S3Options } from '../../store/index.ts';
+
+const KEYS_SHOWN_MAX = 5;
+const SKIP_REMEDY = 'or pass --skip-s3-check and add the affected circuits again';
+
+/** Returns the keys of the S3 objects that hold files of registered circuits. */
+export async function listS3Keys(client: Client): Promise<string[]> {
+  const { rows } = await client.query(
+    `SELECT s3_key FROM blob_objects o JOIN blobs b ON b.object_id = o.id
+     WHERE s3_key IS NOT NULL AND b.digest IN (SELECT blob_digest FROM circuit_files) ORDER BY 1`,
+  );
+  return rows.map((row) => row.s3_key);
+}
+
+/** Rejects with `config_invalid`, `artifact_not_found` or `storage_unavailable` unless all objects exist. */
+export async function checkS3Objects(
+  keys: readonly string[],
+  s3: S3Options | undefined,
+  signal?: AbortSignal,
+): Promise<void> {
+  if (keys.length === 0) return;
+  if (s3 === undefined) {
+    throw new ZkraftError(
+      'config_invalid',
+      `nothing was restored: the backup refers to circuit files in S3, which it does not contain; set s3.bucket, ${SKIP_REMEDY}`,
+      { field: 's3.bucket' },
+    );
+  }
+  const bucket = new S3Bucket(s3);
+  const missing: string[] = [];
+  try {
+    for (const key of keys) {
+      signal?.throwIfAborted();
+      if (!(await bucket.has(key))) missing.push(key);
+    }
+  } finally {
+    bucket.close();
+  }
+  if (missing.length === 0) return;
+  throw new ZkraftError(
+    'artifact_not_found',
+    `nothing was restored: bucket ${s3.bucket} lacks ${missing.length} of the ${keys.length} objects to which the backup refers, ` +
+      `including ${missing.slice(0, KEYS_SHOWN_MAX).join(', ')}; restore the objects, ${SKIP_REMEDY}`,
+    { field: 's3.bucket' },
+  );
+}
