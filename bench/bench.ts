@@ -1,27 +1,22 @@
-/** What a bench is: a name, cases, and for each side what does the work in a process of its own. */
-import type { CaseParams, MakeContender, Side } from './harness/contender.ts';
-import type { BenchOptions } from './options.ts';
+/** The interface that each prover benchmark implements. */
+import type { CaseParams, ContenderFactory, Side } from './harness/contender.ts';
 
 export interface Bench {
   readonly name: string;
-  /** For people, a line: what one operation is. */
-  readonly summary: string;
-  /** Samples of each side in a launch, unless --runs says otherwise. */
+  /** Default for `--runs`: the number of samples taken from each contender each time its process is launched. */
   readonly runs: number;
-  /** Operations of ours and of the baseline before any is timed. Default: 2. */
+  /** Minimum number of untimed warm-up operations. Default: 2. */
   readonly warmUp?: number;
-  /** True when it works on the Merkle circuit of --depth, whose keys are then made if they are missing. */
+  /** Whether the benchmark uses the Merkle circuit selected by `--depth`. Missing keys are generated first. */
   readonly needsCircuit: boolean;
-  /** True when it works on finished proofs of that circuit. */
+  /** Whether the benchmark needs pregenerated proofs for the Merkle circuit. */
   readonly needsProofs?: true;
-  /** True when it fails without a GPU: `all` leaves it out. */
+  /** Whether the benchmark requires a GPU. `bench all` omits such benchmarks. */
   readonly needsGpu?: true;
-  /** True when a foreign prover can stand beside it (--vs-binary). */
-  readonly takesBinary?: true;
-  /** True when the question is how many a second. */
+  /** Whether the report includes operations per second. */
   readonly perSecond?: true;
-  /** One result each. */
-  cases(options: Pick<BenchOptions, 'depth' | 'threads' | 'batch' | 'trees'>): readonly CaseParams[];
-  /** The module of a side, imported when it is asked for, and by the contender's process alone. */
-  contender(side: Side): Promise<MakeContender>;
+  /** Returns the parameter sets to measure. Each set produces one result. */
+  cases(options: { depth: number; threads: number; batch: number; trees: readonly number[] }): readonly CaseParams[];
+  /** Imports the implementation of one side of the comparison. Only that side's child process calls this method. */
+  contender(side: Side): Promise<ContenderFactory>;
 }

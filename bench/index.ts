@@ -1,4 +1,7 @@
-/** Benchmarks: ours beside a baseline, in one run and in turn. See README.md. `raft/` and `cluster/`, which want the whole network, are doors of their own. */
+/**
+ * Entry point of the prover benchmarks. The `circuits/`, `raft/`, `cluster/`, `network/` and `trees/` directories have
+ * separate entry points.
+ */
 export type { BenchReport, BenchResult, Figures } from './harness/report.ts';
 export { duration, reportLines } from './harness/report-text.ts';
 export { type BenchFlags, type BenchOptions, parseBenchOptions } from './options.ts';

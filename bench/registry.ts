@@ -1,6 +1,6 @@
 /**
- * Every bench by its name. To add one: a folder with an index.ts that exports a `Bench`, a file a side beside it, and a
- * line here. The command's help names them too (a test compares): it must not load this to say so.
+ * The prover benchmarks by name. The CLI keeps its own list of the names, so that it can print help without loading
+ * this module. Keep the two lists in sync.
  */
 import { ZkraftError } from '../src/common/index.ts';
 import type { Bench } from './bench.ts';
@@ -48,9 +48,9 @@ export const BENCHES: Readonly<Record<BenchName, Bench>> = {
   gpu: gpuBench,
 };
 
-/** Throws `usage`. */
+/** Returns the benchmark with this name. Throws `usage` if there is none. */
 export function benchNamed(name: string): Bench {
   const found = Object.values(BENCHES).find((bench) => bench.name === name);
   if (found) return found;
-  throw new ZkraftError('usage', `there is no bench ${name}`, { field: 'name' });
+  throw new ZkraftError('usage', `unknown benchmark ${name}`, { field: 'name' });
 }

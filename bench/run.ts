@@ -1,7 +1,7 @@
-/** A bench from its options to its reports: keys, cases, launches, one report for each Node binary. */
+/** Runs the selected prover benchmarks and assembles their reports. */
 import { ZkraftError } from '../src/common/index.ts';
 import type { Bench } from './bench.ts';
-import type { ContenderOrder, Side } from './harness/contender.ts';
+import type { ContenderSpec, Side } from './harness/contender.ts';
 import { measureCase } from './harness/launch.ts';
 import { describeMachine } from './harness/machine.ts';
 import { type BenchReport, type BenchResult, resultOf } from './harness/report.ts';
@@ -10,15 +10,15 @@ import { type CircuitFiles, prepareCircuitFiles, prepareProofs } from './prover/
 import { BENCHES } from './registry.ts';
 
 export interface BenchContext {
-  /** Folder of the artifacts, where keys are found or made. */
+  /** Artifact directory. Missing keys are generated and stored there. */
   readonly artifactsDir: string;
-  /** Ends every child at once; the promise rejects with `cancelled`. */
+  /** Aborting this signal kills the contender processes and makes `runBenches` reject with `cancelled`. */
   readonly signal?: AbortSignal;
-  /** `fraction` from 0 to 1 of the keys, and then again of the samples. */
+  /** Reports progress. `fraction` runs from 0 to 1 for key generation, and again for each Node executable measured. */
   readonly onProgress?: (fraction: number, stage: string) => void;
 }
 
-/** One report for each of `options.nodes`, in their order. */
+/** Returns one report per entry of `options.nodes`, in the same order. */
 export async function runBenches(options: BenchOptions, context: BenchContext): Promise<BenchReport[]> {
   const benches = options.names.map((name) => BENCHES[name]);
   const circuit = benches.some((bench) => bench.needsCircuit)
@@ -33,12 +33,12 @@ export async function runBenches(options: BenchOptions, context: BenchContext): 
       let tier: string | undefined;
       const cases = benches.flatMap((bench) => bench.cases(options).map((params) => ({ bench, params })));
       for (const [i, { bench, params }] of cases.entries()) {
-        if (context.signal?.aborted) throw new ZkraftError('cancelled', 'the bench was cancelled');
+        if (context.signal?.aborted) throw new ZkraftError('cancelled', 'the benchmark was cancelled');
         const stage = `${bench.name} ${Object.values(params).join(' ')}`;
         context.onProgress?.(i / cases.length, stage);
         const runs = options.runs ?? bench.runs;
         const measured = await measureCase({
-          orders: ordersOf(bench, params, options, circuit),
+          specs: specsOf(bench, params, options, circuit),
           launches: options.launches,
           runs,
           node: binary,
@@ -59,13 +59,13 @@ export async function runBenches(options: BenchOptions, context: BenchContext): 
   }
 }
 
-function ordersOf(
+function specsOf(
   bench: Bench,
-  params: ContenderOrder['params'],
+  params: ContenderSpec['params'],
   options: BenchOptions,
   circuit: CircuitFiles | undefined,
-): ContenderOrder[] {
-  const order = (side: Side): ContenderOrder => ({
+): ContenderSpec[] {
+  const spec = (side: Side): ContenderSpec => ({
     bench: bench.name,
     side,
     params,
@@ -73,9 +73,5 @@ function ordersOf(
     kernel: options.kernel,
     ...(circuit && bench.needsCircuit ? { circuitDir: circuit.directory } : {}),
   });
-  return [
-    order('ours'),
-    order('baseline'),
-    ...(options.vsBinary && bench.takesBinary ? [{ ...order('binary'), command: options.vsBinary }] : []),
-  ];
+  return [spec('ours'), spec('baseline')];
 }

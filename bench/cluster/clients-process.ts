@@ -1,27 +1,27 @@
 /**
- * The process of clients. It does nothing else: latencies are taken on its clock, and whatever else ran in its event loop
- * would count as the gateway's.
+ * The process that submits the tasks of `bench cluster`. It runs nothing else, because other work on its event loop
+ * would be measured as gateway latency.
  */
-import { answerRequests, leave, readOrder } from './asked-process.ts';
-import type { ClientsOrder, ClientsRequest } from './load.ts';
+import { disconnect, readConfig, serveRequests } from './ipc-process.ts';
+import type { ClientsConfig, ClientsRequest } from './load.ts';
 import { Submitter } from './submitter.ts';
 
-const { gatewayUrl, leaves } = readOrder<ClientsOrder>();
+const { gatewayUrl, leaves } = readConfig<ClientsConfig>();
 const submitter = new Submitter(gatewayUrl, leaves);
 
-answerRequests(async (request: ClientsRequest): Promise<unknown> => {
-  switch (request.ask) {
+serveRequests(async (request: ClientsRequest): Promise<unknown> => {
+  switch (request.kind) {
     case 'submit':
-      return await submitter.run(request.order);
+      return await submitter.run(request.config);
     case 'proved':
       submitter.proved = request.count;
       return true;
-    case 'restart':
-      submitter.restart(request.proved);
+    case 'reset-in-flight':
+      submitter.resetInFlight(request.proved);
       return true;
     case 'close':
       submitter.close();
-      leave();
+      disconnect();
       return true;
   }
 });

@@ -1,26 +1,28 @@
 /**
- * A connection on which a client posts: one request after the other, each written whole, of each answer only the status
- * read. On sockets, since what is measured shares its processors with the clients: of node:http's own work they would take
- * a twentieth.
+ * A minimal HTTP client that sends one POST at a time and returns only the response status. It uses a raw socket, which
+ * needs less CPU time than node:http, because the clients share CPUs with the system under test.
  */
 import { connect, type Socket } from 'node:net';
 
 const HEAD_END = '\r\n\r\n';
-const ANSWER_MS_MAX = 30_000;
+const RESPONSE_TIMEOUT_MS = 30_000;
 
 export class Connection {
   readonly #host: string;
   readonly #port: number;
   #socket: Socket | undefined;
   #received = '';
-  #settle: ((answer: string) => void) | undefined;
+  #settle: ((response: string) => void) | undefined;
 
   constructor({ hostname, port }: URL) {
     this.#host = hostname;
     this.#port = Number(port);
   }
 
-  /** The status of the answer, or `error`. The one before must have been answered. */
+  /**
+   * Sends a request and resolves to the HTTP status code, or to the string `error` if the connection closes or times
+   * out. The previous request must have completed.
+   */
   post(request: Buffer): Promise<string> {
     return new Promise((resolve) => {
       this.#settle = resolve;
@@ -36,16 +38,16 @@ export class Connection {
   #open(): Socket {
     const socket = connect({ host: this.#host, port: this.#port, noDelay: true });
     socket.setEncoding('latin1');
-    socket.setTimeout(ANSWER_MS_MAX, () => socket.destroy());
+    socket.setTimeout(RESPONSE_TIMEOUT_MS, () => socket.destroy());
     socket.on('error', () => {});
     socket.on('data', (text: string) => {
       this.#received += text;
       this.#read();
     });
-    // The next request opens another; what was asked on this one has no answer.
+    // When the socket closes, fail the pending request, if any. The next request opens a new socket.
     socket.on('close', () => {
       this.#socket = undefined;
-      this.#answer('error');
+      this.#complete('error');
     });
     return socket;
   }
@@ -54,20 +56,20 @@ export class Connection {
     const bodyAt = this.#received.indexOf(HEAD_END) + HEAD_END.length;
     if (bodyAt < HEAD_END.length) return;
     const [, status = 'error'] = this.#received.split(' ', 2);
-    // What is answered to a POST always says how long it is.
+    // The gateway always sets Content-Length on responses to POST, so this client need not parse chunked encoding.
     const [, bytes = '0'] = /\r\ncontent-length: (\d+)/i.exec(this.#received) ?? [];
-    if (this.#received.length >= bodyAt + Number(bytes)) this.#answer(status);
+    if (this.#received.length >= bodyAt + Number(bytes)) this.#complete(status);
   }
 
-  #answer(answer: string): void {
+  #complete(response: string): void {
     this.#received = '';
     const settle = this.#settle;
     this.#settle = undefined;
-    settle?.(answer);
+    settle?.(response);
   }
 }
 
-/** The request as it is written. */
+/** Serialises a JSON POST request. */
 export function postRequest(url: URL, body: string): Buffer {
   const head = [
     `POST ${url.pathname} HTTP/1.1`,

@@ -1,26 +1,33 @@
-/** What the bench asks the cluster's own database: what ended when, and rows of tasks that ended long ago. */
+/** Queries task timings and disk usage from the cluster's database and generates historical task rows. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'pg';
 import { ZkraftError } from '../../src/common/index.ts';
 import { parentOf } from './usage.ts';
 
-/** Milliseconds. */
-export interface Stretch {
+/** Latency percentiles in milliseconds. */
+export interface Percentiles {
   readonly p50: number;
   readonly p99: number;
   readonly max: number;
 }
 
-export interface Ended {
+export interface CompletionStats {
   readonly completed: number;
-  /** From the moment at which a task was accepted to that at which it was leased. */
-  readonly assign: Stretch;
-  /** And to that at which its proof was accepted. */
-  readonly whole: Stretch;
-  /** The longest time without any task completed. */
+  /** Time from the creation of a task until the task is first assigned to a worker. */
+  readonly assign: Percentiles;
+  /** Latency from task creation to the acceptance of its proof. */
+  readonly total: Percentiles;
+  /** The longest interval between two consecutive task completions. */
   readonly longestGapMs: number;
 }
 
-const HISTORY_ROWS_AT_ONCE = 20_000;
+export interface DiskBytes {
+  readonly tables: number;
+  readonly wal: number;
+}
+
+const POLL_MS = 20;
+const HISTORY_BATCH_ROWS = 20_000;
 
 export class BenchDatabase {
   readonly #client: Client;
@@ -36,7 +43,7 @@ export class BenchDatabase {
     return new BenchDatabase(client);
   }
 
-  /** Of the server, for its usage. */
+  /** Returns the PID of the main PostgreSQL process, or undefined if it cannot be found in /proc. */
   async serverPid(): Promise<number | undefined> {
     const { rows } = await this.#client.query<{ pid: number }>('SELECT pg_backend_pid() AS pid');
     return rows[0] && parentOf(rows[0].pid);
@@ -47,23 +54,43 @@ export class BenchDatabase {
     return Number(rows[0]?.total);
   }
 
-  /** Ended without a proof. */
-  async lost(): Promise<number> {
-    const { rows } = await this.#client.query<{ lost: string }>(
-      `SELECT count(*) AS lost FROM tasks WHERE status IN ('failed', 'cancelled')`,
+  /** Counts failed and cancelled tasks. */
+  async unsuccessful(): Promise<number> {
+    const { rows } = await this.#client.query<{ unsuccessful: string }>(
+      `SELECT count(*) AS unsuccessful FROM tasks WHERE status IN ('failed', 'cancelled')`,
     );
-    return Number(rows[0]?.lost);
+    return Number(rows[0]?.unsuccessful);
   }
 
-  /** Accepted, and not ended yet. */
-  async unfinished(): Promise<number> {
+  /** Waits until every task has finished. */
+  async drain(timeoutMs: number, signal: AbortSignal): Promise<void> {
+    const endMs = performance.now() + timeoutMs;
+    while ((await this.#unfinished()) > 0) {
+      if (signal.aborted) throw new ZkraftError('cancelled', 'the benchmark was cancelled');
+      if (performance.now() > endMs)
+        throw new ZkraftError('bench_failed', `tasks are still unfinished ${timeoutMs} ms after the last submission`);
+      await sleep(POLL_MS);
+    }
+  }
+
+  /** Counts tasks that are pending, assigned or in progress. */
+  async #unfinished(): Promise<number> {
     const { rows } = await this.#client.query<{ open: string }>(
       `SELECT count(*) AS open FROM tasks WHERE status IN ('pending', 'assigned', 'in_progress')`,
     );
     return Number(rows[0]?.open);
   }
 
-  async ended(from: Date, to: Date): Promise<Ended> {
+  /** Returns the size of the tree tables, including their indexes and TOAST data, and the current WAL position. */
+  async treeBytes(): Promise<DiskBytes> {
+    const { rows } = await this.#client.query<Record<keyof DiskBytes, string>>(
+      `SELECT sum(pg_total_relation_size(relid)) AS tables, pg_current_wal_insert_lsn() - '0/0' AS wal
+       FROM pg_stat_user_tables WHERE relname LIKE 'tree%'`,
+    );
+    return { tables: Number(rows[0]?.tables), wal: Number(rows[0]?.wal) };
+  }
+
+  async completionStats(from: Date, to: Date): Promise<CompletionStats> {
     const { rows } = await this.#client.query<Record<string, string | null>>(
       `WITH done AS (
          SELECT created_at, completed_at, completed_at - lag(completed_at) OVER (ORDER BY completed_at) AS gap,
@@ -71,42 +98,42 @@ export class BenchDatabase {
          FROM tasks WHERE status = 'completed' AND completed_at >= $1 AND completed_at < $2
        ), ms AS (
          SELECT 1000 * extract(epoch FROM assigned_at - created_at) AS assign,
-           1000 * extract(epoch FROM completed_at - created_at) AS whole, 1000 * extract(epoch FROM gap) AS gap FROM done
+           1000 * extract(epoch FROM completed_at - created_at) AS total, 1000 * extract(epoch FROM gap) AS gap FROM done
        )
        SELECT count(*) AS completed, max(gap) AS gap,
          percentile_disc(0.5) WITHIN GROUP (ORDER BY assign) AS assign_p50,
          percentile_disc(0.99) WITHIN GROUP (ORDER BY assign) AS assign_p99, max(assign) AS assign_max,
-         percentile_disc(0.5) WITHIN GROUP (ORDER BY whole) AS whole_p50,
-         percentile_disc(0.99) WITHIN GROUP (ORDER BY whole) AS whole_p99, max(whole) AS whole_max
+         percentile_disc(0.5) WITHIN GROUP (ORDER BY total) AS total_p50,
+         percentile_disc(0.99) WITHIN GROUP (ORDER BY total) AS total_p99, max(total) AS total_max
        FROM ms`,
       [from, to],
     );
     const row = rows[0] ?? {};
-    const stretch = (name: string): Stretch => ({
+    const percentiles = (name: string): Percentiles => ({
       p50: Number(row[`${name}_p50`]),
       p99: Number(row[`${name}_p99`]),
       max: Number(row[`${name}_max`]),
     });
     return {
       completed: Number(row.completed),
-      assign: stretch('assign'),
-      whole: stretch('whole'),
+      assign: percentiles('assign'),
+      total: percentiles('total'),
       longestGapMs: Number(row.gap),
     };
   }
 
-  /** Makes rows, with the events of each, as if so many tasks had ended before; they are copies of one that has. */
+  /** Inserts backdated copies of a completed task, with their events, to simulate a large history. */
   async addHistory(rows: number, signal: AbortSignal): Promise<void> {
-    for (let done = 0; done < rows; done += HISTORY_ROWS_AT_ONCE) {
+    for (let done = 0; done < rows; done += HISTORY_BATCH_ROWS) {
       signal.throwIfAborted();
-      const count = Math.min(HISTORY_ROWS_AT_ONCE, rows - done);
+      const count = Math.min(HISTORY_BATCH_ROWS, rows - done);
       const { rowCount } = await this.#client.query(
         `WITH model AS (SELECT * FROM tasks WHERE status = 'completed' ORDER BY created_at LIMIT 1), old AS (
-           INSERT INTO tasks (id, owner, content_hash, fresh, circuit_id, circuit_digest, tree_id, depth, root, leaf_index,
-             external_hash, priority, request_id, created_at, status, attempt, worker_id, started_at, completed_at, proof,
+           INSERT INTO tasks (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key,
+             priority, request_id, created_at, status, attempt, worker_id, started_at, completed_at, proof,
              public_signals, fence_epoch, fence_index)
-           SELECT gen_random_uuid(), owner, content_hash, true, circuit_id, circuit_digest, tree_id, depth, root,
-             leaf_index, external_hash, priority, request_id, created_at - n * interval '1 second', status, attempt,
+           SELECT gen_random_uuid(), owner, content_hash, true, circuit_id, circuit_digest, payload, group_key,
+             priority, request_id, created_at - n * interval '1 second', status, attempt,
              worker_id, started_at - n * interval '1 second', completed_at - n * interval '1 second', proof,
              public_signals, fence_epoch, fence_index
            FROM model, generate_series($1::int, $2::int) AS n RETURNING id, completed_at, worker_id, request_id
@@ -117,7 +144,7 @@ export class BenchDatabase {
         [done + 1, done + count],
       );
       if (rowCount !== 3 * count)
-        throw new ZkraftError('bench_failed', 'no task has ended that history could be made of');
+        throw new ZkraftError('bench_failed', 'cannot generate the task history: there is no completed task to copy');
     }
     await this.#client.query('VACUUM (ANALYZE) tasks, task_events');
   }

@@ -1,10 +1,15 @@
 /**
- * `zkraft bench cluster`: tasks a second from client to client, through gateway, PostgreSQL, three coordinators with mutual
- * TLS, and workers. All of it is what runs in production, each in a process of its own; only the proofs are made before,
- * and the coordinator verifies each. There is no baseline.
+ * `zkraft bench cluster`: end-to-end task throughput through the gateway, PostgreSQL, three coordinators and workers.
  *
- * Steps: as quickly as it goes with each number of workers; at half of that, or `rate`, where latencies are told; the same while
- * the leader is killed; with each size of history; and the long run.
+ * All components run production code, and the coordinators and workers use mutual TLS. Only proving is replaced: the
+ * workers return precomputed proofs, which the coordinator still verifies. No other system is measured for comparison.
+ *
+ * The benchmark measures, in order:
+ * - the maximum throughput for each number of workers;
+ * - latency at the submission rate `--rate` (by default half the maximum throughput);
+ * - latency at the same rate while the leader is killed;
+ * - with `--history`, the maximum throughput for each listed size of the tasks table;
+ * - with `--tasks`, memory use during a long run.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -16,7 +21,7 @@ import { describeMachine } from '../harness/machine.ts';
 import { BenchNetwork, type NetworkOptions } from './network.ts';
 import type { ClusterBenchOptions } from './options.ts';
 import type { ClusterReport, FailoverFigures, MemorySample, ProcessFigures, StepFigures } from './report.ts';
-import type { SubmitFigures, SubmitOrder } from './submitter.ts';
+import type { SubmitConfig, SubmitFigures } from './submitter.ts';
 import type { Usage } from './usage.ts';
 
 export { type ClusterBenchFlags, type ClusterBenchOptions, parseClusterBenchOptions } from './options.ts';
@@ -28,14 +33,16 @@ export interface ClusterBenchContext {
   readonly onProgress?: (fraction: number, stage: string) => void;
 }
 
-/** Tasks under way when as many are submitted as are proved: some for each worker, some that wait. */
+/**
+ * Number of accepted but unproved tasks at which the clients pause when measuring maximum throughput. This limit is
+ * high enough to keep the workers busy.
+ */
 const PENDING_MAX = 600;
 const WARM_UP_SECONDS = 5;
 const DRAIN_MS_MAX = 60_000;
-const LOOK_MS = 20;
 const SAMPLES = 10;
 
-/** Rejects with `bench_failed`, `cancelled`, and what `zkraft cluster up` rejects with. */
+/** Runs the benchmark. Rejects with `bench_failed`, `cancelled` or any error of `zkraft cluster up`. */
 export async function runClusterBench(
   options: ClusterBenchOptions,
   context: ClusterBenchContext,
@@ -43,7 +50,7 @@ export async function runClusterBench(
   const steps = 4 + options.workers.length + options.history.length + (options.tasks > 0 ? SAMPLES : 0);
   let done = 0;
   const step = (stage: string): void => {
-    if (context.signal.aborted) throw new ZkraftError('cancelled', 'the bench was cancelled');
+    if (context.signal.aborted) throw new ZkraftError('cancelled', 'the benchmark was cancelled');
     context.onProgress?.(done / steps, stage);
     done += 1;
   };
@@ -91,9 +98,9 @@ class ClusterBench {
     }
     const best = Math.max(...byWorkers.map(({ tasksPerSecond }) => tasksPerSecond));
     const rate = this.#options.rate ?? Math.max(1, Math.floor(best / 2));
-    this.#step(`${rate} tasks a second`);
+    this.#step(`${rate} tasks/s`);
     const atRate = await this.#measure(rate);
-    this.#step('a leader killed');
+    this.#step('leader failover');
     const failover = await this.#failover(rate);
     const byHistory: StepFigures[] = [];
     for (const rows of history) {
@@ -104,8 +111,8 @@ class ClusterBench {
     }
     const memory = tasks > 0 ? await this.#longRun(tasks) : [];
     await this.#drain();
-    const lost = await database.lost();
-    if (lost > 0) throw new ZkraftError('bench_failed', `${lost} tasks came to nothing`);
+    const unsuccessful = await database.unsuccessful();
+    if (unsuccessful > 0) throw new ZkraftError('bench_failed', `${unsuccessful} tasks failed or were cancelled`);
     this.#step('stopping');
     return {
       bench: 'cluster',
@@ -121,8 +128,8 @@ class ClusterBench {
   }
 
   async #warmUp(): Promise<void> {
-    const order = { seconds: WARM_UP_SECONDS, rate: undefined, pendingMax: PENDING_MAX, tasksMax: undefined };
-    await this.#submit(order);
+    const config = { seconds: WARM_UP_SECONDS, rate: undefined, pendingMax: PENDING_MAX, tasksMax: undefined };
+    await this.#submit(config);
     await this.#drain();
   }
 
@@ -130,39 +137,42 @@ class ClusterBench {
     const { load, database } = this.#network;
     const from = new Date();
     const before = this.#network.usage();
-    const order = { seconds: this.#options.seconds, rate, pendingMax: PENDING_MAX, tasksMax: undefined };
-    const { submitted, answers, latenciesMs } = await this.#submit(order);
+    const config = { seconds: this.#options.seconds, rate, pendingMax: PENDING_MAX, tasksMax: undefined };
+    const { submitted, responses, latenciesMs } = await this.#submit(config);
     const to = new Date();
     const after = this.#network.usage();
     await this.#drain();
-    const { completed, assign, whole } = await database.ended(from, to);
-    const refused = submitted - (answers['202'] ?? 0);
-    if (refused > 0)
-      throw new ZkraftError('bench_failed', `${refused} submits were refused: ${JSON.stringify(answers)}`);
+    const { completed, assign, total } = await database.completionStats(from, to);
+    const rejected = submitted - (responses['202'] ?? 0);
+    if (rejected > 0)
+      throw new ZkraftError(
+        'bench_failed',
+        `${rejected} submissions were not accepted; responses by status: ${JSON.stringify(responses)}`,
+      );
     return {
       workers: await load.workers(0),
       tasksPerSecond: (completed * 1_000) / (to.getTime() - from.getTime()),
       ...(rate === undefined ? {} : { offeredPerSecond: rate }),
       submitMs: latencies(latenciesMs),
       assignMs: assign,
-      wholeMs: whole,
+      totalMs: total,
       processes: figuresOf(before, after, completed),
     };
   }
 
-  /** One kill, as a client sees it; the process is started again by whoever keeps the cluster. */
+  /** Kills the leader under load and measures the effect on clients. The cluster supervisor restarts the process. */
   async #failover(rate: number): Promise<FailoverFigures> {
     const { database } = this.#network;
     const from = new Date();
-    const order = { seconds: this.#options.seconds, rate, pendingMax: PENDING_MAX, tasksMax: undefined };
-    const submitting = this.#submit(order);
-    // It ends first only when it is cancelled.
+    const config = { seconds: this.#options.seconds, rate, pendingMax: PENDING_MAX, tasksMax: undefined };
+    const submitting = this.#submit(config);
+    // `submitting` rejects if the benchmark is cancelled, so racing against it ends these waits early.
     await Promise.race([submitting, sleep((this.#options.seconds * 1_000) / 3)]);
     await Promise.race([submitting, this.#network.killLeader()]);
-    const { answers, latenciesMs } = await submitting;
+    const { responses, latenciesMs } = await submitting;
     await this.#drain();
-    const { longestGapMs, whole } = await database.ended(from, new Date());
-    return { answers, submitMs: latencies(latenciesMs), wholeMs: whole, longestGapMs };
+    const { longestGapMs, total } = await database.completionStats(from, new Date());
+    return { responses, submitMs: latencies(latenciesMs), totalMs: total, longestGapMs };
   }
 
   async #longRun(tasks: number): Promise<MemorySample[]> {
@@ -170,38 +180,35 @@ class ClusterBench {
     const each = Math.ceil(tasks / SAMPLES);
     for (let done = 0; done < tasks; done += each) {
       this.#step(`${done} of ${tasks} tasks`);
-      const begunMs = performance.now();
+      const startMs = performance.now();
       const tasksMax = Math.min(each, tasks - done);
-      const order = { seconds: 24 * 3_600, rate: undefined, pendingMax: PENDING_MAX, tasksMax };
-      await this.#submit(order);
-      const seconds = (performance.now() - begunMs) / 1_000;
+      const config = { seconds: 24 * 3_600, rate: undefined, pendingMax: PENDING_MAX, tasksMax };
+      await this.#submit(config);
+      const seconds = (performance.now() - startMs) / 1_000;
       const rss = [...this.#network.usage()].map(([name, usage]) => [name, Math.round(usage.rssMb)] as const);
       samples.push({ tasks: done + tasksMax, tasksPerSecond: tasksMax / seconds, rssMb: Object.fromEntries(rss) });
     }
     return samples;
   }
 
-  /** Rejects with `cancelled` at once; the clients are ended with the network. */
-  #submit(order: SubmitOrder): Promise<SubmitFigures> {
+  /**
+   * Instructs the client process to submit tasks. If the benchmark is cancelled, this method rejects with `cancelled`
+   * immediately, and the client process continues until `BenchNetwork.close` is called.
+   */
+  #submit(config: SubmitConfig): Promise<SubmitFigures> {
     return new Promise((resolve, reject) => {
-      const cancel = (): void => reject(new ZkraftError('cancelled', 'the bench was cancelled'));
+      const cancel = (): void => reject(new ZkraftError('cancelled', 'the benchmark was cancelled'));
       if (this.#signal.aborted) return cancel();
       this.#signal.addEventListener('abort', cancel, { once: true });
-      const over = (): void => this.#signal.removeEventListener('abort', cancel);
-      this.#network.load.submit(order).finally(over).then(resolve, reject);
+      const removeListener = (): void => this.#signal.removeEventListener('abort', cancel);
+      this.#network.load.submit(config).finally(removeListener).then(resolve, reject);
     });
   }
 
-  /** Until all that was accepted is completed. */
+  /** Waits until every accepted task has finished. */
   async #drain(): Promise<void> {
-    const endMs = performance.now() + DRAIN_MS_MAX;
-    while ((await this.#network.database.unfinished()) > 0) {
-      if (this.#signal.aborted) throw new ZkraftError('cancelled', 'the bench was cancelled');
-      if (performance.now() > endMs)
-        throw new ZkraftError('bench_failed', `tasks are open ${DRAIN_MS_MAX} ms after the last`);
-      await sleep(LOOK_MS);
-    }
-    await this.#network.load.restart();
+    await this.#network.database.drain(DRAIN_MS_MAX, this.#signal);
+    await this.#network.load.resetInFlight();
   }
 }
 
@@ -211,8 +218,8 @@ function figuresOf(
   tasks: number,
 ): ProcessFigures[] {
   return [...after].flatMap(([name, { cpuMs, rssMb, peakRssMb }]) => {
-    const begun = before.get(name);
-    if (begun === undefined) return [];
-    return { name, cpuUsPerTask: ((cpuMs - begun.cpuMs) * 1_000) / tasks, rssMb, peakRssMb };
+    const initial = before.get(name);
+    if (initial === undefined) return [];
+    return { name, cpuUsPerTask: ((cpuMs - initial.cpuMs) * 1_000) / tasks, rssMb, peakRssMb };
   });
 }

@@ -1,20 +1,21 @@
 /**
- * Clients and workers as the bench sees them: a process for each kind, so that neither waits for the other's event loop.
- * Where clients go by what is proved, the count is passed on from here.
+ * Controls the client and worker processes, which are separate so that they do not share an event loop. When maximum
+ * throughput is measured, `Load` forwards the workers' proof count to the client process, which uses the count to limit
+ * the number of tasks in flight.
  */
 import { join } from 'node:path';
-import { setNiceness } from '../../src/launch/index.ts';
-import { AskedProcess } from './asked-process.ts';
+import { setNiceness } from '../../src/dev/cluster/index.ts';
+import { IpcProcess } from './ipc-process.ts';
 import type { Statement } from './statements.ts';
-import type { SubmitFigures, SubmitOrder } from './submitter.ts';
+import type { SubmitConfig, SubmitFigures } from './submitter.ts';
 
-export interface ClientsOrder {
+export interface ClientsConfig {
   readonly gatewayUrl: string;
-  /** Of each tree, decimal. */
+  /** Leaves of each tree, as decimal strings. */
   readonly leaves: readonly (readonly string[])[];
 }
 
-export interface WorkersOrder {
+export interface WorkersConfig {
   readonly dir: string;
   /** host:port of each coordinator. */
   readonly coordinators: readonly string[];
@@ -29,46 +30,46 @@ export interface WorkersOrder {
 }
 
 export type ClientsRequest =
-  | { readonly ask: 'submit'; readonly order: SubmitOrder }
-  | { readonly ask: 'proved'; readonly count: number }
-  | { readonly ask: 'restart'; readonly proved: number }
-  | { readonly ask: 'close' };
+  | { readonly kind: 'submit'; readonly config: SubmitConfig }
+  | { readonly kind: 'proved'; readonly count: number }
+  | { readonly kind: 'reset-in-flight'; readonly proved: number }
+  | { readonly kind: 'close' };
 
 export type WorkersRequest =
-  | { readonly ask: 'workers'; readonly count: number }
-  | { readonly ask: 'tell'; readonly on: boolean }
-  | { readonly ask: 'proved' | 'close' };
+  | { readonly kind: 'workers'; readonly count: number }
+  | { readonly kind: 'report-progress'; readonly on: boolean }
+  | { readonly kind: 'proved' | 'close' };
 
 export class Load {
-  readonly #clients: AskedProcess<ClientsRequest>;
-  readonly #workers: AskedProcess<WorkersRequest>;
+  readonly #clients: IpcProcess<ClientsRequest>;
+  readonly #workers: IpcProcess<WorkersRequest>;
 
-  private constructor(clients: AskedProcess<ClientsRequest>, workers: AskedProcess<WorkersRequest>) {
+  private constructor(clients: IpcProcess<ClientsRequest>, workers: IpcProcess<WorkersRequest>) {
     this.#clients = clients;
     this.#workers = workers;
   }
 
-  static async start({ gatewayUrl, ...order }: WorkersOrder & { readonly gatewayUrl: string }): Promise<Load> {
-    const leaves = order.statements.map((statement) => statement.leaves);
-    const clients = await AskedProcess.start<ClientsRequest>({
-      name: 'the process of clients',
+  static async start({ gatewayUrl, ...config }: WorkersConfig & { readonly gatewayUrl: string }): Promise<Load> {
+    const leaves = config.statements.map((statement) => statement.leaves);
+    const clients = await IpcProcess.start<ClientsRequest>({
+      name: 'the client process',
       script: 'clients-process',
-      orderFile: join(order.dir, 'clients.json'),
-      order: { gatewayUrl, leaves } satisfies ClientsOrder,
+      configFile: join(config.dir, 'clients.json'),
+      config: { gatewayUrl, leaves } satisfies ClientsConfig,
     });
     try {
-      const workers = await AskedProcess.start<WorkersRequest>({
-        name: 'the process of workers',
+      const workers = await IpcProcess.start<WorkersRequest>({
+        name: 'the worker process',
         script: 'workers-process',
-        orderFile: join(order.dir, 'workers.json'),
-        order: order satisfies WorkersOrder,
-        told: (count) => void clients.ask({ ask: 'proved', count: Number(count) }).catch(() => {}),
-        // As the cluster's own workers do, they let the others go first.
+        configFile: join(config.dir, 'workers.json'),
+        config: config satisfies WorkersConfig,
+        onNotification: (count) => void clients.request({ kind: 'proved', count: Number(count) }).catch(() => {}),
+        // Lower the scheduling priority, as `cluster up` does for its workers.
         started: (pid) => void setNiceness(pid, 'worker'),
       });
       return new Load(clients, workers);
     } catch (error) {
-      await clients.close({ ask: 'close' });
+      await clients.close({ kind: 'close' });
       throw error;
     }
   }
@@ -77,26 +78,26 @@ export class Load {
     return { clients: this.#clients.pid, workers: this.#workers.pid };
   }
 
-  /** Resolves with how many there are, once so many are started; none is ever taken away. */
+  /** Starts workers until there are at least `count`, and returns the total number of workers. */
   async workers(count: number): Promise<number> {
-    return Number(await this.#workers.ask({ ask: 'workers', count }));
+    return Number(await this.#workers.request({ kind: 'workers', count }));
   }
 
-  async submit(order: SubmitOrder): Promise<SubmitFigures> {
-    if (order.rate !== undefined) return (await this.#clients.ask({ ask: 'submit', order })) as SubmitFigures;
-    await this.#workers.ask({ ask: 'tell', on: true });
-    const figures = (await this.#clients.ask({ ask: 'submit', order })) as SubmitFigures;
-    await this.#workers.ask({ ask: 'tell', on: false });
+  async submit(config: SubmitConfig): Promise<SubmitFigures> {
+    if (config.rate !== undefined) return (await this.#clients.request({ kind: 'submit', config })) as SubmitFigures;
+    await this.#workers.request({ kind: 'report-progress', on: true });
+    const figures = (await this.#clients.request({ kind: 'submit', config })) as SubmitFigures;
+    await this.#workers.request({ kind: 'report-progress', on: false });
     return figures;
   }
 
-  /** All that was submitted has ended: nothing counts as under way. */
-  async restart(): Promise<void> {
-    const proved = Number(await this.#workers.ask({ ask: 'proved' }));
-    await this.#clients.ask({ ask: 'restart', proved });
+  /** Resets the clients' count of tasks in flight. Call this method when all submitted tasks have finished. */
+  async resetInFlight(): Promise<void> {
+    const proved = Number(await this.#workers.request({ kind: 'proved' }));
+    await this.#clients.request({ kind: 'reset-in-flight', proved });
   }
 
   async close(): Promise<void> {
-    await Promise.all([this.#clients.close({ ask: 'close' }), this.#workers.close({ ask: 'close' })]);
+    await Promise.all([this.#clients.close({ kind: 'close' }), this.#workers.close({ kind: 'close' })]);
   }
 }

@@ -1,15 +1,15 @@
-/** The network that is measured: `zkraft cluster up`'s own processes, without its workers, and what each of them uses. */
+/** The system under test: the processes of `zkraft cluster up`, with the benchmark's clients and workers. */
 
 import { join } from 'node:path';
-import { writeCertificate } from '../../src/certs/index.ts';
-import { freePortBlock, ZkraftError } from '../../src/common/index.ts';
-import { createLogger } from '../../src/common/logging/index.ts';
-import { launchCluster, type RunningCluster } from '../../src/launch/index.ts';
+import { ZkraftError } from '../../src/common/index.ts';
+import { writeCertificate } from '../../src/dev/certs/index.ts';
+import type { RunningCluster } from '../../src/dev/cluster/index.ts';
 import { BenchDatabase } from './database.ts';
+import { launchBenchCluster } from './launch.ts';
 import { Load } from './load.ts';
 import { proveStatements } from './statements.ts';
 import { DEPTH } from './tree-shape.ts';
-import { type Usage, usageOf, usageOfFamily } from './usage.ts';
+import { type Usage, usageOf, usageWithChildren } from './usage.ts';
 
 export interface NetworkOptions {
   readonly dir: string;
@@ -19,13 +19,10 @@ export interface NetworkOptions {
   readonly onStage: (stage: string) => void;
 }
 
-/** Proofs that each worker may have under way. */
+/** Concurrent tasks per worker. */
 const SLOTS = 16;
-const COORDINATORS = 3;
-/** Below what systems give out by themselves. */
-const PORTS = { first: 21_000, last: 30_000, block: 60 } as const;
 const LEADER_MS_MAX = 30_000;
-const LOOK_MS = 50;
+const POLL_MS = 50;
 const CERTIFICATE_DAYS = 2;
 
 export class BenchNetwork {
@@ -42,45 +39,31 @@ export class BenchNetwork {
   }
 
   static async start({ dir, workersMax, main, signal, onStage }: NetworkOptions): Promise<BenchNetwork> {
-    const first = await freePortBlock(PORTS.first, PORTS.last, PORTS.block);
-    if (first === undefined) {
-      throw new ZkraftError(
-        'port_in_use',
-        `no ${PORTS.block} free ports in a row from ${PORTS.first} to ${PORTS.last}`,
-      );
-    }
-    const cluster = await launchCluster({
+    const cluster = await launchBenchCluster({
       dir,
-      coordinators: COORDINATORS,
       workers: 0,
       workerConcurrency: 1,
-      ports: { gateway: first, grpc: first + 10, http: first + 20, raft: first + 30, worker: first + 40 },
-      raftTimeout: '1s',
       depths: [DEPTH],
-      // One address sends all there is.
-      settings: { gateway: { rate_limit: { enabled: false } } },
       main,
-      logger: createLogger({ level: 'warn', format: 'console', output: 'stderr' }),
       signal,
       onProgress: (_, stage) => onStage(stage),
     });
     let database: BenchDatabase | undefined;
     try {
-      onStage('making proofs');
+      onStage('precomputing proofs');
       const statements = await proveStatements(join(dir, 'artifacts'), signal);
       onStage('starting clients and workers');
       const certs = join(dir, 'certs', 'grpc');
       const workers = await Promise.all(
         Array.from({ length: workersMax }, async (_, i) => {
           const name = `bench-${i + 1}`;
-          const making = { dir: certs, force: false, now: new Date(), days: CERTIFICATE_DAYS };
-          const { certFile, keyFile } = await writeCertificate(name, ['localhost'], making);
+          const issueOptions = { dir: certs, force: false, now: new Date(), days: CERTIFICATE_DAYS };
+          const { certFile, keyFile } = await writeCertificate(name, ['localhost'], issueOptions);
           return { name, certFile, keyFile, caFile: join(certs, 'ca.crt') };
         }),
       );
       database = await BenchDatabase.open(cluster.databaseUrl);
-      const coordinators = Array.from({ length: COORDINATORS }, (_, i) => `127.0.0.1:${first + 10 + i}`);
-      const { gatewayUrl } = cluster;
+      const { gatewayUrl, coordinators } = cluster;
       const load = await Load.start({ dir, gatewayUrl, coordinators, slots: SLOTS, workers, statements });
       return new BenchNetwork(cluster, database, load, await database.serverPid());
     } catch (error) {
@@ -90,26 +73,26 @@ export class BenchNetwork {
     }
   }
 
-  /** By name: coordinators, gateway, postgres, and the load itself: clients, workers. Those that are down, or unknown here, are left out. */
+  /** Returns resource usage by process name. Omits processes that are down or cannot be measured. */
   usage(): ReadonlyMap<string, Usage> {
     const used = new Map<string, Usage>();
     const note = (name: string, usage: Usage | undefined): void => void (usage && used.set(name, usage));
     for (const { name } of this.#cluster.processes) note(name, usageOf(this.#cluster.pidOf(name) ?? 0));
-    if (this.#serverPid !== undefined) note('postgres', usageOfFamily(this.#serverPid));
+    if (this.#serverPid !== undefined) note('postgres', usageWithChildren(this.#serverPid));
     for (const [name, pid] of Object.entries(this.load.pids)) note(name, usageOf(pid));
     return used;
   }
 
-  /** `kill -9`; whoever keeps the cluster starts it again. */
+  /** Kills the leader with SIGKILL. The cluster supervisor restarts the process. */
   async killLeader(): Promise<void> {
     const endMs = performance.now() + LEADER_MS_MAX;
     while (performance.now() < endMs) {
       for (const { name, url, kind } of this.#cluster.processes) {
-        if (kind === 'coordinator' && (await leads(url))) return this.#cluster.kill(name);
+        if (kind === 'coordinator' && (await isLeader(url))) return this.#cluster.kill(name);
       }
-      await new Promise((resolve) => setTimeout(resolve, LOOK_MS));
+      await new Promise((resolve) => setTimeout(resolve, POLL_MS));
     }
-    throw new ZkraftError('bench_failed', `no coordinator has led for ${LEADER_MS_MAX} ms`);
+    throw new ZkraftError('bench_failed', `no coordinator became leader within ${LEADER_MS_MAX} ms`);
   }
 
   async close(): Promise<void> {
@@ -119,10 +102,10 @@ export class BenchNetwork {
   }
 }
 
-async function leads(url: string): Promise<boolean> {
+async function isLeader(url: string): Promise<boolean> {
   try {
-    const answer = await fetch(`${url}/health`, { signal: AbortSignal.timeout(1_000) });
-    const { raft } = (await answer.json()) as { raft?: { is_leader?: boolean } };
+    const response = await fetch(`${url}/health`, { signal: AbortSignal.timeout(1_000) });
+    const { raft } = (await response.json()) as { raft?: { is_leader?: boolean } };
     return raft?.is_leader === true;
   } catch {
     return false;

@@ -1,7 +1,7 @@
-/** The flags of `zkraft bench cluster`, checked: every refusal names its flag and what would be right. */
+/** Parses and validates the flags of `zkraft bench cluster`. */
 import { ZkraftError } from '../../src/common/index.ts';
 
-/** As they were typed. */
+/** Raw flag values from the command line. */
 export interface ClusterBenchFlags {
   readonly seconds?: string | undefined;
   readonly workers?: string | undefined;
@@ -11,15 +11,17 @@ export interface ClusterBenchFlags {
 }
 
 export interface ClusterBenchOptions {
-  /** Measured time of each step. */
+  /** Duration of each measured step. */
   readonly seconds: number;
-  /** How many workers there are, one step after the other; ascending. */
+  /** Worker counts to measure, in ascending order. */
   readonly workers: readonly number[];
-  /** Tasks a second where latencies are told; undefined: half of the best. */
+  /** Tasks submitted per second in the latency and failover steps. Defaults to half the best measured throughput. */
   readonly rate: number | undefined;
-  /** Rows of tasks that ended long ago, one step after the other; ascending. Empty: none are made. */
+  /**
+   * Row counts of the tasks table at which to measure throughput, in ascending order. An empty list skips this step.
+   */
   readonly history: readonly number[];
-  /** Tasks of the long run; 0: none. */
+  /** Number of tasks in the final step, a long run that samples memory use. 0 skips that step. */
   readonly tasks: number;
 }
 
@@ -31,28 +33,32 @@ const RATE_MAX = 100_000;
 const ROWS_MAX = 10_000_000;
 const STEPS_MAX = 8;
 
-/** Throws `usage`. */
+/** Applies defaults to the flags. Throws `usage` for an invalid value. */
 export function parseClusterBenchOptions(flags: ClusterBenchFlags): ClusterBenchOptions {
   return {
-    seconds: flags.seconds === undefined ? SECONDS : whole('seconds', flags.seconds, SECONDS_MAX),
-    workers: flags.workers === undefined ? WORKERS : list('workers', flags.workers, WORKERS_MAX),
-    rate: flags.rate === undefined ? undefined : whole('rate', flags.rate, RATE_MAX),
-    history: flags.history === undefined ? [] : list('history', flags.history, ROWS_MAX),
-    tasks: flags.tasks === undefined ? 0 : whole('tasks', flags.tasks, ROWS_MAX),
+    seconds: flags.seconds === undefined ? SECONDS : parseInteger('seconds', flags.seconds, SECONDS_MAX),
+    workers: flags.workers === undefined ? WORKERS : parseAscending('workers', flags.workers, WORKERS_MAX),
+    rate: flags.rate === undefined ? undefined : parseInteger('rate', flags.rate, RATE_MAX),
+    history: flags.history === undefined ? [] : parseAscending('history', flags.history, ROWS_MAX),
+    tasks: flags.tasks === undefined ? 0 : parseInteger('tasks', flags.tasks, ROWS_MAX),
   };
 }
 
-function list(flag: string, text: string, max: number): number[] {
-  const values = text.split(',').map((part) => whole(flag, part.trim(), max));
+export function parseAscending(flag: string, text: string, max: number): number[] {
+  const values = text.split(',').map((part) => parseInteger(flag, part.trim(), max));
   const isAscending = values.every((value, i) => i === 0 || value > (values[i - 1] ?? 0));
   if (isAscending && values.length <= STEPS_MAX) return values;
-  throw new ZkraftError('usage', `--${flag} ${text} is not up to ${STEPS_MAX} ascending numbers with commas between`, {
-    field: flag,
-  });
+  throw new ZkraftError(
+    'usage',
+    `--${flag} ${text} is invalid; use up to ${STEPS_MAX} ascending, comma-separated integers`,
+    {
+      field: flag,
+    },
+  );
 }
 
-function whole(flag: string, text: string, max: number): number {
+function parseInteger(flag: string, text: string, max: number): number {
   const value = /^[1-9]\d{0,7}$/.test(text) ? Number(text) : 0;
   if (value >= 1 && value <= max) return value;
-  throw new ZkraftError('usage', `--${flag} ${text} is not a whole number from 1 to ${max}`, { field: flag });
+  throw new ZkraftError('usage', `--${flag} ${text} is invalid; use an integer from 1 to ${max}`, { field: flag });
 }

@@ -1,7 +1,8 @@
-/** What `bench cluster` says: as JSON, and as tables for people. */
+/** The result of `bench cluster` and its rendering as text tables. */
 import type { LatencyFigures } from '../harness/latencies.ts';
 import type { Machine } from '../harness/machine.ts';
-import type { Stretch } from './database.ts';
+import { table } from '../harness/report-text.ts';
+import type { Percentiles } from './database.ts';
 
 export interface ProcessFigures {
   readonly name: string;
@@ -13,21 +14,21 @@ export interface ProcessFigures {
 export interface StepFigures {
   readonly workers: number;
   readonly historyRows?: number;
-  /** Undefined: as many as went through. */
+  /** Fixed submission rate. Absent when maximum throughput was measured. */
   readonly offeredPerSecond?: number;
-  /** Proofs accepted. */
+  /** Rate at which proofs were accepted. */
   readonly tasksPerSecond: number;
   readonly submitMs: LatencyFigures;
-  readonly assignMs: Stretch;
-  readonly wholeMs: Stretch;
+  readonly assignMs: Percentiles;
+  readonly totalMs: Percentiles;
   readonly processes: readonly ProcessFigures[];
 }
 
 export interface FailoverFigures {
-  readonly answers: Readonly<Record<string, number>>;
+  readonly responses: Readonly<Record<string, number>>;
   readonly submitMs: LatencyFigures;
-  readonly wholeMs: Stretch;
-  /** The longest time in which no proof was accepted. */
+  readonly totalMs: Percentiles;
+  /** The longest interval between two consecutive task completions. */
   readonly longestGapMs: number;
 }
 
@@ -51,29 +52,29 @@ export interface ClusterReport {
 
 export function clusterReportLines(report: ClusterReport): string[] {
   const { machine, node, by_workers, at_rate, failover, by_history, long_run } = report;
-  const stepRow = (name: string, { tasksPerSecond, submitMs, assignMs, wholeMs }: StepFigures): string[] => [
+  const stepRow = (name: string, { tasksPerSecond, submitMs, assignMs, totalMs }: StepFigures): string[] => [
     name,
     tasksPerSecond.toFixed(0),
-    ...[submitMs.p50, submitMs.p99, assignMs.p50, assignMs.p99, wholeMs.p50, wholeMs.p99].map(ms),
+    ...[submitMs.p50, submitMs.p99, assignMs.p50, assignMs.p99, totalMs.p50, totalMs.p99].map(ms),
   ];
   const steps = [
-    ...by_workers.map((figures) => stepRow(`all that goes, ${figures.workers} workers`, figures)),
-    stepRow(`${at_rate.offeredPerSecond} offered`, at_rate),
-    ...by_history.map((figures) => stepRow(`all that goes, ${figures.historyRows} rows of history`, figures)),
+    ...by_workers.map((figures) => stepRow(`max rate, ${figures.workers} workers`, figures)),
+    stepRow(`${at_rate.offeredPerSecond} tasks/s offered`, at_rate),
+    ...by_history.map((figures) => stepRow(`max rate, ${figures.historyRows} rows of history`, figures)),
   ];
   const last = by_history.at(-1) ?? by_workers.at(-1) ?? at_rate;
-  const answers = Object.entries(failover.answers).map(([status, count]) => `${count} x ${status}`);
+  const responses = Object.entries(failover.responses).map(([status, count]) => `${count} x ${status}`);
   return [
     `${machine.cpu}, ${machine.cores} cores, ${machine.platform}, Node ${node}`,
-    'cluster: gateway, PostgreSQL, 3 coordinators, workers with ready proofs; mutual TLS, every proof verified, all durable',
+    'cluster: gateway, PostgreSQL, 3 coordinators, mutual TLS; precomputed proofs, each verified and stored durably',
     '',
-    ...table([['', 'tasks/s', 'submit p50', 'p99 ms', 'assign p50', 'p99 ms', 'whole p50', 'p99 ms'], ...steps]),
+    ...table([['', 'tasks/s', 'submit p50', 'p99 ms', 'assign p50', 'p99 ms', 'total p50', 'p99 ms'], ...steps]),
     '',
-    `leader killed under ${at_rate.offeredPerSecond} tasks/s: no proof accepted for ${failover.longestGapMs} ms, submits ` +
-      `answered ${answers.join(', ')}, submit p99 ${ms(failover.submitMs.p99)} ms, max ${ms(failover.submitMs.max)} ms`,
+    `leader killed under a load of ${at_rate.offeredPerSecond} tasks/s: no proof accepted for ${failover.longestGapMs} ms, submit ` +
+      `responses ${responses.join(', ')}, submit p99 ${ms(failover.submitMs.p99)} ms, max ${ms(failover.submitMs.max)} ms`,
     '',
     ...table([
-      [`all that goes, ${last.workers} workers`, 'CPU us/task', 'RSS MB', 'peak MB'],
+      [`max rate, ${last.workers} workers`, 'CPU us/task', 'RSS MiB', 'peak MiB'],
       ...last.processes.map(({ name, cpuUsPerTask, rssMb, peakRssMb }) => [
         name,
         ...[cpuUsPerTask, rssMb, peakRssMb].map((value) => value.toFixed(0)),
@@ -84,9 +85,9 @@ export function clusterReportLines(report: ClusterReport): string[] {
       : [
           '',
           ...table([
-            ['long run', 'tasks/s', ...Object.keys(long_run[0]?.rssMb ?? {})],
+            ['long run (RSS in MiB per process)', 'tasks/s', ...Object.keys(long_run[0]?.rssMb ?? {})],
             ...long_run.map(({ tasks, tasksPerSecond, rssMb }) => [
-              `RSS in MB after ${tasks} tasks`,
+              `after ${tasks} tasks`,
               tasksPerSecond.toFixed(0),
               ...Object.values(rssMb).map(String),
             ]),
@@ -96,11 +97,3 @@ export function clusterReportLines(report: ClusterReport): string[] {
 }
 
 const ms = (value: number): string => value.toFixed(value < 10 ? 1 : 0);
-
-/** Names to the left, figures to the right, below one another. */
-function table(rows: readonly (readonly string[])[]): string[] {
-  const names = Math.max(...rows.map(([name = '']) => name.length)) + 2;
-  return rows.map(
-    ([name = '', ...figures]) => `${name.padEnd(names)}${figures.map((cell) => cell.padStart(14)).join('')}`,
-  );
-}

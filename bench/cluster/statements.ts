@@ -1,8 +1,7 @@
 /**
- * Trees with a true proof each, made before anything is measured.
- *
- * A proof shows a root, not a leaf, so one proof of a tree answers every task about a leaf of it. Whoever submits a tree
- * and whoever "proves" it are handed the same list.
+ * Precomputes one valid proof for each benchmark tree. The root is a public signal and the leaf is not, so one proof is
+ * valid for every task on its tree, whichever leaf the task names. The clients submit tasks for these trees, and the
+ * workers return the precomputed proofs.
  */
 import { existsSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
@@ -18,18 +17,22 @@ import { DEPTH, LEAVES_PER_TREE } from './tree-shape.ts';
 
 const TREES = 64;
 
-/** As JSON between processes. */
+/** A tree and its proof, in a form that can be passed between processes as JSON. */
 export interface Statement {
-  /** Decimal. */
+  /** Leaves as decimal strings. */
   readonly leaves: readonly string[];
-  /** Decimal. */
+  /** Root as a decimal string. */
   readonly root: string;
   readonly result: ProveResult;
 }
 
-/** With the keys in `artifactsDir`, which must be there. Rejects with `bench_failed`. */
+/**
+ * Generates one proof per tree, using the keys in `artifactsDir`. Rejects with `bench_failed` if that directory is
+ * missing.
+ */
 export async function proveStatements(artifactsDir: string, signal?: AbortSignal): Promise<Statement[]> {
-  if (!existsSync(artifactsDir)) throw new ZkraftError('bench_failed', `there are no keys in ${artifactsDir}`);
+  if (!existsSync(artifactsDir))
+    throw new ZkraftError('bench_failed', `the circuit key directory ${artifactsDir} does not exist`);
   const artifacts = await openDirectoryArtifacts(artifactsDir);
   const circuit = await loadCircuit(artifacts, await setUpMerkleCircuit({ depth: DEPTH, artifacts }));
   await using prover = await createProver({ backend: 'auto', threads: availableParallelism() });
@@ -42,7 +45,7 @@ export async function proveStatements(artifactsDir: string, signal?: AbortSignal
         signal === undefined ? {} : { signal },
       );
       const [root] = result.publicSignals;
-      if (root === undefined) throw new ZkraftError('bench_failed', 'the circuit shows no root');
+      if (root === undefined) throw new ZkraftError('bench_failed', 'the proof has no root among its public signals');
       return { leaves: leaves.map(String), root, result };
     }),
   );

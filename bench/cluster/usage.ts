@@ -1,26 +1,26 @@
-/** What processes have used, from Linux's /proc. Elsewhere nothing is known, and the report says so. */
+/** Reads the CPU and memory usage of processes from /proc. No figures are available on systems other than Linux. */
 import { readdirSync, readFileSync } from 'node:fs';
 
 export interface Usage {
-  /** Of all threads since the process began, user and system. */
+  /** User and system CPU time of all threads since the process started. */
   readonly cpuMs: number;
   readonly rssMb: number;
-  /** The most that was ever resident. */
+  /** Peak resident set size. */
   readonly peakRssMb: number;
 }
 
-/** proc(5): in hundredths of a second on every Linux that Node runs on. */
+/** Unit of CPU times in proc(5). It is 10 ms on every Linux platform that Node supports. */
 const TICK_MS = 10;
 const PARENT = 1;
 const OWN_TICKS = [11, 12] as const;
-/** Of children that have ended and were waited for. */
+/** Indices of the CPU time fields in the result of `statOf`: the process's own time and that of reaped children. */
 const ALL_TICKS = [11, 12, 13, 14] as const;
 
-/** `undefined`: no such process, or no /proc. */
-export function usageOf(pid: number, withEnded = false): Usage | undefined {
+/** Returns a process's usage, or `undefined` if the process or /proc does not exist. */
+export function usageOf(pid: number, includeExitedChildren = false): Usage | undefined {
   const fields = statOf(pid);
   if (fields === undefined) return undefined;
-  const ticks = (withEnded ? ALL_TICKS : OWN_TICKS).reduce((sum, i) => sum + Number(fields[i]), 0);
+  const ticks = (includeExitedChildren ? ALL_TICKS : OWN_TICKS).reduce((sum, i) => sum + Number(fields[i]), 0);
   const status = readOrEmpty(`/proc/${pid}/status`);
   const megabytes = (name: string): number =>
     Number(new RegExp(`^${name}:\\s+(\\d+) kB`, 'm').exec(status)?.[1]) / 1024;
@@ -28,10 +28,11 @@ export function usageOf(pid: number, withEnded = false): Usage | undefined {
 }
 
 /**
- * A process and its children together, as PostgreSQL is. Memory is that of the parent and of what each child has for
- * itself: what they share counts once.
+ * Returns the combined usage of a process and its children, such as the PostgreSQL server and its backends. Memory is
+ * the parent's RSS plus each child's private pages, so shared memory counts at most once. `peakRssMb` is also set to
+ * this current total.
  */
-export function usageOfFamily(pid: number): Usage | undefined {
+export function usageWithChildren(pid: number): Usage | undefined {
   const parent = usageOf(pid, true);
   if (parent === undefined) return undefined;
   let { cpuMs, rssMb } = parent;
@@ -66,7 +67,7 @@ function privateMb(pid: number): number {
   return kilobytes / 1024;
 }
 
-/** What follows the name, which may hold anything. */
+/** Returns the fields of /proc/PID/stat after the command name. The name can contain spaces and parentheses. */
 function statOf(pid: number): string[] | undefined {
   const text = readOrEmpty(`/proc/${pid}/stat`);
   return text === '' ? undefined : text.slice(text.lastIndexOf(')') + 2).split(' ');

@@ -1,4 +1,4 @@
-/** The process of workers: each is the real agent, with a prover that has all proofs ready. */
+/** The worker process: runs production workers that share one `PrecomputedProver`. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { ChannelCredentials } from '@grpc/grpc-js';
@@ -6,31 +6,37 @@ import { VERSION } from '../../src/common/index.ts';
 import { createLogger } from '../../src/common/logging/index.ts';
 import { type CircuitArtifacts, loadCircuit, openDirectoryArtifacts } from '../../src/prover/index.ts';
 import { startWorker, type Worker } from '../../src/worker/index.ts';
-import { answerRequests, leave, readOrder, tell } from './asked-process.ts';
-import type { WorkersOrder, WorkersRequest } from './load.ts';
-import { ReadyProver } from './ready-prover.ts';
+import { disconnect, notify, readConfig, serveRequests } from './ipc-process.ts';
+import type { WorkersConfig, WorkersRequest } from './load.ts';
+import { PrecomputedProver } from './precomputed-prover.ts';
 
-/** While clients go by what is proved: how often they hear of it. They have hundreds of tasks under way. */
-const TELL_MS = 20;
+/**
+ * Interval at which this process sends its proof count to the parent. The clients use the count to limit the tasks in
+ * flight. That limit is in the hundreds, so a slightly stale count does not leave the workers idle.
+ */
+const PROGRESS_INTERVAL_MS = 20;
 
-const order = readOrder<WorkersOrder>();
+const config = readConfig<WorkersConfig>();
 const logger = createLogger({ level: 'error', format: 'console', output: 'stderr' });
-const prover = new ReadyProver(order.statements, order.slots);
+const prover = new PrecomputedProver(config.statements, config.slots);
 const workers: Worker[] = [];
-/** Once for all workers of this process: checking a key takes longer than a hundred tasks here. */
+/**
+ * Loaded circuits by digest. The workers share this cache, because loading a circuit includes a slow validation of the
+ * proving key.
+ */
 const circuits = new Map<string, Promise<CircuitArtifacts>>();
-let telling: NodeJS.Timeout | undefined;
+let progressTimer: NodeJS.Timeout | undefined;
 
 async function addWorker(n: number): Promise<void> {
-  const { certFile, keyFile, caFile, name } = order.workers[n] ?? unknownWorker(n);
-  const dir = join(order.dir, name);
+  const { certFile, keyFile, caFile, name } = config.workers[n] ?? unknownWorker(n);
+  const dir = join(config.dir, name);
   workers.push(
     await startWorker({
       id: name,
-      coordinatorAddresses: order.coordinators,
+      coordinatorAddresses: config.coordinators,
       prover,
-      concurrency: order.slots,
-      artifacts: await openDirectoryArtifacts(join(order.dir, 'artifacts')),
+      concurrency: config.slots,
+      artifacts: await openDirectoryArtifacts(join(config.dir, 'artifacts')),
       spoolDir: join(dir, 'spool'),
       access: () => ({
         credentials: ChannelCredentials.createSsl(readFileSync(caFile), readFileSync(keyFile), readFileSync(certFile)),
@@ -50,21 +56,21 @@ const unknownWorker = (n: number): never => {
   throw new Error(`there is no certificate for worker ${n}`);
 };
 
-answerRequests(async (request: WorkersRequest): Promise<unknown> => {
-  switch (request.ask) {
+serveRequests(async (request: WorkersRequest): Promise<unknown> => {
+  switch (request.kind) {
     case 'workers':
       while (workers.length < request.count) await addWorker(workers.length);
       return workers.length;
     case 'proved':
-      return prover.answered;
-    case 'tell':
-      clearInterval(telling);
-      if (request.on) telling = setInterval(() => tell(prover.answered), TELL_MS);
-      return prover.answered;
+      return prover.proofCount;
+    case 'report-progress':
+      clearInterval(progressTimer);
+      if (request.on) progressTimer = setInterval(() => notify(prover.proofCount), PROGRESS_INTERVAL_MS);
+      return prover.proofCount;
     case 'close':
-      clearInterval(telling);
+      clearInterval(progressTimer);
       await Promise.all(workers.map((worker) => worker.close()));
-      leave();
+      disconnect();
       return true;
   }
 });

@@ -1,18 +1,17 @@
 /**
- * The conductor's end of a contender's process: starts it under a given Node binary, asks for samples, ends it.
+ * The parent's handle on a contender process. The handle starts the process with a given Node executable, requests
+ * samples and stops the process.
  *
- * The process leads a group of its own, and the whole group is killed at the end, so that neither an abort nor a fault
- * leaves anything running that it started in turn.
+ * The child leads its own process group. Killing the group also stops any processes that the child started.
  */
 import { type ChildProcess, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { ZkraftError } from '../../src/common/index.ts';
-import { siblingModule, threadExecArgv } from '../../src/prover/pool/index.ts';
-import type { ContenderOrder, FromContender, ReadyContender, Sample, ToContender } from './contender.ts';
+import type { ContenderSpec, FromContender, ReadyContender, Sample, ToContender } from './contender.ts';
 
-/** Of what a process wrote to standard error, for the message when it dies. */
+/** If the child exits unexpectedly, at most this many characters from the end of its standard error are reported. */
 const STDERR_CHARS_MAX = 2_000;
-/** Closing takes milliseconds; a contender that hangs is killed. */
+/** Time allowed for a clean exit before the child is killed. */
 const END_MS_MAX = 5_000;
 
 export class ContenderChild {
@@ -25,11 +24,12 @@ export class ContenderChild {
   }
 
   /**
-   * Resolves when it is warm. Rejects with the contender's own error, `file_not_found` when `node` cannot be run,
-   * `bench_failed` when it dies, `cancelled` when aborted; nothing is left running then.
+   * Starts a contender and resolves after its warm-up. Passes on any error that the contender reports. Also rejects
+   * with `file_not_found` if `node` cannot be executed, `bench_failed` if the child exits, or `cancelled` if `signal`
+   * is aborted. The child is killed on rejection.
    */
-  static async start(order: ContenderOrder, node: string, signal?: AbortSignal): Promise<ContenderChild> {
-    const process = new ContenderProcess(order, node, signal);
+  static async start(spec: ContenderSpec, node: string, signal?: AbortSignal): Promise<ContenderChild> {
+    const process = new ContenderProcess(spec, node, signal);
     try {
       return new ContenderChild(await process.next('ready'), process);
     } catch (error) {
@@ -39,11 +39,11 @@ export class ContenderChild {
   }
 
   async sample(sample: number): Promise<Sample> {
-    return await this.#process.ask({ kind: 'run', sample }, 'sample');
+    return await this.#process.request({ kind: 'run', sample }, 'sample');
   }
 
   async result(): Promise<string | undefined> {
-    return (await this.#process.ask({ kind: 'result' }, 'result')).text;
+    return (await this.#process.request({ kind: 'result' }, 'result')).text;
   }
 
   async end(): Promise<void> {
@@ -55,29 +55,29 @@ export class ContenderChild {
   }
 }
 
-type Answer<K extends FromContender['kind']> = Extract<FromContender, { kind: K }>;
+type ResponseOf<K extends FromContender['kind']> = Extract<FromContender, { kind: K }>;
 
 class ContenderProcess {
   readonly #child: ChildProcess;
   readonly #closed: Promise<void>;
   readonly #onExit = (): void => this.kill();
   #waiting: { resolve: (message: FromContender) => void; reject: (error: ZkraftError) => void } | undefined;
-  #early: FromContender | undefined;
-  #broken: ZkraftError | undefined;
-  #gone = false;
+  #buffered: FromContender | undefined;
+  #failure: ZkraftError | undefined;
+  #reaped = false;
   #stderr = '';
 
-  constructor(order: ContenderOrder, node: string, signal: AbortSignal | undefined) {
-    const file = siblingModule(import.meta.url, 'contender-process');
-    const who = `${order.bench} (${order.side})`;
-    this.#child = fork(fileURLToPath(file), [JSON.stringify(order)], {
+  constructor(spec: ContenderSpec, node: string, signal: AbortSignal | undefined) {
+    const file = new URL('./contender-process.js', import.meta.url);
+    const label = `${spec.bench} (${spec.side})`;
+    this.#child = fork(fileURLToPath(file), [JSON.stringify(spec)], {
       execPath: node,
-      execArgv: threadExecArgv(file),
+      execArgv: [],
       stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
       detached: true,
     });
     const onAbort = (): void => {
-      this.#fail(new ZkraftError('cancelled', 'the bench was cancelled'));
+      this.#fail(new ZkraftError('cancelled', 'the benchmark was cancelled'));
       this.kill();
     };
     this.#child.stderr?.on('data', (chunk: Buffer) => {
@@ -85,7 +85,7 @@ class ContenderProcess {
     });
     this.#child.on('message', (message: FromContender) => {
       if (message.kind === 'failed') this.#fail(ZkraftError.fromJSON(message.error));
-      else if (this.#waiting === undefined) this.#early = message;
+      else if (this.#waiting === undefined) this.#buffered = message;
       else {
         const { resolve } = this.#waiting;
         this.#waiting = undefined;
@@ -94,7 +94,10 @@ class ContenderProcess {
     });
     this.#child.on('error', (cause) => {
       this.#fail(
-        new ZkraftError('file_not_found', `${node} cannot be run as Node: ${cause.message}`, { field: 'node', cause }),
+        new ZkraftError('file_not_found', `cannot execute the Node binary ${node}: ${cause.message}`, {
+          field: 'node',
+          cause,
+        }),
       );
     });
     this.#closed = new Promise((resolve) => {
@@ -102,13 +105,13 @@ class ContenderProcess {
         signal?.removeEventListener('abort', onAbort);
         process.off('exit', this.#onExit);
         this.kill();
-        this.#gone = true;
-        const how = killedBy === null ? `code ${code}` : killedBy;
-        const said = this.#stderr.trim();
+        this.#reaped = true;
+        const exitStatus = killedBy === null ? `code ${code}` : killedBy;
+        const stderr = this.#stderr.trim();
         this.#fail(
           new ZkraftError(
             'bench_failed',
-            `the process of ${who} under ${node} ended with ${how}${said && `: ${said}`}`,
+            `benchmark process ${label} (${node}) exited with ${exitStatus}${stderr && `: ${stderr}`}`,
           ),
         );
         resolve();
@@ -119,25 +122,28 @@ class ContenderProcess {
     else signal?.addEventListener('abort', onAbort, { once: true });
   }
 
-  async ask<K extends FromContender['kind']>(message: ToContender, kind: K): Promise<Answer<K>> {
+  async request<K extends FromContender['kind']>(message: ToContender, kind: K): Promise<ResponseOf<K>> {
     if (this.#child.connected) this.#child.send(message, () => {});
     return await this.next(kind);
   }
 
-  async next<K extends FromContender['kind']>(kind: K): Promise<Answer<K>> {
+  async next<K extends FromContender['kind']>(kind: K): Promise<ResponseOf<K>> {
     const message = await new Promise<FromContender>((resolve, reject) => {
-      if (this.#early !== undefined) resolve(this.#early);
-      else if (this.#broken !== undefined) reject(this.#broken);
+      if (this.#buffered !== undefined) resolve(this.#buffered);
+      else if (this.#failure !== undefined) reject(this.#failure);
       else this.#waiting = { resolve, reject };
-      this.#early = undefined;
+      this.#buffered = undefined;
     });
-    if (message.kind === kind) return message as Answer<K>;
-    throw new ZkraftError('internal', `a contender answered ${message.kind} and not ${kind}`);
+    if (message.kind === kind) return message as ResponseOf<K>;
+    throw new ZkraftError(
+      'internal',
+      `expected a ${kind} message from the benchmark process, received ${message.kind}`,
+    );
   }
 
   #fail(error: ZkraftError): void {
-    this.#broken ??= error;
-    this.#waiting?.reject(this.#broken);
+    this.#failure ??= error;
+    this.#waiting?.reject(this.#failure);
     this.#waiting = undefined;
   }
 
@@ -148,15 +154,15 @@ class ContenderProcess {
     clearTimeout(timer);
   }
 
-  /** The process and whatever it started. */
+  /** Kills the child's process group. */
   kill(): void {
     const { pid } = this.#child;
-    // Once it was buried its number may be another's.
-    if (pid === undefined || this.#gone) return;
+    // Send no signal after the child has been reaped, because its PID may now belong to another process.
+    if (pid === undefined || this.#reaped) return;
     try {
       process.kill(-pid, 'SIGKILL');
     } catch {
-      // The group is gone, or this system has none.
+      // The group no longer exists, or the platform has no process groups.
       this.#child.kill('SIGKILL');
     }
   }

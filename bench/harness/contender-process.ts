@@ -1,16 +1,17 @@
 /**
- * The process of one contender: prepares, warms up, then takes one sample each time it is told to.
+ * Entry point of a contender process. It prepares and warms up the contender, then takes one sample per request.
  *
- * CPU time is `process.cpuUsage`, which counts every thread of the process. Peak memory is the process's, its start and
- * its warm-up included, as whoever has to provide the memory sees it.
+ * Unless the contender reports the usage of another process, CPU time and peak memory are those of this process. CPU
+ * time includes all threads, and peak memory includes start-up and warm-up.
  */
 import { invariant, ZkraftError } from '../../src/common/index.ts';
+import { warmProofs } from '../circuits/warm.ts';
 import { benchNamed } from '../registry.ts';
-import type { Contender, ContenderOrder, FromContender, Sample, ToContender } from './contender.ts';
+import type { Contender, ContenderSpec, FromContender, Sample, ToContender } from './contender.ts';
 
-/** Shorter samples would measure the clock and the scheduler. */
+/** Target duration of a sample when the harness chooses the number of operations. Shorter samples are too noisy. */
 const SAMPLE_MS = 60;
-/** Operations run before any is timed, so that V8 has compiled with its best compiler what it will. */
+/** Default number of untimed operations, which give V8 time to optimize the hot code. */
 const WARM_UP_OPERATIONS = 2;
 
 const send = (message: FromContender): Promise<void> =>
@@ -21,35 +22,34 @@ const send = (message: FromContender): Promise<void> =>
 
 async function timed(contender: Contender, sample: number, operations: number): Promise<Sample> {
   const cpuBefore = process.cpuUsage();
-  const begunMs = performance.now();
-  const foreign = await contender.run(sample, operations);
-  const wallMs = performance.now() - begunMs;
+  const startedMs = performance.now();
+  const external = await contender.run(sample, operations);
+  const wallMs = performance.now() - startedMs;
   const { user, system } = process.cpuUsage(cpuBefore);
-  const cpuMs = foreign === undefined ? (user + system) / 1000 : foreign.cpuMs;
+  const cpuMs = external === undefined ? (user + system) / 1000 : external.cpuMs;
   return {
     wallMs: wallMs / operations,
     cpuMs: cpuMs === undefined ? undefined : cpuMs / operations,
-    peakRssMb: foreign === undefined ? process.resourceUsage().maxRSS / 1024 : foreign.peakRssMb,
+    peakRssMb: external === undefined ? process.resourceUsage().maxRSS / 1024 : external.peakRssMb,
   };
 }
 
-/** Doubles the operations until a sample is long enough; what it runs meanwhile is the warm-up. */
+/** Returns the number of operations that take about `SAMPLE_MS`. The trial runs also warm up the contender. */
 async function calibrated(contender: Contender): Promise<number> {
   const grain = contender.grain ?? 1;
   for (let operations = grain; ; operations *= 2) {
     const { wallMs } = await timed(contender, 0, operations);
-    const tookMs = wallMs * operations;
-    if (tookMs >= SAMPLE_MS) return operations;
-    if (tookMs >= SAMPLE_MS / 4) return Math.ceil((operations * SAMPLE_MS) / tookMs / grain) * grain;
+    const elapsedMs = wallMs * operations;
+    if (elapsedMs >= SAMPLE_MS) return operations;
+    if (elapsedMs >= SAMPLE_MS / 4) return Math.ceil((operations * SAMPLE_MS) / elapsedMs / grain) * grain;
   }
 }
 
-async function serve(order: ContenderOrder): Promise<void> {
-  const bench = benchNamed(order.bench);
-  const contender = await (await bench.contender(order.side))(order);
+async function serve(spec: ContenderSpec): Promise<void> {
+  const bench = spec.bench === warmProofs.name ? warmProofs : benchNamed(spec.bench);
+  const contender = await (await bench.contender(spec.side))(spec);
   const operations = contender.operations ?? (await calibrated(contender));
-  // A foreign prover is a new process each time, which nothing warms.
-  const warmUp = order.side === 'binary' ? WARM_UP_OPERATIONS : (bench.warmUp ?? WARM_UP_OPERATIONS);
+  const warmUp = bench.warmUp ?? WARM_UP_OPERATIONS;
   for (let done = 0; done < warmUp; done += operations) await timed(contender, done, operations);
   const { name, tier, standIn = false } = contender;
   await send({
@@ -61,11 +61,11 @@ async function serve(order: ContenderOrder): Promise<void> {
     operations,
   });
   process.on('message', (message: ToContender) => {
-    answer(contender, operations, message).catch(fail);
+    handleRequest(contender, operations, message).catch(fail);
   });
 }
 
-async function answer(contender: Contender, operations: number, message: ToContender): Promise<void> {
+async function handleRequest(contender: Contender, operations: number, message: ToContender): Promise<void> {
   switch (message.kind) {
     case 'run':
       await send({ kind: 'sample', ...(await timed(contender, message.sample, operations)) });
@@ -75,7 +75,7 @@ async function answer(contender: Contender, operations: number, message: ToConte
       return;
     case 'end':
       await contender.close();
-      // snarkjs's threads would keep the process alive.
+      // Exit explicitly, because snarkjs's threads would keep the process alive.
       process.exit(0);
   }
 }
@@ -85,12 +85,12 @@ async function fail(thrown: unknown): Promise<void> {
   process.exit(1);
 }
 
-// Whoever started this went away.
+// Exit when the parent process exits.
 process.on('disconnect', () => process.exit(1));
 try {
-  const [, , order] = process.argv;
-  invariant(order !== undefined, 'a contender is started with its order');
-  await serve(JSON.parse(order) as ContenderOrder);
+  const [, , spec] = process.argv;
+  invariant(spec !== undefined, 'a benchmark child process requires its specification as a command-line argument');
+  await serve(JSON.parse(spec) as ContenderSpec);
 } catch (thrown) {
   await fail(thrown);
 }

@@ -1,68 +1,70 @@
 /**
- * The seam of every bench: a contender does one thing, again and again, in a child process of its own.
+ * A contender is one side of a comparison: zkraft or the baseline.
  *
- * Each side (ours, the baseline, a foreign binary) is a `Contender`. A process of its own means that its CPU time, all
- * threads included, and its peak memory are its own; the conductor (launch.ts) lets one work at a time, in turn.
+ * Each contender runs in a separate child process, so its CPU time and peak memory can be measured in isolation.
+ * `measureCase` (launch.ts) runs one contender at a time.
  */
 import type { ErrorJson } from '../../src/common/index.ts';
 import type { KernelChoice } from '../../src/prover/index.ts';
 
-export type Side = 'ours' | 'baseline' | 'binary';
+export type Side = 'ours' | 'baseline';
 
 export type CaseParams = Readonly<Record<string, string | number>>;
 
-/** What a child is told when it is started. */
-export interface ContenderOrder {
+/** The argument passed to a contender process at start-up. */
+export interface ContenderSpec {
   readonly bench: string;
   readonly side: Side;
   readonly params: CaseParams;
-  /** The most threads that it may keep busy. */
+  /** Maximum number of threads that the contender may use. */
   readonly threads: number;
-  /** Of our side, where it makes proofs. */
+  /** The WebAssembly kernel tier requested with `--kernel`. Only the benchmarks that generate proofs use this field. */
   readonly kernel?: KernelChoice;
-  /** Folder of a prepared circuit (see prover/circuit-files.ts), for benches that need one. */
+  /** Directory written by `prepareCircuitFiles`, for benchmarks that need a circuit. */
   readonly circuitDir?: string;
-  /** The words of the foreign prover's command line, with placeholders. */
-  readonly command?: readonly string[];
 }
 
-/** For a contender whose work is done, in part at least, by another process, which this one's clocks do not see. */
-export interface ForeignUsage {
-  /** Undefined where the system does not tell. */
+/** Resource usage of work done in another process, which the contender's own counters do not include. */
+export interface ExternalUsage {
+  /** CPU time, or undefined if the platform does not report CPU time or the other process is not measured. */
   readonly cpuMs: number | undefined;
   readonly peakRssMb: number | undefined;
 }
 
 export interface Contender {
-  /** For the report: what did the work. */
+  /** Name of the implementation, as shown in the report. */
   readonly name: string;
-  /** Which kernels it runs on, if it has several. */
+  /** Kernel tier in use, if the implementation has several. */
   readonly tier?: string;
-  /** True while the baseline's own code stands where ours is to be: the ratio then says nothing but noise. */
+  /** True if zkraft fell back to the baseline implementation, which makes the comparison meaningless. */
   readonly standIn?: boolean;
   /**
-   * Operations of one sample, when that is fixed. Otherwise as many as a sample of SAMPLE_MS takes, found out while
-   * warming up, in multiples of `grain` (default 1).
+   * Fixed number of operations per sample. If omitted, the harness uses trial runs to choose a multiple of `grain`
+   * (default 1).
    */
   readonly operations?: number;
   readonly grain?: number;
-  /** What is timed. `sample` chooses among the inputs, so that all sides get the same ones in the same order. */
-  run(sample: number, operations: number): Promise<ForeignUsage | undefined>;
   /**
-   * What the last run computed, in an encoding that both sides share; not timed. Left out where results are random, as
-   * proofs are: those the contender verifies itself, as part of the run.
+   * Runs the timed work. If a benchmark varies its inputs, the sample number `sample` selects them. Resolves to
+   * undefined unless the work ran in another process.
+   */
+  run(sample: number, operations: number): Promise<ExternalUsage | undefined>;
+  /**
+   * Returns the computed output in an encoding common to all sides, so that the harness can compare the outputs. The
+   * call is not timed. Contenders that already verify their output in `run`, or have no comparable output, omit this
+   * method.
    */
   result?(): Promise<string>;
   close(): Promise<void>;
 }
 
-export type MakeContender = (order: ContenderOrder) => Promise<Contender>;
+export type ContenderFactory = (spec: ContenderSpec) => Promise<Contender>;
 
 export interface Sample {
-  /** Of one operation. */
+  /** Elapsed time per operation. */
   readonly wallMs: number;
   readonly cpuMs: number | undefined;
-  /** Of the process, since it started. */
+  /** Peak resident memory since the process started. */
   readonly peakRssMb: number | undefined;
 }
 
@@ -70,7 +72,7 @@ export interface ReadyContender {
   readonly name: string;
   readonly tier?: string;
   readonly standIn: boolean;
-  /** Without the leading v. */
+  /** Node version, without the leading `v`. */
   readonly node: string;
   readonly operations: number;
 }

@@ -1,4 +1,4 @@
-/** Latencies in a few figures. */
+/** Latency percentiles, in milliseconds. */
 export interface LatencyFigures {
   readonly p50: number;
   readonly p95: number;
@@ -6,7 +6,10 @@ export interface LatencyFigures {
   readonly max: number;
 }
 
-/** The sample that this part of all samples does not exceed: so a p99 of 50 is the longest. `sorted` ascends. */
+/**
+ * Returns the quantile `part` (0 to 1) of samples sorted in ascending order, by the nearest-rank method. For example,
+ * the 0.99 quantile of 50 samples is their maximum.
+ */
 export const rank = (sorted: readonly number[], part: number): number =>
   sorted[Math.max(0, Math.ceil(sorted.length * part) - 1)] ?? 0;
 

@@ -1,16 +1,17 @@
 /**
- * A case of a bench, measured: several launches of fresh processes, and in each launch all sides in turn.
+ * Measures one benchmark case over several launches. A launch starts a new process for each contender and takes samples
+ * from the processes in turn.
  *
- * Ours, baseline, ours, baseline: whatever slows the machine down for a while (a neighbour, the clock rate) slows both
- * alike, so that the ratio stands where the times do not. Fresh processes, because where code and memory come to lie
- * can cost a factor of its own that stays for a process's life.
+ * Taking turns exposes all contenders to the same background load, so the ratio of their times is more stable than the
+ * times themselves. Several launches are needed because code and memory layout can make a process faster or slower for
+ * its entire lifetime.
  */
 import { ZkraftError } from '../../src/common/index.ts';
-import type { ContenderOrder, ReadyContender, Sample, Side } from './contender.ts';
+import type { ContenderSpec, ReadyContender, Sample, Side } from './contender.ts';
 import { ContenderChild } from './contender-child.ts';
 
-/** What the conductor needs of a contender's process; a test gives one of its own. */
-export interface Player {
+/** The operations that `measureCase` needs from a contender process. Tests supply a fake. */
+export interface ContenderHandle {
   readonly ready: ReadyContender;
   sample(sample: number): Promise<Sample>;
   result(): Promise<string | undefined>;
@@ -18,18 +19,20 @@ export interface Player {
   kill(): void;
 }
 
-export type StartPlayer = (order: ContenderOrder, node: string, signal?: AbortSignal) => Promise<Player>;
+export type StartContender = (spec: ContenderSpec, node: string, signal?: AbortSignal) => Promise<ContenderHandle>;
 
 export interface CasePlan {
-  /** Of each side, in the order in which they take turns. */
-  readonly orders: readonly ContenderOrder[];
+  /** One specification per side, in sampling order. */
+  readonly specs: readonly ContenderSpec[];
   readonly launches: number;
-  /** Samples of each side in one launch. */
+  /** Number of samples per side in each launch. */
   readonly runs: number;
   /** Path of the Node binary. */
   readonly node: string;
   readonly signal?: AbortSignal;
-  /** Called after each round with the share of this case that is done. */
+  /**
+   * Called each time all contenders have taken one more sample. `fraction` is the progress of the case, from 0 to 1.
+   */
   readonly onRound?: (fraction: number) => void;
 }
 
@@ -39,39 +42,52 @@ export interface SideSamples {
   readonly samples: readonly Sample[];
 }
 
-/** Rejects as `ContenderChild.start` does, and with `bench_failed` when the sides do not compute the same. */
-export async function measureCase(plan: CasePlan, start: StartPlayer = ContenderChild.start): Promise<SideSamples[]> {
-  const taken = plan.orders.map(() => [] as Sample[]);
+/**
+ * Collects the samples of every contender. Rejects with the errors of `ContenderChild.start`, or with `bench_failed` if
+ * the contenders' outputs differ.
+ */
+export async function measureCase(
+  plan: CasePlan,
+  start: StartContender = ContenderChild.start,
+): Promise<SideSamples[]> {
+  const samplesBySide = plan.specs.map(() => [] as Sample[]);
   let ready: readonly ReadyContender[] = [];
   for (let launch = 0; launch < plan.launches; launch++) {
-    const players: Player[] = [];
+    const contenders: ContenderHandle[] = [];
     try {
-      // One after the other, so that no side warms up beside another.
-      for (const order of plan.orders) players.push(await start(order, plan.node, plan.signal));
-      ready = players.map((player) => player.ready);
+      // Start sequentially, so that the warm-ups do not compete for the CPU.
+      for (const spec of plan.specs) contenders.push(await start(spec, plan.node, plan.signal));
+      ready = contenders.map((contender) => contender.ready);
       for (let run = 0; run < plan.runs; run++) {
-        for (const [i, player] of players.entries()) taken[i]?.push(await player.sample(run));
-        if (run === 0) await agree(plan.orders, players);
+        for (const [i, contender] of contenders.entries()) samplesBySide[i]?.push(await contender.sample(run));
+        if (run === 0) await assertSameOutput(plan.specs, contenders);
         plan.onRound?.((launch + (run + 1) / plan.runs) / plan.launches);
       }
-      for (const player of players) await player.end();
+      for (const contender of contenders) await contender.end();
     } finally {
-      for (const player of players) player.kill();
+      for (const contender of contenders) contender.kill();
     }
   }
-  return plan.orders.map(({ side }, i) => ({ side, ready: ready[i] as ReadyContender, samples: taken[i] ?? [] }));
+  return plan.specs.map(({ side }, i) => ({
+    side,
+    ready: ready[i] as ReadyContender,
+    samples: samplesBySide[i] ?? [],
+  }));
 }
 
-/** A side that is fast and wrong must not get a figure. */
-async function agree(orders: readonly ContenderOrder[], players: readonly Player[]): Promise<void> {
+/** Throws `bench_failed` unless all sides that report an output report the same output. */
+async function assertSameOutput(
+  specs: readonly ContenderSpec[],
+  contenders: readonly ContenderHandle[],
+): Promise<void> {
   const results: (string | undefined)[] = [];
-  for (const player of players) results.push(await player.result());
-  const said = results.filter((text) => text !== undefined);
-  if (new Set(said).size <= 1) return;
-  const [order] = orders;
+  for (const contender of contenders) results.push(await contender.result());
+  const outputs = results.filter((text) => text !== undefined);
+  if (new Set(outputs).size <= 1) return;
+  const [spec] = specs;
   throw new ZkraftError(
     'bench_failed',
-    `the sides of ${order?.bench} ${JSON.stringify(order?.params)} do not compute the same: ` +
-      players.map((player, i) => `${player.ready.name} ${results[i]?.slice(0, 40)}`).join(', '),
+    `benchmark ${spec?.bench} ${JSON.stringify(spec?.params)} produced different outputs: ` +
+      contenders.map((contender, i) => `${contender.ready.name} ${results[i]?.slice(0, 40)}`).join(', '),
   );
 }

@@ -1,9 +1,9 @@
-/** What a result was measured on, as far as it matters to whoever reads it; no names of hosts or users. */
+/** Describes the hardware for a benchmark report. Host and user names are deliberately omitted. */
 import { arch, availableParallelism, cpus, platform, totalmem } from 'node:os';
 
 export interface Machine {
   readonly cpu: string;
-  /** That this process may use. */
+  /** Number of cores available to this process. */
   readonly cores: number;
   readonly memory_gb: number;
   readonly platform: string;

@@ -1,4 +1,4 @@
-/** A report for people: one block a result, times in the unit that fits, the spread beside the median. */
+/** Formats a benchmark report as human-readable text, with one block per result. */
 import type { BenchReport, BenchResult, Figures } from './report.ts';
 
 export function reportLines(report: BenchReport): string[] {
@@ -10,22 +10,21 @@ export function reportLines(report: BenchReport): string[] {
 }
 
 function resultLines(result: BenchResult): string[] {
-  const { bench, params, ours, baseline, binary, launches, runs } = result;
-  const said = Object.entries(params).map(([name, value]) => `${name} ${value}`);
+  const { bench, params, ours, baseline, launches, runs } = result;
+  const parameters = Object.entries(params).map(([name, value]) => `${name} ${value}`);
   return [
-    `${[bench, ...said].join(', ')}  (medians of ${launches} x ${runs} samples)`,
+    `${[bench, ...parameters].join(', ')}  (medians of ${launches} x ${runs} samples)`,
     sideLine('ours', ours),
     sideLine('baseline', baseline),
-    ...(binary ? [sideLine('binary', binary)] : []),
     ...(ours.stand_in
-      ? ['  no ratio: the baseline itself stands where ours is to be']
-      : [ratioLine(baseline.name, result), ...(binary ? [ratioLine(binary.name, binary)] : [])]),
+      ? ['  no ratio: zkraft fell back to the baseline implementation']
+      : [ratioLine(baseline.name, result)]),
   ];
 }
 
 function ratioLine(name: string, { ratio_wall, ratio_cpu }: Pick<BenchResult, 'ratio_wall' | 'ratio_cpu'>): string {
   const cpu = ratio_cpu === null ? '' : `, ${ratio_cpu.toFixed(2)} times the CPU time`;
-  return `  ${name} takes ${ratio_wall.toFixed(2)} times as long as ours${cpu}`;
+  return `  ${name} takes ${ratio_wall.toFixed(2)} times as long as zkraft${cpu}`;
 }
 
 function sideLine(side: string, figures: Figures): string {
@@ -34,13 +33,13 @@ function sideLine(side: string, figures: Figures): string {
     `  ${side.padEnd(9)}`,
     `${duration(wall_ms)} [${duration(spread.wall_ms.min)} - ${duration(spread.wall_ms.max)}]`,
     cpu_ms === null ? 'CPU unknown' : `CPU ${duration(cpu_ms)}`,
-    ...(peak_rss_mb === null ? [] : [`${peak_rss_mb} MB`]),
-    ...(per_s === undefined ? [] : [`${per_s} a second`]),
+    ...(peak_rss_mb === null ? [] : [`${peak_rss_mb} MiB`]),
+    ...(per_s === undefined ? [] : [`${per_s} per second`]),
     `(${name})`,
   ].join('  ');
 }
 
-/** Three significant digits with the unit that fits, from nanoseconds up. */
+/** Formats a duration with three significant digits, in a unit from nanoseconds to seconds. */
 export function duration(ms: number): string {
   const units = [
     [1000, 's'],
@@ -48,6 +47,14 @@ export function duration(ms: number): string {
     [1e-3, 'us'],
     [1e-6, 'ns'],
   ] as const;
-  const [size, unit] = units.find(([least]) => ms >= least) ?? [1e-6, 'ns'];
+  const [size, unit] = units.find(([min]) => ms >= min) ?? [1e-6, 'ns'];
   return `${Number((ms / size).toPrecision(3))} ${unit}`;
+}
+
+/** Formats rows with a left-aligned label and right-aligned values. */
+export function table(rows: readonly (readonly string[])[]): string[] {
+  const names = Math.max(...rows.map(([name = '']) => name.length)) + 2;
+  return rows.map(
+    ([name = '', ...figures]) => `${name.padEnd(names)}${figures.map((cell) => cell.padStart(14)).join('')}`,
+  );
 }

@@ -1,10 +1,10 @@
 /**
- * What a bench says, and the one shape in which it is printed, kept and read again.
+ * The JSON format of benchmark reports.
  *
- * `ratio_wall` and `ratio_cpu` are the baseline's median over ours: 2 means that ours takes half as long. They are the
- * claim; times drift with the machine. Times are milliseconds of one operation (a proof, a sum, a product).
+ * Times are in milliseconds per operation. `ratio_wall` and `ratio_cpu` are the baseline's median divided by zkraft's,
+ * so 2 means that zkraft takes half as long.
  */
-import type { CaseParams, Sample } from './contender.ts';
+import type { CaseParams, ReadyContender, Sample } from './contender.ts';
 import type { SideSamples } from './launch.ts';
 import type { Machine } from './machine.ts';
 import { significant, spreadOf } from './statistics.ts';
@@ -19,15 +19,18 @@ export interface SpreadFigures {
 export interface Figures {
   readonly name: string;
   readonly wall_ms: number;
-  /** All threads together; null where other processes had a part in it: foreign binaries on some systems, and the GPU's. */
+  /**
+   * Median CPU time per operation, summed over all threads. Null if the work ran in another process whose CPU time was
+   * not measured, such as the GPU process.
+   */
   readonly cpu_ms: number | null;
   readonly spread: { readonly wall_ms: SpreadFigures; readonly cpu_ms: SpreadFigures | null };
   readonly peak_rss_mb: number | null;
-  /** Operations in one sample; the times above are of one. */
+  /** Number of operations per sample. */
   readonly operations: number;
-  /** True while the baseline's own code stands where ours is to be. */
+  /** Present if zkraft fell back to the baseline implementation. */
   readonly stand_in?: true;
-  /** Operations a second, where that is the question. */
+  /** Operations per second, for throughput benchmarks. */
   readonly per_s?: number;
 }
 
@@ -38,17 +41,18 @@ export interface BenchResult {
   readonly baseline: Figures;
   readonly ratio_wall: number;
   readonly ratio_cpu: number | null;
-  /** The prover of --vs-binary, with its own time over ours. */
-  readonly binary?: Figures & { readonly ratio_wall: number; readonly ratio_cpu: number | null };
   readonly launches: number;
   readonly runs: number;
 }
 
 export interface BenchReport {
   readonly machine: Machine;
-  /** Of the processes that were measured. */
+  /** Node version of the measured processes. */
   readonly node: string;
-  /** Of ours: the kernels that were chosen. */
+  /**
+   * Kernel tier or backend that zkraft used in the first benchmark that reports a tier. The value is `none` if no
+   * benchmark reports a tier.
+   */
   readonly tier: string;
   readonly results: readonly BenchResult[];
 }
@@ -65,19 +69,17 @@ export function resultOf(label: CaseLabel, sides: readonly SideSamples[]): Bench
   const { bench, params, launches, runs, perSecond } = label;
   const figures = (side: SideSamples['side']): Figures | undefined => {
     const found = sides.find((s) => s.side === side);
-    return found && figuresOf(found, perSecond);
+    return found && figuresOf(found.ready, found.samples, perSecond);
   };
   const ours = figures('ours');
   const baseline = figures('baseline');
-  if (!ours || !baseline) throw new RangeError('a result has two sides');
-  const binary = figures('binary');
+  if (!ours || !baseline) throw new RangeError('a benchmark result requires samples from both zkraft and the baseline');
   return {
     bench,
     params,
     ours,
     baseline,
     ...ratios(ours, baseline),
-    ...(binary === undefined ? {} : { binary: { ...binary, ...ratios(ours, binary) } }),
     launches,
     runs,
   };
@@ -88,7 +90,11 @@ const ratios = (ours: Figures, other: Figures): { ratio_wall: number; ratio_cpu:
   ratio_cpu: other.cpu_ms && ours.cpu_ms ? significant(other.cpu_ms / ours.cpu_ms, 4) : null,
 });
 
-function figuresOf({ ready, samples }: SideSamples, perSecond: boolean): Figures {
+export function figuresOf(
+  ready: Pick<ReadyContender, 'name' | 'operations' | 'standIn'>,
+  samples: readonly Sample[],
+  perSecond = false,
+): Figures {
   const wall = spreadOf(samples.map((s) => s.wallMs));
   const cpuSamples = known(samples, (s) => s.cpuMs);
   const cpu = cpuSamples && spreadOf(cpuSamples);
@@ -111,7 +117,10 @@ function figuresOf({ ready, samples }: SideSamples, perSecond: boolean): Figures
   };
 }
 
-/** All of them or none: a median over those that happen to be known would be another figure. */
+/**
+ * Applies `of` to each sample and returns the values. Returns undefined if any value is missing, because a median over
+ * the remaining values would be biased.
+ */
 function known(samples: readonly Sample[], of: (sample: Sample) => number | undefined): number[] | undefined {
   const values = samples.map(of).filter((value) => value !== undefined);
   return values.length === samples.length ? values : undefined;

@@ -1,21 +1,24 @@
 /**
- * What a list of samples comes to: the median, since a machine that is shared has slow moments and no fast ones, and
- * how far the samples lie apart, since a median alone hides it.
+ * Sample statistics. Reports use the median because background load produces slow outliers. The quartiles show
+ * the variation.
  */
 import { invariant } from '../../src/common/index.ts';
 
 export interface Spread {
   readonly min: number;
-  /** First and third quartile: half of all samples lie between them. */
+  /** First quartile. */
   readonly q1: number;
   readonly median: number;
   readonly q3: number;
   readonly max: number;
 }
 
-/** Quantiles by linear interpolation between the two nearest samples (type 7 of Hyndman and Fan). */
+/** Computes quantiles by linear interpolation between the two nearest samples (Hyndman and Fan, type 7). */
 export function spreadOf(samples: readonly number[]): Spread {
-  invariant(samples.length > 0 && samples.every(Number.isFinite), 'a spread is of at least one finite sample');
+  invariant(
+    samples.length > 0 && samples.every(Number.isFinite),
+    'statistics require at least one sample, and all samples must be finite',
+  );
   const sorted = [...samples].sort((a, b) => a - b);
   const at = (quantile: number): number => {
     const position = (sorted.length - 1) * quantile;
@@ -26,7 +29,7 @@ export function spreadOf(samples: readonly number[]): Spread {
   return { min: at(0), q1: at(0.25), median: at(0.5), q3: at(0.75), max: at(1) };
 }
 
-/** Rounded to `digits` significant ones: results go from nanoseconds to minutes, so decimals would not do. */
+/** Rounds `value` to `digits` significant digits. Fixed decimal places would not suit both nanoseconds and minutes. */
 export function significant(value: number, digits = 5): number {
   return Number(value.toPrecision(digits));
 }

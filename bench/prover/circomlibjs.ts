@@ -1,11 +1,11 @@
 /**
- * circomlibjs (GPL-3.0), imported when a baseline is started: its Poseidon, which computes in WebAssembly, one hash at a
- * time on one thread. Elements stay in its own form between hashes: nothing is converted while it is timed.
+ * Lazily loads the single-threaded WebAssembly Poseidon of circomlibjs (GPL-3.0) as a baseline. Field elements stay in
+ * that library's internal representation between hashes, so conversions are not timed.
  */
 import { createRequire } from 'node:module';
 import { versionOf } from './snarkjs-curve.ts';
 
-/** 32 bytes in Montgomery form. */
+/** A field element as circomlibjs stores it: 32 bytes in Montgomery form. */
 export type CircomlibElement = Uint8Array;
 
 export interface CircomlibPoseidon {
@@ -29,4 +29,18 @@ export async function loadCircomlibjs(): Promise<CircomlibPoseidon> {
     fromNumber: (value) => poseidon.F.e(value),
     toNumber: (element) => poseidon.F.toObject(element),
   };
+}
+
+type Point = readonly [CircomlibElement, CircomlibElement];
+
+/**
+ * Returns a function that maps a Semaphore secret to its identity commitment, which is the hash of the Baby Jubjub
+ * public key derived from the secret.
+ */
+export async function loadIdentityCommitment(): Promise<(secret: bigint) => bigint> {
+  const { buildBabyjub } = (await import('circomlibjs')) as unknown as {
+    buildBabyjub(): Promise<{ readonly Base8: Point; mulPointEscalar(point: Point, scalar: bigint): Point }>;
+  };
+  const [curve, { hash, toNumber }] = [await buildBabyjub(), await loadCircomlibjs()];
+  return (secret) => toNumber(hash(...curve.mulPointEscalar(curve.Base8, secret)));
 }

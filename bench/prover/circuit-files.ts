@@ -1,14 +1,13 @@
 /**
- * The Merkle circuit of one depth as files in a folder, for contenders in processes of their own, and inputs for it.
+ * Writes a Merkle circuit, its keys and sample inputs to a temporary directory for the contender processes.
  *
- * Keys are found in the artifacts or made; they are verified once, here, and not again in each process. All inputs are
- * proofs of membership in one small tree, with another leaf each time, so that nothing can be kept from run to run.
+ * The parent process validates the keys once. Consecutive inputs prove different leaves of one small tree, so a
+ * contender cannot reuse the previous result.
  */
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import {
-  type CircuitArtifacts,
   type CircuitInput,
   createProver,
   loadCircuit,
@@ -16,25 +15,28 @@ import {
   type MerkleWireMap,
   openDirectoryArtifacts,
   type ProofClaim,
+  type StoredCircuit,
   setUpMerkleCircuit,
   type VerificationKey,
 } from '../../src/prover/index.ts';
 import { merkleInput } from '../../src/prover/merkle/index.ts';
 
-/** Enough that neighbouring runs differ, few enough to hash in a moment. */
+/** Maximum number of leaves, and therefore of distinct inputs. */
 const LEAVES_MAX = 32;
 
 const ZKEY = 'circuit.zkey';
 const R1CS = 'circuit.r1cs';
 const WASM = 'circuit.wasm';
-const REST = 'circuit.json';
+const METADATA = 'circuit.json';
 const PROOFS_FILE = 'proofs.json';
 
-interface Rest {
+interface CircuitMetadata {
   readonly digest: string;
   readonly circuitId: string;
   readonly verificationKey: VerificationKey;
-  /** Our own side's wire map, as lists. */
+  /**
+   * The circuit's `MerkleWireMap`, with its typed arrays converted to plain arrays so that it can be stored as JSON.
+   */
   readonly merkleWires?: {
     readonly depth: number;
     readonly sources: readonly number[];
@@ -54,7 +56,10 @@ export interface PrepareCircuitOptions {
   readonly onProgress?: (fraction: number, stage: string) => void;
 }
 
-/** Rejects as `setUpMerkleCircuit` and `loadCircuit` do. */
+/**
+ * Writes the circuit files, generating keys if necessary. Passes on the errors of `setUpMerkleCircuit` and
+ * `loadCircuit`.
+ */
 export async function prepareCircuitFiles(depth: number, options: PrepareCircuitOptions): Promise<CircuitFiles> {
   const { artifactsDir, signal, onProgress } = options;
   const artifacts = await openDirectoryArtifacts(artifactsDir);
@@ -65,7 +70,7 @@ export async function prepareCircuitFiles(depth: number, options: PrepareCircuit
     onProgress: (stage, fraction) => onProgress?.(fraction, `keys for depth ${depth}: ${stage}`),
   });
   const circuit = await loadCircuit(artifacts, pinned, signal ? { signal } : {});
-  const rest: Rest = {
+  const metadata: CircuitMetadata = {
     digest: circuit.digest,
     circuitId: circuit.circuitId,
     verificationKey: circuit.verificationKey,
@@ -73,20 +78,21 @@ export async function prepareCircuitFiles(depth: number, options: PrepareCircuit
     inputs: await inputsOf(depth),
   };
   const directory = await mkdtemp(join(tmpdir(), 'zkraft-bench-'));
-  await writeFile(zkeyPath(directory), circuit.zkey);
-  await writeFile(join(directory, R1CS), await artifacts.blobs.get(pinned.manifest.files.r1cs.digest));
+  await writeFile(zkeyPath(directory), await artifacts.blobs.get(pinned.manifest.files.zkey.digest));
+  const { r1cs } = pinned.manifest.files;
+  if (r1cs) await writeFile(join(directory, R1CS), await artifacts.blobs.get(r1cs.digest));
   await writeFile(join(directory, WASM), circuit.wasm);
-  await writeFile(join(directory, REST), JSON.stringify(rest));
+  await writeFile(join(directory, METADATA), JSON.stringify(metadata));
   return { directory, remove: () => rm(directory, { recursive: true, force: true }) };
 }
 
-const asLists = ({ depth, sources, packs }: MerkleWireMap): NonNullable<Rest['merkleWires']> => ({
+const asLists = ({ depth, sources, packs }: MerkleWireMap): NonNullable<CircuitMetadata['merkleWires']> => ({
   depth,
   sources: [...sources],
   packs: [...packs],
 });
 
-const fromLists = ({ depth, sources, packs }: NonNullable<Rest['merkleWires']>): MerkleWireMap => ({
+const fromLists = ({ depth, sources, packs }: NonNullable<CircuitMetadata['merkleWires']>): MerkleWireMap => ({
   depth,
   sources: Uint32Array.from(sources),
   packs: Uint32Array.from(packs),
@@ -100,10 +106,10 @@ async function inputsOf(depth: number): Promise<CircuitInput[]> {
   );
 }
 
-/** So many as one slice of a batch; all differ, as each is made with randomness of its own. */
+/** Number of pregenerated proofs. Proofs are randomized, so they are distinct even when inputs repeat. */
 export const PROOFS = 64;
 
-/** Adds proofs of the inputs, in turn, to what `prepareCircuitFiles` made. */
+/** Adds `PROOFS` proofs to a directory written by `prepareCircuitFiles`. */
 export async function prepareProofs(directory: string): Promise<void> {
   const { circuit, inputFor } = await readCircuitFiles(directory);
   const prover = await createProver();
@@ -116,18 +122,20 @@ export async function prepareProofs(directory: string): Promise<void> {
   }
 }
 
-/** What `prepareProofs` left there, and the key to verify them with. */
+/** Reads the circuit's verification key and the proofs that `prepareProofs` wrote. */
 export async function readProofs(
   directory: string,
 ): Promise<{ readonly verificationKey: VerificationKey; readonly proofs: readonly ProofClaim[] }> {
-  const [rest, proofs] = await Promise.all([REST, PROOFS_FILE].map((name) => readFile(join(directory, name), 'utf8')));
+  const [metadata, proofs] = await Promise.all(
+    [METADATA, PROOFS_FILE].map((name) => readFile(join(directory, name), 'utf8')),
+  );
   return {
-    verificationKey: (JSON.parse(rest ?? '') as Rest).verificationKey,
+    verificationKey: (JSON.parse(metadata ?? '') as CircuitMetadata).verificationKey,
     proofs: JSON.parse(proofs ?? '') as readonly ProofClaim[],
   };
 }
 
-export const zkeyPath = (directory: string): string => join(directory, ZKEY);
+const zkeyPath = (directory: string): string => join(directory, ZKEY);
 
 export async function readZkey(directory: string): Promise<Uint8Array> {
   return new Uint8Array(await readFile(zkeyPath(directory)));
@@ -138,24 +146,24 @@ export async function readR1cs(directory: string): Promise<Uint8Array> {
 }
 
 export interface BenchCircuit {
-  readonly circuit: CircuitArtifacts;
-  /** In turn: run i takes input i, from the first again after the last. */
+  readonly circuit: StoredCircuit;
+  /** Returns the input for a run, cycling through the stored inputs. */
   inputFor(run: number): CircuitInput;
-  readonly inputs: readonly CircuitInput[];
 }
 
-/** What `prepareCircuitFiles` left in that folder. */
+/** Reads a directory written by `prepareCircuitFiles`. */
 export async function readCircuitFiles(directory: string): Promise<BenchCircuit> {
-  const { inputs, merkleWires, ...rest } = JSON.parse(await readFile(join(directory, REST), 'utf8')) as Rest;
+  const { inputs, merkleWires, ...metadata } = JSON.parse(
+    await readFile(join(directory, METADATA), 'utf8'),
+  ) as CircuitMetadata;
   const wasm = new Uint8Array(await readFile(join(directory, WASM)));
   return {
     circuit: {
-      ...rest,
+      ...metadata,
       zkey: await readZkey(directory),
       wasm,
       ...(merkleWires ? { merkleWires: fromLists(merkleWires) } : {}),
     },
-    inputs,
     inputFor: (run) => inputs[run % inputs.length] as CircuitInput,
   };
 }

@@ -1,4 +1,4 @@
-/** Our kernels with a memory, for benches of what is below a proof. */
+/** Instantiates the WASM kernels with their own memory, for the field, MSM and NTT benchmarks. */
 
 import { VERSION } from '../../src/common/index.ts';
 import {
@@ -16,8 +16,8 @@ export interface BenchKernels {
   readonly name: string;
   readonly tier: string;
   readonly kernels: Kernels;
-  /** The address of so many bytes. */
-  take(bytes: number): number;
+  /** Allocates kernel memory and returns its address. */
+  allocate(bytes: number): number;
 }
 
 export async function openKernels(): Promise<BenchKernels> {
@@ -28,6 +28,6 @@ export async function openKernels(): Promise<BenchKernels> {
     name: `zkraft ${VERSION} (${kernel.name})`,
     tier: kernel.name,
     kernels,
-    take: (bytes) => regions.take(bytes).at,
+    allocate: (bytes) => regions.allocate(bytes).at,
   };
 }

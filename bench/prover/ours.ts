@@ -1,9 +1,9 @@
-/** How our side presents itself in a report: the backend that proved, and the kernels that it chose. */
+/** Describes the backend and kernel tier that zkraft uses, for the benchmark report. */
 import { VERSION } from '../../src/common/index.ts';
 import { type BackendName, type KernelChoice, selectKernels } from '../../src/prover/index.ts';
 import type { Contender } from '../harness/contender.ts';
 
-/** Where `auto` is snarkjs itself its ratio to snarkjs is no claim. */
+/** Returns the name and kernel tier for the report. `standIn` is true if zkraft uses snarkjs, the baseline. */
 export async function describeOurs(
   backend: BackendName,
   kernel: KernelChoice = 'auto',

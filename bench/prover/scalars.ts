@@ -1,8 +1,11 @@
-/** Numbers to compute with: the same in every process, spread like random ones, and nobody's secret. */
+/** Deterministic pseudorandom inputs, identical in every contender process. */
 import { invariant, sha256 } from '../../src/common/index.ts';
 import { SCALAR_BYTES } from '../../src/prover/formats/index.ts';
 
-/** `count` numbers below 2^253, hence below q and r, 32 bytes little-endian each: SHA-256 of `name` and a counter. */
+/**
+ * Derives `count` 32-byte little-endian integers from the SHA-256 of `name` and a counter. Each integer is below 2^253,
+ * and is therefore a valid element of both BN254 fields.
+ */
 export function scalarBytes(name: string, count: number): Uint8Array {
   const out = new Uint8Array(count * SCALAR_BYTES);
   for (let i = 0; i < count; i++) {
@@ -13,8 +16,8 @@ export function scalarBytes(name: string, count: number): Uint8Array {
   return out;
 }
 
-/** The folder of the prepared circuit, for a bench that said that it needs one. */
-export function circuitDirOf(order: { readonly circuitDir?: string }): string {
-  invariant(order.circuitDir !== undefined, 'this bench works on a prepared circuit');
-  return order.circuitDir;
+/** Returns the circuit directory of a benchmark that sets `needsCircuit`. */
+export function circuitDirOf(spec: { readonly circuitDir?: string }): string {
+  invariant(spec.circuitDir !== undefined, 'this benchmark requires a prepared circuit');
+  return spec.circuitDir;
 }

@@ -1,19 +1,19 @@
 /**
- * snarkjs (GPL-3.0), imported when a baseline is started: as its users have it, threads and all, but no more threads
- * than our side has.
+ * Lazily loads snarkjs (GPL-3.0) as a baseline, limited to the same number of threads as zkraft.
  *
- * ffjavascript, which snarkjs brings, starts a thread for each of `os.cpus()`: that is the only place to tell it.
- * With one thread it gets the single-threaded curve, which is quicker than one thread behind messages.
+ * The arithmetic library of snarkjs, ffjavascript, starts one thread per entry of `os.cpus()` and has no option for the
+ * count, so this module overrides `os.cpus`. For one thread, this module selects single-threaded mode, which avoids
+ * message passing.
  */
 import { existsSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import os from 'node:os';
 import { dirname, join } from 'node:path';
 
-/** A group of ffjavascript's curve; points and sums are byte arrays, Montgomery form, little-endian. */
+/** An ffjavascript curve group. Points are little-endian byte arrays in Montgomery form. */
 export interface SnarkjsGroup {
   multiExpAffine(bases: Uint8Array, scalars: Uint8Array): Promise<Uint8Array>;
-  /** bigints, or pairs of them in G2; a third one is the projective coordinate. */
+  /** Returns the coordinates x, y and z as bigints, or as pairs of bigints in G2. */
   toObject(point: Uint8Array): readonly unknown[];
   toAffine(point: Uint8Array): Uint8Array;
 }
@@ -30,18 +30,19 @@ export interface InMemory {
   readonly data: Uint8Array;
 }
 
-/** The part of snarkjs that a bench uses; it ships no types. */
+/** The part of the snarkjs API that the benchmarks use. snarkjs ships no type declarations. */
 export interface SnarkjsModule {
   readonly curves: { getCurveFromName(name: 'bn128', options?: { singleThread: boolean }): Promise<SnarkjsCurve> };
   readonly groth16: {
     fullProve(input: unknown, wasm: InMemory, zkey: InMemory): Promise<{ proof: unknown; publicSignals: unknown }>;
+    prove(zkey: InMemory | string, wtns: InMemory): Promise<{ proof: unknown; publicSignals: unknown }>;
     verify(verificationKey: unknown, publicSignals: unknown, proof: unknown): Promise<boolean>;
   };
 }
 
 export interface LoadedSnarkjs {
   readonly snarkjs: SnarkjsModule;
-  /** The curve that snarkjs itself takes, too: it looks for one in a global variable. */
+  /** The curve instance, which snarkjs also uses through the global variable `curve_bn128`. */
   readonly curve: SnarkjsCurve;
   readonly name: string;
 }
@@ -55,18 +56,21 @@ export async function loadSnarkjs(threads: number): Promise<LoadedSnarkjs> {
   return { snarkjs, curve, name: `snarkjs ${versionOf(snarkjsFile())}` };
 }
 
-/** Where snarkjs is, to find what it brings along. */
+/** Returns the path of snarkjs's entry module, for resolving its dependencies. */
 export function snarkjsFile(): string {
   return createRequire(import.meta.url).resolve('snarkjs');
 }
 
-/** Of the package that a file belongs to: its package.json is the nearest one that has a version. */
+/** Returns the version in the nearest package.json above `file`. */
 export function versionOf(file: string): string {
-  for (let folder = dirname(file); folder !== dirname(folder); folder = dirname(folder)) {
-    const manifest = join(folder, 'package.json');
+  for (let directory = dirname(file); directory !== dirname(directory); directory = dirname(directory)) {
+    const manifest = join(directory, 'package.json');
     if (!existsSync(manifest)) continue;
     const { version } = JSON.parse(readFileSync(manifest, 'utf8')) as { version?: string };
     if (version !== undefined) return version;
   }
-  return 'of unknown version';
+  return '(unknown version)';
 }
+
+/** Returns the path of the script that implements the `snarkjs` command. */
+export const snarkjsCli = (): string => join(dirname(snarkjsFile()), 'cli.cjs');

@@ -1,4 +1,4 @@
-/** Three nodes in processes of their own, on loopback, with certificates of an authority that is made for the run. */
+/** A cluster of three Raft nodes, each in its own local process, with certificates from a temporary CA. */
 import { type ChildProcess, execFileSync, fork } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { freePort, ZkraftError } from '../../src/common/index.ts';
 
-export interface NodeOrder {
+export interface NodeConfig {
   readonly dir: string;
   readonly name: string;
   readonly raftAddress: string;
@@ -18,69 +18,70 @@ export interface NodeOrder {
 }
 
 export type NodeRequest =
-  | { readonly ask: 'status' | 'marks' | 'hash' }
-  | { readonly ask: 'add'; readonly address: string }
-  | { readonly ask: 'promote'; readonly name: string }
-  | { readonly ask: 'transfer' }
-  | { readonly ask: 'writing'; readonly on: boolean }
-  | { readonly ask: 'load'; readonly proposers: number; readonly durationMs: number };
+  | { readonly kind: 'status' | 'commit-times' | 'hash' }
+  | { readonly kind: 'add'; readonly address: string }
+  | { readonly kind: 'promote'; readonly name: string }
+  | { readonly kind: 'transfer' }
+  | { readonly kind: 'writing'; readonly on: boolean }
+  | { readonly kind: 'load'; readonly proposers: number; readonly durationMs: number };
 
-export interface NodeAnswer {
+export interface NodeResponse {
   readonly id: number;
   readonly value?: unknown;
   readonly error?: string;
 }
 
-/** What the writer of a node has seen, in milliseconds of the wall clock, which all processes share. */
-export interface Marks {
-  readonly leads: boolean;
+/**
+ * Commit times of the writes that a node proposed as leader: its first write in the current term, and its latest write
+ * in any term. The times are wall-clock milliseconds, so they can be compared across processes.
+ */
+export interface CommitTimes {
+  readonly isLeader: boolean;
   readonly term: number;
   readonly firstOfTermMs: number | undefined;
   readonly lastMs: number | undefined;
 }
 
-const NODE = fileURLToPath(
-  new URL(import.meta.url.endsWith('.ts') ? './node-process.ts' : './node-process.js', import.meta.url),
-);
-const WITHIN_MS = 60_000;
+const NODE = fileURLToPath(new URL('./node-process.js', import.meta.url));
+const RETRY_TIMEOUT_MS = 60_000;
 const NAMES = ['a', 'b', 'c'] as const;
 
 export class NodeProcess {
-  readonly order: NodeOrder;
+  readonly config: NodeConfig;
   readonly #child: ChildProcess;
-  readonly #waiting = new Map<number, (answer: NodeAnswer) => void>();
+  readonly #waiting = new Map<number, (response: NodeResponse) => void>();
   readonly #exited: Promise<void>;
   #next = 1;
-  isGone = false;
+  hasExited = false;
 
-  constructor(order: NodeOrder) {
-    this.order = order;
-    this.#child = fork(NODE, [JSON.stringify(order)], {
+  constructor(config: NodeConfig) {
+    this.config = config;
+    this.#child = fork(NODE, [JSON.stringify(config)], {
       stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
       execArgv: [...process.execArgv, '--disable-warning=DEP0123'],
     });
-    this.#child.on('message', (answer: NodeAnswer) => {
-      this.#waiting.get(answer.id)?.(answer);
-      this.#waiting.delete(answer.id);
+    this.#child.on('message', (response: NodeResponse) => {
+      this.#waiting.get(response.id)?.(response);
+      this.#waiting.delete(response.id);
     });
     this.#exited = new Promise((resolve) => {
       this.#child.on('exit', () => {
-        this.isGone = true;
-        for (const [id, settle] of this.#waiting) settle({ id, error: 'the node is gone' });
+        this.hasExited = true;
+        for (const [id, settle] of this.#waiting) settle({ id, error: 'the Raft node process exited' });
         resolve();
       });
     });
   }
 
   ready(): Promise<unknown> {
-    return this.#answer(0);
+    return this.#awaitResponse(0);
   }
 
-  ask<T>(request: NodeRequest): Promise<T> {
+  request<T>(request: NodeRequest): Promise<T> {
     const id = this.#next++;
-    const answer = this.#answer(id);
+    const response = this.#awaitResponse(id);
     this.#child.send({ id, request }, () => {});
-    return answer as Promise<T>;
+    return response as Promise<T>;
   }
 
   async kill(): Promise<void> {
@@ -88,9 +89,9 @@ export class NodeProcess {
     await this.#exited;
   }
 
-  #answer(id: number): Promise<unknown> {
+  #awaitResponse(id: number): Promise<unknown> {
     return new Promise((resolve, reject) => {
-      if (this.isGone) return reject(new ZkraftError('bench_failed', 'the node is gone'));
+      if (this.hasExited) return reject(new ZkraftError('bench_failed', 'the Raft node process exited'));
       this.#waiting.set(id, ({ value, error }) => {
         if (error === undefined) resolve(value);
         else reject(new ZkraftError('bench_failed', error));
@@ -103,17 +104,17 @@ export class BenchCluster {
   readonly #root = mkdtempSync(join(tmpdir(), 'zkraft-bench-raft-'));
   readonly #timeoutMs: number;
   readonly nodes = new Map<string, NodeProcess>();
-  readonly #orders = new Map<string, NodeOrder>();
+  readonly #configs = new Map<string, NodeConfig>();
 
   constructor(timeoutMs: number) {
     this.#timeoutMs = timeoutMs;
   }
 
   async start(): Promise<void> {
-    const ca = makeAuthority(this.#root);
+    const ca = createCa(this.#root);
     for (const name of NAMES) {
       const { certFile, keyFile } = issue(this.#root, name);
-      this.#orders.set(name, {
+      this.#configs.set(name, {
         dir: join(this.#root, name),
         name,
         raftAddress: `127.0.0.1:${await freePort()}`,
@@ -127,35 +128,41 @@ export class BenchCluster {
     const first = await this.startNode('a');
     for (const name of NAMES.slice(1)) {
       const node = await this.startNode(name);
-      await again(() => first.ask({ ask: 'add', address: node.order.raftAddress }));
-      await again(() => first.ask({ ask: 'promote', name }));
+      await retry(() => first.request({ kind: 'add', address: node.config.raftAddress }));
+      await retry(() => first.request({ kind: 'promote', name }));
     }
   }
 
   async startNode(name: string): Promise<NodeProcess> {
-    const order = this.#orders.get(name);
-    if (order === undefined) throw new ZkraftError('bench_failed', `there is no node ${name}`);
-    const node = new NodeProcess(order);
+    const config = this.#configs.get(name);
+    if (config === undefined) throw new ZkraftError('bench_failed', `the benchmark cluster has no node named ${name}`);
+    const node = new NodeProcess(config);
     this.nodes.set(name, node);
     await node.ready();
     return node;
   }
 
   running(): NodeProcess[] {
-    return [...this.nodes.values()].filter(({ isGone }) => !isGone);
+    return [...this.nodes.values()].filter(({ hasExited }) => !hasExited);
   }
 
-  marks(): Promise<{ readonly node: NodeProcess; readonly marks: Marks }[]> {
-    return Promise.all(this.running().map(async (node) => ({ node, marks: await node.ask<Marks>({ ask: 'marks' }) })));
+  commitTimes(): Promise<{ readonly node: NodeProcess; readonly commitTimes: CommitTimes }[]> {
+    return Promise.all(
+      this.running().map(async (node) => ({
+        node,
+        commitTimes: await node.request<CommitTimes>({ kind: 'commit-times' }),
+      })),
+    );
   }
 
-  /** One that leads in the highest term, and that all running nodes follow. */
+  /** Waits until a running node is the leader and no running node has a higher term. Returns that leader. */
   async leader(): Promise<NodeProcess> {
-    return await again(async () => {
-      const all = await this.marks();
-      const term = Math.max(...all.map(({ marks }) => marks.term));
-      const found = all.find(({ marks }) => marks.leads && marks.term === term);
-      if (found === undefined) throw new ZkraftError('bench_failed', 'no node leads');
+    return await retry(async () => {
+      const all = await this.commitTimes();
+      const term = Math.max(...all.map(({ commitTimes }) => commitTimes.term));
+      const found = all.find(({ commitTimes }) => commitTimes.isLeader && commitTimes.term === term);
+      if (found === undefined)
+        throw new ZkraftError('bench_failed', 'no running node is the leader of the latest term');
       return found.node;
     });
   }
@@ -168,9 +175,9 @@ export class BenchCluster {
 
 export const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 
-/** Until it works. */
-export async function again<T>(work: () => Promise<T>, everyMs = 20): Promise<T> {
-  const endMs = performance.now() + WITHIN_MS;
+/** Retries `work` until it succeeds, for up to a minute. */
+export async function retry<T>(work: () => Promise<T>, everyMs = 20): Promise<T> {
+  const endMs = performance.now() + RETRY_TIMEOUT_MS;
   for (;;) {
     try {
       return await work();
@@ -187,13 +194,17 @@ function openssl(dir: string, args: readonly string[]): void {
   try {
     execFileSync('openssl', args, { cwd: dir, stdio: 'pipe' });
   } catch (cause) {
-    throw new ZkraftError('bench_failed', 'bench raft makes its certificates with openssl, which did not run', {
-      cause,
-    });
+    throw new ZkraftError(
+      'bench_failed',
+      'could not create the certificates for bench raft; check that openssl is installed',
+      {
+        cause,
+      },
+    );
   }
 }
 
-function makeAuthority(dir: string): string {
+function createCa(dir: string): string {
   openssl(dir, ['req', '-x509', ...EC, '-keyout', 'ca.key', '-out', 'ca.crt', '-days', '2', '-subj', '/CN=bench']);
   return join(dir, 'ca.crt');
 }

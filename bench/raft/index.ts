@@ -1,20 +1,20 @@
 /**
- * `bench raft`: a replicated key-value map of three processes on this machine, with mutual TLS, each put durable on a
- * majority. At the end of each cluster its nodes must hold the same.
+ * `zkraft bench raft`: commit throughput, latency and failover time of a key-value store on three local processes.
  *
- * No baseline runs beside it: etcd is no npm package. Its figures are in the guide, for comparison.
+ * The nodes use mutual TLS, a write is acknowledged once a majority has stored it on disk, and all nodes must end with
+ * the same state. No other Raft implementation is measured for comparison.
  */
 import { ZkraftError } from '../../src/common/index.ts';
 import { describeMachine } from '../harness/machine.ts';
-import { again, BenchCluster, type NodeProcess, pause } from './cluster.ts';
+import { BenchCluster, type NodeProcess, pause, retry } from './cluster.ts';
 import { gaps, type LoadFigures, type RaftReport } from './report.ts';
 
 export { type RaftReport, raftReportLines } from './report.ts';
 
 export interface RaftBenchOptions {
-  /** Leaders that are killed, and transfers, at each of the two timeouts. */
+  /** Number of leader kills, and of leadership transfers, for each election timeout in `TIMEOUTS_MS`. */
   readonly rounds: number;
-  /** How long each load lasts, and how long the warm-up before them. Default: 10,000 and 3,000. */
+  /** Duration of each throughput measurement, excluding the warm-up. Default: 10,000 ms. */
   readonly loadMs?: number;
   readonly warmUpMs?: number;
   readonly signal?: AbortSignal;
@@ -26,14 +26,14 @@ const WARM_UP_MS = 3_000;
 const LOAD_MS = 10_000;
 const TIMEOUTS_MS = [1_000, 250] as const;
 
-/** So many that a p90 rests on several; they take some minutes. */
+/** Default for `RaftBenchOptions.rounds`. This many rounds give several samples above the 90th percentile. */
 const ROUNDS = 50;
 
-/** Of `--runs`. Throws `usage`. */
+/** Parses `--runs`. Throws `usage` for an invalid value. */
 export function parseRounds(runs: string | undefined): number {
   const rounds = runs === undefined ? ROUNDS : Number(runs);
   if (Number.isInteger(rounds) && rounds >= 1 && rounds <= 1_000) return rounds;
-  throw new ZkraftError('usage', `--runs ${runs} is not a whole number from 1 to 1000`, { field: 'runs' });
+  throw new ZkraftError('usage', `--runs ${runs} is invalid; use an integer from 1 to 1000`, { field: 'runs' });
 }
 
 export async function runRaftBench(options: RaftBenchOptions): Promise<RaftReport> {
@@ -41,7 +41,7 @@ export async function runRaftBench(options: RaftBenchOptions): Promise<RaftRepor
   const steps = 1 + TIMEOUTS_MS.length * 2 * rounds;
   let done = 0;
   const step = (stage: string): void => {
-    if (options.signal?.aborted) throw new ZkraftError('cancelled', 'the bench was cancelled');
+    if (options.signal?.aborted) throw new ZkraftError('cancelled', 'the benchmark was cancelled');
     onProgress?.(done / steps, stage);
     done += 1;
   };
@@ -52,28 +52,29 @@ export async function runRaftBench(options: RaftBenchOptions): Promise<RaftRepor
     try {
       await cluster.start();
       if (loads === undefined) {
-        step('commits');
+        step('measuring commit throughput');
         loads = await measureLoads(await cluster.leader(), warmUpMs, loadMs);
       }
       await writing(cluster, true);
       const transfers: number[] = [];
       for (let round = 0; round < rounds; round += 1) {
-        step(`transfers at ${timeoutMs} ms`);
+        step(`leadership transfers with a ${timeoutMs} ms election timeout`);
         transfers.push(await transferGap(cluster));
       }
       const failovers: number[] = [];
       for (let round = 0; round < rounds; round += 1) {
-        step(`failovers at ${timeoutMs} ms`);
+        step(`failovers with a ${timeoutMs} ms election timeout`);
         failovers.push(await failoverMs(cluster, timeoutMs));
       }
       await writing(cluster, false);
-      await sameState(cluster);
+      await waitForConvergence(cluster);
       timeouts.push({ election_timeout_ms: timeoutMs, failover: gaps(failovers), transfer: gaps(transfers) });
     } finally {
       await cluster.close();
     }
   }
-  if (loads === undefined) throw new ZkraftError('bench_failed', 'nothing was measured');
+  if (loads === undefined)
+    throw new ZkraftError('bench_failed', 'the Raft benchmark did not measure commit throughput');
   return {
     bench: 'raft',
     machine: describeMachine(),
@@ -88,49 +89,51 @@ type Loads = Pick<RaftReport, 'sequential' | 'proposers_256'>;
 
 async function measureLoads(leader: NodeProcess, warmUpMs: number, loadMs: number): Promise<Loads> {
   const load = (proposers: number, durationMs: number) =>
-    leader.ask<LoadFigures>({ ask: 'load', proposers, durationMs });
+    leader.request<LoadFigures>({ kind: 'load', proposers, durationMs });
   await load(256, warmUpMs);
   return { sequential: await load(1, loadMs), proposers_256: await load(256, loadMs) };
 }
 
 const writing = async (cluster: BenchCluster, on: boolean): Promise<void> => {
-  await Promise.all(cluster.running().map((node) => node.ask({ ask: 'writing', on })));
+  await Promise.all(cluster.running().map((node) => node.request({ kind: 'writing', on })));
 };
 
-async function sameState(cluster: BenchCluster): Promise<void> {
-  await again(async () => {
-    const hashes = await Promise.all(cluster.running().map((node) => node.ask<string>({ ask: 'hash' })));
-    if (new Set(hashes).size > 1) throw new ZkraftError('bench_failed', 'the nodes hold different states');
+async function waitForConvergence(cluster: BenchCluster): Promise<void> {
+  await retry(async () => {
+    const hashes = await Promise.all(cluster.running().map((node) => node.request<string>({ kind: 'hash' })));
+    if (new Set(hashes).size > 1)
+      throw new ZkraftError('bench_failed', 'the key-value states of the Raft nodes differ');
   });
 }
 
-/** Whoever leads writes one command after the other; the gap is what a client of it would see. */
+/** Transfers leadership and returns the gap between the old leader's last commit and the new leader's first. */
 async function transferGap(cluster: BenchCluster): Promise<number> {
   const old = await cluster.leader();
   await pause(200);
-  await again(() => old.ask({ ask: 'transfer' }));
+  await retry(() => old.request({ kind: 'transfer' }));
   const next = await firstCommitAfter(cluster, old);
-  const { lastMs } = (await cluster.marks()).find(({ node }) => node === old)?.marks ?? {};
+  const { lastMs } = (await cluster.commitTimes()).find(({ node }) => node === old)?.commitTimes ?? {};
   return next - (lastMs ?? next);
 }
 
 async function failoverMs(cluster: BenchCluster, timeoutMs: number): Promise<number> {
   const old = await cluster.leader();
-  // Long enough that all have heard of the leader, and not always at the same moment between two heartbeats.
+  // Give all nodes time to learn of the leader. The random delay varies the time between a heartbeat and the kill.
   await pause(timeoutMs + Math.random() * timeoutMs);
   const killedMs = Date.now();
   await old.kill();
   const committedMs = await firstCommitAfter(cluster, old);
-  const back = await cluster.startNode(old.order.name);
-  await back.ask({ ask: 'writing', on: true });
+  const restarted = await cluster.startNode(old.config.name);
+  await restarted.request({ kind: 'writing', on: true });
   return committedMs - killedMs;
 }
 
 function firstCommitAfter(cluster: BenchCluster, old: NodeProcess): Promise<number> {
-  return again(async () => {
-    for (const { node, marks } of await cluster.marks()) {
-      if (node !== old && marks.leads && marks.firstOfTermMs !== undefined) return marks.firstOfTermMs;
+  return retry(async () => {
+    for (const { node, commitTimes } of await cluster.commitTimes()) {
+      if (node !== old && commitTimes.isLeader && commitTimes.firstOfTermMs !== undefined)
+        return commitTimes.firstOfTermMs;
     }
-    throw new ZkraftError('bench_failed', 'nobody has committed since');
+    throw new ZkraftError('bench_failed', 'no new leader has committed an entry');
   }, 5);
 }

@@ -1,29 +1,30 @@
-/** One node of `bench raft`: real transport, real disk, and the key-value map. */
+/** One node of `bench raft`: a key-value store on the production transport and storage. */
 import { readFileSync } from 'node:fs';
 import { silentLogger } from '../../src/common/logging/index.ts';
-import { encodeKvCommand, grpcTransport, KvMachine, openRaftNode } from '../../src/raft/index.ts';
+import { grpcTransport, openRaftNode } from '../../src/raft/index.ts';
 import { latencies } from '../harness/latencies.ts';
-import type { Marks, NodeAnswer, NodeOrder, NodeRequest } from './cluster.ts';
+import type { CommitTimes, NodeConfig, NodeRequest, NodeResponse } from './cluster.ts';
 import { COMMAND_BYTES } from './index.ts';
+import { encodeKvCommand, KvMachine } from './kv/index.ts';
 import type { LoadFigures } from './report.ts';
 
-const order = JSON.parse(process.argv[2] ?? '{}') as NodeOrder;
+const config = JSON.parse(process.argv[2] ?? '{}') as NodeConfig;
 const machine = new KvMachine();
 const pem = (path: string): string => readFileSync(path, 'utf8');
 const node = await openRaftNode<string>({
-  dir: order.dir,
-  name: order.name,
-  raftAddress: order.raftAddress,
-  clientAddress: order.raftAddress,
-  bootstrap: order.bootstrap,
+  dir: config.dir,
+  name: config.name,
+  raftAddress: config.raftAddress,
+  clientAddress: config.raftAddress,
+  bootstrap: config.bootstrap,
   connect: grpcTransport({
-    listen: order.raftAddress,
-    security: { mode: 'mutual-tls', cert: pem(order.certFile), key: pem(order.keyFile), ca: pem(order.caFile) },
+    listen: config.raftAddress,
+    security: { mode: 'mutual-tls', cert: pem(config.certFile), key: pem(config.keyFile), ca: pem(config.caFile) },
     logger: silentLogger,
   }),
-  heartbeatTimeoutMs: order.timeoutMs,
-  electionTimeoutMs: order.timeoutMs,
-  promoteInTouchMs: 100,
+  heartbeatTimeoutMs: config.timeoutMs,
+  electionTimeoutMs: config.timeoutMs,
+  promoteAfterActiveMs: 100,
   logger: silentLogger,
   onFatal: (error) => {
     process.stderr.write(`${error.stack}\n`);
@@ -35,24 +36,24 @@ await node.start(machine);
 const KEYS = 1_024;
 const commands = Array.from({ length: KEYS }, (_, i) => put(`key ${i}`));
 let nextCommand = 0;
-/** The next of a thousand puts, all of the same length. */
-function someCommand(): Uint8Array {
+/** Returns the next pre-encoded put command, cycling through the keys. All commands have the same size. */
+function nextPut(): Uint8Array {
   nextCommand = (nextCommand + 1) % KEYS;
   return commands[nextCommand] as Uint8Array;
 }
 
 function put(key: string): Uint8Array {
-  const aroundBytes = encodeKvCommand({ kind: 'put', key, value: '' }).length;
-  return encodeKvCommand({ kind: 'put', key, value: 'v'.repeat(COMMAND_BYTES - aroundBytes) });
+  const overheadBytes = encodeKvCommand({ kind: 'put', key, value: '' }).length;
+  return encodeKvCommand({ kind: 'put', key, value: 'v'.repeat(COMMAND_BYTES - overheadBytes) });
 }
 
-/** Of the clock that the parent reads too. */
+/** Returns the wall-clock time, which can be compared with times taken in the parent process. */
 const wallMs = (): number => Date.now();
 let isWriting = false;
-let marked = { term: 0, firstMs: undefined as number | undefined };
+let firstCommit = { term: 0, firstMs: undefined as number | undefined };
 let lastMs: number | undefined;
 
-/** While it leads: one command after the other. */
+/** While `isWriting` is set and this node is the leader, proposes one command at a time and records commit times. */
 async function write(): Promise<void> {
   while (isWriting) {
     const { state } = node.status();
@@ -60,39 +61,39 @@ async function write(): Promise<void> {
       await new Promise((resolve) => setTimeout(resolve, 1));
       continue;
     }
-    const committed = await node.propose(someCommand()).catch(() => undefined);
+    const committed = await node.propose(nextPut()).catch(() => undefined);
     if (committed === undefined) {
       await new Promise((resolve) => setTimeout(resolve, 1));
       continue;
     }
     lastMs = wallMs();
-    if (committed.term > marked.term) marked = { term: committed.term, firstMs: lastMs };
+    if (committed.term > firstCommit.term) firstCommit = { term: committed.term, firstMs: lastMs };
   }
 }
 
 async function load(proposers: number, durationMs: number): Promise<LoadFigures> {
   const latenciesMs: number[] = [];
-  const begunMs = performance.now();
+  const startMs = performance.now();
   const propose = async (): Promise<void> => {
-    while (performance.now() - begunMs < durationMs) {
+    while (performance.now() - startMs < durationMs) {
       const sentMs = performance.now();
-      await node.propose(someCommand());
+      await node.propose(nextPut());
       latenciesMs.push(performance.now() - sentMs);
     }
   };
   await Promise.all(Array.from({ length: proposers }, propose));
-  const elapsedMs = performance.now() - begunMs;
+  const elapsedMs = performance.now() - startMs;
   return { perSecond: (latenciesMs.length / elapsedMs) * 1_000, latencyMs: latencies(latenciesMs) };
 }
 
-async function answer(request: NodeRequest): Promise<unknown> {
-  switch (request.ask) {
+async function handle(request: NodeRequest): Promise<unknown> {
+  switch (request.kind) {
     case 'status':
       return node.status();
-    case 'marks': {
+    case 'commit-times': {
       const { state, term } = node.status();
-      const firstOfTermMs = marked.term === term ? marked.firstMs : undefined;
-      return { leads: state === 'Leader', term, firstOfTermMs, lastMs } satisfies Marks;
+      const firstOfTermMs = firstCommit.term === term ? firstCommit.firstMs : undefined;
+      return { isLeader: state === 'Leader', term, firstOfTermMs, lastMs } satisfies CommitTimes;
     }
     case 'hash':
       return machine.hash();
@@ -105,22 +106,22 @@ async function answer(request: NodeRequest): Promise<unknown> {
     case 'load':
       return await load(request.proposers, request.durationMs);
     case 'writing': {
-      const begins = request.on && !isWriting;
+      const shouldStart = request.on && !isWriting;
       isWriting = request.on;
-      if (begins) void write();
+      if (shouldStart) void write();
       return isWriting;
     }
   }
 }
 
 process.on('message', ({ id, request }: { id: number; request: NodeRequest }) => {
-  const say = (body: Omit<NodeAnswer, 'id'>): void => {
-    if (process.connected) process.send?.({ id, ...body } satisfies NodeAnswer);
+  const respond = (body: Omit<NodeResponse, 'id'>): void => {
+    if (process.connected) process.send?.({ id, ...body } satisfies NodeResponse);
   };
-  answer(request).then(
-    (value) => say({ value }),
-    (error: Error) => say({ error: error.message }),
+  handle(request).then(
+    (value) => respond({ value }),
+    (error: Error) => respond({ error: error.message }),
   );
 });
 process.on('disconnect', () => process.exit(0));
-process.send?.({ id: 0, value: 'ready' } satisfies NodeAnswer);
+process.send?.({ id: 0, value: 'ready' } satisfies NodeResponse);

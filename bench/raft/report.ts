@@ -1,4 +1,4 @@
-/** What `bench raft` says: as JSON, and as tables for people. */
+/** The result of `bench raft` and its rendering as text tables. */
 import { type LatencyFigures, rank } from '../harness/latencies.ts';
 import type { Machine } from '../harness/machine.ts';
 
@@ -19,20 +19,20 @@ export interface RaftReport {
   readonly bench: 'raft';
   readonly machine: Machine;
   readonly node: string;
-  /** Of each command. */
+  /** Size of each command. */
   readonly command_bytes: number;
   readonly sequential: LoadFigures;
   readonly proposers_256: LoadFigures;
   readonly timeouts: readonly {
     readonly election_timeout_ms: number;
-    /** From the kill of a leader to the first commit by the next. */
+    /** Time from killing the leader to the next leader's first commit. */
     readonly failover: GapFigures;
-    /** From the last commit of the old leader to the first of the new one. */
+    /** Time from the old leader's last commit to the new leader's first commit in a leadership transfer. */
     readonly transfer: GapFigures;
   }[];
 }
 
-/** In whole milliseconds. */
+/** Returns percentiles of the samples, rounded to milliseconds. */
 export function gaps(samplesMs: readonly number[]): GapFigures {
   const sorted = [...samplesMs].sort((a, b) => a - b);
   const at = (part: number): number => Math.round(rank(sorted, part));
@@ -52,25 +52,25 @@ export function raftReportLines(report: RaftReport): string[] {
   ];
   return [
     `${machine.cpu}, ${machine.cores} cores, ${machine.platform}, Node ${node}`,
-    `raft: 3 processes, mutual TLS, a key-value map, puts of ${command_bytes} bytes, durable on a majority`,
+    `raft: 3 processes, mutual TLS, a key-value map; each ${command_bytes}-byte write is stored durably on a majority of the nodes`,
     '',
     ...table([
-      ['commits (latencies in ms)', 'a second', 'p50', 'p95', 'p99', 'max'],
-      load('one client, one at a time', sequential),
-      load("256 in the leader's process", proposers_256),
+      ['commits (latencies in ms)', 'commits/s', 'p50', 'p95', 'p99', 'max'],
+      load('1 sequential proposer', sequential),
+      load('256 concurrent proposers', proposers_256),
     ]),
     '',
     ...table([
-      ['writes stand still (in ms)', 'rounds', 'p50', 'p90', 'p99', 'max'],
+      ['write outage (ms)', 'rounds', 'p50', 'p90', 'p99', 'max'],
       ...timeouts.flatMap(({ election_timeout_ms, failover, transfer }) => [
-        gap(`leader killed, timeouts of ${election_timeout_ms} ms`, failover),
-        gap(`leadership transferred, ${election_timeout_ms} ms`, transfer),
+        gap(`leader killed, Raft timeout ${election_timeout_ms} ms`, failover),
+        gap(`leader transfer, Raft timeout ${election_timeout_ms} ms`, transfer),
       ]),
     ]),
   ];
 }
 
-/** Names to the left, figures to the right, below one another. */
+/** Formats rows with a left-aligned label and right-aligned values. */
 function table(rows: readonly (readonly string[])[]): string[] {
   return rows.map(
     ([name = '', ...figures]) => `${name.padEnd(38)}${figures.map((cell) => cell.padStart(10)).join('')}`,

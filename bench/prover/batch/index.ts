@@ -1,7 +1,8 @@
 /**
- * `bench batch` and `bench batch-random`: a proof of many over one tree, on all cores, neighbours or anywhere in it.
+ * `bench batch` and `bench batch-random`: time per proof in a batch of adjacent or scattered leaves of one tree.
  *
- * From leaves to verified proofs, on both sides. The baseline proves the same leaves one by one, a few of them.
+ * Both zkraft and the baseline generate witnesses, prove and verify. The baseline proves a few of the same leaves
+ * individually. Every proof has its own external hash.
  */
 import type { Bench } from '../../bench.ts';
 
@@ -15,7 +16,6 @@ const common = {
 export const batchBench: Bench = {
   ...common,
   name: 'batch',
-  summary: 'one Merkle proof of --batch neighbours, proved together on all cores; baseline snarkjs',
   contender: async (side) =>
     side === 'ours' ? (await import('./ours.ts')).makeNeighbours : (await import('./snarkjs.ts')).makeSnarkjsNeighbours,
 };
@@ -23,7 +23,6 @@ export const batchBench: Bench = {
 export const batchRandomBench: Bench = {
   ...common,
   name: 'batch-random',
-  summary: 'the same, of random leaves of a tree of 2^20; baseline snarkjs',
   contender: async (side) =>
     side === 'ours' ? (await import('./ours.ts')).makeScattered : (await import('./snarkjs.ts')).makeSnarkjsScattered,
 };

@@ -1,68 +1,70 @@
-/** Our side: one batch a sample. */
+/** The zkraft side of the batch benchmarks. Each timed sample proves one whole batch. */
 import { ZkraftError } from '../../../src/common/index.ts';
 import {
-  type BatchMember,
+  type BatchItem,
   type CircuitArtifacts,
   createProver,
+  type MerkleItem,
   type Prover,
   type ProverConfig,
 } from '../../../src/prover/index.ts';
-import type { Contender, ContenderOrder } from '../../harness/contender.ts';
+import type { Contender, ContenderSpec } from '../../harness/contender.ts';
 import { readCircuitFiles } from '../circuit-files.ts';
 import { describeOurs } from '../ours.ts';
 import { circuitDirOf } from '../scalars.ts';
-import { batchOf, neighbours, scatteredIndices, scatteredTree } from './leaves.ts';
+import { batchOf, externalHashOf, neighbours, scatteredIndices, scatteredTree } from './leaves.ts';
 
-type By = Pick<ProverConfig, 'backend' | 'gpuShare'>;
-type Prove = (prover: Prover, circuit: CircuitArtifacts, sample: number) => AsyncIterable<BatchMember>;
+type BackendConfig = Pick<ProverConfig, 'backend' | 'gpuShare'>;
+type Prove = (prover: Prover, circuit: CircuitArtifacts, sample: number) => AsyncIterable<BatchItem>;
+
+const itemsOf = (leafIndices: readonly number[], sample: number): MerkleItem[] =>
+  leafIndices.map((leafIndex, i) => ({ leafIndex, externalHash: externalHashOf(sample, i) }));
 
 async function makeBatch(
-  order: ContenderOrder,
+  spec: ContenderSpec,
   operations: number,
   prove: Prove,
-  by: By = { backend: 'auto' },
+  by: BackendConfig = { backend: 'auto' },
 ): Promise<Contender> {
-  const { circuit } = await readCircuitFiles(circuitDirOf(order));
-  const prover = await createProver({ ...by, threads: order.threads, kernel: order.kernel ?? 'auto' });
+  const { circuit } = await readCircuitFiles(circuitDirOf(spec));
+  const prover = await createProver({ ...by, threads: spec.threads, kernel: spec.kernel ?? 'auto' });
   await prover.warm(circuit);
   const { gpu } = prover;
   return {
     ...(gpu === undefined
-      ? await describeOurs(prover.backend, order.kernel)
+      ? await describeOurs(prover.backend, spec.kernel)
       : { name: `webgpu: ${gpu}`, tier: 'webgpu' }),
     operations,
     run: async (sample) => {
       let proved = 0;
-      for await (const member of prove(prover, circuit, sample)) {
-        if ('error' in member) throw member.error;
+      for await (const item of prove(prover, circuit, sample)) {
+        if ('error' in item) throw item.error;
         proved += 1;
       }
-      if (proved !== operations) throw new ZkraftError('bench_failed', `${proved} of ${operations} proofs came`);
-      // The GPU's process has times of its own; `auto` may have opened one meanwhile.
+      if (proved !== operations)
+        throw new ZkraftError('bench_failed', `the batch returned ${proved} of ${operations} proofs`);
+      // If a GPU is in use, report CPU time and memory as unknown, because the GPU process is not measured. The `auto`
+      // backend may open a GPU at any time, so check for a GPU after each run.
       return prover.gpu === undefined ? undefined : { cpuMs: undefined, peakRssMb: undefined };
     },
     close: () => prover.close(),
   };
 }
 
-/** With the tree, which is built for each batch. */
-export async function makeNeighbours(order: ContenderOrder, by?: By): Promise<Contender> {
-  const { depth, count } = batchOf(order);
+/** Creates the contender for adjacent leaves. Each sample includes building the tree. */
+export async function makeNeighbours(spec: ContenderSpec, by?: BackendConfig): Promise<Contender> {
+  const { depth, count } = batchOf(spec);
   const leaves = neighbours(count, depth);
   const leafIndices = Array.from({ length: count }, (_, i) => i % leaves.length);
-  const prove: Prove = (prover, circuit) =>
-    prover.proveMerkleBatch(circuit, { leaves, leafIndices, depth, externalHash: 0n });
-  return await makeBatch(order, count, prove, by);
+  const prove: Prove = (prover, circuit, sample) =>
+    prover.proveMerkleBatch(circuit, { leaves, depth, items: itemsOf(leafIndices, sample) });
+  return await makeBatch(spec, count, prove, by);
 }
 
-export async function makeScattered(order: ContenderOrder): Promise<Contender> {
-  const { depth, count } = batchOf(order);
+export async function makeScattered(spec: ContenderSpec): Promise<Contender> {
+  const { depth, count } = batchOf(spec);
   const tree = await scatteredTree(depth);
-  return await makeBatch(order, count, (prover, circuit, sample) => {
-    const indices = scatteredIndices(tree, sample, count);
-    return prover.proveBatch(
-      circuit,
-      indices.map((leafIndex) => tree.circuitInput(leafIndex)),
-    );
-  });
+  return await makeBatch(spec, count, (prover, circuit, sample) =>
+    prover.proveMerkleBatch(circuit, { tree, items: itemsOf(scatteredIndices(tree, sample, count), sample) }),
+  );
 }

@@ -1,15 +1,14 @@
 /**
- * `bench field`: the arithmetic at the bottom, one product in Fq and one addition in G1.
+ * `bench field`: time per multiplication in Fq and per addition in G1, on one thread.
  *
- * Whole loops run inside WebAssembly, over arrays that fit the first-level cache, on one thread: calls from JavaScript
- * would cost as much as what they call. Our addition is the batched affine one, inversion included; the baseline's is
- * the mixed one (Jacobian plus affine), which is what its sums are made of.
+ * The inner loops run inside WebAssembly, so that the cost of calls from JavaScript does not distort the result. zkraft
+ * uses batched affine addition, as in its MSM, and the measured time includes the field inversion. The baseline uses
+ * mixed Jacobian-affine addition.
  */
 import type { Bench } from '../../bench.ts';
 
 export const fieldBench: Bench = {
   name: 'field',
-  summary: 'one product in Fq, one addition in G1, inside WebAssembly; baseline wasmcurves',
   runs: 10,
   needsCircuit: false,
   cases: () => [

@@ -1,21 +1,26 @@
 /**
- * What both sides of `bench field` compute: z_i = x_i y_i, or z_i = x_i + y_i on the curve, over and over.
- *
- * Everything is given and compared in plain form; how a side keeps numbers in between is its own affair.
+ * Inputs of `bench field`, which computes z_i = x_i * y_i in Fq or z_i = x_i + y_i in G1. Inputs and outputs are in
+ * standard (non-Montgomery) form.
  */
 import { sha256Hex } from '../../../src/common/index.ts';
 import { SCALAR_BYTES, viewOf, writeInteger } from '../../../src/prover/formats/index.ts';
 import { type Affine, G1 } from '../../../src/prover/reference/index.ts';
 import { scalarBytes } from '../scalars.ts';
 
-/** Divisible by 2 and 4 lanes: numbers of which three arrays fit the first-level cache; points as sums batch them. */
+/**
+ * Each operand array holds `NUMBERS` field elements for `fq-mul`, or `POINTS` points for `g1-add`. Both counts are
+ * multiples of every SIMD lane count. With 96 field elements each, the arrays x, y and z fit in the L1 cache.
+ */
 const NUMBERS = 96;
 const POINTS = 1024;
 
 export interface FieldInstance {
   readonly operation: 'fq-mul' | 'g1-add';
   readonly count: number;
-  /** `count` numbers, or points as x then y: plain form, little-endian, 32 bytes a number, below q. */
+  /**
+   * The left operands: `count` field elements, or `count` points stored as pairs of affine coordinates. Each element or
+   * coordinate is 32 bytes, little-endian and less than the base field modulus q.
+   */
   readonly x: Uint8Array;
   readonly y: Uint8Array;
 }
@@ -26,7 +31,10 @@ export function fieldInstance(operation: string | number | undefined): FieldInst
   return { operation: 'fq-mul', count: NUMBERS, x, y };
 }
 
-/** k G, (k + 1) G and so on: no two of the two lists are equal or opposite. */
+/**
+ * Returns `POINTS` consecutive multiples of the generator G, starting at k * G. The caller chooses ranges that do not
+ * overlap, so that no addition has equal or opposite operands.
+ */
 function multiplesFrom(k: bigint): Uint8Array {
   const out = new Uint8Array(POINTS * 2 * SCALAR_BYTES);
   const view = viewOf(out);
@@ -39,5 +47,5 @@ function multiplesFrom(k: bigint): Uint8Array {
   return out;
 }
 
-/** Of all z, in the encoding of x and y; points affine. */
-export const outcomeText = (z: Uint8Array): string => sha256Hex(z);
+/** Returns the digest of the outputs, which must be encoded like the inputs. */
+export const outputDigest = (z: Uint8Array): string => sha256Hex(z);

@@ -1,22 +1,26 @@
-/** Our side of `bench field`: products of whole packs, and batched-affine additions, in loops inside WebAssembly. */
+/** The zkraft side of `bench field`: SIMD multiplication and batched affine addition. */
 import { SCALAR_BYTES } from '../../../src/prover/formats/index.ts';
 import { POINT_SCRATCH_PACKS } from '../../../src/prover/kernels/index.ts';
-import type { Contender, ContenderOrder } from '../../harness/contender.ts';
+import type { Contender, ContenderSpec } from '../../harness/contender.ts';
 import { type BenchKernels, openKernels } from '../kernels.ts';
-import { type FieldInstance, fieldInstance, outcomeText } from './instance.ts';
+import { type FieldInstance, fieldInstance, outputDigest } from './instance.ts';
 
-export async function makeOurs(order: ContenderOrder): Promise<Contender> {
-  const instance = fieldInstance(order.params.operation);
+export async function makeOurs(spec: ContenderSpec): Promise<Contender> {
+  const instance = fieldInstance(spec.params.operation);
   const opened = await openKernels();
   return instance.operation === 'fq-mul' ? products(instance, opened) : additions(instance, opened);
 }
 
-function products({ x, y, count }: FieldInstance, { name, tier, kernels, take }: BenchKernels): Contender {
+function products({ x, y, count }: FieldInstance, { name, tier, kernels, allocate }: BenchKernels): Contender {
   const { exports, lanes, packBytes, memory } = kernels;
   const packs = count / lanes;
-  // Not on the same cache sets.
-  const [xAt, yAt, zAt] = [0, 1, 2].map((i) => take(packs * packBytes + 4096 + 192 * i)) as [number, number, number];
-  const words = take(lanes * SCALAR_BYTES);
+  // Pad each array by a different amount, so that the arrays start in different CPU cache sets.
+  const [xAt, yAt, zAt] = [0, 1, 2].map((i) => allocate(packs * packBytes + 4096 + 192 * i)) as [
+    number,
+    number,
+    number,
+  ];
+  const words = allocate(lanes * SCALAR_BYTES);
   for (const [values, at] of [
     [x, xAt],
     [y, yAt],
@@ -41,20 +45,23 @@ function products({ x, y, count }: FieldInstance, { name, tier, kernels, take }:
         exports.fq_write(words, SCALAR_BYTES, zAt + pack * packBytes);
         out.set(new Uint8Array(memory.buffer, words, lanes * SCALAR_BYTES), pack * lanes * SCALAR_BYTES);
       }
-      return outcomeText(out);
+      return outputDigest(out);
     },
     close: async () => {},
   };
 }
 
-/** Targets gain their operands again and again; the outcome is that of doing so once. */
-function additions({ x, y, count }: FieldInstance, { name, tier, kernels, take }: BenchKernels): Contender {
+/**
+ * Creates the contender for G1 addition. `run` overwrites the points of `x` with the sums, so `result` restores the
+ * original points and then adds each pair once.
+ */
+function additions({ x, y, count }: FieldInstance, { name, tier, kernels, allocate }: BenchKernels): Contender {
   const { exports, lanes, packBytes, cellBytes, memory } = kernels;
   const pointBytes = 2 * cellBytes;
-  const [xAt, yAt] = [take(count * pointBytes), take(count * pointBytes)];
-  const [targets, operands] = [take(4 * count), take(4 * count)];
-  const work = take((POINT_SCRATCH_PACKS + 2 * (count / lanes) + 2) * packBytes);
-  const [pack, words] = [take(packBytes), take(lanes * SCALAR_BYTES)];
+  const [xAt, yAt] = [allocate(count * pointBytes), allocate(count * pointBytes)];
+  const [targets, operands] = [allocate(4 * count), allocate(4 * count)];
+  const work = allocate((POINT_SCRATCH_PACKS + 2 * (count / lanes) + 2) * packBytes);
+  const [pack, words] = [allocate(packBytes), allocate(lanes * SCALAR_BYTES)];
   const bytes = new Uint8Array(memory.buffer);
   const list = (at: number, points: number): void => {
     const references = new Uint32Array(memory.buffer, at, count);
@@ -98,7 +105,7 @@ function additions({ x, y, count }: FieldInstance, { name, tier, kernels, take }
           }
         }
       }
-      return outcomeText(out);
+      return outputDigest(out);
     },
     close: async () => {},
   };

@@ -1,17 +1,16 @@
 /**
- * The baseline of `bench field`: `f1m_mul` and `g1m_addMixed` of wasmcurves (GPL-3.0), the kernels under snarkjs.
+ * The baseline of `bench field`: `f1m_mul` and `g1m_addMixed` from the copy of wasmcurves (GPL-3.0) that snarkjs uses.
  *
- * The module is built as ffjavascript builds it, with a loop around each kernel put in, so that a sample is one call.
- * wasmcurves and its module builder are found from snarkjs: they are the ones that it runs on.
+ * The module is built as in ffjavascript, with an added loop so that each sample is a single call.
  */
 import { createRequire } from 'node:module';
 import { invariant } from '../../../src/common/index.ts';
 import { SCALAR_BYTES } from '../../../src/prover/formats/index.ts';
-import type { Contender, ContenderOrder } from '../../harness/contender.ts';
+import type { Contender, ContenderSpec } from '../../harness/contender.ts';
 import { snarkjsFile, versionOf } from '../snarkjs-curve.ts';
-import { type FieldInstance, fieldInstance, outcomeText } from './instance.ts';
+import { type FieldInstance, fieldInstance, outputDigest } from './instance.ts';
 
-/** wasmbuilder's instructions are arrays of bytes. */
+/** WebAssembly instructions, which wasmbuilder represents as an array of bytes. */
 type Code = readonly number[];
 
 interface CodeBuilder {
@@ -42,7 +41,10 @@ interface ModuleBuilder {
   build(): Uint8Array<ArrayBuffer>;
 }
 
-/** Where x, y and z lie: above everything that wasmcurves keeps, apart and not on the same cache sets. */
+/**
+ * Addresses of the arrays x, y and z in WebAssembly memory. The arrays lie above the static data of wasmcurves and are
+ * staggered to start in different CPU cache sets.
+ */
 const X_AT = 0x100000;
 const Y_AT = 0x130000 + 0x1080;
 const Z_AT = 0x160000 + 0x2100;
@@ -53,14 +55,14 @@ const JACOBIAN_BYTES = 3 * SCALAR_BYTES;
 
 type Kernel = (...args: number[]) => void;
 
-/** The kernel of an operation, and the bytes of one x, y and z in memory. */
+/** The wasmcurves function for each operation, and the size in bytes of each operand. */
 const KERNELS = {
   'fq-mul': { kernel: 'f1m_mul', x: SCALAR_BYTES, y: SCALAR_BYTES, z: SCALAR_BYTES },
   'g1-add': { kernel: 'g1m_addMixed', x: JACOBIAN_BYTES, y: AFFINE_BYTES, z: JACOBIAN_BYTES },
 } as const;
 
-export async function makeWasmcurves(order: ContenderOrder): Promise<Contender> {
-  const instance = fieldInstance(order.params.operation);
+export async function makeWasmcurves(spec: ContenderSpec): Promise<Contender> {
+  const instance = fieldInstance(spec.params.operation);
   const { kernels, bytes, version } = await load(instance.operation);
   const place = instance.operation === 'fq-mul' ? placeNumbers : placePoints;
   place(instance, kernels, bytes);
@@ -72,7 +74,7 @@ export async function makeWasmcurves(order: ContenderOrder): Promise<Contender> 
       loop(X_AT, Y_AT, Z_AT, instance.count, operations / instance.count);
       return undefined;
     },
-    result: async () => outcomeText(outcome(instance, kernels, bytes)),
+    result: async () => outputDigest(readOutput(instance, kernels, bytes)),
     close: async () => {},
   };
 }
@@ -88,12 +90,18 @@ async function load(operation: FieldInstance['operation']) {
   const memory = new WebAssembly.Memory({ initial: MEMORY_PAGES });
   const { exports } = new WebAssembly.Instance(new WebAssembly.Module(module.build()), { env: { memory } });
   const bytes = new Uint8Array(memory.buffer);
-  const [kept = 0] = new Uint32Array(memory.buffer, 0, 1);
-  invariant(kept > 0 && kept < X_AT, 'what wasmcurves keeps in memory ends below the arrays');
+  const [staticDataEnd = 0] = new Uint32Array(memory.buffer, 0, 1);
+  invariant(
+    staticDataEnd > 0 && staticDataEnd < X_AT,
+    'the static data of wasmcurves must end below the benchmark arrays',
+  );
   return { kernels: exports, bytes, version: versionOf(require.resolve('wasmcurves')) };
 }
 
-/** `reps` times: for i below n, z_i = kernel(x_i, y_i). */
+/**
+ * Adds the function `bench_loop` to `module`. The function makes `reps` passes over the arrays x, y and z. Each pass
+ * applies `operation` to x_i and y_i and stores the result in z_i, for all i < n.
+ */
 function addLoop(module: ModuleBuilder, operation: FieldInstance['operation']): void {
   const { kernel: name, ...strides } = KERNELS[operation];
   const f = module.addFunction('bench_loop');
@@ -103,7 +111,7 @@ function addLoop(module: ModuleBuilder, operation: FieldInstance['operation']): 
   const start = (pointer: string, from: string): Code => c.setLocal(pointer, c.getLocal(from));
   const step = (pointer: string, by: number): Code =>
     c.setLocal(pointer, c.i32_add(c.getLocal(pointer), c.i32_const(by)));
-  /** Leaves the block around the loop when the counter has come down to zero. */
+  /** Generates code that decrements `counter`, then repeats the loop unless the counter has reached zero. */
   const countDown = (counter: string): Code => [
     ...c.setLocal(counter, c.i32_sub(c.getLocal(counter), c.i32_const(1))),
     ...c.br_if(1, c.i32_eqz(c.getLocal(counter))),
@@ -126,7 +134,7 @@ function addLoop(module: ModuleBuilder, operation: FieldInstance['operation']): 
 
 function kernel(kernels: Record<string, unknown>, name: string): Kernel {
   const found = kernels[name];
-  invariant(typeof found === 'function', `wasmcurves exports ${name}`);
+  invariant(typeof found === 'function', `wasmcurves must export ${name}`);
   return found as Kernel;
 }
 
@@ -140,7 +148,10 @@ function placeNumbers({ x, y }: FieldInstance, kernels: Record<string, unknown>,
   }
 }
 
-/** x becomes Jacobian with Z = 2: with Z = 1 the mixed addition would take a shorter way. */
+/**
+ * Writes the operands to WebAssembly memory. The points of the array `x` are converted to Jacobian form with Z = 2,
+ * because Z = 1 would trigger a fast path in the mixed addition.
+ */
 function placePoints({ x, y, count }: FieldInstance, kernels: Record<string, unknown>, bytes: Uint8Array): void {
   const toMontgomery = kernel(kernels, 'f1m_toMontgomery');
   const double = kernel(kernels, 'f1m_add');
@@ -149,15 +160,15 @@ function placePoints({ x, y, count }: FieldInstance, kernels: Record<string, unk
     bytes.set(x.subarray(i * AFFINE_BYTES, (i + 1) * AFFINE_BYTES), X);
     bytes[Z] = 2;
     for (const at of [X, Y, Z]) toMontgomery(at, at);
-    // x Z^2 = 4 x and y Z^3 = 8 y.
+    // Setting Z to 2 gives X = x * Z^2 = 4 * x and Y = y * Z^3 = 8 * y, so double X twice and Y three times.
     for (const at of [X, X, Y, Y, Y]) double(at, at, at);
   }
   bytes.set(y, Y_AT);
   for (let at = 0; at < y.length; at += SCALAR_BYTES) toMontgomery(Y_AT + at, Y_AT + at);
 }
 
-/** All z in plain form, points made affine. */
-function outcome(
+/** Returns the outputs in standard form, with points converted to affine coordinates. */
+function readOutput(
   { operation, x, count }: FieldInstance,
   kernels: Record<string, unknown>,
   bytes: Uint8Array,

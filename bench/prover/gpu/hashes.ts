@@ -1,24 +1,23 @@
-/** Poseidon(2) on the GPU, with the way there and back. */
-import { TreeHasher } from '../../../src/prover/gpu/index.ts';
+/** Measures two-input Poseidon hashing on the GPU, including the transfers to and from the GPU. */
+import { GpuTreeHasher } from '../../../src/prover/gpu/index.ts';
 import { WORDS_BYTES } from '../../../src/prover/wasm/index.ts';
 import type { Contender } from '../../harness/contender.ts';
 import { hashesText, PAIRS, pairBytes } from '../hash/instance.ts';
-import { countFor, openCard } from './card.ts';
+import { countFor, openDevice } from './device.ts';
 
 export async function makeHashes(): Promise<Contender> {
-  const { gpu, name, limbBits } = await openCard();
-  const hasher = await TreeHasher.create(gpu, limbBits);
+  const { gpu, name, limbBits } = await openDevice();
+  const hasher = await GpuTreeHasher.create(gpu, limbBits);
   const hash = async (pairs: Uint8Array): Promise<Uint8Array> => {
-    const places = pairs.length / WORDS_BYTES;
-    const order = { places, count: places, heights: 1, zeroRoots: new Uint8Array() };
-    return (await hasher.levels(pairs, order)).subarray(0, pairs.length / 2);
+    const spec = { count: pairs.length / WORDS_BYTES, heights: 1 };
+    return (await hasher.levels(pairs, spec)).subarray(0, pairs.length / 2);
   };
-  const some = pairBytes();
-  const begunAtMs = performance.now();
-  await hash(some);
-  const perSecond = (PAIRS * 1000) / (performance.now() - begunAtMs);
+  const samplePairs = pairBytes();
+  const startedMs = performance.now();
+  await hash(samplePairs);
+  const perSecond = (PAIRS * 1000) / (performance.now() - startedMs);
   const operations = countFor(perSecond, PAIRS, 2 ** 20);
-  const pairs = Buffer.alloc(2 * operations * WORDS_BYTES, some);
+  const pairs = Buffer.alloc(2 * operations * WORDS_BYTES, samplePairs);
   return {
     name,
     tier: 'webgpu',
@@ -27,7 +26,7 @@ export async function makeHashes(): Promise<Contender> {
       await hash(pairs);
       return undefined;
     },
-    result: async () => hashesText(await hash(some)),
+    result: async () => hashesText(await hash(samplePairs)),
     close: () => gpu.close(),
   };
 }

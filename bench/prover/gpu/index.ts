@@ -1,19 +1,19 @@
 /**
- * `bench gpu`: the GPU beside the kernels, from one product to a batch of proofs.
+ * `bench gpu`: compares the GPU backend with the `wasm` backend, from field multiplication to batch proving.
  *
- * The baseline is our own `wasm` backend, on one thread below a tree and on all from there on. What a GPU computed is compared
- * with it, but for products and transforms, whose order differs: tests hold those to the reference.
+ * The `wasm` backend is the baseline and uses `--threads` threads for trees and proofs, and one thread otherwise. The
+ * harness checks that both backends compute the same hashes, roots and MSM results. The outputs of the other cases are
+ * not compared.
  */
 import { ZkraftError } from '../../../src/common/index.ts';
 import type { Bench } from '../../bench.ts';
-import type { CaseParams, ContenderOrder, MakeContender, Side } from '../../harness/contender.ts';
+import type { CaseParams, ContenderFactory, ContenderSpec, Side } from '../../harness/contender.ts';
 
-/** Batches of these sizes, as far as --batch goes. */
+/** Batch sizes to measure, in proofs. Sizes above `--batch` are skipped. */
 const BATCHES = [1, 4, 16, 64, 256, 1000];
 
 export const gpuBench: Bench = {
   name: 'gpu',
-  summary: 'products, hashes, trees, transforms, sums and proofs on the GPU; baseline our own kernels',
   runs: 3,
   warmUp: 1,
   needsCircuit: true,
@@ -29,31 +29,31 @@ export const gpuBench: Bench = {
       (size): CaseParams => ({ of: 'proofs', depth, threads, batch: size }),
     ),
   ],
-  contender: async (side) => async (order) => await (await makerOf(side, order))(order),
+  contender: async (side) => async (spec) => await (await factoryOf(side, spec))(spec),
 };
 
-async function makerOf(side: Side, { params }: ContenderOrder): Promise<MakeContender> {
+async function factoryOf(side: Side, { params }: ContenderSpec): Promise<ContenderFactory> {
   const isGpu = side === 'ours';
   switch (params.of) {
     case 'products': {
       if (isGpu) return (await import('./products.ts')).makeProducts;
       const { makeOurs } = await import('../field/ours.ts');
-      return async (order) => await makeOurs({ ...order, params: { operation: 'fq-mul' } });
+      return async (spec) => await makeOurs({ ...spec, params: { operation: 'fq-mul' } });
     }
     case 'hashes':
       return isGpu ? (await import('./hashes.ts')).makeHashes : (await import('../hash/ours.ts')).makeOurs;
     case 'tree':
       return isGpu ? (await import('./trees.ts')).makeGpuTree : (await import('./trees.ts')).makeWasmTree;
     case 'ntt':
-      return isGpu ? (await import('./transforms.ts')).makeTransforms : (await import('../ntt/ours.ts')).makeOurs;
+      return isGpu ? (await import('./ntt.ts')).makeNtt : (await import('../ntt/ours.ts')).makeOurs;
     case 'msm':
-      return isGpu ? (await import('./sums.ts')).makeSums : (await import('../msm/ours.ts')).makeOurs;
+      return isGpu ? (await import('./msm.ts')).makeMsm : (await import('../msm/ours.ts')).makeOurs;
     case 'proofs': {
       const { makeNeighbours } = await import('../batch/ours.ts');
-      return async (order) =>
-        await makeNeighbours(order, isGpu ? { backend: 'webgpu', gpuShare: 'all' } : { backend: 'wasm' });
+      return async (spec) =>
+        await makeNeighbours(spec, isGpu ? { backend: 'webgpu', gpuShare: 'all' } : { backend: 'wasm' });
     }
     default:
-      throw new ZkraftError('internal', `nothing measures ${params.of}`);
+      throw new ZkraftError('internal', `unknown GPU benchmark case ${params.of}`);
   }
 }

@@ -1,22 +1,22 @@
-/** Products of the field on the GPU: powers, each waiting for the one before, in as many threads as keep it busy. */
+/** Measures field multiplication on the GPU. Each GPU thread computes a chain of dependent multiplications. */
 import { productsShader, wordsOf } from '../../../src/prover/gpu/index.ts';
 import type { Contender } from '../../harness/contender.ts';
-import { countFor, openCard } from './card.ts';
+import { countFor, openDevice } from './device.ts';
 
 const THREADS_MAX = 2 ** 20;
-const EACH = 64;
+const MULTIPLICATIONS_PER_THREAD = 64;
 
 export async function makeProducts(): Promise<Contender> {
-  const { gpu, name, limbBits, productsPerSecond } = await openCard();
+  const { gpu, name, limbBits, productsPerSecond } = await openDevice();
   const kernel = await gpu.kernel(productsShader(limbBits));
-  const threads = countFor(productsPerSecond / EACH, 2 ** 10, THREADS_MAX);
+  const threads = countFor(productsPerSecond / MULTIPLICATIONS_PER_THREAD, 2 ** 10, THREADS_MAX);
   const elements = gpu.buffer(wordsOf(Array.from({ length: threads }, (_, i) => BigInt(i + 2))));
   return {
     name,
     tier: 'webgpu',
-    operations: threads * EACH,
+    operations: threads * MULTIPLICATIONS_PER_THREAD,
     run: async () => {
-      await gpu.run([{ kernel, buffers: [elements], threads, numbers: [threads, EACH] }]);
+      await gpu.run([{ kernel, buffers: [elements], threads, numbers: [threads, MULTIPLICATIONS_PER_THREAD] }]);
       return undefined;
     },
     close: () => gpu.close(),

@@ -1,24 +1,27 @@
-/** Whole trees, from numbers to the root, as anybody builds them. The GPU's process is not in the CPU times. */
+/** Measures `MerkleTree.build` on the GPU and on the CPU. CPU time is not reported for the GPU side. */
 
-import { VERSION } from '../../../src/common/index.ts';
+import { VERSION, ZkraftError } from '../../../src/common/index.ts';
 import { GpuHost } from '../../../src/prover/gpu/index.ts';
 import { type BuildOptions, MerkleTree, selectKernels } from '../../../src/prover/index.ts';
-import type { Contender, ContenderOrder } from '../../harness/contender.ts';
+import type { Contender, ContenderSpec } from '../../harness/contender.ts';
 
 type Build = (more: Pick<BuildOptions, 'backend' | 'gpu' | 'onFallback'>) => Promise<MerkleTree>;
 
-function buildOf({ params, threads }: ContenderOrder): Build {
+function buildOf({ params, threads }: ContenderSpec): Build {
   const leaves = Array.from({ length: Number(params.leaves) }, (_, i) => BigInt(i + 1));
   return async (more) => await MerkleTree.build({ leaves, threads, ...more });
 }
 
-/** Rejects where the GPU fails: what the CPU did instead is no figure of the GPU's. */
-export async function makeGpuTree(order: ContenderOrder): Promise<Contender> {
-  const build = buildOf(order);
+/**
+ * Creates the GPU contender. A fallback to the CPU fails the benchmark, because the time would no longer be a GPU
+ * measurement.
+ */
+export async function makeGpuTree(spec: ContenderSpec): Promise<Contender> {
+  const build = buildOf(spec);
   const gpu = new GpuHost();
   await gpu.run('report', null);
-  const onFallback = (why: Error): never => {
-    throw why;
+  const onFallback = (reason: Error): never => {
+    throw reason;
   };
   let root = '';
   return {
@@ -26,7 +29,13 @@ export async function makeGpuTree(order: ContenderOrder): Promise<Contender> {
     tier: 'webgpu',
     operations: 1,
     run: async () => {
-      root = String((await build({ backend: 'webgpu', gpu, onFallback })).root);
+      const tree = await build({ backend: 'webgpu', gpu, onFallback });
+      if (tree.backend !== 'webgpu') {
+        throw new ZkraftError('usage', 'the GPU hashes blocks of 2^12 leaves; use --trees 12 or more', {
+          field: 'trees',
+        });
+      }
+      root = String(tree.root);
       return { cpuMs: undefined, peakRssMb: undefined };
     },
     result: async () => root,
@@ -34,8 +43,8 @@ export async function makeGpuTree(order: ContenderOrder): Promise<Contender> {
   };
 }
 
-export async function makeWasmTree(order: ContenderOrder): Promise<Contender> {
-  const build = buildOf(order);
+export async function makeWasmTree(spec: ContenderSpec): Promise<Contender> {
+  const build = buildOf(spec);
   const { kernel } = await selectKernels('auto');
   let root = '';
   return {

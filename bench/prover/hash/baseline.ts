@@ -1,4 +1,4 @@
-/** The baseline of `bench hash`: circomlibjs's Poseidon, pair by pair. */
+/** The baseline of `bench hash`: circomlibjs's Poseidon, one pair per call. */
 import { readInteger, SCALAR_BYTES, viewOf, writeInteger } from '../../../src/prover/formats/index.ts';
 import type { Contender } from '../../harness/contender.ts';
 import { type CircomlibElement, loadCircomlibjs } from '../circomlibjs.ts';

@@ -1,14 +1,13 @@
 /**
- * `bench hash`: one Poseidon(2) of many, on one thread.
+ * `bench hash`: time per two-input Poseidon hash on one thread.
  *
- * Ours takes and leaves words, canonical, and hashes side by side in lanes; the baseline hashes one pair after another
- * and keeps elements in its own form.
+ * zkraft hashes several pairs at once in SIMD lanes, and its time includes decoding the inputs and encoding the
+ * outputs. The baseline hashes one pair at a time and keeps elements in its internal representation.
  */
 import type { Bench } from '../../bench.ts';
 
 export const hashBench: Bench = {
   name: 'hash',
-  summary: 'one Poseidon(2) of many, on one thread; baseline circomlibjs',
   runs: 10,
   needsCircuit: false,
   cases: () => [{ hash: 'poseidon2', threads: 1 }],

@@ -1,16 +1,16 @@
-/** What both sides of `bench hash` hash, and how they write the outcome down to be compared. */
+/** Inputs of `bench hash`, and the encoding in which its outputs are compared. */
 import { sha256Hex } from '../../../src/common/index.ts';
 import { SCALAR_BYTES } from '../../../src/prover/formats/index.ts';
 import { scalarBytes } from '../scalars.ts';
 
-/** Two calls of the kernel. */
+/** Number of distinct input pairs that the benchmark hashes. */
 export const PAIRS = 512;
 
-/** Left and right of one pair after another: 32 bytes each, little-endian, below r. */
+/** Returns alternating left and right hash inputs. Each input is a 32-byte little-endian scalar field element. */
 export const pairBytes = (): Uint8Array => scalarBytes('hash', 2 * PAIRS);
 
-/** Of the hashes of all pairs, in the same encoding. */
+/** Returns the digest of the outputs, which must be encoded like the inputs. */
 export const hashesText = (hashes: Uint8Array): string => {
-  if (hashes.length !== PAIRS * SCALAR_BYTES) throw new RangeError(`${PAIRS} hashes were to be made`);
+  if (hashes.length !== PAIRS * SCALAR_BYTES) throw new RangeError(`expected ${PAIRS} hashes`);
   return sha256Hex(hashes);
 };

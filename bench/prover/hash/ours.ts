@@ -1,4 +1,4 @@
-/** Our side of `bench hash`: a hash a lane, in loops inside WebAssembly. */
+/** The zkraft side of `bench hash`, which computes one hash per SIMD lane. */
 import { VERSION } from '../../../src/common/index.ts';
 import { selectKernels } from '../../../src/prover/kernels/index.ts';
 import { LaneHasher, WORDS_BYTES } from '../../../src/prover/wasm/index.ts';

@@ -1,14 +1,13 @@
 /**
- * `bench msm`: one multi-scalar multiplication over the bases of a proving key, in G1 and in G2.
+ * `bench msm`: time per multi-scalar multiplication over proving key points, with pseudorandom 253-bit scalars.
  *
- * G1 takes the key's H points, G2 its B2 points (some of them infinity, as in every key); scalars are dense. What can be
- * made from the bases ahead, is: they never change.
+ * The G1 case uses the H section of the zkey. The G2 case uses the B2 section, in which some points are at infinity.
+ * Precomputation on the points is not timed.
  */
 import type { Bench } from '../../bench.ts';
 
 export const msmBench: Bench = {
   name: 'msm',
-  summary: "one multi-scalar multiplication over a key's bases, G1 and G2; baseline ffjavascript",
   runs: 5,
   needsCircuit: true,
   cases: ({ depth, threads }) => [

@@ -1,37 +1,40 @@
-/** Our side of `bench msm`: a sum over tables of the bases, made before, on one thread. */
+/** The zkraft side of `bench msm`: a single-threaded MSM that uses precomputed multiples of the points. */
 
 import {
-  BucketSum,
-  buildTableSlice,
-  buildWorkBytes,
-  finitePoints,
+  BucketMsm,
+  countFinitePoints,
+  GROUPS,
+  msmWorkBytes,
   type PlainPoint,
-  placeTable,
+  plainShape,
   planTable,
-  sumWorkBytes,
+  precomputeMultiples,
+  precomputeWorkBytes,
+  readPoints,
+  readWorkBytes,
+  TABLE_BYTES_MAX,
   tableBytes,
 } from '../../../src/prover/wasm/index.ts';
-import type { Contender, ContenderOrder } from '../../harness/contender.ts';
+import type { Contender, ContenderSpec } from '../../harness/contender.ts';
 import { openKernels } from '../kernels.ts';
 import { pointText, readInstance } from './instance.ts';
 
-/** As much as a prover gives to one circuit. */
-const TABLE_BYTES_MAX = 1024 * 1024 * 1024;
-
-export async function makeOurs(order: ContenderOrder): Promise<Contender> {
-  const { group, bases, scalars } = await readInstance(order);
-  const { name, tier, kernels, take } = await openKernels();
+export async function makeOurs(spec: ContenderSpec): Promise<Contender> {
+  const { group, bases, scalars } = await readInstance(spec);
+  const { name, tier, kernels, allocate } = await openKernels();
   const groupName = group === 'G1' ? 'g1' : 'g2';
-  const finite = finitePoints(groupName, bases);
-  const shape = planTable(kernels, groupName, finite.length, TABLE_BYTES_MAX);
-  const at = take(tableBytes(kernels, shape, finite.length));
-  const workAt = take(buildWorkBytes(kernels, groupName));
-  const scalarsAt = take(scalars.length);
-  const sumAt = take(sumWorkBytes(kernels, shape, finite.length));
-  const table = placeTable(kernels, shape, finite, at);
-  buildTableSlice(kernels, table, bases, 0, finite.length, workAt);
+  const to = bases.length / GROUPS[groupName].fileBytes;
+  const source = { file: bases, offset: 0, from: 0, to, group: groupName, name: group, allowsInfinity: true } as const;
+  const points = countFinitePoints(source);
+  const plainAt = allocate(tableBytes(kernels, plainShape(groupName), points));
+  const plain = { ...plainShape(groupName), points, at: plainAt, indicesAt: allocate(4 * points) };
+  readPoints(kernels, source, plain, allocate(readWorkBytes(kernels)));
+  const shape = planTable(kernels, groupName, points, TABLE_BYTES_MAX);
+  const table = { ...plain, ...shape, at: allocate(tableBytes(kernels, shape, points)) };
+  precomputeMultiples(kernels, table, plain, allocate(precomputeWorkBytes(kernels, groupName)));
+  const scalarsAt = allocate(scalars.length);
   new Uint8Array(kernels.memory.buffer).set(scalars, scalarsAt);
-  const sum = new BucketSum(kernels, shape, finite.length, sumAt);
+  const sum = new BucketMsm(kernels, shape, points, allocate(msmWorkBytes(kernels, shape, points)));
   let total: PlainPoint | null = null;
   return {
     name,
@@ -39,7 +42,7 @@ export async function makeOurs(order: ContenderOrder): Promise<Contender> {
     run: async (_, operations) => {
       for (let i = 0; i < operations; i++) {
         sum.clear();
-        sum.add([{ table, scalarsAt, entries: { from: 0, to: finite.length } }]);
+        sum.add(table, scalarsAt);
         total = sum.total();
       }
       return undefined;

@@ -1,13 +1,11 @@
 /**
- * `bench ntt`: one forward transform over the scalar field, of the domain size of the circuit of that depth.
- *
- * A proof takes six of them. In and out in natural order, over the roots of unity that snarkjs's keys are written for.
+ * `bench ntt`: time per NTT over the scalar field, at the domain size of the Merkle circuit. Both sides use snarkjs's
+ * roots of unity.
  */
 import type { Bench } from '../../bench.ts';
 
 export const nttBench: Bench = {
   name: 'ntt',
-  summary: "one transform of the circuit's domain size over Fr; baseline ffjavascript",
   runs: 10,
   needsCircuit: true,
   cases: ({ depth, threads }) => [{ depth, threads }],

@@ -1,33 +1,34 @@
 /**
- * Our side of `bench ntt`: the transform in place, as a proof uses it, on one thread. It leaves its values in bit-reversed
- * order and goes around the circle the other way, which a proof has no need to undo: writing the outcome down does.
+ * The zkraft side of `bench ntt`: the prover's in-place NTT on one thread. The transform uses the inverse root of unity
+ * and leaves its output in bit-reversed order. The prover uses the output in that order, so the reordering needed for
+ * comparison with the baseline is done in `result`, which is not timed.
  */
 import { SCALAR_BYTES } from '../../../src/prover/formats/index.ts';
 import {
   arrayBytes,
   DOMAIN_WORK_PACKS,
-  inverseTransform,
+  elementOffset,
+  inverseNtt,
   layOutDomain,
-  placeOf,
+  nttWorkPacks,
   reversedBits,
-  transformWorkPacks,
   writeDomain,
 } from '../../../src/prover/wasm/index.ts';
-import type { Contender, ContenderOrder } from '../../harness/contender.ts';
+import type { Contender, ContenderSpec } from '../../harness/contender.ts';
 import { openKernels } from '../kernels.ts';
 import { readCoefficients, valuesText } from './instance.ts';
 
-export async function makeOurs(order: ContenderOrder): Promise<Contender> {
-  const coefficients = await readCoefficients(order);
+export async function makeOurs(spec: ContenderSpec): Promise<Contender> {
+  const coefficients = await readCoefficients(spec);
   const size = coefficients.length / SCALAR_BYTES;
-  const { name, tier, kernels, take } = await openKernels();
+  const { name, tier, kernels, allocate } = await openKernels();
   const { exports, packBytes, lanes } = kernels;
-  const domainAt = take(layOutDomain(kernels, size, 0).bytes);
+  const domainAt = allocate(layOutDomain(kernels, size, 0).bytes);
   const { domain } = layOutDomain(kernels, size, domainAt);
-  const work = take(Math.max(DOMAIN_WORK_PACKS, transformWorkPacks(lanes), 4) * packBytes);
+  const work = allocate(Math.max(DOMAIN_WORK_PACKS, nttWorkPacks(lanes), 4) * packBytes);
   const bytes = arrayBytes(domain);
-  const [given, array] = [take(bytes), take(bytes)];
-  const words = take(SCALAR_BYTES * lanes);
+  const [given, array] = [allocate(bytes), allocate(bytes)];
+  const words = allocate(SCALAR_BYTES * lanes);
   writeDomain(kernels, domain, work);
   const memory = new Uint8Array(kernels.memory.buffer);
   const [element, other] = [work, work + packBytes];
@@ -35,7 +36,7 @@ export async function makeOurs(order: ContenderOrder): Promise<Contender> {
   for (let i = 0; i < size; i++) {
     memory.set(coefficients.subarray(i * SCALAR_BYTES, (i + 1) * SCALAR_BYTES), words);
     exports.fr_read(element, words, 0, kernels.element('fr_snarkjs'));
-    const lane = given + placeOf(domain, i);
+    const lane = given + elementOffset(domain, i);
     for (let limb = 0; limb < packBytes; limb += 8 * lanes) {
       memory.copyWithin(lane + limb, element + limb, element + limb + 8);
     }
@@ -46,7 +47,7 @@ export async function makeOurs(order: ContenderOrder): Promise<Contender> {
     run: async (_, operations) => {
       for (let i = 0; i < operations; i++) {
         memory.copyWithin(array, given, given + bytes);
-        inverseTransform(kernels, domain, array, work);
+        inverseNtt(kernels, domain, array, work);
       }
       return undefined;
     },
@@ -54,15 +55,15 @@ export async function makeOurs(order: ContenderOrder): Promise<Contender> {
       const out = new Uint8Array(coefficients.length);
       const bits = Math.log2(size);
       for (let place = 0; place < size; place++) {
-        const at = placeOf(domain, place);
+        const at = elementOffset(domain, place);
         const pack = array + at - (at % packBytes);
-        // A product by one and a sum with zero bring the element into the range that writing takes.
+        // Multiplying by 1 and adding 0 reduces the element to the range that `fr_write` accepts.
         memory.copyWithin(element, pack, pack + packBytes);
         memory.copyWithin(other, kernels.element('fr_one'), kernels.element('fr_one') + packBytes);
         exports.fr_ntt_scale_row(element, other, kernels.element('fr_one'), 1);
         memory.fill(0, other, other + packBytes);
         exports.fr_ntt_sum_row_tight(element, other, 1);
-        // Out of our form into snarkjs's, which is 2^256 times the value: read as plain, times 2^256.
+        // Write the value in standard form. `toSnarkjs` multiplies it by 2^256 to get snarkjs's Montgomery form.
         exports.fr_write(words, SCALAR_BYTES, element);
         const lane = (at % packBytes) / 8;
         const value = memory.slice(words + lane * SCALAR_BYTES, words + (lane + 1) * SCALAR_BYTES);

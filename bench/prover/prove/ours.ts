@@ -1,16 +1,16 @@
-/** Our side of `bench prove`: whatever backend `auto` means in this build, with as many threads as it may have. */
+/** The zkraft side of `bench prove`, with the backend that `auto` selects. */
 import { createProver } from '../../../src/prover/index.ts';
-import type { Contender, ContenderOrder } from '../../harness/contender.ts';
+import type { Contender, ContenderSpec } from '../../harness/contender.ts';
 import { readCircuitFiles } from '../circuit-files.ts';
 import { describeOurs } from '../ours.ts';
 import { circuitDirOf } from '../scalars.ts';
 
-export async function makeOurs(order: ContenderOrder): Promise<Contender> {
-  const { circuit, inputFor } = await readCircuitFiles(circuitDirOf(order));
-  const prover = await createProver({ backend: 'auto', threads: order.threads, kernel: order.kernel ?? 'auto' });
+export async function makeOurs(spec: ContenderSpec): Promise<Contender> {
+  const { circuit, inputFor } = await readCircuitFiles(circuitDirOf(spec));
+  const prover = await createProver({ backend: 'auto', threads: spec.threads, kernel: spec.kernel ?? 'auto' });
   await prover.warm(circuit);
   return {
-    ...(await describeOurs(prover.backend, order.kernel)),
+    ...(await describeOurs(prover.backend, spec.kernel)),
     operations: 1,
     run: async (sample) => {
       await prover.prove(circuit, inputFor(sample));

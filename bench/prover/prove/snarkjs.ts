@@ -1,27 +1,25 @@
-/** The baseline of `bench prove`: snarkjs with key and witness program in memory, and with threads of its own. */
+/** The baseline of `bench prove`: snarkjs, using its own thread pool. The circuit files are preloaded into memory. */
 import { ZkraftError } from '../../../src/common/index.ts';
+import { readRange } from '../../../src/prover/formats/index.ts';
 import type { CircuitInput } from '../../../src/prover/index.ts';
-import type { Contender, ContenderOrder } from '../../harness/contender.ts';
+import type { Contender, ContenderSpec } from '../../harness/contender.ts';
 import { readCircuitFiles } from '../circuit-files.ts';
 import { circuitDirOf } from '../scalars.ts';
 import { loadSnarkjs } from '../snarkjs-curve.ts';
 
-/** `inputOf`: other inputs than those of the circuit's files. */
-export async function makeSnarkjs(
-  order: ContenderOrder,
-  inputOf?: (sample: number) => CircuitInput,
-): Promise<Contender> {
-  const { circuit, inputFor } = await readCircuitFiles(circuitDirOf(order));
-  const { snarkjs, curve, name } = await loadSnarkjs(order.threads);
+/** Creates the contender. `inputOf` overrides the inputs stored with the circuit files. */
+export async function makeSnarkjs(spec: ContenderSpec, inputOf?: (sample: number) => CircuitInput): Promise<Contender> {
+  const { circuit, inputFor } = await readCircuitFiles(circuitDirOf(spec));
+  const { snarkjs, curve, name } = await loadSnarkjs(spec.threads);
   const wasm = { type: 'mem', data: circuit.wasm } as const;
-  const zkey = { type: 'mem', data: circuit.zkey } as const;
+  const zkey = { type: 'mem', data: readRange(circuit.zkey) } as const;
   return {
     name,
     operations: 1,
     run: async (sample) => {
       const { proof, publicSignals } = await snarkjs.groth16.fullProve((inputOf ?? inputFor)(sample), wasm, zkey);
       if (!(await snarkjs.groth16.verify(circuit.verificationKey, publicSignals, proof))) {
-        throw new ZkraftError('bench_failed', `the proof that ${name} made does not verify`);
+        throw new ZkraftError('bench_failed', `${name} generated an invalid proof`);
       }
       return undefined;
     },

@@ -1,15 +1,14 @@
 /**
- * `bench setup`: one one-party key of a compiled circuit, from its r1cs to the zkey and its verification key in memory.
+ * `bench setup`: time for a single-party setup to generate an in-memory zkey and verification key from an R1CS.
  *
- * snarkjs has nothing to set beside it: its set-up begins with powers of tau, which take minutes. So the baseline is our
- * own reference in BigInt, with as many threads, and both make the same key, byte for byte, as their random bytes are
- * the same. Compiling the circuit, the check of the finished key and storing it are not part of it.
+ * snarkjs is not comparable, because its setup requires a powers-of-tau file. The baseline is the BigInt reference
+ * implementation with the same thread count and randomness, so both sides produce identical keys. Compilation, key
+ * validation and storage are not timed.
  */
 import type { Bench } from '../../bench.ts';
 
 export const setupBench: Bench = {
   name: 'setup',
-  summary: "one one-party key from a circuit's r1cs; baseline our reference in BigInt",
   runs: 3,
   warmUp: 1,
   needsCircuit: true,

@@ -1,22 +1,26 @@
-/** What both sides of `bench setup` do: the same circuit, the same random bytes, so the same key. */
+/** The contender shared by both sides of `bench setup`, which differ only in their arithmetic. */
 import { sha256, sha256Hex, VERSION } from '../../../src/common/index.ts';
 import { type SetupArithmetic, singlePartySetup } from '../../../src/prover/setup/index.ts';
-import type { Contender, ContenderOrder } from '../../harness/contender.ts';
+import type { Contender, ContenderSpec } from '../../harness/contender.ts';
 import { readR1cs } from '../circuit-files.ts';
 import { circuitDirOf } from '../scalars.ts';
 
 export async function makeContender(
-  order: ContenderOrder,
+  spec: ContenderSpec,
   arithmetic: SetupArithmetic,
 ): Promise<Omit<Contender, 'name'> & { readonly version: string }> {
-  const r1cs = await readR1cs(circuitDirOf(order));
+  const r1cs = await readR1cs(circuitDirOf(spec));
   let zkey = new Uint8Array();
   return {
     version: `zkraft ${VERSION}`,
     operations: 1,
     run: async () => {
-      const made = await singlePartySetup(r1cs, { arithmetic, threads: order.threads, randomBytes: knownBytes() });
-      zkey = Uint8Array.from(made.zkey);
+      const keys = await singlePartySetup(r1cs, {
+        arithmetic,
+        threads: spec.threads,
+        randomBytes: deterministicBytes(),
+      });
+      zkey = Uint8Array.from(keys.zkey);
       return undefined;
     },
     result: async () => sha256Hex(zkey),
@@ -24,8 +28,11 @@ export async function makeContender(
   };
 }
 
-/** Nobody's secret: a key to be thrown away. 32 bytes at a time, as the set-up asks for them. */
-function knownBytes(): (count: number) => Uint8Array {
+/**
+ * Returns a deterministic replacement for `randomBytes` that yields up to 32 bytes per call. Keys generated from these
+ * bytes are insecure, and the benchmark discards them.
+ */
+function deterministicBytes(): (count: number) => Uint8Array {
   let draws = 0;
   return (count) => Uint8Array.from(sha256(`setup ${draws++}`)).subarray(0, count);
 }

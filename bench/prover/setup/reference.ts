@@ -1,8 +1,8 @@
-/** The baseline of `bench setup`: the reference in BigInt, as set-ups were before they had kernels. */
-import type { Contender, ContenderOrder } from '../../harness/contender.ts';
+/** The baseline of `bench setup`: the BigInt reference implementation. */
+import type { Contender, ContenderSpec } from '../../harness/contender.ts';
 import { makeContender } from './instance.ts';
 
-export async function makeReference(order: ContenderOrder): Promise<Contender> {
-  const { version, ...contender } = await makeContender(order, 'reference');
-  return { ...contender, name: `${version}'s reference in BigInt` };
+export async function makeReference(spec: ContenderSpec): Promise<Contender> {
+  const { version, ...contender } = await makeContender(spec, 'reference');
+  return { ...contender, name: `${version} (BigInt reference)` };
 }

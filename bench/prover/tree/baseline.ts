@@ -1,4 +1,4 @@
-/** The baseline of `bench tree`: circomlibjs's Poseidon, level by level; elements stay in its form. */
+/** The baseline of `bench tree`: hashes the tree level by level with circomlibjs's Poseidon. */
 import type { Contender } from '../../harness/contender.ts';
 import { type CircomlibElement, loadCircomlibjs } from '../circomlibjs.ts';
 import { LEAVES, leavesOf } from './instance.ts';

@@ -1,16 +1,15 @@
 /**
- * `bench tree`: one hash of a Merkle tree that is built from its leaves.
+ * `bench tree`: time per hash when building a Merkle tree.
  *
- * Ours builds a tree of 2^18 leaves in threads, reading, checking and starting threads included; the baseline, which has
- * no threads and would take a quarter of a minute, one of 2^11. Both are counted by the hash, and both also say what the
- * smaller tree comes to.
+ * zkraft builds a tree of 2^18 leaves, and its time includes leaf validation and thread start-up. The single-threaded
+ * baseline would take too long for that tree, so it builds only the subtree over the first 2^11 leaves. The harness
+ * checks that both sides compute the same root for that subtree.
  */
 import type { Bench } from '../../bench.ts';
 import { LEAVES } from './instance.ts';
 
 export const treeBench: Bench = {
   name: 'tree',
-  summary: 'one hash of a Merkle tree of 2^18 leaves; baseline circomlibjs, one thread, 2^11 leaves',
   runs: 3,
   needsCircuit: false,
   cases: ({ threads }) => [{ leaves: LEAVES.ours, threads }],

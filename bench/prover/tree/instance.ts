@@ -1,4 +1,4 @@
-/** The leaves of `bench tree`: the smaller tree's are the first of the larger one's. Both are full. */
+/** Leaves for `bench tree`. Both trees are full, and the baseline's leaves are a prefix of zkraft's. */
 import { readInteger, SCALAR_BYTES, viewOf } from '../../../src/prover/formats/index.ts';
 import { scalarBytes } from '../scalars.ts';
 

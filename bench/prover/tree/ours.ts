@@ -1,10 +1,10 @@
-/** Our side of `bench tree`: `MerkleTree.build`, as anybody calls it. */
+/** The zkraft side of `bench tree`, which calls the public `MerkleTree.build`. */
 import { VERSION } from '../../../src/common/index.ts';
 import { MerkleTree, selectKernels } from '../../../src/prover/index.ts';
-import type { Contender, ContenderOrder } from '../../harness/contender.ts';
+import type { Contender, ContenderSpec } from '../../harness/contender.ts';
 import { DEPTHS, LEAVES, leavesOf } from './instance.ts';
 
-export async function makeOurs({ threads }: ContenderOrder): Promise<Contender> {
+export async function makeOurs({ threads }: ContenderSpec): Promise<Contender> {
   const { kernel } = await selectKernels('auto');
   const leaves = leavesOf('ours');
   return {
@@ -17,7 +17,9 @@ export async function makeOurs({ threads }: ContenderOrder): Promise<Contender> 
     },
     result: async () => {
       const tree = await MerkleTree.build({ depth: DEPTHS.ours, leaves, threads });
-      return tree.subtreeRoot(DEPTHS.baseline, 0).toString();
+      // The baseline builds only the leftmost subtree. That subtree's root is a sibling on the path of the first leaf
+      // after the subtree.
+      return String(tree.path(LEAVES.baseline).siblings[DEPTHS.baseline]);
     },
     close: async () => {},
   };

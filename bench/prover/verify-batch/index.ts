@@ -1,14 +1,14 @@
 /**
- * `bench verify-batch`: 64 proofs under one key verified together, on one thread; figures are per proof.
+ * `bench verify-batch`: time per proof when verifying a batch of proofs that share a verification key.
  *
- * snarkjs knows no batches: the baseline verifies one by one, as whoever uses it has to.
+ * zkraft uses one thread. snarkjs, the baseline, uses `--threads` threads and verifies the proofs individually, because
+ * it has no batch verification.
  */
 import type { Bench } from '../../bench.ts';
 import { PROOFS } from '../circuit-files.ts';
 
 export const verifyBatchBench: Bench = {
   name: 'verify-batch',
-  summary: `${PROOFS} proofs verified together, on one thread, per proof; baseline snarkjs, one by one`,
   runs: 10,
   warmUp: 4 * PROOFS,
   needsCircuit: true,

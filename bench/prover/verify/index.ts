@@ -1,16 +1,15 @@
 /**
- * `bench verify`: one proof of the Merkle circuit verified, on one thread, the key prepared and everything warm.
+ * `bench verify`: time to verify one Merkle proof, after a warm-up with the same verification key.
  *
- * From snarkjs's JSON to true, on both sides: reading, checks of the points, pairing. Ours is on the caller's own
- * thread: what it costs, and not what it costs to send it elsewhere.
+ * Both sides parse a proof in snarkjs's JSON format, validate its points and compute the pairings. zkraft verifies on
+ * the calling thread.
  */
 import type { Bench } from '../../bench.ts';
 
 export const verifyBench: Bench = {
   name: 'verify',
-  summary: 'one proof verified, on one thread; baseline snarkjs',
   runs: 10,
-  // V8 compiles what is hot in the background; after this many verifications it is done.
+  // Warm up for longer than the default, so that V8 has time to optimize the hot code in the background.
   warmUp: 200,
   needsCircuit: true,
   needsProofs: true,

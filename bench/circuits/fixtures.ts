@@ -1,0 +1,174 @@
+/**
+ * Generates and caches the files of the built-in benchmark circuits.
+ *
+ * Every key is a standard zkey, in the format that a trusted setup ceremony produces. The extra section that zkraft's
+ * setup adds is removed, because only zkraft could benefit from that section.
+ */
+import { existsSync } from 'node:fs';
+import { mkdir, mkdtemp, rename, rm, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { R, sha256, ZkraftError } from '../../src/common/index.ts';
+import { parseZkey, writeZkey } from '../../src/prover/formats/index.ts';
+import {
+  type CircomSource,
+  compileCircuit,
+  MerkleTree,
+  merkleSource,
+  singlePartySetup,
+} from '../../src/prover/index.ts';
+import { runMeasured } from '../harness/external-process.ts';
+import { snarkjsCli } from '../prover/snarkjs-curve.ts';
+import { type CircuitPaths, pathsIn } from './files.ts';
+import { downloadSemaphore } from './semaphore.ts';
+
+export interface FixtureContext {
+  readonly signal: AbortSignal;
+  readonly onStage: (stage: string) => void;
+}
+
+interface BuiltInCircuit {
+  /** Writes the proving key and the witness calculator to `directory`. */
+  write(directory: string, context: FixtureContext): Promise<void>;
+  input(): object | Promise<object>;
+}
+
+/** Derives a full-size field element from a label. Small input values would make proving unrealistically fast. */
+export const element = (label: string): bigint => BigInt(`0x${Buffer.from(sha256(label)).toString('hex')}`) % R;
+
+const merkle: BuiltInCircuit = {
+  write: (directory, context) => compileAndSetUp(merkleSource(20), directory, context),
+  async input() {
+    const leaves = Array.from({ length: 32 }, (_, i) => element(`leaf ${i}`));
+    return (await MerkleTree.build({ depth: 20, leaves, threads: 0 })).circuitInput(21, element('external hash'));
+  },
+};
+
+const semaphore: BuiltInCircuit = {
+  async write(directory, { signal, onStage }) {
+    onStage('downloading the ceremony key');
+    await downloadSemaphore(directory, signal);
+  },
+  input: () => ({
+    // The secret must be below the order of the Baby Jubjub subgroup, which is slightly above 2^250.
+    secret: `${BigInt.asUintN(250, element('secret'))}`,
+    merkleProofLength: '20',
+    merkleProofIndex: '699050',
+    merkleProofSiblings: Array.from({ length: 20 }, (_, i) => `${element(`sibling ${i}`)}`),
+    message: `${element('message')}`,
+    scope: `${element('scope')}`,
+  }),
+};
+
+const SHA256_SOURCE: CircomSource = {
+  text: 'pragma circom 2.1.6;\ninclude "sha256/sha256.circom";\ncomponent main = Sha256(512);\n',
+  // Simplification level 1 (`--O1`) is circom's default.
+  simplification: 1,
+};
+
+const sha256Circuit: BuiltInCircuit = {
+  write: (directory, context) => compileAndSetUp(SHA256_SOURCE, directory, context),
+  input: () => ({ in: Array.from({ length: 512 }, (_, i) => `${element(`bit ${i}`) & 1n}`) }),
+};
+
+/**
+ * Returns a chain of squarings that fills a domain of 2^`bits` rows, where `bits` is at least 11. The chain repeats one
+ * template and is not simplified, so that circom compiles the circuit quickly.
+ */
+function dense(bits: number): BuiltInCircuit {
+  const text = `pragma circom 2.1.6;
+template Squarings(n) {
+  signal input in;
+  signal output out;
+  signal x[n - 1];
+  x[0] <== in * in;
+  for (var i = 1; i < n - 1; i++) x[i] <== x[i - 1] * x[i - 1];
+  out <== x[n - 2] * x[n - 2];
+}
+// A block occupies 1024 rows, including the row that connects its input. The first block is three rows shorter, which
+// leaves one row to connect the output and two rows that Groth16 adds for the public wires.
+template Dense(blocks) {
+  signal input in;
+  signal output out;
+  component first = Squarings(1020);
+  component block[blocks - 1];
+  first.in <== in;
+  var previous = first.out;
+  for (var i = 0; i < blocks - 1; i++) {
+    block[i] = Squarings(1023);
+    block[i].in <== previous;
+    previous = block[i].out;
+  }
+  out <== previous;
+}
+component main = Dense(${2 ** (bits - 10)});
+`;
+  return {
+    write: (directory, context) => compileAndSetUp({ text, simplification: 0 }, directory, context),
+    input: () => ({ in: `${element('dense')}` }),
+  };
+}
+
+const BUILT_IN = {
+  'merkle-20': merkle,
+  'semaphore-20': semaphore,
+  sha256: sha256Circuit,
+  'dense-16': dense(16),
+  'dense-17': dense(17),
+  'dense-18': dense(18),
+  'dense-19': dense(19),
+  'dense-20': dense(20),
+};
+export type CircuitName = keyof typeof BUILT_IN;
+export const CIRCUIT_NAMES = Object.keys(BUILT_IN) as readonly CircuitName[];
+
+async function compileAndSetUp(source: CircomSource, directory: string, context: FixtureContext): Promise<void> {
+  const { signal, onStage } = context;
+  onStage('compiling');
+  const { r1cs, wasm } = await compileCircuit(source, { signal });
+  const { zkey } = await singlePartySetup(r1cs, {
+    signal,
+    onProgress: ({ done, total }) => onStage(`generating the key (${total && 10 * Math.floor((10 * done) / total)}%)`),
+  });
+  const { header, sections } = parseZkey(zkey, { level: 'header' });
+  const { folded: _, ...standard } = sections;
+  await writeFile(pathsIn(directory).zkey, writeZkey({ header, sections: standard }));
+  await writeFile(pathsIn(directory).wasm, wasm);
+}
+
+/** Writes the witness and the verification key. snarkjs computes both, so that neither depends on zkraft's prover. */
+export async function deriveFiles(paths: CircuitPaths, { signal, onStage }: FixtureContext): Promise<void> {
+  onStage('computing the witness');
+  const snarkjs = (...args: string[]) => runMeasured(process.execPath, [snarkjsCli(), ...args], signal);
+  await snarkjs('zkey', 'export', 'verificationkey', paths.zkey, paths.verificationKey);
+  await snarkjs('wtns', 'calculate', paths.wasm, paths.input, paths.wtns).catch(() => {
+    // Discard snarkjs's message, because that message can quote private input.
+    const remedy = 'run zkraft prove with the same files to see the reason';
+    throw new ZkraftError(
+      'bench_failed',
+      `snarkjs cannot compute a witness from ${paths.wasm} and ${paths.input}; ${remedy}`,
+      { field: 'input' },
+    );
+  });
+}
+
+/** Returns the files of a built-in circuit, and generates them in `cacheDir` on first use. */
+export async function builtInCircuit(
+  name: CircuitName,
+  cacheDir: string,
+  context: FixtureContext,
+): Promise<CircuitPaths> {
+  const directory = join(cacheDir, name);
+  if (existsSync(directory)) return pathsIn(directory);
+  await mkdir(cacheDir, { recursive: true });
+  // Rename the directory only when it is complete, so that an interrupted run leaves no partial cache entry.
+  const staging = await mkdtemp(join(cacheDir, `.${name}-`));
+  try {
+    await writeFile(pathsIn(staging).input, JSON.stringify(await BUILT_IN[name].input()));
+    await BUILT_IN[name].write(staging, context);
+    await deriveFiles(pathsIn(staging), context);
+    await rename(staging, directory);
+  } finally {
+    await rm(staging, { recursive: true, force: true });
+  }
+  return pathsIn(directory);
+}
