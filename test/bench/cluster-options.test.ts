@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { parseClusterBenchOptions } from '../../bench/cluster/index.ts';
+import { parseClusterBenchOptions } from '../../bench/cluster/options.ts';
 
-describe('the flags of bench cluster', () => {
-  it('have defaults: fifteen seconds a step; one, eight and 64 workers; no history, no long run', () => {
+describe('parseClusterBenchOptions', () => {
+  it('by default, the cluster benchmark uses 15-second steps with 1, 8 and 64 workers and skips the --history and --tasks steps', () => {
     assert.deepEqual(parseClusterBenchOptions({}), {
       seconds: 15,
       workers: [1, 8, 64],
@@ -13,7 +13,7 @@ describe('the flags of bench cluster', () => {
     });
   });
 
-  it('are taken as they are given', () => {
+  it('parseClusterBenchOptions parses integers and comma-separated lists', () => {
     assert.deepEqual(
       parseClusterBenchOptions({
         seconds: '3',
@@ -37,7 +37,7 @@ describe('the flags of bench cluster', () => {
     { rate: '0' },
     { tasks: 'many' },
   ]) {
-    it(`are refused by name: ${JSON.stringify(flags)}`, () => {
+    it(`parseClusterBenchOptions rejects ${JSON.stringify(flags)} with an error that names the flag`, () => {
       assert.throws(() => parseClusterBenchOptions(flags), { code: 'usage', field: Object.keys(flags)[0] });
     });
   }

@@ -5,14 +5,14 @@ import { gaps, type RaftReport, raftReportLines } from '../../bench/raft/report.
 
 const upTo = (count: number): number[] => Array.from({ length: count }, (_, i) => count - i);
 
-describe('the report of bench raft', () => {
-  it('gives samples that were taken, the least that so many do not exceed', () => {
+describe('Raft benchmark report', () => {
+  it('the report computes percentiles by the nearest-rank method', () => {
     assert.deepEqual(gaps(upTo(50)), { rounds: 50, p50_ms: 25, p90_ms: 45, p99_ms: 50, max_ms: 50 });
     assert.deepEqual(latencies(upTo(1_000)), { p50: 500, p95: 950, p99: 990, max: 1_000 });
     assert.deepEqual(gaps([7.6]), { rounds: 1, p50_ms: 8, p90_ms: 8, p99_ms: 8, max_ms: 8 });
   });
 
-  it('is a table of loads and a table of gaps, with every figure', () => {
+  it('the report prints throughput, failover and leadership transfer figures in aligned tables', () => {
     const load = { perSecond: 1234.5, latencyMs: { p50: 1.234, p95: 22.2, p99: 33.3, max: 44.4 } };
     const gap = (first: number) => ({ rounds: 50, p50_ms: first, p90_ms: 901, p99_ms: 902, max_ms: 903 });
     const report: RaftReport = {
@@ -34,6 +34,6 @@ describe('the report of bench raft', () => {
         1,
       );
     const tables = lines.filter((line) => /\d$|max$/.test(line)).slice(1);
-    assert.equal(new Set(tables.map(({ length }) => length)).size, 1, 'figures stand below one another');
+    assert.equal(new Set(tables.map(({ length }) => length)).size, 1, 'columns are aligned');
   });
 });

@@ -1,80 +1,65 @@
-/** The frame around every command. */
+/** Process exit and signal handling of the command runner. */
+
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { pathToFileURL } from 'node:url';
-import { ROOT } from '../support/cli.ts';
 
-const frame = pathToFileURL(join(ROOT, 'dist', 'cli', 'run.js'));
-/** More than a pipe holds. */
-const LONG = 1_000_000;
+const RUN_MODULE = new URL('../../src/cli/run.js', import.meta.url);
+/** An output size that exceeds the pipe buffer. */
+const OUTPUT_BYTES = 1_000_000;
+/**
+ * Source code for the child process. The code makes `setTimeout` delays 100 times shorter and leaves a server
+ * listening.
+ */
+const LEAK_HANDLE = `
+  const realSetTimeout = setTimeout;
+  globalThis.setTimeout = (callback, ms) => realSetTimeout(callback, ms / 100);
+  (await import('node:net')).createServer().listen(0, '127.0.0.1');`;
 
-test('a process ends with its exit code though something in it was left open', async () => {
-  const program = `
-    import { createServer } from 'node:net';
-    import { run } from '${frame}';
-    await run(false, async () => {
-      createServer().listen(0);
-      return 3;
-    });`;
-  const child = spawn(process.execPath, ['--input-type=module', '--eval', program], {
-    stdio: 'inherit',
-    timeout: 20_000,
-    killSignal: 'SIGKILL',
+/** Runs `body` as a command handler in a child process. */
+function spawnCommand(body: string) {
+  const script = `import { run } from '${RUN_MODULE}'; await run(false, async () => { ${body} });`;
+  const child = spawn(process.execPath, ['--input-type=module', '--eval', script], {
+    stdio: ['pipe', 'pipe', 'inherit'],
   });
-  const [code] = await once(child, 'exit');
-  assert.equal(code, 3);
+  return { child, exitCode: once(child, 'exit').then(([code]) => code) };
+}
+
+test('the process exits with the code that the command returns, even if the command leaves a server open', async () => {
+  assert.equal(await spawnCommand(`${LEAK_HANDLE} return 3;`).exitCode, 3);
 });
 
-test('and not before a slow reader has all of its output', async () => {
-  const program = `
-    import { createServer } from 'node:net';
-    import { run } from '${frame}';
-    await run(false, async () => {
-      createServer().listen(0);
-      process.stdout.write('x'.repeat(${LONG}));
-    });`;
-  const child = spawn(process.execPath, ['--input-type=module', '--eval', program], {
-    stdio: ['ignore', 'pipe', 'inherit'],
-    timeout: 20_000,
-    killSignal: 'SIGKILL',
-  });
-  await sleep(7_000);
+test('a command does not exit until a slow reader has received all its output', async () => {
+  const { child, exitCode } = spawnCommand(`${LEAK_HANDLE} process.stdout.write('x'.repeat(${OUTPUT_BYTES}));`);
+  await once(child.stdout, 'readable');
+  await sleep(300);
   let length = 0;
-  for await (const part of child.stdout) length += part.length;
-  assert.equal(length, LONG);
-  assert.equal(child.exitCode ?? (await once(child, 'exit'))[0], 0);
+  for await (const chunk of child.stdout) length += chunk.length;
+  assert.equal(length, OUTPUT_BYTES);
+  assert.equal(await exitCode, 0);
 });
 
-test('a signal that comes twice at once is one; one more ends the process', async () => {
-  const program = (ms: number) => `
-    import { run } from '${frame}';
-    await run(false, async ({ signal }) => {
-      console.log('ready');
-      // Which a process that waits for a signal alone would not have: something to do.
-      const waiting = setInterval(() => {}, 1_000);
-      await new Promise((resolve) => signal.addEventListener('abort', resolve));
-      clearInterval(waiting);
-      await new Promise((resolve) => setTimeout(resolve, ${ms}));
-      return 7;
-    });`;
-  const begin = async (ms: number) => {
-    const child = spawn(process.execPath, ['--input-type=module', '--eval', program(ms)], {
-      stdio: ['ignore', 'pipe', 'inherit'],
-    });
-    await once(child.stdout, 'data');
-    child.kill('SIGINT');
-    await sleep(20);
-    child.kill('SIGINT');
-    return child;
-  };
-  const [code] = await once(await begin(300), 'exit');
-  assert.equal(code, 7);
-  const slow = await begin(20_000);
-  await sleep(3_000);
-  slow.kill('SIGINT');
-  assert.equal((await once(slow, 'exit'))[0], 130);
+test('the command runner ignores a second SIGINT sent 20 ms after the first, but exits with code 130 if the gap is 3 s', async () => {
+  for (const [gapMs, expected] of [
+    [20, 7],
+    [3_000, 130],
+  ]) {
+    const { child, exitCode } = spawnCommand(`
+      let nowMs = 0;
+      performance.now = () => nowMs;
+      const keepAlive = setInterval(() => {}, 1_000);
+      for (let i = 0; i < 2; i++) {
+        await new Promise((resolve) => {
+          process.once('SIGINT', resolve);
+          console.log('ready');
+        });
+        nowMs += ${gapMs};
+      }
+      clearInterval(keepAlive);
+      return 7;`);
+    child.stdout.on('data', () => child.kill('SIGINT'));
+    assert.equal(await exitCode, expected);
+  }
 });

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
 import {
   ERROR_TABLE,
   formatDurationMs,
@@ -14,11 +13,12 @@ import {
   unpackElements,
   ZkraftError,
 } from '../../src/common/index.ts';
+import { fc } from '../support/fast-check.ts';
 
-const refused = (code: string) => (error: unknown) => error instanceof ZkraftError && error.code === code;
+const hasCode = (code: string) => (error: unknown) => error instanceof ZkraftError && error.code === code;
 
-describe('a field element', () => {
-  it('is read from canonical decimal and hex text', () => {
+describe('field elements', () => {
+  it('parseElement accepts canonical decimal and hexadecimal strings', () => {
     assert.equal(parseElement('0', 'x'), 0n);
     assert.equal(parseElement('42', 'x'), 42n);
     assert.equal(parseElement('0x2A', 'x'), 42n);
@@ -26,7 +26,7 @@ describe('a field element', () => {
     assert.equal(parseElement(String(R - 1n), 'x'), R - 1n);
   });
 
-  it('is refused, never reduced, when it is malformed or not below r', () => {
+  it('parseElement rejects malformed text, non-strings and values at or above the scalar field modulus', () => {
     const bad = [
       '',
       ' 1',
@@ -48,19 +48,23 @@ describe('a field element', () => {
     for (const text of bad)
       assert.throws(
         () => parseElement(text, 'leaves[3]', 'invalid_leaf'),
-        refused('invalid_leaf'),
+        hasCode('invalid_leaf'),
         JSON.stringify(text),
       );
     for (const value of [1, 1n, null, undefined, [], {}, true])
-      assert.throws(() => parseElement(value, 'x'), refused('invalid_input'));
+      assert.throws(() => parseElement(value, 'x'), hasCode('invalid_input'));
     assert.throws(
       () => parseElement('9'.repeat(1_000_000), 'x'),
       (error) => error instanceof ZkraftError && error.message.length < 400,
     );
+    assert.throws(
+      () => parseElement('0987654', 'x'),
+      (error: Error) => !error.message.includes('987654'),
+    );
     assert.throws(() => parseElement('z', 'leaves[3]'), /leaves\[3\]/);
   });
 
-  it('survives text and bytes', () => {
+  it('field elements round-trip through the text and binary encodings', () => {
     fc.assert(
       fc.property(fc.bigInt({ min: 0n, max: R - 1n }), (value) => {
         assert.equal(parseElement(String(value), 'x'), value);
@@ -71,24 +75,24 @@ describe('a field element', () => {
     );
   });
 
-  it('is refused in bytes too when it is not below r', () => {
+  it('unpackElements rejects an element equal to the scalar field modulus, and input that is not a multiple of 32 bytes', () => {
     assert.deepEqual(unpackElements(packElements([1n, R - 1n]), 'leaves'), [1n, R - 1n]);
     assert.throws(() => unpackElements(packElements([1n, R]), 'leaves'), /leaves\[1\]/);
-    assert.throws(() => unpackElements(new Uint8Array(33), 'leaves'), refused('invalid_input'));
+    assert.throws(() => unpackElements(new Uint8Array(33), 'leaves'), hasCode('invalid_input'));
   });
 });
 
-describe('a duration', () => {
-  it('is a number and a unit', () => {
+describe('durations', () => {
+  it('parseDurationMs accepts only an integer followed by ms, s, m or h', () => {
     assert.equal(parseDurationMs('50ms'), 50);
     assert.equal(parseDurationMs('1s'), 1000);
     assert.equal(parseDurationMs('5m'), 300_000);
     assert.equal(parseDurationMs('2h'), 7_200_000);
     for (const text of ['', '5', 's', '1 s', '1.5s', '-1s', '1d', '1000000000000s'])
-      assert.throws(() => parseDurationMs(text), refused('invalid_request'));
+      assert.throws(() => parseDurationMs(text), hasCode('invalid_request'));
   });
 
-  it('is written as it is read', () => {
+  it('durations round-trip through formatDurationMs and parseDurationMs', () => {
     fc.assert(
       fc.property(fc.integer({ min: 0, max: 10_000_000 }), (ms) =>
         assert.equal(parseDurationMs(formatDurationMs(ms)), ms),
@@ -97,8 +101,8 @@ describe('a duration', () => {
   });
 });
 
-describe('an error', () => {
-  it('crosses threads and the wire as plain JSON', () => {
+describe('errors', () => {
+  it('ZkraftError round-trips through JSON, and unrecognized exceptions get the code "internal"', () => {
     const error = new ZkraftError('invalid_leaf', 'leaf 3 is zero', { field: 'leaves[3]' });
     const back = ZkraftError.fromJSON(JSON.parse(JSON.stringify(error)));
     assert.deepEqual(
@@ -111,7 +115,7 @@ describe('an error', () => {
     assert.equal(ZkraftError.from('text').code, 'internal');
   });
 
-  it('has an HTTP status, an exit code and a text for every code', () => {
+  it('every error code has a valid HTTP status, exit code and description', () => {
     for (const [code, row] of Object.entries(ERROR_TABLE)) {
       assert.match(code, /^[a-z0-9_]+$/);
       assert.ok(row.http >= 400 && row.http < 600, code);

@@ -6,22 +6,22 @@ import { describe, it } from 'node:test';
 import { isErrorCode, ZkraftError } from '../../src/common/index.ts';
 import { envOf, loadConfig, SETTING_KEYS, SETTINGS, type Setting } from '../../src/config/index.ts';
 
-const folder = mkdtempSync(join(tmpdir(), 'zkraft-config-'));
+const directory = mkdtempSync(join(tmpdir(), 'zkraft-config-'));
 let files = 0;
 function yaml(text: string): string {
   files += 1;
-  const path = join(folder, `${files}.yaml`);
+  const path = join(directory, `${files}.yaml`);
   writeFileSync(path, text);
   return path;
 }
-const refuses = (sources: Parameters<typeof loadConfig>[0], code: string, pattern: RegExp) =>
+const assertRejected = (sources: Parameters<typeof loadConfig>[0], code: string, pattern: RegExp) =>
   assert.throws(
     () => loadConfig(sources),
     (error) => error instanceof ZkraftError && error.code === code && pattern.test(error.message),
   );
 
-describe('settings', () => {
-  it('take a flag before the environment, the environment before the file, the file before the default', () => {
+describe('loadConfig', () => {
+  it('flags override environment variables, which override the configuration file, which overrides the defaults', () => {
     const file = yaml('server:\n  port: 1111\n  host: 127.0.0.2\n');
     const env = { SERVER_PORT: '2222', SERVER_IDLE_TIMEOUT: '9s' };
     assert.equal(loadConfig().get('server.port'), 8080);
@@ -35,7 +35,7 @@ describe('settings', () => {
     assert.equal(all.sourceOf('server.idle_timeout'), 'environment SERVER_IDLE_TIMEOUT');
   });
 
-  it('know both spellings of the environment, the longer one first', () => {
+  it('loadConfig accepts aliases of environment variables, but prefers the variable named after the full setting key', () => {
     for (const [name, key, value] of [
       ['COORDINATOR_RAFT_NODE_ID', 'coordinator.raft.node_id', 'n1'],
       ['RAFT_NODE_ID', 'coordinator.raft.node_id', 'n1'],
@@ -69,36 +69,46 @@ describe('settings', () => {
     );
   });
 
-  it('read lists of objects from the file and from JSON in the environment', () => {
+  it('loadConfig rejects a minimum worker version that is not a semantic version', () => {
+    const sources = (version: string) => ({ env: { COORDINATOR_MIN_WORKER_VERSION: version } });
+    for (const version of ['0.10.0', '1.2.3-rc.0', '1.2.3-01a']) {
+      assert.equal(loadConfig(sources(version)).get('coordinator.min_worker_version'), version);
+    }
+    for (const version of ['01.2.3', '0.02.0', '1.2.03-rc', '1.2.3-rc.01', '1.2.3-rc..1', '1.2.3-']) {
+      assertRejected(sources(version), 'config_invalid', /min_worker_version/);
+    }
+  });
+
+  it('loadConfig reads lists of objects from YAML and from JSON in the environment', () => {
     const file = yaml('coordinator:\n  raft:\n    peers:\n      - id: c1\n        address: c1:7000\n');
     assert.deepEqual(loadConfig({ file }).get('coordinator.raft.peers'), [{ id: 'c1', address: 'c1:7000' }]);
     const env = { COORDINATOR_RAFT_PEERS: '[{"id":"c2","address":"c2:7000"}]' };
     assert.deepEqual(loadConfig({ env }).get('coordinator.raft.peers'), [{ id: 'c2', address: 'c2:7000' }]);
   });
 
-  it('read peers as id=address too, and refuse what is neither', () => {
+  it('loadConfig parses peers in id=address form and rejects a peer without an address', () => {
     const peers = (text: string) => loadConfig({ env: { COORDINATOR_RAFT_PEERS: text } }).get('coordinator.raft.peers');
     assert.deepEqual(peers('c1=10.0.0.1:7000, c2=[::1]:7000'), [
       { id: 'c1', address: '10.0.0.1:7000' },
       { id: 'c2', address: '[::1]:7000' },
     ]);
-    refuses({ env: { COORDINATOR_RAFT_PEERS: 'c1' } }, 'config_invalid', /coordinator\.raft\.peers/);
+    assertRejected({ env: { COORDINATOR_RAFT_PEERS: 'c1' } }, 'config_invalid', /coordinator\.raft\.peers/);
   });
 
-  it('are refused by name when they are unknown, of the wrong type or out of range', () => {
-    refuses({ file: yaml('server:\n  prot: 1\n') }, 'config_invalid', /unknown setting server\.prot/);
-    refuses({ file: yaml('grpc_port: 1\n') }, 'config_invalid', /did you mean coordinator\.grpc_port/);
-    refuses({ file: yaml('server: 5\n') }, 'config_invalid', /server must hold settings/);
-    refuses({ file: yaml('server:\n  port: "yes"\n') }, 'config_invalid', /server\.port.*file/);
-    refuses({ file: yaml('server:\n  port: 1\n  port: 2\n') }, 'config_invalid', /unique/i);
-    refuses({ env: { SERVER_PORT: '70000' } }, 'config_invalid', /server\.port.*SERVER_PORT.*65535/);
-    refuses({ flags: { 'server-idle-timeout': '5 minutes' } }, 'config_invalid', /not a duration/);
-    refuses({ env: { ZKP_BACKEND: 'cuda' } }, 'config_invalid', /must be one of auto, wasm, webgpu, snarkjs/);
-    refuses({ file: join(folder, 'absent.yaml') }, 'file_not_found', /absent\.yaml/);
+  it('loadConfig rejects a setting that is unknown, has the wrong type or is out of range, and explains the problem', () => {
+    assertRejected({ file: yaml('server:\n  prot: 1\n') }, 'config_invalid', /unknown setting server\.prot/);
+    assertRejected({ file: yaml('grpc_port: 1\n') }, 'config_invalid', /did you mean coordinator\.grpc_port/);
+    assertRejected({ file: yaml('server: 5\n') }, 'config_invalid', /server must be a mapping/);
+    assertRejected({ file: yaml('server:\n  port: "yes"\n') }, 'config_invalid', /server\.port.*file/);
+    assertRejected({ file: yaml('server:\n  port: 1\n  port: 2\n') }, 'config_invalid', /unique/i);
+    assertRejected({ env: { SERVER_PORT: '70000' } }, 'config_invalid', /server\.port.*SERVER_PORT.*65535/);
+    assertRejected({ flags: { 'server-idle-timeout': '5 minutes' } }, 'config_invalid', /not a duration/);
+    assertRejected({ env: { ZKP_BACKEND: 'cuda' } }, 'config_invalid', /must be one of auto, wasm, webgpu, snarkjs/);
+    assertRejected({ file: join(directory, 'absent.yaml') }, 'file_not_found', /absent\.yaml/);
   });
 
-  it('never print a secret, and read one from a file', () => {
-    const path = join(folder, 'password');
+  it('loadConfig reads secrets from files, and secrets appear in neither toYaml() output nor validation errors', () => {
+    const path = join(directory, 'password');
     writeFileSync(path, 'hunter2\n');
     const config = loadConfig({ env: { DATABASE_PASSWORD_FILE: path, DATABASE_URL: 'postgres://u:hunter3@h/d' } });
     assert.equal(config.get('database.password'), 'hunter2');
@@ -108,14 +118,14 @@ describe('settings', () => {
     assert.deepEqual([config.get('database.password'), config.latest('database.password')], ['hunter2', 'hunter5']);
     rmSync(path);
     assert.equal(config.latest('database.password'), 'hunter2');
-    refuses({ env: { DATABASE_PASSWORD_FILE: '/absent' } }, 'config_invalid', /DATABASE_PASSWORD_FILE/);
+    assertRejected({ env: { DATABASE_PASSWORD_FILE: '/absent' } }, 'config_invalid', /DATABASE_PASSWORD_FILE/);
     assert.throws(
       () => loadConfig({ flags: { 'worker-token': 'hunter4'.repeat(100) } }),
       (error) => error instanceof ZkraftError && !error.message.includes('hunter4'),
     );
   });
 
-  it('have defaults that pass their own limits, a text, and environment names of their own', () => {
+  it('every setting has a valid default, a description and unique environment variables', () => {
     const seen = new Map<string, string>();
     for (const key of SETTING_KEYS) {
       const row = SETTINGS[key] as Setting;

@@ -1,7 +1,13 @@
-/** How much of a batch a worker gets at once, and how its speed is known. */
+/** Tests how the scheduler groups tasks into chunks (tasks leased together) and estimates each worker's speed. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { Chunk, chunkSize, type WorkerView, WorkSpeeds } from '../../src/coordinator/scheduler/index.ts';
+import {
+  ChunkPlan,
+  chunkSize,
+  LookaheadBudget,
+  WorkerSpeeds,
+  type WorkerView,
+} from '../../src/coordinator/scheduler/index.ts';
 import type { ReadyTask } from '../../src/store/types.ts';
 
 const worker: WorkerView = {
@@ -12,52 +18,49 @@ const worker: WorkerView = {
   softwareVersion: '0.1.0',
   backends: ['wasm'],
   chunkMax: 128,
+  memoryBytes: 100,
+  freeBytes: 100,
+  running: new Map(),
+  loadedCircuits: new Set(),
+  isConnected: true,
+  isReserved: false,
+  taskKinds: ['merkle'],
   cachedCircuits: new Set(),
-  proven: true,
+  reliable: true,
 };
 
-const row = (leafIndex: number, batchId = 'b1'): ReadyTask => ({
-  id: `${batchId}-${leafIndex}`,
+const row = (id: number, fields: Partial<ReadyTask> = {}): ReadyTask => ({
+  id: String(id),
   circuitId: 'merkle-8',
   circuitDigest: 'ab',
-  treeId: 'cd',
-  depth: 8,
-  leafIndex,
-  root: new Uint8Array(32),
-  externalHash: new Uint8Array(32),
+  payload: { kind: 'merkle', root: '1', externalHash: '0' },
+  groupKey: 'g',
+  inputBytes: 100,
   priority: 0,
   attempt: 0,
   requestId: 'r',
   createdAt: new Date(0),
-  member: { batchId, position: leafIndex },
+  ...fields,
 });
 
-/** The leaves of each chunk, as a pass would cut them. */
-function cut(leaves: readonly number[], size: number): number[][] {
-  const chunks: Chunk[] = [];
-  for (const next of leaves.map((leafIndex) => row(leafIndex))) {
-    const chunk = chunks.at(-1);
-    if (chunk?.takes(next)) chunk.rows.push(next);
-    else chunks.push(new Chunk(worker, next, size));
-  }
-  return chunks.map(({ rows }) => rows.map(({ leafIndex }) => leafIndex));
-}
-const upTo = (count: number): number[] => Array.from({ length: count }, (_, i) => i);
-
-describe('the size of a chunk', () => {
-  test('is about two seconds of work, and small while the speed is not known', () => {
+describe('chunkSize', () => {
+  test('chunkSize returns the number of tasks that a worker proves in two seconds, or 4 if the speed of the worker is unknown', () => {
     assert.equal(chunkSize(worker), 4);
     assert.equal(chunkSize(worker, 100), 20);
     assert.equal(chunkSize(worker, 25), 80);
   });
 
-  test('is one for a worker that is slow, or takes no chunks', () => {
-    assert.equal(chunkSize(worker, 5_000), 1);
-    const { chunkMax: _, ...older } = worker;
-    assert.equal(chunkSize(older, 10), 1);
+  test('a chunk of a slow circuit grows to 16 tasks, but to at most six seconds of work', () => {
+    assert.equal(chunkSize(worker, 300), 16);
+    assert.equal(chunkSize(worker, 1_000), 6);
   });
 
-  test('has limits: what the worker takes, and what all its slots may hold together', () => {
+  test('chunkSize returns 1 for a worker that is slow or does not accept chunks', () => {
+    assert.equal(chunkSize(worker, 5_000), 1);
+    assert.equal(chunkSize({ ...worker, chunkMax: 1 }, 10), 1);
+  });
+
+  test("chunkSize respects the worker's chunk limit and the limit on leases per worker", () => {
     assert.equal(chunkSize(worker, 0.01), 128);
     assert.equal(chunkSize({ ...worker, chunkMax: 10 }, 1), 10);
     assert.equal(chunkSize({ ...worker, slots: 64 }, 1), 8);
@@ -65,44 +68,62 @@ describe('the size of a chunk', () => {
   });
 });
 
-describe('a chunk', () => {
-  test('ends where a subtree does, when that leaves it half of its size', () => {
-    assert.deepEqual(
-      cut(upTo(40), 20).map((leaves) => leaves.length),
-      [16, 16, 8],
-    );
-    assert.deepEqual(cut(upTo(16), 8), [upTo(8), upTo(16).slice(8)]);
-    // The first is short of the subtree's end, and goes on to the next.
-    assert.deepEqual(cut(upTo(40).slice(13), 20)[0], upTo(32).slice(13));
+describe('ChunkPlan', () => {
+  const take = (plan: ChunkPlan): string[] => plan.take().map(({ rows }) => rows.map(({ id }) => id).join(' '));
+
+  test('ChunkPlan divides the tasks of a group into consecutive ranges, in proportion to the capacity of each chunk', () => {
+    const plan = new ChunkPlan();
+    plan.start(row(0), worker, 4);
+    plan.start(row(1), worker, 8);
+    for (const id of [2, 3, 4, 5]) assert.ok(plan.join(row(id)));
+    assert.deepEqual(take(plan), ['0 1', '2 3 4 5']);
   });
 
-  test('is no smaller because its leaves are far apart, and holds a leaf as often as it was asked for', () => {
-    assert.deepEqual(cut([0, 100, 200, 300, 400, 500], 4), [
-      [0, 100],
-      [200, 300],
-      [400, 500],
-    ]);
-    assert.deepEqual(cut([7, 7, 7, 7], 4), [[7, 7, 7, 7]]);
+  test('a task joins only a chunk that has room and the same group key, priority and circuit [mutant:chunk-spans-owners]', () => {
+    const plan = new ChunkPlan();
+    plan.start(row(0), worker, 2);
+    const rows = [row(1, { groupKey: 'h' }), row(2, { priority: 1 }), row(3, { circuitDigest: 'cd' }), row(4), row(5)];
+    for (const next of rows) plan.join(next);
+    assert.deepEqual(take(plan), ['0 4']);
   });
 
-  test('is of one batch', () => {
-    const chunk = new Chunk(worker, row(0), 8);
-    assert.equal(chunk.takes(row(1, 'b2')), false);
-    const { member: _, ...single } = row(1);
-    assert.equal(chunk.takes(single), false);
+  test("a retried task joins a chunk only if the chunk's worker is allowed to run the retry", () => {
+    const plan = new ChunkPlan();
+    plan.start(row(0), worker, 4);
+    plan.start(row(1), { ...worker, id: 'w2', reliable: false }, 4);
+    const allowed = { ...worker, id: 'w3' };
+    plan.start(row(2), allowed, 4);
+    plan.join(row(3, { attempt: 1 }), [allowed]);
+    for (const id of [4, 5]) plan.join(row(id));
+    assert.deepEqual(take(plan), ['0 1', '2 4', '3 5']);
   });
 });
 
-describe('the speed of a worker', () => {
+test('LookaheadBudget grows by 1 row per millisecond and by 16 rows per match, and holds 8 to 1,024 rows after a refill', () => {
+  const budget = new LookaheadBudget();
+  const spend = (): number => {
+    let rows = 0;
+    for (; !budget.isSpent; rows += 1) budget.skipped();
+    return rows;
+  };
+  const allowed = [0, 1, 101, 1_000_000].map((nowMs) => {
+    budget.refill(nowMs);
+    return spend();
+  });
+  budget.matched();
+  assert.deepEqual([...allowed, spend()], [1_024, 8, 100, 1_024, 16]);
+});
+
+describe('WorkerSpeeds', () => {
   const lease = (epoch: number) => ({ taskId: 't', workerId: 'w1', attempt: 1, epoch });
 
-  test('is the time of a whole chunk over its proofs, and known once it has ended', () => {
-    const speeds = new WorkSpeeds();
+  test('WorkerSpeeds records the time per proof when the last task of a chunk completes', () => {
+    const speeds = new WorkerSpeeds();
     speeds.leased(lease(5), 1_000);
     speeds.leased(lease(5), 1_400);
-    speeds.made(lease(5), 'c', false, 950, 1_900);
+    speeds.completed(lease(5), 'c', false, 950, 1_900);
     assert.equal(speeds.of('w1', 'c'), undefined);
-    speeds.made(lease(5), 'c', true, 1_050, 2_000);
+    speeds.completed(lease(5), 'c', true, 1_050, 2_000);
     assert.deepEqual(
       [speeds.of('w1', 'c'), speeds.of('w1', 'another'), speeds.of('w2', 'c')],
       [500, undefined, undefined],
@@ -111,32 +132,32 @@ describe('the speed of a worker', () => {
     assert.equal(speeds.of('w1', 'c'), undefined);
   });
 
-  test('leaves out the time in which the worker had to fetch the circuit, which a late notice tells', () => {
-    const speeds = new WorkSpeeds();
+  test("WorkerSpeeds excludes a worker's preparation time from the time per proof, even if the start report arrives late", () => {
+    const speeds = new WorkerSpeeds();
     speeds.leased(lease(5), 1_000);
     speeds.started(lease(5), 9_200);
-    speeds.made(lease(5), 'c', false, 8_500, 9_500);
+    speeds.completed(lease(5), 'c', false, 8_500, 9_500);
     speeds.started(lease(5), 9_900);
-    speeds.made(lease(5), 'c', true, 9_000, 10_000);
+    speeds.completed(lease(5), 'c', true, 9_000, 10_000);
     assert.equal(speeds.of('w1', 'c'), 500);
   });
 
-  test('is not told by work that was leased by another leader', () => {
-    const speeds = new WorkSpeeds();
-    speeds.made(lease(5), 'c', true, 40, 2_000);
+  test("WorkerSpeeds does not estimate a worker's speed from a lease granted by a previous leader", () => {
+    const speeds = new WorkerSpeeds();
+    speeds.completed(lease(5), 'c', true, 40, 2_000);
     assert.equal(speeds.of('w1', 'c'), undefined);
     assert.equal(speeds.slotMs, 40);
   });
 
-  test('says how many workers are wanted: for what is under way, and for the queue within a minute', () => {
-    const speeds = new WorkSpeeds();
+  test('WorkerSpeeds estimates how many workers are needed to run the current leases and clear the queue in one minute', () => {
+    const speeds = new WorkerSpeeds();
     assert.deepEqual(
       [speeds.workersWanted(0, 0, 2), speeds.workersWanted(9_000, 0, 2), speeds.workersWanted(9_000, 2, 2)],
       [0, 1, 2],
-      'one more while nobody knows how fast they are',
+      'one extra worker is wanted while the speed is unknown',
     );
-    speeds.made(lease(5), 'c', true, 100, 2_000);
-    assert.equal(speeds.workersWanted(0, 7, 2), 4, 'those that keep up are to stay');
-    assert.equal(speeds.workersWanted(6_000, 8, 2), 9, '600 s of work in a minute take ten slots more');
+    speeds.completed(lease(5), 'c', true, 100, 2_000);
+    assert.equal(speeds.workersWanted(0, 7, 2), 4, 'busy workers are wanted even if the queue is empty');
+    assert.equal(speeds.workersWanted(6_000, 8, 2), 9, 'clearing 600 s of work in one minute takes ten more slots');
   });
 });

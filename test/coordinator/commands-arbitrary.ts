@@ -1,54 +1,62 @@
 /**
- * Random command sequences over few names, so that they meet: leases that are right, stale, of others, of the future.
+ * Generates random command sequences over a few task and worker IDs, so that commands often conflict.
  *
- * A step is an intention with random numbers in it; `commandOf` turns it into a command against the state as it is, so
- * that many commands hit live leases and many just miss.
+ * A `Step` is a set of random choices, which `commandOf` turns into a command using the current state. Many commands
+ * therefore name a live lease exactly, and many others name a live lease with one incorrect field.
  */
-import fc from 'fast-check';
-import type { CommandBody, CoordinatorState, LeaseRef, TaskSpec } from '../../src/coordinator/state/index.ts';
+
+import type { CommandBody, CoordinatorState, LeaseRef } from '../../src/coordinator/state/index.ts';
+import { fc } from '../support/fast-check.ts';
 
 const uuid = (n: number): string => `00000000-0000-4000-8000-${String(n).padStart(12, '0')}`;
 export const TASK_IDS = [1, 2, 3, 4, 5, 6].map(uuid);
 const WORKER_IDS = ['w1', 'w2', 'w3'];
 const CODES = ['internal', 'wrong_path', 'prover_timeout'];
 
-export const specOf = (id: string): TaskSpec => ({
-  id,
-  requestId: `request of ${id}`,
+/** Returns the fields of a `chunk_assigned` command that describe its tasks. */
+export const chunkOf = (ids: readonly string[], attempt = 1) => ({
+  kind: 'chunk_assigned' as const,
   circuitId: 'merkle-8',
   circuitDigest: 'ab'.repeat(32),
-  treeId: 'cd'.repeat(32),
-  depth: 8,
-  leafIndex: 1,
-  root: Buffer.alloc(32, 1).toString('base64'),
-  externalHash: Buffer.alloc(32).toString('base64'),
+  items: ids.map((id, i) => ({
+    id,
+    requestId: `request of ${id}`,
+    payload: { kind: 'merkle' as const, root: '1', externalHash: String(i) },
+    attempt,
+  })),
 });
 
 export interface Step {
-  readonly act: number;
+  readonly action: number;
   readonly task: number;
   readonly worker: number;
   readonly pick: number;
-  readonly twist: number;
+  readonly mutation: number;
   readonly nowMs: number;
 }
 
-/** Without bias: small numbers are no edge cases here, they are the first branches. */
+/**
+ * Generates uniformly distributed steps. fast-check's default bias towards small numbers would favour the first cases
+ * of `commandOf`.
+ */
 export const stepArbitrary: fc.Arbitrary<Step> = fc.noBias(
   fc.record({
-    act: fc.nat(24),
+    action: fc.nat(24),
     task: fc.nat(TASK_IDS.length - 1),
     worker: fc.nat(WORKER_IDS.length - 1),
     pick: fc.nat(9),
-    twist: fc.nat(9),
+    mutation: fc.nat(9),
     nowMs: fc.nat(1_000_000),
   }),
 );
 
-/** The live lease of the task, more often than not; else one that differs in a field. */
+/**
+ * Returns a task's current lease, or an invented lease if the task is not leased. If `step.mutation` is 0, 1 or 2,
+ * replaces the worker ID, attempt or epoch, respectively.
+ */
 function leaseOf(state: CoordinatorState, step: Step): LeaseRef {
   const leased = [...state.leases.values()].flatMap((held) => [...held.keys()]);
-  const taskId = (step.twist > 4 ? leased[step.pick % leased.length] : undefined) ?? TASK_IDS[step.task] ?? '';
+  const taskId = (step.mutation > 4 ? leased[step.pick % leased.length] : undefined) ?? TASK_IDS[step.task] ?? '';
   const task = state.tasks.get(taskId);
   const right = {
     taskId,
@@ -56,9 +64,9 @@ function leaseOf(state: CoordinatorState, step: Step): LeaseRef {
     attempt: task?.attempt ?? 1,
     epoch: task?.epoch ?? step.pick,
   };
-  if (step.twist === 0) return { ...right, workerId: WORKER_IDS[step.worker] ?? '' };
-  if (step.twist === 1) return { ...right, attempt: right.attempt + 1 };
-  if (step.twist === 2) return { ...right, epoch: Math.max(0, right.epoch - 1) };
+  if (step.mutation === 0) return { ...right, workerId: WORKER_IDS[step.worker] ?? '' };
+  if (step.mutation === 1) return { ...right, attempt: right.attempt + 1 };
+  if (step.mutation === 2) return { ...right, epoch: Math.max(0, right.epoch - 1) };
   return right;
 }
 
@@ -66,9 +74,9 @@ export function commandOf(state: CoordinatorState, step: Step): CommandBody {
   const taskId = TASK_IDS[step.task] ?? '';
   const workerId = WORKER_IDS[step.worker] ?? '';
   const lease = leaseOf(state, step);
-  const sessionId = (state.workers.get(workerId)?.sessionId ?? 1) - (step.twist === 3 ? 1 : 0);
+  const sessionId = (state.workers.get(workerId)?.sessionId ?? 1) - (step.mutation === 3 ? 1 : 0);
   const retry = { attemptsMax: 1 + (step.pick % 4), backoffBaseMs: 100, backoffCapMs: 500 };
-  switch (step.act) {
+  switch (step.action) {
     case 0:
     case 1: {
       const held = [...state.tasks.keys()].slice(0, step.pick % 4).map((id) => ({
@@ -85,7 +93,10 @@ export function commandOf(state: CoordinatorState, step: Step): CommandBody {
         backends: ['snarkjs'],
         cachedCircuits: [],
         host: '',
-        ...(step.twist > 2 ? { chunkMax: 1 + (step.pick % 5) } : {}),
+        memoryBytes: 2 ** 30,
+        taskKinds: ['merkle'],
+        keyHash: `key of ${workerId}`,
+        chunkMax: step.mutation > 2 ? 1 + (step.pick % 5) : 1,
       };
       return { kind: 'worker_added', worker, held };
     }
@@ -106,10 +117,8 @@ export function commandOf(state: CoordinatorState, step: Step): CommandBody {
     case 19: {
       const attempt = (state.tasks.get(taskId)?.attempt ?? 0) + 1;
       return {
-        kind: 'task_assigned',
-        task: specOf(taskId),
+        ...chunkOf([taskId], attempt),
         retry,
-        attempt,
         workerId,
         sessionId: Math.max(0, sessionId),
       };
@@ -118,10 +127,9 @@ export function commandOf(state: CoordinatorState, step: Step): CommandBody {
     case 23:
     case 24: {
       const ids = [...TASK_IDS.slice(step.task), ...TASK_IDS.slice(0, step.task)];
-      const free = step.twist > 0 ? ids.filter((id) => !state.tasks.has(id)) : ids;
-      const members = free.slice(0, 1 + (step.pick % 4)).map((id, i) => ({ id, leafIndex: i, attempt: 1 }));
-      const { id: _, leafIndex: __, ...shared } = specOf(taskId);
-      return { kind: 'chunk_assigned', shared, members, retry, workerId, sessionId: Math.max(0, sessionId) };
+      const free = step.mutation > 0 ? ids.filter((id) => !state.tasks.has(id)) : ids;
+      const chunk = chunkOf((free.length > 0 ? free : ids).slice(0, 1 + (step.pick % 4)));
+      return { ...chunk, retry, workerId, sessionId: Math.max(0, sessionId) };
     }
     case 8:
       return { kind: 'task_started', lease };
@@ -132,14 +140,23 @@ export function commandOf(state: CoordinatorState, step: Step): CommandBody {
     case 11: {
       const code = CODES[step.pick % CODES.length] ?? 'internal';
       const badProof = step.pick === 9;
-      return { kind: 'task_failed', lease, code, message: 'no\0t good', retryable: code !== 'wrong_path', badProof };
+      return {
+        kind: 'task_failed',
+        fault: code === 'wrong_path' ? 'input' : 'worker',
+        lease,
+        code,
+        message: 'no\0t good',
+        retryable: code !== 'wrong_path',
+        badProof,
+      };
     }
     case 12:
+      if (step.pick < 2) return { kind: 'input_lost', lease };
       return { kind: 'lease_expired', lease, code: 'lease_expired', message: 'silence' };
     case 13:
       return step.pick < 5
-        ? { kind: 'task_cancelled', taskId, requestId: 'r', attempt: 0, reason: 'asked' }
-        : { kind: 'task_orphaned', taskId, requestId: 'r', retry, attempt: step.twist };
+        ? { kind: 'task_cancelled', taskId, requestId: 'r', attempt: 0, reason: 'requested' }
+        : { kind: 'task_orphaned', taskId, requestId: 'r', retry, attempt: step.mutation };
     case 14:
       return { kind: 'projected', upto: Math.max(0, state.index - step.pick + 2) };
     default:

@@ -1,16 +1,20 @@
 /**
- * PostgreSQL as the coordinator sees it, in memory: keyset pages, fences, cursor, and faults on request.
+ * An in-memory `SchedulingStore` with fault injection.
  *
- * Strict where the schema is: what ended does not change, a fence never goes back, a row fits its status.
+ * The store enforces the same rules as the database schema: terminal rows never change, a row's `fenceIndex` (the Raft
+ * log index of its last update) never decreases, and a row's columns must match its status.
  */
 import { randomUUID } from 'node:crypto';
 import { ZkraftError } from '../../src/common/index.ts';
+import { type ArtifactStore, estimateCost } from '../../src/prover/index.ts';
 import type {
   CancelRequest,
   ClusterRow,
   LeasedTask,
+  ReadyFilter,
   ReadyKey,
   ReadyTask,
+  ScheduledVersion,
   SchedulingStore,
   StoreHealth,
   TaskEvent,
@@ -19,6 +23,8 @@ import type {
 } from '../../src/store/types.ts';
 
 export interface FakeRow extends ReadyTask {
+  /** The private input. Undefined simulates a missing or corrupt input. */
+  input: Uint8Array | undefined;
   status: TaskStatus;
   fenceIndex: number;
   attempt: number;
@@ -31,7 +37,7 @@ export interface FakeRow extends ReadyTask {
   errorCode: string | null;
   errorMessage: string | null;
   cancelRequestedBy: string | null;
-  /** Every status that was written, in order. */
+  /** Every status that the coordinator has written to this row, in order. */
   history: TaskStatus[];
 }
 
@@ -39,35 +45,63 @@ const ENDED: readonly TaskStatus[] = ['completed', 'failed', 'cancelled'];
 
 export class FakeStore implements SchedulingStore, StoreHealth {
   readonly rows = new Map<string, FakeRow>();
-  readonly trees = new Map<string, Uint8Array>();
   cluster: ClusterRow | undefined;
-  /** The database cannot be reached. */
-  away = false;
-  /** All is quick but reading leaves. */
-  slowTrees = false;
-  /** Reads work, writes do not. */
+  /** When true, all queries fail with `database_unavailable`. */
+  unavailable = false;
+  /** When true, `inputs` fails as if its query had timed out. */
+  slowInputs = false;
+  /** When set, `checkEncryptionKey` and `inputs` fail with this code. */
+  keyError: 'encryption_key_missing' | 'encryption_key_wrong' | undefined;
+  inputReads = 0;
+  /** When true, `project` fails as if the database's disk were full. */
   readOnly = false;
-  /** The next projection is written, but its answer is lost. */
-  loseAnswer = false;
+  /** When true, the next `project` call commits its changes and then throws, as if its response had been lost. */
+  loseResponse = false;
   projections = 0;
   claimsHeld = 0;
-  /** How often it was claimed. */
+  /** Number of calls to `claimCluster`. */
   claims = 0;
   #claims: Promise<void> | undefined;
   reads = 0;
-  /** In the order in which they were written; each once. */
-  readonly story: TaskEvent[] = [];
+  /** Task events in the order written, without duplicates. */
+  readonly events: TaskEvent[] = [];
   readonly #listeners = new Set<() => void>();
   readonly #cancelListeners = new Set<() => void>();
+  /** Circuit versions by digest, in addition to the circuits that are pinned in `artifacts`. */
+  readonly versions = new Map<string, ScheduledVersion>();
+  readonly #artifacts: ArtifactStore | undefined;
+  /** Total number of rows that `readyTasks` has returned. */
+  rowsRead = 0;
 
-  insert(task: Partial<FakeRow> & Pick<FakeRow, 'circuitDigest' | 'root'>): FakeRow {
+  constructor(artifacts?: ArtifactStore) {
+    this.#artifacts = artifacts;
+  }
+
+  async circuitVersions(digests: readonly string[]): Promise<ReadonlyMap<string, ScheduledVersion>> {
+    await this.#roundTrip();
+    const pinned = (await this.#artifacts?.circuits.list()) ?? [];
+    const builtIn = pinned.map((circuit) => ({ ...circuit, cost: estimateCost(circuit.manifest), isSuspended: false }));
+    const found = [...builtIn, ...this.versions.values()].filter(({ digest }) => digests.includes(digest));
+    return new Map(found.map((version) => [version.digest, version]));
+  }
+
+  async suspendCircuit(digest: string): Promise<void> {
+    const version = (await this.circuitVersions([digest])).get(digest);
+    if (version !== undefined) this.versions.set(digest, { ...version, isSuspended: true });
+  }
+
+  async publishCapacity(): Promise<void> {
+    await this.#roundTrip();
+  }
+
+  insert(task: Partial<FakeRow> & Pick<FakeRow, 'circuitDigest'>): FakeRow {
     const row: FakeRow = {
       id: randomUUID(),
-      circuitId: 'merkle-3',
-      treeId: 'ab'.repeat(32),
-      depth: 3,
-      leafIndex: 0,
-      externalHash: new Uint8Array(32),
+      circuitId: 'merkle-4',
+      payload: { kind: 'merkle', root: '0', externalHash: '0' },
+      input: Uint8Array.of(1, 2, 3),
+      inputBytes: 3,
+      groupKey: randomUUID(),
       priority: 5,
       attempt: 0,
       requestId: randomUUID(),
@@ -91,7 +125,7 @@ export class FakeStore implements SchedulingStore, StoreHealth {
     return row;
   }
 
-  /** As the gateway does; false when the task has ended. With `silent` only the poll finds it. */
+  /** Requests cancellation as the gateway does; `silent` drops the notification. Returns false for a terminal task. */
   requestCancel(id: string, by = 'alice', silent = false): boolean {
     const row = this.row(id);
     if (ENDED.includes(row.status)) return false;
@@ -101,7 +135,7 @@ export class FakeStore implements SchedulingStore, StoreHealth {
   }
 
   async cancelRequests(afterId: string | undefined, limit: number): Promise<readonly CancelRequest[]> {
-    await this.#reach();
+    await this.#roundTrip();
     return [...this.rows.values()]
       .filter((row) => row.cancelRequestedBy !== null && !ENDED.includes(row.status))
       .filter((row) => afterId === undefined || row.id > afterId)
@@ -123,8 +157,8 @@ export class FakeStore implements SchedulingStore, StoreHealth {
     };
   }
 
-  storyOf(id: string): TaskEvent[] {
-    return this.story.filter((event) => event.taskId === id);
+  eventsOf(id: string): TaskEvent[] {
+    return this.events.filter((event) => event.taskId === id);
   }
 
   notify(): void {
@@ -140,24 +174,26 @@ export class FakeStore implements SchedulingStore, StoreHealth {
   async readyTasks(
     after: readonly ReadyKey[],
     limit: number,
-    { except = [] }: { readonly except?: readonly string[] } = {},
+    { except = [], exceptCircuits = [] }: ReadyFilter = {},
   ): Promise<readonly ReadyTask[]> {
-    await this.#reach();
+    await this.#roundTrip();
     this.reads += 1;
     const ready = [...this.rows.values()]
       .filter(
         (row) => row.status === 'pending' && row.cancelRequestedBy === null && (row.notBeforeMs ?? 0) <= Date.now(),
       )
-      .filter(({ id }) => !except.includes(id))
+      .filter(({ id, circuitDigest }) => !except.includes(id) && !exceptCircuits.includes(circuitDigest))
       .sort(byKey);
-    return after
+    const page = after
       .toSorted((a, b) => b.priority - a.priority)
       .flatMap((key) => ready.filter((row) => row.priority === key.priority && byKey(row, key) > 0).slice(0, limit))
       .map((row) => ({ ...row }));
+    this.rowsRead += page.length;
+    return page;
   }
 
   async leasedTasks(afterId: string | undefined, limit: number): Promise<readonly LeasedTask[]> {
-    await this.#reach();
+    await this.#roundTrip();
     return [...this.rows.values()]
       .filter((row) => row.leaseEpoch !== null && (afterId === undefined || row.id > afterId))
       .sort((a, b) => (a.id < b.id ? -1 : 1))
@@ -165,12 +201,21 @@ export class FakeStore implements SchedulingStore, StoreHealth {
       .map(({ id, attempt, leaseEpoch, requestId }) => ({ id, attempt, leaseEpoch: leaseEpoch ?? 0, requestId }));
   }
 
-  async leaves(treeId: string): Promise<Uint8Array> {
-    await this.#reach();
-    if (this.slowTrees) throw new ZkraftError('database_unavailable', 'PostgreSQL did not answer in time');
-    const leaves = this.trees.get(treeId);
-    if (leaves === undefined) throw new ZkraftError('artifact_not_found', `no tree ${treeId}`);
-    return leaves;
+  async inputs(taskIds: readonly string[]): Promise<ReadonlyMap<string, Uint8Array>> {
+    await this.#roundTrip();
+    this.inputReads += 1;
+    await this.checkEncryptionKey();
+    if (this.slowInputs) throw new ZkraftError('database_unavailable', 'the query timed out');
+    return new Map(
+      taskIds.flatMap((id) => {
+        const input = this.rows.get(id)?.input;
+        return input === undefined ? [] : [[id, input] as const];
+      }),
+    );
+  }
+
+  async checkEncryptionKey(): Promise<void> {
+    if (this.keyError !== undefined) throw new ZkraftError(this.keyError, 'set encryption.key');
   }
 
   onInserted(listener: () => void): () => void {
@@ -180,7 +225,7 @@ export class FakeStore implements SchedulingStore, StoreHealth {
     };
   }
 
-  /** From now on claims wait, until what this returns is called. */
+  /** Blocks `claimCluster` until the returned function is called. */
   holdClaims(): () => void {
     let release = (): void => {};
     this.#claims = new Promise((resolve) => {
@@ -198,7 +243,7 @@ export class FakeStore implements SchedulingStore, StoreHealth {
       this.claimsHeld += 1;
       await this.#claims;
     }
-    await this.#reach();
+    await this.#roundTrip();
     this.cluster ??= { clusterId, epoch: 1, cursor: 0 };
     if (succeeds.includes(this.cluster.clusterId)) {
       this.cluster = { clusterId, epoch: this.cluster.epoch + 1, cursor: 0 };
@@ -214,35 +259,36 @@ export class FakeStore implements SchedulingStore, StoreHealth {
     expectedCursor: number,
     cursor: number,
     rows: readonly TaskProjection[],
-    story: readonly TaskEvent[] = [],
+    events: readonly TaskEvent[] = [],
   ): Promise<boolean> {
-    await this.#reach();
+    await this.#roundTrip();
     if (this.readOnly) throw new ZkraftError('database_unavailable', 'the disk is full');
-    if (this.cluster?.clusterId !== cluster.clusterId) throw new ZkraftError('foreign_cluster', 'not ours');
+    if (this.cluster?.clusterId !== cluster.clusterId)
+      throw new ZkraftError('foreign_cluster', 'the database belongs to another cluster');
     if (this.cluster.cursor !== expectedCursor) return false;
     if (cursor < expectedCursor || rows.length > 2_000) throw new ZkraftError('internal', 'bad projection');
     for (const projected of rows) this.#write(projected);
-    for (const event of story) {
+    for (const event of events) {
       const same = (other: TaskEvent): boolean =>
         other.taskId === event.taskId && other.logIndex === event.logIndex && other.kind === event.kind;
-      if (!this.story.some(same)) this.story.push(event);
+      if (!this.events.some(same)) this.events.push(event);
     }
     this.cluster = { ...this.cluster, cursor };
     this.projections += 1;
-    if (this.loseAnswer) {
-      this.loseAnswer = false;
+    if (this.loseResponse) {
+      this.loseResponse = false;
       throw new ZkraftError('database_unavailable', 'the connection broke');
     }
     return true;
   }
 
   async countPending(): Promise<number> {
-    await this.#reach();
+    await this.#roundTrip();
     return [...this.rows.values()].filter((row) => row.status === 'pending').length;
   }
 
   async ping(): Promise<void> {
-    await this.#reach();
+    await this.#roundTrip();
   }
 
   #write(projected: TaskProjection): void {
@@ -257,18 +303,21 @@ export class FakeStore implements SchedulingStore, StoreHealth {
       (status === 'failed' && errorCode === null) ||
       (projected.errorMessage ?? '').includes('\0')
     ) {
-      throw new ZkraftError('internal', `SQLSTATE 23514: row of ${projected.taskId} does not fit ${status}`);
+      throw new ZkraftError(
+        'internal',
+        `SQLSTATE 23514: the row of ${projected.taskId} is invalid for status ${status}`,
+      );
     }
     Object.assign(row, { ...projected, history: [...row.history, status] });
   }
 
-  async #reach(): Promise<void> {
+  async #roundTrip(): Promise<void> {
     await new Promise((resolve) => setImmediate(resolve));
-    if (this.away) throw new ZkraftError('database_unavailable', 'PostgreSQL cannot be reached');
+    if (this.unavailable) throw new ZkraftError('database_unavailable', 'PostgreSQL cannot be reached');
   }
 }
 
-/** (priority descending, created_at, id) */
+/** Compares tasks in queue order: priority descending, then creation time, then ID. */
 function byKey(a: ReadyKey, b: ReadyKey): number {
   if (a.priority !== b.priority) return b.priority - a.priority;
   const age = a.createdAt.getTime() - b.createdAt.getTime();

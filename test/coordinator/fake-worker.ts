@@ -1,5 +1,6 @@
-/** A worker made of bare RPCs: does nothing by itself, so that a test can do anything in any order. */
+/** A scriptable worker client. Only heartbeats are automatic, so a test can send any RPC in any order. */
 import { ChannelCredentials, type ClientReadableStream, Metadata } from '@grpc/grpc-js';
+import { type ErrorCode, sha256Hex } from '../../src/common/index.ts';
 import {
   type Backend,
   CoordinatorServiceClient,
@@ -9,33 +10,46 @@ import {
   type ReceiveTasksResponse,
   type RegisterWorkerRequest,
   type RegisterWorkerResponse,
-  type RemoteError,
-  type ReportFailureResponse,
+  RemoteError,
   type SendHeartbeatResponse,
+  type SendReportsRequest,
+  type SendReportsResponse,
   type TaskAssignment,
   WORKER_KEY_HEADER,
 } from '../../src/common/rpc/index.ts';
 
 type Done<T> = (error: Error | null, value: T) => void;
 
-const DEADLINE_MS = 8_000;
+/** Deadline for RPCs and waits. It only prevents a broken test from hanging. */
+const DEADLINE_MS = 60_000;
+
+export const leasesOf = ({ workerId, epoch, items }: TaskAssignment): Lease[] =>
+  items.map(({ taskId, attempt }) => ({ taskId, workerId, attempt, epoch }));
+
+/** An assignment with the lease of its first task. */
+type ReceivedAssignment = TaskAssignment & { readonly lease: Lease };
 
 export class FakeWorker {
   readonly id: string;
-  readonly assignments: TaskAssignment[] = [];
+  readonly assignments: ReceivedAssignment[] = [];
   readonly cancellations: Lease[] = [];
   sessionId = 0n;
-  /** Why the stream ended; undefined while it is open. */
+  /** How the task stream ended; undefined while it is open. */
   streamEnd: RemoteError | 'end' | undefined;
   readonly #client: CoordinatorServiceClient;
   readonly #token: string | undefined;
-  readonly #key: string | undefined;
+  readonly #key: string | null;
   #stream: ClientReadableStream<ReceiveTasksResponse> | undefined;
-  #beats: NodeJS.Timeout | undefined;
+  #heartbeatTimer: NodeJS.Timeout | undefined;
   readonly #waiters = new Set<() => void>();
+  /** Leases whose proofs await a response. Heartbeats renew these leases to prevent expiry during verification. */
+  readonly #reporting = new Set<Lease>();
 
-  /** `key`: 64 hex digits by which the coordinator is to know it again. */
-  constructor(port: number, id: string, token?: string, key?: string) {
+  /**
+   * Creates a client. The worker key defaults to a hash of `id`, so the coordinator treats clients with the same ID as
+   * the same worker. If `key` is null, the client sends no worker key.
+   */
+  constructor(port: number, id: string, token?: string, key: string | null = sha256Hex(id)) {
     this.id = id;
     this.#token = token;
     this.#key = key;
@@ -44,10 +58,10 @@ export class FakeWorker {
     });
   }
 
-  /** With held leases it also begins to beat for them. */
+  /** Registers the worker. If `heldLeases` is given, also starts heartbeats that renew those leases. */
   async register(fields: Partial<RegisterWorkerRequest> = {}): Promise<RegisterWorkerResponse> {
     const backends: Backend[] = [{ name: 'snarkjs', device: '' }];
-    const answer = await this.call<RegisterWorkerResponse>((metadata, options, done) =>
+    const response = await this.call<RegisterWorkerResponse>((metadata, options, done) =>
       this.#client.registerWorker(
         {
           workerId: this.id,
@@ -58,6 +72,8 @@ export class FakeWorker {
           heldLeases: [],
           host: 'test',
           chunkMax: 0,
+          taskKinds: ['merkle'],
+          memoryBytes: 2n ** 40n,
           lostTerm: 0n,
           ...fields,
         },
@@ -66,34 +82,37 @@ export class FakeWorker {
         done,
       ),
     );
-    this.sessionId = answer.sessionId;
-    if (fields.heldLeases !== undefined && this.#beats === undefined) {
+    this.sessionId = response.sessionId;
+    if (fields.heldLeases !== undefined && this.#heartbeatTimer === undefined) {
       this.held = fields.heldLeases;
-      this.#beat(50);
+      this.#startHeartbeats(50);
     }
-    return answer;
+    return response;
   }
 
-  /** Registers, opens the stream, and beats for what `held` names. */
-  async join(slots = 2, beatMs = 50, chunkMax = 0): Promise<this> {
+  /** Registers the worker, opens its task stream and starts heartbeats. */
+  async join(slots = 2, heartbeatMs = 50, chunkMax = 0): Promise<this> {
     await this.register({ slots, chunkMax });
     this.receive();
-    this.#beat(beatMs);
+    this.#startHeartbeats(heartbeatMs);
     return this;
   }
 
-  /** Without it a coordinator gives a worker up after its heartbeat timeout. */
-  #beat(beatMs: number): void {
-    clearInterval(this.#beats);
-    this.#beats = setInterval(() => void this.heartbeat(this.held, this.draining).catch(() => {}), beatMs);
+  #startHeartbeats(heartbeatMs: number): void {
+    clearInterval(this.#heartbeatTimer);
+    this.#heartbeatTimer = setInterval(
+      () => void this.heartbeat([...new Set([...this.held, ...this.#reporting])], this.draining).catch(() => {}),
+      heartbeatMs,
+    );
   }
 
-  /** Named in the heartbeats of `join`. */
+  /** Leases that the automatic heartbeats renew. */
   held: Lease[] = [];
   draining = false;
+  loadedCircuits: Uint8Array[] = [];
 
-  stopBeating(): void {
-    clearInterval(this.#beats);
+  stopHeartbeats(): void {
+    clearInterval(this.#heartbeatTimer);
   }
 
   receive(sessionId: bigint = this.sessionId): void {
@@ -101,7 +120,8 @@ export class FakeWorker {
     const stream = this.#client.receiveTasks({ workerId: this.id, sessionId }, this.#metadata());
     this.#stream = stream;
     stream.on('data', ({ event }: ReceiveTasksResponse) => {
-      if (event?.$case === 'assignment') this.assignments.push(event.value);
+      if (event?.$case === 'assignment')
+        this.assignments.push({ ...event.value, lease: leasesOf(event.value)[0] as Lease });
       if (event?.$case === 'cancellation' && event.value.lease) this.cancellations.push(event.value.lease);
       this.#wake();
     });
@@ -115,7 +135,7 @@ export class FakeWorker {
     });
   }
 
-  /** A second stream of the same worker, watched apart. */
+  /** Opens an additional task stream whose messages are recorded separately. */
   secondStream(): { ended: Promise<void>; messages: ReceiveTasksResponse[]; cancel(): void } {
     const stream = this.#client.receiveTasks({ workerId: this.id, sessionId: this.sessionId }, this.#metadata());
     const messages: ReceiveTasksResponse[] = [];
@@ -127,18 +147,16 @@ export class FakeWorker {
     return { ended, messages, cancel: () => stream.cancel() };
   }
 
-  /** The nth assignment, the first being 0. */
-  async assignment(n = 0): Promise<TaskAssignment & { lease: Lease }> {
+  /** Waits for the assignment with the zero-based index `n`. */
+  async assignment(n = 0): Promise<ReceivedAssignment> {
     await this.until(() => this.assignments.length > n);
-    const found = this.assignments[n];
-    if (found?.lease === undefined) throw new Error('no assignment');
-    return { ...found, lease: found.lease };
+    return this.assignments[n] as ReceivedAssignment;
   }
 
   async until(condition: () => boolean, timeoutMs = DEADLINE_MS): Promise<void> {
     const deadline = Date.now() + timeoutMs;
     while (!condition()) {
-      if (Date.now() > deadline) throw new Error(`nothing came: ${condition}`);
+      if (Date.now() > deadline) throw new Error(`timed out waiting for: ${condition}`);
       await new Promise<void>((resolve) => {
         const timer = setTimeout(done, 20);
         const waiters = this.#waiters;
@@ -155,27 +173,57 @@ export class FakeWorker {
   heartbeat(heldLeases: Lease[] = [], draining = false): Promise<SendHeartbeatResponse> {
     const { id: workerId, sessionId } = this;
     return this.call((m, o, done) =>
-      this.#client.sendHeartbeat({ workerId, sessionId, heldLeases, draining }, m, o, done),
+      this.#client.sendHeartbeat(
+        { workerId, sessionId, heldLeases, draining, loadedCircuits: this.loadedCircuits },
+        m,
+        o,
+        done,
+      ),
     );
   }
 
+  /** Stops further assignments to this worker. Its current leases stay valid. */
+  async drain(): Promise<void> {
+    this.draining = true;
+    await this.heartbeat(this.held, true);
+  }
+
   acknowledge(lease: Lease): Promise<unknown> {
-    return this.call((m, o, done) => this.#client.acknowledgeTask({ lease, sessionId: this.sessionId }, m, o, done));
+    return this.#report({ $case: 'acknowledgement', value: { lease, sessionId: this.sessionId } });
   }
 
   start(lease: Lease): Promise<unknown> {
-    return this.call((m, o, done) => this.#client.startTask({ lease, sessionId: this.sessionId }, m, o, done));
+    return this.#report({ $case: 'start', value: { lease, sessionId: this.sessionId } });
   }
 
   complete(lease: Lease, proof: Uint8Array, publicSignals: Uint8Array[]): Promise<unknown> {
     const { sessionId } = this;
     const request = { lease, sessionId, proof, publicSignals, backend: 'snarkjs', timings: undefined };
-    return this.call((m, o, done) => this.#client.reportCompletion(request, m, o, done));
+    if (lease.workerId === this.id) this.#reporting.add(lease);
+    return this.#report({ $case: 'completion', value: request }).finally(() => this.#reporting.delete(lease));
   }
 
-  fail(lease: Lease, code: string, message = 'it did not work'): Promise<ReportFailureResponse> {
+  async fail(lease: Lease, code: string): Promise<{ willRetry: boolean }> {
     const { sessionId } = this;
-    return this.call((m, o, done) => this.#client.reportFailure({ lease, sessionId, code, message }, m, o, done));
+    const { willRetry } = await this.#report({
+      $case: 'failure',
+      value: { lease, sessionId, code, location: undefined },
+    });
+    return { willRetry };
+  }
+
+  /** Sends one report on its own stream, so that a stream error caused by this report does not affect other reports. */
+  async #report(report: SendReportsRequest['report']): Promise<SendReportsResponse> {
+    const response = await this.call<SendReportsResponse>((metadata, options, done) =>
+      this.#client
+        .sendReports(metadata, options)
+        .on('data', (message) => done(null, message))
+        .on('error', done)
+        .end({ number: 1n, report }),
+    );
+    if (response.error === undefined) return response;
+    const { code, message, ...details } = response.error;
+    throw new RemoteError(code as ErrorCode, message, details);
   }
 
   async fetch(digest: Uint8Array, offset = 0n): Promise<{ bytes: Buffer; total: bigint; largest: number }> {
@@ -193,9 +241,9 @@ export class FakeWorker {
     return { bytes: Buffer.concat(chunks), total, largest: Math.max(0, ...chunks.map((chunk) => chunk.length)) };
   }
 
-  /** Goes without a word, as a killed process does. */
-  vanish(): void {
-    this.stopBeating();
+  /** Disconnects without draining, as a killed process would. */
+  disconnect(): void {
+    this.stopHeartbeats();
     this.#stream?.cancel();
     this.#client.close();
   }
@@ -211,7 +259,7 @@ export class FakeWorker {
   #metadata(): Metadata {
     const metadata = new Metadata();
     if (this.#token !== undefined) metadata.set('authorization', `Bearer ${this.#token}`);
-    if (this.#key !== undefined) metadata.set(WORKER_KEY_HEADER, this.#key);
+    if (this.#key !== null) metadata.set(WORKER_KEY_HEADER, this.#key);
     return metadata;
   }
 

@@ -1,23 +1,23 @@
-/** What holds after any sequence of commands, whatever they are. */
+/** Property tests of the state machine over random command sequences. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import {
   applyEntry,
   type CoordinatorState,
-  checkInvariants,
   createState,
   decodeState,
   encodeCommand,
   encodeState,
   loadOf,
-  STATE_VERSION,
   type StateEvent,
 } from '../../src/coordinator/state/index.ts';
+import { fc } from '../support/fast-check.ts';
+import { scaled } from '../support/scale.ts';
 import { commandOf, type Step, stepArbitrary } from './commands-arbitrary.ts';
+import { checkInvariants } from './state-invariants.ts';
 
-/** Without shrinking, which takes minutes here; the seed is told. */
-const RUNS = { numRuns: 120, endOnFailure: true };
+/** fast-check options. Shrinking is disabled because it takes minutes; use the printed seed to reproduce a failure. */
+const RUNS = { numRuns: scaled(30, 120), endOnFailure: true };
 const steps = fc.array(stepArbitrary, { minLength: 20, maxLength: 220, size: 'max' });
 const TERMINAL = ['completed', 'failed', 'cancelled'];
 
@@ -29,10 +29,8 @@ interface Run {
 function play(list: readonly Step[], see?: (state: CoordinatorState, events: StateEvent[]) => void): Run {
   const state = createState();
   const entries: Uint8Array[] = [];
-  // Some runs stay at the first version, for a while or for good.
-  const raisedAt = (list[0]?.pick ?? 0) * 3;
   list.forEach((step, i) => {
-    const command = i === raisedAt ? ({ kind: 'version_raised', to: STATE_VERSION } as const) : commandOf(state, step);
+    const command = commandOf(state, step);
     const entry = encodeCommand(command, step.nowMs);
     entries.push(entry);
     const events = applyEntry(state, entry, i + 1);
@@ -41,7 +39,7 @@ function play(list: readonly Step[], see?: (state: CoordinatorState, events: Sta
   return { state, entries };
 }
 
-test('the invariants hold after every entry', () => {
+test("the state machine's invariants hold after every log entry", () => {
   let live = 0;
   let completions = 0;
   let quarantines = 0;
@@ -59,14 +57,14 @@ test('the invariants hold after every entry', () => {
         quarantines += events.filter((event) => event.kind === 'worker_changed' && event.to === 'quarantined').length;
       });
     }),
-    RUNS,
+    { ...RUNS, numRuns: 120 },
   );
-  // A generator that never gets anywhere would prove nothing.
+  // Check that the generated sequences cover concurrent leases, completions, quarantines and chunks.
   assert.ok(live >= 4 && completions > 120 && quarantines > 20, `${live} ${completions} ${quarantines}`);
   assert.ok(shared > 500, `${shared} times a worker held a chunk`);
 });
 
-test('equal entries make equal states, byte for byte, and equal events', () => {
+test('applying the same log entries to two state machines produces byte-identical states and equal events', () => {
   fc.assert(
     fc.property(steps, (list) => {
       const seen: StateEvent[] = [];
@@ -80,7 +78,7 @@ test('equal entries make equal states, byte for byte, and equal events', () => {
   );
 });
 
-test('a snapshot taken anywhere restores to the same future', () => {
+test('restoring a snapshot and applying the later log entries gives the same state as applying the whole log', () => {
   fc.assert(
     fc.property(steps, fc.nat(219), (list, cut) => {
       const { state, entries } = play(list);
@@ -100,7 +98,7 @@ test('a snapshot taken anywhere restores to the same future', () => {
   );
 });
 
-test('terminal is terminal: what ended never changes while it is remembered, and completes once', () => {
+test('a terminal task never changes or completes again while it is in the state', () => {
   fc.assert(
     fc.property(steps, (list) => {
       const ended = new Map<string, string>();
@@ -120,7 +118,7 @@ test('terminal is terminal: what ended never changes while it is remembered, and
   );
 });
 
-test('leader time never runs backwards', () => {
+test('replicated time never decreases', () => {
   fc.assert(
     fc.property(steps, (list) => {
       let before = 0;
@@ -133,7 +131,7 @@ test('leader time never runs backwards', () => {
   );
 });
 
-test('a stale report changes nothing but the clock', () => {
+test("a stale or rejected command changes only the state's time and index", () => {
   fc.assert(
     fc.property(steps, (list) => {
       const strip = (state: CoordinatorState) => {
@@ -151,29 +149,19 @@ test('a stale report changes nothing but the clock', () => {
   );
 });
 
-test('any bytes at all are an entry: ignored, never thrown', () => {
+test('the state machine throws upgrade_needed for a malformed log entry and changes nothing [mutant:unknown-command-ignored]', () => {
   const state = createState();
-  let index = 0;
   const feed = (bytes: Uint8Array) => {
-    index += 1;
-    const [event] = applyEntry(state, bytes, index);
-    assert.equal(event?.kind, 'ignored');
-    checkInvariants(state);
+    assert.throws(() => applyEntry(state, bytes, 1), { code: 'upgrade_needed' });
+    assert.deepEqual(state, createState());
   };
-  fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), feed), RUNS);
+  feed(Buffer.from(JSON.stringify({ v: 2, nowMs: 9, kind: 'projected', upto: 1 })));
+  fc.assert(fc.property(fc.uint8Array({ minLength: 1, maxLength: 200 }), feed), RUNS);
   const objects = fc.object({ maxDepth: 2 });
   fc.assert(
-    fc.property(objects, fc.constantFrom('task_assigned', 'projected', 'worker_added', 'toString'), (fields, kind) =>
+    fc.property(objects, fc.constantFrom('chunk_assigned', 'projected', 'worker_added', 'toString'), (fields, kind) =>
       feed(new TextEncoder().encode(JSON.stringify({ v: 1, nowMs: 1, kind, ...fields }))),
     ),
     RUNS,
   );
-});
-
-test('a command of a version to come is ignored by every node alike', () => {
-  const state = createState();
-  const bytes = new TextEncoder().encode(JSON.stringify({ v: 2, nowMs: 9, kind: 'projected', upto: 1 }));
-  assert.deepEqual(applyEntry(state, bytes, 1), [{ kind: 'ignored', why: 'unknown' }]);
-  assert.equal(state.nowMs, 0);
-  assert.equal(state.index, 1);
 });

@@ -1,32 +1,33 @@
-/** The decisions one by one, as sentences. */
+/** Example-based tests of each state machine transition. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import {
   apply,
   applyEntry,
   BAD_PROOFS_MAX,
-  backoffMs,
   type CommandBody,
   type CoordinatorState,
-  checkInvariants,
   createState,
   decodeState,
   encodeCommand,
   encodeState,
+  FIRST_STATE_VERSION,
   isQuarantined,
   type LeaseRef,
   liveLease,
   loadOf,
+  retryDelayMs,
   STATE_VERSION,
   type StateEvent,
   type StateVersions,
 } from '../../src/coordinator/state/index.ts';
-import { specOf, TASK_IDS } from './commands-arbitrary.ts';
+import { chunkOf, TASK_IDS } from './commands-arbitrary.ts';
+import { checkInvariants } from './state-invariants.ts';
 
 const [T1 = '', T2 = '', T3 = ''] = TASK_IDS;
 const RETRY = { attemptsMax: 3, backoffBaseMs: 1_000, backoffCapMs: 1_500 };
 
-class Cluster {
+class StateFixture {
   state: CoordinatorState = createState();
   index = 0;
   nowMs = 1_000;
@@ -38,15 +39,19 @@ class Cluster {
     return events;
   }
 
-  worker(id: string, slots = 2, held: LeaseRef[] = []): number {
+  worker(id: string, slots = 2, held: LeaseRef[] = [], chunkMax = 1): number {
     const worker = { id, slots, softwareVersion: '0.1.0', backends: ['snarkjs'], cachedCircuits: [], host: 'h' };
-    this.do({ kind: 'worker_added', worker, held });
+    this.do({
+      kind: 'worker_added',
+      worker: { ...worker, keyHash: `key of ${id}`, chunkMax, memoryBytes: 2 ** 30, taskKinds: ['merkle'] },
+      held,
+    });
     return this.index;
   }
 
   assign(taskId: string, workerId: string, attempt = 1): StateEvent[] {
     const sessionId = this.state.workers.get(workerId)?.sessionId ?? 0;
-    return this.do({ kind: 'task_assigned', task: specOf(taskId), retry: RETRY, attempt, workerId, sessionId });
+    return this.do({ ...chunkOf([taskId], attempt), retry: RETRY, workerId, sessionId });
   }
 
   lease(taskId: string): LeaseRef {
@@ -60,49 +65,42 @@ class Cluster {
   }
 
   fail(lease: LeaseRef, code = 'internal', retryable = true, badProof = false): StateEvent[] {
-    return this.do({ kind: 'task_failed', lease, code, message: 'm', retryable, badProof });
+    return this.do({ kind: 'task_failed', fault: 'worker', lease, code, message: 'm', retryable, badProof });
   }
 }
 
 const kinds = (events: readonly StateEvent[]): string[] => events.map((event) => event.kind);
 
 describe('leases', () => {
-  test('the epoch of a lease is the index of the entry that granted it', () => {
-    const c = new Cluster();
+  test('the epoch of a lease is the index of the log entry that granted the lease', () => {
+    const c = new StateFixture();
     c.worker('w1');
     c.assign(T1, 'w1');
     assert.deepEqual(c.lease(T1), { taskId: T1, workerId: 'w1', attempt: 1, epoch: 2 });
     assert.equal(loadOf(c.state, 'w1'), 1);
   });
 
-  test('a task that is held is not leased again, nor is a full, draining, foreign or quarantined worker given one', () => {
-    const c = new Cluster();
+  test('an assignment is rejected if the task is leased or the worker is full, unknown, draining or quarantined', () => {
+    const c = new StateFixture();
     c.worker('w1', 1);
     c.assign(T1, 'w1');
-    const why = (events: StateEvent[]) => (events[0]?.kind === 'rejected' ? events[0].why : events[0]?.kind);
-    assert.equal(why(c.assign(T1, 'w1')), 'task_held');
-    assert.equal(why(c.assign(T2, 'w1')), 'no_free_slot');
-    assert.equal(why(c.assign(T2, 'w9')), 'unknown_worker');
+    const reasonOf = (events: StateEvent[]) => (events[0]?.kind === 'rejected' ? events[0].reason : events[0]?.kind);
+    assert.equal(reasonOf(c.assign(T2, 'w1')), 'no_free_slot');
+    assert.equal(reasonOf(c.assign(T2, 'w9')), 'unknown_worker');
     c.worker('w2');
+    assert.equal(reasonOf(c.assign(T1, 'w2')), 'task_held');
     c.do({ kind: 'worker_state', workerId: 'w2', to: 'draining' });
-    assert.equal(why(c.assign(T2, 'w2')), 'worker_draining');
+    assert.equal(reasonOf(c.assign(T2, 'w2')), 'worker_draining');
     c.do({ kind: 'worker_state', workerId: 'w2', to: 'quarantined' });
-    assert.equal(why(c.assign(T2, 'w2')), 'worker_quarantined');
+    assert.equal(reasonOf(c.assign(T2, 'w2')), 'worker_quarantined');
     const old = c.state.workers.get('w1')?.sessionId ?? 0;
     c.worker('w1', 4, [c.lease(T1)]);
-    const late = {
-      kind: 'task_assigned',
-      task: specOf(T2),
-      retry: RETRY,
-      attempt: 1,
-      workerId: 'w1',
-      sessionId: old,
-    } as const;
-    assert.equal(why(c.do(late)), 'unknown_worker');
+    const late = { ...chunkOf([T2]), retry: RETRY, workerId: 'w1', sessionId: old };
+    assert.equal(reasonOf(c.do(late)), 'unknown_worker');
   });
 
-  test('a result for a live lease counts although no start was ever heard of', () => {
-    const c = new Cluster();
+  test('a task can be completed without having been reported as started', () => {
+    const c = new StateFixture();
     c.worker('w1');
     c.assign(T1, 'w1');
     assert.deepEqual(kinds(c.complete(c.lease(T1))), ['completed']);
@@ -112,8 +110,8 @@ describe('leases', () => {
     assert.equal(loadOf(c.state, 'w1'), 0);
   });
 
-  test('a report under another epoch, attempt or worker changes nothing', () => {
-    const c = new Cluster();
+  test('a report with the wrong epoch, attempt, worker or task has no effect [mutant:lease-epoch-ignored]', () => {
+    const c = new StateFixture();
     c.worker('w1');
     c.assign(T1, 'w1');
     const right = c.lease(T1);
@@ -132,8 +130,8 @@ describe('leases', () => {
     assert.deepEqual(c.lease(T1), right);
   });
 
-  test('a late failure report does not bring a completed task back', () => {
-    const c = new Cluster();
+  test('a late failure report does not reopen a completed task', () => {
+    const c = new StateFixture();
     c.worker('w1');
     c.assign(T1, 'w1');
     const lease = c.lease(T1);
@@ -143,9 +141,9 @@ describe('leases', () => {
   });
 });
 
-describe('the one way back to the queue', () => {
-  test('counts every attempt, waits longer each time up to the cap, and ends as attempts_exhausted', () => {
-    const c = new Cluster();
+describe('retries', () => {
+  test('a failing task is retried with capped backoff and finally fails with attempts_exhausted', () => {
+    const c = new StateFixture();
     c.worker('w1');
     for (const [attempt, waitMs] of [
       [1, 1_000],
@@ -162,7 +160,7 @@ describe('the one way back to the queue', () => {
         code: 'internal',
       });
       c.do({ kind: 'projected', upto: c.index });
-      assert.equal(c.state.tasks.size, 0, 'the database knows it as pending, so the state forgets it');
+      assert.equal(c.state.tasks.size, 0, 'a pending task is evicted once it is projected');
     }
     c.assign(T1, 'w1', 3);
     c.fail(c.lease(T1));
@@ -171,8 +169,8 @@ describe('the one way back to the queue', () => {
     assert.match(c.state.tasks.get(T1)?.error?.message ?? '', /3 times.*internal: m/);
   });
 
-  test('an error that no retry mends ends the task at once, with its own code', () => {
-    const c = new Cluster();
+  test('a non-retryable error fails the task immediately with that error code', () => {
+    const c = new StateFixture();
     c.worker('w1');
     c.assign(T1, 'w1');
     c.fail(c.lease(T1), 'wrong_path', false);
@@ -180,17 +178,17 @@ describe('the one way back to the queue', () => {
     assert.equal(c.state.tasks.get(T1)?.phase, 'failed');
   });
 
-  test('expiry, a lost worker, a new registration without the task, and an orphan all go the same way', () => {
-    const ways: ((c: Cluster) => void)[] = [
+  test('an attempt counts as failed if the lease expires or exists only in the database, or if the worker is removed or registers again without the lease', () => {
+    const causes: ((c: StateFixture) => void)[] = [
       (c) => c.do({ kind: 'lease_expired', lease: c.lease(T1), code: 'delivery_failed', message: 'm' }),
       (c) => c.do({ kind: 'worker_removed', workerId: 'w1', sessionId: 1, reason: 'silent' }),
       (c) => c.worker('w1'),
     ];
-    for (const way of ways) {
-      const c = new Cluster();
+    for (const cause of causes) {
+      const c = new StateFixture();
       c.worker('w1');
       c.assign(T1, 'w1', 2);
-      way(c);
+      cause(c);
       assert.equal(c.state.tasks.get(T1)?.phase, 'pending');
       assert.equal(c.state.tasks.get(T1)?.notBeforeMs, c.nowMs + 1_500);
       c.do({ kind: 'projected', upto: c.index });
@@ -199,46 +197,55 @@ describe('the one way back to the queue', () => {
       c.do({ kind: 'lease_expired', lease: c.lease(T1), code: 'lease_expired', message: 'm' });
       assert.equal(c.state.tasks.get(T1)?.phase, 'failed', 'the third attempt was the last');
     }
-    const c = new Cluster();
+    const c = new StateFixture();
     c.do({ kind: 'task_orphaned', taskId: T1, requestId: 'r', retry: RETRY, attempt: 1 });
     assert.equal(c.state.tasks.get(T1)?.phase, 'pending');
-    c.do({ kind: 'task_orphaned', taskId: T2, requestId: 'r', retry: RETRY, attempt: 3 });
+    // An orphaned lease is an infrastructure fault, so the task gets one extra attempt.
+    c.do({ kind: 'task_orphaned', taskId: T2, requestId: 'r', retry: RETRY, attempt: 4 });
     assert.equal(c.state.tasks.get(T2)?.phase, 'failed');
   });
 
-  test('clean-up does not touch a task that a worker holds', () => {
-    const c = new Cluster();
+  test('task_orphaned does not affect a task with a live lease', () => {
+    const c = new StateFixture();
     c.worker('w1');
     c.assign(T1, 'w1');
     const lease = c.lease(T1);
     const events = c.do({ kind: 'task_orphaned', taskId: T1, requestId: 'r', retry: RETRY, attempt: 1 });
-    assert.deepEqual(events, [{ kind: 'rejected', taskId: T1, why: 'task_held' }]);
+    assert.deepEqual(events, [{ kind: 'rejected', taskId: T1, reason: 'task_held' }]);
     assert.deepEqual(c.lease(T1), lease);
     assert.equal(c.complete(lease)[0]?.kind, 'completed');
   });
 
-  test('back-off doubles from its base and stops at its cap', () => {
+  test('the retry delay doubles from its base up to its cap', () => {
     const rule = { attemptsMax: 99, backoffBaseMs: 100, backoffCapMs: 1_000 };
     assert.deepEqual(
-      [1, 2, 3, 4, 5, 90].map((n) => backoffMs(rule, n)),
+      [1, 2, 3, 4, 5, 90].map((n) => retryDelayMs(rule, n)),
       [100, 200, 400, 800, 1_000, 1_000],
     );
   });
 
-  test('what a worker says cannot break a row: bounded, and without control characters', () => {
-    const c = new Cluster();
+  test('a failure message is truncated and stripped of control characters', () => {
+    const c = new StateFixture();
     c.worker('w1');
     c.assign(T1, 'w1');
     const message = `bad\0\n${'x'.repeat(10_000)}`;
-    c.do({ kind: 'task_failed', lease: c.lease(T1), code: 'internal', message, retryable: true, badProof: false });
+    c.do({
+      kind: 'task_failed',
+      fault: 'worker',
+      lease: c.lease(T1),
+      code: 'internal',
+      message,
+      retryable: true,
+      badProof: false,
+    });
     const kept = c.state.tasks.get(T1)?.error?.message ?? '';
     assert.ok(kept.length <= 500 && !/\p{Cc}/u.test(kept));
   });
 });
 
 describe('workers', () => {
-  test('who registers again keeps the leases that it names, and loses the others', () => {
-    const c = new Cluster();
+  test('a worker that registers again keeps only the leases listed in its new registration', () => {
+    const c = new StateFixture();
     c.worker('w1', 3);
     c.assign(T1, 'w1');
     c.assign(T2, 'w1');
@@ -249,8 +256,8 @@ describe('workers', () => {
     assert.deepEqual(kinds(c.complete(kept)), ['completed']);
   });
 
-  test('who comes back with fewer slots keeps no more than it has room for', () => {
-    const c = new Cluster();
+  test('a worker that registers with fewer slots loses the excess leases', () => {
+    const c = new StateFixture();
     c.worker('w1', 2);
     c.assign(T1, 'w1');
     c.assign(T2, 'w1');
@@ -258,16 +265,16 @@ describe('workers', () => {
     assert.equal(loadOf(c.state, 'w1'), 1);
   });
 
-  test('a removal decided against an old session does not hit the new one', () => {
-    const c = new Cluster();
+  test("a worker_removed command for a worker's earlier session does not remove its current registration", () => {
+    const c = new StateFixture();
     const old = c.worker('w1');
     c.worker('w1');
     assert.deepEqual(c.do({ kind: 'worker_removed', workerId: 'w1', sessionId: old, reason: 'silent' }), []);
     assert.ok(c.state.workers.has('w1'));
   });
 
-  test('the third bad proof quarantines a worker, over all its registrations, and ends its leases', () => {
-    const c = new Cluster();
+  test('the third invalid proof, counted across registrations, quarantines a worker and ends its leases', () => {
+    const c = new StateFixture();
     for (let n = 1; n <= BAD_PROOFS_MAX; n += 1) {
       const sessionId = c.worker('w1', 2);
       c.assign(T1, 'w1', n);
@@ -279,7 +286,7 @@ describe('workers', () => {
     }
     assert.equal(loadOf(c.state, 'w1'), 0);
     c.do({ kind: 'worker_state', workerId: 'w1', to: 'active' });
-    assert.ok(isQuarantined(c.state, 'w1'), 'it cannot lift it itself');
+    assert.ok(isQuarantined(c.state, 'w1'), 'a worker cannot lift its own quarantine');
     c.do({ kind: 'worker_state', workerId: 'w1', to: 'released' });
     assert.ok(!isQuarantined(c.state, 'w1'));
     assert.equal(kinds(c.assign(T3, 'w1'))[0], 'assigned');
@@ -287,8 +294,8 @@ describe('workers', () => {
 });
 
 describe('the outbox', () => {
-  test('holds one entry a task, its latest, oldest first, until it is projected', () => {
-    const c = new Cluster();
+  test('the outbox holds the latest change of each task, in log order, until the change is written to the database', () => {
+    const c = new StateFixture();
     c.worker('w1', 3);
     c.assign(T1, 'w1');
     c.assign(T2, 'w1');
@@ -302,22 +309,22 @@ describe('the outbox', () => {
     );
     c.do({ kind: 'projected', upto: 3 });
     assert.deepEqual([...c.state.outbox], [[T1, 4]]);
-    assert.ok(c.state.tasks.has(T2), 'a live lease stays');
+    assert.ok(c.state.tasks.has(T2), 'a leased task stays in the state');
   });
 
-  test('a result is forgotten only when its last change was projected', () => {
-    const c = new Cluster();
+  test('a completed task stays in the replicated state until its last change is written to the database', () => {
+    const c = new StateFixture();
     c.worker('w1');
     c.assign(T1, 'w1');
     c.complete(c.lease(T1));
     c.do({ kind: 'projected', upto: 2 });
     assert.equal(c.state.tasks.get(T1)?.phase, 'completed');
-    assert.deepEqual(c.do({ kind: 'projected', upto: 3 }), [{ kind: 'projected', upto: 3, forgotten: [T1] }]);
+    assert.deepEqual(c.do({ kind: 'projected', upto: 3 }), [{ kind: 'projected', upto: 3, evicted: [T1] }]);
     assert.equal(c.state.tasks.size, 0);
   });
 
-  test('never believes that the future was projected', () => {
-    const c = new Cluster();
+  test('a "projected" command cannot mark log entries after its own index as written to the database', () => {
+    const c = new StateFixture();
     c.worker('w1');
     c.do({ kind: 'projected', upto: 1_000 });
     c.assign(T1, 'w1');
@@ -325,8 +332,8 @@ describe('the outbox', () => {
     assert.equal(c.state.projectedIndex, 2);
   });
 
-  test('is filled again with everything held when the database went back in time', () => {
-    const c = new Cluster();
+  test('the outbox_refilled command puts a leased task back in the outbox, even if the task was already written to the database', () => {
+    const c = new StateFixture();
     c.worker('w1');
     c.assign(T1, 'w1');
     c.do({ kind: 'projected', upto: 2 });
@@ -335,12 +342,12 @@ describe('the outbox', () => {
   });
 });
 
-test('cancelling ends a lease, a waiting task and an unknown one alike, but nothing that ended', () => {
-  const c = new Cluster();
+test('cancellation ends leased and pending tasks but has no effect on terminal ones', () => {
+  const c = new StateFixture();
   c.worker('w1');
   c.assign(T1, 'w1');
   const cancel = (taskId: string) =>
-    c.do({ kind: 'task_cancelled', taskId, requestId: 'r', attempt: 0, reason: 'asked' });
+    c.do({ kind: 'task_cancelled', taskId, requestId: 'r', attempt: 0, reason: 'requested' });
   assert.deepEqual(kinds(cancel(T1)), ['lease_ended', 'cancelled']);
   assert.deepEqual(kinds(cancel(T2)), ['cancelled']);
   assert.deepEqual(kinds(cancel(T2)), ['stale']);
@@ -349,94 +356,111 @@ test('cancelling ends a lease, a waiting task and an unknown one alike, but noth
   assert.deepEqual(kinds(cancel(T3)), ['stale']);
 });
 
-describe('the version of the state', () => {
+describe('state version', () => {
   const LATER = STATE_VERSION + 1;
-  const NEXT: StateVersions = { understood: LATER, since: (kind) => (kind === 'outbox_refilled' ? LATER : 1) };
+  const NEXT: StateVersions = { supported: LATER, since: (kind) => (kind === 'outbox_refilled' ? LATER : 1) };
   const entryOf = (body: CommandBody): Uint8Array => encodeCommand(body, 1_000);
-  const refusal = {
+  const expected = {
     code: 'upgrade_needed',
-    message: new RegExp(`version ${LATER}, and this program understands up to ${STATE_VERSION}: run the later`),
+    message: new RegExp(`version ${LATER}, but this release supports up to ${STATE_VERSION}; run the same release`),
   };
 
-  test('rises once, is in snapshots, and never goes back', () => {
+  test('the state machine throws upgrade_needed for an entry or snapshot with an unknown task kind', () => {
+    const withUnknownKind = (bytes: Uint8Array) =>
+      Buffer.from(Buffer.from(bytes).toString().replace('"kind":"merkle"', '"kind":"future"'));
+    const c = new StateFixture();
+    const entry = entryOf({ ...chunkOf([T1]), retry: RETRY, workerId: 'w1', sessionId: c.worker('w1') });
+    assert.throws(() => applyEntry(c.state, withUnknownKind(entry), 2), { code: 'upgrade_needed', message: /entry 2/ });
+    assert.deepEqual(kinds(applyEntry(c.state, entry, 2)), ['assigned']);
+    assert.throws(() => decodeState(withUnknownKind(encodeState(c.state))), { code: 'upgrade_needed' });
+  });
+
+  test('decodeState throws upgrade_needed for a snapshot in an unknown format', () => {
+    for (const text of ['\u0001binary', 'null', '[]', `{"version":${STATE_VERSION}}`]) {
+      assert.throws(() => decodeState(Buffer.from(text)), { code: 'upgrade_needed', message: /snapshot/ }, text);
+    }
+  });
+
+  test('the state version only increases, and is stored in snapshots', () => {
     const state = createState();
     const raised = entryOf({ kind: 'version_raised', to: LATER });
     assert.deepEqual(applyEntry(state, raised, 1, NEXT), [{ kind: 'version_raised', to: LATER }]);
     assert.deepEqual(applyEntry(state, raised, 2, NEXT), []);
-    assert.deepEqual(applyEntry(state, entryOf({ kind: 'version_raised', to: 1 }), 3, NEXT), []);
+    assert.deepEqual(applyEntry(state, entryOf({ kind: 'version_raised', to: STATE_VERSION }), 3, NEXT), []);
     assert.equal(decodeState(encodeState(state), LATER).version, LATER);
   });
 
-  test('that is not understood stops a program, at the entry and at the snapshot, with nothing changed', () => {
+  test('the state machine throws upgrade_needed and changes nothing if an entry or snapshot has a newer state version than is supported', () => {
     const state = createState();
     const raised = entryOf({ kind: 'version_raised', to: LATER });
-    assert.throws(() => applyEntry(state, raised, 1), refusal);
+    assert.throws(() => applyEntry(state, raised, 1), expected);
     assert.deepEqual(state, createState());
     applyEntry(state, raised, 1, NEXT);
-    assert.throws(() => decodeState(encodeState(state)), refusal);
-    const never = new TextDecoder().decode(encodeState(createState())).replace('"version":1', '"version":0');
-    assert.throws(() => decodeState(new TextEncoder().encode(never)), { code: 'log_corrupt' });
+    assert.throws(() => decodeState(encodeState(state)), expected);
   });
 
-  test('lets a command of a later one do nothing, for those who know it and those who do not', () => {
+  test('the state machine throws log_corrupt and advises creating a new cluster if an entry or snapshot has a pre-release state version', () => {
+    const version = FIRST_STATE_VERSION - 1;
+    const expected = { code: 'log_corrupt', message: /requires at least \d+;.*create a new cluster/ };
+    assert.throws(() => decodeState(encodeState({ ...createState(), version })), expected);
+    assert.throws(() => applyEntry(createState(), entryOf({ kind: 'version_raised', to: version }), 1), expected);
+  });
+
+  test('the state machine throws upgrade_needed for a command that was introduced after the current state version', () => {
     const state = createState();
     const refilled = entryOf({ kind: 'outbox_refilled' });
-    assert.deepEqual(applyEntry(state, refilled, 1, NEXT), [{ kind: 'ignored', why: 'unknown' }]);
+    assert.throws(() => applyEntry(state, refilled, 1, NEXT), { code: 'upgrade_needed' });
     applyEntry(state, entryOf({ kind: 'version_raised', to: LATER }), 2, NEXT);
     assert.deepEqual(applyEntry(state, refilled, 3, NEXT), [{ kind: 'outbox_refilled', tasks: 0 }]);
   });
 });
 
 describe('a chunk', () => {
-  const { id: _, leafIndex: __, ...shared } = specOf(T1);
-  const chunk = (c: Cluster, ids: readonly string[], workerId = 'w1', attempt = 1): StateEvent[] => {
-    const members = ids.map((id, leafIndex) => ({ id, leafIndex, attempt }));
+  const chunk = (c: StateFixture, ids: readonly string[], workerId = 'w1', attempt = 1): StateEvent[] => {
     const sessionId = c.state.workers.get(workerId)?.sessionId ?? 0;
-    return c.do({ kind: 'chunk_assigned', shared, members, retry: RETRY, workerId, sessionId });
+    return c.do({ ...chunkOf(ids, attempt), retry: RETRY, workerId, sessionId });
   };
-  const withWorker = (slots = 1, chunkMax = 8): Cluster => {
-    const c = new Cluster();
-    c.state.version = 2;
-    const worker = { id: 'w1', slots, softwareVersion: '0.1.0', backends: ['wasm'], cachedCircuits: [], host: 'h' };
-    c.do({ kind: 'worker_added', worker: { ...worker, chunkMax }, held: [] });
+  const withWorker = (slots = 1, chunkMax = 8): StateFixture => {
+    const c = new StateFixture();
+    c.worker('w1', slots, [], chunkMax);
     return c;
   };
 
-  test('is several tasks under one epoch and in one slot, until the last of them has ended', () => {
+  test('the tasks of a chunk share one lease epoch, and occupy one slot until the last of them ends', () => {
     const c = withWorker();
     assert.deepEqual(kinds(chunk(c, [T1, T2, T3])), ['assigned', 'assigned', 'assigned']);
     assert.deepEqual([c.lease(T1).epoch, c.lease(T3).epoch, loadOf(c.state, 'w1')], [2, 2, 1]);
     c.complete(c.lease(T2));
     c.fail(c.lease(T1));
     assert.equal(loadOf(c.state, 'w1'), 1);
-    assert.deepEqual(chunk(c, ['another']), [{ kind: 'rejected', taskId: 'another', why: 'no_free_slot' }]);
+    assert.deepEqual(chunk(c, ['another']), [{ kind: 'rejected', taskId: 'another', reason: 'no_free_slot' }]);
     c.complete(c.lease(T3));
     assert.equal(loadOf(c.state, 'w1'), 0);
   });
 
-  test('begins as a whole, and is reported, cancelled and tried again task by task', () => {
+  test('a chunk starts as a unit, but its tasks are cancelled and retried individually', () => {
     const c = withWorker();
     chunk(c, [T1, T2, T3]);
     assert.deepEqual(kinds(c.do({ kind: 'task_started', lease: c.lease(T2) })), ['started', 'started', 'started']);
     assert.deepEqual(kinds(c.do({ kind: 'task_started', lease: c.lease(T1) })), ['started']);
-    const cancelled = c.do({ kind: 'task_cancelled', taskId: T1, requestId: 'r', attempt: 1, reason: 'asked' });
+    const cancelled = c.do({ kind: 'task_cancelled', taskId: T1, requestId: 'r', attempt: 1, reason: 'requested' });
     assert.deepEqual(kinds(cancelled), ['lease_ended', 'cancelled']);
     assert.deepEqual(kinds(c.fail(c.lease(T2))), ['lease_ended', 'retry_scheduled']);
     assert.equal(c.state.tasks.get(T3)?.phase, 'in_progress');
   });
 
-  test('is leased whole or not at all, and only to who takes so many', () => {
+  test("a chunk is leased atomically and only within the worker's chunk limit", () => {
     const c = withWorker(2, 2);
     c.assign(T2, 'w1');
-    assert.deepEqual(chunk(c, [T1, T2]), [{ kind: 'rejected', taskId: T2, why: 'task_held' }]);
-    assert.deepEqual(chunk(c, [T1, T1]), [{ kind: 'rejected', taskId: T1, why: 'task_held' }]);
-    assert.deepEqual(chunk(c, [T1, T3, 'more']), [{ kind: 'rejected', taskId: T1, why: 'chunk_too_large' }]);
+    assert.deepEqual(chunk(c, [T1, T2]), [{ kind: 'rejected', taskId: T2, reason: 'task_held' }]);
+    assert.deepEqual(chunk(c, [T1, T1]), [{ kind: 'rejected', taskId: T1, reason: 'task_held' }]);
+    assert.deepEqual(chunk(c, [T1, T3, 'more']), [{ kind: 'rejected', taskId: T1, reason: 'chunk_too_large' }]);
     assert.equal(c.state.tasks.has(T1), false);
-    c.worker('older');
-    assert.deepEqual(chunk(c, [T1, T3], 'older'), [{ kind: 'rejected', taskId: T1, why: 'chunk_too_large' }]);
+    c.worker('single');
+    assert.deepEqual(chunk(c, [T1, T3], 'single'), [{ kind: 'rejected', taskId: T1, reason: 'chunk_too_large' }]);
   });
 
-  test('stays with a worker that registers again, as far as it still holds it', () => {
+  test('a worker that registers again keeps only those tasks of its chunk that the new registration lists', () => {
     const c = withWorker();
     chunk(c, [T1, T2, T3]);
     const held = [c.lease(T1), c.lease(T3)];
@@ -446,12 +470,12 @@ describe('a chunk', () => {
   });
 });
 
-describe('the story', () => {
-  const told = (c: Cluster) =>
-    c.state.story.map(({ index, kind, attempt, workerId, code }) => [index, kind, attempt, workerId, code]);
+describe('task event history', () => {
+  const historyOf = (c: StateFixture) =>
+    c.state.history.map(({ index, kind, attempt, workerId, code }) => [index, kind, attempt, workerId, code]);
 
-  test('each decision about a task is told once, with who held it and why, and what changed nothing is not', () => {
-    const c = new Cluster();
+  test('the event history records each change once with its worker and error code, and skips commands that have no effect', () => {
+    const c = new StateFixture();
     c.worker('w1');
     c.assign(T1, 'w1');
     const first = c.lease(T1);
@@ -460,18 +484,18 @@ describe('the story', () => {
     c.fail(first, 'prover_crashed');
     c.complete(first);
     c.do({ kind: 'task_cancelled', taskId: T1, requestId: 'r', attempt: 1, reason: 'by alice' });
-    assert.deepEqual(told(c), [
+    assert.deepEqual(historyOf(c), [
       [2, 'assigned', 1, 'w1', null],
       [3, 'started', 1, 'w1', null],
       [5, 'retry_scheduled', 1, 'w1', 'prover_crashed'],
       [7, 'cancelled', 1, null, 'task_cancelled'],
     ]);
-    assert.equal(c.state.story.at(-1)?.message, 'by alice');
-    assert.equal(c.state.story[0]?.requestId, `request of ${T1}`);
+    assert.equal(c.state.history.at(-1)?.message, 'by alice');
+    assert.equal(c.state.history[0]?.requestId, `request of ${T1}`);
   });
 
-  test('it waits with the row, survives a snapshot, and is forgotten once projected', () => {
-    const c = new Cluster();
+  test('task events are included in snapshots, and leave the replicated state once they are written to the database', () => {
+    const c = new StateFixture();
     c.worker('w1');
     c.assign(T1, 'w1');
     c.assign(T2, 'w1');
@@ -479,36 +503,25 @@ describe('the story', () => {
     assert.deepEqual(decodeState(encodeState(c.state)), c.state);
     c.do({ kind: 'projected', upto: 2 });
     assert.deepEqual(
-      told(c).map(([index]) => index),
+      historyOf(c).map(([index]) => index),
       [3, 4],
     );
     c.do({ kind: 'projected', upto: c.index });
-    assert.deepEqual(c.state.story, []);
-  });
-
-  test('a snapshot of before there were stories and drains can be read', () => {
-    const c = new Cluster();
-    c.do({ kind: 'worker_state', workerId: 'w1', to: 'quarantined' });
-    const json = JSON.parse(new TextDecoder().decode(encodeState(c.state))) as Record<string, unknown>;
-    delete json.story;
-    json.conduct = [['w1', { badProofs: 3, quarantined: true }]];
-    const state = decodeState(new TextEncoder().encode(JSON.stringify(json)));
-    assert.deepEqual(state.story, []);
-    assert.deepEqual(state.conduct.get('w1'), { badProofs: 3, quarantined: true, drained: false });
+    assert.deepEqual(c.state.history, []);
   });
 });
 
-describe('drain by an operator', () => {
-  test('holds over the word of the worker and its registrations, keeps its leases, and ends with a release', () => {
-    const c = new Cluster();
+describe('a worker drained by an operator', () => {
+  test('a drained worker keeps its leases and, even after registering again, gets no new leases until an operator ends the drain', () => {
+    const c = new StateFixture();
     c.worker('w1');
     c.assign(T1, 'w1');
     c.do({ kind: 'worker_state', workerId: 'w1', to: 'drained' });
     c.do({ kind: 'worker_state', workerId: 'w1', to: 'active' });
     assert.equal(loadOf(c.state, 'w1'), 1);
-    assert.deepEqual(c.assign(T2, 'w1'), [{ kind: 'rejected', taskId: T2, why: 'worker_draining' }]);
+    assert.deepEqual(c.assign(T2, 'w1'), [{ kind: 'rejected', taskId: T2, reason: 'worker_draining' }]);
     c.worker('w1', 2, [c.lease(T1)]);
-    assert.deepEqual(c.assign(T2, 'w1'), [{ kind: 'rejected', taskId: T2, why: 'worker_draining' }]);
+    assert.deepEqual(c.assign(T2, 'w1'), [{ kind: 'rejected', taskId: T2, reason: 'worker_draining' }]);
     c.complete(c.lease(T1));
     c.do({ kind: 'worker_state', workerId: 'w1', to: 'released' });
     assert.deepEqual(kinds(c.assign(T2, 'w1')), ['assigned']);

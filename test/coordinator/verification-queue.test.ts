@@ -1,108 +1,130 @@
-/** Which proofs are verified together, and who waits for whom: the queue alone, over a verifier that a test plays. */
+/**
+ * Tests the batching, fairness and limits of the verification queue, with a scripted verifier and a fake clock.
+ *
+ * A worker earns "credit" for each valid proof and loses all credit after an invalid proof. Credit limits how many of
+ * the worker's proofs may be verified in batches at a time.
+ */
 import assert from 'node:assert/strict';
-import { describe, it } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { afterEach, beforeEach, describe, it, mock } from 'node:test';
+import { setImmediate as turn } from 'node:timers/promises';
 import { ZkraftError } from '../../src/common/index.ts';
 import { VerificationQueue } from '../../src/coordinator/service/verification-queue.ts';
 import { BATCH_SLICE, type BadProof, type ProofClaim, type VerificationKey } from '../../src/prover/index.ts';
 
 const WAIT_MS = 30;
-/** A proof that only comes, so that those after it expect company; nobody wants to know about it. */
-const NOBODYS = 'another.0';
-const turn = () => sleep(0);
+/**
+ * Name of a dummy proof that is queued but never verified. Its arrival makes the queue appear busy, so the proofs that
+ * follow wait for a batch instead of being dispatched immediately.
+ */
+const PRIMER = 'another.0';
 
-/** A batch that was handed to the threads, and is answered when the test says so. */
-interface Handed {
+// Make `performance.now` follow the mocked `Date`, because Node's fake timers do not mock it.
+performance.now = () => Date.now();
+beforeEach(() => {
+  mock.timers.enable({ apis: ['setTimeout', 'Date'] });
+});
+afterEach(() => mock.reset());
+
+async function advance(ms: number): Promise<void> {
+  mock.timers.tick(ms);
+  await turn();
+}
+
+/** A batch that was dispatched to the verifier and stays pending until the test settles it. */
+interface DispatchedBatch {
   readonly names: readonly string[];
   readonly key: string;
-  answered: boolean;
-  answer(bad?: readonly BadProof[]): Promise<void>;
+  settled: boolean;
+  settle(bad?: readonly BadProof[]): Promise<void>;
   fail(error: Error): Promise<void>;
 }
 
-class Bench {
-  readonly handed: Handed[] = [];
-  readonly ends = new Map<string, string>();
+class QueueFixture {
+  readonly batches: DispatchedBatch[] = [];
+  readonly outcomes = new Map<string, string>();
   readonly queue: VerificationQueue;
   readonly unwanted = new Set<string>();
 
   constructor(threads = 1, queueMax = 1_000) {
     const verifyBatch = (key: VerificationKey, items: readonly ProofClaim[]): Promise<readonly BadProof[]> =>
       new Promise((resolve, reject) => {
-        const one: Handed = {
-          answered: false,
+        const batch: DispatchedBatch = {
+          settled: false,
           names: items.map(({ publicSignals }) => publicSignals[0] as string),
           key: (key as unknown as { name: string }).name,
-          answer: async (bad = []) => {
-            one.answered = true;
+          settle: async (bad = []) => {
+            batch.settled = true;
             resolve(bad);
             await turn();
           },
           fail: async (error) => {
-            one.answered = true;
+            batch.settled = true;
             reject(error);
             await turn();
           },
         };
-        this.handed.push(one);
+        this.batches.push(batch);
       });
     const verifier = { threads, verifyBatch };
     this.queue = new VerificationQueue({ verifier, queueMax, waitMs: WAIT_MS, timeoutMs: 10_000 });
   }
 
-  /** Proofs `w.1`, `w.2`, ... of worker `w`, by name. */
+  /** Queues a proof. `name` has the form `<worker ID>.<label>`. */
   send(name: string, circuitDigest = 'c'): void {
     const verificationKey = { name: circuitDigest } as unknown as VerificationKey;
     const claim = { proof: {}, publicSignals: [name] } as unknown as ProofClaim;
     const isWanted = () => !this.unwanted.has(name);
     const workerId = name.split('.')[0] as string;
     this.queue.verify({ circuitDigest, verificationKey, workerId, claim, isWanted }).then(
-      (end) =>
-        name === NOBODYS ||
-        this.ends.set(name, end === undefined ? 'unwanted' : end.good ? 'good' : (end.error?.code ?? 'bad')),
-      (error: ZkraftError) => this.ends.set(name, `thrown ${error.code}`),
+      (outcome) =>
+        name === PRIMER ||
+        this.outcomes.set(
+          name,
+          outcome === undefined ? 'unwanted' : outcome.valid ? 'good' : (outcome.error?.code ?? 'bad'),
+        ),
+      (error: ZkraftError) => this.outcomes.set(name, `thrown ${error.code}`),
     );
   }
 
-  /** As if another had just come, so that each of them has company to expect. */
+  /** Queues proofs as if under load, so that they wait for their batch to fill. */
   sendAll(names: readonly string[]): void {
-    this.unwanted.add(NOBODYS);
-    this.send(NOBODYS);
+    this.unwanted.add(PRIMER);
+    this.send(PRIMER);
     for (const name of names) this.send(name);
   }
 
-  get last(): Handed {
-    return this.handed.at(-1) as Handed;
+  get last(): DispatchedBatch {
+    return this.batches.at(-1) as DispatchedBatch;
   }
 
-  /** So many good proofs of each worker, so that it is trusted with as many. */
-  async trust(workers: readonly string[], proofs: number): Promise<void> {
+  /** Verifies `proofs` valid proofs from each worker, so that the queue allows the worker's later proofs in batches. */
+  async grantCredit(workers: readonly string[], proofs: number): Promise<void> {
     for (const worker of workers) {
       for (let i = 0; i < proofs; i++) {
-        const before = this.handed.length;
+        const before = this.batches.length;
         this.send(`${worker}.t${i}`);
-        while (this.handed.length === before) await sleep(5);
-        await this.last.answer();
+        while (this.batches.length === before) await advance(5);
+        await this.last.settle();
       }
     }
-    this.handed.length = 0;
-    this.ends.clear();
+    this.batches.length = 0;
+    this.outcomes.clear();
   }
 
-  /** Answers batch by batch, all good but what is named, until nothing more comes. */
+  /** Settles batches until the queue is empty, and returns the proof names of each batch. */
   async drain(isBad: (name: string) => boolean = () => false): Promise<string[][]> {
-    const unanswered = this.handed.findIndex(({ answered }) => !answered);
-    const from = unanswered < 0 ? this.handed.length : unanswered;
+    const pending = this.batches.findIndex(({ settled }) => !settled);
+    const from = pending < 0 ? this.batches.length : pending;
     for (let i = from; ; i++) {
-      for (let waited = 0; this.handed.length <= i && waited < 3 * WAIT_MS; waited += 5) await sleep(5);
-      const next = this.handed[i];
-      if (next === undefined) return this.handed.slice(from).map(({ names }) => [...names]);
-      await next.answer(next.names.flatMap((name, index) => (isBad(name) ? [{ index, confirmed: true }] : [])));
+      for (let waited = 0; this.batches.length <= i && waited < 3 * WAIT_MS; waited += 5) await advance(5);
+      const next = this.batches[i];
+      if (next === undefined) return this.batches.slice(from).map(({ names }) => [...names]);
+      await next.settle(next.names.flatMap((name, index) => (isBad(name) ? [{ index, confirmed: true }] : [])));
     }
   }
 }
 
-/** The only claim of its worker. */
+/** Builds a queue entry whose public signal is the worker ID. */
 const proofOf = (workerId: string) => ({
   circuitDigest: 'c',
   verificationKey: {} as VerificationKey,
@@ -113,117 +135,109 @@ const proofOf = (workerId: string) => ({
 
 const numbered = (worker: string, count: number) => Array.from({ length: count }, (_, i) => `${worker}.${i}`);
 
-describe('proofs that wait for a thread', () => {
-  it('go together when they come while one is verified, up to 64, in their order', async () => {
-    const bench = new Bench();
-    await bench.trust(['a', 'b'], 64);
-    bench.send('a.first');
-    await sleep(2 * WAIT_MS);
+describe('verification batching', () => {
+  it('proofs that arrive while the verifier is busy form batches of up to 64, in arrival order', async () => {
+    const fixture = new QueueFixture();
+    await fixture.grantCredit(['a', 'b'], 64);
+    fixture.send('a.first');
+    await advance(2 * WAIT_MS);
     const [as, bs] = [numbered('a', 35), numbered('b', 35)];
     const all = as.flatMap((name, i) => [name, bs[i] as string]);
-    for (const name of all) bench.send(name);
-    assert.deepEqual(bench.handed[0]?.names, ['a.first']);
-    await bench.last.answer();
-    assert.deepEqual(bench.last.names, all.slice(0, BATCH_SLICE));
-    await bench.last.answer();
-    await sleep(2 * WAIT_MS);
-    assert.deepEqual(bench.last.names, all.slice(BATCH_SLICE));
-    await bench.last.answer();
-    assert.equal([...bench.ends.values()].filter((end) => end === 'good').length, 71);
+    for (const name of all) fixture.send(name);
+    assert.deepEqual(fixture.batches[0]?.names, ['a.first']);
+    await fixture.last.settle();
+    assert.deepEqual(fixture.last.names, all.slice(0, BATCH_SLICE));
+    await fixture.last.settle();
+    await advance(2 * WAIT_MS);
+    assert.deepEqual(fixture.last.names, all.slice(BATCH_SLICE));
+    await fixture.last.settle();
+    assert.equal([...fixture.outcomes.values()].filter((outcome) => outcome === 'good').length, 71);
   });
 
-  it('wait no longer than they are told for company that does not come', async () => {
-    const bench = new Bench();
-    await bench.trust(['a'], 4);
-    const begunMs = performance.now();
-    bench.sendAll(['a.1']);
-    await turn();
-    assert.equal(bench.handed.length, 0, 'it waits');
-    bench.send('a.2');
-    while (bench.handed.length === 0) await sleep(1);
-    const tookMs = performance.now() - begunMs;
-    assert.ok(tookMs >= WAIT_MS - 2 && tookMs < 20 * WAIT_MS, `${tookMs} ms`);
-    assert.deepEqual(bench.last.names, ['a.1', 'a.2']);
-    await bench.last.answer();
+  it('a partial batch is dispatched when its first proof has waited waitMs', async () => {
+    const fixture = new QueueFixture();
+    await fixture.grantCredit(['a'], 4);
+    fixture.sendAll(['a.1']);
+    await advance(WAIT_MS - 1);
+    fixture.send('a.2');
+    assert.equal(fixture.batches.length, 0, 'the batch is still filling');
+    await advance(1);
+    assert.deepEqual(fixture.last.names, ['a.1', 'a.2']);
+    await fixture.last.settle();
   });
 
-  it('do not wait where others come more seldom', async () => {
-    const bench = new Bench();
-    await bench.trust(['a'], 4);
-    await sleep(2 * WAIT_MS);
-    bench.send('a.1');
-    assert.deepEqual(bench.handed[0]?.names, ['a.1']);
-    await bench.last.answer();
+  it('the queue sends a proof to the verifier immediately if the previous proof arrived more than waitMs ago', async () => {
+    const fixture = new QueueFixture();
+    await fixture.grantCredit(['a'], 4);
+    await advance(2 * WAIT_MS);
+    fixture.send('a.1');
+    assert.deepEqual(fixture.batches[0]?.names, ['a.1']);
+    await fixture.last.settle();
   });
 
-  it('are 64 at once without any wait', async () => {
-    const bench = new Bench();
-    await bench.trust(['a'], 64);
-    // On a busy machine sending them may take longer than one waits; then they were not at once.
-    for (let isAtOnce = false; !isAtOnce; ) {
-      const beganAtMs = performance.now();
-      bench.handed.length = 0;
-      bench.sendAll(numbered('a', 64));
-      isAtOnce = performance.now() - beganAtMs < WAIT_MS;
-      if (isAtOnce) assert.equal(bench.handed[0]?.names.length, 64);
-      await bench.drain();
-    }
+  it('a full batch is dispatched immediately', async () => {
+    const fixture = new QueueFixture();
+    await fixture.grantCredit(['a'], 64);
+    fixture.sendAll(numbered('a', 64));
+    assert.equal(fixture.batches[0]?.names.length, 64);
+    await fixture.drain();
   });
 
-  it('are of one key in each batch', async () => {
-    const bench = new Bench();
-    await bench.trust(['a'], 8);
-    bench.sendAll([]);
+  it('each batch contains proofs for a single verification key', async () => {
+    const fixture = new QueueFixture();
+    await fixture.grantCredit(['a'], 8);
+    fixture.sendAll([]);
     for (const [name, key] of [
       ['a.1', 'c'],
       ['a.2', 'd'],
       ['a.3', 'c'],
       ['a.4', 'd'],
     ] as const)
-      bench.send(name, key);
-    assert.deepEqual(await bench.drain(), [
+      fixture.send(name, key);
+    assert.deepEqual(await fixture.drain(), [
       ['a.1', 'a.3'],
       ['a.2', 'a.4'],
     ]);
     assert.deepEqual(
-      bench.handed.map(({ key }) => key),
+      fixture.batches.map(({ key }) => key),
       ['c', 'd'],
     );
   });
 
-  it('use as many threads as there are, and no more', async () => {
-    const bench = new Bench(2);
-    await bench.trust(['a'], 64);
-    bench.sendAll(numbered('a', 64));
-    assert.equal(bench.handed.length, 1);
-    bench.send('a.more');
-    await sleep(2 * WAIT_MS);
-    // As many as it had good ones are in the threads already.
-    assert.equal(bench.handed.length, 1);
-    await bench.trust(['b'], 3);
-    bench.sendAll(['b.1', 'b.2', 'b.3']);
-    await sleep(2 * WAIT_MS);
+  it('the verification queue runs at most one batch per verifier thread', async () => {
+    const fixture = new QueueFixture(2);
+    await fixture.grantCredit(['a'], 64);
+    fixture.sendAll(numbered('a', 64));
+    assert.equal(fixture.batches.length, 1);
+    fixture.send('a.more');
+    await advance(2 * WAIT_MS);
+    // No second batch is dispatched although a thread is free, because worker `a` already has as many proofs in
+    // verification as its credit (count of consecutive valid proofs) allows.
+    assert.equal(fixture.batches.length, 1);
+    await fixture.grantCredit(['b'], 3);
+    fixture.sendAll(['b.1', 'b.2', 'b.3']);
+    await advance(2 * WAIT_MS);
     assert.deepEqual(
-      bench.handed.map(({ names }) => names.length),
+      fixture.batches.map(({ names }) => names.length),
       [3],
     );
-    bench.send('b.4');
-    await sleep(2 * WAIT_MS);
-    assert.equal(bench.handed.length, 1, 'both threads are busy');
+    fixture.send('b.4');
+    await advance(2 * WAIT_MS);
+    assert.equal(fixture.batches.length, 1, 'both threads are busy');
   });
 
-  it('are not verified when nobody wants to know any more', async () => {
-    const bench = new Bench();
-    await bench.trust(['a'], 8);
-    bench.send('a.1');
-    await sleep(2 * WAIT_MS);
-    bench.sendAll(['a.2', 'a.3', 'a.4']);
-    bench.unwanted.add('a.2').add('a.4');
-    await bench.last.answer();
-    await sleep(2 * WAIT_MS);
-    assert.deepEqual(bench.last.names, ['a.3']);
-    await bench.last.answer();
-    assert.deepEqual([...bench.ends].sort(), [
+  it('the verification queue skips proofs whose result is no longer needed', async () => {
+    const fixture = new QueueFixture();
+    await fixture.grantCredit(['a'], 8);
+    fixture.send('a.1');
+    await advance(2 * WAIT_MS);
+    fixture.sendAll(['a.2', 'a.3', 'a.4']);
+    fixture.unwanted.add('a.2').add('a.4');
+    await fixture.last.settle();
+    await advance(2 * WAIT_MS);
+    assert.deepEqual(fixture.last.names, ['a.3']);
+    await fixture.last.settle();
+    assert.deepEqual([...fixture.outcomes].sort(), [
       ['a.1', 'good'],
       ['a.2', 'unwanted'],
       ['a.3', 'good'],
@@ -231,41 +245,41 @@ describe('proofs that wait for a thread', () => {
     ]);
   });
 
-  it('are refused as overloaded when too many wait, and a worker when too many of its own do', async () => {
-    const bench = new Bench(1, 8);
-    await bench.trust(['a', 'b', 'c', 'd', 'e'], 1);
-    bench.send('a.running');
-    bench.sendAll(['a.1', 'a.2', 'a.3']);
+  it('a proof is rejected with "overloaded" when the verification queue, or its worker\'s share of the queue, is full', async () => {
+    const fixture = new QueueFixture(1, 8);
+    await fixture.grantCredit(['a', 'b', 'c', 'd', 'e'], 1);
+    fixture.send('a.running');
+    fixture.sendAll(['a.1', 'a.2', 'a.3']);
     await turn();
-    assert.deepEqual([...bench.ends], [['a.3', 'thrown overloaded']]);
-    bench.sendAll(['b.1', 'b.2', 'c.1', 'c.2', 'd.1', 'd.2', 'e.1']);
+    assert.deepEqual([...fixture.outcomes], [['a.3', 'thrown overloaded']]);
+    fixture.sendAll(['b.1', 'b.2', 'c.1', 'c.2', 'd.1', 'd.2', 'e.1']);
     await turn();
-    assert.equal(bench.ends.get('e.1'), 'thrown overloaded');
-    assert.equal(bench.queue.waiting, 8);
-    // A place that nobody needs is free.
-    bench.unwanted.add('b.1');
-    bench.send('e.2');
+    assert.equal(fixture.outcomes.get('e.1'), 'thrown overloaded');
+    assert.equal(fixture.queue.waiting, 8);
+    // The queue makes room by dropping a proof whose result is no longer needed.
+    fixture.unwanted.add('b.1');
+    fixture.send('e.2');
     await turn();
-    assert.equal(bench.ends.get('b.1'), 'unwanted');
-    assert.equal(bench.ends.get('e.2'), undefined);
-    await bench.handed[0]?.answer();
-    await bench.drain();
-    assert.equal(bench.ends.get('e.2'), 'good');
+    assert.equal(fixture.outcomes.get('b.1'), 'unwanted');
+    assert.equal(fixture.outcomes.get('e.2'), undefined);
+    await fixture.batches[0]?.settle();
+    await fixture.drain();
+    assert.equal(fixture.outcomes.get('e.2'), 'good');
   });
 });
 
-describe('a batch with bad members', () => {
-  it('accepts the good ones and refuses the bad, the malformed with their error', async () => {
-    const bench = new Bench();
-    await bench.trust(['a', 'b'], 4);
-    bench.sendAll(['a.1', 'b.1', 'a.2', 'b.2']);
-    await sleep(2 * WAIT_MS);
-    const error = new ZkraftError('proof_malformed', 'pi_a is odd');
-    await bench.last.answer([
+describe('verification of a batch that contains invalid proofs', () => {
+  it('each proof in a batch gets its own verdict, which includes an error if the proof is malformed', async () => {
+    const fixture = new QueueFixture();
+    await fixture.grantCredit(['a', 'b'], 4);
+    fixture.sendAll(['a.1', 'b.1', 'a.2', 'b.2']);
+    await advance(2 * WAIT_MS);
+    const error = new ZkraftError('proof_malformed', 'pi_a is malformed');
+    await fixture.last.settle([
       { index: 1, confirmed: true },
       { index: 3, error, confirmed: true },
     ]);
-    assert.deepEqual([...bench.ends].sort(), [
+    assert.deepEqual([...fixture.outcomes].sort(), [
       ['a.1', 'good'],
       ['a.2', 'good'],
       ['b.1', 'bad'],
@@ -273,53 +287,57 @@ describe('a batch with bad members', () => {
     ]);
   });
 
-  it('has those judged again, alone, that got no second look', async () => {
-    const bench = new Bench();
-    await bench.trust(['a'], 4);
-    bench.sendAll(['a.1', 'a.2', 'a.3']);
-    await sleep(2 * WAIT_MS);
-    await bench.last.answer([
+  it('the queue verifies a proof again individually if batch verification marks the proof as possibly invalid', async () => {
+    const fixture = new QueueFixture();
+    await fixture.grantCredit(['a'], 4);
+    fixture.sendAll(['a.1', 'a.2', 'a.3']);
+    await advance(2 * WAIT_MS);
+    await fixture.last.settle([
       { index: 0, confirmed: true },
       { index: 1, confirmed: false },
       { index: 2, confirmed: false },
     ]);
-    assert.deepEqual([...bench.ends], [['a.1', 'bad']]);
-    assert.deepEqual(await bench.drain((name) => name === 'a.3'), [['a.2'], ['a.3']]);
-    assert.deepEqual(Object.fromEntries(bench.ends), { 'a.1': 'bad', 'a.2': 'good', 'a.3': 'bad' });
+    assert.deepEqual([...fixture.outcomes], [['a.1', 'bad']]);
+    assert.deepEqual(await fixture.drain((name) => name === 'a.3'), [['a.2'], ['a.3']]);
+    assert.deepEqual(Object.fromEntries(fixture.outcomes), { 'a.1': 'bad', 'a.2': 'good', 'a.3': 'bad' });
   });
 
-  it('that fails as a whole fails nobody but whoever fails alone', async () => {
-    const bench = new Bench();
-    await bench.trust(['a', 'b'], 4);
-    bench.sendAll(['a.1', 'b.1', 'a.2']);
-    await sleep(2 * WAIT_MS);
+  it('after a verifier crash, the queue retries each proof individually and fails only the proof that causes another crash', async () => {
+    const fixture = new QueueFixture();
+    await fixture.grantCredit(['a', 'b'], 4);
+    fixture.sendAll(['a.1', 'b.1', 'a.2']);
+    await advance(2 * WAIT_MS);
     const crash = new ZkraftError('prover_crashed', 'the thread died');
-    await bench.last.fail(crash);
+    await fixture.last.fail(crash);
     for (const name of ['a.1', 'b.1', 'a.2']) {
-      assert.deepEqual(bench.last.names, [name]);
-      await (name === 'b.1' ? bench.last.fail(crash) : bench.last.answer());
+      assert.deepEqual(fixture.last.names, [name]);
+      await (name === 'b.1' ? fixture.last.fail(crash) : fixture.last.settle());
     }
-    assert.deepEqual(Object.fromEntries(bench.ends), { 'a.1': 'good', 'b.1': 'thrown prover_crashed', 'a.2': 'good' });
+    assert.deepEqual(Object.fromEntries(fixture.outcomes), {
+      'a.1': 'good',
+      'b.1': 'thrown prover_crashed',
+      'a.2': 'good',
+    });
   });
 });
 
-describe('a fault of ours', () => {
-  it('that the verifier finds in public signals is thrown, and costs the worker no trust', async () => {
-    const bench = new Bench();
-    await bench.trust(['a'], 4);
-    bench.sendAll(['a.1', 'a.2']);
-    await sleep(2 * WAIT_MS);
-    const error = new ZkraftError('public_signals_malformed', 'there is one too many');
-    await bench.last.answer([{ index: 0, error, confirmed: true }]);
-    assert.deepEqual(Object.fromEntries(bench.ends), { 'a.1': 'thrown internal', 'a.2': 'good' });
-    bench.sendAll(['a.3', 'a.4']);
-    assert.deepEqual(await bench.drain(), [['a.3', 'a.4']]);
+describe('coordinator-side verification errors', () => {
+  it('malformed public signals raise an internal error, and later proofs from the same worker are still verified in batches', async () => {
+    const fixture = new QueueFixture();
+    await fixture.grantCredit(['a'], 4);
+    fixture.sendAll(['a.1', 'a.2']);
+    await advance(2 * WAIT_MS);
+    const error = new ZkraftError('public_signals_malformed', 'too many public signals');
+    await fixture.last.settle([{ index: 0, error, confirmed: true }]);
+    assert.deepEqual(Object.fromEntries(fixture.outcomes), { 'a.1': 'thrown internal', 'a.2': 'good' });
+    fixture.sendAll(['a.3', 'a.4']);
+    assert.deepEqual(await fixture.drain(), [['a.3', 'a.4']]);
   });
 
-  it('in who is told of batches is thrown to those in them, and holds up nobody else', async () => {
-    let told = 0;
+  it('an exception in the onBatch callback fails that batch but does not block the queue', async () => {
+    let calls = 0;
     const onBatch = () => {
-      if (told++ === 0) throw new RangeError('no such metric');
+      if (calls++ === 0) throw new RangeError('no such metric');
     };
     const queue = new VerificationQueue({
       verifier: { threads: 1, verifyBatch: async () => [] },
@@ -329,12 +347,12 @@ describe('a fault of ours', () => {
       onBatch,
     });
     await assert.rejects(queue.verify(proofOf('a')), /no such metric/);
-    assert.deepEqual(await queue.verify(proofOf('b')), { good: true });
+    assert.deepEqual(await queue.verify(proofOf('b')), { valid: true });
   });
 });
 
-describe('the wait for company', () => {
-  it('is a second at most, whatever is set', async () => {
+describe('the batching delay', () => {
+  it('a proof waits at most one second for its batch to fill, even if waitMs is longer', async () => {
     const sizes: number[] = [];
     const queue = new VerificationQueue({
       verifier: { threads: 1, verifyBatch: async () => [] },
@@ -344,61 +362,62 @@ describe('the wait for company', () => {
       onBatch: (proofs) => sizes.push(proofs),
     });
     await queue.verify(proofOf('a'));
-    const startedMs = performance.now();
-    const end = await Promise.race([queue.verify(proofOf('a')), sleep(5_000, 'never', { ref: false })]);
-    assert.deepEqual(end, { good: true });
-    assert.ok(performance.now() - startedMs >= 900, 'it waited');
+    const second = queue.verify(proofOf('a'));
+    await advance(999);
+    assert.deepEqual(sizes, [1]);
+    await advance(1);
     assert.deepEqual(sizes, [1, 1]);
+    assert.deepEqual(await second, { valid: true });
   });
 });
 
-describe('workers that nobody knows', () => {
-  it('fill all of it while nobody else is known: the leader has just begun', async () => {
-    const bench = new Bench(1, 8);
-    for (let i = 0; i < 9; i += 1) bench.send(`stranger${i}.1`);
+describe('workers without verification credit', () => {
+  it('new workers may fill the entire verification queue while no worker has yet sent a valid proof', async () => {
+    const fixture = new QueueFixture(1, 8);
+    for (let i = 0; i < 9; i += 1) fixture.send(`new${i}.1`);
     await turn();
-    assert.deepEqual([...bench.ends], []);
-    await bench.drain();
+    assert.deepEqual([...fixture.outcomes], []);
+    await fixture.drain();
   });
 
-  it('fill half of the queue together, and leave the other half to those who have proved something', async () => {
-    const bench = new Bench(1, 8);
-    await bench.trust(['known'], 1);
-    // One is being verified, four wait.
-    for (let i = 0; i < 7; i += 1) bench.send(`stranger${i}.1`);
-    bench.send('known.1');
+  it('new workers may fill only half of the verification queue once another worker has sent a valid proof', async () => {
+    const fixture = new QueueFixture(1, 8);
+    await fixture.grantCredit(['known'], 1);
+    // The first proof is dispatched, the next four are queued, and the last two are rejected.
+    for (let i = 0; i < 7; i += 1) fixture.send(`new${i}.1`);
+    fixture.send('known.1');
     await turn();
     assert.deepEqual(
-      [...bench.ends],
+      [...fixture.outcomes],
       [
-        ['stranger5.1', 'thrown overloaded'],
-        ['stranger6.1', 'thrown overloaded'],
+        ['new5.1', 'thrown overloaded'],
+        ['new6.1', 'thrown overloaded'],
       ],
     );
-    await bench.drain();
-    assert.equal(bench.ends.get('known.1'), 'good');
+    await fixture.drain();
+    assert.equal(fixture.outcomes.get('known.1'), 'good');
   });
 });
 
-describe('a worker', () => {
-  it('is trusted with as many proofs in a batch as it had good ones', async () => {
-    const bench = new Bench();
-    bench.sendAll(numbered('a', 12));
-    const sizes = (await bench.drain()).map((names) => names.length);
+describe('verification credit', () => {
+  it("the queue verifies a worker's proofs in larger batches as the number of valid proofs from that worker grows", async () => {
+    const fixture = new QueueFixture();
+    fixture.sendAll(numbered('a', 12));
+    const sizes = (await fixture.drain()).map((names) => names.length);
     assert.deepEqual(sizes, [1, 1, 2, 4, 4]);
   });
 
-  it('goes alone again after a bad proof', async () => {
-    const bench = new Bench();
-    await bench.trust(['a'], 8);
-    bench.sendAll(numbered('a', 4));
-    assert.deepEqual(await bench.drain((name) => name === 'a.1'), [numbered('a', 4)]);
-    bench.handed.length = 0;
-    bench.sendAll(['a.4', 'a.5', 'a.6']);
-    assert.deepEqual(await bench.drain((name) => name === 'a.4'), [['a.4'], ['a.5'], ['a.6']]);
+  it("after an invalid proof, a worker's proofs are verified individually", async () => {
+    const fixture = new QueueFixture();
+    await fixture.grantCredit(['a'], 8);
+    fixture.sendAll(numbered('a', 4));
+    assert.deepEqual(await fixture.drain((name) => name === 'a.1'), [numbered('a', 4)]);
+    fixture.batches.length = 0;
+    fixture.sendAll(['a.4', 'a.5', 'a.6']);
+    assert.deepEqual(await fixture.drain((name) => name === 'a.4'), [['a.4'], ['a.5'], ['a.6']]);
   });
 
-  it('keeps its trust however many others hand in bad proofs', async () => {
+  it("a worker's proofs are still verified in batches after thousands of other workers have sent invalid proofs", async () => {
     const bad = new Set<string>();
     const sizes: number[] = [];
     const verifyBatch = async (_key: VerificationKey, items: readonly ProofClaim[]) =>
@@ -415,52 +434,52 @@ describe('a worker', () => {
     for (let i = 0; i < 4; i++) await queue.verify(proofOf('a'));
     for (let i = 0; i < 5_000; i++) {
       bad.add(`x${i}`);
-      assert.deepEqual(await queue.verify(proofOf(`x${i}`)), { good: false });
+      assert.deepEqual(await queue.verify(proofOf(`x${i}`)), { valid: false });
     }
     sizes.length = 0;
-    // While the first is verified, the others come together.
+    // The first proof is dispatched immediately, and the other four form a batch.
     await Promise.all(Array.from({ length: 5 }, () => queue.verify(proofOf('a'))));
     assert.deepEqual(sizes, [1, 4]);
   });
 
-  it('that hands in bad proofs only delays others by one of them a batch, whatever it sends', async () => {
+  it('a worker that sends only invalid proofs delays each batch of valid proofs by at most one verification', async () => {
     for (const threads of [1, 2]) {
-      const bench = new Bench(threads);
-      await bench.trust(['a', 'b'], 64);
+      const fixture = new QueueFixture(threads);
+      await fixture.grantCredit(['a', 'b'], 64);
       const isBad = (name: string) => name.startsWith('x');
       const honest = ['a', 'b'].flatMap((worker) => numbered(worker, 64));
-      bench.sendAll(numbered('x', 40));
-      for (const name of honest) bench.send(name);
-      const batches = await bench.drain(isBad);
+      fixture.sendAll(numbered('x', 40));
+      for (const name of honest) fixture.send(name);
+      const batches = await fixture.drain(isBad);
       assert.ok(
         batches.every((names) => names.length === 1 || !names.some(isBad)),
         'no bad proof is in a batch',
       );
-      // Both batches have gone before the third bad proof.
+      // Both batches of valid proofs are dispatched before the third invalid proof.
       const order = batches.map((names) => (names.some(isBad) ? 'x' : String(names.length))).join(' ');
       assert.match(order, threads === 1 ? /^x 64 x 64( x){38}$/ : /^x 64 (x 64|64 x)( x){38}$/);
     }
   });
 
-  it('that goes alone makes no batch of others wait for company: the batch goes at once, before it', async () => {
-    const bench = new Bench();
-    await bench.trust(['a'], 4);
-    bench.sendAll(['x.1', 'x.2', 'a.1']);
-    await bench.last.answer([{ index: 0, confirmed: true }]);
-    assert.deepEqual(bench.last.names, ['a.1']);
-    assert.equal(bench.handed.length, 2);
-    await bench.last.answer();
-    assert.deepEqual(bench.last.names, ['x.2']);
-    await bench.last.answer();
+  it('a partial batch is dispatched early when a proof that must be verified on its own is also waiting', async () => {
+    const fixture = new QueueFixture();
+    await fixture.grantCredit(['a'], 4);
+    fixture.sendAll(['x.1', 'x.2', 'a.1']);
+    await fixture.last.settle([{ index: 0, confirmed: true }]);
+    assert.deepEqual(fixture.last.names, ['a.1']);
+    assert.equal(fixture.batches.length, 2);
+    await fixture.last.settle();
+    assert.deepEqual(fixture.last.names, ['x.2']);
+    await fixture.last.settle();
   });
 
-  it('cannot hold more than one thread with proofs that go alone', async () => {
-    const bench = new Bench(4);
-    for (const worker of ['x', 'y', 'z']) bench.sendAll(numbered(worker, 3));
-    await sleep(2 * WAIT_MS);
-    assert.equal(bench.handed.length, 1);
-    await bench.last.answer([{ index: 0, confirmed: true }]);
-    await sleep(2 * WAIT_MS);
-    assert.equal(bench.handed.length, 2);
+  it('proofs from workers that have not yet sent a valid proof occupy at most one verifier thread', async () => {
+    const fixture = new QueueFixture(4);
+    for (const worker of ['x', 'y', 'z']) fixture.sendAll(numbered(worker, 3));
+    await advance(2 * WAIT_MS);
+    assert.equal(fixture.batches.length, 1);
+    await fixture.last.settle([{ index: 0, confirmed: true }]);
+    await advance(2 * WAIT_MS);
+    assert.equal(fixture.batches.length, 2);
   });
 });

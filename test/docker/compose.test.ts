@@ -1,21 +1,22 @@
-/** The compose cluster, against the specification of Compose, the table of settings and what Docker would do with it. */
+/** Checks the Compose files against the Compose specification, the settings table and the Dockerfile. */
+
 import assert from 'node:assert/strict';
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { describe, it } from 'node:test';
 import { DCLinter } from 'dclint';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { loadConfig, SETTINGS } from '../../src/config/index.ts';
-import { ROOT } from '../support/cli.ts';
 import {
   COMPOSE,
   composeText,
   MONITORING,
-  ourServices,
   portsOf,
   readCompose,
   type Service,
   secretsOf,
+  zkraftServices,
 } from './compose.ts';
 import { imageOf, readStages } from './dockerfile.ts';
 import { environmentProblems, filesNamed } from './settings.ts';
@@ -24,10 +25,10 @@ const compose = readCompose();
 const monitoring = readCompose(MONITORING);
 const services = { ...compose.services, ...monitoring.services };
 const all = Object.entries(services);
-const ours = ourServices(compose);
-const manifest = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as { version: string };
+const zkraft = zkraftServices(compose);
+const manifest = JSON.parse(readFileSync(join(PACKAGE_ROOT, 'package.json'), 'utf8')) as { version: string };
 
-/** Three parts of a process, and 20 s for each (src/launch/running.ts). */
+/** Seconds to allow for a service to shut down: 20 s for each of three components (see src/launch/lifecycle.ts). */
 const STOP_S = 60;
 const COORDINATORS = ['coordinator-1', 'coordinator-2', 'coordinator-3'];
 
@@ -35,7 +36,7 @@ interface LintedFile {
   readonly messages: readonly { readonly line: number; readonly message: string }[];
 }
 
-/** What the linter for compose files says; the specification's schema is its first rule. */
+/** Returns dclint's messages for a Compose file. dclint also validates the file against the specification's schema. */
 function lint(text: string): string[] {
   const rules = {
     'no-duplicate-container-names': 2,
@@ -45,7 +46,8 @@ function lint(text: string): string[] {
     'require-project-name-field': 2,
     'require-quotes-in-ports': 2,
     'service-image-require-explicit-tag': 2,
-    // Images are both built and named here; the rest is taste, and ours is another.
+    // Disabled rules. `no-build-and-image` is off because the services deliberately set both `build` and `image`. The
+    // other disabled rules concern only style.
     'no-build-and-image': 0,
     'no-quotes-in-volumes': 0,
     'service-container-name-regex': 0,
@@ -62,37 +64,37 @@ function lint(text: string): string[] {
     const linter = new DCLinter({ rules, quiet: true, debug: false, exclude: [] });
     const results: readonly LintedFile[] = linter.lintFiles([file], false);
     assert.equal(results.length, 1);
-    return results.flatMap(({ messages }) => messages.map((one) => `${one.line}: ${one.message}`));
+    return results.flatMap(({ messages }) => messages.map((entry) => `${entry.line}: ${entry.message}`));
   } finally {
     rmSync(dir, { recursive: true, force: true });
   }
 }
 
-/** The settings of a service, with a word for each secret. */
+/** Loads a service's settings, using a placeholder value instead of reading each secret setting's file. */
 function configOf(service: Service) {
   const env = { ...imageOf(service.build?.target ?? '').env, ...service.environment };
   return loadConfig({
     env: Object.fromEntries(
       Object.entries(env).map(([name, value]) => {
-        const isSecret = /_(PASSWORD|TOKEN)_FILE$/.test(name);
+        const isSecret = /(PASSWORD|TOKEN|ENCRYPTION_KEY)_FILE$/.test(name);
         return isSecret ? [name.slice(0, -'_FILE'.length), 'a-secret-of-some-length'] : [name, value];
       }),
     ),
   });
 }
 
-describe('the compose files', () => {
-  it('are of the specification, and lint clean', () => {
+describe('Compose files', () => {
+  it('the Compose files pass schema validation and linting', () => {
     assert.deepEqual(lint(composeText(COMPOSE)), []);
     assert.deepEqual(lint(composeText(MONITORING)), []);
   });
 
-  it('would not be, with a word that the specification does not know', () => {
-    const said = lint(composeText(COMPOSE).replace('stop_grace_period:', 'stop_grace_time:'));
-    assert.match(said.join('\n'), /must NOT have additional properties/);
+  it('a Compose file with a misspelled property fails validation', () => {
+    const output = lint(composeText(COMPOSE).replace('stop_grace_period:', 'stop_grace_time:'));
+    assert.match(output.join('\n'), /must NOT have additional properties/);
   });
 
-  it('name images by an exact version, ours by that of the package', () => {
+  it('every image has a version tag, and the tag of each zkraft image is the package version', () => {
     for (const [name, { image }] of all) {
       const [repository = '', tag = ''] = image.split(':');
       assert.match(tag, /^v?\d+\.\d+/, `${name}: ${image}`);
@@ -100,16 +102,16 @@ describe('the compose files', () => {
     }
   });
 
-  it('build ours from the target of the same name', () => {
+  it('the Compose files build each zkraft image from the Dockerfile target of the same name', () => {
     const targets = readStages().map(({ name }) => name);
-    for (const [name, { image, build }] of ours) {
+    for (const [name, { image, build }] of zkraft) {
       assert.ok(build !== undefined && targets.includes(build.target), name);
       assert.equal(image.split(':')[0], `zkraft-${build.target}`);
-      assert.ok(existsSync(join(ROOT, dirname(COMPOSE), build.context, build.dockerfile)));
+      assert.ok(existsSync(join(PACKAGE_ROOT, dirname(COMPOSE), build.context, build.dockerfile)));
     }
   });
 
-  it('use each network, volume and secret that they declare, and declare each that they use', () => {
+  it('the Compose files declare exactly the networks, volumes and secrets that they use', () => {
     const declared = {
       networks: Object.keys(compose.networks),
       volumes: [...Object.keys(compose.volumes), ...Object.keys(monitoring.volumes)],
@@ -117,23 +119,23 @@ describe('the compose files', () => {
     };
     const used = {
       networks: all.flatMap(([, { networks }]) => networks ?? []),
-      volumes: all.flatMap(([, { volumes }]) => volumes ?? []).map((one) => one.split(':')[0] ?? ''),
+      volumes: all.flatMap(([, { volumes }]) => volumes ?? []).map((entry) => entry.split(':')[0] ?? ''),
       secrets: all
         .flatMap(([, { secrets }]) => secrets ?? [])
-        .map((one) => (typeof one === 'string' ? one : one.source)),
+        .map((entry) => (typeof entry === 'string' ? entry : entry.source)),
     };
     const unique = (names: readonly string[]): string[] => [...new Set(names)].sort();
     assert.deepEqual(unique(used.networks), unique(declared.networks));
     assert.deepEqual(unique(used.secrets), unique(declared.secrets));
     assert.deepEqual(unique(used.volumes.filter((name) => !name.startsWith('./'))), unique(declared.volumes));
     for (const path of used.volumes.filter((name) => name.startsWith('./'))) {
-      assert.ok(existsSync(join(ROOT, 'docker', path)), path);
+      assert.ok(existsSync(join(PACKAGE_ROOT, 'docker', path)), path);
     }
   });
 });
 
-describe('every service', () => {
-  it('has limits, starts again, keeps its log small, and may do nothing that it need not', () => {
+describe('Compose services', () => {
+  it('every Compose service has resource limits, a restart policy, log rotation and minimal privileges', () => {
     for (const [name, service] of all) {
       assert.deepEqual(Object.keys(service.deploy?.resources?.limits ?? {}), ['cpus', 'memory', 'pids'], name);
       assert.match(service.restart ?? '', /^(unless-stopped|on-failure:\d+)$/, name);
@@ -144,7 +146,7 @@ describe('every service', () => {
     }
   });
 
-  it('waits for what it needs, by a health check that there is', () => {
+  it('a Compose service depends only on services that either run to completion or have a health check', () => {
     for (const [name, { depends_on: needs }] of all) {
       for (const [other, { condition }] of Object.entries(needs ?? {})) {
         const needed = services[other];
@@ -162,47 +164,47 @@ describe('every service', () => {
   });
 });
 
-describe('every service of ours', () => {
-  it('is there', () => {
+describe('zkraft Compose services', () => {
+  it('the zkraft services are three jobs (migrate, setup and backup), three coordinators, a gateway and two workers', () => {
     assert.deepEqual(
-      ours.map(([name]) => name),
+      zkraft.map(([name]) => name),
       ['migrate', 'setup', ...COORDINATORS, 'gateway', 'worker-1', 'worker-2', 'backup'],
     );
   });
 
-  it('sets only what is a setting, to what it may be, and no secret but by its file', () => {
-    for (const [name, service] of ours) {
+  it('the zkraft services use only valid settings and receive secrets only as files', () => {
+    for (const [name, service] of zkraft) {
       assert.deepEqual(environmentProblems(service.environment ?? {}), [], name);
       configOf(service);
     }
   });
 
-  it('is given each file that its settings name, and no other', () => {
-    for (const [name, service] of ours) {
+  it('the zkraft services mount exactly the secret files that their settings reference', () => {
+    for (const [name, service] of zkraft) {
       const given = [...secretsOf(compose, service).keys()].sort();
       assert.deepEqual(filesNamed(service.environment ?? {}).sort(), given, name);
     }
   });
 
-  it('gets the time to stop that it may take', () => {
-    for (const [name, { stop_grace_period: grace }] of ours) {
+  it('the zkraft services have a stop grace period longer than the shutdown timeout', () => {
+    for (const [name, { stop_grace_period: grace }] of zkraft) {
       assert.ok(Number(/^(\d+)s$/.exec(grace ?? '')?.[1]) > STOP_S, name);
     }
   });
 
-  it('keeps what must last in a volume of its own, where its settings say', () => {
+  it('each service that stores data mounts its own volume at its data directory', () => {
     const kept = new Set<string>();
-    for (const [name, service] of ours) {
+    for (const [name, service] of zkraft) {
       const config = configOf(service);
       const [volume, path] = service.volumes?.[0]?.split(':') ?? [];
-      const wanted = name.startsWith('coordinator')
+      const expected = name.startsWith('coordinator')
         ? config.get('coordinator.raft.raft_dir')
         : /^(worker|setup)/.test(name)
           ? config.get('data.dir')
           : name === 'backup'
             ? '/backups'
-            : undefined;
-      assert.equal(path, wanted, name);
+            : service.environment?.TMPDIR;
+      assert.equal(path, expected, name);
       if (volume === undefined) continue;
       assert.ok(!kept.has(volume), `${volume} is used twice`);
       kept.add(volume);
@@ -210,8 +212,8 @@ describe('every service of ours', () => {
   });
 });
 
-describe('the ports', () => {
-  it('that are published are the gateway’s, and gRPC and health of each coordinator; on loopback', () => {
+describe('Compose networking', () => {
+  it('compose.yaml publishes only the gateway port and the gRPC and HTTP ports of the coordinators, all on 127.0.0.1', () => {
     const published = Object.fromEntries(
       Object.entries(compose.services).map(([name, service]) => [name, portsOf(service)] as const),
     );
@@ -232,7 +234,7 @@ describe('the ports', () => {
     for (const name of others) assert.deepEqual(published[name], [], name);
   });
 
-  it('of PostgreSQL, Raft and workers are on networks with no way in or out', () => {
+  it('PostgreSQL, Raft and the workers use internal networks, and no worker shares a network with PostgreSQL', () => {
     const internal = (name: string): boolean => compose.networks[name]?.internal === true;
     for (const name of ['postgres', 'worker-1', 'worker-2']) assert.ok(services[name]?.networks?.every(internal), name);
     const onRaft = Object.entries(compose.services).filter(([, { networks }]) => networks?.includes('raft'));
@@ -248,8 +250,8 @@ describe('the ports', () => {
   });
 });
 
-describe('the coordinators', () => {
-  it('have one list of peers with each of them in it, by a name that its network knows', () => {
+describe('Compose coordinators', () => {
+  it('all coordinators have the same Raft peer list, which uses their service names as host names', () => {
     for (const name of COORDINATORS) {
       const config = configOf(services[name] as Service);
       assert.equal(config.get('coordinator.id'), name);
@@ -261,7 +263,7 @@ describe('the coordinators', () => {
     }
   });
 
-  it('are all known to each worker, at the port that they listen on', () => {
+  it('each worker is configured with the addresses of all three coordinators', () => {
     for (const name of ['worker-1', 'worker-2']) {
       const config = configOf(services[name] as Service);
       assert.equal(config.get('worker.id'), name);

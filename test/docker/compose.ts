@@ -1,8 +1,9 @@
-/** A compose file as Compose reads it: anchors merged, variables at their defaults, secrets and ports in full. */
+/** Parses Compose files, resolving YAML merge keys and variable defaults. */
+
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse } from 'yaml';
-import { ROOT } from '../support/cli.ts';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
 
 export const COMPOSE = 'docker/compose.yaml';
 export const MONITORING = 'docker/compose.monitoring.yaml';
@@ -37,9 +38,9 @@ export interface Compose {
   readonly secrets: Readonly<Record<string, { readonly file: string }>>;
 }
 
-/** The text with its variables at their defaults. */
+/** Reads a Compose file and replaces each variable with its default value. */
 export const composeText = (path: string): string =>
-  readFileSync(join(ROOT, path), 'utf8').replaceAll(/\$\{\w+:-([^}]*)\}/g, '$1');
+  readFileSync(join(PACKAGE_ROOT, path), 'utf8').replaceAll(/\$\{\w+:-([^}]*)\}/g, '$1');
 
 export const readCompose = (path = COMPOSE): Compose => parse(composeText(path), { merge: true }) as Compose;
 
@@ -55,15 +56,15 @@ export const portsOf = (service: Service): Published[] =>
     return { host: host.reverse().join(':'), published: Number(published), target: Number(target) };
   });
 
-/** The path of each secret inside the container, and of the file that it is, from the compose file. */
+/** For each secret of a service, maps the path in the container to the file on the host. */
 export const secretsOf = ({ secrets }: Compose, service: Service): Map<string, string> =>
   new Map(
-    (service.secrets ?? []).map((one) => {
-      const { source, target } = typeof one === 'string' ? { source: one, target: one } : one;
-      return [`/run/secrets/${target}`, secrets[source]?.file ?? `no secret is called ${source}`];
+    (service.secrets ?? []).map((entry) => {
+      const { source, target } = typeof entry === 'string' ? { source: entry, target: entry } : entry;
+      return [`/run/secrets/${target}`, secrets[source]?.file ?? `undeclared secret ${source}`];
     }),
   );
 
-/** Those that run zkraft. */
-export const ourServices = (compose: Compose): [string, Service][] =>
+/** Returns the services that use a zkraft image. */
+export const zkraftServices = (compose: Compose): [string, Service][] =>
   Object.entries(compose.services).filter(([, { image }]) => image.startsWith('zkraft-'));

@@ -1,10 +1,11 @@
 /**
- * What Docker does with an image and a service of the compose file, without Docker: a folder that holds what the image's
- * last stage copies and no more, and in it the image's own command, as the image's user, with the service's environment.
+ * Emulates Compose services without Docker. Builds a directory with the application files that the image contains, and
+ * runs the image's command there with the service's environment. If the test runs as root, the command runs as the
+ * image's user.
  *
- * What differs is what there is one of here: addresses and ports, and the places of secrets and volumes. Those are all
- * that is put in the place of something else.
+ * Addresses, ports and the paths of secrets and volumes are remapped, because all services share one host.
  */
+
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import {
   chmodSync,
@@ -18,38 +19,40 @@ import {
   rmSync,
   symlinkSync,
 } from 'node:fs';
-import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
-import { ROOT } from '../support/cli.ts';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { type Compose, type Service, secretsOf } from './compose.ts';
 import { type CopyLine, copyOf, type Image, imageOf, readStages } from './dockerfile.ts';
-import { relocated } from './secrets.ts';
+import { relocated } from './settings.ts';
 
-/** Where the pieces of a run are kept. All may look into it, as the user of the images is not the one who runs tests. */
+/**
+ * Paths that the emulated containers of one test run share. The run's root directory, `dir`, is world-readable, because
+ * the services may run as another user.
+ */
 export interface Machine {
   readonly dir: string;
-  /** The folder of the images: all three have the same. */
+  /** The application directory, which is the same in all service images. */
   readonly tree: string;
   readonly secrets: string;
   readonly node: string;
 }
 
-export interface Ended {
+export interface ExitResult {
   readonly code: number | null;
-  readonly said: string;
+  readonly output: string;
 }
 
 export interface RunningContainer {
   readonly name: string;
-  /** Its HEALTHCHECK, at the port that it has here. */
-  health(): Ended;
-  /** Another command in it, as `docker compose exec` runs one. */
-  exec(args: readonly string[]): Ended;
-  /** As `docker stop`: SIGTERM, and SIGKILL after the grace period. */
-  stop(): Promise<Ended & { readonly ms: number }>;
-  said(): string;
-  hasEnded(): boolean;
+  /** Runs the image's HEALTHCHECK against the remapped port. */
+  health(): ExitResult;
+  /** Runs another zkraft command in the same environment, like `docker compose exec`. */
+  exec(args: readonly string[]): ExitResult;
+  /** Sends the stop signal, then SIGKILL if the process is still running after the grace period, like `docker stop`. */
+  stop(): Promise<ExitResult>;
+  output(): string;
+  hasExited(): boolean;
 }
 
 const isRoot = process.getuid?.() === 0;
@@ -67,32 +70,32 @@ export function makeMachine(): Machine {
   return machine;
 }
 
-/** The stage `build`: what it copies, and no more, and then its last command. The packages are those of this clone. */
+/** Runs the COPY instructions and the last RUN instruction of the `build` stage, using this checkout's node_modules. */
 function buildIn(dir: string): void {
   const instructions = readStages().find(({ name }) => name === 'build')?.instructions ?? [];
-  for (const copy of instructions.filter((one) => one.getKeyword() === 'COPY')) copyInto(dir, copyOf(copy), dir);
-  symlinkSync(join(ROOT, 'node_modules'), join(dir, 'node_modules'));
-  const run = instructions.findLast((one) => one.getKeyword() === 'RUN')?.getArgumentsContent() ?? '';
+  for (const copy of instructions.filter((entry) => entry.getKeyword() === 'COPY')) copyInto(dir, copyOf(copy), dir);
+  symlinkSync(join(PACKAGE_ROOT, 'node_modules'), join(dir, 'node_modules'));
+  const run = instructions.findLast((entry) => entry.getKeyword() === 'RUN')?.getArgumentsContent() ?? '';
   const { status, stdout, stderr } = spawnSync('sh', ['-c', run], { cwd: dir, encoding: 'utf8' });
-  if (status !== 0) throw new Error(`${run} ended with ${status}: ${stdout}${stderr}`);
+  if (status !== 0) throw new Error(`${run} exited with ${status}: ${stdout}${stderr}`);
 }
 
-/** One COPY of the Dockerfile; `built` is the folder of the stage `build`. */
+/** Performs one COPY instruction. `built` is the working directory of the `build` stage. */
 function copyInto(tree: string, { from, sources, target }: CopyLine, built: string): void {
   if (from === 'packages') {
     copyPackages(join(tree, target));
     return;
   }
-  const isFolder = /(^|\/)\.?\/?$/.test(target) || sources.length > 1;
+  const isDirectory = /(^|\/)\.?\/?$/.test(target) || sources.length > 1;
   for (const source of sources) {
-    const path = from === 'build' ? join(built, source.replace('/build/', '')) : join(ROOT, source);
-    const to = isFolder ? join(tree, target, basename(source)) : join(tree, target);
+    const path = from === 'build' ? join(built, source.replace('/build/', '')) : join(PACKAGE_ROOT, source);
+    const to = isDirectory ? join(tree, target, basename(source)) : join(tree, target);
     mkdirSync(dirname(to), { recursive: true });
     cpSync(path, to, { recursive: true });
   }
 }
 
-/** The packages that the `npm ci` of the stage `packages` leaves: those that its --omit does not name. */
+/** Returns the top-level packages that the `npm ci` command in `run` installs, given its --omit flags. */
 export function packagesOf(lock: Readonly<Record<string, object>>, run: string): string[] {
   const omitted = [...run.matchAll(/--omit=(\w+)/g)].map((match) => match[1]);
   return Object.entries(lock)
@@ -106,16 +109,17 @@ export function packagesOf(lock: Readonly<Record<string, object>>, run: string):
 
 function copyPackages(to: string): void {
   const stage = readStages().find(({ name }) => name === 'packages');
-  const run = stage?.instructions.find((one) => one.getKeyword() === 'RUN')?.getArgumentsContent() ?? '';
-  const { packages } = JSON.parse(readFileSync(join(ROOT, 'package-lock.json'), 'utf8')) as {
+  const run = stage?.instructions.find((entry) => entry.getKeyword() === 'RUN')?.getArgumentsContent() ?? '';
+  const { packages } = JSON.parse(readFileSync(join(PACKAGE_ROOT, 'package-lock.json'), 'utf8')) as {
     packages: Record<string, object>;
   };
   for (const path of packagesOf(packages, run)) {
-    const place = join(dirname(to), path);
-    mkdirSync(dirname(place), { recursive: true });
-    // Linked where the file system is the same, which is quicker by far.
-    for (const flags of ['-al', '-a']) if (spawnSync('cp', [flags, join(ROOT, path), place]).status === 0) break;
-    if (!existsSync(place)) throw new Error(`${path} could not be copied`);
+    const location = join(dirname(to), path);
+    mkdirSync(dirname(location), { recursive: true });
+    // Try hard links first, which are much faster but require the same file system.
+    for (const flags of ['-al', '-a'])
+      if (spawnSync('cp', [flags, join(PACKAGE_ROOT, path), location]).status === 0) break;
+    if (!existsSync(location)) throw new Error(`${path} could not be copied`);
   }
 }
 
@@ -123,85 +127,84 @@ export interface ContainerOptions {
   readonly machine: Machine;
   readonly compose: Compose;
   readonly service: string;
-  /** What stands in an environment's values, to what stands for it here: addresses. */
+  /** Address substitutions for environment variables. Maps an address in the Compose file to a local address. */
   readonly addresses: ReadonlyMap<string, string>;
-  /** More variables, for ports. */
+  /** Additional environment variables, used to set ports. */
   readonly env?: Readonly<Record<string, string>>;
   readonly command?: readonly string[];
-  /** Port of the health routes. */
+  /** HTTP port for the health check. */
   readonly healthPort?: number;
-  /** Whether it has a /tmp to write into. */
+  /** Whether the service has a writable temporary directory. */
   readonly tmp?: boolean;
 }
 
-/** Starts a service of the compose file. */
-export function startContainer(options: ContainerOptions): RunningContainer & { readonly ended: Promise<Ended> } {
+/** Starts a Compose service as a child process. */
+export function startContainer(options: ContainerOptions): RunningContainer & { readonly exited: Promise<ExitResult> } {
   const { machine, compose, service: name, command } = options;
   const service = compose.services[name];
-  if (service === undefined) throw new Error(`no service is called ${name}`);
+  if (service === undefined) throw new Error(`unknown service ${name}`);
   const image = imageOf(service.build?.target ?? '');
   const env = environment(options, service, image);
   const args = [...image.entrypoint.slice(1), ...(command ?? service.command ?? image.cmd)];
-  const place = { cwd: machine.tree, env, ...owner(image) };
+  const location = { cwd: machine.tree, env, ...owner(image) };
 
-  const child: ChildProcess = spawn(machine.node, args, { ...place, stdio: ['ignore', 'pipe', 'pipe'] });
+  const child: ChildProcess = spawn(machine.node, args, { ...location, stdio: ['ignore', 'pipe', 'pipe'] });
   let text = '';
   for (const stream of [child.stdout, child.stderr]) {
     stream?.on('data', (chunk: Buffer) => {
       text = `${text}${chunk}`.slice(-100_000);
     });
   }
-  const ended = new Promise<Ended>((resolve) => {
-    child.on('close', (code) => resolve({ code, said: text }));
-    child.on('error', (error) => resolve({ code: null, said: `${text}${error.message}` }));
+  const exited = new Promise<ExitResult>((resolve) => {
+    child.on('close', (code) => resolve({ code, output: text }));
+    child.on('error', (error) => resolve({ code: null, output: `${text}${error.message}` }));
   });
-  const runBeside = (words: readonly string[]): Ended => {
+  const execInContainer = (words: readonly string[]): ExitResult => {
     const { status, stdout, stderr, error } = spawnSync(machine.node, words, {
-      ...place,
+      ...location,
       encoding: 'utf8',
       timeout: 60_000,
     });
-    return { code: status, said: `${stdout}${stderr}${error?.message ?? ''}` };
+    return { code: status, output: `${stdout}${stderr}${error?.message ?? ''}` };
   };
   return {
     name,
-    ended,
-    said: () => text,
-    hasEnded: () => child.exitCode !== null || child.signalCode !== null,
+    exited,
+    output: () => text,
+    hasExited: () => child.exitCode !== null || child.signalCode !== null,
     health: () => {
       const [, program = '', url = ''] = image.healthcheck;
-      return runBeside([program, url.replace(/:\d+\//, `:${options.healthPort}/`)]);
+      return execInContainer([program, url.replace(/:\d+\//, `:${options.healthPort}/`)]);
     },
-    exec: (more) => runBeside([...image.entrypoint.slice(1), ...more]),
+    exec: (more) => execInContainer([...image.entrypoint.slice(1), ...more]),
     stop: async () => {
-      const begun = performance.now();
       child.kill(image.stopSignal as NodeJS.Signals);
       const graceMs = Number.parseInt(service.stop_grace_period ?? '', 10) * 1_000;
       const timer = setTimeout(() => child.kill('SIGKILL'), graceMs);
-      const end = await ended;
+      const end = await exited;
       clearTimeout(timer);
-      return { ...end, ms: performance.now() - begun };
+      return end;
     },
   };
 }
 
 function environment(options: ContainerOptions, service: Service, image: Image): Record<string, string> {
   const { machine, compose, service: name } = options;
-  const places = new Map<string, string>();
+  const hostPaths = new Map<string, string>();
   const secrets = join(machine.dir, 'run', name, 'secrets');
   for (const [inside, file] of secretsOf(compose, service)) {
     const to = join(secrets, basename(inside));
     mkdirSync(secrets, { recursive: true });
-    // With the permissions of the file: it is mounted, not handed out.
+    // copyFileSync preserves the file mode, as a bind mount does.
     copyFileSync(join(machine.secrets, file.replace('./secrets/', '')), to);
-    places.set(inside, to);
+    hostPaths.set(inside, to);
   }
   for (const path of ['/var/lib/zkp/data', '/var/lib/zkp/raft']) {
-    const volume = service.volumes?.find((one) => one.endsWith(`:${path}`))?.split(':')[0];
-    // Without a volume it is on the root file system, which is read-only.
+    const volume = service.volumes?.find((entry) => entry.endsWith(`:${path}`))?.split(':')[0];
+    // Without a volume, the path would be read-only in a container. Map such a path to a directory that does not exist.
     const to = volume === undefined ? join(machine.dir, 'read-only') : join(machine.dir, 'volumes', volume);
     if (volume !== undefined) makeOwned(to, image);
-    places.set(path, to);
+    hostPaths.set(path, to);
   }
   const tmp = options.tmp === true ? join(machine.dir, 'run', name, 'tmp') : join(machine.dir, 'no-tmp');
   if (options.tmp === true) makeOwned(tmp, image);
@@ -209,7 +212,7 @@ function environment(options: ContainerOptions, service: Service, image: Image):
     const here = [...options.addresses].reduce((text, [from, to]) => text.replaceAll(from, to), value);
     return [key, here];
   });
-  return { TMPDIR: tmp, ...relocated(Object.fromEntries(values), places), ...options.env };
+  return { TMPDIR: tmp, ...relocated(Object.fromEntries(values), hostPaths), ...options.env };
 }
 
 function makeOwned(dir: string, image: Image): void {
@@ -219,21 +222,8 @@ function makeOwned(dir: string, image: Image): void {
   if (uid !== undefined && gid !== undefined) chownSync(dir, uid, gid);
 }
 
-/** The image's user, for whoever may become another. */
+/** Returns the spawn options that select the image's user, or an empty object if the test does not run as root. */
 function owner({ user }: Image): { readonly uid?: number; readonly gid?: number } {
   const [uid, gid] = user.split(':').map(Number);
   return isRoot && uid !== undefined && gid !== undefined ? { uid, gid } : {};
-}
-
-/** Free ports of this machine. */
-export async function freePorts(count: number): Promise<number[]> {
-  const servers = await Promise.all(
-    Array.from({ length: count }, () => {
-      const server = createServer();
-      return new Promise<typeof server>((resolve) => server.listen(0, '127.0.0.1', () => resolve(server)));
-    }),
-  );
-  const ports = servers.map((server) => (server.address() as { port: number }).port);
-  await Promise.all(servers.map((server) => new Promise((resolve) => server.close(resolve))));
-  return ports;
 }

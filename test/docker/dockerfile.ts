@@ -1,13 +1,14 @@
-/** docker/Dockerfile as the builder reads it: its stages, and what an image of a target is made of. */
+/** Parses docker/Dockerfile into stages and computes the image configuration of a target. */
+
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Copy, DockerfileParser, type Instruction } from 'dockerfile-ast';
-import { ROOT } from '../support/cli.ts';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
 
 export const DOCKERFILE = 'docker/Dockerfile';
 
 export interface CopyLine {
-  /** A stage; undefined: the build context. */
+  /** The stage to copy from, or undefined if the files come from the build context. */
   readonly from: string | undefined;
   readonly sources: readonly string[];
   readonly target: string;
@@ -15,12 +16,12 @@ export interface CopyLine {
 
 export interface Stage {
   readonly name: string;
-  /** A stage, or an image with its arguments filled in. */
+  /** Name of the parent stage or base image. Build arguments in the name are replaced with their values. */
   readonly from: string;
   readonly instructions: readonly Instruction[];
 }
 
-/** What an image of a target says of itself, its own and what it is built upon. */
+/** The configuration of a target, including instructions inherited from its parent stages. */
 export interface Image {
   readonly base: string;
   readonly user: string;
@@ -35,7 +36,7 @@ export interface Image {
   readonly copies: readonly CopyLine[];
 }
 
-export function readStages(text = readFileSync(join(ROOT, DOCKERFILE), 'utf8')): Stage[] {
+export function readStages(text = readFileSync(join(PACKAGE_ROOT, DOCKERFILE), 'utf8')): Stage[] {
   const file = DockerfileParser.parse(text);
   const args = new Map(
     file.getInitialARGs().map((arg) => [arg.getProperty()?.getName(), arg.getProperty()?.getValue()]),
@@ -54,15 +55,15 @@ export function readStages(text = readFileSync(join(ROOT, DOCKERFILE), 'utf8')):
 export function imageOf(target: string, stages = readStages()): Image {
   const line: Stage[] = [];
   for (let name = target; ; ) {
-    const stage = stages.find((one) => one.name === name);
+    const stage = stages.find((entry) => entry.name === name);
     if (stage === undefined) break;
     line.unshift(stage);
     name = stage.from;
   }
   const all = line.flatMap(({ instructions }) => instructions);
-  const last = (keyword: string): Instruction | undefined => all.findLast((one) => one.getKeyword() === keyword);
+  const last = (keyword: string): Instruction | undefined => all.findLast((entry) => entry.getKeyword() === keyword);
   const pairs = (keyword: string): Record<string, string> =>
-    Object.fromEntries(all.filter((one) => one.getKeyword() === keyword).flatMap((one) => pairsOf(one)));
+    Object.fromEntries(all.filter((entry) => entry.getKeyword() === keyword).flatMap((entry) => pairsOf(entry)));
   return {
     base: line[0]?.from ?? '',
     user: last('USER')?.getArgumentsContent() ?? '',
@@ -73,8 +74,8 @@ export function imageOf(target: string, stages = readStages()): Image {
     stopSignal: last('STOPSIGNAL')?.getArgumentsContent() ?? '',
     env: pairs('ENV'),
     labels: pairs('LABEL'),
-    ports: all.filter((one) => one.getKeyword() === 'EXPOSE').flatMap((one) => words(one).map(Number)),
-    copies: all.filter((one) => one.getKeyword() === 'COPY').map(copyOf),
+    ports: all.filter((entry) => entry.getKeyword() === 'EXPOSE').flatMap((entry) => words(entry).map(Number)),
+    copies: all.filter((entry) => entry.getKeyword() === 'COPY').map(copyOf),
   };
 }
 
@@ -84,17 +85,17 @@ export function copyOf(instruction: Instruction): CopyLine {
   return { from, sources: paths.slice(0, -1), target: paths.at(-1) ?? '' };
 }
 
-/** Its arguments, without flags. */
+/** Returns an instruction's arguments, without flags. */
 export const words = (instruction: Instruction): string[] =>
   instruction.getArguments().map((argument) => argument.getValue());
 
-/** The words of an instruction in its JSON form, or after its CMD; of one in its shell form, or of none, nothing. */
+/** Returns the JSON array of an exec-form instruction, or an empty array for a shell-form or missing instruction. */
 function jsonOf(instruction: Instruction | undefined): string[] {
   const json = /\[.*\]$/s.exec(instruction?.getArgumentsContent()?.trim() ?? '')?.[0];
   return json === undefined ? [] : (JSON.parse(json) as string[]);
 }
 
-/** `a="b c"` of an ENV or a LABEL. */
+/** Parses the `key=value` pairs of an ENV or LABEL instruction. */
 function pairsOf(instruction: Instruction): [string, string][] {
   const text = (instruction.getArgumentsContent() ?? '').replaceAll(/\\\n/g, ' ');
   return [...text.matchAll(/([\w.-]+)=(?:"([^"]*)"|(\S+))/g)].map((match) => [

@@ -1,22 +1,23 @@
-/** The images, as far as a Dockerfile tells without a builder: what is in them, as whom they run, what they run. */
+/** Static checks of the Dockerfile: image contents, users, commands and health checks. */
+
 import assert from 'node:assert/strict';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { validate } from 'dockerfile-utils';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { SETTINGS } from '../../src/config/index.ts';
-import { ROOT } from '../support/cli.ts';
 import { readCompose } from './compose.ts';
 import { copyOf, DOCKERFILE, imageOf, readStages, words } from './dockerfile.ts';
 import { environmentProblems } from './settings.ts';
 
-const text = readFileSync(join(ROOT, DOCKERFILE), 'utf8');
-const manifest = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as { version: string };
+const text = readFileSync(join(PACKAGE_ROOT, DOCKERFILE), 'utf8');
+const manifest = JSON.parse(readFileSync(join(PACKAGE_ROOT, 'package.json'), 'utf8')) as { version: string };
 const stages = readStages();
 const TARGETS = ['coordinator', 'gateway', 'worker'] as const;
 const instructions = stages.flatMap((stage) => stage.instructions.map((instruction) => ({ stage, instruction })));
 
-/** Where each listens for its health, by the table of settings. */
+/** Default HTTP port of each service. */
 const HEALTH_PORTS = {
   coordinator: SETTINGS['coordinator.http_port'].default,
   gateway: SETTINGS['server.port'].default,
@@ -28,20 +29,20 @@ const OTHER_PORTS = {
   worker: [],
 };
 
-describe('the Dockerfile', () => {
-  it('is well formed', () => {
+describe('Dockerfile', () => {
+  it('the Dockerfile passes syntax validation', () => {
     assert.deepEqual(
       validate(text).map(({ message, range }) => `line ${range.start.line + 1}: ${message}`),
       [],
     );
   });
 
-  it('builds on one image of an exact version, small, and named once; backups on that of the database', () => {
+  it('the only base images are a pinned slim Node image and, for backups, the PostgreSQL image that Compose uses', () => {
     const bases = new Set(stages.map(({ from }) => from).filter((from) => !stages.some(({ name }) => name === from)));
     const [node = '', postgres, ...more] = bases;
     assert.deepEqual(more, []);
     assert.match(node, /^node:\d+\.\d+\.\d+-bookworm-slim(@sha256:[0-9a-f]{64})?$/);
-    // Of one release of Debian, so that Node finds the libraries that it was built with.
+    // Both images must use the same Debian release, so that the copied Node binary finds its shared libraries.
     assert.match(postgres ?? '', /^postgres:\d+\.\d+-bookworm$/);
     assert.equal(postgres, readCompose().services.postgres?.image);
     assert.equal(imageOf('backup').base, postgres);
@@ -49,7 +50,7 @@ describe('the Dockerfile', () => {
     assert.equal(labels['org.opencontainers.image.base.name'], `docker.io/library/${base.split('@')[0]}`);
   });
 
-  it('fetches nothing but packages that the lock file names, and runs no script of theirs', () => {
+  it('the Dockerfile downloads packages only with npm ci, with install scripts disabled', () => {
     const keywords = instructions.map(({ instruction }) => instruction.getKeyword());
     assert.ok(!keywords.includes('ADD'));
     const runs = instructions
@@ -62,27 +63,27 @@ describe('the Dockerfile', () => {
     assert.equal(runs.filter((run) => /\bnpm ci\b/.test(run)).length, 2);
   });
 
-  it('copies only what is there, and what .dockerignore lets in', () => {
+  it('the Dockerfile copies exactly the paths that .dockerignore allows, all of which exist', () => {
     const sources = instructions
       .filter(({ instruction }) => instruction.getKeyword() === 'COPY')
       .map(({ instruction }) => copyOf(instruction))
       .filter(({ from }) => from === undefined)
       .flatMap((copy) => copy.sources);
     assert.deepEqual(
-      sources.filter((source) => !existsSync(join(ROOT, source))),
+      sources.filter((source) => !existsSync(join(PACKAGE_ROOT, source))),
       [],
     );
-    const ignored = readFileSync(join(ROOT, '.dockerignore'), 'utf8')
+    const ignored = readFileSync(join(PACKAGE_ROOT, '.dockerignore'), 'utf8')
       .split('\n')
       .filter((line) => line !== '' && !line.startsWith('#'));
-    assert.equal(ignored[0], '*', 'it begins with nothing at all');
-    const letIn = ignored.filter((line) => line.startsWith('!')).map((line) => line.slice(1));
-    assert.deepEqual([...new Set(letIn)].sort(), [...new Set(sources)].sort());
-    assert.ok(letIn.every((path) => /^[\w./-]+$/.test(path) && !/^(\.|docker$|docker\/secrets)/.test(path)));
+    assert.equal(ignored[0], '*', '.dockerignore must exclude everything by default');
+    const allowed = ignored.filter((line) => line.startsWith('!')).map((line) => line.slice(1));
+    assert.deepEqual([...new Set(allowed)].sort(), [...new Set(sources)].sort());
+    assert.ok(allowed.every((path) => /^[\w./-]+$/.test(path) && !/^(\.|docker$|docker\/secrets)/.test(path)));
   });
 
-  it('copies from stages that are above, what they make', () => {
-    for (const { stage, instruction } of instructions.filter((one) => one.instruction.getKeyword() === 'COPY')) {
+  it('every COPY --from instruction names an earlier build stage', () => {
+    for (const { stage, instruction } of instructions.filter((entry) => entry.instruction.getKeyword() === 'COPY')) {
       const { from } = copyOf(instruction);
       if (from === undefined) continue;
       const above = stages.findIndex(({ name }) => name === from);
@@ -92,12 +93,12 @@ describe('the Dockerfile', () => {
 });
 
 for (const target of TARGETS) {
-  describe(`the image of a ${target}`, () => {
+  describe(`${target} image`, () => {
     const image = imageOf(target);
 
-    it('has packages without the ones for development, and the compiled program, and no source', () => {
+    it(`the ${target} image contains production dependencies and compiled code, but no TypeScript sources`, () => {
       const packages = stages.find(({ name }) => name === 'packages');
-      const run = packages?.instructions.find((one) => one.getKeyword() === 'RUN')?.getArgumentsContent() ?? '';
+      const run = packages?.instructions.find((entry) => entry.getKeyword() === 'RUN')?.getArgumentsContent() ?? '';
       assert.match(run, /--omit=dev/);
       const from = image.copies.filter((copy) => copy.from !== undefined).map((copy) => `${copy.from} ${copy.target}`);
       assert.deepEqual(from, ['packages node_modules', 'build dist']);
@@ -106,30 +107,30 @@ for (const target of TARGETS) {
       );
     });
 
-    it('runs as a user with a number, who is not root, to the end of the file', () => {
+    it(`the ${target} image runs as a non-root user, specified by numeric ID`, () => {
       assert.match(image.user, /^[1-9]\d{3,}:[1-9]\d{3,}$/);
     });
 
-    it(`runs zkraft ${target} as its only process, which gets the signals`, () => {
-      assert.deepEqual(image.entrypoint, ['node', 'dist/cli/main.js']);
+    it(`the image starts zkraft ${target} without a shell, so that signals reach the Node process`, () => {
+      assert.deepEqual(image.entrypoint, ['node', 'dist/src/cli/main.js']);
       assert.deepEqual(image.cmd, [target]);
       assert.equal(image.stopSignal, 'SIGTERM');
       assert.equal(image.workdir, '/opt/zkraft');
       assert.ok(image.copies.some(({ sources }) => sources.some((source) => source.endsWith('/dist'))));
     });
 
-    it('asks for its health where it listens, whether the process lives, with what is in the image', () => {
+    it(`the ${target} image has a health check that requests /livez on the default port, using a script included in the image`, () => {
       const [command, program = '', url] = image.healthcheck;
       assert.equal(command, 'node');
       assert.ok(image.copies.some(({ from, sources }) => from === undefined && sources.includes(program)));
       assert.equal(url, `http://127.0.0.1:${HEALTH_PORTS[target]}/livez`);
     });
 
-    it('says which ports it listens on', () => {
+    it(`the ${target} image exposes the default ports of the service`, () => {
       assert.deepEqual([...image.ports].sort(), [HEALTH_PORTS[target], ...OTHER_PORTS[target]].sort());
     });
 
-    it('sets nothing that is not a setting, and no secret; and of the runtime what keeps memory small', () => {
+    it(`the environment of the ${target} image contains only non-secret settings and memory tuning variables`, () => {
       const { MALLOC_ARENA_MAX, NODE_OPTIONS, ...settings } = image.env;
       assert.deepEqual(environmentProblems(settings), []);
       assert.equal(MALLOC_ARENA_MAX, '2');
@@ -137,7 +138,7 @@ for (const target of TARGETS) {
       assert.ok(Object.keys(image.env).length > 0);
     });
 
-    it('says what it is: version and licences', () => {
+    it(`the ${target} image has version and license labels and contains the license files`, () => {
       assert.equal(image.labels['org.opencontainers.image.version'], manifest.version);
       assert.equal(image.labels['org.opencontainers.image.licenses'], 'MIT AND GPL-3.0-only');
       for (const file of ['LICENSE', 'NOTICE']) {
@@ -150,8 +151,8 @@ for (const target of TARGETS) {
   });
 }
 
-describe('the image for backups', () => {
-  it('has all of the others, and runs zkraft as their user', () => {
+describe('backup image', () => {
+  it('the backup image has the same application files, user and entry point as the service images', () => {
     const [backup, other] = [imageOf('backup'), imageOf('coordinator')];
     assert.deepEqual(
       backup.copies.map(({ from, sources, target }) => [from, sources.join(), target]),
@@ -166,15 +167,15 @@ describe('the image for backups', () => {
   });
 });
 
-describe('the folders that volumes take the place of', () => {
-  it('are made for the user of the images, and are those of the settings', () => {
+describe('volume mount points', () => {
+  it('the Dockerfile creates the data and Raft directories and assigns their ownership to the image user', () => {
     const runtime = stages.find(({ name }) => name === 'runtime');
-    const runs = runtime?.instructions.filter((one) => one.getKeyword() === 'RUN') ?? [];
-    const made = runs.flatMap((one) => words(one)).filter((word) => word.startsWith('/var/lib/zkp/'));
+    const runs = runtime?.instructions.filter((entry) => entry.getKeyword() === 'RUN') ?? [];
+    const created = runs.flatMap((entry) => words(entry)).filter((word) => word.startsWith('/var/lib/zkp/'));
     const image = imageOf('worker');
-    assert.deepEqual(made.sort(), [image.env.DATA_DIR, SETTINGS['coordinator.raft.raft_dir'].default].sort());
+    assert.deepEqual(created.sort(), [image.env.DATA_DIR, SETTINGS['coordinator.raft.raft_dir'].default].sort());
     const [user, group] = image.user.split(':');
-    const run = runs.map((one) => one.getArgumentsContent()).join('\n');
+    const run = runs.map((entry) => entry.getArgumentsContent()).join('\n');
     assert.match(run, new RegExp(`--owner ${user} --group ${group}\\b`));
   });
 });

@@ -1,9 +1,9 @@
-/** The manifests as Kubernetes reads them, held against its own schemas. */
+/** Parses and validates the Kubernetes manifests, and resolves each pod's environment and secret mounts. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseAllDocuments } from 'yaml';
-import { ROOT } from '../support/cli.ts';
-import { filesUnder } from '../tidy/source-tree.ts';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { filesUnder } from '../repo/source-tree.ts';
 
 export const MANIFESTS = 'docker/kubernetes';
 
@@ -12,12 +12,11 @@ export interface Manifest {
   readonly apiVersion: string;
   readonly kind: string;
   readonly metadata: { readonly name: string; readonly namespace?: string; readonly labels?: Record<string, string> };
-  // Each kind has its own; what a test reads of it, it names.
   readonly spec: Spec;
   readonly data?: Readonly<Record<string, string>>;
 }
 
-/** Of the many kinds, what the tests look at. */
+/** The `spec` fields that the tests read, combined across all resource kinds. */
 export interface Spec {
   readonly replicas?: number;
   readonly serviceName?: string;
@@ -88,11 +87,14 @@ interface Volume {
   readonly emptyDir?: object;
 }
 
-/** All of them but the kustomization. Kubernetes reads YAML 1.1, where 0440 is octal. */
+/**
+ * Reads all manifests except kustomization.yaml. Parses them as YAML 1.1, as Kubernetes does, so that a file mode such
+ * as 0440 is read as octal.
+ */
 export const readManifests = (): Manifest[] =>
   filesUnder(MANIFESTS, '.yaml')
     .filter((file) => !file.endsWith('kustomization.yaml'))
-    .flatMap((file) => manifestsOf(readFileSync(join(ROOT, file), 'utf8'), file));
+    .flatMap((file) => manifestsOf(readFileSync(join(PACKAGE_ROOT, file), 'utf8'), file));
 
 export const manifestsOf = (text: string, file: string): Manifest[] =>
   parseAllDocuments(text, { version: '1.1', merge: true }).map((document) => {
@@ -106,8 +108,8 @@ interface Model {
 }
 
 /**
- * What Kubernetes' schemas say against a manifest. They let unknown fields pass, which Kubernetes does not; so each field
- * that the schema's validator has never looked at is named, too.
+ * Returns a manifest's schema violations. The validator accepts unknown fields but Kubernetes does not, so the result
+ * also lists unknown fields. A field counts as unknown if the validator never reads the field.
  */
 export async function schemaProblems({ file: _, ...manifest }: Manifest): Promise<string[]> {
   const { apiVersion, kind } = manifest;
@@ -116,7 +118,8 @@ export async function schemaProblems({ file: _, ...manifest }: Manifest): Promis
   if (Kind === undefined) return [`${apiVersion} has no ${kind}`];
   const seen = new Set<string>();
   try {
-    // Not of an instance, which would be a copy: what is read of the manifest itself is to be seen.
+    // Call `validate` directly on the proxy from `watched`, which records the fields that are read. An instance of
+    // `Kind` would validate a copy of the manifest, bypassing the proxy.
     Kind.prototype.validate.call(watched(manifest, '', seen) as Model);
   } catch (error) {
     return [(error as Error).message];
@@ -124,7 +127,7 @@ export async function schemaProblems({ file: _, ...manifest }: Manifest): Promis
   return fieldsOf(manifest, '').filter((path) => !seen.has(path));
 }
 
-/** The same value, which notes in `seen` the path of each field that is read. */
+/** Wraps `value` in a proxy. Whenever a field is read, at any depth, the proxy adds the field's path to `seen`. */
 function watched(value: unknown, path: string, seen: Set<string>): unknown {
   if (typeof value !== 'object' || value === null) return value;
   return new Proxy(value, {
@@ -139,4 +142,59 @@ function watched(value: unknown, path: string, seen: Set<string>): unknown {
 function fieldsOf(value: unknown, path: string): string[] {
   if (typeof value !== 'object' || value === null) return [];
   return Object.entries(value).flatMap(([name, inner]) => [`${path}/${name}`, ...fieldsOf(inner, `${path}/${name}`)]);
+}
+
+export const podsOf = (manifests: readonly Manifest[]): { owner: Manifest; spec: PodSpec; container: Container }[] =>
+  manifests.flatMap((owner) => {
+    const { template, jobTemplate } = owner.spec ?? {};
+    const spec = owner.kind === 'Pod' ? (owner.spec as PodSpec) : (template ?? jobTemplate?.spec.template)?.spec;
+    return spec === undefined ? [] : spec.containers.map((container) => ({ owner, spec, container }));
+  });
+
+/**
+ * Resolves a container's environment as the kubelet does, by applying `envFrom` and then `env`. A value in `env` may
+ * reference earlier variables.
+ */
+export function environmentOf(
+  container: Container,
+  manifests: readonly Manifest[],
+  podName: string,
+): Record<string, string> {
+  const env: Record<string, string> = {};
+  for (const { configMapRef } of container.envFrom) {
+    const map = manifests.find(({ kind, metadata }) => kind === 'ConfigMap' && metadata.name === configMapRef?.name);
+    if (map === undefined) throw new Error(`unknown ConfigMap ${configMapRef?.name}`);
+    Object.assign(env, map.data);
+  }
+  for (const { name, value, valueFrom } of container.env ?? []) {
+    if (valueFrom !== undefined && valueFrom.fieldRef?.fieldPath !== 'metadata.name')
+      throw new Error(`unsupported valueFrom source for ${name}`);
+    env[name] = value === undefined ? podName : expanded(value, env);
+  }
+  return env;
+}
+
+/** Expands `$(NAME)` references. As in Kubernetes, unknown names are left unchanged. */
+const expanded = (text: string, env: Readonly<Record<string, string>>): string =>
+  text.replaceAll(/\$\((\w+)\)/g, (match, name: string) => env[name] ?? match);
+
+/** Maps the container path of each mounted secret file to its source, written as `<Secret name>/<key>`. */
+export function secretFilesOf(
+  spec: PodSpec,
+  container: Container,
+  env: Readonly<Record<string, string>>,
+  keysOf: (secret: string) => readonly string[],
+): Map<string, string> {
+  const files = new Map<string, string>();
+  for (const mount of container.volumeMounts) {
+    const secret = spec.volumes.find(({ name }) => name === mount.name)?.secret;
+    if (secret === undefined) continue;
+    const items = secret.items ?? keysOf(secret.secretName).map((key) => ({ key, path: key }));
+    const sub = mount.subPath ?? (mount.subPathExpr === undefined ? undefined : expanded(mount.subPathExpr, env));
+    for (const { key, path } of items) {
+      if (sub === undefined) files.set(`${mount.mountPath}/${path}`, `${secret.secretName}/${key}`);
+      else if (sub === path) files.set(mount.mountPath, `${secret.secretName}/${key}`);
+    }
+  }
+  return files;
 }

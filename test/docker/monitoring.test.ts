@@ -1,25 +1,27 @@
-/** Alerts and dashboard ask for metrics and labels that there are, of targets that there are. */
+/** Checks that the alert rules, dashboard and scrape configuration refer to existing metrics, labels and targets. */
+
 import assert from 'node:assert/strict';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
+import { rootCertificates } from 'node:tls';
 import { parser } from '@prometheus-io/lezer-promql';
 import { type Metric, Registry } from 'prom-client';
 import { parse } from 'yaml';
-import { makeAuthority } from '../../src/certs/index.ts';
-import { createRegistry, tellCertificateEnd } from '../../src/common/metrics/index.ts';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { createRegistry, recordCertificateExpiry } from '../../src/common/metrics/index.ts';
 import { createMetrics } from '../../src/coordinator/metrics.ts';
 import { createGatewayMetrics } from '../../src/gateway/metrics.ts';
 import { createRaftMetrics } from '../../src/raft/index.ts';
 import { WorkerMetrics } from '../../src/worker/metrics.ts';
-import { ROOT } from '../support/cli.ts';
+import { filesUnder } from '../repo/source-tree.ts';
 import { MONITORING, readCompose } from './compose.ts';
 import { imageOf } from './dockerfile.ts';
 
-const FOLDER = 'docker/monitoring';
-const read = (path: string): string => readFileSync(join(ROOT, FOLDER, path), 'utf8');
+const DIRECTORY = 'docker/monitoring';
+const read = (path: string): string => readFileSync(join(PACKAGE_ROOT, DIRECTORY, path), 'utf8');
 
-/** What Prometheus adds to whatever it scrapes. */
+/** Labels that Prometheus adds to every scraped series. */
 const TARGET_LABELS = ['job', 'instance'];
 const SERVICES = ['coordinator', 'gateway', 'worker'];
 
@@ -28,7 +30,9 @@ interface Selected {
   readonly labels: readonly string[];
 }
 
-/** Labels by the name of each series that a process may show: of all services, and what Prometheus itself makes. */
+/**
+ * Returns the label names by series name, for every series that the services export and for Prometheus's `up` series.
+ */
 function knownSeries(): Map<string, readonly string[]> {
   const worker = createRegistry('worker');
   const none = (): number => 0;
@@ -42,7 +46,7 @@ function knownSeries(): Map<string, readonly string[]> {
   });
   const gateway = createRegistry('gateway');
   createGatewayMetrics(gateway, none);
-  tellCertificateEnd(gateway, 'gateway', makeAuthority('any', { now: new Date(), days: 1 }).cert);
+  recordCertificateExpiry(gateway, 'gateway', rootCertificates[0] as string);
   const raft = new Registry();
   createRaftMetrics(raft);
   const series = new Map<string, readonly string[]>([['up', []]]);
@@ -63,10 +67,10 @@ function knownSeries(): Map<string, readonly string[]> {
   return series;
 }
 
-/** Grafana fills in its own variable before Prometheus reads the expression. */
+/** Replaces `$__rate_interval` with a duration, as Grafana does before it queries Prometheus. */
 const filled = (expression: string): string => expression.replaceAll('$__rate_interval', '5m');
 
-/** What an expression selects, and every label that it names; throws when it is no PromQL. */
+/** Returns the metrics and labels that an expression references. Throws on invalid PromQL. */
 function readExpression(expression: string): {
   readonly selected: readonly Selected[];
   readonly labels: readonly string[];
@@ -93,11 +97,11 @@ function problemsOf(expression: string): string[] {
   const metrics = selected.map(({ metric }) => metric);
   const unknown = metrics
     .filter((metric) => !series.has(metric))
-    .map((metric) => `${metric} is no metric: ${expression}`);
+    .map((metric) => `unknown metric ${metric} in ${expression}`);
   const known = new Set([...TARGET_LABELS, ...metrics.flatMap((metric) => series.get(metric) ?? [])]);
   return [
     ...unknown,
-    ...labels.filter((label) => !known.has(label)).map((label) => `${label} is no label: ${expression}`),
+    ...labels.filter((label) => !known.has(label)).map((label) => `unknown label ${label} in ${expression}`),
   ];
 }
 
@@ -128,19 +132,19 @@ interface Job {
   readonly static_configs: readonly { readonly targets: readonly string[] }[];
 }
 
-describe('an expression', () => {
-  it('is found out when it names a metric or a label that there is not, or is none', () => {
+describe('PromQL checker', () => {
+  it('the PromQL checker reports unknown metrics, unknown labels and syntax errors', () => {
     assert.deepEqual(problemsOf('sum by (le) (rate(raft_append_fsync_seconds_bucket{instance="a"}[5m]))'), []);
-    assert.match(problemsOf('sum(raft_leaders)')[0] ?? '', /raft_leaders is no metric/);
-    assert.match(problemsOf('sum by (le) (rate(raft_append_fsync_seconds[5m]))')[0] ?? '', /is no metric/);
-    assert.match(problemsOf('sum by (outcomes) (coordinator_tasks_total)')[0] ?? '', /outcomes is no label/);
-    assert.match(problemsOf('worker_tasks_total{result="failed"}')[0] ?? '', /result is no label/);
+    assert.match(problemsOf('sum(raft_leaders)')[0] ?? '', /unknown metric raft_leaders/);
+    assert.match(problemsOf('sum by (le) (rate(raft_append_fsync_seconds[5m]))')[0] ?? '', /unknown metric/);
+    assert.match(problemsOf('sum by (outcomes) (coordinator_tasks_total)')[0] ?? '', /unknown label outcomes/);
+    assert.match(problemsOf('worker_tasks_total{result="failed"}')[0] ?? '', /unknown label result/);
     assert.throws(() => problemsOf('sum(raft_leader'), /not PromQL/);
   });
 });
 
-describe('the alerts', () => {
-  it('ask for what there is', () => {
+describe('alert rules', () => {
+  it('the alert rules reference only existing metrics and labels', () => {
     assert.ok(rules.length > 15);
     assert.deepEqual(
       rules.flatMap(({ expr }) => problemsOf(expr)),
@@ -148,7 +152,7 @@ describe('the alerts', () => {
     );
   });
 
-  it('each have a name of their own, say how bad it is, and what to look at', () => {
+  it('every alert rule has a unique name, a severity, a summary and a description', () => {
     assert.equal(new Set(rules.map(({ alert }) => alert)).size, rules.length);
     for (const rule of rules) {
       assert.match(rule.alert, /^Zkraft[A-Z]\w+$/);
@@ -158,7 +162,7 @@ describe('the alerts', () => {
     }
   });
 
-  it('name labels, in what they say, that their expression leaves', () => {
+  it('the annotations of an alert refer only to labels that its query returns', () => {
     for (const { alert, expr, annotations } of rules) {
       const { selected, labels } = readExpression(expr);
       const own = new Set([...labels, ...TARGET_LABELS, ...selected.flatMap(({ metric }) => series.get(metric) ?? [])]);
@@ -169,28 +173,28 @@ describe('the alerts', () => {
     }
   });
 
-  it('compare with values of labels that the code gives them', () => {
-    const sources = ['src/coordinator/leader.ts', 'src/gateway/gateway.ts', 'src/gateway/held-requests.ts'].map(
-      (path) => readFileSync(join(ROOT, path), 'utf8'),
-    );
+  it('every label="value" matcher in an alert rule uses a value that a service or scrape job produces', () => {
+    const sources = ['src/coordinator', 'src/gateway']
+      .flatMap((dir) => filesUnder(dir, '.ts'))
+      .map((path) => readFileSync(join(PACKAGE_ROOT, path), 'utf8'));
     const values = rules.flatMap(({ expr }) =>
       [...expr.matchAll(/(\w+)="([^"]+)"/g)].map(([, label, value]) => ({ label, value })),
     );
-    for (const { label, value } of values.filter((one) => one.label !== 'job')) {
-      const isMade = sources.some((text) => text.includes(`${label}: '${value}'`));
+    for (const { label, value } of values.filter((entry) => entry.label !== 'job')) {
+      const isProduced = sources.some((text) => text.includes(`${label}: '${value}'`));
       const isStatus =
         label === 'status' && /^[1-5]xx$/.test(value ?? '') && sources.some((text) => text.includes('}xx`'));
-      assert.ok(isMade || isStatus, `${label}="${value}"`);
+      assert.ok(isProduced || isStatus, `${label}="${value}"`);
     }
-    for (const { value } of values.filter((one) => one.label === 'job'))
+    for (const { value } of values.filter((entry) => entry.label === 'job'))
       assert.ok(jobs.some((job) => job.job_name === value));
   });
 });
 
-describe('the dashboard', () => {
+describe('Grafana dashboard', () => {
   const panels = dashboard.panels.filter(({ type }) => type !== 'row');
 
-  it('asks for what there is, of the source that is set up', () => {
+  it('the dashboard queries only existing metrics and uses only the provisioned data source', () => {
     const expressions = panels.flatMap(({ targets }) => targets ?? []).map(({ expr }) => expr);
     assert.ok(expressions.length > 30);
     assert.deepEqual(expressions.flatMap(problemsOf), []);
@@ -198,7 +202,7 @@ describe('the dashboard', () => {
     assert.deepEqual([...new Set(panels.map(({ datasource }) => datasource?.uid))], [datasources[0]?.uid]);
   });
 
-  it('labels its lines by labels that the expression leaves', () => {
+  it('the legend of a panel refers only to labels that its query returns', () => {
     for (const { title, targets } of panels) {
       for (const { expr, legendFormat } of targets ?? []) {
         const { selected, labels } = readExpression(expr);
@@ -210,7 +214,7 @@ describe('the dashboard', () => {
     }
   });
 
-  it('has panels that do not overlap, each of its own number', () => {
+  it('the dashboard panels have unique IDs and do not overlap', () => {
     assert.equal(new Set(dashboard.panels.map(({ id }) => id)).size, dashboard.panels.length);
     const cells = new Set<string>();
     for (const { title, gridPos } of dashboard.panels) {
@@ -226,7 +230,7 @@ describe('the dashboard', () => {
 });
 
 describe('Prometheus', () => {
-  it('scrapes every process of the compose file, where it listens', () => {
+  it('Prometheus scrapes every long-running zkraft Compose service on its HTTP port', () => {
     const compose = readCompose();
     assert.deepEqual(
       jobs.map(({ job_name: name }) => name),
@@ -246,28 +250,29 @@ describe('Prometheus', () => {
       for (const [service, { networks: own }] of running) {
         assert.ok(
           own?.some((network) => networks.includes(network)),
-          `${service} is out of reach`,
+          `${service} shares no network with Prometheus`,
         );
       }
     }
   });
 
-  it('names the same jobs for pods as for services', () => {
+  it('the Kubernetes scrape configuration names each job zkraft-<component>', () => {
     const text = read('prometheus-kubernetes.yml');
     assert.match(text, /replacement: zkraft-\$1/);
     assert.match(text, /pod_label_app_kubernetes_io_component\]\n\s+target_label: job/);
   });
 });
 
-describe('what is mounted into Prometheus and Grafana', () => {
-  it('is where their settings say', () => {
+describe('Prometheus and Grafana configuration files', () => {
+  it('Compose mounts the Prometheus configuration, the alert rules and the dashboard at the paths from which they are read', () => {
     const { prometheus, grafana } = readCompose(MONITORING).services;
-    const mounts = [...(prometheus?.volumes ?? []), ...(grafana?.volumes ?? [])].map((one) => one.split(':'));
-    const placeOf = (file: string): string | undefined => mounts.find(([from]) => from === `./monitoring/${file}`)?.[1];
-    assert.ok(prometheus?.command?.includes(`--config.file=${placeOf('prometheus.yml')}`));
-    assert.equal(placeOf('alerts.yml'), '/etc/prometheus/alerts.yml');
+    const mounts = [...(prometheus?.volumes ?? []), ...(grafana?.volumes ?? [])].map((entry) => entry.split(':'));
+    const mountPathOf = (file: string): string | undefined =>
+      mounts.find(([from]) => from === `./monitoring/${file}`)?.[1];
+    assert.ok(prometheus?.command?.includes(`--config.file=${mountPathOf('prometheus.yml')}`));
+    assert.equal(mountPathOf('alerts.yml'), '/etc/prometheus/alerts.yml');
     const { providers } = parse(read('grafana/dashboards.yml')) as { providers: { options: { path: string } }[] };
-    assert.equal(placeOf('grafana/zkraft.json'), `${providers[0]?.options.path}/zkraft.json`);
-    assert.ok(existsSync(join(ROOT, FOLDER, 'grafana/datasources.yml')));
+    assert.equal(mountPathOf('grafana/zkraft.json'), `${providers[0]?.options.path}/zkraft.json`);
+    assert.ok(existsSync(join(PACKAGE_ROOT, DIRECTORY, 'grafana/datasources.yml')));
   });
 });

@@ -1,26 +1,36 @@
-/** Whether what a container is given is real: its environment by the table of settings, its command by the command line. */
+/**
+ * Validates container environment variables against the settings table, and generates the secret files that the
+ * variables name.
+ */
+
+import { spawnSync } from 'node:child_process';
+import { join } from 'node:path';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { envOf, SETTING_KEYS, SETTINGS, type Setting, type SettingKey } from '../../src/config/index.ts';
 
-/** Of Node itself, not ours. */
-const NODE_VARIABLES = ['NODE_EXTRA_CA_CERTS', 'NODE_OPTIONS'];
+/** Environment variables that configure Node.js rather than zkraft. */
+const NODE_VARIABLES = ['NODE_EXTRA_CA_CERTS', 'NODE_OPTIONS', 'TMPDIR'];
 
 const BY_NAME = new Map<string, SettingKey>(
   SETTING_KEYS.flatMap((key) => envOf(key).map((name): [string, SettingKey] => [name, key])),
 );
 const isSecret = (key: SettingKey): boolean => (SETTINGS[key] as Setting).secret === true;
 
-/** What is wrong with an environment: names that nothing reads, and secrets that are written out. */
+/**
+ * Returns a message for each unknown variable, and for each secret that is set directly instead of through a `*_FILE`
+ * variable.
+ */
 export function environmentProblems(env: Readonly<Record<string, string>>): string[] {
   return Object.keys(env).flatMap((name) => {
     if (NODE_VARIABLES.includes(name)) return [];
     const key = BY_NAME.get(name);
-    if (key !== undefined) return isSecret(key) ? [`${name} is written out; give ${name}_FILE`] : [];
+    if (key !== undefined) return isSecret(key) ? [`${name} contains a secret; use ${name}_FILE`] : [];
     const secret = name.endsWith('_FILE') ? BY_NAME.get(name.slice(0, -'_FILE'.length)) : undefined;
-    return secret !== undefined && isSecret(secret) ? [] : [`${name} sets nothing`];
+    return secret !== undefined && isSecret(secret) ? [] : [`${name} is not a known setting`];
   });
 }
 
-/** Variables whose value is the path of a file that must be there. */
+/** Returns the distinct paths in all `*_FILE` variables. */
 export const filesNamed = (env: Readonly<Record<string, string>>): string[] => [
   ...new Set(
     Object.entries(env)
@@ -28,3 +38,19 @@ export const filesNamed = (env: Readonly<Record<string, string>>): string[] => [
       .map(([, path]) => path),
   ),
 ];
+
+/** Runs docker/make-secrets.mjs and returns its output. */
+export function makeSecrets(secretsDir: string): string {
+  const script = join(PACKAGE_ROOT, 'docker/make-secrets.mjs');
+  const { status, stdout, stderr } = spawnSync(process.execPath, [script, secretsDir], { encoding: 'utf8' });
+  if (status !== 0) throw new Error(`make-secrets.mjs exited with ${status}: ${stderr}`);
+  return stdout;
+}
+
+/** Replaces container paths in `env` with the corresponding host paths. */
+export function relocated(
+  env: Readonly<Record<string, string>>,
+  hostPaths: ReadonlyMap<string, string>,
+): Record<string, string> {
+  return Object.fromEntries(Object.entries(env).map(([name, value]) => [name, hostPaths.get(value) ?? value]));
+}

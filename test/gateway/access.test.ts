@@ -1,10 +1,11 @@
+/** Tests the gateway's access controls: bind addresses, API keys, rate limits, CORS and the pending task limit. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { addressKey, sha256Hex, ZkraftError } from '../../src/common/index.ts';
+import { Backlog } from '../../src/gateway/backlog.ts';
 import type { GatewayOptions } from '../../src/gateway/index.ts';
 import { addressMatcher, TokenBuckets } from '../../src/gateway/rate-limit.ts';
-import { get, submit, type TestGateway, testGateway } from './support.ts';
+import { freezeClock, get, parseRaw, raw, submit, testGateway, withGateway } from './support.ts';
 
 const BODY = { leaves: ['1', '2', '3'], leaf_index: 1 };
 const KEYS: GatewayOptions['authentication'] = {
@@ -17,49 +18,40 @@ const KEYS: GatewayOptions['authentication'] = {
 const alice = { authorization: 'Bearer alice-key' };
 const bob = { authorization: 'Bearer bob-key' };
 
-async function withGateway(options: Partial<GatewayOptions>, use: (part: TestGateway) => Promise<void>): Promise<void> {
-  const part = await testGateway(options);
-  try {
-    await use(part);
-  } finally {
-    await part.gateway.close();
-  }
-}
+const errorMatching = (code: string, pattern: RegExp) => (thrown: unknown) =>
+  thrown instanceof ZkraftError && thrown.code === code && pattern.test(thrown.message);
 
-const refusedWith = (code: string, names: RegExp) => (thrown: unknown) =>
-  thrown instanceof ZkraftError && thrown.code === code && names.test(thrown.message);
-
-describe('binding', () => {
+describe('gateway bind address', () => {
   for (const host of ['0.0.0.0', '::', '192.0.2.1', 'gateway.example', '', '127.0.0.1.example', '::ffff:127.0.0.1']) {
-    test(`"${host}" without authentication refuses to start and says what to set`, async () => {
-      await assert.rejects(testGateway({ host }), refusedWith('bind_unauthenticated', /auth\.mode.*server\.host/));
+    test(`the gateway refuses to listen on "${host}" without authentication, and the error names the settings to change`, async () => {
+      await assert.rejects(testGateway({ host }), errorMatching('bind_unauthenticated', /auth\.mode.*server\.host/));
     });
   }
 
-  test('0.0.0.0 with keys starts', () =>
+  test('the gateway can listen on 0.0.0.0 when API keys are enabled', () =>
     withGateway({ host: '0.0.0.0', authentication: KEYS }, async ({ gateway }) => {
       assert.equal((await get(gateway.url, '/livez')).status, 200);
     }));
 
-  test('a port that is taken is named, with the setting', () =>
+  test('the gateway fails to start if its port is in use, and the error names the port and its setting', () =>
     withGateway({}, async ({ gateway }) => {
       const { port } = gateway;
       await assert.rejects(
         testGateway({ port }),
-        refusedWith('port_in_use', new RegExp(`127\\.0\\.0\\.1:${port}.*server\\.port`)),
+        errorMatching('port_in_use', new RegExp(`127\\.0\\.0\\.1:${port}.*server\\.port`)),
       );
     }));
 
-  test('an address of another machine is told as such', async () => {
+  test('the gateway fails to start with config_invalid if its listen address does not belong to this machine', async () => {
     await assert.rejects(
       testGateway({ host: '192.0.2.1', authentication: KEYS }),
-      refusedWith('config_invalid', /192\.0\.2\.1/),
+      errorMatching('config_invalid', /192\.0\.2\.1/),
     );
   });
 });
 
 describe('API keys', () => {
-  test('no key, a wrong one, another scheme and two headers are 401 before the body is read', () =>
+  test('a missing, wrong or malformed Authorization header returns 401 before the body is parsed [mutant:authentication-skipped]', () =>
     withGateway({ authentication: KEYS }, async ({ gateway, tasks }) => {
       for (const headers of [
         {},
@@ -69,26 +61,26 @@ describe('API keys', () => {
         { authorization: `Bearer ${sha256Hex('alice-key')}` },
         { authorization: 'Bearer alice-key, Bearer alice-key' },
       ] as Record<string, string>[]) {
-        const answer = await submit(gateway.url, '{bad', headers);
-        assert.deepEqual([answer.status, answer.json.code], [401, 'unauthenticated']);
-        assert.equal(answer.headers.get('www-authenticate'), 'Bearer');
+        const response = await submit(gateway.url, '{bad', headers);
+        assert.deepEqual([response.status, response.json.code], [401, 'unauthenticated']);
+        assert.equal(response.headers.get('www-authenticate'), 'Bearer');
       }
       assert.equal(tasks.rows.size, 0);
     }));
 
-  test('owners see only their own tasks, and the same request of another is another task', () =>
+  test('owners see only their own tasks, and requests are not deduplicated across owners', () =>
     withGateway({ authentication: KEYS }, async ({ gateway }) => {
       const first = await submit(gateway.url, BODY, alice);
       const path = `/api/v1/tasks/${first.json.task_id}`;
       assert.equal((await get(gateway.url, path, alice)).status, 200);
-      const stranger = await get(gateway.url, path, bob);
-      assert.deepEqual([stranger.status, stranger.json.code], [404, 'task_not_found']);
+      const otherOwner = await get(gateway.url, path, bob);
+      assert.deepEqual([otherOwner.status, otherOwner.json.code], [404, 'task_not_found']);
       const second = await submit(gateway.url, BODY, bob);
       assert.equal(second.status, 202);
       assert.notEqual(second.json.task_id, first.json.task_id);
     }));
 
-  test('health, life, metrics and the description of the interface are open', () =>
+  test('the health routes, front page and OpenAPI document need no API key', () =>
     withGateway({ authentication: KEYS }, async ({ gateway }) => {
       for (const path of ['/livez', '/health', '/ready', '/openapi.json', '/']) {
         assert.equal((await get(gateway.url, path)).status, 200, path);
@@ -96,45 +88,39 @@ describe('API keys', () => {
       assert.equal((await get(gateway.url, '/api/v1/circuits')).status, 401);
     }));
 
-  test('with keys any Host is answered', () =>
+  test('any Host header is accepted when authentication is enabled', () =>
     withGateway({ authentication: KEYS }, async ({ gateway }) => {
-      assert.equal((await get(gateway.url, '/livez', { host: 'zkraft.example' })).status, 200);
+      const request = 'GET /livez HTTP/1.1\r\nHost: zkraft.example\r\nConnection: close\r\n\r\n';
+      assert.equal(parseRaw(await raw(gateway.port, [request])).status, 200);
     }));
 });
 
 describe('rate limit', () => {
   const rateLimit = { enabled: true, requestsPerSecond: 5, burst: 4 };
-  const many = (url: string, count: number, headers: (i: number) => Record<string, string> = () => ({})) =>
+  const sendRequests = (url: string, count: number, headers: (i: number) => Record<string, string> = () => ({})) =>
     Promise.all(Array.from({ length: count }, (_, i) => get(url, '/api/v1/circuits', headers(i))));
-  const passed = (answers: readonly { status: number }[]): number =>
-    answers.filter(({ status }) => status === 200).length;
-  /** A burst, and what the rate allows in the time that this machine took to ask. */
-  const mostSince = (startedMs: number): number =>
-    rateLimit.burst + Math.ceil(((performance.now() - startedMs) / 1000) * rateLimit.requestsPerSecond);
-  const keepsTo = async (ask: () => Promise<readonly { status: number }[]>): Promise<void> => {
-    const startedMs = performance.now();
-    const count = passed(await ask());
-    assert.ok(count <= mostSince(startedMs), `${count} passed`);
-  };
+  const passed = (responses: readonly { status: number }[]): number =>
+    responses.filter(({ status }) => status === 200).length;
+  const assertOnlyBurstPasses = async (responses: Promise<readonly { status: number }[]>): Promise<void> =>
+    assert.equal(passed(await responses), rateLimit.burst);
 
-  test('a burst passes, then requests at the rate; what is refused says when to come again', () =>
+  test("requests beyond the burst size get 429 with Retry-After until the client's token bucket refills", (t) =>
     withGateway({ rateLimit }, async ({ gateway }) => {
-      const startedMs = performance.now();
-      const answers = await many(gateway.url, 12);
-      const first = passed(answers);
-      assert.ok(first >= rateLimit.burst && first <= mostSince(startedMs), `${first} passed`);
-      const refused = answers.find(({ status }) => status === 429);
-      assert.equal(refused?.json.code, 'rate_limited');
-      assert.equal(refused?.headers.get('retry-after'), '1');
-      await sleep(450);
-      const later = passed(await many(gateway.url, 6));
-      assert.ok(later >= 2 && first + later <= mostSince(startedMs), `${later} passed later`);
+      const clock = freezeClock(t);
+      const responses = await sendRequests(gateway.url, 12);
+      assert.equal(passed(responses), rateLimit.burst);
+      const rejected = responses.find(({ status }) => status === 429);
+      assert.equal(rejected?.json.code, 'rate_limited');
+      assert.equal(rejected?.headers.get('retry-after'), '1');
+      clock.advance(450);
+      assert.equal(passed(await sendRequests(gateway.url, 6)), 2);
     }));
 
-  test('an address that the client claims in a header does not count', () =>
+  test('a client cannot evade the rate limit with forged forwarding headers', (t) =>
     withGateway({ rateLimit }, async ({ gateway }) => {
-      await keepsTo(() =>
-        many(gateway.url, 12, (i) => ({
+      freezeClock(t);
+      await assertOnlyBurstPasses(
+        sendRequests(gateway.url, 12, (i) => ({
           'x-forwarded-for': `198.51.100.${i}`,
           'x-real-ip': `198.51.100.${i}`,
           forwarded: `for=198.51.100.${i}`,
@@ -142,63 +128,64 @@ describe('rate limit', () => {
       );
     }));
 
-  test('behind a proxy that is trusted by address, clients are told apart by what the proxy says', () =>
+  test('clients behind a trusted proxy are rate-limited separately, by the address that the proxy adds to X-Forwarded-For', (t) =>
     withGateway({ rateLimit, trustProxy: ['127.0.0.1'] }, async ({ gateway }) => {
-      const apart = await many(gateway.url, 12, (i) => ({ 'x-forwarded-for': `198.51.100.${i}` }));
-      assert.equal(passed(apart), 12);
-      // The proxy appends what it saw; what the client wrote before it is no address of the client.
-      await keepsTo(() => many(gateway.url, 12, (i) => ({ 'x-forwarded-for': `203.0.113.${i}, 198.51.100.77` })));
+      freezeClock(t);
+      assert.equal(passed(await sendRequests(gateway.url, 12, (i) => ({ 'x-forwarded-for': `198.51.100.${i}` }))), 12);
+      // The proxy appends the client's real address to X-Forwarded-For. Earlier entries come from the client, so the
+      // gateway must ignore them.
+      await assertOnlyBurstPasses(
+        sendRequests(gateway.url, 12, (i) => ({ 'x-forwarded-for': `203.0.113.${i}, 198.51.100.77` })),
+      );
     }));
 
-  test('a proxy elsewhere is not trusted', () =>
+  test('X-Forwarded-For is ignored if the connection does not come from a trusted proxy', (t) =>
     withGateway({ rateLimit, trustProxy: ['10.0.0.0/8'] }, async ({ gateway }) => {
-      await keepsTo(() => many(gateway.url, 12, (i) => ({ 'x-forwarded-for': `198.51.100.${i}` })));
+      freezeClock(t);
+      await assertOnlyBurstPasses(sendRequests(gateway.url, 12, (i) => ({ 'x-forwarded-for': `198.51.100.${i}` })));
     }));
 
-  test('a key has a limit of its own, and guessing keys is limited by address', () =>
+  test('requests with a valid API key are rate-limited per owner, and requests with an invalid key are rate-limited per client address', (t) =>
     withGateway({ rateLimit, authentication: KEYS }, async ({ gateway }) => {
-      await keepsTo(() => many(gateway.url, 12, () => alice));
-      assert.equal(passed(await many(gateway.url, 4, () => bob)), 4);
-      const startedMs = performance.now();
-      const guesses = await many(gateway.url, 12, (i) => ({ authorization: `Bearer guess-${i}` }));
-      const heard = guesses.filter(({ status }) => status === 401).length;
-      assert.ok(heard <= mostSince(startedMs), `${heard} were told that they are wrong`);
-      assert.equal(guesses.filter(({ status }) => status === 429).length, 12 - heard);
+      freezeClock(t);
+      await assertOnlyBurstPasses(sendRequests(gateway.url, 12, () => alice));
+      assert.equal(passed(await sendRequests(gateway.url, 4, () => bob)), 4);
+      const guesses = await sendRequests(gateway.url, 12, (i) => ({ authorization: `Bearer guess-${i}` }));
+      assert.equal(guesses.filter(({ status }) => status === 401).length, rateLimit.burst);
+      assert.equal(guesses.filter(({ status }) => status === 429).length, 12 - rateLimit.burst);
     }));
 
-  test('whoever reads as fast as it may can submit all the same', () =>
+  test('a client that has exhausted its rate limit for reads can still submit tasks', (t) =>
     withGateway({ rateLimit }, async ({ gateway }) => {
-      await keepsTo(() => many(gateway.url, 12));
-      const startedMs = performance.now();
-      const body = { leaves: ['1', '2'], leaf_index: 0 };
-      const submits = await Promise.all(Array.from({ length: 12 }, () => submit(gateway.url, body)));
-      const taken = submits.filter(({ status }) => status === 200 || status === 202).length;
-      assert.ok(taken >= rateLimit.burst && taken <= mostSince(startedMs), `${taken} were taken`);
+      freezeClock(t);
+      await assertOnlyBurstPasses(sendRequests(gateway.url, 12));
+      const submissions = await Promise.all(Array.from({ length: 12 }, () => submit(gateway.url, BODY)));
+      assert.equal(submissions.filter(({ status }) => status === 200 || status === 202).length, rateLimit.burst);
     }));
 
-  test('the whitelist is not limited, nor are probes', () =>
+  test('whitelisted addresses are not rate-limited', () =>
     withGateway({ rateLimit: { ...rateLimit, whitelist: ['127.0.0.0/8'] } }, async ({ gateway }) => {
-      assert.equal(passed(await many(gateway.url, 30)), 30);
+      assert.equal(passed(await sendRequests(gateway.url, 30)), 30);
     }));
 
-  test('probes are not limited', () =>
+  test('liveness probes are not rate-limited', () =>
     withGateway({ rateLimit }, async ({ gateway }) => {
-      const answers = await Promise.all(Array.from({ length: 30 }, () => get(gateway.url, '/livez')));
-      assert.equal(passed(answers), 30);
+      const responses = await Promise.all(Array.from({ length: 30 }, () => get(gateway.url, '/livez')));
+      assert.equal(passed(responses), 30);
     }));
 
-  test('settings that name no address refuse to start', async () => {
+  test('the gateway fails to start if rate_limit.whitelist or server.trust_proxy has an invalid entry', async () => {
     await assert.rejects(
       testGateway({ rateLimit: { whitelist: ['10.0.0.0/33'] } }),
-      refusedWith('config_invalid', /rate_limit\.whitelist\[0\]/),
+      errorMatching('config_invalid', /rate_limit\.whitelist\[0\]/),
     );
     await assert.rejects(
       testGateway({ trustProxy: ['the proxy'] }),
-      refusedWith('config_invalid', /server\.trust_proxy/),
+      errorMatching('config_invalid', /server\.trust_proxy/),
     );
   });
 
-  test('a bucket gives its burst at once, then the rate, and never more than its burst', () => {
+  test('a token bucket starts full, refills at the configured rate and is capped at the burst size', () => {
     const buckets = new TokenBuckets({ requestsPerSecond: 10, burst: 3, clientsMax: 2 });
     const takeAll = (nowMs: number): number => {
       let taken = 0;
@@ -211,15 +198,22 @@ describe('rate limit', () => {
     assert.equal(takeAll(1e9), 3);
     buckets.take('b', 1e9);
     buckets.take('c', 1e9);
-    assert.equal(buckets.size, 2, 'the table is bounded');
+    assert.equal(buckets.size, 2, 'the number of buckets must not exceed clientsMax');
   });
 
-  test('IPv6 counts by /64, IPv4 in IPv6 as IPv4', () => {
+  test('addressKey expands "::" in an IPv6 address before taking its /64 prefix', () => {
+    assert.equal(addressKey('2001::5:a:b:c:d'), '2001:0:0:5::/64');
+    assert.equal(addressKey('::2:3:4:a:b:c:d'), '0:2:3:4::/64');
+    assert.equal(addressKey('2001::5:a:b:192.0.2.7%eth0'), '2001:0:0:5::/64');
+    assert.equal(addressKey('::'), '0:0:0:0::/64');
+  });
+
+  test('IPv6 clients are grouped by /64, and IPv4-mapped addresses count as IPv4', () => {
     assert.equal(addressKey('2001:db8:0:1::1'), addressKey('2001:db8:0:1:ffff:ffff:ffff:ffff'));
     assert.notEqual(addressKey('2001:db8:0:1::1'), addressKey('2001:db8:0:2::1'));
     assert.equal(addressKey('::1'), addressKey('0:0:0:0:0:0:0:2'));
     assert.equal(addressKey('::ffff:192.0.2.7'), '192.0.2.7');
-    assert.equal(addressKey('x'.repeat(1_000)), addressKey('y'), 'what is no address is one client');
+    assert.equal(addressKey('x'.repeat(1_000)), addressKey('y'), 'all invalid addresses share one key');
     assert.equal(addressMatcher(['192.0.2.0/24'], 'x')('::ffff:192.0.2.7'), true);
     assert.equal(addressMatcher(['2001:db8::/32'], 'x')('192.0.2.7'), false);
   });
@@ -237,27 +231,102 @@ describe('CORS', () => {
       },
     });
 
-  test('is off by default: no header, and a preflight is refused', () =>
+  test('CORS is off by default: responses have no CORS header and preflights get 405', () =>
     withGateway({}, async ({ gateway }) => {
-      const answer = await submit(gateway.url, BODY, { origin });
-      assert.equal(answer.headers.get('access-control-allow-origin'), null);
+      const response = await submit(gateway.url, BODY, { origin });
+      assert.equal(response.headers.get('access-control-allow-origin'), null);
       assert.equal((await preflight(gateway.url, origin)).status, 405);
     }));
 
-  test('an origin that is allowed gets its headers, also on a refusal; another gets none', () =>
+  test('only allowed origins receive CORS headers, including on error responses', () =>
     withGateway({ cors: { enabled: true, allowedOrigins: [origin] }, authentication: KEYS }, async ({ gateway }) => {
-      const yes = await preflight(gateway.url, origin);
-      assert.equal(yes.status, 204);
-      assert.equal(yes.headers.get('access-control-allow-origin'), origin);
-      assert.match(yes.headers.get('access-control-allow-methods') ?? '', /POST/);
-      assert.match(yes.headers.get('access-control-allow-headers') ?? '', /Authorization/);
-      const refusal = await submit(gateway.url, BODY, { origin });
-      assert.deepEqual([refusal.status, refusal.headers.get('access-control-allow-origin')], [401, origin]);
-      for (const answer of [
+      const allowed = await preflight(gateway.url, origin);
+      assert.equal(allowed.status, 204);
+      assert.equal(allowed.headers.get('access-control-allow-origin'), origin);
+      assert.match(allowed.headers.get('access-control-allow-methods') ?? '', /POST/);
+      assert.match(allowed.headers.get('access-control-allow-headers') ?? '', /Authorization/);
+      const unauthorized = await submit(gateway.url, BODY, { origin });
+      assert.deepEqual([unauthorized.status, unauthorized.headers.get('access-control-allow-origin')], [401, origin]);
+      for (const response of [
         await preflight(gateway.url, 'https://evil.example'),
         await submit(gateway.url, BODY, { ...alice, origin: 'https://evil.example' }),
       ]) {
-        assert.equal(answer.headers.get('access-control-allow-origin'), null);
+        assert.equal(response.headers.get('access-control-allow-origin'), null);
       }
     }));
+});
+
+const BACKLOG_FULL = { code: 'backlog_full', message: /server\.pending_tasks_max/ };
+
+describe('pending task limit', () => {
+  test('the gateway recounts the pending tasks of an owner only if the estimated count would exceed the limit, and at most once a second', async (t) => {
+    const clock = freezeClock(t);
+    let pending = 90;
+    let counts = 0;
+    const count = async (_: string, atMost: number): Promise<number> => {
+      counts += 1;
+      return Math.min(atMost, pending);
+    };
+    const backlog = new Backlog({ max: 100, count });
+    await Promise.all(Array.from({ length: 10 }, () => backlog.admit('alice', 1)));
+    assert.equal(counts, 1);
+    await assert.rejects(backlog.admit('alice', 1), BACKLOG_FULL);
+    assert.equal(counts, 1, 'no recount within a second');
+    await backlog.admit('bob', 10);
+    pending = 0;
+    clock.advance(1_050);
+    await backlog.admit('alice', 100);
+    await assert.rejects(backlog.admit('alice', 1), BACKLOG_FULL);
+    assert.equal(counts, 3);
+  });
+
+  test("if counting an owner's pending tasks fails, the gateway uses its last estimate, or admits the request if there is no estimate", async (t) => {
+    const clock = freezeClock(t);
+    let isUnavailable = false;
+    const count = async (): Promise<number> => {
+      if (isUnavailable) throw new Error('database unavailable');
+      return 10;
+    };
+    const backlog = new Backlog({ max: 10, count });
+    await assert.rejects(backlog.admit('alice', 1), BACKLOG_FULL);
+    isUnavailable = true;
+    clock.advance(1_050);
+    await assert.rejects(backlog.admit('alice', 1), BACKLOG_FULL);
+    await backlog.admit('bob', 1);
+  });
+
+  test('submissions over the pending task limit get 429 until tasks finish, and each batch item counts towards the limit', async (t) => {
+    const clock = freezeClock(t);
+    const { gateway, tasks } = await testGateway({ pendingTasksMax: 3 });
+    const submitWith = (fields: object) => submit(gateway.url, { leaves: ['1', '2', '3', '4'], ...fields });
+    try {
+      assert.equal((await submitWith({ leaf_index: 0 })).status, 202);
+      const batch = await submitWith({ leaf_indices: [0, 1, 2] });
+      assert.deepEqual([batch.status, batch.json.code], [429, 'backlog_full']);
+      assert.ok(batch.headers.get('retry-after'));
+      for (const index of [1, 2]) assert.equal((await submitWith({ leaf_index: index })).status, 202);
+      assert.equal((await submitWith({ leaf_index: 3 })).status, 429);
+      assert.equal((await submitWith({ leaf_index: 2 })).status, 200, 'a duplicate is exempt from the limit');
+      const [id, row] = [...tasks.rows][0] ?? assert.fail();
+      tasks.rows.set(id, { ...row, status: 'completed' });
+      clock.advance(1_050);
+      assert.equal((await submitWith({ leaf_index: 3 })).status, 202);
+    } finally {
+      await gateway.close();
+    }
+  });
+
+  test('a resubmitted task counts towards the pending task limit', async (t) => {
+    freezeClock(t);
+    const { gateway, tasks } = await testGateway({ pendingTasksMax: 3 });
+    t.after(() => gateway.close());
+    for (const index of [0, 1]) await submit(gateway.url, { leaves: ['1', '2'], leaf_index: index });
+    // The clock is frozen, so the gateway does not recount and its estimate still includes both failed tasks.
+    for (const [id, row] of tasks.rows) tasks.rows.set(id, { ...row, status: 'failed' });
+    const statuses: number[] = [];
+    for (const id of [...tasks.rows.keys()]) {
+      statuses.push((await fetch(`${gateway.url}/api/v1/tasks/${id}/resubmit`, { method: 'POST' })).status);
+    }
+    assert.deepEqual(statuses, [202, 429]);
+  });
 });

@@ -1,37 +1,47 @@
-/** What the gateway remembers of circuits. */
+/** Caching of circuit lookups in the gateway. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Circuits } from '../../src/gateway/circuits.ts';
-import type { ArtifactStore, PinnedCircuit } from '../../src/prover/artifacts/types.ts';
+import type { CircuitStore, CircuitVersion, NetworkArtifacts } from '../../src/store/index.ts';
 
-const pinned = { circuitId: 'merkle-20', digest: 'ab'.repeat(32) } as PinnedCircuit;
+const ready = { circuitId: 'merkle-20', digest: 'ab'.repeat(32), status: 'ready' } as CircuitVersion;
 
-function storeThat(find: (circuitId: string) => Promise<PinnedCircuit | undefined>): ArtifactStore {
-  return { circuits: { find } } as unknown as ArtifactStore;
+/** Returns a circuit cache whose store handles each read by calling the next function in `results`. */
+function cacheOver(...results: CircuitStore['findVersion'][]): Circuits {
+  const findVersion: CircuitStore['findVersion'] = (...args) =>
+    results.shift()?.(...args) ?? assert.fail('unexpected extra read');
+  return new Circuits({ circuits: { findVersion } } as NetworkArtifacts, { allowsSingleParty: true });
 }
 
-test('requests that come together share one read of the database', async () => {
-  let reads = 0;
-  const circuits = new Circuits(
-    storeThat(async () => {
-      reads += 1;
-      return pinned;
-    }),
-  );
-  const found = await Promise.all(Array.from({ length: 100 }, () => circuits.find('merkle-20')));
-  assert.ok(found.every((circuit) => circuit === pinned));
-  assert.equal(reads, 1);
+test('concurrent lookups of a circuit share one database read', async () => {
+  const circuits = cacheOver(async () => ready);
+  const found = await Promise.all(Array.from({ length: 100 }, () => circuits.merkle(20)));
+  assert.ok(found.every((circuit) => circuit === ready));
 });
 
-test('a circuit that was not found, or whose read failed, is asked for again', async () => {
-  const answers = [
-    () => Promise.resolve(undefined),
-    () => Promise.reject(new Error('the database is away')),
-    () => Promise.resolve(pinned),
-  ];
-  const circuits = new Circuits(storeThat(() => answers.shift()?.() ?? assert.fail('read once too often')));
-  assert.equal(await circuits.find('merkle-20'), undefined);
-  await assert.rejects(circuits.find('merkle-20'), /the database is away/);
-  assert.equal(await circuits.find('merkle-20'), pinned);
-  assert.equal(await circuits.find('merkle-20'), pinned);
+test('the gateway caches a ready circuit version, but not a missing version, a suspended version or a failed read', async (t) => {
+  t.mock.method(performance, 'now', () => 1);
+  const circuits = cacheOver(
+    async () => undefined,
+    async () => ({ ...ready, status: 'suspended' }),
+    () => Promise.reject(new Error('the database is unavailable')),
+    async () => ready,
+  );
+  await assert.rejects(circuits.merkle(20), { code: 'circuit_unavailable' });
+  await assert.rejects(circuits.merkle(20), { code: 'circuit_suspended' });
+  await assert.rejects(circuits.merkle(20), /the database is unavailable/);
+  assert.equal(await circuits.merkle(20), ready);
+  assert.equal(await circuits.merkle(20), ready);
+});
+
+test('the result of a lookup that started before the circuit changed is not cached', async () => {
+  const rotated = { ...ready, digest: 'cd'.repeat(32) };
+  const circuits = cacheOver(
+    async () => ready,
+    async () => rotated,
+  );
+  const earlier = circuits.merkle(20);
+  circuits.invalidate('merkle-20');
+  assert.equal(await earlier, ready);
+  assert.equal(await circuits.merkle(20), rotated);
 });

@@ -1,4 +1,4 @@
-/** Batches in memory, by the rules of the real store that the gateway relies on. */
+/** An in-memory BatchStore that implements the behaviour on which the gateway relies. */
 import { randomUUID } from 'node:crypto';
 import { toHex } from '../../src/common/index.ts';
 import {
@@ -13,9 +13,9 @@ import {
   type TaskStatus,
 } from '../../src/store/types.ts';
 
-const ENDED: readonly string[] = ['completed', 'failed', 'cancelled'];
+const FINAL_STATUSES: readonly string[] = ['completed', 'failed', 'cancelled'];
 
-interface Held {
+interface StoredBatch {
   readonly batch: NewBatch;
   readonly createdAt: Date;
   readonly members: TaskRow[];
@@ -23,12 +23,15 @@ interface Held {
 }
 
 export class MemoryBatches implements BatchStore {
-  readonly held = new Map<string, Held>();
+  readonly stored = new Map<string, StoredBatch>();
   readonly #waiting = new Set<() => void>();
 
+  get waiterCount(): number {
+    return this.#waiting.size;
+  }
   async findSameBatch(batch: NewBatch): Promise<BatchRow | undefined> {
     const content = toHex(batch.contentHash);
-    for (const [id, { batch: other }] of this.held) {
+    for (const [id, { batch: other }] of this.stored) {
       const row = this.#row(id);
       if (batch.fresh || other.owner !== batch.owner || toHex(other.contentHash) !== content) continue;
       if (row && row.status !== 'failed' && row.status !== 'cancelled') return row;
@@ -40,15 +43,14 @@ export class MemoryBatches implements BatchStore {
     const same = await this.findSameBatch(batch);
     if (same !== undefined) return { batch: same, created: false };
     const id = randomUUID();
-    const members = batch.leafIndices.map((leafIndex, position): TaskRow => {
-      const { leafIndices: _, leaves: __, ...shared } = batch;
+    const members = batch.items.map((item, position): TaskRow => {
+      const { items: _, ...shared } = batch;
       return {
         ...shared,
         id: randomUUID(),
-        leafIndex,
-        member: { batchId: id, position },
+        ...item,
+        batchItem: { batchId: id, position },
         status: 'pending',
-        treeId: 'ab'.repeat(32),
         attempt: 0,
         workerId: undefined,
         proof: undefined,
@@ -63,15 +65,15 @@ export class MemoryBatches implements BatchStore {
         resubmittedFrom: undefined,
       };
     });
-    this.held.set(id, { batch, members, createdAt: new Date(), cancelRequestedAt: undefined });
+    this.stored.set(id, { batch, members, createdAt: new Date(), cancelRequestedAt: undefined });
     return { batch: this.#row(id) as BatchRow, created: true };
   }
 
-  /** Ends a member as the coordinator would, and wakes who waits. */
+  /** Finishes a batch item as the coordinator would, and wakes all waiters. */
   end(id: string, position: number, change: Partial<TaskRow>): void {
-    const members = this.held.get(id)?.members;
+    const members = this.stored.get(id)?.members;
     const member = members?.[position];
-    if (!members || !member) throw new Error(`no member ${position} of ${id}`);
+    if (!members || !member) throw new Error(`batch ${id} has no item ${position}`);
     members[position] = { ...member, completedAt: new Date(), attempt: 1, ...change };
     for (const wake of [...this.#waiting]) wake();
   }
@@ -82,7 +84,7 @@ export class MemoryBatches implements BatchStore {
   }
 
   async waitBatch(owner: string, id: string, timeoutMs: number, signal?: AbortSignal): Promise<BatchRow | undefined> {
-    await this.#until(timeoutMs, () => ENDED.includes(this.#row(id)?.status ?? 'failed'), signal);
+    await this.#until(timeoutMs, () => FINAL_STATUSES.includes(this.#row(id)?.status ?? 'failed'), signal);
     return await this.findBatch(owner, id);
   }
 
@@ -92,22 +94,22 @@ export class MemoryBatches implements BatchStore {
     { after = -1, limit, waitMs }: ResultsQuery,
     signal?: AbortSignal,
   ): Promise<ResultsPage | undefined> {
-    const held = this.held.get(id);
-    if (held?.batch.owner !== owner) return undefined;
-    await this.#until(waitMs, () => ENDED.includes(held.members[after + 1]?.status ?? 'failed'), signal);
-    const page = held.members.slice(after + 1, after + 1 + limit);
-    const open = page.findIndex(({ status }) => !ENDED.includes(status));
-    return { members: open === -1 ? page : page.slice(0, open), size: held.members.length };
+    const stored = this.stored.get(id);
+    if (stored?.batch.owner !== owner) return undefined;
+    await this.#until(waitMs, () => FINAL_STATUSES.includes(stored.members[after + 1]?.status ?? 'failed'), signal);
+    const page = stored.members.slice(after + 1, after + 1 + limit);
+    const open = page.findIndex(({ status }) => !FINAL_STATUSES.includes(status));
+    return { items: open === -1 ? page : page.slice(0, open), size: stored.members.length };
   }
 
   async cancelBatch(owner: string, id: string): Promise<BatchCancelOutcome | undefined> {
     const batch = await this.findBatch(owner, id);
-    const held = this.held.get(id);
-    if (!batch || !held) return undefined;
-    if (ENDED.includes(batch.status)) return { batch, outcome: 'ended' };
-    if (held.cancelRequestedAt) return { batch, outcome: 'before' };
-    held.cancelRequestedAt = new Date();
-    return { batch: this.#row(id) as BatchRow, outcome: 'asked' };
+    const stored = this.stored.get(id);
+    if (!batch || !stored) return undefined;
+    if (FINAL_STATUSES.includes(batch.status)) return { batch, outcome: 'finished' };
+    if (stored.cancelRequestedAt) return { batch, outcome: 'already_requested' };
+    stored.cancelRequestedAt = new Date();
+    return { batch: this.#row(id) as BatchRow, outcome: 'requested' };
   }
 
   async #until(timeoutMs: number, isTrue: () => boolean, signal?: AbortSignal): Promise<void> {
@@ -127,9 +129,9 @@ export class MemoryBatches implements BatchStore {
   }
 
   #row(id: string): BatchRow | undefined {
-    const held = this.held.get(id);
-    if (!held) return undefined;
-    const { batch, members, createdAt, cancelRequestedAt } = held;
+    const stored = this.stored.get(id);
+    if (!stored) return undefined;
+    const { batch, members, createdAt, cancelRequestedAt } = stored;
     const count = (status: TaskStatus): number => members.filter((member) => member.status === status).length;
     const counts = Object.fromEntries(TASK_STATUSES.map((status) => [status, count(status)])) as BatchRow['counts'];
     const hasEnded = counts.completed + counts.failed + counts.cancelled === members.length;
@@ -139,12 +141,12 @@ export class MemoryBatches implements BatchStore {
       ...batch,
       id,
       status: hasEnded ? outcome : counts.pending === members.length ? 'pending' : 'in_progress',
+      payload: (members[0] as TaskRow).payload,
       size: members.length,
       counts,
       attempt: Math.max(...members.map(({ attempt }) => attempt)),
       failure: failed && {
-        position: failed.member?.position ?? 0,
-        leafIndex: failed.leafIndex,
+        position: failed.batchItem?.position ?? 0,
         code: failed.errorCode ?? '',
         message: failed.errorMessage ?? '',
       },

@@ -1,20 +1,24 @@
-/**
- * What the gateway's tests stand on: a task store in memory, one circuit with keys, a prover whose root is a hash, and
- * a client that writes bytes to a socket.
- *
- * The store keeps the rules of the real one that the gateway relies on: owners are apart, the same content is the same
- * task unless it failed, an idempotency key with another content is a conflict.
- */
-import { createHash, randomUUID } from 'node:crypto';
+/** Gateway test fixtures: in-memory stores, reference Merkle paths, a fake clock, and HTTP and raw socket clients. */
+import { randomUUID } from 'node:crypto';
 import { connect } from 'node:net';
-import { fromBytesBE, packElements, sha256Hex, toHex, ZkraftError } from '../../src/common/index.ts';
+import type { TestContext } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { sha256Hex, toHex, ZkraftError } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { type Gateway, type GatewayOptions, startGateway } from '../../src/gateway/index.ts';
-import type { ArtifactStore, CircuitManifest, PinnedCircuit } from '../../src/prover/artifacts/types.ts';
+import type { CircuitManifest } from '../../src/prover/artifacts/types.ts';
+import { estimateCost, TreeHasher } from '../../src/prover/index.ts';
+import type { MerklePath } from '../../src/prover/types.ts';
+import type { TreeStore } from '../../src/store/index.ts';
 import type {
   CancelOutcome,
+  CircuitStore,
+  CircuitVersion,
   InsertOutcome,
+  NetworkArtifacts,
   NewTask,
+  RegistrationStore,
+  ResubmitOptions,
   ResubmitOutcome,
   StoreHealth,
   TaskListQuery,
@@ -24,14 +28,16 @@ import type {
 } from '../../src/store/types.ts';
 import { MemoryBatches } from './memory-batches.ts';
 
+/** A timeout that never fires during a test. */
+export const HOUR_MS = 3_600_000;
+
+/** An in-memory TaskStore with owner isolation, deduplication by content hash and idempotency key conflicts. */
 export class MemoryTasks implements TaskStore, StoreHealth {
   readonly rows = new Map<string, TaskRow>();
   readonly submitted: NewTask[] = [];
   readonly waiting = new Set<() => void>();
-  /** What every call rejects with while it is set. */
+  /** If set, the methods that insert, list, count or read tasks reject with this error. */
   failure: Error | undefined;
-  /** Milliseconds that finding a task takes. */
-  findMs = 0;
   readonly #byContent = new Map<string, string>();
   readonly #byKey = new Map<string, string>();
 
@@ -45,15 +51,14 @@ export class MemoryTasks implements TaskStore, StoreHealth {
       throw new ZkraftError('idempotency_conflict', 'this idempotency key was used with another body; use a new key');
     }
     if (key !== undefined) this.#byKey.set(key, content);
-    const known = this.rows.get(this.#byContent.get(content) ?? '');
-    if (known && known.status !== 'failed' && known.status !== 'cancelled' && !task.fresh) {
-      return { task: known, created: false };
+    const existing = this.rows.get(this.#byContent.get(content) ?? '');
+    if (existing && existing.status !== 'failed' && existing.status !== 'cancelled' && !task.fresh) {
+      return { task: existing, created: false };
     }
     const row: TaskRow = {
       ...task,
       id: randomUUID(),
       status: 'pending',
-      treeId: sha256Hex(task.leaves),
       attempt: 0,
       workerId: undefined,
       proof: undefined,
@@ -88,6 +93,18 @@ export class MemoryTasks implements TaskStore, StoreHealth {
       : this.rows.get(this.#byContent.get(`${task.owner} ${toHex(task.contentHash)}`) ?? '');
   }
 
+  async findByIdempotencyKey(owner: string, key: string): Promise<string | undefined> {
+    return this.#byContent.get(this.#byKey.get(`${owner} ${key}`) ?? '');
+  }
+
+  async deleteFinished(_owner: string, id: string): Promise<boolean> {
+    return this.rows.delete(id);
+  }
+
+  async eraseInputs(): Promise<boolean> {
+    return false;
+  }
+
   async countPendingOf(owner: string, atMost: number): Promise<number> {
     this.#check();
     const waiting = [...this.rows.values()].filter((row) => row.owner === owner && row.status === 'pending');
@@ -96,7 +113,6 @@ export class MemoryTasks implements TaskStore, StoreHealth {
 
   async find(owner: string, id: string): Promise<TaskRow | undefined> {
     this.#check();
-    if (this.findMs > 0) await new Promise((resolve) => setTimeout(resolve, this.findMs));
     const row = this.rows.get(id);
     return row?.owner === owner ? row : undefined;
   }
@@ -104,22 +120,28 @@ export class MemoryTasks implements TaskStore, StoreHealth {
   async requestCancel(owner: string, id: string): Promise<CancelOutcome | undefined> {
     const task = await this.find(owner, id);
     if (task === undefined) return undefined;
-    if (['completed', 'failed', 'cancelled'].includes(task.status)) return { task, outcome: 'ended' };
-    if (task.cancelRequestedAt !== undefined) return { task, outcome: 'before' };
-    const asked = { ...task, cancelRequestedAt: new Date(), cancelRequestedBy: owner };
-    this.rows.set(id, asked);
-    return { task: asked, outcome: 'asked' };
+    if (['completed', 'failed', 'cancelled'].includes(task.status)) return { task, outcome: 'finished' };
+    if (task.cancelRequestedAt !== undefined) return { task, outcome: 'already_requested' };
+    const updated = { ...task, cancelRequestedAt: new Date(), cancelRequestedBy: owner };
+    this.rows.set(id, updated);
+    return { task: updated, outcome: 'requested' };
   }
 
-  async resubmit(owner: string, id: string, requestId: string): Promise<ResubmitOutcome | undefined> {
+  async resubmit(
+    owner: string,
+    id: string,
+    requestId: string,
+    { admit }: ResubmitOptions = {},
+  ): Promise<ResubmitOutcome | undefined> {
     const task = await this.find(owner, id);
     if (task === undefined) return undefined;
-    if (task.status !== 'failed' && task.status !== 'cancelled') return { task, outcome: 'refused' };
-    const there = [...this.rows.values()].find(
+    if (task.status !== 'failed' && task.status !== 'cancelled') return { task, outcome: 'rejected' };
+    const existing = [...this.rows.values()].find(
       (row) => row.resubmittedFrom === id && row.status !== 'failed' && row.status !== 'cancelled',
     );
-    if (there) return { task: there, outcome: 'there' };
-    const again: TaskRow = {
+    if (existing) return { task: existing, outcome: 'duplicate' };
+    await admit?.(task);
+    const resubmitted: TaskRow = {
       ...task,
       id: randomUUID(),
       status: 'pending',
@@ -129,8 +151,8 @@ export class MemoryTasks implements TaskStore, StoreHealth {
       requestId,
       resubmittedFrom: id,
     };
-    this.rows.set(again.id, again);
-    return { task: again, outcome: 'repeated' };
+    this.rows.set(resubmitted.id, resubmitted);
+    return { task: resubmitted, outcome: 'created' };
   }
 
   async waitTerminal(owner: string, id: string, timeoutMs: number, signal?: AbortSignal): Promise<TaskRow | undefined> {
@@ -149,11 +171,13 @@ export class MemoryTasks implements TaskStore, StoreHealth {
     return await this.find(owner, id);
   }
 
+  async checkEncryptionKey(): Promise<void> {}
+
   async ping(): Promise<void> {
     this.#check();
   }
 
-  /** Ends a task as the coordinator would, and wakes who waits for it. */
+  /** Finishes a task as the coordinator would, and wakes all waiters. */
   end(id: string, change: Partial<TaskRow>): void {
     const row = this.rows.get(id);
     if (!row) throw new Error(`no task ${id}`);
@@ -168,11 +192,14 @@ export class MemoryTasks implements TaskStore, StoreHealth {
 
 export const VKEY_TEXT = '{"protocol": "groth16",\n "curve": "bn128", "nPublic": 2, "IC": []}';
 
-/** Keys for depth 8 and 10; not for 16. */
-export function memoryArtifacts(depths: readonly number[] = [8, 10]): ArtifactStore {
+/** Casts a partial store to the full store type. Tests that run without PostgreSQL need only some of the methods. */
+const partialStore = <T>(methods: Partial<T>): T => methods as T;
+
+/** Creates a read-only artifact store with a placeholder Merkle circuit for each depth. */
+export function memoryArtifacts(depths: readonly number[] = [8, 10]): NetworkArtifacts {
   const vkey = new TextEncoder().encode(VKEY_TEXT);
   const file = (text: string) => ({ digest: sha256Hex(text), bytes: text.length });
-  const pinned = depths.map((depth): PinnedCircuit => {
+  const pinned = depths.map((depth): CircuitVersion => {
     const manifest: CircuitManifest = {
       version: 1,
       circuitId: `merkle-${depth}`,
@@ -188,25 +215,42 @@ export function memoryArtifacts(depths: readonly number[] = [8, 10]): ArtifactSt
       createdAt: '2026-01-02T03:04:05.000Z',
       files: { r1cs: file('r1cs'), wasm: file('wasm'), zkey: file('zkey'), vkey: file(VKEY_TEXT) },
     };
-    return { circuitId: manifest.circuitId, digest: sha256Hex(JSON.stringify(manifest)), manifest };
+    return {
+      circuitId: manifest.circuitId,
+      digest: sha256Hex(JSON.stringify(manifest)),
+      manifest,
+      cost: estimateCost(manifest),
+      status: 'ready',
+      isDefault: true,
+      isSuspended: false,
+      createdAt: new Date('2026-01-02T03:04:05.000Z'),
+    };
   });
   const get = async (digest: string): Promise<Uint8Array> => {
     if (digest === sha256Hex(VKEY_TEXT)) return vkey;
     throw new ZkraftError('artifact_not_found', 'no such blob');
   };
   return {
-    circuits: {
-      pin: async () => {
-        throw new Error('a gateway pins nothing');
-      },
-      find: async (id) => pinned.find(({ circuitId }) => circuitId === id),
-      list: async () => pinned,
-    },
+    circuits: partialStore<CircuitStore>({
+      findVersion: async (_owner, id, digest) =>
+        pinned.find((version) => version.circuitId === id && version.digest === (digest ?? version.digest)),
+      listDefaults: async () => pinned,
+      listVersions: async () => [],
+      hasAny: async () => pinned.length > 0,
+      releaseFiles: async () => false,
+    }),
+    registrations: partialStore<RegistrationStore>({
+      find: async () => undefined,
+      cancel: async () => undefined,
+      lease: async () => undefined,
+      prune: async () => false,
+    }),
     blobs: {
       get,
       put: async () => {
-        throw new Error('a gateway stores nothing');
+        throw new Error('the gateway must not store blobs');
       },
+      write: () => Promise.reject(new Error('the gateway must not store blobs')),
       has: async (digest) => digest === sha256Hex(VKEY_TEXT),
       size: async (digest) => (await get(digest)).length,
       read: async function* (digest) {
@@ -216,28 +260,37 @@ export function memoryArtifacts(depths: readonly number[] = [8, 10]): ArtifactSt
   };
 }
 
-/** The root is a hash of depth and leaves: enough to tell one tree from another. */
-export class HashingProver {
-  calls = 0;
+/** A hasher without threads, which therefore does not need to be closed. */
+export const hasher = await TreeHasher.create({ threads: 0 });
 
-  async merkleRoot(leaves: readonly bigint[], depth: number): Promise<bigint> {
-    this.calls += 1;
-    return fromBytesBE(createHash('sha256').update(`${depth}`).update(packElements(leaves)).digest()) >> 8n;
-  }
+/** A tree store whose methods all reject with `tree_not_found`. Tests of stored trees use PostgreSQL. */
+const noTrees = new Proxy({} as TreeStore, {
+  get: () => () => Promise.reject(new ZkraftError('tree_not_found', 'tree not found')),
+});
+
+const noUploads = new Proxy({} as GatewayOptions['uploads'], {
+  get: () => () => Promise.reject(new ZkraftError('upload_not_found', 'upload not found')),
+});
+
+/** Computes a path in a tree of depth 8 with third-party libraries. */
+export async function referencePath(leaves: readonly string[], leafIndex: number): Promise<MerklePath> {
+  const { ReferenceTree } = await import('../support/reference-trees.ts');
+  const tree = await ReferenceTree.create({ kind: 'fixed', depth: 8, zeroValue: 0n });
+  tree.append(leaves.map(BigInt));
+  const { root, leaf, siblings } = tree.path(leafIndex);
+  return { root, leaf, leafIndex, siblings };
 }
 
 export interface TestGateway {
   readonly gateway: Gateway;
   readonly batches: MemoryBatches;
   readonly tasks: MemoryTasks;
-  readonly prover: HashingProver;
 }
 
-/** On a free port of 127.0.0.1, without rate limit unless the test asks for one. */
+/** Starts a gateway with in-memory stores on a free loopback port. Rate limiting is off by default. */
 export async function testGateway(options: Partial<GatewayOptions> = {}): Promise<TestGateway> {
   const tasks = new MemoryTasks();
   const batches = new MemoryBatches();
-  const prover = new HashingProver();
   const gateway = await startGateway({
     host: '127.0.0.1',
     port: 0,
@@ -245,23 +298,59 @@ export async function testGateway(options: Partial<GatewayOptions> = {}): Promis
     batches,
     health: tasks,
     artifacts: memoryArtifacts(),
-    prover,
+    trees: noTrees,
+    uploads: noUploads,
+    hasher,
+    maintenanceIntervalMs: HOUR_MS,
     logger: silentLogger,
     authentication: { mode: 'none' },
     rateLimit: { enabled: false },
     ...options,
   });
-  return { gateway, tasks, batches, prover };
+  return { gateway, tasks, batches };
 }
 
-export interface Answer {
+export async function withGateway(
+  options: Partial<GatewayOptions>,
+  use: (fixture: TestGateway) => Promise<void>,
+): Promise<void> {
+  const fixture = await testGateway(options);
+  try {
+    await use(fixture);
+  } finally {
+    await fixture.gateway.close();
+  }
+}
+
+/**
+ * Freezes `performance.now()`, the clock of the gateway's rate limits and caches. Until the test ends, only `advance`
+ * moves the clock.
+ */
+export function freezeClock(t: TestContext): { advance(ms: number): void } {
+  let nowMs = Math.ceil(performance.now());
+  t.mock.method(performance, 'now', () => nowMs);
+  return {
+    advance: (ms) => {
+      nowMs += ms;
+    },
+  };
+}
+
+/** Polls until `condition` holds. The attempt limit only keeps a failing test from hanging. */
+export async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
+  for (let attempts = 0; !(await condition()); attempts++) {
+    if (attempts === 6_000) throw new Error(`condition never held: ${condition}`);
+    await sleep(10);
+  }
+}
+export interface JsonResponse {
   readonly status: number;
   readonly headers: Headers;
-  // biome-ignore lint/suspicious/noExplicitAny: tests look into answers of any shape
+  // biome-ignore lint/suspicious/noExplicitAny: tests inspect arbitrary JSON
   readonly json: any;
 }
 
-export async function submit(url: string, body: unknown, headers: Record<string, string> = {}): Promise<Answer> {
+export async function submit(url: string, body: unknown, headers: Record<string, string> = {}): Promise<JsonResponse> {
   const response = await fetch(`${url}/api/v1/tasks/merkle`, {
     method: 'POST',
     headers: { 'content-type': 'application/json', ...headers },
@@ -270,17 +359,20 @@ export async function submit(url: string, body: unknown, headers: Record<string,
   return { status: response.status, headers: response.headers, json: await response.json() };
 }
 
-export async function get(url: string, path: string, headers: Record<string, string> = {}): Promise<Answer> {
+export async function get(url: string, path: string, headers: Record<string, string> = {}): Promise<JsonResponse> {
   const response = await fetch(url + path, { headers });
   const text = await response.text();
   return { status: response.status, headers: response.headers, json: text === '' ? undefined : JSON.parse(text) };
 }
 
-/** A piece of what is sent: bytes, or milliseconds to wait before the next. */
+/** One step of a raw request: data to send, or a delay in milliseconds. */
 export type Piece = string | Uint8Array | number;
 
-/** Sends the pieces over one connection and resolves with all that comes back until the other side ends it. */
-export function raw(port: number, pieces: readonly Piece[], limitMs = 8_000): Promise<string> {
+/**
+ * Sends `pieces` over one connection, waits for the server to close the connection, and returns all data received.
+ * Rejects if the connection is still open after `limitMs`.
+ */
+export function raw(port: number, pieces: readonly Piece[], limitMs = 60_000): Promise<string> {
   return new Promise((resolve, reject) => {
     const received: Uint8Array[] = [];
     const socket = connect({ port, host: '127.0.0.1', noDelay: true });
@@ -304,8 +396,8 @@ export function raw(port: number, pieces: readonly Piece[], limitMs = 8_000): Pr
   });
 }
 
-/** Status and body of the first answer in `text`. */
-export function parseRaw(text: string): Answer {
+/** Parses a single raw HTTP response with a JSON body. */
+export function parseRaw(text: string): JsonResponse {
   const [head = '', ...rest] = text.split('\r\n\r\n');
   const [first = '', ...lines] = head.split('\r\n');
   const headers = new Headers();

@@ -1,4 +1,4 @@
-/** A state machine that is the list of what was applied. */
+/** A state machine that records every applied entry. */
 import type { LogEntry, StateMachine } from '../../src/raft/index.ts';
 
 export interface AppliedEntry {
@@ -9,7 +9,7 @@ export interface AppliedEntry {
 
 export class ListMachine implements StateMachine<string> {
   applied: AppliedEntry[] = [];
-  /** Not part of the state: how often `apply` was called. */
+  /** Number of `apply` calls on this instance. Snapshots do not include this count. */
   applies = 0;
 
   apply(entry: LogEntry): string {

@@ -1,41 +1,53 @@
 /**
- * `npm run chaos -- --minutes M --seed N`: the chaos scenario for so long, with its counts printed, and a line that has all
- * of it at the end. `--faults F --tasks T` in place of the minutes: until so many faults were struck.
+ * `npm run chaos -- --minutes M --seed N`: runs the chaos scenario and prints a report. With `--faults F --tasks T`,
+ * the scenario runs until F faults have been injected instead of for a fixed time.
  *
- * Exits 1 when anything is wrong, and says where logs and data are kept. With the same seed the same things are done to
- * the same tasks; without one, a seed is chosen and printed.
+ * The seed determines the tasks and faults. Without `--seed`, the command chooses a random seed and prints it. On
+ * failure, the command exits with code 1 and prints the location of the logs and data.
  */
 import { randomInt } from 'node:crypto';
-import { parseArgs } from 'node:util';
+import yargs from 'yargs';
+import { ensurePostgres } from '../../scripts/setup/postgres.ts';
 import { closeSnarkjs } from '../support/snarkjs-oracle.ts';
 import { runChaos } from './chaos.ts';
 import { reportLines, summaryLine, withProofsInFlight } from './chaos-report.ts';
 
 const SEED_BELOW = 1_000_000_000;
-const FAULTS_A_MINUTE_MAX = 30;
-const FAULTS_A_MINUTE_MIN = 3;
-/** The most that are let in, with one a second besides. */
-const TASKS_A_FAULT = 5;
+const FAULTS_PER_MINUTE_MAX = 30;
+const FAULTS_PER_MINUTE_MIN = 3;
+/** Default number of tasks per planned fault. */
+const TASKS_PER_FAULT = 5;
 const START_AND_END_MS = 10 * 60_000;
 
-const { values } = parseArgs({
-  options: {
-    minutes: { type: 'string', default: '2' },
-    tasks: { type: 'string' },
-    faults: { type: 'string' },
-    seed: { type: 'string', default: process.env.ZKRAFT_CHAOS_SEED ?? String(randomInt(SEED_BELOW)) },
-    keep: { type: 'boolean', default: false },
-  },
-});
+const values = yargs(process.argv.slice(2))
+  .scriptName('npm run chaos --')
+  .options({
+    minutes: { type: 'string', default: '2', describe: 'Inject faults for this many minutes' },
+    faults: { type: 'string', describe: 'Inject this many faults, ignoring --minutes' },
+    tasks: { type: 'string', describe: 'Maximum number of tasks to submit' },
+    seed: {
+      type: 'string',
+      default: process.env.ZKRAFT_CHAOS_SEED ?? String(randomInt(SEED_BELOW)),
+      defaultDescription: 'random',
+      describe: 'Seed that determines the tasks and faults',
+    },
+    keep: { type: 'boolean', default: false, describe: 'Keep the logs and data after a successful run' },
+  })
+  .version(false)
+  .strict()
+  .parseSync();
 
-function whole(name: 'tasks' | 'faults' | 'seed' | 'minutes', least: number, most: number): number {
+function integerOption(name: 'tasks' | 'faults' | 'seed' | 'minutes', min: number, max: number): number {
   const value = Number(values[name]);
-  if (Number.isSafeInteger(value) && value >= least && value <= most) return value;
-  process.stderr.write(`--${name} is ${values[name]}; it is a whole number from ${least} to ${most}.\n`);
+  if (Number.isSafeInteger(value) && value >= min && value <= max) return value;
+  process.stderr.write(`--${name} must be an integer from ${min} to ${max}; got ${values[name]}.\n`);
   process.exit(2);
 }
 
-/** npm and the terminal may each pass on one Ctrl-C: only a later one is a second. */
+/**
+ * A signal that arrives within this time of the first one is ignored, because both npm and the terminal send SIGINT on
+ * Ctrl-C. A later signal makes the process exit immediately.
+ */
 const SAME_SIGNAL_MS = 1_000;
 const interrupt = new AbortController();
 let interruptedMs = 0;
@@ -48,30 +60,31 @@ for (const name of ['SIGINT', 'SIGTERM'] as const) {
   });
 }
 
-const begunMs = performance.now();
-const say = (line: string): void => {
-  const seconds = ((performance.now() - begunMs) / 1_000).toFixed(1).padStart(7);
+const startedMs = performance.now();
+const report = (line: string): void => {
+  const seconds = ((performance.now() - startedMs) / 1_000).toFixed(1).padStart(7);
   process.stdout.write(`${seconds} s  ${line}\n`);
 };
-const [minutes, seed] = [whole('minutes', 1, 600), whole('seed', 0, SEED_BELOW)];
+const [minutes, seed] = [integerOption('minutes', 1, 600), integerOption('seed', 0, SEED_BELOW)];
 const isByFaults = values.faults !== undefined;
-const faults = isByFaults ? whole('faults', 1, 10_000) : minutes * FAULTS_A_MINUTE_MAX;
-const tasks = values.tasks === undefined ? faults * TASKS_A_FAULT : whole('tasks', 1, 100_000);
-say(isByFaults ? `${faults} faults, ${tasks} tasks, seed ${seed}` : `${minutes} minutes, seed ${seed}`);
+const faults = isByFaults ? integerOption('faults', 1, 10_000) : minutes * FAULTS_PER_MINUTE_MAX;
+const tasks = values.tasks === undefined ? faults * TASKS_PER_FAULT : integerOption('tasks', 1, 100_000);
+report(isByFaults ? `${faults} faults, ${tasks} tasks, seed ${seed}` : `${minutes} minutes, seed ${seed}`);
 try {
-  const length = isByFaults ? {} : { forMs: minutes * 60_000 };
-  const limitMs = (isByFaults ? faults / FAULTS_A_MINUTE_MIN : minutes) * 60_000 + START_AND_END_MS;
+  await ensurePostgres();
+  const injectForMs = isByFaults ? undefined : minutes * 60_000;
+  const timeoutMs = (isByFaults ? faults / FAULTS_PER_MINUTE_MIN : minutes) * 60_000 + START_AND_END_MS;
   const { signal } = interrupt;
-  const result = await runChaos({ tasks, faults, ...length, seed, say, limitMs, keep: values.keep, signal });
+  const result = await runChaos({ tasks, faults, injectForMs, seed, report, timeoutMs, keep: values.keep, signal });
   process.stdout.write(`\n${reportLines(result).join('\n')}\n`);
-  const inFlight = withProofsInFlight(result.strikes);
-  const enough = inFlight * 3 >= result.strikes.length * 2;
+  const inFlight = withProofsInFlight(result.injections);
+  const enough = inFlight * 3 >= result.injections.length * 2;
   if (!enough)
     process.stdout.write(
-      `only ${inFlight} of ${result.strikes.length} faults met proofs in flight: too few to mean much\n`,
+      `inconclusive: only ${inFlight} of ${result.injections.length} faults occurred with proofs in flight\n`,
     );
   process.stdout.write(`${summaryLine(result)}\n`);
-  process.exitCode = result.accounts.wrong.length + result.faultsLogged.length === 0 && enough ? 0 : 1;
+  process.exitCode = result.audit.violations.length + result.loggedErrors.length === 0 && enough ? 0 : 1;
 } catch (error) {
   process.stderr.write(`${interrupt.signal.aborted ? 'Interrupted.' : (error as Error).stack}\n`);
   process.exitCode = interrupt.signal.aborted ? 130 : 1;

@@ -1,65 +1,68 @@
-/** What a chaos run came to, for people: a table of the faults, the counts, and what is wrong. */
+/** Formats the result of a chaos run as a human-readable report. */
 import type { ChaosResult } from './chaos.ts';
+import { COMPONENT_NAMES } from './components.ts';
+import type { Injection } from './fault-injection.ts';
 import { FAULT_KINDS } from './fault-plan.ts';
-import type { Strike } from './fault-strikes.ts';
-import { PART_NAMES } from './parts.ts';
 
-/** Faults that met proofs in flight. */
-export const withProofsInFlight = (strikes: readonly Strike[]): number =>
-  strikes.filter(({ inFlight }) => (inFlight ?? 0) > 0).length;
+/** Counts the faults that were injected while proofs were in flight. */
+export const withProofsInFlight = (injections: readonly Injection[]): number =>
+  injections.filter(({ inFlight }) => (inFlight ?? 0) > 0).length;
 
 export function reportLines(result: ChaosResult): string[] {
-  const { seed, tasks, strikes, load, accounts, startsRepeated, faultsLogged, statesCompared, durationMs } = result;
-  const retries = Object.entries(accounts.retries).sort(([a], [b]) => a.localeCompare(b));
+  const { seed, tasks, injections, load, audit, startRetries, loggedErrors, statesCompared, durationMs } = result;
+  const retries = Object.entries(audit.retries).sort(([a], [b]) => a.localeCompare(b));
   const retriesAll = retries.reduce((sum, [, count]) => sum + count, 0);
-  const overlapping = strikes.filter(({ fault }) => fault.overlaps).length;
+  const overlapping = injections.filter(({ fault }) => fault.overlaps).length;
   return [
-    ...faultTable(strikes),
+    ...faultTable(injections),
     '',
     `seed                   ${seed}`,
-    `faults                 ${strikes.length}, ${withProofsInFlight(strikes)} with proofs in flight, ${overlapping} during another`,
-    `tasks                  ${tasks} asked for, ${accounts.completed} completed, ${accounts.verified} proofs verified`,
-    `submits                ${load.tries} requests: ${load.unanswered} without an answer, ${load.refused} told to try again, ${load.sentTwice} sent twice on purpose`,
+    `faults                 ${injections.length}, ${withProofsInFlight(injections)} with proofs in flight, ${overlapping} overlapping`,
+    `tasks                  ${tasks} submitted, ${audit.completed} completed, ${audit.verified} proofs verified`,
+    `submits                ${load.tries} requests: ${load.noResponse} without a response, ${load.rejected} rejected, ${load.sentTwice} deliberate duplicates`,
     `waits                  ${load.waitedFor} tasks waited for with long-polls`,
-    `attempts               ${accounts.completed + retriesAll}, at most ${accounts.attemptsMost} of one task; tried again: ${retriesAll}`,
+    `attempts               ${audit.completed + retriesAll}, at most ${audit.attemptsMax} per task; retries: ${retriesAll}`,
     ...retries.map(([code, count]) => `                       ${count} ${code}`),
-    `states                 at ${statesCompared} indexes several coordinators told of theirs`,
-    `starts tried again     ${startsRepeated}`,
+    `states                 ${statesCompared} hashes compared`,
+    `start retries          ${startRetries}`,
     `duration               ${Math.round(durationMs / 1_000)} s`,
-    `wrong                  ${accounts.wrong.length + faultsLogged.length === 0 ? 'nothing' : ''}`,
-    ...[...accounts.wrong, ...faultsLogged].map((line) => `  ${line}`),
+    `violations             ${audit.violations.length + loggedErrors.length === 0 ? 'none' : ''}`,
+    ...[...audit.violations, ...loggedErrors].map((line) => `  ${line}`),
   ];
 }
 
-/** All of it in one line. */
+/** Returns a one-line summary of the run. */
 export function summaryLine(result: ChaosResult): string {
-  const { seed, tasks, strikes, accounts, faultsLogged, statesCompared, durationMs } = result;
-  const wrong = accounts.wrong.length + faultsLogged.length;
-  const perMinute = (strikes.length * 60_000) / durationMs;
+  const { seed, tasks, injections, audit, loggedErrors, statesCompared, durationMs } = result;
+  const violations = audit.violations.length + loggedErrors.length;
+  const perMinute = (injections.length * 60_000) / durationMs;
   return (
-    `chaos: seed ${seed}, ${strikes.length} faults (${perMinute.toFixed(1)} a minute), ${tasks} tasks, ` +
-    `${accounts.completed} completed, ${accounts.verified} proofs verified, ${statesCompared} states compared, ` +
-    `${wrong === 0 ? 'nothing wrong' : `${wrong} things wrong`}`
+    `chaos: seed ${seed}, ${injections.length} faults (${perMinute.toFixed(1)} per minute), ${tasks} tasks, ` +
+    `${audit.completed} completed, ${audit.verified} proofs verified, ${statesCompared} states compared, ` +
+    `${violations === 0 ? 'no violations' : `${violations} violations`}`
   );
 }
 
-/** Rows: parts; columns: kinds; cells: faults, and how many of them met proofs in flight. */
-function faultTable(strikes: readonly Strike[]): string[] {
-  const cell = (of: readonly Strike[]): string => `${of.length} (${withProofsInFlight(of)})`.padStart(10);
+/** Tabulates fault counts with one row per component and one column per fault kind. */
+function faultTable(injections: readonly Injection[]): string[] {
+  const cell = (of: readonly Injection[]): string => `${of.length} (${withProofsInFlight(of)})`.padStart(10);
   const row = (name: string, cells: readonly string[]): string => `${name.padEnd(14)}${cells.join('')}`;
   return [
     row(
       'faults',
       [...FAULT_KINDS, 'all'].map((kind) => kind.padStart(10)),
     ),
-    ...PART_NAMES.map((part) => {
-      const here = strikes.filter(({ fault }) => fault.part === part);
-      return row(part, [
+    ...COMPONENT_NAMES.map((component) => {
+      const here = injections.filter(({ fault }) => fault.component === component);
+      return row(component, [
         ...FAULT_KINDS.map((kind) => cell(here.filter(({ fault }) => fault.kind === kind))),
         cell(here),
       ]);
     }),
-    row('all', [...FAULT_KINDS.map((kind) => cell(strikes.filter(({ fault }) => fault.kind === kind))), cell(strikes)]),
+    row('all', [
+      ...FAULT_KINDS.map((kind) => cell(injections.filter(({ fault }) => fault.kind === kind))),
+      cell(injections),
+    ]),
     '(in parentheses: with proofs in flight)',
   ];
 }

@@ -1,158 +1,173 @@
 /**
- * The chaos scenario: tasks go through a network of separate processes while its parts are killed, paused and
- * restarted; at the end all tasks have ended, none twice, none lost, and every proof verifies.
+ * The chaos scenario. It submits tasks while components are killed, paused, restarted and partitioned, and then checks
+ * that every task completed exactly once with a valid proof.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { SeededRandom } from '../support/seeded-random.ts';
-import { type Accounts, settleAccounts } from './accounts.ts';
+import { type Audit, auditScenario } from './audit.ts';
+import { type Injection, injectFaults } from './fault-injection.ts';
 import { planFaults } from './fault-plan.ts';
-import { type Strike, strikeAll } from './fault-strikes.ts';
 import { Network } from './network.ts';
 import { type LoadCounts, makeRequests, TaskLoad } from './task-load.ts';
 
 export interface ChaosOptions {
   readonly seed: number;
-  /** The most, both: `forMs` may end it before. */
+  /** Maximum number of tasks to submit. Fewer are submitted if `injectForMs` ends the run early. */
   readonly tasks: number;
   readonly faults: number;
-  /** No fault begins after so long. Default: when all are struck. */
-  readonly forMs?: number;
-  /** Told what happens, a line at a time. */
-  readonly say: (line: string) => void;
-  /** Of all of it. */
-  readonly limitMs: number;
-  /** Keeps logs and data when all went well, too. */
+  /** Time after which no further fault is injected. By default, all planned faults are injected. */
+  readonly injectForMs?: number;
+  /** Callback for progress messages. */
+  readonly report: (line: string) => void;
+  /** Timeout for the entire run. */
+  readonly timeoutMs: number;
+  /** Whether to keep logs and data after a successful run. */
   readonly keep?: boolean;
-  /** Ends the scenario early, and leaves nothing behind. */
+  /** Signal that cancels the run and removes its files. */
   readonly signal?: AbortSignal;
 }
 
 export interface ChaosResult {
   readonly seed: number;
   readonly tasks: number;
-  readonly strikes: readonly Strike[];
+  readonly injections: readonly Injection[];
   readonly load: LoadCounts;
-  readonly accounts: Accounts;
-  /** Starts that found the database away, and were tried again as a supervisor does. */
-  readonly startsRepeated: number;
-  /** Lines of logs that tell of a fault of ours. */
-  readonly faultsLogged: readonly string[];
-  /** Indexes at which several coordinators told of their state. */
+  readonly audit: Audit;
+  /** Number of process starts that were retried because a dependency was unavailable. */
+  readonly startRetries: number;
+  /** Log lines that report a fatal or internal error. */
+  readonly loggedErrors: readonly string[];
+  /** Number of Raft log indexes at which at least two logged state hashes were compared. */
   readonly statesCompared: number;
-  /** From the first task let in to the last proof verified. */
+  /** Time from the first submission to the end of the audit. */
   readonly durationMs: number;
 }
 
-/** Small, so that proofs take moments and faults meet many of them; three circuits. */
+/** Merkle tree depths. Small depths make proving fast, so that many proofs are computed during the faults. */
 const DEPTHS = [2, 4, 8];
-const LOOK_AGAIN_MS = 500;
+const POLL_INTERVAL_MS = 500;
 const STEADY_MS = 1_000;
-/** Tasks open besides one fault's share, so that workers never wait for the next fault. */
-const BACKLOG_MORE = 4;
+/**
+ * Number of additional unfinished tasks that are allowed in order to keep the workers busy between faults. The next
+ * fault is delayed while the number of unfinished tasks exceeds `backlogMax`, which is `tasks / faults`, rounded up,
+ * plus this margin.
+ */
+const BACKLOG_MARGIN = 4;
 
 /**
- * Rejects when a part ends by itself, does not start or stop, or the limit is passed. No process is left behind then,
- * but logs and data are, unless `signal` fired.
+ * Runs the scenario. Rejects on a timeout, or if a component exits unexpectedly or fails to start or stop. All
+ * processes are then killed; logs and data are kept unless `signal` was aborted.
  */
 export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
-  const { say, signal } = options;
+  const { report, signal } = options;
   const abort = new AbortController();
   const stop = (error: unknown): void => abort.abort(error);
   const limit = setTimeout(() => {
-    stop(new Error(`the scenario takes longer than ${options.limitMs / 1_000} s`));
-  }, options.limitMs);
-  const network = await Network.prepare({ depths: DEPTHS, onAccident: stop });
+    stop(new Error(`the scenario timed out after ${options.timeoutMs / 1_000} s`));
+  }, options.timeoutMs);
+  const network = await Network.prepare({ depths: DEPTHS, onUnexpectedExit: stop });
   const onExit = (): void => network.killAll();
   process.once('exit', onExit);
   signal?.addEventListener('abort', () => stop(signal.reason), { once: true });
-  // Whatever waits for a part then fails at once.
+  // On an abort, kill the processes, so that operations waiting for them fail promptly.
   abort.signal.addEventListener('abort', onExit, { once: true });
   let keep = true;
   try {
     const result = await runOn(network, options, abort);
-    keep = options.keep === true || result.accounts.wrong.length + result.faultsLogged.length > 0;
+    keep = options.keep === true || result.audit.violations.length + result.loggedErrors.length > 0;
     return result;
   } catch (error) {
     keep = signal?.aborted !== true;
     throw abort.signal.aborted ? abort.signal.reason : error;
   } finally {
     clearTimeout(limit);
-    await network.endAll();
+    await network.killAndWait();
     process.off('exit', onExit);
-    if (keep) say(`logs and data are kept in ${network.dir}`);
+    if (keep) report(`logs and data are kept in ${network.dir}`);
     else await network.remove();
   }
 }
 
 async function runOn(network: Network, options: ChaosOptions, abort: AbortController): Promise<ChaosResult> {
-  const { seed, say } = options;
-  say('starting PostgreSQL, three coordinators, gateway and two workers; making keys');
+  const { seed, report } = options;
+  report('starting PostgreSQL, three coordinators, a gateway and two workers');
   await network.start();
-  const begunMs = performance.now();
-  const { strikes, load } = await strikeUnderLoad(network, options, abort);
-  await untilAllEnded(network, say, abort.signal);
+  const startedMs = performance.now();
+  const { injections, load } = await injectUnderLoad(network, options, abort);
+  await waitForAllTasks(network, report, abort.signal);
   const tasks = load.submissions.length;
-  say(`verifying ${tasks} proofs`);
-  const accounts = await settleAccounts(network, load.submissions);
-  const durationMs = Math.round(performance.now() - begunMs);
-  say('stopping all parts');
+  report(`verifying ${tasks} proofs`);
+  const audit = await auditScenario(network, load.submissions);
+  const durationMs = Math.round(performance.now() - startedMs);
+  report('stopping all components');
   await network.stop();
-  const startsRepeated = [...network.parts.values()].reduce((sum, part) => sum + part.startsRepeated, 0);
-  const faultsLogged = network.faultsLogged();
+  const startRetries = [...network.components.values()].reduce((sum, component) => sum + component.startRetries, 0);
+  const loggedErrors = network.loggedErrors();
   const states = network.comparedStates();
-  const wrong = [...accounts.wrong, ...states.wrong];
+  const violations = [...audit.violations, ...states.violations];
   return {
     seed,
     tasks,
-    strikes,
+    injections,
     load: load.counts,
-    accounts: { ...accounts, wrong },
-    startsRepeated,
-    faultsLogged,
+    audit: { ...audit, violations },
+    startRetries,
+    loggedErrors,
     statesCompared: states.compared,
     durationMs,
   };
 }
 
-/** Each fault lets in its share of the tasks, so that from the first to the last there is something to lose. */
-async function strikeUnderLoad(network: Network, options: ChaosOptions, abort: AbortController) {
-  const { seed, tasks, faults, say } = options;
+/**
+ * Injects the faults. Before each fault, lets the client submit the next share of the tasks, so that the fault has work
+ * to disrupt.
+ */
+async function injectUnderLoad(network: Network, options: ChaosOptions, abort: AbortController) {
+  const { seed, tasks, faults, report } = options;
   const random = new SeededRandom(seed);
   const plan = planFaults(random, faults);
   const requests = makeRequests(random, tasks, DEPTHS);
   const load = new TaskLoad({ requests, random, url: network.gatewayUrl, signal: abort.signal });
+  const backlogMax = Math.ceil(tasks / faults) + BACKLOG_MARGIN;
   const submitting = load.run();
   submitting.catch((error: unknown) => abort.abort(error));
-  // Where time is the measure, some are on their way at any moment, whatever is struck.
-  const steady = options.forMs === undefined ? undefined : setInterval(() => load.letInOne(), STEADY_MS);
+  // With `injectForMs`, also submit one task per second, so that submissions continue during the faults. A full
+  // backlog pauses these submissions; otherwise a slow machine would never catch up and would inject few faults.
+  const submitSteadily = async (): Promise<void> => {
+    const unfinished = await Promise.race([network.unfinishedTasks().catch(() => 0), sleep(STEADY_MS, 0)]);
+    if (unfinished < backlogMax) load.releaseOne();
+  };
+  const steady = options.injectForMs === undefined ? undefined : setInterval(submitSteadily, STEADY_MS);
   abort.signal.addEventListener('abort', () => clearInterval(steady), { once: true });
-  const strikes = await strikeAll({
+  const injections = await injectFaults({
     network,
     plan,
-    forMs: options.forMs,
-    backlogMax: Math.ceil(tasks / faults) + BACKLOG_MORE,
+    injectForMs: options.injectForMs,
+    backlogMax,
     signal: abort.signal,
-    onNext: (number) => load.letIn(Math.ceil((tasks * (number + 1)) / faults)),
-    onStruck: (number, { fault, inFlight, mendedMs }) => {
-      const met = inFlight === undefined ? 'nobody to ask for proofs' : `${inFlight} proofs in flight`;
-      const overlaps = fault.overlaps ? ', during the one before' : '';
-      say(`fault ${number + 1}/${faults}: ${fault.kind} ${fault.part}${overlaps}; ${met}; mended in ${mendedMs} ms`);
+    onNext: (number) => load.releaseUpTo(Math.ceil((tasks * (number + 1)) / faults)),
+    onRecovered: (number, { fault, inFlight, recoveryMs }) => {
+      const proofs = inFlight === undefined ? 'unknown number of proofs in flight' : `${inFlight} proofs in flight`;
+      const overlaps = fault.overlaps ? ', overlapping the previous fault' : '';
+      report(
+        `fault ${number + 1}/${faults}: ${fault.kind} ${fault.component}${overlaps}; ${proofs}; recovered in ${recoveryMs} ms`,
+      );
     },
   });
   clearInterval(steady);
-  if (strikes.length === faults) load.letIn(tasks);
+  if (injections.length === faults) load.releaseUpTo(tasks);
   else load.end();
-  say('the last fault is mended; waiting for all tasks to end');
+  report('recovered from the last fault; waiting for all tasks to finish');
   await submitting;
-  return { strikes, load };
+  return { injections, load };
 }
 
-async function untilAllEnded(network: Network, say: (line: string) => void, signal: AbortSignal): Promise<void> {
-  for (let shown = 0; ; ) {
-    const open = await network.openTasks();
+async function waitForAllTasks(network: Network, report: (line: string) => void, signal: AbortSignal): Promise<void> {
+  for (let lastReported = 0; ; ) {
+    const open = await network.unfinishedTasks();
     if (open === 0) return;
-    if (open !== shown) say(`${open} tasks have not ended yet`);
-    shown = open;
-    await sleep(LOOK_AGAIN_MS, undefined, { signal });
+    if (open !== lastReported) report(`${open} tasks are unfinished`);
+    lastReported = open;
+    await sleep(POLL_INTERVAL_MS, undefined, { signal });
   }
 }

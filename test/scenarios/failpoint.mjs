@@ -1,22 +1,22 @@
 /**
- * Loaded into each coordinator of a scenario (`NODE_OPTIONS=--import`): stops the process, as a scheduler, a debugger or a
- * suspended virtual machine may, at a chosen point of writing a completion into PostgreSQL. Nothing of it is in a build.
+ * A module preloaded into coordinators (`NODE_OPTIONS=--import`) that pauses a coordinator in the middle of writing a
+ * task completion to PostgreSQL. The pause simulates a long scheduling delay or a suspended virtual machine.
  *
- * Armed by a file, whose content is the point; when the point is reached the file is renamed to `<file>.reached` and the
- * process sends itself SIGSTOP:
- * - `before-write`: the completion is decided by the log, and nothing of it was sent to the database;
- * - `in-transaction`: the rows are written and locked, the server said so, and nothing is committed: the Sync, with which
- *   a client ends an implicit transaction, was not sent yet.
+ * To arm a failpoint, write its name to the file named by SCENARIO_FAILPOINT. On reaching the failpoint, the process
+ * renames the file to `<file>.reached` and sends itself SIGSTOP.
+ * - `before-write`: the completion is committed in Raft, but the statement has not been sent.
+ * - `in-transaction`: the statement has run and holds its row locks, but the Sync message that commits the implicit
+ *   transaction has not been sent.
  */
 import { readFileSync, renameSync } from 'node:fs';
 import pg from 'pg';
 
 const file = process.env.SCENARIO_FAILPOINT;
 const PROJECT = /^\s*WITH moved AS \(\s*UPDATE cluster SET cursor/;
-/** After the signal some instructions may still run; it stops us in here. */
+/** Time to block after sending SIGSTOP, because signal delivery can be asynchronous. */
 const STOPS_WITHIN_MS = 100;
 
-const held = Symbol('holds the next Sync back');
+const held = Symbol('delay the next Sync message');
 const { query } = pg.Client.prototype;
 const { sync } = pg.Connection.prototype;
 
@@ -34,7 +34,7 @@ function stop() {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, STOPS_WITHIN_MS);
 }
 
-/** A statement is given as text and values, or as one object. */
+/** Returns whether a query writes Raft state changes to PostgreSQL and those changes include a task completion. */
 const writesCompletion = ({ text, values = [] }) =>
   typeof text === 'string' && PROJECT.test(text) && values.some((value) => /\bcompleted\b/.test(String(value)));
 
@@ -54,6 +54,6 @@ pg.Connection.prototype.sync = function () {
     stop();
     sync.call(this);
   });
-  // Brings the answer, and commits nothing.
+  // Send Flush in place of Sync, so that PostgreSQL returns the statement's result without committing.
   this.flush();
 };

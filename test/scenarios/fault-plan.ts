@@ -1,63 +1,69 @@
 /**
- * Which part is struck how, in which order, and how long for: a pure function of a seed, so that a run can be repeated.
+ * Generates a reproducible sequence of faults from a seed. The seed does not control process scheduling.
  *
- * The first half goes in turn through every kind on every part; the rest is chance, and one in three of those strikes
- * while the one before it still holds. What the seed cannot fix is how the processes race; it fixes what is done to them.
+ * The first part of a plan cycles through every fault kind and component. This part is half of the plan (rounded up) or
+ * one full cycle, whichever is longer. The remaining faults are random, and some start before the previous fault has
+ * ended.
  */
 import type { SeededRandom } from '../support/seeded-random.ts';
-import { COORDINATORS, PART_NAMES, type PartName } from './parts.ts';
+import { COMPONENT_NAMES, COORDINATORS, type ComponentName } from './components.ts';
 
-export const FAULT_KINDS = ['kill', 'pause', 'restart', 'cut'] as const;
+export const FAULT_KINDS = ['kill', 'pause', 'restart', 'partition'] as const;
 /**
- * kill: kill -9, then a start. pause: SIGSTOP, then SIGCONT. restart: SIGTERM, its own end, then a start. cut: a coordinator
- * is cut off from the others, and joined with them again.
+ * Fault kinds:
+ * - `kill`: SIGKILL, then a restart.
+ * - `pause`: SIGSTOP, then SIGCONT.
+ * - `restart`: SIGTERM, a graceful exit, then a restart.
+ * - `partition`: a coordinator is disconnected from its peers, then reconnected.
  */
 export type FaultKind = (typeof FAULT_KINDS)[number];
 
 export interface Fault {
   readonly kind: FaultKind;
-  readonly part: PartName;
-  /** From the moment that proofs are in flight to the strike: so that it hits any stage of a proof. */
+  readonly component: ComponentName;
+  /** Additional delay just before the fault is injected, so that faults occur at different stages of a proof. */
   readonly delayMs: number;
-  /** How long the part is paused, or stays away before its start. */
-  readonly heldMs: number;
-  /** It strikes while the fault before it still holds, on another part. */
+  /** Time for which the component stays paused, stopped or partitioned. */
+  readonly durationMs: number;
+  /** Whether the fault is injected without waiting for recovery from the previous one. */
   readonly overlaps: boolean;
 }
 
 const DELAY_MS_MAX = 1_200;
-const AWAY_MS_MAX = 2_500;
-/** Half of all pauses are longer than the network's heartbeat timeout of 4 s. */
+const DOWNTIME_MS_MAX = 2_500;
+/** Range of pause and partition durations. It includes values below and above the worker heartbeat timeout. */
 const PAUSE_MS_MIN = 500;
 const PAUSE_MS_MAX = 7_500;
 
 export function planFaults(random: SeededRandom, count: number): Fault[] {
-  const inTurn = FAULT_KINDS.flatMap((kind) => partsFor(kind).map((part) => ({ kind, part })));
-  const half = Math.max(Math.ceil(count / 2), Math.min(count, inTurn.length));
+  const cycle = FAULT_KINDS.flatMap((kind) => targetsFor(kind).map((component) => ({ kind, component })));
+  const half = Math.max(Math.ceil(count / 2), Math.min(count, cycle.length));
   const plan: Fault[] = [];
   while (plan.length < count) {
-    const turn = plan.length < half ? inTurn[plan.length % inTurn.length] : undefined;
+    const turn = plan.length < half ? cycle[plan.length % cycle.length] : undefined;
     const kind = turn?.kind ?? pick(random, FAULT_KINDS);
-    const part = turn?.part ?? pick(random, partsFor(kind));
+    const component = turn?.component ?? pick(random, targetsFor(kind));
     const before = plan.at(-1);
-    const overlaps = turn === undefined && before?.overlaps === false && before.part !== part && random.below(3) === 0;
+    const overlaps =
+      turn === undefined && before?.overlaps === false && before.component !== component && random.below(3) === 0;
     const delayMs = random.below(DELAY_MS_MAX);
-    const heldMs =
-      kind === 'pause' || kind === 'cut'
+    const durationMs =
+      kind === 'pause' || kind === 'partition'
         ? PAUSE_MS_MIN + random.below(PAUSE_MS_MAX - PAUSE_MS_MIN)
-        : random.below(AWAY_MS_MAX);
-    plan.push({ kind, part, delayMs, heldMs, overlaps });
+        : random.below(DOWNTIME_MS_MAX);
+    plan.push({ kind, component, delayMs, durationMs, overlaps });
   }
   return plan;
 }
 
-const partsFor = (kind: FaultKind): readonly PartName[] => (kind === 'cut' ? COORDINATORS : PART_NAMES);
+const targetsFor = (kind: FaultKind): readonly ComponentName[] =>
+  kind === 'partition' ? COORDINATORS : COMPONENT_NAMES;
 
-/** Every kind on every part once. */
-export const FAULTS_IN_TURN = FAULT_KINDS.reduce((sum, kind) => sum + partsFor(kind).length, 0);
+/** Number of faults needed to apply each kind to each eligible component once. */
+export const FAULT_CYCLE_LENGTH = FAULT_KINDS.reduce((sum, kind) => sum + targetsFor(kind).length, 0);
 
 export function pick<T>(random: SeededRandom, from: readonly T[]): T {
   const chosen = from[random.below(from.length)];
-  if (chosen === undefined) throw new Error('nothing to choose from');
+  if (chosen === undefined) throw new Error('cannot pick from an empty list');
   return chosen;
 }

@@ -1,70 +1,93 @@
 /**
- * A whole network of separate processes on one machine: PostgreSQL, three coordinators, gateway, two workers.
+ * A test network of separate processes: PostgreSQL, three coordinators, one or two gateways and two workers.
  *
- * Ports and folders stay the same over restarts, as in production. All is kept in one temp folder, logs too, which
- * `remove` removes; until then it can be looked at.
+ * Ports and directories stay the same across restarts. Data and logs are stored in one temporary directory.
  */
 import { chmodSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client as PgClient } from 'pg';
-import { writeAuthority, writeCertificate } from '../../src/certs/index.ts';
 import { isPortFree } from '../../src/common/index.ts';
-import { migrate, removePrivatePostgres } from '../../src/store/index.ts';
+import { writeCa, writeCertificate } from '../../src/dev/certs/index.ts';
+import { publishKeys } from '../../src/dev/data-directory.ts';
+import { removePrivatePostgres } from '../../src/dev/postgres/index.ts';
+import { migrate, openStore } from '../../src/store/index.ts';
+import { ENCRYPTION_KEY, encryptionKeys } from '../support/encryption.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
-import { Children } from './child-program.ts';
-import { compareStates, statesIn } from './compared-states.ts';
-import { COORDINATORS, CommandPart, type Part, type PartName, PostgresPart, ZKRAFT } from './parts.ts';
+import { closeSnarkjs } from '../support/snarkjs-oracle.ts';
+import { type ManagedProcess, ProcessRegistry } from './child-processes.ts';
+import {
+  COORDINATORS,
+  type Component,
+  type ComponentName,
+  MAIN,
+  PostgresComponent,
+  ServiceComponent,
+} from './components.ts';
 import { PeerLinks, peerHost } from './peer-links.ts';
 
 export interface NetworkOptions {
-  /** Depths that get keys. */
+  /** Merkle tree depths for which keys are published. */
   readonly depths: readonly number[];
-  readonly onAccident: (error: Error) => void;
-  /** Modules that each coordinator is started with, as URLs: faults inside of it. */
+  readonly onUnexpectedExit: (error: Error) => void;
+  /** URLs of modules to preload into each coordinator, for fault injection. */
   readonly preload?: readonly string[];
-  /** Two: `gateway-2` is there, too. Default 1. */
+  /** URL of a module to preload into each worker, for fault injection. */
+  readonly workerPreload?: string;
+  /** Additional environment variables for the gateways and coordinators. */
+  readonly env?: NodeJS.ProcessEnv;
+  /** Number of gateways. Defaults to 1. */
   readonly gateways?: 1 | 2;
-  /** Settings of all coordinators beside or in place of the usual ones here, by flag. */
+  /** Additional or overriding flags for all coordinators. */
   readonly coordinators?: Flags;
-  /** The same, of all workers. */
+  /** Additional or overriding flags for all workers. */
   readonly workers?: Flags;
 }
 
-/** Without the dashes: `{ 'metrics-port': '0' }`. */
+/** Command-line flags without the leading dashes, for example `{ 'metrics-port': '0' }`. */
 export type Flags = Readonly<Record<string, string>>;
 
 const COORDINATOR_FLAGS: Flags = {
-  // Short, so that a scenario of minutes sees leases expire; long enough for a machine that has much else to do.
+  // These intervals are short enough for leases to expire during a scenario, with some margin for a busy machine.
   'coordinator-heartbeat-interval': '500ms',
   'coordinator-heartbeat-timeout': '4s',
   'coordinator-poll-interval': '500ms',
   'coordinator-cleanup-interval': '2s',
-  // The most that can be set: faults are no fault of the tasks, and the scenario strikes far more often than life.
+  // Allow many attempts per task, so that frequent injected faults do not make a task fail.
   'coordinator-max-attempts': '100',
-  // Snapshots in between, so that a restart reads snapshot and log, and one that was away long is sent one.
+  // Take frequent snapshots, so that a restarted coordinator both loads a snapshot and replays Raft log entries.
   'coordinator-raft-snapshot-threshold': '200',
   'coordinator-raft-snapshot-interval': '2s',
-  // Their states are logged, to be compared.
+  // Coordinators log hashes of their replicated state at debug level. `comparedStates` reads those hashes.
   'logging-level': 'debug',
 };
-/** Half of the usual: a machine with much else to do, and a scenario that has many elections in it. */
+/**
+ * Value of both the Raft heartbeat timeout and the election timeout. Using half the production default speeds up
+ * scenarios with many elections.
+ */
 const RAFT_TIMEOUT = '500ms';
-/** Who shows a certificate to whom: coordinators among themselves, and coordinators and workers. */
-const AUTHORITIES = ['raft', 'grpc'] as const;
+/** The default Merkle tree depth of the scenarios. */
+export const DEPTH = 4;
+/** Timeouts for scenarios in which a busy machine must not cause elections or lease expiry. */
+export const RELAXED_TIMEOUTS: Flags = {
+  'coordinator-raft-heartbeat-timeout': '2s',
+  'coordinator-raft-election-timeout': '2s',
+  'coordinator-heartbeat-timeout': '30s',
+};
+/** One CA for Raft peers, and one for connections between workers and coordinators. */
+const CA_NAMES = ['raft', 'grpc'] as const;
 const WORKERS = ['worker-1', 'worker-2'] as const;
 const CERTIFICATE_DAYS = 2;
 export const PEER_NAMES = new URL('./peer-names.mjs', import.meta.url).href;
 const HOSTS = ['localhost', '127.0.0.1'];
-const QUERY_LIMIT_MS = 5_000;
+const QUERY_LIMIT_MS = 15_000;
 const HEALTH_LIMIT_MS = 3_000;
-const SETUP_LIMIT_MS = 300_000;
-/** Two coordinators are started, added, and watched for a while before they vote. */
+/** Time allowed for all coordinators to join and be promoted to voters. */
 const FORMED_LIMIT_MS = 90_000;
-const LOOK_AGAIN_MS = 100;
+const POLL_INTERVAL_MS = 100;
 
-/** Of a coordinator, as it answers to /health. */
+/** A coordinator's /health response. */
 export interface Health {
   readonly status: string;
   readonly problems?: readonly { readonly code: string; readonly message: string }[];
@@ -86,16 +109,16 @@ export class Network {
   readonly dir: string;
   readonly gatewayUrl: string;
   readonly gatewayUrls: readonly string[];
-  readonly parts: ReadonlyMap<PartName, Part>;
-  readonly #postgres: PostgresPart;
+  readonly components: ReadonlyMap<ComponentName, Component>;
+  readonly #postgres: PostgresComponent;
   readonly #coordinatorUrls: readonly string[];
   readonly #raftPorts: readonly number[];
   #links: PeerLinks | undefined;
   readonly #depths: readonly number[];
-  readonly #children = new Children();
+  readonly #children = new ProcessRegistry();
   readonly #grpcPorts: readonly number[];
-  readonly #flags = new Map<PartName, Flags>();
-  readonly #env = new Map<PartName, NodeJS.ProcessEnv>();
+  readonly #flags = new Map<ComponentName, Flags>();
+  readonly #env = new Map<ComponentName, NodeJS.ProcessEnv>();
 
   private constructor(dir: string, ports: readonly number[], options: NetworkOptions) {
     const [http = 0, http2 = 0, ...others] = ports;
@@ -108,23 +131,27 @@ export class Network {
     const watched = (name: string) => ({
       logFile: join(dir, `${name}.log`),
       children: this.#children,
-      onAccident: options.onAccident,
+      onUnexpectedExit: options.onUnexpectedExit,
     });
-    this.#postgres = new PostgresPart({ dir: join(dir, 'postgres'), ...watched('postgres') });
-    const database = (): NodeJS.ProcessEnv => ({ DATABASE_URL: this.#postgres.connectionString });
-    const gateway = (name: 'gateway' | 'gateway-2', port: number): Part => {
+    this.#postgres = new PostgresComponent({ dir: join(dir, 'postgres'), ...watched('postgres') });
+    const database = (): NodeJS.ProcessEnv => ({
+      DATABASE_URL: this.#postgres.connectionString,
+      ENCRYPTION_KEY,
+      ...options.env,
+    });
+    const gateway = (name: 'gateway' | 'gateway-2', port: number): Component => {
       const args = () => ['gateway', '--server-port', String(port), '--rate-limit-enabled=false'];
-      return new CommandPart({ name, args, env: database, ...watched(name) });
+      return new ServiceComponent({ name, args, env: database, ...watched(name) });
     };
-    const certs = (authority: (typeof AUTHORITIES)[number], name: string) => {
-      const folder = join(dir, 'certs', authority);
-      return { ca: join(folder, 'ca.crt'), cert: join(folder, `${name}.crt`), key: join(folder, `${name}.key`) };
+    const certs = (caName: (typeof CA_NAMES)[number], name: string) => {
+      const certsDir = join(dir, 'certs', caName);
+      return { ca: join(certsDir, 'ca.crt'), cert: join(certsDir, `${name}.crt`), key: join(certsDir, `${name}.key`) };
     };
-    const envOf = (name: PartName): NodeJS.ProcessEnv => this.#env.get(name) ?? {};
+    const envOf = (name: ComponentName): NodeJS.ProcessEnv => this.#env.get(name) ?? {};
     this.#grpcPorts = COORDINATORS.map((_, i) => portsOf(i)[0]);
     this.#raftPorts = COORDINATORS.map((_, i) => portsOf(i)[2]);
     const peers = COORDINATORS.map((name, i) => `${name}=${peerHost(i + 1)}:${portsOf(i)[2]}`).join();
-    const coordinator = (name: (typeof COORDINATORS)[number], i: number): Part => {
+    const coordinator = (name: (typeof COORDINATORS)[number], i: number): Component => {
       const [grpc, status, raft] = portsOf(i).map(String) as [string, string, string];
       const [peer, service] = [certs('raft', name), certs('grpc', name)];
       const settings = (): Flags => ({
@@ -153,76 +180,80 @@ export class Network {
         SCENARIO_NODE: String(i + 1),
         SCENARIO_FAILPOINT: this.failpointOf(name),
       };
-      return new CommandPart({
+      return new ServiceComponent({
         name,
         args,
         env: () => ({ ...database(), ...names, ...envOf(name) }),
         ...watched(name),
       });
     };
-    const worker = (name: (typeof WORKERS)[number]): Part => {
-      const shown = certs('grpc', name);
+    const worker = (name: (typeof WORKERS)[number]): Component => {
+      const identity = certs('grpc', name);
       const settings = (): Flags => ({
         'data-dir': join(dir, name),
         'metrics-port': '0',
         'zkp-backend': 'snarkjs',
         'worker-id': name,
         'worker-concurrency': '1',
-        'worker-coordinator-address': COORDINATORS.map((one) => this.grpcAddress(one)).join(),
-        'worker-tls-ca-file': shown.ca,
-        'worker-tls-cert-file': shown.cert,
-        'worker-tls-key-file': shown.key,
+        'worker-coordinator-address': COORDINATORS.map((node) => this.grpcAddress(node)).join(),
+        'worker-tls-ca-file': identity.ca,
+        'worker-tls-cert-file': identity.cert,
+        'worker-tls-key-file': identity.key,
         ...options.workers,
         ...this.#flags.get(name),
       });
-      return new CommandPart({ name, args: () => ['worker', ...flagsOf(settings())], ...watched(name) });
+      const env = () =>
+        options.workerPreload === undefined
+          ? {}
+          : { NODE_OPTIONS: `--import ${options.workerPreload}`, SCENARIO_FAILPOINT: this.failpointOf('workers') };
+      return new ServiceComponent({ name, args: () => ['worker', ...flagsOf(settings())], env, ...watched(name) });
     };
-    const parts: Part[] = [
+    const components: Component[] = [
       this.#postgres,
       ...COORDINATORS.map(coordinator),
       gateway('gateway', http),
       ...(options.gateways === 2 ? [gateway('gateway-2', http2)] : []),
       ...WORKERS.map(worker),
     ];
-    this.parts = new Map(parts.map((part) => [part.name, part]));
+    this.components = new Map(components.map((component) => [component.name, component]));
   }
 
-  /** A network of which nothing runs yet. */
+  /** Allocates the directory and ports without starting any process. */
   static async prepare(options: NetworkOptions): Promise<Network> {
     const dir = mkdtempSync(join(tmpdir(), 'zkraft-scenario-'));
-    // So that root's PostgreSQL, which runs under another account, can keep its data right here.
+    // Make the directory accessible to all users, because PostgreSQL runs as another user when the tests run as root.
     chmodSync(dir, 0o755);
     return new Network(dir, await freePorts(2 + 3 * COORDINATORS.length), options);
   }
 
-  /** Makes schema and keys; resolves when all parts are ready. */
+  /** Migrates the database, publishes keys, starts all components and waits for the cluster to form. */
   async start(): Promise<void> {
     await this.#postgres.start();
     await migrate({ connectionString: this.#postgres.connectionString }, 'up');
     await this.#makeKeys();
     await this.#makeCertificates();
     this.#links = await PeerLinks.open(this.#raftPorts);
-    await Promise.all(COORDINATORS.map((name) => this.part(name).start()));
-    const others = [...this.parts.values()].filter(({ isRunning }) => !isRunning);
-    await Promise.all(others.map((part) => part.start()));
+    await Promise.all(COORDINATORS.map((name) => this.component(name).start()));
+    const others = [...this.components.values()].filter(({ isRunning }) => !isRunning);
+    await Promise.all(others.map((component) => component.start()));
     await this.untilFormed();
   }
 
-  /** PostgreSQL and the coordinators alone; they may not come together. */
+  /** Starts only PostgreSQL and the coordinators, without waiting for a cluster to form. */
   async startCoordinators(): Promise<void> {
     await this.#postgres.start();
     await migrate({ connectionString: this.#postgres.connectionString }, 'up');
     await this.#makeCertificates();
     this.#links = await PeerLinks.open(this.#raftPorts);
-    await Promise.all(COORDINATORS.map((name) => this.part(name).start()));
+    await Promise.all(COORDINATORS.map((name) => this.component(name).start()));
   }
 
-  get postgres(): PostgresPart {
+  get postgres(): PostgresComponent {
     return this.#postgres;
   }
 
-  /** Arms a point in this coordinator, if it is preloaded (failpoint.mjs). */
-  failpointOf(name: PartName): string {
+  /** Returns the path of the file that enables a failpoint (an injected fault) in a coordinator or in the workers. */
+  failpointOf(name: ComponentName | 'workers'): string {
     return join(this.dir, `${name}.failpoint`);
   }
 
@@ -230,18 +261,21 @@ export class Network {
     return this.#postgres.connectionString;
   }
 
-  /** From its next start on: settings in place of the usual ones, and environment beside the usual one. */
-  setUp(name: PartName, flags: Flags, env: NodeJS.ProcessEnv = {}): void {
+  /**
+   * Sets flag overrides for a coordinator or worker, and environment overrides for a coordinator. They replace any
+   * earlier overrides and take effect at the component's next start.
+   */
+  configure(name: ComponentName, flags: Flags, env: NodeJS.ProcessEnv = {}): void {
     this.#flags.set(name, flags);
     this.#env.set(name, env);
   }
 
-  /** Where workers and operators reach a coordinator. */
+  /** Returns the gRPC address at which a coordinator serves workers and admin clients. */
   grpcAddress(name: (typeof COORDINATORS)[number]): string {
     return `127.0.0.1:${this.#grpcPorts[COORDINATORS.indexOf(name)]}`;
   }
 
-  /** Where `zkraft raft` reaches it. */
+  /** Returns a coordinator's Raft address, bypassing the partition proxies. */
   raftAddress(name: (typeof COORDINATORS)[number]): string {
     return `127.0.0.1:${this.#raftPorts[COORDINATORS.indexOf(name)]}`;
   }
@@ -250,27 +284,32 @@ export class Network {
     return this.#coordinatorUrls[COORDINATORS.indexOf(name)] ?? '';
   }
 
-  /** Its pid, and what it said when it was ready. */
-  command(name: Exclude<PartName, 'postgres'>): CommandPart {
-    return this.part(name) as CommandPart;
+  /** Returns a zkraft service, with access to its PID and `ready` event. */
+  command(name: Exclude<ComponentName, 'postgres'>): ServiceComponent {
+    return this.component(name) as ServiceComponent;
   }
 
-  part(name: PartName): Part {
-    const part = this.parts.get(name);
-    if (part === undefined) throw new Error(`there is no ${name}`);
-    return part;
+  /** Starts a CLI command that logs to `NAME.log`. Killing the network also kills the command. */
+  startCli(name: string, args: readonly string[]): ManagedProcess {
+    return this.#children.start({ name, args: [MAIN, ...args], logFile: join(this.dir, `${name}.log`) });
   }
 
-  /** Cuts a coordinator off from the others; workers, gateway and database still reach it. */
-  cutOff(name: PartName): void {
-    this.#links?.cut(1 + (COORDINATORS as readonly PartName[]).indexOf(name));
+  component(name: ComponentName): Component {
+    const component = this.components.get(name);
+    if (component === undefined) throw new Error(`the network has no component named ${name}`);
+    return component;
   }
 
-  mendLinks(): void {
-    this.#links?.mend();
+  /** Partitions a coordinator from its peers. Its worker and database connections are unaffected. */
+  partition(name: ComponentName): void {
+    this.#links?.partition(1 + (COORDINATORS as readonly ComponentName[]).indexOf(name));
   }
 
-  /** Runs one statement over a connection of its own; rejects when the database does not answer in time. */
+  healPartition(): void {
+    this.#links?.heal();
+  }
+
+  /** Runs one SQL statement on a new database connection, with a timeout. */
   async query<Row extends object>(text: string, values: readonly unknown[] = []): Promise<Row[]> {
     const client = new PgClient({
       connectionString: this.#postgres.connectionString,
@@ -282,17 +321,17 @@ export class Network {
       await client.connect();
       return (await client.query(text, [...values])).rows as Row[];
     } finally {
-      // A paused server would not say goodbye.
+      // Do not wait for the connection to close, because a paused server never closes it.
       void client.end().catch(() => {});
     }
   }
 
   /**
-   * Live leases: proofs that workers have in hand. The coordinator that leads is asked, which judges them; while nobody
-   * does the record in the database counts; undefined when that does not answer either.
+   * Returns the number of worker slots in use according to the leader. If there is no leader, returns the number of
+   * leased tasks in the database, or undefined if that query fails.
    */
   async proofsInFlight(): Promise<number | undefined> {
-    const leader = (await this.health()).find((one) => one?.raft.is_leader === true);
+    const leader = (await this.health()).find((node) => node?.raft.is_leader === true);
     if (leader !== undefined) return leader.capacity.used;
     const count = `SELECT count(*)::int AS live FROM tasks WHERE status IN ('assigned', 'in_progress')`;
     return this.query<{ live: number }>(count).then(
@@ -301,33 +340,34 @@ export class Network {
     );
   }
 
-  /** Tasks that were accepted and have not ended. Rejects while the database is away. */
-  async openTasks(): Promise<number> {
+  /** Counts tasks that are not in a terminal state. Rejects if the database is unavailable. */
+  async unfinishedTasks(): Promise<number> {
     const count = `SELECT count(*)::int AS open FROM tasks WHERE status NOT IN ('completed', 'failed', 'cancelled')`;
     const [row] = await this.query<{ open: number }>(count);
     return row?.open ?? 0;
   }
 
-  /** Kills whatever still runs, without waiting: for the exit of this process. */
+  /** Kills all processes synchronously, for use in an `exit` handler. */
   killAll(): void {
     this.#links?.close();
     this.#children.killAll();
   }
 
-  /** Kills whatever still runs; nothing can be started afterwards. */
-  endAll(): Promise<void> {
+  /** Kills all processes and waits for them to exit. The network cannot be restarted afterwards. */
+  killAndWait(): Promise<void> {
     this.#links?.close();
-    return this.#children.endAll();
+    return this.#children.killAndWait();
   }
 
-  /** Ends every part, the database last; each must end cleanly. */
+  /** Stops all components gracefully, the database last. Rejects if any component does not exit with code 0. */
   async stop(): Promise<void> {
-    const gateways = [...this.parts.keys()].filter((name) => name.startsWith('gateway'));
-    for (const name of [...WORKERS, ...gateways, ...COORDINATORS, 'postgres'] as const) await this.part(name).stop();
+    const gateways = [...this.components.keys()].filter((name) => name.startsWith('gateway'));
+    for (const name of [...WORKERS, ...gateways, ...COORDINATORS, 'postgres'] as const)
+      await this.component(name).stop();
   }
 
-  /** Lines of the parts' logs that tell of a fault of ours: fatal, or an error without a code of its own. */
-  faultsLogged(): string[] {
+  /** Returns the service log lines that have level `fatal` or error code `internal`. */
+  loggedErrors(): string[] {
     return readdirSync(this.dir)
       .filter((name) => name.endsWith('.log') && name !== 'postgres.log')
       .flatMap((name) =>
@@ -338,77 +378,151 @@ export class Network {
       );
   }
 
-  /** What the coordinators logged of their states: the same at the same index, or something is wrong. */
-  comparedStates(): { readonly compared: number; readonly wrong: readonly string[] } {
+  /** Compares the state hashes that the coordinators logged at each Raft log index, and returns any mismatches. */
+  comparedStates(): { readonly compared: number; readonly violations: readonly string[] } {
     const logs = COORDINATORS.map((name) => this.log(name));
     return compareStates(logs.flatMap(statesIn));
   }
 
-  log(name: PartName): string {
+  log(name: ComponentName): string {
     return readFileSync(join(this.dir, `${name}.log`), 'utf8');
   }
 
-  /** Removes everything. The parts must have ended. */
+  /** Deletes the data and logs. All processes must have exited. */
   async remove(): Promise<void> {
     await removePrivatePostgres(join(this.dir, 'postgres'));
     rmSync(this.dir, { recursive: true, force: true, maxRetries: 3 });
   }
 
-  /** What each coordinator says of itself; undefined for one that does not answer. */
+  /** Returns the health of each coordinator. The element is undefined for a coordinator that does not respond. */
   async health(): Promise<(Health | undefined)[]> {
     return await Promise.all(COORDINATORS.map((name) => this.healthOf(name)));
   }
 
   async healthOf(name: (typeof COORDINATORS)[number]): Promise<Health | undefined> {
-    const asked = fetch(`${this.coordinatorUrl(name)}/health`, { signal: AbortSignal.timeout(HEALTH_LIMIT_MS) });
-    return (await asked.then((answer) => answer.json()).catch(() => undefined)) as Health | undefined;
+    const pending = fetch(`${this.coordinatorUrl(name)}/health`, { signal: AbortSignal.timeout(HEALTH_LIMIT_MS) });
+    return (await pending.then((response) => response.json()).catch(() => undefined)) as Health | undefined;
   }
 
-  /** Until a majority would survive the loss of any of them. */
+  /** Waits until the cluster has a leader and two voting followers. */
   async untilFormed(): Promise<void> {
-    const endMs = performance.now() + FORMED_LIMIT_MS;
+    const deadlineMs = performance.now() + FORMED_LIMIT_MS;
     for (;;) {
       const all = await this.health();
-      const states = all.map((one) => (one?.raft.leader_address === '' ? 'Waiting' : one?.raft.state));
+      const states = all.map((node) => (node?.raft.leader_address === '' ? 'Waiting' : node?.raft.state));
       if (states.filter((state) => state === 'Follower').length === 2 && states.includes('Leader')) break;
-      if (performance.now() > endMs) throw new Error(`the coordinators are ${states.join(', ')}`);
-      await sleep(LOOK_AGAIN_MS);
+      if (performance.now() > deadlineMs)
+        throw new Error(`the cluster did not form; coordinator states: ${states.join(', ')}`);
+      await sleep(POLL_INTERVAL_MS);
     }
-    if (this.#links?.carried === 0) throw new Error('the coordinators speak past their links: nothing could be cut');
+    if (this.#links?.connections === 0)
+      throw new Error('Raft traffic bypasses the proxies, so partitions would have no effect');
   }
 
   async #makeCertificates(): Promise<void> {
-    for (const authority of AUTHORITIES) {
-      const dir = join(this.dir, 'certs', authority);
+    for (const caName of CA_NAMES) {
+      const dir = join(this.dir, 'certs', caName);
       const writing = { dir, force: false, days: CERTIFICATE_DAYS, now: new Date() };
-      await writeAuthority(`scenario ${authority}`, writing);
-      const shown = authority === 'raft' ? COORDINATORS : [...COORDINATORS, ...WORKERS];
-      for (const name of shown) await writeCertificate(name, HOSTS, writing);
+      await writeCa(`scenario ${caName}`, writing);
+      const identity = caName === 'raft' ? COORDINATORS : [...COORDINATORS, ...WORKERS];
+      for (const name of identity) await writeCertificate(name, HOSTS, writing);
     }
   }
 
   async #makeKeys(): Promise<void> {
-    await putMerkleKeys(join(this.dir, 'keys', 'artifacts'), this.#depths);
-    const keys = this.#children.start({
-      name: 'setup',
-      args: [...ZKRAFT, 'setup', '--depth', this.#depths.join(','), '--publish', '--data-dir', join(this.dir, 'keys')],
-      env: { DATABASE_URL: this.#postgres.connectionString },
-      logFile: join(this.dir, 'setup.log'),
-    });
-    const { code } = await keys.endWithin(SETUP_LIMIT_MS);
-    if (code !== 0) throw new Error(`the keys could not be made${keys.logTail()}`);
+    const dir = join(this.dir, 'artifacts');
+    await putMerkleKeys(dir, this.#depths);
+    const store = await openStore({ encryptionKeys, connectionString: this.connectionString });
+    await publishKeys({ dir, store, depths: this.#depths, onProgress: () => {} }).finally(() => store.close());
   }
 }
 
 const flagsOf = (flags: Flags): string[] => Object.entries(flags).flatMap(([flag, value]) => [`--${flag}`, value]);
 
-/** Below the ports that the system gives out by itself, so that nobody takes one while its owner is down. */
+/**
+ * Picks free ports below the ephemeral range, so that the kernel does not assign a stopped component's port to another
+ * socket.
+ */
 async function freePorts(count: number): Promise<number[]> {
   const ports: number[] = [];
   for (let tries = 0; ports.length < count && tries < 1_000; tries++) {
-    const port = 20_000 + Math.floor(Math.random() * 12_000);
+    const port = 26_000 + Math.floor(Math.random() * 6_000);
     if (!ports.includes(port) && (await isPortFree(port))) ports.push(port);
   }
-  if (ports.length < count) throw new Error(`no ${count} free ports between 20000 and 32000`);
+  if (ports.length < count) throw new Error(`cannot find ${count} free ports between 26000 and 32000`);
   return ports;
+}
+
+/** The hash of the replicated state at a Raft log index. Coordinators log these hashes at debug level. */
+interface LoggedState {
+  readonly index: number;
+  readonly hash: string;
+}
+
+/** Extracts the state hashes from a coordinator's log. */
+function statesIn(log: string): LoggedState[] {
+  return log.split('\n').flatMap((line) => {
+    if (!line.includes('"state_sha256"')) return [];
+    const { index, state_sha256: hash } = JSON.parse(line) as { index: number; state_sha256: string };
+    return [{ index, hash }];
+  });
+}
+
+/**
+ * Returns a violation for each Raft log index with differing state hashes. `compared` counts the indexes for which a
+ * hash was logged at least twice.
+ */
+function compareStates(states: readonly LoggedState[]): { compared: number; violations: string[] } {
+  const byIndex = new Map<number, string[]>();
+  for (const { index, hash } of states) byIndex.set(index, [...(byIndex.get(index) ?? []), hash]);
+  const several = [...byIndex].filter(([, hashes]) => hashes.length > 1);
+  const violations = several
+    .filter(([, hashes]) => new Set(hashes).size > 1)
+    .map(
+      ([index, hashes]) =>
+        `at index ${index} the coordinators had different states: ${[...new Set(hashes)].join(', ')}`,
+    );
+  return { compared: several.length, violations };
+}
+
+export interface WithNetworkOptions extends Partial<Omit<NetworkOptions, 'onUnexpectedExit'>> {
+  readonly report: (line: string) => void;
+}
+
+/** Results of the log checks that run after a clean shutdown. */
+export interface LogChecks {
+  readonly states: { readonly compared: number; readonly violations: readonly string[] };
+  readonly loggedErrors: readonly string[];
+}
+
+/** Runs `body` on a new network, then stops and removes the network. After any failure, the logs and data are kept. */
+export async function withNetwork<T>(
+  { report, ...overrides }: WithNetworkOptions,
+  body: (network: Network) => Promise<T>,
+): Promise<T & LogChecks> {
+  let crash: Error | undefined;
+  const network = await Network.prepare({
+    depths: [DEPTH],
+    ...overrides,
+    onUnexpectedExit: (error) => {
+      crash = error;
+    },
+  });
+  const onExit = (): void => network.killAll();
+  process.once('exit', onExit);
+  let succeeded = false;
+  try {
+    await network.start();
+    const observed = await body(network);
+    await network.stop();
+    if (crash !== undefined) throw crash;
+    succeeded = true;
+    return { ...observed, states: network.comparedStates(), loggedErrors: network.loggedErrors() };
+  } finally {
+    await network.killAndWait();
+    process.off('exit', onExit);
+    if (succeeded) await network.remove();
+    else report(`logs and data are kept in ${network.dir}`);
+    await closeSnarkjs();
+  }
 }

@@ -1,46 +1,58 @@
 /**
- * 1. Nothing fails: all three say that they are well, tasks are proved by both workers at the first attempt, a request
- * sent twice is one task, every coordinator comes to the same state, and nobody stands for election.
+ * Runs without faults. Both workers must receive tasks, every task must complete on its first attempt, a duplicate
+ * request must return the original task, and no election may occur.
  */
 import assert from 'node:assert/strict';
-import { COORDINATORS } from './parts.ts';
-import type { Scenario, Stage } from './stage.ts';
+import { scaled } from '../support/scale.ts';
+import { COORDINATORS } from './components.ts';
+import type { Harness, Scenario } from './harness.ts';
 
-const TASKS = { smoke: 12, full: 400 };
+const TASKS = scaled(12, 400);
 
-async function run(stage: Stage): Promise<void> {
+async function run(harness: Harness): Promise<void> {
   for (const name of COORDINATORS) {
-    const ready = await fetch(`${stage.network.coordinatorUrl(name)}/ready`);
+    const ready = await fetch(`${harness.network.coordinatorUrl(name)}/ready`);
     assert.deepEqual([ready.status, await ready.json()], [200, { ready: true }], name);
   }
-  const before = await stage.leader();
-  const term = (await stage.health(before))?.raft.term;
+  const before = await harness.leader();
+  const term = (await harness.health(before))?.raft.term;
 
-  const begunMs = performance.now();
-  const ids = await stage.submitMany(stage.times(TASKS.smoke, TASKS.full));
-  const request = stage.request();
-  const id = await stage.submit(stage.client(), request);
-  assert.equal((await stage.client().submitMerkleTask(request)).taskId, id, 'the same request is the same task');
-  const tasks = await stage.completed([...ids, id]);
-  const tookMs = performance.now() - begunMs;
+  const startedMs = performance.now();
+  const ids = await harness.submitMany(TASKS);
+  const request = harness.request();
+  const id = await harness.submit(harness.client(), request);
+  assert.equal(
+    (await harness.client().submitMerkleTask(request)).taskId,
+    id,
+    'a duplicate request must return the same task',
+  );
+  const tasks = await harness.completed([...ids, id]);
+  const elapsedMs = performance.now() - startedMs;
   assert.deepEqual(
     tasks.filter(({ attempt }) => attempt !== 1),
     [],
-    'each at the first attempt',
+    'every task must complete on its first attempt',
   );
-  const workers = await stage.network.query<{ worker_id: string }>('SELECT DISTINCT worker_id FROM tasks');
+  const workers = await harness.network.query<{ worker_id: string }>('SELECT DISTINCT worker_id FROM tasks');
   assert.deepEqual(workers.map(({ worker_id: worker }) => worker).sort(), ['worker-1', 'worker-2']);
 
-  await stage.well();
-  const all = await stage.network.health();
+  await harness.waitUntilHealthy();
+  const all = await harness.network.health();
   assert.deepEqual(
-    all.map((one) => one?.raft.term),
+    all.map((node) => node?.raft.term),
     [term, term, term],
-    'nobody stood for election',
+    'the term must not change',
   );
-  assert.equal(await stage.leader(), before);
-  assert.equal(new Set(all.map((one) => one?.raft.leader_address)).size, 1, 'all name the same leader');
-  stage.say(`${tasks.length} tasks in ${Math.round(tookMs)} ms`);
+  assert.equal(await harness.leader(), before);
+  assert.equal(
+    new Set(all.map((node) => node?.raft.leader_address)).size,
+    1,
+    'all coordinators must report the same leader',
+  );
+  harness.report(`${tasks.length} tasks in ${Math.round(elapsedMs)} ms`);
 }
 
-export const normalRun: Scenario = { name: '1 normal run', run };
+export const normalRun: Scenario = {
+  name: 'normal operation: both workers prove tasks without retries or elections',
+  run,
+};

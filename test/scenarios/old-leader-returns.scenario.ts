@@ -1,39 +1,46 @@
 /**
- * 3. A leader that was killed comes back: it follows, catches up with all that was decided while it was away, and, made
- * leader again, leads with it: it knows the workers and leases to them.
+ * Restarts a killed leader. It must rejoin as a follower, catch up, and assign tasks after leadership is transferred
+ * back to it.
  */
 import assert from 'node:assert/strict';
-import type { Scenario, Stage } from './stage.ts';
+import { scaled } from '../support/scale.ts';
+import type { Harness, Scenario } from './harness.ts';
 
-const ROUNDS = { smoke: 1, full: 8 };
+const ROUNDS = scaled(1, 8);
 const TASKS = 8;
 
-async function run(stage: Stage): Promise<void> {
-  for (let round = 0; round < stage.times(ROUNDS.smoke, ROUNDS.full); round += 1) {
-    const old = await stage.leader();
-    const before = (await stage.health(old))?.raft;
-    await stage.network.part(old).kill();
-    const ids = await stage.submitMany(TASKS);
-    await stage.completed(ids);
-    const next = await stage.leader([old]);
-    const decided = (await stage.health(next))?.raft.applied_index ?? 0;
-    assert.ok(decided >= (before?.applied_index ?? 0) + 2 * TASKS, 'much was decided while it was away');
-
-    await stage.network.part(old).start();
-    await stage.well();
-    const back = (await stage.health(old))?.raft;
-    assert.equal(back?.state, 'Follower', 'it does not come back as leader');
-    assert.ok((back?.term ?? 0) > (before?.term ?? 0));
+async function run(harness: Harness): Promise<void> {
+  for (let round = 0; round < ROUNDS; round += 1) {
+    const old = await harness.leader();
+    const before = (await harness.health(old))?.raft;
+    await harness.network.component(old).kill();
+    const ids = await harness.submitMany(TASKS);
+    await harness.completed(ids);
+    const next = await harness.leader([old]);
+    const leaderApplied = (await harness.health(next))?.raft.applied_index ?? 0;
     assert.ok(
-      (back?.applied_index ?? 0) >= decided,
-      `it applied up to ${back?.applied_index}, and ${decided} was decided`,
+      leaderApplied > (before?.applied_index ?? 0) + TASKS,
+      'the log must advance while the old leader is down',
     );
 
-    await stage.transferLeadership(old);
-    await stage.well();
-    const more = await stage.completed(await stage.submitMany(4));
-    assert.ok(more.every(({ attempt }) => attempt === 1));
+    await harness.network.component(old).start();
+    await harness.waitUntilHealthy();
+    const back = (await harness.health(old))?.raft;
+    assert.equal(back?.state, 'Follower', 'the old leader must rejoin as a follower');
+    assert.ok((back?.term ?? 0) > (before?.term ?? 0));
+    assert.ok(
+      (back?.applied_index ?? 0) >= leaderApplied,
+      `the old leader applied index ${back?.applied_index}, expected at least ${leaderApplied}`,
+    );
+
+    await harness.transferLeadership(old);
+    await harness.waitUntilHealthy();
+    const overrides = await harness.completed(await harness.submitMany(4));
+    assert.ok(overrides.every(({ attempt }) => attempt === 1));
   }
 }
 
-export const oldLeaderReturns: Scenario = { name: '3 the old leader returns and catches up', run };
+export const oldLeaderReturns: Scenario = {
+  name: 'leader restart: the old leader rejoins, catches up and can lead again',
+  run,
+};

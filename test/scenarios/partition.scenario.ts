@@ -1,79 +1,97 @@
 /**
- * 4. The leader is cut off from the other two: {1} | {2,3}. Only the majority commits; what the one alone was asked
- * meanwhile is never answered with yes, and is undone when the cut is mended; workers and gateway, who reach all three,
- * go on with the majority. And one that is cut off while it follows comes back without an election.
+ * Partitions the leader from its peers. Only the majority may commit. Proposals to the isolated leader must not be
+ * acknowledged, and are discarded when the partition heals. The long tier then partitions a follower, which must
+ * rejoin without causing an election.
  */
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ZkraftError } from '../../src/common/index.ts';
-import type { Scenario, Stage } from './stage.ts';
+import { FULL_SIZE, scaled } from '../support/scale.ts';
+import type { Harness, Scenario } from './harness.ts';
 
-const ROUNDS = { smoke: 1, full: 6 };
+const ROUNDS = scaled(1, 6);
 const TASKS = 6;
 const LATE_WRITES = 4;
-const CUT_MS = 3_000;
+/**
+ * Duration of the follower's partition. The duration exceeds the maximum randomized election timeout, so that the
+ * follower starts a pre-vote.
+ */
+const PARTITION_MS = 5_000;
 
-async function run(stage: Stage): Promise<void> {
-  for (let round = 0; round < stage.times(ROUNDS.smoke, ROUNDS.full); round += 1) {
-    await leaderCutOff(stage, round);
-    await stage.well();
-    await followerCutOff(stage);
-    await stage.well();
+async function run(harness: Harness): Promise<void> {
+  for (let round = 0; round < ROUNDS; round += 1) {
+    await partitionLeader(harness, round);
+    await harness.waitUntilHealthy();
+    if (!FULL_SIZE) return;
+    await partitionFollower(harness);
+    await harness.waitUntilHealthy();
   }
 }
 
-async function leaderCutOff(stage: Stage, round: number): Promise<void> {
-  const { network } = stage;
-  const minority = await stage.leader();
-  const load = stage.steadyLoad();
-  const door = stage.admin(minority);
-  await door.workers();
-  network.cutOff(minority);
-  // In its log, but in no other: it leads until it misses the others for an election timeout.
-  const late = Array.from({ length: LATE_WRITES }, (_, i) => door.quarantine(`late-${round}-${i}`));
-  const refusals = await Promise.all(late.map((write) => write.then(String, ({ code }: ZkraftError) => code)));
-  assert.deepEqual(refusals, Array(LATE_WRITES).fill('outcome_unknown'), 'written, and never said to be decided');
-  const alone = (await stage.health(minority))?.raft;
+async function partitionLeader(harness: Harness, round: number): Promise<void> {
+  const { network } = harness;
+  const minority = await harness.leader();
+  const load = harness.steadyLoad();
+  const admin = harness.admin(minority);
+  await admin.workers();
+  network.partition(minority);
+  // The isolated leader still appends proposals, until it detects the loss of quorum and steps down.
+  const late = Array.from({ length: LATE_WRITES }, (_, i) => admin.quarantine(`late-${round}-${i}`));
+  const errorCodes = await Promise.all(late.map((write) => write.then(String, ({ code }: ZkraftError) => code)));
+  assert.deepEqual(
+    errorCodes,
+    Array(LATE_WRITES).fill('outcome_unknown'),
+    'uncommitted proposals must not be acknowledged',
+  );
+  const isolated = (await harness.health(minority))?.raft;
 
-  const next = await stage.leader([minority]);
-  await stage.completed(await stage.submitMany(TASKS));
-  const cut = await stage.health(minority);
-  assert.equal(cut?.raft.is_leader, false, 'it led for no longer than it could know');
-  assert.equal(cut?.raft.commit_index, alone?.commit_index, 'the minority commits nothing');
+  const next = await harness.leader([minority]);
+  await harness.completed(await harness.submitMany(TASKS));
+  const cut = await harness.health(minority);
+  assert.equal(cut?.raft.is_leader, false, 'the isolated leader must step down');
+  assert.equal(cut?.raft.commit_index, isolated?.commit_index, 'the minority must not commit');
   assert.equal(cut?.problems?.[0]?.code, 'no_leader');
   assert.equal((await fetch(`${network.coordinatorUrl(minority)}/ready`)).status, 503);
-  const committed = (await stage.health(next))?.raft.commit_index ?? 0;
-  assert.ok(committed > (alone?.commit_index ?? 0) + 2 * TASKS, 'the majority goes on');
+  const committed = (await harness.health(next))?.raft.commit_index ?? 0;
+  assert.ok(committed > (isolated?.commit_index ?? 0) + 2 * TASKS, 'the majority must keep committing');
 
-  network.mendLinks();
-  await stage.well();
-  await stage.endLoad(load);
-  door.close();
-  // The one that wrote them leads again, with what the majority decided.
-  await stage.transferLeadership(minority);
-  const again = stage.admin(minority);
+  network.healPartition();
+  await harness.waitUntilHealthy();
+  await harness.endLoad(load);
+  admin.close();
+  // Transfer leadership back to the old leader, so that its admin service shows whether that node discarded its
+  // uncommitted entries.
+  await harness.transferLeadership(minority);
+  const again = harness.admin(minority);
   const known = (await again.workers()).map(({ workerId }) => workerId);
   again.close();
-  assert.deepEqual(known, ['worker-1', 'worker-2'], 'the late writes changed nothing');
+  assert.deepEqual(known, ['worker-1', 'worker-2'], 'the uncommitted proposals must have no effect');
 }
 
-async function followerCutOff(stage: Stage): Promise<void> {
-  const leader = await stage.leader();
-  const [away] = await stage.followers();
-  assert.ok(away);
-  const term = (await stage.health(leader))?.raft.term;
-  stage.network.cutOff(away);
-  const ids = await stage.submitMany(TASKS);
-  await sleep(CUT_MS);
-  await stage.completed(ids);
-  assert.equal((await stage.health(away))?.raft.term, term, 'alone it asks before it counts a term up');
-  stage.network.mendLinks();
-  await stage.well();
+async function partitionFollower(harness: Harness): Promise<void> {
+  const leader = await harness.leader();
+  const [follower] = await harness.followers();
+  assert.ok(follower);
+  const term = (await harness.health(leader))?.raft.term;
+  harness.network.partition(follower);
+  const ids = await harness.submitMany(TASKS);
+  await sleep(PARTITION_MS);
+  await harness.completed(ids);
+  assert.equal(
+    (await harness.health(follower))?.raft.term,
+    term,
+    'pre-vote must keep the isolated follower from increasing its term',
+  );
+  harness.network.healPartition();
+  await harness.waitUntilHealthy();
   assert.deepEqual(
-    [await stage.leader(), (await stage.health(leader))?.raft.term],
+    [await harness.leader(), (await harness.health(leader))?.raft.term],
     [leader, term],
-    'nobody is disturbed',
+    'the returning follower must not cause an election',
   );
 }
 
-export const partition: Scenario = { name: '4 partition: one against two', run };
+export const partition: Scenario = {
+  name: 'partition: only the majority commits, and the isolated coordinator rejoins',
+  run,
+};

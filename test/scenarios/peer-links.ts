@@ -1,87 +1,87 @@
 /**
- * The links between the coordinators of a scenario: a proxy for each ordered pair, on a loopback address of its own, which
- * can be cut and mended. What was under way when a link is cut is lost, as with a cable. Where nobody listens beyond a link
- * it listens no more either, so that whoever dials is refused as without it.
+ * TCP proxies that simulate network partitions. Each ordered pair of coordinators has a proxy on a separate loopback
+ * address. Partitioning a link drops its connections and any data in transit. A proxy stops listening while its target
+ * is down, so that peers get ECONNREFUSED as they would on a direct connection.
  */
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-/** Where node `to` of the scenario is found by all; `peer-names.mjs` says what it is for each. */
+/** Returns the host name of node `to`. peer-names.mjs resolves the name to a different proxy for each calling node. */
 export const peerHost = (to: number): string => `coordinator-${to}.scenario`;
 
 class Link {
   readonly #server: Server;
   readonly #target: number;
   readonly #sockets = new Set<Socket>();
-  #at = { host: '', port: 0 };
-  #isCut = false;
-  #isOver = false;
-  #absence: Promise<void> | undefined;
-  carried = 0;
+  #address = { host: '', port: 0 };
+  #isPartitioned = false;
+  #isClosed = false;
+  #reopening: Promise<void> | undefined;
+  connections = 0;
 
   constructor(target: number) {
     this.#target = target;
     this.#server = createServer((socket) => {
-      if (this.#isCut) return socket.destroy();
-      this.carried += 1;
-      const onward = connect(target, '127.0.0.1');
-      for (const one of [socket, onward]) {
-        this.#sockets.add(one);
-        one.on('error', () => {});
-        one.on('close', () => this.#sockets.delete(one));
+      if (this.#isPartitioned) return socket.destroy();
+      this.connections += 1;
+      const upstream = connect(target, '127.0.0.1');
+      for (const endpoint of [socket, upstream]) {
+        this.#sockets.add(endpoint);
+        endpoint.on('error', () => {});
+        endpoint.on('close', () => this.#sockets.delete(endpoint));
       }
-      socket.on('close', () => onward.destroy());
-      // Whoever dials again at once is refused, as it would be by a machine whose process has ended.
-      onward.on('close', () => void this.#refuseWhileAway().then(() => socket.destroy()));
-      socket.pipe(onward).pipe(socket);
+      socket.on('close', () => upstream.destroy());
+      // Stop listening before closing the client's socket, so that an immediate reconnect gets ECONNREFUSED.
+      upstream.on('close', () => void this.#closeIfTargetDown().then(() => socket.destroy()));
+      socket.pipe(upstream).pipe(socket);
     });
   }
 
   listen(host: string, port: number): Promise<void> {
-    this.#at = { host, port };
+    this.#address = { host, port };
     return this.#listen();
   }
 
-  cut(): void {
-    this.#isCut = true;
+  partition(): void {
+    this.#isPartitioned = true;
     for (const socket of this.#sockets) socket.destroy();
   }
 
-  mend(): void {
-    this.#isCut = false;
+  heal(): void {
+    this.#isPartitioned = false;
   }
 
   close(): void {
-    this.#isOver = true;
-    this.cut();
+    this.#isClosed = true;
+    this.partition();
     this.#server.close();
   }
 
   #listen(): Promise<void> {
     return new Promise((resolve, reject) => {
       this.#server.once('error', reject);
-      this.#server.listen(this.#at.port, this.#at.host, () => {
+      this.#server.listen(this.#address.port, this.#address.host, () => {
         this.#server.off('error', reject);
         resolve();
       });
     });
   }
 
-  /** Resolves when nobody is let in any more, if nobody listens beyond. */
-  async #refuseWhileAway(): Promise<void> {
-    if (this.#isCut || this.#isOver || this.#absence !== undefined || (await listens(this.#target))) return;
-    if (this.#absence !== undefined || !this.#server.listening) return;
+  /** Closes the listener if the target is down, and resumes listening when the target is up again. */
+  async #closeIfTargetDown(): Promise<void> {
+    if (this.#isPartitioned || this.#isClosed || this.#reopening !== undefined || (await listens(this.#target))) return;
+    if (this.#reopening !== undefined || !this.#server.listening) return;
     this.#server.close();
-    this.#absence = (async () => {
-      while (!this.#isOver && !(await listens(this.#target))) await sleep(LOOK_AGAIN_MS);
-      this.#absence = undefined;
-      if (!this.#isOver) await this.#listen();
+    this.#reopening = (async () => {
+      while (!this.#isClosed && !(await listens(this.#target))) await sleep(POLL_INTERVAL_MS);
+      this.#reopening = undefined;
+      if (!this.#isClosed) await this.#listen();
     })();
   }
 }
 
-const LOOK_AGAIN_MS = 25;
-const ANSWER_MS_MAX = 1_000;
+const POLL_INTERVAL_MS = 25;
+const CONNECT_TIMEOUT_MS = 1_000;
 
 function listens(port: number): Promise<boolean> {
   return new Promise((resolve) => {
@@ -93,14 +93,14 @@ function listens(port: number): Promise<boolean> {
       socket.destroy();
       resolve(false);
     };
-    socket.once('error', fails).setTimeout(ANSWER_MS_MAX, fails);
+    socket.once('error', fails).setTimeout(CONNECT_TIMEOUT_MS, fails);
   });
 }
 
 export class PeerLinks {
   readonly #links = new Map<string, Link>();
 
-  /** `ports`: the Raft ports of the nodes, the first being node 1. */
+  /** Starts the proxies. `ports` lists the Raft ports, starting with node 1. */
   static async open(ports: readonly number[]): Promise<PeerLinks> {
     const links = new PeerLinks();
     for (const [i] of ports.entries()) {
@@ -114,18 +114,18 @@ export class PeerLinks {
     return links;
   }
 
-  /** Connections that went over them. */
-  get carried(): number {
-    return [...this.#links.values()].reduce((sum, link) => sum + link.carried, 0);
+  /** The total number of connections forwarded. */
+  get connections(): number {
+    return [...this.#links.values()].reduce((sum, link) => sum + link.connections, 0);
   }
 
-  /** Cuts a node off from all others, in both directions. */
-  cut(node: number): void {
-    for (const [pair, link] of this.#links) if (pair.split('-').includes(String(node))) link.cut();
+  /** Partitions a node from all others, in both directions. */
+  partition(node: number): void {
+    for (const [pair, link] of this.#links) if (pair.split('-').includes(String(node))) link.partition();
   }
 
-  mend(): void {
-    for (const link of this.#links.values()) link.mend();
+  heal(): void {
+    for (const link of this.#links.values()) link.heal();
   }
 
   close(): void {

@@ -1,7 +1,7 @@
 /**
- * Loaded into each coordinator of a scenario (`NODE_OPTIONS=--import`): the name of a peer leads to the link from this node
- * to that one. So every pair has links of its own, one for each direction, that can be cut (peer-links.ts), and the
- * coordinator itself knows of none of it: names are looked up at each dial, as everywhere.
+ * A module preloaded into coordinators (`NODE_OPTIONS=--import`). It resolves each peer's host name to the address of
+ * the proxy that carries this node's traffic to that peer. peer-links.ts can then partition nodes without any support
+ * in the coordinator.
  */
 import dns from 'node:dns';
 

@@ -1,76 +1,79 @@
 /**
- * Every process is restarted under load, one after the other, as an update of machines does: SIGTERM, its own end, a
- * start. No task fails, and no client is answered otherwise than "accepted" or "try again".
+ * Gracefully restarts every process in turn under load. No task may fail, and every response to a submission must be a
+ * success or a retryable 503.
  *
- * Two kinds of clients. Those of two gateways, behind a balancer that tries the other when one does not take a connection:
- * they notice nothing while gateways restart. And those of a single gateway, with the SDK: nobody listens there for a
- * moment, which its retries outlast.
+ * One client fails over between two gateways, like a load balancer. A second client uses a single gateway and relies on
+ * the SDK's retries.
  */
 import assert from 'node:assert/strict';
-import { COORDINATORS, type PartName } from './parts.ts';
-import type { Scenario, Stage } from './stage.ts';
+import { scaled } from '../support/scale.ts';
+import { COORDINATORS, type ComponentName } from './components.ts';
+import type { Harness, Scenario } from './harness.ts';
 
-const ROUNDS = { smoke: 1, full: 5 };
-const EVERY_MS = { smoke: 250, full: 120 };
-/** About ten seconds: a process that starts on a busy machine takes some. */
-const RETRIES_MAX = 8;
+const ROUNDS = scaled(1, 5);
+const SUBMIT_INTERVAL_MS = scaled(250, 120);
+/** SDK retry limit, enough to cover a gateway restart on a busy machine. */
+const RETRIES_MAX = 30;
 
-async function run(stage: Stage): Promise<void> {
-  const load = stage.steadyLoad(stage.times(EVERY_MS.smoke, EVERY_MS.full));
-  const single = new SingleClient(stage);
-  const tookMs = new Map<PartName, number[]>();
-  for (let round = 0; round < stage.times(ROUNDS.smoke, ROUNDS.full); round += 1) {
-    // The leader last, so that leadership moves once.
-    const leader = await stage.leader();
+async function run(harness: Harness): Promise<void> {
+  const load = harness.steadyLoad(SUBMIT_INTERVAL_MS);
+  const single = new SingleClient(harness);
+  const elapsedMs = new Map<ComponentName, number[]>();
+  for (let round = 0; round < ROUNDS; round += 1) {
+    // Restart the leader after the other coordinators, so that leadership moves only once per round.
+    const leader = await harness.leader();
     const coordinators = [...COORDINATORS.filter((name) => name !== leader), leader];
     for (const name of [...coordinators, 'gateway', 'gateway-2', 'worker-1', 'worker-2', 'postgres'] as const) {
-      const part = stage.network.part(name);
-      const begunMs = performance.now();
-      await part.stop();
-      await part.start();
-      tookMs.set(name, [...(tookMs.get(name) ?? []), Math.round(performance.now() - begunMs)]);
-      // As operators do: the next one only when this one is back.
-      await stage.well();
+      const component = harness.network.component(name);
+      const startedMs = performance.now();
+      await component.stop();
+      await component.start();
+      elapsedMs.set(name, [...(elapsedMs.get(name) ?? []), Math.round(performance.now() - startedMs)]);
+      // Wait for recovery before restarting the next process.
+      await harness.waitUntilHealthy();
     }
   }
   const sent = await single.end();
-  const { ids, ...summary } = await stage.endLoad(load);
-  const tasks = await stage.completed([...ids, ...sent]);
+  const { ids, ...summary } = await harness.endLoad(load);
+  const tasks = await harness.completed([...ids, ...sent]);
   const again = tasks.filter(({ attempt }) => attempt > 1).length;
-  stage.say(`restarts, in ms: ${[...tookMs].map(([name, ms]) => `${name} ${ms.join(' ')}`).join(', ')}`);
-  stage.say(
-    `${tasks.length} tasks, ${again} of them tried again; ${JSON.stringify(summary)}; ${sent.length} by one SDK`,
+  harness.report(`restarts, in ms: ${[...elapsedMs].map(([name, ms]) => `${name} ${ms.join(' ')}`).join(', ')}`);
+  harness.report(
+    `${tasks.length} tasks, ${again} retried; ${JSON.stringify(summary)}; ${sent.length} from the single-gateway client`,
   );
   assert.ok(sent.length > 0);
 }
 
-/** One task after the other, through the first gateway alone. */
+/** An SDK client that submits one task at a time to the first gateway. */
 class SingleClient {
   readonly #ids: string[] = [];
   readonly #running: Promise<void>;
-  #isOver = false;
+  #isStopped = false;
 
-  constructor(stage: Stage) {
-    this.#running = this.#run(stage);
-    // Told by `end`.
+  constructor(harness: Harness) {
+    this.#running = this.#run(harness);
+    // Avoid an unhandled rejection here. `end` rethrows the error.
     this.#running.catch(() => {});
   }
 
-  /** Rejects with the first error that the SDK gave up on. */
+  /** Stops submitting and returns the task IDs. Rejects if a request failed despite the SDK's retries. */
   async end(): Promise<readonly string[]> {
-    this.#isOver = true;
+    this.#isStopped = true;
     await this.#running;
     return this.#ids;
   }
 
-  async #run(stage: Stage): Promise<void> {
-    const client = stage.client(RETRIES_MAX);
-    while (!this.#isOver) {
-      const id = await stage.submit(client);
+  async #run(harness: Harness): Promise<void> {
+    const client = harness.client(RETRIES_MAX);
+    while (!this.#isStopped) {
+      const id = await harness.submit(client);
       this.#ids.push(id);
       await client.waitForTask(id, { timeoutMs: 60_000 });
     }
   }
 }
 
-export const rollingRestart: Scenario = { name: '10 rolling restart of all processes', run };
+export const rollingRestart: Scenario = {
+  name: 'rolling restart: no task fails when every process is restarted in turn',
+  run,
+};

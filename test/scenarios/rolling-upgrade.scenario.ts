@@ -1,85 +1,99 @@
 /**
- * 9. A rolling upgrade under load: the coordinators are replaced one by one by those of the next release, which has a
- * command that this one does not know (`next-release.mjs`). While the releases are mixed, all go on with what both know,
- * also under a leader of the next release, which refuses what is new; when the last one is replaced the new command is
- * used; and this release, started on a folder of the next, refuses it and harms nothing.
+ * Upgrades the coordinators one at a time, under load, to a simulated release that adds a state machine command
+ * (next-release.mjs).
+ *
+ * While both releases are running, the cluster must keep working, and even an upgraded leader must reject the new
+ * command. The command becomes available once the last coordinator is upgraded. The old release must then fail to start
+ * on an upgraded data directory, without affecting the cluster.
  */
 import assert from 'node:assert/strict';
 import type { ZkraftError } from '../../src/common/index.ts';
 import { STATE_VERSION } from '../../src/coordinator/state/index.ts';
+import { scaled } from '../support/scale.ts';
+import { COORDINATORS } from './components.ts';
+import type { CoordinatorName, Harness, Scenario } from './harness.ts';
 import { PEER_NAMES } from './network.ts';
-import { COORDINATORS } from './parts.ts';
-import type { CoordinatorName, Scenario, Stage } from './stage.ts';
 
 const NEXT_RELEASE = new URL('./next-release.mjs', import.meta.url).href;
 const NEXT = { NODE_OPTIONS: `--import ${PEER_NAMES} --import ${NEXT_RELEASE}` };
-/** Of the coordinators' state: what this release understands, and what the next one does. */
-const NOW = STATE_VERSION;
-const LATER = STATE_VERSION + 1;
-const AGAIN = { smoke: 1, full: 5 };
-const NOBODY = 'never-registered-either';
+/** The state version of the current release. */
+const CURRENT_VERSION = STATE_VERSION;
+const NEXT_VERSION = STATE_VERSION + 1;
+const REPEATS = scaled(1, 5);
+const WORKER_ID = 'unregistered-worker';
 
-async function run(stage: Stage): Promise<void> {
-  const load = stage.steadyLoad(250);
-  const leader = await stage.leader();
+async function run(harness: Harness): Promise<void> {
+  const load = harness.steadyLoad();
+  const leader = await harness.leader();
   const [first, second] = COORDINATORS.filter((name) => name !== leader) as [CoordinatorName, CoordinatorName];
   for (const name of [first, second, leader]) {
-    await restart(stage, name, NEXT);
-    await stage.well();
+    await restart(harness, name, NEXT);
+    await harness.waitUntilHealthy();
     if (name !== first) continue;
-    await stage.transferLeadership(first);
-    await stage.well();
-    const { code, message } = await refusalOf(stage, first);
-    assert.deepEqual([code, await versions(stage)], ['upgrade_pending', [NOW, NOW, NOW]]);
-    assert.match(message, new RegExp(`worker_change needs version ${LATER} .* it is at ${NOW}.*Upgrade the others`));
+    await harness.transferLeadership(first);
+    await harness.waitUntilHealthy();
+    const { code, message } = await rejectionOf(harness, first);
+    assert.deepEqual(
+      [code, await versions(harness)],
+      ['upgrade_pending', [CURRENT_VERSION, CURRENT_VERSION, CURRENT_VERSION]],
+    );
+    assert.match(
+      message,
+      new RegExp(
+        `worker_change requires state version ${NEXT_VERSION}, .* at version ${CURRENT_VERSION}; upgrade the remaining`,
+      ),
+    );
   }
-  await stage.until('all are at the later version', async () =>
-    (await versions(stage)).every((version) => version === LATER),
+  await harness.until('all coordinators report the new state version', async () =>
+    (await versions(harness)).every((version) => version === NEXT_VERSION),
   );
-  const door = stage.admin(await stage.leader());
-  await door.workers();
-  assert.equal((await door.quarantine(NOBODY)).quarantined, true, 'what is new is used');
-  await door.release(NOBODY);
-  door.close();
+  const admin = harness.admin(await harness.leader());
+  await admin.workers();
+  assert.equal((await admin.quarantine(WORKER_ID)).quarantined, true, 'the new command takes effect');
+  await admin.release(WORKER_ID);
+  admin.close();
 
-  for (let time = 0; time < stage.times(AGAIN.smoke, AGAIN.full); time += 1) await goBack(stage);
-  const { ids, ...summary } = await stage.endLoad(load);
-  await stage.completed(ids);
-  stage.say(`${ids.length} tasks meanwhile; ${JSON.stringify(summary)}`);
+  for (let time = 0; time < REPEATS; time += 1) await tryDowngrade(harness);
+  const { ids, ...summary } = await harness.endLoad(load);
+  await harness.completed(ids);
+  harness.report(`${ids.length} tasks completed during the upgrade; ${JSON.stringify(summary)}`);
 }
 
-/** One is started with this release again. */
-async function goBack(stage: Stage): Promise<void> {
-  const [one] = await stage.followers();
-  assert.ok(one);
-  const refusal = new RegExp(
-    `did not start: it ended with exit code 1; it said:.*"upgrade_needed".*version ${LATER}, and this program understands up to ${NOW}: run`,
+/** Checks that a follower cannot be downgraded, then restarts it with the next release. */
+async function tryDowngrade(harness: Harness): Promise<void> {
+  const [node] = await harness.followers();
+  assert.ok(node);
+  const rejection = new RegExp(
+    `code 1\\b.*"upgrade_needed".*version ${NEXT_VERSION}, but this release supports up to ${CURRENT_VERSION}; run`,
     's',
   );
-  await assert.rejects(restart(stage, one, {}), refusal);
-  await stage.completed(await stage.submitMany(2));
-  await restart(stage, one, NEXT);
-  await stage.well();
+  await assert.rejects(restart(harness, node, {}), rejection);
+  await harness.completed(await harness.submitMany(2));
+  await restart(harness, node, NEXT);
+  await harness.waitUntilHealthy();
 }
 
-async function restart(stage: Stage, name: CoordinatorName, env: NodeJS.ProcessEnv): Promise<void> {
-  await stage.network.part(name).stop();
-  stage.network.setUp(name, {}, env);
-  await stage.network.part(name).start();
+async function restart(harness: Harness, name: CoordinatorName, env: NodeJS.ProcessEnv): Promise<void> {
+  await harness.network.component(name).stop();
+  harness.network.configure(name, {}, env);
+  await harness.network.component(name).start();
 }
 
-async function refusalOf(stage: Stage, name: CoordinatorName): Promise<ZkraftError> {
-  const door = stage.admin(name);
-  await door.workers();
-  const refusal = await door.quarantine(NOBODY).then(
-    () => assert.fail('the new command was taken'),
+async function rejectionOf(harness: Harness, name: CoordinatorName): Promise<ZkraftError> {
+  const admin = harness.admin(name);
+  await admin.workers();
+  const rejection = await admin.quarantine(WORKER_ID).then(
+    () => assert.fail('the new command was accepted before the upgrade finished'),
     (error: ZkraftError) => error,
   );
-  door.close();
-  return refusal;
+  admin.close();
+  return rejection;
 }
 
-const versions = async (stage: Stage): Promise<(number | undefined)[]> =>
-  (await stage.network.health()).map((one) => one?.state_version);
+const versions = async (harness: Harness): Promise<(number | undefined)[]> =>
+  (await harness.network.health()).map((node) => node?.state_version);
 
-export const rollingUpgrade: Scenario = { name: '9 rolling upgrade', run };
+export const rollingUpgrade: Scenario = {
+  name: 'rolling upgrade: a new command is rejected until all coordinators are upgraded, and a later downgrade fails',
+  run,
+};

@@ -1,10 +1,8 @@
 /**
- * Tasks at a steady pace, as clients behind a load balancer send them, whatever is struck meanwhile; every single answer
- * is kept.
+ * Submits tasks at a fixed rate, like clients behind a load balancer.
  *
- * Each request is sent until it is accepted: where nobody listens, or the connection breaks, the next gateway is tried at
- * once, as a balancer does, and with one gateway the same one a moment later. An answer that says to try again is obeyed.
- * Any other answer is `unexpected`, and a scenario demands that there is none.
+ * Each request is retried for up to `REQUEST_LIMIT_MS`. After a connection error or a timeout, the retry goes to the
+ * next gateway. After a 503 with Retry-After, the retry is delayed. Any other error response fails the scenario.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { submitBody } from '../../src/client/wire.ts';
@@ -12,68 +10,71 @@ import type { Request, Submission } from './task-load.ts';
 
 export interface SteadyLoadOptions {
   readonly requests: Iterator<Request>;
-  /** Of the gateways. */
+  /** Gateway base URLs. */
   readonly urls: readonly string[];
-  readonly everyMs: number;
-  /** Tasks that have not ended; while there are too many, no more are sent: the machine is slower than the pace. */
-  readonly openTasks: () => Promise<number>;
+  readonly intervalMs: number;
+  /**
+   * Returns the number of unfinished tasks. Submission pauses while that number exceeds `OPEN_MAX`, so that slow
+   * machines keep up.
+   */
+  readonly unfinishedTasks: () => Promise<number>;
   readonly signal: AbortSignal;
 }
 
 export interface LoadSummary {
   readonly accepted: number;
-  /** Answers of 503 with Retry-After, each obeyed. */
-  readonly toldToWait: number;
-  /** Connections that were refused or broke off, by the gateway's place in the list. */
-  readonly unconnected: readonly number[];
-  /** The longest that one request was on its way, from first to last try. */
+  /** Number of 503 responses with Retry-After. */
+  readonly retryAfterResponses: number;
+  /** Number of connection errors and timeouts per gateway, in the order of `urls`. */
+  readonly connectionErrors: readonly number[];
+  /** Longest time from a request's first attempt to its acceptance. */
   readonly slowestMs: number;
 }
 
 const TRY_LIMIT_MS = 10_000;
 const REQUEST_LIMIT_MS = 60_000;
-const AGAIN_MS = 150;
-/** Retry-After counts whole seconds; a scenario has less time than a user. */
+const RETRY_DELAY_MS = 150;
+/** Cap on Retry-After delays, to keep scenarios short. */
 const RETRY_AFTER_MS_MAX = 1_000;
-const ON_THEIR_WAY_MAX = 64;
+const IN_FLIGHT_MAX = 64;
 const OPEN_MAX = 30;
-const COUNT_AGAIN_MS = 500;
+const THROTTLE_INTERVAL_MS = 500;
 
 export class SteadyLoad {
   readonly #options: SteadyLoadOptions;
   readonly #submissions: Submission[] = [];
   readonly #running = new Set<Promise<void>>();
   readonly #unexpected: string[] = [];
-  readonly #unconnected: number[];
+  readonly #connectionErrors: number[];
   readonly #timers: readonly NodeJS.Timeout[];
-  #isTooFast = false;
-  #toldToWait = 0;
+  #isThrottled = false;
+  #retryAfterResponses = 0;
   #slowestMs = 0;
 
   constructor(options: SteadyLoadOptions) {
     this.#options = options;
-    this.#unconnected = options.urls.map(() => 0);
+    this.#connectionErrors = options.urls.map(() => 0);
     this.#timers = [
-      setInterval(() => this.#next(), options.everyMs),
-      setInterval(() => void this.#count(), COUNT_AGAIN_MS),
+      setInterval(() => this.#next(), options.intervalMs),
+      setInterval(() => void this.#count(), THROTTLE_INTERVAL_MS),
     ];
     options.signal.addEventListener('abort', () => this.#stop(), { once: true });
   }
 
-  /** Those that were accepted by now. */
+  /** The number of requests accepted so far. */
   get accepted(): number {
     return this.#submissions.filter(({ taskIds }) => taskIds.size > 0).length;
   }
 
-  /** Sends no more, and waits until all that was sent is accepted. Rejects with what was answered otherwise. */
+  /** Stops submitting and waits for outstanding requests. Rejects if any request was never accepted. */
   async end(): Promise<{ readonly submissions: readonly Submission[]; readonly summary: LoadSummary }> {
     this.#stop();
     await Promise.all(this.#running);
-    if (this.#unexpected.length > 0) throw new Error(`clients were answered:\n${this.#unexpected.join('\n')}`);
+    if (this.#unexpected.length > 0) throw new Error(`submissions failed:\n${this.#unexpected.join('\n')}`);
     const summary = {
       accepted: this.accepted,
-      toldToWait: this.#toldToWait,
-      unconnected: this.#unconnected,
+      retryAfterResponses: this.#retryAfterResponses,
+      connectionErrors: this.#connectionErrors,
       slowestMs: Math.round(this.#slowestMs),
     };
     return { submissions: this.#submissions, summary };
@@ -83,13 +84,16 @@ export class SteadyLoad {
     for (const timer of this.#timers) clearInterval(timer);
   }
 
-  /** A database that is away holds nobody up: what clients are told then is what is to be seen. */
+  /**
+   * Pauses or resumes submission according to the number of unfinished tasks. Submission continues if the database is
+   * unavailable, because scenarios check the gateway's responses during an outage.
+   */
   async #count(): Promise<void> {
-    this.#isTooFast = (await this.#options.openTasks().catch(() => 0)) > OPEN_MAX;
+    this.#isThrottled = (await this.#options.unfinishedTasks().catch(() => 0)) > OPEN_MAX;
   }
 
   #next(): void {
-    if (this.#isTooFast || this.#running.size >= ON_THEIR_WAY_MAX) return;
+    if (this.#isThrottled || this.#running.size >= IN_FLIGHT_MAX) return;
     const { value, done } = this.#options.requests.next() as IteratorResult<Request, undefined>;
     if (done === true || value === undefined) return;
     const taskIds = new Set<string>();
@@ -101,30 +105,31 @@ export class SteadyLoad {
 
   async #send(request: Request, taskIds: Set<string>): Promise<void> {
     const { urls, signal } = this.#options;
-    const begunMs = performance.now();
+    const startedMs = performance.now();
     for (let at = this.#submissions.length % urls.length; ; ) {
       signal.throwIfAborted();
-      if (performance.now() - begunMs > REQUEST_LIMIT_MS) throw new Error(`not accepted within ${REQUEST_LIMIT_MS} ms`);
-      const answer = await this.#post(urls[at] ?? '', request);
-      if (answer === undefined) {
-        this.#unconnected[at] = (this.#unconnected[at] ?? 0) + 1;
+      if (performance.now() - startedMs > REQUEST_LIMIT_MS)
+        throw new Error(`not accepted within ${REQUEST_LIMIT_MS} ms`);
+      const response = await this.#post(urls[at] ?? '', request);
+      if (response === undefined) {
+        this.#connectionErrors[at] = (this.#connectionErrors[at] ?? 0) + 1;
         at = (at + 1) % urls.length;
-        if (urls.length === 1) await sleep(AGAIN_MS);
+        if (urls.length === 1) await sleep(RETRY_DELAY_MS);
         continue;
       }
-      const { status, retryAfter, body } = answer;
+      const { status, retryAfter, body } = response;
       if (status === 200 || status === 202) {
         taskIds.add((JSON.parse(body) as { task_id: string }).task_id);
-        this.#slowestMs = Math.max(this.#slowestMs, performance.now() - begunMs);
+        this.#slowestMs = Math.max(this.#slowestMs, performance.now() - startedMs);
         return;
       }
       if (status !== 503 || retryAfter === null) throw new Error(`${status}, retry-after ${retryAfter}: ${body}`);
-      this.#toldToWait += 1;
+      this.#retryAfterResponses += 1;
       await sleep(Math.min(RETRY_AFTER_MS_MAX, Number(retryAfter) * 1_000));
     }
   }
 
-  /** Undefined when there was no answer. */
+  /** Sends one submission. Returns undefined on a connection error or a timeout. */
   async #post(url: string, request: Request) {
     const { idempotencyKey } = request;
     try {

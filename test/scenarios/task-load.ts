@@ -1,37 +1,41 @@
 /**
- * The tasks of a scenario and the client that submits them: the SDK, over HTTP, through whatever happens to the gateway.
+ * Generates task requests and submits them through the SDK, retrying when the gateway fails.
  *
- * Tasks are let in little by little (`letIn`), so that faults from the first to the last meet proofs in flight. Every
- * answer that named a task is kept by what was asked: a request that was tried again, because its answer was lost or
- * came late, must be the same task. Some requests are sent twice on purpose.
+ * The caller uses `releaseUpTo` to control how many requests may be submitted, so that every fault occurs under load.
+ * The task ID of every successful response is recorded, so that the scenario can check that retries and deliberate
+ * duplicates return the original task.
  */
 import { createClient, type MerkleTaskRequest } from '../../src/client/index.ts';
 import type { SeededRandom } from '../support/seeded-random.ts';
 import { pick } from './fault-plan.ts';
 
-export interface Request extends MerkleTaskRequest {
+export interface Request extends Pick<MerkleTaskRequest, 'priority' | 'fresh'> {
+  readonly leafIndex: number;
   readonly leaves: readonly bigint[];
   readonly depth: number;
   readonly externalHash: bigint;
-  /** Always given, so that a `fresh` request sent twice is one task, too. */
+  /**
+   * Idempotency key, which every `fresh` request has. Those requests bypass deduplication, so without a key, resending
+   * such a request would create a second task.
+   */
   readonly idempotencyKey?: string;
 }
 
 export interface Submission {
   readonly request: Request;
-  /** Every id that an answer to it named. */
+  /** All task IDs that the gateway returned for this request. */
   readonly taskIds: ReadonlySet<string>;
 }
 
 export interface LoadCounts {
-  /** HTTP requests that asked for a task. */
+  /** Number of HTTP submission attempts. */
   readonly tries: number;
-  /** Those that brought no answer: refused, cut, or late. */
-  readonly unanswered: number;
-  /** Those that were told to try again. */
-  readonly refused: number;
+  /** Attempts that ended in a connection error or a timeout. */
+  readonly noResponse: number;
+  /** Attempts that received an error response. */
+  readonly rejected: number;
   readonly sentTwice: number;
-  /** Tasks whose end a client waited for with long-polls all along. */
+  /** Number of tasks for which a client long-polled until the task finished. */
   readonly waitedFor: number;
 }
 
@@ -44,10 +48,10 @@ const LEAF_BELOW = 1n << 250n;
 const FRESH_ONE_IN = 10;
 const TWICE_ONE_IN = 5;
 const WAITED_FOR_ONE_IN = 10;
-/** Of a task's end, faults included. */
+/** Timeout for a task to finish, including delays caused by faults. */
 const WAIT_LIMIT_MS = 20 * 60_000;
 
-/** Different ones, over a few trees and the given depths. `name` begins their idempotency keys. */
+/** Generates distinct requests over a small set of trees. `name` is the prefix of the idempotency keys. */
 export function makeRequests(
   random: SeededRandom,
   count: number,
@@ -66,7 +70,7 @@ export function makeRequests(
       depth,
       leaves,
       leafIndex: random.below(leaves.length),
-      // No two alike: what is the same task is then known by what was asked.
+      // A unique external hash prevents deduplication between different requests.
       externalHash: BigInt(i) * 1_000_003n,
       priority: random.below(3),
       ...(fresh ? { fresh, idempotencyKey: `${name}-${i}` } : {}),
@@ -80,12 +84,12 @@ export class TaskLoad {
   readonly #url: string;
   readonly #signal: AbortSignal;
   readonly #taskIds: readonly Set<string>[];
-  #let = 0;
-  #isOver = false;
+  #released = 0;
+  #isStopped = false;
   #next = 0;
   #wake: (() => void)[] = [];
   readonly #waits: Promise<void>[] = [];
-  readonly #counts = { tries: 0, unanswered: 0, refused: 0, sentTwice: 0, waitedFor: 0 };
+  readonly #counts = { tries: 0, noResponse: 0, rejected: 0, sentTwice: 0, waitedFor: 0 };
 
   constructor(options: { requests: readonly Request[]; random: SeededRandom; url: string; signal: AbortSignal }) {
     this.#requests = options.requests;
@@ -101,30 +105,30 @@ export class TaskLoad {
   }
 
   get submissions(): readonly Submission[] {
-    const asked = this.#requests.slice(0, this.#isOver ? this.#let : this.#requests.length);
-    return asked.map((request, i) => ({ request, taskIds: this.#taskIds[i] ?? new Set() }));
+    const released = this.#requests.slice(0, this.#isStopped ? this.#released : this.#requests.length);
+    return released.map((request, i) => ({ request, taskIds: this.#taskIds[i] ?? new Set() }));
   }
 
-  /** Lets tasks in until `count` of them are submitted. */
-  letIn(count: number): void {
-    this.#let = Math.max(this.#let, Math.min(count, this.#requests.length));
+  /** Allows the first `count` requests to be submitted. */
+  releaseUpTo(count: number): void {
+    this.#released = Math.max(this.#released, Math.min(count, this.#requests.length));
     this.#wakeAll();
   }
 
-  /** One more. */
-  letInOne(): void {
-    if (!this.#isOver) this.letIn(this.#let + 1);
+  /** Allows one more request to be submitted. */
+  releaseOne(): void {
+    if (!this.#isStopped) this.releaseUpTo(this.#released + 1);
   }
 
-  /** No more are let in than were by now. */
+  /** Ends the load. Requests already allowed by `releaseUpTo` or `releaseOne` are still submitted. */
   end(): void {
-    this.#isOver = true;
+    this.#isStopped = true;
     this.#wakeAll();
   }
 
   /**
-   * Resolves when every request was answered with a task, and those that somebody waits for have ended. Rejects when
-   * one was refused for good, or ended otherwise than completed.
+   * Submits requests as `releaseUpTo` and `releaseOne` allow them, and waits for a sample of the tasks to finish.
+   * Rejects if a submission fails permanently or a sampled task does not complete.
    */
   async run(): Promise<void> {
     await Promise.all(Array.from({ length: SUBMITTERS }, () => this.#submitter()));
@@ -134,8 +138,8 @@ export class TaskLoad {
   async #submitter(): Promise<void> {
     while (this.#next < this.#requests.length) {
       this.#signal.throwIfAborted();
-      if (this.#next >= this.#let) {
-        if (this.#isOver) return;
+      if (this.#next >= this.#released) {
+        if (this.#isStopped) return;
         await new Promise<void>((resolve) => this.#wake.push(resolve));
         continue;
       }
@@ -168,23 +172,24 @@ export class TaskLoad {
     const client = createClient({ url: this.#url, retry: RETRY });
     const wait = client.waitForTask(taskId, { timeoutMs: WAIT_LIMIT_MS, signal: this.#signal }).then((task) => {
       this.#counts.waitedFor += 1;
-      if (task.status !== 'completed') throw new Error(`task ${taskId} ended ${task.status}: ${task.error}`);
+      if (task.status !== 'completed')
+        throw new Error(`task ${taskId} finished with status ${task.status}: ${task.error}`);
     });
     wait.catch(() => {});
     this.#waits.push(wait);
   }
 
-  /** What the gateway answered counts, whether the client came to read it or not. */
+  /** Sends a request and records its outcome, even if the SDK later discards the response. */
   async #counted(ids: Set<string>, send: () => Promise<Response>): Promise<Response> {
     this.#counts.tries += 1;
     try {
-      const answer = await send();
-      const body = await answer.text();
-      if (answer.ok) ids.add((JSON.parse(body) as { task_id: string }).task_id);
-      else this.#counts.refused += 1;
-      return new Response(body, { status: answer.status, headers: answer.headers });
+      const response = await send();
+      const body = await response.text();
+      if (response.ok) ids.add((JSON.parse(body) as { task_id: string }).task_id);
+      else this.#counts.rejected += 1;
+      return new Response(body, { status: response.status, headers: response.headers });
     } catch (error) {
-      this.#counts.unanswered += 1;
+      this.#counts.noResponse += 1;
       throw error;
     }
   }

@@ -1,28 +1,27 @@
 /**
- * A coordinator in a process of its own, as `zkraft coordinator` runs it: real gRPC, a log on disk, PostgreSQL.
+ * The soak test's coordinator process, which uses gRPC, an on-disk Raft log and PostgreSQL. The Raft log is wrapped to
+ * record snapshot sizes.
  *
- * One thing differs, and it is put in from outside, through what `startCoordinator` takes anyway: the log is handed in,
- * so that the state's snapshot can be asked for.
- *
- * Argument: JSON with `connectionString` and `logDir`. Says `ready` with its port, answers `measure` and `stop`, and
- * ends when its parent is gone.
+ * The first argument is JSON with `connectionString` and `logDir`. The process sends `ready` over IPC, handles
+ * `measure` and `stop`, and exits when the parent disconnects.
  */
 import { createLogger } from '../../src/common/logging/index.ts';
 import { type StateEvent, startCoordinator } from '../../src/coordinator/index.ts';
 import { createProver } from '../../src/prover/index.ts';
 import type { ReplicatedLog, StateMachine } from '../../src/raft/index.ts';
 import { openStore } from '../../src/store/index.ts';
-import { folderLog } from '../support/alone-log.ts';
+import { encryptionKeys } from '../support/encryption.ts';
+import { diskLog } from '../support/single-node-log.ts';
 import type { FromCoordinator, Measurement, ToCoordinator } from './coordinator.ts';
 
 type Log = ReplicatedLog<readonly StateEvent[]>;
 
 const { connectionString, logDir } = JSON.parse(process.argv[2] ?? '{}') as Record<string, string>;
-if (connectionString === undefined || logDir === undefined) throw new Error('tell me the database and the log folder');
+if (connectionString === undefined || logDir === undefined) throw new Error('connectionString and logDir are required');
 
-const say = (message: FromCoordinator): void => void process.send?.(message);
+const emit = (message: FromCoordinator): void => void process.send?.(message);
 const logger = createLogger({ level: 'warn', format: 'json', output: 'stderr' });
-const store = await openStore({ connectionString, logger, applicationName: 'soak-coordinator' });
+const store = await openStore({ encryptionKeys, connectionString, logger, applicationName: 'soak-coordinator' });
 const prover = await createProver({ backend: 'wasm', threads: 1 });
 const watched = watchSnapshots();
 const coordinator = await startCoordinator({
@@ -30,31 +29,31 @@ const coordinator = await startCoordinator({
   store,
   artifacts: store.artifacts,
   verifier: prover,
-  openLog: async (host) => watched.watch(await folderLog(logDir)(host)),
+  openLog: async (host) => watched.watch(await diskLog(logDir)(host)),
   grpcHost: '127.0.0.1',
   grpcPort: 0,
   httpHost: '127.0.0.1',
   httpPort: 0,
   logger,
   onFatal: (error) => {
-    logger.fatal({ err: error }, 'the coordinator cannot go on');
+    logger.fatal({ err: error }, 'the coordinator failed');
     process.exit(1);
   },
 });
 
 process.on('disconnect', () => process.exit(1));
 process.on('message', (message: ToCoordinator) => {
-  if (message.kind === 'measure') say({ kind: 'measured', id: message.id, measurement: measure(message.collect) });
+  if (message.kind === 'measure') emit({ kind: 'measured', id: message.id, measurement: measure(message.collect) });
   else void stop();
 });
-say({ kind: 'ready', port: coordinator.grpcPort });
+emit({ kind: 'ready', port: coordinator.grpcPort });
 
 function measure(collect: boolean): Measurement {
   const { user, system } = process.cpuUsage();
   const rssBytes = process.memoryUsage.rss();
   const light = { cpuMs: (user + system) / 1_000, rssBytes };
   if (!collect) return { ...light, collected: undefined };
-  // Twice: what the first finds dead can hold what only the second can free.
+  // Run the garbage collector twice, because finalizers triggered by the first run can release more objects.
   for (let times = 0; times < 2; times++) globalThis.gc?.();
   const { rss, heapUsed, external } = process.memoryUsage();
   const snapshotBytes = watched.snapshotBytes();
@@ -84,12 +83,12 @@ async function stop(): Promise<void> {
   process.disconnect();
 }
 
-/** The log as it is, except that the state machine passes through our hands. */
+/** Creates a Raft log wrapper that tracks the size of the largest state snapshot. */
 function watchSnapshots() {
   let machine: StateMachine<readonly StateEvent[]> | undefined;
   let largest = 0;
   let log: Log | undefined;
-  const weigh = (snapshot: Uint8Array): Uint8Array => {
+  const recordSize = (snapshot: Uint8Array): Uint8Array => {
     largest = Math.max(largest, snapshot.length);
     return snapshot;
   };
@@ -99,14 +98,14 @@ function watchSnapshots() {
         machine = given;
         return real.start({
           apply: (entry) => given.apply(entry),
-          snapshot: () => weigh(given.snapshot()),
+          snapshot: () => recordSize(given.snapshot()),
           restore: (snapshot, index) => given.restore(snapshot, index),
         });
       },
       propose: (data) => real.propose(data),
       readIndex: () => real.readIndex(),
       status: () => real.status(),
-      outline: () => real.outline(),
+      briefStatus: () => real.briefStatus(),
       onStateChange: (listener) => real.onStateChange(listener),
       handOver: () => real.handOver(),
       close: () => real.close(),
@@ -116,7 +115,7 @@ function watchSnapshots() {
   return {
     watch,
     status: () => log?.status(),
-    snapshotBytes: () => weigh(machine?.snapshot() ?? new Uint8Array()).length,
+    snapshotBytes: () => recordSize(machine?.snapshot() ?? new Uint8Array()).length,
     takeLargest: () => {
       const taken = largest;
       largest = 0;

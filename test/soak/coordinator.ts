@@ -1,12 +1,12 @@
-/** The coordinator's process as its parent sees it: started, measured, stopped, and never left behind. */
+/** Starts, measures and stops the soak test's coordinator process. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 
-/** What the process has used. `collected` is there when it was told to collect garbage first. */
+/** Resource usage of the process. `collected` is present only if garbage collection was requested. */
 export interface Measurement {
-  /** Of all its threads, since it began; before any collection. */
+  /** Cumulative CPU time of all threads, read before any forced garbage collection. */
   readonly cpuMs: number;
-  /** As it happened to be. */
+  /** Resident set size, read before any forced garbage collection. */
   readonly rssBytes: number;
   readonly collected: Collected | undefined;
 }
@@ -15,14 +15,17 @@ export interface Collected {
   readonly rssBytes: number;
   readonly heapBytes: number;
   readonly externalBytes: number;
-  /** Of the state as it is now. */
+  /** Size of a snapshot of the current state. */
   readonly snapshotBytes: number;
-  /** The largest since the last collection, those that the log made of itself included. */
+  /** Size of the largest snapshot since the previous sample. Snapshots that the Raft log took also count. */
   readonly snapshotBytesMax: number;
   readonly outbox: number;
   readonly appliedIndex: number;
   readonly snapshotIndex: number;
-  /** After all of this, so that the next difference leaves it out. */
+  /**
+   * Cumulative CPU time, read after the garbage collection and snapshot so that their cost is not charged to later
+   * tasks.
+   */
   readonly cpuMs: number;
 }
 
@@ -35,7 +38,7 @@ export type FromCoordinator =
   | { readonly kind: 'measured'; readonly id: number; readonly measurement: Measurement };
 
 const READY_MS = 60_000;
-const ANSWER_MS = 30_000;
+const RESPONSE_MS = 30_000;
 const STOP_MS = 15_000;
 const LOG_CHARS_MAX = 20_000;
 
@@ -43,28 +46,28 @@ export interface CoordinatorProcess {
   readonly port: number;
   measure(collect?: boolean): Promise<Measurement & { readonly collected: undefined }>;
   measure(collect: true): Promise<Measurement & { readonly collected: Collected }>;
-  /** What it said on stderr: warnings and worse. */
+  /** Returns the tail of the process's stderr, which contains its warnings and errors. */
   log(): string;
   stop(): Promise<void>;
 }
 
 /**
- * V8 lets its young generation grow to 16 MiB when it is needed, and never gives it back: some 45 MB in one step, at any
- * time. So it has them from the start; what grows after that is kept by somebody.
+ * Flag that starts V8's young generation at full size. Without it, the young generation grows at an unpredictable time,
+ * which would look like a memory leak.
  */
-const FULL_GROWN = '--min-semi-space-size=16';
+const FULL_YOUNG_GENERATION = '--min-semi-space-size=16';
 
-/** `nodeFlags` go to Node: `--cpu-prof` for one who looks for waste. */
+/** Starts the process. `nodeFlags` are extra Node.js options, such as `--cpu-prof`. */
 export async function startCoordinatorProcess(
   options: { connectionString: string; logDir: string },
   nodeFlags: readonly string[] = [],
 ): Promise<CoordinatorProcess> {
-  const script = fileURLToPath(new URL('./coordinator-process.ts', import.meta.url));
-  const args = ['--expose-gc', FULL_GROWN, ...nodeFlags, '--import', 'tsx', script, JSON.stringify(options)];
+  const script = fileURLToPath(new URL('./coordinator-process.js', import.meta.url));
+  const args = ['--expose-gc', FULL_YOUNG_GENERATION, ...nodeFlags, script, JSON.stringify(options)];
   const child = spawn(process.execPath, args, { stdio: ['ignore', 'inherit', 'pipe', 'ipc'] });
-  let said = '';
+  let stderr = '';
   child.stderr?.setEncoding('utf8').on('data', (text: string) => {
-    said = `${said}${text}`.slice(-LOG_CHARS_MAX);
+    stderr = `${stderr}${text}`.slice(-LOG_CHARS_MAX);
   });
   const waiting = new Map<number, (measurement: Measurement) => void>();
   const ready = new Promise<number>((resolve) => {
@@ -74,27 +77,27 @@ export async function startCoordinatorProcess(
       waiting.delete(message.id);
     });
   });
-  const gone = new Promise<never>((_, reject) => {
+  const exited = new Promise<never>((_, reject) => {
     child.once('error', reject);
-    child.once('exit', (code, signal) => reject(new Error(`the coordinator ended (${signal ?? code}): ${said}`)));
+    child.once('exit', (code, signal) => reject(new Error(`the coordinator exited (${signal ?? code}): ${stderr}`)));
   });
-  // Its end is nobody's fault once it was asked for.
-  gone.catch(() => {});
+  // `exited` also rejects after a normal stop, which must not cause an unhandled rejection.
+  exited.catch(() => {});
   let calls = 0;
   const measure = async (collect = false): Promise<Measurement> => {
     calls += 1;
     const id = calls;
-    const answer = new Promise<Measurement>((resolve) => waiting.set(id, resolve));
-    tell(child, { kind: 'measure', id, collect });
-    return await within(Promise.race([answer, gone]), ANSWER_MS, 'the coordinator did not answer');
+    const response = new Promise<Measurement>((resolve) => waiting.set(id, resolve));
+    send(child, { kind: 'measure', id, collect });
+    return await within(Promise.race([response, exited]), RESPONSE_MS, 'the coordinator did not respond');
   };
   try {
-    const port = await within(Promise.race([ready, gone]), READY_MS, 'the coordinator did not start');
+    const port = await within(Promise.race([ready, exited]), READY_MS, 'the coordinator did not start');
     return {
       port,
       measure: measure as CoordinatorProcess['measure'],
-      log: () => said,
-      stop: () => stop(child, gone),
+      log: () => stderr,
+      stop: () => stop(child, exited),
     };
   } catch (error) {
     child.kill('SIGKILL');
@@ -102,15 +105,15 @@ export async function startCoordinatorProcess(
   }
 }
 
-const tell = (child: ChildProcess, message: ToCoordinator): void => {
+const send = (child: ChildProcess, message: ToCoordinator): void => {
   if (child.connected) child.send(message);
 };
 
-async function stop(child: ChildProcess, gone: Promise<never>): Promise<void> {
+async function stop(child: ChildProcess, exited: Promise<never>): Promise<void> {
   const timer = setTimeout(() => child.kill('SIGKILL'), STOP_MS);
-  tell(child, { kind: 'stop' });
+  send(child, { kind: 'stop' });
   if (child.exitCode !== null || child.signalCode !== null) return clearTimeout(timer);
-  await gone.catch(() => {});
+  await exited.catch(() => {});
   clearTimeout(timer);
 }
 

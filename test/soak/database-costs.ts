@@ -1,17 +1,17 @@
 /**
- * What each of the coordinator's statements costs PostgreSQL, by its own count (`pg_stat_statements`).
+ * Measures the cost of the coordinator's SQL statements with `pg_stat_statements`.
  *
- * Time is noisy on a busy machine; pages touched for each call are not, and they grow where an index is missing or
- * full of dead rows, long before the time shows it.
+ * Both time and page accesses are recorded. Page accesses vary less on a busy machine, and reveal a missing or bloated
+ * index much earlier.
  */
 import { Client } from 'pg';
-import type { TestPostgres } from '../support/postgres.ts';
+import type { DedicatedPostgres } from '../support/postgres.ts';
 
-/** Each by words that stand in it alone. */
+/** A LIKE pattern that uniquely identifies each measured statement. */
 const STATEMENTS = {
-  /** Which tasks are next. */
+  /** The scheduler's query for ready tasks. */
   ready: '%AS lane (%',
-  /** What was decided, into its rows. */
+  /** The statement with which the leader writes committed state changes to the database. */
   project: 'WITH moved AS (%',
 } as const;
 
@@ -19,22 +19,27 @@ type StatementName = keyof typeof STATEMENTS;
 
 export interface StatementCost {
   readonly calls: number;
-  /** Planning and execution, of all calls. */
+  /** Total rows returned. */
+  readonly rows: number;
+  /** Total planning and execution time. */
   readonly ms: number;
-  /** Pages of 8 KiB, of all calls, wherever they came from. */
+  /** Total 8 KiB page accesses, both cache hits and reads. */
   readonly pages: number;
 }
 
 export type Costs = Readonly<Record<StatementName, StatementCost>>;
 
-/** To be called before databases are made: the server is restarted with the module loaded. */
-export async function countStatements(postgres: TestPostgres): Promise<void> {
-  const client = new Client({ connectionString: postgres.connectionString() });
-  await client.connect();
-  await client.query("ALTER SYSTEM SET shared_preload_libraries = 'pg_stat_statements'");
-  await client.query('ALTER SYSTEM SET pg_stat_statements.track_planning = on');
-  await client.end();
-  await postgres.restart();
+/** Restarts the server with `pg_stat_statements` loaded. Call this before opening connections. */
+export async function countStatements(postgres: DedicatedPostgres): Promise<void> {
+  // Restart the server after each change, so that `pg_stat_statements` is loaded before `track_planning` is set. Before
+  // PostgreSQL 17, ALTER SYSTEM rejects the settings of a module that is not loaded.
+  for (const setting of ["shared_preload_libraries = 'pg_stat_statements'", 'pg_stat_statements.track_planning = on']) {
+    const client = new Client({ connectionString: postgres.connectionString() });
+    await client.connect();
+    await client.query(`ALTER SYSTEM SET ${setting}`);
+    await client.end();
+    await postgres.restart();
+  }
 }
 
 export class DatabaseCosts {
@@ -48,39 +53,51 @@ export class DatabaseCosts {
     const client = new Client({ connectionString, application_name: 'soak-costs' });
     await client.connect();
     await client.query('CREATE EXTENSION IF NOT EXISTS pg_stat_statements');
+    await client.query('CREATE EXTENSION IF NOT EXISTS pageinspect');
     return new DatabaseCosts(client);
   }
 
-  /** Since the last call. */
+  /** Returns the costs since the previous call and resets the counters. */
   async take(): Promise<Costs> {
     const costs = { ready: await this.#costOf('ready'), project: await this.#costOf('project') };
     await this.#client.query('SELECT pg_stat_statements_reset()');
     return costs;
   }
 
-  /** Tasks by status, and how many lines their stories have: what the record must hold in the end. */
-  async record(): Promise<{ byStatus: Record<string, number>; attemptsMax: number; events: number }> {
+  /** Returns the mean height of the B-tree indexes that cover every row of `tasks` or `task_events`. */
+  async indexHeight(): Promise<number> {
+    const { rows } = await this.#client.query<{ height: string }>(
+      `SELECT avg((bt_metap(indexrelid::regclass::text)).level + 1) AS height
+       FROM pg_index WHERE indrelid IN ('tasks'::regclass, 'task_events'::regclass) AND indpred IS NULL`,
+    );
+    return Number(rows[0]?.height);
+  }
+
+  /** Returns the task counts by status, the highest attempt number and the number of task events. */
+  async totals(): Promise<{ byStatus: Record<string, number>; attemptsMax: number; events: number }> {
     const { rows } = await this.#client.query<{ status: string; tasks: string; attempts: number }>(
       'SELECT status, count(*) AS tasks, max(attempt) AS attempts FROM tasks GROUP BY status',
     );
-    const { rows: told } = await this.#client.query<{ events: string }>('SELECT count(*) AS events FROM task_events');
+    const { rows: eventRows } = await this.#client.query<{ events: string }>(
+      'SELECT count(*) AS events FROM task_events',
+    );
     return {
       byStatus: Object.fromEntries(rows.map(({ status, tasks }) => [status, Number(tasks)])),
       attemptsMax: Math.max(0, ...rows.map(({ attempts }) => attempts)),
-      events: Number(told[0]?.events ?? 0),
+      events: Number(eventRows[0]?.events ?? 0),
     };
   }
 
   async #costOf(name: StatementName): Promise<StatementCost> {
-    const { rows } = await this.#client.query<Record<'calls' | 'ms' | 'pages', string | null>>(
-      `SELECT sum(calls) AS calls, sum(total_exec_time + total_plan_time) AS ms,
+    const { rows } = await this.#client.query<Record<'calls' | 'rows' | 'ms' | 'pages', string | null>>(
+      `SELECT sum(calls) AS calls, sum(rows) AS rows, sum(total_exec_time + total_plan_time) AS ms,
               sum(shared_blks_hit + shared_blks_read) AS pages
        FROM pg_stat_statements JOIN pg_database ON pg_database.oid = dbid
        WHERE datname = current_database() AND query LIKE $1`,
       [STATEMENTS[name]],
     );
     const [row] = rows;
-    return { calls: Number(row?.calls), ms: Number(row?.ms), pages: Number(row?.pages) };
+    return { calls: Number(row?.calls), rows: Number(row?.rows), ms: Number(row?.ms), pages: Number(row?.pages) };
   }
 
   async close(): Promise<void> {

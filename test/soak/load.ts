@@ -1,10 +1,8 @@
 /**
- * Keeps a few hundred tasks pending until all are done, and times what is scheduled.
+ * The soak test's load generator. It inserts up to `WAVE_TASKS` tasks whenever fewer than `PENDING_MIN` are unfinished.
  *
- * Tasks go in through the gateway's store, in waves: a new one whenever fewer than `PENDING_MIN` are left. Most have the
- * usual priority and wait their turn, so their wait says how long the queue is and nothing else. Each fiftieth is
- * urgent and goes before all of them: its time from the beginning of its insert to its assignment is the latency of
- * scheduling.
+ * The waiting time of an ordinary task mostly reflects the queue length. Every fiftieth task therefore has top
+ * priority, and the time from the start of its insert to its assignment is recorded as the scheduling latency.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { TaskStore } from '../../src/store/index.ts';
@@ -12,13 +10,13 @@ import { nthTask, type Statements } from './statements.ts';
 
 export const PENDING_MIN = 400;
 export const WAVE_TASKS = 400;
-const INSERTS_AT_ONCE = 8;
-const URGENT_EACH = 50;
+const INSERT_CONCURRENCY = 8;
+const URGENT_INTERVAL = 50;
 const URGENT = 9;
 const USUAL = 5;
-/** Nothing completed for so long: something is stuck. */
+/** Time without a completion after which the run is considered stuck. */
 const STALL_MS = 60_000;
-const LOOK_MS = 5;
+const POLL_MS = 5;
 
 export interface LoadOptions {
   readonly store: Pick<TaskStore, 'insert'>;
@@ -28,8 +26,8 @@ export interface LoadOptions {
 
 export class Load {
   readonly #options: LoadOptions;
-  readonly #begunMs = new Map<string, number>();
-  /** Assigned before the insert was answered. */
+  readonly #startedMs = new Map<string, number>();
+  /** Assignment times of tasks that were assigned before their insert returned. */
   readonly #early = new Map<string, number>();
   #latenciesMs: number[] = [];
   #inserted = 0;
@@ -47,10 +45,10 @@ export class Load {
 
   assigned(taskId: string): void {
     const nowMs = performance.now();
-    const begunMs = this.#begunMs.get(taskId);
-    if (begunMs === undefined) this.#early.set(taskId, nowMs);
-    else if (begunMs > 0) this.#latenciesMs.push(nowMs - begunMs);
-    this.#begunMs.delete(taskId);
+    const startedMs = this.#startedMs.get(taskId);
+    if (startedMs === undefined) this.#early.set(taskId, nowMs);
+    else if (startedMs > 0) this.#latenciesMs.push(nowMs - startedMs);
+    this.#startedMs.delete(taskId);
   }
 
   done(): void {
@@ -62,20 +60,20 @@ export class Load {
     this.#failure ??= error;
   }
 
-  /** Latencies of urgent tasks since the last call, in milliseconds. */
+  /** Returns the scheduling latencies, in milliseconds, of the top-priority tasks assigned since the previous call. */
   takeLatencies(): number[] {
     const taken = this.#latenciesMs;
     this.#latenciesMs = [];
     return taken;
   }
 
-  /** Inserts until all are in; rejects when something failed. Run it beside `reach`. */
+  /** Inserts all tasks, and rejects if the run fails. Call this method concurrently with `waitForCompleted`. */
   async feed(): Promise<void> {
     const { tasks } = this.#options;
     while (this.#inserted < tasks) {
       if (this.#failure !== undefined) throw this.#failure;
       if (this.#inserted - this.#completed >= PENDING_MIN) {
-        await sleep(LOOK_MS);
+        await sleep(POLL_MS);
         continue;
       }
       const first = this.#inserted;
@@ -88,31 +86,31 @@ export class Load {
           await this.#insert(n);
         }
       };
-      await Promise.all(Array.from({ length: INSERTS_AT_ONCE }, lane));
+      await Promise.all(Array.from({ length: INSERT_CONCURRENCY }, lane));
     }
   }
 
-  /** Resolves once `count` tasks are completed; rejects when something failed, or nothing moved for a minute. */
-  async reach(count: number): Promise<void> {
+  /** Resolves once `count` tasks are completed. Rejects if the run fails or stalls. */
+  async waitForCompleted(count: number): Promise<void> {
     while (this.#completed < count) {
       if (this.#failure !== undefined) throw this.#failure;
       if (performance.now() - this.#lastMs > STALL_MS) {
-        throw new Error(`no task was completed for ${STALL_MS} ms, after ${this.#completed}`);
+        throw new Error(`no task completed for ${STALL_MS} ms; ${this.#completed} completed so far`);
       }
-      await sleep(LOOK_MS);
+      await sleep(POLL_MS);
     }
   }
 
   async #insert(n: number): Promise<void> {
     const { store, statements } = this.#options;
-    const isUrgent = n % URGENT_EACH === 0;
-    const begunMs = performance.now();
+    const isUrgent = n % URGENT_INTERVAL === 0;
+    const startedMs = performance.now();
     const { task, created } = await store.insert(nthTask(statements, n, isUrgent ? URGENT : USUAL));
-    if (!created) throw new Error(`task ${n} was there before: the tasks are not different`);
+    if (!created) throw new Error(`task ${n} was deduplicated, but soak tasks must be distinct`);
     this.#inserted += 1;
     const earlyMs = this.#early.get(task.id);
     this.#early.delete(task.id);
-    if (earlyMs === undefined) this.#begunMs.set(task.id, isUrgent ? begunMs : 0);
-    else if (isUrgent) this.#latenciesMs.push(earlyMs - begunMs);
+    if (earlyMs === undefined) this.#startedMs.set(task.id, isUrgent ? startedMs : 0);
+    else if (isUrgent) this.#latenciesMs.push(earlyMs - startedMs);
   }
 }

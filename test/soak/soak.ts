@@ -1,38 +1,42 @@
 /**
- * The soak: PostgreSQL, a coordinator in its own process, workers that have every proof ready, and many tasks.
- *
- * Returns what it measured; whoever runs it judges (verdict.ts). Everything that it starts it stops, whatever happens.
+ * Runs a soak test: starts PostgreSQL, a coordinator process and workers that return precomputed proofs, then submits
+ * the tasks and samples resource usage. verdict.ts evaluates the samples. All resources are released even if the run
+ * fails.
  */
 import { mkdtemp, readdir, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { openStore } from '../../src/store/index.ts';
-import { startTestPostgres } from '../support/postgres.ts';
+import { encryptionKeys } from '../support/encryption.ts';
+import { startDedicatedPostgres } from '../support/postgres.ts';
 import { type CoordinatorProcess, startCoordinatorProcess } from './coordinator.ts';
 import { countStatements, DatabaseCosts } from './database-costs.ts';
+import { InstantWorker } from './instant-worker.ts';
 import { Load } from './load.ts';
-import { ReadyWorker } from './ready-worker.ts';
 import { LEAVES_PER_TREE, proveStatements } from './statements.ts';
 import type { Sample, Window } from './verdict.ts';
 
 export interface SoakOptions {
   readonly tasks: number;
-  /** Completed before the first measurement begins. */
+  /** Number of tasks to complete before measuring. */
   readonly warmUp: number;
-  /** Completed between two samples. */
-  readonly sampleEach: number;
-  /** Costs are taken in windows of so many tasks. */
+  /** Number of tasks between samples. */
+  readonly sampleInterval: number;
+  /**
+   * Number of tasks in a measurement window. CPU and database costs are averaged over each window, and a sample covers
+   * several windows.
+   */
   readonly window: number;
   readonly nodeFlags?: readonly string[];
-  /** Ends the run, once the proofs are made, and stops all that it started. */
+  /** Abort signal. It takes effect only after the proofs have been precomputed. */
   readonly signal?: AbortSignal;
-  readonly say: (line: string) => void;
-  readonly sampled: (sample: Sample) => void;
+  readonly emit: (line: string) => void;
+  readonly onSample: (sample: Sample) => void;
 }
 
-/** Real proofs made for a soak. More than the 256 trees that a coordinator keeps leaves of, so that some are read again. */
-const TREES_MAX = 272;
+/** Maximum number of distinct trees. Each tree needs one precomputed proof. */
+const TREES_MAX = 16;
 const TASKS_PER_TREE = 320;
 const WORKERS = 2;
 const SLOTS = 32;
@@ -44,20 +48,20 @@ export interface SoakResult {
 }
 
 export async function soak(options: SoakOptions): Promise<SoakResult> {
-  const { say } = options;
+  const { emit } = options;
   const cleanUps: (() => unknown)[] = [];
   try {
-    say('starting PostgreSQL');
-    const postgres = await startTestPostgres({ durable: true });
+    emit('starting PostgreSQL');
+    const postgres = await startDedicatedPostgres({ durable: true });
     cleanUps.push(() => postgres.stop());
     await countStatements(postgres);
     const connectionString = await postgres.createDatabase();
-    const store = await openStore({ connectionString, applicationName: 'soak-gateway' });
+    const store = await openStore({ encryptionKeys, connectionString, applicationName: 'soak-gateway' });
     cleanUps.push(() => store.close());
     const costs = await DatabaseCosts.open(connectionString);
     cleanUps.push(() => costs.close());
     const trees = Math.min(TREES_MAX, Math.ceil(options.tasks / TASKS_PER_TREE));
-    say(`proving ${trees} trees of ${LEAVES_PER_TREE} leaves`);
+    emit(`precomputing one proof for each of ${trees} trees of ${LEAVES_PER_TREE} leaves`);
     const statements = await proveStatements(store.artifacts, trees);
     const logDir = await mkdtemp(join(tmpdir(), 'zkraft-soak-log-'));
     cleanUps.push(() => rm(logDir, { recursive: true, force: true }));
@@ -68,7 +72,7 @@ export async function soak(options: SoakOptions): Promise<SoakResult> {
     options.signal?.addEventListener('abort', interrupt, { once: true });
     if (options.signal?.aborted) interrupt();
     for (let n = 1; n <= WORKERS; n++) {
-      const worker = new ReadyWorker({
+      const worker = new InstantWorker({
         port: coordinator.port,
         id: `ready-${n}`,
         slots: SLOTS,
@@ -81,12 +85,12 @@ export async function soak(options: SoakOptions): Promise<SoakResult> {
       await worker.join();
     }
     const fed = load.feed();
-    // Its failure is met in `reach`, too.
+    // If inserting tasks fails, make `waitForCompleted` reject with that error.
     fed.catch((error: Error) => load.fail(error));
     const result = await measure(options, { coordinator, load, costs, logDir });
     await fed;
-    await checkRecord(costs, options.tasks);
-    if (coordinator.log() !== '') say(`the coordinator said:\n${coordinator.log()}`);
+    await checkDatabase(costs, options.tasks);
+    if (coordinator.log() !== '') emit(`coordinator log:\n${coordinator.log()}`);
     return result;
   } finally {
     for (const cleanUp of cleanUps.reverse()) await cleanUp();
@@ -103,18 +107,18 @@ interface Parts {
 async function measure(options: SoakOptions, parts: Parts): Promise<SoakResult> {
   const { coordinator, load, costs, logDir } = parts;
   const samples: Sample[] = [];
-  await load.reach(options.warmUp);
+  await load.waitForCompleted(options.warmUp);
   let { collected: before } = await coordinator.measure(true);
   await costs.take();
   load.takeLatencies();
   const startedMs = performance.now();
   let from = load.completed;
-  const begun = from;
-  for (let next = options.sampleEach; next <= options.tasks; next += options.sampleEach) {
+  const initialCount = from;
+  for (let next = options.sampleInterval; next <= options.tasks; next += options.sampleInterval) {
     const windows: Window[] = [];
     let used = before.cpuMs;
     while (from < next) {
-      await load.reach(Math.min(next, from + options.window));
+      await load.waitForCompleted(Math.min(next, from + options.window));
       const now = await coordinator.measure();
       const tasks = load.completed - from;
       const { ready, project } = await costs.take();
@@ -122,8 +126,10 @@ async function measure(options: SoakOptions, parts: Parts): Promise<SoakResult> 
         cpuMs: (now.cpuMs - used) / tasks,
         readyMs: ready.ms / ready.calls,
         readyPages: ready.pages / ready.calls,
+        readyRows: ready.rows / ready.calls,
         projectMs: project.ms / tasks,
         projectPages: project.pages / tasks,
+        indexHeight: await costs.indexHeight(),
       });
       used = now.cpuMs;
       from += tasks;
@@ -144,20 +150,20 @@ async function measure(options: SoakOptions, parts: Parts): Promise<SoakResult> 
       windows,
     };
     samples.push(sample);
-    options.sampled(sample);
+    options.onSample(sample);
   }
-  return { samples, tasksPerSecond: ((load.completed - begun) * 1_000) / (performance.now() - startedMs) };
+  return { samples, tasksPerSecond: ((load.completed - initialCount) * 1_000) / (performance.now() - startedMs) };
 }
 
-/** Every task completed in one attempt, and its story whole. The last decisions may still be on their way. */
-async function checkRecord(costs: DatabaseCosts, tasks: number): Promise<void> {
+/** Waits until the database shows every task as completed in one attempt, with three event rows per task. */
+async function checkDatabase(costs: DatabaseCosts, tasks: number): Promise<void> {
   const deadline = performance.now() + SETTLE_MS;
   for (;;) {
-    const { byStatus, attemptsMax, events } = await costs.record();
+    const { byStatus, attemptsMax, events } = await costs.totals();
     if (byStatus.completed === tasks && events === 3 * tasks && attemptsMax === 1) return;
     if (performance.now() > deadline) {
       throw new Error(
-        `of ${tasks} tasks the record holds ${JSON.stringify(byStatus)}, up to ${attemptsMax} attempts, ${events} events`,
+        `expected ${tasks} completed tasks, found ${JSON.stringify(byStatus)} with up to ${attemptsMax} attempts and ${events} events`,
       );
     }
     await sleep(100);
@@ -168,7 +174,7 @@ async function bytesUnder(dir: string): Promise<number> {
   let bytes = 0;
   for (const entry of await readdir(dir, { recursive: true, withFileTypes: true })) {
     if (!entry.isFile()) continue;
-    // LevelDB removes files as we look.
+    // Count a missing file as empty, because LevelDB compaction can delete a file between `readdir` and `stat`.
     bytes += await stat(join(entry.parentPath, entry.name)).then(
       ({ size }) => size,
       () => 0,

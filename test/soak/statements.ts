@@ -1,32 +1,33 @@
 /**
- * True statements with real proofs, few enough to be made in a minute, and many different tasks about them.
+ * Precomputes one real proof per Merkle tree, and builds any number of distinct tasks that these proofs satisfy.
  *
- * A proof shows a root, not a leaf, so one proof of a tree is the true answer to a task about any of its leaves. A task
- * is (owner, tree, leaf): the gateway's content hash takes tree and leaf, and is unique for each owner. So a few
- * hundred proofs answer a hundred thousand tasks of which no two are the same request.
+ * The leaf index is private, so one proof satisfies a task for any leaf of the same tree. Tasks with different owners
+ * or leaf indices are not deduplicated, so varying these two fields gives distinct tasks without more proofs.
  */
 import { randomUUID } from 'node:crypto';
-import { packElements, toBytesBE } from '../../src/common/index.ts';
-import { contentHash } from '../../src/gateway/content-hash.ts';
+import { toBytesBE } from '../../src/common/index.ts';
+import { contentHash } from '../../src/gateway/submission.ts';
 import {
   type ArtifactStore,
   createProver,
   loadCircuit,
+  MerkleTree,
   proofToBytes,
   setUpMerkleCircuit,
 } from '../../src/prover/index.ts';
 import type { NewTask } from '../../src/store/index.ts';
+import { merkleTask } from '../../src/tasks/index.ts';
 
 const DEPTH = 4;
 export const LEAVES_PER_TREE = 2 ** DEPTH;
 const EXTERNAL_HASH = 0n;
 const LANES = 2;
 
-/** A tree whose root was proved. */
+/** A tree with a valid membership proof. */
 export interface Statement {
-  readonly leaves: Uint8Array;
+  readonly tree: MerkleTree;
   readonly root: Uint8Array;
-  /** 256 bytes, as workers report it. */
+  /** The proof in its 256-byte wire format. */
   readonly proof: Uint8Array;
   readonly publicSignals: Uint8Array[];
 }
@@ -37,7 +38,10 @@ export interface Statements {
   readonly all: readonly Statement[];
 }
 
-/** Makes the circuit's keys, pins them in `artifacts`, and proves `trees` trees of 16 leaves. */
+/**
+ * Generates keys for the Merkle circuit, registers the circuit in `artifacts`, and computes one membership proof per
+ * tree. `trees` is the number of trees.
+ */
 export async function proveStatements(artifacts: ArtifactStore, trees: number): Promise<Statements> {
   const circuit = await loadCircuit(artifacts, await setUpMerkleCircuit({ depth: DEPTH, artifacts }));
   const prover = await createProver({ backend: 'wasm', threads: LANES });
@@ -49,8 +53,13 @@ export async function proveStatements(artifacts: ArtifactStore, trees: number): 
       const { proof, publicSignals } = await prover.proveMerkle(circuit, statement);
       const signals = publicSignals.map((signal) => toBytesBE(BigInt(signal)));
       const [root] = signals;
-      if (root === undefined) throw new Error('the circuit shows no root');
-      all[tree] = { leaves: packElements(leaves), root, proof: proofToBytes(proof), publicSignals: signals };
+      if (root === undefined) throw new Error('the proof has no public signals');
+      all[tree] = {
+        tree: await MerkleTree.build({ leaves, depth: DEPTH, threads: 0 }),
+        root,
+        proof: proofToBytes(proof),
+        publicSignals: signals,
+      };
     }
   };
   try {
@@ -61,23 +70,23 @@ export async function proveStatements(artifacts: ArtifactStore, trees: number): 
   }
 }
 
-/** The nth task, as the gateway would insert it: all leaves of a tree in a row, all trees of an owner, then the next owner. */
+/**
+ * Builds task number `n` as the gateway would. As `n` increases, the leaf index changes fastest, then the tree, then
+ * the owner.
+ */
 export function nthTask(statements: Statements, n: number, priority: number): NewTask {
   const { circuitId, circuitDigest, all } = statements;
   const statement = all[Math.floor(n / LEAVES_PER_TREE) % all.length];
-  if (statement === undefined) throw new Error('there are no statements to make tasks of');
+  if (statement === undefined) throw new Error('at least one statement is required');
   const leafIndex = n % LEAVES_PER_TREE;
-  const { leaves, root } = statement;
+  const content = merkleTask(statement.tree.path(leafIndex), EXTERNAL_HASH);
   return {
     owner: `owner-${Math.floor(n / (LEAVES_PER_TREE * all.length))}`,
-    contentHash: contentHash({ circuitDigest, depth: DEPTH, leafIndex, externalHash: EXTERNAL_HASH, leaves }),
+    contentHash: contentHash({ circuit: { circuitId, digest: circuitDigest }, content }),
     circuitId,
     circuitDigest,
-    depth: DEPTH,
-    leafIndex,
-    leaves,
-    root,
-    externalHash: toBytesBE(EXTERNAL_HASH),
+    ...content,
+    group: content.payload.root,
     priority,
     requestId: randomUUID(),
     fresh: false,

@@ -1,8 +1,16 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { judge, median, PROMISED, type Sample, type Window } from './verdict.ts';
+import { evaluate, median, type Sample, THRESHOLDS, type Window } from './verdict.ts';
 
-const WINDOW: Window = { cpuMs: 2, readyMs: 0.5, readyPages: 60, projectMs: 0.8, projectPages: 120 };
+const WINDOW: Window = {
+  cpuMs: 2,
+  readyMs: 0.5,
+  readyPages: 60,
+  readyRows: 32,
+  projectMs: 0.8,
+  projectPages: 120,
+  indexHeight: 2,
+};
 
 function sample(tasks: number, fields: Partial<Sample> = {}, window: Partial<Window> = {}): Sample {
   return {
@@ -22,40 +30,54 @@ function sample(tasks: number, fields: Partial<Sample> = {}, window: Partial<Win
 }
 
 const failed = (...samples: readonly Sample[]): string[] =>
-  judge(samples, PROMISED)
+  evaluate(samples, THRESHOLDS)
     .filter(({ pass }) => !pass)
-    .map(({ what }) => what);
+    .map(({ name }) => name);
 
-describe('the verdict of a soak', () => {
-  test('is a pass when nothing grows, or things become cheaper', () => {
+describe('soak evaluation', () => {
+  test('the soak evaluation passes when costs stay constant or decrease', () => {
     assert.deepEqual(failed(sample(1_000), sample(5_000), sample(10_000)), []);
     assert.deepEqual(failed(sample(1_000), sample(10_000, { latenciesMs: [1] }, { cpuMs: 0.5 })), []);
   });
 
-  test('fails each cost that grows by more than a fifth, by its own name', () => {
+  test('the soak evaluation fails and names each cost that grows by more than 20%', () => {
     const grows = (window: Partial<Window>) => failed(sample(1_000), sample(5_000), sample(10_000, {}, window));
     assert.deepEqual(grows({ cpuMs: 2.39 }), []);
-    assert.deepEqual(grows({ cpuMs: 2.41 }), ['CPU for a task']);
-    assert.deepEqual(grows({ readyMs: 0.61 }), ['asking what is next']);
-    assert.deepEqual(grows({ readyPages: 73 }), ['asking what is next']);
-    assert.deepEqual(grows({ projectMs: 1 }), ['writing it down']);
-    assert.deepEqual(grows({ projectPages: 145 }), ['writing it down']);
+    assert.deepEqual(grows({ cpuMs: 2.41 }), ['CPU per task']);
+    assert.deepEqual(grows({ readyMs: 0.61 }), ['ready-task query']);
+    assert.deepEqual(grows({ projectMs: 1 }), ['projection write']);
+    assert.deepEqual(grows({ projectPages: 145 }), ['projection write']);
     assert.deepEqual(failed(sample(1_000), sample(10_000, { latenciesMs: [60, 61, 62] })), ['latency']);
   });
 
-  test('is not moved by one odd window', () => {
+  test('the soak evaluation allows the pages accessed by database writes to grow in proportion to the B-tree index height, but no faster', () => {
+    const withPages = (projectPages: number) =>
+      failed(sample(10_000), sample(100_000, {}, { projectPages, indexHeight: 3 }));
+    assert.deepEqual(withPages(179), []);
+    assert.deepEqual(withPages(181), ['projection write']);
+  });
+
+  test('the soak evaluation fails if the ready-task query exceeds its page budget in any sample', () => {
+    const once = (window: Partial<Window>) => failed(sample(1_000), sample(5_000, {}, window), sample(10_000));
+    assert.deepEqual(once({ readyPages: 83 }), []);
+    assert.deepEqual(once({ readyPages: 84 }), ['ready-task query']);
+    assert.deepEqual(once({ readyPages: 84, readyRows: 33 }), []);
+    assert.deepEqual(once({ readyPages: Number.NaN }), ['ready-task query']);
+  });
+
+  test('the soak evaluation ignores an outlier in a single measurement window', () => {
     const windows = [WINDOW, { ...WINDOW, cpuMs: 90 }, WINDOW];
     assert.deepEqual(failed(sample(1_000), sample(10_000, { windows })), []);
   });
 
-  test('fails a snapshot or a log folder that was too large once, though it is small in the end', () => {
+  test('the soak evaluation fails if the snapshot or log directory exceeds its limit in any sample', () => {
     const once = (fields: Partial<Sample>) => failed(sample(1_000), sample(5_000, fields), sample(10_000));
     assert.deepEqual(once({ snapshotBytesMax: 1_000_001 }), ['state snapshot']);
-    assert.deepEqual(once({ logBytes: 64_000_001 }), ['log folder']);
+    assert.deepEqual(once({ logBytes: 64_000_001 }), ['log directory']);
   });
 
-  test('fails memory that grows after a fifth of the run; what grew before is the warm-up', () => {
-    for (const [field, what] of [
+  test('the soak evaluation ignores memory growth in the first 20% of a run, but fails on later growth of more than 10%', () => {
+    for (const [field, name] of [
       ['rssBytes', 'RSS'],
       ['heapBytes', 'heap in use'],
     ] as const) {
@@ -67,18 +89,18 @@ describe('the verdict of a soak', () => {
           sample(10_000, { [field]: settled }),
         );
       assert.deepEqual(run(100, 200, 219), []);
-      assert.deepEqual(run(100, 200, 221), [what]);
+      assert.deepEqual(run(100, 200, 221), [name]);
     }
   });
 
-  test('takes a measurement that is missing for a fault', () => {
+  test('the soak evaluation treats a missing measurement as a failure', () => {
     assert.deepEqual(failed(sample(1_000), sample(10_000, { latenciesMs: [] })), ['latency']);
-    assert.deepEqual(failed(sample(1_000), sample(10_000, {}, { readyMs: Number.NaN })), ['asking what is next']);
-    assert.throws(() => judge([sample(1_000)], PROMISED), /two samples/);
+    assert.deepEqual(failed(sample(1_000), sample(10_000, {}, { readyMs: Number.NaN })), ['ready-task query']);
+    assert.throws(() => evaluate([sample(1_000)], THRESHOLDS), /two samples/);
   });
 });
 
-test('the median of an even count is the lower of the two in the middle', () => {
+test('median returns the middle value, the lower middle value of an even-length list, or NaN for an empty list', () => {
   assert.equal(median([9, 1, 5]), 5);
   assert.equal(median([4, 1, 3, 2]), 2);
   assert.ok(Number.isNaN(median([])));

@@ -1,125 +1,174 @@
 /**
- * From the samples of a soak to PASS or FAIL. Pure.
+ * Evaluates the soak test's samples against thresholds.
  *
- * What is noisy is compared by medians over windows, at the start (after the warm-up) and at the end. Only growth is a
- * fault: a machine that got quieter, or code that got warmer, is none.
+ * Most costs are compared between the first and the last sample. To reduce noise, a sample's cost is the median of
+ * several measurements (`Window`). Only an increase can fail the test; a cost may decrease as the JIT compiler warms up
+ * or the machine becomes idle.
  */
 export interface Sample {
-  /** Completed when it was taken. */
+  /** Number of tasks completed when the sample was taken. */
   readonly tasks: number;
   readonly elapsedMs: number;
   readonly snapshotBytes: number;
   readonly snapshotBytesMax: number;
-  /** As it was, garbage and all: steady, for V8 keeps what it once took. */
+  /**
+   * RSS before garbage collection. This value is stable, because V8 normally retains the memory that it has allocated.
+   */
   readonly rssBytes: number;
-  /** After a collection, at which V8 gives back some of it, or nothing, as it likes. */
+  /**
+   * RSS after garbage collection. No threshold applies to this value, because V8 returns memory to the system
+   * unpredictably.
+   */
   readonly rssCollectedBytes: number;
-  /** After a collection: what is in use. */
+  /** Heap in use after garbage collection. */
   readonly heapBytes: number;
   readonly outbox: number;
   readonly logBytes: number;
-  /** From insert to assignment, of the urgent tasks since the sample before. */
+  /** Time from insert to assignment for each top-priority task since the previous sample. */
   readonly latenciesMs: readonly number[];
-  /** Of each window since the sample before. */
+  /** Cost measurements since the previous sample. */
   readonly windows: readonly Window[];
 }
 
-/** What a task cost within some hundreds of them. */
+/** Average costs over a run of consecutive tasks. */
 export interface Window {
-  /** Of the coordinator's process, all its threads, for one task. */
+  /** Coordinator CPU time per task, over all threads. */
   readonly cpuMs: number;
-  /** In PostgreSQL: time and pages of one question which tasks are next. */
+  /** Mean time that PostgreSQL spends on one query for ready tasks. */
   readonly readyMs: number;
+  /** Mean number of page accesses for one query for ready tasks. */
   readonly readyPages: number;
-  /** In PostgreSQL: time and pages of writing down all that was decided about one task. */
+  /** Mean number of rows that one query for ready tasks returns. */
+  readonly readyRows: number;
+  /** Mean time that PostgreSQL spends writing one task's state changes. */
   readonly projectMs: number;
+  /** Mean number of page accesses for writing one task's state changes. */
   readonly projectPages: number;
+  /** Mean B-tree height of the task and event indexes at the end of the window. */
+  readonly indexHeight: number;
 }
 
 export interface Thresholds {
   readonly snapshotBytesMax: number;
-  /** Of the log's folder: two snapshots, the entries behind them, and what LevelDB has not merged yet. */
+  /** Size limit of the Raft directory, which holds two snapshots, recent entries and uncompacted LevelDB files. */
   readonly logBytesMax: number;
-  /** Growth from 20 % of the run to any later sample, as a factor. */
+  /** Maximum ratio of later memory use to the baseline, which is sampled once 20% of the tasks have completed. */
   readonly memoryGrowthMax: number;
-  /** Growth from the first sample to the last, as a factor. */
+  /** Maximum cost growth factor from the first sample to the last. */
   readonly costGrowthMax: number;
+  /** Page budget of one ready-task query: a fixed part, plus a part for each returned row. README.md derives both. */
+  readonly readyPagesMax: { readonly perQuery: number; readonly perRow: number };
 }
 
-/** What is promised. */
-export const PROMISED: Thresholds = {
+export const THRESHOLDS: Thresholds = {
   snapshotBytesMax: 1_000_000,
   logBytesMax: 64_000_000,
   memoryGrowthMax: 1.1,
   costGrowthMax: 1.2,
+  readyPagesMax: { perQuery: 35, perRow: 1.5 },
 };
 
 export interface Finding {
-  readonly what: string;
+  readonly name: string;
   readonly pass: boolean;
   readonly text: string;
+  /**
+   * True if the measurement is a duration (CPU time or elapsed time). Durations are meaningful only on an otherwise
+   * idle machine.
+   */
+  readonly isTimed?: boolean;
 }
 
-export function judge(samples: readonly Sample[], thresholds: Thresholds): Finding[] {
+export function evaluate(samples: readonly Sample[], thresholds: Thresholds): Finding[] {
   const [first] = samples;
   const last = samples.at(-1);
   if (first === undefined || last === undefined || samples.length < 2) {
-    throw new Error(`a verdict needs two samples at least; there are ${samples.length}`);
+    throw new Error(`evaluation needs at least two samples, got ${samples.length}`);
   }
   const settled = samples.filter(({ tasks }) => tasks >= last.tasks * 0.2);
-  const memory = (what: string, read: (sample: Sample) => number): Finding => {
+  const memory = (name: string, read: (sample: Sample) => number): Finding => {
     const before = read(settled[0] ?? last);
     const largest = Math.max(...settled.map(read));
     const growth = growthOf(before, largest);
-    const most = thresholds.memoryGrowthMax;
-    const text = `${megabytes(before)} at 20 %, then ${megabytes(largest)} at most, ${percent(growth)}; at most ${percent(most)}`;
-    return { what, pass: growth <= most, text };
+    const limit = thresholds.memoryGrowthMax;
+    const text = `${megabytes(before)} at 20 % of the run, peak ${megabytes(largest)}, ${percent(growth)}; limit ${percent(limit)}`;
+    return { name, pass: growth <= limit, text };
   };
-  const grown = (what: string, before: number, after: number, unit: string): Finding => {
+  const grown = (
+    name: string,
+    before: number,
+    after: number,
+    unit: string,
+    limit = thresholds.costGrowthMax,
+  ): Finding => {
     const growth = growthOf(before, after);
-    const most = thresholds.costGrowthMax;
-    const text = `${before.toFixed(2)} -> ${after.toFixed(2)} ${unit}, ${percent(growth)}; at most ${percent(most)}`;
-    return { what, pass: growth <= most, text };
+    const text = `${before.toFixed(2)} -> ${after.toFixed(2)} ${unit}, ${percent(growth)}; limit ${percent(limit)}`;
+    return { name, pass: growth <= limit, text };
   };
-  const atMost = (what: string, value: number, most: number): Finding => ({
-    what,
-    pass: value <= most,
-    text: `${megabytes(value)}; at most ${megabytes(most)}`,
+  const atMost = (name: string, value: number, limit: number): Finding => ({
+    name,
+    pass: value <= limit,
+    text: `${megabytes(value)}; limit ${megabytes(limit)}`,
   });
+  const timed = (name: string, before: number, after: number): Finding => ({
+    ...grown(name, before, after, 'ms'),
+    isTimed: true,
+  });
+  // Writing a task's state mostly searches B-tree indexes, and each search accesses one page per level. Page accesses
+  // are therefore allowed to grow in proportion to the index height.
+  const writePagesGrowthMax = Math.max(
+    thresholds.costGrowthMax,
+    medianOf('indexHeight', last) / medianOf('indexHeight', first),
+  );
   return [
     atMost('state snapshot', Math.max(...samples.map((s) => s.snapshotBytesMax)), thresholds.snapshotBytesMax),
-    atMost('log folder', Math.max(...samples.map((s) => s.logBytes)), thresholds.logBytesMax),
+    atMost('log directory', Math.max(...samples.map((s) => s.logBytes)), thresholds.logBytesMax),
     memory('RSS', (sample) => sample.rssBytes),
     memory('heap in use', (sample) => sample.heapBytes),
-    grown('CPU for a task', medianOf('cpuMs', first), medianOf('cpuMs', last), 'ms'),
-    grown('latency', lowerQuartile(first.latenciesMs), lowerQuartile(last.latenciesMs), 'ms'),
-    grown('asking what is next', medianOf('readyMs', first), medianOf('readyMs', last), 'ms'),
-    grown('asking what is next', medianOf('readyPages', first), medianOf('readyPages', last), 'pages'),
-    grown('writing it down', medianOf('projectMs', first), medianOf('projectMs', last), 'ms'),
-    grown('writing it down', medianOf('projectPages', first), medianOf('projectPages', last), 'pages'),
+    timed('CPU per task', medianOf('cpuMs', first), medianOf('cpuMs', last)),
+    timed('latency', lowerQuartile(first.latenciesMs), lowerQuartile(last.latenciesMs)),
+    timed('ready-task query', medianOf('readyMs', first), medianOf('readyMs', last)),
+    evaluateReadyPages(samples, thresholds),
+    timed('projection write', medianOf('projectMs', first), medianOf('projectMs', last)),
+    grown(
+      'projection write',
+      medianOf('projectPages', first),
+      medianOf('projectPages', last),
+      'pages',
+      writePagesGrowthMax,
+    ),
   ];
 }
 
-/** The median over the sample's windows. */
-export const medianOf = (what: keyof Window, sample: Sample): number =>
-  median(sample.windows.map((window) => window[what]));
+/** Checks that the ready-task query stays within its page budget in every sample. */
+function evaluateReadyPages(samples: readonly Sample[], { readyPagesMax }: Thresholds): Finding {
+  const { perQuery, perRow } = readyPagesMax;
+  const shareOfBudget = ({ readyPages, readyRows }: Window) => readyPages / (perQuery + perRow * readyRows);
+  const peak = Math.max(...samples.map(({ windows }) => median(windows.map(shareOfBudget))));
+  const text = `peak ${(peak * 100).toFixed(0)} % of the limit of ${perQuery} pages plus ${perRow} per returned row`;
+  return { name: 'ready-task query', pass: peak <= 1, text };
+}
 
-/** Of an even count, the lower of the two in the middle; NaN of none. */
+/** Returns the median of one cost over a sample's windows. */
+export const medianOf = (name: keyof Window, sample: Sample): number =>
+  median(sample.windows.map((window) => window[name]));
+
+/** Returns the median, or NaN for an empty list. If the length is even, returns the lower of the two middle values. */
 export function median(values: readonly number[]): number {
   const sorted = [...values].sort((a, b) => a - b);
   return sorted[Math.floor((sorted.length - 1) / 2)] ?? Number.NaN;
 }
 
 /**
- * What else the machine does makes waits longer and never shorter, so it moves the middle more than the quick ones; what
- * grew with the tasks is in each of them. NaN of none.
+ * Returns the lower quartile, or NaN for an empty list. Latencies are compared at this quartile, because machine load
+ * affects the fastest tasks least, whereas a real regression slows all tasks.
  */
 export function lowerQuartile(values: readonly number[]): number {
   const sorted = [...values].sort((a, b) => a - b);
   return sorted[Math.floor((sorted.length - 1) / 4)] ?? Number.NaN;
 }
 
-/** A measurement that is missing is a fault, not a pass. */
+/** Returns `after / before`, or infinity if a measurement is missing, so that the threshold check fails. */
 const growthOf = (before: number, after: number): number =>
   before > 0 && Number.isFinite(after) ? after / before : Number.POSITIVE_INFINITY;
 

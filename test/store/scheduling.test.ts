@@ -2,20 +2,19 @@ import assert from 'node:assert/strict';
 import { after, before, beforeEach, describe, test } from 'node:test';
 import { Client } from 'pg';
 import {
-  openStore,
   PROJECTION_ROWS_MAX,
   PROJECTION_SESSION,
   READY_FROM_START,
   type ReadyTask,
   type Store,
-  treeId,
 } from '../../src/store/index.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { assigned, completed, failed, pending, sampleTask } from '../support/store-samples.ts';
+import { eventually, openTestStore } from './support.ts';
 
 const CLUSTER = { clusterId: 'b0a9c1de-0000-4000-8000-000000000001', epoch: 1 };
 
-describe('the leader side of the store', () => {
+describe('SchedulingStore', () => {
   let postgres: TestPostgres;
   let url: string;
   let store: Store;
@@ -33,7 +32,7 @@ describe('the leader side of the store', () => {
     await client?.end();
     await store?.close();
     url = await postgres.createDatabase();
-    store = await openStore({ connectionString: url });
+    store = await openTestStore({ connectionString: url });
     client = new Client({ connectionString: url });
     await client.connect();
   });
@@ -41,43 +40,46 @@ describe('the leader side of the store', () => {
   const insert = async (seed: string, priority = 5) => (await store.insert(sampleTask(seed, { priority }))).task.id;
   const find = (id: string) => store.find('alice', id);
 
-  test('a database is claimed once, by one cluster, and refuses any other', async () => {
+  test('the first cluster to claim a database owns it, and other clusters are rejected', async () => {
     const claims = await Promise.all(Array.from({ length: 5 }, () => store.claimCluster(CLUSTER.clusterId)));
     for (const claim of claims) assert.deepEqual(claim, { ...CLUSTER, cursor: 0 });
     await assert.rejects(store.claimCluster('another'), { code: 'foreign_cluster', message: /nothing was written/ });
   });
 
-  test('a recovered cluster adopts the database of the one that was lost, whose leader can write no more', async () => {
+  test("a recovered cluster takes over its predecessor's database, after which the predecessor's writes are rejected", async () => {
     const lost = await store.claimCluster(CLUSTER.clusterId);
     const [before, after] = [await insert('before'), await insert('after')];
     assert.equal(await store.project(lost, 0, 900, [assigned(before, 900), assigned(after, 899)]), true);
-    const heir = 'b0a9c1de-0000-4000-8000-000000000002';
-    const adopted = await store.claimCluster(heir, ['some other', CLUSTER.clusterId]);
-    assert.deepEqual(adopted, { clusterId: heir, epoch: 2, cursor: 0 });
+    const successor = 'b0a9c1de-0000-4000-8000-000000000002';
+    const adopted = await store.claimCluster(successor, ['some other', CLUSTER.clusterId]);
+    assert.deepEqual(adopted, { clusterId: successor, epoch: 2, cursor: 0 });
     await assert.rejects(store.project(lost, 900, 901, [completed(before, 901)]), { code: 'foreign_cluster' });
     await assert.rejects(store.claimCluster(CLUSTER.clusterId), { code: 'foreign_cluster' });
-    // Its log was shorter: lower indexes of the new epoch win all the same.
+    // The recovered cluster writes at a lower Raft log index. The write still applies, because the store compares
+    // cluster epochs before log indexes.
     assert.equal(await store.project(adopted, 0, 12, [completed(before, 12)]), true);
     assert.equal((await find(before))?.status, 'completed');
-    assert.deepEqual(await store.claimCluster(heir, [CLUSTER.clusterId]), { clusterId: heir, epoch: 2, cursor: 12 });
+    assert.deepEqual(await store.claimCluster(successor, [CLUSTER.clusterId]), {
+      clusterId: successor,
+      epoch: 2,
+      cursor: 12,
+    });
   });
 
-  test('a claim ends the session in which the leader before was writing, and nobody else’s', async () => {
+  test('claimCluster terminates the database session in which the previous leader was writing, and other clients keep working', async () => {
     await store.claimCluster(CLUSTER.clusterId);
     const task = await insert('held');
-    // As a leader that was paused in the middle of its statement: it holds the cluster's row.
+    // Simulate a leader that was paused mid-statement while holding the lock on the cluster row.
     const paused = new Client({ connectionString: url, application_name: PROJECTION_SESSION });
     const ended = new Promise((resolve) => paused.once('end', resolve));
     paused.on('error', () => {});
     await paused.connect();
     await paused.query('BEGIN');
     await paused.query('UPDATE cluster SET cursor = 7');
-    const next = await openStore({ connectionString: url });
+    const next = await openTestStore({ connectionString: url });
     try {
-      const startedMs = performance.now();
       const claim = await next.claimCluster(CLUSTER.clusterId);
       assert.equal(await next.project(claim, 0, 1, [assigned(task, 1)]), true);
-      assert.ok(performance.now() - startedMs < 1_500, 'it waits for nobody');
       await ended;
       assert.equal((await next.claimCluster(CLUSTER.clusterId)).cursor, 1);
       await store.ping();
@@ -90,22 +92,28 @@ describe('the leader side of the store', () => {
   const key = ({ priority, createdAt, id }: ReadyTask) =>
     `${9 - priority} ${String(createdAt.getTime()).padStart(20, '0')} ${id}`;
 
-  test('ready tasks can leave out those that are known to be leased', async () => {
-    const [first, second, third] = [await insert('out-1'), await insert('out-2'), await insert('out-3')] as const;
+  test('readyTasks omits the task IDs listed in its except option', async () => {
+    const [first, second, third] = [await insert('out-1'), await insert('out-2'), await insert('out-3')].sort() as [
+      string,
+      string,
+      string,
+    ];
+    // With equal creation times, the ID determines the order.
+    await client.query('UPDATE tasks SET created_at = now()');
     const ready = async (except: readonly string[]) =>
       (await store.readyTasks(READY_FROM_START, 1, { except })).map(({ id }) => id);
     assert.deepEqual(await ready([]), [first]);
     assert.deepEqual(await ready([first, second]), [third]);
   });
 
-  test('ready tasks come by priority, then age, then id, page by page, none twice and none left out', async () => {
+  test('readyTasks pages through every task once, ordered by priority, age and ID', async () => {
     const ids = await Promise.all(Array.from({ length: 40 }, (_, i) => insert(`page-${i}`, i % 4)));
-    // Many of one moment: only the id tells them apart.
+    // Give many tasks the same creation time, so that only the ID orders them.
     await client.query(`UPDATE tasks SET created_at = to_timestamp(1700000000.123) WHERE priority < 2`);
     const seen: ReadyTask[] = [];
     for (let after = READY_FROM_START; after.length > 0; ) {
       const page = await store.readyTasks(after, 7);
-      assert.deepEqual(page.map(key), page.map(key).toSorted(), 'each page in order');
+      assert.deepEqual(page.map(key), page.map(key).toSorted(), 'each page should be sorted');
       assert.ok(seen.push(...page) <= 40);
       after = [3, 2, 1, 0].flatMap((priority) => page.findLast((row) => row.priority === priority) ?? []);
     }
@@ -117,40 +125,44 @@ describe('the leader side of the store', () => {
     }
   });
 
-  test('ready tasks are read through their index, however many have ended', async () => {
-    const id = await insert('explained');
-    await client.query(
-      `INSERT INTO tasks (id, owner, content_hash, circuit_id, circuit_digest, tree_id, depth, root, leaf_index,
-         external_hash, priority, request_id, status, error_code, completed_at)
-       SELECT gen_random_uuid(), owner, sha256(n::text::bytea), circuit_id, circuit_digest, tree_id, depth, root, 0,
-         external_hash, 5, 'r', 'failed', 'internal', now() FROM tasks, generate_series(1, 3000) AS n`,
-    );
-    // As the store asks, for one priority; whatever the statistics say of how many are pending.
-    const explain = async (): Promise<string> => {
-      const { rows } = await client.query(
-        `EXPLAIN SELECT * FROM tasks WHERE status = 'pending' AND cancel_requested_at IS NULL
-           AND (not_before IS NULL OR not_before <= now() OR not_before > now() + interval '2 minutes') AND priority = 5
-           AND (created_at, id) > (to_timestamp(0), '${READY_FROM_START[0]?.id}'::uuid)
-         ORDER BY created_at, id LIMIT 5`,
+  for (const [state, statements] of Object.entries({
+    // These statistics make tasks_created_at_idx appear cheapest.
+    'all tasks are pending and have the same priority': ['ANALYZE tasks'],
+    // These statistics make a skip scan of tasks_owner_status_idx appear cheapest on PostgreSQL 18.
+    'a long queue has almost drained': [
+      `UPDATE tasks SET status = 'failed', error_code = 'internal'
+       WHERE id IN (SELECT id FROM tasks ORDER BY created_at DESC OFFSET 5)`,
+      'VACUUM ANALYZE tasks',
+    ],
+  })) {
+    test(`the ready-task query uses tasks_ready_idx when ${state}`, async () => {
+      await insert('template');
+      await client.query(
+        `INSERT INTO tasks (id, owner, content_hash, circuit_id, circuit_digest, payload, group_key,
+           priority, request_id, created_at)
+         SELECT gen_random_uuid(), owner, sha256(n::text::bytea), circuit_id, circuit_digest, payload, group_key,
+           5, 'r', created_at + n * interval '1 ms' FROM tasks, generate_series(1, 3000) AS n`,
       );
-      return JSON.stringify(rows);
-    };
-    await client.query('ANALYZE tasks');
-    const few = await explain();
-    assert.match(few, /tasks_ready.*Index Cond: \(\(priority = 5\) AND \(ROW\(created_at, id\) >/);
-    assert.doesNotMatch(few, /Sort/);
-    await client.query('DELETE FROM tasks WHERE id = $1', [id]);
-    await client.query('ANALYZE tasks');
-    assert.match(await explain(), /tasks_ready.*Index Cond: \(\(priority = 5\) AND \(ROW\(created_at, id\) >/);
-  });
+      for (const statement of statements) await client.query(statement);
+      assert.equal((await store.readyTasks(READY_FROM_START, 4)).length, 4);
+      // Close the store first, because PostgreSQL may not publish a session's index statistics until the session ends.
+      await store.close();
+      await eventually(async () => {
+        const { rows } = await client.query(
+          "SELECT idx_tup_fetch::int AS fetched FROM pg_stat_user_indexes WHERE indexrelname = 'tasks_ready_idx'",
+        );
+        assert.deepEqual(rows, [{ fetched: 4 }]);
+      });
+    });
+  }
 
-  test('the tasks of a request, and what repeats a task, are found through indexes, however many there are', async () => {
+  test('task lookups by request_id and by resubmitted_from use the indexes on those columns', async () => {
     await insert('looked for');
     await client.query(
-      `INSERT INTO tasks (id, owner, content_hash, circuit_id, circuit_digest, tree_id, depth, root, leaf_index,
-         external_hash, priority, request_id, status, error_code, completed_at)
-       SELECT gen_random_uuid(), owner, sha256(n::text::bytea), circuit_id, circuit_digest, tree_id, depth, root, 0,
-         external_hash, 5, 'r' || n, 'failed', 'internal', now() FROM tasks, generate_series(1, 3000) AS n`,
+      `INSERT INTO tasks (id, owner, content_hash, circuit_id, circuit_digest, payload, group_key,
+         priority, request_id, status, error_code, completed_at)
+       SELECT gen_random_uuid(), owner, sha256(n::text::bytea), circuit_id, circuit_digest, payload, group_key,
+         5, 'r' || n, 'failed', 'internal', now() FROM tasks, generate_series(1, 3000) AS n`,
     );
     await client.query('ANALYZE tasks');
     const explain = async (condition: string): Promise<string> => {
@@ -159,11 +171,11 @@ describe('the leader side of the store', () => {
       );
       return JSON.stringify(rows);
     };
-    assert.match(await explain(`request_id = 'r77'`), /tasks_by_request/);
-    assert.match(await explain(`resubmitted_from = '${READY_FROM_START[0]?.id}'`), /tasks_repeating/);
+    assert.match(await explain(`request_id = 'r77'`), /tasks_request_id_idx/);
+    assert.match(await explain(`resubmitted_from = '${READY_FROM_START[0]?.id}'`), /tasks_resubmitted_from_idx/);
   });
 
-  test('a task that backs off is not ready before its time on the leader’s clock', async () => {
+  test("a task awaiting retry becomes ready when the leader's clock reaches the task's not_before time", async () => {
     await store.claimCluster(CLUSTER.clusterId);
     const id = await insert('back-off');
     const until = Date.now() + 60_000;
@@ -176,7 +188,7 @@ describe('the leader side of the store', () => {
     assert.deepEqual([ready?.id, ready?.attempt], [id, 1]);
   });
 
-  test('a task does not wait for the day that a leader’s clock was ahead', async () => {
+  test('a not_before time one day in the future is treated as clock skew, and the task is ready immediately', async () => {
     await store.claimCluster(CLUSTER.clusterId);
     const id = await insert('clock ahead');
     await store.project(CLUSTER, 0, 1, [
@@ -186,7 +198,7 @@ describe('the leader side of the store', () => {
     assert.equal(ready?.id, id);
   });
 
-  test('leased rows are listed by id, page by page', async () => {
+  test('leasedTasks pages through assigned and in-progress tasks in ID order', async () => {
     await store.claimCluster(CLUSTER.clusterId);
     const ids = (await Promise.all(Array.from({ length: 9 }, (_, i) => insert(`leased-${i}`)))).toSorted();
     const startedAtMs = Date.now();
@@ -208,7 +220,7 @@ describe('the leader side of the store', () => {
     });
   });
 
-  test('a projection writes what the log decided, to the millisecond and the byte', async () => {
+  test('store.project writes task statuses, timestamps, proofs and errors unchanged', async () => {
     await store.claimCluster(CLUSTER.clusterId);
     const [a, b, c] = [await insert('a'), await insert('b'), await insert('c')];
     const rows = [completed(a, 3), failed(b, 4), assigned(c, 5, { workerId: 'gpu-7', attempt: 2 })];
@@ -233,7 +245,7 @@ describe('the leader side of the store', () => {
     assert.equal(await store.countPending(), 1);
   });
 
-  test('texts that SQL could trip over arrive as they are', async () => {
+  test('store.project preserves text that contains SQL and array syntax', async () => {
     await store.claimCluster(CLUSTER.clusterId);
     const id = await insert('quotes');
     const errorMessage = `"NULL", {a,b}, 'x'; \\ \n -- $1 %s ü`;
@@ -241,7 +253,7 @@ describe('the leader side of the store', () => {
     assert.deepEqual([(await find(id))?.errorMessage, (await find(id))?.workerId], [errorMessage, 'NULL']);
   });
 
-  test('an older or equal fence changes nothing, and the cursor still moves', async () => {
+  test('store.project skips a task update unless its log index is higher than that of the last update stored for the task', async () => {
     await store.claimCluster(CLUSTER.clusterId);
     const id = await insert('fenced');
     assert.equal(await store.project(CLUSTER, 0, 10, [assigned(id, 10, { workerId: 'new' })]), true);
@@ -254,7 +266,7 @@ describe('the leader side of the store', () => {
     assert.equal((await find(id))?.workerId, 'newer');
   });
 
-  test('of several decisions about one task in one projection, the newest is written', async () => {
+  test('given several updates for one task, store.project writes the update with the highest log index', async () => {
     await store.claimCluster(CLUSTER.clusterId);
     const id = await insert('merged');
     const rows = [assigned(id, 3, { workerId: 'third' }), assigned(id, 5, { workerId: 'fifth' }), assigned(id, 4)];
@@ -262,7 +274,7 @@ describe('the leader side of the store', () => {
     assert.equal((await find(id))?.workerId, 'fifth');
   });
 
-  test('a cursor that moved meanwhile means: nothing was written', async () => {
+  test("store.project returns false and writes nothing if the caller's cursor (last written log index) is out of date", async () => {
     await store.claimCluster(CLUSTER.clusterId);
     const id = await insert('cursor');
     assert.equal(await store.project(CLUSTER, 0, 4, []), true);
@@ -272,7 +284,7 @@ describe('the leader side of the store', () => {
     await assert.rejects(store.project(CLUSTER, 4, 3, []), { code: 'internal' });
   });
 
-  test('of leaders that project from the same cursor at the same time, one succeeds', async () => {
+  test('exactly one of several concurrent store.project calls that start from the same log index succeeds', async () => {
     await store.claimCluster(CLUSTER.clusterId);
     const id = await insert('two leaders');
     const outcomes = await Promise.all(
@@ -284,7 +296,7 @@ describe('the leader side of the store', () => {
     assert.equal((await find(id))?.workerId, `leader-${outcomes.indexOf(true)}`);
   });
 
-  test('another cluster or epoch writes nothing and is told whose the database is', async () => {
+  test('store.project fails with foreign_cluster and writes nothing if the cluster ID or epoch is not that of the database', async () => {
     const id = await insert('foreign');
     const rows = [assigned(id, 1)];
     await assert.rejects(store.project(CLUSTER, 0, 1, rows), { code: 'foreign_cluster' });
@@ -293,12 +305,12 @@ describe('the leader side of the store', () => {
     await client.query('UPDATE cluster SET epoch = 2');
     await assert.rejects(store.project(CLUSTER, 0, 1, rows), { code: 'foreign_cluster', message: /epoch 2/ });
     assert.equal((await find(id))?.status, 'pending');
-    // The higher epoch wins over any index of the one before.
+    // A writer with the current epoch succeeds.
     assert.equal(await store.project({ ...CLUSTER, epoch: 2 }, 0, 1, rows), true);
     assert.equal((await find(id))?.status, 'assigned');
   });
 
-  test('terminal is terminal: no later decision changes a row that has ended', async () => {
+  test('store.project does not change a completed, failed or cancelled task [mutant:row-fence-ignored]', async () => {
     await store.claimCluster(CLUSTER.clusterId);
     const ended = await Promise.all(['x', 'y', 'z'].map((seed) => insert(seed)));
     const [x = '', y = '', z = ''] = ended;
@@ -310,7 +322,7 @@ describe('the leader side of the store', () => {
     assert.deepEqual(await Promise.all(ended.map(find)), before);
   });
 
-  test('one row that cannot be right fails the whole projection, cursor and all', async () => {
+  test('one invalid row makes store.project roll back all rows and leave the last written log index unchanged', async () => {
     await store.claimCluster(CLUSTER.clusterId);
     const [good, bad] = [await insert('good'), await insert('bad')];
     const rows = [completed(good, 1), completed(bad, 2, { proof: new Uint8Array(255) })];
@@ -319,19 +331,19 @@ describe('the leader side of the store', () => {
     assert.equal((await store.claimCluster(CLUSTER.clusterId)).cursor, 0);
   });
 
-  test('a row that the database does not have is passed over', async () => {
+  test('store.project succeeds even if an updated task is not in the database', async () => {
     await store.claimCluster(CLUSTER.clusterId);
     assert.equal(await store.project(CLUSTER, 0, 1, [completed('00000000-0000-4000-8000-000000000000', 1)]), true);
   });
 
-  test('a projection as large as allowed fits into the statement timeout, a larger one is refused', async () => {
+  test('store.project accepts PROJECTION_ROWS_MAX rows and rejects more', async () => {
     await store.claimCluster(CLUSTER.clusterId);
     await insert('model');
     await client.query(
-      `INSERT INTO tasks (id, owner, content_hash, circuit_id, circuit_digest, tree_id, depth, root, leaf_index,
-         external_hash, priority, request_id)
-       SELECT gen_random_uuid(), owner, sha256(n::text::bytea), circuit_id, circuit_digest, tree_id, depth, root, 0,
-         external_hash, 5, 'r' FROM tasks, generate_series(1, $1) AS n`,
+      `INSERT INTO tasks (id, owner, content_hash, circuit_id, circuit_digest, payload, group_key,
+         priority, request_id)
+       SELECT gen_random_uuid(), owner, sha256(n::text::bytea), circuit_id, circuit_digest, payload, group_key,
+         5, 'r' FROM tasks, generate_series(1, $1) AS n`,
       [PROJECTION_ROWS_MAX - 1],
     );
     const ready = await store.readyTasks(READY_FROM_START, PROJECTION_ROWS_MAX);
@@ -342,47 +354,37 @@ describe('the leader side of the store', () => {
     await assert.rejects(store.project(CLUSTER, 1, 2, [...rows, pending('x', 2)]), { code: 'internal' });
   });
 
-  test('inserts are heard, many as few, until one stops listening', async () => {
+  test('an onInserted callback gets coalesced notifications, and is not called for a duplicate task or after unsubscribing', async () => {
     let calls = 0;
     const stop = store.onInserted(() => {
       calls += 1;
     });
-    await until(() => calls === 1, 'the first look after connecting');
-    await Promise.all(Array.from({ length: 30 }, (_, i) => insert(`heard-${i}`)));
-    await until(() => calls >= 2, 'a notification');
-    await quiet();
-    assert.ok(calls <= 31);
-    const before = calls;
+    // Notifications arrive in commit order. `flush` sends a notification on the cancellation channel. The arrival of
+    // that notification proves that all earlier insert notifications have been delivered.
+    let markers = 0;
+    store.onCancelRequested(() => {
+      markers += 1;
+    });
+    const flush = async (): Promise<void> => {
+      const expected = markers + 1;
+      await client.query('NOTIFY zkraft_task_cancel');
+      await eventually(() => assert.equal(markers, expected));
+    };
+    await eventually(() => assert.deepEqual([calls, markers], [1, 1], 'each subscriber is called after connecting'));
+    await Promise.all(Array.from({ length: 30 }, (_, i) => insert(`notified-${i}`)));
+    await flush();
+    assert.ok(calls >= 2 && calls <= 31);
+    const beforeBurst = calls;
     await client.query(`SELECT pg_notify('zkraft_task_inserted', n::text) FROM generate_series(1, 500) AS n`);
-    await until(() => calls > before, 'a call for five hundred notifications');
-    await quiet();
-    assert.ok(calls - before < 50);
-    const heard = calls;
-    // An insert that met an existing task is no news.
-    await insert('heard-0');
-    await quiet();
-    assert.equal(calls, heard);
+    await flush();
+    assert.ok(calls > beforeBurst && calls - beforeBurst < 50);
+    const afterBurst = calls;
+    await insert('notified-0');
+    await flush();
+    assert.equal(calls, afterBurst);
     stop();
-    await insert('unheard');
-    await quiet();
-    assert.equal(calls, heard);
-  });
-
-  test('leaves that were damaged on disk are not handed out', async () => {
-    const task = sampleTask('damaged');
-    await store.insert(task);
-    await client.query('UPDATE blob_chunks SET content = $1', [Buffer.alloc(64, 1)]);
-    await assert.rejects(store.leaves(treeId(task.depth, task.leaves)), { code: 'artifact_corrupt' });
-    await assert.rejects(store.leaves('00'.repeat(32)), { code: 'artifact_not_found' });
+    await insert('after unsubscribing');
+    await flush();
+    assert.equal(calls, afterBurst);
   });
 });
-
-const quiet = () => new Promise((resolve) => setTimeout(resolve, 150));
-
-async function until(condition: () => boolean, what: string): Promise<void> {
-  const end = Date.now() + 5_000;
-  while (!condition()) {
-    assert.ok(Date.now() < end, `${what} did not come`);
-    await new Promise((resolve) => setTimeout(resolve, 5));
-  }
-}

@@ -1,13 +1,14 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import { Client } from 'pg';
-import { openStore, type Store, treeId } from '../../src/store/index.ts';
+import type { Store } from '../../src/store/index.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { assigned, completed, failed, sampleTask } from '../support/store-samples.ts';
+import { HOUR_MS, openTestStore } from './support.ts';
 
 const CLUSTER = 'b0a9c1de-0000-4000-8000-000000000001';
 
-describe('the gateway side of the store', () => {
+describe('TaskStore', () => {
   let postgres: TestPostgres;
   let url: string;
   let store: Store;
@@ -16,7 +17,7 @@ describe('the gateway side of the store', () => {
   before(async () => {
     postgres = await startTestPostgres();
     url = await postgres.createDatabase();
-    store = await openStore({ connectionString: url, waitersMax: 5 });
+    store = await openTestStore({ connectionString: url, waitersMax: 5, waitPollMs: HOUR_MS });
     await store.claimCluster(CLUSTER);
   });
   after(async () => {
@@ -29,8 +30,9 @@ describe('the gateway side of the store', () => {
     cursor += 1;
   };
 
-  test('an inserted task is found by its owner, field for field, and by nobody else', async () => {
-    const task = sampleTask('found', { leafIndex: 0, priority: 9 });
+  test('store.find returns all fields of a task to its owner and nothing to other owners [mutant:task-owner-unchecked]', async () => {
+    const startMs = Date.now();
+    const task = sampleTask('found', { priority: 9 });
     const { task: submitted, created } = await store.insert(task);
     assert.equal(created, true);
     const row = await store.find('alice', submitted.id);
@@ -46,11 +48,8 @@ describe('the gateway side of the store', () => {
         status: 'pending',
         circuitId: 'merkle-8',
         circuitDigest: 'ab'.repeat(32),
-        treeId: treeId(8, task.leaves),
-        depth: 8,
-        leafIndex: 0,
-        root: task.root,
-        externalHash: task.externalHash,
+        payload: task.payload,
+        input: task.input,
         priority: 9,
         attempt: 0,
         workerId: undefined,
@@ -66,26 +65,24 @@ describe('the gateway side of the store', () => {
         resubmittedFrom: undefined,
       },
     );
-    assert.ok(Math.abs(row.createdAt.getTime() - Date.now()) < 60_000);
-    assert.deepEqual(await store.leaves(row.treeId), task.leaves);
+    // Allow one extra millisecond, because PostgreSQL rounds to the nearest millisecond while `Date.now()` truncates.
+    assert.ok(row.createdAt.getTime() >= startMs && row.createdAt.getTime() <= Date.now() + 1);
   });
 
-  test('fifty equal requests at the same time are one task', async () => {
+  test('fifty concurrent identical requests create one task', async () => {
     const outcomes = await Promise.all(Array.from({ length: 50 }, () => store.insert(sampleTask('fifty'))));
     assert.equal(new Set(outcomes.map(({ task }) => task.id)).size, 1);
     assert.equal(outcomes.filter(({ created }) => created).length, 1);
   });
 
-  test('the same content of another owner is another task, on the same tree', async () => {
+  test('identical requests from two owners create separate tasks', async () => {
     const one = await store.insert(sampleTask('owners'));
     const two = await store.insert(sampleTask('owners', { owner: 'bob' }));
     assert.equal(two.created, true);
     assert.notEqual(one.task.id, two.task.id);
-    const trees = [await store.find('alice', one.task.id), await store.find('bob', two.task.id)];
-    assert.equal(trees[0]?.treeId, trees[1]?.treeId);
   });
 
-  test('a fresh task is always new, and does not stand in the way of others', async () => {
+  test('a task inserted with the fresh option is excluded from deduplication', async () => {
     const fresh = await store.insert(sampleTask('fresh', { fresh: true }));
     const again = await store.insert(sampleTask('fresh', { fresh: true }));
     const plain = await store.insert(sampleTask('fresh'));
@@ -93,7 +90,7 @@ describe('the gateway side of the store', () => {
     assert.equal(new Set([fresh.task.id, again.task.id, plain.task.id]).size, 3);
   });
 
-  test('after a failure or a cancellation the same request is a new task, after a completion it is not', async () => {
+  test('a repeated submission creates a new task if the earlier task failed or was cancelled, but not if the earlier task completed', async () => {
     const first = (await store.insert(sampleTask('again'))).task.id;
     await project(failed(first, 1));
     const second = await store.insert(sampleTask('again'));
@@ -108,7 +105,7 @@ describe('the gateway side of the store', () => {
     );
   });
 
-  test('an idempotency key names one task for good: another body under it conflicts', async () => {
+  test('reusing an idempotency key returns the original task, even if that task failed, and a different request gets a conflict', async () => {
     const key = { idempotencyKey: 'order-17' };
     const first = await store.insert(sampleTask('keyed', key));
     const again = await store.insert(sampleTask('keyed', key));
@@ -120,7 +117,7 @@ describe('the gateway side of the store', () => {
     assert.deepEqual([afterFailure.task.id, afterFailure.task.status], [first.task.id, 'failed']);
   });
 
-  test('a key that met an existing task is bound to it, and a refused insert leaves nothing behind', async () => {
+  test('a duplicate submission with a new idempotency key returns the existing task, and that key cannot be used for another request', async () => {
     const plain = await store.insert(sampleTask('bound'));
     const keyed = await store.insert(sampleTask('bound', { idempotencyKey: 'late' }));
     assert.deepEqual([keyed.task.id, keyed.created], [plain.task.id, false]);
@@ -130,7 +127,7 @@ describe('the gateway side of the store', () => {
     assert.equal((await store.insert(sampleTask('unbound'))).created, true);
   });
 
-  test('of many requests at once under one key with two bodies, one body wins and the others conflict', async () => {
+  test('when two different requests race for one idempotency key, one wins and the other conflicts', async () => {
     const results = await Promise.allSettled(
       Array.from({ length: 20 }, (_, i) => store.insert(sampleTask(`race-${i % 2}`, { idempotencyKey: 'race' }))),
     );
@@ -140,79 +137,70 @@ describe('the gateway side of the store', () => {
     assert.deepEqual([...codes], ['idempotency_conflict']);
   });
 
-  test('leaves that are no tree are refused by name', async () => {
-    for (const leaves of [new Uint8Array(0), new Uint8Array(33), new Uint8Array(32 * 8193)]) {
-      await assert.rejects(store.insert(sampleTask('ragged', { leaves })), { code: 'invalid_leaves', field: 'leaves' });
-    }
-  });
-
-  test('a wait ends within moments of the task, long before its time is up', async () => {
+  test('waitTerminal is woken by a notification when the task completes', async () => {
     const { task } = await store.insert(sampleTask('waited'));
-    const began = performance.now();
-    const waiting = store.waitTerminal('alice', task.id, 20_000);
-    // The first waiter also opens the listening connection.
+    const waiting = store.waitTerminal('alice', task.id, HOUR_MS);
+    // Allow time for the store to open its LISTEN connection, which it does for the first waiter.
     await new Promise((resolve) => setTimeout(resolve, 200));
     await project(assigned(task.id, 1));
     await project(completed(task.id, 2));
     const row = await waiting;
     assert.equal(row?.status, 'completed');
-    assert.ok(performance.now() - began < 1_500);
   });
 
-  test('a wait ends with the row as it is when its time is up, and at once for a task that is not there', async () => {
+  test('waitTerminal returns the current row on timeout, and returns undefined immediately if the task is unknown', async () => {
     const { task } = await store.insert(sampleTask('not yet'));
-    const began = performance.now();
+    const startMs = performance.now();
     assert.equal((await store.waitTerminal('alice', task.id, 150))?.status, 'pending');
-    assert.ok(performance.now() - began >= 149);
+    assert.ok(performance.now() - startMs >= 149);
     assert.equal((await store.waitTerminal('alice', task.id, 0))?.status, 'pending');
-    assert.equal(await store.waitTerminal('bob', task.id, 10_000), undefined);
-    assert.equal(await store.waitTerminal('alice', 'no uuid', 10_000), undefined);
+    assert.equal(await store.waitTerminal('bob', task.id, HOUR_MS), undefined);
+    assert.equal(await store.waitTerminal('alice', 'no uuid', HOUR_MS), undefined);
   });
 
-  test('waiters are limited, and one that is cancelled makes room', async () => {
+  test('waitTerminal fails with "overloaded" while waitersMax calls are waiting, and works again once they are aborted', async () => {
     const { task } = await store.insert(sampleTask('crowd'));
     const controllers = Array.from({ length: 5 }, () => new AbortController());
-    const waits = controllers.map(({ signal }) => store.waitTerminal('alice', task.id, 20_000, signal));
-    await assert.rejects(store.waitTerminal('alice', task.id, 20_000), { code: 'overloaded' });
+    const waits = controllers.map(({ signal }) => store.waitTerminal('alice', task.id, HOUR_MS, signal));
+    await assert.rejects(store.waitTerminal('alice', task.id, HOUR_MS), { code: 'overloaded' });
     for (const controller of controllers) controller.abort();
     for (const wait of waits) await assert.rejects(wait, { code: 'cancelled' });
     assert.equal((await store.waitTerminal('alice', task.id, 10))?.status, 'pending');
     await assert.rejects(store.waitTerminal('alice', task.id, 10, AbortSignal.abort()), { code: 'cancelled' });
   });
 
-  test('an end whose notification was lost is found by the poll', async () => {
-    const deaf = await openStore({ connectionString: url, waitPollMs: 100 });
+  test('waitTerminal detects a finished task by polling if the database notification is lost', async () => {
+    const polling = await openTestStore({ connectionString: url, waitPollMs: 100 });
     const client = new Client({ connectionString: url });
     await client.connect();
     try {
       const { task } = await store.insert(sampleTask('unheard'));
-      // The look at the beginning of listening is over before the change is made.
-      await deaf.waitTerminal('alice', task.id, 500);
-      const waiting = deaf.waitTerminal('alice', task.id, 10_000);
+      // When its LISTEN connection opens, the store rereads every task that a caller is waiting for. Let that finish
+      // first, so that only polling can detect the change.
+      await polling.waitTerminal('alice', task.id, 500);
+      const waiting = polling.waitTerminal('alice', task.id, HOUR_MS);
       await new Promise((resolve) => setTimeout(resolve, 300));
-      // Takes the notification away, not the change.
+      // Setting `session_replication_role` to `replica` disables the trigger that sends the notification.
       await client.query('SET session_replication_role = replica');
       await client.query(
         "UPDATE tasks SET status = 'failed', error_code = 'internal', completed_at = now() WHERE id = $1",
         [task.id],
       );
-      const began = performance.now();
       assert.equal((await waiting)?.status, 'failed');
-      assert.ok(performance.now() - began < 5_000);
     } finally {
       await client.end();
-      await deaf.close();
+      await polling.close();
     }
   });
 
-  test('closing ends the waits and is idempotent', async () => {
-    const own = await openStore({ connectionString: url });
+  test('closing the store rejects open waitTerminal calls with shutting_down, and closing it twice succeeds', async () => {
+    const own = await openTestStore({ connectionString: url });
     const { task } = await own.insert(sampleTask('closed'));
-    const waiting = own.waitTerminal('alice', task.id, 20_000);
-    const refused = assert.rejects(waiting, { code: 'shutting_down' });
+    const waiting = own.waitTerminal('alice', task.id, HOUR_MS);
+    const rejected = assert.rejects(waiting, { code: 'shutting_down' });
     await new Promise((resolve) => setTimeout(resolve, 100));
     await Promise.all([own.close(), own.close()]);
-    await refused;
+    await rejected;
     await assert.rejects(own.find('alice', task.id), { code: 'shutting_down' });
   });
 });

@@ -1,4 +1,4 @@
-/** What every artifact store must do, whatever it keeps its bytes in. Run for a directory and for PostgreSQL. */
+/** Conformance tests for `ArtifactStore`, shared by the directory and PostgreSQL implementations. */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { describe, test } from 'node:test';
@@ -7,11 +7,11 @@ import { type ArtifactStore, type CircuitManifest, encodeManifest, type Manifest
 
 const CHUNK_BYTES = 256 * 1024;
 
-/** `open` gives an empty store each time it is called. */
+/** Registers the tests. `open` must return an empty store on each call. */
 export function artifactStoreConformance(name: string, open: () => Promise<ArtifactStore>): void {
   describe(`artifacts in ${name}`, () => {
     for (const bytes of [0, 1, CHUNK_BYTES - 1, CHUNK_BYTES, CHUNK_BYTES + 1, 3 * CHUNK_BYTES + 17]) {
-      test(`a blob of ${bytes} bytes comes back as it was, whole and from any offset`, async () => {
+      test(`a blob of ${bytes} bytes can be read in full and from an offset`, async () => {
         const { blobs } = await open();
         const content = new Uint8Array(randomBytes(bytes));
         const digest = await blobs.put(content);
@@ -31,7 +31,20 @@ export function artifactStoreConformance(name: string, open: () => Promise<Artif
       });
     }
 
-    test('storing the same bytes again changes nothing, also at the same time', async () => {
+    test('blobs.write() adds a blob only if the stream has the declared size and digest', async () => {
+      const { blobs } = await open();
+      const content = new Uint8Array(randomBytes(2 * CHUNK_BYTES + 5));
+      const file = { digest: sha256Hex(content), bytes: content.length };
+      const [head, tail] = [content.subarray(0, CHUNK_BYTES + 7), content.subarray(CHUNK_BYTES + 7)];
+      for (const chunks of [[head], [tail, head], [head, tail, tail]]) {
+        await assert.rejects(blobs.write(file, chunks), { code: 'artifact_corrupt' });
+        assert.equal(await blobs.has(file.digest), false);
+      }
+      await blobs.write(file, [head, tail]);
+      assert.deepEqual(await blobs.get(file.digest), content);
+    });
+
+    test('concurrent blobs.put() calls with the same bytes return the same digest', async () => {
       const { blobs } = await open();
       const content = new Uint8Array(randomBytes(CHUNK_BYTES + 5));
       const digests = await Promise.all(Array.from({ length: 8 }, () => blobs.put(content)));
@@ -39,7 +52,7 @@ export function artifactStoreConformance(name: string, open: () => Promise<Artif
       assert.deepEqual(new Uint8Array(await blobs.get(sha256Hex(content))), content);
     });
 
-    test('what is not stored is not found, and a name that is no digest neither', async () => {
+    test('reading a blob by an unknown or malformed digest fails with artifact_not_found', async () => {
       const { blobs } = await open();
       assert.equal(await blobs.has('00'.repeat(32)), false);
       for (const digest of ['00'.repeat(32), 'no digest', '../../etc/passwd', '']) {
@@ -54,7 +67,7 @@ export function artifactStoreConformance(name: string, open: () => Promise<Artif
       }
     });
 
-    test('the first to pin a circuit decides, and all others get that one', async () => {
+    test('concurrent circuits.pin() calls with different manifests for one circuit ID all return the same manifest', async () => {
       const store = await open();
       assert.equal(await store.circuits.find('square'), undefined);
       const digests = await Promise.all(Array.from({ length: 6 }, (_, i) => storeCircuit(store, 'square', i)));
@@ -67,7 +80,7 @@ export function artifactStoreConformance(name: string, open: () => Promise<Artif
       assert.deepEqual(winner.manifest, manifest);
     });
 
-    test('circuits are listed by id', async () => {
+    test('circuits.list() returns the circuits sorted by ID', async () => {
       const store = await open();
       assert.deepEqual(await store.circuits.list(), []);
       for (const id of ['square', 'cube', 'a.b_c-1']) {
@@ -79,7 +92,7 @@ export function artifactStoreConformance(name: string, open: () => Promise<Artif
       );
     });
 
-    test('a manifest of another circuit, or what is no manifest, cannot be pinned', async () => {
+    test('circuits.pin() rejects a manifest for a different circuit, a malformed manifest and a malformed circuit ID', async () => {
       const store = await open();
       const digest = await storeCircuit(store, 'square', 0);
       await assert.rejects(store.circuits.pin('cube', digest), { code: 'invalid_request', field: 'circuitId' });
@@ -91,7 +104,7 @@ export function artifactStoreConformance(name: string, open: () => Promise<Artif
       assert.deepEqual(await store.circuits.list(), []);
     });
 
-    test('a manifest that is not stored cannot be pinned', async () => {
+    test('circuits.pin() fails with artifact_not_found if the manifest is not in the blob store', async () => {
       const { circuits } = await open();
       await assert.rejects(circuits.pin('merkle-8', '00'.repeat(32)), { code: 'artifact_not_found' });
       assert.equal(await circuits.find('square'), undefined);
@@ -99,7 +112,7 @@ export function artifactStoreConformance(name: string, open: () => Promise<Artif
   });
 }
 
-/** Stores four small files and their manifest; different for each `variant`. Returns the manifest's digest. */
+/** Stores four placeholder files and a manifest that are unique to `variant`. Returns the manifest's digest. */
 export async function storeCircuit(store: ArtifactStore, circuitId: string, variant: number): Promise<string> {
   const file = async (text: string): Promise<ManifestFile> => {
     const content = new TextEncoder().encode(`${text} of ${circuitId}, variant ${variant}`);

@@ -1,45 +1,42 @@
-/** Which backends a test of whole proofs runs with: all of ours that can run here, or snarkjs where none can. */
+/** Selects and loads proving backends for tests. snarkjs is selected only if the wasm backend is unavailable. */
 import type { ProverBackend } from '../../src/prover/backend.ts';
 import { describeBackends } from '../../src/prover/index.ts';
 import { selectKernels } from '../../src/prover/kernels/index.ts';
 import type { BackendName } from '../../src/prover/types.ts';
 import { WasmHost, WasmThread } from '../../src/prover/wasm/index.ts';
-import { pieceRunner } from './piece-runner.ts';
+import { keyRequest, prepareTaskRunner } from './prepare-task-runner.ts';
 
 export async function backendsUnderTest(): Promise<readonly BackendName[]> {
-  const described = await describeBackends({ gpuAdapter: 'none, as proofs are made by wasm' });
+  const described = await describeBackends({ gpuAdapter: 'nonexistent' });
   const names = described.filter(({ available }) => available).map(({ name }) => name);
-  const ours = names.filter((name) => name !== 'snarkjs');
-  return ours.length > 0 ? ours : names;
+  const native = names.filter((name) => name !== 'snarkjs');
+  return native.length > 0 ? native : names;
 }
 
-/** The backend itself, in the caller's own thread, for what a `Prover` lets nobody do. */
+/** Loads a backend on the calling thread, so that tests can bypass the validation in `Prover`. */
 export async function loadBackend(name: BackendName): Promise<ProverBackend> {
   if (name === 'snarkjs') return (await import('../../src/prover/snarkjs/index.ts')).snarkjsBackend;
-  if (name !== 'wasm') throw new Error(`tell ${import.meta.url} where the backend ${name} is`);
+  if (name !== 'wasm') throw new Error(`loadBackend does not support the backend ${name}`);
   return await preparingWasm();
 }
 
-/** The `wasm` backend, which prepares each key that it is given, as a prover would before it. */
+/** Wraps the `wasm` backend so that `prove` first prepares the proving key. Normally `Prover` performs that step. */
 async function preparingWasm(): Promise<ProverBackend> {
   const host = await WasmHost.create({ selected: await selectKernels('auto'), circuitsMax: 2 });
   const thread = await WasmThread.create(host.threadData);
-  const run = pieceRunner(host, thread);
   return {
     name: 'wasm',
     warm: (key) => thread.warm(key),
-    hash2: () => thread.hash2(),
     verify: (...args) => thread.verify(...args),
     verifyBatch: (...args) => thread.verifyBatch(...args),
     prove: async (key, witness) => {
-      const zkey = new SharedArrayBuffer(key.zkey.length);
-      new Uint8Array(zkey).set(key.zkey);
-      const { circuit, release } = await host.use(key.digest, zkey, run);
-      const area = host.takeArea(circuit.proof.bytes);
+      const { plan, ready, release } = host.use(keyRequest(key.digest, key.zkey), prepareTaskRunner(thread));
+      const area = host.allocateArea(plan.proof.bytes);
       try {
+        const { circuit } = await ready;
         return await thread.prove({ ...key, prepared: { circuit, areaAt: area.at } }, witness);
       } finally {
-        host.giveBackArea(area);
+        host.freeArea(area);
         release();
       }
     },

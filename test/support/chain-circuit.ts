@@ -1,9 +1,12 @@
 /**
- * A circuit written by hand, of any size, so that tests of keys need no compiler.
+ * A hand-written circuit of configurable size, so that tests of proving keys need no compiler.
  *
- * With public output `out`, public input `tag`, private input x and inner wires y_i:
- *   (x + 1) x = y_0,   (y_(i-1) + i) (y_(i-1) + 2 tag) = y_i,   1 (y_last + tag) = out
- * and one wire that occurs in no row, as circom's unused inputs do: its points are infinity.
+ * With public output `out`, public input `tag`, private input x and internal wires y_i, the constraints are:
+ * - (x + 1) * x = y_0
+ * - (y_(i-1) + i) * (y_(i-1) + 2 * tag) = y_i
+ * - 1 * (y_last + tag) = out
+ *
+ * One further wire is unconstrained, like an unused circom input, so its points in the proving key are at infinity.
  */
 import {
   type ContainerFormat,
@@ -39,11 +42,12 @@ export function writeR1cs(
   });
   view.setBigUint64(52, BigInt(r1cs.wires), true);
   view.setUint32(60, r1cs.rows.length, true);
-  const size = r1cs.rows.flat().reduce((sum, terms) => sum + 4 + 36 * terms.length, 0);
+  const combinations = r1cs.rows.flat();
+  const size = combinations.reduce((sum, terms) => sum + 4 + 36 * terms.length, 0);
   const rows = new Uint8Array(size);
   const rowsView = viewOf(rows);
   let at = 0;
-  for (const terms of r1cs.rows.flat()) {
+  for (const terms of combinations) {
     rowsView.setUint32(at, terms.length, true);
     at += 4;
     for (const [wire, coefficient] of terms) {
@@ -53,7 +57,7 @@ export function writeR1cs(
     }
   }
   const labels = new Uint8Array(8 * r1cs.wires);
-  // circom writes the constraints first.
+  // As circom does, write the constraints (section 2) before the header (section 1).
   return writeContainer(format, [
     [2, rows],
     [1, header],
@@ -81,7 +85,7 @@ export function chainCircuit(steps: number): ChainCircuit {
   ];
   for (let i = 1; i < steps; i++) {
     const previous = Y + i - 1;
-    // A wire given twice in one row counts twice.
+    // TAG appears twice, to test that repeated terms in a row are summed.
     rows.push([
       [
         [previous, 1n],

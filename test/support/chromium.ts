@@ -1,17 +1,17 @@
-/** The browser for tests that need one, and when they may do without. */
+/** Finds and launches Chromium for browser tests. */
 import { existsSync } from 'node:fs';
 import { type Browser, chromium } from 'playwright-core';
 
 const candidates = [process.env.CHROMIUM, '/usr/bin/chromium', '/usr/bin/chromium-browser', '/usr/bin/google-chrome'];
 const executablePath = candidates.find((path) => path !== undefined && existsSync(path));
-const isDemanded = process.env.CI === 'true';
+const isRequired = process.env.CI === 'true';
 
-/** For a test's `skip`: why there is no browser, or false. CI must have one, so there the test fails instead. */
+/** The `skip` option for browser tests. In CI a missing browser fails the test instead of skipping it. */
 export const skipWithoutBrowser =
-  executablePath || isDemanded ? false : 'no Chromium here; install one or name it in CHROMIUM';
+  executablePath || isRequired ? false : 'Chromium was not found; install it or set CHROMIUM to its path';
 
 export async function launchBrowser(): Promise<Browser> {
-  if (!executablePath) throw new Error('CI must have a browser: apt-get install chromium');
+  if (!executablePath) throw new Error('Chromium is required in CI; run apt-get install chromium');
   return await chromium.launch({
     executablePath,
     args: [

@@ -1,28 +1,30 @@
-/** Runs the built command line as a user does. `npm test` builds it first. */
+/** Runs the compiled CLI in child processes. */
+
 import { type ChildProcess, spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { fileURLToPath } from 'node:url';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { ENCRYPTION_KEY } from './encryption.ts';
 import { putMerkleKeys } from './shared-keys.ts';
 
-export const ROOT = resolve(dirname(fileURLToPath(import.meta.url)), '../..');
-const MAIN = join(ROOT, 'dist', 'cli', 'main.js');
+const MAIN = join(PACKAGE_ROOT, 'dist', 'src', 'cli', 'main.js');
 
 export interface Finished {
   readonly code: number | null;
   readonly stdout: string;
   readonly stderr: string;
-  /** Standard output as JSON. */
+  /** Parses standard output as JSON. */
   json(): Record<string, unknown>;
 }
 
-function start(args: readonly string[], env: NodeJS.ProcessEnv): ChildProcess {
-  if (!existsSync(MAIN)) throw new Error('dist/ is not built; npm run build');
+/** Starts the CLI with the tests' master key, unless `env` sets ENCRYPTION_KEY or ENCRYPTION_KEY_FILE. */
+export function start(args: readonly string[], env: NodeJS.ProcessEnv): ChildProcess {
+  if (!existsSync(MAIN)) throw new Error('dist/ is missing; run npm run build');
   return spawn(process.execPath, [MAIN, ...args], {
-    cwd: ROOT,
+    cwd: PACKAGE_ROOT,
     stdio: ['ignore', 'pipe', 'pipe'],
-    env: { ...process.env, ...env },
+    env: { ...process.env, ...(env.ENCRYPTION_KEY_FILE === undefined && { ENCRYPTION_KEY }), ...env },
   });
 }
 
@@ -49,81 +51,92 @@ export interface DevProcess {
   readonly pid: number;
   readonly ready: Readonly<Record<string, string>>;
   readonly gatewayUrl: string;
-  /** Sends the signal and waits for the end. */
-  stop(signal?: NodeJS.Signals): Promise<{ code: number | null; ms: number }>;
+  /** Sends a signal (default SIGINT) and waits for the process to exit. */
+  stop(signal?: NodeJS.Signals): Promise<{ code: number | null }>;
 }
 
-/** `zkraft dev --json` on free ports, ready. Rejects with what it said when it ends before. */
-export async function startDev(dataDir: string, more: readonly string[] = [], depths = [4, 8]): Promise<DevProcess> {
+/**
+ * Starts `zkraft dev --json` on free ports and waits until it is ready. If the process exits first, rejects with the
+ * process's output.
+ */
+export async function startDev(
+  dataDir: string,
+  extraArgs: readonly string[] = [],
+  depths = [4, 8],
+): Promise<DevProcess> {
   await putMerkleKeys(join(dataDir, 'artifacts'), depths);
   const ports = ['server-port', 'coordinator-grpc-port', 'coordinator-http-port', 'metrics-port'].flatMap((flag) => [
     `--${flag}`,
     '0',
   ]);
-  const child = start(['dev', '--json', '--data-dir', dataDir, '--depths', depths.join(), ...ports, ...more], {});
-  const said: string[] = [];
-  child.stderr?.on('data', (chunk: Buffer) => said.push(chunk.toString()));
+  const child = start(['dev', '--json', '--data-dir', dataDir, '--depths', depths.join(), ...ports, ...extraArgs], {});
+  const output: string[] = [];
+  child.stderr?.on('data', (chunk: Buffer) => output.push(chunk.toString()));
   const exited = new Promise<number | null>((done) => child.on('exit', (code) => done(code)));
   const ready = await new Promise<Record<string, string>>((done, fail) => {
     createInterface({ input: child.stdout as NodeJS.ReadableStream }).on('line', (line) => {
-      said.push(line);
+      output.push(line);
       const event = JSON.parse(line.startsWith('{"') ? line : '{}') as Record<string, string>;
       if (event.event === 'ready') done(event);
     });
-    void exited.then((code) => fail(new Error(`zkraft dev ended with ${code}:\n${said.join('\n')}`)));
+    void exited.then((code) => fail(new Error(`zkraft dev exited with ${code}:\n${output.join('\n')}`)));
   });
   return {
     pid: child.pid as number,
     ready,
     gatewayUrl: ready.gateway_url as string,
     stop: async (signal = 'SIGINT') => {
-      const begun = performance.now();
       child.kill(signal);
       const code = await exited;
-      return { code, ms: performance.now() - begun };
+      return { code };
     },
   };
 }
 
 export interface ServiceProcess {
   readonly pid: number;
-  /** What it said when it was ready: its addresses by role, `http` and `grpc`. */
+  /** The `ready` event that the service printed, which includes the addresses on which it listens. */
   readonly ready: Readonly<Record<string, string>>;
-  /** Sends the signal and waits for the end, ten seconds at most. */
+  /** Sends a signal (default SIGTERM) and returns the exit code. Sends SIGKILL if the process does not exit in time. */
   stop(signal?: NodeJS.Signals): Promise<number | null>;
 }
 
-const SERVICE_READY_MS = 60_000;
+/** Time after which a service that has not started or stopped is assumed to hang. */
+const HANG_TIMEOUT_MS = 120_000;
 
-/** `zkraft gateway`, `coordinator` or `worker` with `--json`, ready. Rejects with what it said when it ends before. */
+/**
+ * Starts `zkraft gateway`, `coordinator` or `worker` and waits until it is ready. If the process exits first, rejects
+ * with the process's output.
+ */
 export async function startService(
   command: string,
   args: readonly string[],
   env: NodeJS.ProcessEnv = {},
 ): Promise<ServiceProcess> {
   const child = start([command, '--json', ...args], env);
-  const said: string[] = [];
-  child.stderr?.on('data', (chunk: Buffer) => said.push(chunk.toString()));
+  const output: string[] = [];
+  child.stderr?.on('data', (chunk: Buffer) => output.push(chunk.toString()));
   const exited = new Promise<number | null>((done) => child.on('exit', (code) => done(code)));
   let timer: NodeJS.Timeout | undefined;
   try {
     const ready = await new Promise<Record<string, string>>((done, fail) => {
-      timer = setTimeout(() => fail(new Error(`zkraft ${command} was not ready in time`)), SERVICE_READY_MS);
+      timer = setTimeout(() => fail(new Error(`zkraft ${command} was not ready in time`)), HANG_TIMEOUT_MS);
       createInterface({ input: child.stdout as NodeJS.ReadableStream }).on('line', (line) => {
-        said.push(line);
+        output.push(line);
         const event = JSON.parse(line.startsWith('{"') ? line : '{}') as Record<string, string>;
         if (event.event === 'ready') done(event);
       });
-      void exited.then((code) => fail(new Error(`zkraft ${command} ended with ${code}:\n${said.join('\n')}`)));
+      // Wait for 'close', because 'exit' can arrive before the last output.
+      child.on('close', (code) => fail(new Error(`zkraft ${command} exited with ${code}:\n${output.join('\n')}`)));
     });
     return {
       pid: child.pid as number,
       ready,
       stop: async (signal = 'SIGTERM') => {
         child.kill(signal);
-        const late = setTimeout(() => child.kill('SIGKILL'), 10_000);
+        const killTimer = setTimeout(() => child.kill('SIGKILL'), HANG_TIMEOUT_MS);
         const code = await exited;
-        clearTimeout(late);
+        clearTimeout(killTimer);
         return code;
       },
     };

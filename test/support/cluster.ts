@@ -1,12 +1,13 @@
-/** `zkraft cluster up` as a user runs it: three coordinators, two workers, a gateway, PostgreSQL, each its own process. */
+/** Runs `zkraft cluster up` as a child process, with three coordinators, a gateway and two workers. */
+
 import { type ChildProcess, spawn } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { freePortBlock } from '../../src/common/index.ts';
-import { removePrivatePostgres } from '../../src/store/index.ts';
-import { ROOT, zkraft } from './cli.ts';
+import { freePortBlock, PACKAGE_ROOT } from '../../src/common/index.ts';
+import { removePrivatePostgres } from '../../src/dev/postgres/index.ts';
+import { zkraft } from './cli.ts';
+import { memoryDirectory } from './memory-directory.ts';
 import { putMerkleKeys } from './shared-keys.ts';
 
 export interface ClusterProcess {
@@ -15,10 +16,10 @@ export interface ClusterProcess {
   readonly pid?: number;
   readonly url: string;
   readonly health: string;
-  readonly doing: string;
+  readonly activity: string;
 }
 
-export interface ClusterAnswer {
+export interface ClusterStatus {
   readonly leader?: string;
   readonly processes: readonly ClusterProcess[];
 }
@@ -27,10 +28,10 @@ const PORTS = 80;
 const START_LIMIT_MS = 120_000;
 
 export class ClusterUnderTest {
-  readonly dir = mkdtempSync(join(tmpdir(), 'zkraft-cluster-'));
+  readonly dir = memoryDirectory('zkraft-cluster-', 2 ** 31);
   readonly firstPort: number;
   #child: ChildProcess | undefined;
-  #said: string[] = [];
+  #output: string[] = [];
   #exited: Promise<number | null> = Promise.resolve(null);
   gatewayUrl = '';
 
@@ -39,29 +40,33 @@ export class ClusterUnderTest {
   }
 
   static async start(depth: number): Promise<ClusterUnderTest> {
-    // Below those that the system gives out by itself.
-    const first = await freePortBlock(15_000, 31_000, PORTS);
-    if (first === undefined) throw new Error(`no ${PORTS} free ports in a row`);
+    // Stay below the ephemeral port range, so that the kernel does not assign these ports to outgoing connections.
+    // The range used here does not overlap the ranges of `freePort` and the fault scenarios.
+    const first = await freePortBlock(20_000, 25_000, PORTS);
+    if (first === undefined) throw new Error(`cannot find ${PORTS} consecutive free ports`);
     const cluster = new ClusterUnderTest(first);
     await putMerkleKeys(join(cluster.dir, 'artifacts'), [depth]);
     await cluster.up('--depths', String(depth));
     return cluster;
   }
 
-  async up(...more: readonly string[]): Promise<void> {
-    const args = ['cluster', 'up', '--json', '--dir', this.dir, '--first-port', String(this.firstPort), ...more];
-    const child = spawn(process.execPath, [join(ROOT, 'dist/cli/main.js'), ...args], {
-      cwd: ROOT,
+  async up(...flags: readonly string[]): Promise<void> {
+    const args = ['cluster', 'up', '--json', '--dir', this.dir, '--first-port', String(this.firstPort), ...flags];
+    const child = spawn(process.execPath, [join(PACKAGE_ROOT, 'dist/src/cli/main.js'), ...args], {
+      cwd: PACKAGE_ROOT,
       stdio: ['ignore', 'pipe', 'pipe'],
     });
     this.#child = child;
-    this.#said = [];
-    child.stderr.on('data', (chunk: Buffer) => this.#said.push(chunk.toString()));
+    this.#output = [];
+    child.stderr.on('data', (chunk: Buffer) => this.#output.push(chunk.toString()));
     this.#exited = new Promise((done) => child.on('exit', (code) => done(code)));
     await new Promise<void>((ready, fail) => {
-      const timer = setTimeout(() => fail(new Error(`not ready in time:\n${this.#said.join('')}`)), START_LIMIT_MS);
+      const timer = setTimeout(
+        () => fail(new Error(`the cluster did not become ready:\n${this.#output.join('')}`)),
+        START_LIMIT_MS,
+      );
       createInterface({ input: child.stdout }).on('line', (line) => {
-        this.#said.push(`${line}\n`);
+        this.#output.push(`${line}\n`);
         const event = JSON.parse(line.startsWith('{"') ? line : '{}') as Record<string, string>;
         if (event.event !== 'ready') return;
         clearTimeout(timer);
@@ -69,41 +74,41 @@ export class ClusterUnderTest {
         ready();
       });
       void this.#exited.then((code) =>
-        fail(new Error(`zkraft cluster up ended with ${code}:\n${this.#said.join('')}`)),
+        fail(new Error(`zkraft cluster up exited with ${code}:\n${this.#output.join('')}`)),
       );
     });
   }
 
-  async status(): Promise<ClusterAnswer & { readonly code: number | null }> {
+  async status(): Promise<ClusterStatus & { readonly code: number | null }> {
     const { code, json } = await zkraft(['cluster', 'status', '--dir', this.dir, '--json']);
-    return { ...(json() as unknown as ClusterAnswer), code };
+    return { ...(json() as unknown as ClusterStatus), code };
   }
 
-  /** Until all processes are well, one of them leads, and workers are known to it. */
-  async healthy(withinMs = 30_000): Promise<ClusterAnswer> {
+  /** Waits until every process is healthy and a coordinator is the leader. */
+  async healthy(withinMs = START_LIMIT_MS): Promise<ClusterStatus> {
     const endMs = performance.now() + withinMs;
     for (;;) {
       const status = await this.status();
       if (status.code === 0 && status.leader !== undefined) return status;
       if (performance.now() > endMs) throw new Error(`not healthy: ${JSON.stringify(status, null, 1)}`);
-      await new Promise((resolve) => setTimeout(resolve, 200));
+      await new Promise((resolve) => setTimeout(resolve, 1_000));
     }
   }
 
   async leader(): Promise<ClusterProcess & { readonly pid: number }> {
     const { leader, processes } = await this.healthy();
     const found = processes.find(({ name }) => name === leader);
-    if (found?.pid === undefined) throw new Error('nobody leads');
+    if (found?.pid === undefined) throw new Error('the cluster has no leader');
     return { ...found, pid: found.pid };
   }
 
-  /** Kills the one that keeps the others. */
-  async killKeeper(): Promise<void> {
+  /** Kills the `zkraft cluster up` process with SIGKILL, which orphans the services that it started. */
+  async killSupervisor(): Promise<void> {
     this.#child?.kill('SIGKILL');
     await this.#exited;
   }
 
-  /** As Ctrl-C does. The exit code. */
+  /** Sends SIGINT to the `zkraft cluster up` process and returns its exit code. */
   async stop(): Promise<number | null> {
     this.#child?.kill('SIGINT');
     return await this.#exited;

@@ -1,4 +1,4 @@
-/** A clock that only moves when told to. Timers fire in order of their time, within `advance`. */
+/** A manually advanced clock. Timers fire in order during `advance`. */
 import type { Clock } from '../../src/worker/index.ts';
 
 export class FakeClock implements Clock {
@@ -17,8 +17,8 @@ export class FakeClock implements Clock {
     };
   }
 
-  /** Lets `ms` pass; after each timer and at the end, real I/O gets `breathMs` of real time. */
-  async advance(ms: number, breathMs = 0): Promise<void> {
+  /** Advances the clock by `ms`. After each timer and at the end, waits `yieldMs` of real time so that I/O can run. */
+  async advance(ms: number, yieldMs = 0): Promise<void> {
     const endMs = this.#nowMs + ms;
     for (;;) {
       const next = this.#timers.filter(({ atMs }) => atMs <= endMs).sort((a, b) => a.atMs - b.atMs)[0];
@@ -26,9 +26,9 @@ export class FakeClock implements Clock {
       this.#nowMs = Math.max(this.#nowMs, next.atMs);
       this.#timers = this.#timers.filter((other) => other !== next);
       next.wake();
-      await new Promise((resolve) => setTimeout(resolve, breathMs));
+      await new Promise((resolve) => setTimeout(resolve, yieldMs));
     }
     this.#nowMs = endMs;
-    await new Promise((resolve) => setTimeout(resolve, breathMs));
+    await new Promise((resolve) => setTimeout(resolve, yieldMs));
   }
 }

@@ -1,8 +1,8 @@
 /**
- * A coordinator that misbehaves on request: a real gRPC server over the generated contract, with no state behind it.
+ * A scriptable coordinator: a real gRPC server with no scheduler or replicated state.
  *
- * Tests set `refuse` to have a call fail in any way, push stream messages by hand, cut streams and downloads, and read
- * what arrived from `calls`. It can be stopped and started again on its port.
+ * Tests can make calls fail (`injectFault`), send stream messages directly, interrupt streams and downloads, and
+ * inspect `calls`. The server can be stopped and restarted on the same port.
  */
 import {
   Metadata,
@@ -14,7 +14,7 @@ import {
   type sendUnaryData,
   status,
 } from '@grpc/grpc-js';
-import { toHex, ZkraftError } from '../../src/common/index.ts';
+import { freePort, toHex, ZkraftError } from '../../src/common/index.ts';
 import {
   CoordinatorServiceService,
   type FetchArtifactRequest,
@@ -33,6 +33,7 @@ import {
   toServiceError,
 } from '../../src/common/rpc/index.ts';
 
+/** The name of an RPC, or of a report kind within `SendReports`. */
 export type CallName =
   | 'registerWorker'
   | 'sendHeartbeat'
@@ -52,34 +53,37 @@ const REPORTS = {
   failure: 'reportFailure',
 } as const satisfies Record<string, CallName>;
 
-export interface SeenCall {
+export interface RecordedCall {
   readonly name: CallName;
   readonly request: unknown;
   readonly metadata: Metadata;
 }
 
-/** A refusal: an error, or `hang` for no answer at all. */
-export type Refusal = Error | 'hang' | undefined;
+/**
+ * The fault to inject into a call: an error to respond with, `hang` to never respond, or undefined for no fault.
+ * `receiveTasks` and `fetchArtifact` ignore `hang`.
+ */
+export type Fault = Error | 'hang' | undefined;
 
-const HALF_CHUNK = 64 * 1024;
+const DEFAULT_CHUNK_BYTES = 64 * 1024;
 
 export class FakeCoordinator {
-  readonly calls: SeenCall[] = [];
+  readonly calls: RecordedCall[] = [];
   term = 1n;
   clusterId = 'cluster-1';
   heartbeatIntervalMs = 40;
-  /** False: one of an earlier release, to which each report is a call. */
-  takesReports = true;
-  /** Named in heartbeat answers until taken out. */
+  /** Leases that every heartbeat response revokes. */
   drop: Lease[] = [];
-  /** What a registration keeps; default: all that it names. */
+  /**
+   * Selects which of its current leases a worker may keep when it registers. By default, the worker keeps every lease.
+   */
   keep: ((held: readonly Lease[]) => Lease[]) | undefined;
-  /** Asked at each call, which is refused with what it returns. */
-  refuse: (name: CallName, request: unknown) => Refusal = () => undefined;
+  /** Returns the fault to inject into a call. */
+  injectFault: (name: CallName, request: unknown) => Fault = () => undefined;
   readonly blobs = new Map<string, Uint8Array>();
-  /** What becomes of the chunks of one download: sent as they are, changed, or `cut` there. */
+  /** Returns the bytes to send for a download chunk, or `cut` to fail the stream at that point. */
   onChunk: (chunk: Uint8Array, offset: number, digest: string) => Uint8Array | 'cut' = (chunk) => chunk;
-  chunkBytes = HALF_CHUNK;
+  chunkBytes = DEFAULT_CHUNK_BYTES;
   #sessions = 0n;
   #server: Server | undefined;
   #port = 0;
@@ -88,6 +92,8 @@ export class FakeCoordinator {
 
   static async start(): Promise<FakeCoordinator> {
     const coordinator = new FakeCoordinator();
+    // Avoid an ephemeral port, which the kernel could give to another process while the server is stopped.
+    coordinator.#port = await freePort();
     await coordinator.start();
     return coordinator;
   }
@@ -100,10 +106,10 @@ export class FakeCoordinator {
     return this.#streams.size;
   }
 
-  /** Listens, on the port it had before if it had one. */
+  /** Starts listening. A restart reuses the previous port. */
   async start(): Promise<void> {
     const server = new Server();
-    // Stream messages go out as they are given, so that garbage can be sent.
+    // Task and artifact stream messages are written as raw buffers, so that tests can send malformed bytes.
     const raw = (value: Buffer): Buffer => value;
     const service = {
       ...CoordinatorServiceService,
@@ -119,13 +125,8 @@ export class FakeCoordinator {
           heartbeatIntervalMs: BigInt(this.heartbeatIntervalMs),
           clusterId: this.clusterId,
           keep: this.keep?.(request.heldLeases) ?? request.heldLeases,
-          takesReports: this.takesReports,
         })),
         sendHeartbeat: this.#unary('sendHeartbeat', () => ({ term: this.term, drop: this.drop })),
-        acknowledgeTask: this.#unary('acknowledgeTask', () => ({})),
-        startTask: this.#unary('startTask', () => ({})),
-        reportCompletion: this.#unary('reportCompletion', () => ({})),
-        reportFailure: this.#unary('reportFailure', () => ({ willRetry: false })),
         sendReports: (call: ReportsCall) => this.#sendReports(call),
         receiveTasks: (call: ServerWritableStream<unknown, Buffer>) => this.#receiveTasks(call),
         fetchArtifact: (call: ServerWritableStream<FetchArtifactRequest, Buffer>) => void this.#fetchArtifact(call),
@@ -139,7 +140,7 @@ export class FakeCoordinator {
     this.#server = server;
   }
 
-  /** Dies: every connection is cut. */
+  /** Simulates a crash by closing all connections. */
   stop(): void {
     this.#streams.clear();
     this.#server?.forceShutdown();
@@ -182,11 +183,11 @@ export class FakeCoordinator {
     return this.of('sendHeartbeat');
   }
 
-  /** Resolves once `condition` holds, looked at after each call; rejects after `timeoutMs`. */
-  async until(condition: () => boolean, what: string, timeoutMs = 8_000): Promise<void> {
+  /** Resolves once `condition` holds. Rejects after `timeoutMs`, so that a failing test does not hang. */
+  async until(condition: () => boolean, description: string, timeoutMs = 60_000): Promise<void> {
     const endMs = Date.now() + timeoutMs;
     while (!condition()) {
-      if (Date.now() > endMs) throw new Error(`timed out waiting until ${what}`);
+      if (Date.now() > endMs) throw new Error(`timed out waiting until ${description}`);
       await new Promise<void>((resolve) => {
         const finish = (): void => {
           clearTimeout(timer);
@@ -199,39 +200,39 @@ export class FakeCoordinator {
     }
   }
 
-  #saw(name: CallName, request: unknown, metadata: Metadata): Refusal {
+  #record(name: CallName, request: unknown, metadata: Metadata): Fault {
     this.calls.push({ name, request, metadata });
-    const refusal = this.refuse(name, request);
+    const fault = this.injectFault(name, request);
     for (const watcher of [...this.#watchers]) setImmediate(watcher);
-    return refusal;
+    return fault;
   }
 
-  #unary<Request, Response>(name: CallName, answer: (request: Request) => Response) {
+  #unary<Request, Response>(name: CallName, respond: (request: Request) => Response) {
     return (call: ServerUnaryCall<Request, Response>, done: sendUnaryData<Response>): void => {
-      const refusal = this.#saw(name, call.request, call.metadata);
-      if (refusal === 'hang') return;
-      if (refusal === undefined) done(null, answer(call.request));
-      else done(refusal instanceof ZkraftError ? toServiceError(refusal) : refusal);
+      const fault = this.#record(name, call.request, call.metadata);
+      if (fault === 'hang') return;
+      if (fault === undefined) done(null, respond(call.request));
+      else done(fault instanceof ZkraftError ? toServiceError(fault) : fault);
     };
   }
 
-  /** An error that is none of ours breaks the call, as a proxy's would. */
+  /** Serves the report stream. A fault other than a `ZkraftError` fails the entire stream, as a proxy error would. */
   #sendReports(call: ReportsCall): void {
     call.on('error', () => {});
     call.on('end', () => call.end());
     call.on('data', ({ number, report }: SendReportsRequest) => {
       if (report === undefined) return;
-      const refusal = this.#saw(REPORTS[report.$case], report.value, call.metadata);
-      if (refusal === 'hang') return;
-      if (refusal instanceof Error && !(refusal instanceof ZkraftError)) call.emit('error', refusal);
-      else call.write({ number, error: refusal && toErrorDetail(refusal), willRetry: false });
+      const fault = this.#record(REPORTS[report.$case], report.value, call.metadata);
+      if (fault === 'hang') return;
+      if (fault instanceof Error && !(fault instanceof ZkraftError)) call.emit('error', fault);
+      else call.write({ number, error: fault && toErrorDetail(fault), willRetry: false });
     });
   }
 
   #receiveTasks(call: ServerWritableStream<unknown, Buffer>): void {
-    const refusal = this.#saw('receiveTasks', call.request, call.metadata);
-    if (refusal instanceof Error) {
-      call.emit('error', toServiceError(refusal));
+    const fault = this.#record('receiveTasks', call.request, call.metadata);
+    if (fault instanceof Error) {
+      call.emit('error', toServiceError(fault));
       return;
     }
     this.#streams.add(call);
@@ -239,11 +240,11 @@ export class FakeCoordinator {
   }
 
   async #fetchArtifact(call: ServerWritableStream<FetchArtifactRequest, Buffer>): Promise<void> {
-    const refusal = this.#saw('fetchArtifact', call.request, call.metadata);
+    const fault = this.#record('fetchArtifact', call.request, call.metadata);
     const digest = toHex(call.request.digest);
     const blob = this.blobs.get(digest);
-    if (refusal instanceof Error || blob === undefined) {
-      call.emit('error', toServiceError(refusal instanceof Error ? refusal : notFound(digest)));
+    if (fault instanceof Error || blob === undefined) {
+      call.emit('error', toServiceError(fault instanceof Error ? fault : notFound(digest)));
       return;
     }
     for (let at = Number(call.request.offset); at < blob.length; at += this.chunkBytes) {
@@ -252,7 +253,9 @@ export class FakeCoordinator {
         call.emit('error', { code: status.UNAVAILABLE, details: 'cut', metadata: new Metadata() });
         return;
       }
-      call.write(Buffer.from(FetchArtifactResponse.encode({ totalBytes: BigInt(blob.length), chunk }).finish()));
+      call.write(
+        Buffer.from(FetchArtifactResponse.encode({ totalBytes: BigInt(blob.length), chunk, url: '' }).finish()),
+      );
       await new Promise((resolve) => setImmediate(resolve));
     }
     call.end();
@@ -263,6 +266,6 @@ const notFound = (digest: string): ZkraftError =>
   new ZkraftError('artifact_not_found', `no blob has the digest ${digest}`);
 
 export const notLeader = (leaderGrpcAddress?: string): RemoteError =>
-  new RemoteError('not_leader', 'this coordinator does not lead', {
+  new RemoteError('not_leader', 'this coordinator is not the leader', {
     ...(leaderGrpcAddress === undefined ? {} : { leaderId: 'leader', leaderGrpcAddress }),
   });

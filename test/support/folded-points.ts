@@ -1,4 +1,4 @@
-/** Keys with the section of folded points changed, or without it. */
+/** Helpers that modify or remove a zkey's folded points: optional precomputed points that speed up proving. */
 import { parseZkey, writeZkey } from '../../src/prover/formats/index.ts';
 
 export function withFolded(zkey: Uint8Array, change: (folded: Uint8Array) => Uint8Array | undefined): Uint8Array {
@@ -9,5 +9,5 @@ export function withFolded(zkey: Uint8Array, change: (folded: Uint8Array) => Uin
   return writeZkey({ header, sections: changed === undefined ? others : { ...others, folded: changed } });
 }
 
-/** As snarkjs would have made it. */
+/** Removes the folded points, leaving only the standard snarkjs sections. */
 export const withoutFolded = (zkey: Uint8Array): Uint8Array => withFolded(zkey, () => undefined);

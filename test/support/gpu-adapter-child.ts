@@ -1,4 +1,4 @@
-/** Runs the module it is given, in a process that sees one GPU adapter: see gpu-adapters.ts. */
+/** Child process for `onEachGpuAdapter`. It calls a module's default export and sends the result to the parent. */
 import { inspect } from 'node:util';
 
 const module = process.argv[2] as string;

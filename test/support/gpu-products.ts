@@ -1,4 +1,7 @@
-/** Squares numbers in a compute shader, on whatever GPU this process sees; also says which one that is. */
+/**
+ * Runs in the child process of an `onEachGpuAdapter` test. Squares numbers with plain WebGPU calls and reports the
+ * adapter's description.
+ */
 import { create, globals } from 'webgpu';
 
 const WGSL = `
@@ -7,18 +10,18 @@ const WGSL = `
   if (id.x < arrayLength(&numbers)) { numbers[id.x] *= numbers[id.x]; }
 }`;
 
-/** Held for as long as the process lives: a device does not survive the object it came from. */
+/** The WebGPU (Dawn) instance. This reference keeps the instance alive while the GPU device is in use. */
 let gpu: GPU;
 
 export default async (numbers: Uint32Array): Promise<{ adapter: string; squares: Uint32Array }> => {
   Object.assign(globalThis, globals);
   gpu = create([]);
   const adapter = await gpu.requestAdapter();
-  if (!adapter) throw new Error('Dawn finds no adapter');
+  if (!adapter) throw new Error('no GPU adapter was found');
   const device = await adapter.requestDevice();
   const usage = GPUBufferUsage.STORAGE | GPUBufferUsage.COPY_SRC | GPUBufferUsage.COPY_DST;
   const buffer = device.createBuffer({ size: numbers.byteLength, usage });
-  const answer = device.createBuffer({
+  const readback = device.createBuffer({
     size: numbers.byteLength,
     usage: GPUBufferUsage.MAP_READ | GPUBufferUsage.COPY_DST,
   });
@@ -33,8 +36,8 @@ export default async (numbers: Uint32Array): Promise<{ adapter: string; squares:
   pass.setBindGroup(0, device.createBindGroup({ layout: pipeline.getBindGroupLayout(0), entries }));
   pass.dispatchWorkgroups(Math.ceil(numbers.length / 64));
   pass.end();
-  encoder.copyBufferToBuffer(buffer, 0, answer, 0, numbers.byteLength);
+  encoder.copyBufferToBuffer(buffer, 0, readback, 0, numbers.byteLength);
   device.queue.submit([encoder.finish()]);
-  await answer.mapAsync(GPUMapMode.READ);
-  return { adapter: adapter.info.description, squares: new Uint32Array(answer.getMappedRange()).slice() };
+  await readback.mapAsync(GPUMapMode.READ);
+  return { adapter: adapter.info.description, squares: new Uint32Array(readback.getMappedRange()).slice() };
 };

@@ -1,29 +1,39 @@
-/** Kernel modules for tests: every one that this engine runs. */
+/** Test instances of every WebAssembly kernel module that the running JavaScript engine supports. */
 import { readInteger, writeInteger } from '../../src/prover/formats/index.ts';
 import {
   createKernelMemory,
   instantiateKernels,
   KERNEL_MODULES,
-  type KernelModuleName,
+  type KernelChoice,
   type Kernels,
+  type KernelTier,
   loadKernelModule,
   RESERVED_BYTES,
   selectKernels,
 } from '../../src/prover/kernels/index.ts';
 
-/** Sets V8's switch for relaxed SIMD where the engine needs one. */
+/**
+ * Messages that explain which kernel module was selected. `selectKernels` also enables relaxed SIMD on engines that
+ * need a flag for it.
+ */
 const { reasons } = await selectKernels('auto');
 
-/** Asked of the engine, not of the choice: a module that computes wrong is not chosen, and must be tested all the same. */
+/**
+ * Whether this engine computes multiply-add with a single rounding, as the fma kernel modules require. If this flag
+ * were derived from the selected module, a faulty fma2 module would cause a fallback to int2, and the fma2 tests would
+ * be skipped instead of failing.
+ */
 export const IS_FUSED = reasons.includes('multiply-add: fused');
 
-/** Four lanes need the V8 of Node 24 and up only to be quick, not to be right. */
-export const KERNEL_NAMES = (Object.keys(KERNEL_MODULES) as KernelModuleName[]).filter(
-  (name) => IS_FUSED || name === 'int2-memory',
-);
-export type KernelName = KernelModuleName;
+/**
+ * The kernel modules to test: all of them if multiply-add is fused, otherwise only int2. The fma4 module is included
+ * even if V8 cannot combine 128-bit SIMD operations into 256-bit operations, because that optimization affects only
+ * speed.
+ */
+export const KERNEL_NAMES = (Object.keys(KERNEL_MODULES) as KernelTier[]).filter((name) => IS_FUSED || name === 'int2');
+export type KernelName = KernelTier;
 
-/** An instance with a memory of its own, `bytes` large. */
+/** Instantiates a module with a new memory of at least `bytes` bytes. */
 export async function testKernels(name: KernelName, bytes: number): Promise<Kernels> {
   return instantiateKernels(await loadKernelModule(name), createKernelMemory(Math.ceil(bytes / 65_536)));
 }
@@ -32,7 +42,9 @@ export async function allKernels(): Promise<readonly Kernels[]> {
   return await Promise.all(KERNEL_NAMES.map(async (name) => await testKernels(name, 1 << 20)));
 }
 
-/** Addresses for one test, from the first free one on; the memory grows as it must, and is filled with nonsense. */
+/**
+ * A bump allocator that grows the kernel memory and fills each allocation with garbage to expose uninitialized reads.
+ */
 export class TestMemory {
   #next = RESERVED_BYTES;
   readonly #kernels: Kernels;
@@ -41,7 +53,7 @@ export class TestMemory {
     this.#kernels = kernels;
   }
 
-  take(bytes: number): number {
+  allocate(bytes: number): number {
     const at = this.#next;
     this.#next = Math.ceil((at + bytes) / 64) * 64;
     const { memory } = this.#kernels;
@@ -51,7 +63,7 @@ export class TestMemory {
     return at;
   }
 
-  put(values: readonly bigint[], at = this.take(32 * values.length)): number {
+  put(values: readonly bigint[], at = this.allocate(32 * values.length)): number {
     const view = new DataView(this.#kernels.memory.buffer);
     values.forEach((value, i) => {
       writeInteger(view, at + 32 * i, value);
@@ -63,4 +75,16 @@ export class TestMemory {
     const view = new DataView(this.#kernels.memory.buffer);
     return Array.from({ length: count }, (_, i) => readInteger(view, at + 32 * i));
   }
+}
+
+/** The first address after the kernel constants. */
+export const FREE_AT = 65_536;
+
+/**
+ * Instantiates the kernel module selected for `choice` with `pages` 64 KiB pages of new memory. The default choice
+ * gives a two-lane module.
+ */
+export async function laneKernels(pages: number, choice: KernelChoice = 'auto'): Promise<Kernels> {
+  const { kernel } = await selectKernels(choice);
+  return instantiateKernels(kernel, createKernelMemory(pages));
 }

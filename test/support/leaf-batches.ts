@@ -1,41 +1,44 @@
-/** Batches of leaves of one small tree, in the orders and with the repeats that people and attackers think of. */
-import { compileCircuit, merkleSource } from '../../src/prover/circuits/index.ts';
-import { merkleInput, SmallMerkleTree } from '../../src/prover/merkle/index.ts';
-import { singlePartySetup } from '../../src/prover/setup/index.ts';
-import { poseidon2 } from '../../src/prover/snarkjs/index.ts';
-import { encodeWtns, WitnessProgram } from '../../src/prover/witness/index.ts';
+/** Batch fixtures: leaf index sequences in typical and adversarial orders, and their witnesses. */
+
+import { encodeWtns } from '../../src/prover/formats/index.ts';
+import { merkleInput } from '../../src/prover/merkle/index.ts';
+import { poseidon2Reference } from '../../src/prover/reference/index.ts';
+import { merkleSource } from '../../src/prover/setup/index.ts';
+import { WitnessCalculator } from '../../src/prover/witness/index.ts';
+import { cachedCompile, cachedSetup } from './compiled-circuits.ts';
 import type { SeededRandom } from './seeded-random.ts';
+import { SmallMerkleTree } from './small-tree.ts';
 
 export interface LeafBatch {
   readonly name: string;
   readonly leafIndices: readonly number[];
 }
 
-/** Of a tree of `leaves` leaves, each of `count` members but the last two. */
+/** Returns four batches of `count` indices into a tree with `leaves` leaves. */
 export function leafBatches(random: SeededRandom, leaves: number, count: number): LeafBatch[] {
   const each = (indexOf: (i: number) => number): number[] => Array.from({ length: count }, (_, i) => indexOf(i));
   return [
-    { name: 'in the order of the tree', leafIndices: each((i) => i % leaves) },
+    { name: 'in index order', leafIndices: each((i) => i % leaves) },
     { name: 'in random order, with repeats', leafIndices: each(() => random.below(leaves)) },
-    { name: 'the same leaf again and again', leafIndices: each(() => leaves - 1) },
-    { name: 'from both ends in turn', leafIndices: each((i) => (i % 2 === 0 ? 0 : leaves - 1)) },
+    { name: 'with one leaf repeated', leafIndices: each(() => leaves - 1) },
+    { name: 'alternating between the first and last leaf', leafIndices: each((i) => (i % 2 === 0 ? 0 : leaves - 1)) },
   ];
 }
 
 export interface LeafCircuit {
   readonly zkey: Uint8Array;
-  /** By the leaf's index. */
+  /** Returns the .wtns file for a leaf. */
   witness(leafIndex: number): Uint8Array;
 }
 
-/** A key, and circom's own witnesses of all leaves. */
+/** Returns the Merkle circuit's proving key, and the witness that circom's calculator computes for each leaf. */
 export async function leafCircuit(leaves: readonly bigint[], depth: number, externalHash = 0n): Promise<LeafCircuit> {
-  const { r1cs, wasm } = await compileCircuit(merkleSource(depth));
-  const tree = new SmallMerkleTree(await poseidon2(), leaves, depth);
-  const program = new WitnessProgram(wasm);
+  const { r1cs, wasm } = await cachedCompile(merkleSource(depth));
+  const tree = new SmallMerkleTree(poseidon2Reference, leaves, depth);
+  const program = new WitnessCalculator(wasm);
   const witnesses = leaves.map((leaf, leafIndex) =>
     encodeWtns(program.run(merkleInput({ leaf, leafIndex, externalHash, path: tree.path(leafIndex) }))),
   );
-  const { zkey } = await singlePartySetup(r1cs, { threads: 1 });
+  const { zkey } = await cachedSetup(r1cs);
   return { zkey, witness: (leafIndex) => witnesses[leafIndex] as Uint8Array };
 }

@@ -1,6 +1,6 @@
 /**
- * How late the event loop of the main thread is, and how late it is by its own doing: without the time for which the
- * thread could have run and waited for a processor, which other programs had (Linux counts it; elsewhere it is 0).
+ * Measures the main thread's event loop delay, with and without the time that the thread spent waiting for a CPU. Only
+ * Linux reports that waiting time; elsewhere it is taken as 0.
  */
 import { readFileSync } from 'node:fs';
 
@@ -14,19 +14,19 @@ export interface Lateness {
 
 export interface LoopDelay {
   readonly all: Lateness;
-  /** Without waiting for a processor. */
+  /** Delay excluding time spent waiting for a CPU. */
   readonly own: Lateness;
   readonly samples: number;
-  /** In all. */
+  /** Total time spent waiting for a CPU. */
   readonly processorWaitMs: number;
 }
 
-/** Measures from now on until what it returns is called. */
+/** Starts measuring. The returned function stops the measurement and returns the result. */
 export function measureLoopDelay(): () => LoopDelay {
   const all: number[] = [];
   const own: number[] = [];
-  const begunWaitMs = processorWaitMs();
-  let [dueAtMs, waitedMs] = [performance.now() + SAMPLE_MS, begunWaitMs];
+  const initialWaitMs = processorWaitMs();
+  let [dueAtMs, waitedMs] = [performance.now() + SAMPLE_MS, initialWaitMs];
   const sample = (): void => {
     const [nowMs, nowWaitedMs] = [performance.now(), processorWaitMs()];
     const lateMs = Math.max(0, nowMs - dueAtMs);
@@ -41,18 +41,18 @@ export function measureLoopDelay(): () => LoopDelay {
   let timer = setTimeout(repeat, SAMPLE_MS);
   return () => {
     clearTimeout(timer);
-    // What holds the loop up right now has kept the timer from being called.
+    // Include a stall that is still in progress and has kept the timer from firing.
     if (performance.now() > dueAtMs) sample();
     return {
       all: latenessOf(all),
       own: latenessOf(own),
       samples: all.length,
-      processorWaitMs: processorWaitMs() - begunWaitMs,
+      processorWaitMs: processorWaitMs() - initialWaitMs,
     };
   };
 }
 
-/** Of the main thread since it began. */
+/** Returns the main thread's cumulative run-queue waiting time. */
 function processorWaitMs(): number {
   try {
     const [, waitedNs] = readFileSync(`/proc/self/task/${process.pid}/schedstat`, 'utf8').split(' ');

@@ -1,27 +1,47 @@
-/** Small Merkle circuits with keys, made once for a test file, and circomlibjs's Poseidon as oracle. */
+/** Merkle circuits with cached keys, and a naive tree over circomlibjs's Poseidon as a test oracle. */
 import { mkdtemp, rm } from 'node:fs/promises';
-import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type ArtifactStore, type CircuitArtifacts, loadCircuit, merkleCircuitId } from '../../src/prover/index.ts';
+import { type ArtifactStore, loadCircuit, merkleCircuitId, type StoredCircuit } from '../../src/prover/index.ts';
+import { cachedFixture } from './fixture-cache.ts';
 import { putMerkleKeys } from './shared-keys.ts';
+
+export type MerkleCircuit = StoredCircuit & { readonly zkey: Uint8Array };
 
 export interface MerkleKeys {
   readonly store: ArtifactStore;
   readonly dir: string;
-  readonly circuits: ReadonlyMap<number, CircuitArtifacts>;
+  readonly circuits: ReadonlyMap<number, MerkleCircuit>;
   remove(): Promise<void>;
 }
 
+/** Copies the cached keys for these depths into a temporary artifact directory and loads the circuits. */
 export async function makeMerkleKeys(...depths: readonly number[]): Promise<MerkleKeys> {
   const dir = await temporaryDir();
   const store = await putMerkleKeys(dir, depths);
-  const circuits = new Map<number, CircuitArtifacts>();
+  const circuits = new Map<number, MerkleCircuit>();
   for (const depth of depths) {
     const pinned = await store.circuits.find(merkleCircuitId(depth));
-    if (pinned !== undefined) circuits.set(depth, await loadCircuit(store, pinned));
+    if (pinned !== undefined) circuits.set(depth, await loadCached(store, pinned.digest));
   }
   return { store, dir, circuits, remove: () => rm(dir, { recursive: true, force: true }) };
+}
+
+/** Caches the result of `loadCircuit`, which starts a thread to check the files. */
+async function loadCached(store: ArtifactStore, digest: string): Promise<MerkleCircuit> {
+  const {
+    zkey,
+    wasm,
+    merkleWires: map,
+    ...rest
+  } = await cachedFixture(['load', digest], () => loadCircuit(store, digest));
+  // Copy the cached arrays. They are views of one large buffer, and sending a view to a thread clones the whole buffer.
+  return {
+    ...rest,
+    zkey: (zkey as Uint8Array).slice(),
+    wasm: wasm.slice(),
+    ...(map ? { merkleWires: { ...map, sources: map.sources.slice(), packs: map.packs.slice() } } : {}),
+  };
 }
 
 export const temporaryDir = (): Promise<string> => mkdtemp(join(tmpdir(), 'zkraft-test-artifacts-'));
@@ -30,7 +50,7 @@ type OracleHash = (left: bigint, right: bigint) => bigint;
 
 let oracle: Promise<OracleHash> | undefined;
 
-/** circomlibjs's Poseidon(2), asked directly. */
+/** Loads the two-input Poseidon hash directly from circomlibjs, bypassing the snarkjs backend. */
 export function oraclePoseidon(): Promise<OracleHash> {
   oracle ??= import('circomlibjs').then(async ({ buildPoseidon }) => {
     const poseidon = await buildPoseidon();
@@ -39,7 +59,7 @@ export function oraclePoseidon(): Promise<OracleHash> {
   return oracle;
 }
 
-/** All 2^depth positions hashed level by level, with nothing clever: what the tree of the code must agree with. */
+/** Pads `leaves` with zeros to 2^depth entries, builds the full tree, and returns its levels from the leaves up. */
 export function naiveLevels(hash: OracleHash, leaves: readonly bigint[], depth: number): bigint[][] {
   let level = Array.from({ length: 2 ** depth }, (_, i) => leaves[i] ?? 0n);
   const levels = [level];
@@ -50,7 +70,3 @@ export function naiveLevels(hash: OracleHash, leaves: readonly bigint[], depth: 
   }
   return levels;
 }
-
-/** circomlib's circuits, for sources that a test compiles itself. */
-export const circomlib = (): string =>
-  join(createRequire(import.meta.url).resolve('circomlib/package.json'), '..', 'circuits');

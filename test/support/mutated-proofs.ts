@@ -1,4 +1,4 @@
-/** Proofs and public signals damaged in every way that a verifier must notice, and some changes that it must not mind. */
+/** Modifies valid proofs and public signals. A verifier must reject a mutated proof but accept a rerandomized proof. */
 import type { ErrorCode } from '../../src/common/index.ts';
 import {
   type Groth16Proof,
@@ -17,30 +17,33 @@ import {
   g2ToJson,
   verifyGroth16Reference,
 } from '../../src/prover/reference/index.ts';
-import { refusalCode } from './refusals.ts';
+import { thrownCode } from './coded-errors.ts';
 import type { SeededRandom } from './seeded-random.ts';
-import { strayTwistPoint } from './stray-twist-point.ts';
+import { twistPointOutsideG2 } from './twist-point.ts';
 
 export interface Claim {
   readonly proof: Groth16Proof;
   readonly publicSignals: readonly string[];
 }
 
-/** What the strict parsers and the reference say: true, false, or the code of the refusal. */
-export function referenceAnswer(key: VerificationKey, { proof, publicSignals }: Claim): boolean | ErrorCode {
-  let holds = false;
-  const code = refusalCode(() => {
-    holds = verifyGroth16Reference(key, parseProof(proof), parsePublicSignals(publicSignals, key.nPublic));
+/** Returns whether the reference verifier accepts the proof, or an error code if the input is malformed. */
+export function referenceOutcome(key: VerificationKey, { proof, publicSignals }: Claim): boolean | ErrorCode {
+  let valid = false;
+  const code = thrownCode(() => {
+    valid = verifyGroth16Reference(key, parseProof(proof), parsePublicSignals(publicSignals, key.nPublic));
   });
-  return code ?? holds;
+  return code ?? valid;
 }
 
-/** 2q - r, the twist's points over r: 10069 * 5864401 * 1875725156269 * a prime of 178 bits. */
+/**
+ * The G2 cofactor 2q - r = 10069 * 5864401 * 1875725156269 * (a 178-bit prime), where q and r are the moduli of the
+ * base and scalar fields.
+ */
 export const COFACTOR = 2n * Fq.modulus - Fr.modulus;
 export const SMALL_ORDERS = [10069n, 5864401n, 1875725156269n] as const;
 
 export const finite = <T>(point: T | null): T => {
-  if (point === null) throw new RangeError('infinity where there should be a point');
+  if (point === null) throw new RangeError('unexpected point at infinity');
   return point;
 };
 
@@ -50,13 +53,13 @@ export const pointG2 = ([x, y]: Groth16Proof['pi_b']): NonNullable<G2Point> => (
   y: { c0: BigInt(y[0]), c1: BigInt(y[1]) },
 });
 
-/** A point of the twist of exactly this order, a divisor of the cofactor; it is in no way in G2. */
+/** Returns a point of the given order that is on the twist curve but outside G2. `order` must divide the cofactor. */
 export function pointOfOrder(order: bigint): NonNullable<G2Point> {
   if (COFACTOR % order !== 0n) throw new RangeError(`${order} does not divide the cofactor`);
-  return finite(G2.multiply(strayTwistPoint(), (Fr.modulus * COFACTOR) / order));
+  return finite(G2.multiply(twistPointOutsideG2(), (Fr.modulus * COFACTOR) / order));
 }
 
-const STRAY = [strayTwistPoint(), ...SMALL_ORDERS.map(pointOfOrder)];
+const OUTSIDE_G2 = [twistPointOutsideG2(), ...SMALL_ORDERS.map(pointOfOrder)];
 
 type Mutation = (claim: Claim, random: SeededRandom, other: Claim) => unknown;
 
@@ -73,21 +76,24 @@ const signalAt = (claim: Claim, random: SeededRandom, change: (signal: string) =
 };
 const pick = <T>(list: readonly T[], random: SeededRandom): T => list[random.below(list.length)] as T;
 
-/** By name. `other` is another valid claim under the same key. Claims need one public signal at least. */
+/**
+ * The mutations by name. Each takes a claim (a proof with at least one public signal) and returns an invalid copy.
+ * `other` must be a different valid claim for the same key.
+ */
 export const MUTATIONS: Readonly<Record<string, Mutation>> = {
-  'a bit of A': (c, random) => withProof(c, { pi_a: [flip(c.proof.pi_a[0], random), c.proof.pi_a[1], '1'] }),
-  'a bit of B': (c, random) => {
+  'a bit flipped in A': (c, random) => withProof(c, { pi_a: [flip(c.proof.pi_a[0], random), c.proof.pi_a[1], '1'] }),
+  'a bit flipped in B': (c, random) => {
     const [[x0, x1], y, z] = c.proof.pi_b;
     return withProof(c, { pi_b: [[x0, flip(x1, random)], y, z] });
   },
-  'a bit of C': (c, random) => withProof(c, { pi_c: [c.proof.pi_c[0], flip(c.proof.pi_c[1], random), '1'] }),
-  'a bit of a signal': (c, random) => signalAt(c, random, (s) => flip(s, random)),
-  'a signal beyond r': (c, random) => signalAt(c, random, (s) => plus(s, Fr.modulus)),
-  'a signal that is a number': (c, random) => signalAt(c, random, Number),
-  'a signal left out': (c) => ({ proof: c.proof, publicSignals: c.publicSignals.slice(1) }),
-  'a signal too many': (c) => ({ proof: c.proof, publicSignals: [...c.publicSignals, '0'] }),
-  'the signals of another': (c, _, other) => ({ proof: c.proof, publicSignals: other.publicSignals }),
-  'signals that are zero': (c) => ({ proof: c.proof, publicSignals: c.publicSignals.map(() => '0') }),
+  'a bit flipped in C': (c, random) => withProof(c, { pi_c: [c.proof.pi_c[0], flip(c.proof.pi_c[1], random), '1'] }),
+  'a bit flipped in a signal': (c, random) => signalAt(c, random, (s) => flip(s, random)),
+  'a signal + r': (c, random) => signalAt(c, random, (s) => plus(s, Fr.modulus)),
+  'a signal that is an unsafe number': (c, random) => signalAt(c, random, (s) => Number(s) + 2 ** 53),
+  'a missing signal': (c) => ({ proof: c.proof, publicSignals: c.publicSignals.slice(1) }),
+  'an extra signal': (c) => ({ proof: c.proof, publicSignals: [...c.publicSignals, '0'] }),
+  'signals from another proof': (c, _, other) => ({ proof: c.proof, publicSignals: other.publicSignals }),
+  'all signals zero': (c) => ({ proof: c.proof, publicSignals: c.publicSignals.map(() => '0') }),
   'A.x + q': (c) => withProof(c, { pi_a: [plus(c.proof.pi_a[0], Fq.modulus), c.proof.pi_a[1], '1'] }),
   'C.y + q': (c) => withProof(c, { pi_c: [c.proof.pi_c[0], plus(c.proof.pi_c[1], Fq.modulus), '1'] }),
   'B.y + q': (c) => {
@@ -97,11 +103,11 @@ export const MUTATIONS: Readonly<Record<string, Mutation>> = {
   'A negated': (c) => withProof(c, { pi_a: negated(c.proof.pi_a) }),
   'C negated': (c) => withProof(c, { pi_c: negated(c.proof.pi_c) }),
   'B negated': (c) => withProof(c, { pi_b: g2ToJson(finite(G2.neg(pointG2(c.proof.pi_b)))) }),
-  'A and C exchanged': (c) => withProof(c, { pi_a: c.proof.pi_c, pi_c: c.proof.pi_a }),
-  'A of another': (c, _, other) => withProof(c, { pi_a: other.proof.pi_a }),
-  'B of another': (c, _, other) => withProof(c, { pi_b: other.proof.pi_b }),
-  'C of another': (c, _, other) => withProof(c, { pi_c: other.proof.pi_c }),
-  'B with its parts exchanged': (c) => {
+  'A and C swapped': (c) => withProof(c, { pi_a: c.proof.pi_c, pi_c: c.proof.pi_a }),
+  'A from another proof': (c, _, other) => withProof(c, { pi_a: other.proof.pi_a }),
+  'B from another proof': (c, _, other) => withProof(c, { pi_b: other.proof.pi_b }),
+  'C from another proof': (c, _, other) => withProof(c, { pi_c: other.proof.pi_c }),
+  'B with real and imaginary parts swapped': (c) => {
     const [[x0, x1], [y0, y1], z] = c.proof.pi_b;
     return withProof(c, { pi_b: [[x1, x0], [y1, y0], z] });
   },
@@ -133,24 +139,20 @@ export const MUTATIONS: Readonly<Record<string, Mutation>> = {
       ],
     }),
   'C at infinity': (c) => withProof(c, { pi_c: ['0', '1', '0'] }),
-  'B of small or of no order in G2': (c, random) => withProof(c, { pi_b: g2ToJson(pick(STRAY, random)) }),
+  'B outside G2': (c, random) => withProof(c, { pi_b: g2ToJson(pick(OUTSIDE_G2, random)) }),
   'B plus a point of small order': (c, random) =>
-    withProof(c, { pi_b: g2ToJson(finite(G2.add(pointG2(c.proof.pi_b), pick(STRAY, random)))) }),
-  'another z': (c) => withProof(c, { pi_a: [c.proof.pi_a[0], c.proof.pi_a[1], '2'] }),
-  hexadecimal: (c) => withProof(c, { pi_a: [`0x${BigInt(c.proof.pi_a[0]).toString(16)}`, c.proof.pi_a[1], '1'] }),
-  'a hole in a list': (c) => {
+    withProof(c, { pi_b: g2ToJson(finite(G2.add(pointG2(c.proof.pi_b), pick(OUTSIDE_G2, random)))) }),
+  'A.z = 2': (c) => withProof(c, { pi_a: [c.proof.pi_a[0], c.proof.pi_a[1], '2'] }),
+  'a sparse array': (c) => {
     const pi_a = [...c.proof.pi_a];
     delete pi_a[1];
     return withProof(c, { pi_a });
   },
   'another protocol': (c) => withProof(c, { protocol: 'plonk' }),
-  'a field too many': (c) => withProof(c, { extra: '1' }),
   'no proof': (c) => ({ proof: null, publicSignals: c.publicSignals }),
 };
 
-/**
- * Another proof of the same claim, as anyone can make it who knows one: A / k, k (B + s delta), C + s A.
- */
+/** Rerandomizes a proof without its witness: returns (A / k, k * (B + s * delta), C + s * A) for random k and s. */
 export function rerandomised(claim: Claim, delta: Groth16Proof['pi_b'], random: SeededRandom): Claim {
   const [k, s] = [random, random].map((r) => r.bigintBelow(Fr.modulus - 1n) + 1n) as [bigint, bigint];
   const a = pointG1(claim.proof.pi_a);

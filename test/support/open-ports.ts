@@ -1,9 +1,9 @@
-/** Listening TCP sockets of a process, from /proc (Linux). */
+/** Inspects processes and their listening TCP sockets through /proc (Linux only). */
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 
 const LISTEN = '0A';
 
-/** `address:port` of each listening socket that `pid` holds; undefined where /proc does not tell. */
+/** Returns `address:port` for each listening socket of a process, or undefined if /proc is unavailable. */
 export function listeningSockets(pid: number): string[] | undefined {
   try {
     const inodes = new Set(
@@ -11,7 +11,7 @@ export function listeningSockets(pid: number): string[] | undefined {
         try {
           return /^socket:\[(\d+)\]$/.exec(readlinkSync(`/proc/${pid}/fd/${fd}`))?.[1] ?? [];
         } catch {
-          return []; // closed in the meantime
+          return []; // The descriptor was closed after the directory was listed.
         }
       }),
     );
@@ -21,23 +21,23 @@ export function listeningSockets(pid: number): string[] | undefined {
         .slice(1)
         .map((line) => line.trim().split(/\s+/))
         .filter((cells) => cells[3] === LISTEN && inodes.has(cells[9] ?? ''))
-        .map((cells) => readable(cells[1] ?? '')),
+        .map((cells) => decodeAddress(cells[1] ?? '')),
     );
   } catch {
     return undefined;
   }
 }
 
-/** `0100007F:1F90` is 127.0.0.1:8080. */
-function readable(hex: string): string {
+/** Decodes an address from /proc/net/tcp. For example, `0100007F:1F90` is 127.0.0.1:8080. */
+function decodeAddress(hex: string): string {
   const [address = '', port = ''] = hex.split(':');
   const bytes = (address.match(/../g) ?? []).map((pair) => Number.parseInt(pair, 16));
   const ip = bytes.length === 4 ? bytes.reverse().join('.') : `[${address.toLowerCase()}]`;
   return `${ip}:${Number.parseInt(port, 16)}`;
 }
 
-/** Every process whose command line has `text` in it. */
-export function processesNaming(text: string): string[] {
+/** Returns the PID and command line of every other process whose command line contains `text`. */
+export function findProcesses(text: string): string[] {
   return readdirSync('/proc')
     .filter((name) => /^\d+$/.test(name) && Number(name) !== process.pid)
     .flatMap((pid) => {

@@ -1,17 +1,16 @@
 /**
- * A process that runs a private PostgreSQL until it is told to stop: for tests of what remains when it is killed.
+ * Runs a private PostgreSQL from a child process that tests can kill. Usage: `postgres-child.js DATA_DIR`.
  *
- * Arguments: the data folder. Prints one JSON line, then waits for
- * its standard input to end.
+ * Prints one line of JSON with the server's details or an error, and stops the server when standard input closes.
  */
 import { ZkraftError } from '../../src/common/index.ts';
-import { startPrivatePostgres } from '../../src/store/index.ts';
+import { startPrivatePostgres } from '../../src/dev/postgres/index.ts';
 
 const [, , dir = ''] = process.argv;
 try {
   const server = await startPrivatePostgres({ dir, durable: false });
-  const { connectionString, pid, place, version } = server;
-  console.log(JSON.stringify({ connectionString, pid, place, version, uid: process.getuid?.() }));
+  const { connectionString, pid, serverDir, version } = server;
+  console.log(JSON.stringify({ connectionString, pid, serverDir, version, uid: process.getuid?.() }));
   process.stdin.resume();
   await new Promise((resolve) => process.stdin.once('end', resolve));
   await server.stop();

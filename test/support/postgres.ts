@@ -1,98 +1,113 @@
 /**
- * A private PostgreSQL for one test file, and fresh databases in it.
- *
- * The server is the one that users get, but for fsync, which only a power cut would miss. It lives in a temp folder that is removed at the end; when
- * the test process dies first, the server dies with it and the folder is removed by the next run.
+ * PostgreSQL for tests: new databases on the test runner's shared server, or a dedicated server that a test may kill.
  */
 import { randomBytes } from 'node:crypto';
 import { chmodSync, mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Client } from 'pg';
-import { migrate, type PrivatePostgres, removePrivatePostgres, startPrivatePostgres } from '../../src/store/index.ts';
+import { removePrivatePostgres, startPrivatePostgres } from '../../src/dev/postgres/index.ts';
+import { migrate } from '../../src/store/migrations/index.ts';
 
 export interface TestPostgres {
-  /** Of the newest start: a restart keeps it the same. */
-  connectionString(): string;
-  /** A new database, migrated unless told otherwise, as a connection string. */
+  /** Creates a database, migrated by default, and returns its connection string. */
   createDatabase(options?: { migrated?: boolean }): Promise<string>;
-  /** Ends the server with SIGKILL, as a crash would. */
-  kill(): Promise<void>;
-  /** Starts it again on the same data. */
-  restart(): Promise<void>;
-  pid(): number;
+  /** Stops a dedicated server and deletes its data. The shared server keeps running. */
   stop(): Promise<void>;
 }
 
-const PREFIX = 'zkraft-test-pg-';
-const ABANDONED_MS = 3_600_000;
+export interface DedicatedPostgres extends TestPostgres {
+  /**
+   * Returns the connection string of the server's initial database, `zkraft`. The string remains valid after a restart.
+   */
+  connectionString(): string;
+  /** Simulates a crash with SIGKILL. */
+  kill(): Promise<void>;
+  /** Starts the server again on the same data. */
+  restart(): Promise<void>;
+  pid(): number;
+}
 
-/** `durable`: with fsync, for a test of what things cost. */
-export async function startTestPostgres({ durable = false } = {}): Promise<TestPostgres> {
-  await sweepAbandoned();
-  const dir = mkdtempSync(join(tmpdir(), PREFIX));
-  // So that root's PostgreSQL, which runs under another account, can keep its data right here.
+const DIRECTORY_PREFIX = 'zkraft-test-pg-';
+const TEMPLATE = 'migrated_template';
+const ABANDONED_AFTER_MS = 3_600_000;
+
+/**
+ * Returns the shared server, or starts one if the test runner provides none. Other test files use the shared server at
+ * the same time, so a test must not change server settings or affect sessions of other databases.
+ */
+export async function startTestPostgres(): Promise<TestPostgres> {
+  const shared = process.env.ZKRAFT_TEST_POSTGRES;
+  if (shared === undefined) return await startDedicatedPostgres();
+  return { createDatabase: (options) => createDatabase(shared, options), stop: async () => {} };
+}
+
+/**
+ * Starts a server that runs until it is stopped or this process exits. `durable` enables fsync, for tests that measure
+ * the cost of writes.
+ */
+export async function startDedicatedPostgres({ durable = false } = {}): Promise<DedicatedPostgres> {
+  await removeAbandoned();
+  const dir = mkdtempSync(join(tmpdir(), DIRECTORY_PREFIX));
+  // Make the directory accessible to all users, because PostgreSQL runs as another user when the tests run as root.
   chmodSync(dir, 0o755);
-  const options = { dir, durable };
-  let server: PrivatePostgres = await startPrivatePostgres(options);
-  let template: Promise<string> | undefined;
-
-  const admin = async (sql: string): Promise<void> => {
-    const client = new Client({ connectionString: server.connectionString });
-    client.on('error', () => {});
-    await client.connect();
-    try {
-      await client.query(sql);
-    } finally {
-      await client.end();
-    }
-  };
-  const makeTemplate = async (): Promise<string> => {
-    await admin('CREATE DATABASE migrated_template');
-    await migrate(urlOf(server, 'migrated_template'), 'up');
-    return 'migrated_template';
-  };
-
+  let server = await startPrivatePostgres({ dir, durable });
+  await execute(server.connectionString, `CREATE DATABASE ${TEMPLATE}`);
+  await migrate(withDatabase(server.connectionString, TEMPLATE), 'up');
   return {
     connectionString: () => server.connectionString,
-    createDatabase: async ({ migrated = true } = {}) => {
-      const name = `test_${randomBytes(6).toString('hex')}`;
-      template ??= makeTemplate();
-      await admin(`CREATE DATABASE ${name} TEMPLATE ${migrated ? await template : 'template0'}`);
-      return urlOf(server, name);
-    },
+    createDatabase: (options) => createDatabase(server.connectionString, options),
     kill: async () => {
       process.kill(server.pid, 'SIGKILL');
       await server.stop();
     },
     restart: async () => {
       await server.stop();
-      server = await startPrivatePostgres(options);
+      server = await startPrivatePostgres({ dir, durable });
     },
     pid: () => server.pid,
     stop: async () => {
       await server.stop();
-      await removePrivatePostgres(dir);
-      rmSync(dir, { recursive: true, force: true });
+      await remove(dir);
     },
   };
 }
 
-function urlOf(server: PrivatePostgres, database: string): string {
-  return server.connectionString.replace('@/zkraft?', `@/${database}?`);
+async function createDatabase(server: string, { migrated = true } = {}): Promise<string> {
+  const name = `test_${randomBytes(6).toString('hex')}`;
+  await execute(server, `CREATE DATABASE ${name} TEMPLATE ${migrated ? TEMPLATE : 'template0'}`);
+  return withDatabase(server, name);
 }
 
-/** Removes what test runs that were killed left behind. Folders in use are locked and stay. */
-async function sweepAbandoned(): Promise<void> {
+async function execute(connectionString: string, sql: string): Promise<void> {
+  const client = new Client({ connectionString });
+  client.on('error', () => {});
+  await client.connect();
+  try {
+    await client.query(sql);
+  } finally {
+    await client.end();
+  }
+}
+
+function withDatabase(connectionString: string, database: string): string {
+  return connectionString.replace('@/zkraft?', `@/${database}?`);
+}
+
+async function remove(dir: string): Promise<void> {
+  await removePrivatePostgres(dir);
+  rmSync(dir, { recursive: true, force: true });
+}
+
+/** Removes data directories left by interrupted test runs, once they have been unmodified for an hour. */
+async function removeAbandoned(): Promise<void> {
   for (const entry of readdirSync(tmpdir())) {
-    if (!entry.startsWith(PREFIX)) continue;
+    if (!entry.startsWith(DIRECTORY_PREFIX)) continue;
     const dir = join(tmpdir(), entry);
     try {
-      if (Date.now() - statSync(dir).mtimeMs < ABANDONED_MS) continue;
-      await removePrivatePostgres(dir);
-      rmSync(dir, { recursive: true, force: true });
+      if (Date.now() - statSync(dir).mtimeMs >= ABANDONED_AFTER_MS) await remove(dir);
     } catch {
-      // In use, or somebody else's.
+      // Skip a directory that cannot be removed, for example because a running server has locked it.
     }
   }
 }

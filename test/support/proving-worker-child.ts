@@ -1,8 +1,8 @@
 /**
- * A worker in a process of its own, with the real prover: `proving-worker-child.ts COORDINATOR ARTIFACTS_DIR MODE THREADS`.
+ * A worker process with the real prover. Usage: `proving-worker-child.js COORDINATOR ARTIFACTS_DIR MODE THREADS`.
  *
- * Started with an IPC channel, over which it is told `begin` and `end`. In between it measures how late the loop of its
- * main thread is, in which heartbeats are sent; at the end it says so and closes.
+ * The process measures its event-loop delay between the IPC messages `begin` and `end`, sends the result to the parent
+ * and exits.
  */
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { createProver, loadCircuit, openDirectoryArtifacts, type ProveMode } from '../../src/prover/index.ts';
@@ -10,7 +10,7 @@ import { startWorker } from '../../src/worker/index.ts';
 import { type LoopDelay, measureLoopDelay } from './loop-delay.ts';
 
 export interface Measured extends LoopDelay {
-  /** Cores in use by the process, all threads, while measuring. */
+  /** Average number of cores that the process used during the measurement. */
   readonly cores: number;
 }
 
@@ -28,19 +28,19 @@ const worker = await startWorker({
   softwareVersion: '0.0.0',
   logger: silentLogger,
 });
-const told = (what: string): Promise<void> =>
+const waitForMessage = (expected: string): Promise<void> =>
   new Promise((resolve) => {
     process.on('message', (message) => {
-      if (message === what) resolve();
+      if (message === expected) resolve();
     });
   });
 
-await told('begin');
+await waitForMessage('begin');
 const measured = measureLoopDelay();
-const [cpuBefore, beganAtMs] = [process.cpuUsage(), performance.now()];
-await told('end');
+const [cpuBefore, startMs] = [process.cpuUsage(), performance.now()];
+await waitForMessage('end');
 const cpu = process.cpuUsage(cpuBefore);
-const cores = (cpu.user + cpu.system) / 1e3 / (performance.now() - beganAtMs);
+const cores = (cpu.user + cpu.system) / 1e3 / (performance.now() - startMs);
 process.send?.({ ...measured(), cores } satisfies Measured);
 await worker.close();
 process.disconnect();

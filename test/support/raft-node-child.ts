@@ -1,21 +1,13 @@
 /**
- * One node of a replicated key-value map in a process of its own, told what to do over the channel of its parent.
- *
- * Started by `raft-processes.ts`. SIGTERM hands leadership over and ends it; anything else that ends it is the test's.
+ * Child process that runs one Raft node with a key-value state machine. `raft-processes.ts` controls the process over
+ * IPC. On SIGTERM, the node transfers leadership if it is the leader, and the process exits.
  */
 import { readFileSync } from 'node:fs';
+import { encodeKvCommand, KvMachine, kvResultCodec } from '../../bench/raft/kv/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { raftAdmin } from '../../src/common/rpc/index.ts';
-import {
-  createRaftAdminService,
-  encodeKvCommand,
-  grpcTransport,
-  KvMachine,
-  kvResultCodec,
-  openRaftNode,
-  type RaftNode,
-} from '../../src/raft/index.ts';
-import type { ChildAnswer, ChildOptions, ChildRequest } from './raft-processes.ts';
+import { createRaftAdminService, grpcTransport, openRaftNode, type RaftNode } from '../../src/raft/index.ts';
+import type { ChildOptions, ChildRequest, ChildResponse } from './raft-processes.ts';
 
 const options = JSON.parse(process.argv[2] ?? '{}') as ChildOptions;
 const machine = new KvMachine();
@@ -45,25 +37,25 @@ const node: RaftNode<string> = await openRaftNode<string>({
 });
 await node.start(machine);
 
-/** As many proposals at a time as asked, for so long; how many were committed, and how long each took. */
+/** Runs concurrent proposers for `durationMs` and returns the latency of each commit. */
 async function load(proposers: number, durationMs: number): Promise<unknown> {
   const latenciesMs: number[] = [];
   const endMs = performance.now() + durationMs;
   const propose = async (proposer: number): Promise<void> => {
     const data = encodeKvCommand({ kind: 'put', key: `load ${proposer}`, value: '.'.repeat(240) });
     while (performance.now() < endMs) {
-      const begunMs = performance.now();
+      const startMs = performance.now();
       await node.propose(data);
-      latenciesMs.push(performance.now() - begunMs);
+      latenciesMs.push(performance.now() - startMs);
     }
   };
-  const begunMs = performance.now();
+  const startMs = performance.now();
   await Promise.all(Array.from({ length: proposers }, (_, i) => propose(i)));
-  return { latenciesMs, elapsedMs: performance.now() - begunMs };
+  return { latenciesMs, elapsedMs: performance.now() - startMs };
 }
 
-async function answer(request: ChildRequest): Promise<unknown> {
-  switch (request.ask) {
+async function handle(request: ChildRequest): Promise<unknown> {
+  switch (request.kind) {
     case 'status':
       return node.status();
     case 'peers':
@@ -92,13 +84,13 @@ async function answer(request: ChildRequest): Promise<unknown> {
 }
 
 process.on('message', ({ id, request }: { id: number; request: ChildRequest }) => {
-  const say = (body: Omit<ChildAnswer, 'id'>): void => {
-    if (process.connected) process.send?.({ id, ...body } satisfies ChildAnswer);
+  const respond = (body: Omit<ChildResponse, 'id'>): void => {
+    if (process.connected) process.send?.({ id, ...body } satisfies ChildResponse);
   };
-  answer(request).then(
-    (value) => say({ value }),
+  handle(request).then(
+    (value) => respond({ value }),
     (error: { code?: string; message: string }) =>
-      say({ error: { code: error.code ?? 'internal', message: error.message } }),
+      respond({ error: { code: error.code ?? 'internal', message: error.message } }),
   );
 });
 process.on('SIGTERM', () => {
@@ -108,4 +100,4 @@ process.on('SIGTERM', () => {
   );
 });
 process.on('disconnect', () => process.exit(0));
-process.send?.({ id: 0, value: 'ready' } satisfies ChildAnswer);
+process.send?.({ id: 0, value: 'ready' } satisfies ChildResponse);

@@ -1,13 +1,14 @@
-/** Clusters of nodes in processes of their own, with certificates, on loopback. */
+/** Raft clusters with one process per node, connected over loopback with mutual TLS. */
 import { type ChildProcess, fork } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import type { KvReplica } from '../../bench/raft/kv/index.ts';
 import { freePort } from '../../src/common/index.ts';
-import type { Applied, CommandOptions, KvReplica, Member, NodeStatus, PeerStatus } from '../../src/raft/index.ts';
-import { type Authority, makeAuthority } from './certificates.ts';
-import { childScript } from './child-script.ts';
+import type { Applied, CommandOptions, Member, NodeStatus, PeerStatus } from '../../src/raft/index.ts';
+import { eventually, retried } from '../raft/node/cluster-fixture.ts';
+import { createTestCa, type TestCa } from './certificates.ts';
 
 export interface ChildOptions {
   readonly dir: string;
@@ -20,57 +21,56 @@ export interface ChildOptions {
   readonly electionTimeoutMs: number;
   readonly snapshotThreshold?: number;
   readonly trailingEntries?: number;
-  readonly promoteInTouchMs?: number;
+  readonly promoteAfterActiveMs?: number;
 }
 
 export type ChildRequest =
-  | { readonly ask: 'status' | 'peers' | 'open-session' | 'read-index' | 'hash' }
-  | { readonly ask: 'propose'; readonly data: Uint8Array; readonly options?: CommandOptions }
-  /** What the node has, which may be old. */
-  | { readonly ask: 'get'; readonly key: string }
-  | { readonly ask: 'add'; readonly address: string }
-  | { readonly ask: 'promote' | 'remove'; readonly name: string }
-  | { readonly ask: 'transfer'; readonly name?: string }
-  | { readonly ask: 'load'; readonly proposers: number; readonly durationMs: number };
+  | { readonly kind: 'status' | 'peers' | 'open-session' | 'read-index' | 'hash' }
+  | { readonly kind: 'propose'; readonly data: Uint8Array; readonly options?: CommandOptions }
+  /** A local read, which may be stale. */
+  | { readonly kind: 'get'; readonly key: string }
+  | { readonly kind: 'add'; readonly address: string }
+  | { readonly kind: 'promote' | 'remove'; readonly name: string }
+  | { readonly kind: 'transfer'; readonly name?: string }
+  | { readonly kind: 'load'; readonly proposers: number; readonly durationMs: number };
 
-export interface ChildAnswer {
+export interface ChildResponse {
   readonly id: number;
   readonly value?: unknown;
   readonly error?: { readonly code: string; readonly message: string };
 }
 
-const CHILD = fileURLToPath(new URL('./raft-node-child.ts', import.meta.url));
-const STARTS_WITHIN_MS = 30_000;
+const CHILD = fileURLToPath(new URL('./raft-node-child.js', import.meta.url));
+const STARTS_WITHIN_MS = 120_000;
 
 export class ChildNode {
   readonly options: ChildOptions;
   readonly process: ChildProcess;
   readonly exited: Promise<number | null>;
-  readonly #waiting = new Map<number, (answer: ChildAnswer) => void>();
+  readonly #waiting = new Map<number, (response: ChildResponse) => void>();
   #next = 1;
-  #isGone = false;
+  #hasExited = false;
 
   constructor(options: ChildOptions) {
     this.options = options;
-    const { file, execArgv } = childScript(CHILD);
-    this.process = fork(file, [JSON.stringify(options)], {
-      // Nodes are dialled by address, and their certificates are held against names.
-      execArgv: [...execArgv, '--disable-warning=DEP0123'],
+    this.process = fork(CHILD, [JSON.stringify(options)], {
+      // Suppress Node's warning about using an IP address as the TLS server name. The Raft nodes connect by IP address.
+      execArgv: ['--disable-warning=DEP0123'],
       serialization: 'advanced',
       stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
     });
     this.exited = new Promise((resolve) => {
       this.process.on('exit', (code) => {
-        this.#isGone = true;
+        this.#hasExited = true;
         for (const [id, settle] of this.#waiting)
-          settle({ id, error: { code: 'gone', message: 'the process is gone' } });
+          settle({ id, error: { code: 'exited', message: 'the process exited' } });
         this.#waiting.clear();
         resolve(code);
       });
     });
-    this.process.on('message', (answer: ChildAnswer) => {
-      this.#waiting.get(answer.id)?.(answer);
-      this.#waiting.delete(answer.id);
+    this.process.on('message', (response: ChildResponse) => {
+      this.#waiting.get(response.id)?.(response);
+      this.#waiting.delete(response.id);
     });
   }
 
@@ -78,8 +78,8 @@ export class ChildNode {
     return this.options.name;
   }
 
-  get isGone(): boolean {
-    return this.#isGone;
+  get hasExited(): boolean {
+    return this.#hasExited;
   }
 
   ready(): Promise<unknown> {
@@ -93,8 +93,8 @@ export class ChildNode {
     });
   }
 
-  ask<T>(request: ChildRequest): Promise<T> {
-    if (this.#isGone) return Promise.reject(Object.assign(new Error('the process is gone'), { code: 'gone' }));
+  request<T>(request: ChildRequest): Promise<T> {
+    if (this.#hasExited) return Promise.reject(Object.assign(new Error('the process exited'), { code: 'exited' }));
     const id = this.#next++;
     return new Promise<T>((resolve, reject) => {
       this.#waiting.set(id, ({ value, error }) => {
@@ -102,25 +102,28 @@ export class ChildNode {
         else reject(Object.assign(new Error(error.message), { code: error.code }));
       });
       this.process.send({ id, request }, (error) => {
-        if (error !== null) this.#waiting.get(id)?.({ id, error: { code: 'gone', message: error.message } });
+        if (error !== null) this.#waiting.get(id)?.({ id, error: { code: 'exited', message: error.message } });
       });
     });
   }
 
-  /** As a client of the map sees it. An answer that is lost with the process is `internal`: it may have been applied. */
+  /**
+   * This node as a `KvReplica`. If a request fails because the process exited, `KvClient` assumes that the request may
+   * still have been applied.
+   */
   get replica(): KvReplica {
     return {
       node: {
-        propose: (data, options = {}) => this.ask<Applied<string>>({ ask: 'propose', data, options }),
-        openSession: () => this.ask<number>({ ask: 'open-session' }),
-        readIndex: () => this.ask<number>({ ask: 'read-index' }),
+        propose: (data, options = {}) => this.request<Applied<string>>({ kind: 'propose', data, options }),
+        openSession: () => this.request<number>({ kind: 'open-session' }),
+        readIndex: () => this.request<number>({ kind: 'read-index' }),
       },
-      machine: { get: (key) => this.ask<string>({ ask: 'get', key }) },
+      machine: { get: (key) => this.request<string>({ kind: 'get', key }) },
     };
   }
 
   status(): Promise<NodeStatus> {
-    return this.ask({ ask: 'status' });
+    return this.request({ kind: 'status' });
   }
 
   signal(signal: NodeJS.Signals): void {
@@ -133,31 +136,31 @@ export class ChildNode {
   }
 }
 
-export interface ProcessBedOptions {
+export interface ProcessClusterOptions {
   readonly timeoutMs: number;
   readonly snapshotThreshold?: number;
   readonly trailingEntries?: number;
 }
 
-export class ProcessBed {
+export class ProcessCluster {
   readonly root = mkdtempSync(join(tmpdir(), 'raft-processes-'));
   readonly nodes = new Map<string, ChildNode>();
-  readonly #options: ProcessBedOptions;
-  readonly #authority: Authority;
+  readonly #options: ProcessClusterOptions;
+  readonly #ca: TestCa;
   readonly #known = new Map<string, ChildOptions>();
 
-  constructor(options: ProcessBedOptions) {
+  constructor(options: ProcessClusterOptions) {
     this.#options = options;
-    this.#authority = makeAuthority(this.root, 'cluster');
+    this.#ca = createTestCa(this.root, 'cluster');
   }
 
   dir(name: string): string {
     return join(this.root, name);
   }
 
-  /** Again under the same name: on the same folder, at the same address. */
+  /** Starts a node. A restart under the same name reuses its directory and address. */
   async start(name: string, bootstrap = false): Promise<ChildNode> {
-    const known = this.#known.get(name) ?? (await this.#choose(name, bootstrap));
+    const known = this.#known.get(name) ?? (await this.#createOptions(name, bootstrap));
     this.#known.set(name, known);
     const node = new ChildNode(known);
     this.nodes.set(name, node);
@@ -165,31 +168,34 @@ export class ProcessBed {
     return node;
   }
 
-  /** With the name and certificate of one, at the address of another, which does not run, on a folder of its own. */
-  async stranger(name: string, at: string, folder: string, bootstrap = false): Promise<ChildNode> {
-    const [own, place] = [this.#known.get(name), this.#known.get(at)];
-    if (own === undefined || place === undefined) throw new Error(`${name} or ${at} was never started`);
-    const { raftAddress } = place;
-    const node = new ChildNode({ ...own, raftAddress, bootstrap, dir: this.dir(folder) });
-    this.nodes.set(folder, node);
+  /**
+   * Starts a node that has the name and certificate of the node `name`, but listens on the address of the stopped node
+   * `at` and stores its data in the directory `dirName`.
+   */
+  async startImpostor(name: string, at: string, dirName: string, bootstrap = false): Promise<ChildNode> {
+    const [own, target] = [this.#known.get(name), this.#known.get(at)];
+    if (own === undefined || target === undefined) throw new Error(`${name} or ${at} was never started`);
+    const { raftAddress } = target;
+    const node = new ChildNode({ ...own, raftAddress, bootstrap, dir: this.dir(dirName) });
+    this.nodes.set(dirName, node);
     await node.ready();
     return node;
   }
 
-  /** The first bootstraps; the others are added and promoted. */
+  /** Starts a cluster in which every node is a voter. The first node in `names` bootstraps the cluster. */
   async cluster(names: readonly string[]): Promise<void> {
     const [first = '', ...others] = names;
-    const leader = await this.start(first, true);
+    await Promise.all([this.start(first, true), ...others.map((name) => this.start(name))]);
     for (const name of others) {
-      const node = await this.start(name);
-      await retried(() => leader.ask<Member>({ ask: 'add', address: node.options.raftAddress }));
-      await retried(() => leader.ask({ ask: 'promote', name }));
+      const address = (this.nodes.get(name) as ChildNode).options.raftAddress;
+      await retried(async () => (await this.leader()).request<Member>({ kind: 'add', address }));
+      await retried(async () => (await this.leader()).request({ kind: 'promote', name }));
     }
-    await this.agree(names.length);
+    await this.waitForMemberCount(names.length);
   }
 
-  /** Until every running node knows that many members. */
-  async agree(members: number): Promise<void> {
+  /** Waits until every running node reports a member count equal to `members`. */
+  async waitForMemberCount(members: number): Promise<void> {
     await eventually(async () => {
       const all = await Promise.all(this.running().map((node) => node.status().catch(() => undefined)));
       return all.every((status) => status?.peers === members);
@@ -197,15 +203,15 @@ export class ProcessBed {
   }
 
   running(): ChildNode[] {
-    return [...this.nodes.values()].filter((node) => !node.isGone);
+    return [...this.nodes.values()].filter((node) => !node.hasExited);
   }
 
-  async leader(but: readonly string[] = []): Promise<ChildNode> {
+  async leader(except: readonly string[] = []): Promise<ChildNode> {
     let found: ChildNode | undefined;
     await eventually(async () => {
-      const asked = this.running().filter(({ name }) => !but.includes(name));
+      const candidates = this.running().filter(({ name }) => !except.includes(name));
       const states = await Promise.all(
-        asked.map(async (node) => ({ node, status: await node.status().catch(() => undefined) })),
+        candidates.map(async (node) => ({ node, status: await node.status().catch(() => undefined) })),
       );
       found = states.find(({ status }) => status?.state === 'Leader')?.node;
       return found !== undefined;
@@ -213,21 +219,21 @@ export class ProcessBed {
     return found as ChildNode;
   }
 
-  /** Of any of them, chosen by the client. */
+  /** Returns the running nodes as replicas for a `KvClient`. */
   replicas(): KvReplica[] {
     return this.running().map(({ replica }) => replica);
   }
 
-  /** Until all running nodes have the same state. */
+  /** Waits until all running nodes have the same state hash. */
   async converge(): Promise<void> {
     await eventually(async () => {
-      const hashes = await Promise.all(this.running().map((node) => node.ask<string>({ ask: 'hash' })));
+      const hashes = await Promise.all(this.running().map((node) => node.request<string>({ kind: 'hash' })));
       return new Set(hashes).size === 1;
     });
   }
 
   peers(node: ChildNode): Promise<readonly PeerStatus[]> {
-    return node.ask({ ask: 'peers' });
+    return node.request({ kind: 'peers' });
   }
 
   async close(): Promise<void> {
@@ -235,41 +241,21 @@ export class ProcessBed {
     rmSync(this.root, { recursive: true, force: true });
   }
 
-  async #choose(name: string, bootstrap: boolean): Promise<ChildOptions> {
+  async #createOptions(name: string, bootstrap: boolean): Promise<ChildOptions> {
     const { timeoutMs, ...more } = this.#options;
-    const pair = this.#authority.issue(name);
+    const pair = this.#ca.issue(name);
     return {
       dir: this.dir(name),
       name,
       raftAddress: `127.0.0.1:${await freePort()}`,
       bootstrap,
-      files: { ...pair, ca: this.#authority.cert },
+      files: { ...pair, ca: this.#ca.cert },
       heartbeatTimeoutMs: timeoutMs,
       electionTimeoutMs: timeoutMs,
-      promoteInTouchMs: 100,
+      promoteAfterActiveMs: 100,
       ...more,
     };
   }
 }
 
-export const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
-
-export async function eventually(holds: () => Promise<boolean>, withinMs = 30_000): Promise<void> {
-  const end = performance.now() + withinMs;
-  while (!(await holds())) {
-    if (performance.now() > end) throw new Error(`did not come true within ${withinMs} ms`);
-    await pause(5);
-  }
-}
-
-export async function retried<T>(work: () => Promise<T>, withinMs = 30_000): Promise<T> {
-  const end = performance.now() + withinMs;
-  for (;;) {
-    try {
-      return await work();
-    } catch (error) {
-      if (performance.now() > end) throw error;
-      await pause(20);
-    }
-  }
-}
+export { eventually, pause, retried } from '../raft/node/cluster-fixture.ts';

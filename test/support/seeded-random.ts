@@ -1,4 +1,4 @@
-/** Random values that are the same in every run: a failure can be repeated. (splitmix64, not for secrets) */
+/** A seeded random number generator (splitmix64) for reproducible tests. It is not cryptographically secure. */
 const MASK = 0xffffffffffffffffn;
 
 export class SeededRandom {
@@ -16,7 +16,7 @@ export class SeededRandom {
     return z ^ (z >> 31n);
   }
 
-  /** An integer in [0, limit). */
+  /** Returns an integer in [0, limit). */
   below(limit: number): number {
     return Number(this.u64() % BigInt(limit));
   }

@@ -1,22 +1,20 @@
-/**
- * Merkle keys that tests share: `scripts/test.mjs` names a folder for its whole run, where each depth is made once, by
- * whoever needs it first. A test file that runs by itself makes its own.
- */
+/** Merkle circuit keys from the fixture cache. The keys for each tree depth are generated on first use. */
+import { join } from 'node:path';
 import {
   type ArtifactStore,
   openDirectoryArtifacts,
   publishCircuit,
   setUpMerkleCircuit,
 } from '../../src/prover/index.ts';
+import { fixtureDirectory } from './fixture-cache.ts';
 
-/** Leaves `dir`, a folder of artifacts, as `zkraft setup` with these depths does. */
+/** Fills the artifact directory `dir` as `zkraft setup` would for these depths. */
 export async function putMerkleKeys(dir: string, depths: readonly number[]): Promise<ArtifactStore> {
   const store = await openDirectoryArtifacts(dir);
-  const shared = process.env.ZKRAFT_TEST_KEYS;
-  const made = shared === undefined ? store : await openDirectoryArtifacts(shared);
+  const cache = await openDirectoryArtifacts(join(fixtureDirectory(), 'merkle'));
   for (const depth of depths) {
-    const { circuitId } = await setUpMerkleCircuit({ depth, artifacts: made });
-    if (made !== store) await publishCircuit(made, store, circuitId);
+    const { circuitId } = await setUpMerkleCircuit({ depth, artifacts: cache });
+    await publishCircuit(cache, store, circuitId);
   }
   return store;
 }

@@ -1,7 +1,12 @@
 /**
- * Keys of known trapdoor, and proofs simulated with it: as many valid proofs, for any public signals, as a test wants,
- * without a circuit. With A = a G1 and B = b G2 drawn at will,
- *   C = (a b - alpha beta - (IC_0 + sum of s_i IC_i) gamma) / delta   as multiples of the generators
+ * Simulates valid Groth16 proofs for arbitrary public signals, without a circuit, using a key with a known trapdoor.
+ *
+ * The proof is (a * G1, b * G2, c * G1), where:
+ * - G1 and G2 are the group generators.
+ * - The scalars a and b are random.
+ * - The scalar c is (a * b - alpha * beta - (IC_0 + sum of s_i * IC_i) * gamma) / delta.
+ * - The s_i are the public signals.
+ * - The scalars alpha, beta, gamma, delta and IC_i are the discrete logarithms of the key's points.
  */
 import type { Groth16Proof, VerificationKey } from '../../src/prover/formats/index.ts';
 import { Fr, G1, G2, g1ToJson, g2ToJson } from '../../src/prover/reference/index.ts';
@@ -10,7 +15,10 @@ import type { SeededRandom } from './seeded-random.ts';
 
 export interface SimulatedKey {
   readonly key: VerificationKey;
-  /** `publics` are below r. `multiples`: a and b, where a test wants peculiar ones; 0 is the point at infinity. */
+  /**
+   * Simulates a proof for the public signals `publics`, which must be canonical Fr elements. `multiples` replaces the
+   * random scalars of the proof points A and B; a scalar of 0 gives the point at infinity.
+   */
   prove(
     random: SeededRandom,
     publics: readonly bigint[],
@@ -18,7 +26,7 @@ export interface SimulatedKey {
   ): { proof: Groth16Proof; publicSignals: string[] };
 }
 
-/** As snarkjs writes infinity. */
+/** The point at infinity in snarkjs JSON format. */
 const INFINITY = {
   g1: ['0', '1', '0'],
   g2: [
@@ -30,7 +38,7 @@ const INFINITY = {
 export const timesG1 = (k: bigint) => (k === 0n ? INFINITY.g1 : g1ToJson(finite(G1.multiply(G1.generator, k))));
 export const timesG2 = (k: bigint) => (k === 0n ? INFINITY.g2 : g2ToJson(finite(G2.multiply(G2.generator, k))));
 
-/** `inputs`: the IC's multiples of the generator, where a test wants peculiar ones. */
+/** Generates a key with a random trapdoor. `inputs` overrides the discrete logarithms of the IC points. */
 export function simulatedKey(random: SeededRandom, nPublic: number, inputs?: readonly bigint[]): SimulatedKey {
   const draw = () => random.bigintBelow(Fr.modulus - 1n) + 1n;
   const [alpha, beta, gamma, delta] = [draw(), draw(), draw(), draw()];

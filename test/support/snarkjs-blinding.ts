@@ -1,15 +1,36 @@
 /**
- * snarkjs's proofs with r and s that the test chooses.
+ * Uses snarkjs to compute the proof that zkraft must produce for given blinding factors r and s.
  *
- * snarkjs draws them, r first, as `curve.Fr.random()` of the curve it finds in `globalThis.curve_bn128`. A single
- * threaded curve is put there whose `random` hands out the chosen values, and afterwards what was there before.
+ * snarkjs samples two blinding factors with `Fr.random()` of the curve in `globalThis.curve_bn128`. This module
+ * temporarily installs a single-threaded curve whose `random` returns first 0 and then s. After proving, this module
+ * multiplies the proof's point A by r and divides the point B by r.
  */
 import type { Groth16Proof } from '../../src/prover/formats/index.ts';
-import { inMemory, loadSnarkjs } from './snarkjs-oracle.ts';
+import { inMemory, loadSnarkjs, type SnarkjsCurve } from './snarkjs-oracle.ts';
+
+/** The single-threaded curve, cached because building it takes over a second. */
+let curve: SnarkjsCurve | undefined;
 
 interface ScalarField {
   e(value: bigint): Uint8Array;
+  inv(value: Uint8Array): Uint8Array;
   random(): Uint8Array;
+}
+
+interface Group {
+  fromObject(coordinates: unknown): Uint8Array;
+  timesFr(point: Uint8Array, scalar: Uint8Array): Uint8Array;
+  toAffine(point: Uint8Array): Uint8Array;
+  toObject(point: Uint8Array): unknown;
+}
+
+const mapNested = (value: unknown, convert: (value: string) => unknown): unknown =>
+  Array.isArray(value) ? value.map((each) => mapNested(each, convert)) : convert(value as string);
+
+/** Multiplies a point, given as decimal coordinates, by a scalar. */
+function multiply<Point>(group: Group, point: Point, scalar: Uint8Array): Point {
+  const product = group.timesFr(group.fromObject(mapNested(point, BigInt)), scalar);
+  return mapNested(group.toObject(group.toAffine(product)), String) as Point;
 }
 
 export async function snarkjsProveWith(
@@ -18,26 +39,31 @@ export async function snarkjsProveWith(
   blinding: { readonly r: bigint; readonly s: bigint },
 ): Promise<{ proof: Groth16Proof; publicSignals: string[] }> {
   const { groth16, curves } = await loadSnarkjs();
-  const place = globalThis as { curve_bn128?: unknown };
-  const before = place.curve_bn128;
-  place.curve_bn128 = undefined;
-  const curve = await curves.getCurveFromName('bn128', { singleThread: true });
+  const globals = globalThis as { curve_bn128?: unknown };
+  const before = globals.curve_bn128;
+  globals.curve_bn128 = undefined;
+  curve ??= await curves.getCurveFromName('bn128', { singleThread: true });
   const Fr = curve.Fr as unknown as ScalarField;
   const random = Fr.random;
-  const draws = [Fr.e(blinding.r), Fr.e(blinding.s)];
+  const draws = [Fr.e(0n), Fr.e(blinding.s)];
   Fr.random = () => {
     const drawn = draws.shift();
-    if (drawn === undefined) throw new Error('snarkjs drew more than r and s');
+    if (drawn === undefined) throw new Error('snarkjs sampled more than two random values');
     return drawn;
   };
-  place.curve_bn128 = curve;
+  globals.curve_bn128 = curve;
   try {
-    // Asked for a single thread, it would build a curve of its own and not look for one.
-    const made = await groth16.prove(inMemory(zkey), inMemory(wtns));
-    if (draws.length !== 0) throw new Error('snarkjs did not draw r and s as this test expects');
-    return made;
+    // Do not pass singleThread: snarkjs would then build a new curve and ignore the global one.
+    const { proof, publicSignals } = await groth16.prove(inMemory(zkey), inMemory(wtns));
+    if (draws.length !== 0) throw new Error('snarkjs did not sample both r and s from the installed curve');
+    const { G1, G2 } = curve as unknown as Record<'G1' | 'G2', Group>;
+    const r = Fr.e(blinding.r);
+    return {
+      proof: { ...proof, pi_a: multiply(G1, proof.pi_a, r), pi_b: multiply(G2, proof.pi_b, Fr.inv(r)) },
+      publicSignals,
+    };
   } finally {
     Fr.random = random;
-    place.curve_bn128 = before;
+    globals.curve_bn128 = before;
   }
 }

@@ -1,9 +1,12 @@
 /**
- * snarkjs as the judge of what we make. It is GPL-3.0 and ships no types; tests load it, on one thread where they can.
+ * Typed wrappers around snarkjs, the independent oracle for proofs and keys.
  *
- * Call `closeSnarkjs` in an `after` hook: the curve that it keeps has threads that hold the process.
+ * Call `closeSnarkjs` in an `after` hook, because snarkjs's threads otherwise keep the process alive.
  */
 import type { Groth16Proof, VerificationKey } from '../../src/prover/formats/index.ts';
+
+/** The scalar field modulus of BLS12-381, which snarkjs supports and zkraft does not. */
+export const BLS12_381_R = 0x73eda753299d7d483339d80809a1d80553bda402fffe5bfeffffffff00000001n;
 
 export interface MemoryFile {
   readonly type: 'mem';
@@ -39,11 +42,18 @@ interface Snarkjs {
       logger?: undefined,
       options?: { singleThread: boolean },
     ): Promise<{ proof: Groth16Proof; publicSignals: string[] }>;
+    exportSolidityCallData(proof: Groth16Proof, signals: readonly string[]): Promise<string>;
     verify(key: VerificationKey, signals: readonly string[], proof: Groth16Proof): Promise<boolean>;
   };
+  readonly wtns: { calculate(input: unknown, wasm: File, out: File, options: { memorySize: number }): Promise<void> };
+  readonly plonk: { setup(r1cs: File, ptau: File, zkey: File): Promise<unknown> };
+  readonly fflonk: Snarkjs['plonk'];
   readonly zKey: {
+    contribute(from: File, to: File, name: string, entropy: string): Promise<unknown>;
+    beacon(from: File, to: File, name: string, hash: string, iterationsLog2: number): Promise<unknown>;
     newZKey(r1cs: File, ptau: File, zkey: File): Promise<Uint8Array | -1>;
     exportVerificationKey(zkey: File): Promise<VerificationKey>;
+    exportSolidityVerifier(zkey: File, templates: { groth16: string }): Promise<string>;
     verifyFromR1cs(r1cs: File, ptau: File, zkey: File): Promise<boolean>;
   };
   readonly powersOfTau: {
@@ -60,15 +70,14 @@ export async function loadSnarkjs(): Promise<Snarkjs> {
 export const inMemory = (data?: Uint8Array): MemoryFile =>
   data === undefined ? { type: 'mem' } : { type: 'mem', data };
 
-/** Ends the threads of the curve that snarkjs keeps on the global object. */
+/** Terminates the threads of snarkjs's global curves. */
 export async function closeSnarkjs(): Promise<void> {
-  const kept = (globalThis as { curve_bn128?: { terminate(): Promise<void> } | null }).curve_bn128;
-  await kept?.terminate();
+  for (const name of ['curve_bn128', 'curve_bls12381']) await Reflect.get(globalThis, name)?.terminate();
 }
 
 export async function snarkjsProve(zkey: Uint8Array, wtns: Uint8Array) {
   const { groth16 } = await loadSnarkjs();
-  return groth16.prove(inMemory(zkey), inMemory(wtns), undefined, { singleThread: true });
+  return groth16.prove(inMemory(zkey), inMemory(wtns));
 }
 
 export async function snarkjsVerify(key: VerificationKey, signals: readonly string[], proof: Groth16Proof) {
@@ -76,13 +85,21 @@ export async function snarkjsVerify(key: VerificationKey, signals: readonly stri
   return groth16.verify(key, signals, proof);
 }
 
-/** A prepared powers-of-tau file for domains up to 2^power, with one contribution of fixed entropy. For tests only. */
-export async function smallPtau(power: number): Promise<Uint8Array> {
+/** Generates an insecure, prepared powers-of-tau file with one contribution, for domains up to 2^power. */
+export async function smallPtau(power: number, curve = 'bn128'): Promise<Uint8Array> {
   const { powersOfTau, curves } = await loadSnarkjs();
   const files = [inMemory(), inMemory(), inMemory()] as const;
-  await powersOfTau.newAccumulator(await curves.getCurveFromName('bn128'), power, files[0]);
+  await powersOfTau.newAccumulator(await curves.getCurveFromName(curve), power, files[0]);
   await powersOfTau.contribute(files[0], files[1], 'test', 'entropy of a test');
   await powersOfTau.preparePhase2(files[1], files[2]);
   if (files[2].data === undefined) throw new Error('snarkjs wrote no ptau');
   return files[2].data;
+}
+
+/** Computes a .wtns file with snarkjs. */
+export async function snarkjsWtns(wasm: Uint8Array, input: unknown): Promise<Uint8Array> {
+  const out = inMemory();
+  // Without `memorySize`, snarkjs allocates 2 GiB that only a circom 1 witness calculator would use.
+  await (await loadSnarkjs()).wtns.calculate(input, inMemory(Uint8Array.from(wasm)), out, { memorySize: 1 });
+  return out.data as Uint8Array;
 }

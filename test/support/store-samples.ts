@@ -1,23 +1,32 @@
-/** Tasks and projections for tests of the store: well formed, and different by their seed. */
-import { sha256 } from '../../src/common/index.ts';
-import type { NewTask, TaskProjection } from '../../src/store/index.ts';
+/** Sample data for store tests: new tasks, and the task state updates that the leader writes to the database. */
+import { fromBytesBE, sha256 } from '../../src/common/index.ts';
+import type { NewBatch, NewTask, TaskProjection } from '../../src/store/index.ts';
+import { merkleTask } from '../../src/tasks/index.ts';
 
-/** A task whose content follows from `seed`; equal seeds are equal requests. */
+const element = (seed: string, name: string): bigint => fromBytesBE(sha256(seed, name).subarray(1));
+
+/** Builds the payload and input of a depth-8 Merkle task. The task is unprovable: the path does not match the root. */
+export function sampleContent(seed: string, leafIndex = 1): Pick<NewTask, 'payload' | 'input'> {
+  const siblings = new Array<bigint>(8).fill(element(seed, 'sibling'));
+  return merkleTask({ root: element(seed, 'root'), leaf: element(seed, 'leaf'), leafIndex, siblings }, 0n);
+}
+
+/** Builds a batch from `seed`, with one item for each leaf index. */
+export function sampleBatch(seed: string, leafIndices: readonly number[], overrides: Partial<NewBatch> = {}): NewBatch {
+  const { payload: _payload, input: _input, ...shared } = sampleTask(seed);
+  const items = leafIndices.map((leafIndex) => sampleContent(seed, leafIndex));
+  return { ...shared, contentHash: sha256(seed, ` batch ${leafIndices}`), items, ...overrides };
+}
+
+/** Builds a task from `seed`. Equal seeds produce identical requests. */
 export function sampleTask(seed: string, overrides: Partial<NewTask> = {}): NewTask {
-  const leaves = new Uint8Array(64);
-  // The first byte stays zero, so that both are canonical field elements.
-  leaves.set(sha256(seed, 'leaf 0').subarray(1), 1);
-  leaves.set(sha256(seed, 'leaf 1').subarray(1), 33);
   return {
     owner: 'alice',
     contentHash: sha256(seed),
     circuitId: 'merkle-8',
     circuitDigest: 'ab'.repeat(32),
-    depth: 8,
-    leafIndex: 1,
-    leaves,
-    root: sha256(seed, 'root'),
-    externalHash: new Uint8Array(32),
+    ...sampleContent(seed),
+    group: seed,
     priority: 5,
     requestId: `request-${seed}`,
     fresh: false,
@@ -25,7 +34,7 @@ export function sampleTask(seed: string, overrides: Partial<NewTask> = {}): NewT
   };
 }
 
-const NOTHING: Omit<TaskProjection, 'taskId' | 'fenceIndex' | 'status'> = {
+const EMPTY_PROJECTION: Omit<TaskProjection, 'taskId' | 'fenceIndex' | 'status'> = {
   attempt: 0,
   workerId: null,
   leaseEpoch: null,
@@ -39,17 +48,17 @@ const NOTHING: Omit<TaskProjection, 'taskId' | 'fenceIndex' | 'status'> = {
 };
 
 export function pending(taskId: string, fenceIndex: number, overrides: Partial<TaskProjection> = {}): TaskProjection {
-  return { ...NOTHING, taskId, fenceIndex, status: 'pending', ...overrides };
+  return { ...EMPTY_PROJECTION, taskId, fenceIndex, status: 'pending', ...overrides };
 }
 
 export function assigned(taskId: string, fenceIndex: number, overrides: Partial<TaskProjection> = {}): TaskProjection {
   const lease = { attempt: 1, workerId: 'worker-1', leaseEpoch: fenceIndex };
-  return { ...NOTHING, taskId, fenceIndex, status: 'assigned', ...lease, ...overrides };
+  return { ...EMPTY_PROJECTION, taskId, fenceIndex, status: 'assigned', ...lease, ...overrides };
 }
 
 export function completed(taskId: string, fenceIndex: number, overrides: Partial<TaskProjection> = {}): TaskProjection {
   return {
-    ...NOTHING,
+    ...EMPTY_PROJECTION,
     taskId,
     fenceIndex,
     status: 'completed',
@@ -65,7 +74,7 @@ export function completed(taskId: string, fenceIndex: number, overrides: Partial
 
 export function failed(taskId: string, fenceIndex: number, overrides: Partial<TaskProjection> = {}): TaskProjection {
   return {
-    ...NOTHING,
+    ...EMPTY_PROJECTION,
     taskId,
     fenceIndex,
     status: 'failed',

@@ -1,25 +1,28 @@
 /**
- * Traces of system calls by `strace -f`, and what they say of syncs.
+ * Records system calls with `strace -f` and checks the order of writes and syncs.
  *
- * A line of a trace begins with the thread. A call that another thread cuts into is two lines, `<unfinished ...>` and
- * `<... fdatasync resumed>`; the second stands where the call came back.
+ * Each trace line starts with a thread ID. A call that overlaps another thread's call is split into `<unfinished ...>`
+ * at its start and `<... fdatasync resumed>` at its return.
  */
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 
-/** `false`, or why tests that trace are skipped. */
+/** The reason to skip tests that need strace, or `false` if strace works. */
 export const WITHOUT_STRACE: string | false =
   spawnSync('strace', ['-o', '/dev/null', 'true']).status === 0
     ? false
-    : 'SKIPPED: strace is missing or may not trace here; install it to see the fsyncs';
+    : 'strace is not installed or is not permitted to trace processes';
 
 /**
- * Runs Node, with what it starts, and gives the lines of its writes and syncs, in the order in which they happened. With
- * `paths` a descriptor reads `23</path/of/it>`. Throws with the standard error of a command that fails.
+ * Runs Node.js and its children under strace, and returns the write and sync calls in order. If the command fails,
+ * throws an error that contains the command's standard error output.
+ * - `trace`: the path of strace's output file.
+ * - `args`: the arguments for Node.js.
+ * - `paths`: whether file descriptors include their path, as in `23</path/to/file>`.
  */
 export function tracedNode(trace: string, args: readonly string[], { paths = false } = {}): string[] {
   const calls = ['-e', 'trace=write,fdatasync,fsync', '-s', '2000', '-o', trace];
-  const node = [process.execPath, '--import', 'tsx', ...args];
+  const node = [process.execPath, ...args];
   const { status, stderr } = spawnSync('strace', ['-f', ...(paths ? ['-y'] : []), ...calls, ...node], {
     encoding: 'utf8',
   });
@@ -27,11 +30,11 @@ export function tracedNode(trace: string, args: readonly string[], { paths = fal
   return readFileSync(trace, 'utf8').split('\n');
 }
 
-/** What a line writes to, as `isSynced` wants it; `undefined` if it writes nothing. */
+/** Returns the descriptor of a `write` call in the form that `isSynced` takes, or `undefined` for other lines. */
 export const writtenTo = (line: string | undefined): string | undefined =>
   /\bwrite\((\d+(?:<[^>]*>)?),/.exec(line ?? '')?.[1];
 
-/** Whether a sync of the descriptor began in these lines and came back with success. */
+/** Checks whether a sync of `descriptor` both started and succeeded within `lines`. */
 export function isSynced(lines: readonly string[], descriptor: string): boolean {
   const begins = (line: string): boolean => /\bf(data)?sync\(/.test(line) && line.includes(`sync(${descriptor}`);
   return lines.some((line, i) => {

@@ -1,49 +1,49 @@
-/** A verification key on the kernels, in a memory of its own, and what tests ask of it. */
+/** A test harness that runs the WebAssembly verifier directly, with one prepared key in a private memory. */
 import { randomBytes } from 'node:crypto';
 import type { ErrorCode } from '../../src/common/index.ts';
 import type { VerificationKey } from '../../src/prover/formats/index.ts';
 import {
-  type BadMember,
   type BatchItem,
   batchWorkBytes,
+  type InvalidItem,
   preparationBytes,
   prepareVerificationKey,
   verificationWorkBytes,
   verify,
   verifyBatch,
 } from '../../src/prover/wasm/index.ts';
-import { FREE_AT, laneKernels } from './lane-kernels.ts';
-import { refusalCode } from './refusals.ts';
+import { thrownCode } from './coded-errors.ts';
+import { FREE_AT, laneKernels } from './kernels.ts';
 
 const PAGE = 65_536;
 
 export interface VerificationBench {
   verify(item: BatchItem): boolean;
-  /** true, false, or the code of the refusal. */
-  answer(item: BatchItem): boolean | ErrorCode;
-  batch(items: readonly BatchItem[], random?: (count: number) => Uint8Array): BadMember[];
+  /** Verifies a proof, but returns the error code instead of throwing if the input is malformed. */
+  outcome(item: BatchItem): boolean | ErrorCode;
+  batch(items: readonly BatchItem[], random?: (count: number) => Uint8Array): InvalidItem[];
 }
 
-/** `members`: of the largest batch. */
-export async function verificationBench(key: VerificationKey, members = 64): Promise<VerificationBench> {
+/** Prepares `key` and allocates memory for batches of up to `batchSizeMax` proofs. */
+export async function verificationBench(key: VerificationKey, batchSizeMax = 64): Promise<VerificationBench> {
   const kernels = await laneKernels(16);
-  const need = (end: number): void => {
+  const reserve = (end: number): void => {
     const missing = end - kernels.memory.buffer.byteLength;
     if (missing > 0) kernels.memory.grow(Math.ceil(missing / PAGE));
   };
-  need(FREE_AT + preparationBytes(kernels, key.nPublic));
+  reserve(FREE_AT + preparationBytes(kernels, key.nPublic));
   const prepared = prepareVerificationKey(kernels, key, FREE_AT);
   const work = prepared.end;
-  need(work + Math.max(verificationWorkBytes(kernels, prepared), batchWorkBytes(kernels, prepared, members)));
-  const one = ({ proof, publicSignals }: BatchItem) => verify(kernels, prepared, proof, publicSignals, work);
+  reserve(work + Math.max(verificationWorkBytes(kernels, prepared), batchWorkBytes(kernels, prepared, batchSizeMax)));
+  const verifyOne = ({ proof, publicSignals }: BatchItem) => verify(kernels, prepared, proof, publicSignals, work);
   return {
-    verify: one,
-    answer(item) {
-      let holds = false;
-      const code = refusalCode(() => {
-        holds = one(item);
+    verify: verifyOne,
+    outcome(item) {
+      let isValid = false;
+      const code = thrownCode(() => {
+        isValid = verifyOne(item);
       });
-      return code ?? holds;
+      return code ?? isValid;
     },
     batch: (items, random = randomBytes) => verifyBatch(kernels, prepared, items, random, work),
   };

@@ -1,60 +1,89 @@
-/** Whole proofs with one kernel module, on the test's own thread, with r and s that the test chooses. */
-import { type Groth16Proof, parseWtns, viewOf, type Witness, writeInteger } from '../../src/prover/formats/index.ts';
-import { loadKernelModule } from '../../src/prover/kernels/index.ts';
-import type { Blinding } from '../../src/prover/reference/index.ts';
+/** A harness that computes complete proofs on the test thread, with one kernel module and given blinding factors. */
+import assert from 'node:assert/strict';
 import {
-  assembleProof,
-  type BlindingSource,
+  type BinaryFile,
+  type Groth16Proof,
+  parseWtns,
+  viewOf,
+  type Witness,
+  writeInteger,
+} from '../../src/prover/formats/index.ts';
+import { loadKernelModule, selectKernels } from '../../src/prover/kernels/index.ts';
+import {
+  type BlindingContext,
+  blindMsms,
   type ChainedProof,
   chainBytes,
+  computeMsm,
   computeQuotient,
-  type PlainPoint,
+  type MsmPart,
   type PreparedCircuit,
   ProofChain,
-  placeWitness,
+  partitionMsms,
+  partWorkBytes,
   proveGroth16,
   publicSignalsOf,
-  SUM_OF_TABLE,
-  type SumName,
-  type SumPart,
-  scaleWitness,
+  type RandomSource,
+  scalarsOffset,
   sumParts,
+  Verifier,
   WasmHost,
   WasmThread,
-  wipe,
+  writeWitness,
 } from '../../src/prover/wasm/index.ts';
 import type { KernelName } from './kernels.ts';
-import { pieceRunner } from './piece-runner.ts';
+import { keyRequest, prepareTaskRunner } from './prepare-task-runner.ts';
+import type { Blinding } from './reference-prover.ts';
 
-/** Hands out r, then s, and is asked for nothing else. */
-export function blindingSource({ r, s }: Blinding): BlindingSource {
+const curve = await Verifier.create((await selectKernels('auto')).verifying);
+
+/** Returns a context whose random source yields the blinding factor r, then s, and throws on any further call. */
+export function fixedBlinding({ r, s }: Blinding): BlindingContext {
   const draws = [r, s];
-  return (bytes) => {
+  const random: RandomSource = (bytes) => {
     const drawn = draws.shift();
-    if (drawn === undefined) throw new Error('more was drawn than r and s');
+    if (drawn === undefined) throw new Error('the prover sampled more than two random values');
     writeInteger(viewOf(bytes), 0, drawn);
   };
+  return { curve, random };
 }
 
-export class ProofBed {
+/**
+ * How a key's points are stored: in memory (`plain`), in memory together with precomputed multiples (`precomputed`), or
+ * only in the key file (`streamed`).
+ */
+export type TableKind = 'plain' | 'precomputed' | 'streamed';
+
+/** Number of bytes after a scratch area that `proveInParts` checks for stray writes. */
+const GUARD_BYTES = 4096;
+const GARBAGE = 0xa5;
+
+export class ProofHarness {
   readonly #host: WasmHost;
   readonly #thread: WasmThread;
   readonly #circuit: PreparedCircuit;
   readonly #witness: Witness;
 
-  /** The key prepared by this module, for proofs of one witness. */
-  static async create(name: KernelName, zkey: Uint8Array, wtns: Uint8Array): Promise<ProofBed> {
+  /** Prepares `zkey` with the kernel module `name`. `wtns` is the witness that `prove` and `proveInParts` use. */
+  static async create(
+    name: KernelName,
+    zkey: BinaryFile,
+    wtns: Uint8Array,
+    tables: TableKind = 'precomputed',
+  ): Promise<ProofHarness> {
+    // Selecting kernels enables relaxed SIMD, which the fma modules need in order to compile.
+    await selectKernels('auto');
     const kernel = await loadKernelModule(name);
-    const verifying = kernel.lanes === 2 ? kernel : await loadKernelModule('fma2-locals');
+    const verifying = kernel.lanes === 2 ? kernel : await loadKernelModule('fma2');
     const host = await WasmHost.create({
       selected: { kernel, verifying, productNs: 0, reasons: [] },
       circuitsMax: 1,
+      tableBytesMax: tables === 'streamed' ? 0 : undefined,
     });
     const thread = await WasmThread.create(host.threadData);
-    const shared = new SharedArrayBuffer(zkey.length);
-    new Uint8Array(shared).set(zkey);
-    const { circuit } = await host.use(name, shared, pieceRunner(host, thread));
-    return new ProofBed(host, thread, circuit, parseWtns(wtns));
+    const key = await host.use(keyRequest(name, zkey), prepareTaskRunner(thread)).ready;
+    if (tables === 'precomputed') await key.precomputeAll();
+    return new ProofHarness(host, thread, key.circuit, parseWtns(wtns));
   }
 
   private constructor(host: WasmHost, thread: WasmThread, circuit: PreparedCircuit, witness: Witness) {
@@ -68,6 +97,11 @@ export class ProofBed {
     return this.#circuit;
   }
 
+  /** Returns a harness for the same key whose MSMs process at most `partPoints` points at a time. */
+  withPartPoints(partPoints: number): ProofHarness {
+    return new ProofHarness(this.#host, this.#thread, { ...this.#circuit, partPoints }, this.#witness);
+  }
+
   get publicSignals(): string[] {
     return publicSignalsOf(this.#circuit, this.#witness);
   }
@@ -76,60 +110,76 @@ export class ProofBed {
     return this.#thread.verify(...claim);
   }
 
-  /** As one thread makes it. */
+  /** Proves the witness passed to `create`, using the single-threaded code path. */
   prove(blinding: Blinding): Groth16Proof {
     return this.#proveFrom(this.#witness, blinding);
   }
 
-  /** As one of a batch: each from the one before, whichever witness that was of. */
+  /** Starts a proof chain, which computes each proof incrementally from the previous one. */
   chain(): { prove(wtns: Uint8Array, blinding: Blinding): ChainedProof; readonly at: number; end(): void } {
     const { kernels } = this.#host;
-    const area = this.#host.takeArea(chainBytes(this.#circuit));
+    const area = this.#host.allocateArea(chainBytes(this.#circuit));
     const chain = new ProofChain(kernels, this.#circuit, area.at);
-    chain.forget();
+    chain.reset();
     return {
-      prove: (wtns, blinding) => chain.prove(parseWtns(wtns), { random: blindingSource(blinding) }),
+      prove: (wtns, blinding) => chain.prove(parseWtns(wtns), fixedBlinding(blinding)),
       at: area.at,
-      end: () => this.#host.giveBackArea(area),
+      end: () => this.#host.freeArea(area),
     };
   }
 
-  /** As one thread makes it, from another witness than the bed's. */
+  /** Proves the witness `wtns`, using the single-threaded code path. */
   proveFrom(wtns: Uint8Array, blinding: Blinding): Groth16Proof {
     return this.#proveFrom(parseWtns(wtns), blinding);
   }
 
   #proveFrom(witness: Witness, blinding: Blinding): Groth16Proof {
     const { kernels } = this.#host;
-    const area = this.#host.takeArea(this.#circuit.proof.bytes);
+    const area = this.#host.allocateArea(this.#circuit.proof.bytes);
     try {
-      return proveGroth16(kernels, this.#circuit, witness, area.at, { random: blindingSource(blinding) });
+      return proveGroth16(kernels, this.#circuit, witness, area.at, fixedBlinding(blinding));
     } finally {
-      this.#host.giveBackArea(area);
+      this.#host.freeArea(area);
     }
   }
 
-  /** As several threads make it: each list of parts, all of one sum, in a work area of its own, then all together. */
-  proveInParts(blinding: Blinding, plan: readonly (readonly SumPart[])[]): Groth16Proof {
+  /** Simulates a multi-threaded proof. `split` is either a list of MSM parts or a thread count. */
+  proveInParts(blinding: Blinding, split: number | readonly MsmPart[]): Groth16Proof {
     const { kernels } = this.#host;
-    const { proof } = this.#circuit;
-    const area = this.#host.takeArea(proof.bytes);
-    const works = plan.map(() => this.#host.takeArea(proof.bytes - proof.work));
-    const { at } = area;
+    const circuit = this.#circuit;
+    return this.#withScratch(circuit.proof.bytes, (at) => {
+      writeWitness(kernels, circuit, this.#witness, at);
+      const parts = typeof split === 'number' ? partitionMsms(kernels, circuit, at, new Array(split).fill(0)) : split;
+      computeQuotient(kernels, circuit, at);
+      const results = parts.map((part) =>
+        this.#withScratch(
+          partWorkBytes(kernels, circuit, circuit.tables[part.name], part.to - part.from),
+          (workAt) => ({
+            name: part.name,
+            point: computeMsm(kernels, circuit, part, at + scalarsOffset(circuit, part.name), workAt).point,
+          }),
+        ),
+      );
+      return blindMsms(circuit, sumParts(results), fixedBlinding(blinding));
+    });
+  }
+
+  /**
+   * Allocates a scratch area of size `bytes`, fills the area with garbage and passes its address to `use`. Asserts that
+   * `use` does not write past the end of the area.
+   */
+  #withScratch<T>(bytes: number, use: (at: number) => T): T {
+    const area = this.#host.allocateArea(bytes + GUARD_BYTES);
+    const contents = Buffer.from(this.#host.kernels.memory.buffer, area.at, area.bytes).fill(Buffer.of(GARBAGE));
     try {
-      placeWitness(kernels, this.#circuit, this.#witness, at, blindingSource(blinding));
-      scaleWitness(kernels, this.#circuit, at, at + proof.work);
-      computeQuotient(kernels, this.#circuit, at, at + proof.work);
-      const sums: Record<SumName, (PlainPoint | null)[]> = { a: [], b: [], c: [] };
-      plan.forEach((parts, i) => {
-        const [first] = parts;
-        if (first === undefined) return;
-        sums[SUM_OF_TABLE[first.table]].push(sumParts(kernels, this.#circuit, parts, at, works[i]?.at ?? 0));
-      });
-      return assembleProof(kernels, this.#circuit, sums, at);
+      const result = use(area.at);
+      assert.ok(
+        contents.subarray(bytes).every((byte) => byte === GARBAGE),
+        'the prover wrote beyond its scratch space',
+      );
+      return result;
     } finally {
-      wipe(kernels, this.#circuit, at);
-      for (const region of [area, ...works]) this.#host.giveBackArea(region);
+      this.#host.freeArea(area);
     }
   }
 }

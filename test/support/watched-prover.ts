@@ -1,20 +1,23 @@
-/** A prover on the test's own thread, whose tasks the test sees, delays and tampers with. */
+/**
+ * A prover that runs on the test's thread, with hooks to observe, delay or corrupt each slice of a batch. A slice is a
+ * group of batch items that a thread proves in one task.
+ */
 
 import { selectKernels } from '../../src/prover/kernels/index.ts';
-import { createInlineExecutor } from '../../src/prover/pool/executors.ts';
-import { PooledProver } from '../../src/prover/pool/index.ts';
+import { createInlineExecutor } from '../../src/prover/pool/proving-executors.ts';
 import type { ProvingTask } from '../../src/prover/pool/tasks.ts';
+import { PooledProver } from '../../src/prover/pooled-prover.ts';
 import type { Prover } from '../../src/prover/types.ts';
 import { WasmHost } from '../../src/prover/wasm/index.ts';
 
 export type SliceTask = Extract<ProvingTask, { readonly kind: 'prove-slice' }>;
 
 export interface Watch {
-  /** As many slices at a time as there would be threads; they still run one after the other. Default 1. */
+  /** Thread count to report to the batch scheduler. Slices still run sequentially. Default 1. */
   readonly threads?: number;
   before?(task: SliceTask, memory: WebAssembly.Memory): void | Promise<void>;
-  /** Its answer is what the batch gets. */
-  after?(task: SliceTask, answer: unknown): unknown;
+  /** Returns the value to use in place of the slice's result. */
+  after?(task: SliceTask, result: unknown): unknown;
 }
 
 export async function watchedProver(watch: Watch): Promise<Prover> {
@@ -41,8 +44,8 @@ export async function watchedProver(watch: Watch): Promise<Prover> {
           options.onReleased?.();
           throw error;
         }
-        const answer = await inline.run(task, options);
-        return watch.after ? watch.after(task, answer) : answer;
+        const result = await inline.run(task, options);
+        return watch.after ? watch.after(task, result) : result;
       },
       close: () => inline.close(),
     },

@@ -1,7 +1,8 @@
 /**
- * A worker in a process of its own, with a fake prover: `worker-child.ts ID COORDINATOR SPOOL_DIR`.
+ * A worker process with a fake prover. Usage: `worker-child.js ID COORDINATOR SPOOL_DIR`.
  *
- * SIGTERM closes the worker and nothing else: the process is to end by itself, because nothing keeps it alive.
+ * The SIGTERM handler closes the worker without forcing an exit, so the process ends only if the worker leaves no open
+ * handles.
  */
 import { startTestWorker } from './worker-fixtures.ts';
 

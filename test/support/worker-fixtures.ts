@@ -1,17 +1,23 @@
-/** What worker tests are made of: a prover that obeys, circuits without keys, assignments. */
+/** Fixtures for worker tests: a fake prover, fake circuits and assignments. */
 import { randomUUID } from 'node:crypto';
-import { fromHex, packElements, sha256Hex, toBytesBE, ZkraftError } from '../../src/common/index.ts';
+import type { Groth16Proof } from '../../src/common/index.ts';
+import { fromHex, sha256Hex, ZkraftError } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
-import type { Lease, TaskAssignment } from '../../src/common/rpc/index.ts';
-import type { ArtifactStore, BlobStore, CircuitManifest, PinnedCircuit } from '../../src/prover/artifacts/types.ts';
-import type { Groth16Proof } from '../../src/prover/formats/snarkjs-json.ts';
-import { encodeManifest, MERKLE_PUBLIC_SIGNALS } from '../../src/prover/index.ts';
-import { proveOneByOne } from '../../src/prover/one-by-one.ts';
-import type { MerkleStatement, ProveOptions, ProveResult, Prover } from '../../src/prover/types.ts';
+import type { AssignmentItem, Lease, TaskAssignment } from '../../src/common/rpc/index.ts';
+import type {
+  CircuitManifest,
+  LocalArtifactStore,
+  LocalBlobStore,
+  PinnedCircuit,
+} from '../../src/prover/artifacts/types.ts';
+import { proveSequentially } from '../../src/prover/batch/batch-run.ts';
+import { collectChunks, encodeManifest, MERKLE_PUBLIC_SIGNALS } from '../../src/prover/index.ts';
+import type { PathStatement, ProveOptions, ProveResult, Prover } from '../../src/prover/types.ts';
+import { merkleTask } from '../../src/tasks/index.ts';
 import { startWorker, type Worker, type WorkerOptions } from '../../src/worker/index.ts';
 
-/** The generators of G1 and G2 stand for a proof: points on the curve, so that they can be encoded. */
-export const SOME_PROOF: Groth16Proof = {
+/** A placeholder proof made of the G1 and G2 generators. It can be encoded, but does not verify. */
+export const PLACEHOLDER_PROOF: Groth16Proof = {
   pi_a: ['1', '2', '1'],
   pi_b: [
     [
@@ -30,17 +36,17 @@ export const SOME_PROOF: Groth16Proof = {
 };
 
 export interface FakeProver extends Prover {
-  readonly statements: MerkleStatement[];
-  /** How many proofs are being made now, and the most there were at once. */
+  readonly statements: PathStatement[];
+  /** Number of proofs in progress. `activeMax` records the highest value reached. */
   active: number;
   activeMax: number;
-  /** What `proveMerkle` does; default: answers at once. */
-  behave: (statement: MerkleStatement, options: ProveOptions) => Promise<void>;
+  /** Hook that `proveMerkle` awaits before returning. By default, it resolves immediately. */
+  onProve: (statement: PathStatement, options: ProveOptions) => Promise<void>;
 }
 
-export const resultOf = (statement: MerkleStatement): ProveResult => ({
-  proof: SOME_PROOF,
-  publicSignals: [String(statement.root), String(statement.externalHash)],
+export const resultOf = (statement: PathStatement): ProveResult => ({
+  proof: PLACEHOLDER_PROOF,
+  publicSignals: [String(statement.path.root), String(statement.externalHash)],
   backend: 'snarkjs',
   timings: { queueMs: 0, witnessMs: 1.4, proveMs: 2, verifyMs: 3 },
 });
@@ -55,39 +61,39 @@ export function fakeProver(threads = 2): FakeProver {
     statements: [],
     active: 0,
     activeMax: 0,
-    behave: async () => undefined,
+    onProve: async () => undefined,
     async proveMerkle(_circuit, statement, options = {}) {
+      if (!('path' in statement)) return unused();
       prover.statements.push(statement);
       prover.active += 1;
       prover.activeMax = Math.max(prover.activeMax, prover.active);
       try {
-        await prover.behave(statement, options);
+        await prover.onProve(statement, options);
       } finally {
         prover.active -= 1;
       }
       return resultOf(statement);
     },
-    proveMerkleBatch: (circuit, { leafIndices, ...tree }, options) =>
-      proveOneByOne(
-        leafIndices,
-        (leafIndex, limits) => prover.proveMerkle(circuit, { ...tree, leafIndex }, limits),
+    proveMerkleBatch: (circuit, batch, options) =>
+      proveSequentially(
+        'paths' in batch ? batch.paths : unused(),
+        (statement, limits) => prover.proveMerkle(circuit, statement, limits),
         options,
       ),
     warmVerifier: unused,
     warm: unused,
     prove: unused,
+    proveWitness: unused,
     proveBatch: unused,
     verify: unused,
     verifyBatch: unused,
-    merkleRoot: unused,
-    merklePath: unused,
     close: async () => undefined,
     [Symbol.asyncDispose]: async () => undefined,
   };
   return prover;
 }
 
-/** A promise that the test resolves, and that rejects when the signal fires as a prover does. */
+/** Returns a gate whose `wait` resolves once `open` is called, or rejects with `prover_aborted` on an abort. */
 export function gate(): { readonly open: () => void; readonly wait: (options?: ProveOptions) => Promise<void> } {
   let open: () => void = () => undefined;
   const opened = new Promise<void>((resolve) => {
@@ -105,7 +111,15 @@ export function gate(): { readonly open: () => void; readonly wait: (options?: P
   };
 }
 
-export interface MemoryArtifacts extends ArtifactStore {
+/** Returns a prover whose proofs block until `open` is called, or reject when they are aborted. */
+export function gatedProver(): { readonly prover: FakeProver; readonly open: () => void } {
+  const prover = fakeProver();
+  const { open, wait } = gate();
+  prover.onProve = (_statement, options) => wait(options);
+  return { prover, open };
+}
+
+export interface MemoryArtifacts extends LocalArtifactStore {
   readonly stored: Map<string, Uint8Array>;
   readonly pinned: Map<string, string>;
 }
@@ -118,11 +132,14 @@ export function memoryArtifacts(): MemoryArtifacts {
     if (blob === undefined) throw new ZkraftError('artifact_not_found', digest);
     return blob;
   };
-  const blobs: BlobStore = {
+  const blobs: LocalBlobStore = {
     async put(bytes) {
       stored.set(sha256Hex(bytes), bytes);
       return sha256Hex(bytes);
     },
+    write: async (file, chunks) => void stored.set(file.digest, await collectChunks(file, chunks)),
+    list: async () => [...stored].map(([digest, { length }]) => ({ digest, bytes: length, writtenAtMs: 0 })),
+    remove: async (digest) => void stored.delete(digest),
     has: async (digest) => stored.has(digest),
     size: async (digest) => found(digest).length,
     async *read(digest, offset = 0) {
@@ -161,12 +178,12 @@ export interface FakeCircuit {
   readonly circuitId: string;
   readonly depth: number;
   readonly digest: string;
-  /** Manifest, vkey, wasm and zkey by digest. */
+  /** The manifest and all circuit files, by digest. */
   readonly blobs: Map<string, Uint8Array>;
   readonly zkeyDigest: string;
 }
 
-/** A circuit whose files are bytes of no meaning; `zkeyBytes` of them in the largest. */
+/** Builds a circuit with a valid manifest and arbitrary bytes as its files. */
 export function fakeCircuit(depth = 4, zkeyBytes = 200_000): FakeCircuit {
   const blobs = new Map<string, Uint8Array>();
   const file = (bytes: Uint8Array): { digest: string; bytes: number } => {
@@ -201,7 +218,7 @@ export function fakeCircuit(depth = 4, zkeyBytes = 200_000): FakeCircuit {
   return { circuitId, depth, digest, blobs, zkeyDigest: files.zkey.digest };
 }
 
-/** In place of the prover's loader, which would look into the keys. */
+/** Replaces the prover's `loadCircuit`, which would reject the fake keys. */
 export const loadFakeCircuit: WorkerOptions['loadCircuit'] = async (artifacts, { circuitId, digest, manifest }) => ({
   digest,
   circuitId,
@@ -217,31 +234,40 @@ export const leaseFor = (workerId: string, taskId: string = randomUUID()): Lease
   return { taskId, workerId, attempt: 1, epoch };
 };
 
-export function assignmentFor(workerId: string, circuit: FakeCircuit, leaves: readonly bigint[] = [5n, 6n, 7n]) {
-  const assignment: TaskAssignment & { lease: Lease } = {
-    lease: leaseFor(workerId),
+/** Builds a well-formed statement for the fake prover. The Merkle path does not hash to the stated root. */
+export const fakeStatement = (depth: number, leafIndex = 1, leaf = 6n): PathStatement => ({
+  path: { root: 1234n, leaf, leafIndex, siblings: Array(depth).fill(5n) },
+  externalHash: 0n,
+});
+
+export function itemFor({ taskId, attempt }: Lease, { path, externalHash }: PathStatement): AssignmentItem {
+  const { payload, input } = merkleTask(path, externalHash);
+  return { taskId, attempt, requestId: 'req-1', payload: JSON.stringify(payload), input };
+}
+
+/** Builds an assignment of one task. The result also contains the task's lease. */
+export function assignmentFor(
+  workerId: string,
+  circuit: Pick<FakeCircuit, 'circuitId' | 'depth' | 'digest'>,
+  statement = fakeStatement(circuit.depth),
+  lease = leaseFor(workerId),
+): TaskAssignment & { readonly lease: Lease } {
+  return {
+    lease,
+    workerId,
+    epoch: lease.epoch,
     leaseMs: 30_000n,
     timeoutMs: 60_000n,
+    preparationMs: 60_000n,
+    witnessLimits: undefined,
     circuit: { circuitId: circuit.circuitId, manifestDigest: fromHex(circuit.digest) },
-    requestId: 'req-1',
-    task: {
-      $case: 'merkle',
-      value: {
-        depth: circuit.depth,
-        leafIndex: 1,
-        leaves: packElements(leaves),
-        root: toBytesBE(1234n),
-        externalHash: toBytesBE(0n),
-      },
-    },
-    more: [],
+    items: [itemFor(lease, statement)],
   };
-  return assignment;
 }
 
 export type StartOverrides = Partial<WorkerOptions> & { readonly coordinatorAddresses: readonly string[] };
 
-/** A worker with fakes for everything that is not given, and back-off short enough for tests. */
+/** Starts a worker with a short reconnect backoff. Dependencies that `overrides` omits are replaced by fakes. */
 export function startTestWorker(overrides: StartOverrides): Promise<Worker> {
   return startWorker({
     id: 'w1',
@@ -252,7 +278,7 @@ export function startTestWorker(overrides: StartOverrides): Promise<Worker> {
     logger: silentLogger,
     backoff: { initialMs: 5, capMs: 40 },
     drainMs: 1_000,
-    flushMs: 1_000,
+    flushMs: 60_000,
     ...overrides,
   });
 }

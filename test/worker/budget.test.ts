@@ -9,8 +9,8 @@ const files =
   (path: string): string | undefined =>
     contents[path];
 
-describe('the budget', () => {
-  it("is the container's under cgroup v2, not the machine's", () => {
+describe('readBudget', () => {
+  it("readBudget uses the cgroup v2 memory and CPU limits when they are below the machine's resources", () => {
     const budget = readBudget(
       files({
         '/proc/self/cgroup': '0::/\n',
@@ -22,7 +22,7 @@ describe('the budget', () => {
     assert.deepEqual(budget, { memoryBytes: 4 * GIB, memoryFrom: 'cgroup v2', cpus: 3, concurrency: 3 });
   });
 
-  it('takes the lowest limit of a group and its ancestors', () => {
+  it('readBudget uses the lowest memory limit among a cgroup and its ancestors', () => {
     const budget = readBudget(
       files({
         '/proc/self/cgroup': '0::/system.slice/zkraft.service\n',
@@ -35,7 +35,7 @@ describe('the budget', () => {
     assert.equal(budget.concurrency, 2);
   });
 
-  it('reads cgroup v1', () => {
+  it('readBudget uses the cgroup v1 memory and CPU limits', () => {
     const budget = readBudget(
       files({
         '/proc/self/cgroup': '5:memory:/docker/abc\n4:cpu,cpuacct:/docker/abc\n',
@@ -48,7 +48,7 @@ describe('the budget', () => {
     assert.deepEqual(budget, { memoryBytes: 3 * GIB, memoryFrom: 'cgroup v1', cpus: 2, concurrency: 2 });
   });
 
-  it('knows how both spell "no limit", and then is the machine\'s', () => {
+  it("readBudget uses the machine's memory and CPU count when cgroups are unlimited or absent", () => {
     const v2 = files({
       '/proc/self/cgroup': '0::/\n',
       '/sys/fs/cgroup/memory.max': 'max\n',
@@ -68,12 +68,12 @@ describe('the budget', () => {
     }
   });
 
-  it('ignores a limit above what the machine has', () => {
+  it("readBudget ignores a cgroup memory limit that exceeds the machine's memory", () => {
     const read = files({ '/proc/self/cgroup': '0::/\n', '/sys/fs/cgroup/memory.max': `${512 * GIB}\n` });
     assert.equal(readBudget(read, machine).memoryFrom, 'machine');
   });
 
-  it('never goes below one proof, however small the container', () => {
+  it('readBudget allows one CPU and one concurrent proof even in a very small container', () => {
     const read = files({
       '/proc/self/cgroup': '0::/\n',
       '/sys/fs/cgroup/memory.max': '67108864\n',
@@ -83,7 +83,7 @@ describe('the budget', () => {
     assert.deepEqual(readBudget(read, machine).cpus, 1);
   });
 
-  it('survives files that hold nonsense', () => {
+  it("readBudget falls back to the machine's memory if the cgroup files are malformed", () => {
     const read = files({
       '/proc/self/cgroup': 'what\n0::\n:::/x\n0::/\n',
       '/sys/fs/cgroup/memory.max': 'lots',
@@ -92,7 +92,7 @@ describe('the budget', () => {
     assert.equal(readBudget(read, machine).memoryFrom, 'machine');
   });
 
-  it('reads this machine', () => {
+  it('on this machine, readBudget allows at least one CPU, one concurrent proof and 64 MiB of memory', () => {
     const budget = readBudget();
     assert.ok(budget.concurrency >= 1 && budget.cpus >= 1 && budget.memoryBytes > 64 * 1024 * 1024);
   });

@@ -1,4 +1,4 @@
-/** Reports and the disk. */
+/** Tests the conditions under which the worker's outbox writes an unacknowledged proof to its on-disk spool. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { silentLogger } from '../../src/common/logging/index.ts';
@@ -19,27 +19,27 @@ const REPORT: CompletionReport = {
   timings: { queueMs: 0, witnessMs: 0, proveMs: 0, verifyMs: 0 },
 };
 
-/** An outbox with one proof, a disk that hangs, and a coordinator that answers when it is told to. */
-class Bench {
+/** An outbox with one proof, a spool whose writes never finish, and a coordinator that responds on demand. */
+class Fixture {
   readonly clock = new FakeClock();
-  /** What the disk was asked for. */
-  readonly asked: string[] = [];
+  /** Names of the spool methods called so far. */
+  readonly spoolCalls: string[] = [];
   reported = 0;
-  answer: () => void = () => {};
+  acknowledge: () => void = () => {};
   readonly outbox: Outbox;
 
   constructor() {
     const spool = {
       put: () => {
-        this.asked.push('put');
+        this.spoolCalls.push('put');
         return new Promise<void>(() => {});
       },
-      remove: () => this.asked.push('remove'),
+      remove: () => this.spoolCalls.push('remove'),
     } as unknown as Spool;
     const reportCompletion = (): Promise<void> => {
       this.reported += 1;
       return new Promise((resolve) => {
-        this.answer = resolve;
+        this.acknowledge = resolve;
       });
     };
     this.outbox = new Outbox({
@@ -56,32 +56,32 @@ class Bench {
   }
 }
 
-describe('a proof', () => {
-  it('that is answered for within a second never comes to the disk', async () => {
-    const bench = new Bench();
-    await bench.clock.advance(900);
-    assert.equal(bench.reported, 1);
-    bench.answer();
-    await bench.clock.advance(1);
-    await bench.clock.advance(5_000);
-    assert.deepEqual([bench.asked, bench.outbox.size], [[], 0]);
+describe('Outbox', () => {
+  it('the outbox does not write a proof to the on-disk spool if the coordinator acknowledges the proof within a second', async () => {
+    const fixture = new Fixture();
+    await fixture.clock.advance(900);
+    assert.equal(fixture.reported, 1);
+    fixture.acknowledge();
+    await fixture.clock.advance(1);
+    await fixture.clock.advance(5_000);
+    assert.deepEqual([fixture.spoolCalls, fixture.outbox.size], [[], 0]);
   });
 
-  it('that waits longer is written, and forgotten with its answer, though the disk hangs', async () => {
-    const bench = new Bench();
-    await bench.clock.advance(1_100);
-    assert.deepEqual([bench.reported, bench.asked], [1, ['put']]);
-    bench.answer();
-    await bench.clock.advance(1);
-    assert.deepEqual([bench.asked, bench.outbox.size], [['put', 'remove'], 0]);
+  it('the outbox spools a proof that is unacknowledged after a second, and removes the proof on acknowledgement even if the spool write hangs', async () => {
+    const fixture = new Fixture();
+    await fixture.clock.advance(1_100);
+    assert.deepEqual([fixture.reported, fixture.spoolCalls], [1, ['put']]);
+    fixture.acknowledge();
+    await fixture.clock.advance(1);
+    assert.deepEqual([fixture.spoolCalls, fixture.outbox.size], [['put', 'remove'], 0]);
   });
 
-  it('that is still owed when the worker stops is written then', async () => {
-    const bench = new Bench();
-    await bench.clock.advance(1);
-    bench.outbox.close();
-    assert.deepEqual(bench.asked, ['put']);
-    await bench.clock.advance(5_000);
-    assert.deepEqual(bench.asked, ['put']);
+  it('closing the outbox spools an unacknowledged proof immediately', async () => {
+    const fixture = new Fixture();
+    await fixture.clock.advance(1);
+    fixture.outbox.close();
+    assert.deepEqual(fixture.spoolCalls, ['put']);
+    await fixture.clock.advance(5_000);
+    assert.deepEqual(fixture.spoolCalls, ['put']);
   });
 });

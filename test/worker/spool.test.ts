@@ -1,4 +1,3 @@
-/** Finished proofs on disk. */
 import assert from 'node:assert/strict';
 import { mkdir, mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -6,8 +5,7 @@ import { join } from 'node:path';
 import { after, beforeEach, describe, it } from 'node:test';
 import { ZkraftError } from '../../src/common/index.ts';
 import type { CompletionReport } from '../../src/worker/report.ts';
-import { Spool } from '../../src/worker/spool.ts';
-import { owedLine, readSpoolLine } from '../../src/worker/spool-line.ts';
+import { readSpoolLine, Spool } from '../../src/worker/spool.ts';
 
 const dirs: string[] = [];
 let dir = '';
@@ -30,98 +28,99 @@ const report = (n: number, workerId = 'w1'): CompletionReport => ({
 
 const ownDir = (workerId = 'w1'): string => join(dir, `worker-${workerId}`);
 
-/** The text of w1's journal. */
-async function onlyFile(): Promise<string> {
+/** Returns the text of worker w1's only journal. */
+async function readJournal(): Promise<string> {
   const names = (await readdir(ownDir())).filter((name) => name.endsWith('.proofs'));
-  assert.equal(names.length, 1, `there is one journal, not ${names.join()}`);
+  assert.equal(names.length, 1, `expected one journal, found: ${names.join()}`);
   return await readFile(join(ownDir(), names[0] ?? ''), 'utf8');
 }
 
-/** Said to be owed, line by line; answers are not looked at. */
-const owedIn = (text: string): unknown[] =>
+/** Returns all proof records in a journal, ignoring removal records. */
+const pendingIn = (text: string): unknown[] =>
   text
     .trimEnd()
     .split('\n')
-    .flatMap((line) => readSpoolLine(line)?.owed ?? []);
+    .flatMap((line) => readSpoolLine(line)?.pending ?? []);
 
-describe('the spool', () => {
-  it('gives back after a restart what was put in, and forgets what was removed', async () => {
+describe('Spool', () => {
+  it('a reopened spool recovers the proofs that were not removed', async () => {
     const { spool } = await Spool.open(dir, 'w1');
     await Promise.all([spool.put(report(1)), spool.put(report(2)), spool.put(report(3))]);
     spool.remove(report(1));
     await spool.close();
     const again = await Spool.open(dir, 'w1');
-    assert.deepEqual(again.left, [report(2), report(3)]);
+    assert.deepEqual(again.recovered, [report(2), report(3)]);
     assert.equal(again.spool.size, 2);
   });
 
-  it('has on disk what it took, whatever becomes of the process', async () => {
+  it("a proof is in the spool's journal file as soon as Spool.put resolves", async () => {
     const { spool } = await Spool.open(dir, 'w1');
     await spool.put(report(1));
-    assert.deepEqual(owedIn(await onlyFile()), [report(1)]);
+    assert.deepEqual(pendingIn(await readJournal()), [report(1)]);
     await spool.put(report(2));
-    assert.deepEqual(owedIn(await onlyFile()), [report(1), report(2)]);
+    assert.deepEqual(pendingIn(await readJournal()), [report(1), report(2)]);
   });
 
-  it('writes by itself that a proof was answered for, when no other comes', async () => {
+  it('the spool records the removal of a proof in its journal after one second, even if no other write follows', async (t) => {
+    t.mock.timers.enable({ apis: ['setTimeout'] });
     const { spool } = await Spool.open(dir, 'w1');
     await spool.put(report(1));
     spool.remove(report(1));
-    const endMs = Date.now() + 5_000;
-    while (!(await onlyFile()).includes('answered') && Date.now() < endMs) await new Promise((r) => setTimeout(r, 20));
-    assert.deepEqual((await Spool.open(dir, 'w1')).left, []);
+    t.mock.timers.tick(1_000);
+    const endMs = Date.now() + 60_000;
+    while (!(await readJournal()).includes('answered')) assert.ok(Date.now() < endMs, 'the removal was never written');
+    assert.deepEqual((await Spool.open(dir, 'w1')).recovered, []);
   });
 
-  it('takes over what workers of other ids left, and removes that too', async () => {
+  it('a spool recovers and can remove proofs left under other worker IDs', async () => {
     const first = await Spool.open(dir, '..');
     await first.spool.put(report(1, '..'));
     const second = await Spool.open(dir, 'w2');
     await second.spool.put(report(2, 'w2'));
     await second.spool.close();
     const third = await Spool.open(dir, 'w2');
-    assert.deepEqual(third.left, [report(1, '..'), report(2, 'w2')]);
-    for (const each of third.left) third.spool.remove(each);
+    assert.deepEqual(third.recovered, [report(1, '..'), report(2, 'w2')]);
+    for (const each of third.recovered) third.spool.remove(each);
     await third.spool.close();
-    assert.deepEqual((await Spool.open(dir, 'w3')).left, []);
+    assert.deepEqual((await Spool.open(dir, 'w3')).recovered, []);
     assert.deepEqual((await readdir(dir)).sort(), ['worker-..', 'worker-w3'].sort());
   });
 
-  it('loses nothing to another worker that takes over from it while it lives', async () => {
+  it('an open spool loses no proofs when another worker takes over the journal file of that spool', async () => {
     const { spool } = await Spool.open(dir, 'w1');
     await spool.put(report(1));
     const other = await Spool.open(dir, 'w2');
-    assert.deepEqual(other.left, [report(1)]);
+    assert.deepEqual(other.recovered, [report(1)]);
     await spool.put(report(2));
     other.spool.remove(report(1));
     await other.spool.close();
-    assert.deepEqual(owedIn(await onlyFile()), [report(1), report(2)]);
+    assert.deepEqual(pendingIn(await readJournal()), [report(1), report(2)]);
   });
 
-  it('takes over the files of earlier releases, one for each proof', async () => {
-    const [digest, body] = [owedLine(report(1)).slice(0, 64), owedLine(report(1)).slice(65)];
+  it('a spool reports unrecognized files and leaves them untouched', async () => {
+    const paths = ['a-2-5.proof.json', 'b.tmp'].map((name) => join(ownDir(), name));
     await mkdir(ownDir());
-    await writeFile(join(ownDir(), 'a-2-5.proof.json'), `${digest}\n${body}`);
-    await writeFile(join(ownDir(), 'b-2-5.proof.json'), `${digest}\n${body.replace('000102', '000103')}`);
-    const { left, broken } = await Spool.open(dir, 'w1');
-    assert.deepEqual([left, broken], [[report(1)], 1]);
-    assert.deepEqual(owedIn(await onlyFile()), [report(1)]);
-    assert.ok((await readdir(ownDir())).includes('b-2-5.proof.json.broken'));
+    for (const path of paths) await writeFile(path, 'unknown format');
+    const { spool, recovered, corruptRecords, unrecognized } = await Spool.open(dir, 'w1');
+    assert.deepEqual([recovered, corruptRecords, unrecognized], [[], 0, paths]);
+    await spool.close();
+    for (const path of paths) assert.equal(await readFile(path, 'utf8'), 'unknown format');
   });
 
-  it('sets a damaged file aside instead of trusting it, and keeps what is whole in it', async () => {
+  it('a corrupt journal is renamed to *.broken, and its intact records are recovered', async () => {
     const { spool } = await Spool.open(dir, 'w1');
     await spool.put(report(1));
     await spool.put(report(2));
     const [name = ''] = await readdir(ownDir());
-    await writeFile(join(ownDir(), name), (await onlyFile()).replace('000102', '000103'));
+    await writeFile(join(ownDir(), name), (await readJournal()).replace('000102', '000103'));
     const again = await Spool.open(dir, 'w1');
-    assert.deepEqual(again.left, [report(2)]);
-    assert.equal(again.broken, 1);
+    assert.deepEqual(again.recovered, [report(2)]);
+    assert.equal(again.corruptRecords, 1);
     assert.ok((await readdir(ownDir())).includes(`${name}.broken`));
-    assert.deepEqual(owedIn(await onlyFile()), [report(2)]);
+    assert.deepEqual(pendingIn(await readJournal()), [report(2)]);
   });
 
-  it('leaves no folder behind when nothing is owed, and makes it again for a worker that still runs', async () => {
+  it('closing an empty spool removes its directory, and another open spool recreates the directory on the next write', async () => {
     const [one, other] = [await Spool.open(dir, 'w1'), await Spool.open(dir, 'w1')];
     await one.spool.put(report(1));
     one.spool.remove(report(1));
@@ -129,21 +128,21 @@ describe('the spool', () => {
     assert.deepEqual(await readdir(dir), []);
     await other.spool.put(report(2));
     await other.spool.close();
-    assert.deepEqual(owedIn(await onlyFile()), [report(2)]);
+    assert.deepEqual(pendingIn(await readJournal()), [report(2)]);
   });
 
-  it('throws away what a crash left half written', async () => {
+  it('a spool ignores a partially written last line in its journal', async () => {
     const { spool } = await Spool.open(dir, 'w1');
     await spool.put(report(1));
     const [name = ''] = await readdir(ownDir());
-    await writeFile(join(ownDir(), name), (await onlyFile()) + owedLine(report(2)).slice(0, -9));
-    await writeFile(join(ownDir(), 'x.proof.json.tmp'), 'half');
+    await spool.put(report(2));
+    await writeFile(join(ownDir(), name), (await readJournal()).slice(0, -9));
     const again = await Spool.open(dir, 'w1');
-    assert.deepEqual([again.left, again.broken], [[report(1)], 0]);
+    assert.deepEqual([again.recovered, again.corruptRecords], [[report(1)], 0]);
     assert.equal((await readdir(ownDir())).length, 1);
   });
 
-  it('begins anew with what is owed when a journal has grown', async () => {
+  it('a journal is compacted when it reaches its size limit', async () => {
     const limits = { entriesMax: 10, entryBytesMax: 10_000, journalBytesMax: 5_000 };
     const { spool } = await Spool.open(dir, 'w1', limits);
     await spool.put(report(0));
@@ -151,41 +150,41 @@ describe('the spool', () => {
       await spool.put(report(n));
       if (n < 39) spool.remove(report(n));
     }
-    assert.ok((await onlyFile()).length < 7_000);
-    assert.deepEqual((await Spool.open(dir, 'w1')).left, [report(0), report(39)]);
+    assert.ok((await readJournal()).length < 7_000);
+    assert.deepEqual((await Spool.open(dir, 'w1')).recovered, [report(0), report(39)]);
   });
 
-  it('is opened although a journal in it cannot be read, which is put aside', async () => {
+  it('an unreadable journal is renamed to *.broken and does not prevent opening the spool', async () => {
     const { spool } = await Spool.open(dir, 'w1');
     await spool.put(report(1));
     await spool.close();
     await mkdir(join(ownDir(), 'unreadable.proofs'));
-    const { left, broken } = await Spool.open(dir, 'w1');
-    assert.deepEqual([left, broken], [[report(1)], 1]);
+    const { recovered, corruptRecords } = await Spool.open(dir, 'w1');
+    assert.deepEqual([recovered, corruptRecords], [[report(1)], 1]);
     assert.ok((await readdir(ownDir())).includes('unreadable.proofs.broken'));
   });
 
-  it('takes proofs again after the disk has failed, and those that it could not take with them', async () => {
+  it('after a disk error, the next successful write also stores the proofs that could not be written', async () => {
     const { spool } = await Spool.open(dir, 'w1');
     await spool.put(report(1));
     await rm(dir, { recursive: true });
     await assert.rejects(spool.put(report(2)), { code: 'ENOENT' });
     await mkdir(dir);
     await spool.put(report(3));
-    assert.deepEqual(owedIn(await onlyFile()), [report(1), report(2), report(3)]);
+    assert.deepEqual(pendingIn(await readJournal()), [report(1), report(2), report(3)]);
   });
 
-  it('writes when it is closed what the disk refused before', async () => {
+  it('closing a spool retries a write that failed', async () => {
     const { spool } = await Spool.open(dir, 'w1');
     await rm(ownDir(), { recursive: true });
     await writeFile(ownDir(), 'in the way');
     await assert.rejects(spool.put(report(1)));
     await rm(ownDir());
     await spool.close();
-    assert.deepEqual((await Spool.open(dir, 'w1')).left, [report(1)]);
+    assert.deepEqual((await Spool.open(dir, 'w1')).recovered, [report(1)]);
   });
 
-  it('takes no more than its limit, and takes again once there is room', async () => {
+  it('a full spool rejects new proofs until a stored proof is removed', async () => {
     const { spool } = await Spool.open(dir, 'w1', { entriesMax: 2, entryBytesMax: 10_000, journalBytesMax: 100_000 });
     await spool.put(report(1));
     await spool.put(report(2));
@@ -196,7 +195,7 @@ describe('the spool', () => {
     assert.equal(spool.size, 2);
   });
 
-  it('is readable by its owner alone', async () => {
+  it('spool files and directories are accessible only to their owner', async () => {
     const { spool } = await Spool.open(dir, 'w1');
     await spool.put(report(1));
     const [file = ''] = await readdir(ownDir());

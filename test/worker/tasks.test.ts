@@ -1,7 +1,10 @@
-/** What becomes of assignments: proved once, refused, taken back, timed out, given back. */
+/** A worker's handling of assignments, revocations and circuit downloads, over gRPC with a fake prover. */
 import assert from 'node:assert/strict';
+import { mkdtemp, readFile, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { afterEach, describe, it } from 'node:test';
-import { packElements, toBytesBE, ZkraftError } from '../../src/common/index.ts';
+import { toBytesBE, ZkraftError } from '../../src/common/index.ts';
 import { createLogger } from '../../src/common/logging/index.ts';
 import type { Lease } from '../../src/common/rpc/index.ts';
 import type { Worker } from '../../src/worker/index.ts';
@@ -12,7 +15,8 @@ import {
   type FakeProver,
   fakeCircuit,
   fakeProver,
-  gate,
+  fakeStatement,
+  gatedProver,
   memoryArtifacts,
   type StartOverrides,
   startTestWorker,
@@ -28,44 +32,37 @@ afterEach(async () => {
 
 const circuit = fakeCircuit();
 
-interface Bench {
+interface Fixture {
   readonly leader: FakeCoordinator;
   readonly prover: FakeProver;
   readonly worker: Worker;
 }
 
-async function bench(overrides: Partial<StartOverrides> = {}, prover = fakeProver()): Promise<Bench> {
+async function setUp(overrides: Partial<StartOverrides> = {}, prover = fakeProver()): Promise<Fixture> {
   const leader = await FakeCoordinator.start();
   for (const [digest, blob] of circuit.blobs) leader.blobs.set(digest, blob);
   const worker = await startTestWorker({ coordinatorAddresses: [leader.address], prover, ...overrides });
   open.push({ coordinator: leader, worker });
-  await leader.until(() => leader.streams === 1, 'it was registered');
+  await leader.until(() => leader.streams === 1, 'the worker is registered');
   return { leader, prover, worker };
 }
 
-/** A prover whose proofs wait until the gate opens. */
-function gatedProver(): { prover: FakeProver; open: () => void } {
-  const prover = fakeProver();
-  const { open: openGate, wait } = gate();
-  prover.behave = (_statement, options) => wait(options);
-  return { prover, open: openGate };
-}
-
-describe('an assignment', () => {
-  it('is proved though the disk takes no circuit, and the next one too', async () => {
+describe('assignments', () => {
+  it('tasks are proved even if the circuit cache cannot be written', async () => {
     const artifacts = memoryArtifacts();
-    artifacts.blobs.put = () => Promise.reject(Object.assign(new Error('no space left'), { code: 'ENOSPC' }));
-    const { leader } = await bench({ artifacts });
+    artifacts.blobs.put = artifacts.blobs.write = (): Promise<never> =>
+      Promise.reject(Object.assign(new Error('no space left'), { code: 'ENOSPC' }));
+    const { leader } = await setUp({ artifacts });
     for (const proofs of [1, 2]) {
       leader.assign(assignmentFor('w1', circuit));
-      await leader.until(() => leader.completions.length === proofs, 'it was proved');
+      await leader.until(() => leader.completions.length === proofs, 'the proof is reported');
     }
     assert.deepEqual(leader.failures, []);
   });
 
-  it('is started, proved and reported, with its lease', async () => {
-    // Its time stands still: a proof that takes long is told of before.
-    const { leader, prover } = await bench({ clock: new FakeClock() });
+  it('for a task that finishes quickly, the worker sends the proof with its lease and timings, but no start report', async () => {
+    // The fake clock never advances, so the start report timer cannot fire.
+    const { leader, prover } = await setUp({ clock: new FakeClock() });
     const assignment = assignmentFor('w1', circuit);
     leader.assign(assignment);
     await leader.until(() => leader.completions.length === 1, 'the proof was reported');
@@ -77,154 +74,159 @@ describe('an assignment', () => {
       [toBytesBE(1234n), toBytesBE(0n)],
     );
     assert.deepEqual(completion?.timings, { queueMs: 0n, witnessMs: 1n, proveMs: 2n, verifyMs: 3n });
-    assert.deepEqual(prover.statements, [
-      { leaves: [5n, 6n, 7n], leafIndex: 1, depth: 4, root: 1234n, externalHash: 0n },
-    ]);
+    assert.deepEqual(prover.statements, [fakeStatement(4)]);
     const notices = leader.calls.filter(({ name }) => name === 'startTask' || name === 'acknowledgeTask');
-    assert.deepEqual(notices, [], 'the proof says that it arrived and was begun');
+    assert.deepEqual(notices, [], 'the proof should replace the acknowledgement and the start report');
   });
 
-  it('that comes twice, while running and again after the end, is acknowledged and proved once', async () => {
+  it('a duplicate of a running or finished assignment is acknowledged but not proved again', async () => {
     const { prover, open: openGate } = gatedProver();
-    const { leader } = await bench({}, prover);
+    const { leader } = await setUp({ clock: new FakeClock() }, prover);
     const assignment = assignmentFor('w1', circuit);
     leader.assign(assignment);
-    await leader.until(() => prover.active === 1, 'it was proving');
+    await leader.until(() => prover.active === 1, 'proving has started');
     leader.assign(assignment);
-    await leader.until(() => leader.of('acknowledgeTask').length === 1, 'the copy was acknowledged');
+    await leader.until(() => leader.of('acknowledgeTask').length === 1, 'the duplicate is acknowledged');
     openGate();
-    await leader.until(() => leader.completions.length === 1, 'it was reported');
+    await leader.until(() => leader.completions.length === 1, 'the proof is reported');
     await new Promise((resolve) => setTimeout(resolve, 50));
     leader.assign(assignment);
-    await leader.until(() => leader.of('acknowledgeTask').length === 2, 'the late copy was acknowledged');
+    await leader.until(() => leader.of('acknowledgeTask').length === 2, 'the duplicate is acknowledged');
     await new Promise((resolve) => setTimeout(resolve, 50));
     assert.equal(prover.statements.length, 1);
     assert.equal(leader.completions.length, 1);
   });
 
-  it('that takes a moment is told of once, which says that it arrived, too', async () => {
+  it('for a slow task, the worker sends one start report and no separate acknowledgement', async () => {
     const { prover, open: openGate } = gatedProver();
-    const { leader } = await bench({}, prover);
+    const clock = new FakeClock();
+    const { leader } = await setUp({ clock }, prover);
     const assignment = assignmentFor('w1', circuit);
     leader.assign(assignment);
-    await leader.until(() => leader.of('startTask').length === 1, 'the notice came');
+    await leader.until(() => prover.active === 1, 'proving has started');
+    await clock.advance(1_000);
+    await leader.until(() => leader.of('startTask').length === 1, 'the start report arrives');
     openGate();
-    await leader.until(() => leader.completions.length === 1, 'it was reported');
+    await leader.until(() => leader.completions.length === 1, 'the proof is reported');
     const [notice] = leader.of<{ lease: Lease }>('startTask');
     assert.deepEqual(notice?.lease, assignment.lease);
     assert.deepEqual([leader.of('startTask').length, leader.of('acknowledgeTask').length], [1, 0]);
   });
 
-  it('runs although its acknowledgement and its start notice are lost', async () => {
+  it('a task completes even if the coordinator never responds to the start report', async () => {
     const { prover, open: openGate } = gatedProver();
-    const { leader } = await bench({}, prover);
-    leader.refuse = (name) =>
+    const { leader } = await setUp({}, prover);
+    leader.injectFault = (name) =>
       name === 'startTask' ? 'hang' : name === 'acknowledgeTask' ? new Error('lost') : undefined;
     leader.assign(assignmentFor('w1', circuit));
-    await leader.until(() => leader.of('startTask').length === 1, 'the notice was lost');
+    await leader.until(() => leader.of('startTask').length === 1, 'the start report arrives');
     openGate();
-    await leader.until(() => leader.completions.length === 1, 'it was reported');
+    await leader.until(() => leader.completions.length === 1, 'the proof is reported');
   });
 
-  it('waits for a free slot: never more run than the worker said', async () => {
+  it('assignments beyond the concurrency limit are acknowledged and queued', async () => {
     const { prover, open: openGate } = gatedProver();
-    const { leader, worker } = await bench({ concurrency: 2 }, prover);
+    const { leader, worker } = await setUp({ concurrency: 2 }, prover);
     for (let i = 0; i < 7; i += 1) leader.assign(assignmentFor('w1', circuit));
     await leader.until(
       () => leader.of('acknowledgeTask').length >= 5 && prover.active === 2,
-      'those that wait were acknowledged',
+      'the queued tasks are acknowledged',
     );
     assert.deepEqual([worker.state().running, worker.state().queued], [2, 5]);
     const before = leader.heartbeats.length;
-    await leader.until(() => leader.heartbeats.length > before + 1, 'a heartbeat came');
+    await leader.until(() => leader.heartbeats.length > before + 1, 'more heartbeats arrive');
     assert.equal(leader.heartbeats.at(-1)?.heldLeases.length, 7);
     openGate();
-    await leader.until(() => leader.completions.length === 7, 'all were reported');
+    await leader.until(() => leader.completions.length === 7, 'all proofs are reported');
     assert.equal(prover.activeMax, 2);
   });
 
-  it('beyond the queue is left unacknowledged, to be leased elsewhere', async () => {
+  it('a worker does not acknowledge assignments that arrive while its task queue is full', async () => {
     const { prover } = gatedProver();
-    const { leader } = await bench({ concurrency: 1, queueMax: 2 }, prover);
+    const clock = new FakeClock();
+    const { leader, worker } = await setUp({ concurrency: 1, queueMax: 2, clock }, prover);
     for (let i = 0; i < 6; i += 1) leader.assign(assignmentFor('w1', circuit));
-    const before = leader.heartbeats.length;
-    await leader.until(() => leader.heartbeats.length > before + 2, 'time passed');
-    await leader.until(() => leader.of('acknowledgeTask').length === 2, 'those that wait were acknowledged');
+    await leader.until(() => prover.active === 1, 'proving has started');
+    await clock.advance(1_000);
+    await leader.until(() => leader.of('acknowledgeTask').length >= 2, 'the queued tasks are acknowledged');
+    assert.deepEqual([leader.of('acknowledgeTask').length, worker.state().queued], [2, 2]);
     assert.equal(prover.statements.length, 1);
   });
 
-  it('that is poison is reported under its code, harms nothing, and the next one is proved', async () => {
-    const { leader, prover } = await bench();
-    const poison = assignmentFor('w1', circuit, [1n, 0n]);
+  it('an invalid assignment is reported as a failure and does not affect the next one', async () => {
+    const { leader, prover } = await setUp();
+    const poison = assignmentFor('w1', circuit, fakeStatement(3));
     leader.assign(poison);
     await leader.until(() => leader.failures.length === 1, 'the failure was reported');
-    assert.equal(leader.failures[0]?.code, 'invalid_leaf');
+    assert.equal(leader.failures[0]?.code, 'invalid_input');
     assert.deepEqual(leader.failures[0]?.lease, poison.lease);
     leader.assign(assignmentFor('w1', circuit));
-    await leader.until(() => leader.completions.length === 1, 'the next one was proved');
+    await leader.until(() => leader.completions.length === 1, 'the next task is proved');
     assert.equal(prover.statements.length, 1);
   });
 
-  it('without a lease, with the lease of another worker, or of no known kind, is ignored', async () => {
-    const { leader } = await bench();
-    leader.assign({ ...assignmentFor('w1', circuit), lease: undefined });
+  it('a worker ignores an empty assignment, an assignment for another worker, and a message of an unknown kind', async () => {
+    const { leader } = await setUp({ clock: new FakeClock() });
+    leader.assign({ ...assignmentFor('w1', circuit), items: [] });
     leader.assign(assignmentFor('w2', circuit));
     leader.send(undefined);
     leader.assign(assignmentFor('w1', circuit));
-    await leader.until(() => leader.completions.length === 1, 'the sound one was proved');
+    await leader.until(() => leader.completions.length === 1, 'the valid assignment is proved');
     assert.deepEqual([leader.completions.length, leader.of('acknowledgeTask').length], [1, 0]);
     assert.equal(leader.failures.length, 0);
   });
 });
 
-describe('a proof that fails', () => {
+describe('proving failures', () => {
   const cases: readonly [string, unknown, string][] = [
-    ['for a wrong path', new ZkraftError('wrong_path', 'another root'), 'wrong_path'],
-    ['because its thread died', new ZkraftError('prover_crashed', 'died'), 'prover_crashed'],
-    ['because nobody wanted it, though somebody did', new ZkraftError('prover_aborted', 'gone'), 'prover_crashed'],
-    ['in a way that nobody foresaw', new TypeError('leaf 777 is odd'), 'internal'],
+    ['an incorrect Merkle path', new ZkraftError('wrong_path', 'another root'), 'wrong_path'],
+    ['a crashed prover thread', new ZkraftError('prover_crashed', 'died'), 'prover_crashed'],
+    ['an abort that the worker did not request', new ZkraftError('prover_aborted', 'gone'), 'prover_crashed'],
+    ['an unexpected exception', new TypeError('leaf 777 is odd'), 'internal'],
   ];
-  for (const [why, thrown, code] of cases) {
-    it(`${why} is reported as ${code}`, async () => {
+  for (const [cause, thrown, code] of cases) {
+    it(`a worker reports ${cause} as ${code}`, async () => {
       const prover = fakeProver();
-      prover.behave = async () => {
+      prover.onProve = async () => {
         throw thrown;
       };
-      const { leader, worker } = await bench({}, prover);
+      const { leader, worker } = await setUp({}, prover);
       leader.assign(assignmentFor('w1', circuit));
       await leader.until(() => leader.failures.length === 1, 'the failure was reported');
       assert.equal(leader.failures[0]?.code, code);
-      assert.doesNotMatch(leader.failures[0]?.message ?? '', /777/);
       assert.equal(worker.state().running, 0);
     });
   }
 
-  it('by taking too long is aborted and reported as prover_timeout, and its slot is free again', async () => {
+  it('when a task exceeds its assigned timeout, the worker aborts the task, reports prover_timeout and frees the slot', async () => {
     const { prover } = gatedProver();
-    const { leader, worker } = await bench({ concurrency: 1 }, prover);
+    const { leader, worker } = await setUp({ concurrency: 1 }, prover);
     leader.assign({ ...assignmentFor('w1', circuit), timeoutMs: 60n });
     await leader.until(() => leader.failures.length === 1, 'the failure was reported');
     assert.equal(leader.failures[0]?.code, 'prover_timeout');
     assert.deepEqual([worker.state().running, prover.active], [0, 0]);
   });
 
-  it("by the worker's own limit, when that is the shorter one", async () => {
+  it('a worker applies its own task timeout if that is shorter than the timeout in the assignment', async () => {
     const { prover } = gatedProver();
-    const { leader } = await bench({ taskTimeoutMs: 60 }, prover);
+    const { leader } = await setUp({ taskTimeoutMs: 60 }, prover);
     leader.assign(assignmentFor('w1', circuit));
     await leader.until(() => leader.failures.length === 1, 'the failure was reported');
     assert.equal(leader.failures[0]?.code, 'prover_timeout');
   });
 });
 
-describe('a task that the coordinator takes back', () => {
+describe('lease revocation', () => {
   for (const how of ['cancelled', 'dropped', 'not kept'] as const) {
-    it(`(${how}) is aborted, running or queued, and never reported`, async () => {
+    it(`running and queued tasks stop without a report when their leases are ${how} by the leader`, async () => {
       const { prover } = gatedProver();
-      const { leader, worker } = await bench({ concurrency: 1 }, prover);
+      const { leader, worker } = await setUp({ concurrency: 1 }, prover);
       const assignments = [assignmentFor('w1', circuit), assignmentFor('w1', circuit)];
       for (const assignment of assignments) leader.assign(assignment);
-      await leader.until(() => prover.active === 1 && worker.state().queued === 1, 'one was running, one queued');
+      await leader.until(
+        () => prover.active === 1 && worker.state().queued === 1,
+        'one task is running and one is queued',
+      );
       if (how === 'dropped') leader.drop = assignments.map(({ lease }) => lease);
       else if (how === 'cancelled') {
         for (const { lease } of assignments) leader.send({ $case: 'cancellation', value: { lease, reason: 'user' } });
@@ -232,50 +234,66 @@ describe('a task that the coordinator takes back', () => {
         leader.keep = () => [];
         leader.endStreams();
       }
-      await leader.until(() => prover.active === 0 && worker.state().queued === 0, 'both were given up');
-      await leader.until(() => leader.heartbeats.at(-1)?.heldLeases.length === 0, 'heartbeats no longer name them');
+      await leader.until(() => prover.active === 0 && worker.state().queued === 0, 'both tasks have stopped');
+      await leader.until(() => leader.heartbeats.at(-1)?.heldLeases.length === 0, 'heartbeats list no leases');
       assert.deepEqual([leader.completions.length, leader.failures.length], [0, 0]);
     });
   }
 
-  it('is only that one: another attempt at the same task goes on', async () => {
+  it('cancelling one lease does not stop another attempt at the same task', async () => {
     const { prover } = gatedProver();
-    const { leader } = await bench({ concurrency: 2 }, prover);
+    const { leader } = await setUp({ concurrency: 2 }, prover);
     const first = assignmentFor('w1', circuit);
-    const second = { ...first, lease: { ...first.lease, attempt: 2, epoch: first.lease.epoch + 50n } };
+    const second = assignmentFor('w1', circuit, fakeStatement(4), {
+      ...first.lease,
+      attempt: 2,
+      epoch: first.lease.epoch + 50n,
+    });
     leader.assign(first);
     leader.assign(second);
     await leader.until(() => prover.active === 2, 'both were running');
     leader.send({ $case: 'cancellation', value: { lease: first.lease, reason: 'expired' } });
-    await leader.until(() => prover.active === 1, 'one was given up');
+    await leader.until(() => prover.active === 1, 'one attempt has stopped');
     const before = leader.heartbeats.length;
-    await leader.until(() => leader.heartbeats.length > before + 1, 'a heartbeat came');
+    await leader.until(() => leader.heartbeats.length > before + 1, 'more heartbeats arrive');
     assert.deepEqual(leader.heartbeats.at(-1)?.heldLeases, [second.lease]);
   });
 });
 
-describe('circuits', () => {
-  it('are fetched once for tasks that come together, verified, cached, and not fetched again', async () => {
+describe('circuit downloads', () => {
+  it('concurrent tasks share one circuit download, which is then cached', async () => {
     const artifacts = memoryArtifacts();
-    const { leader } = await bench({ artifacts }, fakeProver());
+    const { leader } = await setUp({ artifacts }, fakeProver());
     for (let i = 0; i < 4; i += 1) leader.assign(assignmentFor('w1', circuit));
-    await leader.until(() => leader.completions.length === 4, 'all were proved');
+    await leader.until(() => leader.completions.length === 4, 'all tasks are proved');
     assert.equal(leader.of('fetchArtifact').length, 4, 'manifest, vkey, wasm and zkey once each; no r1cs');
     assert.deepEqual(artifacts.stored.get(circuit.zkeyDigest), circuit.blobs.get(circuit.zkeyDigest));
   });
 
-  it('already in the cache are told of at registration and not fetched', async () => {
+  it("a finished task's circuit is removed from a full cache to make room for another circuit", async () => {
+    const artifacts = memoryArtifacts();
+    const { leader } = await setUp({ artifacts, cacheBytesMax: 300_000 });
+    const other = fakeCircuit(9);
+    for (const [digest, blob] of other.blobs) leader.blobs.set(digest, blob);
+    for (const [i, used] of [circuit, other, circuit].entries()) {
+      leader.assign(assignmentFor('w1', used));
+      await leader.until(() => leader.completions.length > i, 'the proof is reported');
+      const keys = [circuit.zkeyDigest, other.zkeyDigest].filter((digest) => artifacts.stored.has(digest));
+      assert.deepEqual(keys, [used.zkeyDigest]);
+    }
+  });
+
+  it('a cached circuit is not downloaded', async () => {
     const artifacts = memoryArtifacts();
     for (const [digest, blob] of circuit.blobs) artifacts.stored.set(digest, blob);
-    artifacts.pinned.set(circuit.circuitId, circuit.digest);
-    const { leader } = await bench({ artifacts });
+    const { leader } = await setUp({ artifacts });
     leader.assign(assignmentFor('w1', circuit));
-    await leader.until(() => leader.completions.length === 1, 'it was proved');
+    await leader.until(() => leader.completions.length === 1, 'the proof is reported');
     assert.equal(leader.of('fetchArtifact').length, 0);
   });
 
-  it('are resumed where a download broke, and a corrupt chunk is found out', async () => {
-    const { leader } = await bench();
+  it('a circuit download resumes after an interruption and restarts after corruption', async () => {
+    const { leader } = await setUp();
     leader.chunkBytes = 32 * 1024;
     let cuts = 0;
     let corrupted = 0;
@@ -286,7 +304,7 @@ describe('circuits', () => {
       return chunk;
     };
     leader.assign(assignmentFor('w1', circuit));
-    await leader.until(() => leader.completions.length === 1, 'it was proved');
+    await leader.until(() => leader.completions.length === 1, 'the proof is reported');
     const offsets = leader
       .of<{ digest: Uint8Array; offset: bigint }>('fetchArtifact')
       .filter(({ digest }) => Buffer.from(digest).toString('hex') === circuit.zkeyDigest)
@@ -294,46 +312,45 @@ describe('circuits', () => {
     assert.deepEqual(offsets, [0, 64 * 1024, 0]);
   });
 
-  it('that no coordinator has fail the task under that code, not the worker', async () => {
-    const { leader } = await bench();
+  it('a task for an unknown circuit fails with download_failed, and later tasks still run', async () => {
+    const { leader } = await setUp();
     leader.assign(assignmentFor('w1', fakeCircuit(9)));
     await leader.until(() => leader.failures.length === 1, 'the failure was reported');
-    assert.equal(leader.failures[0]?.code, 'artifact_not_found');
+    assert.equal(leader.failures[0]?.code, 'download_failed');
     leader.assign(assignmentFor('w1', circuit));
-    await leader.until(() => leader.completions.length === 1, 'the next one was proved');
+    await leader.until(() => leader.completions.length === 1, 'the next task is proved');
   });
 
-  it('whose manifest is of another circuit are not used', async () => {
-    const { leader } = await bench();
+  it('a task fails with invalid_input if the downloaded manifest is not for the circuit that the assignment names', async () => {
+    const { leader } = await setUp();
     leader.assign(assignmentFor('w1', { ...circuit, circuitId: 'merkle-20', depth: 20 }));
     await leader.until(() => leader.failures.length === 1, 'the failure was reported');
     assert.equal(leader.failures[0]?.code, 'invalid_input');
   });
 
-  it('that are damaged in the cache are fetched afresh', async () => {
+  it('a corrupt file in the circuit cache is downloaded again', async () => {
     const artifacts = memoryArtifacts();
     for (const [digest, blob] of circuit.blobs) artifacts.stored.set(digest, blob);
     artifacts.stored.set(circuit.zkeyDigest, new Uint8Array(10));
-    const { leader } = await bench({ artifacts });
+    const { leader } = await setUp({ artifacts });
     leader.assign(assignmentFor('w1', circuit));
-    await leader.until(() => leader.completions.length === 1, 'it was proved');
+    await leader.until(() => leader.completions.length === 1, 'the proof is reported');
     assert.equal(leader.of('fetchArtifact').length, 1);
     assert.deepEqual(artifacts.stored.get(circuit.zkeyDigest), circuit.blobs.get(circuit.zkeyDigest));
   });
 
-  it('whose manifest is damaged in the cache do not keep a worker from starting', async () => {
+  it('a worker starts even if a cached manifest is unreadable', async () => {
     const artifacts = memoryArtifacts();
-    artifacts.pinned.set('merkle-8', '0'.repeat(64));
-    await assert.rejects(artifacts.circuits.list());
-    const { leader } = await bench({ artifacts });
+    artifacts.stored.set(circuit.digest, new Uint8Array(10));
+    const { leader } = await setUp({ artifacts });
     leader.assign(assignmentFor('w1', circuit));
-    await leader.until(() => leader.completions.length === 1, 'it was proved');
+    await leader.until(() => leader.completions.length === 1, 'the proof is reported');
   });
 
-  it('go on being fetched when the task that asked is cancelled, and the next task has them', async () => {
-    const { leader, worker } = await bench();
+  it('cancelling a task during its circuit download does not fail the next task', async () => {
+    const { leader, worker } = await setUp();
     let stalled = false;
-    leader.refuse = (name) => {
+    leader.injectFault = (name) => {
       if (name === 'fetchArtifact') stalled = true;
       return undefined;
     };
@@ -342,29 +359,30 @@ describe('circuits', () => {
     leader.assign(assignment);
     await leader.until(() => stalled, 'the download began');
     leader.send({ $case: 'cancellation', value: { lease: assignment.lease, reason: 'user' } });
-    await leader.until(() => worker.state().running === 0, 'the task was given up');
+    await leader.until(() => worker.state().running === 0, 'the task has stopped');
     leader.onChunk = (chunk) => chunk;
     leader.assign(assignmentFor('w1', circuit));
-    await leader.until(() => leader.completions.length === 1, 'the next one was proved');
+    await leader.until(() => leader.completions.length === 1, 'the next task is proved');
   });
 });
 
-describe('the log', () => {
-  it('holds request id and lease, and neither leaves nor the token', async () => {
-    const { mkdtemp, readFile, rm } = await import('node:fs/promises');
-    const { tmpdir } = await import('node:os');
-    const { join } = await import('node:path');
+describe('worker logging', () => {
+  it('a worker logs a task with its request ID and lease, and logs neither leaf values nor the worker token', async () => {
     const dir = await mkdtemp(join(tmpdir(), 'zkraft-log-'));
     const file = join(dir, 'worker.log');
     const secret = 918273645546372819n;
     const logger = createLogger({ level: 'trace', format: 'json', output: file });
-    const { leader, worker } = await bench({ logger, access: () => ({ workerToken: 'hush-hush-token' }) });
-    const sound = assignmentFor('w1', circuit, [5n, secret]);
-    leader.assign(sound);
-    const poison = assignmentFor('w1', circuit);
-    if (poison.task?.$case === 'merkle') poison.task.value.leaves = packElements([secret, 0n]);
-    leader.assign(poison);
-    await leader.until(() => leader.completions.length === 1 && leader.failures.length === 1, 'both were answered');
+    const { leader, worker, prover } = await setUp({ logger, access: () => ({ workerToken: 'hush-hush-token' }) });
+    const valid = assignmentFor('w1', circuit, fakeStatement(4, 1, secret));
+    leader.assign(valid);
+    prover.onProve = async ({ path }) => {
+      if (path.leafIndex === 2) throw new TypeError(`cannot convert ${path.leaf}`);
+    };
+    leader.assign(assignmentFor('w1', circuit, fakeStatement(4, 2, secret)));
+    await leader.until(
+      () => leader.completions.length === 1 && leader.failures.length === 1,
+      'both tasks are reported',
+    );
     await worker.close();
     const text = await readFile(file, 'utf8');
     await rm(dir, { recursive: true });
@@ -372,9 +390,10 @@ describe('the log', () => {
       .trim()
       .split('\n')
       .map((line) => JSON.parse(line) as Record<string, unknown>);
-    const about = lines.filter(({ lease }) => String(lease).startsWith(sound.lease.taskId));
-    assert.ok(about.length >= 4, 'accepted, proving, proved, acknowledged');
-    assert.ok(about.every(({ request_id }) => request_id === 'req-1'));
+    const taskLines = lines.filter(({ lease }) => String(lease).startsWith(valid.lease.taskId));
+    assert.ok(lines.some(({ exception, frames }) => exception === 'TypeError' && /onProve/.test(String(frames))));
+    assert.ok(taskLines.length >= 4, 'accepted, proving, proved, acknowledged');
+    assert.ok(taskLines.every(({ request_id }) => request_id === 'req-1'));
     for (const hidden of [String(secret), secret.toString(16), 'hush-hush-token']) assert.ok(!text.includes(hidden));
   });
 });

@@ -1,4 +1,3 @@
-/** The key by which coordinators know a worker again. */
 import assert from 'node:assert/strict';
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -10,12 +9,12 @@ import { openWorkerKey } from '../../src/worker/worker-key.ts';
 const dir = await mkdtemp(join(tmpdir(), 'zkraft-key-'));
 after(() => rm(dir, { recursive: true, force: true }));
 
-test('is the same at each start, and for all that start together', async () => {
+test('workers that share a directory get the same worker key, whether they start concurrently or later', async () => {
   const keys = await Promise.all(Array.from({ length: 8 }, () => openWorkerKey(dir, silentLogger)));
   assert.equal(new Set([...keys, await openWorkerKey(dir, silentLogger)]).size, 1);
 });
 
-test('is made anew once where a power cut left nothing of it', async () => {
+test('an empty worker key file is replaced with a new persistent key', async () => {
   await writeFile(join(dir, 'key'), '');
   const key = await openWorkerKey(dir, silentLogger);
   assert.match(key, /^[0-9a-f]{64}$/);

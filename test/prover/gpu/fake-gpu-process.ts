@@ -1,30 +1,29 @@
-/** A GPU process without a GPU: what it does on request is what drivers do unasked. Started by the tests of the host. */
+/** A GPU process with a fake device. It simulates driver crashes and hangs on request. */
 import { setTimeout as wait } from 'node:timers/promises';
 import { ZkraftError } from '../../../src/common/index.ts';
 import type { AdapterReport, Gpu } from '../../../src/prover/gpu/device/index.ts';
-import type { JobHandlers } from '../../../src/prover/gpu/host/job-kinds.ts';
-import type { GpuProcessOrder } from '../../../src/prover/gpu/host/messages.ts';
+import type { GpuProcessOptions, JobHandlers } from '../../../src/prover/gpu/host/protocol.ts';
 import { serveJobs } from '../../../src/prover/gpu/host/serve.ts';
 
 export interface FakeJobs {
-  /** The same back. */
-  readonly echo: { readonly job: unknown; readonly event: never; readonly answer: unknown };
-  /** Says each, and answers how many. */
-  readonly say: { readonly job: readonly string[]; readonly event: string; readonly answer: number };
-  readonly refuse: { readonly job: null; readonly event: never; readonly answer: never };
-  /** In steps between which it can be stopped. */
-  readonly work: { readonly job: { readonly ms: number }; readonly event: 'begun'; readonly answer: 'worked' };
+  /** Returns its input. */
+  readonly echo: { readonly job: unknown; readonly event: never; readonly result: unknown };
+  /** Emits each string as an event and returns the number of strings. */
+  readonly emit: { readonly job: readonly string[]; readonly event: string; readonly result: number };
+  readonly fail: { readonly job: null; readonly event: never; readonly result: never };
+  /** Runs for at least `ms` milliseconds, checking the abort signal regularly. */
+  readonly work: { readonly job: { readonly ms: number }; readonly event: 'started'; readonly result: 'worked' };
   readonly misbehave: {
     readonly job: 'crash' | 'exit' | 'hang' | 'block' | 'ignore the signal' | 'lose the GPU' | 'chatter';
-    readonly event: 'begun';
-    readonly answer: never;
+    readonly event: 'started';
+    readonly result: never;
   };
 }
 
-const order = JSON.parse(process.argv[2] ?? '{}') as GpuProcessOrder;
+const order = JSON.parse(process.argv[2] ?? '{}') as GpuProcessOptions;
 const never = new Promise<undefined>(() => undefined);
 let submitted: Promise<undefined> = Promise.resolve(undefined);
-let lose: (why: string) => void = () => undefined;
+let lose: (reason: string) => void = () => undefined;
 const gpu = {
   report: { device: 'fake' } as AdapterReport,
   device: { queue: { onSubmittedWorkDone: () => submitted } },
@@ -34,19 +33,19 @@ const gpu = {
 
 const JOBS: JobHandlers<FakeJobs> = {
   echo: async () => async (job) => job,
-  say:
+  emit:
     async () =>
     async (words, { emit }) => {
       for (const word of words) emit(word);
       return words.length;
     },
-  refuse: async () => async () => {
-    throw new ZkraftError('zkey_invalid', 'as asked', { field: 'zkey' });
+  fail: async () => async () => {
+    throw new ZkraftError('zkey_invalid', 'simulated failure', { field: 'zkey' });
   },
   work:
     async () =>
     async (job, { signal, emit }) => {
-      emit('begun');
+      emit('started');
       for (let ms = 0; ms < job.ms; ms += 5) {
         await wait(5);
         if (signal.aborted) throw new ZkraftError('prover_aborted', 'stopped between two steps');
@@ -55,20 +54,20 @@ const JOBS: JobHandlers<FakeJobs> = {
     },
   misbehave:
     async () =>
-    async (how, { emit }) => {
-      emit('begun');
-      if (how === 'chatter') {
+    async (fault, { emit }) => {
+      emit('started');
+      if (fault === 'chatter') {
         process.stderr.write(
           'Warning: maxBindings artificially reduced from 9 to 3\nthe driver is old\nthe driver is old\n',
         );
         await wait(50);
       }
-      if (how === 'crash' || how === 'chatter') process.kill(process.pid, 'SIGSEGV');
-      if (how === 'exit') process.exit(7);
-      if (how === 'hang') submitted = never;
-      if (how === 'lose the GPU') lose('unplugged');
-      // As a driver does that waits for its card: nothing else runs on this thread any more.
-      if (how === 'block') Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
+      if (fault === 'crash' || fault === 'chatter') process.kill(process.pid, 'SIGSEGV');
+      if (fault === 'exit') process.exit(7);
+      if (fault === 'hang') submitted = never;
+      if (fault === 'lose the GPU') lose('unplugged');
+      // Block the main thread forever, like a driver that is waiting for a hung GPU.
+      if (fault === 'block') Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
       return (await never) as never;
     },
 };

@@ -1,55 +1,61 @@
-/** Moves vectors and computes scalars on the GPU that this process sees, in both forms of limbs: quotient.slow.test.ts compares. */
+/**
+ * Runs in the child process of an `onEachGpuAdapter` test. Computes NTTs and quotient scalars on the GPU with 13-bit
+ * and 32-bit limbs.
+ */
 import { parseZkey } from '../../../src/prover/formats/index.ts';
 import { Gpu, runBounded } from '../../../src/prover/gpu/device/index.ts';
-import { GpuQuotient, type GpuQuotientOptions } from '../../../src/prover/gpu/quotient/index.ts';
+import { GpuQuotient, type GpuQuotientOptions } from '../../../src/prover/gpu/quotient/gpu-quotient.ts';
 import { Transforms } from '../../../src/prover/gpu/quotient/transforms.ts';
 import { LIMB_FORMS, type LimbBits } from '../../../src/prover/gpu/wgsl/index.ts';
 
-/** Vectors of one size behind each other, which are moved to the odd points. */
-export interface VectorsAsked {
+/**
+ * Concatenated vectors, each holding the values of a polynomial on a domain of `size` points. The GPU evaluates each
+ * polynomial at the odd-indexed points of the domain of twice that size.
+ */
+export interface VectorsRequest {
   readonly size: number;
   readonly vectors: Uint8Array;
 }
 
-export interface ScalarsAsked {
+export interface ScalarsRequest {
   readonly zkey: Uint8Array;
-  /** All that there are; batches take the first of them. */
+  /** Concatenated witnesses. A batch of n proofs uses the first n witnesses. */
   readonly witnesses: Uint8Array;
   readonly batches: readonly number[];
   readonly options?: GpuQuotientOptions;
 }
 
-export interface Asked {
-  readonly vectors: readonly VectorsAsked[];
-  readonly scalars: readonly ScalarsAsked[];
+export interface Request {
+  readonly vectors: readonly VectorsRequest[];
+  readonly scalars: readonly ScalarsRequest[];
 }
 
-export interface Answered {
+export interface Result {
   readonly limbBits: LimbBits;
   readonly vectors: readonly Uint8Array[];
-  /** For each key, for each of its batches. */
+  /** Quotient scalars, indexed by proving key and then by batch. */
   readonly scalars: readonly (readonly Uint8Array[])[];
 }
 
-export default async (asked: Asked): Promise<Answered[]> => {
+export default async (request: Request): Promise<Result[]> => {
   const gpu = await Gpu.open();
-  const answers: Answered[] = [];
+  const results: Result[] = [];
   for (const { bits: limbBits } of Object.values(LIMB_FORMS)) {
     const vectors: Uint8Array[] = [];
-    for (const of of asked.vectors) vectors.push(await moved(gpu, limbBits, of));
+    for (const item of request.vectors) vectors.push(await transformed(gpu, limbBits, item));
     const scalars: Uint8Array[][] = [];
-    for (const of of asked.scalars) scalars.push(await scalarsOf(gpu, limbBits, of));
-    answers.push({ limbBits, vectors, scalars });
+    for (const item of request.scalars) scalars.push(await scalarsOf(gpu, limbBits, item));
+    results.push({ limbBits, vectors, scalars });
   }
-  return answers;
+  return results;
 };
 
-async function moved(gpu: Gpu, limbBits: LimbBits, { size, vectors }: VectorsAsked): Promise<Uint8Array> {
-  // Few enough for the passes of the largest to be cut.
+async function transformed(gpu: Gpu, limbBits: LimbBits, { size, vectors }: VectorsRequest): Promise<Uint8Array> {
+  // A low limit on multiplications per GPU submission splits the NTT passes of the largest vectors across submissions.
   const productsMax = 20_000;
   const transforms = await Transforms.create(gpu, limbBits, size, 'odd', productsMax);
   const buffer = gpu.buffer(vectors);
-  await runBounded(gpu, transforms.moving(buffer, vectors.length / (32 * size)), productsMax);
+  await runBounded(gpu, transforms.dispatches(buffer, vectors.length / (32 * size)), productsMax);
   const content = await gpu.read(buffer);
   buffer.destroy();
   transforms.destroy();
@@ -59,17 +65,17 @@ async function moved(gpu: Gpu, limbBits: LimbBits, { size, vectors }: VectorsAsk
 async function scalarsOf(
   gpu: Gpu,
   limbBits: LimbBits,
-  { zkey, witnesses, batches, options }: ScalarsAsked,
+  { zkey, witnesses, batches, options }: ScalarsRequest,
 ): Promise<Uint8Array[]> {
   const key = parseZkey(zkey, { level: 'header' });
   const quotient = await GpuQuotient.create(gpu, limbBits, key, options);
-  const answers: Uint8Array[] = [];
+  const results: Uint8Array[] = [];
   for (const proofs of batches) {
     const buffer = gpu.buffer(witnesses.subarray(0, proofs * key.header.wires * 32));
     const scalars = await quotient.compute(buffer, proofs);
-    answers.push(await gpu.read(scalars));
-    for (const one of [buffer, scalars]) one.destroy();
+    results.push(await gpu.read(scalars));
+    for (const item of [buffer, scalars]) item.destroy();
   }
   quotient.destroy();
-  return answers;
+  return results;
 }

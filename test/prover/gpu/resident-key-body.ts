@@ -1,31 +1,34 @@
-/** Loads keys and computes sums on the GPU that this process sees, as its jobs do: resident-key.test.ts compares. */
+/**
+ * Runs in the child process of an `onEachGpuAdapter` test. Loads proving keys one after another into a GPU key cache
+ * with room for one key, and computes the MSMs of the witnesses with each key.
+ */
 import { Gpu } from '../../../src/prover/gpu/device/index.ts';
-import { type KeySums, type KeysReport, ResidentKeys } from '../../../src/prover/gpu/groth16/index.ts';
+import { type KeyMsms, type KeysReport, ResidentKeys } from '../../../src/prover/gpu/groth16/resident-key.ts';
 import type { LimbBits } from '../../../src/prover/gpu/wgsl/index.ts';
 
-export interface Asked {
+export interface Request {
   readonly limbBits: LimbBits;
   readonly zkeys: readonly Uint8Array[];
   readonly witnesses: Uint8Array;
 }
 
-export interface Answered {
-  /** For each key, after it was loaded, and what was there then: there is room for one. */
-  readonly keys: readonly { readonly sums: KeySums; readonly report: KeysReport }[];
-  readonly refusal: string;
+export interface Result {
+  /** For each key, its MSM results and the contents of the cache after that key was loaded. */
+  readonly keys: readonly { readonly msms: KeyMsms; readonly report: KeysReport }[];
+  readonly rejection: string;
 }
 
-export default async ({ limbBits, zkeys, witnesses }: Asked): Promise<Answered> => {
+export default async ({ limbBits, zkeys, witnesses }: Request): Promise<Result> => {
   const gpu = await Gpu.open();
   const resident = new ResidentKeys(gpu, { limbBits, productsPerSecond: 25e6 }, { keysMax: 1, bytesMax: 2 ** 27 });
   const keys = [];
-  let refusal = '';
+  let rejection = '';
   for (const [i, zkey] of zkeys.entries()) {
     await resident.load(`key ${i}`, zkey);
     const key = resident.get(`key ${i}`);
-    if (key === undefined) throw new Error('the key that was loaded last is gone');
-    keys.push({ sums: await key.sums(witnesses), report: resident.report });
-    refusal = await key.sums(witnesses.subarray(32)).then(String, ({ code }) => code);
+    if (key === undefined) throw new Error('the most recently loaded key was evicted');
+    keys.push({ msms: await key.computeMsms(witnesses), report: resident.report });
+    rejection = await key.computeMsms(witnesses.subarray(32)).then(String, ({ code }) => code);
   }
-  return { keys, refusal };
+  return { keys, rejection };
 };

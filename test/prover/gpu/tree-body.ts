@@ -1,20 +1,23 @@
-/** A `MerkleTree` whose nodes a GPU made, and then more leaves: roots, and whether each path is what the CPU finds. */
+/**
+ * Runs in the child process of an `onEachGpuAdapter` test. Builds and extends a `MerkleTree` on the GPU, and compares
+ * every path with that of a tree built on the CPU.
+ */
 import { GpuHost } from '../../../src/prover/gpu/host/index.ts';
 import { MerkleTree } from '../../../src/prover/index.ts';
 
-export interface GrownTree {
+export interface TreeResult {
   readonly backends: readonly string[];
   readonly roots: readonly bigint[];
-  /** Of leaves whose paths or subtree roots differ. */
+  /** Indexes of the leaves whose paths differ. */
   readonly wrong: readonly number[];
 }
 
-export default async (counts: readonly number[]): Promise<GrownTree> => {
+export default async (counts: readonly number[]): Promise<TreeResult> => {
   await using gpu = new GpuHost();
   const leaves = Array.from({ length: Math.max(...counts) }, (_, i) => BigInt(i + 1) ** 17n);
   const [first = 1, ...later] = counts;
-  const tree = await MerkleTree.build({ depth: 13, leaves: leaves.slice(0, first), backend: 'webgpu', gpu });
-  const right = await MerkleTree.build({ depth: 13, leaves: leaves.slice(0, first), threads: 0 });
+  const tree = await MerkleTree.build({ depth: 14, leaves: leaves.slice(0, first), backend: 'webgpu', gpu });
+  const right = await MerkleTree.build({ depth: 14, leaves: leaves.slice(0, first), threads: 0 });
   const [backends, roots, wrong] = [[tree.backend] as string[], [tree.root], [] as number[]];
   for (let at = first; ; at = later.shift() as number) {
     for (let index = 0; index < at; index++) {

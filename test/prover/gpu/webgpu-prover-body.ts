@@ -1,15 +1,17 @@
-/** Runs in a process that sees one GPU adapter: a prover of the `webgpu` backend, and what it says of itself. */
-import { chooseBackend } from '../../../src/prover/backends.ts';
+/**
+ * Runs in the child process of an `onEachGpuAdapter` test. Reports whether the `webgpu` and `auto` backends accept the
+ * adapter, and the warnings that they emit.
+ */
+import { chooseBackend } from '../../../src/prover/backend-selection.ts';
 import { createProver } from '../../../src/prover/index.ts';
 
 export default async () => {
-  const heard: string[] = [];
-  const prover = await createProver({ backend: 'webgpu', threads: 1, onTrouble: (line) => heard.push(line) });
+  const received: string[] = [];
+  const prover = await createProver({ backend: 'webgpu', threads: 1, onWarning: (line) => received.push(line) });
   const { gpu, backend } = prover;
-  const root = await prover.merkleRoot([1n, 2n], 1);
   await prover.close();
-  const { gpu: real } = await chooseBackend('auto', { onTrouble: (line) => heard.push(line) });
-  const refusal = await real?.run('report', null).catch((error: { code: string }) => error.code);
+  const { gpu: real } = await chooseBackend('auto', { onWarning: (line) => received.push(line) });
+  const rejection = await real?.run('report', null).catch((error: { code: string }) => error.code);
   await real?.close();
-  return { gpu, backend, root, heard, refusal };
+  return { gpu, backend, received, rejection };
 };

@@ -1,8 +1,6 @@
-/** Hashes with snarkjs's backend on two threads and lists the native addons that the process has loaded by then. */
-import { createProver } from '../../../src/prover/index.ts';
+/** Hashes with circomlibjs, then prints the loaded native addons as JSON. */
+import { poseidon2 } from '../../../src/prover/index.ts';
 
-const prover = await createProver({ backend: 'snarkjs', threads: 2 });
-await Promise.all([prover.merkleRoot([1n, 2n], 2), prover.merkleRoot([3n, 4n], 2)]);
+(await poseidon2())(1n, 2n);
 const { sharedObjects } = process.report.getReport() as unknown as { sharedObjects: string[] };
-await prover.close();
 process.stdout.write(JSON.stringify(sharedObjects.filter((path) => path.endsWith('.node'))));

@@ -1,4 +1,4 @@
-/** Imports the prover and lists the npm packages whose scripts the engine has parsed by then. */
+/** Imports the prover, then prints the names of the loaded npm packages as JSON. */
 import { Session } from 'node:inspector';
 
 const packages = new Set<string>();

@@ -1,6 +1,8 @@
-/** Sets the Merkle circuit of depth 2 up in a directory and says what came of it. */
-import { openDirectoryArtifacts, setUpMerkleCircuit } from '../../../src/prover/index.ts';
+/** Usage: set-up.js ARTIFACTS_DIR. Sets up a small precompiled circuit and prints the outcome as JSON. */
+import { openDirectoryArtifacts, setUpCircuit } from '../../../src/prover/index.ts';
+import { cachedCompile, SQUARE_CIRCUIT } from '../../support/compiled-circuits.ts';
 
 const artifacts = await openDirectoryArtifacts(process.argv[2] ?? '');
-const { made, digest } = await setUpMerkleCircuit({ depth: 2, artifacts });
-process.stdout.write(JSON.stringify({ made, digest }));
+const source = await cachedCompile(SQUARE_CIRCUIT);
+const { created, digest } = await setUpCircuit({ circuitId: 'concurrent', source, artifacts, threads: 0 });
+process.stdout.write(JSON.stringify({ created, digest }));

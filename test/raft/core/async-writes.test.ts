@@ -2,16 +2,16 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import {
   encodeConfChange,
-  MemoryStorage,
   type Message,
   RawNode,
   type Ready,
   type StorageAppend,
   type StorageApply,
 } from '../../../src/raft/core/index.ts';
+import { MemoryStorage } from '../support/memory-storage.ts';
 import { add, bytes, confState, entry, snapshotAt } from './cluster.ts';
 
-/** One core with asynchronous writes; the test decides when each write and each application is done. */
+/** A core with asynchronous writes, where the test controls when each write and apply request completes. */
 class AsyncNode {
   readonly storage = new MemoryStorage();
   readonly raw: RawNode;
@@ -39,7 +39,7 @@ class AsyncNode {
     return ready;
   }
 
-  /** The oldest write is durable; gives what may be said now. */
+  /** Completes the oldest write and returns its responses without delivering them. */
   written(): readonly Message[] {
     const work = this.appends.shift();
     if (work === undefined) throw new Error('nothing to write');
@@ -49,7 +49,7 @@ class AsyncNode {
     return work.responses;
   }
 
-  /** And is said to this node itself. */
+  /** Completes the oldest write, delivers the responses addressed to this node and returns those addressed to peers. */
   acknowledge(): Message[] {
     const responses = this.written();
     for (const message of responses) if (message.to === 1) this.raw.step(message);
@@ -68,7 +68,7 @@ class AsyncNode {
       to: 1,
       term,
       previous: { term: previousTerm, index },
-      entries: terms.map((one, i) => entry(one, index + 1 + i)),
+      entries: terms.map((item, i) => entry(item, index + 1 + i)),
       commit,
     });
   }
@@ -85,8 +85,8 @@ class AsyncNode {
 
 const indexes = (entries: readonly { readonly index: number }[]): number[] => entries.map(({ index }) => index);
 
-describe('with asynchronous writes', () => {
-  it('a leader sends what it has not written, and does not count itself until it has', () => {
+describe('Raft core with asynchronous writes', () => {
+  it('a leader sends entries before writing them to disk, but counts itself towards the quorum only after the write', () => {
     const node = new AsyncNode([1, 2]);
     node.lead();
     const { messages } = node.ready();
@@ -95,16 +95,16 @@ describe('with asynchronous writes', () => {
       [['append', 2]],
     );
     node.raw.step({ type: 'append-response', from: 2, to: 1, term: 1, index: 1 });
-    assert.equal(node.raw.status().commit, 0, 'the follower has it on disk, the leader has not');
+    assert.equal(node.raw.status().commit, 0, 'the entry is durable only on the follower');
     node.acknowledge();
     assert.equal(node.raw.status().commit, 1);
   });
 
-  it('a leader of one commits nothing before its disk has it', () => {
+  it('a single-node leader commits entries only after they are durable', () => {
     const node = new AsyncNode([1]);
     node.raw.campaign();
     node.ready();
-    assert.equal(node.raw.status().role, 'candidate', 'nor does its own vote count');
+    assert.equal(node.raw.status().role, 'candidate', 'its own vote is not durable yet');
     node.acknowledge();
     node.raw.propose(bytes('x'));
     node.ready();
@@ -113,7 +113,7 @@ describe('with asynchronous writes', () => {
     assert.equal(node.raw.status().commit, 2);
   });
 
-  it('an own acknowledgement of an earlier term is not counted in a later one', () => {
+  it('a leader ignores its own write acknowledgement from an earlier term', () => {
     const node = new AsyncNode([1, 2, 3]);
     node.lead();
     node.raw.propose(bytes('x'));
@@ -126,10 +126,10 @@ describe('with asynchronous writes', () => {
     node.raw.step({ type: 'vote-response', from: 3, to: 1, term: 3, granted: true });
     assert.equal(node.raw.status().role, 'leader');
     for (const message of late) node.raw.step(message);
-    assert.equal(node.raw.status().progress.get(1)?.match, 2, 'what it had written as a follower, and no more');
+    assert.equal(node.raw.status().progress.get(1)?.match, 2, 'match covers only the entries written as a follower');
   });
 
-  it('a vote goes out only after it is written', () => {
+  it('a node sends its vote only after the vote is durable', () => {
     const node = new AsyncNode([1, 2, 3]);
     node.raw.step({ type: 'vote', from: 2, to: 1, term: 1, last: { term: 0, index: 0 }, transfer: false });
     assert.deepEqual(node.ready().messages, []);
@@ -140,20 +140,20 @@ describe('with asynchronous writes', () => {
     assert.deepEqual(node.storage.initialState().hardState, { term: 1, vote: 2, commit: 0 });
   });
 
-  it('a follower acknowledges only what is written, in the order of the writes', () => {
+  it('a follower acknowledges entries only after writing them, in write order', () => {
     const node = new AsyncNode([1, 2, 3]);
     node.from(2, 1, [0, 0], [1]);
     assert.deepEqual(node.ready().messages, []);
     node.from(2, 1, [1, 1], [1]);
     assert.deepEqual(node.ready().messages, []);
-    const answers = [...node.acknowledge(), ...node.acknowledge()];
+    const responses = [...node.acknowledge(), ...node.acknowledge()];
     assert.deepEqual(
-      answers.map((m) => m.type === 'append-response' && m.index),
+      responses.map((m) => m.type === 'append-response' && m.index),
       [1, 2],
     );
   });
 
-  it('several writes are on their way at once, each entry in one of them', () => {
+  it('when several writes are in progress, each log entry is included in exactly one write', () => {
     const node = new AsyncNode([1, 2]);
     node.lead();
     for (const data of ['a', 'b', 'c']) {
@@ -167,7 +167,7 @@ describe('with asynchronous writes', () => {
     assert.equal(node.raw.hasReady(), false);
   });
 
-  it('what was replaced while it was being written is written again, and the late acknowledgement is not believed', () => {
+  it('completing the write of an entry that has since been replaced does not mark the replacement as durable', () => {
     const node = new AsyncNode([1, 2, 3]);
     node.from(2, 1, [0, 0], [1, 1]);
     node.ready();
@@ -179,26 +179,26 @@ describe('with asynchronous writes', () => {
     );
     node.acknowledge();
     node.from(3, 2, [2, 2], [], 2);
-    assert.deepEqual(node.ready().committedEntries, [], 'entry 2/2 is committed, but not durable here');
+    assert.deepEqual(node.ready().committedEntries, [], 'entry 2/2 is committed but not yet durable on this node');
     while (node.appends.length > 0) node.acknowledge();
     assert.deepEqual(indexes(node.ready().committedEntries), [1, 2]);
   });
 
-  it('an entry replaced and put back is not durable by the first write’s acknowledgement (ABA)', () => {
+  it('a stale write acknowledgement does not mark as durable an entry that has since been overwritten and restored (ABA) [mutant:async-append-aba]', () => {
     const node = new AsyncNode([1, 2, 3]);
-    // A: 1/1 and 1/2 are being written.
+    // State A of the ABA sequence: the node starts writing entries 1 and 2, both of term 1.
     node.from(2, 1, [0, 0], [1, 1]);
     node.ready();
-    // B: another leader replaces 2.
+    // State B: the leader of term 2 overwrites index 2.
     node.from(3, 2, [1, 1], [2]);
     node.ready();
-    // A again: a third leader has 1/2 in its log.
+    // State A again: the leader of term 3 restores the entry of term 1 at index 2.
     node.from(2, 3, [1, 1], [1]);
     node.ready();
     assert.equal(node.appends.length, 3);
     node.acknowledge();
     node.acknowledge();
-    assert.deepEqual(node.storage.term(2), 2, 'on disk now stands B; that A was once written there must not count');
+    assert.deepEqual(node.storage.term(2), 2, 'the disk contains B, so the first write of A must not count');
     node.from(2, 3, [1, 2], [], 2);
     assert.deepEqual(node.ready().committedEntries, []);
     node.acknowledge();
@@ -207,7 +207,7 @@ describe('with asynchronous writes', () => {
     assert.equal(node.storage.term(2), 1);
   });
 
-  it('a snapshot’s acknowledgement counts whatever the term', () => {
+  it('a snapshot counts as applied when its write completes, even if the term changed during the write', () => {
     const node = new AsyncNode([1, 2, 3]);
     node.raw.step({ type: 'snapshot', from: 2, to: 1, term: 1, snapshot: snapshotAt(5, 1, confState([1, 2, 3])) });
     node.ready();
@@ -217,7 +217,7 @@ describe('with asynchronous writes', () => {
     assert.equal(node.raw.status().applied, 5);
   });
 
-  it('a change of the configuration that a snapshot has overtaken is passed over', () => {
+  it('applyConfChange skips a change that a restored snapshot already includes', () => {
     const node = new AsyncNode([1, 2, 3]);
     const change = { version: 2, transition: 'joint-explicit', changes: [add(4)], context: new Uint8Array(0) } as const;
     node.raw.step({
@@ -242,7 +242,7 @@ describe('with asynchronous writes', () => {
     assert.throws(() => node.raw.applyConfChange(change, 6), /already joint/);
   });
 
-  it('entries are applied only when they are durable here', () => {
+  it('committed entries are applied only after they are durable locally', () => {
     const node = new AsyncNode([1, 2, 3]);
     node.from(2, 1, [0, 0], [1, 1], 2);
     assert.deepEqual(node.ready().committedEntries, []);
@@ -253,8 +253,8 @@ describe('with asynchronous writes', () => {
     assert.equal(node.raw.status().applied, 2);
   });
 
-  it('committed entries come in pages, and no more while a page’s worth is being applied', () => {
-    // An entry of term 1 with one byte counts 9.
+  it('the core delivers the next batch of committed entries only after the previous batch is applied', () => {
+    // An entry with a one-byte payload has an encoded size of 9 bytes, so two such entries fit in a batch.
     const node = new AsyncNode([1], { maxCommittedBytesPerReady: 20 });
     node.lead();
     for (const data of 'abcdef') node.raw.propose(bytes(data));
@@ -262,7 +262,7 @@ describe('with asynchronous writes', () => {
     node.acknowledge();
     const pages = [];
     pages.push(indexes(node.ready().committedEntries));
-    assert.equal(node.raw.hasReady(), false, 'there is more, but it waits for the first page');
+    assert.equal(node.raw.hasReady(), false, 'the remaining entries must wait for the first page');
     for (let i = 0; i < 10 && node.applies.length > 0; i++) {
       node.applied();
       if (node.raw.hasReady()) pages.push(indexes(node.ready().committedEntries));
@@ -270,8 +270,8 @@ describe('with asynchronous writes', () => {
     assert.deepEqual(pages, [[1, 2], [3, 4], [5, 6], [7]]);
   });
 
-  it('a page that fills the limit to the byte leaves no room for another', () => {
-    // An empty entry counts 6, one with a byte of data 9.
+  it('a batch of committed entries that exactly fills maxCommittedBytesPerReady must be applied before the core delivers another', () => {
+    // The leader's empty entry (6 bytes encoded) and one entry with a one-byte payload (9 bytes) exactly fill a batch.
     const node = new AsyncNode([1], { maxCommittedBytesPerReady: 15 });
     node.lead();
     node.raw.propose(bytes('a'));
@@ -287,12 +287,12 @@ describe('with asynchronous writes', () => {
     assert.deepEqual(indexes(node.ready().committedEntries), [3]);
   });
 
-  it('advance is refused', () => {
-    assert.throws(() => new AsyncNode([1]).raw.advance(), /advance was called with asynchronous writes/);
+  it('advance() throws if asynchronous writes are enabled', () => {
+    assert.throws(() => new AsyncNode([1]).raw.advance(), /advance must not be called/);
   });
 });
 
-describe('with writes in step', () => {
+describe('Raft core with synchronous writes', () => {
   const node = (): { raw: RawNode; storage: MemoryStorage } => {
     const storage = new MemoryStorage();
     storage.applySnapshot(snapshotAt(0, 0, confState([1])));
@@ -302,14 +302,14 @@ describe('with writes in step', () => {
     };
   };
 
-  it('a second Ready without advance is refused', () => {
+  it('ready() throws if it is called twice without advance()', () => {
     const { raw } = node();
     raw.campaign();
     raw.ready();
     assert.throws(() => raw.ready(), /called twice without advance/);
   });
 
-  it('a sync is demanded for entries, term and vote, not for a commit index', () => {
+  it('mustSync is set for new entries, terms and votes, but not for a commit index alone', () => {
     const { raw, storage } = node();
     raw.campaign();
     const demands: [boolean, number | undefined][] = [];
@@ -321,7 +321,7 @@ describe('with writes in step', () => {
       raw.advance();
     }
     assert.deepEqual(demands, [
-      // Pre-vote of one changes nothing; then term and vote; then the empty entry; then its commit.
+      // One row per `Ready`: the pre-vote, the new term and vote, the leader's empty entry, and that entry's commit.
       [false, undefined],
       [true, 0],
       [true, undefined],
@@ -329,7 +329,7 @@ describe('with writes in step', () => {
     ]);
   });
 
-  it('nothing is ready when nothing has happened, and an unchanged hard state is not repeated', () => {
+  it('an idle node has an empty Ready and does not repeat its hard state', () => {
     const { raw } = node();
     assert.equal(raw.hasReady(), false);
     const { hardState, softState, entries, messages } = raw.ready();

@@ -1,12 +1,11 @@
 /**
- * A few cores in one thread: messages go round until nobody has anything to say. Links can be cut, messages dropped by
- * kind, time moves only by `tick`. A node can crash: what it had in memory is gone, its storage stays.
+ * A synchronous in-memory cluster of Raft cores. Tests can partition the network, drop messages by type and restart
+ * nodes. Time advances only through `tick`.
  */
 import {
   type ConfChangeStep,
   type CoreOptions,
   decodeConfChange,
-  MemoryStorage,
   type Message,
   type PeerMessage,
   RawNode,
@@ -14,6 +13,7 @@ import {
   type Transition,
 } from '../../../src/raft/core/index.ts';
 import type { ConfState, Entry, NodeId, Snapshot } from '../../../src/raft/types.ts';
+import { MemoryStorage } from '../support/memory-storage.ts';
 
 export const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 export const text = (data: Uint8Array): string => new TextDecoder().decode(data);
@@ -41,8 +41,11 @@ export const snapshotAt = (index: number, term: number, state: ConfState, data =
 
 export type ClusterOptions = Partial<Omit<CoreOptions, 'storage' | 'id'>>;
 
-/** Protections off, so that a test sees only what it turns on. */
-const BARE = {
+/**
+ * Core options with pre-vote, check-quorum and step-down on removal disabled, so that each test enables only what it
+ * needs.
+ */
+const BASE_OPTIONS = {
   electionTicks: 10,
   heartbeatTicks: 1,
   jitterTicks: () => 0,
@@ -56,7 +59,9 @@ export interface Member {
   readonly id: NodeId;
   raw: RawNode;
   readonly storage: MemoryStorage;
-  /** Data of the normal entries applied since the last start, empty ones left out. */
+  /**
+   * Payloads of the non-empty normal entries that were applied, or received in a snapshot, since the node last started.
+   */
   applied: string[];
   reads: ReadState[];
   confState: ConfState;
@@ -66,10 +71,10 @@ export class Cluster {
   readonly members = new Map<NodeId, Member>();
   readonly #options: ClusterOptions;
   readonly #queue: PeerMessage[] = [];
-  /** `from>to` of links that lose everything. */
+  /** One-way links that drop all messages. Each is stored as the string `from>to`, made of the two node IDs. */
   readonly #cut = new Set<string>();
   readonly #ignored = new Set<PeerMessage['type']>();
-  /** Everything that was sent, in order. */
+  /** All sent messages, in order. */
   readonly sent: PeerMessage[] = [];
 
   constructor(state: ConfState, options: ClusterOptions = {}) {
@@ -77,7 +82,7 @@ export class Cluster {
     for (const id of [...state.voters, ...state.learners]) this.join(id, state);
   }
 
-  /** A node whose log begins behind a snapshot at index 1, term 1, as after bootstrap. */
+  /** Starts a node from a snapshot at index 1, term 1. */
   join(id: NodeId, state: ConfState, options: ClusterOptions = {}): Member {
     const storage = new MemoryStorage();
     storage.applySnapshot(snapshotAt(1, 1, state));
@@ -95,7 +100,7 @@ export class Cluster {
   }
 
   #start(id: NodeId, storage: MemoryStorage, more: ClusterOptions = {}): RawNode {
-    return new RawNode({ ...BARE, ...this.#options, ...more, id, storage });
+    return new RawNode({ ...BASE_OPTIONS, ...this.#options, ...more, id, storage });
   }
 
   member(id: NodeId): Member {
@@ -108,7 +113,7 @@ export class Cluster {
     return this.member(id).raw;
   }
 
-  /** Power off and on. `options` may differ after. */
+  /** Restarts a node from its storage, optionally with different options. */
   crash(id: NodeId, options: ClusterOptions = {}): void {
     const member = this.member(id);
     member.raw = this.#start(id, member.storage, options);
@@ -116,7 +121,7 @@ export class Cluster {
     member.reads = [];
   }
 
-  // The network.
+  // Network faults.
 
   cut(from: NodeId, to: NodeId): void {
     this.#cut.add(`${from}>${to}`);
@@ -139,13 +144,13 @@ export class Cluster {
     this.#ignored.clear();
   }
 
-  // Time and work.
+  // Ticks and message processing.
 
   tick(id: NodeId, ticks = 1): void {
     for (let i = 0; i < ticks; i++) this.raw(id).tick();
   }
 
-  /** Writes, sends, applies what one node has to do; true if it had anything. */
+  /** Processes one `Ready` of a node. Returns false if the node has no pending `Ready`. */
   work(id: NodeId): boolean {
     const member = this.member(id);
     const { raw, storage } = member;
@@ -167,17 +172,17 @@ export class Cluster {
   }
 
   apply(member: Member, entries: readonly Entry[]): void {
-    for (const one of entries) {
-      const change = decodeConfChange(one);
+    for (const item of entries) {
+      const change = decodeConfChange(item);
       if (change !== undefined) member.confState = member.raw.applyConfChange(change);
-      else if (one.data.length > 0) member.applied.push(text(one.data));
+      else if (item.data.length > 0) member.applied.push(text(item.data));
     }
   }
 
-  /** Until nobody has anything to say. */
+  /** Processes work and delivers messages until the cluster is idle. */
   settle(): void {
     for (let rounds = 0; ; rounds++) {
-      if (rounds > 10_000) throw new Error('the cluster never comes to rest');
+      if (rounds > 10_000) throw new Error('the cluster did not become idle within 10,000 rounds');
       let busy = false;
       for (const id of this.members.keys()) while (this.work(id)) busy = true;
       const due = this.#queue.splice(0);
@@ -192,13 +197,13 @@ export class Cluster {
     if (!this.#cut.has(`${message.from}>${message.to}`)) member.raw.step(message);
   }
 
-  /** From outside of the cluster. */
+  /** Injects a message, bypassing network faults, and runs the cluster until it is idle. */
   step(message: Message): void {
     this.raw(message.to).step(message);
     this.settle();
   }
 
-  // What tests do all the time.
+  // Common test actions.
 
   campaign(id: NodeId): void {
     this.raw(id).campaign();
@@ -221,7 +226,7 @@ export class Cluster {
     return outcome;
   }
 
-  /** One snapshot of what was applied, and the log before it goes. */
+  /** Takes a snapshot at a node's applied index and compacts the node's log up to that index. */
   compact(id: NodeId): void {
     const { raw, storage, applied, confState: state } = this.member(id);
     const index = raw.status().applied;
@@ -236,10 +241,10 @@ export class Cluster {
   log(id: NodeId): string[] {
     const { storage } = this.member(id);
     const entries = storage.entries(storage.firstIndex(), storage.lastIndex() + 1, Number.POSITIVE_INFINITY) ?? [];
-    return entries.map((one) => `${one.term}/${one.index}${one.data.length > 0 ? ` ${text(one.data)}` : ''}`);
+    return entries.map((item) => `${item.term}/${item.index}${item.data.length > 0 ? ` ${text(item.data)}` : ''}`);
   }
 }
 
 export const add = (nodeId: NodeId): ConfChangeStep => ({ kind: 'add-voter', nodeId });
-export const learn = (nodeId: NodeId): ConfChangeStep => ({ kind: 'add-learner', nodeId });
+export const addLearner = (nodeId: NodeId): ConfChangeStep => ({ kind: 'add-learner', nodeId });
 export const remove = (nodeId: NodeId): ConfChangeStep => ({ kind: 'remove', nodeId });

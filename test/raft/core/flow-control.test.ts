@@ -1,48 +1,50 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
 import type { Progress } from '../../../src/raft/core/index.ts';
-import { Inflights } from '../../../src/raft/core/inflights.ts';
+import type { AppendMessage } from '../../../src/raft/core/message.ts';
+import { Inflights } from '../../../src/raft/core/progress.ts';
+import { fc } from '../../support/fast-check.ts';
 import { bytes, Cluster, confState } from './cluster.ts';
-import { LoneNode, only, type Setup } from './lone-node.ts';
+import { ofType, type Setup, SingleNode } from './single-node.ts';
 
-/** A leader of term 1 whose follower 2 is in the state of replication, with entry 1 acknowledged. */
-function leading(setup: Setup = {}): LoneNode {
-  const node = new LoneNode(setup);
+/** Creates a leader of term 1. Follower 2 has acknowledged entry 1 and is in the `replicate` state. */
+function createLeader(setup: Setup = {}): SingleNode {
+  const node = new SingleNode(setup);
   node.elect(3);
   node.acknowledge(2, 1);
   return node;
 }
 
-const of = (node: LoneNode, id: number): Progress => node.status.progress.get(id) as Progress;
+const progressOf = (node: SingleNode, id: number): Progress => node.status.progress.get(id) as Progress;
 
-function propose(node: LoneNode, data = 'x'): number {
+function propose(node: SingleNode, data = 'x'): number {
   node.raw.propose(bytes(data));
-  return only(node.drain(), 'append').filter(({ to }) => to === 2).length;
+  return ofType(node.drain(), 'append').filter(({ to }) => to === 2).length;
 }
 
-const heartbeatAnswer = (from: number) => ({ type: 'heartbeat-response', from, to: 1, term: 1, readRound: 0 }) as const;
+const heartbeatResponse = (from: number) =>
+  ({ type: 'heartbeat-response', from, to: 1, term: 1, readRound: 0 }) as const;
 
-describe('a follower that is probed', () => {
-  it('gets one message with entries, and the next after an answer', () => {
-    const node = new LoneNode();
-    const first = only(node.elect(3), 'append').filter(({ to }) => to === 2);
+describe('flow control in the probe state', () => {
+  it('the leader sends one append to a follower in the probe state and waits for the response', () => {
+    const node = new SingleNode();
+    const first = ofType(node.elect(3), 'append').filter(({ to }) => to === 2);
     assert.equal(first.length, 1);
     assert.deepEqual([propose(node), propose(node)], [0, 0]);
-    const sent = only(node.acknowledge(2, 1), 'append').filter(({ to }) => to === 2);
+    const sent = ofType(node.acknowledge(2, 1), 'append').filter(({ to }) => to === 2);
     assert.deepEqual(
       sent.flatMap(({ entries }) => entries.map(({ index }) => index)),
       [2, 3],
     );
-    assert.equal(of(node, 2).state, 'replicate');
+    assert.equal(progressOf(node, 2).state, 'replicate');
   });
 
-  it('gets one more with each answer to a heartbeat, for a probe may be lost', () => {
-    const node = new LoneNode();
+  it('the leader repeats a probe after each heartbeat response', () => {
+    const node = new SingleNode();
     node.elect(3);
     for (let i = 0; i < 3; i++) {
       assert.equal(propose(node), 0);
-      const probes = only(node.tell(heartbeatAnswer(2)), 'append').filter(({ to }) => to === 2);
+      const probes = ofType(node.receive(heartbeatResponse(2)), 'append').filter(({ to }) => to === 2);
       assert.deepEqual(
         probes.map(({ previous }) => previous.index),
         [0],
@@ -51,111 +53,111 @@ describe('a follower that is probed', () => {
     }
   });
 
-  it('is told where to begin by its refusals, never before what it has acknowledged', () => {
-    const node = new LoneNode({ log: [1, 1, 1, 1] });
+  it('the leader probes an earlier index after a follower rejects an append, but ignores stale rejections', () => {
+    const node = new SingleNode({ log: [1, 1, 1, 1] });
     node.elect(3);
-    const refuse = (index: number, hint: number) =>
-      node.tell({ type: 'append-response', from: 2, to: 1, term: 2, index, refused: { term: 1, index: hint } });
+    const reject = (index: number, hint: number) =>
+      node.receive({ type: 'append-response', from: 2, to: 1, term: 2, index, rejected: { term: 1, index: hint } });
     assert.deepEqual(
-      only(refuse(4, 2), 'append').map(({ previous }) => previous.index),
+      ofType(reject(4, 2), 'append').map(({ previous }) => previous.index),
       [2],
     );
-    assert.deepEqual(refuse(4, 2), [], 'an answer to what was not asked last is old news');
+    assert.deepEqual(reject(4, 2), [], 'a stale rejection must be ignored');
     node.acknowledge(2, 3);
-    assert.deepEqual([of(node, 2).match, of(node, 2).state], [3, 'replicate']);
-    assert.deepEqual(refuse(3, 0), []);
+    assert.deepEqual([progressOf(node, 2).match, progressOf(node, 2).state], [3, 'replicate']);
+    assert.deepEqual(reject(3, 0), []);
   });
 });
 
-describe('a follower that is replicated to', () => {
-  it('gets entries without waiting, as many messages as its window has', () => {
-    const node = leading({ maxInflightMessages: 3 });
+describe('flow control in the replicate state', () => {
+  it('the leader pipelines up to maxInflightMessages appends', () => {
+    const node = createLeader({ maxInflightMessages: 3 });
     assert.deepEqual([propose(node), propose(node), propose(node), propose(node)], [1, 1, 1, 0]);
-    assert.equal(of(node, 2).inflights.count, 3);
-    assert.equal(of(node, 2).blocked, true);
+    assert.equal(progressOf(node, 2).inflights.count, 3);
+    assert.equal(progressOf(node, 2).blocked, true);
   });
 
-  it('an acknowledgement frees all messages before it, and what waited goes', () => {
-    const node = leading({ maxInflightMessages: 3 });
+  it('when a follower acknowledges appends in a full in-flight window, the leader sends the waiting entries to that follower', () => {
+    const node = createLeader({ maxInflightMessages: 3 });
     for (let i = 0; i < 5; i++) propose(node);
-    const sent = only(node.acknowledge(2, 3), 'append').filter(({ to }) => to === 2);
+    const sent = ofType(node.acknowledge(2, 3), 'append').filter(({ to }) => to === 2);
     const indexes = sent.flatMap(({ entries }) => entries.map(({ index }) => index));
     assert.deepEqual([...new Set(indexes)], [5, 6]);
   });
 
-  it('an acknowledgement that is old frees nothing', () => {
-    const node = leading({ maxInflightMessages: 3 });
+  it('a stale append acknowledgement does not reduce the number of in-flight messages', () => {
+    const node = createLeader({ maxInflightMessages: 3 });
     for (let i = 0; i < 4; i++) propose(node);
     node.acknowledge(2, 4);
-    const { count } = of(node, 2).inflights;
+    const { count } = progressOf(node, 2).inflights;
     node.acknowledge(2, 3);
-    assert.equal(of(node, 2).inflights.count, count);
+    assert.equal(progressOf(node, 2).inflights.count, count);
   });
 
-  it('has a window in bytes as well, which one message may exceed', () => {
-    const node = leading({ maxMessageBytes: 64, maxInflightBytes: 100 });
+  it('the leader pauses appends to a follower after the message that takes the in-flight bytes over maxInflightBytes', () => {
+    const node = createLeader({ maxMessageBytes: 64, maxInflightBytes: 100 });
     const data = 'y'.repeat(60);
     assert.deepEqual([propose(node, data), propose(node, data), propose(node, data)], [1, 1, 0]);
-    const huge = leading({ maxMessageBytes: 64, maxInflightBytes: 100 });
+    const huge = createLeader({ maxMessageBytes: 64, maxInflightBytes: 100 });
     assert.equal(propose(huge, 'z'.repeat(500)), 1);
     assert.equal(propose(huge), 0);
   });
 
-  it('a heartbeat’s answer lets one empty message through a full window, so that a loss is noticed', () => {
-    const node = leading({ maxInflightMessages: 2 });
+  it('the leader answers a heartbeat response with one empty append if the in-flight window is full', () => {
+    const node = createLeader({ maxInflightMessages: 2 });
     for (let i = 0; i < 3; i++) propose(node);
-    const appends = only(node.tell(heartbeatAnswer(2)), 'append');
+    const appends = ofType(node.receive(heartbeatResponse(2)), 'append');
     assert.deepEqual(
       appends.map(({ entries }) => entries.length),
       [0],
     );
-    assert.equal(of(node, 2).blocked, true);
+    assert.equal(progressOf(node, 2).blocked, true);
   });
 
-  it('gets as many entries in one message as its limit of bytes allows, but one always', () => {
-    const node = new LoneNode({ maxMessageBytes: 50 });
+  it('an append exceeds maxMessageBytes only if it consists of a single oversized entry', () => {
+    const node = new SingleNode({ maxMessageBytes: 50 });
     node.elect(3);
     for (let i = 0; i < 4; i++) propose(node, 'v'.repeat(20));
     propose(node, 'w'.repeat(200));
     propose(node, 'u');
-    const sent = only(node.acknowledge(2, 1), 'append').filter(({ to }) => to === 2);
+    const sent = ofType(node.acknowledge(2, 1), 'append').filter(({ to }) => to === 2);
     assert.deepEqual(
       sent.map(({ entries }) => entries.map(({ index }) => index)),
       [[2], [3], [4], [5], [6], [7]],
     );
-    const wide = new LoneNode({ maxMessageBytes: 60 });
+    const wide = new SingleNode({ maxMessageBytes: 60 });
     wide.elect(3);
     for (let i = 0; i < 4; i++) propose(wide, 'v'.repeat(20));
     assert.deepEqual(
-      only(wide.acknowledge(2, 1), 'append')
+      ofType(wide.acknowledge(2, 1), 'append')
         .filter(({ to }) => to === 2)
         .map(({ entries }) => entries.length),
       [2, 2],
     );
   });
 
-  it('is probed again when it refuses, or cannot be reached', () => {
-    const node = leading();
+  it('the leader moves a follower back to the probe state if the follower rejects an append or is reported unreachable', () => {
+    const node = createLeader();
     propose(node);
     node.raw.reportUnreachable(2);
-    assert.deepEqual([of(node, 2).state, of(node, 2).next], ['probe', 2]);
-    const other = leading();
+    assert.deepEqual([progressOf(node, 2).state, progressOf(node, 2).next], ['probe', 2]);
+    const other = createLeader();
     propose(other);
-    const again = other.tell({
+    const again = other.receive({
       type: 'append-response',
       from: 2,
       to: 1,
       term: 1,
       index: 2,
-      refused: { term: 1, index: 1 },
+      rejected: { term: 1, index: 1 },
     });
-    assert.deepEqual([of(other, 2).state, only(again, 'append')[0]?.previous.index], ['probe', 1]);
+    assert.deepEqual([progressOf(other, 2).state, ofType(again, 'append')[0]?.previous.index], ['probe', 1]);
   });
 
-  it('is told of a new commit index even when there is nothing else to send', () => {
-    const node = leading();
+  it('the leader sends an empty append to announce a new commit index', () => {
+    const node = createLeader();
     propose(node);
-    const appends = only(node.acknowledge(3, 2), 'append');
+    const appends = ofType(node.acknowledge(3, 2), 'append');
     assert.deepEqual(
       appends.filter(({ to }) => to === 2).map(({ entries, commit }) => [entries.length, commit]),
       [[0, 2]],
@@ -163,9 +165,9 @@ describe('a follower that is replicated to', () => {
   });
 });
 
-describe('a heartbeat', () => {
-  it('never speaks of a commit beyond what the follower is known to have', () => {
-    const node = leading({ voters: [1, 2, 3, 4, 5], log: [] });
+describe('heartbeats', () => {
+  it("a heartbeat's commit index never exceeds the follower's match index", () => {
+    const node = createLeader({ voters: [1, 2, 3, 4, 5], log: [] });
     node.vote(4);
     node.drain();
     assert.equal(node.status.role, 'leader');
@@ -173,11 +175,11 @@ describe('a heartbeat', () => {
     node.acknowledge(3, 4);
     node.acknowledge(4, 4);
     assert.equal(node.status.commit, 4);
-    const commits = Object.fromEntries(only(node.tick(), 'heartbeat').map(({ to, commit }) => [to, commit]));
-    assert.deepEqual(commits, { 2: of(node, 2).match, 3: 4, 4: 4, 5: 0 });
+    const commits = Object.fromEntries(ofType(node.tick(), 'heartbeat').map(({ to, commit }) => [to, commit]));
+    assert.deepEqual(commits, { 2: progressOf(node, 2).match, 3: 4, 4: 4, 5: 0 });
   });
 
-  it('commits none of the entries that a leader of the past has kept to itself', () => {
+  it("a heartbeat does not commit a former leader's unreplicated entries [mutant:heartbeat-commit-not-capped]", () => {
     const cluster = new Cluster(confState([1, 2, 3]));
     cluster.campaign(1);
     cluster.isolate(1);
@@ -197,8 +199,8 @@ describe('a heartbeat', () => {
   });
 });
 
-describe('the window of messages', () => {
-  it('does what a plain list would', () => {
+describe('Inflights', () => {
+  it('Inflights tracks the same message and byte counts as a plain list under random operations', () => {
     fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 8 }),
@@ -229,9 +231,177 @@ describe('the window of messages', () => {
     );
   });
 
-  it('refuses what it has no room for', () => {
+  it('Inflights.add throws if the in-flight window is full', () => {
     const window = new Inflights(1, Number.POSITIVE_INFINITY);
     window.add(1, 1);
     assert.throws(() => window.add(2, 1), /full window/);
+  });
+});
+
+/** Creates a leader whose entries 1 to 3 are only on disk. Entry 7 is the first entry of the leader's term. */
+function leaderWithUnloadedEntries() {
+  const node = new SingleNode({ log: [1, 1, 1, 1, 1, 1] });
+  const disk = { unloadedTo: 3, queried: [] as number[], read: [] as number[] };
+  const { entries } = node.storage;
+  Object.assign(node.storage, {
+    isLoaded: (lo: number) => {
+      disk.queried.push(lo);
+      return lo > disk.unloadedTo;
+    },
+    entries: (lo: number, hi: number, bytesMax: number) => {
+      disk.read.push(lo);
+      return entries.call(node.storage, lo, hi, bytesMax);
+    },
+  });
+  node.elect(3);
+  return { node, world: disk };
+}
+
+const appendsToNode2 = (messages: Parameters<typeof ofType>[0]): string[] =>
+  (ofType(messages, 'append') as AppendMessage[])
+    .filter(({ to }) => to === 2)
+    .map(({ previous, entries }) => `after ${previous.index}: ${entries.map(({ index }) => index).join(' ')}`);
+
+const rejection = {
+  type: 'append-response',
+  from: 2,
+  to: 1,
+  term: 2,
+  index: 6,
+  rejected: { term: 0, index: 0 },
+} as const;
+const heartbeatInTerm2 = { type: 'heartbeat-response', from: 2, to: 1, term: 2, readRound: 0 } as const;
+
+describe('replication of entries that are not in memory', () => {
+  it('if a follower needs entries that are not in memory, the leader sends it one empty append at a time and does not read the disk', () => {
+    const { node, world: disk } = leaderWithUnloadedEntries();
+    assert.deepEqual(appendsToNode2(node.receive(rejection)), ['after 0: ']);
+    assert.deepEqual(disk.queried.at(-1), 1);
+    // On a new proposal, the leader does not query storage for a follower that has not yet answered the last probe.
+    const requested = disk.queried.length;
+    node.raw.propose(Uint8Array.of(1));
+    assert.deepEqual(appendsToNode2(node.drain()), []);
+    assert.equal(disk.queried.length, requested);
+    assert.deepEqual(appendsToNode2(node.receive(heartbeatInTerm2)), ['after 0: ']);
+    assert.deepEqual(appendsToNode2(node.acknowledge(2, 0)), []);
+    assert.ok(
+      disk.read.every((lo) => lo > 3),
+      'no unloaded entry may be read',
+    );
+  });
+
+  it('after entries have been loaded from disk, reportEntriesLoaded makes the leader send them', () => {
+    const { node, world: disk } = leaderWithUnloadedEntries();
+    node.receive(rejection);
+    node.acknowledge(2, 0);
+    node.raw.reportEntriesLoaded();
+    assert.deepEqual(appendsToNode2(node.drain()), [], 'the entries are still not loaded');
+    disk.unloadedTo = 0;
+    node.raw.reportEntriesLoaded();
+    assert.deepEqual(appendsToNode2(node.drain()), ['after 0: 1 2 3 4 5 6 7']);
+  });
+
+  it('a follower that needs entries from disk delays neither commits nor replication to other followers', () => {
+    const { node } = leaderWithUnloadedEntries();
+    node.receive(rejection);
+    node.acknowledge(3, 7);
+    assert.equal(node.status.commit, 7);
+    node.raw.propose(Uint8Array.of(1));
+    const toThree = ofType(node.drain(), 'append').filter(({ to }) => to === 3);
+    assert.deepEqual(
+      toThree.flatMap(({ entries }) => entries.map(({ index }) => index)),
+      [8],
+    );
+  });
+});
+
+/** Creates the leader of three nodes, with entry 1 committed and both followers in the `replicate` state. */
+function leaderInSync(setup: Setup): SingleNode {
+  const node = new SingleNode(setup);
+  node.elect(3);
+  for (const follower of [2, 3]) node.acknowledge(follower, 1);
+  node.raw.broadcastCommit();
+  node.drain();
+  return node;
+}
+
+type Sent = Parameters<typeof ofType>[0];
+const formatAppends = (sent: Sent): string[] =>
+  (ofType(sent, 'append') as AppendMessage[]).map(
+    ({ to, entries, commit }) => `${to}: [${entries.map(({ index }) => index).join(' ')}] commit ${commit}`,
+  );
+
+function proposeMany(node: SingleNode, count = 1): string[] {
+  node.raw.proposeBatch(Array.from({ length: count }, () => bytes('x')));
+  return formatAppends(node.drain());
+}
+
+describe('maxMessageEntries', () => {
+  it('the leader splits a proposal batch into appends of at most maxMessageEntries entries', () => {
+    const node = leaderInSync({ maxMessageEntries: 3 });
+    assert.deepEqual(
+      proposeMany(node, 8).filter((message) => message.startsWith('2')),
+      ['2: [2 3 4] commit 1', '2: [5 6 7] commit 1', '2: [8 9] commit 1'],
+    );
+  });
+
+  it('maxMessageEntries also limits appends to a follower that is catching up', () => {
+    const node = new SingleNode({ log: [1, 1, 1, 1, 1, 1], maxMessageEntries: 4 });
+    node.elect(3);
+    node.receive({ type: 'append-response', from: 2, to: 1, term: 2, index: 6, rejected: { term: 0, index: 0 } });
+    const sent = formatAppends(node.acknowledge(2, 0)).filter((message) => message.startsWith('2'));
+    assert.deepEqual(sent, ['2: [1 2 3 4] commit 0', '2: [5 6 7] commit 0']);
+  });
+});
+
+describe('deferred commit notifications', () => {
+  it('without holdCommits, the leader broadcasts a new commit index immediately', () => {
+    const node = leaderInSync({});
+    proposeMany(node);
+    assert.deepEqual(formatAppends(node.acknowledge(2, 2)), ['2: [] commit 2', '3: [] commit 2']);
+    assert.equal(node.raw.holdsCommit, false);
+  });
+
+  it('with holdCommits, the leader sends a new commit index together with the next entries', () => {
+    const node = leaderInSync({ holdCommits: true });
+    proposeMany(node);
+    assert.deepEqual(formatAppends(node.acknowledge(2, 2)), []);
+    assert.deepEqual(formatAppends(node.acknowledge(3, 2)), []);
+    assert.equal(node.status.commit, 2);
+    assert.equal(node.raw.holdsCommit, true);
+    assert.deepEqual(proposeMany(node), ['2: [3] commit 2', '3: [3] commit 2']);
+    assert.equal(node.raw.holdsCommit, false);
+    node.raw.broadcastCommit();
+    assert.deepEqual(formatAppends(node.drain()), [], 'the commit index was already sent');
+  });
+
+  it('broadcastCommit sends a deferred commit index exactly once', () => {
+    const node = leaderInSync({ holdCommits: true });
+    proposeMany(node);
+    node.acknowledge(2, 2);
+    node.raw.broadcastCommit();
+    assert.deepEqual(formatAppends(node.drain()), ['2: [] commit 2', '3: [] commit 2']);
+    assert.equal(node.raw.holdsCommit, false);
+    node.raw.broadcastCommit();
+    assert.deepEqual(formatAppends(node.drain()), []);
+  });
+
+  it('a heartbeat carries a deferred commit index, capped at the match index', () => {
+    const node = leaderInSync({ holdCommits: true });
+    proposeMany(node);
+    node.acknowledge(2, 2);
+    const commits = ofType(node.tick(), 'heartbeat').map(({ to, commit }) => [to, commit]);
+    assert.deepEqual(commits, [
+      [2, 2],
+      [3, 1],
+    ]);
+    assert.equal(node.raw.holdsCommit, true, 'node 3 still lacks the commit index');
+  });
+
+  it('with holdCommits, the leader still announces the commit of a configuration change immediately, including to a removed member', () => {
+    const node = leaderInSync({ holdCommits: true });
+    node.raw.proposeConfChange({ version: 1, change: { kind: 'remove', nodeId: 3 }, context: new Uint8Array(0) });
+    node.drain();
+    assert.deepEqual(formatAppends(node.acknowledge(2, 2)).slice(0, 2), ['2: [] commit 2', '3: [] commit 2']);
   });
 });

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
 import {
   checkConfiguration,
   EMPTY_CONFIGURATION,
@@ -13,9 +12,10 @@ import {
   decodeConfChange,
   encodeConfChange,
 } from '../../../src/raft/core/index.ts';
-import { enterJoint, leaveJoint, type Membership, simpleChange } from '../../../src/raft/core/membership-change.ts';
-import { add, bytes, Cluster, confState, learn, remove } from './cluster.ts';
-import { LoneNode } from './lone-node.ts';
+import { enterJoint, leaveJoint, type Membership, simpleChange } from '../../../src/raft/core/tracker.ts';
+import { fc } from '../../support/fast-check.ts';
+import { add, addLearner, bytes, Cluster, confState, remove } from './cluster.ts';
+import { SingleNode } from './single-node.ts';
 
 const NONE = new Uint8Array(0);
 const change = (
@@ -29,17 +29,17 @@ const change = (
   ...more,
 });
 
-describe('changing the members of a cluster', () => {
-  it('adds a learner, which gets the log but is not counted, then makes it a voter', () => {
+describe('membership changes', () => {
+  it('a learner receives the log but counts towards the quorum only after promotion', () => {
     const cluster = new Cluster(confState([1, 2]));
     cluster.join(3, confState([1, 2]));
     cluster.campaign(1);
     cluster.propose(1, 'x');
-    cluster.change(1, [learn(3)]);
+    cluster.change(1, [addLearner(3)]);
     assert.deepEqual(cluster.member(3).applied, ['x']);
     cluster.isolate(2);
     cluster.propose(1, 'y');
-    assert.deepEqual(cluster.member(1).applied, ['x'], 'the learner has it, but one voter of two has not');
+    assert.deepEqual(cluster.member(1).applied, ['x'], 'the learner cannot replace the missing voter');
     cluster.heal();
     cluster.tick(1, 1);
     cluster.settle();
@@ -50,27 +50,27 @@ describe('changing the members of a cluster', () => {
     assert.deepEqual(cluster.member(1).applied, ['x', 'y', 'z']);
   });
 
-  it('takes one step for one voter, and goes through a joint configuration by itself for several', () => {
+  it('changing one member takes one log entry, while changing several members takes two entries, which enter and leave a joint configuration', () => {
     const cluster = new Cluster(confState([1, 2, 3]));
     for (const id of [4, 5]) cluster.join(id, confState([1, 2, 3]));
     cluster.campaign(1);
     const before = cluster.raw(1).status().lastIndex;
     cluster.change(1, [add(4)]);
     assert.equal(cluster.raw(1).status().lastIndex, before + 1);
-    cluster.change(1, [add(5), remove(2), learn(3)]);
+    cluster.change(1, [add(5), remove(2), addLearner(3)]);
     assert.equal(cluster.raw(1).status().lastIndex, before + 3, 'a second entry leaves the joint configuration');
     assert.deepEqual(cluster.member(4).confState, confState([1, 4, 5], { learners: [3] }));
   });
 
-  it('turns a change into an empty entry while another may be on its way, and says so', () => {
+  it('the leader replaces a second concurrent configuration change with an empty entry and reports the reason', () => {
     const cluster = new Cluster(confState([1, 2, 3]));
     cluster.campaign(1);
     cluster.ignore('append');
     assert.equal(cluster.raw(1).proposeConfChange(change([add(4)])).status, 'appended');
     const second = cluster.raw(1).proposeConfChange(change([add(5)]));
     assert.match(
-      second.status === 'appended' ? (second.refusedChange ?? '') : '',
-      /entry 3 may be one, and 2 is applied/,
+      second.status === 'appended' ? (second.changeRejection ?? '') : '',
+      /must first apply entry 3 \(applied index 2\)/,
     );
     cluster.heal();
     cluster.tick(1, 1);
@@ -79,59 +79,60 @@ describe('changing the members of a cluster', () => {
     assert.equal(cluster.log(1).at(-1), '2/4');
   });
 
-  it('waits, in a new term, until all entries from before are applied', () => {
-    const node = new LoneNode({ log: [1, 1], hardState: { commit: 1 } });
+  it('a new leader rejects configuration changes until it has applied all entries from earlier terms', () => {
+    const node = new SingleNode({ log: [1, 1], hardState: { commit: 1 } });
     node.elect();
     const outcome = node.raw.proposeConfChange(change([add(4)]));
-    assert.match(outcome.status === 'appended' ? (outcome.refusedChange ?? '') : '', /entry 2 may be one/);
+    assert.match(outcome.status === 'appended' ? (outcome.changeRejection ?? '') : '', /must first apply entry 2/);
     node.drain();
     node.acknowledge(2, 4);
     const later = node.raw.proposeConfChange(change([add(4)]));
-    assert.equal(later.status === 'appended' && later.refusedChange, undefined);
+    assert.equal(later.status === 'appended' && later.changeRejection, undefined);
   });
 
-  it('leaves a joint configuration only by an empty change, and enters none by one', () => {
+  it('in a joint configuration the leader accepts only the empty change, and outside a joint configuration the leader rejects the empty change', () => {
     const cluster = new Cluster(confState([1, 2, 3]));
     cluster.join(4, confState([1, 2, 3]));
     cluster.campaign(1);
-    const why = (outcome: ReturnType<Cluster['change']>): string =>
-      outcome.status === 'appended' ? (outcome.refusedChange ?? 'none') : outcome.status;
-    assert.match(why(cluster.change(1, [])), /no joint configuration to leave/);
+    const rejectionOf = (outcome: ReturnType<Cluster['change']>): string =>
+      outcome.status === 'appended' ? (outcome.changeRejection ?? 'none') : outcome.status;
+    assert.match(rejectionOf(cluster.change(1, [])), /no joint configuration to leave/);
     cluster.change(1, [add(4)], 'joint-explicit');
-    assert.match(why(cluster.change(1, [remove(4)])), /must be left first/);
-    assert.equal(why(cluster.change(1, [])), 'none');
+    assert.match(rejectionOf(cluster.change(1, [remove(4)])), /still in a joint configuration/);
+    assert.equal(rejectionOf(cluster.change(1, [])), 'none');
     assert.deepEqual(cluster.member(4).confState, confState([1, 2, 3, 4]));
   });
 
-  it('never commits a change that no node could apply', () => {
-    const node = new LoneNode({ voters: [1] });
+  it('the leader rejects a configuration change that no node could apply', () => {
+    const node = new SingleNode({ voters: [1] });
     node.elect();
-    const why = (one: ConfChange): string => {
-      const outcome = node.raw.proposeConfChange(one);
+    const rejectionOf = (item: ConfChange): string => {
+      const outcome = node.raw.proposeConfChange(item);
       node.drain();
-      return outcome.status === 'appended' ? (outcome.refusedChange ?? 'none') : outcome.status;
+      return outcome.status === 'appended' ? (outcome.changeRejection ?? 'none') : outcome.status;
     };
-    assert.match(why(change([remove(1)])), /removed all voters/);
-    assert.match(why(change([learn(1)])), /removed all voters/);
-    assert.equal(why(change([add(2), remove(3)], { transition: 'joint-explicit' })), 'none');
+    assert.match(rejectionOf(change([remove(1)])), /removed all voters/);
+    assert.match(rejectionOf(change([addLearner(1)])), /removed all voters/);
+    assert.equal(rejectionOf(change([add(2), remove(3)], { transition: 'joint-explicit' })), 'none');
     node.acknowledge(2, node.status.lastIndex);
-    // Empty, but by its transition a way in and not out.
-    assert.match(why(change([], { transition: 'joint-explicit' })), /must be left first/);
+    // An empty change with an explicit transition is a request to enter a joint configuration, not to leave one. The
+    // node rejects the change because the current configuration is already joint.
+    assert.match(rejectionOf(change([], { transition: 'joint-explicit' })), /still in a joint configuration/);
     node.acknowledge(2, node.status.lastIndex);
-    assert.equal(why(change([])), 'none');
+    assert.equal(rejectionOf(change([])), 'none');
     node.acknowledge(2, node.status.lastIndex);
     assert.deepEqual([...node.status.configuration.outgoing], []);
   });
 
-  it('leaves a joint configuration by itself also under a leader that did not enter it', () => {
+  it('a new leader automatically leaves an inherited joint configuration', () => {
     const state = confState([1, 2, 3], { votersOutgoing: [1, 2], autoLeave: true });
     const cluster = new Cluster(state);
     cluster.campaign(2);
     assert.deepEqual(cluster.member(2).confState, confState([1, 2, 3]));
   });
 
-  it('is not held up by the limit of what is uncommitted when it must leave', () => {
-    const node = new LoneNode({
+  it('maxUncommittedBytes does not block leaving a joint configuration', () => {
+    const node = new SingleNode({
       state: confState([1, 2, 3], { votersOutgoing: [1, 2], autoLeave: true }),
       maxUncommittedBytes: 10,
     });
@@ -143,7 +144,7 @@ describe('changing the members of a cluster', () => {
     assert.deepEqual(decodeConfChange(node.storage.entries(3, 4, 1e6)?.[0] as never), change([]));
   });
 
-  it('a leader that is removed steps down when it applies that, after the others could commit it', () => {
+  it('with stepDownOnRemoval, a leader that removes itself steps down, and the other members apply the removal', () => {
     const cluster = new Cluster(confState([1, 2, 3]), { stepDownOnRemoval: true });
     cluster.campaign(1);
     cluster.change(1, [remove(1)]);
@@ -153,21 +154,21 @@ describe('changing the members of a cluster', () => {
     assert.deepEqual(cluster.leaders(), [2]);
   });
 
-  it('a leader that becomes a learner steps down as well', () => {
+  it('with stepDownOnRemoval, a leader that is demoted to learner steps down', () => {
     const cluster = new Cluster(confState([1, 2, 3]), { stepDownOnRemoval: true });
     cluster.campaign(1);
-    cluster.change(1, [learn(1)]);
+    cluster.change(1, [addLearner(1)]);
     assert.deepEqual(cluster.leaders(), []);
   });
 
-  it('without stepping down, a removed leader takes no more proposals', () => {
+  it('without stepDownOnRemoval, a removed leader drops proposals', () => {
     const cluster = new Cluster(confState([1, 2, 3]));
     cluster.campaign(1);
     cluster.change(1, [remove(1)]);
     assert.deepEqual(cluster.propose(1, 'x'), { status: 'dropped', reason: 'not-a-member' });
   });
 
-  it('removing the one that held a quorum back commits what waited', () => {
+  it('removing an unreachable voter reduces the quorum for later commits', () => {
     const cluster = new Cluster(confState([1, 2, 3, 4]));
     cluster.campaign(1);
     cluster.isolate(4);
@@ -179,8 +180,8 @@ describe('changing the members of a cluster', () => {
     assert.deepEqual(cluster.member(1).confState.voters, [1, 2, 3]);
   });
 
-  it('a smaller quorum commits, at once, what it has and the larger had not', () => {
-    const node = new LoneNode({ voters: [1, 2, 3, 4] });
+  it('as soon as a voter is removed, the leader commits the entries that the smaller quorum has acknowledged', () => {
+    const node = new SingleNode({ voters: [1, 2, 3, 4] });
     node.raw.campaign();
     node.drain();
     for (const id of [2, 3]) node.vote(id);
@@ -190,15 +191,15 @@ describe('changing the members of a cluster', () => {
     node.drain();
     node.acknowledge(2, 3);
     assert.equal(node.status.commit, 1);
-    const told = node.acknowledge(3, 2);
-    assert.equal(node.status.commit, 3, 'two of four had the last entry, two of three are enough');
+    const sent = node.acknowledge(3, 2);
+    assert.equal(node.status.commit, 3, 'two replicas are a majority of the three remaining voters');
     assert.equal(
-      told.some((message) => message.type === 'append' && message.commit === 3),
+      sent.some((message) => message.type === 'append' && message.commit === 3),
       true,
     );
   });
 
-  it('answers of a node that was removed are not heard', () => {
+  it('the leader ignores responses from a removed node', () => {
     const cluster = new Cluster(confState([1, 2, 3]));
     cluster.campaign(1);
     cluster.change(1, [remove(3)]);
@@ -207,7 +208,7 @@ describe('changing the members of a cluster', () => {
     assert.equal(outcome, 'unknown-peer');
   });
 
-  it('a node that is added, removed and added again is fed from the beginning', () => {
+  it('a node that is removed and added again receives the whole log', () => {
     const cluster = new Cluster(confState([1, 2]));
     cluster.campaign(1);
     cluster.join(3, confState([1, 2]));
@@ -221,7 +222,7 @@ describe('changing the members of a cluster', () => {
     assert.deepEqual(cluster.log(3), cluster.log(1));
   });
 
-  it('an update changes nothing and carries its context', () => {
+  it('a configuration change of kind "update" is replicated with its context field and does not change the members', () => {
     const cluster = new Cluster(confState([1, 2]));
     cluster.campaign(1);
     const update = change([{ kind: 'update', nodeId: 2 }], { context: bytes('10.0.0.2') });
@@ -232,8 +233,8 @@ describe('changing the members of a cluster', () => {
     assert.deepEqual(decodeConfChange(cluster.member(2).storage.entries(last, last + 1, 1e6)?.[0] as never), update);
   });
 
-  it('a change whose bytes say nothing does not get into the log', () => {
-    const node = new LoneNode();
+  it('the leader replaces a malformed configuration change with a normal entry', () => {
+    const node = new SingleNode();
     node.elect();
     node.acknowledge(2, 1);
     node.raw.step({
@@ -250,11 +251,11 @@ describe('changing the members of a cluster', () => {
 });
 
 describe('bootstrap', () => {
-  it('starts every first member with the same entries, and they find each other', () => {
+  it('nodes bootstrapped with the same member list elect a leader and replicate', () => {
     const cluster = new Cluster(confState([]));
     for (const id of [1, 2, 3]) {
-      const node = new LoneNode({ id, voters: [] });
-      node.raw.bootstrap([1, 2, 3].map((one) => ({ id: one, context: bytes(`host-${one}`) })));
+      const node = new SingleNode({ id, voters: [] });
+      node.raw.bootstrap([1, 2, 3].map((item) => ({ id: item, context: bytes(`host-${item}`) })));
       assert.deepEqual(node.drain(), []);
       assert.deepEqual([node.status.term, node.status.commit, node.status.applied], [1, 3, 3]);
       assert.deepEqual([...node.status.configuration.voters], [1, 2, 3]);
@@ -273,12 +274,12 @@ describe('bootstrap', () => {
     for (const id of [1, 2, 3]) assert.deepEqual(cluster.member(id).applied, ['x']);
   });
 
-  it('wants an empty storage and somebody to start with', () => {
-    assert.throws(() => new LoneNode({ log: [1] }).raw.bootstrap([{ id: 1 }]), /needs an empty storage/);
-    assert.throws(() => new LoneNode({ voters: [] }).raw.bootstrap([]), /at least one member/);
-    const twice = new LoneNode({ voters: [] });
+  it('bootstrap requires empty storage and at least one member', () => {
+    assert.throws(() => new SingleNode({ log: [1] }).raw.bootstrap([{ id: 1 }]), /needs empty storage/);
+    assert.throws(() => new SingleNode({ voters: [] }).raw.bootstrap([]), /at least one member/);
+    const twice = new SingleNode({ voters: [] });
     twice.raw.bootstrap([{ id: 1 }]);
-    assert.throws(() => twice.raw.bootstrap([{ id: 1 }]), /needs an empty storage/);
+    assert.throws(() => twice.raw.bootstrap([{ id: 1 }]), /needs empty storage/);
   });
 });
 
@@ -290,8 +291,8 @@ const step = fc.record({
   nodeId: fc.integer({ min: 1, max: 6 }),
 });
 
-describe('any sequence of changes', () => {
-  it('leads to configurations that can be, known member by member, and to none that is wrong in between', () => {
+describe('configuration change sequences', () => {
+  it('a random configuration change is either rejected or gives a valid configuration that tracks the progress of every member', () => {
     const operation = fc.record({
       how: fc.constantFrom('simple', 'joint', 'leave'),
       auto: fc.boolean(),
@@ -321,8 +322,8 @@ describe('any sequence of changes', () => {
           assert.deepEqual(toConfState(fromConfState(toConfState(configuration))), toConfState(configuration));
           const after = new Set(before.voters);
           const moved = [...configuration.voters].filter((id) => !after.has(id)).length;
-          const gone = before.voters.filter((id) => !configuration.voters.has(id)).length;
-          if (how === 'simple') assert.ok(moved + gone <= 1, 'majorities overlap');
+          const removed = before.voters.filter((id) => !configuration.voters.has(id)).length;
+          if (how === 'simple') assert.ok(moved + removed <= 1, 'majorities overlap');
           if (how === 'joint') assert.deepEqual([...configuration.outgoing].sort(), [...before.voters].sort());
         }
       }),
@@ -330,13 +331,13 @@ describe('any sequence of changes', () => {
     );
   });
 
-  it('is the same in one joint change as in single ones', () => {
+  it('one joint change gives the same configuration as the equivalent simple changes', () => {
     let compared = 0;
     fc.assert(
       fc.property(fc.array(step, { minLength: 1, maxLength: 8 }), (steps) => {
-        let one: Membership;
+        let item: Membership;
         try {
-          one = leaveJoint(enterJoint(START, false, steps, CONTEXT), CONTEXT);
+          item = leaveJoint(enterJoint(START, false, steps, CONTEXT), CONTEXT);
         } catch {
           return;
         }
@@ -346,15 +347,15 @@ describe('any sequence of changes', () => {
         } catch {
           return;
         }
-        assert.deepEqual(toConfState(one.configuration), toConfState(single.configuration));
+        assert.deepEqual(toConfState(item.configuration), toConfState(single.configuration));
         compared++;
       }),
       { numRuns: 300 },
     );
-    assert.ok(compared > 100, `${compared} could be compared`);
+    assert.ok(compared > 100, `only ${compared} cases were comparable`);
   });
 
-  it('keeps what is known of those that stay', () => {
+  it('a configuration change preserves the progress of the remaining members', () => {
     const known = START.progress.get(1);
     assert.ok(known, 'the first member');
     known.acknowledge(7);
@@ -362,27 +363,27 @@ describe('any sequence of changes', () => {
     assert.deepEqual([grown.progress.get(1)?.match, grown.progress.get(2)?.match], [7, 0]);
     assert.equal(grown.progress.get(2)?.next, 10);
     grown.progress.get(2)?.acknowledge(5);
-    const demoted = simpleChange(grown, [learn(2)], CONTEXT);
+    const demoted = simpleChange(grown, [addLearner(2)], CONTEXT);
     assert.deepEqual([demoted.progress.get(2)?.match, demoted.progress.get(2)?.isLearner], [5, true]);
-    const returned = simpleChange(demoted, [remove(2), learn(2)], CONTEXT);
-    assert.equal(returned.progress.get(2)?.match, 0, 'who left in between may come back with nothing');
+    const returned = simpleChange(demoted, [remove(2), addLearner(2)], CONTEXT);
+    assert.equal(returned.progress.get(2)?.match, 0, 'removal must discard the progress');
   });
 
-  it('refuses ids and states that cannot be', () => {
+  it('the Raft core rejects invalid node IDs and inconsistent configurations', () => {
     for (const id of [-1, 0.5, 2 ** 53])
-      assert.throws(() => simpleChange(START, [add(id)], CONTEXT), /not the id of a node/);
-    const wrong = [
+      assert.throws(() => simpleChange(START, [add(id)], CONTEXT), /invalid node ID/);
+    const invalid = [
       confState([], { learners: [1] }),
       confState([1], { learners: [1] }),
       confState([1], { learnersNext: [2] }),
       confState([1, 2], { votersOutgoing: [1, 2], learnersNext: [2] }),
       confState([1], { autoLeave: true }),
     ];
-    for (const state of wrong) assert.throws(() => fromConfState(state), { name: 'RaftConfigError' });
+    for (const state of invalid) assert.throws(() => fromConfState(state), { name: 'RaftConfigError' });
   });
 });
 
-describe('a change as bytes', () => {
+describe('configuration change encoding', () => {
   const steps = fc.array(
     fc.record(
       {
@@ -395,7 +396,7 @@ describe('a change as bytes', () => {
   );
   const context = fc.uint8Array({ maxLength: 200 });
 
-  it('comes back as it was', () => {
+  it('decoding an encoded configuration change returns the original change', () => {
     fc.assert(
       fc.property(
         steps,
@@ -405,27 +406,27 @@ describe('a change as bytes', () => {
           const many: ConfChange = { version: 2, transition, changes, context: data };
           assert.deepEqual(decodeConfChange(encodeConfChange(many)), many);
           if (changes[0] === undefined) return;
-          const one: ConfChange = { version: 1, change: changes[0], context: data };
-          assert.deepEqual(decodeConfChange(encodeConfChange(one)), one);
+          const item: ConfChange = { version: 1, change: changes[0], context: data };
+          assert.deepEqual(decodeConfChange(encodeConfChange(item)), item);
         },
       ),
     );
   });
 
-  it('is what etcd writes', () => {
+  it('configuration changes are encoded in the protobuf format that etcd uses', () => {
     const hex = (c: ConfChange): string => Buffer.from(encodeConfChange(c).data).toString('hex');
     assert.equal(
       hex({ version: 1, change: { kind: 'remove', nodeId: 300 }, context: bytes('c') }),
       '0800100118ac02220163',
     );
     assert.equal(
-      hex(change([add(1), learn(2)], { transition: 'joint-explicit' })),
+      hex(change([add(1), addLearner(2)], { transition: 'joint-explicit' })),
       '08021204080010011204' + '08031002',
     );
     assert.equal(hex(change([])), '');
   });
 
-  it('is refused with a reason when it is damaged, and never anything but that', () => {
+  it('decoding random bytes as a configuration change either succeeds or throws RaftConfigError', () => {
     fc.assert(
       fc.property(
         fc.uint8Array({ maxLength: 40 }),

@@ -2,12 +2,12 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { PeerMessage } from '../../../src/raft/core/index.ts';
 import { Cluster, confState } from './cluster.ts';
-import { LoneNode, only } from './lone-node.ts';
+import { ofType, SingleNode } from './single-node.ts';
 
 type Role = 'follower' | 'candidate' | 'leader';
 
-function inRole(role: Role): LoneNode {
-  const node = new LoneNode({ hardState: { term: 1 } });
+function inRole(role: Role): SingleNode {
+  const node = new SingleNode({ hardState: { term: 1 } });
   if (role === 'candidate') node.raw.campaign();
   node.drain();
   if (role === 'leader') node.elect();
@@ -15,9 +15,9 @@ function inRole(role: Role): LoneNode {
   return node;
 }
 
-describe('paper 5.1: terms', () => {
+describe('Raft paper, section 5.1: terms', () => {
   for (const role of ['follower', 'candidate', 'leader'] as const)
-    it(`a ${role} that hears of a higher term follows in it`, () => {
+    it(`a ${role} that sees a higher term becomes a follower in that term`, () => {
       const node = inRole(role);
       node.append(2, 7, [0, 0], []);
       const { term, lead, role: now } = node.status;
@@ -25,30 +25,30 @@ describe('paper 5.1: terms', () => {
       assert.equal(node.storage.initialState().hardState.term, 7);
     });
 
-  it('a message of an earlier term changes nothing', () => {
-    const node = new LoneNode({ hardState: { term: 3 } });
+  it('a node ignores an append from an earlier term', () => {
+    const node = new SingleNode({ hardState: { term: 3 } });
     assert.deepEqual(node.append(2, 2, [0, 0], [2]), []);
     assert.deepEqual([node.status.term, node.status.lead, node.terms], [3, 0, []]);
   });
 
-  it('nor does one that says it is of no term', () => {
-    const node = new LoneNode({ hardState: { term: 3 } });
+  it('a node ignores an append with term 0', () => {
+    const node = new SingleNode({ hardState: { term: 3 } });
     assert.deepEqual(node.append(2, 0, [0, 0], [2]), []);
     assert.deepEqual([node.status.lead, node.terms], [0, []]);
   });
 });
 
-describe('paper 5.2: leader election', () => {
+describe('Raft paper, section 5.2: leader election', () => {
   it('a node starts as a follower', () => {
-    assert.equal(new LoneNode().status.role, 'follower');
+    assert.equal(new SingleNode().status.role, 'follower');
   });
 
-  it('a leader sends heartbeats to all others at each interval', () => {
-    const node = new LoneNode({ heartbeatTicks: 2 });
+  it('a leader sends heartbeats to all peers every heartbeat interval', () => {
+    const node = new SingleNode({ heartbeatTicks: 2 });
     node.elect();
-    assert.deepEqual(only(node.tick(), 'heartbeat'), []);
+    assert.deepEqual(ofType(node.tick(), 'heartbeat'), []);
     assert.deepEqual(
-      only(node.tick(), 'heartbeat').map(({ to, term }) => [to, term]),
+      ofType(node.tick(), 'heartbeat').map(({ to, term }) => [to, term]),
       [
         [2, 1],
         [3, 1],
@@ -57,13 +57,13 @@ describe('paper 5.2: leader election', () => {
   });
 
   for (const role of ['follower', 'candidate'] as const)
-    it(`a ${role} that hears no leader starts an election: next term, own vote, requests to all`, () => {
+    it(`on an election timeout, a ${role} increments its term, votes for itself and requests votes`, () => {
       const node = inRole(role);
       const { term } = node.status;
       assert.deepEqual(node.tick(9), []);
-      const requests = only(node.tick(), 'vote');
+      const requests = ofType(node.tick(), 'vote');
       assert.deepEqual(
-        requests.map(({ to, term: asked }) => [to, asked]),
+        requests.map(({ to, term: requested }) => [to, requested]),
         [
           [2, term + 1],
           [3, term + 1],
@@ -88,16 +88,16 @@ describe('paper 5.2: leader election', () => {
     [5, { 2: true, 3: false, 4: false, 5: false }, 'follower'],
   ];
   for (const [size, votes, outcome] of rounds)
-    it(`of ${size} nodes, with own vote and ${JSON.stringify(votes)}: ${outcome}`, () => {
-      const node = new LoneNode({ voters: Array.from({ length: size }, (_, i) => i + 1) });
+    it(`a candidate in a ${size}-node cluster is a ${outcome} after the vote responses ${JSON.stringify(votes)} (keyed by voter ID)`, () => {
+      const node = new SingleNode({ voters: Array.from({ length: size }, (_, i) => i + 1) });
       node.raw.campaign();
       node.drain();
       for (const [id, granted] of Object.entries(votes)) node.vote(Number(id), granted);
       assert.deepEqual([node.status.role, node.status.term], [outcome, 1]);
     });
 
-  it('a second word of the same voter does not count', () => {
-    const node = new LoneNode({ voters: [1, 2, 3, 4, 5] });
+  it('a duplicate vote from the same voter is not counted', () => {
+    const node = new SingleNode({ voters: [1, 2, 3, 4, 5] });
     node.raw.campaign();
     node.drain();
     node.vote(2);
@@ -105,7 +105,7 @@ describe('paper 5.2: leader election', () => {
     assert.equal(node.status.role, 'candidate');
   });
 
-  const askedBy = (candidate: number, term = 1): PeerMessage => ({
+  const voteRequestFrom = (candidate: number, term = 1): PeerMessage => ({
     type: 'vote',
     from: candidate,
     to: 1,
@@ -114,49 +114,49 @@ describe('paper 5.2: leader election', () => {
     transfer: false,
   });
 
-  it('a node votes once a term, for the first who asks, and again for the same', () => {
-    const node = new LoneNode();
+  it('a node votes only for the first candidate in a term, and repeats that vote on request', () => {
+    const node = new SingleNode();
     const granted = (candidate: number): boolean | undefined =>
-      only(node.tell(askedBy(candidate)), 'vote-response')[0]?.granted;
+      ofType(node.receive(voteRequestFrom(candidate)), 'vote-response')[0]?.granted;
     assert.deepEqual([granted(2), granted(3), granted(2)], [true, false, true]);
   });
 
-  it('a vote is remembered over a restart', () => {
-    const node = new LoneNode({ hardState: { term: 1, vote: 2 } });
-    assert.equal(only(node.tell(askedBy(3)), 'vote-response')[0]?.granted, false);
+  it('a restarted node does not vote for a second candidate in the term of its persisted vote', () => {
+    const node = new SingleNode({ hardState: { term: 1, vote: 2 } });
+    assert.equal(ofType(node.receive(voteRequestFrom(3)), 'vote-response')[0]?.granted, false);
   });
 
-  it('a vote in one term does not bind in the next', () => {
-    const node = new LoneNode({ hardState: { term: 1, vote: 2 } });
-    assert.equal(only(node.tell(askedBy(3, 2)), 'vote-response')[0]?.granted, true);
+  it('a node may vote for a different candidate in the next term', () => {
+    const node = new SingleNode({ hardState: { term: 1, vote: 2 } });
+    assert.equal(ofType(node.receive(voteRequestFrom(3, 2)), 'vote-response')[0]?.granted, true);
   });
 
-  it('a vote puts off the voter’s own election, a refusal does not', () => {
-    const node = new LoneNode({ log: [1], hardState: { term: 2 } });
+  it('granting a vote resets the election timer, but rejecting a vote request does not', () => {
+    const node = new SingleNode({ log: [1], hardState: { term: 2 } });
     node.tick(9);
-    node.tell(askedBy(2, 2));
+    node.receive(voteRequestFrom(2, 2));
     node.tick(1);
     assert.equal(node.status.role, 'candidate');
-    const other = new LoneNode({ hardState: { term: 2 } });
+    const other = new SingleNode({ hardState: { term: 2 } });
     other.tick(9);
-    other.tell(askedBy(2, 2));
+    other.receive(voteRequestFrom(2, 2));
     other.tick(9);
     assert.equal(other.status.role, 'follower');
   });
 
   for (const term of [1, 2])
-    it(`a candidate of term 1 that hears a leader of term ${term} follows it`, () => {
-      const node = new LoneNode();
+    it(`a candidate in term 1 becomes a follower on an append from term ${term}`, () => {
+      const node = new SingleNode();
       node.raw.campaign();
       node.drain();
       node.append(2, term, [0, 0], []);
       assert.deepEqual([node.status.role, node.status.term, node.status.lead], ['follower', term, 2]);
     });
 
-  it('the election timeout is drawn anew at each state, from one timeout to two', () => {
+  it('the election timeout is randomized again for each election', () => {
     const jitters = [3, 7, 0];
     const drawn: number[] = [];
-    const node = new LoneNode({
+    const node = new SingleNode({
       jitterTicks: (ticks) => {
         drawn.push(ticks);
         return jitters.shift() ?? 5;
@@ -173,12 +173,12 @@ describe('paper 5.2: leader election', () => {
     assert.ok(drawn.length === 3 && drawn.every((ticks) => ticks === 10), `${drawn}`);
   });
 
-  it('a jitter outside of what is allowed is refused', () => {
+  it('the core throws if jitterTicks returns an invalid value', () => {
     for (const jitter of [-1, 10, 0.5, Number.NaN])
-      assert.throws(() => new LoneNode({ jitterTicks: () => jitter }), /jitterTicks gave/);
+      assert.throws(() => new SingleNode({ jitterTicks: () => jitter }), /jitterTicks returned/);
   });
 
-  it('a split vote ends with a new term and one leader', () => {
+  it('a split vote is resolved by an election in the next term', () => {
     const cluster = new Cluster(confState([1, 2, 3, 4]));
     cluster.cut(1, 4);
     cluster.cut(2, 3);
@@ -193,12 +193,12 @@ describe('paper 5.2: leader election', () => {
   });
 });
 
-describe('paper 5.4.1: election restriction', () => {
-  it('a vote request says how far the candidate’s log goes', () => {
-    const node = new LoneNode({ log: [1, 1, 2] });
+describe('Raft paper, section 5.4.1: election restriction', () => {
+  it("a vote request contains the term and index of the candidate's last entry", () => {
+    const node = new SingleNode({ log: [1, 1, 2] });
     node.raw.campaign();
     assert.deepEqual(
-      only(node.drain(), 'vote').map(({ last }) => last),
+      ofType(node.drain(), 'vote').map(({ last }) => last),
       [
         { term: 2, index: 3 },
         { term: 2, index: 3 },
@@ -206,7 +206,7 @@ describe('paper 5.4.1: election restriction', () => {
     );
   });
 
-  it('a candidate that lacks a committed entry is elected by nobody who has it', () => {
+  it('a candidate that lacks a committed entry cannot win an election [mutant:up-to-date-check-skipped]', () => {
     const cluster = new Cluster(confState([1, 2, 3]));
     cluster.campaign(1);
     cluster.isolate(3);
@@ -231,12 +231,12 @@ describe('paper 5.4.1: election restriction', () => {
     [[2, 1], 1, 1, false],
   ];
   for (const [log, term, index, granted] of cases)
-    it(`a voter with terms ${log} ${granted ? 'grants' : 'refuses'} one whose last entry is ${term}/${index}`, () => {
-      const node = new LoneNode({ log, hardState: { term: 2 } });
-      const [answer] = only(
-        node.tell({ type: 'vote', from: 2, to: 1, term: 3, last: { term, index }, transfer: false }),
+    it(`a voter with log terms [${log}] ${granted ? 'votes for' : 'rejects'} a candidate whose last entry has term ${term} and index ${index}`, () => {
+      const node = new SingleNode({ log, hardState: { term: 2 } });
+      const [response] = ofType(
+        node.receive({ type: 'vote', from: 2, to: 1, term: 3, last: { term, index }, transfer: false }),
         'vote-response',
       );
-      assert.deepEqual([answer?.granted, answer?.term], [granted, 3]);
+      assert.deepEqual([response?.granted, response?.term], [granted, 3]);
     });
 });

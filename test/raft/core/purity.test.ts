@@ -1,19 +1,19 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { sourceFiles } from '../../tidy/source-tree.ts';
+import { sourceFiles } from '../../repo/source-tree.ts';
 
 const core = sourceFiles(['src/raft/core', 'src/raft']).filter(
   ({ path }) => path.startsWith('src/raft/core/') || path === 'src/raft/types.ts',
 );
 
-/** Clock, chance, I/O and the event loop: whatever makes two runs differ. */
+/** Pattern for sources of nondeterminism: clocks, randomness, I/O and the event loop. */
 const IMPURE =
   /\b(?:Date|performance|process|globalThis|setTimeout|setInterval|setImmediate|queueMicrotask|fetch|crypto|console)\b\s*[.(]|Math\.random|\bawait\b|\basync\b(?!Storage)\s*(?:\(|function|\w+\s*=>)|\bnew (?:Promise|Worker|Date)\b/;
 
 const withoutComments = (text: string): string => text.replaceAll(/\/\*[\s\S]*?\*\//g, '').replaceAll(/\/\/.*$/gm, '');
 
-describe('the Raft core', () => {
-  it('is found by this test', () => {
+describe('purity of the Raft core', () => {
+  it("the purity check finds the core's source files", () => {
     assert.ok(core.length > 20, `${core.length} files`);
     assert.equal(
       core.some(({ path }) => path.endsWith('/raw-node.ts')),
@@ -21,7 +21,7 @@ describe('the Raft core', () => {
     );
   });
 
-  it('imports itself and the types of consensus, and nothing else', () => {
+  it('the core imports only its own modules and the Raft types', () => {
     const outside = core.flatMap(({ path, imports }) =>
       imports
         .filter(({ target }) => target === undefined || !/^src\/raft\/(core\/[\w-]+|types)\.ts$/.test(target))
@@ -30,14 +30,14 @@ describe('the Raft core', () => {
     assert.deepEqual(outside, []);
   });
 
-  it('has no clock, no chance, no I/O and never waits', () => {
+  it('the core uses no clocks, randomness, I/O or asynchronous code', () => {
     const impure = core
       .map(({ path, text }) => ({ path, found: IMPURE.exec(withoutComments(text))?.[0] }))
       .filter(({ found }) => found !== undefined);
     assert.deepEqual(impure, []);
   });
 
-  it('is checked by a pattern that sees what it must', () => {
+  it('the purity pattern detects known impure constructs', () => {
     for (const line of [
       'const now = Date.now();',
       'new Date()',

@@ -1,15 +1,16 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { MemoryStorage, type Progress, RawNode } from '../../../src/raft/core/index.ts';
+import { type Progress, RawNode } from '../../../src/raft/core/index.ts';
 import type { Snapshot } from '../../../src/raft/types.ts';
+import { MemoryStorage } from '../support/memory-storage.ts';
 import { bytes, Cluster, confState, entry, snapshotAt } from './cluster.ts';
-import { LoneNode, only, type Setup } from './lone-node.ts';
+import { ofType, type Setup, SingleNode } from './single-node.ts';
 
 const STATE = confState([1, 2, 3]);
 
-/** A leader of term 2 with entries up to 11 compacted; follower 2 is thought to be at 0. */
-function compacted(setup: Setup = {}): LoneNode {
-  const node = new LoneNode({ log: Array.from({ length: 11 }, () => 1), hardState: { commit: 11 }, ...setup });
+/** Creates a leader of term 2 whose log is compacted up to index 11. Follower 2 has match index 0. */
+function compacted(setup: Setup = {}): SingleNode {
+  const node = new SingleNode({ log: Array.from({ length: 11 }, () => 1), hardState: { commit: 11 }, ...setup });
   node.drain();
   node.elect(3);
   node.storage.createSnapshot(11, STATE, bytes('state'));
@@ -17,71 +18,77 @@ function compacted(setup: Setup = {}): LoneNode {
   return node;
 }
 
-const of = (node: LoneNode, id = 2): Progress => node.status.progress.get(id) as Progress;
+const progressOf = (node: SingleNode, id = 2): Progress => node.status.progress.get(id) as Progress;
 
-const refuse = (node: LoneNode) =>
-  node.tell({ type: 'append-response', from: 2, to: 1, term: 2, index: 11, refused: { term: 0, index: 0 } });
+const reject = (node: SingleNode) =>
+  node.receive({ type: 'append-response', from: 2, to: 1, term: 2, index: 11, rejected: { term: 0, index: 0 } });
 
-describe('a follower that needs what is compacted', () => {
-  it('gets a snapshot and then nothing, until it answers', () => {
+describe('sending snapshots', () => {
+  it('the leader pauses appends to a follower after sending it a snapshot', () => {
     const node = compacted();
-    const [message] = only(refuse(node), 'snapshot');
+    const [message] = ofType(reject(node), 'snapshot');
     assert.deepEqual(message?.snapshot, snapshotAt(11, 1, STATE, 'state'));
-    assert.deepEqual([of(node).state, of(node).pendingSnapshot, of(node).next], ['snapshot', 11, 12]);
+    assert.deepEqual(
+      [progressOf(node).state, progressOf(node).pendingSnapshot, progressOf(node).next],
+      ['snapshot', 11, 12],
+    );
     node.raw.propose(bytes('x'));
-    const rest = [...node.drain(), ...node.tell({ type: 'heartbeat-response', from: 2, to: 1, term: 2, readRound: 0 })];
+    const rest = [
+      ...node.drain(),
+      ...node.receive({ type: 'heartbeat-response', from: 2, to: 1, term: 2, readRound: 0 }),
+    ];
     assert.deepEqual(
       rest.filter(({ to }) => to === 2),
       [],
     );
   });
 
-  it('goes on with the log once it has acknowledged the snapshot', () => {
+  it('replication resumes when the follower acknowledges the snapshot', () => {
     const node = compacted();
-    refuse(node);
+    reject(node);
     node.raw.propose(bytes('x'));
     node.drain();
-    const appends = only(node.acknowledge(2, 11), 'append').filter(({ to }) => to === 2);
+    const appends = ofType(node.acknowledge(2, 11), 'append').filter(({ to }) => to === 2);
     assert.deepEqual(
       appends.flatMap(({ entries }) => entries.map(({ index }) => index)),
       [12, 13],
     );
-    assert.deepEqual([of(node).state, of(node).pendingSnapshot], ['replicate', 0]);
+    assert.deepEqual([progressOf(node).state, progressOf(node).pendingSnapshot], ['replicate', 0]);
   });
 
-  it('goes on as well when it has got what it needs some other way', () => {
+  it('replication resumes when the follower acknowledges an index beyond the snapshot', () => {
     const node = compacted();
-    refuse(node);
+    reject(node);
     node.acknowledge(2, 12);
-    assert.deepEqual([of(node).state, of(node).match], ['replicate', 12]);
+    assert.deepEqual([progressOf(node).state, progressOf(node).match], ['replicate', 12]);
   });
 
-  it('does not go on by an acknowledgement that still ends before the log', () => {
+  it('replication stays paused when the follower acknowledges an index below that of the pending snapshot', () => {
     const node = compacted();
-    refuse(node);
+    reject(node);
     node.acknowledge(2, 5);
-    assert.deepEqual([of(node).state, of(node).match], ['snapshot', 5]);
+    assert.deepEqual([progressOf(node).state, progressOf(node).match], ['snapshot', 5]);
   });
 
-  it('is probed behind the snapshot when the host reports that it arrived', () => {
+  it('after a successful snapshot transfer, the leader probes from the index after the snapshot', () => {
     const node = compacted();
-    refuse(node);
+    reject(node);
     node.raw.reportSnapshot(2, 'arrived');
-    assert.deepEqual([of(node).state, of(node).next, of(node).paused], ['probe', 12, true]);
+    assert.deepEqual([progressOf(node).state, progressOf(node).next, progressOf(node).paused], ['probe', 12, true]);
   });
 
-  it('is probed where it was when the host reports that it did not, after a heartbeat', () => {
+  it('after a failed snapshot transfer, the leader retries on the next heartbeat response', () => {
     const node = compacted();
-    refuse(node);
+    reject(node);
     node.raw.reportSnapshot(2, 'failed');
-    assert.deepEqual([of(node).state, of(node).next, of(node).paused], ['probe', 1, true]);
-    assert.deepEqual(only(node.drain(), 'snapshot'), []);
-    const again = node.tell({ type: 'heartbeat-response', from: 2, to: 1, term: 2, readRound: 0 });
-    assert.equal(only(again, 'snapshot').length, 1);
+    assert.deepEqual([progressOf(node).state, progressOf(node).next, progressOf(node).paused], ['probe', 1, true]);
+    assert.deepEqual(ofType(node.drain(), 'snapshot'), []);
+    const again = node.receive({ type: 'heartbeat-response', from: 2, to: 1, term: 2, readRound: 0 });
+    assert.equal(ofType(again, 'snapshot').length, 1);
   });
 
-  it('gets none while it is not heard of', () => {
-    const node = new LoneNode({ checkQuorum: true });
+  it('the leader sends no snapshot to an inactive follower', () => {
+    const node = new SingleNode({ checkQuorum: true });
     node.elect(3);
     node.acknowledge(2, 1);
     node.acknowledge(3, 1);
@@ -94,13 +101,16 @@ describe('a follower that needs what is compacted', () => {
     node.storage.compact(2);
     node.raw.reportUnreachable(2);
     node.raw.propose(bytes('y'));
-    assert.deepEqual(only(node.drain(), 'snapshot'), []);
-    assert.deepEqual([of(node).recentActive, of(node).state, of(node).next], [false, 'probe', 2]);
-    const sent = node.tell({ type: 'heartbeat-response', from: 2, to: 1, term: 1, readRound: 0 });
-    assert.equal(only(sent, 'snapshot').length, 1);
+    assert.deepEqual(ofType(node.drain(), 'snapshot'), []);
+    assert.deepEqual(
+      [progressOf(node).recentActive, progressOf(node).state, progressOf(node).next],
+      [false, 'probe', 2],
+    );
+    const sent = node.receive({ type: 'heartbeat-response', from: 2, to: 1, term: 1, readRound: 0 });
+    assert.equal(ofType(sent, 'snapshot').length, 1);
   });
 
-  it('gets none while the storage has none at hand, and one later', () => {
+  it('if storage has no snapshot ready for a follower, the leader tries again on the next heartbeat response', () => {
     class Busy extends MemoryStorage {
       busy = true;
       override snapshot(): Snapshot {
@@ -128,37 +138,37 @@ describe('a follower that needs what is compacted', () => {
     drain();
     raw.step({ type: 'vote-response', from: 2, to: 1, term: 2, granted: true });
     drain();
-    raw.step({ type: 'append-response', from: 2, to: 1, term: 2, index: 5, refused: { term: 0, index: 0 } });
+    raw.step({ type: 'append-response', from: 2, to: 1, term: 2, index: 5, rejected: { term: 0, index: 0 } });
     assert.equal(raw.status().progress.get(2)?.state, 'probe');
     storage.busy = false;
     raw.step({ type: 'heartbeat-response', from: 2, to: 1, term: 2, readRound: 0 });
-    assert.equal(only(drain(), 'snapshot').length, 1);
+    assert.equal(ofType(drain(), 'snapshot').length, 1);
   });
 });
 
-describe('a node that gets a snapshot', () => {
-  const give = (node: LoneNode, snapshot: Snapshot) =>
-    only(node.tell({ type: 'snapshot', from: 2, to: 1, term: 3, snapshot }), 'append-response')[0];
+describe('receiving snapshots', () => {
+  const sendSnapshot = (node: SingleNode, snapshot: Snapshot) =>
+    ofType(node.receive({ type: 'snapshot', from: 2, to: 1, term: 3, snapshot }), 'append-response')[0];
 
-  it('takes log, commit index and configuration from it', () => {
-    const node = new LoneNode({ log: [1, 1] });
+  it('a follower restores its log, commit index and configuration from a snapshot', () => {
+    const node = new SingleNode({ log: [1, 1] });
     const state = confState([1, 2], { votersOutgoing: [1, 2, 3], learnersNext: [3], learners: [4], autoLeave: true });
-    assert.equal(give(node, snapshotAt(11, 2, state))?.index, 11);
+    assert.equal(sendSnapshot(node, snapshotAt(11, 2, state))?.index, 11);
     const { commit, applied, lastIndex, configuration } = node.status;
     assert.deepEqual([commit, applied, lastIndex, node.terms], [11, 11, 11, []]);
     assert.deepEqual([...configuration.learnersNext], [3]);
     assert.equal(configuration.autoLeave, true);
   });
 
-  it('acknowledges it only once it is written', () => {
-    const node = new LoneNode();
+  it('a received snapshot counts as applied only after it is written', () => {
+    const node = new SingleNode();
     node.raw.step({ type: 'snapshot', from: 2, to: 1, term: 3, snapshot: snapshotAt(11, 2, STATE) });
     const ready = node.raw.ready();
     assert.equal(ready.snapshot?.metadata.index, 11);
     assert.deepEqual(
       ready.messages.map(({ type }) => type),
       ['append-response'],
-      'among those that wait for the write',
+      'the response belongs to the Ready that writes the snapshot',
     );
     assert.equal(node.raw.status().applied, 0);
     node.storage.applySnapshot(ready.snapshot as Snapshot);
@@ -166,39 +176,39 @@ describe('a node that gets a snapshot', () => {
     assert.equal(node.raw.status().applied, 11);
   });
 
-  it('has no use for one that is older than what it has committed', () => {
-    const node = new LoneNode({ log: [1, 1, 1], hardState: { commit: 3 } });
-    assert.equal(give(node, snapshotAt(2, 1, STATE))?.index, 3);
+  it('a follower ignores a snapshot older than its commit index', () => {
+    const node = new SingleNode({ log: [1, 1, 1], hardState: { commit: 3 } });
+    assert.equal(sendSnapshot(node, snapshotAt(2, 1, STATE))?.index, 3);
     assert.deepEqual(node.terms, [1, 1, 1]);
   });
 
-  it('keeps a log that has all of it, and learns that it is committed', () => {
-    const node = new LoneNode({ log: [1, 1, 1] });
-    assert.equal(give(node, snapshotAt(2, 1, STATE))?.index, 2);
+  it('a follower that receives a snapshot matching its log keeps the log and advances its commit index', () => {
+    const node = new SingleNode({ log: [1, 1, 1] });
+    assert.equal(sendSnapshot(node, snapshotAt(2, 1, STATE))?.index, 2);
     assert.deepEqual([node.terms, node.status.commit], [[1, 1, 1], 2]);
   });
 
-  it('forgets a log that goes further but with another term at the end of it', () => {
-    const node = new LoneNode({ log: [1, 1, 1] });
-    give(node, snapshotAt(2, 2, STATE));
+  it('a follower discards its log if the entry at the snapshot index has a different term [mutant:snapshot-keeps-conflicting-suffix]', () => {
+    const node = new SingleNode({ log: [1, 1, 1] });
+    sendSnapshot(node, snapshotAt(2, 2, STATE));
     assert.deepEqual([node.terms, node.status.lastIndex], [[], 2]);
   });
 
-  it('refuses one of a configuration it is not in', () => {
-    const node = new LoneNode();
-    give(node, snapshotAt(11, 2, confState([2, 3])));
+  it('a follower ignores a snapshot whose configuration does not include that follower', () => {
+    const node = new SingleNode();
+    sendSnapshot(node, snapshotAt(11, 2, confState([2, 3])));
     assert.deepEqual([node.status.commit, node.status.lastIndex], [0, 0]);
   });
 
-  it('can be promoted by it from learner to voter', () => {
-    const node = new LoneNode({ state: confState([2, 3], { learners: [1] }) });
-    give(node, snapshotAt(11, 2, STATE));
+  it('a snapshot can promote a learner to voter', () => {
+    const node = new SingleNode({ state: confState([2, 3], { learners: [1] }) });
+    sendSnapshot(node, snapshotAt(11, 2, STATE));
     node.raw.campaign();
     assert.equal(node.status.role, 'candidate');
   });
 
-  it('applies nothing while it is being written, and what follows after', () => {
-    const node = new LoneNode();
+  it('entries after a snapshot are applied only once the snapshot is written', () => {
+    const node = new SingleNode();
     node.raw.step({ type: 'snapshot', from: 2, to: 1, term: 3, snapshot: snapshotAt(11, 2, STATE) });
     node.raw.step({
       type: 'append',
@@ -221,8 +231,8 @@ describe('a node that gets a snapshot', () => {
   });
 });
 
-describe('a cluster with a slow follower', () => {
-  it('brings it up to date by snapshot after snapshot, while writes go on', () => {
+describe('repeated snapshots', () => {
+  it('a repeatedly partitioned follower needs one snapshot to catch up after each partition', () => {
     const cluster = new Cluster(STATE, { maxInflightMessages: 2 });
     cluster.campaign(1);
     const all: string[] = [];
@@ -240,6 +250,6 @@ describe('a cluster with a slow follower', () => {
       }
       assert.deepEqual(cluster.member(3).applied, all);
     }
-    assert.equal(only(cluster.sent, 'snapshot').length, 5);
+    assert.equal(ofType(cluster.sent, 'snapshot').length, 5);
   });
 });

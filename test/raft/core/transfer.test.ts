@@ -1,22 +1,22 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { bytes, Cluster, confState, remove } from './cluster.ts';
-import { LoneNode, only } from './lone-node.ts';
+import { ofType, SingleNode } from './single-node.ts';
 
-const led = (cluster: Cluster): unknown => [cluster.leaders(), cluster.raw(1).status().transferee];
+const leadership = (cluster: Cluster): unknown => [cluster.leaders(), cluster.raw(1).status().transferee];
 
-describe('handing over leadership', () => {
+describe('leadership transfer', () => {
   for (const options of [{}, { preVote: true, checkQuorum: true }])
-    it(`to a follower that has everything goes at once (${JSON.stringify(options)})`, () => {
+    it(`with options ${JSON.stringify(options)}, a leadership transfer to an up-to-date follower completes without waiting for a clock tick`, () => {
       const cluster = new Cluster(confState([1, 2, 3]), options);
       cluster.campaign(1);
       cluster.raw(1).transferLeader(2);
       cluster.settle();
-      assert.deepEqual(led(cluster), [[2], 0]);
+      assert.deepEqual(leadership(cluster), [[2], 0]);
       assert.equal(cluster.raw(2).status().term, 3);
     });
 
-  it('to one that lags waits until it has caught up', () => {
+  it('a transfer to a lagging follower completes after the follower catches up', () => {
     const cluster = new Cluster(confState([1, 2, 3]));
     cluster.campaign(1);
     cluster.isolate(3);
@@ -26,11 +26,11 @@ describe('handing over leadership', () => {
     cluster.settle();
     cluster.tick(1, 1);
     cluster.settle();
-    assert.deepEqual(led(cluster), [[3], 0]);
+    assert.deepEqual(leadership(cluster), [[3], 0]);
     assert.deepEqual(cluster.member(3).applied, ['x']);
   });
 
-  it('to one that needs a snapshot waits for that', () => {
+  it('a leadership transfer completes even if the target needs a snapshot to catch up', () => {
     const cluster = new Cluster(confState([1, 2, 3]));
     cluster.campaign(1);
     cluster.isolate(3);
@@ -42,31 +42,31 @@ describe('handing over leadership', () => {
     cluster.settle();
     cluster.tick(1, 1);
     cluster.settle();
-    assert.deepEqual(led(cluster), [[3], 0]);
+    assert.deepEqual(leadership(cluster), [[3], 0]);
   });
 
-  it('can be asked of a follower, which passes it on', () => {
+  it('a follower forwards a transfer request to the leader', () => {
     const cluster = new Cluster(confState([1, 2, 3]));
     cluster.campaign(1);
     cluster.raw(2).transferLeader(3);
     cluster.settle();
     assert.deepEqual(cluster.leaders(), [3]);
-    const [passed] = only(cluster.sent, 'transfer-leader');
-    assert.deepEqual([passed?.from, passed?.to, passed?.transferee], [2, 1, 3]);
+    const [forwarded] = ofType(cluster.sent, 'transfer-leader');
+    assert.deepEqual([forwarded?.from, forwarded?.to, forwarded?.transferee], [2, 1, 3]);
   });
 
-  it('to oneself, a learner or a stranger does nothing', () => {
+  it('a transfer to the leader itself, a learner or a non-member has no effect', () => {
     for (const to of [1, 4, 9]) {
       const cluster = new Cluster(confState([1, 2, 3], { learners: [4] }));
       cluster.campaign(1);
       cluster.raw(1).transferLeader(to);
       cluster.settle();
-      assert.deepEqual(led(cluster), [[1], 0]);
+      assert.deepEqual(leadership(cluster), [[1], 0]);
     }
   });
 
-  it('takes no proposals meanwhile, and takes them again when it is given up after an election timeout', () => {
-    const node = new LoneNode();
+  it('the leader drops proposals during a leadership transfer and accepts them again after the transfer times out [mutant:transfer-flag-survives]', () => {
+    const node = new SingleNode();
     node.elect();
     node.raw.transferLeader(3);
     assert.deepEqual(node.raw.propose(bytes('x')), { status: 'dropped', reason: 'transferring' });
@@ -77,8 +77,8 @@ describe('handing over leadership', () => {
     assert.equal(node.raw.propose(bytes('x')).status, 'appended');
   });
 
-  it('asked again for the same gains no time, for another begins anew, for itself gives up', () => {
-    const node = new LoneNode();
+  it('a pending leadership transfer keeps its deadline if requested again, restarts if the target changes, and is cancelled if the leader becomes the target', () => {
+    const node = new SingleNode();
     node.elect();
     node.raw.transferLeader(3);
     node.tick(9);
@@ -94,8 +94,8 @@ describe('handing over leadership', () => {
     assert.equal(node.status.transferee, 0);
   });
 
-  it('does not outlive the term', () => {
-    const node = new LoneNode();
+  it('a term change cancels a pending transfer', () => {
+    const node = new SingleNode();
     node.elect();
     node.raw.transferLeader(3);
     node.append(2, 2, [1, 1], [2]);
@@ -104,10 +104,11 @@ describe('handing over leadership', () => {
     assert.deepEqual([node.status.role, node.status.transferee], ['leader', 0]);
   });
 
-  it('is given up when the one it is meant for is removed', () => {
+  it('a pending leadership transfer is cancelled when its target is removed from the cluster', () => {
     const cluster = new Cluster(confState([1, 2, 3]));
     cluster.campaign(1);
-    // Appended before the transfer begins, applied after.
+    // The leader appends the removal of node 3 before the transfer starts, and applies it while the transfer is
+    // pending.
     cluster.ignore('append');
     cluster
       .raw(1)
@@ -118,11 +119,11 @@ describe('handing over leadership', () => {
     cluster.raw(1).transferLeader(3);
     cluster.tick(1, 1);
     cluster.settle();
-    assert.deepEqual(led(cluster), [[1], 0]);
+    assert.deepEqual(leadership(cluster), [[1], 0]);
     assert.deepEqual(cluster.member(1).confState.voters, [1, 2]);
   });
 
-  it('a second leader of the same term cannot come of it', () => {
+  it('the cluster still has exactly one leader after a stale or unsolicited timeout-now message', () => {
     const cluster = new Cluster(confState([1, 2, 3]));
     cluster.campaign(1);
     cluster.raw(1).transferLeader(2);
@@ -133,9 +134,9 @@ describe('handing over leadership', () => {
     assert.equal(cluster.leaders().length, 1);
   });
 
-  it('a learner that is told to campaign does not', () => {
-    const node = new LoneNode({ state: confState([2, 3], { learners: [1] }) });
-    node.tell({ type: 'timeout-now', from: 2, to: 1, term: 1 });
+  it('a learner does not campaign when it receives a timeout-now message', () => {
+    const node = new SingleNode({ state: confState([2, 3], { learners: [1] }) });
+    node.receive({ type: 'timeout-now', from: 2, to: 1, term: 1 });
     assert.deepEqual([node.status.role, node.status.term], ['follower', 1]);
   });
 });

@@ -1,7 +1,6 @@
 /**
- * Peers of one process: messages are handed over in a later turn, as objects, and links can be cut.
- *
- * For tests of the node alone. What it does with handshakes and snapshots is what the real transport does.
+ * An in-process transport that delivers messages asynchronously and can isolate nodes or drop messages. It follows the
+ * same admission and snapshot steps as the gRPC transport.
  */
 
 import type { raftCore } from '../../../src/raft/index.ts';
@@ -18,11 +17,16 @@ type PeerMessage = raftCore.PeerMessage;
 export class LocalNetwork {
   readonly #hosts = new Map<string, TransportHost>();
   readonly #cut = new Set<string>();
-  readonly refusals: string[] = [];
-  /** Called for each message on its way; false loses it. */
+  readonly rejections: string[] = [];
+  /** Called for every message that could otherwise be delivered. Returning false drops the message. */
   filter: (message: PeerMessage, from: string, to: string) => boolean = () => true;
+  readonly #defer: (work: () => void) => void;
 
-  /** By address, both ways. */
+  constructor(defer: (work: () => void) => void = (work) => void setImmediate(work)) {
+    this.#defer = defer;
+  }
+
+  /** Drops all messages to and from an address. */
   isolate(address: string): void {
     this.#cut.add(address);
   }
@@ -40,12 +44,12 @@ export class LocalNetwork {
 
   #transport(address: string, host: TransportHost): NodeTransport {
     let members: readonly Member[] = [];
-    /** Of peers that were met, before the record names them. */
-    const met = new Map<number, string>();
+    /** Addresses learned from incoming messages, for peers that are not in the membership record yet. */
+    const learnedAddresses = new Map<number, string>();
     const admitted = new Map<string, Promise<boolean>>();
     let isClosed = false;
-    const deliver = async (message: PeerMessage, hand: (peer: TransportHost) => Promise<void>): Promise<boolean> => {
-      const to = members.find(({ nodeId }) => nodeId === message.to)?.raftAddress ?? met.get(message.to);
+    const deliver = async (message: PeerMessage, receive: (peer: TransportHost) => Promise<void>): Promise<boolean> => {
+      const to = members.find(({ nodeId }) => nodeId === message.to)?.raftAddress ?? learnedAddresses.get(message.to);
       const peer = to === undefined ? undefined : this.#hosts.get(to);
       const isCut = to === undefined || this.#cut.has(to) || this.#cut.has(address);
       if (isClosed || peer === undefined || to === undefined || isCut || !this.filter(message, address, to))
@@ -56,21 +60,21 @@ export class LocalNetwork {
         peer.admit(host.identity(), message.to).then(
           () => true,
           (error: Error) => {
-            this.refusals.push(error.message);
+            this.rejections.push(error.message);
             admitted.delete(key);
             return false;
           },
         );
       admitted.set(key, admission);
       if (!(await admission)) return false;
-      this.#meet.get(to)?.(message.from, address);
-      await hand(peer);
+      this.#addressLearners.get(to)?.(message.from, address);
+      await receive(peer);
       return true;
     };
-    this.#meet.set(address, (id, at) => met.set(id, at));
+    this.#addressLearners.set(address, (id, at) => learnedAddresses.set(id, at));
     return {
       send: (message) => {
-        setImmediate(() => {
+        this.#defer(() => {
           void deliver(message, async (peer) => peer.receive(structuredClone(message))).then((arrived) => {
             if (!arrived && !isClosed) host.unreachable(message.to);
           });
@@ -95,7 +99,7 @@ export class LocalNetwork {
       },
       identify: async (at): Promise<PeerIdentity> => {
         const peer = this.#hosts.get(at);
-        if (peer === undefined) throw new Error(`nobody at ${at}`);
+        if (peer === undefined) throw new Error(`no node is listening at ${at}`);
         return peer.identity();
       },
       close: async () => {
@@ -105,5 +109,5 @@ export class LocalNetwork {
     };
   }
 
-  readonly #meet = new Map<string, (id: number, at: string) => void>();
+  readonly #addressLearners = new Map<string, (id: number, at: string) => void>();
 }

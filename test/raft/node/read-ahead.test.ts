@@ -1,23 +1,25 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { silentLogger } from '../../../src/common/logging/index.ts';
-import { MEMBERSHIP_RULES, PROPOSAL_LIMITS, RaftNode, SNAPSHOT_POLICY } from '../../../src/raft/node/index.ts';
-import { ReadAhead } from '../../../src/raft/node/read-ahead.ts';
-import { systemRuntime } from '../../../src/raft/node/system-runtime.ts';
+import { ReadAhead } from '../../../src/raft/node/core-view.ts';
+import type { RaftNode } from '../../../src/raft/node/index.ts';
 import { DiskStallWatch } from '../../../src/raft/storage/index.ts';
 import { ListMachine } from '../list-machine.ts';
+import { text } from './cluster-fixture.ts';
 import { LocalNetwork } from './local-network.ts';
-import { eventually, retried, text } from './node-bed.ts';
-import { SimulatedPlace } from './simulated-place.ts';
+import { createTestNode, MemoryNodeStorage } from './memory-node.ts';
+import { eventually, retried, virtualRuntime } from './virtual-time.ts';
 
 const settled = () => new Promise((resolve) => setImmediate(resolve));
 
-describe('reading ahead', () => {
-  /** A log of 100 entries, the last ten in memory, and one window of five. */
-  function bed() {
+describe('ReadAhead', () => {
+  /**
+   * Creates a `ReadAhead` over a stub log with entries 11 to 100. The last ten are in memory, and each load reads a
+   * window of five entries.
+   */
+  function createFixture() {
     const loads: { from: number; done: () => void; fail: (error: Error) => void }[] = [];
     const failures: unknown[] = [];
-    const world = { window: 0, askAgain: () => {} };
+    const world = { window: 0, retryPeers: () => {} };
     const readAhead = new ReadAhead({
       log: {
         firstIndex: () => 11,
@@ -37,30 +39,30 @@ describe('reading ahead', () => {
           });
         },
       },
-      inTurn: (tell) => tell(() => world.askAgain()),
+      enqueue: (deliver) => deliver(() => world.retryPeers()),
       failed: (error) => failures.push(error),
     });
     return { readAhead, loads, failures, world };
   }
 
-  it('waits for nothing that is in memory, nor for what is compacted', () => {
-    const { readAhead, loads } = bed();
+  it('ReadAhead does not load entries that are in memory or compacted', () => {
+    const { readAhead, loads } = createFixture();
     assert.deepEqual(
-      [91, 100, 10].map((from) => readAhead.isAtHand(from)),
+      [91, 100, 10].map((from) => readAhead.isLoaded(from)),
       [true, true, true],
     );
     assert.equal(loads.length, 0);
   });
 
-  it('reads one window at a time, and has the core take it before the next', async () => {
-    const { readAhead, loads, world } = bed();
-    assert.deepEqual([readAhead.isAtHand(20), readAhead.isAtHand(20), readAhead.isAtHand(50)], [false, false, false]);
+  it('ReadAhead loads one range of entries at a time and lets the core read that range before loading the next range', async () => {
+    const { readAhead, loads, world } = createFixture();
+    assert.deepEqual([readAhead.isLoaded(20), readAhead.isLoaded(20), readAhead.isLoaded(50)], [false, false, false]);
     assert.deepEqual(
       loads.map(({ from }) => from),
       [20],
     );
     const seen: boolean[] = [];
-    world.askAgain = () => seen.push(readAhead.isAtHand(20), readAhead.isAtHand(50));
+    world.retryPeers = () => seen.push(readAhead.isLoaded(20), readAhead.isLoaded(50));
     loads[0]?.done();
     await settled();
     assert.deepEqual(seen, [true, false]);
@@ -70,22 +72,23 @@ describe('reading ahead', () => {
     );
   });
 
-  it('serves whoever has waited longest, and nobody who does not ask any more', async () => {
-    const { readAhead, loads, world } = bed();
-    for (const from of [20, 50, 70]) readAhead.isAtHand(from);
-    // The first goes on at once, behind its window; the last is gone.
-    world.askAgain = () => {
-      readAhead.isAtHand(25);
-      readAhead.isAtHand(50);
+  it('ReadAhead loads ranges of entries in request order and skips ranges that the core has stopped requesting', async () => {
+    const { readAhead, loads, world } = createFixture();
+    for (const from of [20, 50, 70]) readAhead.isLoaded(from);
+    // When the leader retries, the peer that needed entry 20 requests entry 25, the peer that needed entry 50 repeats
+    // its request, and the peer that needed entry 70 requests nothing.
+    world.retryPeers = () => {
+      readAhead.isLoaded(25);
+      readAhead.isLoaded(50);
     };
     loads[0]?.done();
     await settled();
-    world.askAgain = () => {
-      readAhead.isAtHand(25);
+    world.retryPeers = () => {
+      readAhead.isLoaded(25);
     };
     loads[1]?.done();
     await settled();
-    world.askAgain = () => {};
+    world.retryPeers = () => {};
     loads[2]?.done();
     await settled();
     assert.deepEqual(
@@ -94,52 +97,42 @@ describe('reading ahead', () => {
     );
   });
 
-  it('tells of a disk that cannot be read', async () => {
-    const { readAhead, loads, failures } = bed();
-    readAhead.isAtHand(20);
+  it('ReadAhead reports a failed disk read', async () => {
+    const { readAhead, loads, failures } = createFixture();
+    readAhead.isLoaded(20);
     loads[0]?.fail(new Error('EIO'));
     await settled();
     assert.match(String(failures[0]), /EIO/);
   });
 });
 
-describe('a peer that is behind what the leader has in memory', () => {
+describe('a peer that needs entries which the leader has evicted from memory', () => {
   const TIMEOUT_MS = 150;
 
-  it('catches up without one read of the disk on the thread', async () => {
-    const network = new LocalNetwork();
+  it('new peers catch up on entries that are only on the disk of the leader, and the leader reads none of those entries synchronously', async () => {
+    const network = new LocalNetwork(virtualRuntime.defer);
     const nodes: RaftNode<string>[] = [];
     const start = async (name: string) => {
-      const stall = new DiskStallWatch({ electionTimeoutMs: TIMEOUT_MS, now: systemRuntime.now });
-      const place = new SimulatedPlace(name, stall, { residentBytesMax: 40_000, windowBytesMax: 15_000 });
+      const stall = new DiskStallWatch({ electionTimeoutMs: TIMEOUT_MS, now: virtualRuntime.now });
+      const storage = new MemoryNodeStorage(name, stall, { residentBytesMax: 40_000, windowBytesMax: 15_000 });
       const machine = new ListMachine();
-      const node = new RaftNode<string>({
-        name,
-        raftAddress: name,
-        clientAddress: name,
-        place,
-        bootstrap: name === 'a',
-        connect: network.connector(name),
-        heartbeatTimeoutMs: TIMEOUT_MS,
-        electionTimeoutMs: TIMEOUT_MS,
-        snapshots: SNAPSHOT_POLICY,
-        proposals: PROPOSAL_LIMITS,
-        membership: { ...MEMBERSHIP_RULES, autoPromote: false },
-        maxMessageBytes: 10_000,
-        maxAppendEntries: 64,
-        commitTimeoutMs: 50,
-        stall,
-        freeSpace: undefined,
-        codec: undefined,
-        runtime: systemRuntime,
-        observer: {},
-        logger: silentLogger,
-        onFatal: (error) => assert.fail(error),
-      });
+      const node = createTestNode<string>(
+        {
+          name,
+          bootstrap: name === 'a',
+          connect: network.connector(name),
+          heartbeatTimeoutMs: TIMEOUT_MS,
+          electionTimeoutMs: TIMEOUT_MS,
+          autoPromote: false,
+          runtime: virtualRuntime,
+          onFatal: (error) => assert.fail(error),
+        },
+        { storage, stall, maxMessageBytes: 10_000 },
+      );
       await node.open();
       await node.start(machine);
       nodes.push(node);
-      return { node, machine, place };
+      return { node, machine, storage };
     };
     const a = await start('a');
     await eventually(() => a.node.status().state === 'Leader');
@@ -148,7 +141,7 @@ describe('a peer that is behind what the leader has in memory', () => {
     }
     let reads = 0;
     let scans = 0;
-    const { disk } = a.place;
+    const { disk } = a.storage;
     const { get, scan } = disk;
     disk.get = (key) => {
       if (key.startsWith('e')) reads += 1;
@@ -160,11 +153,11 @@ describe('a peer that is behind what the leader has in memory', () => {
     };
     const others = [await start('b'), await start('c')];
     for (const name of ['b', 'c']) await retried(() => a.node.addPeer(name));
-    const words = ({ machine }: { machine: ListMachine }) =>
+    const appliedTexts = ({ machine }: { machine: ListMachine }) =>
       machine.applied.map((entry) => entry.text).filter((word) => word !== '');
-    await eventually(() => others.every((one) => words(one).length === 2_000), 30_000);
-    for (const one of others) assert.deepEqual(words(one), words(a));
-    assert.equal(reads, 0, 'entries were read one by one, while everything waited');
+    await eventually(() => others.every((item) => appliedTexts(item).length === 2_000), 30_000);
+    for (const item of others) assert.deepEqual(appliedTexts(item), appliedTexts(a));
+    assert.equal(reads, 0, 'entries were read synchronously');
     assert.ok(scans > 0, 'nothing was read ahead');
     await Promise.all(nodes.map((node) => node.close()));
   });

@@ -1,16 +1,18 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
-import { eventually, NodeBed, pause, retried, text, words } from './node-bed.ts';
+import { appliedTexts, text } from './cluster-fixture.ts';
+import { ListCluster } from './memory-cluster.ts';
+import { eventually, pause, retried } from './virtual-time.ts';
 
-describe('a cluster of nodes', () => {
-  let bed: NodeBed;
+describe('a Raft cluster', () => {
+  let fixture: ListCluster;
   beforeEach(() => {
-    bed = new NodeBed();
+    fixture = new ListCluster();
   });
-  afterEach(() => bed.close());
+  afterEach(() => fixture.close());
 
-  it('begins with one node, which leads itself and applies what it is given', async () => {
-    const a = await bed.start('a', { bootstrap: true });
+  it('a single node elects itself and applies proposals', async () => {
+    const a = await fixture.start('a', { bootstrap: true });
     await eventually(() => a.node.status().state === 'Leader');
     const { result, index } = await a.node.propose(text('one'));
     assert.equal(result, 'applied one');
@@ -23,83 +25,82 @@ describe('a cluster of nodes', () => {
     );
   });
 
-  it('applies the same entries in the same order on three nodes', async () => {
-    const [a, b, c] = await bed.cluster(['a', 'b', 'c']);
+  it('three nodes apply the same entries in the same order', async () => {
+    const [a, b, c] = await fixture.cluster(['a', 'b', 'c']);
     assert.ok(a && b && c);
-    const asked = Array.from({ length: 500 }, (_, i) => `word ${i}`);
-    await Promise.all(asked.map((word) => a.node.propose(text(word))));
-    await eventually(() => words(b).length === 500 && words(c).length === 500);
-    assert.deepEqual(words(a), asked);
+    const commands = Array.from({ length: 500 }, (_, i) => `word ${i}`);
+    await Promise.all(commands.map((word) => a.node.propose(text(word))));
+    await eventually(() => appliedTexts(b).length === 500 && appliedTexts(c).length === 500);
+    assert.deepEqual(appliedTexts(a), commands);
     assert.deepEqual(b.machine.applied, a.machine.applied);
     assert.deepEqual(c.machine.applied, a.machine.applied);
   });
 
-  it('elects another leader when the first is gone, and takes the old one back', async () => {
-    await bed.cluster(['a', 'b', 'c']);
-    await bed.nodes.get('a')?.node.propose(text('before'));
-    await bed.stop('a');
-    const next = await bed.leader();
+  it('the cluster elects a new leader when the leader stops, and the former leader rejoins as a follower', async () => {
+    await fixture.cluster(['a', 'b', 'c']);
+    await fixture.nodes.get('a')?.node.propose(text('before'));
+    await fixture.stop('a');
+    const next = await fixture.leader();
     await retried(() => next.node.propose(text('after')));
-    const back = await bed.start('a');
-    await eventually(() => words(back).includes('after'));
-    assert.deepEqual(words(back), ['before', 'after']);
+    const back = await fixture.start('a');
+    await eventually(() => appliedTexts(back).includes('after'));
+    assert.deepEqual(appliedTexts(back), ['before', 'after']);
     assert.notEqual(back.node.status().state, 'Leader');
   });
 
-  it('commits nothing in the minority, whose late writes are gone when it heals', async () => {
-    await bed.cluster(['a', 'b', 'c']);
-    const old = await bed.leader();
-    bed.network.isolate(old.name);
+  it('the cluster discards the uncommitted writes of an isolated leader when the partition heals', async () => {
+    await fixture.cluster(['a', 'b', 'c']);
+    const old = await fixture.leader();
+    fixture.network.isolate(old.name);
     const lost = old.node.propose(text('late')).then(
       () => 'applied',
       (error: { code: string }) => error.code,
     );
     const others = ['a', 'b', 'c'].filter((name) => name !== old.name);
-    const next = await bed.leader(others);
+    const next = await fixture.leader(others);
     await retried(() => next.node.propose(text('by the majority')));
     assert.equal(await lost, 'outcome_unknown');
-    bed.network.heal();
-    await eventually(() => words(old).includes('by the majority'));
-    assert.ok(!words(old).includes('late'));
+    fixture.network.heal();
+    await eventually(() => appliedTexts(old).includes('by the majority'));
+    assert.ok(!appliedTexts(old).includes('late'));
   });
 
-  it('refuses proposals and reads where nobody leads, and names the leader', async () => {
-    const [, b] = await bed.cluster(['a', 'b']);
+  it('a follower rejects proposals and reads with not_leader, and the error for a proposal names the leader', async () => {
+    const [, b] = await fixture.cluster(['a', 'b']);
     assert.ok(b);
     await eventually(() => b.node.status().leaderId === 'a');
     await assert.rejects(b.node.propose(text('x')), { code: 'not_leader', leaderId: 'a', leaderAddress: 'a:clients' });
     await assert.rejects(b.node.readIndex(), { code: 'not_leader' });
   });
 
-  it('hands leadership over when it stops, without an election timeout', async () => {
-    await bed.cluster(['a', 'b', 'c'], { heartbeatTimeoutMs: 2_000, electionTimeoutMs: 2_000 });
-    const old = await bed.leader();
-    bed.nodes.delete(old.name);
-    const begun = performance.now();
+  it('another node is already leader when stop({ transfer: true }) resolves on the old leader', async () => {
+    await fixture.cluster(['a', 'b', 'c'], { heartbeatTimeoutMs: 2_000, electionTimeoutMs: 2_000 });
+    const old = await fixture.leader();
+    fixture.nodes.delete(old.name);
     await old.node.stop({ transfer: true });
-    const next = await bed.leader();
-    await retried(() => next.node.propose(text('at once')));
-    assert.ok(performance.now() - begun < 1_500, 'a follower would have waited for 2 s at least');
+    const next = [...fixture.nodes.values()].find(({ node }) => node.status().state === 'Leader');
+    assert.ok(next, 'leadership was not transferred before the node stopped');
+    await next.node.propose(text('after the transfer'));
   });
 
-  it('transfers to the node that is named, and refuses a learner', async () => {
-    const [a] = await bed.cluster(['a', 'b', 'c'], { autoPromote: false });
+  it('the leader transfers leadership to a named voter, but not to a learner or an unknown node', async () => {
+    const [a] = await fixture.cluster(['a', 'b', 'c'], { autoPromote: false });
     assert.ok(a);
-    await bed.start('d');
+    await fixture.start('d');
     await retried(() => a.node.addPeer('d'));
     await assert.rejects(a.node.transferLeadership('d'), { code: 'membership_refused' });
-    await assert.rejects(a.node.transferLeadership('nobody'), { code: 'peer_not_found' });
+    await assert.rejects(a.node.transferLeadership('unknown'), { code: 'peer_not_found' });
     assert.equal(await a.node.transferLeadership('c'), 'c');
-    assert.equal((await bed.leader()).name, 'c');
+    assert.equal((await fixture.leader()).name, 'c');
   });
 
-  it('leaves nobody in doubt when it is transferred under load', async () => {
-    const [a] = await bed.cluster(['a', 'b', 'c']);
+  it('during a leadership transfer under load, every proposal either commits or fails with not_leader', async () => {
+    const [a] = await fixture.cluster(['a', 'b', 'c']);
     assert.ok(a);
     const outcomes = new Map<string, number>();
-    let isOver = false;
+    let isStopped = false;
     const writers = Array.from({ length: 16 }, async () => {
-      while (!isOver) {
+      while (!isStopped) {
         const outcome = await a.node.propose(text('x')).then(
           () => 'committed',
           (error: { code: string }) => error.code,
@@ -110,64 +111,64 @@ describe('a cluster of nodes', () => {
     });
     await pause(50);
     await a.node.transferLeadership('b');
-    isOver = true;
+    isStopped = true;
     await Promise.all(writers);
     assert.deepEqual([...outcomes.keys()].sort(), ['committed', 'not_leader']);
   });
 
-  it('gives up a transfer after an election timeout, and goes on leading', async () => {
-    const [a] = await bed.cluster(['a', 'b', 'c']);
+  it('the leader remains leader if a leadership transfer times out', async () => {
+    const [a] = await fixture.cluster(['a', 'b', 'c']);
     assert.ok(a);
-    bed.network.filter = (message) => message.type !== 'timeout-now';
+    fixture.network.filter = (message) => message.type !== 'timeout-now';
     await assert.rejects(a.node.transferLeadership('b'), { code: 'transfer_failed' });
     await retried(() => a.node.propose(text('still here')));
     assert.equal(a.node.status().state, 'Leader');
   });
 
-  it('answers a read only once a majority has confirmed the leader', async () => {
-    const [a] = await bed.cluster(['a', 'b', 'c']);
+  it('a leader serves reads while it can reach a quorum, and an isolated leader rejects reads with not_leader', async () => {
+    const [a] = await fixture.cluster(['a', 'b', 'c']);
     assert.ok(a);
     await a.node.propose(text('one'));
     assert.ok((await a.node.readIndex()) >= 1);
-    bed.network.isolate('a');
+    fixture.network.isolate('a');
     const read = a.node.readIndex().then(
-      () => 'answered',
+      () => 'served',
       (error: { code: string }) => error.code,
     );
     assert.equal(await read, 'not_leader');
   });
 
-  it('goes on from its log and its snapshot after a restart', async () => {
-    const many = { snapshotThreshold: 50, trailingEntries: 10 };
-    const a = await bed.start('a', { bootstrap: true, ...many });
+  it('a restarted node restores its state from its snapshot and log', async () => {
+    const snapshotOptions = { snapshotThreshold: 50, trailingEntries: 10 };
+    const a = await fixture.start('a', { bootstrap: true, ...snapshotOptions });
     await eventually(() => a.node.status().state === 'Leader');
     for (let i = 0; i < 4; i += 1) {
       await Promise.all(Array.from({ length: 60 }, (_, j) => a.node.propose(text(`${i}-${j}`))));
       await pause(50);
     }
     await eventually(() => a.node.status().snapshotIndex > 100);
-    const before = words(a);
-    await bed.stop('a');
-    const again = await bed.start('a', many);
-    assert.deepEqual(words(again), before);
-    assert.ok(again.machine.applies < before.length, 'the snapshot stood for most of them');
+    const before = appliedTexts(a);
+    await fixture.stop('a');
+    const again = await fixture.start('a', snapshotOptions);
+    assert.deepEqual(appliedTexts(again), before);
+    assert.ok(again.machine.applies < before.length, 'entries in the snapshot are not replayed');
     assert.equal(again.node.status().clusterId.length, 36);
   });
 
-  it('brings a node that is far behind up to date by a snapshot', async () => {
-    const few = { snapshotThreshold: 40, trailingEntries: 10 };
-    const [a, , c] = await bed.cluster(['a', 'b', 'c'], few);
+  it('a follower that is far behind the leader catches up from a snapshot', async () => {
+    const snapshotOptions = { snapshotThreshold: 40, trailingEntries: 10 };
+    const [a, , c] = await fixture.cluster(['a', 'b', 'c'], snapshotOptions);
     assert.ok(a && c);
-    await bed.stop('c');
+    await fixture.stop('c');
     for (let i = 0; i < 5; i += 1) {
       await Promise.all(Array.from({ length: 60 }, (_, j) => a.node.propose(text(`${i}-${j}`))));
       await pause(50);
     }
     await eventually(() => a.node.status().snapshotIndex > 200);
-    const back = await bed.start('c', few);
-    await eventually(() => words(back).length === 300);
-    assert.deepEqual(words(back), words(a));
-    assert.ok(back.machine.applies < 300, 'most came in the snapshot');
+    const back = await fixture.start('c', snapshotOptions);
+    await eventually(() => appliedTexts(back).length === 300);
+    assert.deepEqual(appliedTexts(back), appliedTexts(a));
+    assert.ok(back.machine.applies < 300, 'entries in the snapshot are not replayed');
     assert.equal(back.node.status().peers, 3);
   });
 });

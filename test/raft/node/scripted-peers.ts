@@ -1,39 +1,31 @@
 /**
- * One real node, of three voters, whose disk, clock and two peers are the test's.
+ * One real node in a three-voter cluster, with a manual clock, a simulated disk and two scripted peers.
  *
- * Nothing takes time: the clock moves by `advance`, the disk by `place.disk`, and `settle` lets the turns of the event loop
- * go round that all else needs. The peers answer as followers that have everything do, as far as `answers` lets them.
+ * `advance` moves the clock, `storage.disk` controls fsync, and `settle` runs the event loop until the node is idle.
+ * The peers behave like up-to-date followers for the messages that `shouldRespond` selects.
  */
-import { silentLogger } from '../../../src/common/logging/index.ts';
 import type { raftCore } from '../../../src/raft/index.ts';
-import {
-  MEMBERSHIP_RULES,
-  type Member,
-  PROPOSAL_LIMITS,
-  RaftNode,
-  type Runtime,
-  SNAPSHOT_POLICY,
-} from '../../../src/raft/node/index.ts';
+import type { Member, RaftNode, Runtime } from '../../../src/raft/node/index.ts';
 import { DiskStallWatch } from '../../../src/raft/storage/index.ts';
 import { confState } from '../core/cluster.ts';
 import { ListMachine } from '../list-machine.ts';
-import { SimulatedPlace } from './simulated-place.ts';
+import { createTestNode, MemoryNodeStorage } from './memory-node.ts';
 
 type PeerMessage = raftCore.PeerMessage;
 
 export const PEERS = [2, 3] as const;
 export const TIMEOUT_MS = 1_000;
 const TICK_MS = TIMEOUT_MS / 10;
-/** More than any chain of one thing following from another is long. */
+/** Number of event loop iterations that `settle` waits, chosen to be enough for the node to become idle. */
 const TURNS = 40;
 
 export class ScriptedPeers {
-  readonly place: SimulatedPlace;
+  readonly storage: MemoryNodeStorage;
   readonly fatal: string[] = [];
-  /** All that the node has said, in order. */
+  /** All messages that the node has sent, in order. */
   readonly sent: PeerMessage[] = [];
-  /** Which of it is answered. */
-  answers: (message: PeerMessage) => boolean = () => true;
+  /** Filter for the messages to which the peers respond. */
+  shouldRespond: (message: PeerMessage) => boolean = () => true;
   node: RaftNode<string>;
   #nowMs = 0;
   #timers: { readonly atMs: number; readonly work: () => void }[] = [];
@@ -41,35 +33,35 @@ export class ScriptedPeers {
 
   private constructor() {
     this.#stall = new DiskStallWatch({ electionTimeoutMs: TIMEOUT_MS, now: () => this.#nowMs });
-    this.place = new SimulatedPlace('a', this.#stall);
+    this.storage = new MemoryNodeStorage('a', this.#stall);
     this.node = this.#make();
   }
 
   static async start(): Promise<ScriptedPeers> {
-    const bed = new ScriptedPeers();
-    const self = await bed.place.incarnation();
-    const made = await bed.place.create('a cluster', self, confState([...PEERS, self.nodeId]));
+    const fixture = new ScriptedPeers();
+    const self = await fixture.storage.incarnation();
+    const made = await fixture.storage.create('a cluster', self, confState([...PEERS, self.nodeId]));
     await made.log.close();
-    await bed.#run();
-    return bed;
+    await fixture.#run();
+    return fixture;
   }
 
-  /** Without a log: it waits until a leader adds it. */
+  /** Starts a node that has no log and is waiting to join. */
   static async startWaiting(): Promise<ScriptedPeers> {
-    const bed = new ScriptedPeers();
-    await bed.#run();
-    return bed;
+    const fixture = new ScriptedPeers();
+    await fixture.#run();
+    return fixture;
   }
 
   get id(): number {
-    return this.node.identity().nodeId;
+    return this.node.transportHost.identity().nodeId;
   }
 
-  /** The power goes and comes back: what was not synced is lost, and the process with it. */
+  /** Discards all unsynced data and restarts the node. */
   async powerCut(): Promise<void> {
     this.#timers = [];
-    this.place.disk.crash();
-    this.place.folder.crash();
+    this.storage.disk.crash();
+    this.storage.snapshotDir.crash();
     this.node = this.#make();
     await this.#run();
   }
@@ -81,43 +73,32 @@ export class ScriptedPeers {
   }
 
   #make(): RaftNode<string> {
-    let isGone = false;
-    const node: RaftNode<string> = new RaftNode<string>({
-      name: 'a',
-      raftAddress: 'a',
-      clientAddress: 'a:clients',
-      place: this.place,
-      bootstrap: false,
-      connect: async () => ({
-        send: (message) => {
-          if (isGone || node !== this.node) return;
-          this.sent.push(message);
-          const answer = this.answers(message) ? answerOf(message) : undefined;
-          if (answer !== undefined) setImmediate(() => node.receive(answer));
-        },
-        sendSnapshot: () => {},
-        setMembers: () => {},
-        identify: async (address) => ({ ...strangerAt(address), clusterId: undefined }),
-        close: async () => {
-          isGone = true;
-        },
-      }),
-      maxAppendEntries: 64,
-      commitTimeoutMs: 0,
-      heartbeatTimeoutMs: TIMEOUT_MS,
-      electionTimeoutMs: TIMEOUT_MS,
-      snapshots: SNAPSHOT_POLICY,
-      proposals: PROPOSAL_LIMITS,
-      membership: MEMBERSHIP_RULES,
-      maxMessageBytes: 2 ** 20,
-      stall: this.#stall,
-      freeSpace: undefined,
-      codec: undefined,
-      runtime: this.#runtime(),
-      observer: {},
-      logger: silentLogger,
-      onFatal: ({ code }) => this.fatal.push(code),
-    });
+    let isClosed = false;
+    const node: RaftNode<string> = createTestNode<string>(
+      {
+        name: 'a',
+        connect: async () => ({
+          send: (message) => {
+            if (isClosed || node !== this.node) return;
+            this.sent.push(message);
+            const response = this.shouldRespond(message) ? responseTo(message) : undefined;
+            if (response !== undefined) setImmediate(() => node.transportHost.receive(response));
+          },
+          sendSnapshot: () => {},
+          setMembers: () => {},
+          identify: async (address) => ({ ...memberAt(address), clusterId: undefined }),
+          close: async () => {
+            isClosed = true;
+          },
+        }),
+        commitTimeoutMs: 0,
+        heartbeatTimeoutMs: TIMEOUT_MS,
+        electionTimeoutMs: TIMEOUT_MS,
+        runtime: this.#runtime(),
+        onFatal: ({ code }) => this.fatal.push(code),
+      },
+      { storage: this.storage, stall: this.#stall },
+    );
     return node;
   }
 
@@ -130,45 +111,48 @@ export class ScriptedPeers {
         const timer = { atMs: this.#nowMs + delayMs, work };
         this.#timers.push(timer);
         return () => {
-          this.#timers = this.#timers.filter((one) => one !== timer);
+          this.#timers = this.#timers.filter((item) => item !== timer);
         };
       },
     };
   }
 
-  /** Until nothing follows any more from what has happened. */
+  /** Waits for `TURNS` event loop iterations, so that the node can process its pending events. */
   async settle(): Promise<void> {
     for (let turn = 0; turn < TURNS; turn += 1) await new Promise((resolve) => setImmediate(resolve));
   }
 
-  /** Tick by tick, each with all that follows from it. */
+  /** Advances the clock one tick at a time, and lets the node process its events after each tick. */
   async advance(durationMs: number): Promise<void> {
     const endMs = this.#nowMs + durationMs;
     while (this.#nowMs < endMs) {
       this.#nowMs = Math.min(endMs, this.#nowMs + TICK_MS);
       const due = this.#timers.filter(({ atMs }) => atMs <= this.#nowMs);
-      this.#timers = this.#timers.filter((one) => !due.includes(one));
+      this.#timers = this.#timers.filter((item) => !due.includes(item));
       for (const { work } of due) work();
       await this.settle();
     }
   }
 
-  /** Gives the node a message; what it says next, once all has followed from it that can. */
-  async tell(message: PeerMessage): Promise<readonly PeerMessage[]> {
+  /** Delivers a message, waits until the node is idle, and returns the messages that the node sent meanwhile. */
+  async deliver(message: PeerMessage): Promise<readonly PeerMessage[]> {
     const before = this.sent.length;
-    this.node.receive(message);
+    this.node.transportHost.receive(message);
     await this.settle();
     return this.sent.slice(before);
   }
 
-  /** It leads, has committed an entry of its term, and stands in the members' record. */
+  /**
+   * Advances the clock until the node is leader (at most 100 ticks), then by two more ticks so that the node can commit
+   * its first entry and its member record.
+   */
   async lead(): Promise<void> {
     for (let ticks = 0; ticks < 100 && this.node.status().state !== 'Leader'; ticks += 1) await this.advance(TICK_MS);
     await this.advance(2 * TICK_MS);
   }
 }
 
-const strangerAt = (address: string): Member => ({
+const memberAt = (address: string): Member => ({
   nodeId: 100 + address.charCodeAt(0),
   name: address,
   incarnationId: `incarnation of ${address}`,
@@ -176,8 +160,8 @@ const strangerAt = (address: string): Member => ({
   clientAddress: `${address}:clients`,
 });
 
-/** Of a follower that has everything, and votes for everybody. */
-function answerOf(message: PeerMessage): PeerMessage | undefined {
+/** Returns the response of an up-to-date follower that grants every vote. */
+function responseTo(message: PeerMessage): PeerMessage | undefined {
   const { from: to, to: from, term } = message;
   if (from !== PEERS[0] && from !== PEERS[1]) return undefined;
   switch (message.type) {

@@ -1,26 +1,20 @@
 /**
- * Clients that write and read without end, and the history of what they were told.
+ * Clients that continuously read and write, and record a history for the linearizability checker.
  *
- * Half of them try a write again until it is answered. The others give up soon: such a write has an unknown outcome, and
- * must still not be applied twice. Keys are of an age: after so many operations all go on with new ones, so that no key
- * has a history that is long.
+ * Half of the clients retry a write for up to a minute. The others time out quickly, which produces writes with an
+ * unknown outcome. All clients switch to new keys periodically, to keep each key's history short.
  */
-import {
-  checkHistory,
-  type HistoryVerdict,
-  KvClient,
-  type KvInput,
-  type KvOperation,
-  kvModel,
-} from '../../../src/raft/index.ts';
-import { type ProcessBed, pause } from '../../support/raft-processes.ts';
+import { KvClient } from '../../../bench/raft/kv/index.ts';
+import { type ProcessCluster, pause } from '../../support/raft-processes.ts';
+import { type KvInput, type KvOperation, kvModel } from '../simulator/kv-model.ts';
+import { checkHistory, type HistoryVerdict } from '../simulator/linearizability.ts';
 
 const KEYS = 8;
-const AGE_OPERATIONS = 2_000;
-const PATIENT_MS = 60_000;
-const IMPATIENT_MS = 150;
-/** Between two operations of a client, at most. */
-const REST_MS = 4;
+const OPERATIONS_PER_KEY_SET = 2_000;
+const LONG_TIMEOUT_MS = 60_000;
+const SHORT_TIMEOUT_MS = 150;
+/** Exclusive upper bound on the random delay between a client's operations. */
+const THINK_MS_MAX = 4;
 
 export interface Tally {
   readonly operations: number;
@@ -31,31 +25,34 @@ export interface Tally {
 
 export class Clients {
   readonly history: KvOperation[] = [];
-  readonly #bed: ProcessBed;
+  readonly #fixture: ProcessCluster;
   readonly #done: Promise<void>[];
-  #isOver = false;
+  #isStopped = false;
   #acknowledged = 0;
 
-  constructor(bed: ProcessBed, count: number) {
-    this.#bed = bed;
+  constructor(fixture: ProcessCluster, count: number) {
+    this.#fixture = fixture;
     this.#done = Array.from({ length: count }, (_, client) => this.#run(client));
   }
 
-  /** Until `count` more writes are acknowledged than now. */
-  async more(count: number): Promise<void> {
-    const aim = this.#acknowledged + count;
+  /** Waits until `count` further writes have been acknowledged. */
+  async waitForWrites(count: number): Promise<void> {
+    const target = this.#acknowledged + count;
     const endMs = performance.now() + 60_000;
-    while (this.#acknowledged < aim) {
-      if (performance.now() > endMs) throw new Error(`only ${this.#acknowledged} of ${aim} writes in 60 s`);
+    while (this.#acknowledged < target) {
+      if (performance.now() > endMs) throw new Error(`only ${this.#acknowledged} of ${target} writes in 60 s`);
       await pause(2);
     }
   }
 
-  /** Ends them, and reads every key of this age once more: what was acknowledged must be in it. */
+  /**
+   * Stops the clients, then performs a final read of each key that was still in use, so that the history exposes lost
+   * writes.
+   */
   async stop(): Promise<void> {
-    this.#isOver = true;
+    this.#isStopped = true;
     await Promise.all(this.#done);
-    const last = this.#client(PATIENT_MS);
+    const last = this.#client(LONG_TIMEOUT_MS);
     for (let key = 0; key < KEYS; key += 1)
       await this.#record(this.#done.length, last, { kind: 'get', key: this.#key(key) });
   }
@@ -71,15 +68,15 @@ export class Clients {
   }
 
   async #run(number: number): Promise<void> {
-    const client = this.#client(number % 2 === 0 ? PATIENT_MS : IMPATIENT_MS);
-    for (let i = 0; !this.#isOver; i += 1) {
-      await this.#record(number, client, someInput(this.#key(below(KEYS)), `${number}.${i} `));
-      await pause(below(REST_MS));
+    const client = this.#client(number % 2 === 0 ? LONG_TIMEOUT_MS : SHORT_TIMEOUT_MS);
+    for (let i = 0; !this.#isStopped; i += 1) {
+      await this.#record(number, client, randomInput(this.#key(below(KEYS)), `${number}.${i} `));
+      await pause(below(THINK_MS_MAX));
     }
   }
 
-  #client(patienceMs: number): KvClient {
-    return new KvClient({ patienceMs, retryMs: 2, replicas: () => this.#bed.replicas() });
+  #client(timeoutMs: number): KvClient {
+    return new KvClient({ timeoutMs, retryMs: 2, replicas: () => this.#fixture.replicas() });
   }
 
   async #record(number: number, client: KvClient, input: KvInput): Promise<void> {
@@ -89,36 +86,40 @@ export class Clients {
       this.history.push({ ...operation, output, return: performance.now() });
       if (input.kind !== 'get') this.#acknowledged += 1;
     } catch (error) {
-      // After any other error a write was not applied, and never will be; a read that failed says nothing.
+      // Record a failed operation only if it is a write that failed with `outcome_unknown`. Any other failed write will
+      // never be applied, and a failed read does not constrain the history.
       if (input.kind === 'get' || (error as { code?: string }).code !== 'outcome_unknown') return;
       this.history.push({ ...operation, output: undefined, return: Number.POSITIVE_INFINITY });
     }
   }
 
   #key(number: number): string {
-    return `${Math.floor(this.history.length / AGE_OPERATIONS)}/${number}`;
+    return `${Math.floor(this.history.length / OPERATIONS_PER_KEY_SET)}/${number}`;
   }
 }
 
 const below = (bound: number): number => Math.floor(Math.random() * bound);
 
-/** Two reads in five; values are never the same twice, so that what is read tells who wrote it. */
-function someInput(key: string, value: string): KvInput {
-  const die = below(10);
-  if (die < 4) return { kind: 'get', key };
-  if (die < 8) return { kind: 'append', key, value };
-  return die === 8 ? { kind: 'put', key, value } : { kind: 'delete', key };
+/**
+ * Returns a random operation, which is a read 40% of the time. Callers pass unique values, so the result of a read
+ * shows which writes the read observed.
+ */
+function randomInput(key: string, value: string): KvInput {
+  const roll = below(10);
+  if (roll < 4) return { kind: 'get', key };
+  if (roll < 8) return { kind: 'append', key, value };
+  return roll === 8 ? { kind: 'put', key, value } : { kind: 'delete', key };
 }
 
-/** A verdict as an assertion says it: '' for a history that is linearizable. */
-export function complaint(found: HistoryVerdict<KvInput, string>): string {
+/** Formats the linearizability checker's result for an assertion. Returns '' for a linearizable history. */
+export function describeViolation(found: HistoryVerdict<KvInput, string>): string {
   if (found.verdict === 'linearizable') return '';
   const line = ({ client, input, output, call, ...operation }: KvOperation): string =>
     `  client ${client}, ${call.toFixed(1)} to ${operation.return.toFixed(1)} ms: ${JSON.stringify(input)} gave ${JSON.stringify(output)}`;
   return [
-    `${found.verdict} after ${found.steps} steps; the last that have an order:`,
+    `${found.verdict} after ${found.steps} steps; last linearized operations:`,
     ...found.linearized.slice(-8).map(line),
-    'and what does not fit:',
-    ...found.misfits.map(line),
+    'operations that could not be placed:',
+    ...found.unplaced.map(line),
   ].join('\n');
 }

@@ -1,16 +1,17 @@
 /**
- * A child process that appends without end, replaces suffixes, takes snapshots and compacts, and prints what was
- * acknowledged: `<last index> <term> <commit>`. Killed by its test. The text of an entry says which append wrote it.
+ * A child process that appends and overwrites log entries, takes snapshots and compacts the log until it is killed. The
+ * process prints `<last index> <term> <commit index>` for each acknowledged append. Each entry's payload starts with
+ * its index and term.
  */
 import { writeSync } from 'node:fs';
 import { join } from 'node:path';
-import { createLevelLog, FileSnapshotFolder, SnapshotStore } from '../../../src/raft/index.ts';
+import { createLevelLog, FileSnapshotDirectory, SnapshotStore } from '../../../src/raft/storage/index.ts';
 import { IDENTITY } from './log-identity.ts';
 
 const dir = process.argv[2] ?? '';
 const confState = { voters: [1], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
 const log = await createLevelLog(dir, { identity: IDENTITY, confState });
-const store = new SnapshotStore(new FileSnapshotFolder(join(dir, 'snapshots')), { clusterId: IDENTITY.clusterId });
+const store = new SnapshotStore(new FileSnapshotDirectory(join(dir, 'snapshots')), { clusterId: IDENTITY.clusterId });
 await store.open();
 
 let { term, commit } = log.initialState().hardState;
@@ -31,8 +32,8 @@ for (let i = 0; ; i += 1) {
     }));
     last = from + entries.length - 1;
     commit = Math.max(commit, from - 2);
-    const [told, hardState] = [`${last} ${term} ${commit}\n`, { term, vote: 1, commit }];
-    writes.push(log.append({ entries, hardState }).then(() => void writeSync(1, told)));
+    const [acknowledged, hardState] = [`${last} ${term} ${commit}\n`, { term, vote: 1, commit }];
+    writes.push(log.append({ entries, hardState }).then(() => void writeSync(1, acknowledged)));
   }
   await Promise.all(writes);
   sinceSnapshot += 1;

@@ -1,19 +1,25 @@
-/** Crashes of the simulated disk lose nothing that was acknowledged; what the disk loses beyond that is found out. */
+/** Tests of the durable log under crashes, I/O errors, stalls and low disk space. */
 import assert from 'node:assert/strict';
-import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { describe, it, test } from 'node:test';
 import {
   createLog,
   DiskStallWatch,
   FreeSpaceGuard,
+  hasLevelLog,
+  hasLog,
   type LogStorage,
+  openLevelLog,
   openLog,
-  SimulatedDisk,
-} from '../../../src/raft/index.ts';
+} from '../../../src/raft/storage/index.ts';
 import type { HardState } from '../../../src/raft/types.ts';
-import { CONF, entry, hasCode, IDENTITY, run, textOf } from './log-beds.ts';
+import { fc } from '../../support/fast-check.ts';
+import { SimulatedDisk } from '../support/simulated-disk.ts';
+import { CONF, entry, entryRange, hasCode, IDENTITY, textOf } from './log-fixtures.ts';
 
-/** Lets all microtasks run: the storage does nothing that waits for more. */
+/** Waits for all pending microtasks, which is enough for the log to become idle on a simulated disk. */
 const settle = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 interface State {
@@ -36,8 +42,8 @@ async function reopen(disk: SimulatedDisk): Promise<LogStorage> {
   return log;
 }
 
-describe('a log on a disk that crashes', () => {
-  test('is, whatever was in flight, as some append left it, and never as one before the last acknowledged', async () => {
+describe('durable log crash recovery', () => {
+  test('after a random crash, the log reflects the last acknowledged write or a later complete write', async () => {
     let [crashes, replaced, unacknowledgedKept, compactions] = [0, 0, 0, 0];
     const action = fc.oneof(
       { weight: 8, arbitrary: fc.record({ do: fc.constant('append' as const), back: fc.nat(4), count: fc.nat(3) }) },
@@ -54,10 +60,13 @@ describe('a log on a disk that crashes', () => {
         const disk = new SimulatedDisk();
         let log = await freshLog(disk);
         let term = 1;
-        /** What each call, in order, will leave; the first is the last acknowledged. */
+        /**
+         * States that the log may have after a crash: the last acknowledged state, followed by the state after each
+         * pending write.
+         */
         let states: State[] = [stateOf(log)];
         let base = 0;
-        for (const [round, one] of [...actions, { do: 'crash' as const, kept: 1, keepsMark: true }].entries()) {
+        for (const [round, operation] of [...actions, { do: 'crash' as const, kept: 1, keepsMark: true }].entries()) {
           const latest = states.at(-1) as State;
           const expect = (state: State, written: Promise<void>): void => {
             states.push(state);
@@ -65,14 +74,14 @@ describe('a log on a disk that crashes', () => {
               states = states.slice(states.indexOf(state));
             });
           };
-          if (one.do === 'append') {
+          if (operation.do === 'append') {
             const end = base + latest.entries.length;
-            const from = Math.max(latest.hardState.commit, end - one.back) + 1;
+            const from = Math.max(latest.hardState.commit, end - operation.back) + 1;
             if (from <= end) {
               term += 1;
               replaced += 1;
             }
-            const entries = run(from, from + one.count, term, `round ${round}`);
+            const entries = entryRange(from, from + operation.count, term, `round ${round}`);
             const hardState = {
               term,
               vote: latest.hardState.term === term ? latest.hardState.vote : term,
@@ -83,12 +92,13 @@ describe('a log on a disk that crashes', () => {
               { entries: [...latest.entries.slice(0, from - 1 - base), ...texts], hardState },
               log.append({ entries, hardState }),
             );
-          } else if (one.do === 'commit') {
-            const commit = Math.min(base + latest.entries.length, latest.hardState.commit + one.of);
+          } else if (operation.do === 'commit') {
+            const commit = Math.min(base + latest.entries.length, latest.hardState.commit + operation.of);
             const hardState = { ...latest.hardState, commit };
             expect({ ...latest, hardState }, log.append({ hardState }));
-          } else if (one.do === 'compact') {
-            // Alone: the model knows one base.
+          } else if (operation.do === 'compact') {
+            // Complete the pending writes before compacting. The test tracks a single compaction index (`base`), which
+            // must hold for every state that the log could have after a crash.
             await settle();
             while (disk.sync() > 0) await settle();
             const commit = states.at(-1)?.hardState.commit ?? 0;
@@ -104,13 +114,13 @@ describe('a log on a disk that crashes', () => {
             compactions += to > base ? 1 : 0;
             base = Math.max(base, to);
             states = [stateOf(log)];
-          } else if (one.do === 'sync') {
+          } else if (operation.do === 'sync') {
             await settle();
-            disk.sync(one.count);
+            disk.sync(operation.count);
             await settle();
           } else {
             await settle();
-            disk.crash({ kept: one.kept, keepsMark: one.keepsMark });
+            disk.crash({ kept: operation.kept, keepsMark: operation.keepsMark });
             crashes += 1;
             log = await reopen(disk);
             const found = stateOf(log);
@@ -124,18 +134,19 @@ describe('a log on a disk that crashes', () => {
       }),
       { numRuns: 300, seed: 20_261_128 },
     );
-    // Nothing is shown by crashes that met nothing.
+    // Check that the generated histories included enough crashes, log overwrites, unacknowledged writes that survived a
+    // crash, and compactions.
     assert.ok(
       crashes > 500 && replaced > 500 && unacknowledgedKept > 100 && compactions > 20,
       `${[crashes, replaced, unacknowledgedKept, compactions]}`,
     );
   });
 
-  test('shows and acknowledges nothing before the sync', async () => {
+  test('an append is neither visible nor acknowledged before its fsync', async () => {
     const disk = new SimulatedDisk();
     const log = await freshLog(disk);
     let isAcknowledged = false;
-    void log.append({ entries: run(1, 3, 1), hardState: { term: 1, vote: 2, commit: 0 } }).then(() => {
+    void log.append({ entries: entryRange(1, 3, 1), hardState: { term: 1, vote: 2, commit: 0 } }).then(() => {
       isAcknowledged = true;
     });
     await settle();
@@ -148,25 +159,26 @@ describe('a log on a disk that crashes', () => {
     assert.deepEqual([log.lastIndex(), log.initialState().hardState.vote, isAcknowledged], [3, 2, true]);
   });
 
-  test('starts with a batch that was written after a clean close and a restart, and told to nobody', async () => {
+  test('the log recovers an unacknowledged batch written just after a clean restart', async () => {
     for (const keepsMark of [true, false]) {
       const disk = new SimulatedDisk({ autoSync: true });
       await (await createLog(disk, { identity: IDENTITY })).close();
       const log = await reopen(disk);
-      void log.append({ entries: run(1, 3, 1), hardState: { term: 1, vote: 2, commit: 0 } });
+      void log.append({ entries: entryRange(1, 3, 1), hardState: { term: 1, vote: 2, commit: 0 } });
       await settle();
       disk.crash({ kept: 1, keepsMark });
       assert.equal((await reopen(disk)).lastIndex(), 3);
     }
   });
 
-  test('holds on to no batch that is durable, however long the queue is never empty', async () => {
+  test('the log completes 20,000 writes, each started before the previous one finishes, without overflowing the stack', async () => {
     const disk = new SimulatedDisk({ autoSync: true });
     const log = await freshLog(disk);
     disk.autoSync = true;
     const hardState = { term: 1, vote: 1, commit: 0 };
     let before = log.append({ entries: [entry(1, 1)], hardState });
-    // Each asks for the term of entry 1: through all batches before it, were they still there.
+    // Each write looks up the term of entry 1. If the log kept completed batches in memory, that lookup would recurse
+    // through all of them and overflow the stack.
     for (let i = 0; i < 20_000; i += 1) {
       await Promise.resolve();
       const next = log.append({ hardState });
@@ -177,7 +189,7 @@ describe('a log on a disk that crashes', () => {
     await log.close();
   });
 
-  test('refuses to start when acknowledged batches are gone, for as long as they are', async () => {
+  test('openLog fails on every attempt if the log has lost acknowledged batches', async () => {
     for (const lost of [1, 2, 5]) {
       const disk = new SimulatedDisk({ autoSync: true });
       const log = await freshLog(disk);
@@ -189,13 +201,13 @@ describe('a log on a disk that crashes', () => {
       for (let again = 0; again < 2; again += 1) {
         await assert.rejects(
           openLog(disk),
-          hasCode('log_corrupt', new RegExp(`its end is lost: batch 11 .* ends with batch ${11 - lost}`)),
+          hasCode('log_corrupt', new RegExp(`the log is truncated: batch 11 .* ends with batch ${11 - lost}`)),
         );
       }
     }
   });
 
-  test('believes an old mark after a power cut, but not one that the log contradicts', async () => {
+  test('openLog accepts an outdated end mark (the record of the last durable batch), but rejects one from a diverged copy of the log', async () => {
     const disk = new SimulatedDisk({ autoSync: true });
     const log = await freshLog(disk);
     disk.autoSync = true;
@@ -212,25 +224,28 @@ describe('a log on a disk that crashes', () => {
     const late = await openLog(disk);
     await late.append({ entries: [entry(10, 1, 'one more ten')] });
     await late.close();
-    // The mark of a log that went another way.
+    // Replace this log's end mark (the record of its last batch) with the end mark of the diverged copy.
     for (const slot of [0, 1] as const) await disk.writeMark(slot, marks?.[slot] ?? new Uint8Array(0), true);
-    await assert.rejects(openLog(disk), hasCode('log_corrupt', /batch 12 is not the one that was acknowledged/));
+    await assert.rejects(
+      openLog(disk),
+      hasCode('log_corrupt', /digest of batch 12 does not match the digest recorded in the file end\.mark/),
+    );
   });
 });
 
-describe('a disk that fails', () => {
-  test('ends the log: that append and every later call are refused, and nothing is tried again', async () => {
+describe('durable log disk failures', () => {
+  test('an I/O error rejects all pending and later writes without a retry', async () => {
     const disk = new SimulatedDisk({ autoSync: true });
     const log = await freshLog(disk);
-    const first = log.append({ entries: run(1, 2, 1), hardState: { term: 1, vote: 1, commit: 0 } });
+    const first = log.append({ entries: entryRange(1, 2, 1), hardState: { term: 1, vote: 1, commit: 0 } });
     await settle();
-    const queued = log.append({ entries: run(3, 4, 1) });
+    const queued = log.append({ entries: entryRange(3, 4, 1) });
     await settle();
     disk.failNext(new Error('EIO: i/o error, fdatasync'));
     const { syncs } = disk;
     disk.sync();
     for (const append of [first, queued])
-      await assert.rejects(append, hasCode('log_write_failed', /EIO.*look at the disk/));
+      await assert.rejects(append, hasCode('log_write_failed', /EIO.*check the disk/));
     await assert.rejects(
       log.append({ hardState: { term: 2, vote: 1, commit: 0 } }),
       hasCode('log_write_failed', /EIO/),
@@ -242,7 +257,7 @@ describe('a disk that fails', () => {
     assert.equal((await reopen(disk)).lastIndex(), 0);
   });
 
-  test('that stalls is told by the oldest append that waits', async () => {
+  test('DiskStallWatch measures the age of the oldest pending append', async () => {
     let nowMs = 0;
     const now = (): number => nowMs;
     const stallWatch = new DiskStallWatch({ electionTimeoutMs: 1_000, now });
@@ -256,7 +271,7 @@ describe('a disk that fails', () => {
     const second = log.append({ entries: [entry(2, 1)] });
     nowMs = 2_000;
     await settle();
-    assert.equal(stallWatch.verdict(), 'well');
+    assert.equal(stallWatch.verdict(), 'healthy');
     nowMs = 2_001;
     assert.equal(stallWatch.verdict(), 'step-down');
     for (nowMs = 3_000; nowMs < 10_000; nowMs += 1_000) assert.equal(stallWatch.verdict(), 'step-down');
@@ -265,18 +280,18 @@ describe('a disk that fails', () => {
     assert.equal(stallWatch.verdict(), 'exit');
     disk.sync();
     await Promise.all([first, second]);
-    assert.deepEqual([stallWatch.verdict(), stallWatch.oldestWaitMs], ['well', 0]);
+    assert.deepEqual([stallWatch.verdict(), stallWatch.oldestWaitMs], ['healthy', 0]);
     await assert.rejects(log.append({ entries: [entry(9, 1)] }), hasCode('internal'));
     nowMs = 50_000;
-    assert.equal(stallWatch.verdict(), 'well', 'a refused append waits for nothing');
+    assert.equal(stallWatch.verdict(), 'healthy', 'a rejected append must not count as pending');
   });
 });
 
-describe('the free-space guard', () => {
+describe('FreeSpaceGuard', () => {
   const guardOf = (free: () => number, now: () => number = () => 0) => {
     let probes = 0;
     const guard = new FreeSpaceGuard({
-      where: '/raft',
+      location: '/raft',
       freeBytesMin: 1_000,
       probeIntervalMs: 100,
       probe: async () => {
@@ -288,7 +303,7 @@ describe('the free-space guard', () => {
     return { guard, probes: () => probes };
   };
 
-  test('looks at the disk once in a while, and again when the margin may be used up', async () => {
+  test('FreeSpaceGuard measures free disk space once per probeIntervalMs, and additionally before a large write', async () => {
     let nowMs = 0;
     const { guard, probes } = guardOf(
       () => 1_000_000,
@@ -303,7 +318,7 @@ describe('the free-space guard', () => {
     assert.equal(probes(), 3);
   });
 
-  test('refuses at the threshold, and lets what is small pass', async () => {
+  test('FreeSpaceGuard rejects log entries that could reduce free disk space below the minimum, but admits writes without entries', async () => {
     let free = 1_000 + 39;
     const { guard } = guardOf(() => free);
     await assert.rejects(guard.admit(10), hasCode('disk_full', /\/raft has 0\.00 GiB free/));
@@ -314,5 +329,117 @@ describe('the free-space guard', () => {
     await guard.admit(0);
     free = 1_000 + 40;
     await guard.admit(10);
+  });
+});
+
+const EIO = (): Error => Object.assign(new Error('EIO: i/o error, fsync'), { code: 'EIO' });
+
+/** Starts creating a log and crashes after `syncs` syncs. Returns true if the creation was interrupted. */
+async function interruptCreation(disk: SimulatedDisk, syncs: number): Promise<boolean> {
+  let isCreated = false;
+  void createLog(disk, { identity: IDENTITY, confState: CONF }).then(() => {
+    isCreated = true;
+  });
+  await settle();
+  for (let done = 0; done < syncs; done += 1) {
+    disk.sync(1);
+    await settle();
+  }
+  disk.crash();
+  return !isCreated;
+}
+
+describe('log creation', () => {
+  test('log creation can be repeated after a crash at any sync', async () => {
+    let crashes = 0;
+    for (; ; crashes += 1) {
+      const disk = new SimulatedDisk();
+      if (!(await interruptCreation(disk, crashes))) break;
+      disk.autoSync = true;
+      if (!(await hasLog(disk))) {
+        const log = await createLog(disk, { identity: IDENTITY, confState: CONF });
+        await log.append({ entries: [entry(1, 1)], hardState: { term: 1, vote: 1, commit: 0 } });
+        await log.close();
+      }
+      const log = await openLog(disk);
+      assert.deepEqual(log.identity, IDENTITY);
+      await log.close();
+    }
+    assert.ok(crashes >= 4, `creation took only ${crashes} syncs`);
+  });
+
+  test('a log with entries but no identity file is reported as corrupt', async () => {
+    const disk = new SimulatedDisk({ autoSync: true });
+    const log = await createLog(disk, { identity: IDENTITY, confState: CONF });
+    await log.append({ entries: [entry(1, 1)], hardState: { term: 1, vote: 1, commit: 0 } });
+    await log.close();
+    disk.damage('identity.json', () => undefined);
+    await assert.rejects(
+      hasLog(disk),
+      hasCode('log_corrupt', /identity.json is missing, although the directory contains log data/),
+    );
+  });
+
+  test('a directory whose log/ subdirectory is empty does not count as a log', async () => {
+    const dir = mkdtempSync(join(tmpdir(), 'zkraft-create-'));
+    try {
+      assert.equal(await hasLevelLog(dir), false);
+      mkdirSync(join(dir, 'log'));
+      assert.equal(await hasLevelLog(dir), false);
+      await assert.rejects(openLevelLog(dir), hasCode('log_corrupt', /identity.json is missing/));
+    } finally {
+      rmSync(dir, { recursive: true });
+    }
+  });
+
+  test('an fsync error while creating or opening a log is reported as log_write_failed', async () => {
+    const disk = new SimulatedDisk({ autoSync: true });
+    disk.failNext(EIO());
+    await assert.rejects(createLog(disk, { identity: IDENTITY, confState: CONF }), hasCode('log_write_failed', /EIO/));
+    await (await createLog(disk, { identity: IDENTITY, confState: CONF })).close();
+    disk.failNext(EIO());
+    await assert.rejects(openLog(disk), hasCode('log_write_failed', /EIO.*check the disk/));
+    await (await openLog(disk)).close();
+  });
+});
+
+describe('DiskStallWatch', () => {
+  const TICK_MS = 100;
+  const begin = (electionTimeoutMs = 1_000) => {
+    let nowMs = 0;
+    const watch = new DiskStallWatch({ electionTimeoutMs, now: () => nowMs });
+    const verdictAfter = (ms: number, stepMs: number) => {
+      for (const endMs = nowMs + ms; nowMs < endMs; ) {
+        nowMs += stepMs;
+        watch.verdict();
+      }
+      return watch.verdict();
+    };
+    watch.verdict();
+    watch.begin();
+    return verdictAfter;
+  };
+
+  it('DiskStallWatch returns "step-down" once a write has been pending for two election timeouts, and "exit" after ten seconds', () => {
+    const verdictAfter = begin();
+    assert.equal(verdictAfter(2_000, TICK_MS), 'healthy');
+    assert.equal(verdictAfter(1_000, TICK_MS), 'step-down');
+    assert.equal(verdictAfter(7_100, TICK_MS), 'exit');
+  });
+
+  it('with a 10-second election timeout, DiskStallWatch still returns "step-down" before it returns "exit"', () => {
+    const verdictAfter = begin(10_000);
+    assert.equal(verdictAfter(15_000, 15_000), 'healthy');
+    assert.equal(verdictAfter(6_000, TICK_MS), 'step-down');
+    assert.equal(verdictAfter(18_000, TICK_MS), 'step-down');
+    assert.equal(verdictAfter(2_000, TICK_MS), 'exit');
+  });
+
+  it('time during which the process was paused does not count as a disk stall', () => {
+    const verdictAfter = begin();
+    assert.equal(verdictAfter(500, TICK_MS), 'healthy');
+    assert.equal(verdictAfter(60_000, 60_000), 'healthy');
+    assert.equal(verdictAfter(1_600, TICK_MS), 'step-down');
+    assert.equal(verdictAfter(8_000, TICK_MS), 'exit');
   });
 });

@@ -1,5 +1,5 @@
-/** The node that all these tests play. Apart, since a child process that is killed must not import a test runner. */
-import type { LogIdentity } from '../../../src/raft/index.ts';
+/** The log identity for storage tests. It has its own module so that child processes need not import `node:test`. */
+import type { LogIdentity } from '../../../src/raft/storage/index.ts';
 
 export const IDENTITY: LogIdentity = {
   clusterId: '7d7f4b52-6c1c-4c4e-9d6e-0f3c1c1c9a01',

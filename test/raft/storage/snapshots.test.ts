@@ -1,4 +1,4 @@
-/** Snapshots are there whole or not at all, and a damaged one is never restored: asked of real files and simulated ones. */
+/** The `SnapshotStore` contract, tested on both real and simulated files. */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { readFile, rm, writeFile } from 'node:fs/promises';
@@ -7,29 +7,29 @@ import { describe, test } from 'node:test';
 import {
   chooseSnapshot,
   createLog,
-  FileSnapshotFolder,
+  FileSnapshotDirectory,
   type LogStorage,
   openLog,
-  SimulatedDisk,
-  SimulatedFolder,
-  type SnapshotFolder,
+  type SnapshotDirectory,
   SnapshotStore,
   type SnapshotStoreOptions,
-} from '../../../src/raft/index.ts';
+} from '../../../src/raft/storage/index.ts';
 import type { SnapshotMetadata } from '../../../src/raft/types.ts';
-import { CONF, freshDir, hasCode, IDENTITY, run } from './log-beds.ts';
+import { SimulatedDirectory } from '../support/simulated-directory.ts';
+import { SimulatedDisk } from '../support/simulated-disk.ts';
+import { CONF, entryRange, freshDir, hasCode, IDENTITY } from './log-fixtures.ts';
 
 type Change = (bytes: Uint8Array) => Uint8Array | undefined;
-interface FolderBed {
-  readonly folder: SnapshotFolder;
+interface DirectoryFixture {
+  readonly directory: SnapshotDirectory;
   damage(name: string, change: Change): Promise<void>;
 }
 
-const FOLDER_BEDS: Readonly<Record<string, () => Promise<FolderBed>>> = {
+const DIRECTORY_BACKENDS: Readonly<Record<string, () => Promise<DirectoryFixture>>> = {
   'in files': async () => {
     const dir = await freshDir();
     return {
-      folder: new FileSnapshotFolder(dir),
+      directory: new FileSnapshotDirectory(dir),
       damage: async (name, change) => {
         const changed = change(new Uint8Array(await readFile(join(dir, name))));
         await (changed === undefined ? rm(join(dir, name)) : writeFile(join(dir, name), changed));
@@ -37,14 +37,17 @@ const FOLDER_BEDS: Readonly<Record<string, () => Promise<FolderBed>>> = {
     };
   },
   'in simulated files': async () => {
-    const folder = new SimulatedFolder({ autoSync: true });
-    return { folder, damage: async (name, change) => folder.damage(name, change) };
+    const directory = new SimulatedDirectory({ autoSync: true });
+    return { directory, damage: async (name, change) => directory.damage(name, change) };
   },
 };
 
 const at = (index: number, term = 1): SnapshotMetadata => ({ index, term, confState: CONF });
-const storeOf = async (folder: SnapshotFolder, options: Partial<SnapshotStoreOptions> = {}): Promise<SnapshotStore> => {
-  const store = new SnapshotStore(folder, { clusterId: IDENTITY.clusterId, ...options });
+const storeOf = async (
+  directory: SnapshotDirectory,
+  options: Partial<SnapshotStoreOptions> = {},
+): Promise<SnapshotStore> => {
+  const store = new SnapshotStore(directory, { clusterId: IDENTITY.clusterId, ...options });
   await store.open();
   return store;
 };
@@ -70,14 +73,14 @@ async function stateOf(store: SnapshotStore, metadata: SnapshotMetadata): Promis
   return Buffer.concat(chunks);
 }
 
-/** A log of 100 entries with snapshots at 40 and 80, compacted up to `compactTo`. */
+/** Creates a log of 100 entries with snapshots at indexes 40 and 80, compacted up to `compactTo`. */
 async function logWithSnapshots(
   store: SnapshotStore,
   compactTo: number,
 ): Promise<{ log: LogStorage; disk: SimulatedDisk }> {
   const disk = new SimulatedDisk({ autoSync: true });
   const log = await createLog(disk, { identity: IDENTITY, confState: CONF });
-  await log.append({ entries: run(1, 100, 1), hardState: { term: 1, vote: 1, commit: 90 } });
+  await log.append({ entries: entryRange(1, 100, 1), hardState: { term: 1, vote: 1, commit: 90 } });
   for (const index of [40, 80]) {
     await save(store, at(index), Buffer.from(`state ${index}`));
     await log.recordSnapshot(at(index));
@@ -87,26 +90,26 @@ async function logWithSnapshots(
   return { log, disk };
 }
 
-for (const [name, makeBed] of Object.entries(FOLDER_BEDS)) {
+for (const [name, createFixture] of Object.entries(DIRECTORY_BACKENDS)) {
   describe(`snapshots ${name}`, () => {
-    test('come back as they were written, in chunks of at most 1 MiB', async () => {
-      const { folder } = await makeBed();
-      const store = await storeOf(folder);
+    test('a snapshot is read back unchanged in chunks of at most 1 MiB', async () => {
+      const { directory } = await createFixture();
+      const store = await storeOf(directory);
       const big = Buffer.alloc(2_500_000, 'abcdefg');
       await save(store, at(7), Buffer.from('head'), big, new Uint8Array(0));
       assert.ok((await stateOf(store, at(7))).equals(Buffer.concat([Buffer.from('head'), big])));
       await save(store, at(9));
       assert.equal((await stateOf(store, at(9))).length, 0);
-      const sound = await (await storeOf(folder)).verify(at(7));
-      assert.equal(sound.stateBytes, 2_500_004);
-      assert.deepEqual(Buffer.from(sound.sha256), createHash('sha256').update('head').update(big).digest());
+      const verified = await (await storeOf(directory)).verify(at(7));
+      assert.equal(verified.stateBytes, 2_500_004);
+      assert.deepEqual(Buffer.from(verified.sha256), createHash('sha256').update('head').update(big).digest());
     });
 
-    test('of which one bit differs anywhere, or which are cut short, are refused', async () => {
-      const { folder, damage } = await makeBed();
-      const store = await storeOf(folder);
+    test('the snapshot store rejects a snapshot file that is truncated or has a corrupted byte at any position', async () => {
+      const { directory, damage } = await createFixture();
+      const store = await storeOf(directory);
       await save(store, at(7), Buffer.from('some state'));
-      const [file = ''] = await folder.list();
+      const [file = ''] = await directory.list();
       let length = 0;
       await damage(file, (bytes) => {
         ({ length } = bytes);
@@ -123,24 +126,24 @@ for (const [name, makeBed] of Object.entries(FOLDER_BEDS)) {
       await assert.rejects(store.verify(at(7)), hasCode('log_corrupt'));
     });
 
-    test('are refused under metadata or in a cluster that are not theirs', async () => {
-      const { folder } = await makeBed();
-      const store = await storeOf(folder);
+    test('verify() rejects a snapshot whose metadata or cluster ID is not the expected one', async () => {
+      const { directory } = await createFixture();
+      const store = await storeOf(directory);
       await save(store, at(7), Buffer.from('state'));
       const other = { ...at(7), confState: { ...CONF, voters: [1, 2] } };
-      await assert.rejects(store.verify(other), hasCode('log_corrupt', /other metadata/));
+      await assert.rejects(store.verify(other), hasCode('log_corrupt', /does not match the metadata/));
       await assert.rejects(store.verify(at(7, 2)), hasCode('log_corrupt', /is missing/));
-      const stranger = await storeOf(folder, { clusterId: 'another' });
-      await assert.rejects(stranger.verify(at(7)), hasCode('log_corrupt', /of cluster/));
+      const otherCluster = await storeOf(directory, { clusterId: 'another' });
+      await assert.rejects(otherCluster.verify(at(7)), hasCode('log_corrupt', /different cluster/));
     });
 
-    test('leave nothing when they are aborted, too large, damaged on the way, or without room', async () => {
-      const { folder } = await makeBed();
+    test('a snapshot write leaves no file if it is aborted, exceeds the size limit, fails its checksum or runs out of disk space', async () => {
+      const { directory } = await createFixture();
       let isFull = false;
       const admit = async (): Promise<void> => {
         if (isFull) throw Object.assign(new Error('ENOSPC: no space left'), { code: 'ENOSPC' });
       };
-      const store = await storeOf(folder, { snapshotBytesMax: 10, freeSpace: { admit } });
+      const store = await storeOf(directory, { snapshotBytesMax: 10, freeSpace: { admit } });
       const aborted = await store.create(at(1));
       await aborted.write(Buffer.from('12345'));
       await aborted.abort();
@@ -150,57 +153,60 @@ for (const [name, makeBed] of Object.entries(FOLDER_BEDS)) {
       await assert.rejects(large.write(Buffer.from('1')), hasCode('artifact_too_large', /10 bytes/));
       const wrong = await store.create(at(1));
       await wrong.write(Buffer.from('12345'));
-      await assert.rejects(wrong.finish(new Uint8Array(32)), hasCode('artifact_corrupt', /send it again/));
+      await assert.rejects(
+        wrong.finish(new Uint8Array(32)),
+        hasCode('artifact_corrupt', /does not match its checksum/),
+      );
       isFull = true;
       const full = await store.create(at(1));
       await assert.rejects(full.write(Buffer.from('1')), hasCode('disk_full'));
       isFull = false;
-      assert.deepEqual(await folder.list(), []);
+      assert.deepEqual(await directory.list(), []);
       await save(store, at(1), Buffer.from('fits'));
       assert.equal((await stateOf(store, at(1))).toString(), 'fits');
     });
 
-    test('are written two at a time at most', async () => {
-      const { folder } = await makeBed();
-      const store = await storeOf(folder);
-      const [one, two] = [await store.create(at(1)), await store.create(at(1))];
+    test('the snapshot store allows at most two concurrent writers', async () => {
+      const { directory } = await createFixture();
+      const store = await storeOf(directory);
+      const [operation, two] = [await store.create(at(1)), await store.create(at(1))];
       await assert.rejects(store.create(at(3)), hasCode('overloaded'));
-      await one.abort();
+      await operation.abort();
       await two.finish();
       await (await store.create(at(3))).abort();
     });
 
-    test('that were not finished are gone at the next start, and superseded ones when the log forgets them', async () => {
-      const { folder } = await makeBed();
-      const store = await storeOf(folder);
+    test('open() removes unfinished snapshots and keepOnly() removes superseded ones', async () => {
+      const { directory } = await createFixture();
+      const store = await storeOf(directory);
       const unfinished = await store.create(at(5));
       await unfinished.write(Buffer.from('x'));
       for (const index of [1, 2, 3, 4]) await save(store, at(index), Buffer.from('y'));
-      assert.equal((await folder.list()).length, 5);
-      const again = await storeOf(folder);
+      assert.equal((await directory.list()).length, 5);
+      const again = await storeOf(directory);
       await again.keepOnly([at(2), at(3)]);
-      // The newest is about to be recorded.
+      // Snapshot 4 is retained because it is newer than all the snapshots passed to `keepOnly`.
       assert.deepEqual(
-        (await folder.list()).map((file) => Number(file.slice(9, 25))),
+        (await directory.list()).map((file) => Number(file.slice(9, 25))),
         [2, 3, 4],
       );
     });
 
-    test('fall back to the one before when the newest is damaged and the log reaches it', async () => {
-      const { folder, damage } = await makeBed();
-      const store = await storeOf(folder);
+    test('chooseSnapshot falls back to the previous snapshot if the newest is damaged', async () => {
+      const { directory, damage } = await createFixture();
+      const store = await storeOf(directory);
       const { log, disk } = await logWithSnapshots(store, 40);
       assert.equal((await chooseSnapshot(log, store, assert.fail))?.metadata.index, 80);
       await log.close();
-      const files = await folder.list();
+      const files = await directory.list();
       await damage(files.at(-1) ?? '', flip(30));
       const again = await openLog(disk);
-      const passedOver: string[] = [];
-      const chosen = await chooseSnapshot(again, store, (error) => passedOver.push(error.message));
+      const skipped: string[] = [];
+      const chosen = await chooseSnapshot(again, store, (error) => skipped.push(error.message));
       assert.equal(chosen?.metadata.index, 40);
       assert.equal((await stateOf(store, at(40))).toString(), 'state 40');
-      assert.equal(passedOver.length, 1);
-      // The damaged one counts no more: nothing is compacted that only it stands for.
+      assert.equal(skipped.length, 1);
+      // The damaged snapshot's record is dropped, so snapshot 40 remains the fallback.
       await again.append({ hardState: { term: 1, vote: 1, commit: 100 } });
       await save(store, at(95), Buffer.from('state 95'));
       await again.recordSnapshot(at(95));
@@ -211,60 +217,62 @@ for (const [name, makeBed] of Object.entries(FOLDER_BEDS)) {
       await again.close();
     });
 
-    test('that are all damaged are no loss while the log has its first entry, and are refused after', async () => {
-      for (const [compactTo, commits] of [
-        [0, 'replay'],
-        [40, 'refuse'],
-      ] as const) {
-        const { folder, damage } = await makeBed();
-        const store = await storeOf(folder);
+    test('if no snapshot is usable, chooseSnapshot falls back to the log only if the log still records the initial cluster configuration', async () => {
+      for (const compactTo of [0, 40]) {
+        const { directory, damage } = await createFixture();
+        const store = await storeOf(directory);
         const { log, disk } = await logWithSnapshots(store, compactTo);
         await log.close();
-        for (const file of await folder.list()) await damage(file, () => undefined);
+        for (const file of await directory.list()) await damage(file, () => undefined);
         const again = await openLog(disk);
         const choice = chooseSnapshot(again, store, () => {});
-        // Two snapshots were recorded, so the beginning is not known any more: only its entries are.
-        await assert.rejects(choice, hasCode('log_corrupt', /is missing; .* is missing.*remove this node/s), commits);
+        // The log keeps two snapshot records, so the second snapshot replaced the record of the initial configuration.
+        // Without that record, even an uncompacted log cannot be replayed.
+        await assert.rejects(
+          choice,
+          hasCode('log_corrupt', /is missing; .* is missing.*remove this node/s),
+          `compacted to ${compactTo}`,
+        );
         await again.close();
       }
-      const { folder, damage } = await makeBed();
-      const store = await storeOf(folder);
+      const { directory, damage } = await createFixture();
+      const store = await storeOf(directory);
       const disk = new SimulatedDisk({ autoSync: true });
       const log = await createLog(disk, { identity: IDENTITY, confState: CONF });
-      await log.append({ entries: run(1, 9, 1), hardState: { term: 1, vote: 1, commit: 9 } });
+      await log.append({ entries: entryRange(1, 9, 1), hardState: { term: 1, vote: 1, commit: 9 } });
       await save(store, at(5), Buffer.from('x'));
       await log.recordSnapshot(at(5));
-      for (const file of await folder.list()) await damage(file, flip(40));
+      for (const file of await directory.list()) await damage(file, flip(40));
       assert.equal(await chooseSnapshot(log, store, () => {}), undefined);
       assert.deepEqual(log.initialState().confState, CONF);
       await log.close();
     });
 
-    test('of a peer that replaced the log have nothing to fall back to, and that is told', async () => {
-      const { folder, damage } = await makeBed();
-      const store = await storeOf(folder);
+    test("chooseSnapshot fails if the log was replaced by a peer's snapshot and that snapshot is damaged", async () => {
+      const { directory, damage } = await createFixture();
+      const store = await storeOf(directory);
       const { log } = await logWithSnapshots(store, 40);
       await save(store, at(500, 7), Buffer.from('from a peer'));
       await log.applySnapshot(at(500, 7), { term: 7, vote: 0, commit: 500 });
       await store.keepOnly(log.recordedSnapshots());
       assert.equal((await chooseSnapshot(log, store, assert.fail))?.metadata.index, 500);
-      const [file = '', ...others] = await folder.list();
+      const [file = '', ...others] = await directory.list();
       assert.deepEqual(others, []);
       await damage(file, flip(100));
       await assert.rejects(
         chooseSnapshot(log, store, () => {}),
-        hasCode('log_corrupt', /join as new/),
+        hasCode('log_corrupt', /add it as a new node/),
       );
       await log.close();
     });
   });
 }
 
-test('a snapshot is durable when it is finished, and not before', async () => {
-  const folder = new SimulatedFolder({ autoSync: true });
-  const store = await storeOf(folder);
+test('finish() resolves only after the snapshot file and its directory are synced', async () => {
+  const directory = new SimulatedDirectory({ autoSync: true });
+  const store = await storeOf(directory);
   await save(store, at(1), Buffer.from('one'));
-  folder.autoSync = false;
+  directory.autoSync = false;
   const writer = await store.create(at(2));
   await writer.write(Buffer.from('two'));
   let isDone = false;
@@ -272,21 +280,21 @@ test('a snapshot is durable when it is finished, and not before', async () => {
     isDone = true;
   });
   await new Promise((resolve) => setImmediate(resolve));
-  assert.equal(folder.complete(), 1, 'the file');
+  assert.equal(directory.complete(), 1, 'file sync');
   await new Promise((resolve) => setImmediate(resolve));
   assert.equal(isDone, false);
-  assert.equal(folder.complete(), 1, 'the folder');
+  assert.equal(directory.complete(), 1, 'directory sync');
   await finished;
-  folder.crash();
-  assert.equal((await stateOf(await storeOf(folder), at(2))).toString(), 'two');
+  directory.crash();
+  assert.equal((await stateOf(await storeOf(directory), at(2))).toString(), 'two');
 });
 
-test('a failed fsync ends the store', async () => {
-  const folder = new SimulatedFolder({ autoSync: true });
-  const store = await storeOf(folder);
+test('a failed fsync makes the snapshot store reject further writes', async () => {
+  const directory = new SimulatedDirectory({ autoSync: true });
+  const store = await storeOf(directory);
   const writer = await store.create(at(2));
-  folder.failNext(new Error('EIO: i/o error, fsync'));
+  directory.failNext(new Error('EIO: i/o error, fsync'));
   await assert.rejects(writer.finish(), hasCode('log_write_failed', /EIO/));
   await assert.rejects(store.create(at(3)), hasCode('log_write_failed'));
-  assert.deepEqual(await folder.list(), []);
+  assert.deepEqual(await directory.list(), []);
 });

@@ -1,7 +1,7 @@
-/** etcd's scripts of configuration changes: `simple`, `enter-joint`, `leave-joint`, one after the other on one cluster. */
+/** Interpreter for etcd's configuration change scripts: `simple`, `enter-joint` and `leave-joint`. */
 import { describeConfiguration, EMPTY_CONFIGURATION } from '../../../src/raft/core/configuration.ts';
 import { RaftConfigError } from '../../../src/raft/core/errors.ts';
-import { enterJoint, leaveJoint, type Membership, simpleChange } from '../../../src/raft/core/membership-change.ts';
+import { enterJoint, leaveJoint, type Membership, simpleChange } from '../../../src/raft/core/tracker.ts';
 import { boolean, type Directive } from './datadriven.ts';
 import { describeProgressMap, parseSteps } from './describe.ts';
 

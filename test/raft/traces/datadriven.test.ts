@@ -6,10 +6,10 @@ import { describe, it } from 'node:test';
 import { parseScript } from './datadriven.ts';
 import { interactionScript } from './interaction-script.ts';
 import { quorumScript } from './quorum-script.ts';
-import { findScripts, replay, replayFile, withoutProse } from './replay.ts';
+import { findScripts, replay, replayFile, withoutLogLines } from './replay.ts';
 
-describe('a script of etcd’s', () => {
-  it('is directives with arguments, input and expected output', () => {
+describe('datadriven script parser', () => {
+  it('parseScript extracts the arguments, input and expected output of each directive', () => {
     const [first, second, third, ...none] = parseScript(
       [
         '# A comment.',
@@ -49,19 +49,19 @@ describe('a script of etcd’s', () => {
     assert.deepEqual([third?.command, third?.expected, none], ['status', '', []]);
   });
 
-  it('without an end is an error that names the line', () => {
+  it('parseScript reports the line number of an unterminated directive', () => {
     assert.throws(() => parseScript('\ncampaign 1\n'), /line 2: no ---- after "campaign 1"/);
-    assert.throws(() => parseScript('campaign 1\n----\n----\nx\n'), /line 1: the output has no end/);
+    assert.throws(() => parseScript('campaign 1\n----\n----\nx\n'), /line 1: unterminated output block/);
   });
 });
 
-describe('log prose', () => {
-  it('is taken out, at any depth, and nothing else is', () => {
+describe('trace output normalization', () => {
+  it('withoutLogLines removes log lines, whether indented or not, and keeps the other trace lines', () => {
     const output =
       '> 1 handling Ready\n  INFO 1 became follower at term 1\n  Ready MustSync=true:\nDEBUG x\n  INFORMED\n';
-    assert.equal(withoutProse(output), '> 1 handling Ready\n  Ready MustSync=true:\n  INFORMED');
-    assert.equal(withoutProse('ok'), '');
-    assert.equal(withoutProse('WARN only\n'), '');
+    assert.equal(withoutLogLines(output), '> 1 handling Ready\n  Ready MustSync=true:\n  INFORMED');
+    assert.equal(withoutLogLines('ok'), '');
+    assert.equal(withoutLogLines('WARN only\n'), '');
   });
 });
 
@@ -152,12 +152,12 @@ fly-to-the-moon
 unknown command
 `;
 
-describe('replaying', () => {
-  it('finds nothing where all is as it says', () => {
+describe('trace replay', () => {
+  it('replay reports no mismatch if the Raft core produces the output that the script expects', () => {
     assert.equal(replay(SCRIPT, interactionScript(0)), undefined);
   });
 
-  it('finds every line that is otherwise: each, changed or left out, is noticed', () => {
+  it('replay detects a changed or omitted line of expected output', () => {
     const lines = SCRIPT.split('\n');
     const expected = lines
       .map((line, i) => ({ line, i }))
@@ -171,12 +171,12 @@ describe('replaying', () => {
     }
   });
 
-  it('takes a throw for a difference', () => {
+  it('replay reports an exception as a mismatch', () => {
     const mismatch = replay('campaign 7\n----\nok\n', interactionScript(0));
     assert.match(mismatch?.actual ?? '', /there is no node 7/);
   });
 
-  it('tells of a quorum’s answer that is not the script’s', () => {
+  it('replay detects a quorum result that differs from the script', () => {
     const script =
       'committed cfg=(1,2,3) idx=(12,5,_)\n----\n       idx\nxx>     12    (id=1)\nx>       5    (id=2)\n?        0    (id=3)\n';
     assert.equal(replay(`${script}5\n`, quorumScript()), undefined);
@@ -186,12 +186,12 @@ describe('replaying', () => {
     assert.equal(replay(wrong, quorumScript()), undefined);
   });
 
-  it('reads all folders that are there, in a checkout or a part of one', () => {
+  it('findScripts finds the scripts in a full or partial etcd checkout', () => {
     const root = mkdtempSync(join(tmpdir(), 'zkraft-traces-'));
     try {
       assert.deepEqual(findScripts(root), []);
-      for (const folder of ['testdata', 'confchange/testdata', 'quorum'])
-        mkdirSync(join(root, folder), { recursive: true });
+      for (const directory of ['testdata', 'confchange/testdata', 'quorum'])
+        mkdirSync(join(root, directory), { recursive: true });
       writeFileSync(join(root, 'testdata/one.txt'), SCRIPT);
       writeFileSync(join(root, 'testdata/notes.md'), 'no script');
       writeFileSync(
@@ -204,7 +204,9 @@ describe('replaying', () => {
         found.map(({ name }) => name),
         ['testdata/one.txt', 'quorum/three.txt', 'confchange/testdata/two.txt'],
       );
-      const results = found.map((script) => Object.keys(script.ways).map((way) => replayFile(script, way)?.line));
+      const results = found.map((script) =>
+        Object.keys(script.variants).map((variant) => replayFile(script, variant)?.line),
+      );
       assert.deepEqual(results, [[undefined, undefined, undefined], [undefined], [1]]);
     } finally {
       rmSync(root, { recursive: true });

@@ -1,21 +1,27 @@
 /**
- * The script format of github.com/cockroachdb/datadriven, in which etcd keeps its traces.
+ * Parser for the script format of github.com/cockroachdb/datadriven, which etcd's traces use.
  *
- * A directive is a line `command arg key=value key=(a,b)` (a `\` at its end goes on in the next line), lines of input,
- * `----`, and the expected output up to an empty line; or, when the output has empty lines itself, `----` twice before
- * and after. `#` at the start of a line is a comment.
+ * A directive consists of these parts, in order:
+ * - A command line, `command arg key=value key=(a,b)`. A trailing `\` continues the command on the next line.
+ * - Any number of input lines.
+ * - The separator line `----`.
+ * - The expected output, up to the next blank line. Output that contains blank lines has two separator lines before it
+ *   and two after it.
+ *
+ * Between directives, lines that start with `#` are comments.
  */
-/** An error that a script expects to see, in etcd's words. */
+
+/** An error that appears in a script's expected output. The error message must be the same as in etcd. */
 export class ScriptError extends Error {}
 
 export interface Argument {
   readonly key: string;
-  /** None for a bare word. */
+  /** The values after `=`. Empty for a positional argument. */
   readonly values: readonly string[];
 }
 
 export interface Directive {
-  /** Counted from 1. */
+  /** One-based line number. */
   readonly line: number;
   readonly command: string;
   readonly args: readonly Argument[];
@@ -44,7 +50,7 @@ export function parseScript(text: string): Directive[] {
     if (lines[at] === SEPARATOR) {
       at++;
       while (!(lines[at] === SEPARATOR && lines[at + 1] === SEPARATOR)) {
-        if (at >= lines.length) throw new Error(`line ${line}: the output has no end`);
+        if (at >= lines.length) throw new Error(`line ${line}: unterminated output block`);
         expected.push(lines[at++] as string);
       }
       at += 2;
@@ -71,7 +77,7 @@ function parseArgument(word: string): Argument {
 }
 
 export function numeric(text: string): number {
-  if (!/^\d+$/.test(text)) throw new Error(`"${text}" is no number`);
+  if (!/^\d+$/.test(text)) throw new Error(`"${text}" is not a number`);
   return Number(text);
 }
 

@@ -1,4 +1,4 @@
-/** How etcd prints what its core says and is: the lines that the traces are made of. */
+/** Formats the core's messages and state exactly as etcd does in its traces. */
 import {
   type ConfChangeKind,
   type ConfChangeStep,
@@ -64,11 +64,11 @@ const LETTERS: Readonly<Record<ConfChangeKind, string>> = {
   update: 'u',
 };
 
-/** `v1 l2 r3`. */
+/** Formats configuration change steps, such as `v1 l2 r3`. */
 export const describeSteps = (steps: readonly ConfChangeStep[]): string =>
   steps.map(({ kind, nodeId }) => `${LETTERS[kind]}${nodeId}`).join(' ');
 
-/** The way back; an unknown token is an error in etcd's words. */
+/** Parses the output of `describeSteps`. Throws etcd's error message for an unknown token. */
 export function parseSteps(text: string): ConfChangeStep[] {
   return text
     .trim()
@@ -76,13 +76,13 @@ export function parseSteps(text: string): ConfChangeStep[] {
     .filter((token) => token !== '')
     .map((token) => {
       if (token.length < 2) throw new ScriptError(`unknown token ${token}`);
-      const kind = (Object.keys(LETTERS) as ConfChangeKind[]).find((one) => LETTERS[one] === token[0]);
+      const kind = (Object.keys(LETTERS) as ConfChangeKind[]).find((item) => LETTERS[item] === token[0]);
       if (kind === undefined) throw new ScriptError(`unknown input: ${token}`);
       return { kind, nodeId: Number(token.slice(1)) };
     });
 }
 
-/** As Go's `%q`. */
+/** Quotes bytes like Go's `%q` verb. */
 function quoted(data: Uint8Array): string {
   const text = Buffer.from(data).toString('utf8');
   return `"${text.replaceAll(/["\\\p{Cc}]/gu, (char) => {
@@ -109,7 +109,10 @@ const describeConfState = (state: ConfState): string =>
 const describeSnapshot = ({ metadata: { index, term, confState } }: Snapshot): string =>
   `Index:${index} Term:${term} ConfState:${describeConfState(confState)}`;
 
-/** etcd's one message record, of which each of ours fills a part. */
+/**
+ * Fields of etcd's `Message` struct, which etcd uses for all message types. Each zkraft message type sets a subset of
+ * the fields.
+ */
 interface Flat {
   readonly from?: string;
   readonly to?: string;
@@ -139,8 +142,8 @@ function flatten(message: Described): Flat {
       return { logTerm: previous.term, index: previous.index, entries, hardState: { commit } };
     }
     case 'append-response': {
-      const { index, refused } = message;
-      return refused === undefined ? { index } : { index, logTerm: refused.term, rejectHint: refused.index };
+      const { index, rejected } = message;
+      return rejected === undefined ? { index } : { index, logTerm: rejected.term, rejectHint: rejected.index };
     }
     case 'vote':
     case 'pre-vote':
@@ -193,7 +196,7 @@ export function describeMessage(message: Described, indent = ''): string {
   if (flat.snapshot !== undefined) text += `\n${indent}  Snapshot: ${describeSnapshot(flat.snapshot)}`;
   const responses = flat.responses ?? [];
   if (responses.length > 0)
-    text += ` Responses:[${responses.map((one) => `\n${describeMessage(one, `${indent}  `)}`).join('')}\n${indent}]`;
+    text += ` Responses:[${responses.map((item) => `\n${describeMessage(item, `${indent}  `)}`).join('')}\n${indent}]`;
   return text;
 }
 
@@ -235,5 +238,5 @@ function describeProgress(progress: Progress): string {
 export const describeProgressMap = (progress: ReadonlyMap<NodeId, Progress>): string =>
   [...progress]
     .sort(([a], [b]) => a - b)
-    .map(([id, one]) => `${id}: ${describeProgress(one)}\n`)
+    .map(([id, item]) => `${id}: ${describeProgress(item)}\n`)
     .join('');

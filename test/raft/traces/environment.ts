@@ -1,13 +1,10 @@
 /**
- * A cluster in one thread, without time: messages lie in one queue until a script delivers them. Each node is the real
- * core over a storage in memory, with a state machine that strings together what it applies.
- *
- * What etcd's `rafttest` environment does, so that its scripts can be replayed. All output goes through `Output`.
+ * The equivalent of etcd's `rafttest` environment. Each node is a production Raft core with in-memory storage and a
+ * state machine that concatenates payloads. Messages wait in one queue until the script delivers them.
  */
 import {
   type CoreOptions,
   decodeConfChange,
-  MemoryStorage,
   type Message,
   RawNode,
   type StepOutcome,
@@ -15,10 +12,11 @@ import {
   type StorageApply,
 } from '../../../src/raft/core/index.ts';
 import type { ConfState, Entry, HardState, NodeId, Snapshot } from '../../../src/raft/types.ts';
+import { MemoryStorage } from '../support/memory-storage.ts';
 import { ScriptError } from './datadriven.ts';
 import { describeEntries, describeMessage, describeReady } from './describe.ts';
 
-/** What the script sees. Indentation nests; while quiet, nothing gets in. */
+/** An output buffer with nested indentation. It discards writes while `quiet` is set. */
 export class Output {
   #text = '';
   quiet = false;
@@ -49,7 +47,7 @@ export class Output {
   }
 }
 
-/** Gives the state machine's newest snapshot, not the one the log was started from. */
+/** Storage that serves a snapshot of the latest applied state, as etcd's test environment does. */
 class HistoryStorage extends MemoryStorage {
   readonly history: Snapshot[] = [];
 
@@ -80,7 +78,7 @@ export interface Recipient {
 
 const EMPTY = new Uint8Array(0);
 
-/** Work of a node for itself; a network cannot lose it. */
+/** Checks whether a message stays within one node and therefore cannot be dropped. */
 const isLocal = (message: Message): boolean =>
   message.type === 'storage-append-response' ||
   message.type === 'storage-apply-response' ||
@@ -92,7 +90,10 @@ export class Environment {
   messages: Message[] = [];
   readonly #jitterTicks: number;
 
-  /** The scripts must come out the same whatever this is: where it matters, they set the timeout. */
+  /**
+   * `jitterTicks` replaces the random part of every election timeout. A script that needs an exact timeout uses the
+   * `set-randomized-election-timeout` command.
+   */
   constructor(jitterTicks: number) {
     this.#jitterTicks = jitterTicks;
   }
@@ -167,7 +168,10 @@ export class Environment {
     return this.messages.some(({ to }) => to === id);
   }
 
-  /** How many there were. What is sent meanwhile waits for the next time. */
+  /**
+   * Delivers or drops the queued messages for `recipients`, optionally only those of one `type`. Returns the number of
+   * messages handled.
+   */
   deliver(recipients: readonly Recipient[], type?: Message['type']): number {
     let count = 0;
     for (const { id, drop } of recipients) {
@@ -192,8 +196,8 @@ export class Environment {
       this.output.indented(body);
       busy = true;
     };
-    const all = (work: readonly unknown[], one: () => void): void => {
-      while (work.length > 0) one();
+    const all = (work: readonly unknown[], item: () => void): void => {
+      while (work.length > 0) item();
     };
     let busy = true;
     while (busy) {

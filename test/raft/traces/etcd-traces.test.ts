@@ -8,24 +8,23 @@ const root = process.env[VARIABLE];
 
 if (root === undefined || root === '') {
   const reason =
-    `${VARIABLE} is not set: etcd's traces were NOT replayed. Clone github.com/etcd-io/raft and set it to the checkout: ` +
+    `${VARIABLE} is not set, so etcd's traces were not replayed. Clone github.com/etcd-io/raft and run: ` +
     `${VARIABLE}=../raft npm run test:traces`;
-  process.stderr.write(`\n${'!'.repeat(100)}\n${reason}\n${'!'.repeat(100)}\n\n`);
-  it("replays etcd's traces", { skip: reason }, () => {});
+  it("the Raft core reproduces etcd's traces", { skip: reason }, () => {});
 } else {
   describe(`etcd's traces`, () => {
     const scripts = existsSync(root) ? findScripts(root) : [];
 
-    it('are there', () => {
+    it('the trace directory contains at least one script', () => {
       assert.ok(scripts.length > 0, `${VARIABLE} is ${root}, which has no script in testdata, quorum or confchange`);
     });
 
     for (const script of scripts)
-      it(`${script.name} comes out line by line`, () => {
-        for (const way of Object.keys(script.ways)) {
-          const mismatch = replayFile(script, way);
+      it(`the Raft core reproduces the output of ${script.name}`, () => {
+        for (const variant of Object.keys(script.variants)) {
+          const mismatch = replayFile(script, variant);
           if (mismatch === undefined) continue;
-          assert.equal(mismatch.actual, mismatch.expected, `${way}, line ${mismatch.line}, ${mismatch.command}`);
+          assert.equal(mismatch.actual, mismatch.expected, `${variant}, line ${mismatch.line}, ${mismatch.command}`);
         }
       });
   });

@@ -1,4 +1,4 @@
-/** The commands of etcd's interaction scripts, all of them, on an `Environment`. */
+/** Interpreter for the commands of etcd's interaction scripts. */
 import type { Message, ProposalOutcome, Transition } from '../../../src/raft/core/index.ts';
 import { isVoter } from '../../../src/raft/core/index.ts';
 import type { NodeId, Snapshot } from '../../../src/raft/types.ts';
@@ -23,7 +23,7 @@ function value({ args }: Directive, key: string): string {
   return found;
 }
 
-/** For one node plainly, for several each under a heading. */
+/** Runs `body` for each node. With several nodes, indents each node's output under a heading. */
 function forEach(env: Environment, nodes: readonly NodeId[], title: string, body: (id: NodeId) => void): void {
   for (const id of nodes) {
     if (nodes.length === 1) {
@@ -79,7 +79,7 @@ function addNodes(env: Environment, directive: Directive): void {
       options.checkQuorum = boolean(text);
     },
     'max-committed-size-per-ready': (text) => {
-      // 0 is "as a message" in etcd.
+      // In etcd, 0 selects the default, which is the message size limit.
       if (numeric(text) > 0) options.maxCommittedBytesPerReady = numeric(text);
     },
     'disable-conf-change-validation': (text) => {
@@ -105,7 +105,7 @@ function deliver(env: Environment, { args }: Directive): void {
   let type: Message['type'] | undefined;
   const drop = (text: string): void => {
     const id = numeric(text);
-    if (recipients.some((one) => one.id === id)) throw new Error(`messages to ${id} are both delivered and dropped`);
+    if (recipients.some((item) => item.id === id)) throw new Error(`messages to ${id} are both delivered and dropped`);
     recipients.push({ id, drop: true });
   };
   for (const { key, values } of args) {
@@ -117,7 +117,7 @@ function deliver(env: Environment, { args }: Directive): void {
 }
 
 function messageType(name: string | undefined): Message['type'] {
-  const found = Object.entries(MESSAGE_TYPES).find(([, etcds]) => etcds === name);
+  const found = Object.entries(MESSAGE_TYPES).find(([, etcdName]) => etcdName === name);
   if (found === undefined) throw new Error(`there is no message type ${name}`);
   return found[0] as Message['type'];
 }
@@ -189,7 +189,7 @@ function printStates(env: Environment): void {
   }
 }
 
-function two(directive: Directive): [NodeId, NodeId] {
+function nodePair(directive: Directive): [NodeId, NodeId] {
   const [a, b, ...others] = ids(directive);
   if (a === undefined || b === undefined || others.length > 0)
     throw new ScriptError('must specify exactly two node indexes: node on which to report, and reported node');
@@ -216,16 +216,16 @@ const COMMANDS: Readonly<Record<string, Handler>> = {
   'tick-heartbeat': (env, d) => tick(env, firstId(d), env.host(firstId(d)).options.heartbeatTicks),
   'transfer-leadership': (env, d) => env.host(numeric(value(d, 'from'))).raw.transferLeader(numeric(value(d, 'to'))),
   'forget-leader': (env, d) => env.host(firstId(d)).raw.forgetLeader(),
-  'send-snapshot': (env, d) => env.sendSnapshot(...two(d)),
+  'send-snapshot': (env, d) => env.sendSnapshot(...nodePair(d)),
   propose: (env, d) => accepted(env.host(firstId(d)).raw.propose(Buffer.from(words(d)[1] ?? ''))),
   'propose-conf-change': proposeConfChange,
   'report-unreachable': (env, d) => {
-    const [on, peer] = two(d);
+    const [on, peer] = nodePair(d);
     env.host(on).raw.reportUnreachable(peer);
   },
 };
 
-/** Answers one directive after the other, as etcd would; errors that etcd prints are printed. */
+/** Returns an interpreter that executes directives and formats their output and errors as etcd does. */
 export function interactionScript(jitterTicks: number): (directive: Directive) => string {
   const env = new Environment(jitterTicks);
   return (directive) => {

@@ -1,8 +1,8 @@
 /**
- * etcd's quorum scripts: `committed` and `vote`, of one majority (`cfg=`) or two (`cfgj=`).
+ * Interpreter for etcd's quorum scripts: `committed` and `vote`, on a simple (`cfg=`) or joint (`cfgj=`) quorum.
  *
- * Beside each answer the same question is put in other ways; a line is added for each that answers otherwise, and then
- * the output is not what the script expects.
+ * The interpreter computes each result in several equivalent ways. If the results differ, it prints an extra line,
+ * which makes the replay fail.
  */
 import {
   type Acknowledged,
@@ -20,16 +20,16 @@ const RESULTS: Readonly<Record<VoteResult, string>> = { won: 'VoteWon', lost: 'V
 
 const show = (index: number): string => (index === Number.POSITIVE_INFINITY ? '∞' : String(index));
 
-interface Question {
+interface QuorumCase {
   readonly joint: boolean;
   readonly voters: Voters;
   readonly outgoing: Voters;
-  /** Of each voter that is mentioned, in that order. */
-  readonly said: ReadonlyMap<number, number>;
+  /** Acknowledged index or vote of each voter that has responded. */
+  readonly responses: ReadonlyMap<number, number>;
   readonly error?: string;
 }
 
-function read({ command, args }: Directive): Question {
+function read({ command, args }: Directive): QuorumCase {
   const values = (key: string): readonly string[] | undefined => args.find((arg) => arg.key === key)?.values;
   const unknown = args.find(({ key }) => !['cfg', 'cfgj', 'idx', 'votes'].includes(key));
   if (unknown !== undefined) throw new Error(`unknown argument ${unknown.key}`);
@@ -39,17 +39,25 @@ function read({ command, args }: Directive): Question {
   const votes = (values('votes') ?? []).map((text) => VOTES[text] ?? Number.NaN);
   const input = command === 'vote' ? votes : indexes;
   const mentioned = [...new Set([...cfg, ...cfgj])];
-  const said = new Map(mentioned.map((id, i) => [id, input[i] ?? 0] as const).filter(([, value]) => value !== 0));
+  const responses = new Map(mentioned.map((id, i) => [id, input[i] ?? 0] as const).filter(([, value]) => value !== 0));
   const sorted = [...mentioned].sort((a, b) => a - b).map((id) => `${id}:{}`);
-  const question = { joint: values('cfgj') !== undefined, voters: new Set(cfg), outgoing: new Set(cfgj), said };
-  if (mentioned.length === input.length) return question;
+  const quorumCase = {
+    joint: values('cfgj') !== undefined,
+    voters: new Set(cfg),
+    outgoing: new Set(cfgj),
+    responses,
+  };
+  if (mentioned.length === input.length) return quorumCase;
   return {
-    ...question,
+    ...quorumCase,
     error: `error: mismatched input (explicit or _) for voters map[${sorted.join(' ')}]: [${input.join(' ')}]`,
   };
 }
 
-/** A picture: how many have less than each. */
+/**
+ * Draws etcd's bar chart, with one bar per voter. A bar's length is the number of voters that acknowledged a lower
+ * index than that voter.
+ */
 function describe(voters: Voters, acknowledged: Acknowledged): string {
   if (voters.size === 0) return '<empty majority quorum>';
   const indexes = [...voters].map((id) => acknowledged(id) ?? 0);
@@ -65,7 +73,7 @@ function describe(voters: Voters, acknowledged: Acknowledged): string {
   return `${' '.repeat(voters.size)}    idx\n${rows.join('')}`;
 }
 
-/** By trying every index that anybody has. */
+/** Computes by brute force the highest index that a majority of the voters has acknowledged. */
 function bySearch(voters: Voters, acknowledged: Acknowledged): number {
   if (voters.size === 0) return Number.POSITIVE_INFINITY;
   const indexes = [...voters].map((id) => acknowledged(id) ?? 0);
@@ -73,14 +81,14 @@ function bySearch(voters: Voters, acknowledged: Acknowledged): number {
   return Math.max(...enough);
 }
 
-function committed({ joint, voters, outgoing, said }: Question): string {
-  const acknowledged: Acknowledged = (id) => said.get(id);
+function committed({ joint, voters, outgoing, responses }: QuorumCase): string {
+  const acknowledged: Acknowledged = (id) => responses.get(id);
   const none: Voters = new Set();
   if (joint) {
     const index = quorumIndex({ voters, outgoing }, acknowledged);
     const mirrored = quorumIndex({ voters: outgoing, outgoing: voters }, acknowledged);
-    const doubt = mirrored === index ? '' : `${show(mirrored)} <-- via symmetry\n`;
-    return `${describe(new Set([...voters, ...outgoing]), acknowledged)}${doubt}${show(index)}\n`;
+    const mismatch = mirrored === index ? '' : `${show(mirrored)} <-- via symmetry\n`;
+    return `${describe(new Set([...voters, ...outgoing]), acknowledged)}${mismatch}${show(index)}\n`;
   }
   const index = majorityIndex(voters, acknowledged);
   const others: [string, number][] = [
@@ -88,21 +96,22 @@ function committed({ joint, voters, outgoing, said }: Question): string {
     ['via zero-joint quorum', quorumIndex({ voters, outgoing: none }, acknowledged)],
     ['via self-joint quorum', quorumIndex({ voters, outgoing: voters }, acknowledged)],
   ];
-  // What is below the answer may sink further without changing it.
-  for (const [id, own] of said) {
+  // If a voter's acknowledged index is already below the index that a majority has acknowledged, lowering the voter's
+  // index must not change the result.
+  for (const [id, own] of responses) {
     if (own >= index) continue;
     for (const lower of [own - 1, 0])
       others.push([
         `overlaying ${id}->${lower}`,
-        majorityIndex(voters, (voter) => (voter === id ? lower : said.get(voter))),
+        majorityIndex(voters, (voter) => (voter === id ? lower : responses.get(voter))),
       ]);
   }
-  const doubts = others.filter(([, other]) => other !== index).map(([how, other]) => `${show(other)} <-- ${how}\n`);
-  return `${describe(voters, acknowledged)}${doubts.join('')}${show(index)}\n`;
+  const mismatches = others.filter(([, other]) => other !== index).map(([how, other]) => `${show(other)} <-- ${how}\n`);
+  return `${describe(voters, acknowledged)}${mismatches.join('')}${show(index)}\n`;
 }
 
-function vote({ joint, voters, outgoing, said }: Question): string {
-  const votes = new Map([...said].map(([id, value]) => [id, value === VOTES.y]));
+function vote({ joint, voters, outgoing, responses }: QuorumCase): string {
+  const votes = new Map([...responses].map(([id, value]) => [id, value === VOTES.y]));
   if (!joint) return `${RESULTS[majorityVote(voters, votes)]}\n`;
   const result = quorumVote({ voters, outgoing }, votes);
   const mirrored = quorumVote({ voters: outgoing, outgoing: voters }, votes);
@@ -111,10 +120,10 @@ function vote({ joint, voters, outgoing, said }: Question): string {
 
 export function quorumScript(): (directive: Directive) => string {
   return (directive) => {
-    const question = read(directive);
-    if (question.error !== undefined) return question.error;
-    if (directive.command === 'committed') return committed(question);
-    if (directive.command === 'vote') return vote(question);
+    const quorumCase = read(directive);
+    if (quorumCase.error !== undefined) return quorumCase.error;
+    if (directive.command === 'committed') return committed(quorumCase);
+    if (directive.command === 'vote') return vote(quorumCase);
     throw new Error(`unknown command ${directive.command}`);
   };
 }

@@ -1,7 +1,4 @@
-/**
- * Finds etcd's scripts and replays them: every line of output must be the script's, except for log prose, which is
- * taken out of both sides.
- */
+/** Finds and replays etcd's scripts. All output except log lines must match exactly. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { confchangeScript } from './confchange-script.ts';
@@ -9,47 +6,50 @@ import { type Directive, parseScript } from './datadriven.ts';
 import { interactionScript } from './interaction-script.ts';
 import { quorumScript } from './quorum-script.ts';
 
-type Answer = (directive: Directive) => string;
+type Interpreter = (directive: Directive) => string;
 
 export interface Script {
-  /** From the folder of the traces. */
+  /** Path relative to the trace directory. */
   readonly name: string;
   readonly path: string;
-  /** Each is one way to replay it. */
-  readonly ways: Readonly<Record<string, () => Answer>>;
+  /**
+   * Functions that create an interpreter, keyed by variant name, such as `jitter 0`. The script must pass with every
+   * interpreter.
+   */
+  readonly variants: Readonly<Record<string, () => Interpreter>>;
 }
 
-/** An election timeout is 3 ticks and up to 2 more by chance: with each, the scripts must come out the same. */
-const INTERACTION: Script['ways'] = Object.fromEntries(
+/** One variant for each number of ticks (0 to 2) that randomization can add to the three-tick election timeout. */
+const INTERACTION: Script['variants'] = Object.fromEntries(
   [0, 1, 2].map((jitter) => [`jitter ${jitter}`, () => interactionScript(jitter)]),
 );
 
-const FOLDERS: readonly (readonly [folder: string, ways: Script['ways']])[] = [
+const DIRECTORIES: readonly (readonly [directory: string, variants: Script['variants']])[] = [
   ['testdata', INTERACTION],
   ['quorum', { once: quorumScript }],
   ['confchange', { once: confchangeScript }],
 ];
 
-/** Below a checkout of etcd-io/raft, or a folder with a part of its data: any of the folders may be absent. */
+/** Lists the scripts in a checkout of etcd-io/raft, skipping absent directories. */
 export function findScripts(root: string): Script[] {
-  return FOLDERS.flatMap(([folder, ways]) => {
-    const path = join(root, folder);
+  return DIRECTORIES.flatMap(([directory, variants]) => {
+    const path = join(root, directory);
     if (!existsSync(path)) return [];
     return readdirSync(path, { recursive: true, encoding: 'utf8' })
       .filter((name) => name.endsWith('.txt'))
       .sort()
-      .map((name) => ({ name: `${folder}/${name.replaceAll('\\', '/')}`, path: join(path, name), ways }));
+      .map((name) => ({ name: `${directory}/${name.replaceAll('\\', '/')}`, path: join(path, name), variants }));
   });
 }
 
-const PROSE = /^\s*(?:DEBUG|INFO|WARN|WARNING|ERROR|FATAL|PANIC)\b/;
+const LOG_LINE = /^\s*(?:DEBUG|INFO|WARN|WARNING|ERROR|FATAL|PANIC)\b/;
 
-/** Without prose; `ok` is what a command prints that has nothing else to say. */
-export function withoutProse(output: string): string {
+/** Removes log lines, trailing whitespace and the `ok` placeholder that stands for empty output. */
+export function withoutLogLines(output: string): string {
   const lines = output
     .split('\n')
     .map((line) => line.trimEnd())
-    .filter((line) => !PROSE.test(line));
+    .filter((line) => !LOG_LINE.test(line));
   while (lines.at(-1) === '') lines.pop();
   const text = lines.join('\n');
   return text === 'ok' ? '' : text;
@@ -62,13 +62,13 @@ export interface Mismatch {
   readonly actual: string;
 }
 
-/** The first directive that is answered otherwise; what follows would only be its consequence. */
-export function replay(text: string, answer: Answer): Mismatch | undefined {
+/** Replays a script and returns the first mismatch, if any. */
+export function replay(text: string, execute: Interpreter): Mismatch | undefined {
   for (const directive of parseScript(text)) {
-    const expected = withoutProse(directive.expected);
+    const expected = withoutLogLines(directive.expected);
     let actual: string;
     try {
-      actual = withoutProse(answer(directive));
+      actual = withoutLogLines(execute(directive));
     } catch (error) {
       actual = `threw ${(error as Error).stack}`;
     }
@@ -77,6 +77,6 @@ export function replay(text: string, answer: Answer): Mismatch | undefined {
   return undefined;
 }
 
-export function replayFile(script: Script, way: string): Mismatch | undefined {
-  return replay(readFileSync(script.path, 'utf8'), (script.ways[way] as () => Answer)());
+export function replayFile(script: Script, variant: string): Mismatch | undefined {
+  return replay(readFileSync(script.path, 'utf8'), (script.variants[variant] as () => Interpreter)());
 }

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
 import { ZkraftError } from '../../../src/common/index.ts';
 import { raftPeer } from '../../../src/common/rpc/index.ts';
 import {
@@ -11,6 +10,7 @@ import {
   messageBytes,
   type StreamMessage,
 } from '../../../src/raft/transport/codec.ts';
+import { fc } from '../../support/fast-check.ts';
 
 const { RaftMessage } = raftPeer;
 
@@ -32,16 +32,16 @@ const appends = record({
   entries: entries.map((entry, i) => ({ ...entry, index: previous.index + 1 + i })),
 }));
 
-/** Of every kind that travels on the stream. */
+/** A fast-check generator of messages of every type that the message stream carries. */
 const messages: fc.Arbitrary<StreamMessage> = fc.oneof(
   record({
     ...of('propose' as const),
     origin: id,
     entries: fc.array(record({ type, data: bytes }), { maxLength: 5 }),
   }),
-  fc.tuple(record({ ...of('append' as const), commit: number }), appends).map(([one, more]) => ({ ...one, ...more })),
+  fc.tuple(record({ ...of('append' as const), commit: number }), appends).map(([item, more]) => ({ ...item, ...more })),
   record({ ...of('append-response' as const), index: number }),
-  record({ ...of('append-response' as const), index: number, refused: entryId }),
+  record({ ...of('append-response' as const), index: number, rejected: entryId }),
   record({ ...of('vote' as const), last: entryId, transfer: fc.boolean() }),
   record({ ...of('pre-vote' as const), last: entryId, transfer: fc.boolean() }),
   record({ ...of('vote-response' as const), granted: fc.boolean() }),
@@ -54,7 +54,9 @@ const messages: fc.Arbitrary<StreamMessage> = fc.oneof(
   record({ ...of('read-index-response' as const), index: number, context: bytes }),
 );
 
-/** A message that fits the core's idea of one, or `invalid_request`; `undefined` when it is no protobuf either. */
+/**
+ * Decodes a frame, or returns `undefined` if it is invalid. Asserts that validation fails only with `invalid_request`.
+ */
 function readAny(frame: Uint8Array): StreamMessage | undefined {
   let wire: raftPeer.RaftMessage;
   try {
@@ -71,15 +73,15 @@ function readAny(frame: Uint8Array): StreamMessage | undefined {
   }
 }
 
-function assertSound(message: StreamMessage): void {
+function assertValid(message: StreamMessage): void {
   for (const value of [message.from, message.to]) assert.ok(Number.isSafeInteger(value) && value > 0);
   assert.ok(Number.isSafeInteger(message.term) && message.term >= 0);
   if (message.type !== 'append') return;
   for (const { index, term } of message.entries) assert.ok(Number.isSafeInteger(index) && Number.isSafeInteger(term));
 }
 
-describe('the codec', () => {
-  it('gives back what it was given, of every kind, in no more bytes than it said', () => {
+describe('Raft message codec', () => {
+  it('every stream message is unchanged by encoding and decoding, and messageBytes is an upper bound on its encoded size', () => {
     fc.assert(
       fc.property(messages, (message) => {
         const frame = RaftMessage.encode(encodeMessage(message)).finish();
@@ -90,35 +92,35 @@ describe('the codec', () => {
     );
   });
 
-  it('takes a message out of any bytes, or refuses them as invalid: garbage', () => {
+  it('given random bytes, the Raft message decoder either returns a valid message or throws', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (frame) => {
         const message = readAny(frame);
-        if (message !== undefined) assertSound(message);
+        if (message !== undefined) assertValid(message);
       }),
       { numRuns: 5_000 },
     );
   });
 
-  it('takes a message out of any bytes, or refuses them as invalid: cut short, or with a byte turned', () => {
-    let refused = 0;
+  it('a truncated or corrupted frame either decodes to a valid message or is rejected', () => {
+    let rejected = 0;
     fc.assert(
-      fc.property(messages, fc.nat(), fc.nat(), fc.integer({ min: 1, max: 255 }), (message, cut, at, turn) => {
+      fc.property(messages, fc.nat(), fc.nat(), fc.integer({ min: 1, max: 255 }), (message, cut, at, mask) => {
         const frame = RaftMessage.encode(encodeMessage(message)).finish();
-        const turned = Uint8Array.from(frame);
-        turned[at % frame.length] = (turned[at % frame.length] ?? 0) ^ turn;
-        for (const damaged of [frame.subarray(0, cut % frame.length), turned]) {
+        const corrupted = Uint8Array.from(frame);
+        corrupted[at % frame.length] = (corrupted[at % frame.length] ?? 0) ^ mask;
+        for (const damaged of [frame.subarray(0, cut % frame.length), corrupted]) {
           const read = readAny(damaged);
-          if (read === undefined) refused += 1;
-          else assertSound(read);
+          if (read === undefined) rejected += 1;
+          else assertValid(read);
         }
       }),
       { numRuns: 3_000 },
     );
-    assert.ok(refused > 1_000, `${refused}`);
+    assert.ok(rejected > 1_000, `${rejected}`);
   });
 
-  it('keeps nothing of the frame that a message came in', () => {
+  it('a decoded message does not share memory with its frame', () => {
     const message: StreamMessage = {
       ...{ type: 'append', from: 1, to: 2, term: 3, previous: { term: 1, index: 1 }, commit: 0 },
       entries: [{ term: 1, index: 2, type: 'normal', data: new Uint8Array(10).fill(7) }],
@@ -130,7 +132,7 @@ describe('the codec', () => {
     assert.ok(read.type === 'append' && read.entries[0]?.data.buffer.byteLength === 10);
   });
 
-  it('keeps every list of a configuration apart, and wants one', () => {
+  it('a ConfState is unchanged by encoding and decoding, and decodeConfState rejects undefined', () => {
     const ids = fc.array(id, { maxLength: 5 });
     const states = record({
       ...{ voters: ids, votersOutgoing: ids, learners: ids, learnersNext: ids },

@@ -1,9 +1,9 @@
-/** Somebody who has a certificate, or none, and says on the Raft port what it likes. */
+/** A raw gRPC client that sends arbitrary requests to the Raft port. */
 import type { TestContext } from 'node:test';
 import { ChannelCredentials, type ServiceError } from '@grpc/grpc-js';
 import { fromServiceError, raftPeer } from '../../../src/common/rpc/index.ts';
 import { PROTOCOL_VERSION, type TransportSecurity } from '../../../src/raft/index.ts';
-import { CLUSTER, type Peer } from './transport-bed.ts';
+import { CLUSTER, type Peer } from './transport-fixture.ts';
 
 export const nodeOf = (nodeId: number, name: string, clusterId = CLUSTER): raftPeer.NodeIdentity => ({
   ...{ nodeId: BigInt(nodeId), name, clusterId },
@@ -17,12 +17,12 @@ export const helloOf = (peer: Peer): raftPeer.Hello => ({
   toName: '',
 });
 
-export const beat = (from: bigint, to: bigint): raftPeer.RaftMessage => ({
+export const wireHeartbeat = (from: bigint, to: bigint): raftPeer.RaftMessage => ({
   ...{ from, to, term: 1n },
   body: { $case: 'heartbeat', value: { commit: 0n, readRound: 0n } },
 });
 
-/** Holds nobody's certificate against a name. `tls` shows none. */
+/** Creates credentials that skip the server name check. Mode `tls` presents no client certificate. */
 function credentialsOf(
   security: TransportSecurity | { readonly mode: 'tls'; readonly ca: string },
 ): ChannelCredentials {
@@ -32,8 +32,8 @@ function credentialsOf(
   return ChannelCredentials.createSsl(pem(security.ca), pem(key), pem(cert), { checkServerIdentity: () => undefined });
 }
 
-/** As somebody who has a certificate and says what it likes; how the stream ended. */
-export function say(
+/** Sends `contents` on a new message stream, and returns the error with which the server closes the stream. */
+export function sendRaw(
   t: TestContext,
   to: Peer,
   security: TransportSecurity | { readonly mode: 'tls'; readonly ca: string },
@@ -48,7 +48,7 @@ export function say(
     const stream = client.sendMessages();
     stream.on('error', (error: ServiceError) => resolve(fromServiceError(error)));
     stream.on('data', () => {});
-    stream.on('end', () => reject(new Error('the stream ended without a word')));
+    stream.on('end', () => reject(new Error('the stream ended without an error status')));
     for (const content of contents) stream.write({ content });
   });
 }

@@ -1,0 +1,120 @@
+import assert from 'node:assert/strict';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, describe, it } from 'node:test';
+import { pathsIn } from '../../bench/circuits/files.ts';
+import { deriveFiles } from '../../bench/circuits/fixtures.ts';
+import { measureCircuit } from '../../bench/circuits/measure.ts';
+import { type CircuitsFlags, parseCircuitsOptions } from '../../bench/circuits/options.ts';
+import { type CircuitsReport, MEASURES } from '../../bench/circuits/report.ts';
+import { writeWtns } from '../../src/prover/formats/index.ts';
+import { zkraft } from '../support/cli.ts';
+import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
+import { FULL_SIZE } from '../support/scale.ts';
+import { closeSnarkjs, snarkjsProve } from '../support/snarkjs-oracle.ts';
+
+const directory = mkdtempSync(join(tmpdir(), 'zkraft-bench-circuits-'));
+const paths = pathsIn(directory);
+const { signal } = new AbortController();
+after(() => rmSync(directory, { recursive: true, force: true }));
+
+/** Writes an executable that takes rapidsnark's arguments and runs a shell script. */
+function fakeRapidsnark(script: string): string {
+  const path = join(directory, 'prover');
+  writeFileSync(path, `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+  return path;
+}
+
+describe('bench circuits', { skip: process.platform === 'win32' }, () => {
+  /** JSON proofs for the squaring circuit, keyed by the value of the public signal. */
+  const proofs = new Map<number, string>();
+  /** Returns a script that pads the proof with NUL bytes, as some releases of rapidsnark do. */
+  const writesProof = (square: number, claimed = square): string =>
+    `printf '%s\\0\\0' '${proofs.get(square)}' > "$3"; echo '["${claimed}"]' > "$4"`;
+
+  before(async () => {
+    const { r1cs, wasm } = await cachedCompile(SQUARE_CIRCUIT);
+    const { zkey, verificationKey } = await cachedSetup(r1cs);
+    writeFileSync(paths.zkey, zkey);
+    writeFileSync(paths.wasm, wasm);
+    writeFileSync(paths.input, '{"a": "3"}');
+    writeFileSync(paths.verificationKey, JSON.stringify(verificationKey));
+    for (const a of [3n, 4n])
+      proofs.set(Number(a * a), JSON.stringify((await snarkjsProve(zkey, writeWtns([1n, a * a, a]))).proof));
+    await closeSnarkjs();
+  });
+
+  /**
+   * Measures a fake `zkraft prove`. In place of a load time, the fake reports how many calls have used the data
+   * directory.
+   */
+  function measureFake(flags: CircuitsFlags) {
+    const script = `const fs = require('node:fs');
+      const flag = (name) => process.argv[process.argv.indexOf(name) + 1];
+      fs.mkdirSync(flag('--data-dir'), { recursive: true });
+      fs.mkdtempSync(flag('--data-dir') + '/call');
+      fs.writeFileSync(flag('--out') + '/proof.json', '${proofs.get(9)}');
+      fs.writeFileSync(flag('--out') + '/public.json', '["9"]');
+      console.log(JSON.stringify({ timings_ms: { loadMs: fs.readdirSync(flag('--data-dir')).length } }));`;
+    const options = parseCircuitsOptions({ contenders: 'zkraft', measures: 'first', runs: '1', ...flags });
+    return measureCircuit(paths, options, {
+      cliArgs: ['-e', script],
+      workDir: directory,
+      signal,
+      onProgress: () => {},
+    });
+  }
+
+  if (FULL_SIZE) {
+    it('bench circuits reports every measurement of every prover for a circuit given with --zkey, --wasm and --input', async () => {
+      const out = join(directory, 'report.json');
+      const run = await zkraft([
+        ...['bench', 'circuits', '--zkey', paths.zkey, '--wasm', paths.wasm, '--input', paths.input, '--runs', '1'],
+        ...['--threads', '1', '--rapidsnark', fakeRapidsnark(writesProof(9)), '--out', out, '--json'],
+      ]);
+      assert.equal(run.code, 0, run.stdout + run.stderr);
+      assert.deepEqual(JSON.parse(readFileSync(out, 'utf8')), run.json());
+      const [result] = (run.json() as unknown as CircuitsReport).results;
+      assert.deepEqual([result?.constraints, result?.zkey_bytes], [1, readFileSync(paths.zkey).length]);
+      for (const measure of MEASURES)
+        assert.deepEqual(Object.keys(result?.[measure] ?? {}), ['zkraft', 'snarkjs', 'rapidsnark']);
+      if (process.platform === 'linux') assert.ok(result?.first?.snarkjs?.cpu_ms && result.first.snarkjs.peak_rss_mb);
+      assert.equal(typeof result?.first?.zkraft?.load_us_per_constraint, 'number');
+    });
+  }
+
+  it('the benchmark alternates between provers, and gives each first call an empty data directory that the repeat call reuses', async () => {
+    const order = async (flags: CircuitsFlags) =>
+      (await measureFake(flags)).map(({ prover, loadMs }) => loadMs ?? prover);
+    const rapidsnark = fakeRapidsnark(writesProof(9));
+    assert.deepEqual(await order({ measures: 'first,repeat', runs: '2', rapidsnark }), [
+      1,
+      2,
+      'rapidsnark',
+      1,
+      2,
+      'rapidsnark',
+    ]);
+    assert.deepEqual(await order({ measures: 'repeat' }), [2]);
+  });
+
+  it('the benchmark fails if a prover writes no proof, an invalid proof or a proof of another statement', async () => {
+    for (const [script, message] of [
+      ['true', /rapidsnark did not write/],
+      [writesProof(16, 9), /rapidsnark generated an invalid proof/],
+      [writesProof(16), /different public signals/],
+    ] as const) {
+      await assert.rejects(measureFake({ rapidsnark: fakeRapidsnark(script) }), { code: 'bench_failed', message });
+    }
+  });
+
+  it('deriveFiles rejects an invalid circuit input without quoting the input', async () => {
+    const input = join(directory, 'invalid.json');
+    writeFileSync(input, '{"a": "private value"}');
+    await assert.rejects(deriveFiles({ ...paths, input }, { signal, onStage: () => {} }), {
+      field: 'input',
+      message: /^(?!.*private value)/s,
+    });
+  });
+});

@@ -1,0 +1,128 @@
+/** Runs the commands of docs/guides/production-keys.md, exactly as written, against a network that is under load. */
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, describe, it } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { promisify } from 'node:util';
+import { type Client, createClient, proveItems, type Task } from '../../src/client/node.ts';
+import { PACKAGE_ROOT, sha256Hex } from '../../src/common/index.ts';
+import { areaCircuit } from '../support/area-circuit.ts';
+import { type DevProcess, startDev, zkraft } from '../support/cli.ts';
+import { cachedFixture } from '../support/fixture-cache.ts';
+import { closeSnarkjs, loadSnarkjs, smallPtau, snarkjsVerify } from '../support/snarkjs-oracle.ts';
+
+const CIRCUIT = 'merkle-1';
+const TREE = { leaves: ['11', '22'], depth: 1 };
+const dir = mkdtempSync(join(tmpdir(), 'zkraft-ceremony-'));
+const PTAU = join(dir, 'pot.ptau');
+const readJson = (name: string) => JSON.parse(readFileSync(join(dir, name), 'utf8'));
+const guide = readFileSync(join(PACKAGE_ROOT, 'docs/guides/production-keys.md'), 'utf8');
+const blocks = [...guide.matchAll(/^```sh\n([\s\S]*?)^```$/gm)].map((match) => match[1] as string);
+let network: DevProcess;
+let client: Client;
+
+/**
+ * Runs one shell code block of the guide, and supplies random text when snarkjs prompts for entropy. The shell variable
+ * NEW carries over to the next block.
+ */
+async function runBlock(block: string): Promise<void> {
+  const script = `
+    zkraft() { node "$ROOT/dist/src/cli/main.js" "$@"; }
+    snarkjs() { node "$ROOT/node_modules/.bin/snarkjs" "$@" <<< "text $RANDOM"; }
+    [ ! -e variables ] || . ./variables
+    ${block}
+    echo "NEW=$NEW" > variables`;
+  const env = { PATH: process.env.PATH, ROOT: PACKAGE_ROOT, CIRCUIT, PTAU, ZKRAFT_URL: network.gatewayUrl };
+  await promisify(execFile)('bash', ['--norc', '-ec', script], { cwd: dir, env });
+}
+
+/** Runs a code block, and submits tasks before, during and after the run. Returns the finished tasks. */
+async function runUnderLoad(block: string): Promise<Task[]> {
+  const ids: string[] = [];
+  const submit = async () => ids.push((await client.submitMerkleTask({ ...TREE, leafIndex: 1, fresh: true })).taskId);
+  await submit();
+  const finished = runBlock(block).then(() => true);
+  while (!(await Promise.race([finished, sleep(100, false)]))) await submit();
+  await submit();
+  const tasks: Task[] = [];
+  for (const id of ids) tasks.push(await client.waitForTask(id));
+  return tasks;
+}
+
+describe('the production keys guide', () => {
+  before(async () => {
+    network = await startDev(join(dir, 'network'), ['--rate-limit-enabled', 'false'], [1]);
+    client = createClient({ url: network.gatewayUrl });
+    const { constraints, signals } = await client.getCircuit(CIRCUIT);
+    const power = Math.ceil(Math.log2(constraints + signals.length + 1));
+    writeFileSync(PTAU, await cachedFixture(['ptau', power], () => smallPtau(power)));
+  });
+  after(async () => {
+    await network?.stop();
+    await closeSnarkjs();
+    rmSync(dir, { recursive: true, force: true });
+  });
+
+  it('a ceremony with three phase 2 contributions rotates the key, no task fails, and an interrupted job resumes', async () => {
+    const [stage, activate, retire] = blocks.slice(-3) as [string, string, string];
+    for (const block of blocks.slice(0, -3)) await runBlock(block);
+    const items = [1n, 2n, 3n, 4n].map((externalHash) => ({ leafIndex: 0, externalHash }));
+    const runJob = (crashAt: number) =>
+      proveItems(
+        client,
+        { ...TREE, items, out: join(dir, 'job') },
+        { batchItems: 2, batchesMax: 1, onProgress: ({ proved }) => assert.ok(proved < crashAt, 'crash') },
+      );
+    await assert.rejects(runJob(1), /crash/);
+    const phases = [await runUnderLoad(stage), await runUnderLoad(activate)];
+    const { resultsPath, proved } = await runJob(Number.POSITIVE_INFINITY);
+    phases.push(await runUnderLoad(retire));
+
+    const [oldVersion, newVersion] = ['old.json', 'new.json'].map((name) => readJson(name).circuit_version);
+    assert.deepEqual(
+      phases.map((tasks) => [...new Set(tasks.map((task) => task.circuitVersion))]),
+      [[oldVersion], [oldVersion, newVersion], [newVersion]],
+    );
+    const oldKey = await client.verificationKey(CIRCUIT, oldVersion);
+    const newKey = await (await loadSnarkjs()).zKey.exportVerificationKey(join(dir, 'final.zkey'));
+    assert.deepEqual(readJson('release/verification_key.json').vk_delta_2, newKey.vk_delta_2);
+    for (const { status, error, attempt, proof, publicSignals = [], circuitVersion } of phases.flat()) {
+      assert.deepEqual([status, error, attempt], ['completed', undefined, 1]);
+      assert.ok(proof && (await snarkjsVerify(circuitVersion === oldVersion ? oldKey : newKey, publicSignals, proof)));
+    }
+    assert.deepEqual([proved, readJson('job/verification_key.json')], [4, oldKey]);
+    for (const line of readFileSync(resultsPath, 'utf8').trimEnd().split('\n')) {
+      const { proof, public_signals: signals } = JSON.parse(line);
+      assert.equal(await snarkjsVerify(oldKey, signals, proof), true);
+      assert.equal(await snarkjsVerify(newKey, signals, proof), false);
+    }
+
+    const { trustedSetup, setupCheck, contributions, ptauDigest } = await client.getCircuit(CIRCUIT);
+    assert.deepEqual(
+      [trustedSetup, setupCheck, contributions, ptauDigest],
+      ['ceremony', 'verified', 3, sha256Hex(readFileSync(PTAU))],
+    );
+    const request = { ...TREE, leafIndex: 0, circuitVersion: oldVersion };
+    await assert.rejects(client.submitMerkleTask(request), { code: 'circuit_retired' });
+  });
+
+  it('set-key explains why it rejects a key that is for another circuit, is truncated or has no phase 2 contribution', async () => {
+    const { versions } = await client.getCircuit(CIRCUIT);
+    writeFileSync(join(dir, 'other.zkey'), (await areaCircuit()).zkey);
+    writeFileSync(join(dir, 'short.zkey'), readFileSync(join(dir, 'final.zkey')).subarray(0, -5_000));
+    for (const [name, reason] of [
+      ['other.zkey', /another circuit.*\[zkey_invalid\]/],
+      ['short.zkey', /truncated.*\[zkey_invalid\]/],
+      ['key-0.zkey', /no phase 2 contribution.*\[key_refused\]/],
+    ] as const) {
+      const args = ['circuits', 'set-key', CIRCUIT, '--zkey', join(dir, name), '--ptau', PTAU];
+      const { code, stderr } = await zkraft(args, { ZKRAFT_URL: network.gatewayUrl });
+      assert.match(stderr, reason);
+      assert.notEqual(code, 0);
+    }
+    assert.deepEqual((await client.getCircuit(CIRCUIT)).versions, versions);
+  });
+});

@@ -1,0 +1,159 @@
+/** Tests `zkraft circuits`, `zkraft submit --circuit` and `zkraft calldata` on a real network. The tests run in order. */
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, describe, it } from 'node:test';
+import { promisify } from 'node:util';
+import { ProofCollector } from '../../src/cli/proof-collector.ts';
+import { Terminal } from '../../src/cli/terminal.ts';
+import { type Client, createClient, exportCircuit } from '../../src/client/node.ts';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { singlePartySetup } from '../../src/prover/index.ts';
+import { type DevProcess, startDev } from '../support/cli.ts';
+import { BENIGN_INPUT, hostileCircuit, UNSATISFIABLE_INPUT } from '../support/hostile-calculators.ts';
+import { closeSnarkjs, loadSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
+
+const dir = mkdtempSync(join(tmpdir(), 'zkraft-circuits-'));
+const read = (name: string): Buffer => readFileSync(join(dir, name));
+const readJson = (name: string) => JSON.parse(read(name).toString());
+const writeJson = (name: string, value: unknown) => writeFileSync(join(dir, name), JSON.stringify(value));
+let network: DevProcess;
+let client: Client;
+let files: Awaited<ReturnType<typeof hostileCircuit>>;
+let firstVersion: string;
+let taskId: string;
+
+/** Runs the CLI in the test's directory. `command` is split at spaces. */
+function run(command: string) {
+  const args = [join(PACKAGE_ROOT, 'dist/src/cli/main.js'), ...command.split(' '), '--url', network.gatewayUrl];
+  return promisify(execFile)(process.execPath, args, { cwd: dir });
+}
+
+const cli = async (command: string) => JSON.parse((await run(`${command} --json`).catch((failure) => failure)).stdout);
+
+describe('registered circuits', () => {
+  before(async () => {
+    files = await hostileCircuit('honest');
+    for (const name of ['zkey', 'wasm', 'r1cs'] as const) writeFileSync(join(dir, `circuit.${name}`), files[name]);
+    writeJson('input.json', BENIGN_INPUT);
+    network = await startDev(join(dir, 'network'), ['--rate-limit-enabled', 'false'], [4]);
+    client = createClient({ url: network.gatewayUrl });
+  });
+  after(async () => {
+    await network?.stop();
+    await closeSnarkjs();
+    rmSync(dir, { recursive: true, force: true });
+  });
+
+  it('circuits add reports progress, then prints the public input bindings, trusted setup and cost of the circuit', async () => {
+    const { stdout, stderr } = await run(
+      'circuits add product --zkey circuit.zkey --wasm circuit.wasm --r1cs circuit.r1cs --sample-input input.json',
+    );
+    assert.match(
+      stdout,
+      /Setup +single-party[\s\S]*\(measured\)[\s\S]*\n0 +\S+ +unbound\n1 +a +bound\n[\s\S]*ready, default/,
+    );
+    const id = /Uploading the zkey file\nValidating \(registration (\S+)\)/.exec(stderr)?.[1];
+    firstVersion = (await cli(`circuits registration ${id}`)).circuit_version;
+    assert.ok(stdout.includes(firstVersion));
+  });
+
+  it('submit --circuit saves the verification key of the requested version after the default version has changed', async () => {
+    const { zkey } = await singlePartySetup(files.r1cs, { threads: 0 });
+    const staged = await client.addCircuit({ circuitId: 'product', zkey, wasm: files.wasm, stage: true });
+    assert.equal(staged.isDefault, false);
+    assert.equal((await cli(`circuits activate product ${staged.circuitVersion}`)).is_default, true);
+    const { tasks } = await cli(
+      `submit --circuit product --circuit-version ${firstVersion} --input input.json --out .`,
+    );
+    taskId = tasks[0].task_id;
+    const key = readJson(`${taskId}/verification_key.json`);
+    assert.deepEqual([key.IC, readJson(`${taskId}/public.json`)], [files.verificationKey.IC, ['42', '6']]);
+    assert.ok(await snarkjsVerify(key, ['42', '6'], readJson(`${taskId}/proof.json`)));
+  });
+
+  it('submit does not save a proof that is invalid or lacks the expected public signals', async () => {
+    const task = await client.getTask(taskId);
+    const out = join(dir, 'rejected');
+    for (const [publicSignals, message] of [
+      [['48', '6'], /does not verify/],
+      [['42', '6'], /expected public signal at position 0/],
+    ] as const) {
+      const dishonest = { ...client, waitForTask: async () => ({ ...task, publicSignals }) };
+      const context = { client: dishonest, terminal: new Terminal(true), signal: new AbortController().signal };
+      const collector = new ProofCollector(context, { wait: true, timeoutMs: 0, out });
+      const submitted = { ...task, message: '', created: false };
+      await assert.rejects(collector.collectTasks([submitted], [{ expected: ['48', null] }]), { message });
+    }
+    assert.equal(existsSync(out), false);
+  });
+
+  it('submit --inputs saves the proved items and reports the failed items, and a failed item has no calldata', async () => {
+    writeJson('inputs.json', [UNSATISFIABLE_INPUT, { a: '9007199254740993', b: 1 }, BENIGN_INPUT]);
+    writeJson(
+      'expected.json',
+      [null, '0x20000000000001', '43'].map((out) => [out, null]),
+    );
+    const batch = await cli(
+      'submit --circuit product --inputs inputs.json --expected-public-signals expected.json --out .',
+    );
+    assert.deepEqual(
+      batch.results.map(({ code, status }: Record<string, string>) => code ?? status),
+      ['unsatisfied_constraint', 'completed', 'public_signals_mismatch'],
+    );
+    assert.deepEqual([batch.success, batch.results[0].fault], [false, 'input']);
+    assert.deepEqual(readdirSync(join(dir, batch.task_id)), ['1', 'verification_key.json']);
+    assert.equal(readJson(`${batch.task_id}/1/public.json`)[1], '9007199254740993');
+    await assert.rejects(client.taskCalldata(batch.results[0].task_id), { code: 'task_not_completed' });
+    await assert.rejects(client.taskCalldata(batch.task_id), { code: 'invalid_request' });
+  });
+
+  it('calldata from files and from the gateway equals the calldata of snarkjs', async () => {
+    const { groth16 } = await loadSnarkjs();
+    const expected = await groth16.exportSolidityCallData(readJson(`${taskId}/proof.json`), ['42', '6']);
+    const { stdout } = await run(`calldata --proof ${taskId}/proof.json --public ${taskId}/public.json`);
+    assert.equal(stdout, `${expected}\n`);
+    assert.deepEqual((await cli(`calldata --task ${taskId}`)).arguments, JSON.parse(`[${expected}]`));
+  });
+
+  it('circuits export writes the registered files and the Solidity verifier that snarkjs generates', async () => {
+    await run(`circuits export product --circuit-version ${firstVersion} --out first`);
+    const binaries = ['circuit.r1cs', 'circuit.wasm', 'circuit.zkey'];
+    assert.deepEqual(readdirSync(join(dir, 'first')).sort(), ['Verifier.sol', ...binaries, 'verification_key.json']);
+    for (const name of binaries) assert.deepEqual(read(`first/${name}`), read(name));
+    const groth16 = readFileSync(join(PACKAGE_ROOT, 'node_modules/snarkjs/templates/verifier_groth16.sol.ejs'), 'utf8');
+    const expected = await (await loadSnarkjs()).zKey.exportSolidityVerifier(join(dir, 'circuit.zkey'), { groth16 });
+    assert.equal(read('first/Verifier.sol').toString(), expected);
+  });
+
+  it('exportCircuit omits an r1cs file that was not registered, and leaves no file after a corrupt or interrupted download', async () => {
+    const request = { circuitId: 'product', out: join(dir, 'second') };
+    for (const [body, code] of [
+      [files.zkey.slice(), 'artifact_corrupt'],
+      [new ReadableStream({ pull: (controller) => controller.error(new Error('reset')) }), 'gateway_unavailable'],
+    ] as const) {
+      const faulty = createClient({
+        url: network.gatewayUrl,
+        fetch: async (url, init) => (String(url).includes('/files/zkey') ? new Response(body) : await fetch(url, init)),
+      });
+      await assert.rejects(exportCircuit(faulty, request), { code });
+      assert.deepEqual(readdirSync(request.out), []);
+    }
+    const exported = await exportCircuit(client, request);
+    assert.deepEqual(exported.files, ['circuit.wasm', 'circuit.zkey', 'verification_key.json', 'Verifier.sol']);
+  });
+
+  it('a circuit can be suspended, resumed and removed, and its verification keys remain available', async () => {
+    assert.equal((await cli('circuits suspend product --reason audit')).suspended_reason, 'audit');
+    assert.match((await run('circuits ls')).stdout, /merkle-4 +ready.*\nproduct +suspended/);
+    assert.equal((await client.resumeCircuit('product')).status, 'ready');
+    assert.equal((await client.retireCircuitVersion('product', firstVersion)).status, 'retired');
+    await run('circuits rm product');
+    await assert.rejects(client.getCircuit('product'), { code: 'circuit_not_found' });
+    const { stdout } = await run(`circuits vkey product --circuit-version ${firstVersion}`);
+    assert.equal(stdout, read('first/verification_key.json').toString());
+    assert.equal(await client.solidityVerifier('product', firstVersion), read('first/Verifier.sol').toString());
+  });
+});

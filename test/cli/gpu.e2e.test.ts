@@ -1,0 +1,29 @@
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { zkraft } from '../support/cli.ts';
+
+const UNKNOWN_ADAPTER = ['--zkp-gpu-adapter', 'missing-gpu'];
+
+describe('zkraft gpu', () => {
+  it('zkraft gpu reports backend_unavailable and exits with code 4 if the requested GPU does not exist', async () => {
+    for (const command of ['info', 'test']) {
+      const { code, stderr, stdout } = await zkraft(['gpu', command, ...UNKNOWN_ADAPTER]);
+      assert.equal(code, 4, stderr);
+      assert.equal(stdout, '');
+      // A machine without any GPU reports "no GPU was found" instead of saying that no GPU has the requested name.
+      assert.match(stderr, /no GPU (was found: |has "missing-gpu" in its name; ).*\[backend_unavailable\]/);
+    }
+    const { code, json } = await zkraft(['gpu', 'info', '--json', ...UNKNOWN_ADAPTER]);
+    assert.equal(code, 4);
+    assert.equal((json().error as { code: string }).code, 'backend_unavailable');
+  });
+
+  it('zkraft info succeeds and reports webgpu as unavailable if the GPU does not exist', async () => {
+    const { code, json } = await zkraft(['info', '--json', ...UNKNOWN_ADAPTER]);
+    assert.equal(code, 0);
+    const backends = json().backends as { name: string; available: boolean; detail: string }[];
+    const webgpu = backends.find(({ name }) => name === 'webgpu');
+    assert.equal(webgpu?.available, false);
+    assert.match(webgpu?.detail ?? '', /no GPU has "missing-gpu" in its name/);
+  });
+});

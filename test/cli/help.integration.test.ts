@@ -1,0 +1,59 @@
+/** Tests the CLI's help output, and that the entry point loads services only when a command needs them. */
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { test } from 'node:test';
+import { commandPaths, helpText } from '../../scripts/docs/commands.ts';
+import { flagOf, SETTING_KEYS } from '../../src/config/index.ts';
+import { zkraft } from '../support/cli.ts';
+
+const SCREEN_LINES = 40;
+
+test('--help fits on one screen for every command and subcommand', async () => {
+  const paths = await commandPaths();
+  assert.ok(
+    paths.some((words) => words.join(' ') === 'certs issue'),
+    'subcommands must be discovered',
+  );
+  const tooLong: string[] = [];
+  for (const words of paths) {
+    const lines = (await helpText(words)).split('\n').length;
+    if (lines > SCREEN_LINES) tooLong.push(`zkraft ${words.join(' ')}: ${lines} lines`);
+  }
+  assert.deepEqual(tooLong, []);
+});
+
+test('zkraft gateway --help shows only the main settings and points to --help-all', async () => {
+  const help = await helpText(['gateway']);
+  assert.match(help, /--server-port/);
+  assert.match(help, /--help-all/);
+  assert.doesNotMatch(help, /--server-idle-timeout/);
+});
+
+test('every setting appears in the --help-all output of at least one service', async () => {
+  let help = '';
+  for (const service of ['gateway', 'coordinator', 'worker']) help += await helpText([service, '--help-all']);
+  assert.deepEqual(
+    SETTING_KEYS.filter((key) => !help.includes(`--${flagOf(key)} `)),
+    [],
+  );
+});
+
+test('--help-all without --help prints the help instead of running the command', async () => {
+  const { code, stdout, stderr } = await zkraft(['tasks', 'prune', '--help-all']);
+  assert.equal(code, 0, stderr);
+  assert.match(stdout, /--database-max-open-conns/);
+});
+
+test('the command definitions load no service, prover or network library until a command runs', () => {
+  const modules = new Set([new URL('../../src/cli/program.js', import.meta.url).href]);
+  const packages = new Set<string>();
+  for (const module of modules) {
+    assert.match(module, /\/dist\/src\/(cli|common|config)\//);
+    const source = readFileSync(new URL(module), 'utf8');
+    for (const [, specifier = ''] of source.matchAll(/^(?:import|export) (?:[^;'"]*from )?['"]([^'"]+)/gm)) {
+      if (specifier.startsWith('.')) modules.add(new URL(specifier, module).href);
+      else if (!specifier.startsWith('node:')) packages.add(specifier);
+    }
+  }
+  assert.deepEqual([...packages].sort(), ['yargs/yargs']);
+});

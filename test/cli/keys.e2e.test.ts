@@ -1,0 +1,105 @@
+/** Tests `zkraft keys` against a real database, and uses a created API key to call a gateway. */
+import assert from 'node:assert/strict';
+import { after, before, describe, it } from 'node:test';
+import { silentLogger } from '../../src/common/logging/index.ts';
+import { loadConfig } from '../../src/config/index.ts';
+import { launchGateway } from '../../src/launch/gateway.ts';
+import { openStore, type Store } from '../../src/store/index.ts';
+import { zkraft } from '../support/cli.ts';
+import { encryptionKeys } from '../support/encryption.ts';
+import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+
+describe('zkraft keys', () => {
+  let postgres: TestPostgres;
+  let env: { DATABASE_URL: string };
+  let store: Store;
+
+  before(async () => {
+    postgres = await startTestPostgres();
+    env = { DATABASE_URL: await postgres.createDatabase() };
+    store = await openStore({ encryptionKeys, connectionString: env.DATABASE_URL });
+  });
+  after(async () => {
+    await store?.close();
+    await postgres?.stop();
+  });
+
+  it('the gateway accepts a key from zkraft keys create until the key is revoked by a prefix of its ID', async (t) => {
+    const created = await zkraft(
+      ['keys', 'create', '--name', 'acme', '--scopes', 'read', '--expires', '90d', '--json'],
+      env,
+    );
+    assert.equal(created.code, 0, created.stderr);
+    const { key, id, name, scopes, created_at, expires_at } = created.json() as Record<string, string>;
+    assert.match(key as string, /^zkr_[A-Za-z0-9_-]{43}$/);
+    assert.deepEqual([name, scopes], ['acme', ['read']]);
+    assert.equal(Date.parse(expires_at as string) - Date.parse(created_at as string), 90 * 86_400_000);
+
+    const config = loadConfig({ env: { AUTH_MODE: 'keys', SERVER_PORT: '0', RATE_LIMIT_ENABLED: 'false' } });
+    const gateway = await launchGateway(config, { store, logger: silentLogger });
+    try {
+      const request = (sent: string) =>
+        fetch(`${gateway.addresses.http}/api/v1/circuits`, { headers: { authorization: `Bearer ${sent}` } });
+      assert.equal((await request(key as string)).status, 200);
+      assert.equal((await request(`${key}x`)).status, 401);
+      const revoked = await zkraft(['keys', 'revoke', (id as string).slice(0, 18), '--json'], env);
+      assert.equal(revoked.code, 0, revoked.stdout);
+      assert.equal(revoked.json().id, id);
+      // Advance the clock so that the gateway's cached copy of the key expires.
+      const laterMs = performance.now() + 2_000;
+      t.mock.method(performance, 'now', () => laterMs);
+      assert.equal((await request(key as string)).status, 401);
+    } finally {
+      await gateway.close();
+    }
+    const entries = await store.audit.list({ target: id as string }, undefined, 10);
+    assert.deepEqual(
+      entries.map(({ action }) => action),
+      ['key.create', 'key.revoke'],
+    );
+    assert.ok(
+      entries.every(({ actor, requestId }) => actor.startsWith('operator ') && /^cli-[-0-9a-f]{36}$/.test(requestId)),
+    );
+  });
+
+  it('zkraft keys create prints the new key on its own line, and zkraft keys ls does not reveal the key', async () => {
+    const created = await zkraft(['keys', 'create', '--name', 'people'], env);
+    assert.equal(created.code, 0, created.stderr);
+    const key = created.stdout.split('\n')[0] as string;
+    assert.match(key, /^zkr_/);
+    assert.match(created.stdout, /submit, read, cancel, trees, leaves, circuits; does not expire/);
+    for (const args of [
+      ['keys', 'ls'],
+      ['keys', 'ls', '--json'],
+    ]) {
+      const listed = await zkraft(args, env);
+      assert.equal(listed.code, 0, listed.stderr);
+      assert.match(listed.stdout, /people/);
+      assert.ok(!listed.stdout.includes(key) && !/hash/.test(listed.stdout));
+    }
+  });
+
+  it('zkraft keys rejects invalid arguments, and detects usage errors without a database connection', async () => {
+    for (const [args, code, pattern] of [
+      [['create'], 'usage', /requires --name/],
+      [['revoke'], 'usage', /requires a key ID/],
+      [['ls', 'abc'], 'usage', /does not take a key ID/],
+      [['create', '--name', 'x', '--expires', 'soon'], 'invalid_request', /"soon" is not a duration/],
+    ] as const) {
+      const run = await zkraft(['keys', ...args, '--json'], { DATABASE_URL: 'postgres://127.0.0.1:1/none' });
+      assert.equal(run.code, 2, run.stdout);
+      const { error } = run.json() as { error: { code: string; message: string } };
+      assert.equal(error.code, code);
+      assert.match(error.message, pattern);
+    }
+    for (const [args, code] of [
+      [['create', '--name', 'a b'], 'invalid_request'],
+      [['create', '--name', 'x', '--scopes', 'read,root'], 'invalid_request'],
+      [['revoke', '00000000'], 'key_not_found'],
+    ] as const) {
+      const run = await zkraft(['keys', ...args, '--json'], env);
+      assert.equal(run.code, 2, run.stdout);
+      assert.equal((run.json() as { error: { code: string } }).error.code, code);
+    }
+  });
+});

@@ -1,0 +1,36 @@
+/** Argument validation of `zkraft submit`. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import { zkraft } from '../support/cli.ts';
+
+const LEAVES = fileURLToPath(new URL('../../../examples/leaves.json', import.meta.url));
+
+test('zkraft submit rejects a list of depths', async () => {
+  const { code, stderr } = await zkraft([
+    'submit',
+    '--url',
+    'http://127.0.0.1:1',
+    '--leaves',
+    LEAVES,
+    '--index',
+    '0',
+    '--depth',
+    '8,16',
+  ]);
+  assert.match(stderr, /--depth must be an integer from 1 to 32, got 8,16/);
+  assert.equal(code, 2);
+});
+
+test('zkraft submit rejects conflicting or inapplicable flags with exit code 2', async () => {
+  for (const [flags, message] of [
+    ['--tree t --path p', /exactly one of --circuit, --tree, --leaves and --path/],
+    ['--tree t --index 1 --expected-public-signals f', /require --circuit/],
+    ['--path p --index 1', /--path selects its own leaf/],
+    ['--tree t --items i --out o --external-hash 1', /omit --external-hash/],
+  ] as const) {
+    const { code, stderr } = await zkraft(['submit', ...flags.split(' ')]);
+    assert.match(stderr, message);
+    assert.equal(code, 2);
+  }
+});

@@ -1,0 +1,232 @@
+/** Tests `zkraft trees`, `zkraft submit` and the SDK's tree methods on a real network, with interrupted requests. */
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { createServer, request as httpRequest } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, describe, it } from 'node:test';
+import { promisify } from 'node:util';
+import { type Client, createClient, proveItems } from '../../src/client/node.ts';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { type DevProcess, startDev } from '../support/cli.ts';
+import { ReferenceTree } from '../support/reference-trees.ts';
+import { FULL_SIZE } from '../support/scale.ts';
+
+const dir = mkdtempSync(join(tmpdir(), 'zkraft-trees-'));
+const LEAVES = Array.from({ length: 10 }, (_, i) => String(1000 + i));
+let network: DevProcess;
+let client: Client;
+
+function file(name: string, text: string): string {
+  writeFileSync(join(dir, name), text);
+  return name;
+}
+
+/** Starts the CLI in the test's directory. `command` is split at spaces. */
+function start(command: string, { url = network.gatewayUrl, stdin = '' } = {}) {
+  const args = [join(PACKAGE_ROOT, 'dist/src/cli/main.js'), ...command.split(' '), '--url', url];
+  const running = promisify(execFile)(process.execPath, args, { cwd: dir });
+  running.child.stdin?.end(stdin);
+  return running;
+}
+
+const cli = async (command: string, options = {}) =>
+  JSON.parse((await start(`${command} --json`, options).catch((failure) => failure)).stdout);
+
+/** Runs the CLI through a proxy. `onResponse` runs after the gateway has responded and before the CLI has the response. */
+async function throughProxy(command: string, onResponse: (request: string, kill: () => void) => void) {
+  const proxy = createServer((request, response) => {
+    const { method, url, headers } = request;
+    const upstream = httpRequest(`${network.gatewayUrl}${url}`, { method, headers }, (reply) => {
+      onResponse(`${method} ${url}`, () => running.child.kill('SIGKILL'));
+      reply.pipe(response.writeHead(reply.statusCode ?? 502, reply.headers));
+    });
+    response.on('close', () => upstream.destroy());
+    request.pipe(upstream.on('error', () => response.destroy()));
+  });
+  await once(proxy.listen(0, '127.0.0.1'), 'listening');
+  const running = start(command, { url: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}` });
+  return await running.finally(() => proxy.close().closeAllConnections());
+}
+
+/** Kills the CLI after the gateway has handled the second request that matches `pattern`. */
+async function killAtSecond(pattern: RegExp, command: string): Promise<void> {
+  let matches = 0;
+  const running = throughProxy(command, (request, kill) => pattern.test(request) && ++matches === 2 && kill());
+  await assert.rejects(running, { signal: 'SIGKILL' });
+}
+
+/** Returns a client that passes all requests except GET to `intercept`. `count` numbers those requests from 1. */
+function interceptingClient(intercept: (send: () => Promise<Response>, count: number) => Promise<Response>): Client {
+  let count = 0;
+  return createClient({
+    url: network.gatewayUrl,
+    retry: { initialMs: 1, capMs: 1 },
+    fetch: (url, init) => (init?.method === 'GET' ? fetch(url, init) : intercept(() => fetch(url, init), ++count)),
+  });
+}
+
+async function leavesOf(tree: string): Promise<string[]> {
+  let leaves: string[] = [];
+  for await (const page of client.treeLeaves(tree)) leaves = leaves.concat(page);
+  return leaves;
+}
+
+async function referenceRoot(leaves: readonly string[], depth = 4): Promise<string> {
+  const tree = await ReferenceTree.create({ kind: 'fixed', depth, zeroValue: 0n });
+  tree.append(leaves.map(BigInt));
+  return String(tree.root);
+}
+
+describe('stored trees', () => {
+  before(async () => {
+    network = await startDev(join(dir, 'network'), ['--rate-limit-enabled', 'false']);
+    client = createClient({ url: network.gatewayUrl });
+    file('leaves.txt', LEAVES.join('\n'));
+  });
+  after(async () => {
+    await network?.stop();
+    rmSync(dir, { recursive: true, force: true });
+  });
+
+  it('the zkraft trees commands create, change, read and delete a tree', async () => {
+    await cli('trees create crud --depth 4 --zero-value 9');
+    await cli(`trees import crud --column id --leaves ${file('a.csv', 'name,id\nann,11\nbob,22\n')}`);
+    await cli('trees append crud', { stdin: '33\n' });
+    await cli(`trees update crud --updates ${file('updates.json', '[{"leaf_index":0,"leaf":"0x2c"}]')}`);
+    const stale = await cli('trees update crud --index 0 --leaf 5 --expected-version 2');
+    assert.equal(stale.error.code, 'tree_version_conflict');
+    await cli('trees remove crud --index 1');
+    const [shown, listed, history, version, found, exported] = await Promise.all([
+      cli('trees show crud'),
+      start('trees ls'),
+      start('trees versions crud'),
+      cli('trees versions crud --tree-version 3'),
+      cli('trees lookup crud', { stdin: '33' }),
+      start('trees export crud'),
+      cli('trees export crud --tree-version 1 --out old.txt'),
+    ]);
+    assert.match(listed.stdout, /crud +fixed +4 +3 +4 /);
+    assert.match(history.stdout, /update 1.*\n.*update 1.*\n.*append 1.*\n.*append 2.*\n.*create/);
+    assert.deepEqual(version.updates, [{ leaf_index: 0, leaf: '44' }]);
+    assert.deepEqual([found.leaf_index, found.root], [2, shown.root]);
+    assert.equal(exported.stdout, '44\n9\n33\n');
+    assert.equal(readFileSync(join(dir, 'old.txt'), 'utf8'), '11\n22\n');
+    await assert.rejects(client.submitMerkleTask({ path: await client.treePath('crud', 0) }), /zero value/);
+    await cli('trees rm crud');
+    await assert.rejects(client.deleteTree('crud'), { code: 'tree_not_found' });
+  });
+
+  it('an import appends nothing from a file that is invalid, too large or modified after validation', async () => {
+    await client.createTree({ name: 'small', depth: 2 });
+    const command = 'trees import small --append-size 1 --leaves';
+    assert.match((await cli(`${command} ${file('bad.txt', '1\n2\n\nx\n')}`)).error.message, /line 4/);
+    assert.equal((await cli(`${command} leaves.txt`)).error.code, 'tree_full');
+    const modified = throughProxy(`${command} ${file('edited.txt', '1\n2\n')}`, () => file('edited.txt', '3\n'));
+    await assert.rejects(modified, /changed during the import/);
+    assert.equal((await client.getTree('small')).version, 0);
+  });
+
+  it('an import that is killed between a commit and its response resumes without repeating leaves', async () => {
+    await client.createTree({ name: 'killed', depth: 4 });
+    await killAtSecond(/^POST/, 'trees import killed --leaves leaves.txt --append-size 3');
+    await assert.rejects(client.importLeaves('killed', LEAVES.with(4, '7')), /leaves\[4\] differs.*only new/);
+    const { appended, skipped, root } = await cli('trees import killed --leaves leaves.txt');
+    assert.deepEqual([appended, skipped, root], [4, 6, await referenceRoot(LEAVES)]);
+    assert.equal((await client.importLeaves('killed', LEAVES)).appended, 0);
+    for (let i = 0; i < 2; i++) await client.importLeaves('killed', new Set([5n, 6n]), { start: 10 });
+    assert.deepEqual(await leavesOf('killed'), [...LEAVES, '5', '6']);
+  });
+
+  it('a tree change is applied only once when the SDK retries after a lost response', async () => {
+    const lossy = interceptingClient(async (send, count) => {
+      const response = await send();
+      return count % 2 === 1 ? new Response('', { status: 502 }) : response;
+    });
+    await lossy.createTree({ name: 'lossy', kind: 'lean' });
+    await lossy.appendLeaves('lossy', LEAVES);
+    const { version, size } = await lossy.removeLeaves('lossy', [1]);
+    assert.deepEqual({ version, size }, { version: 2, size: 10 });
+    await lossy.deleteTree('lossy');
+  });
+
+  it('an import continues after an outage or a concurrent append of the same leaves, but fails if the appended leaves differ', async () => {
+    await client.createTree({ name: 'raced', depth: 4 });
+    const racing = interceptingClient(async (send, count) => {
+      if (count <= 10) throw new TypeError('fetch failed');
+      if (count === 11) await client.appendLeaves('raced', LEAVES.slice(0, 2));
+      if (count === 13) await client.appendLeaves('raced', ['7']);
+      return await send();
+    });
+    await assert.rejects(racing.importLeaves('raced', LEAVES, { appendLeavesMax: 3 }), {
+      code: 'tree_version_conflict',
+      message: /leaves\[3\] differs/,
+    });
+    assert.deepEqual(await leavesOf('raced'), [...LEAVES.slice(0, 3), '7']);
+  });
+
+  if (FULL_SIZE) {
+    it('a tree that needs more than one append and more than one download page is returned unchanged', async () => {
+      const leaves = Array.from({ length: 2 ** 16 + 1 }, (_, i) => String(i));
+      const { treeId } = await client.createTree();
+      assert.equal((await client.importLeaves(treeId, [leaves])).tree.version, 2);
+      assert.ok((await leavesOf(treeId)).join() === leaves.join());
+    });
+  }
+
+  it('the default tree depth is one of the default depths of zkraft dev', async () => {
+    const { depth } = await client.createTree();
+    assert.match((await start('dev --help')).stdout, new RegExp(`default: "(\\d+,)+${depth}[,"]`));
+  });
+
+  it('submit proves a leaf from an earlier tree version or from a saved path, and tasks rm deletes the task', async () => {
+    await client.createTree({ name: 'proved', depth: 4 });
+    await client.appendLeaves('proved', LEAVES);
+    await client.removeLeaves('proved', [3]);
+    await cli('trees path proved --index 3 --tree-version 1 --out path.json');
+    for (const source of ['--tree proved --tree-version 1 --index 3', '--path path.json']) {
+      const [task] = (await cli(`submit ${source} --external-hash 5`)).tasks;
+      assert.deepEqual(task.public_signals, [await referenceRoot(LEAVES), '5']);
+      await cli(`tasks rm ${task.task_id}`);
+      await assert.rejects(client.getTask(task.task_id), { code: 'task_not_found' });
+    }
+  });
+
+  it('a killed job resumes at its pinned version, proves no item twice and reports a removed leaf', async () => {
+    const { treeId } = await client.createTree({ name: 'job', depth: 4 });
+    await client.appendLeaves('job', LEAVES.with(2, '0'));
+    const items = file('items.csv', 'leaf_index,external_hash\n9,50\n2,51\n0,52\n9,53\n');
+    const command = `submit --tree job --items ${items} --out job`;
+    // The gateway rejects the first submission because of the removed leaf, and stores the second.
+    await killAtSecond(/^POST/, command);
+    await client.removeLeaves('job', [9]);
+    await assert.rejects(start(command), { code: 1, stdout: /^3 of 4 proved.*\nFailed positions: 1\n/ });
+    const lines = readFileSync(join(dir, 'job/results.jsonl'), 'utf8').trimEnd().split('\n');
+    const root = await referenceRoot(LEAVES.with(2, '0'));
+    assert.deepEqual(
+      lines.map((line) => JSON.parse(line).public_signals),
+      [[root, '50'], undefined, [root, '52'], [root, '53']],
+    );
+    assert.equal((await client.tasks()).tasks.filter((task) => task.treeId === treeId).length, 3);
+  });
+
+  it("a job reports an item as failed if the leaf was appended after the job's tree version", async () => {
+    const { treeId } = await client.createTree({ depth: 4 });
+    await client.importLeaves(treeId, LEAVES, { appendLeavesMax: 5 });
+    const items = [0, 7, 8].map((leafIndex) => ({ leafIndex, externalHash: 1n }));
+    const request = { treeId, version: 1, items, out: join(dir, 'old-job') };
+    const { proved, failed } = await proveItems(client, request, { batchItems: 2 });
+    assert.deepEqual({ proved, failed }, { proved: 1, failed: [1, 2] });
+  });
+
+  it('examples/network/stored-tree.ts proves its items for the root that the reference libraries compute', async () => {
+    const args = ['--import', 'tsx', 'examples/network/stored-tree.ts'];
+    const env = { ...process.env, ZKRAFT_URL: network.gatewayUrl };
+    const { stdout } = await promisify(execFile)(process.execPath, args, { cwd: PACKAGE_ROOT, env });
+    const root = await referenceRoot(JSON.parse(readFileSync(join(PACKAGE_ROOT, 'examples/leaves.json'), 'utf8')), 8);
+    assert.equal(stdout, `Leaf 3 completed: ${root},1001\nLeaf 7 completed: ${root},1002\n`);
+  });
+});

@@ -1,0 +1,114 @@
+/** Tests the SDK's uploads, registrations and value conversions against a scripted `fetch`. */
+import assert from 'node:assert/strict';
+import { appendFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { createClient as createWebClient } from '../../src/client/index.ts';
+import { createClient, type RegisterProgress, toCalldata } from '../../src/client/node.ts';
+import { sha256Hex } from '../../src/common/index.ts';
+
+const KEY = 'abcdefghijklmnopqr';
+const PART_BYTES = 4;
+const REJECTION = { code: 'zkey_invalid', message: 'the key is not a zkey' };
+
+/** Creates a key file and a gateway that stores uploads and fails every registration. */
+function setUp(t: TestContext) {
+  const dir = mkdtempSync(join(tmpdir(), 'zkraft-upload-'));
+  t.after(() => rmSync(dir, { recursive: true }));
+  const zkey = join(dir, 'circuit.zkey');
+  writeFileSync(zkey, KEY);
+  const uploads = new Map<string, string[]>();
+  const requests: string[] = [];
+  const bodies: Record<string, unknown>[] = [];
+  const fetch: typeof globalThis.fetch = async (url, { method, body, signal } = {}) => {
+    signal?.throwIfAborted();
+    const [resource, id = '', , part] = (url as URL).pathname.split('/').slice(3);
+    requests.push(`${method} ${resource}`);
+    if (method === 'PUT') {
+      (uploads.get(id) as string[])[Number(part)] = Buffer.from(body as Uint8Array).toString();
+      return Response.json({});
+    }
+    const json = JSON.parse(String(body ?? '{}'));
+    bodies.push(json);
+    if (resource === 'tasks') return Response.json({ task_id: 't', status: 'pending' });
+    if (resource === 'uploads') {
+      const parts = uploads.get(json.digest) ?? Array<string>(Math.ceil(json.bytes / PART_BYTES)).fill('');
+      uploads.set(json.digest, parts);
+      const missing = [...parts.keys()].filter((i) => parts[i] === '');
+      return Response.json({ upload_id: json.digest, part_bytes: PART_BYTES, missing_parts: missing });
+    }
+    const status = method === 'DELETE' ? 'cancelled' : 'failed';
+    return Response.json({
+      registration_id: 'r',
+      circuit_id: 'c',
+      status,
+      code: REJECTION.code,
+      error: REJECTION.message,
+    });
+  };
+  const options = { url: 'http://127.0.0.1:1', fetch };
+  const circuit = { circuitId: 'c', zkey, wasm: Buffer.from('wasm') };
+  return { options, client: createClient(options), circuit, uploads, requests, bodies };
+}
+
+function abortWhen(condition: (progress: RegisterProgress) => boolean) {
+  const abort = new AbortController();
+  return { signal: abort.signal, onProgress: (progress: RegisterProgress) => condition(progress) && abort.abort() };
+}
+
+test('a repeated addCircuit sends only the missing parts and reports why validation failed', async (t) => {
+  const { client, circuit, uploads, requests } = setUp(t);
+  const options = abortWhen(({ step, fraction }) => step === 'zkey' && fraction > 0);
+  await assert.rejects(client.addCircuit(circuit, options), { code: 'cancelled' });
+  assert.ok(uploads.get(sha256Hex(KEY))?.includes(''));
+  await assert.rejects(client.addCircuit(circuit), REJECTION);
+  assert.equal(uploads.get(sha256Hex(KEY))?.join(''), KEY);
+  assert.equal(requests.filter((request) => request === 'PUT uploads').length, 1 + 5);
+});
+
+test('the web client uploads Blobs and byte arrays, and rejects a file path', async (t) => {
+  const { options, circuit, uploads } = setUp(t);
+  const client = createWebClient(options);
+  await assert.rejects(client.addCircuit(circuit), { code: 'invalid_request', message: /zkraft\/client\/node/ });
+  await assert.rejects(client.addCircuit({ ...circuit, zkey: new Blob([KEY]) }), REJECTION);
+  for (const text of [KEY, 'wasm']) assert.equal(uploads.get(sha256Hex(text))?.join(''), text);
+});
+
+test('aborting addCircuit during validation cancels the registration', async (t) => {
+  const { client, circuit, requests } = setUp(t);
+  const options = abortWhen(({ phase }) => phase === 'validating');
+  await assert.rejects(client.addCircuit(circuit, options), { message: 'registration r was cancelled' });
+  assert.deepEqual(requests.slice(-2), ['POST circuits', 'DELETE registrations']);
+});
+
+test('addCircuit rejects a missing file before any upload, and a file that changes during its upload', async (t) => {
+  const { client, circuit, requests } = setUp(t);
+  await assert.rejects(client.addCircuit({ ...circuit, ptau: 'absent' }), { code: 'file_not_found', field: 'ptau' });
+  assert.deepEqual(requests, []);
+  const onProgress = ({ phase, step }: RegisterProgress) =>
+    phase === 'uploading' && step === 'zkey' && appendFileSync(circuit.zkey, 's');
+  await assert.rejects(client.addCircuit(circuit, { onProgress }), { code: 'file_invalid', message: /changed/ });
+});
+
+test('submitProof sends integers exactly, rejects a value that JSON would alter, and omits that value from the error', async (t) => {
+  const { client, bodies } = setUp(t);
+  await client.submitProof({ circuitId: 'c', input: { a: 2n ** 64n + 1n, bus: { b: Uint8Array.of(1, 2) } } });
+  assert.deepEqual(bodies[0]?.input, { a: '18446744073709551617', bus: { b: ['1', '2'] } });
+  for (const value of [2 ** 53, Number.NaN, undefined, new Date(9007), Buffer.from('9007')]) {
+    await assert.rejects(client.submitProof({ circuitId: 'c', inputs: [{ a: [0, value as never] }] }), {
+      code: 'invalid_input',
+      message: /^inputs\[0\]\.a\[1\] (?!.*9007)/,
+    });
+  }
+});
+
+test('toCalldata rejects an incomplete proof and values that are not exact uint256 integers', () => {
+  const proof = { pi_a: [1, 2], pi_b: Array(2).fill([3, 4]), pi_c: [5, 6] };
+  for (const malformed of [null, {}, { ...proof, pi_b: [] }, { ...proof, pi_c: '56' }]) {
+    assert.throws(() => toCalldata(malformed as never, []), { code: 'proof_malformed' });
+  }
+  for (const value of [2 ** 53, -1n, 2n ** 256n, '']) {
+    assert.throws(() => toCalldata(proof, [value]), { code: 'public_signals_malformed' });
+  }
+});

@@ -1,0 +1,95 @@
+/** A fake gateway with the routes that a proving job uses. Each batch finishes immediately, with placeholder proofs. */
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { text } from 'node:stream/consumers';
+import type { TestContext } from 'node:test';
+
+interface Batch {
+  readonly version: number;
+  readonly items: readonly { leaf_index: number; external_hash: string }[];
+  readonly key: string;
+  readonly body: string;
+  readonly circuitVersion: string;
+  readonly failing: readonly number[];
+}
+
+export async function startFakeGateway(t: TestContext) {
+  const gateway = {
+    url: '',
+    version: 3,
+    circuitVersion: 'a',
+    /** The circuit version that becomes the default as soon as a batch has been submitted. */
+    nextCircuitVersion: undefined as string | undefined,
+    /** Leaf indices whose items fail. Replacing this list does not affect batches that were already submitted. */
+    failing: [] as number[],
+    /** Leaf indices that make the gateway reject a batch. */
+    removed: [] as number[],
+    /** Error codes with which the next submissions are rejected. */
+    rejections: [] as string[],
+    batches: [] as Batch[],
+    cancelled: [] as number[],
+    /** Peak number of submitted batches whose results the client had not yet read completely. */
+    unreadMax: 0,
+    /** Requests for results wait until this many batches exist. */
+    holdUntilBatches: 0,
+  };
+  let read = 0;
+  const server = createServer(async (request, response) => {
+    const send = (body: object, status = 200) => void response.writeHead(status).end(JSON.stringify(body));
+    const { pathname, searchParams } = new URL(request.url ?? '', gateway.url);
+    const [resource, id, action] = pathname.split('/').slice(3);
+    const { batches, version, failing, circuitVersion } = gateway;
+    if (resource === 'circuits') return send({ protocol: 'groth16', IC: [], version: searchParams.get('version') });
+    if (resource === 'trees') {
+      const tree = { tree_id: id, kind: 'fixed', depth: 20, size: 2 ** 20, version };
+      return send({ ...tree, oldest_version: 0, storage_bytes: 0, created_at: '' });
+    }
+    if (id === 'merkle') {
+      const body = await text(request).catch(() => undefined);
+      if (body === undefined) return;
+      const code = gateway.rejections.shift();
+      if (code !== undefined) return send({ code, error: code }, 429);
+      const submission: Batch & { circuit_version?: string } = JSON.parse(body);
+      const removed = submission.items.findIndex((item) => gateway.removed.includes(item.leaf_index));
+      if (removed >= 0)
+        return send({ code: 'invalid_leaf', error: 'zero', field: `items[${removed}].leaf_index` }, 400);
+      const key = String(request.headers['idempotency-key']);
+      let index = batches.findIndex((batch) => batch.key === key);
+      const pinned = submission.circuit_version ?? circuitVersion;
+      if (index < 0) index = batches.push({ ...submission, key, body, failing, circuitVersion: pinned }) - 1;
+      if (batches[index]?.body !== body) return send({ code: 'idempotency_conflict', error: 'another request' }, 409);
+      gateway.circuitVersion = gateway.nextCircuitVersion ?? circuitVersion;
+      gateway.unreadMax = Math.max(gateway.unreadMax, batches.length - read);
+      server.emit('batch');
+      return send({ task_id: String(index), status: 'pending' }, 202);
+    }
+    const batch = batches[Number(id)] as Batch;
+    if (action === 'cancel') gateway.cancelled.push(Number(id));
+    if (action !== 'results') {
+      const task = { task_id: id, status: 'completed', circuit_id: 'merkle-20', attempt: 1, created_at: '' };
+      return send({ ...task, merkle_root: String(batch.version), circuit_version: batch.circuitVersion });
+    }
+    while (batches.length < gateway.holdUntilBatches) await once(server, 'batch');
+    const first = Number(searchParams.get('after') ?? -1) + 1;
+    const results = batch.items.slice(first, first + 100).map((item, i) => ({
+      position: first + i,
+      task_id: `${id}.${first + i}`,
+      ...(batch.failing.includes(item.leaf_index)
+        ? { status: 'failed', code: 'prover_crashed', error: 'le processus a été arrêté' }
+        : {
+            status: 'completed',
+            // The placeholder has the size of a real proof.
+            proof: { pi_a: [item.external_hash.padEnd(700, '7')] },
+            public_signals: [String(batch.version), item.external_hash],
+          }),
+    }));
+    const isLast = first + 100 >= batch.items.length;
+    if (isLast) read += 1;
+    send({ results, next_after: isLast ? undefined : first + 99 });
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => server.close().closeAllConnections());
+  gateway.url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  return gateway;
+}

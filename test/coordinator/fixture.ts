@@ -1,0 +1,161 @@
+/**
+ * A test fixture: one coordinator on free ports, with an in-memory store and Raft log, real circuit keys and a real
+ * proof.
+ */
+import { rm } from 'node:fs/promises';
+import { toBytesBE } from '../../src/common/index.ts';
+import { silentLogger } from '../../src/common/logging/index.ts';
+import { type Coordinator, type CoordinatorOptions, startCoordinator } from '../../src/coordinator/index.ts';
+import { type ArtifactStore, createProver, type Prover, proofToBytes } from '../../src/prover/index.ts';
+import type { MerklePayload } from '../../src/tasks/index.ts';
+import { cachedFixture } from '../support/fixture-cache.ts';
+import { makeMerkleKeys } from '../support/merkle-circuits.ts';
+import { MemoryLog } from '../support/single-node-log.ts';
+import { type FakeRow, FakeStore } from './fake-store.ts';
+import { FakeWorker } from './fake-worker.ts';
+
+export const DEPTH = 4;
+export const LEAVES = [11n, 22n, 33n];
+
+export interface Proofs {
+  readonly artifacts: ArtifactStore;
+  readonly verifier: Prover;
+  readonly circuitDigest: string;
+  readonly payload: MerklePayload;
+  /**
+   * A valid proof. The coordinator accepts it for any leaf of the tree, because the leaf index is not a public signal.
+   */
+  readonly proof: Uint8Array;
+  readonly signals: Uint8Array[];
+  close(): Promise<void>;
+}
+
+export async function makeProofs(): Promise<Proofs> {
+  const keys = await makeMerkleKeys(DEPTH);
+  const verifier = await createProver({ backend: 'wasm', threads: 1 });
+  const circuit = keys.circuits.get(DEPTH);
+  if (circuit === undefined) throw new Error(`no keys were generated for depth ${DEPTH}`);
+  const result = await cachedFixture(['coordinator proof', circuit.digest, String(LEAVES)], () =>
+    verifier.proveMerkle(circuit, { leaves: LEAVES, leafIndex: 1, depth: DEPTH, externalHash: 0n }),
+  );
+  return {
+    artifacts: keys.store,
+    verifier,
+    circuitDigest: circuit.digest,
+    payload: { kind: 'merkle', root: String(result.publicSignals[0]), externalHash: '0' },
+    proof: proofToBytes(result.proof),
+    signals: result.publicSignals.map((signal) => toBytesBE(BigInt(signal))),
+    close: async () => {
+      await verifier.close();
+      await rm(keys.dir, { recursive: true, force: true });
+    },
+  };
+}
+
+/**
+ * Default test timings. Polls and retries are fast, while the heartbeat and delivery timeouts are too long to expire
+ * during a test.
+ */
+export const TEST_TIMINGS = {
+  pollIntervalMs: 40,
+  heartbeatTimeoutMs: 3_600_000,
+  heartbeatIntervalMs: 100,
+  deliveryTimeoutMs: 3_600_000,
+  cleanupIntervalMs: 200,
+  backoffBaseMs: 20,
+  backoffCapMs: 60,
+} as const;
+
+/** Options for tests in which a silent worker or an unrenewed lease must expire. */
+export const SHORT_HEARTBEAT = { heartbeatTimeoutMs: 1_500 } as const;
+
+export class CoordinatorFixture {
+  readonly proofs: Proofs;
+  readonly store: FakeStore;
+  readonly log = new MemoryLog();
+  readonly workers: FakeWorker[] = [];
+  readonly #options: Partial<CoordinatorOptions>;
+  #coordinator: Coordinator | undefined;
+
+  static async start(proofs: Proofs, options: Partial<CoordinatorOptions> = {}): Promise<CoordinatorFixture> {
+    const fixture = new CoordinatorFixture(proofs, options);
+    await fixture.startCoordinator();
+    return fixture;
+  }
+
+  constructor(proofs: Proofs, options: Partial<CoordinatorOptions>) {
+    this.proofs = proofs;
+    this.store = new FakeStore(proofs.artifacts);
+    this.#options = options;
+  }
+
+  get coordinator(): Coordinator {
+    if (this.#coordinator === undefined) throw new Error('the coordinator has not been started');
+    return this.#coordinator;
+  }
+
+  async startCoordinator(options: Partial<CoordinatorOptions> = {}): Promise<Coordinator> {
+    this.#coordinator = await startCoordinator({
+      id: 'c1',
+      store: this.store,
+      artifacts: this.proofs.artifacts,
+      verifier: this.proofs.verifier,
+      openLog: this.log.open('127.0.0.1:1'),
+      grpcHost: '127.0.0.1',
+      grpcPort: 0,
+      httpHost: '127.0.0.1',
+      httpPort: 0,
+      logger: silentLogger,
+      ...TEST_TIMINGS,
+      ...this.#options,
+      ...options,
+    });
+    return this.#coordinator;
+  }
+
+  /** Restarts the coordinator on new ports, keeping its Raft log and store. */
+  async restart(): Promise<void> {
+    await this.coordinator.close();
+    await this.startCoordinator();
+  }
+
+  async worker(id: string, slots = 2): Promise<FakeWorker> {
+    const worker = this.client(id);
+    return await worker.join(slots);
+  }
+
+  /** Creates a worker client without registering it. */
+  client(id: string, token?: string, key?: string | null): FakeWorker {
+    const worker = new FakeWorker(this.coordinator.grpcPort, id, token, key);
+    this.workers.push(worker);
+    return worker;
+  }
+
+  submit(fields: Partial<FakeRow> = {}): FakeRow {
+    const { circuitDigest, payload } = this.proofs;
+    return this.store.insert({ circuitDigest, payload, ...fields });
+  }
+
+  /** Polls until `condition` is true. The timeout only guards against a hung test. */
+  async until(condition: () => boolean, timeoutMs = 60_000): Promise<void> {
+    const deadline = Date.now() + timeoutMs;
+    while (!condition()) {
+      if (Date.now() > deadline) throw new Error(`timed out waiting for: ${condition}`);
+      await new Promise((resolve) => setTimeout(resolve, 10));
+    }
+  }
+
+  async http(path: string): Promise<{ status: number; body: Record<string, unknown>; text: string }> {
+    const response = await fetch(`http://127.0.0.1:${this.coordinator.httpPort}${path}`);
+    const text = await response.text();
+    const json = response.headers.get('content-type')?.includes('json') === true;
+    return { status: response.status, text, body: json ? (JSON.parse(text) as Record<string, unknown>) : {} };
+  }
+
+  async close(): Promise<void> {
+    for (const worker of this.workers) worker.disconnect();
+    await this.#coordinator?.close();
+  }
+}
+
+export const digestBytes = (hex: string): Uint8Array => Uint8Array.from(Buffer.from(hex, 'hex'));

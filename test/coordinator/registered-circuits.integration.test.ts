@@ -1,0 +1,305 @@
+/** Tests fault attribution and scheduling by cost, with scripted workers and an in-memory store. */
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { describe, test } from 'node:test';
+import { fromBytesBE, fromHex, R, sha256Hex, toBytesBE } from '../../src/common/index.ts';
+import type { RegisterWorkerRequest } from '../../src/common/rpc/index.ts';
+import { RESULT_BYTES_MAX } from '../../src/coordinator/scheduler/index.ts';
+import { describeClaim, judgeClaim } from '../../src/coordinator/service/faults.ts';
+import { EXCUSED_ATTEMPTS_MAX } from '../../src/coordinator/state/index.ts';
+import type { CircuitCost } from '../../src/prover/index.ts';
+import type { ScheduledVersion } from '../../src/store/types.ts';
+import type { Fault } from '../../src/tasks/index.ts';
+import type { FakeRow } from './fake-store.ts';
+import type { CoordinatorFixture } from './fixture.ts';
+import { coordinatorTest, proofs } from './fixture-tests.ts';
+
+const COST = { measured: true, witnessMs: 0, proveMs: 100, loadMs: 0, keyBytes: 10, proofBytes: 10, witnessBytes: 1 };
+const UNBOUND = { kind: 'circuit', bound: '0', digest: sha256Hex('') } as const;
+const MIB = 2 ** 20;
+
+/** Registers a circuit that has the key of the fixture's Merkle circuit, and therefore accepts the fixture's proof. */
+async function addCircuit(fixture: CoordinatorFixture, cost: Partial<CircuitCost> = {}) {
+  const [pinned = assert.fail('no circuit is pinned')] = await proofs.artifacts.circuits.list();
+  const digest = sha256Hex(randomUUID());
+  const version = { ...pinned, digest, owner: 'alice', cost: { ...COST, ...cost }, isSuspended: false };
+  const { versions, rows } = fixture.store;
+  versions.set(digest, version);
+  return {
+    ...version,
+    update: (fields: Partial<ScheduledVersion>) => versions.set(digest, { ...version, ...fields }),
+    isSuspended: () => versions.get(digest)?.isSuspended,
+    submit: (fields: Partial<FakeRow> = {}) =>
+      fixture.submit({ circuitDigest: digest, payload: UNBOUND, createdAt: new Date(1 + rows.size), ...fields }),
+  };
+}
+
+/** Connects a worker with one slot and 100 bytes of memory, and waits until the worker's task stream is open. */
+async function addWorker(fixture: CoordinatorFixture, id: string, fields: Partial<RegisterWorkerRequest> = {}) {
+  const client = fixture.client(id);
+  await client.register({ slots: 1, memoryBytes: 100n, taskKinds: ['circuit'], ...fields });
+  const opened = async () => /^.*method="ReceiveTasks".*$/m.exec((await fixture.http('/metrics')).text)?.[0];
+  const before = await opened();
+  client.receive();
+  while ((await opened()) === before);
+  let taken = 0;
+  const next = () => client.assignment(taken++);
+  return {
+    client,
+    next,
+    /** Reports the next assigned task as failed, and returns whether the leader will retry the task. */
+    fail: async (code: string) => (await client.fail((await next()).lease, code)).willRetry,
+    prove: async (signals = proofs.signals) => client.complete((await next()).lease, proofs.proof, signals),
+  };
+}
+
+/** Waits until a whole scheduling pass has run. At least one worker must have a free slot. */
+async function fullPass(fixture: CoordinatorFixture): Promise<void> {
+  const { reads } = fixture.store;
+  await fixture.until(() => fixture.store.reads >= reads + 5);
+}
+
+describe('fault attribution', () => {
+  test('judgeClaim confirms a fault only if a second worker reports the same fault class [mutant:fault-self-confirmed]', () => {
+    const by = (workerId: string, fault: Fault) => ({ workerId, fault, code: 'internal' });
+    const report = by('a', 'circuit');
+    assert.equal(judgeClaim(report, [], ['a']), 'unconfirmed');
+    assert.equal(judgeClaim(report, [report], ['a', 'b']), 'retry');
+    assert.equal(judgeClaim(report, [by('b', 'worker')], ['a', 'b']), 'retry');
+    assert.equal(judgeClaim(report, [by('b', 'input')], ['a', 'b', 'c']), 'retry');
+    assert.equal(judgeClaim(report, [by('b', 'input')], ['a', 'b']), 'unconfirmed');
+    assert.equal(judgeClaim(report, [by('b', 'circuit')], ['a', 'b', 'c']), 'confirmed');
+  });
+
+  test('describeClaim omits reported template and signal names that are not short identifiers', () => {
+    assert.match(describeClaim('invalid_input', { field: 'points[1].x' }), /field points\[1\]\.x/);
+    for (const name of ['the secret is 5', '12345', 'a'.repeat(97), 'a\n']) {
+      assert.doesNotMatch(describeClaim('invalid_input', { template: name, line: 1, field: name }), /Location/);
+    }
+  });
+
+  coordinatorTest(
+    'an input fault waits for a busy second worker, without backoff or polling [mutant:fault-unconfirmed]',
+    async (fixture) => {
+      const circuit = await addCircuit(fixture);
+      const [busy, first] = [await addWorker(fixture, 'a'), await addWorker(fixture, 'b')];
+      circuit.submit();
+      const row = circuit.submit();
+      assert.equal(await first.fail('unsatisfied_constraint'), true);
+      await fixture.until(() => row.errorCode !== null);
+      await busy.prove();
+      assert.equal(await busy.fail('unsatisfied_constraint'), false);
+      await fixture.until(() => row.status === 'failed');
+      assert.deepEqual([row.errorCode, row.attempt], ['unsatisfied_constraint', 2]);
+    },
+    { maxAttempts: 1, backoffBaseMs: 3_600_000, backoffCapMs: 3_600_000, pollIntervalMs: 3_600_000 },
+  );
+
+  coordinatorTest('a new leader remembers a fault and waits for the second worker to reconnect', async (fixture) => {
+    const circuit = await addCircuit(fixture);
+    await fixture.client('b').register({ taskKinds: ['circuit'] });
+    circuit.submit();
+    assert.equal(await (await addWorker(fixture, 'a')).fail('invalid_input'), true);
+    await fixture.restart();
+    const first = await addWorker(fixture, 'a');
+    await fullPass(fixture);
+    assert.equal(first.client.assignments.length, 0);
+    assert.equal(await (await addWorker(fixture, 'b')).fail('invalid_input'), false);
+  });
+
+  for (const isRefuted of [false, true]) {
+    const title = isRefuted
+      ? 'a worker loses its preference for retries if another worker refutes its input fault'
+      : 'a confirmed input fault counts against no worker [mutant:input-fault-blamed]';
+    coordinatorTest(title, async (fixture) => {
+      const [circuit, other] = [await addCircuit(fixture), await addCircuit(fixture)];
+      const reporter = await addWorker(fixture, 'z');
+      circuit.submit();
+      await reporter.prove();
+      const second = await addWorker(fixture, 'y');
+      circuit.submit();
+      await reporter.fail('invalid_input');
+      await (isRefuted ? second.prove() : second.fail('invalid_input'));
+      await second.client.drain();
+      await addWorker(fixture, 'a');
+      const recent = [{ workerId: 'y', fault: 'worker', code: 'internal' }] as const;
+      const retry = other.submit({ attempt: 1, failures: { excused: 0, recent } });
+      await fixture.until(() => retry.workerId !== null);
+      assert.equal(retry.workerId, isRefuted ? 'a' : 'z');
+    });
+  }
+
+  coordinatorTest(
+    'only consecutive circuit faults suspend a version, whose tasks run after it is resumed [mutant:input-fault-suspends]',
+    async (fixture) => {
+      const circuit = await addCircuit(fixture);
+      const worker = await addWorker(fixture, 'a');
+      const [input, broken] = ['invalid_input', 'witness_timeout'];
+      for (const code of [input, input, input, broken, broken, undefined, broken, broken, broken]) {
+        assert.equal(circuit.isSuspended(), false);
+        circuit.submit();
+        await (code === undefined ? worker.prove() : worker.fail(code));
+      }
+      assert.equal(circuit.isSuspended(), true);
+      const row = circuit.submit();
+      await fullPass(fixture);
+      assert.equal(row.status, 'pending');
+      circuit.update({ isSuspended: false });
+      await worker.fail(broken);
+      assert.equal(circuit.isSuspended(), false);
+    },
+  );
+
+  coordinatorTest(
+    'the only worker that is large enough cannot suspend a circuit [mutant:one-worker-suspends]',
+    async (fixture) => {
+      const circuit = await addCircuit(fixture);
+      await addWorker(fixture, 'small', { memoryBytes: 19n });
+      const worker = await addWorker(fixture, 'large');
+      for (let i = 0; i < 3; i++) {
+        circuit.submit();
+        assert.equal(await worker.fail('witness_timeout'), false);
+      }
+      assert.equal(circuit.isSuspended(), false);
+    },
+  );
+
+  coordinatorTest('the leader never suspends a built-in circuit [mutant:built-in-suspended]', async (fixture) => {
+    const worker = await addWorker(fixture, 'a', { memoryBytes: 2n ** 40n });
+    for (let i = 0; i < 3; i++) {
+      fixture.submit({ payload: UNBOUND });
+      await worker.fail('witness_timeout');
+    }
+    assert.equal(fixture.store.versions.get(proofs.circuitDigest)?.isSuspended, undefined);
+  });
+
+  coordinatorTest(
+    'infrastructure faults have a separate, finite allowance of attempts',
+    async (fixture) => {
+      (await addCircuit(fixture)).submit();
+      const worker = await addWorker(fixture, 'a');
+      for (let i = 0; i < EXCUSED_ATTEMPTS_MAX; i++) assert.equal(await worker.fail('download_failed'), true);
+      assert.equal(await worker.fail('download_failed'), false);
+    },
+    { maxAttempts: 1, backoffBaseMs: 1, backoffCapMs: 1 },
+  );
+
+  coordinatorTest(
+    'unbound signals must be canonical and must verify, also during a database outage',
+    async (fixture) => {
+      const circuit = await addCircuit(fixture);
+      const worker = await addWorker(fixture, 'a', { slots: 3 });
+      for (let i = 0; i < 3; i++) circuit.submit();
+      await worker.client.assignment(2);
+      fixture.store.unavailable = true;
+      const shifted = (by: bigint) => proofs.signals.map((signal) => toBytesBE(fromBytesBE(signal) + by));
+      await assert.rejects(worker.prove(shifted(R)), /not a canonical/);
+      await assert.rejects(worker.prove(shifted(1n)), { code: 'proof_invalid' });
+      await worker.prove();
+    },
+  );
+});
+
+describe('scheduling by cost', () => {
+  coordinatorTest('a worker is charged once for a key and once for each running proof', async (fixture) => {
+    const circuit = await addCircuit(fixture, { keyBytes: 60, proofBytes: 20 });
+    const rows = [0, 1, 2].map(() => circuit.submit({ groupKey: 'g' }));
+    const worker = await addWorker(fixture, 'a', { slots: 4, chunkMax: 128 });
+    assert.equal((await worker.client.assignment()).items.length, 2);
+    await fullPass(fixture);
+    assert.equal(rows[2]?.status, 'pending');
+    await worker.prove();
+    assert.equal((await worker.next()).lease.taskId, rows[2]?.id);
+  });
+
+  coordinatorTest(
+    'a large task reserves a worker while small tasks use the others [mutant:large-task-starved]',
+    async (fixture) => {
+      const [small, large] = [await addCircuit(fixture), await addCircuit(fixture, { proofBytes: 90 })];
+      const [, waiting, later] = [small.submit(), large.submit(), small.submit()];
+      const worker = await addWorker(fixture, 'a', { slots: 4 });
+      await addWorker(fixture, 'b', { memoryBytes: 20n });
+      await fixture.until(() => later.workerId !== null);
+      assert.equal(later.workerId, 'b');
+      await worker.prove();
+      assert.equal((await worker.next()).lease.taskId, waiting.id);
+    },
+  );
+
+  coordinatorTest('the scheduler prefers a loaded key, then a key on disk', async (fixture) => {
+    const circuit = await addCircuit(fixture);
+    const manifestDigest = fromHex(circuit.digest);
+    await addWorker(fixture, 'a');
+    await addWorker(fixture, 'b', { cachedCircuits: [{ circuitId: circuit.circuitId, manifestDigest }] });
+    const { client } = await addWorker(fixture, 'c');
+    client.loadedCircuits = [manifestDigest];
+    await client.heartbeat();
+    const rows = [0, 1, 2].map(() => circuit.submit());
+    await fixture.until(() => rows.every(({ workerId }) => workerId !== null));
+    assert.deepEqual(
+      rows.map(({ workerId }) => workerId),
+      ['c', 'b', 'a'],
+    );
+  });
+
+  coordinatorTest('the scheduler does not read through a backlog that no worker can run', async (fixture) => {
+    const [suspended, huge] = [await addCircuit(fixture), await addCircuit(fixture, { keyBytes: 500 })];
+    suspended.update({ isSuspended: true });
+    for (let i = 0; i < 500; i++) for (const circuit of [suspended, huge]) circuit.submit();
+    const row = (await addCircuit(fixture)).submit();
+    assert.equal((await (await addWorker(fixture, 'a')).next()).lease.taskId, row.id);
+    assert.ok(fixture.store.rowsRead < 50, `${fixture.store.rowsRead} rows`);
+    const { lease } = await (await addWorker(fixture, 'b', { memoryBytes: 510n })).next();
+    assert.equal(fixture.store.row(lease.taskId).circuitDigest, huge.digest);
+  });
+
+  const skipped = { excused: 1, recent: [{ workerId: 'b', fault: 'infrastructure', code: 'task_skipped' }] } as const;
+  for (const [title, size, cost, fields] of [
+    ['a first chunk holds two seconds of measured work', 20, {}, {}],
+    ['a first chunk is small if the cost is only estimated', 4, { measured: false }, {}],
+    ['a chunk holds at most 1 MiB of inputs', 2, {}, { inputBytes: 400_000 }],
+    ['a task is retried alone after its chunk timed out', 1, {}, { attempt: 1, failures: skipped }],
+  ] as const) {
+    coordinatorTest(title, async (fixture) => {
+      const circuit = await addCircuit(fixture, cost);
+      for (let i = 0; i < 30; i++) circuit.submit({ groupKey: 'g', ...fields });
+      assert.equal((await (await addWorker(fixture, 'a', { chunkMax: 128 })).next()).items.length, size);
+    });
+  }
+
+  coordinatorTest('the scheduler limits the total size of the results that it awaits', async (fixture) => {
+    const circuit = await addCircuit(fixture, { proofBytes: 0 });
+    circuit.update({ manifest: { ...circuit.manifest, publicSignals: new Array(1_024).fill('out') } });
+    const rows = Array.from({ length: 500 }, () => circuit.submit({ groupKey: 'g' }));
+    await addWorker(fixture, 'a', { slots: 32, chunkMax: 128 });
+    const leased = () => rows.filter(({ status }) => status === 'assigned').length;
+    const expected = Math.ceil(RESULT_BYTES_MAX / (43 * 1_024));
+    await fixture.until(() => leased() >= expected);
+    await addWorker(fixture, 'b');
+    await fullPass(fixture);
+    assert.equal(leased(), expected);
+  });
+
+  coordinatorTest(
+    "deadlines and calculator limits follow the circuit's cost or its registered timeout",
+    async (fixture) => {
+      const cost = { witnessMs: 5_000, proveMs: 95_000, loadMs: 100_000, witnessBytes: 100 * MIB };
+      const [slow, timed] = [await addCircuit(fixture, cost), await addCircuit(fixture, cost)];
+      timed.update({ timeoutMs: 700_000 });
+      const worker = await addWorker(fixture, 'a', { slots: 2, memoryBytes: 40n });
+      for (const [circuit, attemptMs, witnessMs] of [
+        [slow, 1_000_000n, 50_000n],
+        [timed, 730_000n, 700_000n],
+      ] as const) {
+        circuit.submit();
+        const { lease, timeoutMs, preparationMs, witnessLimits } = await worker.next();
+        assert.deepEqual(
+          [timeoutMs, witnessLimits],
+          [attemptMs, { timeoutMs: witnessMs, memoryBytes: BigInt(164 * MIB) }],
+        );
+        assert.ok(preparationMs > 900_000n);
+        await worker.client.start(lease);
+      }
+    },
+  );
+});

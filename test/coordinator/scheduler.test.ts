@@ -1,0 +1,502 @@
+/**
+ * Unit tests, on a virtual clock, of the scheduling policy, queue scan, deadlines, worker reputation and recovery of
+ * leases that exist only in the database.
+ */
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import { silentLogger } from '../../src/common/logging/index.ts';
+import { reconcileOrphans } from '../../src/coordinator/projection/ownership.ts';
+import type { Replica } from '../../src/coordinator/replica.ts';
+import {
+  createPolicy,
+  EvictedTasks,
+  HeartbeatTable,
+  LeaseTable,
+  scanReady,
+  type TaskView,
+  type WorkerView,
+} from '../../src/coordinator/scheduler/index.ts';
+import { MARK_LAG_MS, ReadyMarks } from '../../src/coordinator/scheduler/ready-scan.ts';
+import { Reputation } from '../../src/coordinator/scheduler/reputation.ts';
+import type { LeaseRef } from '../../src/coordinator/state/index.ts';
+import { type LeasedTask, READY_FROM_START, type ReadyKey, type ReadyTask } from '../../src/store/types.ts';
+import { fc } from '../support/fast-check.ts';
+import { SeededRandom } from '../support/seeded-random.ts';
+import { type FakeRow, FakeStore } from './fake-store.ts';
+
+const DIGEST = 'ab'.repeat(32);
+const OTHER = 'cd'.repeat(32);
+const AGEING_MS = 30_000;
+const policy = createPolicy({ softwareVersion: '0.1.0', ageingMs: AGEING_MS });
+
+const worker = (id: string, fields: Partial<WorkerView> = {}): WorkerView => ({
+  id,
+  sessionId: 1,
+  slots: 2,
+  freeSlots: 2,
+  softwareVersion: '0.1.9',
+  backends: ['snarkjs'],
+  chunkMax: 1,
+  memoryBytes: 100,
+  freeBytes: 100,
+  running: new Map(),
+  loadedCircuits: new Set(),
+  isConnected: true,
+  isReserved: false,
+  taskKinds: ['merkle'],
+  cachedCircuits: new Set<string>(),
+  reliable: false,
+  ...fields,
+});
+const task = (fields: Partial<TaskView> = {}): TaskView => ({
+  circuitDigest: DIGEST,
+  cost: { keyBytes: 40, proofBytes: 20 },
+  failures: [],
+  kind: 'merkle',
+  ...fields,
+});
+
+describe('scheduling policy', () => {
+  test('the scheduling policy never chooses a worker that is full, incompatible or short of memory', () => {
+    const never = [
+      worker('full', { freeSlots: 0 }),
+      worker('unknown-backend', { backends: ['abacus'] }),
+      worker('other-kind', { taskKinds: ['future'] }),
+      worker('small', { memoryBytes: 59 }),
+      worker('occupied', { freeBytes: 59 }),
+      worker('other-major', { softwareVersion: '7.0.0' }),
+    ];
+    assert.equal(policy.choose(task(), never), undefined);
+  });
+
+  test('the scheduling policy prefers a worker with the circuit cached, and breaks ties by lowest load and then by lowest ID', () => {
+    const cached = worker('z', { cachedCircuits: new Set([DIGEST]), freeSlots: 1 });
+    assert.equal(policy.choose(task(), [worker('a'), cached])?.id, 'z');
+    assert.equal(policy.choose(task({ circuitDigest: OTHER }), [worker('a'), cached])?.id, 'a');
+    assert.equal(policy.choose(task(), [worker('b'), worker('a', { freeSlots: 1 })])?.id, 'b');
+    assert.equal(policy.choose(task(), [worker('b'), worker('a')])?.id, 'a');
+  });
+
+  test('a retry goes to a reliable worker if possible, otherwise to a worker that has not failed the task, otherwise to any worker', () => {
+    const [a, b] = [worker('a'), worker('b')];
+    const proven = worker('z', { reliable: true });
+    const choice = (workers: WorkerView[], ...failed: string[]) =>
+      policy.choose(
+        task({ failures: failed.map((workerId) => ({ workerId, fault: 'worker', code: 'internal' })) }),
+        workers,
+      )?.id;
+    assert.equal(choice([a, b, proven]), 'a', 'reputation does not affect the first attempt');
+    assert.equal(choice([a, b, proven], 'a'), 'z');
+    assert.equal(
+      choice([a, b, { ...proven, freeSlots: 0 }], 'a'),
+      undefined,
+      'the retry waits for the busy reliable worker',
+    );
+    assert.equal(choice([a, b, proven], 'a', 'z'), 'b');
+    assert.equal(choice([a, b, proven], 'a', 'b', 'z'), 'a', 'every worker has failed the task');
+    assert.equal(choice([a, b], 'b', 'a'), 'b', 'the earliest failure ranks first');
+    assert.equal(choice([a, { ...proven, softwareVersion: '9.0.0' }], 'a'), 'a', 'the reliable worker is incompatible');
+  });
+
+  test('a lowest-priority task outranks new highest-priority tasks after nine ageing intervals', () => {
+    const waited = 9 * AGEING_MS;
+    assert.ok(policy.rank(0, 0, waited - 1) < policy.rank(9, waited - 1, waited - 1));
+    assert.ok(policy.rank(0, 0, waited + 1) > policy.rank(9, waited + 1, waited + 1));
+  });
+});
+
+describe('scanReady', () => {
+  const NOW = 10_000_000;
+  const rows = fc.array(fc.record({ priority: fc.nat(9), ageMs: fc.nat(900_000) }), { maxLength: 120 });
+
+  test('scanReady yields every ready task once, in rank order, for any page size', async () => {
+    await fc.assert(
+      fc.asyncProperty(rows, fc.integer({ min: 1, max: 40 }), async (list, pageRows) => {
+        const store = new FakeStore();
+        for (const { priority, ageMs } of list) {
+          store.insert({ circuitDigest: DIGEST, priority, createdAt: new Date(NOW - ageMs) });
+        }
+        const seen: ReadyTask[] = [];
+        for await (const row of scanReady({ store, rank: policy.rank, nowMs: NOW, pageRows })) seen.push(row);
+        assert.equal(new Set(seen.map((row) => row.id)).size, list.length);
+        const ranks = seen.map((row) => policy.rank(row.priority, row.createdAt.getTime(), NOW));
+        ranks.forEach((rank, i) => {
+          assert.ok(i === 0 || rank <= (ranks[i - 1] ?? 0), `rank ${i}`);
+        });
+      }),
+      { numRuns: 60 },
+    );
+  });
+
+  test('scanReady finds an old low-priority task with one query, despite a large high-priority backlog', async () => {
+    const store = new FakeStore();
+    for (let i = 0; i < 3_000; i += 1) {
+      store.insert({ circuitDigest: DIGEST, priority: 9, createdAt: new Date(NOW) });
+    }
+    const old = store.insert({ circuitDigest: DIGEST, priority: 0, createdAt: new Date(0) });
+    for await (const row of scanReady({ store, rank: policy.rank, nowMs: NOW })) {
+      assert.equal(row.id, old.id);
+      break;
+    }
+    assert.equal(store.reads, 1);
+  });
+
+  test('scanReady reads a long backlog in few queries by growing the page size', async () => {
+    const store = new FakeStore();
+    for (let i = 0; i < 2_000; i += 1) {
+      store.insert({ circuitDigest: DIGEST, createdAt: new Date(NOW - i) });
+    }
+    let seen = 0;
+    for await (const _ of scanReady({ store, rank: policy.rank, nowMs: NOW, pageRows: 16 })) seen += 1;
+    assert.equal(seen, 2_000);
+    assert.ok(store.reads <= 11, `${store.reads} pages`);
+  });
+});
+
+describe('scheduling simulation', () => {
+  interface Running {
+    readonly row: FakeRow;
+    readonly worker: WorkerView;
+    readonly endsMs: number;
+  }
+
+  /**
+   * Runs one scheduling pass per simulated second, after `arrive` has inserted new tasks. Returns the store and the
+   * time in milliseconds that each assigned task waited.
+   */
+  async function simulate(options: {
+    readonly workers: WorkerView[];
+    readonly seconds: number;
+    readonly arrive: (second: number, store: FakeStore) => void;
+    readonly durationMs: () => number;
+  }): Promise<{ waits: Map<string, number>; store: FakeStore }> {
+    const { workers, seconds, arrive, durationMs } = options;
+    const store = new FakeStore();
+    const waits = new Map<string, number>();
+    let running: Running[] = [];
+    for (let second = 0; second < seconds; second += 1) {
+      const nowMs = second * 1_000;
+      arrive(second, store);
+      for (const done of running.filter(({ endsMs }) => endsMs <= nowMs)) {
+        done.worker.freeSlots += 1;
+        done.row.status = 'completed';
+      }
+      running = running.filter(({ endsMs }) => endsMs > nowMs);
+      let free = workers.reduce((sum, { freeSlots }) => sum + freeSlots, 0);
+      if (free === 0) continue;
+      for await (const ready of scanReady({ store, rank: policy.rank, nowMs })) {
+        const chosen = policy.choose(task(), workers);
+        if (chosen === undefined) continue;
+        chosen.freeSlots -= 1;
+        free -= 1;
+        assert.ok(chosen.freeSlots >= 0, 'no worker is given more than its slots');
+        const row = store.row(ready.id);
+        row.status = 'assigned';
+        waits.set(row.id, nowMs - ready.createdAt.getTime());
+        running.push({ row, worker: chosen, endsMs: nowMs + durationMs() });
+        if (free === 0) break;
+      }
+    }
+    return { waits, store };
+  }
+
+  const insertAt = (store: FakeStore, second: number, fields: Partial<FakeRow> = {}): FakeRow =>
+    store.insert({ circuitDigest: DIGEST, createdAt: new Date(second * 1_000), ...fields });
+
+  test('low-priority tasks do not starve under a constant stream of high-priority tasks', async () => {
+    const lowPriority: FakeRow[] = [];
+    const { waits } = await simulate({
+      workers: [worker('w', { slots: 1, freeSlots: 1 })],
+      seconds: 700,
+      arrive: (second, fake) => {
+        insertAt(fake, second, { priority: 9 });
+        if (second === 0) lowPriority.push(insertAt(fake, 0, { priority: 0 }), insertAt(fake, 0, { priority: 4 }));
+      },
+      durationMs: () => 1_500,
+    });
+    const [zero = Infinity, four = Infinity] = lowPriority.map((row) => waits.get(row.id));
+    assert.ok(four < zero, 'priority 4 ran before priority 0');
+    assert.ok(zero <= 700_000, `priority 0 waited ${zero} ms`);
+    assert.ok(zero > 5 * AGEING_MS, 'priority 0 waited behind higher priorities');
+  });
+
+  test("a random workload completes without exceeding any worker's slots", async () => {
+    const random = new SeededRandom(7);
+    const workers = [worker('a', { slots: 3, freeSlots: 3 }), worker('b', { slots: 1, freeSlots: 1 })];
+    const { store, waits } = await simulate({
+      workers,
+      seconds: 400,
+      arrive: (second, fake) => {
+        if (second >= 300) return;
+        for (let i = random.below(3); i > 0; i -= 1) insertAt(fake, second, { priority: random.below(10) });
+      },
+      durationMs: () => 500 + random.below(4_000),
+    });
+    assert.equal(waits.size, store.rows.size);
+    assert.ok([...store.rows.values()].every((row) => row.status === 'completed'));
+  });
+});
+
+describe('LeaseTable', () => {
+  const LIMITS = { leaseMs: 30_000, deliveryMs: 5_000, sendsMax: 3, staleMs: 300_000, timeoutMs: 60_000 };
+  const lease: LeaseRef = { taskId: 't1', workerId: 'w1', attempt: 1, epoch: 7 };
+  const acts = (table: LeaseTable, nowMs: number) =>
+    table.sweep(nowMs).map((verdict) => (verdict.kind === 'send' ? 'send' : verdict.code));
+
+  test('LeaseTable requests that an unacknowledged assignment be resent, and expires the lease after three sends', () => {
+    const table = new LeaseTable(LIMITS);
+    table.grant(lease, 0);
+    table.sent(lease, 0);
+    assert.deepEqual(acts(table, 4_999), []);
+    assert.deepEqual(acts(table, 5_000), ['send']);
+    table.sent(lease, 5_000);
+    assert.deepEqual(acts(table, 10_000), ['send']);
+    table.sent(lease, 10_000);
+    assert.deepEqual(acts(table, 15_000), ['delivery_failed']);
+    assert.deepEqual(acts(table, 15_001), [], 'expiry is not proposed again immediately');
+    assert.deepEqual(acts(table, 21_000), ['delivery_failed'], 'expiry is proposed again if it was not committed');
+  });
+
+  test('LeaseTable expires a lease with delivery_failed if its assignment is never sent', () => {
+    const table = new LeaseTable(LIMITS);
+    table.grant(lease, 0);
+    assert.deepEqual(acts(table, 5_000), ['send']);
+    assert.deepEqual(acts(table, 15_000), ['delivery_failed']);
+  });
+
+  test('LeaseTable can postpone the delivery deadline of an assignment, but not beyond the stale task timeout', () => {
+    const table = new LeaseTable(LIMITS);
+    table.grant(lease, 0);
+    for (let nowMs = 5_000; nowMs < 300_000; nowMs += 5_000) {
+      assert.deepEqual(acts(table, nowMs), ['send']);
+      table.postponeDelivery(lease, nowMs);
+    }
+    assert.deepEqual(acts(table, 300_000), ['delivery_failed']);
+  });
+
+  test('LeaseTable expires an assigned or running lease that heartbeats no longer renew', () => {
+    for (const started of [false, true]) {
+      const table = new LeaseTable(LIMITS);
+      table.grant(lease, 0);
+      table.renew(lease, 1_000);
+      if (started) table.started(lease, 1_000);
+      assert.deepEqual(acts(table, 30_999), []);
+      assert.deepEqual(acts(table, 31_000), ['lease_expired']);
+    }
+  });
+
+  test('LeaseTable keeps a renewed lease until the task timeout', () => {
+    const table = new LeaseTable(LIMITS);
+    table.grant(lease, 0);
+    table.started(lease, 1_000);
+    for (let nowMs = 2_000; nowMs < 61_000; nowMs += 1_000) {
+      table.renew(lease, nowMs);
+      assert.deepEqual(acts(table, nowMs), []);
+    }
+    assert.deepEqual(acts(table, 61_000), ['prover_timeout']);
+  });
+
+  test('LeaseTable expires a lease that is renewed but never started', () => {
+    const table = new LeaseTable(LIMITS);
+    table.grant(lease, 0);
+    for (let nowMs = 1_000; nowMs < 300_000; nowMs += 1_000) {
+      table.renew(lease, nowMs);
+      assert.deepEqual(acts(table, nowMs), []);
+    }
+    assert.deepEqual(acts(table, 300_000), ['lease_expired']);
+  });
+
+  test('LeaseTable extends delivery and renewal deadlines by the duration of a leader pause', () => {
+    const table = new LeaseTable(LIMITS);
+    table.grant(lease, 0);
+    table.sent(lease, 0);
+    table.extendDeadlines(40_000, 40_000);
+    assert.deepEqual(acts(table, 44_999), []);
+    assert.deepEqual(acts(table, 45_000), ['send']);
+    table.started(lease, 45_000);
+    table.extendDeadlines(100_000, 145_000);
+    assert.deepEqual(acts(table, 174_999), []);
+    assert.deepEqual(acts(table, 175_000), ['lease_expired']);
+  });
+
+  test('a leader pause does not extend a lease deadline that was set after the pause', () => {
+    const table = new LeaseTable(LIMITS);
+    table.grant(lease, 0);
+    table.started(lease, 50_000);
+    table.extendDeadlines(50_000, 50_000);
+    assert.deepEqual(acts(table, 79_999), []);
+    assert.deepEqual(acts(table, 80_000), ['lease_expired']);
+  });
+
+  test('LeaseTable ignores renewals and removals that carry an older lease epoch', () => {
+    const table = new LeaseTable(LIMITS);
+    table.grant(lease, 0);
+    table.renew({ ...lease, epoch: 6 }, 1_000);
+    assert.deepEqual(acts(table, 5_000), ['send']);
+    table.end({ ...lease, epoch: 6 });
+    assert.equal(table.size, 1);
+    table.end(lease);
+    assert.equal(table.size, 0);
+  });
+});
+
+test('a silent worker is suspect after half the timeout and dead after the full timeout, excluding leader pauses', () => {
+  const watch = new HeartbeatTable(30_000);
+  watch.seen('w', 0);
+  assert.deepEqual(
+    [0, 14_999, 15_000, 29_999, 30_000].map((nowMs) => watch.liveness('w', nowMs)),
+    ['active', 'active', 'suspect', 'suspect', 'dead'],
+  );
+  watch.seen('w', 29_000);
+  assert.equal(watch.liveness('w', 30_000), 'active');
+  assert.equal(watch.liveness('unknown', 0), 'dead');
+  watch.extendDeadlines(40_000, 70_000);
+  assert.equal(watch.liveness('w', 70_000), 'active', 'the 40 s pause does not count as silence');
+  assert.equal(watch.liveness('w', 99_000), 'dead');
+  watch.seen('w', 200_000);
+  watch.extendDeadlines(40_000, 200_000);
+  assert.equal(watch.liveness('w', 230_000), 'dead', 'a heartbeat after the pause gets no extension');
+});
+
+describe('Reputation', () => {
+  /**
+   * Returns whether a worker is reliable after the given attempt outcomes. `lost` is a failure under a new lease epoch,
+   * and `lost in same chunk` is another failure under the same epoch as the preceding failure.
+   */
+  const after = (...ends: readonly ('proved' | 'lost' | 'lost in same chunk')[]): boolean => {
+    const trust = new Reputation();
+    let epoch = 1;
+    for (const end of ends) {
+      if (end === 'proved') trust.recordSuccess('w');
+      else {
+        if (end === 'lost') epoch += 1;
+        trust.recordFailure({ workerId: 'w', epoch });
+      }
+    }
+    return trust.isReliable('w');
+  };
+  const times = <T>(count: number, end: T): T[] => Array.from({ length: count }, () => end);
+
+  test('a worker is reliable while its recent successes outnumber its failures', () => {
+    assert.equal(after(), false);
+    assert.equal(after('proved'), true);
+    assert.equal(after('proved', 'lost'), false);
+    assert.equal(after('proved', 'proved', 'lost'), true, 'one failure does not outweigh two successes');
+    assert.equal(
+      after('proved', 'proved', 'lost', ...times(127, 'lost in same chunk' as const)),
+      true,
+      'a failed chunk counts once',
+    );
+    assert.equal(after(...times(1_000, 'proved' as const), ...times(8, 'lost' as const)), false);
+    assert.equal(after(...times(127, 'lost' as const), 'proved'), false, 'one success does not outweigh many failures');
+    assert.equal(after(...times(127, 'lost' as const), ...times(9, 'proved' as const)), true);
+  });
+});
+
+describe('the saved position of the queue scan (ReadyMarks)', () => {
+  const task = (second: number, priority = 5): ReadyKey => ({
+    priority,
+    createdAt: new Date(second * 1_000),
+    id: `00000000-0000-4000-8000-${String(second).padStart(12, '0')}`,
+  });
+  /** Simulates a scheduling pass that leases all `tasks` except those in `skipped`. */
+  const pass = (marks: ReadyMarks, tasks: readonly ReadyKey[], skipped: readonly ReadyKey[] = []): void => {
+    marks.begin();
+    for (const key of tasks) {
+      marks.visit(key);
+      if (!skipped.includes(key)) marks.consume(key);
+    }
+  };
+  const startOf = (marks: ReadyMarks, priority = 5) => marks.begin().find((key) => key.priority === priority);
+  const FIRST = READY_FROM_START.find(({ priority }) => priority === 5);
+  const [a, b, c, d] = [task(10), task(11), task(12), task(60)] as const;
+
+  test('the saved scan position in the task queue advances to the last leased task, separately for each priority', () => {
+    const marks = new ReadyMarks();
+    pass(marks, [task(1, 9), a, b, d], [d]);
+    assert.deepEqual(startOf(marks), b);
+    assert.deepEqual(startOf(marks, 9), task(1, 9));
+    assert.deepEqual(
+      marks.begin().filter(({ priority }) => priority !== 5 && priority !== 9),
+      READY_FROM_START.filter(({ priority }) => priority !== 5 && priority !== 9),
+    );
+  });
+
+  test('the scan position never advances past a skipped task', () => {
+    const marks = new ReadyMarks();
+    pass(marks, [a, b, c, d], [b]);
+    assert.deepEqual(startOf(marks), a);
+    pass(marks, [b, c, d], [b]);
+    assert.deepEqual(startOf(marks), a);
+    pass(marks, [b, c, d], [d]);
+    assert.deepEqual(startOf(marks), c);
+  });
+
+  test('after a priority level is fully scanned, its scan position advances unless the scheduler skipped a task at that level', () => {
+    const marks = new ReadyMarks();
+    pass(marks, [d], [d]);
+    marks.finish(5);
+    marks.finish(9);
+    assert.deepEqual(startOf(marks), FIRST);
+    assert.deepEqual(startOf(marks, 9)?.createdAt, new Date(60_000 - MARK_LAG_MS));
+  });
+
+  test('the scan position lags behind the newest task, so that an insert that commits late is not missed', () => {
+    const marks = new ReadyMarks();
+    pass(marks, [a, b, c]);
+    assert.deepEqual(startOf(marks), { ...FIRST, createdAt: new Date(12_000 - MARK_LAG_MS) });
+    pass(marks, [d], [d]);
+    assert.deepEqual(startOf(marks), c);
+  });
+
+  test('the next scan starts at the head of the queue if the saved position is cleared during a scheduling pass', () => {
+    const marks = new ReadyMarks();
+    pass(marks, [a, b, d]);
+    marks.begin();
+    marks.visit(c);
+    marks.clear();
+    marks.consume(c);
+    assert.deepEqual(startOf(marks), FIRST);
+  });
+});
+
+const LEASES = 300;
+
+test('reconcileOrphans uses few Raft commits to expire the leases that are in the database but not in the replicated state', async () => {
+  const rows = Array.from({ length: LEASES }, (_, i): LeasedTask => {
+    const id = `00000000-0000-4000-8000-${String(i).padStart(12, '0')}`;
+    return { id, attempt: 1, leaseEpoch: 1, requestId: `r-${i}` };
+  });
+  const known = new Set([rows[7]?.id]);
+  const ended: string[] = [];
+  let commits = 0;
+  let commit: Promise<void> | undefined;
+  // Proposals made in the same event loop iteration share one commit.
+  const propose = async ({ taskId }: { readonly taskId: string }): Promise<void> => {
+    ended.push(taskId);
+    commit ??= new Promise((resolve) =>
+      setImmediate(() => {
+        commits += 1;
+        commit = undefined;
+        resolve();
+      }),
+    );
+    await commit;
+  };
+  const orphans = await reconcileOrphans({
+    replica: { state: { tasks: known }, propose } as unknown as Replica,
+    store: {
+      leasedTasks: async (after = '', limit) => rows.filter(({ id }) => id > after).slice(0, limit),
+    },
+    evicted: new EvictedTasks(),
+    retry: { attemptsMax: 3, backoffBaseMs: 1, backoffCapMs: 1 },
+    logger: silentLogger,
+    signal: new AbortController().signal,
+  });
+  assert.equal(orphans, LEASES - 1);
+  assert.deepEqual(
+    ended.toSorted(),
+    rows.map(({ id }) => id).filter((id) => !known.has(id)),
+  );
+  assert.ok(commits <= LEASES / 50, `${commits} commits`);
+});

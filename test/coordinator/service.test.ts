@@ -1,0 +1,181 @@
+/** Unit tests of the gRPC layer: download backpressure, certificate names, report decoding and error encoding. */
+import assert from 'node:assert/strict';
+import { Writable } from 'node:stream';
+import { describe, it, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Metadata, status } from '@grpc/grpc-js';
+import { ERROR_TABLE, type ErrorCode, ZkraftError } from '../../src/common/index.ts';
+import {
+  ERROR_DETAIL_KEY,
+  fromServiceError,
+  RemoteError,
+  type ReportCompletionRequest,
+  SendReportsRequest,
+  toServiceError,
+} from '../../src/common/rpc/index.ts';
+import { type ArtifactCall, ArtifactSender } from '../../src/coordinator/service/artifact-sender.ts';
+import { requireCertificateName } from '../../src/coordinator/service/auth.ts';
+import { WorkerServiceDefinition } from '../../src/coordinator/service/report-streams.ts';
+import { createState } from '../../src/coordinator/state/index.ts';
+import type { ArtifactStore } from '../../src/prover/artifacts/types.ts';
+import { isCodedError } from '../support/coded-errors.ts';
+
+const CHUNK = 256 * 1024;
+const CHUNKS = 10;
+
+/** A fake download call that consumes one message for each call to `take`. */
+class Reader extends Writable {
+  readonly request = { workerId: 'w1', digest: new Uint8Array(32), offset: 0n };
+  cancelled = false;
+  #take: (() => void) | undefined;
+  taken = 0;
+
+  constructor() {
+    super({ objectMode: true });
+  }
+
+  override _write(_message: unknown, _encoding: string, done: () => void): void {
+    this.#take = done;
+  }
+
+  hangUp(): void {
+    this.cancelled = true;
+    this.emit('cancelled');
+  }
+
+  take(): void {
+    const take = this.#take;
+    this.#take = undefined;
+    if (take === undefined) return;
+    this.taken += 1;
+    take();
+  }
+}
+
+describe('ArtifactSender', () => {
+  it('ArtifactSender buffers only one chunk per stalled download, and counts stalled downloads towards the download limit', async () => {
+    const blobs = {
+      size: async () => CHUNKS * CHUNK,
+      read: async function* () {
+        for (let i = 0; i < CHUNKS; i += 1) yield new Uint8Array(CHUNK);
+      },
+    };
+    const circuits = { list: async () => [{ digest: '00'.repeat(32) }] };
+    const sender = new ArtifactSender({ blobs, circuits } as unknown as ArtifactStore);
+    const readers = Array.from({ length: 8 }, () => new Reader());
+    const sending = readers.map((reader) => sender.send(reader as unknown as ArtifactCall, createState()));
+    await sleep(20);
+    for (const reader of readers) assert.equal(reader.writableLength, 1);
+    await assert.rejects(sender.send(new Reader() as unknown as ArtifactCall, createState()), { code: 'overloaded' });
+    const [first] = readers as [Reader];
+    while (first.taken < CHUNKS) {
+      first.take();
+      await sleep(1);
+    }
+    await sending[0];
+    assert.ok(first.writableFinished || first.writableEnded);
+    const next = new Reader();
+    void sender.send(next as unknown as ArtifactCall, createState());
+    await sleep(20);
+    assert.equal(next.writableLength, 1, 'the finished download freed its slot');
+    for (const reader of [...readers, next]) reader.hangUp();
+    await Promise.all(sending);
+  });
+});
+
+const certificateWith = (CN?: string | string[]) => ({
+  sslPeerCertificate: { subject: CN === undefined ? {} : { CN } },
+});
+const forbidden = (certificate: ReturnType<typeof certificateWith>, id: string) =>
+  assert.throws(() => requireCertificateName(certificate, id), isCodedError('forbidden'), id);
+
+describe('client certificate name check', () => {
+  it("a worker ID is accepted if it is the certificate's normalised common name, optionally followed by a hyphen and a suffix", () => {
+    requireCertificateName(certificateWith('gpu 7'), 'gpu-7');
+    requireCertificateName(certificateWith('gpu 7'), 'gpu-7-a1');
+    for (const id of ['gpu', 'gpu-71', 'gpu 7', 'x-gpu-7', '']) forbidden(certificateWith('gpu 7'), id);
+  });
+
+  it('requireCertificateName rejects a certificate that does not have exactly one common name', () => {
+    for (const id of ['w', '-w', '']) {
+      forbidden(certificateWith(), id);
+      forbidden(certificateWith(''), id);
+      forbidden(certificateWith(['w', 'v']), id);
+    }
+  });
+
+  it('requireCertificateName accepts any worker ID on a connection without a client certificate', () => {
+    requireCertificateName({}, 'any-worker');
+  });
+});
+
+const reportWith = (backend: string): ReportCompletionRequest => ({
+  lease: undefined,
+  sessionId: 1n,
+  proof: new Uint8Array(256).fill(1),
+  publicSignals: [new Uint8Array(32).fill(2)],
+  backend,
+  timings: undefined,
+});
+
+describe('report decoding', () => {
+  it('the report decoder copies the proof and public signals out of a large message, so that the message buffer can be freed', () => {
+    const large = reportWith('x'.repeat(1_000_000));
+    const bytes = SendReportsRequest.encode({ number: 7n, report: { $case: 'completion', value: large } }).finish();
+    const { report } = WorkerServiceDefinition.sendReports.requestDeserialize(Buffer.from(bytes));
+    assert.equal(report?.$case, 'completion');
+    assert.deepEqual(
+      [report.value.proof, ...report.value.publicSignals].map(({ buffer }) => buffer.byteLength),
+      [256, 32],
+    );
+    assert.deepEqual(report.value, { ...large, backend: 'other' });
+  });
+});
+
+test('every error code survives a gRPC round trip with its status, field and message', () => {
+  for (const [code, row] of Object.entries(ERROR_TABLE)) {
+    const sent = toServiceError(new ZkraftError(code as ErrorCode, `about ${code}`, { field: 'slots' }));
+    assert.equal(sent.code, status[row.grpc]);
+    const got = fromServiceError(sent);
+    assert.deepEqual(
+      [got.code, got.message, got.field, got.retryable],
+      [code, `about ${code}`, 'slots', row.retryable],
+    );
+  }
+});
+
+test("a not_leader error carries the leader's ID and address over gRPC", () => {
+  const error = new RemoteError('not_leader', 'not here', { leaderId: 'n2', leaderGrpcAddress: '10.0.0.2:9090' });
+  const got = fromServiceError(toServiceError(error));
+  assert.deepEqual([got.leaderId, got.leaderGrpcAddress], ['n2', '10.0.0.2:9090']);
+});
+
+test('the message of an unexpected exception is not sent to the gRPC client', () => {
+  const sent = toServiceError(new TypeError('password is hunter2'));
+  assert.equal(sent.code, status.INTERNAL);
+  assert.ok(!JSON.stringify([sent.message, sent.details, fromServiceError(sent).message]).includes('hunter2'));
+});
+
+test('a long error message is truncated to fit in the trailing metadata', () => {
+  const sent = toServiceError(new ZkraftError('internal', 'x'.repeat(100_000)));
+  const detail = sent.metadata.get(ERROR_DETAIL_KEY)[0];
+  assert.ok(detail instanceof Uint8Array && detail.length < 2_000);
+});
+
+test('fromServiceError maps a gRPC status without error details to a zkraft error code, such as UNAVAILABLE to coordinator_unavailable', () => {
+  const of = (code: number, details = 'x') =>
+    fromServiceError(Object.assign(new Error(details), { code, details, metadata: new Metadata() })).code;
+  assert.equal(of(status.UNAVAILABLE), 'coordinator_unavailable');
+  assert.equal(of(status.DEADLINE_EXCEEDED), 'request_timeout');
+  assert.equal(of(status.RESOURCE_EXHAUSTED, 'Received message larger than max (5 vs 4)'), 'body_too_large');
+  assert.equal(of(status.RESOURCE_EXHAUSTED), 'overloaded');
+  assert.equal(of(status.UNKNOWN), 'internal');
+  assert.equal(fromServiceError(undefined).code, 'internal');
+});
+
+test('a malformed gRPC error detail is decoded as an internal error', () => {
+  const metadata = new Metadata();
+  metadata.set(ERROR_DETAIL_KEY, Buffer.from([0xff, 0xff, 0xff]));
+  const broken = Object.assign(new Error('x'), { code: status.ABORTED, details: 'x', metadata });
+  assert.equal(fromServiceError(broken).code, 'internal');
+});

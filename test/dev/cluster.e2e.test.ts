@@ -1,0 +1,110 @@
+/** Tests `zkraft cluster up`, `status` and `down` on one shared cluster. The tests run in order. */
+import assert from 'node:assert/strict';
+import { getPriority } from 'node:os';
+import { after, before, describe, it } from 'node:test';
+import { createClient, type Task } from '../../src/client/index.ts';
+import type { Frame } from '../../src/ops/top/index.ts';
+import { zkraft } from '../support/cli.ts';
+import { ClusterUnderTest } from '../support/cluster.ts';
+import { FULL_SIZE } from '../support/scale.ts';
+
+const LEAVES = Array.from({ length: 16 }, (_, i) => BigInt(101 + i));
+
+describe('zkraft cluster', () => {
+  let cluster: ClusterUnderTest;
+  let firstTaskId: string;
+  before(async () => {
+    cluster = await ClusterUnderTest.start(4);
+  });
+  after(() => cluster?.remove());
+
+  const submit = (leafIndex: number, extra: object = {}) =>
+    createClient({ url: cluster.gatewayUrl }).submitMerkleTask({ leaves: LEAVES, leafIndex, depth: 4, ...extra });
+  const waitForTask = (taskId: string): Promise<Task> =>
+    createClient({ url: cluster.gatewayUrl }).waitForTask(taskId, { timeoutMs: 60_000 });
+
+  it('zkraft cluster status lists every process and the leader, and the gateway, coordinators and workers have descending CPU priorities', async () => {
+    const { leader, processes } = await cluster.healthy();
+    assert.deepEqual(
+      processes.map(({ name }) => name),
+      ['coordinator-1', 'coordinator-2', 'coordinator-3', 'gateway', 'worker-1', 'worker-2'],
+    );
+    assert.match(leader ?? '', /^coordinator-[123]$/);
+    const niceness = new Map(processes.map(({ name, pid }) => [name, getPriority(pid)]));
+    const nicenessOf = (name: string): number => niceness.get(name) ?? Number.NaN;
+    const expected = [0, 2, 5].map((increment) => Math.min(19, getPriority() + increment));
+    assert.deepEqual(['gateway', 'coordinator-3', 'worker-2'].map(nicenessOf), expected);
+    const humanReadable = await zkraft(['cluster', 'status', '--dir', cluster.dir]);
+    assert.equal(humanReadable.code, 0, humanReadable.stdout);
+    assert.match(humanReadable.stdout, /^PROCESS +PID +HEALTH +ADDRESS +ACTIVITY/m);
+    assert.match(humanReadable.stdout, /^coordinator-\d +\d+ +ok .*Leader, term \d+, applied \d+, 2 workers/m);
+  });
+
+  it('zkraft top --dir finds all processes and lists the workers over mutual TLS', async () => {
+    const result = await zkraft(['top', '--dir', cluster.dir, '--once', '--json', '--interval', '300ms']);
+    assert.equal(result.code, 0, result.stdout + result.stderr);
+    const { leader, coordinators, gateways, peers, workers } = result.json() as unknown as Frame;
+    assert.match(leader ?? '', /^coordinator-[123]$/);
+    assert.deepEqual([coordinators.length, peers.length, gateways.map(({ health }) => health)], [3, 2, ['ok']]);
+    assert.deepEqual(
+      workers.list.map(({ id, state, health }) => [id, state, health]),
+      [
+        ['worker-1', 'active', 'ok'],
+        ['worker-2', 'active', 'ok'],
+      ],
+    );
+  });
+
+  it('the local cluster proves a submitted task', async () => {
+    firstTaskId = (await submit(3)).taskId;
+    const task = await waitForTask(firstTaskId);
+    assert.equal(task.status, 'completed', task.error);
+  });
+
+  it('the local cluster restarts a killed leader and continues to prove tasks', async () => {
+    const leader = await cluster.leader();
+    process.kill(leader.pid, 'SIGKILL');
+    const { taskId } = await submit(4, { fresh: true });
+    assert.equal((await waitForTask(taskId)).status, 'completed');
+    const { processes } = await cluster.healthy();
+    const restarted = processes.find(({ name }) => name === leader.name);
+    assert.notEqual(restarted?.pid, leader.pid);
+  });
+
+  it('the Raft port accepts a Raft certificate, and rejects a worker certificate or a plaintext connection', async () => {
+    const certs = (caName: 'raft' | 'grpc', name: string) => ({
+      COORDINATOR_RAFT_CA_FILE: `${cluster.dir}/certs/${caName}/ca.crt`,
+      COORDINATOR_RAFT_CERT_FILE: `${cluster.dir}/certs/${caName}/${name}.crt`,
+      COORDINATOR_RAFT_KEY_FILE: `${cluster.dir}/certs/${caName}/${name}.key`,
+    });
+    const raft = `127.0.0.1:${cluster.firstPort + 30}`;
+    const peers = await zkraft(['raft', 'list-peers', '--address', raft, '--json'], certs('raft', 'coordinator-1'));
+    assert.equal(peers.code, 0, peers.stdout);
+    assert.equal((peers.json().peers as unknown[]).length, 3);
+    const plain = await zkraft(['raft', 'list-peers', '--address', raft, '--json']);
+    assert.notEqual(plain.code, 0, 'a plaintext connection must be rejected');
+    const worker = await zkraft(['raft', 'list-peers', '--address', raft, '--json'], certs('grpc', 'worker-1'));
+    assert.notEqual(worker.code, 0, 'a worker certificate must be rejected');
+  });
+
+  it('zkraft cluster up rejects a directory in which a cluster is already running', async () => {
+    const second = await zkraft(['cluster', 'up', '--dir', cluster.dir, '--json']);
+    assert.equal(second.code, 4, second.stdout);
+    assert.match(second.stdout, /already_running/);
+  });
+
+  it('"cluster down" stops a cluster whose supervisor was killed', async () => {
+    await cluster.killSupervisor();
+    const down = await zkraft(['cluster', 'down', '--dir', cluster.dir, '--json']);
+    assert.equal(down.code, 0, down.stdout);
+    assert.equal((await zkraft(['cluster', 'status', '--dir', cluster.dir])).code, 4);
+  });
+
+  if (FULL_SIZE) {
+    it('"cluster up" restarts a stopped cluster with its tasks intact', async () => {
+      await cluster.up('--depths', '4');
+      assert.equal((await waitForTask(firstTaskId)).status, 'completed');
+      assert.equal(await cluster.stop(), 0);
+    });
+  }
+});

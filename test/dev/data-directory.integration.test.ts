@@ -1,0 +1,40 @@
+/** Tests the master key file of `zkraft dev` and `zkraft cluster up`. */
+import assert from 'node:assert/strict';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { it } from 'node:test';
+import { encryptionKeyFile, openStoreWithKeyFile } from '../../src/dev/data-directory.ts';
+import { generateMasterKey } from '../../src/store/index.ts';
+import { HOUR_MS } from '../store/support.ts';
+import { startTestPostgres } from '../support/postgres.ts';
+import { sampleTask } from '../support/store-samples.ts';
+
+it('a new data directory gets an owner-only master key file, and a lost, wrong or malformed key file is an error', async (t) => {
+  const dir = mkdtempSync(join(tmpdir(), 'zkraft-key-file-'));
+  t.after(() => rmSync(dir, { recursive: true }));
+  const postgres = await startTestPostgres();
+  t.after(() => postgres.stop());
+  const options = { connectionString: await postgres.createDatabase(), statementTimeoutMs: HOUR_MS };
+  const insert = async (): Promise<string> => {
+    const store = await openStoreWithKeyFile(dir, options);
+    return (await store.insert(sampleTask('task')).finally(() => store.close())).task.id;
+  };
+  const id = await insert();
+  const file = encryptionKeyFile(dir);
+  assert.equal(statSync(file).mode & 0o777, 0o600);
+  const key = readFileSync(file, 'utf8');
+
+  rmSync(file);
+  await assert.rejects(insert, { code: 'encryption_key_missing', message: /encryption\.key is missing; restore/ });
+  assert.deepEqual(readdirSync(dir), []);
+  writeFileSync(file, generateMasterKey());
+  await assert.rejects(insert, { code: 'encryption_key_wrong' });
+  writeFileSync(file, key + key.slice(1));
+  await assert.rejects(
+    insert,
+    ({ message }: Error) => /key 2 .*64 hex/.test(message) && !message.includes(key.slice(1, 20)),
+  );
+  writeFileSync(file, `${generateMasterKey()}\r\n${key}`);
+  assert.equal(await insert(), id);
+});

@@ -1,0 +1,271 @@
+import assert from 'node:assert/strict';
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, describe, it } from 'node:test';
+import { groth16 } from 'snarkjs';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { eventually } from '../raft/node/cluster-fixture.ts';
+import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';
+import { type DevProcess, startDev, zkraft } from '../support/cli.ts';
+import { findProcesses, listeningSockets } from '../support/open-ports.ts';
+import { FULL_SIZE } from '../support/scale.ts';
+
+const dataDir = mkdtempSync(join(tmpdir(), 'zkraft-dev-'));
+const leaves = JSON.parse(readFileSync(join(PACKAGE_ROOT, 'examples/leaves.json'), 'utf8')) as string[];
+
+interface ResponseBody {
+  readonly [field: string]: unknown;
+  readonly task_id: string;
+  readonly status: string;
+  readonly proof: Parameters<typeof groth16.verify>[2];
+  readonly public_signals: string[];
+  readonly circuit_id: string;
+}
+
+describe('zkraft dev', () => {
+  let network: DevProcess;
+  const call = async (
+    path: string,
+    body?: unknown,
+    headers: Record<string, string> = {},
+  ): Promise<{ status: number; headers: Headers; body: ResponseBody }> => {
+    const response = await fetch(`${network.gatewayUrl}${path}`, {
+      ...(body === undefined
+        ? {}
+        : { method: 'POST', body: JSON.stringify(body), headers: { 'content-type': 'application/json', ...headers } }),
+    });
+    return { status: response.status, headers: response.headers, body: (await response.json()) as ResponseBody };
+  };
+  const finished = async (id: string): Promise<ResponseBody> => {
+    for (let tries = 0; tries < 12; tries++) {
+      const { body } = await call(`/api/v1/tasks/${id}?wait=20s`);
+      if (['completed', 'failed', 'cancelled'].includes(body.status)) return body;
+    }
+    throw new Error(`task ${id} did not finish`);
+  };
+
+  before(async () => {
+    network = await startDev(dataDir);
+  });
+  after(async () => {
+    await network?.stop();
+    // Terminate the worker threads of snarkjs, which would otherwise prevent the process from exiting.
+    await (globalThis as { curve_bn128?: { terminate(): Promise<void> } }).curve_bn128?.terminate();
+    rmSync(dataDir, { recursive: true, force: true });
+  });
+
+  it('zkraft dev produces proofs that snarkjs verifies with the key served by the gateway', async () => {
+    const submitted = await Promise.all(
+      [
+        { leaf_index: 0, depth: 4 },
+        { leaf_index: 11, depth: 8 },
+        { leaf_index: 3, external_hash: '0x2a' },
+      ].map((task) => call('/api/v1/tasks/merkle', { leaves, ...task })),
+    );
+    const results = [];
+    for (const { status, body } of submitted) {
+      assert.equal(status, 202);
+      results.push(await finished(body.task_id));
+    }
+    for (const result of results) {
+      assert.equal(result.status, 'completed', JSON.stringify(result));
+      const key = (await call(`/api/v1/circuits/${result.circuit_id}/verification-key`)).body;
+      assert.equal(await groth16.verify(key, result.public_signals, result.proof), true);
+      assert.equal(result.public_signals[0], result.merkle_root);
+      const other = [String(BigInt(result.public_signals[0] as string) + 1n), result.public_signals[1] as string];
+      assert.equal(await groth16.verify(key, other, result.proof), false);
+    }
+    assert.deepEqual(
+      results.map((r) => r.circuit_id),
+      ['merkle-4', 'merkle-8', 'merkle-8'],
+    );
+    assert.deepEqual(
+      results.map((r) => r.public_signals[1]),
+      ['0', '0', '42'],
+    );
+  });
+
+  it('clicking "Submit an example" on the gateway page submits a task and displays its proof', {
+    skip: skipWithoutBrowser,
+  }, async (t) => {
+    const browser = await launchBrowser();
+    t.after(() => browser.close());
+    const page = await browser.newPage();
+    page.setDefaultTimeout(120_000);
+    const errors: string[] = [];
+    page.on('console', (message) => message.type() === 'error' && errors.push(message.text()));
+    page.on('pageerror', (error) => errors.push(error.message));
+    page.on('request', (request) => {
+      if (!request.url().startsWith(network.gatewayUrl)) errors.push(`external request to ${request.url()}`);
+    });
+    const response = await page.goto(network.gatewayUrl);
+    assert.equal(response?.status(), 200);
+    assert.match(await page.title(), /zkraft/);
+    await page.getByRole('button', { name: 'Submit an example' }).click();
+    await page.getByRole('status').filter({ hasText: 'completed' }).waitFor();
+    assert.match((await page.locator('#result').textContent()) ?? '', /pi_a/);
+    assert.deepEqual(
+      errors.filter((text) => !/favicon/.test(text)),
+      [],
+    );
+  });
+
+  it('the gateway echoes the request ID of a submission', async () => {
+    const { body, headers } = await call(
+      '/api/v1/tasks/merkle',
+      { leaves, leaf_index: 9, depth: 4 },
+      { 'x-request-id': 'my-request-7' },
+    );
+    assert.equal(headers.get('x-request-id'), 'my-request-7');
+    assert.equal(body.request_id, 'my-request-7');
+    assert.equal((await finished(body.task_id)).status, 'completed');
+  });
+
+  it('the gateway returns the existing task for a duplicate request', async () => {
+    const first = await call('/api/v1/tasks/merkle', { leaves, leaf_index: 5, depth: 4 });
+    const second = await call('/api/v1/tasks/merkle', { depth: 4, leaf_index: 5, leaves });
+    assert.equal(second.status, 200);
+    assert.equal(second.headers.get('x-cache'), 'HIT');
+    assert.equal(second.body.task_id, first.body.task_id);
+  });
+
+  it('zkraft dev listens only on the ports that it reports at startup, all on the loopback address', (t) => {
+    const sockets = listeningSockets(network.pid);
+    if (sockets === undefined) return t.skip('needs /proc');
+    const documented = ['gateway_url', 'coordinator_url', 'worker_url'].map(
+      (name) => new URL(network.ready[name] as string).port,
+    );
+    const grpc = (network.ready.coordinator_grpc as string).split(':').at(-1) as string;
+    assert.deepEqual(sockets.sort(), [...documented, grpc].map((port) => `127.0.0.1:${port}`).sort());
+    const postgres = findProcesses(dataDir).filter((line) => / -D .*|postgres/.test(line) && !line.includes('main.js'));
+    for (const line of postgres) assert.deepEqual(listeningSockets(Number(line.split(' ')[0])) ?? [], [], line);
+  });
+
+  it('zkraft dev serves the health and metrics routes of every service', async () => {
+    for (const base of ['gateway_url', 'coordinator_url', 'worker_url']) {
+      for (const path of ['/livez', '/health', '/ready', '/metrics']) {
+        const response = await fetch(`${network.ready[base]}${path}`);
+        assert.equal(response.status, 200, `${base}${path}: ${await response.clone().text()}`);
+        await response.text();
+      }
+    }
+    const health = (await (await fetch(`${network.ready.coordinator_url}/health`)).json()) as {
+      raft: { state: string; is_leader: boolean };
+    };
+    assert.equal(health.raft.state, 'Leader');
+    assert.equal(health.raft.is_leader, true);
+  });
+
+  it('zkraft submit writes proof files that zkraft verify accepts, unless a public signal is altered', async () => {
+    const out = join(dataDir, 'out');
+    const args = [
+      'submit',
+      '--url',
+      network.gatewayUrl,
+      '--leaves',
+      'examples/leaves.json',
+      '--index',
+      '1,2',
+      '--depth',
+      '4',
+      '--out',
+      out,
+      '--json',
+    ];
+    const run = await zkraft(args);
+    assert.equal(run.code, 0, run.stderr);
+    const tasks = run.json().tasks as { task_id: string; status: string }[];
+    assert.deepEqual(
+      tasks.map((task) => task.status),
+      ['completed', 'completed'],
+    );
+    const dir = join(out, tasks[0]?.task_id as string);
+    const files = ['--vkey', join(dir, 'verification_key.json'), '--proof', join(dir, 'proof.json')];
+    assert.equal((await zkraft(['verify', ...files, '--public', join(dir, 'public.json')])).code, 0);
+    const mixed = await zkraft([
+      'verify',
+      ...files.slice(0, 2),
+      '--proof',
+      join(dir, 'proof.json'),
+      '--public',
+      writeForged(dir),
+    ]);
+    assert.equal(mixed.code, 3, `${mixed.stdout}${mixed.stderr}`);
+  });
+
+  it('zkraft submit --indices writes a valid proof for each batch item, in request order', async () => {
+    const out = join(dataDir, 'batch');
+    const where = ['--url', network.gatewayUrl, '--leaves', 'examples/leaves.json', '--depth', '4', '--out', out];
+    const run = await zkraft(['submit', ...where, '--indices', '5,0..3,5', '--json']);
+    assert.equal(run.code, 0, run.stderr);
+    const { task_id: id, results } = run.json() as { task_id: string; results: { leaf_index: number }[] };
+    assert.deepEqual(
+      results.map((result) => result.leaf_index),
+      [5, 0, 1, 2, 3, 5],
+    );
+    const batch = (await (await fetch(`${network.gatewayUrl}/api/v1/tasks/${id}`)).json()) as Record<string, unknown>;
+    assert.deepEqual([batch.status, (batch.counts as Record<string, number>).completed], ['completed', 6]);
+    const readJson = (path: string) => JSON.parse(readFileSync(join(out, id, path), 'utf8'));
+    const key = readJson('verification_key.json');
+    for (const position of results.keys()) {
+      assert.ok(await groth16.verify(key, readJson(`${position}/public.json`), readJson(`${position}/proof.json`)));
+    }
+  });
+
+  it('zkraft dev rejects a data directory that another instance is using', async () => {
+    const second = await zkraft(['dev', '--json', '--data-dir', dataDir, '--server-port', '0']);
+    assert.equal(second.code, 4, second.stdout + second.stderr);
+    assert.match(second.stdout, /already_running/);
+  });
+
+  it('zkraft dev completes an accepted task after SIGKILL and a restart', async () => {
+    const { body } = await call('/api/v1/tasks/merkle', { leaves, leaf_index: 7, depth: 4 });
+    await network.stop('SIGKILL');
+    network = await startDev(dataDir, [], [4]);
+    assert.equal((await finished(body.task_id)).status, 'completed');
+  });
+
+  if (FULL_SIZE) {
+    it('zkraft dev still has its tasks after SIGINT and a restart', async () => {
+      const before = await call('/api/v1/tasks/merkle', { leaves, leaf_index: 5, depth: 4 });
+      await network.stop('SIGINT');
+      network = await startDev(dataDir, [], [4]);
+      const again = await call('/api/v1/tasks/merkle', { leaves, leaf_index: 5, depth: 4 });
+      assert.equal(again.status, 200);
+      assert.equal(again.body.task_id, before.body.task_id);
+      assert.equal((await finished(again.body.task_id)).status, 'completed');
+    });
+  }
+
+  it('zkraft dev exits with 0 on SIGINT and leaves no processes running', async () => {
+    assert.equal((await network.stop('SIGINT')).code, 0);
+    await eventually(() => findProcesses(dataDir).length === 0);
+  });
+});
+
+describe('data directory with an older Raft format', () => {
+  for (const [command, flag, raftPath] of [
+    ['dev', '--data-dir', 'raft'],
+    ['cluster up', '--dir', 'coordinator-1/raft'],
+  ] as const) {
+    it(`zkraft ${command} rejects a data directory that has an older Raft format, and creates no files there`, async (t) => {
+      const dir = mkdtempSync(join(tmpdir(), 'zkraft-old-'));
+      t.after(() => rmSync(dir, { recursive: true, force: true }));
+      mkdirSync(join(dir, raftPath), { recursive: true });
+      writeFileSync(join(dir, raftPath, 'identity.json'), '{"version":2}');
+      const files = readdirSync(dir, { recursive: true });
+      const { code, stdout } = await zkraft([...command.split(' '), flag, dir, '--depths', '4', '--json']);
+      assert.equal(code, 2, stdout);
+      assert.match(stdout, /config_invalid.*older version of zkraft/s);
+      assert.deepEqual(readdirSync(dir, { recursive: true }), files);
+    });
+  }
+});
+
+function writeForged(dir: string): string {
+  const signals = JSON.parse(readFileSync(join(dir, 'public.json'), 'utf8')) as string[];
+  const path = join(dir, 'forged.json');
+  writeFileSync(path, JSON.stringify([String(BigInt(signals[0] as string) + 1n), signals[1]]));
+  return path;
+}

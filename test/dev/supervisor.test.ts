@@ -1,0 +1,73 @@
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { appendFileSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { getPriority, tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { it, type TestContext } from 'node:test';
+import { silentLogger } from '../../src/common/logging/index.ts';
+import { rotateLog, SupervisedProcess, setNiceness } from '../../src/dev/cluster/supervisor.ts';
+
+const READY = `process.stdout.write(JSON.stringify({ event: 'ready' }) + '\\n'); setInterval(() => {}, 1_000);`;
+
+it('stopping a supervised process kills it even if it is paused', async (t) => {
+  const dir = mkdtempSync(join(tmpdir(), 'supervised-'));
+  t.after(() => rmSync(dir, { recursive: true }));
+  const supervised = new SupervisedProcess({
+    name: 'paused',
+    command: process.execPath,
+    args: ['-e', READY],
+    env: process.env,
+    logFile: join(dir, 'log'),
+    logger: silentLogger,
+    onSpawn: () => {},
+    stopMsMax: 300,
+  });
+  await supervised.start();
+  const pid = supervised.pid as number;
+  process.kill(pid, 'SIGSTOP');
+  await supervised.stop();
+  assert.throws(() => process.kill(pid, 0), { code: 'ESRCH' });
+});
+
+it('rotateLog moves the contents of a log to FILE.1 only when the log exceeds the size limit', async (t) => {
+  const dir = mkdtempSync(join(tmpdir(), 'zkraft-log-'));
+  t.after(() => rmSync(dir, { recursive: true, force: true }));
+  const file = join(dir, 'gateway.log');
+  await rotateLog(file, 10);
+  writeFileSync(file, 'ten bytes.');
+  await rotateLog(file, 10);
+  assert.equal(readFileSync(file, 'utf8'), 'ten bytes.');
+  appendFileSync(file, 'more');
+  await rotateLog(file, 10);
+  appendFileSync(file, 'next');
+  assert.deepEqual([readFileSync(file, 'utf8'), readFileSync(`${file}.1`, 'utf8')], ['next', 'ten bytes.more']);
+});
+
+const AUTOGROUP = '/proc/self/autogroup';
+
+/** Spawns an idle process and returns its PID. Like a supervised process, the idle process runs in its own session. */
+function spawnSessionLeader(t: TestContext): number {
+  const child = spawn('sleep', ['60'], { detached: true, stdio: 'ignore' });
+  t.after(() => void child.kill('SIGKILL'));
+  return child.pid as number;
+}
+
+/**
+ * Reads the nice value of the process's session from /proc/PID/autogroup, which has the format "/autogroup-12 nice 5".
+ */
+const sessionNiceness = (pid: number): number =>
+  Number(readFileSync(AUTOGROUP.replace('self', String(pid)), 'utf8').split('nice ')[1]);
+
+it('concurrent setNiceness calls prioritize gateways over coordinators, and coordinators over workers', async (t) => {
+  const kinds = ['gateway', 'coordinator', 'worker', 'worker'] as const;
+  const pids = kinds.map(() => spawnSessionLeader(t));
+  await Promise.all(pids.map((pid, i) => setNiceness(pid, kinds[i] as (typeof kinds)[number])));
+  const own = getPriority();
+  const expected = [0, 2, 5, 5].map((steps) => Math.min(19, own + steps));
+  assert.deepEqual(pids.map(getPriority), expected);
+  if (existsSync(AUTOGROUP)) assert.deepEqual(pids.map(sessionNiceness), expected);
+});
+
+it('setNiceness ignores a process that does not exist', async () => {
+  await setNiceness(2 ** 22 + 1, 'worker');
+});

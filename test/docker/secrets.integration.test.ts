@@ -1,0 +1,202 @@
+/** Checks that docker/make-secrets.mjs generates the files, permissions and certificates that the deployments need. */
+import assert from 'node:assert/strict';
+import { createPrivateKey, X509Certificate } from 'node:crypto';
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, describe, it } from 'node:test';
+import { loadConfig } from '../../src/config/index.ts';
+import { writeCertificate } from '../../src/dev/certs/index.ts';
+import { masterKeysOf } from '../../src/launch/encryption.ts';
+import { configureRaftNode } from '../../src/launch/raft.ts';
+import { readCertificates, readTlsIdentity } from '../../src/launch/tls.ts';
+import { filesUnder } from '../repo/source-tree.ts';
+import { readCompose, secretsOf, zkraftServices } from './compose.ts';
+import { imageOf } from './dockerfile.ts';
+import { environmentOf, podsOf, readManifests, secretFilesOf } from './kubernetes.ts';
+import { filesNamed, makeSecrets, relocated } from './settings.ts';
+
+const dir = mkdtempSync(join(tmpdir(), 'zkraft-secrets-'));
+const secretsDir = join(dir, 'secrets');
+const SECRETS = ['admin-token', 'database-password', 'encryption-key', 'grafana-password', 'worker-token'];
+
+before(() => makeSecrets(secretsDir));
+after(() => rmSync(dir, { recursive: true, force: true }));
+
+const files = (at = secretsDir): string[] =>
+  readdirSync(at, { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile())
+    .map((entry) => join(entry.parentPath, entry.name).slice(at.length + 1))
+    .sort();
+const modeOf = (path: string): string => (statSync(path).mode & 0o777).toString(8);
+
+/**
+ * Asserts that a coordinator's or worker's certificates can be loaded, are signed by the configured CAs and match the
+ * service's ID. For a coordinator, `host` is the host name that the coordinator must advertise.
+ */
+function checkEndpoints(kind: string, env: Readonly<Record<string, string>>, host: string | undefined): void {
+  const config = loadConfig({ env });
+  assert.equal(masterKeysOf(config).length, kind === 'worker' ? 0 : 1, `number of master keys of a ${kind}`);
+  if (kind === 'coordinator') {
+    const id = config.get('coordinator.id');
+    configureRaftNode(config, { dir: config.get('coordinator.raft.raft_dir') }, () => {});
+    const grpc = readTlsIdentity(config, 'coordinator.tls_cert_file', 'coordinator.tls_key_file');
+    const raft = new X509Certificate(readFileSync(config.get('coordinator.raft.cert_file')));
+    const presented = new X509Certificate(grpc?.cert ?? '');
+    assert.equal(raft.subject, `CN=${id}`);
+    assert.ok(raft.verify(new X509Certificate(readFileSync(config.get('coordinator.raft.ca_file'))).publicKey));
+    assert.ok(
+      presented.verify(new X509Certificate(readCertificates(config, 'coordinator.tls_client_ca_file') ?? '').publicKey),
+    );
+    const advertised = config.get('coordinator.advertise_address').split(':')[0] ?? '';
+    assert.equal(advertised, host);
+    for (const name of [advertised, 'localhost'])
+      assert.ok(presented.checkHost(name), `the certificate of ${id} is not valid for ${name}`);
+    // A Raft certificate must not verify against the gRPC CA.
+    assert.ok(
+      !raft.verify(new X509Certificate(readCertificates(config, 'coordinator.tls_client_ca_file') ?? '').publicKey),
+    );
+    assert.ok(config.get('coordinator.worker_token').length >= 16);
+  } else {
+    const own = new X509Certificate(readTlsIdentity(config, 'worker.tls_cert_file', 'worker.tls_key_file')?.cert ?? '');
+    assert.ok(own.verify(new X509Certificate(readCertificates(config, 'worker.tls_ca_file') ?? '').publicKey));
+    const name = own.subject.replace('CN=', '');
+    const id = config.get('worker.id');
+    assert.ok(id === name || id.startsWith(`${name}-`), `worker ID ${id} does not match the certificate name ${name}`);
+  }
+}
+
+describe('make-secrets.mjs', () => {
+  it('make-secrets.mjs creates every secret that the Compose file references', () => {
+    const { secrets } = readCompose();
+    const created = files();
+    for (const [name, { file }] of Object.entries(secrets))
+      assert.ok(created.includes(file.replace('./secrets/', '')), name);
+  });
+
+  it('the generated passwords and tokens have 256 bits and are all different, even across two output directories', () => {
+    const again = join(dir, 'again');
+    makeSecrets(again);
+    const values = [secretsDir, again].flatMap((at) => SECRETS.map((name) => readFileSync(join(at, name), 'utf8')));
+    for (const value of values) assert.match(value, /^[0-9a-f]{64}$/);
+    assert.equal(new Set(values).size, values.length);
+  });
+
+  it('only the owner can access the secrets directory and the CA keys, and all other generated files have mode 444', () => {
+    assert.equal(modeOf(secretsDir), '700');
+    const keys = files().filter((path) => path.endsWith('ca.key'));
+    assert.deepEqual(keys, ['grpc/ca.key', 'raft/ca.key']);
+    for (const path of files()) assert.equal(modeOf(join(secretsDir, path)), keys.includes(path) ? '600' : '444', path);
+    const named = Object.values(readCompose().secrets).map(({ file }) => file);
+    assert.ok(named.every((file) => !file.endsWith('ca.key')));
+  });
+
+  it('a second run of make-secrets.mjs leaves the generated files unchanged', () => {
+    const before = files().map((path) => [path, readFileSync(join(secretsDir, path), 'utf8')]);
+    assert.match(makeSecrets(secretsDir), /^All secrets .* are up to date/);
+    assert.deepEqual(
+      files().map((path) => [path, readFileSync(join(secretsDir, path), 'utf8')]),
+      before,
+    );
+  });
+
+  it('make-secrets.mjs does not replace a lost master key, and makes a restored key readable in containers', () => {
+    const file = join(secretsDir, 'encryption-key');
+    const key = readFileSync(file);
+    rmSync(file);
+    assert.throws(() => makeSecrets(secretsDir), /encryption-key is missing.*restore the file/);
+    assert.ok(!existsSync(file));
+    writeFileSync(file, key, { mode: 0o600 });
+    makeSecrets(secretsDir);
+    assert.deepEqual([readFileSync(file), modeOf(file)], [key, '444']);
+  });
+
+  it('make-secrets.mjs reissues a certificate that is missing or expires within 60 days', async () => {
+    const at = (name: string): string => join(secretsDir, 'grpc', name);
+    const short = { dir: join(secretsDir, 'grpc'), force: true, now: new Date(), days: 59 };
+    await writeCertificate('worker-1', [], short);
+    rmSync(at('worker-2.crt'));
+    const kept = readFileSync(at('worker.crt'), 'utf8');
+    assert.match(makeSecrets(secretsDir), /: grpc\/worker-1\.crt, grpc\/worker-2\.crt\.$/m);
+    for (const name of ['worker-1', 'worker-2']) {
+      const certificate = new X509Certificate(readFileSync(at(`${name}.crt`)));
+      assert.ok(Date.parse(certificate.validTo) > Date.now() + 300 * 86_400_000);
+      assert.ok(certificate.checkPrivateKey(createPrivateKey(readFileSync(at(`${name}.key`)))));
+      assert.equal(modeOf(at(`${name}.key`)), '444');
+    }
+    assert.equal(readFileSync(at('worker.crt'), 'utf8'), kept);
+  });
+
+  it('the docker directory contains no key or certificate files outside docker/secrets', () => {
+    assert.ok(
+      filesUnder('docker').every((path) => !/\.(key|crt|pem)$/.test(path) || path.startsWith('docker/secrets/')),
+    );
+  });
+});
+
+describe('generated certificates', () => {
+  it('the generated certificates match the IDs of the Compose coordinators and workers, and the host names of the coordinators', () => {
+    const compose = readCompose();
+    let count = 0;
+    for (const [name, service] of zkraftServices(compose)) {
+      if (!/^(coordinator|worker)-/.test(name)) continue;
+      const hostPaths = new Map(
+        [...secretsOf(compose, service)].map(([inside, file]) => [
+          inside,
+          join(secretsDir, file.replace('./secrets/', '')),
+        ]),
+      );
+      const env = { ...imageOf(service.build?.target ?? '').env, ...service.environment };
+      checkEndpoints(service.build?.target ?? '', relocated(env, hostPaths), name);
+      count += 1;
+    }
+    assert.equal(count, 5);
+  });
+
+  it('the generated certificates match the IDs of the Kubernetes coordinators and workers, and the host names of the coordinators', () => {
+    const manifests = readManifests();
+    // For each Secret that the kubectl commands in docker/README.md create, maps its keys to the generated files.
+    const sources: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+      database: { password: 'database-password' },
+      encryption: { key: 'encryption-key' },
+      tokens: { 'worker-token': 'worker-token', 'admin-token': 'admin-token' },
+      'raft-certs': contents('raft'),
+      'grpc-certs': contents('grpc'),
+    };
+    let count = 0;
+    for (const { owner, spec, container } of podsOf(manifests)) {
+      const kind = owner.metadata.name;
+      const names = kind === 'coordinator' ? [1, 2, 3].map((n) => `coordinator-${n}`) : [`${kind}-7c9d-x2x4z`];
+      for (const name of names) {
+        const env = environmentOf(container, manifests, name);
+        const mounted = secretFilesOf(spec, container, env, (secret) => Object.keys(sources[secret] ?? {}));
+        const hostPaths = new Map(
+          [...mounted].map(([path, location]) => {
+            const [secret = '', key = ''] = location.split('/');
+            return [path, join(secretsDir, sources[secret]?.[key] ?? 'missing')];
+          }),
+        );
+        const expected = filesNamed(env);
+        assert.deepEqual(
+          expected.filter((path) => !hostPaths.has(path)),
+          [],
+          name,
+        );
+        // A pod must mount only the files named in its settings. This keeps CA keys and unneeded private keys out of
+        // the pod.
+        assert.deepEqual([...hostPaths.keys()].sort(), [...expected].sort(), name);
+        if (kind !== 'coordinator' && kind !== 'worker') continue;
+        checkEndpoints(kind, relocated({ ...imageOf(kind).env, ...env }, hostPaths), `${name}.coordinators`);
+        count += 1;
+      }
+    }
+    assert.equal(count, 4);
+  });
+});
+
+const contents = (caName: string): Record<string, string> =>
+  Object.fromEntries(
+    readdirSync(join(secretsDir, caName))
+      .filter((name) => name !== 'ca.key')
+      .map((name) => [name, `${caName}/${name}`]),
+  );

@@ -1,0 +1,94 @@
+import assert from 'node:assert/strict';
+import { after, describe, it } from 'node:test';
+import { R, toHex } from '../../src/common/index.ts';
+import { parseProveRequest } from '../../src/gateway/prove-request.ts';
+import type { CircuitVersion } from '../../src/store/types.ts';
+import { PRODUCT_MANIFEST } from '../support/hostile-calculators.ts';
+import { get, type JsonResponse, memoryArtifacts, testGateway } from './support.ts';
+
+const artifacts = memoryArtifacts();
+const merkle = (await artifacts.circuits.findVersion(undefined, 'merkle-8')) as CircuitVersion;
+const product = { ...merkle, circuitId: 'product', digest: 'a'.repeat(64), manifest: PRODUCT_MANIFEST };
+artifacts.circuits.findVersion = async (_owner, id, version) =>
+  [merkle, product].find(({ circuitId, digest }) => circuitId === id && digest === (version ?? digest));
+const { gateway } = await testGateway({ artifacts, bodyLimitBytes: 1024 });
+after(() => gateway.close());
+
+async function prove(body: object): Promise<JsonResponse> {
+  const response = await fetch(`${gateway.url}/api/v1/tasks/prove`, {
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify({ circuit_id: 'product', ...body }),
+  });
+  return { status: response.status, headers: response.headers, json: await response.json() };
+}
+
+const SECRET = '987654321987';
+const input = { a: 6, b: SECRET };
+
+describe('POST /tasks/prove', () => {
+  it('the gateway deduplicates equal inputs in different notations, and the task has a circuit version but no Merkle root', async () => {
+    const first = await prove({ input });
+    const same = await prove({ input: { b: [Number(SECRET)], a: '0x6' }, circuit_version: product.digest });
+    assert.deepEqual([first.status, same.status, same.json.task_id], [202, 200, first.json.task_id]);
+    assert.equal((await prove({ input: { ...input, b: 1 } })).status, 202);
+    assert.equal((await prove({ input, expected_public_signals: ['1', 6] })).status, 202);
+    const { json } = await get(gateway.url, `/api/v1/tasks/${first.json.task_id}`);
+    assert.deepEqual(
+      [json.circuit_type, json.circuit_version, json.merkle_root],
+      ['custom', product.digest, undefined],
+    );
+  });
+
+  it('the idempotency hash depends on the circuit, inputs and expected signals, but not on the notation of the inputs', async () => {
+    const deps = { circuits: { forTask: async () => product }, inputBytesMax: 1024 };
+    const hashOf = async (body: object) =>
+      toHex((await parseProveRequest({ circuit_id: 'product', ...body }, 'owner', deps)).hash);
+    const bodies = [
+      { input },
+      { inputs: [input] },
+      { input: { ...input, b: 1 } },
+      { input, circuit_id: 'other' },
+      { input, circuit_version: product.digest },
+      { input, expected_public_signals: ['1', null] },
+    ];
+    assert.equal(new Set(await Promise.all(bodies.map(hashOf))).size, bodies.length);
+    assert.equal(await hashOf({ input: { b: SECRET, a: '6' } }), await hashOf({ input }));
+  });
+
+  it('the gateway accepts inputs near the size limit, although the request exceeds the body limits of other routes', async () => {
+    const inputs = [String(R - 1n), 1].map((value) => ({ a: 1, b: new Array(32_700).fill(value) }));
+    const { json } = await prove({ inputs, expected_public_signals: [null, ['1', null]] });
+    assert.equal((await get(gateway.url, `/api/v1/tasks/${json.task_id}`)).json.size, 2);
+  });
+
+  it('the error for an invalid request states the reason and quotes no input values', async () => {
+    for (const [body, code, message] of [
+      [{}, 'invalid_request', /exactly one of input/],
+      [{ input, inputs: [input] }, 'invalid_request', /exactly one of input/],
+      [{ input: [SECRET] }, 'invalid_input', /object/],
+      [{ input: { b: SECRET } }, 'invalid_input', /public input a is missing/],
+      [{ inputs: [input, { a: [1, 2] }] }, 'invalid_input', /^inputs\[1\]: a has 2 values/],
+      [{ input: { a: 1, b: 2 ** 53 } }, 'invalid_input', /not a safe integer/],
+      [{ input: { a: 1, b: `${SECRET}x` } }, 'invalid_input', /b is not an integer/],
+      [{ input: { a: String(R) } }, 'invalid_input', /not below r/],
+      [{ input: { a: 1, š: 1 } }, 'invalid_input', /name is malformed/],
+      [{ input: { a: 1, p: { x: 1 }, 'p.x': 2 } }, 'invalid_input', /p.x is given twice/],
+      [{ input: { a: 1, b: new Array(32_768).fill(0) } }, 'invalid_input', /task_input_bytes_max/],
+      [{ input: { b: new Array(200_000).fill(0) } }, 'invalid_request', /200000 values/],
+      [{ input: { b: '0'.repeat(3 * 2 ** 20) } }, 'body_too_large', /3145728/],
+      [{ input, expected_public_signals: [null, '5'] }, 'public_signals_mismatch', /public signal 1 /],
+      [{ input, expected_public_signals: ['1'] }, 'invalid_input', /has 2 public signals/],
+      [{ input, expected_public_signals: [2 ** 53, null] }, 'invalid_input', /not a field element/],
+      [{ inputs: [input], expected_public_signals: ['1', null] }, 'invalid_request', /one list per input/],
+      [{ inputs: [input, input], expected_public_signals: ['1', null] }, 'invalid_request', /must have a list/],
+      [{ input, circuit_id: 'merkle-8' }, 'invalid_request', /tasks\/merkle/],
+      [{ input, circuit_version: 'b'.repeat(64) }, 'circuit_not_found', /version/],
+    ] as const) {
+      const { json } = await prove(body);
+      assert.equal(json.code, code, json.error);
+      assert.match(json.error, message);
+      assert.ok(!json.error.includes(SECRET));
+    }
+  });
+});

@@ -1,0 +1,308 @@
+/** Tests uploads, cleanup, downloads and backup checks, with files in PostgreSQL and in a real S3 server. */
+import assert from 'node:assert/strict';
+import { randomBytes, randomUUID } from 'node:crypto';
+import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { connect } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { buffer } from 'node:stream/consumers';
+import { after, before, describe, type TestContext, test } from 'node:test';
+import { Client } from 'pg';
+import { fromHex, sha256Hex, type ZkraftError } from '../../src/common/index.ts';
+import type { GatewayOptions } from '../../src/gateway/index.ts';
+import { createBackup, type RestoreBackupOptions, restoreBackup } from '../../src/ops/backup/index.ts';
+import { type S3Options, UPLOAD_PART_BYTES } from '../../src/store/index.ts';
+import { systemClock } from '../../src/worker/clock.ts';
+import { download } from '../../src/worker/download.ts';
+import { eventually, openTestStore } from '../store/support.ts';
+import { listeningSockets } from '../support/open-ports.ts';
+import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { S3_SKIP, startS3, type TestS3 } from '../support/s3.ts';
+import { FULL_SIZE } from '../support/scale.ts';
+import { upload } from '../support/uploads.ts';
+import { type JsonResponse, testGateway } from './support.ts';
+
+const dir = mkdtempSync(join(tmpdir(), 'zkraft-test-uploads-'));
+const newPath = (): string => join(dir, randomUUID());
+const content = randomBytes(300_000);
+const file = { digest: sha256Hex(content), bytes: content.length };
+const { digest } = file;
+let postgres: TestPostgres;
+
+before(async () => {
+  postgres = await startTestPostgres();
+});
+after(async () => {
+  await postgres?.stop();
+  rmSync(dir, { recursive: true, force: true });
+});
+
+async function open(t: TestContext, s3?: S3Options, url?: string) {
+  const connectionString = url ?? (await postgres.createDatabase());
+  const store = await openTestStore({ connectionString, s3, maxConnections: 3 });
+  const database = new Client({ connectionString });
+  await database.connect();
+  t.after(() => Promise.all([store.close(), database.end()]));
+  const { uploads } = store;
+  const { blobs } = store.artifacts;
+  return {
+    connectionString,
+    database,
+    uploads,
+    blobs,
+    count: async (table: string) => (await database.query(`SELECT FROM ${table}`)).rowCount,
+    add: async (owner: string, bytes = content) => uploads.commit(owner, await upload(store, owner, bytes), newPath()),
+    /** Registers a circuit for the owner `alice`, with `content` as the circuit's only file. */
+    async register() {
+      const manifest = '{"circuitId":"c","owner":"alice"}';
+      const version = fromHex(await blobs.put(Buffer.from(manifest)));
+      await database.query(
+        `INSERT INTO circuit_versions (digest, owner, circuit_id, manifest) VALUES ($1, 'alice', 'c', $2)`,
+        [version, manifest],
+      );
+      await database.query('INSERT INTO circuit_files VALUES ($1, $2)', [version, fromHex(digest)]);
+    },
+    async cleanUpAfter(hours: number) {
+      await database.query(`UPDATE uploads SET used_at = used_at - $1 * interval '1 hour'`, [hours]);
+      while (await uploads.removeUnused());
+    },
+    /** Starts a gateway that accepts each owner's name as that owner's API key. */
+    async serve(options: Partial<GatewayOptions> = {}) {
+      const keys = ['alice', 'bob'].map((name) => ({ name, sha256: sha256Hex(name) }));
+      const { gateway } = await testGateway({ uploads, authentication: { mode: 'keys', keys }, ...options });
+      t.after(() => gateway.close());
+      const call = async (
+        method: string,
+        path: string,
+        body?: object,
+        owner = 'alice',
+      ): Promise<JsonResponse['json']> => {
+        const isPart = body instanceof Uint8Array;
+        const response = await fetch(`${gateway.url}/api/v1/uploads${path}`, {
+          method,
+          headers: {
+            authorization: `Bearer ${owner}`,
+            'content-type': `application/${isPart ? 'octet-stream' : 'json'}`,
+          },
+          body: isPart ? new Uint8Array(body) : JSON.stringify(body),
+        });
+        return response.json();
+      };
+      return { port: gateway.port, call };
+    },
+  };
+}
+
+function commonTests(s3: () => S3Options | undefined): void {
+  test('an upload accepts parts in any order and through different gateways, and becomes a blob when committed', async (t) => {
+    const { uploads, blobs, serve } = await open(t, s3());
+    const [first, second] = [await serve(), await serve()];
+    const large = randomBytes(UPLOAD_PART_BYTES + 5);
+    const body = { digest: sha256Hex(large), bytes: large.length };
+    const [started, again] = await Promise.all([first, second].map(({ call }) => call('POST', '', body)));
+    assert.deepEqual([started.upload_id, started.missing_parts], [again.upload_id, [0, 1]]);
+    const parts = `/${started.upload_id}/parts`;
+    await first.call('PUT', `${parts}/1`, large.subarray(started.part_bytes));
+    assert.deepEqual((await second.call('POST', '', body)).missing_parts, [0]);
+    await assert.rejects(uploads.requireComplete('alice', body.digest), { code: 'upload_incomplete' });
+    await second.call('PUT', `${parts}/0`, large.subarray(0, started.part_bytes));
+    assert.equal(await blobs.has(body.digest), false);
+    const path = newPath();
+    await uploads.commit('alice', body.digest, path);
+    assert.ok(readFileSync(path).equals(large));
+    assert.equal((await first.call('PUT', `${parts}/1`, Buffer.alloc(5))).success, true);
+    assert.deepEqual(await buffer(blobs.read(body.digest, large.length - 9)), large.subarray(-9));
+  });
+
+  test("an owner cannot corrupt, obtain or detect another owner's file by supplying the file's digest", async (t) => {
+    const { uploads, blobs, add } = await open(t, s3());
+    const forge = async (): Promise<void> => {
+      assert.deepEqual((await uploads.start('bob', file, Infinity)).missingParts, [0]);
+      await upload({ uploads }, 'bob', Buffer.alloc(file.bytes), digest);
+      const path = newPath();
+      await assert.rejects(uploads.commit('bob', digest, path), { code: 'upload_digest_mismatch' });
+      assert.equal(existsSync(path), false);
+    };
+    await forge();
+    assert.equal(await blobs.has(digest), false);
+    await add('alice');
+    await assert.rejects(uploads.commit('bob', digest, newPath()), { code: 'upload_not_found' });
+    await forge();
+    await add('alice');
+    assert.ok(content.equals(await blobs.get(digest)));
+  });
+
+  test('the gateway limits concurrent part uploads per owner, and an interrupted part can be sent again', async (t) => {
+    const { uploads, serve } = await open(t, s3());
+    const { port, call } = await serve();
+    const path = `/${(await call('POST', '', file)).upload_id}/parts/0`;
+    const { mock } = t.mock.method(uploads, 'writePart');
+    const sockets = Array.from({ length: 4 }, () => connect(port, '127.0.0.1').on('error', () => {}));
+    for (const socket of sockets) {
+      socket.write(`PUT /api/v1/uploads${path} HTTP/1.1\r\nHost: h\r\nAuthorization: Bearer alice\r\n`);
+      socket.write(`Content-Type: application/octet-stream\r\nContent-Length: ${file.bytes}\r\n\r\n`);
+      socket.write(content.subarray(0, -1_000));
+    }
+    await eventually(() => assert.equal(mock.callCount(), 4));
+    const writes = mock.calls.map(({ result }) => result as Promise<void>);
+    assert.equal((await call('PUT', path, content)).code, 'rate_limited');
+    assert.equal((await call('PUT', path, content, 'bob')).code, 'upload_not_found');
+    for (const socket of sockets) socket.destroy();
+    for (const write of writes) await assert.rejects(write, { code: 'invalid_request' });
+    assert.deepEqual((await call('POST', '', file)).missing_parts, [0]);
+    await call('PUT', path, content);
+    await uploads.commit('alice', digest, newPath());
+  });
+}
+
+describe('uploads to PostgreSQL', () => {
+  commonTests(() => undefined);
+
+  test('the gateway rejects invalid parts and conflicting file sizes, and lets only the owner delete an upload', async (t) => {
+    const { call } = await (await open(t)).serve();
+    const path = `/${(await call('POST', '', file)).upload_id}`;
+    assert.match((await call('PUT', `${path}/parts/1`, content)).error, /from 0 to 0/);
+    assert.match((await call('PUT', `${path}/parts/0`, content.subarray(1))).error, /Content-Length of 300000/);
+    assert.equal((await call('PUT', `${path}/parts/0`, {})).code, 'unsupported_media_type');
+    assert.match((await call('POST', '', { digest, bytes: 1 })).error, /same digest but 300000 bytes/);
+    assert.equal((await call('DELETE', path, undefined, 'bob')).code, 'upload_not_found');
+    assert.equal((await call('DELETE', path)).success, true);
+    assert.equal((await call('PUT', `${path}/parts/0`, content)).code, 'upload_not_found');
+    assert.equal((await call('POST', '', { digest, bytes: 5 * 2 ** 30 })).missing_parts.length, 640);
+  });
+
+  test("the quota counts each of an owner's uploads and circuit files once, also for concurrent requests", async (t) => {
+    const { add, register, cleanUpAfter, serve } = await open(t);
+    const { call } = await serve({ uploadLimits: { ownerBytesMax: file.bytes + 10 } });
+    await add('alice');
+    await register();
+    await cleanUpAfter(25);
+    const small = (name: string, owner?: string) => call('POST', '', { digest: sha256Hex(name), bytes: 10 }, owner);
+    const codes = (await Promise.all([small('a'), small('b'), small('c')])).map(({ code }) => code);
+    assert.deepEqual(codes.sort(), ['storage_quota_exceeded', 'storage_quota_exceeded', undefined]);
+    assert.equal((await call('POST', '', file)).success, true);
+    assert.equal((await small('d', 'bob')).success, true);
+  });
+
+  test('maintenance keeps a blob only while an upload or a circuit refers to it', async (t) => {
+    const { add, register, cleanUpAfter, blobs, database, count, serve } = await open(t);
+    await add('bob');
+    await add('alice');
+    await cleanUpAfter(23);
+    await register();
+    await cleanUpAfter(2);
+    assert.deepEqual([await count('uploads'), await count('blob_objects')], [0, 2]);
+    assert.ok(content.equals(await blobs.get(digest)));
+    await database.query('DELETE FROM circuit_files');
+    await serve({ maintenanceIntervalMs: 20 });
+    // Only the manifest remains.
+    await eventually(async () => assert.equal(await count('blob_objects'), 1));
+    assert.equal(await blobs.has(digest), false);
+  });
+});
+
+describe('uploads to S3', { skip: S3_SKIP }, () => {
+  let s3: TestS3;
+  before(async () => {
+    s3 = await startS3();
+  });
+  after(() => s3?.stop());
+
+  commonTests(() => s3.options);
+
+  test('the S3 test server listens only on loopback', { skip: process.platform !== 'linux' }, () => {
+    const hosts = listeningSockets(s3.pid)?.map((address) => address.split(':')[0]);
+    assert.deepEqual(hosts, Array(8).fill('127.0.0.1'));
+  });
+
+  test('blobs in PostgreSQL stay readable after S3 is enabled, and a blob stored with put() is readable without S3', async (t) => {
+    const without = await open(t);
+    const earlier = await without.add('alice', randomBytes(9));
+    const { add, blobs } = await open(t, s3.options, without.connectionString);
+    assert.equal((await blobs.get(earlier.digest)).length, 9);
+    await add('alice');
+    await assert.rejects(without.blobs.get(digest), { code: 'storage_unavailable', field: 's3.bucket' });
+    await blobs.put(content);
+    await add('bob');
+    assert.ok(content.equals(await without.blobs.get(digest)));
+  });
+
+  test('maintenance deletes unused objects and aborts stale multipart uploads', async (t) => {
+    const { add, uploads, cleanUpAfter, count } = await open(t, { ...s3.options, prefix: 'cleanup/' });
+    const query = { Bucket: s3.options.bucket, Prefix: 'cleanup/' };
+    const stored = async () => [
+      (await s3.client.listObjectsV2(query)).Contents?.length ?? 0,
+      (await s3.client.listMultipartUploads(query)).Uploads?.length ?? 0,
+      await count('blob_objects'),
+    ];
+    await add('alice');
+    await upload({ uploads }, 'bob', content);
+    assert.deepEqual(await stored(), [1, 1, 2]);
+    await cleanUpAfter(25);
+    assert.deepEqual(await stored(), [0, 0, 0]);
+  });
+
+  test('an S3 error names the setting to check, and a client that is sending a part receives storage_unavailable', async (t) => {
+    const { connectionString, uploads } = await open(t, s3.options);
+    const { id } = await uploads.start('alice', { digest, bytes: UPLOAD_PART_BYTES }, Infinity);
+    for (const [field, change] of Object.entries({
+      's3.endpoint': { endpoint: 'http://127.0.0.1:1' },
+      's3.access_key_id': { credentials: { accessKeyId: 'wrong', secretAccessKey: 'wrong' } },
+    })) {
+      const broken = await open(t, { ...s3.options, ...change }, connectionString);
+      await assert.rejects(broken.uploads.start('bob', file, Infinity), { code: 'storage_unavailable', field });
+      const { call } = await broken.serve();
+      assert.equal((await call('PUT', `/${id}/parts/0`, Buffer.alloc(UPLOAD_PART_BYTES))).code, 'storage_unavailable');
+    }
+    await uploads.commit('bob', await upload({ uploads }, 'bob', content), newPath());
+  });
+
+  test('a worker resumes a download with a new URL when the previous URL has expired, and omits URLs from errors', async (t) => {
+    const { add, blobs } = await open(t, s3.options);
+    await add('alice');
+    const anHourAgo = Date.now() - 3_600_000;
+    t.mock.timers.enable({ apis: ['Date'], now: anHourAgo });
+    const expired = await blobs.downloadUrl?.(digest);
+    t.mock.timers.reset();
+    const urls = ['', expired, await blobs.downloadUrl?.(digest)];
+    const errors: ZkraftError[] = [];
+    const received = await download(
+      {
+        digest,
+        bytesMax: file.bytes,
+        async *open() {
+          yield { totalBytes: BigInt(file.bytes), chunk: content.subarray(0, 1_000), url: urls.shift() as string };
+        },
+        signal: t.signal,
+        backoff: { initialMs: 1, capMs: 1 },
+        clock: systemClock,
+        random: () => 0,
+        onResume: (_, error) => errors.push(error),
+      },
+      buffer,
+    );
+    assert.ok(received.equals(content));
+    assert.match(errors.join(), /HTTP 403/);
+    assert.doesNotMatch(errors.join(), /X-Amz|127\.0/);
+  });
+
+  test('a restore checks that the S3 objects listed in the backup exist, and a new upload replaces a lost object', async (t) => {
+    const { add, register, blobs, connectionString } = await open(t, s3.options);
+    await add('alice');
+    await register();
+    const common = { raftDir: undefined, env: process.env };
+    const { dir: from, manifest } = await createBackup({ ...common, to: newPath(), database: { connectionString } });
+    const restore = async (options: Partial<RestoreBackupOptions>) => {
+      const database = { connectionString: await postgres.createDatabase({ migrated: false }) };
+      await restoreBackup({ ...common, from, only: undefined, database, forceNewCluster: false, ...options });
+    };
+    await assert.rejects(restore({}), { code: 'config_invalid', message: /circuit files in S3/ });
+    if (FULL_SIZE) await restore({ s3: s3.options });
+    await s3.client.deleteObject({ Bucket: s3.options.bucket, Key: manifest.database?.s3_keys[0] });
+    await assert.rejects(restore({ s3: s3.options }), { code: 'artifact_not_found', message: /lacks 1 of the 1/ });
+    if (FULL_SIZE) await restore({ skipS3Check: true });
+    await assert.rejects(blobs.get(digest), { code: 'artifact_not_found' });
+    await add('alice');
+    assert.ok(content.equals(await blobs.get(digest)));
+  });
+});

@@ -1,0 +1,339 @@
+/**
+ * Runs a gateway, a coordinator and workers as separate processes, and tests their observability: task event history,
+ * request IDs in logs, `zkraft top` and the health routes.
+ */
+
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, describe, it } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { freePort, PACKAGE_ROOT } from '../../src/common/index.ts';
+import type { Frame } from '../../src/ops/top/index.ts';
+import { type ServiceProcess, startService, zkraft } from '../support/cli.ts';
+import { type DedicatedPostgres, startDedicatedPostgres } from '../support/postgres.ts';
+import { putMerkleKeys } from '../support/shared-keys.ts';
+
+const DEPTH = '4';
+const WAIT_MS = 60_000;
+
+let postgres: DedicatedPostgres;
+let databaseUrl: string;
+let coordinator: ServiceProcess;
+let gateway: ServiceProcess;
+const dir = mkdtempSync(join(tmpdir(), 'zkraft-processes-'));
+const workers = new Map<string, ServiceProcess>();
+
+const env = () => ({ DATABASE_URL: databaseUrl });
+const logOf = (name: string): string => join(dir, `${name}.log`);
+const logging = (name: string): string[] => ['--logging-format', 'json', '--logging-output', logOf(name)];
+
+async function startCoordinator(grpcPort: string): Promise<ServiceProcess> {
+  const ports = ['--coordinator-grpc-port', grpcPort, '--coordinator-http-port', '0'];
+  const times = ['--coordinator-heartbeat-interval', '300ms', '--coordinator-heartbeat-timeout', '8s'];
+  const raftFlags = ['--coordinator-raft-raft-dir', join(dir, 'raft'), '--coordinator-raft-raft-port', '0'];
+  return await startService('coordinator', [...ports, ...times, ...raftFlags, ...logging('coordinator')], env());
+}
+
+async function startWorker(id: string, workerEnv: NodeJS.ProcessEnv = {}): Promise<ServiceProcess> {
+  const where = ['--worker-coordinator-address', coordinator.ready.grpc as string, '--data-dir', join(dir, id)];
+  const args = ['--worker-id', id, '--worker-concurrency', '1', '--metrics-port', '0', ...where, ...logging(id)];
+  const worker = await startService('worker', args, workerEnv);
+  workers.set(id, worker);
+  return worker;
+}
+
+async function until(condition: () => boolean | Promise<boolean>, description: string): Promise<void> {
+  const deadline = Date.now() + WAIT_MS;
+  while (!(await condition())) {
+    if (Date.now() > deadline) throw new Error(`timed out waiting until ${description}`);
+    await sleep(20);
+  }
+}
+
+/** Returns the entries of a process's log that have the given request ID. */
+function logged(name: string, requestId: string): Record<string, unknown>[] {
+  if (!existsSync(logOf(name))) return [];
+  return readFileSync(logOf(name), 'utf8')
+    .split('\n')
+    .filter((line) => line.endsWith('}'))
+    .map((line) => JSON.parse(line) as Record<string, unknown>)
+    .filter((line) => line.request_id === requestId);
+}
+const messages = (name: string, requestId: string): unknown[] => logged(name, requestId).map(({ msg }) => msg);
+
+before(async () => {
+  postgres = await startDedicatedPostgres();
+  databaseUrl = await postgres.createDatabase();
+  await putMerkleKeys(join(dir, 'keys', 'artifacts'), [Number(DEPTH)]);
+  const setup = await zkraft(['setup', '--depth', DEPTH, '--publish', '--data-dir', join(dir, 'keys')], env());
+  assert.equal(setup.code, 0, setup.stdout + setup.stderr);
+  coordinator = await startCoordinator(String(await freePort()));
+  gateway = await startService('gateway', ['--server-port', '0', ...logging('gateway')], env());
+});
+after(async () => {
+  await Promise.all([...workers.values(), gateway, coordinator].map((service) => service?.stop()));
+  await postgres?.stop();
+  rmSync(dir, { recursive: true, force: true });
+});
+
+describe('a task retried after its worker was killed', () => {
+  const requestId = 'retried-task-1';
+  let taskId: string;
+
+  before(async () => {
+    const first = await startWorker('first', {
+      NODE_OPTIONS: `--import ${new URL('./die-on-task.mjs', import.meta.url)}`,
+    });
+    const response = await fetch(`${gateway.ready.http}/api/v1/tasks/merkle`, {
+      method: 'POST',
+      headers: { 'content-type': 'application/json', 'x-request-id': requestId },
+      body: JSON.stringify({
+        leaves: JSON.parse(readFileSync(join(PACKAGE_ROOT, 'examples/leaves.json'), 'utf8')),
+        leaf_index: 3,
+        depth: Number(DEPTH),
+      }),
+    });
+    assert.equal(response.status, 202);
+    taskId = ((await response.json()) as { task_id: string }).task_id;
+    await until(() => messages('first', requestId).includes('task accepted'), 'the first worker has the task');
+    await first.stop('SIGKILL');
+    workers.delete('first');
+    await startWorker('second');
+    await until(async () => {
+      const result = await fetch(`${gateway.ready.http}/api/v1/tasks/${taskId}?wait=5s`);
+      return ((await result.json()) as { status: string }).status === 'completed';
+    }, 'the second worker completes the task');
+    await until(
+      () => messages('second', requestId).includes('the coordinator acknowledged the task result'),
+      'the worker has the response',
+    );
+  });
+
+  it('zkraft tasks show prints the submitter and each attempt with its worker, time and failure reason', async () => {
+    const result = await zkraft(['tasks', 'show', taskId], env());
+    assert.equal(result.code, 0, result.stdout + result.stderr);
+    const at = String.raw`\d{4}-\d\d-\d\dT[\d:.]+Z`;
+    assert.match(result.stdout, new RegExp(`${at} +submitted .*by anonymous, request ${requestId}`));
+    assert.match(result.stdout, /assigned +1 +first/);
+    assert.match(result.stdout, /retry_scheduled +1 +first .*lease_expired/);
+    assert.match(result.stdout, /assigned +2 +second/);
+    assert.match(result.stdout, new RegExp(`${at} +completed +2 +second`));
+  });
+
+  it('zkraft tasks show --json lists the events in chronological order', async () => {
+    const result = await zkraft(['tasks', 'show', taskId, '--json'], env());
+    const { task, events } = result.json() as {
+      task: Record<string, unknown>;
+      events: {
+        at: string;
+        kind: string;
+        attempt: number;
+        worker_id: string;
+        code: string | null;
+        message: string | null;
+      }[];
+    };
+    assert.deepEqual(
+      [task.owner, task.request_id, task.status, task.attempt],
+      ['anonymous', requestId, 'completed', 2],
+    );
+    const transitions = events.filter(({ kind }) => kind !== 'started');
+    assert.deepEqual(
+      transitions.map(({ kind, attempt, worker_id, code }) => [kind, attempt, worker_id, code]),
+      [
+        ['assigned', 1, 'first', null],
+        ['retry_scheduled', 1, 'first', 'lease_expired'],
+        ['assigned', 2, 'second', null],
+        ['completed', 2, 'second', null],
+      ],
+    );
+    assert.match(transitions[1]?.message ?? '', /no heartbeat for 8000 ms|did not renew the lease/);
+    const times = events.map(({ at }) => Date.parse(at));
+    assert.deepEqual(
+      times,
+      [...times].sort((a, b) => a - b),
+    );
+    assert.ok(times.every((time) => time >= performance.timeOrigin && time <= Date.now()));
+  });
+
+  it('the gateway, coordinator and workers all log a task with the request ID of its submission', async () => {
+    const expected: Record<string, string[]> = {
+      gateway: ['task submitted'],
+      coordinator: ['task leased', 'task retry scheduled', 'proof verified and accepted'],
+      first: ['task accepted'],
+      second: [
+        'task accepted',
+        'generating a proof',
+        'proof generated',
+        'the coordinator acknowledged the task result',
+      ],
+    };
+    for (const [name, events] of Object.entries(expected)) {
+      const output = messages(name, requestId);
+      assert.deepEqual(
+        events.filter((event) => !output.includes(event)),
+        [],
+        `${name} logged: ${output.join(', ')}`,
+      );
+    }
+    const leased = logged('coordinator', requestId).filter(({ msg }) => msg === 'task leased');
+    assert.deepEqual(
+      leased.map(({ worker_id, attempt, task_id }) => [worker_id, attempt, task_id]),
+      [
+        ['first', 1, taskId],
+        ['second', 2, taskId],
+      ],
+    );
+    const again = logged('coordinator', requestId).find(({ msg }) => msg === 'task retry scheduled');
+    assert.equal(again?.code, 'lease_expired');
+  });
+});
+
+describe('zkraft top', () => {
+  const targets = (): string[] => [
+    ...['--coordinator', coordinator.ready.http as string, '--gateway', gateway.ready.http as string],
+    ...['--worker', workers.get('second')?.ready.http as string],
+  ];
+  /** Runs `zkraft top` until its output satisfies `isDone`, then sends SIGINT and returns the output. */
+  async function topUntil(
+    args: readonly string[],
+    isDone: (output: string) => boolean,
+    description: string,
+  ): Promise<string> {
+    const command = [join(PACKAGE_ROOT, 'dist/src/cli/main.js'), 'top', ...args];
+    const child = spawn(process.execPath, command, { stdio: ['ignore', 'pipe', 'inherit'] });
+    let output = '';
+    child.stdout.on('data', (chunk: Buffer) => {
+      output += chunk.toString();
+    });
+    const code = new Promise<number | null>((done) => child.once('exit', (ended) => done(ended)));
+    try {
+      await until(() => isDone(output), description);
+    } finally {
+      child.kill('SIGINT');
+    }
+    assert.equal(await code, 0);
+    return output;
+  }
+  const submit = async (): Promise<void> => {
+    const response = await fetch(`${gateway.ready.http}/api/v1/tasks/merkle`, {
+      method: 'POST',
+      headers: { 'content-type': 'application/json' },
+      body: JSON.stringify({
+        leaves: JSON.parse(readFileSync(join(PACKAGE_ROOT, 'examples/leaves.json'), 'utf8')),
+        leaf_index: 1,
+        depth: Number(DEPTH),
+        fresh: true,
+      }),
+    });
+    assert.equal(response.status, 202);
+  };
+
+  it('zkraft top --once reports the leader, the database status and the workers', async () => {
+    const result = await zkraft(['top', ...targets(), '--interval', '300ms', '--once', '--json']);
+    assert.equal(result.code, 0, result.stdout + result.stderr);
+    const frame = result.json() as unknown as Frame;
+    assert.equal(frame.leader, 'coordinator-1');
+    assert.equal(frame.database, 'ok');
+    assert.deepEqual(
+      frame.coordinators.map(({ state, health, lag_entries, workers: count }) => [state, health, lag_entries, count]),
+      [['Leader', 'ok', 0, 1]],
+    );
+    assert.ok((frame.interval_s ?? 0) >= 0.25);
+    assert.deepEqual(
+      frame.workers.list.map(({ id, state, slots, health }) => [id, state, slots, health]),
+      [['second', 'active', 1, 'ok']],
+    );
+    assert.equal(frame.workers.problem, null);
+  });
+
+  it('zkraft top reports submission, lease, completion and per-worker rates', async () => {
+    const framesOf = (output: string): Frame[] =>
+      output
+        .split('\n')
+        .filter((line) => line.endsWith('}'))
+        .map((line) => JSON.parse(line) as Frame);
+    let isSubmitted = false;
+    const output = await topUntil(
+      [...targets(), '--interval', '500ms', '--json'],
+      (text) => {
+        const frames = framesOf(text);
+        if (frames.length > 0 && !isSubmitted) {
+          isSubmitted = true;
+          void submit();
+        }
+        // A frame is one refresh of `zkraft top`. The services are scraped separately, so they can report the task in
+        // different frames.
+        return (
+          frames.some(({ workers: { list } }) => (list[0]?.tasks_per_s ?? 0) > 0) &&
+          frames.some(({ throughput }) => (throughput.submitted_per_s ?? 0) > 0) &&
+          frames.some(({ throughput }) => (throughput.completed_per_s ?? 0) > 0)
+        );
+      },
+      'the frames show a completed task',
+    );
+    const frames = framesOf(output);
+    assert.equal(frames[0]?.throughput.completed_per_s, null, 'the first frame cannot have rates');
+    for (const name of ['submitted_per_s', 'leased_per_s', 'completed_per_s', 'task_s'] as const) {
+      assert.ok(
+        frames.some(({ throughput }) => (throughput[name] ?? 0) > 0),
+        name,
+      );
+    }
+    assert.ok(frames.some(({ queue }) => (queue.wait_s ?? 0) > 0));
+  });
+
+  it('zkraft top tolerates an unavailable process, writes plain text to a pipe and exits with 0 on SIGINT', async () => {
+    const output = await topUntil(
+      ['--coordinator', 'http://127.0.0.1:1', ...targets().slice(2), '--interval', '200ms'],
+      (text) => (text.match(/^zkraft {2}/gm) ?? []).length >= 3,
+      'three frames are printed',
+    );
+    assert.match(output, /unavailable +http:\/\/127\.0\.0\.1:1$/m);
+    assert.match(output, /leader none {2}database ok/);
+    assert.ok(!output.includes('\u001b'), 'piped output must not contain escape sequences');
+  });
+});
+
+describe('/livez, /health and /ready', () => {
+  const statuses = async (service: ServiceProcess): Promise<number[]> =>
+    await Promise.all(
+      ['/livez', '/health', '/ready'].map(async (path) => (await fetch(`${service.ready.http}${path}`)).status),
+    );
+  const becomes = async (service: ServiceProcess, expected: readonly number[], description: string): Promise<void> => {
+    await until(async () => String(await statuses(service)) === String(expected), `${description} returns ${expected}`);
+  };
+  const READY = [200, 200, 200];
+  const NOT_READY = [200, 503, 503];
+  let worker: ServiceProcess;
+  before(async () => {
+    worker = workers.get('second') ?? (await startWorker('second'));
+  });
+
+  it('/livez, /health and /ready return 200 from every service in a healthy network', async () => {
+    for (const service of [gateway, coordinator, worker]) await becomes(service, READY, 'each service');
+  });
+
+  it('the health routes report the gateway and coordinator as live but not ready during a database outage', async () => {
+    await postgres.kill();
+    await becomes(gateway, NOT_READY, 'gateway');
+    await becomes(coordinator, NOT_READY, 'coordinator');
+    assert.deepEqual(await statuses(worker), READY);
+    await postgres.restart();
+    await becomes(gateway, READY, 'gateway');
+    await becomes(coordinator, READY, 'coordinator');
+  });
+
+  it('the health routes report the worker as live but not ready, and the gateway as ready, while the coordinator is stopped', async () => {
+    const port = coordinator.ready.grpc?.split(':').at(-1) as string;
+    await coordinator.stop();
+    await becomes(worker, NOT_READY, 'worker');
+    assert.deepEqual(await statuses(gateway), READY);
+    coordinator = await startCoordinator(port);
+    await becomes(coordinator, READY, 'coordinator');
+    await becomes(worker, READY, 'worker');
+  });
+});

@@ -1,0 +1,467 @@
+/**
+ * Mutants: deliberate bugs that the tests must detect. The test whose title contains `[mutant:ID]` must fail when the
+ * mutant with that ID is applied.
+ */
+export interface Edit {
+  readonly file: string;
+  /** Code that occurs exactly once in the file. A space matches any run of white space. */
+  readonly find: string;
+  readonly replace: string;
+}
+
+export interface Mutant {
+  readonly id: string;
+  readonly description: string;
+  readonly edits: readonly Edit[];
+}
+
+export const MUTANTS: readonly Mutant[] = [
+  {
+    id: 'vote-not-persisted',
+    description: 'A node does not persist its vote, so it can vote again in the same term after a restart.',
+    edits: [
+      {
+        file: 'src/raft/storage/staged-batch.ts',
+        find: 'this.hardState = { term, vote, commit };',
+        replace: 'this.hardState = { ...now, term, commit };',
+      },
+    ],
+  },
+  {
+    id: 'acknowledged-before-fsync',
+    description: 'A follower acknowledges entries before they are durable.',
+    edits: [
+      {
+        file: 'src/raft/core/raft.ts',
+        find: 'if (SENT_AFTER_WRITE.has(body.type)) {',
+        replace: "if (SENT_AFTER_WRITE.has(body.type) && (to === this.id || body.type !== 'append-response')) {",
+      },
+    ],
+  },
+  {
+    id: 'old-term-committed-by-count',
+    description: 'A leader commits an entry of an earlier term by counting replicas (Figure 8 of the Raft paper).',
+    edits: [
+      {
+        file: 'src/raft/core/log.ts',
+        find: 'if (id.index <= this.#committed || !this.matches(id)) return false;',
+        replace: 'if (id.index <= this.#committed) return false;',
+      },
+    ],
+  },
+  {
+    id: 'up-to-date-check-skipped',
+    description: 'A node votes for a candidate whose log is less up to date than its own.',
+    edits: [
+      {
+        file: 'src/raft/core/election.ts',
+        find: 'const granted = canVote && raft.log.isUpToDate(last);',
+        replace: 'const granted = canVote && last.index >= 0;',
+      },
+    ],
+  },
+  {
+    id: 'two-votes-per-term',
+    description: 'A node votes for several candidates in one term.',
+    edits: [
+      {
+        file: 'src/raft/core/election.ts',
+        find: "raft.vote === from || (raft.vote === NO_NODE && raft.lead === NO_NODE) || (type === 'pre-vote' && term > raft.term);",
+        replace: "raft.vote === from || raft.lead === NO_NODE || (type === 'pre-vote' && term > raft.term);",
+      },
+      { file: 'src/raft/storage/staged-batch.ts', find: 'now.vote === 0 || vote === now.vote', replace: 'true' },
+    ],
+  },
+  {
+    id: 'commit-not-capped',
+    description: 'A follower commits beyond the last entry of an append request.',
+    edits: [
+      {
+        file: 'src/raft/core/log.ts',
+        find: 'this.commitTo(Math.min(commit, last));',
+        replace: 'this.commitTo(commit);',
+      },
+    ],
+  },
+  {
+    id: 'stale-append-truncates',
+    description: 'A delayed append request truncates entries that the follower has since acknowledged.',
+    edits: [
+      {
+        file: 'src/raft/core/log.ts',
+        find: 'const conflict = entries.findIndex((entry) => !this.matches(entry)); if (conflict >= 0) this.append(entries.slice(conflict));',
+        replace: 'this.append(entries);',
+      },
+    ],
+  },
+  {
+    id: 'conf-change-too-early',
+    description: 'A new leader changes the membership before it has committed an entry in its term.',
+    edits: [
+      { file: 'src/raft/core/raft.ts', find: 'this.pendingConfIndex = this.log.lastIndex();', replace: '' },
+      {
+        file: 'src/raft/membership/changes.ts',
+        find: 'if (this.#options.state.appliedTerm !== status.term)',
+        replace: 'if (false)',
+      },
+    ],
+  },
+  {
+    id: 'joint-commit-by-one-half',
+    description: 'In a joint configuration, a majority of the incoming voters alone commits an entry.',
+    edits: [
+      {
+        file: 'src/raft/core/quorum.ts',
+        find: 'return Math.min(majorityIndex(jointVoters.voters, acknowledged), majorityIndex(jointVoters.outgoing, acknowledged));',
+        replace: 'return majorityIndex(jointVoters.voters, acknowledged);',
+      },
+    ],
+  },
+  {
+    id: 'read-index-without-commit-in-term',
+    description: 'A new leader serves reads before it has committed an entry in its term.',
+    edits: [
+      {
+        file: 'src/raft/core/reads.ts',
+        find: 'if (hasCommittedInTerm(raft)) start(raft, request); else raft.reads.defer(request);',
+        replace: 'start(raft, request);',
+      },
+    ],
+  },
+  {
+    id: 'read-index-without-quorum',
+    description: 'A leader serves reads without confirming its leadership with a quorum.',
+    edits: [
+      {
+        file: 'src/raft/core/reads.ts',
+        find: 'const isOnlyVoter = tracker.isSingleton && tracker.configuration.voters.has(id);',
+        replace: 'const isOnlyVoter = tracker.configuration.voters.has(id);',
+      },
+    ],
+  },
+  {
+    id: 'snapshot-keeps-conflicting-suffix',
+    description: 'A follower keeps a log that conflicts with a received snapshot.',
+    edits: [
+      {
+        file: 'src/raft/core/follower.ts',
+        find: 'if (raft.log.matches({ term, index })) {',
+        replace: 'if (raft.log.term(index) !== undefined) {',
+      },
+    ],
+  },
+  {
+    id: 'async-append-aba',
+    description: 'When a write of since-replaced entries completes, a node marks their replacements as durable.',
+    edits: [
+      {
+        file: 'src/raft/core/step.ts',
+        find: 'if (last !== undefined && term === raft.term) raft.log.stableTo(last);',
+        replace: 'if (last !== undefined) raft.log.stableTo(last);',
+      },
+      {
+        file: 'src/raft/core/log.ts',
+        find: 'if (id.index < this.#offset || this.#entries[id.index - this.#offset]?.term !== id.term) return false;',
+        replace: 'if (id.index < this.#offset || id.index >= this.#end) return false;',
+      },
+    ],
+  },
+  {
+    id: 'heartbeat-commit-not-capped',
+    description: 'A heartbeat makes a follower commit entries that are not known to match the log of the leader.',
+    edits: [
+      {
+        file: 'src/raft/core/follower.ts',
+        find: 'raft.log.commitTo(message.commit);',
+        replace: 'raft.log.commitTo(Math.min(message.commit, raft.log.lastIndex()));',
+      },
+      {
+        file: 'src/raft/core/replication.ts',
+        find: 'const commit: LogIndex = Math.min(progress.match, raft.log.committed);',
+        replace: 'const commit: LogIndex = raft.log.committed;',
+      },
+    ],
+  },
+  {
+    id: 'transfer-flag-survives',
+    description: 'A failed leadership transfer is never cleared, so the leader rejects all proposals.',
+    edits: [
+      {
+        file: 'src/raft/core/raft.ts',
+        find: 'this.#randomizeElectionTimeout(); this.transferee = NO_NODE; this.tracker.reset(this.id, this.log.lastIndex());',
+        replace: 'this.#randomizeElectionTimeout(); this.tracker.reset(this.id, this.log.lastIndex());',
+      },
+      {
+        file: 'src/raft/core/step.ts',
+        find: "if (raft.config.checkQuorum) checkQuorum(raft); raft.transferee = NO_NODE; if (raft.role !== 'leader') return;",
+        replace: "if (raft.config.checkQuorum) checkQuorum(raft); if (raft.role !== 'leader') return;",
+      },
+    ],
+  },
+  {
+    id: 'two-changes-at-once',
+    description: 'A membership change starts while another is in progress.',
+    edits: [
+      { file: 'src/raft/core/leader.ts', find: 'if (raft.pendingConfIndex > raft.log.applied)', replace: 'if (false)' },
+      { file: 'src/raft/membership/changes.ts', find: 'if (this.#isChanging) throw', replace: 'if (false) throw' },
+    ],
+  },
+  {
+    id: 'disk-stall-ignored',
+    description: 'A leader whose disk has stalled does not step down.',
+    edits: [
+      {
+        file: 'src/raft/node/driver.ts',
+        find: 'if (this.#disk.mayLead()) { this.#core.tick(); this.#leaderExit.tick(this.#core, this.#soft); } else this.#core.stepDown();',
+        replace: 'this.#disk.mayLead(); this.#core.tick(); this.#leaderExit.tick(this.#core, this.#soft);',
+      },
+    ],
+  },
+  {
+    id: 'votes-requested-too-early',
+    description: 'A candidate requests votes before its term is durable, so it can lead the same term twice.',
+    edits: [
+      {
+        file: 'src/raft/node/storage-writer.ts',
+        find: "const waits = ({ type }: Message): boolean => isWriting && type === 'vote';",
+        replace: "const waits = ({ type }: Message): boolean => isWriting && type === 'vote' && false;",
+      },
+    ],
+  },
+  {
+    id: 'invalid-proof-accepted',
+    description: 'The leader accepts a proof that fails verification.',
+    edits: [
+      { file: 'src/coordinator/service/verification.ts', find: 'return result.valid ?', replace: 'return true ?' },
+    ],
+  },
+  {
+    id: 'unknown-command-ignored',
+    description: 'A coordinator skips a committed command that it does not understand.',
+    edits: [
+      {
+        file: 'src/coordinator/state/apply.ts',
+        find: 'if (data.length === 0) {',
+        replace: 'if (decodeCommand(data) === undefined) {',
+      },
+    ],
+  },
+  {
+    id: 'fault-unconfirmed',
+    description: 'One worker can fail a task although another worker could confirm the fault.',
+    edits: [{ file: 'src/coordinator/service/faults.ts', find: 'able.every(', replace: 'able.some(' }],
+  },
+  {
+    id: 'fault-self-confirmed',
+    description: 'A worker can confirm its own fault report.',
+    edits: [
+      { file: 'src/coordinator/service/faults.ts', find: '&& failure.workerId !== report.workerId', replace: '' },
+    ],
+  },
+  {
+    id: 'input-fault-suspends',
+    description: 'Input faults suspend a circuit.',
+    edits: [{ file: 'src/coordinator/service/reports.ts', find: "fault === 'circuit' &&", replace: '' }],
+  },
+  {
+    id: 'one-worker-suspends',
+    description: 'Unconfirmed circuit faults suspend a circuit.',
+    edits: [{ file: 'src/coordinator/service/reports.ts', find: 'replica.state.workers.size === 1', replace: 'true' }],
+  },
+  {
+    id: 'built-in-suspended',
+    description: 'Circuit faults suspend a built-in circuit.',
+    edits: [{ file: 'src/coordinator/service/faults.ts', find: 'circuit.owner === undefined ||', replace: '' }],
+  },
+  {
+    id: 'input-fault-blamed',
+    description: 'An input fault lowers the reputation of the worker that reported it.',
+    edits: [{ file: 'src/coordinator/leader.ts', find: "event.fault === 'worker'", replace: 'true' }],
+  },
+  {
+    id: 'large-task-starved',
+    description: 'A large task reserves no worker.',
+    edits: [{ file: 'src/coordinator/scheduler/scheduler.ts', find: 'this.#reserve(task, pass);', replace: ';' }],
+  },
+  {
+    id: 'chunk-spans-owners',
+    description: 'The scheduler puts the tasks of different owners in one chunk.',
+    edits: [{ file: 'src/coordinator/scheduler/chunks.ts', find: 'row.groupKey', replace: 'row.circuitId' }],
+  },
+  {
+    id: 'public-signals-unchecked',
+    description: 'The leader accepts a proof for the public signals of another task.',
+    edits: [
+      {
+        file: 'src/coordinator/service/verification.ts',
+        find: '!kindOf(payload).matchesSignals(payload, values, names)',
+        replace: 'false',
+      },
+    ],
+  },
+  {
+    id: 'self-check-skipped',
+    description: 'The prover returns a proof without verifying it.',
+    edits: [
+      {
+        file: 'src/prover/pool/task-handler.ts',
+        find: 'if (!counted || !(await this.#backend(backend).verify(verificationKey, proof, publicSignals))) {',
+        replace: 'if (!counted && !(await this.#backend(backend).verify(verificationKey, proof, publicSignals))) {',
+      },
+    ],
+  },
+  {
+    id: 'zero-leaf-provable',
+    description: 'The circuit accepts the zero padding as a leaf.',
+    edits: [{ file: 'circuits/merkle/merkle-inclusion.circom', find: 'NonZero()(leaf);', replace: '' }],
+  },
+  {
+    id: 'path-bits-unconstrained',
+    description: 'The circuit does not constrain path bits to 0 or 1.',
+    edits: [{ file: 'circuits/merkle/merkle-inclusion.circom', find: 'pathBit * (1 - pathBit) === 0;', replace: '' }],
+  },
+  {
+    id: 'witness-logged',
+    description: 'The prover prints the log output of a circuit, which can contain private inputs.',
+    edits: [
+      {
+        file: 'src/prover/witness/index.ts',
+        find: 'writeBufferMessage: () => { this.#takeMessage(); },',
+        replace: 'writeBufferMessage: () => { console.log(this.#takeMessage()); },',
+      },
+    ],
+  },
+  {
+    id: 'lease-epoch-ignored',
+    description: 'The state machine accepts a report for an earlier lease epoch.',
+    edits: [
+      {
+        file: 'src/coordinator/state/model.ts',
+        find: 'a.attempt === b.attempt && a.epoch === b.epoch;',
+        replace: 'a.attempt === b.attempt;',
+      },
+      {
+        file: 'src/coordinator/state/model.ts',
+        find: 'const { workerId, attempt, epoch } = task; return workerId === lease.workerId && attempt === lease.attempt && epoch === lease.epoch ? task : undefined;',
+        replace:
+          'const { workerId, attempt } = task; return workerId === lease.workerId && attempt === lease.attempt ? task : undefined;',
+      },
+    ],
+  },
+  {
+    id: 'row-fence-ignored',
+    description: 'The projection overwrites the row of a finished task, or a row written from a later log entry.',
+    edits: [
+      {
+        file: 'src/store/scheduling.ts',
+        find: 'AND (tasks.fence_epoch, tasks.fence_index) < (moved.epoch, decided.fence_index)',
+        replace:
+          'AND (tasks.fence_epoch, tasks.fence_index) < (moved.epoch, decided.fence_index) OR tasks.id = decided.id',
+      },
+    ],
+  },
+  {
+    id: 'worker-key-unchecked',
+    description: "A worker can report on another worker's lease.",
+    edits: [
+      {
+        file: 'src/coordinator/service/reports.ts',
+        find: 'return worker === undefined || mayAct(worker, keyHash);',
+        replace: 'return worker === undefined || mayAct(worker, worker.keyHash || keyHash);',
+      },
+    ],
+  },
+  {
+    id: 'task-owner-unchecked',
+    description: "One owner can read another owner's task.",
+    edits: [
+      {
+        file: 'src/store/tasks.ts',
+        find: 'return row?.owner === owner ?',
+        replace: 'return row ?',
+      },
+    ],
+  },
+  {
+    id: 'group-crosses-owners',
+    description: 'Tasks of different owners share proving work.',
+    edits: [{ file: 'src/store/task-inputs.ts', find: "'task group', owner,", replace: "'task group'," }],
+  },
+  {
+    id: 'input-not-bound-to-task',
+    description: 'The encrypted input of one task is accepted for another task.',
+    edits: [
+      {
+        file: 'src/store/task-inputs.ts',
+        find: '(taskId: string): string =>',
+        replace: "(_id: string, taskId = ''): string =>",
+      },
+    ],
+  },
+  {
+    id: 'projection-races-deletion',
+    description: 'The projection writes an event for a task that is being deleted.',
+    edits: [{ file: 'src/store/scheduling.ts', find: ' FOR KEY SHARE SKIP LOCKED', replace: '' }],
+  },
+  {
+    id: 'path-root-unchecked',
+    description: 'The gateway accepts a Merkle path that does not lead to its root.',
+    edits: [{ file: 'src/gateway/merkle-request.ts', find: '=== path.root)', replace: '>= 0n)' }],
+  },
+  {
+    id: 'authentication-skipped',
+    description: 'The gateway serves requests without an API key.',
+    edits: [{ file: 'src/gateway/access.ts', find: "reply.header('www-authenticate', 'Bearer');", replace: 'return;' }],
+  },
+  {
+    id: 'signal-range-unchecked',
+    description: 'The verifier accepts a public signal that is not less than the scalar field order.',
+    edits: [
+      {
+        file: 'src/prover/formats/groth16-json.ts',
+        find: 'Array.from(json, (signal, i) => readFieldElement(',
+        replace: 'Array.from(json, (signal, i) => String(',
+      },
+    ],
+  },
+  {
+    id: 'carry-bound-off-by-one',
+    description: 'The kernel generator permits a carry that overflows.',
+    edits: [
+      {
+        file: 'scripts/kernels/ir.ts',
+        find: 'if (a.bias % DIGIT !== 0n || a.bias + a.lo < 0n || a.bias + a.hi >= WORD) {',
+        replace: 'if (a.bias % DIGIT !== 0n || a.bias + a.lo < 0n || a.bias + a.hi > WORD) {',
+      },
+    ],
+  },
+  {
+    id: 'deposed-leader-writes',
+    description: 'A deposed leader continues to write to the database.',
+    edits: [
+      {
+        file: 'src/coordinator/index.ts',
+        find: 'const deposed = leader.depose().catch((error: unknown) => {',
+        replace: 'const deposed = Promise.resolve().catch((error: unknown) => {',
+      },
+      {
+        file: 'src/coordinator/projection/projector.ts',
+        find: 'if (this.#needsClaim) { await this.claim(); this.#needsClaim = false;',
+        replace: 'if (this.#needsClaim) { this.#needsClaim = false;',
+      },
+    ],
+  },
+  {
+    id: 'cursor-moves-back',
+    description: 'A delayed write from a previous leader moves the projection cursor back.',
+    edits: [
+      {
+        file: 'src/store/scheduling.ts',
+        find: 'UPDATE cluster SET cursor = $4 WHERE cluster_id = $1 AND epoch = $2 AND cursor = $3 RETURNING epoch',
+        replace:
+          'UPDATE cluster SET cursor = $4 WHERE cluster_id = $1 AND epoch = $2 AND $3::bigint >= 0 RETURNING epoch',
+      },
+      { file: 'src/store/scheduling.ts', find: 'TERMINATE_OTHER_SESSIONS, [', replace: "'SELECT $1::text', [" },
+    ],
+  },
+];

@@ -1,0 +1,54 @@
+/** Tests exit handling and the libpq environment for pg_dump and pg_restore. */
+
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, it } from 'node:test';
+import { rootCertificates } from 'node:tls';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { libpqEnvironment, runPgTool } from '../../src/ops/backup/pg-tools.ts';
+
+describe('PostgreSQL tool execution', () => {
+  const run = (script: string, signal?: AbortSignal) =>
+    runPgTool({
+      path: process.execPath,
+      args: ['-e', script],
+      env: process.env,
+      code: 'restore_failed',
+      consequence: 'nothing changed',
+      signal,
+    });
+
+  it('runPgTool succeeds if the tool exits with code 0, even after cancellation was requested', async () => {
+    const controller = new AbortController();
+    const { child, exited } = run(
+      `process.on('SIGTERM', () => process.exit(0)); setInterval(() => {}, 1_000); console.log('ready')`,
+      controller.signal,
+    );
+    child.stdout?.once('data', () => controller.abort());
+    await exited;
+  });
+
+  it('runPgTool rejects with the code "cancelled" after an abort, and reports the tool\'s stderr output if the tool fails', async () => {
+    const controller = new AbortController();
+    const { child, exited } = run(`setInterval(() => {}, 1_000); console.log('ready')`, controller.signal);
+    child.stdout?.once('data', () => controller.abort());
+    await assert.rejects(exited, { code: 'cancelled' });
+    await assert.rejects(run(`console.error('no such role'); process.exit(3)`).exited, {
+      code: 'restore_failed',
+      message: /nothing changed\. Output:\nno such role/,
+    });
+  });
+
+  it("libpqEnvironment passes Node's trusted CAs to libpq in SSL mode verify-full, unless PGSSLROOTCERT is set", () => {
+    const extra = { NODE_EXTRA_CA_CERTS: join(PACKAGE_ROOT, 'LICENSE') };
+    const recorded = (sslMode: 'disable' | 'verify-full', base: NodeJS.ProcessEnv) =>
+      libpqEnvironment({ host: 'h', database: 'd', user: 'u', sslMode }, base).PGSSLROOTCERT;
+    assert.match(readFileSync(recorded('verify-full', extra) ?? '', 'utf8'), /BEGIN CERTIFICATE[\s\S]*MIT License/);
+    assert.equal(recorded('verify-full', { ...extra, PGSSLROOTCERT: '/etc/theirs.pem' }), '/etc/theirs.pem');
+    assert.equal(recorded('disable', extra), undefined);
+    const own = readFileSync(recorded('verify-full', { NODE_EXTRA_CA_CERTS: '/nowhere.pem' }) ?? '', 'utf8');
+    assert.equal(own.match(/BEGIN CERTIFICATE/g)?.length, rootCertificates.length);
+    assert.equal(recorded('disable', {}), undefined);
+  });
+});

@@ -1,0 +1,69 @@
+/** An application in a temporary directory that depends on the `npm pack` tarball of this checkout. */
+import { execFile } from 'node:child_process';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { promisify } from 'node:util';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
+
+/** Time after which a process is assumed to hang. */
+const HANG_TIMEOUT_MS = 480_000;
+
+export class Application {
+  readonly directory = mkdtempSync(join(tmpdir(), 'zkraft-application-'));
+
+  /** Installs the tarball and `packages` with npm, which needs the registry. */
+  async install(packages: readonly string[]): Promise<void> {
+    const flags = ['--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline'];
+    await this.#run('npm', ['install', ...flags, await this.#pack(), ...packages]);
+  }
+
+  /**
+   * Unpacks the tarball. Instead of installing `packages` and the tarball's dependencies, creates symbolic links to the
+   * copies in this checkout.
+   */
+  async link(packages: readonly string[]): Promise<void> {
+    const target = this.path('node_modules/zkraft');
+    mkdirSync(target, { recursive: true });
+    await this.#run('tar', ['-xzf', await this.#pack(), '-C', target, '--strip-components=1']);
+    const { dependencies } = JSON.parse(readFileSync(join(target, 'package.json'), 'utf8'));
+    for (const name of [...Object.keys(dependencies), ...packages]) {
+      const link = this.path(`node_modules/${name}`);
+      mkdirSync(dirname(link), { recursive: true });
+      symlinkSync(join(PACKAGE_ROOT, 'node_modules', name), link);
+    }
+  }
+
+  path(name: string): string {
+    return join(this.directory, name);
+  }
+
+  /** Writes a file and returns its path. */
+  write(name: string, contents: string | Uint8Array): string {
+    writeFileSync(this.path(name), contents);
+    return this.path(name);
+  }
+
+  /** Runs Node and returns its standard output. Rejects unless the process exits by itself with code 0. */
+  node(...args: string[]): Promise<string> {
+    return this.#run(process.execPath, args);
+  }
+
+  remove(): void {
+    rmSync(this.directory, { recursive: true, force: true });
+  }
+
+  async #pack(): Promise<string> {
+    this.write('package.json', '{}');
+    return this.path(await this.#run('npm', ['pack', PACKAGE_ROOT, '--ignore-scripts', '--silent']));
+  }
+
+  async #run(command: string, args: readonly string[]): Promise<string> {
+    const env = { ...process.env, ZKRAFT_THREADS: '2', FORCE_COLOR: '0' };
+    const options = { cwd: this.directory, env, timeout: HANG_TIMEOUT_MS };
+    const { stdout } = await promisify(execFile)(command, args, options).catch((error) => {
+      throw new Error(`${error.message}${error.stdout}`);
+    });
+    return stdout.trim();
+  }
+}

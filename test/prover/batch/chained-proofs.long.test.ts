@@ -1,0 +1,56 @@
+/**
+ * Tests long proof chains, in which each proof is computed incrementally from the previous one. Sampled proofs are
+ * compared with proofs that the wasm backend and the BigInt reference prover compute from scratch.
+ */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { R } from '../../../src/common/index.ts';
+import { parseWtns, parseZkey } from '../../../src/prover/formats/index.ts';
+import { type LeafBatch, type LeafCircuit, leafBatches, leafCircuit } from '../../support/leaf-batches.ts';
+import { proveGroth16Reference } from '../../support/reference-prover.ts';
+import { SeededRandom } from '../../support/seeded-random.ts';
+import { ProofHarness } from '../../support/wasm-proofs.ts';
+
+const random = new SeededRandom(2718);
+
+/** Proves the entire batch incrementally and compares every `interval`-th proof with a proof computed from scratch. */
+async function assertEqual(
+  fixture: ProofHarness,
+  circuit: LeafCircuit,
+  { name, leafIndices }: LeafBatch,
+  interval: number,
+): Promise<void> {
+  const chain = fixture.chain();
+  for (const [i, leafIndex] of leafIndices.entries()) {
+    const wtns = circuit.witness(leafIndex);
+    const blinding = { r: random.bigintBelow(R), s: random.bigintBelow(R) };
+    const proof = JSON.stringify(chain.prove(wtns, blinding).proof);
+    if (i % interval !== interval - 1) continue;
+    assert.equal(proof, JSON.stringify(fixture.proveFrom(wtns, blinding)), `${name}: item ${i}, leaf ${leafIndex}`);
+    // Compare only the last sample with the reference prover, which takes seconds per proof.
+    if (i + interval < leafIndices.length) continue;
+    const reference = proveGroth16Reference(parseZkey(circuit.zkey), parseWtns(wtns), blinding).proof;
+    assert.equal(proof, JSON.stringify(reference), `${name}: item ${i} differs from the reference proof`);
+  }
+  chain.end();
+}
+
+describe('long proof chains', () => {
+  it('sampled incremental proofs equal proofs computed from scratch for a full tree of 256 leaves', async () => {
+    const leaves = Array.from({ length: 256 }, (_, i) => BigInt(i + 1) ** 30n);
+    const circuit = await leafCircuit(leaves, 8);
+    const fixture = await ProofHarness.create('fma2', circuit.zkey, circuit.witness(0));
+    const [inOrder, anyOrder] = leafBatches(random, 256, 256) as [LeafBatch, LeafBatch];
+    await assertEqual(fixture, circuit, { ...inOrder, leafIndices: inOrder.leafIndices.slice(1) }, 3);
+    await assertEqual(fixture, circuit, anyOrder, 4);
+  });
+
+  const longest = 4_096;
+
+  it(`sampled incremental proofs equal proofs computed from scratch in batches of 256 and ${longest} items with repeated leaves`, async () => {
+    const circuit = await leafCircuit([5n, R - 1n, 7n, 8n], 2);
+    const fixture = await ProofHarness.create('fma2', circuit.zkey, circuit.witness(0));
+    for (const batch of leafBatches(random, 4, 256)) await assertEqual(fixture, circuit, batch, 4);
+    await assertEqual(fixture, circuit, leafBatches(random, 4, longest)[1] as LeafBatch, 16);
+  });
+});

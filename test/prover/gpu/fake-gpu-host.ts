@@ -1,0 +1,41 @@
+/** An in-process fake of `GpuHost` that hashes trees on the CPU and can simulate a crash or incorrect results. */
+import { closeSync, openSync } from 'node:fs';
+import { ZkraftError } from '../../../src/common/index.ts';
+import type { GpuHost } from '../../../src/prover/gpu/host/index.ts';
+import { levelAt, readNodes, writeNodes } from '../../../src/prover/gpu/tree/exchange-file.ts';
+import type { HashBlocksJob } from '../../../src/prover/gpu/tree/tree-hasher.ts';
+import { selectKernels } from '../../../src/prover/index.ts';
+import { LaneHasher } from '../../../src/prover/wasm/index.ts';
+
+export interface FakeGpuHost {
+  readonly host: GpuHost;
+  /** Number of leaves in each received job. */
+  readonly jobs: number[];
+}
+
+export async function createFakeGpuHost(
+  options: { readonly software?: boolean; readonly fails?: 'crash' | 'wrong' } = {},
+): Promise<FakeGpuHost> {
+  const { software = false, fails } = options;
+  const hasher = await LaneHasher.create((await selectKernels()).kernel);
+  const jobs: number[] = [];
+  const hashBlocks = (job: HashBlocksJob): void => {
+    const { path, count, heights } = job;
+    jobs.push(count);
+    if (fails === 'crash') {
+      throw new ZkraftError('prover_crashed', 'the GPU process ended');
+    }
+    const nodes = new Uint8Array(2 * count * 32);
+    const file = openSync(path, 'r+');
+    readNodes(file, nodes.subarray(0, count * 32), 0);
+    const level = (height: number) => nodes.subarray(levelAt(count, height) * 32, levelAt(count, height + 1) * 32);
+    for (let height = 1; height <= heights; height++) hasher.hashWords(level(height), level(height - 1));
+    // Corrupt all subtree roots, so that the CPU's check of the result fails whichever leaf it samples.
+    if (fails === 'wrong') nodes.fill(1, levelAt(count, heights) * 32);
+    writeNodes(file, nodes.subarray(count * 32), count);
+    closeSync(file);
+  };
+  const run = async (kind: string, job: unknown): Promise<unknown> =>
+    kind === 'report' ? { software } : hashBlocks(job as HashBlocksJob);
+  return { host: { run } as unknown as GpuHost, jobs };
+}

@@ -1,0 +1,103 @@
+import assert from 'node:assert/strict';
+import { mkdir, rm, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { after, before, describe, it } from 'node:test';
+import { narrowPoseidon } from '../../../src/prover/setup/compile.ts';
+import { compileCircuit, merkleSource } from '../../../src/prover/setup/index.ts';
+import { WitnessCalculator } from '../../../src/prover/witness/index.ts';
+import { isCodedError } from '../../support/coded-errors.ts';
+import { cachedCompile } from '../../support/compiled-circuits.ts';
+import { temporaryDir } from '../../support/merkle-circuits.ts';
+import { FULL_SIZE, scaled } from '../../support/scale.ts';
+
+const DEPTH = 2;
+
+describe('compileCircuit', () => {
+  let dir: string;
+  before(async () => {
+    dir = await temporaryDir();
+  });
+  after(() => rm(dir, { recursive: true, force: true }));
+
+  it('compileCircuit produces deterministic output without blocking the event loop', async () => {
+    const real = await cachedCompile(merkleSource(DEPTH));
+    let ticks = 0;
+    const timer = setInterval(() => ticks++, 10);
+    const again = await compileCircuit(merkleSource(DEPTH));
+    clearInterval(timer);
+    assert.ok(ticks > 10, `the timer fired only ${ticks} times during compilation`);
+    assert.deepEqual(Buffer.from(again.r1cs), Buffer.from(real.r1cs));
+    assert.deepEqual(Buffer.from(again.wasm), Buffer.from(real.wasm));
+    assert.equal(again.symbols, real.symbols);
+  });
+
+  // Compiling with all of circomlib's Poseidon constants is slow.
+  if (FULL_SIZE) {
+    it('compileCircuit produces the same constraints whether or not unused Poseidon constants are removed from circomlib', async () => {
+      const { poseidonInputs, ...full } = merkleSource(DEPTH);
+      assert.equal(poseidonInputs, 2);
+      const [narrow, wide] = [await cachedCompile(merkleSource(DEPTH)), await cachedCompile(full)];
+      assert.deepEqual(Buffer.from(narrow.r1cs), Buffer.from(wide.r1cs));
+      assert.equal(narrow.symbols, wide.symbols);
+      assert.ok(narrow.wasm.length < wide.wasm.length / 3, 'the calculator must omit the unused constants');
+      assert.equal(narrowPoseidon('/nonexistent', 2).size, 0);
+    });
+  }
+
+  it('compileCircuit resolves includes next to the source file, on the include paths and in circomlib', async () => {
+    await mkdir(join(dir, 'shared'));
+    await writeFile(
+      join(dir, 'half.circom'),
+      'pragma circom 2.1.6; template Half() { signal input a; signal output b; b <-- a / 2; b + b === a; }',
+    );
+    await writeFile(
+      join(dir, 'shared', 'one.circom'),
+      'pragma circom 2.1.6; template One() { signal output o; o <== 1; }',
+    );
+    const file = join(dir, 'my circuit.circom');
+    await writeFile(
+      file,
+      `pragma circom 2.1.6;
+include "half.circom"; include "one.circom"; include "comparators.circom";
+template Mine() {
+  signal input a; signal output less; signal output half;
+  half <== Half()(a); signal one <== One()(); less <== LessThan(8)([one, a]);
+}
+component main = Mine();`,
+    );
+    const { wasm, symbols } = await compileCircuit({ file, includePaths: [join(dir, 'shared')] });
+    const { values } = new WitnessCalculator(wasm).run({ a: '6' });
+    assert.equal(values[32], 1);
+    assert.equal(values[64], 3);
+    assert.match(symbols, /^1,1,\d+,main\.less$/m);
+  });
+
+  it("compileCircuit rejects invalid source code with an error that includes the compiler's diagnostics", async () => {
+    const main = 'component main = A();';
+    const cases: readonly (readonly [string, RegExp])[] = [
+      [`pragma circom 2.1.6; template A() { signal input a; a === ; } ${main}`, /illegal expression/],
+      [`pragma circom 2.1.6; include "nowhere.circom"; template A() {} ${main}`, /nowhere\.circom/],
+      [`pragma circom 2.1.6; template A() { signal input a; signal output b; b <== a * a * a; } ${main}`, /quadratic/i],
+      ['pragma circom 2.1.6; template A() {}', /main/],
+      ['', /main|pragma/],
+    ];
+    for (const [text, pattern] of scaled(cases.slice(0, 2), cases))
+      await assert.rejects(compileCircuit({ text }), isCodedError('compile_failed', pattern));
+    const source = merkleSource(DEPTH);
+    const tooDeep = { ...source, text: (source.text ?? '').replace(`(${DEPTH})`, '(33)') };
+    await assert.rejects(compileCircuit(tooDeep), isCodedError('compile_failed', /assert/i));
+    await assert.rejects(
+      compileCircuit({ file: join(dir, 'none.circom') }),
+      isCodedError('file_not_found', /none\.circom/),
+    );
+    await assert.rejects(compileCircuit({}), isCodedError('invalid_request'));
+  });
+
+  it('compileCircuit can be cancelled before and during compilation', async () => {
+    const stop = new AbortController();
+    const compiling = compileCircuit(merkleSource(32), { signal: stop.signal });
+    setTimeout(() => stop.abort(), 100);
+    await assert.rejects(compiling, isCodedError('cancelled'));
+    await assert.rejects(compileCircuit(merkleSource(1), { signal: stop.signal }), isCodedError('cancelled'));
+  });
+});

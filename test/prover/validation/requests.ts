@@ -1,0 +1,32 @@
+/** Builds validation requests from files in memory. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { sha256Hex } from '../../../src/common/index.ts';
+import type { ValidateOptions } from '../../../src/prover/index.ts';
+import { runValidation } from '../../../src/prover/validation/checks.ts';
+
+type Files = { readonly [Name in keyof ValidateOptions['paths']]: Uint8Array };
+
+const directory = mkdtempSync(join(tmpdir(), 'zkraft-validation-test-'));
+process.on('exit', () => rmSync(directory, { recursive: true, force: true }));
+
+function save(bytes: Uint8Array): string {
+  const path = join(directory, sha256Hex(bytes));
+  writeFileSync(path, bytes);
+  return path;
+}
+
+export const requestFor = (
+  { zkey, wasm, r1cs, ptau }: Files,
+  options: Partial<ValidateOptions> = {},
+): ValidateOptions => ({
+  circuitId: 'product',
+  paths: { zkey: save(zkey), wasm: save(wasm), r1cs: r1cs && save(r1cs), ptau: ptau && save(ptau) },
+  memoryBytesMax: 2 ** 32,
+  timeoutMs: 600_000,
+  ...options,
+});
+
+/** Validates a circuit in this process, to avoid the cost of starting a child process. */
+export const validateHere = (...args: Parameters<typeof requestFor>) => runValidation(requestFor(...args), () => {});

@@ -1,0 +1,83 @@
+/** Runs handwritten WebAssembly modules that imitate a witness calculator and try to exceed the resource limits. */
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import binaryen from 'binaryen';
+import { R, toBytesBE } from '../../../src/common/index.ts';
+import { WitnessCalculator } from '../../../src/prover/witness/index.ts';
+import { isCodedError } from '../../support/coded-errors.ts';
+
+const LIMITS = { memoryBytes: 4 * 65_536, timeoutMs: 600_000 };
+const PRIME = Buffer.from(toBytesBE(R).reverse()).toString('hex').replace(/../g, '\\$&');
+const LOOP = '(loop $forever (br $forever))';
+
+/** Assembles a calculator. Each option is WebAssembly text for the corresponding part of the module. */
+function assemble({ declarations = '', memory = '1', getter = '', compute = '', getWitness = '', message = '' }) {
+  const module = binaryen.parseText(`(module
+    (import "runtime" "exceptionHandler" (func $raise (param i32))) ${declarations}
+    (memory (export "memory") ${memory}) (data (i32.const 0) "${PRIME}") (data (i32.const 101) "${message}")
+    (global $at (mut i32) (i32.const 100))
+    (func (export "getVersion") (result i32) ${getter} (i32.const 2))
+    (func (export "getSharedRWMemoryStart") (result i32) (i32.const 0))
+    (func (export "getFieldNumLen32") (result i32) (i32.const 8))
+    (func (export "getWitnessSize") (export "getInputSize") (result i32) (i32.const 1))
+    (func (export "init") (export "getRawPrime"))
+    (func (export "setInputSignal") ${compute})
+    (func (export "getWitness") ${getWitness})
+    (func (export "getMessageChar") (result i32)
+      (global.set $at (i32.add (global.get $at) (i32.const 1))) (i32.load8_u (global.get $at))))`);
+  module.setFeatures(binaryen.Features.GC | binaryen.Features.ReferenceTypes);
+  return module.emitBinary();
+}
+
+const run = (parts: Parameters<typeof assemble>[0], limits = LIMITS) =>
+  new WitnessCalculator(assemble(parts), limits).run({ a: 1 });
+
+it('the deadline stops a loop in any exported function, even inside an exception handler, and the thread remains usable', () => {
+  const caught = `(loop $retry (try (do ${LOOP}) (catch_all)) (br $retry))`;
+  for (const parts of [{ getter: LOOP }, { compute: LOOP }, { getWitness: LOOP }, { compute: caught }]) {
+    assert.throws(() => run(parts, { ...LIMITS, timeoutMs: 50 }), isCodedError('witness_timeout'));
+  }
+  assert.equal(run({}).wires, 1);
+});
+
+it('a calculator can grow its memory up to the limit but no further, and cannot grow its WebAssembly table', () => {
+  const orRaise = (grow: string): string => `(if (i32.eq ${grow} (i32.const -1)) (then (call $raise (i32.const 5))))`;
+  assert.equal(run({ compute: orRaise('(memory.grow (i32.const 3))') }).wires, 1);
+  for (const parts of [
+    { compute: orRaise('(memory.grow (i32.const 4))') },
+    { memory: '1 100', compute: orRaise('(memory.grow (i32.const 4))') },
+    { memory: '5' },
+    {
+      declarations: '(table $t 1 funcref)',
+      compute: orRaise('(table.grow $t (table.get $t (i32.const 0)) (i32.const 1))'),
+    },
+  ]) {
+    assert.throws(() => run(parts), isCodedError('witness_memory_exceeded'));
+  }
+});
+
+it('a calculator module is rejected if it declares a WebAssembly feature that circom never generates', () => {
+  for (const [parts, message] of [
+    [{ declarations: '(func $start) (start $start)' }, /start function/],
+    [{ declarations: '(memory $second 1)' }, /several memories/],
+    [{ declarations: '(table 1000000 funcref)' }, /table of more than/],
+    [{ declarations: '(tag $exception)' }, /section with ID 13/],
+    [{ declarations: '(type $a (array i8))', compute: '(drop (array.new_default $a (i32.const 9)))' }, /a type other/],
+    [{ memory: '1 1 shared' }, /shared/],
+  ] as const) {
+    assert.throws(() => run(parts), isCodedError('circuit_wasm_invalid', message));
+  }
+});
+
+it('a calculator fails with circuit_wasm_invalid if it returns a witness value outside the field', () => {
+  const getWitness = '(i32.store (i32.const 28) (i32.const -1))';
+  assert.throws(() => run({ getWitness }), isCodedError('circuit_wasm_invalid', /not a field element/));
+});
+
+it('a calculator error quotes only short, printable text from the WebAssembly module', () => {
+  const fail = (message: string) => () => run({ message, compute: '(call $raise (i32.const 4))' });
+  assert.throws(fail(`template ${'T'.repeat(900)} line: 5`), /template T{64}, line 5, fails$/);
+  assert.throws(fail('template \\1b[31m line: 5'), /satisfy the circuit$/);
+  assert.throws(fail(`template T line: ${'9'.repeat(77)}`), /satisfy the circuit$/);
+  assert.throws(() => run({ declarations: `(import "\\1b" "${'x'.repeat(900)}" (func))` }), /imports \?\.x{1,300}$/);
+});

@@ -1,0 +1,90 @@
+/** Runs the commands in the READMEs of examples/range and examples/semaphore against one network. */
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { chmodSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, describe, it } from 'node:test';
+import { promisify } from 'node:util';
+import { poseidon2 } from 'poseidon-lite/poseidon2';
+import { downloadSemaphore } from '../../bench/circuits/semaphore.ts';
+import { createClient } from '../../src/client/index.ts';
+import { PACKAGE_ROOT, R } from '../../src/common/index.ts';
+import { type DevProcess, startDev } from '../support/cli.ts';
+import { isRegistryUnavailable } from '../support/foreign-packages.ts';
+
+/** Returns the first code block in the given language from an example's README. */
+function codeBlock(example: string, language: string): string {
+  const readme = readFileSync(join(PACKAGE_ROOT, 'examples', example, 'README.md'), 'utf8');
+  return readme.split(`\`\`\`${language}\n`)[1]?.split('```')[0] ?? assert.fail(`no ${language} block`);
+}
+
+describe('the examples with registered circuits', () => {
+  let dir: string;
+  let network: DevProcess;
+
+  before(async () => {
+    dir = mkdtempSync(join(tmpdir(), 'zkraft-examples-'));
+    // PostgreSQL runs as another user when the tests run as root.
+    chmodSync(dir, 0o755);
+    symlinkSync(join(PACKAGE_ROOT, 'examples'), join(dir, 'examples'));
+    network = await startDev(join(dir, '.zkraft'), [], [4]);
+  });
+  after(async () => {
+    await network?.stop();
+    rmSync(dir, { recursive: true, force: true });
+  });
+
+  async function shell(commands: string, cwd = dir): Promise<string> {
+    const script = `zkraft() { "${process.execPath}" "${PACKAGE_ROOT}/dist/src/cli/main.js" "$@"; }\n${commands}`;
+    const env = { ...process.env, ZKRAFT_URL: network.gatewayUrl };
+    return (await promisify(execFile)('sh', ['-ec', script], { cwd, env })).stdout;
+  }
+
+  it('the commands of the range example compile the circom source and produce a valid proof', async (t) => {
+    const commands = codeBlock('range', 'sh');
+    assert.match(await shell(commands), /The proof verifies\.\n$/);
+    const { commitment } = JSON.parse(readFileSync(join(dir, 'examples/range/input.json'), 'utf8'));
+    assert.deepEqual(JSON.parse(await shell('cat proofs/range/*/public.json')), [commitment, '18', '120']);
+
+    await t.test('setup --circom does not replace an existing key', async () => {
+      await assert.rejects(shell(commands), { stderr: /circuit\.zkey already exists/ });
+    });
+
+    await t.test('the range circuit includes its bounds and rejects other values and wrapped numbers', async () => {
+      const inputOf = (min: bigint, value: bigint, max: bigint, committed = value) => ({
+        min,
+        value,
+        max,
+        salt: 7n,
+        commitment: poseidon2([committed, 7n]),
+      });
+      const valid = [inputOf(18n, 18n, 18n), inputOf(0n, 2n ** 32n - 1n, 2n ** 32n - 1n)];
+      const invalid = [
+        inputOf(18n, 17n, 120n),
+        inputOf(18n, 121n, 120n),
+        inputOf(18n, 42n, 120n, 17n),
+        inputOf(R - 1n, 42n, 120n),
+        inputOf(18n, 42n, 2n ** 32n),
+      ];
+      const client = createClient({ url: network.gatewayUrl });
+      const { taskId } = await client.submitProof({ circuitId: 'range', inputs: [...valid, ...invalid] });
+      const statuses: string[] = [];
+      for await (const { status, error = '' } of client.batchResults(taskId)) {
+        statuses.push(status);
+        if (status === 'failed') assert.match(error, /(Range|Num2Bits).*line:? \d+/);
+      }
+      assert.deepEqual(statuses, [...valid.map(() => 'completed'), ...invalid.map(() => 'failed')]);
+    });
+  });
+
+  it('the Semaphore example counts two votes and rejects a reused nullifier and a removed member', async (t) => {
+    try {
+      await downloadSemaphore(join(PACKAGE_ROOT, '.cache/semaphore'));
+    } catch (error) {
+      if (!isRegistryUnavailable(error)) throw error;
+      return t.skip('the Semaphore key could not be fetched');
+    }
+    assert.equal(await shell(codeBlock('semaphore', 'sh'), PACKAGE_ROOT), codeBlock('semaphore', 'text'));
+  });
+});

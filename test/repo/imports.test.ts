@@ -1,0 +1,151 @@
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { sourceFiles } from './source-tree.ts';
+
+/** For each subsystem, the other subsystems that it may import. */
+const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
+  common: [],
+  config: ['common'],
+  raft: ['common'],
+  prover: ['common'],
+  client: ['common'],
+  tasks: ['prover', 'common'],
+  store: ['tasks', 'prover', 'common'],
+  worker: ['tasks', 'prover', 'common'],
+  gateway: ['store', 'tasks', 'prover', 'common'],
+  coordinator: ['store', 'raft', 'tasks', 'prover', 'common'],
+  launch: ['gateway', 'worker', 'coordinator', 'store', 'raft', 'prover', 'config', 'common'],
+  dev: ['launch', 'store', 'raft', 'prover', 'config', 'common'],
+  ops: ['dev', 'launch', 'store', 'raft', 'config', 'common'],
+  bench: ['dev', 'launch', 'client', 'worker', 'tasks', 'prover', 'raft', 'common'],
+  cli: ['ops', 'dev', 'launch', 'client', 'store', 'tasks', 'prover', 'config', 'common', 'bench'],
+};
+
+/** Modules that other subsystems may import, in addition to each subsystem's index.ts. */
+const ENTRY_POINTS = new Set([
+  'bench/circuits/index.ts',
+  'bench/cluster/index.ts',
+  'bench/network/index.ts',
+  'bench/trees/index.ts',
+  'bench/raft/index.ts',
+  'src/client/node.ts',
+  'src/common/logging/index.ts',
+  'src/common/rpc/index.ts',
+  'src/common/http/index.ts',
+  'src/common/metrics/index.ts',
+  'src/common/core.ts',
+  'src/prover/types.ts',
+  'src/prover/verifier/node.ts',
+  'src/prover/artifacts/types.ts',
+  'src/raft/replicated-log.ts',
+  'src/store/types.ts',
+]);
+
+/** Returns the subsystem of a path: `prover` for `src/prover/x.ts`, `bench` for `bench/x.ts`. */
+const subsystemOf = (path: string): string => path.split('/')[path.startsWith('src/') ? 1 : 0] ?? '';
+const entryPointOf = (path: string): string =>
+  path.startsWith('src/') ? `src/${subsystemOf(path)}/index.ts` : 'bench/index.ts';
+const isShipped = (path: string | undefined): path is string => path !== undefined && /^(src|bench)\//.test(path);
+const files = sourceFiles();
+
+describe('imports', () => {
+  it('each subsystem imports only the subsystems that MAY_IMPORT allows for it', () => {
+    const offenders = files.flatMap((file) =>
+      file.imports
+        .filter((i) => isShipped(i.target))
+        .map((i) => ({
+          from: subsystemOf(file.path),
+          to: subsystemOf(i.target as string),
+          what: `${file.path} -> ${i.target}`,
+        }))
+        .filter(({ from, to }) => from !== to && !MAY_IMPORT[from]?.includes(to))
+        .map(({ what }) => what),
+    );
+    assert.deepEqual(offenders, []);
+  });
+
+  it('every subsystem is listed in MAY_IMPORT', () => {
+    assert.deepEqual(
+      [...new Set(files.map((file) => subsystemOf(file.path)))].filter((directory) => !(directory in MAY_IMPORT)),
+      [],
+    );
+  });
+
+  it('static imports, including type-only imports, form no cycles', () => {
+    const graph = new Map(sourceFiles(['src', 'bench', 'scripts', 'test']).map(({ path, imports }) => [path, imports]));
+    const visited = new Set<string>();
+    const visit = (path: string, stack: readonly string[]): void => {
+      assert.ok(!stack.includes(path), `import cycle: ${[...stack.slice(stack.indexOf(path)), path].join(' -> ')}`);
+      if (visited.has(path)) return;
+      visited.add(path);
+      for (const { target, dynamic } of graph.get(path) ?? []) if (target && !dynamic) visit(target, [...stack, path]);
+    };
+    for (const path of graph.keys()) visit(path, []);
+  });
+
+  it('shipped code imports nothing from test/ or scripts/', () => {
+    const offenders = files.filter(({ imports }) =>
+      imports.some(({ target }) => /^(test|scripts)\//.test(target ?? '')),
+    );
+    assert.deepEqual(
+      offenders.map(({ path }) => path),
+      [],
+    );
+  });
+
+  it('a subsystem imports another only through an entry point, unless the imported module is in src/launch, src/dev or src/ops', () => {
+    const offenders = files.flatMap((file) =>
+      file.imports
+        .map((i) => i.target)
+        .filter(isShipped)
+        .filter((target) => subsystemOf(target) !== subsystemOf(file.path))
+        .filter((target) => !ENTRY_POINTS.has(target) && target !== entryPointOf(target))
+        // Any module in src/launch, src/dev or src/ops may be imported directly, so that a CLI command loads only what
+        // it needs and starts faster.
+        .filter((target) => !/^src\/(launch|dev|ops)\//.test(target))
+        // The benchmarks measure prover internals, so they may import the index.ts of a prover subdirectory.
+        .filter((target) => !(file.path.startsWith('bench/') && /^src\/prover\/[a-z]+\/index\.ts$/.test(target)))
+        .map((target) => `${file.path} -> ${target}`),
+    );
+    assert.deepEqual(offenders, []);
+  });
+
+  it('only the bench command imports the benchmarks, and it does so lazily', () => {
+    const eager = files
+      .filter((file) => !file.path.startsWith('bench/'))
+      .flatMap((file) => file.imports.filter((i) => i.target?.startsWith('bench/')).map((i) => ({ file, ...i })));
+    assert.deepEqual(
+      eager.filter((i) => !i.dynamic).map((i) => i.file.path),
+      [],
+    );
+    assert.deepEqual([...new Set(eager.map((i) => i.file.path))], ['src/cli/commands/bench.ts']);
+  });
+
+  it('the replicated state machine uses no I/O, clock or randomness', () => {
+    const pure = files.filter((file) => file.path.startsWith('src/coordinator/state/'));
+    assert.ok(pure.length > 0);
+    for (const file of pure) {
+      const outside = file.imports.filter(
+        (i) => i.target === undefined || !/^src\/(common|tasks|coordinator\/state)\//.test(i.target),
+      );
+      assert.deepEqual(
+        outside.map((i) => i.specifier),
+        [],
+        file.path,
+      );
+      assert.doesNotMatch(
+        file.text,
+        /Date\.now|new Date\(\)|Math\.random|performance\.now|randomBytes|randomUUID|setTimeout|setInterval|process\./,
+        file.path,
+      );
+    }
+  });
+
+  it('shipped code outside src/cli, src/dev and src/prover/drop-in reads no environment variable except PATH', () => {
+    const readers = files.filter((file) => /\bprocess\.env\b(?!\.PATH\b)/.test(file.text)).map((file) => file.path);
+    assert.deepEqual(
+      readers.filter((path) => !/^src\/(cli|dev|prover\/drop-in)\//.test(path)),
+      [],
+    );
+  });
+});

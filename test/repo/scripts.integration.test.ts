@@ -1,0 +1,104 @@
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  realpathSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { after, describe, it } from 'node:test';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { runFile } from '../runner/run-file.ts';
+
+const directory = realpathSync(mkdtempSync(join(tmpdir(), 'zkraft-scripts-')));
+after(() => rmSync(directory, { recursive: true, force: true }));
+
+function write(path: string, text: string): void {
+  mkdirSync(dirname(path), { recursive: true });
+  writeFileSync(path, text);
+}
+
+describe('test runner', () => {
+  const root = join(directory, 'runner');
+  write(join(root, 'package.json'), '{"type":"module"}');
+  for (const [name, body] of Object.entries({
+    passing: "it('a', () => {}); it('b', { skip: 'no GPU' }, () => {});",
+    failing:
+      "describe('suite', () => { it('a', () => {}); it('b', () => { throw new Error('expected failure'); }); });",
+    'hook.integration': "describe('suite', () => { after(() => { throw new Error('hook'); }); it('a', () => {}); });",
+    'syntax.e2e': 'not JavaScript',
+    'hanging.long': 'setInterval(() => {}, 1000);',
+  })) {
+    write(join(root, `test/${name}.test.ts`), '');
+    write(join(root, `dist/test/${name}.test.js`), `import { after, describe, it } from 'node:test';\n${body}`);
+  }
+  const run = (...args: string[]) =>
+    spawnSync(process.execPath, [join(PACKAGE_ROOT, 'dist/test/runner/main.js'), ...args], {
+      cwd: root,
+      encoding: 'utf8',
+    });
+
+  it('the test runner exits with code 0 if no test fails, and prints the reason for a skipped test', () => {
+    const { status, stdout } = run('passing');
+    assert.equal(status, 0);
+    assert.match(stdout, /passing.test.ts: no GPU.*\n1 passed, 0 failed, 1 skipped\n$/s);
+  });
+
+  it('the test runner counts a failed test, a failed hook and an unloadable file as failures, and exits with code 1', () => {
+    const { status, stdout } = run('--tier', 'fast,integration,e2e');
+    assert.equal(status, 1);
+    assert.match(stdout, /expected failure.*\n3 passed, 3 failed, 1 skipped\n$/s);
+  });
+
+  it('the test runner selects only the fast tier by default', () => {
+    assert.equal(run('--list').stdout, 'test/failing.test.ts\ntest/passing.test.ts\n');
+  });
+
+  it('the test runner fails if no file or no test matches the filter', () => {
+    assert.equal(run('hanging').status, 2);
+    assert.equal(run('passing', '--grep', 'nothing').status, 1);
+  });
+
+  it('the test runner kills the process of a test file that exceeds its timeout, and reports a failure', async () => {
+    const { tests } = await runFile('test/hanging.long.test.ts', { root, timeoutMs: 100 });
+    assert.deepEqual(
+      tests.map(({ status }) => status),
+      ['failed'],
+    );
+  });
+});
+
+describe('build', () => {
+  it('the build script skips the build if nothing has changed, and removes the output of deleted source files', () => {
+    const root = join(directory, 'build');
+    for (const path of [
+      'scripts/build.mjs',
+      'package.json',
+      'package-lock.json',
+      'tsconfig.json',
+      'tsconfig.build.json',
+    ]) {
+      cpSync(join(PACKAGE_ROOT, path), join(root, path));
+    }
+    symlinkSync(join(PACKAGE_ROOT, 'node_modules'), join(root, 'node_modules'));
+    const build = (): string =>
+      spawnSync(process.execPath, ['scripts/build.mjs'], { cwd: root, encoding: 'utf8' }).stderr;
+    write(join(root, 'scripts/bundle.mjs'), 'export function bundle() {}');
+    write(join(root, 'src/a.ts'), 'export const a = 1;');
+    write(join(root, 'src/b.sql'), 'SELECT 1');
+    assert.deepEqual([build(), build()], ['Building...\n', '']);
+    assert.ok(existsSync(join(root, 'dist/src/b.sql')));
+    write(join(root, 'src/a.ts'), 'export const a = 2;');
+    rmSync(join(root, 'src/b.sql'));
+    assert.equal(build(), 'Building...\n');
+    assert.match(readFileSync(join(root, 'dist/src/a.js'), 'utf8'), /a = 2/);
+    assert.ok(!existsSync(join(root, 'dist/src/b.sql')));
+  });
+});

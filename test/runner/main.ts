@@ -1,0 +1,139 @@
+/** The test runner behind `npm test`, `npm run test:integration` and `npm run test:long`. See test/README.md. */
+import { readFileSync } from 'node:fs';
+import { availableParallelism } from 'node:os';
+import yargs from 'yargs';
+import { ensurePostgres } from '../../scripts/setup/postgres.ts';
+import { startDedicatedPostgres } from '../support/postgres.ts';
+import { exitOnSignals, type FileResult, listTestFiles, runFile } from './run-file.ts';
+
+/** The test tiers, slowest first. Test files are queued in this order, so that the slowest ones start early. */
+const TIERS = ['long', 'e2e', 'integration', 'fast'];
+const FILE_TIMEOUT_MS = 10 * 60_000;
+const LONG_FILE_TIMEOUT_MS = 120 * 60_000;
+const SLOWEST_FILES_SHOWN = 10;
+
+const options = await yargs(process.argv.slice(2))
+  .scriptName('npm test --')
+  .usage('$0 [WORD...]\n\nRuns the test files whose path contains one of the words.')
+  .option('tier', {
+    type: 'string',
+    describe: `Comma-separated tiers: ${TIERS.join(', ')}`,
+    defaultDescription: 'fast; with a WORD, all except long',
+  })
+  .option('grep', { type: 'string', describe: 'Run only the tests whose title matches this regular expression' })
+  .option('jobs', { type: 'number', describe: 'Number of files to run concurrently' })
+  .option('list', { type: 'boolean', describe: 'List the selected files without running them' })
+  .option('verbose', { type: 'boolean', describe: 'Print every test with its duration, and all output' })
+  .parserConfiguration({ 'duplicate-arguments-array': false })
+  .version(false)
+  .strictOptions()
+  .parseAsync();
+
+const words = options._.map(String);
+const tiers = (options.tier ?? (words.length > 0 ? 'fast,integration,e2e' : 'fast')).split(',');
+const isLong = tiers.includes('long');
+// By default, the number of concurrent files is the number of cores plus one, up to 8, because many tests spend time
+// waiting. Long tests default to one file at a time, because a single file can use every core.
+const jobs = options.jobs ?? (isLong ? 1 : Math.min(availableParallelism() + 1, 8));
+if (!tiers.every((tier) => TIERS.includes(tier))) usageError(`--tier must be a list of ${TIERS.join(', ')}.`);
+if (!Number.isInteger(jobs) || jobs < 1) usageError('--jobs must be a positive integer.');
+
+const tierOf = (path: string): string => TIERS.find((tier) => path.endsWith(`.${tier}.test.ts`)) ?? 'fast';
+const hasFullSize = (path: string): boolean =>
+  /^import .*\/(scale|fast-check)\.ts';$/m.test(readFileSync(path, 'utf8'));
+const mayDownload = (path: string): boolean => isLong || readFileSync(path, 'utf8').includes('/support/foreign-');
+const seconds = (ms: number): string => `${(ms / 1000).toFixed(1).padStart(6)} s`;
+const indent = (text: string): string => text.trimEnd().replaceAll(/^/gm, '    ');
+
+const files = listTestFiles('.')
+  .filter((path) => words.length === 0 || words.some((word) => path.includes(word)))
+  .filter((path) => tiers.includes(tierOf(path)) || (isLong && hasFullSize(path)))
+  .sort((a, b) => TIERS.indexOf(tierOf(a)) - TIERS.indexOf(tierOf(b)));
+const unmatched = words.filter((word) => !files.some((path) => path.includes(word)));
+if (files.length === 0 || unmatched.length > 0) {
+  usageError(
+    `No test file matches "${unmatched.join(' ')}" in these tiers: ${tiers.join(', ')}. For long tests, use npm run test:long.`,
+  );
+}
+if (options.list) console.log(files.join('\n'));
+else summarize(await runAll());
+
+function usageError(message: string): never {
+  console.error(message);
+  process.exit(2);
+}
+
+async function runAll(): Promise<FileResult[]> {
+  exitOnSignals();
+  // Start one PostgreSQL server for all files to share. If only one file is selected, that file starts its own server
+  // on demand. If PostgreSQL is unavailable, only the tests that need a database fail.
+  const postgres = await ensurePostgres()
+    .then(() => (files.length > 1 ? startDedicatedPostgres() : undefined))
+    .catch((error: Error) => void console.error(error.message));
+  const run = {
+    root: process.cwd(),
+    timeoutMs: isLong ? LONG_FILE_TIMEOUT_MS : FILE_TIMEOUT_MS,
+    titlePattern: options.grep,
+    env: { ZKRAFT_TEST_POSTGRES: postgres?.connectionString(), ZKRAFT_FULL: isLong ? '1' : undefined },
+  };
+  const queue = [...files];
+  const results: FileResult[] = [];
+  const runQueue = async (job: number): Promise<void> => {
+    while (queue.length > 0) {
+      // Odd-numbered jobs take files from the fast end of the queue, so that fewer slow tests run at the same time.
+      // Many slow tests start multi-process clusters.
+      const path = (job % 2 === 0 ? queue.shift() : queue.pop()) as string;
+      // Node parses the extra CA certificates whenever a process starts, and the tests start hundreds of processes.
+      const env = mayDownload(path) ? run.env : { ...run.env, NODE_EXTRA_CA_CERTS: undefined };
+      const result = await runFile(path, { ...run, env });
+      results.push(result);
+      report(result, results.length);
+    }
+  };
+  try {
+    await Promise.all(Array.from({ length: jobs }, (_, job) => runQueue(job)));
+  } finally {
+    await postgres?.stop();
+  }
+  return results;
+}
+
+function report({ path, durationMs, tests, output }: FileResult, finished: number): void {
+  const hasFailed = tests.some(({ status }) => status === 'failed');
+  const progress = `${finished}/${files.length}`.padStart(7);
+  console.log(`${progress} ${hasFailed ? 'FAIL' : 'ok  '} ${seconds(durationMs)}  ${path}`);
+  for (const test of tests) {
+    if (options.verbose || test.status === 'failed')
+      console.log(`  ${test.status} ${seconds(test.durationMs)}  ${test.title}`);
+    if (test.status === 'failed') console.log(indent(test.detail ?? ''));
+  }
+  if (output !== '' && (hasFailed || isLong || options.verbose)) console.log(indent(output));
+}
+
+function summarize(results: readonly FileResult[]): void {
+  const section = (heading: string, lines: readonly string[]): void => {
+    if (lines.length > 0) console.log(`\n${heading}:\n${indent([...new Set(lines)].join('\n'))}`);
+  };
+  const tests = results.flatMap(({ path, tests }) => tests.map((test) => ({ ...test, path })));
+  const withStatus = (status: string) => tests.filter((test) => test.status === status);
+  const [passed, failed, skipped] = [withStatus('passed'), withStatus('failed'), withStatus('skipped')];
+  if (results.length > SLOWEST_FILES_SHOWN) {
+    const slowest = results.toSorted((a, b) => b.durationMs - a.durationMs).slice(0, SLOWEST_FILES_SHOWN);
+    section(
+      'Slowest files',
+      slowest.map(({ path, durationMs }) => `${seconds(durationMs)}  ${path}`),
+    );
+  }
+  section(
+    'Skipped',
+    skipped.map(({ path, detail }) => `${path}: ${detail}`),
+  );
+  section(
+    'Failed',
+    failed.map(({ path, title }) => `${path}: ${title}`),
+  );
+  console.log(`\nFinished in ${seconds(performance.now()).trim()}`);
+  console.log(`${passed.length} passed, ${failed.length} failed, ${skipped.length} skipped`);
+  if (tests.length === 0) console.error('No test ran. Check the --grep pattern.');
+  if (failed.length > 0 || tests.length === 0) process.exitCode = 1;
+}

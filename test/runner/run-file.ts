@@ -1,0 +1,100 @@
+/** Finds test files, and runs one compiled test file in its own process group. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { readdirSync } from 'node:fs';
+import { constants } from 'node:os';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { RESULT_PREFIX, type TestResult } from './reporter.ts';
+
+const REPORTER = new URL('./reporter.js', import.meta.url).href;
+const OUTPUT_CHARS_MAX = 20_000;
+const OUTPUT_DRAIN_MS = 5_000;
+
+export interface RunOptions {
+  /** Root directory of the checkout that contains the test file. The checkout must already be built. */
+  readonly root: string;
+  readonly timeoutMs: number;
+  /** A regular expression. Tests whose title does not match are not run or reported. */
+  readonly titlePattern?: string;
+  readonly env?: NodeJS.ProcessEnv;
+}
+
+export interface FileResult {
+  readonly path: string;
+  readonly durationMs: number;
+  /** The result of each test. A crash or a timeout of the process is reported as an additional failed test. */
+  readonly tests: readonly TestResult[];
+  /** The last `OUTPUT_CHARS_MAX` characters of standard output and standard error, without the result lines. */
+  readonly output: string;
+}
+
+const running = new Set<() => void>();
+process.on('exit', () => {
+  for (const kill of running) kill();
+});
+
+/** Turns termination signals into a normal exit, so that `exit` handlers stop child processes and remove files. */
+export function exitOnSignals(): void {
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
+    process.on(signal, () => process.exit(128 + constants.signals[signal]));
+  }
+}
+
+/** Returns the source paths of all test files, relative to `root`. */
+export function listTestFiles(root: string): string[] {
+  return readdirSync(join(root, 'test'), { recursive: true, encoding: 'utf8' })
+    .filter((path) => path.endsWith('.test.ts'))
+    .map((path) => `test/${path}`)
+    .sort();
+}
+
+export async function runFile(path: string, { root, timeoutMs, titlePattern, env }: RunOptions): Promise<FileResult> {
+  const startedMs = performance.now();
+  const filter = titlePattern === undefined ? [] : [`--test-name-pattern=${titlePattern}`];
+  const compiled = join(root, 'dist', path.replace(/\.ts$/, '.js'));
+  const child = spawn(process.execPath, ['--enable-source-maps', `--test-reporter=${REPORTER}`, ...filter, compiled], {
+    cwd: root,
+    detached: true,
+    env: { ...process.env, NODE_TEST_CONTEXT: undefined, ...env },
+    stdio: ['ignore', 'pipe', 'pipe'],
+  });
+  const tests: TestResult[] = [];
+  let output = '';
+  for (const input of [child.stdout, child.stderr]) {
+    createInterface({ input }).on('line', (line) => {
+      const [text, json] = line.split(RESULT_PREFIX);
+      if (text) output = `${output}${text}\n`.slice(-OUTPUT_CHARS_MAX);
+      if (!json?.endsWith('}')) return;
+      const test = JSON.parse(json) as TestResult;
+      if (test.detail !== 'test name does not match pattern') tests.push(test);
+    });
+  }
+
+  const killGroup = (): void => {
+    try {
+      process.kill(-(child.pid as number), 'SIGKILL');
+    } catch {
+      // Every process of the group has already exited.
+    }
+  };
+  running.add(killGroup);
+  const timer = setTimeout(killGroup, timeoutMs);
+  const closed = once(child, 'close');
+  const [code, signal] = await once(child, 'exit');
+  clearTimeout(timer);
+  killGroup();
+  running.delete(killGroup);
+  // Limit the wait for output, because a leaked process outside the group could keep the pipes open indefinitely.
+  await Promise.race([closed, sleep(OUTPUT_DRAIN_MS, undefined, { ref: false })]);
+  child.stdout.destroy();
+  child.stderr.destroy();
+
+  const durationMs = performance.now() - startedMs;
+  if (signal !== null || (code !== 0 && !tests.some(({ status }) => status === 'failed'))) {
+    const detail = durationMs >= timeoutMs ? `Timed out after ${timeoutMs / 1000} s` : `Exited with ${signal ?? code}`;
+    tests.push({ title: 'test process', status: 'failed', durationMs, detail });
+  }
+  return { path, durationMs, tests, output };
+}

@@ -1,0 +1,62 @@
+import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { Client } from 'pg';
+import { sha256Hex } from '../../src/common/index.ts';
+import { openDirectoryArtifacts } from '../../src/prover/index.ts';
+import type { Store } from '../../src/store/index.ts';
+import { artifactStoreConformance, storeCircuit } from '../support/artifact-conformance.ts';
+import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { openTestStore } from './support.ts';
+
+let postgres: TestPostgres;
+let scratch: string;
+const stores: Store[] = [];
+
+before(async () => {
+  scratch = mkdtempSync(join(tmpdir(), 'zkraft-test-artifacts-'));
+  postgres = await startTestPostgres();
+});
+after(async () => {
+  for (const store of stores) await store.close();
+  await postgres?.stop();
+  rmSync(scratch, { recursive: true, force: true });
+});
+
+async function open() {
+  const url = await postgres.createDatabase();
+  const store = await openTestStore({ connectionString: url, maxConnections: 6, idleConnections: 0 });
+  stores.push(store);
+  return { url, artifacts: store.artifacts };
+}
+
+artifactStoreConformance('a directory', () => openDirectoryArtifacts(mkdtempSync(join(scratch, 'store-'))));
+artifactStoreConformance('PostgreSQL', async () => (await open()).artifacts);
+
+test('reading a blob with a modified or missing chunk fails with artifact_corrupt', async () => {
+  const { url, artifacts } = await open();
+  const digest = await artifacts.blobs.put(new Uint8Array(randomBytes(300_000)));
+  const client = new Client({ connectionString: url });
+  await client.connect();
+  await client.query(`UPDATE blob_chunks SET content = set_byte(content, 9, get_byte(content, 9) # 1) WHERE seq = 1`);
+  await assert.rejects(artifacts.blobs.get(digest), { code: 'artifact_corrupt' });
+  await client.query('DELETE FROM blob_chunks WHERE seq = 1');
+  await assert.rejects(artifacts.blobs.get(digest), { code: 'artifact_corrupt' });
+  await client.end();
+});
+
+test('a circuit cannot be pinned if a file listed in its manifest is missing', async () => {
+  const { url, artifacts } = await open();
+  const digest = await storeCircuit(artifacts, 'square', 0);
+  const client = new Client({ connectionString: url });
+  await client.connect();
+  await client.query('DELETE FROM blobs WHERE digest = $1', [
+    Buffer.from(sha256Hex('zkey of square, variant 0'), 'hex'),
+  ]);
+  await client.end();
+  await assert.rejects(artifacts.circuits.pin('square', digest), { code: 'artifact_not_found' });
+  assert.equal(await artifacts.circuits.find('square'), undefined);
+});

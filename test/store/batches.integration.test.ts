@@ -1,0 +1,208 @@
+/** Batch storage in PostgreSQL: atomic inserts, item counts, result order and cancellation. */
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { after, before, beforeEach, describe, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Client } from 'pg';
+import { sha256 } from '../../src/common/index.ts';
+import { type NewBatch, READY_FROM_START, type Store, type TaskProjection } from '../../src/store/index.ts';
+import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { assigned, completed, failed, sampleBatch, sampleContent, sampleTask } from '../support/store-samples.ts';
+import { HOUR_MS, openTestStore } from './support.ts';
+
+const CLUSTER = { clusterId: 'b0a9c1de-0000-4000-8000-000000000001', epoch: 1 };
+
+describe('batches', () => {
+  let postgres: TestPostgres;
+  let url: string;
+  let store: Store;
+  let client: Client;
+  let cursor = 0;
+
+  before(async () => {
+    postgres = await startTestPostgres();
+  });
+  after(async () => {
+    await client?.end();
+    await store?.close();
+    await postgres?.stop();
+  });
+  beforeEach(async () => {
+    await client?.end();
+    await store?.close();
+    url = await postgres.createDatabase();
+    store = await openTestStore({ connectionString: url, waitPollMs: 100 });
+    client = new Client({ connectionString: url });
+    await client.connect();
+    await store.claimCluster(CLUSTER.clusterId);
+    cursor = 0;
+  });
+
+  const project = async (...rows: readonly TaskProjection[]) => {
+    cursor += 1;
+    const fenced = rows.map((row) => ({ ...row, fenceIndex: cursor }));
+    assert.equal(await store.project(CLUSTER, cursor - 1, cursor, fenced), true);
+  };
+  const insert = async (seed: string, leafIndices: readonly number[], overrides: Partial<NewBatch> = {}) =>
+    (await store.insertBatch(sampleBatch(seed, leafIndices, overrides))).batch.id;
+  /** Returns the IDs of a batch's items in request order. */
+  const itemsOf = async (id: string): Promise<string[]> =>
+    (await client.query('SELECT id FROM tasks WHERE batch_id = $1 ORDER BY position', [id])).rows.map((row) => row.id);
+  const item = (ids: readonly string[], position: number): string => {
+    const id = ids[position];
+    assert.ok(id);
+    return id;
+  };
+  const page = (id: string, after: number | undefined, limit = 100, waitMs = 0) =>
+    store.batchResults('alice', id, { after, limit, waitMs });
+
+  test('readyTasks returns the items of a new batch in request order, whatever their leaf indices', async () => {
+    const { batch, created } = await store.insertBatch(sampleBatch('new', [7, 3, 3, 199, 0]));
+    assert.equal(created, true);
+    assert.deepEqual([batch.status, batch.size, batch.counts.pending, batch.attempt], ['pending', 5, 5, 0]);
+    const ready = await store.readyTasks(READY_FROM_START, 10);
+    assert.deepEqual(
+      ready.map(({ batchItem }) => batchItem),
+      [0, 1, 2, 3, 4].map((position) => ({ batchId: batch.id, position })),
+    );
+    assert.equal(await store.findBatch('bob', batch.id), undefined);
+  });
+
+  test('a batch can have 1,000 items', async () => {
+    const id = await insert(
+      'thousand',
+      Array.from({ length: 1_000 }, (_, i) => i % 200),
+    );
+    assert.equal(new Set(await itemsOf(id)).size, 1_000);
+  });
+
+  test('concurrent identical requests create one batch, and the same request creates a new batch after the first batch fails', async () => {
+    const outcomes = await Promise.all(
+      Array.from({ length: 20 }, () => store.insertBatch(sampleBatch('same', [1, 2]))),
+    );
+    assert.equal(new Set(outcomes.map(({ batch }) => batch.id)).size, 1);
+    assert.equal(outcomes.filter(({ created }) => created).length, 1);
+    const id = await insert('same', [1, 2]);
+    const ids = await itemsOf(id);
+    await project(completed(item(ids, 0), 1), failed(item(ids, 1), 1));
+    assert.notEqual(await insert('same', [1, 2]), id);
+  });
+
+  test("reusing a batch's idempotency key returns that batch for the same request, and fails with idempotency_conflict for a different request", async () => {
+    const key = { idempotencyKey: 'order-17' };
+    const id = await insert('keyed', [1], key);
+    assert.equal(await insert('keyed', [1], key), id);
+    await assert.rejects(insert('another', [1], { ...key, contentHash: sha256('another') }), {
+      code: 'idempotency_conflict',
+    });
+    await assert.rejects(store.insert(sampleTask('a task', key)), { code: 'idempotency_conflict' });
+  });
+
+  test('a batch completes when its last item completes, and waitBatch then returns', async () => {
+    const id = await insert('whole', [5, 6]);
+    const ids = await itemsOf(id);
+    const waiting = store.waitBatch('alice', id, HOUR_MS);
+    await project(assigned(item(ids, 0), 1));
+    assert.equal((await store.findBatch('alice', id))?.status, 'in_progress');
+    await project(completed(item(ids, 0), 1));
+    assert.equal((await store.findBatch('alice', id))?.completedAt, undefined);
+    await project(completed(item(ids, 1), 1));
+    const batch = await waiting;
+    assert.deepEqual([batch?.status, batch?.counts.completed], ['completed', 2]);
+    assert.ok(batch?.completedAt);
+  });
+
+  test('a batch reports a failed item immediately, but the batch status becomes "failed" only when all items have finished', async () => {
+    const id = await insert('one bad', [5, 6, 7]);
+    const ids = await itemsOf(id);
+    await project(failed(item(ids, 1), 1), completed(item(ids, 2), 1));
+    const meanwhile = await store.findBatch('alice', id);
+    assert.deepEqual([meanwhile?.status, meanwhile?.failure?.position], ['in_progress', 1]);
+    await project(completed(item(ids, 0), 1));
+    const batch = await store.findBatch('alice', id);
+    assert.deepEqual(
+      [batch?.status, batch?.failure?.position, batch?.failure?.code],
+      ['failed', 1, 'attempts_exhausted'],
+    );
+  });
+
+  test('batch results are paginated in request order and stop at the first unfinished item', async () => {
+    const id = await insert('results', [9, 8, 7, 6]);
+    const ids = await itemsOf(id);
+    await project(completed(item(ids, 0), 1), completed(item(ids, 1), 1), completed(item(ids, 3), 1));
+    const first = await page(id, undefined, 1);
+    assert.deepEqual(
+      first?.items.map(({ input, batchItem: entry }) => [input, entry?.position]),
+      [[sampleContent('results', 9).input, 0]],
+    );
+    assert.deepEqual(
+      (await page(id, 0))?.items.map(({ input }) => input),
+      [sampleContent('results', 8).input],
+    );
+    assert.deepEqual(await page(id, 1), { items: [], size: 4 });
+    const waiting = page(id, 1, 100, HOUR_MS);
+    await sleep(50);
+    await project(failed(item(ids, 2), 1));
+    assert.deepEqual(
+      (await waiting)?.items.map(({ status }) => status),
+      ['failed', 'completed'],
+    );
+    assert.deepEqual(await page(id, 3, 100, HOUR_MS), { items: [], size: 4 });
+    assert.equal(await store.batchResults('bob', id, { after: undefined, limit: 1, waitMs: 0 }), undefined);
+  });
+
+  test('cancelBatch requests cancellation of every unfinished item, even while other items are being completed', async () => {
+    const id = await insert(
+      'cancel',
+      Array.from({ length: 100 }, (_, i) => i),
+    );
+    const ids = await itemsOf(id);
+    const [requested] = await Promise.all([
+      store.cancelBatch('alice', id, 'r'),
+      project(...ids.slice(0, 50).map((itemId) => completed(itemId, 1))),
+    ]);
+    assert.equal(requested?.outcome, 'requested');
+    assert.equal((await store.cancelBatch('alice', id, 'r'))?.outcome, 'already_requested');
+    const { rows } = await client.query(
+      `SELECT count(*)::int AS open FROM tasks WHERE status = 'pending' AND cancel_requested_at IS NULL`,
+    );
+    assert.equal(rows[0].open, 0);
+    assert.equal((await store.cancelRequests(undefined, 200)).length, 50);
+    const cancelled = (itemId: string): TaskProjection => ({ ...failed(itemId, 1), status: 'cancelled' });
+    await project(...ids.slice(50).map(cancelled));
+    const late = await store.cancelBatch('alice', id, 'r');
+    assert.deepEqual([late?.outcome, late?.batch.status, late?.batch.counts.completed], ['finished', 'cancelled', 50]);
+    assert.equal(await store.cancelBatch('bob', id, 'r'), undefined);
+  });
+
+  test("an operator can cancel any owner's batch, and each item records who requested the cancellation", async () => {
+    const id = await insert('by an operator', [1, 2]);
+    const requested = await store.cancelAnyBatch(id, 'operator ann', 'r');
+    assert.deepEqual([requested?.outcome, requested?.batch.owner], ['requested', 'alice']);
+    for (const itemId of await itemsOf(id)) {
+      assert.equal((await store.taskHistory(itemId))?.task.cancelRequestedBy, 'operator ann');
+    }
+    assert.equal(await store.cancelAnyBatch(randomUUID(), 'operator ann', 'r'), undefined);
+  });
+
+  test('a failed batch item is resubmitted as a standalone task', async () => {
+    const id = await insert('again', [1]);
+    const ids = await itemsOf(id);
+    await project(failed(item(ids, 0), 1));
+    const again = await store.resubmit('alice', item(ids, 0), 'r');
+    assert.deepEqual([again?.outcome, again?.task.batchItem], ['created', undefined]);
+  });
+
+  test('the schema rejects inconsistent batch counts and missing or duplicate item positions', async () => {
+    const id = await insert('schema', [1, 2]);
+    for (const [change, constraint] of [
+      ['UPDATE batches SET completed = 3', 'batches_count_check'],
+      ['UPDATE batches SET completed = 2', 'batches_ended_at_check'],
+      ['UPDATE tasks SET position = NULL', 'tasks_batch_item_check'],
+      ['UPDATE tasks SET position = 0', 'tasks_batch_position_key'],
+    ] as const) {
+      await assert.rejects(client.query(change), { constraint }, change);
+    }
+    assert.equal((await store.findBatch('alice', id))?.status, 'pending');
+  });
+});

@@ -1,0 +1,171 @@
+/** Tests record encryption, and the creation, caching and rotation of data keys. */
+import assert from 'node:assert/strict';
+import { randomBytes, randomUUID, webcrypto } from 'node:crypto';
+import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
+import { silentLogger } from '../../src/common/logging/index.ts';
+import { Database } from '../../src/store/database.ts';
+import { DataKey, Keyring, masterKeyId } from '../../src/store/encryption.ts';
+import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { sampleTask } from '../support/store-samples.ts';
+import { eventually, HOUR_MS, openTestStore } from './support.ts';
+
+const [OLD, NEW] = [randomBytes(32), randomBytes(32)];
+const PLAINTEXT = Buffer.from('a private leaf');
+
+describe('DataKey', () => {
+  const key = new DataKey(OLD);
+
+  it('WebCrypto decrypts a record by following the documented format', async () => {
+    const { subtle } = webcrypto;
+    const record = new Uint8Array(key.encrypt('row', PLAINTEXT));
+    const encryptionKey = await subtle.deriveKey(
+      { name: 'HKDF', hash: 'SHA-256', salt: new Uint8Array(), info: Buffer.from('zkraft encryption') },
+      await subtle.importKey('raw', OLD, 'HKDF', false, ['deriveKey']),
+      { name: 'HMAC', hash: 'SHA-256', length: 256 },
+      false,
+      ['sign'],
+    );
+    const recordKey = await subtle.sign('HMAC', encryptionKey, record.slice(0, 20));
+    const plaintext = await subtle.decrypt(
+      { name: 'AES-GCM', iv: record.slice(20, 32), additionalData: Buffer.from('row') },
+      await subtle.importKey('raw', recordKey, 'AES-GCM', false, ['decrypt']),
+      record.slice(32),
+    );
+    assert.deepEqual(Buffer.from(plaintext), PLAINTEXT);
+    assert.notDeepEqual(new Uint8Array(key.encrypt('row', PLAINTEXT)), record);
+  });
+
+  it('decrypt rejects a modified or truncated record, a wrong record identity and a wrong key', () => {
+    const record = key.encrypt('row', PLAINTEXT);
+    const corrupt = { code: 'data_corrupt' };
+    assert.deepEqual(key.decrypt('row', record), PLAINTEXT);
+    for (const [i, byte] of record.entries()) {
+      assert.throws(() => key.decrypt('row', record.with(i, byte ^ 1)), corrupt);
+      assert.throws(() => key.decrypt('row', record.subarray(0, i)), corrupt);
+    }
+    assert.throws(() => key.decrypt('other row', record), corrupt);
+    assert.throws(() => new DataKey(NEW).decrypt('row', record), corrupt);
+  });
+
+  it('mac depends on the key, the purpose and the boundaries between parts', () => {
+    const mac = key.mac('p', 'ab', 'c');
+    assert.deepEqual(new DataKey(OLD).mac('p', Buffer.from('ab'), 'c'), mac);
+    for (const other of [new DataKey(NEW).mac('p', 'ab', 'c'), key.mac('q', 'ab', 'c'), key.mac('p', 'a', 'bc')])
+      assert.notDeepEqual(other, mac);
+  });
+});
+
+describe('Keyring', () => {
+  let postgres: TestPostgres;
+  let connectionString: string;
+  let database: Database;
+  before(async () => {
+    postgres = await startTestPostgres();
+  });
+  after(() => postgres.stop());
+  beforeEach(async () => {
+    connectionString = await postgres.createDatabase();
+    const timeouts = { connectionLifetimeMs: HOUR_MS, statementTimeoutMs: HOUR_MS };
+    const limits = { maxConnections: 4, idleConnections: 0, queueMax: 100, applicationName: 'test', ...timeouts };
+    database = new Database({ connectionString }, limits, silentLogger);
+  });
+  afterEach(() => database.close());
+
+  const keyring = (...keys: Buffer[]) => new Keyring(database, keys);
+  const create = (ring: Keyring, id: string = randomUUID()) =>
+    database.transaction('testing', (run) => ring.create(id, run));
+  /** Returns the number of data keys wrapped by each master key, as `[old, new]`. */
+  const counts = async () => (await keyring(OLD, NEW).status()).map(({ dataKeys }) => dataKeys);
+
+  it('an empty database accepts exactly one of two different master keys that are first used concurrently', async () => {
+    const results = await Promise.allSettled([keyring(OLD).tasks(), create(keyring(NEW))]);
+    const outcomes = results.map((result) => (result.status === 'rejected' ? result.reason.code : 'ok'));
+    assert.deepEqual(outcomes.toSorted(), ['encryption_key_wrong', 'ok']);
+    assert.deepEqual(await counts(), outcomes[0] === 'ok' ? [1, 0] : [0, 2]);
+  });
+
+  it('a keyring with a missing or wrong master key names the required key and changes nothing', async () => {
+    await keyring().check();
+    await assert.rejects(keyring().tasks(), { code: 'encryption_key_missing', message: /encryption generate/ });
+    const id = randomUUID();
+    await create(keyring(OLD), id);
+    for (const [code, ring] of Object.entries({
+      encryption_key_missing: keyring(),
+      encryption_key_wrong: keyring(NEW),
+    })) {
+      for (const call of [
+        () => ring.check(),
+        () => ring.tasks(),
+        () => ring.get(id),
+        () => create(ring),
+        () => ring.rotate(),
+      ])
+        await assert.rejects(call, { code, message: new RegExp(masterKeyId(OLD)) });
+    }
+    assert.deepEqual(await counts(), [2, 0]);
+  });
+
+  it('new data keys use the active master key of the database, regardless of the configured order', async () => {
+    await keyring(OLD).tasks();
+    await create(keyring(NEW, OLD));
+    assert.deepEqual(await counts(), [2, 0]);
+    await keyring(NEW, OLD).rotate();
+    await create(keyring(OLD, NEW));
+    assert.deepEqual(await counts(), [0, 3]);
+  });
+
+  it('after an interrupted rotation, both master keys are required until a second run rewraps the remaining data keys', async (t) => {
+    const old = keyring(OLD);
+    const ids = Array.from({ length: 510 }, () => randomUUID());
+    const records = new Map<string, Buffer>();
+    await database.transaction('testing', async (run) => {
+      for (const id of ids) records.set(id, (await old.create(id, run)).encrypt(id, PLAINTEXT));
+    });
+    const { signal } = new AbortController();
+    t.mock.method(signal, 'throwIfAborted').mock.mockImplementationOnce(() => assert.fail('interrupted'), 1);
+    await assert.rejects(keyring(NEW, OLD).rotate(signal), /interrupted/);
+    assert.deepEqual(await counts(), [11, 500]);
+    for (const key of [OLD, NEW]) await assert.rejects(keyring(key).check(), { code: 'encryption_key_wrong' });
+    assert.equal(await keyring(NEW, OLD).rotate(), 11);
+    const rotated = keyring(NEW);
+    assert.equal(await rotated.rotate(), 0);
+    for (const [id, record] of records) assert.deepEqual((await rotated.get(id)).decrypt(id, record), PLAINTEXT);
+  });
+
+  it('a rotation waits for an uncommitted tree key and then rewraps that key', async () => {
+    await create(keyring(OLD));
+    const { rotation } = await database.transaction('testing', async (run) => {
+      // This ID sorts before the ID of the existing tree key, so the rotation's first scan misses the new key.
+      await keyring(OLD).create('00000000-0000-0000-0000-000000000001', run);
+      const started = { rotation: keyring(NEW, OLD).rotate() };
+      const waiting = `SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'`;
+      await eventually(async () => assert.equal((await database.query('testing', waiting)).length, 1));
+      return started;
+    });
+    await rotation;
+    assert.deepEqual(await counts(), [0, 3]);
+  });
+
+  it('after the database is replaced, a store with a stale task key reports database_unavailable for input reads and writes', async (t) => {
+    const open = async () => {
+      const store = await openTestStore({ connectionString });
+      t.after(() => store.close());
+      return store;
+    };
+    const [writer, reader, fresh] = [await open(), await open(), await open()];
+    // Stop the clock, so that the cached keys do not expire.
+    const nowMs = performance.now();
+    const clock = t.mock.method(performance, 'now', () => nowMs);
+    await reader.inputs([(await writer.insert(sampleTask('before'))).task.id]);
+    await database.query('testing', 'TRUNCATE tasks, data_keys CASCADE');
+    const unavailable = { code: 'database_unavailable' };
+    await assert.rejects(writer.insert(sampleTask('no task key')), unavailable);
+    const { task } = await fresh.insert(sampleTask('after'));
+    await assert.rejects(writer.insert(sampleTask('another task key')), unavailable);
+    await assert.rejects(reader.inputs([task.id]), unavailable);
+    clock.mock.restore();
+    const ids = [task.id];
+    await eventually(async () => ids.push((await writer.insert(sampleTask('retried'))).task.id));
+    assert.equal((await reader.inputs(ids)).size, 2);
+  });
+});

@@ -1,0 +1,259 @@
+import assert from 'node:assert/strict';
+import { appendFileSync, cpSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, describe, test } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import { Client, Pool } from 'pg';
+import { dumpDatabase, inspectTarget } from '../../src/ops/backup/database.ts';
+import { migrate, prune } from '../../src/store/index.ts';
+import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { eventually, openTestStore } from './support.ts';
+
+const SQL = fileURLToPath(new URL('../../src/store/migrations/sql/', import.meta.url));
+
+/** Names of this build's migrations, in order. */
+const NAMES = readdirSync(SQL)
+  .filter((file) => file.endsWith('.up.sql'))
+  .map((file) => file.replace('.up.sql', ''))
+  .sort();
+/** Returns the four-digit file name prefix for the migration whose version is the latest version plus `after`. */
+const number = (after: number): string => String(NAMES.length + after).padStart(4, '0');
+
+describe('migrations', () => {
+  let postgres: TestPostgres;
+  let scratch: string;
+
+  before(async () => {
+    postgres = await startTestPostgres();
+    scratch = mkdtempSync(join(tmpdir(), 'zkraft-test-sql-'));
+  });
+  after(async () => {
+    await postgres?.stop();
+    rmSync(scratch, { recursive: true, force: true });
+  });
+
+  const empty = () => postgres.createDatabase({ migrated: false });
+  const copyOfFiles = (name: string): string => {
+    const dir = join(scratch, name);
+    cpSync(SQL, dir, { recursive: true });
+    return dir;
+  };
+  /** Copies this build's migrations and appends one more. */
+  const withExtraMigration = (name: string): string => {
+    const dir = copyOfFiles(name);
+    for (const direction of ['up', 'down']) writeFileSync(join(dir, `${number(1)}_more.${direction}.sql`), 'SELECT 1;');
+    return dir;
+  };
+  /** Returns the columns, constraints, indexes, triggers and functions of a database as text. */
+  const describeSchema = async (url: string): Promise<string> => {
+    const client = new Client({ connectionString: url });
+    await client.connect();
+    try {
+      const { rows } = await client.query(`
+        SELECT 'column ' || table_name || '.' || column_name || ' ' || data_type AS line FROM information_schema.columns
+          WHERE table_schema = 'public'
+        UNION ALL SELECT 'constraint ' || conname || ' ' || pg_get_constraintdef(oid) FROM pg_constraint
+          WHERE connamespace = 'public'::regnamespace
+        UNION ALL SELECT indexdef FROM pg_indexes WHERE schemaname = 'public'
+        UNION ALL SELECT 'trigger ' || tgname FROM pg_trigger WHERE NOT tgisinternal
+        UNION ALL SELECT 'function ' || proname FROM pg_proc WHERE pronamespace = 'public'::regnamespace
+        ORDER BY line`);
+      return rows.map((row) => row.line).join('\n');
+    } finally {
+      await client.end();
+    }
+  };
+
+  test('migrating up, fully down and up again produces the same schema', async () => {
+    const url = await empty();
+    const first = await migrate(url, 'up');
+    assert.equal(first.current, first.latest);
+    assert.ok(first.migrations.every(({ appliedAt }) => appliedAt instanceof Date));
+    const created = await describeSchema(url);
+    const down = await migrate(url, 'down', { to: 0 });
+    assert.equal(down.current, 0);
+    const left = await describeSchema(url);
+    assert.doesNotMatch(left, /tasks|blobs|circuits|cluster|function|trigger/);
+    await migrate(url, 'up');
+    assert.equal(await describeSchema(url), created);
+  });
+
+  test('reverting the first migration requires an explicit target version of 0', async () => {
+    const url = await empty();
+    await migrate(url, 'up', { to: 1 });
+    await assert.rejects(migrate(url, 'down'), { code: 'usage', field: 'to', message: /--to 0/ });
+    assert.equal((await migrate(url, 'status')).current, 1);
+    assert.equal((await migrate(url, 'down', { to: 0 })).current, 0);
+  });
+
+  test('"migrate down" reverts one migration by default, and both "up" and "down" stop at a given target version', async () => {
+    const url = await empty();
+    const dir = withExtraMigration('steps');
+    const { latest } = await migrate(url, 'up', { dir });
+    assert.equal((await migrate(url, 'down', { dir })).current, latest - 1);
+    assert.equal((await migrate(url, 'up', { dir })).current, latest);
+    assert.equal((await migrate(url, 'down', { dir, to: 0 })).current, 0);
+    assert.equal((await migrate(url, 'up', { dir, to: 1 })).current, 1);
+    assert.equal((await migrate(url, 'up', { dir, to: 1 })).current, 1);
+    await assert.rejects(migrate(url, 'up', { dir, to: latest + 1 }), { code: 'invalid_request', field: 'to' });
+  });
+
+  test('"migrate status" lists all migrations as pending on an empty database and does not modify it', async () => {
+    const url = await empty();
+    const status = await migrate(url, 'status');
+    assert.equal(status.current, 0);
+    assert.ok(status.migrations.every(({ appliedAt }) => appliedAt === undefined));
+    assert.equal(NAMES[0], '0001_initial_schema');
+    assert.deepEqual(
+      status.migrations.map(({ name }) => name),
+      NAMES,
+    );
+    assert.equal(await describeSchema(url), '');
+  });
+
+  test('ten concurrent migration runs all reach the latest version', async () => {
+    const url = await empty();
+    const results = await Promise.all(Array.from({ length: 10 }, () => migrate(url, 'up')));
+    assert.ok(results.every(({ current, latest }) => current === latest));
+  });
+
+  test('"migrate up" and "migrate down" fail if the file of an applied migration has been edited', async () => {
+    const url = await empty();
+    const dir = copyOfFiles('changed');
+    await migrate(url, 'up', { dir });
+    appendFileSync(join(dir, '0001_initial_schema.up.sql'), '\n-- later\n');
+    await assert.rejects(migrate(url, 'up', { dir }), {
+      code: 'migration_failed',
+      message: /0001_initial_schema\.up\.sql/,
+    });
+    await assert.rejects(migrate(url, 'down', { dir }), { code: 'migration_failed' });
+  });
+
+  test('a failed migration is rolled back, and earlier migrations stay applied', async () => {
+    const url = await empty();
+    const dir = copyOfFiles('failing');
+    writeFileSync(join(dir, `${number(1)}_broken.up.sql`), 'CREATE TABLE half (x int); SELECT 1 / 0;');
+    writeFileSync(join(dir, `${number(1)}_broken.down.sql`), 'DROP TABLE half;');
+    await assert.rejects(migrate(url, 'up', { dir }), { code: 'migration_failed', message: /_broken\.up\.sql/ });
+    assert.equal((await migrate(url, 'status', { dir })).current, NAMES.length);
+    assert.doesNotMatch(await describeSchema(url), /half/);
+  });
+
+  test('migrate fails if the migration numbers have a gap or a migration has no .down.sql file', async () => {
+    const url = await empty();
+    const gap = copyOfFiles('gap');
+    writeFileSync(join(gap, `${number(2)}_late.up.sql`), 'SELECT 1;');
+    writeFileSync(join(gap, `${number(2)}_late.down.sql`), 'SELECT 1;');
+    await assert.rejects(migrate(url, 'up', { dir: gap }), { code: 'migration_failed', message: /_late/ });
+    const oneWay = copyOfFiles('one-way');
+    rmSync(join(oneWay, '0001_initial_schema.down.sql'));
+    await assert.rejects(migrate(url, 'up', { dir: oneWay }), {
+      code: 'migration_failed',
+      message: /0001_initial_schema\.down/,
+    });
+  });
+
+  test('openStore rejects a schema that is too old or too new for this build', async () => {
+    const url = await empty();
+    await assert.rejects(openTestStore({ connectionString: url }), { code: 'schema_outdated', message: /migrate up/ });
+    await migrate(url, 'up', { to: 0 });
+    await assert.rejects(openTestStore({ connectionString: url }), { code: 'schema_outdated', message: /migrate up/ });
+    const dir = withExtraMigration('newer');
+    await migrate(url, 'up', { dir });
+    await assert.rejects(openTestStore({ connectionString: url }), { code: 'schema_outdated', message: /too new/ });
+    await assert.rejects(migrate(url, 'up'), { code: 'migration_failed', message: /_more/ });
+  });
+
+  test('the store opens a newer schema that declares itself compatible with this build, but this build cannot revert the newer migration', async () => {
+    const url = await empty();
+    const dir = copyOfFiles('compatible');
+    const add = (after: number, from: number): void => {
+      writeFileSync(join(dir, `${number(after)}_more.up.sql`), `-- compatible from: ${from}\nSELECT 1;`);
+      writeFileSync(join(dir, `${number(after)}_more.down.sql`), 'SELECT 1;');
+    };
+    add(1, NAMES.length + 2);
+    await assert.rejects(migrate(url, 'up', { dir }), { code: 'migration_failed', message: /compatible from/ });
+    add(1, NAMES.length);
+    await migrate(url, 'up', { dir });
+    const store = await openTestStore({ connectionString: url });
+    await store.ping();
+    await store.close();
+    assert.equal((await migrate(url, 'up')).current, NAMES.length + 1);
+    await assert.rejects(migrate(url, 'down'), { code: 'migration_failed', message: /_more/ });
+    // This migration requires a build that is one schema version ahead.
+    add(2, NAMES.length + 1);
+    await migrate(url, 'up', { dir });
+    await assert.rejects(openTestStore({ connectionString: url }), { code: 'schema_outdated', message: /too new/ });
+    await assert.rejects(migrate(url, 'up'), { code: 'migration_failed' });
+  });
+
+  test('queries on the tasks table still complete while a migration waits for a lock that a backup holds', async () => {
+    const url = await empty();
+    await migrate(url, 'up');
+    const [backup, user] = [new Client({ connectionString: url }), new Client({ connectionString: url })];
+    await Promise.all([backup.connect(), user.connect()]);
+    await backup.query('BEGIN; SELECT FROM schema_migrations; SELECT FROM tasks LIMIT 1');
+    await migrate(url, 'up');
+    const dir = copyOfFiles('waiting');
+    writeFileSync(join(dir, `${number(1)}_column.up.sql`), 'ALTER TABLE tasks ADD COLUMN more text;');
+    writeFileSync(join(dir, `${number(1)}_column.down.sql`), 'ALTER TABLE tasks DROP COLUMN more;');
+    const migrating = migrate(url, 'up', { dir });
+    const waitingLocks = `SELECT FROM pg_locks WHERE NOT granted AND relation = 'tasks'::regclass
+      AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`;
+    await eventually(async () => assert.equal((await user.query(waitingLocks)).rowCount, 1));
+    // This query queues behind the migration, which is waiting for the backup's lock. The query therefore returns only
+    // if the migration withdraws its lock request.
+    await user.query('SELECT FROM tasks LIMIT 1');
+    await backup.query('COMMIT');
+    assert.equal((await migrating).current, NAMES.length + 1);
+    await Promise.all([backup.end(), user.end()]);
+  });
+
+  test('migrate, openStore and prune reject a pre-release database, explain what to do and do not modify the database', async (t) => {
+    const connectionString = await postgres.createDatabase();
+    const client = new Client({ connectionString });
+    await client.connect();
+    t.after(() => client.end());
+    // Simulate a pre-release database, which has the same tables but a different migration history.
+    await client.query(`DELETE FROM schema_migrations;
+      INSERT INTO schema_migrations (version, name, checksum, compatible_from)
+      VALUES (1, '0001_artifacts', repeat('a', 64), 1), (2, '0002_tasks', repeat('b', 64), 2)`);
+    const snapshot = async () => [
+      await describeSchema(connectionString),
+      (await client.query('TABLE schema_migrations')).rows,
+      (await client.query('TABLE audit')).rows,
+    ];
+    const original = await snapshot();
+    for (const entryPoint of [
+      () => migrate(connectionString, 'up'),
+      () => migrate(connectionString, 'down', { to: 0 }),
+      () => migrate(connectionString, 'status'),
+      () => openTestStore({ connectionString }),
+      () => openTestStore({ connectionString, startsWithoutDatabase: true }),
+      () => inspectTarget({ connectionString }),
+      () => dumpDatabase({ database: { connectionString }, file: join(scratch, 'pre-release.dump'), env: {} }),
+      () => prune({ connectionString }, { before: new Date(), actor: 'operator', requestId: 'r', signal: t.signal }),
+    ]) {
+      await assert.rejects(entryPoint(), {
+        code: 'schema_outdated',
+        message: /pre-release.*not modified.*empty database.*new data directory/,
+      });
+    }
+    assert.deepEqual(await snapshot(), original);
+  });
+
+  test("migrate can run on the caller's connection pool, and leaves the pool's lock_timeout setting unchanged", async () => {
+    const pool = new Pool({ connectionString: await empty(), max: 2 });
+    // Ignore connection errors: Pool.end does not wait for the connections to close, and the server may stop first.
+    pool.on('error', () => {});
+    try {
+      const { current, latest } = await migrate(pool, 'up');
+      assert.equal(current, latest);
+      const { rows } = await pool.query('SHOW lock_timeout');
+      assert.equal(rows[0].lock_timeout, '0');
+    } finally {
+      await pool.end();
+    }
+  });
+});

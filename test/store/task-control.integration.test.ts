@@ -1,0 +1,255 @@
+import assert from 'node:assert/strict';
+import { after, before, beforeEach, describe, test } from 'node:test';
+import { READY_FROM_START, type Store, type TaskEvent } from '../../src/store/index.ts';
+import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { assigned, completed, failed, sampleTask } from '../support/store-samples.ts';
+import { eventually, openTestStore } from './support.ts';
+
+const CLUSTER = { clusterId: 'b0a9c1de-0000-4000-8000-000000000001', epoch: 1 };
+
+describe('task cancellation, resubmission and history', () => {
+  let postgres: TestPostgres;
+  let store: Store;
+  let cursor = 0;
+
+  before(async () => {
+    postgres = await startTestPostgres();
+  });
+  after(async () => {
+    await store?.close();
+    await postgres?.stop();
+  });
+  beforeEach(async () => {
+    await store?.close();
+    store = await openTestStore({ connectionString: await postgres.createDatabase() });
+    await store.claimCluster(CLUSTER.clusterId);
+    cursor = 0;
+  });
+
+  const insert = async (seed: string, fresh = false) => (await store.insert(sampleTask(seed, { fresh }))).task.id;
+  const project = async (row: ReturnType<typeof failed>, history: readonly TaskEvent[] = []) => {
+    assert.equal(await store.project(CLUSTER, cursor, row.fenceIndex, [row], history), true);
+    cursor = row.fenceIndex;
+  };
+
+  test('concurrent cancellations of a task store one request, send one notification and remove the task from the ready queue', async () => {
+    const id = await insert('cancel');
+    let notifications = 0;
+    const stop = store.onCancelRequested(() => {
+      notifications += 1;
+    });
+    // Wait for the initial call that the store makes to each subscriber when the store's LISTEN connection opens.
+    await eventually(() => assert.equal(notifications, 1));
+    const before = notifications;
+    const requested = await Promise.all(
+      Array.from({ length: 12 }, (_, i) => store.requestCancel('alice', id, `r-${i}`)),
+    );
+    assert.equal(requested.filter((result) => result?.outcome === 'requested').length, 1);
+    assert.equal(requested.filter((result) => result?.outcome === 'already_requested').length, 11);
+    await eventually(() => assert.equal(notifications, before + 1));
+    stop();
+    const [request] = await store.cancelRequests(undefined, 10);
+    assert.deepEqual([request?.taskId, request?.by, request?.attempt], [id, 'alice', 0]);
+    assert.match(request?.cancelRequestId ?? '', /^r-\d+$/);
+    assert.deepEqual(await store.readyTasks(READY_FROM_START, 10), []);
+  });
+
+  test('cancelRequests pages by task ID and omits finished tasks', async () => {
+    const ids = [];
+    for (let i = 0; i < 7; i++) ids.push(await insert(`page-${i}`));
+    for (const id of ids) await store.requestCancel('alice', id, 'r');
+    const seen: string[] = [];
+    for (let after: string | undefined; ; after = seen.at(-1)) {
+      const page = await store.cancelRequests(after, 3);
+      seen.push(...page.map(({ taskId }) => taskId));
+      if (page.length < 3) break;
+    }
+    assert.deepEqual(seen, ids.toSorted());
+    await project({ ...failed(ids[0] as string, 1), status: 'cancelled' });
+    assert.equal((await store.cancelRequests(undefined, 10)).length, 6);
+  });
+
+  test("requestCancel has no effect on a finished task or on another owner's task", async () => {
+    const id = await insert('ended');
+    assert.equal(await store.requestCancel('mallory', id, 'r'), undefined);
+    assert.equal(await store.requestCancel('alice', 'no uuid', 'r'), undefined);
+    await project(completed(id, 1));
+    const late = await store.requestCancel('alice', id, 'r');
+    assert.deepEqual([late?.outcome, late?.task.status], ['finished', 'completed']);
+    assert.equal((await store.find('alice', id))?.cancelRequestedAt, undefined);
+  });
+
+  test('when requestCancel races with completion, it returns "requested" if it stored the request and "finished" otherwise', async () => {
+    for (let i = 1; i <= 20; i++) {
+      const id = await insert(`race-${i}`);
+      const [result] = await Promise.all([store.requestCancel('alice', id, 'r'), project(completed(id, i))]);
+      const row = await store.find('alice', id);
+      assert.equal(row?.status, 'completed');
+      assert.equal(result?.outcome, row?.cancelRequestedAt === undefined ? 'finished' : 'requested');
+    }
+  });
+
+  test('concurrent resubmissions of a failed task create one new task with the same payload and input', async () => {
+    for (const fresh of [false, true]) {
+      const id = await insert(`again-${fresh}`, fresh);
+      assert.equal((await store.resubmit('alice', id, 'r'))?.outcome, 'rejected');
+      await project(failed(id, cursor + 1));
+      const results = await Promise.all(Array.from({ length: 10 }, (_, i) => store.resubmit('alice', id, `r-${i}`)));
+      const created = results.filter((result) => result?.outcome === 'created');
+      assert.equal(created.length, 1);
+      const again = created[0]?.task;
+      assert.ok(again);
+      for (const result of results) assert.equal(result?.task.id, again.id);
+      const earlier = await store.find('alice', id);
+      const copy = await store.find('alice', again.id);
+      for (const field of ['payload', 'input', 'circuitDigest', 'priority'] as const) {
+        assert.deepEqual(copy?.[field], earlier?.[field]);
+      }
+      assert.deepEqual([again.status, again.attempt, again.resubmittedFrom], ['pending', 0, id]);
+      assert.equal(earlier?.status, 'failed');
+      assert.deepEqual((await store.taskHistory(id))?.resubmittedAs, [again.id]);
+      // If the replacement also fails, the original task can be resubmitted again.
+      await project(failed(again.id, cursor + 1));
+      assert.equal((await store.resubmit('alice', id, 'r'))?.outcome, 'created');
+    }
+  });
+
+  test('a failed admission check prevents a resubmission, but does not affect requests that would create no task', async () => {
+    const id = await insert('admission');
+    const full = { admit: () => Promise.reject(new Error('the queue is full')) };
+    assert.equal((await store.resubmit('alice', id, 'r', full))?.outcome, 'rejected');
+    await project(failed(id, cursor + 1));
+    assert.equal(await store.resubmit('bob', id, 'r', full), undefined);
+    await assert.rejects(store.resubmit('alice', id, 'r', full), /the queue is full/);
+    assert.equal((await store.resubmit('alice', id, 'r'))?.outcome, 'created');
+    assert.equal((await store.resubmit('alice', id, 'r', full))?.outcome, 'duplicate');
+  });
+
+  test("countPendingOf counts one owner's pending tasks up to the given limit", async () => {
+    const ids = await Promise.all(['a', 'b', 'c', 'd'].map((seed) => insert(`count-${seed}`)));
+    await store.insert(sampleTask('count-other', { owner: 'bob' }));
+    await project(completed(ids[0] as string, 1));
+    assert.equal(await store.countPendingOf('alice', 10), 3);
+    assert.equal(await store.countPendingOf('alice', 2), 2);
+    assert.equal(await store.countPendingOf('nobody', 10), 0);
+  });
+
+  test('a submission identical to a task that is being cancelled is rejected, and the idempotency key of that submission can be used later', async () => {
+    const first = await insert('regret');
+    await store.requestCancel('alice', first, 'r');
+    const pending = { code: 'cancellation_pending', retryable: true };
+    await assert.rejects(store.insert(sampleTask('regret')), pending);
+    await assert.rejects(store.insert(sampleTask('regret', { idempotencyKey: 'new key' })), pending);
+    await project({ ...failed(first, 1), status: 'cancelled' });
+    const second = await store.insert(sampleTask('regret', { idempotencyKey: 'new key' }));
+    assert.deepEqual([second.created, second.task.status], [true, 'pending']);
+  });
+
+  test('a duplicate submission returns the existing task if that task completed despite a cancellation request', async () => {
+    const id = await insert('too late');
+    await store.requestCancel('alice', id, 'r');
+    await project(completed(id, 1));
+    const again = await store.insert(sampleTask('too late'));
+    assert.deepEqual([again.created, again.task.id, again.task.status], [false, id, 'completed']);
+  });
+
+  test('findSameTask finds a task by content hash, unless the request is fresh or the task is being cancelled', async () => {
+    const keyed = sampleTask('same', { idempotencyKey: 'same key' });
+    assert.equal(await store.findSameTask(keyed), undefined);
+    const { task } = await store.insert(keyed);
+    for (const requested of [keyed, sampleTask('same')])
+      assert.equal((await store.findSameTask(requested))?.id, task.id);
+    assert.equal(await store.findSameTask(sampleTask('same', { fresh: true })), undefined);
+    await store.requestCancel('alice', task.id, 'r');
+    assert.equal(await store.findSameTask(sampleTask('same')), undefined);
+  });
+
+  test('a resubmission is audited as task.submit with the original task ID', async () => {
+    const id = await insert('noted');
+    await project(failed(id, 1));
+    const again = await store.resubmit('alice', id, 'request-7', { keyId: 'key-1' });
+    const [row] = await store.audit.list({ target: again?.task.id ?? '' }, undefined, 5);
+    assert.deepEqual([row?.actor, row?.action, row?.requestId], ['alice', 'task.submit', 'request-7']);
+    assert.deepEqual([row?.detail.resubmitted_from, row?.detail.key_id], [id, 'key-1']);
+  });
+
+  test('resubmit returns the existing task if an identical one has been submitted since the original ended', async () => {
+    const id = await insert('equal');
+    await project({ ...failed(id, 1), status: 'cancelled' });
+    const second = await store.insert(sampleTask('equal'));
+    assert.equal(second.created, true);
+    const result = await store.resubmit('alice', id, 'r');
+    assert.deepEqual([result?.outcome, result?.task.id], ['duplicate', second.task.id]);
+  });
+
+  test('repeating the submission of a failed or cancelled task creates a new task, unless the request reuses the idempotency key', async () => {
+    for (const status of ['failed', 'cancelled'] as const) {
+      const seed = `second-${status}`;
+      const first = (await store.insert(sampleTask(seed, { idempotencyKey: seed }))).task.id;
+      await project({ ...failed(first, cursor + 1), status });
+      const keyed = await store.insert(sampleTask(seed, { idempotencyKey: seed }));
+      assert.deepEqual([keyed.created, keyed.task.id, keyed.task.status], [false, first, status]);
+      const second = await store.insert(sampleTask(seed));
+      assert.equal(second.created, true);
+      const row = await store.find('alice', second.task.id);
+      assert.deepEqual([row?.status, row?.resubmittedFrom], ['pending', undefined]);
+      assert.equal((await store.insert(sampleTask(seed))).task.id, second.task.id);
+    }
+  });
+
+  test('store.project stores a repeated task event only once, and stores no events if the caller passes an outdated starting log index', async () => {
+    const id = await insert('history');
+    const event = (logIndex: number, kind: string): TaskEvent => ({
+      taskId: id,
+      logIndex,
+      kind,
+      atMs: 1_700_000_000_000 + logIndex,
+      attempt: 1,
+      workerId: 'worker-1',
+      code: kind === 'failed' ? 'internal' : null,
+      message: kind === 'failed' ? 'why' : null,
+      requestId: 'request-history',
+    });
+    await project(assigned(id, 3), [event(3, 'assigned')]);
+    assert.equal(await store.project(CLUSTER, 2, 9, [], [event(9, 'failed')]), false);
+    const absent = { ...event(4, 'assigned'), taskId: '00000000-0000-4000-8000-000000000000' };
+    await project(failed(id, 5), [event(3, 'assigned'), event(4, 'started'), event(5, 'failed'), absent]);
+    const history = await store.taskHistory(id);
+    assert.deepEqual(history?.events, [event(3, 'assigned'), event(4, 'started'), event(5, 'failed')]);
+    assert.equal(history?.task.owner, 'alice');
+    assert.equal(await store.taskHistory('00000000-0000-4000-8000-000000000000'), undefined);
+  });
+
+  test('an operator can list, filter, cancel and resubmit the tasks of all owners', async () => {
+    const ids = [];
+    for (let i = 0; i < 5; i++) ids.push(await insert(`list-${i}`));
+    const others = (await store.insert(sampleTask('list-0', { owner: 'bob' }))).task.id;
+    const all = (await store.listTasks({ limit: 10 })).map((task) => task.id);
+    assert.deepEqual(all.toSorted(), [...ids, others].toSorted());
+    const first = await store.listTasks({ limit: 4 });
+    const last = first.at(-1);
+    assert.ok(last);
+    const rest = await store.listTasks({ limit: 4, before: last });
+    assert.deepEqual(
+      [...first, ...rest].map((task) => task.id),
+      all,
+    );
+    assert.deepEqual(
+      (await store.listTasks({ limit: 9, owner: 'bob' })).map((task) => task.id),
+      [others],
+    );
+    assert.deepEqual(
+      (await store.listTasks({ limit: 9, requestId: 'request-list-3' })).map((task) => task.id),
+      [ids[3]],
+    );
+    await project(failed(ids[2] as string, 1));
+    assert.deepEqual(
+      (await store.listTasks({ limit: 9, status: 'failed' })).map((task) => task.id),
+      [ids[2]],
+    );
+    await assert.rejects(store.listTasks({ limit: 0 }), { code: 'invalid_request' });
+    const requested = await store.cancelAny(others, 'operator ann', 'r');
+    assert.deepEqual([requested?.outcome, requested?.task.cancelRequestedBy], ['requested', 'operator ann']);
+    assert.equal((await store.resubmitAny(ids[2] as string, 'operator ann', 'r'))?.outcome, 'created');
+  });
+});

@@ -1,0 +1,20 @@
+/** Helpers for loading a proving key into a `WasmHost` on the test thread. */
+import { type BinaryFile, openZkey, verificationKeyFromZkey } from '../../src/prover/formats/index.ts';
+import type { KeyRequest, PrepareRunner, WasmThread } from '../../src/prover/wasm/index.ts';
+
+export const prepareTaskRunner = (thread: WasmThread): PrepareRunner => ({
+  concurrency: 1,
+  run: (task) => thread.prepare(task),
+});
+
+const verificationKeys = new WeakMap<BinaryFile, KeyRequest['verificationKey']>();
+
+/**
+ * Builds the `WasmHost.use` request for `zkey`. The verification key is cached, because extracting it requires a slow
+ * BigInt pairing.
+ */
+export function keyRequest(digest: string, zkey: BinaryFile): KeyRequest {
+  const verificationKey = verificationKeys.get(zkey) ?? verificationKeyFromZkey(zkey);
+  verificationKeys.set(zkey, verificationKey);
+  return { digest, key: openZkey(zkey), verificationKey };
+}

@@ -1,0 +1,224 @@
+/**
+ * Tests chunks: assignments of several tasks. The tasks share a worker slot, but are reported and revoked individually.
+ */
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { afterEach, describe, it } from 'node:test';
+import { ZkraftError } from '../../src/common/index.ts';
+import type { Lease, TaskAssignment } from '../../src/common/rpc/index.ts';
+import type { ProveOptions } from '../../src/prover/types.ts';
+import type { Worker } from '../../src/worker/index.ts';
+import { FakeClock } from '../support/fake-clock.ts';
+import { FakeCoordinator } from '../support/fake-coordinator.ts';
+import {
+  assignmentFor,
+  type FakeProver,
+  fakeCircuit,
+  fakeProver,
+  fakeStatement,
+  itemFor,
+  type StartOverrides,
+  startTestWorker,
+} from '../support/worker-fixtures.ts';
+
+const open: { coordinator: FakeCoordinator; worker: Worker }[] = [];
+afterEach(async () => {
+  for (const { coordinator, worker } of open.splice(0)) {
+    await worker.abort();
+    coordinator.stop();
+  }
+});
+
+const circuit = fakeCircuit();
+
+interface Fixture {
+  readonly leader: FakeCoordinator;
+  readonly prover: FakeProver;
+  readonly worker: Worker;
+  /** Lets the proof for this leaf index complete. */
+  readonly allow: (leafIndex: number) => void;
+}
+
+async function setUp(overrides: Partial<StartOverrides> = {}): Promise<Fixture> {
+  const leader = await FakeCoordinator.start();
+  for (const [digest, blob] of circuit.blobs) leader.blobs.set(digest, blob);
+  const prover = fakeProver();
+  const waiting = new Map<number, () => void>();
+  const allowed = new Set<number>();
+  prover.onProve = ({ path: { leafIndex } }, { signal }: ProveOptions) =>
+    new Promise((resolve, reject) => {
+      if (allowed.has(leafIndex)) resolve();
+      waiting.set(leafIndex, resolve);
+      const stop = (): void => reject(new ZkraftError('prover_aborted', 'aborted'));
+      if (signal?.aborted) stop();
+      signal?.addEventListener('abort', stop, { once: true });
+    });
+  const worker = await startTestWorker({
+    coordinatorAddresses: [leader.address],
+    prover,
+    concurrency: 1,
+    ...overrides,
+  });
+  open.push({ coordinator: leader, worker });
+  await leader.until(() => leader.streams === 1, 'the worker is registered');
+  const allow = (leafIndex: number): void => {
+    allowed.add(leafIndex);
+    waiting.get(leafIndex)?.();
+  };
+  return { leader, prover, worker, allow };
+}
+
+/** Builds an assignment for leaves 0 to `size` - 1, and the lease of each task. */
+function chunkOf(size: number): { assignment: TaskAssignment; leases: Lease[] } {
+  const { lease, ...assignment } = assignmentFor('w1', circuit);
+  const leases = Array.from({ length: size }, (_, i) => ({ ...lease, taskId: randomUUID(), attempt: i + 1 }));
+  const items = leases.map((next, i) => itemFor(next, { ...fakeStatement(circuit.depth, i), externalHash: BigInt(i) }));
+  return { assignment: { ...assignment, items }, leases };
+}
+
+const cancel = (leader: FakeCoordinator, lease: Lease): void =>
+  leader.send({ $case: 'cancellation', value: { lease, reason: 'not wanted' } });
+const nth = (leases: readonly Lease[], n: number): Lease => leases[n] as Lease;
+
+describe('chunks', () => {
+  it('a worker proves a chunk in one slot, sends one start report and reports each proof as it completes', async () => {
+    const { leader, worker, allow } = await setUp();
+    const { assignment, leases } = chunkOf(3);
+    leader.assign(assignment);
+    await leader.until(() => leader.of('startTask').length === 1, 'proving has started');
+    assert.deepEqual([worker.state().running, worker.state().queued], [1, 0]);
+    allow(0);
+    await leader.until(
+      () => leader.completions.length === 1,
+      'the first proof is reported while the others are blocked',
+    );
+    assert.deepEqual(leader.completions[0]?.lease, nth(leases, 0));
+    allow(1);
+    allow(2);
+    await leader.until(() => leader.completions.length === 3, 'all proofs are reported');
+    assert.deepEqual(
+      new Set(leader.completions.map(({ lease }) => lease?.taskId)),
+      new Set(leases.map((l) => l.taskId)),
+    );
+    assert.equal(leader.of('startTask').length, 1);
+  });
+
+  it('a worker advertises its maximum chunk size and its task kinds when it registers', async () => {
+    const { leader } = await setUp();
+    const [registration] = leader.of<{ chunkMax: number; taskKinds: string[] }>('registerWorker');
+    assert.deepEqual([registration?.chunkMax, registration?.taskKinds], [128, ['merkle', 'circuit']]);
+  });
+
+  it("a worker fails only the malformed item of a chunk, and proves every other item with that item's external hash", async () => {
+    const { leader, allow } = await setUp();
+    const { assignment, leases } = chunkOf(3);
+    const items = assignment.items.map((item, i) => (i === 0 ? { ...item, input: new Uint8Array(5) } : item));
+    for (const leafIndex of [1, 2]) allow(leafIndex);
+    leader.assign({ ...assignment, items });
+    await leader.until(() => leader.completions.length + leader.failures.length === 3, 'all tasks are reported');
+    assert.deepEqual(
+      leader.failures.map(({ lease, code }) => [lease, code]),
+      [[leases[0], 'invalid_input']],
+    );
+    assert.deepEqual(
+      new Map(leader.completions.map(({ lease, publicSignals }) => [publicSignals[1]?.at(-1), lease])),
+      new Map([1, 2].map((i) => [i, leases[i]])),
+    );
+  });
+
+  it('a worker reports task_skipped for the rest of a chunk after a witness calculator times out', async () => {
+    const { leader, prover } = await setUp();
+    prover.onProve = () => Promise.reject(new ZkraftError('witness_timeout', 'too slow'));
+    leader.assign(chunkOf(3).assignment);
+    await leader.until(() => leader.failures.length === 3, 'all tasks are reported');
+    assert.deepEqual(leader.failures.map(({ code }) => code).sort(), [
+      'task_skipped',
+      'task_skipped',
+      'witness_timeout',
+    ]);
+  });
+
+  it('a worker reports preparation_timeout if the circuit does not load in time', async () => {
+    const { leader } = await setUp({ loadCircuit: () => new Promise(() => {}) });
+    leader.assign({ ...chunkOf(1).assignment, preparationMs: 1n, timeoutMs: 3_600_000n });
+    await leader.until(() => leader.failures.length === 1, 'the task is reported');
+    assert.equal(leader.failures[0]?.code, 'preparation_timeout');
+  });
+
+  it('a failing task does not fail the other tasks in its chunk', async () => {
+    const { leader, prover } = await setUp();
+    prover.onProve = async ({ path: { leafIndex } }) => {
+      if (leafIndex === 1) throw new ZkraftError('wrong_path', 'not in this tree');
+    };
+    const { assignment, leases } = chunkOf(3);
+    leader.assign(assignment);
+    await leader.until(() => leader.completions.length + leader.failures.length === 3, 'all tasks are reported');
+    const failures = leader.of<{ lease: Lease; code: string }>('reportFailure');
+    assert.deepEqual(
+      failures.map(({ lease, code }) => [lease, code]),
+      [[nth(leases, 1), 'wrong_path']],
+    );
+  });
+
+  it('a worker sends no result for the cancelled tasks of a chunk, and still proves the remaining task', async () => {
+    const { leader, allow, worker } = await setUp();
+    const { assignment, leases } = chunkOf(3);
+    leader.assign(assignment);
+    await leader.until(() => leader.of('startTask').length === 1, 'proving has started');
+    cancel(leader, nth(leases, 1));
+    cancel(leader, nth(leases, 0));
+    await leader.until(
+      () => leader.heartbeats.at(-1)?.heldLeases.length === 1,
+      'heartbeats list only the remaining lease',
+    );
+    for (const leafIndex of [0, 1, 2]) allow(leafIndex);
+    await leader.until(() => leader.completions.length === 1, 'the remaining tasks are reported');
+    await leader.until(() => worker.state().running === 0, 'no task is running');
+    assert.deepEqual(
+      leader.completions.map(({ lease }) => lease),
+      [nth(leases, 2)],
+    );
+    assert.equal(leader.of('reportFailure').length, 0);
+  });
+
+  it('cancelling all tasks of a chunk aborts the prover and frees the slot', async () => {
+    const { leader, allow, prover } = await setUp();
+    const { assignment, leases } = chunkOf(3);
+    leader.assign(assignment);
+    await leader.until(() => prover.active === 1, 'proving has started');
+    for (const lease of leases) cancel(leader, lease);
+    await leader.until(() => prover.active === 0, 'the prover was stopped');
+    const next = assignmentFor('w1', circuit);
+    allow(1);
+    leader.assign(next);
+    await leader.until(() => leader.completions.length === 1, 'the next task was proved');
+    assert.deepEqual(leader.completions[0]?.lease, next.lease);
+  });
+
+  it('a worker that receives the same chunk twice acknowledges the duplicate but does not prove it again', async () => {
+    // The fake clock never advances, so the worker does not send a delayed acknowledgement of the first assignment.
+    const { leader, allow, prover } = await setUp({ clock: new FakeClock() });
+    const { assignment } = chunkOf(3);
+    leader.assign(assignment);
+    await leader.until(() => prover.active === 1, 'proving has started');
+    leader.assign(assignment);
+    await leader.until(() => leader.of('acknowledgeTask').length === 1, 'the duplicate is acknowledged');
+    for (const leafIndex of [0, 1, 2]) allow(leafIndex);
+    await leader.until(() => leader.completions.length === 3, 'all proofs are reported');
+    assert.equal(prover.statements.length, 3);
+  });
+
+  it('a worker that shuts down returns the unproved tasks of its chunk to the leader with shutting_down', async () => {
+    const { leader, allow, worker } = await setUp();
+    const { assignment, leases } = chunkOf(3);
+    leader.assign(assignment);
+    allow(0);
+    await leader.until(() => leader.completions.length === 1, 'the proof is reported');
+    await worker.close({ drainMs: 20 });
+    const failures = leader.of<{ lease: Lease; code: string }>('reportFailure');
+    assert.deepEqual(
+      failures.map(({ lease, code }) => [lease.taskId, code]),
+      leases.slice(1).map(({ taskId }) => [taskId, 'shutting_down']),
+    );
+  });
+});

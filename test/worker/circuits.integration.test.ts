@@ -1,0 +1,106 @@
+/** Tests downloading circuit files from the leader's `ArtifactSender` into a cache, and proving with a key on disk. */
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { PassThrough } from 'node:stream';
+import { after, test } from 'node:test';
+import { fromHex } from '../../src/common/index.ts';
+import { silentLogger } from '../../src/common/logging/index.ts';
+import type { FetchArtifactResponse } from '../../src/common/rpc/index.ts';
+import { type ArtifactCall, ArtifactSender } from '../../src/coordinator/service/artifact-sender.ts';
+import { createState, type Task } from '../../src/coordinator/state/index.ts';
+import { isOnDisk, openZkey } from '../../src/prover/formats/index.ts';
+import { createProver, encodeManifest, loadCircuit, openDirectoryArtifacts } from '../../src/prover/index.ts';
+import { Circuits } from '../../src/worker/circuits.ts';
+import { systemClock } from '../../src/worker/clock.ts';
+import { BENIGN_INPUT, hostileCircuit } from '../support/hostile-calculators.ts';
+
+const dir = mkdtempSync(join(tmpdir(), 'zkraft-test-circuits-'));
+after(() => rmSync(dir, { recursive: true, force: true }));
+
+const { r1cs, wasm, zkey, verificationKey } = await hostileCircuit('honest');
+const source = await openDirectoryArtifacts(join(dir, 'source'));
+const store = async (content: Uint8Array) => ({ digest: await source.blobs.put(content), bytes: content.length });
+const files = {
+  r1cs: await store(r1cs),
+  wasm: await store(wasm),
+  zkey: await store(zkey),
+  vkey: await store(Buffer.from(JSON.stringify(verificationKey))),
+};
+const version = await source.blobs.put(
+  encodeManifest({
+    version: 1,
+    circuitId: 'product',
+    circuitType: 'custom',
+    proofSystem: 'groth16',
+    curve: 'bn254',
+    trustedSetup: 'unknown',
+    setupCheck: 'unverified',
+    publicSignals: ['out', 'a'],
+    constraints: 1,
+    wires: openZkey(zkey).header.wires,
+    files,
+  }),
+);
+
+/** Creates a leader on which worker w1 holds a lease for the circuit. */
+function createLeader() {
+  const state = createState();
+  state.tasks.set('task', { phase: 'assigned', spec: { circuitDigest: version } } as Task);
+  state.leases.set('w1', new Map([['task', 1]]));
+  const sender = new ArtifactSender(source);
+  async function* fetchArtifact(digest: string, offset = 0, workerId = 'w1'): AsyncGenerator<FetchArtifactResponse> {
+    const request = { workerId, digest: fromHex(digest), offset: BigInt(offset) };
+    const call = Object.assign(new PassThrough({ objectMode: true }), { request });
+    await sender.send(call as unknown as ArtifactCall, state);
+    yield* call;
+  }
+  return { state, fetchArtifact };
+}
+
+test('the leader gives the URL of a proving file only to a worker that holds a lease for the circuit', async (t) => {
+  source.blobs.downloadUrl = async (digest) => `url of ${digest}`;
+  t.after(() => delete source.blobs.downloadUrl);
+  const { state, fetchArtifact } = createLeader();
+  for (const digest of [version, files.zkey.digest]) {
+    const { url, chunk } = (await fetchArtifact(digest).next()).value;
+    assert.deepEqual([url, chunk.length], [`url of ${digest}`, 0]);
+    await assert.rejects(fetchArtifact(digest, 0, 'w2').next(), { code: 'forbidden' });
+  }
+  await assert.rejects(fetchArtifact(files.r1cs.digest).next(), { code: 'forbidden' });
+  state.leases.clear();
+  await assert.rejects(fetchArtifact(files.zkey.digest).next(), { code: 'forbidden' });
+});
+
+test('a worker proves with a key on disk, downloads a removed or corrupt key again, and finds the cached key after a restart', async (t) => {
+  const artifacts = await openDirectoryArtifacts(join(dir, 'cache'));
+  const start = () =>
+    new Circuits({
+      artifacts,
+      cacheBytesMax: 2 ** 20,
+      loadCircuit,
+      connected: async () => createLeader(),
+      backoff: { initialMs: 1, capMs: 1 },
+      clock: systemClock,
+      random: () => 0,
+      logger: silentLogger,
+      onFetched: () => {},
+    });
+  const leftover = await artifacts.blobs.put(new Uint8Array(2 ** 20));
+  const circuits = start();
+  await circuits.scanCache();
+  // With no memory for precomputed tables, the prover reads the key file for every proof.
+  await using prover = await createProver({ threads: 0, tableBytesMax: 0 });
+  const path = artifacts.blobs.pathOf?.(files.zkey.digest) as string;
+  for (const damage of [() => {}, () => rmSync(path), () => writeFileSync(path, 'corrupt')]) {
+    damage();
+    const circuit = await circuits.get({ circuitId: 'product', manifestDigest: version }, t.signal);
+    assert.ok(isOnDisk(circuit.zkey));
+    assert.deepEqual((await prover.prove(circuit, BENIGN_INPUT)).publicSignals, ['42', '6']);
+  }
+  assert.equal(await artifacts.blobs.has(leftover), false);
+  const restarted = start();
+  await restarted.scanCache();
+  assert.deepEqual(restarted.cachedCircuits(), [{ circuitId: 'product', manifestDigest: fromHex(version) }]);
+});

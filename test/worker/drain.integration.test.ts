@@ -1,0 +1,217 @@
+/** Worker shutdown, and the health and metrics endpoints. */
+import assert from 'node:assert/strict';
+import { afterEach, beforeEach, describe, it } from 'node:test';
+import { ZkraftError } from '../../src/common/index.ts';
+import type { Lease } from '../../src/common/rpc/index.ts';
+import { WORKER_METRICS, type Worker } from '../../src/worker/index.ts';
+import { FakeClock } from '../support/fake-clock.ts';
+import { FakeCoordinator } from '../support/fake-coordinator.ts';
+import {
+  assignmentFor,
+  fakeCircuit,
+  fakeProver,
+  gatedProver,
+  type StartOverrides,
+  startTestWorker,
+} from '../support/worker-fixtures.ts';
+
+const HOUR_MS = 3_600_000;
+const circuit = fakeCircuit();
+let leader: FakeCoordinator;
+const workers: Worker[] = [];
+
+beforeEach(async () => {
+  leader = await FakeCoordinator.start();
+  for (const [digest, blob] of circuit.blobs) leader.blobs.set(digest, blob);
+});
+afterEach(async () => {
+  await Promise.all(workers.splice(0).map((worker) => worker.abort()));
+  leader.stop();
+});
+
+async function worker(overrides: Partial<StartOverrides> = {}): Promise<Worker> {
+  const started = await startTestWorker({ coordinatorAddresses: [leader.address], ...overrides });
+  workers.push(started);
+  await leader.until(() => leader.streams === 1, 'the worker is registered');
+  return started;
+}
+
+describe('worker shutdown', () => {
+  it('a draining worker finishes its running task, and returns queued and newly assigned tasks to the leader', async () => {
+    const { prover, open } = gatedProver();
+    const started = await worker({ prover, concurrency: 1, drainMs: HOUR_MS, flushMs: HOUR_MS });
+    const [running, queued, late] = [0, 1, 2].map(() => assignmentFor('w1', circuit));
+    assert.ok(running && queued && late);
+    leader.assign(running);
+    leader.assign(queued);
+    await leader.until(
+      () => prover.active === 1 && started.state().queued === 1,
+      'one task is running and one is queued',
+    );
+    const closed = started.close();
+    await leader.until(() => leader.heartbeats.at(-1)?.draining === true, 'a heartbeat announces the drain');
+    leader.assign(late);
+    await leader.until(() => leader.failures.length === 2, 'the queued and the late task are released');
+    assert.deepEqual(
+      leader.failures.map(({ code, lease }) => [code, lease]),
+      [queued, late].map(({ lease }) => ['shutting_down', lease]),
+      'only the queued and the late task should be released',
+    );
+    open();
+    await closed;
+    assert.deepEqual(
+      leader.completions.map(({ lease }) => lease),
+      [running.lease],
+      'the running task should be reported',
+    );
+    const acknowledged = leader.of<{ lease: Lease }>('acknowledgeTask').map(({ lease }) => lease.taskId);
+    assert.ok(!acknowledged.includes(late.lease?.taskId ?? ''), 'the late assignment should not be acknowledged');
+    assert.equal(prover.statements.length, 1);
+    await started.done;
+    await leader.until(() => leader.streams === 0, 'the stream ended');
+  });
+
+  it('a draining worker sends a heartbeat immediately after reconnecting', async () => {
+    const { prover, open } = gatedProver();
+    // The fake clock never advances by a full heartbeat interval, so no periodic heartbeat is sent.
+    const clock = new FakeClock();
+    leader.heartbeatIntervalMs = 60_000;
+    const started = await worker({ prover, clock });
+    leader.assign(assignmentFor('w1', circuit));
+    await leader.until(() => prover.active === 1, 'proving has started');
+    const closed = started.close();
+    await leader.until(() => leader.heartbeats.at(-1)?.draining === true, 'a heartbeat announces the drain');
+    const { length } = leader.heartbeats;
+    leader.endStreams();
+    await leader.until(() => !started.state().connected, 'the worker is disconnected');
+    await clock.advance(100);
+    await leader.until(() => leader.heartbeats.length > length, 'a heartbeat arrives on the new connection');
+    assert.equal(leader.heartbeats.at(-1)?.draining, true);
+    open();
+    await closed;
+  });
+
+  it('a worker aborts a task that is still running at the drain timeout and reports shutting_down for that task', async () => {
+    const { prover } = gatedProver();
+    const started = await worker({ prover, drainMs: 50, flushMs: HOUR_MS });
+    leader.assign(assignmentFor('w1', circuit));
+    await leader.until(() => prover.active === 1, 'proving has started');
+    await started.close();
+    assert.equal(prover.active, 0);
+    assert.equal(leader.failures[0]?.code, 'shutting_down');
+  });
+
+  it('Worker.abort stops a draining worker without waiting for the drain and flush timeouts', async () => {
+    const { prover } = gatedProver();
+    const started = await worker({ prover, drainMs: HOUR_MS, flushMs: HOUR_MS });
+    leader.assign(assignmentFor('w1', circuit));
+    await leader.until(() => prover.active === 1, 'proving has started');
+    const closed = started.close();
+    await leader.until(() => leader.heartbeats.at(-1)?.draining === true, 'a heartbeat announces the drain');
+    await started.abort();
+    await closed;
+    assert.equal(prover.active, 0);
+  });
+
+  it('Worker.close returns even if a report cannot be delivered because the coordinator is unavailable', async () => {
+    leader.injectFault = (name) => (name === 'reportCompletion' ? new ZkraftError('overloaded', 'busy') : undefined);
+    const started = await worker({ flushMs: 100 });
+    leader.assign(assignmentFor('w1', circuit));
+    await leader.until(() => started.state().reportsPending === 1, 'a report was pending');
+    leader.stop();
+    await started.close();
+    assert.equal(started.state().reportsPending, 1);
+  });
+
+  it('Worker.close returns a running task to the leader even if the prover ignores the abort signal', async () => {
+    const clock = new FakeClock();
+    const prover = fakeProver();
+    prover.onProve = () => new Promise(() => undefined);
+    const started = await worker({ prover, clock, drainMs: 1_000, flushMs: HOUR_MS });
+    leader.assign(assignmentFor('w1', circuit));
+    await leader.until(() => prover.active === 1, 'proving has started');
+    let settled = false;
+    const closed = started.close().then(() => {
+      settled = true;
+    });
+    while (!settled) await clock.advance(1_000, 5);
+    await closed;
+    assert.equal(leader.failures[0]?.code, 'shutting_down');
+  });
+
+  it('closing a worker is idempotent', async () => {
+    const started = await worker();
+    await Promise.all([started.close(), started.close()]);
+    await started[Symbol.asyncDispose]();
+  });
+});
+
+describe('worker HTTP endpoints', () => {
+  const get = async (started: Worker, path: string): Promise<{ status: number; text: string }> => {
+    const response = await fetch(`${started.httpUrl}${path}`);
+    return { status: response.status, text: await response.text() };
+  };
+  const statuses = async (started: Worker): Promise<number[]> =>
+    Promise.all(['/livez', '/health', '/ready'].map(async (path) => (await get(started, path)).status));
+
+  it('/health and /ready return 503 while the worker is disconnected from the coordinator, but /livez returns 200', async () => {
+    const started = await worker({ httpPort: 0, concurrency: 2 });
+    await leader.until(() => started.state().connected, 'the worker is connected');
+    assert.deepEqual(await statuses(started), [200, 200, 200]);
+    const health = JSON.parse((await get(started, '/health')).text) as Record<string, unknown>;
+    assert.deepEqual(
+      [health.status, health.worker_id, health.coordinator, health.slots],
+      ['ok', 'w1', leader.address, 2],
+    );
+    leader.stop();
+    await leader.until(() => !started.state().connected, 'the worker is disconnected');
+    assert.deepEqual(await statuses(started), [200, 503, 503]);
+    await leader.start();
+    await leader.until(() => started.state().connected, 'the worker has registered again');
+    assert.deepEqual(await statuses(started), [200, 200, 200]);
+  });
+
+  it('/ready returns 503 as soon as the worker starts draining, while /health still returns 200', async () => {
+    const { prover, open } = gatedProver();
+    const started = await worker({ prover, httpPort: 0, drainMs: HOUR_MS });
+    leader.assign(assignmentFor('w1', circuit));
+    await leader.until(() => prover.active === 1, 'proving has started');
+    const closed = started.close();
+    assert.deepEqual(await statuses(started), [200, 200, 503]);
+    open();
+    await closed;
+  });
+
+  it('/metrics exposes exactly the declared worker metrics and counts tasks by circuit and outcome', async () => {
+    const prover = fakeProver();
+    const started = await worker({ prover, httpPort: 0, concurrency: 2 });
+    leader.assign(assignmentFor('w1', circuit));
+    leader.assign(assignmentFor('w1', { ...circuit, depth: circuit.depth + 1 }));
+    await leader.until(
+      () => leader.completions.length === 1 && leader.failures.length === 1,
+      'both tasks are reported',
+    );
+    await leader.until(() => started.state().reportsPending === 0, 'all reports are acknowledged');
+    const { text } = await get(started, '/metrics');
+    const declared = new Set(Object.values(WORKER_METRICS).map(({ name }) => name as string));
+    const shown = new Set([...text.matchAll(/^# TYPE (worker_\w+) /gm)].map(([, name]) => name as string));
+    assert.deepEqual([...shown].sort(), [...declared].sort());
+    for (const line of [
+      'worker_tasks_total{circuit="merkle-4",backend="snarkjs",outcome="completed"} 1',
+      'worker_tasks_total{circuit="merkle-4",backend="snarkjs",outcome="failed"} 1',
+      'worker_connected 1',
+      'worker_slots 2',
+      'worker_reports_pending 0',
+    ]) {
+      assert.ok(text.includes(line), line);
+    }
+    assert.match(text, /worker_stage_duration_seconds_count\{stage="prove"\} 1/);
+    assert.match(text, /nodejs_eventloop_lag_seconds/);
+  });
+
+  it('a worker with metrics disabled serves only the health endpoints', async () => {
+    const started = await worker({ httpPort: 0, metrics: { enabled: false, path: '/metrics' } });
+    assert.equal((await get(started, '/metrics')).status, 404);
+    assert.equal((await get(started, '/livez')).status, 200);
+  });
+});

@@ -1,0 +1,423 @@
+/** Leader discovery and reconnection, with coordinators that are down, deposed or misbehaving. */
+import assert from 'node:assert/strict';
+import { afterEach, describe, it } from 'node:test';
+import { Metadata, status } from '@grpc/grpc-js';
+import { ZkraftError } from '../../src/common/index.ts';
+import type { Lease, RegisterWorkerRequest } from '../../src/common/rpc/index.ts';
+import { type Clock, systemClock } from '../../src/worker/clock.ts';
+import type { Worker } from '../../src/worker/index.ts';
+import { FakeCoordinator, notLeader } from '../support/fake-coordinator.ts';
+import {
+  assignmentFor,
+  fakeCircuit,
+  fakeProver,
+  gatedProver,
+  type StartOverrides,
+  startTestWorker,
+} from '../support/worker-fixtures.ts';
+
+const coordinators: FakeCoordinator[] = [];
+const workers: Worker[] = [];
+afterEach(async () => {
+  await Promise.all(workers.splice(0).map((worker) => worker.abort()));
+  for (const coordinator of coordinators.splice(0)) coordinator.stop();
+});
+
+async function coordinator(): Promise<FakeCoordinator> {
+  const started = await FakeCoordinator.start();
+  coordinators.push(started);
+  return started;
+}
+
+async function worker(overrides: StartOverrides): Promise<Worker> {
+  const started = await startTestWorker({ drainMs: 0, flushMs: 0, ...overrides });
+  workers.push(started);
+  return started;
+}
+
+const circuit = fakeCircuit();
+const withCircuit = (served: FakeCoordinator): FakeCoordinator => {
+  for (const [digest, blob] of circuit.blobs) served.blobs.set(digest, blob);
+  return served;
+};
+
+/**
+ * Starts a worker whose backoff has no jitter, and returns an array that collects the worker's reconnect delays in
+ * milliseconds. Any non-zero timer shorter than the heartbeat interval is taken to be a reconnect delay.
+ */
+async function recordBackoff(leader: FakeCoordinator): Promise<number[]> {
+  const delays: number[] = [];
+  const clock: Clock = {
+    ...systemClock,
+    after: (ms, wake) => {
+      if (ms > 0 && ms < leader.heartbeatIntervalMs) delays.push(ms);
+      return systemClock.after(ms, wake);
+    },
+  };
+  await worker({
+    coordinatorAddresses: [leader.address],
+    clock,
+    random: () => 1,
+    backoff: { initialMs: 2, capMs: 16 },
+  });
+  return delays;
+}
+
+describe('leader discovery', () => {
+  it('a worker registers with its capabilities and token, opens a task stream and sends heartbeats', async () => {
+    const leader = await coordinator();
+    await worker({
+      coordinatorAddresses: [leader.address],
+      concurrency: 3,
+      hostName: 'host-a',
+      access: () => ({ workerToken: 'secret' }),
+    });
+    await leader.until(() => leader.heartbeats.length >= 3 && leader.streams === 1, 'heartbeats arrive');
+    const [registration] = leader.of<RegisterWorkerRequest>('registerWorker');
+    assert.equal(registration?.workerId, 'w1');
+    assert.equal(registration?.slots, 3);
+    assert.equal(registration?.host, 'host-a');
+    assert.deepEqual(registration?.backends, [{ name: 'snarkjs', device: '' }]);
+    assert.ok(leader.heartbeats.every(({ sessionId, draining }) => sessionId === 1n && !draining));
+    assert.ok(leader.calls.every(({ metadata }) => metadata.get('authorization')[0] === 'Bearer secret'));
+  });
+
+  it('a worker advertises its GPU when it registers', async () => {
+    const leader = await coordinator();
+    const prover = Object.assign(fakeProver(), { gpu: 'nvidia-h200, NVIDIA 570' });
+    await worker({ coordinatorAddresses: [leader.address], prover });
+    await leader.until(() => leader.of('registerWorker').length > 0, 'the worker is registered');
+    assert.deepEqual(leader.of<RegisterWorkerRequest>('registerWorker')[0]?.backends, [
+      { name: 'snarkjs', device: '' },
+      { name: 'webgpu', device: 'nvidia-h200, NVIDIA 570' },
+    ]);
+  });
+
+  it('a worker follows a redirect to a leader that is not in its address list', async () => {
+    const follower = await coordinator();
+    const leader = await coordinator();
+    follower.injectFault = () => notLeader(leader.address);
+    const started = await worker({ coordinatorAddresses: [follower.address] });
+    await leader.until(() => leader.heartbeats.length > 0, 'heartbeats arrive');
+    assert.equal(started.state().coordinator, leader.address);
+    assert.equal(follower.of('registerWorker').length, 1);
+  });
+
+  it('a worker skips coordinators that are down or know no leader', async () => {
+    const down = await coordinator();
+    const lost = await coordinator();
+    const leader = await coordinator();
+    down.stop();
+    lost.injectFault = () => notLeader();
+    await worker({ coordinatorAddresses: [down.address, lost.address, leader.address] });
+    await leader.until(() => leader.streams === 1, 'the leader was found');
+  });
+
+  it('a worker retries registration until a leader is elected', async () => {
+    const first = await coordinator();
+    first.injectFault = () => new ZkraftError('no_leader', 'election under way');
+    await worker({ coordinatorAddresses: [first.address] });
+    await first.until(() => first.of('registerWorker').length >= 4, 'the worker has retried');
+    first.injectFault = () => undefined;
+    await first.until(() => first.streams === 1, 'the worker is registered');
+  });
+});
+
+describe('reconnection', () => {
+  it('a worker reconnects after its coordinator restarts', async () => {
+    const leader = await coordinator();
+    await worker({ coordinatorAddresses: [leader.address] });
+    await leader.until(() => leader.heartbeats.length > 0, 'the worker is registered');
+    leader.stop();
+    await new Promise((resolve) => setTimeout(resolve, 150));
+    await leader.start();
+    await leader.until(
+      () => leader.of('registerWorker').length === 2 && leader.streams === 1,
+      'the worker has registered again',
+    );
+  });
+
+  it('a worker reconnects on its first attempt after the coordinator returns, even after many failed attempts', async () => {
+    const leader = await coordinator();
+    let attempts = 0;
+    const access = () => {
+      attempts += 1;
+      return {};
+    };
+    await worker({ coordinatorAddresses: [leader.address], access });
+    await leader.until(() => leader.heartbeats.length > 0, 'the worker is registered');
+    leader.stop();
+    await leader.until(() => attempts >= 12, 'many attempts have failed');
+    await leader.start();
+    const attemptsDuringOutage = attempts;
+    await leader.until(() => leader.of('registerWorker').length === 2, 'the worker has registered again');
+    assert.ok(attempts <= attemptsDuringOutage + 1, "gRPC's own reconnect backoff should not fail further attempts");
+  });
+
+  it('the reconnect backoff resets after an acknowledged heartbeat', async () => {
+    const leader = await coordinator();
+    leader.injectFault = () => notLeader();
+    const delays = await recordBackoff(leader);
+    await leader.until(() => delays.includes(16), 'the backoff reaches its cap');
+    leader.injectFault = () => undefined;
+    await leader.until(() => leader.heartbeats.length >= 3, 'a heartbeat is acknowledged');
+    delays.length = 0;
+    leader.injectFault = () => notLeader();
+    await leader.until(() => delays.length >= 2, 'the worker backs off again');
+    assert.deepEqual(delays.slice(0, 2), [2, 4]);
+  });
+
+  it("a worker that loses its leader sends that leader's Raft term when it registers again", async () => {
+    const leader = await coordinator();
+    const other = await coordinator();
+    leader.term = 7n;
+    other.injectFault = () => notLeader(leader.address);
+    await worker({ coordinatorAddresses: [leader.address, other.address] });
+    await leader.until(() => leader.heartbeats.length > 0, 'the worker is registered');
+    leader.stop();
+    await other.until(() => other.of('registerWorker').length > 0, 'the worker contacts the other coordinator');
+    const [request] = other.of('registerWorker') as { lostTerm: bigint }[];
+    assert.equal(request?.lostTerm, 7n);
+    await leader.start();
+    await leader.until(() => leader.of('registerWorker').length === 2, 'the worker has registered again');
+    const back = leader.of('registerWorker').at(-1) as { lostTerm: bigint };
+    assert.equal(
+      back.lostTerm,
+      7n,
+      'the previous leader should also receive the lost term, since it can be re-elected',
+    );
+  });
+
+  it('a worker follows the redirect when its task stream ends with not_leader', async () => {
+    const old = await coordinator();
+    const next = await coordinator();
+    await worker({ coordinatorAddresses: [old.address] });
+    await old.until(() => old.heartbeats.length > 0, 'the worker is registered');
+    next.term = 2n;
+    old.injectFault = () => notLeader(next.address);
+    old.endStreams(notLeader(next.address));
+    await next.until(() => next.heartbeats.length > 0, 'the worker follows the redirect');
+    assert.equal(old.of('registerWorker').length, 1);
+  });
+
+  it('a worker follows a redirect in a heartbeat response even if its task stream to the old leader is still open', async () => {
+    const old = await coordinator();
+    const next = await coordinator();
+    await worker({ coordinatorAddresses: [old.address] });
+    await old.until(() => old.heartbeats.length > 0, 'the worker is registered');
+    old.injectFault = (name) => (name === 'sendHeartbeat' ? notLeader(next.address) : undefined);
+    await next.until(() => next.heartbeats.length > 0, 'the worker follows the redirect');
+  });
+
+  it('a worker switches to another coordinator when heartbeats time out', async () => {
+    const paused = await coordinator();
+    const other = await coordinator();
+    await worker({ coordinatorAddresses: [paused.address, other.address] });
+    await paused.until(() => paused.heartbeats.length > 0, 'the worker is registered');
+    paused.injectFault = () => 'hang';
+    await other.until(() => other.heartbeats.length > 0, 'the worker switches coordinators');
+    assert.equal(paused.of('registerWorker').length, 1, 'the unresponsive coordinator should not be tried again first');
+  });
+
+  it('a worker registers again after unknown_worker and keeps its leases', async () => {
+    const leader = withCircuit(await coordinator());
+    const { prover } = gatedProver();
+    await worker({ coordinatorAddresses: [leader.address], prover });
+    await leader.until(() => leader.streams === 1, 'the worker is registered');
+    const assignment = assignmentFor('w1', circuit);
+    leader.assign(assignment);
+    await leader.until(() => leader.of('startTask').length === 1, 'proving has started');
+    let rejected = false;
+    leader.injectFault = (name) => {
+      if (name !== 'sendHeartbeat' || rejected) return undefined;
+      rejected = true;
+      return new ZkraftError('unknown_worker', 'register');
+    };
+    await leader.until(() => leader.of('registerWorker').length === 2, 'the worker has registered again');
+    const [, second] = leader.of<RegisterWorkerRequest>('registerWorker');
+    assert.deepEqual(second?.heldLeases, [assignment.lease]);
+    assert.deepEqual(
+      second?.cachedCircuits.map(({ circuitId }) => circuitId),
+      [circuit.circuitId],
+    );
+    await leader.until(
+      () => leader.heartbeats.some(({ sessionId }) => sessionId === 2n),
+      'the worker uses the new session',
+    );
+    assert.equal(prover.active, 1);
+  });
+
+  it('a worker backs off when a coordinator repeatedly accepts the registration and then closes the stream', async () => {
+    const unstable = await coordinator();
+    unstable.heartbeatIntervalMs = 60_000;
+    unstable.injectFault = (name) =>
+      name === 'receiveTasks' ? new ZkraftError('coordinator_unavailable', 'closed') : undefined;
+    const delays = await recordBackoff(unstable);
+    await unstable.until(() => unstable.of('registerWorker').length >= 6, 'the worker has registered six times');
+    assert.deepEqual(delays.slice(0, 5), [2, 4, 8, 16, 16]);
+  });
+
+  it('a worker reconnects after a malformed stream message', async () => {
+    const leader = await coordinator();
+    await worker({ coordinatorAddresses: [leader.address] });
+    await leader.until(() => leader.streams === 1, 'the worker is registered');
+    leader.sendRaw(Buffer.from([0xff, 0xff, 0xff, 0xff, 0x01]));
+    await leader.until(
+      () => leader.of('registerWorker').length === 2 && leader.streams === 1,
+      'the worker has registered again',
+    );
+  });
+});
+
+describe('Raft terms', () => {
+  it('a worker ignores assignments and cancellations from an older term', async () => {
+    const leader = withCircuit(await coordinator());
+    leader.term = 5n;
+    const { prover } = gatedProver();
+    await worker({ coordinatorAddresses: [leader.address], prover });
+    await leader.until(() => leader.streams === 1, 'the worker is registered');
+    const live = assignmentFor('w1', circuit);
+    leader.assign(live);
+    await leader.until(() => prover.active === 1, 'proving has started');
+    const stale = assignmentFor('w1', circuit);
+    leader.assign(stale, 4n);
+    leader.send({ $case: 'cancellation', value: { lease: live.lease, reason: 'late' } }, 4n);
+    const before = leader.heartbeats.length;
+    await leader.until(() => leader.heartbeats.length >= before + 3, 'more heartbeats arrive');
+    assert.equal(prover.statements.length, 1);
+    assert.ok(leader.of<{ lease: Lease }>('acknowledgeTask').every(({ lease }) => lease.taskId !== stale.lease.taskId));
+    assert.equal(prover.active, 1);
+  });
+
+  it('a worker ignores an instruction to drop a lease if the heartbeat response comes from an older term', async () => {
+    const leader = withCircuit(await coordinator());
+    leader.term = 5n;
+    const { prover } = gatedProver();
+    await worker({ coordinatorAddresses: [leader.address], prover });
+    await leader.until(() => leader.streams === 1, 'the worker is registered');
+    const live = assignmentFor('w1', circuit);
+    leader.assign(live);
+    await leader.until(() => prover.active === 1, 'proving has started');
+    leader.term = 4n;
+    leader.drop = [live.lease];
+    const before = leader.heartbeats.length;
+    await leader.until(() => leader.heartbeats.length >= before + 3, 'more heartbeats arrive');
+    assert.equal(prover.active, 1);
+  });
+
+  it('a worker proves a task a second time if a cluster restored to an older Raft term reissues an identical lease', async () => {
+    const leader = withCircuit(await coordinator());
+    const restored = withCircuit(await coordinator());
+    leader.term = 7n;
+    restored.term = 3n;
+    const started = await worker({ coordinatorAddresses: [leader.address, restored.address] });
+    await leader.until(() => leader.streams === 1, 'the worker is registered');
+    const assignment = assignmentFor('w1', circuit);
+    leader.assign(assignment);
+    await leader.until(() => leader.of('reportCompletion').length === 1, 'the proof is reported');
+    await leader.until(() => started.state().reportsPending === 0, 'the report is acknowledged');
+    leader.stop();
+    await restored.until(() => restored.streams === 1, 'the worker has registered again');
+    restored.assign(assignment);
+    await restored.until(() => restored.of('reportCompletion').length === 1, 'the proof is reported again');
+  });
+});
+
+describe('fatal and recoverable errors', () => {
+  it('a worker stops after worker.register_retries failed registrations, with an error that names the setting', async () => {
+    const down = await coordinator();
+    down.stop();
+    const started = await worker({ coordinatorAddresses: [down.address], registerRetries: 3 });
+    await assert.rejects(
+      started.done,
+      (error) =>
+        error instanceof ZkraftError &&
+        error.code === 'coordinator_unavailable' &&
+        error.message.includes('worker.register_retries'),
+    );
+  });
+
+  it('a worker stops if its token is rejected before its first registration', async () => {
+    const leader = await coordinator();
+    leader.injectFault = () => new ZkraftError('unauthenticated', 'wrong token');
+    const started = await worker({ coordinatorAddresses: [leader.address] });
+    await assert.rejects(started.done, (error) => error instanceof ZkraftError && error.code === 'unauthenticated');
+  });
+
+  it('a worker keeps retrying if its token is rejected after a successful registration', async () => {
+    const leader = await coordinator();
+    await worker({ coordinatorAddresses: [leader.address] });
+    await leader.until(() => leader.heartbeats.length > 0, 'the worker is registered');
+    leader.injectFault = () => new ZkraftError('unauthenticated', 'wrong token');
+    leader.endStreams();
+    const before = leader.of('registerWorker').length;
+    await leader.until(() => leader.of('registerWorker').length >= before + 3, 'the worker has retried');
+    leader.injectFault = () => undefined;
+    await leader.until(() => leader.streams === 1, 'the worker has registered again');
+  });
+
+  it('a worker stops if another process with the same worker ID keeps taking over the session, and the error names the settings to change', async () => {
+    const leader = await coordinator();
+    const started = await worker({ coordinatorAddresses: [leader.address] });
+    const ended = assert.rejects(
+      started.done,
+      (error) =>
+        error instanceof ZkraftError &&
+        error.code === 'worker_id_taken' &&
+        /worker\.id and data\.dir/.test(error.message),
+    );
+    for (let times = 1; times <= 4; times += 1) {
+      await leader.until(() => leader.streams === 1, `the worker has registered ${times} times`);
+      leader.endStreams(new ZkraftError('worker_id_taken', 'the session was replaced'));
+    }
+    await ended;
+  });
+
+  it('a redirect does not count as a failed registration', async () => {
+    const [follower, leader] = [await coordinator(), await coordinator()];
+    follower.injectFault = () => notLeader(leader.address);
+    const started = await worker({ coordinatorAddresses: [follower.address], registerRetries: 1 });
+    await leader.until(() => leader.streams === 1, 'the worker is registered');
+    await Promise.race([started.done, new Promise((resolve) => setTimeout(resolve, 50))]);
+  });
+
+  it('a worker keeps retrying after PERMISSION_DENIED from a proxy', async () => {
+    const leader = await coordinator();
+    const proxy = Object.assign(new Error('not on the list'), {
+      code: status.PERMISSION_DENIED,
+      metadata: new Metadata(),
+    });
+    leader.injectFault = () => proxy;
+    await worker({ coordinatorAddresses: [leader.address] });
+    await leader.until(() => leader.of('registerWorker').length >= 3, 'the worker has retried');
+    leader.injectFault = () => undefined;
+    await leader.until(() => leader.streams === 1, 'the worker is registered');
+  });
+
+  it('a worker uses a rotated token when it reconnects', async () => {
+    const leader = await coordinator();
+    let workerToken = 'old';
+    await worker({ coordinatorAddresses: [leader.address], access: () => ({ workerToken }) });
+    await leader.until(() => leader.streams === 1, 'the worker is registered');
+    const isNew = (): boolean => leader.calls.at(-1)?.metadata.get('authorization')[0] === 'Bearer new';
+    leader.injectFault = () => (isNew() ? undefined : new ZkraftError('unauthenticated', 'wrong token'));
+    leader.endStreams();
+    workerToken = 'new';
+    await leader.until(() => leader.streams === 1, 'the worker has registered again');
+  });
+
+  it('startWorker rejects an invalid ID, address list or concurrency', async () => {
+    const invalid: readonly [Partial<StartOverrides>, string][] = [
+      [{ id: 'a b' }, 'invalid_worker_id'],
+      [{ coordinatorAddresses: [] }, 'config_invalid'],
+      [{ coordinatorAddresses: ['localhost'] }, 'config_invalid'],
+      [{ concurrency: 0 }, 'config_invalid'],
+    ];
+    for (const [overrides, code] of invalid) {
+      await assert.rejects(
+        startTestWorker({ coordinatorAddresses: ['127.0.0.1:1'], ...overrides }),
+        (error) => error instanceof ZkraftError && error.code === code,
+      );
+    }
+  });
+});
