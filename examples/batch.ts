@@ -1,7 +1,10 @@
 /**
- * Proofs of all leaves of a file, made together: `npx tsx examples/batch.ts`. Keys are made in a folder of this machine's
- * temporary ones; keep them where your verifiers can get at the verification key.
+ * Generates a membership proof for every leaf in leaves.json, in one batch. Run it with `npx tsx examples/batch.ts`.
+ *
+ * The example generates development keys in a temporary directory. An application must keep its keys and give the
+ * verification key to its verifiers.
  */
+import { randomBytes } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -15,8 +18,8 @@ import {
   setUpMerkleCircuit,
 } from 'zkraft/prover';
 
-const folder = await mkdtemp(join(tmpdir(), 'zkraft-example-'));
-const artifacts = await openDirectoryArtifacts(folder);
+const directory = await mkdtemp(join(tmpdir(), 'zkraft-example-'));
+const artifacts = await openDirectoryArtifacts(directory);
 const circuit = await loadCircuit(artifacts, await setUpMerkleCircuit({ depth: 8, artifacts }));
 const tree = await MerkleTree.build({
   depth: 8,
@@ -24,16 +27,19 @@ const tree = await MerkleTree.build({
 });
 const prover = await createProver();
 
-/** Inputs are made as they are needed, however many there are. */
-function* inputs() {
-  for (let index = 0; index < tree.leafCount; index++) yield tree.circuitInput(index);
+/** Yields the items lazily. Each external hash binds one proof to its own context, such as a ticket number. */
+function* items() {
+  for (let leafIndex = 0; leafIndex < tree.leafCount; leafIndex++) {
+    // The external hash is public, so it must not reveal the leaf index.
+    yield { leafIndex, externalHash: BigInt(`0x${randomBytes(16).toString('hex')}`) };
+  }
 }
 
 let proved = 0;
-for await (const member of prover.proveBatch(circuit, inputs())) {
-  if ('error' in member) console.log(`Leaf ${member.position}: ${member.error.message}`);
-  else if (await prover.verify(circuit.verificationKey, member.result.proof, member.result.publicSignals)) proved += 1;
+for await (const item of prover.proveMerkleBatch(circuit, { tree, items: items() })) {
+  if ('error' in item) console.log(`Leaf ${item.position}: ${item.error.message}`);
+  else if (await prover.verify(circuit.verificationKey, item.result.proof, item.result.publicSignals)) proved += 1;
 }
 console.log(`${proved} of ${tree.leafCount} leaves proved, for the root ${tree.root}`);
 await prover.close();
-await rm(folder, { recursive: true });
+await rm(directory, { recursive: true });

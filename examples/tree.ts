@@ -1,8 +1,7 @@
 /**
- * A Merkle tree of a file of leaves, the path of one leaf, and a leaf more: `npx tsx examples/tree.ts`.
+ * Builds a Merkle tree from a file, prints a path, then appends and removes a leaf: `npx tsx examples/tree.ts`.
  *
- * What is printed is what `zkraft tree path --leaves examples/leaves.json --depth 20 --index 3` prints, and then the root
- * with one member more.
+ * `zkraft tree path --leaves examples/leaves.json --depth 20 --index 3` computes the same path.
  */
 import { fileURLToPath } from 'node:url';
 import { LeafFile, MerkleTree } from 'zkraft/prover';
@@ -17,3 +16,6 @@ console.log(`Root: ${root}`);
 
 await tree.append(['0x1f']);
 console.log(`With ${tree.leafCount} leaves: ${tree.root}`);
+
+await tree.remove(index);
+console.log(`Without leaf ${index}: ${tree.root}`);
