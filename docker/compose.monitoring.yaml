@@ -1,4 +1,4 @@
-# Prometheus and Grafana for the cluster of compose.yaml, with its alert rules and its dashboard:
+# Adds Prometheus and Grafana, with alert rules and a dashboard, to the cluster in compose.yaml:
 #
 #   docker compose --file docker/compose.yaml --file docker/compose.monitoring.yaml up --detach
 name: zkraft

@@ -1,13 +1,13 @@
-# A cluster on one machine: PostgreSQL, three coordinators, a gateway, two workers. README.md says how to start it; the
-# secrets come first (`node docker/make-secrets.mjs`). Nothing here holds a password.
+# A single-machine cluster: PostgreSQL, three coordinators, a gateway and two workers. Generate the secrets first with
+# `node docker/make-secrets.mjs`; see README.md.
 #
-# Published, on loopback unless ZKRAFT_BIND says otherwise: the gateway (8080), and of each coordinator gRPC (9090-9092) and
-# health with metrics (8090-8092). Neither PostgreSQL nor the Raft port (7000) is published: they are reached inside only.
+# Published ports bind to loopback unless ZKRAFT_BIND is set: gateway (8080), coordinator gRPC (9090-9092) and
+# coordinator health and metrics (8090-8092). PostgreSQL and the Raft port (7000) are not published.
 name: zkraft
 
 x-process: &process
   restart: unless-stopped
-  # Of processors that are fought for: clients wait for gateway and database, so coordinators and workers have less.
+  # CPU weight under contention. Coordinators and workers get less, because clients wait for the gateway and database.
   cpu_shares: 1024
   init: true
   read_only: true
@@ -16,7 +16,7 @@ x-process: &process
   cap_drop: [ALL]
   security_opt:
     - no-new-privileges:true
-  # Longer than a process takes to stop: its parts, three at most, get 20 s each.
+  # Allows for a shutdown of three components with a timeout of 20 s each.
   stop_grace_period: 70s
   logging: &logging
     driver: json-file
@@ -51,6 +51,7 @@ x-coordinator: &coordinator
 
 x-coordinator-settings: &coordinator-settings
   <<: *database
+  ENCRYPTION_KEY_FILE: /run/secrets/encryption-key
   COORDINATOR_GRPC_HOST: 0.0.0.0
   COORDINATOR_HTTP_HOST: 0.0.0.0
   COORDINATOR_WORKER_TOKEN_FILE: /run/secrets/worker-token
@@ -58,7 +59,7 @@ x-coordinator-settings: &coordinator-settings
   COORDINATOR_TLS_CERT_FILE: /run/secrets/grpc.crt
   COORDINATOR_TLS_KEY_FILE: /run/secrets/grpc.key
   COORDINATOR_TLS_CLIENT_CA_FILE: /run/secrets/grpc-ca.crt
-  # For `zkraft workers` and `zkraft top` inside: they call coordinators as workers do.
+  # `zkraft workers` and `zkraft top` use the worker TLS settings when run in this container.
   WORKER_TLS_CA_FILE: /run/secrets/grpc-ca.crt
   WORKER_TLS_CERT_FILE: /run/secrets/grpc.crt
   WORKER_TLS_KEY_FILE: /run/secrets/grpc.key
@@ -66,7 +67,7 @@ x-coordinator-settings: &coordinator-settings
   COORDINATOR_RAFT_PORT: '7000'
   COORDINATOR_RAFT_DIR: /var/lib/zkp/raft
   COORDINATOR_RAFT_PEERS: coordinator-1=coordinator-1:7000,coordinator-2=coordinator-2:7000,coordinator-3=coordinator-3:7000
-  # False while a cluster is recovered, so that coordinators without a log do not begin another beside it.
+  # Set to false during recovery, so that coordinators with empty directories cannot bootstrap a second cluster.
   COORDINATOR_RAFT_BOOTSTRAP: '${ZKRAFT_BOOTSTRAP:-true}'
   COORDINATOR_RAFT_TLS_ENABLED: 'true'
   COORDINATOR_RAFT_CERT_FILE: /run/secrets/raft.crt
@@ -91,7 +92,7 @@ x-worker: &worker
   cpu_shares: 320
   deploy:
     resources:
-      # A worker makes as many proofs at a time as these allow: one a processor, one for 768 MB beyond the first 384.
+      # These limits determine concurrency: each proof needs one CPU and 768 MiB, after a base of 384 MiB.
       limits:
         cpus: '2.0'
         memory: 2g
@@ -130,7 +131,7 @@ services:
       - postgres:/var/lib/postgresql
     networks: [database]
     healthcheck:
-      # Over TCP: the server that only sets up a new folder answers on its socket.
+      # Check over TCP, because the temporary server used for initialization accepts Unix socket connections.
       test: [CMD, pg_isready, --host, 127.0.0.1, --username, zkp_user, --dbname, zkp_network]
       interval: 5s
       timeout: 5s
@@ -143,7 +144,7 @@ services:
           memory: 1g
           pids: 256
 
-  # Runs once, at each `up`, and changes nothing when the schema is current.
+  # Applies pending migrations on every `up`, then exits.
   migrate:
     <<: *process
     image: zkraft-coordinator:${ZKRAFT_VERSION:-0.1.0}
@@ -165,7 +166,7 @@ services:
           memory: 512m
           pids: 128
 
-  # Runs once, too: makes the keys of these depths where they are missing and publishes them to the database.
+  # Generates missing keys for these depths, publishes them to the database, then exits.
   setup:
     <<: *process
     image: zkraft-coordinator:${ZKRAFT_VERSION:-0.1.0}
@@ -197,6 +198,7 @@ services:
       COORDINATOR_ADVERTISE_ADDRESS: coordinator-1:9090
     secrets:
       - database-password
+      - encryption-key
       - worker-token
       - admin-token
       - { source: raft-ca, target: raft-ca.crt }
@@ -219,6 +221,7 @@ services:
       COORDINATOR_ADVERTISE_ADDRESS: coordinator-2:9090
     secrets:
       - database-password
+      - encryption-key
       - worker-token
       - admin-token
       - { source: raft-ca, target: raft-ca.crt }
@@ -241,6 +244,7 @@ services:
       COORDINATOR_ADVERTISE_ADDRESS: coordinator-3:9090
     secrets:
       - database-password
+      - encryption-key
       - worker-token
       - admin-token
       - { source: raft-ca, target: raft-ca.crt }
@@ -266,7 +270,14 @@ services:
       <<: *database
       SERVER_HOST: 0.0.0.0
       AUTH_MODE: keys
-    secrets: [database-password]
+      # The setup job generates single-party keys. Set to false after installing ceremony keys; see README.md.
+      CIRCUITS_ALLOW_SINGLE_PARTY_KEYS: '${ZKRAFT_ALLOW_SINGLE_PARTY_KEYS:-true}'
+      # Circuit validation copies the uploaded files here, because /tmp is small and counts as memory.
+      TMPDIR: /var/lib/zkp/data
+      ENCRYPTION_KEY_FILE: /run/secrets/encryption-key
+    secrets: [database-password, encryption-key]
+    volumes:
+      - validation:/var/lib/zkp/data
     depends_on:
       setup:
         condition: service_completed_successfully
@@ -275,9 +286,10 @@ services:
       - '${ZKRAFT_BIND:-127.0.0.1}:8080:8080'
     deploy:
       resources:
+        # One CPU and 4 GiB (circuits.validation_memory_bytes_max) are for the process that validates a circuit.
         limits:
-          cpus: '1.0'
-          memory: 1g
+          cpus: '2.0'
+          memory: 5g
           pids: 256
 
   worker-1:
@@ -306,7 +318,7 @@ services:
     volumes:
       - worker-2:/var/lib/zkp/data
 
-  # Not started by `up`; README.md has its commands. Backups hold all leaves: who may read the volume may read those.
+  # Not started by `up`; see README.md. `restore` checks the master key, but `backup` does not copy it.
   backup:
     <<: *process
     image: zkraft-backup:${ZKRAFT_VERSION:-0.1.0}
@@ -316,8 +328,10 @@ services:
       target: backup
     profiles: [backup]
     restart: on-failure:1
-    environment: *database
-    secrets: [database-password]
+    environment:
+      <<: *database
+      ENCRYPTION_KEY_FILE: /run/secrets/encryption-key
+    secrets: [database-password, encryption-key]
     depends_on:
       postgres:
         condition: service_healthy
@@ -334,7 +348,7 @@ services:
           pids: 128
 
 networks:
-  # `internal` networks have no way out, and nothing comes in: PostgreSQL, Raft and the workers are on such ones alone.
+  # Internal networks have no external connectivity. PostgreSQL and the workers are attached only to such networks.
   database:
     internal: true
   raft:
@@ -346,6 +360,7 @@ networks:
 volumes:
   postgres: {}
   keys: {}
+  validation: {}
   raft-1: {}
   raft-2: {}
   raft-3: {}
@@ -355,6 +370,7 @@ volumes:
 
 secrets:
   database-password: { file: ./secrets/database-password }
+  encryption-key: { file: ./secrets/encryption-key }
   worker-token: { file: ./secrets/worker-token }
   admin-token: { file: ./secrets/admin-token }
   raft-ca: { file: ./secrets/raft/ca.crt }

@@ -1,13 +1,15 @@
 /**
- * Makes what the clusters of this folder must not share with any other: passwords, tokens, and the certificates of two
- * authorities, `raft` for the coordinators among themselves and `grpc` between them and the workers.
+ * Generates the master encryption key, passwords, tokens and certificates for the Compose and Kubernetes deployments.
+ * The `raft` CA secures connections between coordinators, and the `grpc` CA secures connections from workers.
  *
- *   node docker/make-secrets.mjs [FOLDER]        default: docker/secrets
+ * Usage: node docker/make-secrets.mjs [DIRECTORY] (default: docker/secrets)
  *
- * What is there is kept, so that it can be run again; remove a file to have it made anew. A certificate that ends within 60
- * days is made anew by itself. The folder is for its owner
- * alone (0700). The files in it are readable to all (0444), since a container reads them as another user than the one who
- * made them, through a mount of that one file; only the authorities' own keys stay 0600, for they are never mounted.
+ * Existing files are kept, except that a node's certificate and key are both replaced if either is missing or the
+ * certificate expires within 60 days. Delete a file to regenerate it. The master key is never regenerated, because a
+ * new key cannot decrypt the existing database.
+ *
+ * The directory has mode 0700, which keeps other users of the host out. The files have mode 0444, because containers
+ * mount them individually and run as a different user. The CA keys are never mounted and keep mode 0600.
  */
 import { randomBytes } from 'node:crypto';
 import { chmodSync, existsSync, mkdirSync, writeFileSync } from 'node:fs';
@@ -15,21 +17,26 @@ import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 
 const HERE = dirname(fileURLToPath(import.meta.url));
-const CERTS = resolve(HERE, '../dist/certs/index.js');
+const CERTS = resolve(HERE, '../dist/src/dev/certs/index.js');
 const SECRET_BYTES = 32;
-/** As `zkraft certs` has them. */
-const AUTHORITY_DAYS = 3_650;
+/** Validity periods, equal to the defaults of `zkraft certs`. */
+const CA_DAYS = 3_650;
 const CERTIFICATE_DAYS = 365;
 const LOCAL_HOSTS = ['localhost', '127.0.0.1', '::1'];
 
-const SECRETS = ['database-password', 'worker-token', 'admin-token', 'grafana-password'];
+const MASTER_KEY = 'encryption-key';
+/** The master key is created first, so that it exists whenever another secret does, even after an interrupted run. */
+const SECRETS = [MASTER_KEY, 'database-password', 'worker-token', 'admin-token', 'grafana-password'];
 const COORDINATORS = ['coordinator-1', 'coordinator-2', 'coordinator-3'];
-/** `worker` is what all pods of the Kubernetes deployment share: their ids begin with it. */
+/**
+ * Names of the worker certificates. All Kubernetes worker pods use the certificate named `worker`, so their worker IDs
+ * start with that name.
+ */
 const WORKERS = ['worker-1', 'worker-2', 'worker'];
 
-const folder = resolve(process.argv[2] ?? join(HERE, 'secrets'));
+const directory = resolve(process.argv[2] ?? join(HERE, 'secrets'));
 
-/** The names under which a coordinator is reached: on the compose network, and as a pod of the StatefulSet. */
+/** Returns a coordinator's host names on the Compose network and in Kubernetes. */
 const hostsOf = (name) => [
   name,
   ...['', '.zkraft', '.zkraft.svc'].map((rest) => `${name}.coordinators${rest}`),
@@ -38,39 +45,52 @@ const hostsOf = (name) => [
 
 if (!existsSync(CERTS)) {
   process.stderr.write(
-    `${CERTS} is not there; run npm run build first, or let an image make the secrets (README.md)\n`,
+    `${CERTS} does not exist; run npm run build first, or run this script in an image (see docker/README.md)\n`,
   );
   process.exit(1);
 }
-const { isCertificateDue, writeAuthority, writeCertificate } = await import(pathToFileURL(CERTS).href);
-mkdirSync(folder, { recursive: true, mode: 0o700 });
-chmodSync(folder, 0o700);
+const masterKeyFile = join(directory, MASTER_KEY);
+if (!existsSync(masterKeyFile) && SECRETS.some((name) => existsSync(join(directory, name)))) {
+  process.stderr.write(
+    `${masterKeyFile} is missing, and a new key cannot decrypt an existing database; restore the file from your copy. For a new database, run zkraft encryption generate --out ${masterKeyFile}. Then run this script again\n`,
+  );
+  process.exit(1);
+}
+const { needsCertificate, writeCa, writeCertificate } = await import(pathToFileURL(CERTS).href);
+mkdirSync(directory, { recursive: true, mode: 0o700 });
+chmodSync(directory, 0o700);
 
-const made = [];
+const created = [];
 for (const name of SECRETS) {
-  const file = join(folder, name);
+  const file = join(directory, name);
   if (existsSync(file)) continue;
   writeFileSync(file, randomBytes(SECRET_BYTES).toString('hex'), { flag: 'wx', mode: 0o400 });
   chmodSync(file, 0o444);
-  made.push(name);
+  created.push(name);
 }
-for (const [authority, nodes] of [
+// Containers must be able to read the key file, but restoring or rotating the key can leave the file with mode 0600.
+chmodSync(masterKeyFile, 0o444);
+for (const [caName, nodes] of [
   ['raft', [...COORDINATORS, 'operator']],
   ['grpc', [...COORDINATORS, ...WORKERS]],
 ]) {
-  const dir = join(folder, authority);
+  const dir = join(directory, caName);
   const now = new Date();
   if (!existsSync(join(dir, 'ca.crt'))) {
-    await writeAuthority(`zkraft ${authority}`, { dir, force: false, now, days: AUTHORITY_DAYS });
+    await writeCa(`zkraft ${caName}`, { dir, force: false, now, days: CA_DAYS });
     chmodSync(join(dir, 'ca.crt'), 0o444);
-    made.push(`${authority}/ca.crt`);
+    created.push(`${caName}/ca.crt`);
   }
   for (const name of nodes) {
-    if (!(await isCertificateDue(name, dir, now))) continue;
+    if (!(await needsCertificate(name, dir, now))) continue;
     const hosts = COORDINATORS.includes(name) ? hostsOf(name) : LOCAL_HOSTS;
     await writeCertificate(name, hosts, { dir, force: true, now, days: CERTIFICATE_DAYS });
-    for (const ending of ['crt', 'key']) chmodSync(join(dir, `${name}.${ending}`), 0o444);
-    made.push(`${authority}/${name}.crt`);
+    for (const extension of ['crt', 'key']) chmodSync(join(dir, `${name}.${extension}`), 0o444);
+    created.push(`${caName}/${name}.crt`);
   }
 }
-process.stdout.write(made.length === 0 ? `All is there in ${folder}.\n` : `Made in ${folder}: ${made.join(', ')}.\n`);
+process.stdout.write(
+  created.length === 0
+    ? `All secrets in ${directory} are up to date.\n`
+    : `Created in ${directory}: ${created.join(', ')}.\n`,
+);

@@ -1,6 +1,6 @@
-# Optional, and not in kustomization.yaml: the database, each night. Keep the claim where the database is not. Backups hold all
-# leaves: who may read the claim may read those. Those of the last 30 nights are kept. README.md one folder up says how to restore.
-# Let somebody be told when kube_cronjob_status_last_successful_time is two days old.
+# Optional nightly database backup with 30 days of retention; not included in kustomization.yaml. Put the volume on
+# different storage from the database, and keep a copy of the master encryption key elsewhere. Set an alert for
+# when kube_cronjob_status_last_successful_time is two days old. See ../README.md for the restore procedure.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -45,7 +45,7 @@ spec:
               command: [sh, -c]
               args:
                 - >-
-                  node dist/cli/main.js backup --only database --to "/backups/$(date -u +%Y-%m-%dT%H%M%S)" &&
+                  node dist/src/cli/main.js backup --only database --to "/backups/$(date -u +%Y-%m-%dT%H%M%S)" &&
                   find /backups -mindepth 1 -maxdepth 1 -mtime +30 -exec rm -rf {} +
               envFrom:
                 - configMapRef:

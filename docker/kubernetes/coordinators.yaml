@@ -1,5 +1,5 @@
-# The pods are coordinator-1 to coordinator-3, and these are their names in the replicated log. More than three: `replicas`,
-# COORDINATOR_RAFT_PEERS and WORKER_COORDINATOR_ADDRESS in settings.yaml, and certificates for the new names.
+# The pod names, coordinator-1 to coordinator-3, are also the Raft node names. To add coordinators, change `replicas`,
+# update COORDINATOR_RAFT_PEERS and WORKER_COORDINATOR_ADDRESS in settings.yaml, and issue their certificates.
 apiVersion: v1
 kind: Service
 metadata:
@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/component: coordinator
 spec:
   clusterIP: None
-  # Coordinators find one another by these names before any of them is ready: they become so together.
+  # Coordinators must resolve each other's names before any of them can become ready.
   publishNotReadyAddresses: true
   selector: *labels
   ports:
@@ -18,7 +18,7 @@ spec:
     - { name: http, port: 8090, targetPort: http }
     - { name: raft, port: 7000, targetPort: raft }
 ---
-# One at a time, so that a majority stays.
+# Evict at most one coordinator at a time, to preserve the quorum.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -41,8 +41,8 @@ spec:
   replicas: 3
   ordinals:
     start: 1
-  # Together at the first start: none is ready before a majority is there. A new version still goes out one by one, the
-  # next after the last is ready and has been so for a while: a follower catches up in that time.
+  # Start the pods in parallel, because none becomes ready without a quorum. Updates still replace one pod at a time,
+  # and minReadySeconds gives each follower time to catch up.
   podManagementPolicy: Parallel
   minReadySeconds: 10
   updateStrategy:
@@ -60,7 +60,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # It hands leadership over, answers what is in flight and closes: three parts that get 20 s each at most.
+      # Allows for leadership transfer and a shutdown of three components with a timeout of 20 s each.
       terminationGracePeriodSeconds: 70
       securityContext:
         runAsNonRoot: true
@@ -102,7 +102,7 @@ spec:
             - { name: grpc, containerPort: 9090 }
             - { name: http, containerPort: 8090 }
             - { name: raft, containerPort: 7000 }
-          # The process, and nothing else: a restart mends neither a database nor a leader that is away.
+          # Probes that restart the pod use /livez, because a restart cannot fix an unavailable database or leader.
           startupProbe:
             httpGet: { path: /livez, port: http }
             periodSeconds: 2
@@ -128,8 +128,9 @@ spec:
           volumeMounts:
             - { name: raft, mountPath: /var/lib/zkp/raft }
             - { name: database, mountPath: /etc/zkraft/database, readOnly: true }
+            - { name: encryption, mountPath: /etc/zkraft/encryption, readOnly: true }
             - { name: tokens, mountPath: /etc/zkraft/tokens, readOnly: true }
-            # Of the certificates, each pod sees its own alone.
+            # Mount files individually, so that each container sees only its own private keys.
             - { name: raft-certs, mountPath: /etc/zkraft/raft/ca.crt, subPath: ca.crt, readOnly: true }
             - { name: raft-certs, mountPath: /etc/zkraft/raft/tls.crt, subPathExpr: $(COORDINATOR_ID).crt, readOnly: true }
             - { name: raft-certs, mountPath: /etc/zkraft/raft/tls.key, subPathExpr: $(COORDINATOR_ID).key, readOnly: true }
@@ -139,6 +140,8 @@ spec:
       volumes:
         - name: database
           secret: { secretName: database, defaultMode: 0440 }
+        - name: encryption
+          secret: { secretName: encryption, defaultMode: 0440 }
         - name: tokens
           secret: { secretName: tokens, defaultMode: 0440 }
         - name: raft-certs

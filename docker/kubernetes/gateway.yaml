@@ -46,7 +46,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # Of which preStop takes five.
+      # Includes 5 s for the preStop hook.
       terminationGracePeriodSeconds: 75
       securityContext:
         runAsNonRoot: true
@@ -89,13 +89,14 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 2
           lifecycle:
-            # Requests still come for as long as it takes all nodes to learn that this pod is going.
+            # Keep serving until all nodes have removed this pod from the Service endpoints.
             preStop:
               exec:
                 command: [node, --eval, 'setTimeout(() => {}, 5000)']
           resources:
             requests: { cpu: 250m, memory: 256Mi }
-            limits: { memory: 1Gi }
+            # 4 GiB (circuits.validation_memory_bytes_max) are for the process that validates a circuit.
+            limits: { memory: 5Gi }
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -103,6 +104,13 @@ spec:
               drop: [ALL]
           volumeMounts:
             - { name: database, mountPath: /etc/zkraft/database, readOnly: true }
+            - { name: encryption, mountPath: /etc/zkraft/encryption, readOnly: true }
+            - { name: tmp, mountPath: /tmp }
       volumes:
+        # Holds the files of one circuit during validation. The size must exceed uploads.owner_bytes_max.
+        - name: tmp
+          emptyDir: { sizeLimit: 20Gi }
         - name: database
           secret: { secretName: database, defaultMode: 0440 }
+        - name: encryption
+          secret: { secretName: encryption, defaultMode: 0440 }

@@ -1,5 +1,5 @@
-# Both run to their end and may run again: a current schema and keys that are there are left as they are. The specification
-# of a Job cannot be changed; it goes ten minutes after it has ended, so that the next `apply` makes it anew.
+# Both Jobs are idempotent. A Job's template is immutable, so each Job is deleted ten minutes after it finishes and the
+# next `apply` recreates it.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -45,7 +45,7 @@ spec:
         - name: database
           secret: { secretName: database, defaultMode: 0440 }
 ---
-# Waits for the schema by failing until it is there.
+# This Job fails and is retried until the migrate Job has created the schema.
 apiVersion: batch/v1
 kind: Job
 metadata:

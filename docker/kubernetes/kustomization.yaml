@@ -1,6 +1,6 @@
 # kubectl apply --kustomize docker/kubernetes
 #
-# README.md one folder up says what comes first: images, a PostgreSQL, and the four secrets.
+# Requires the images, a PostgreSQL server and four Secrets. See ../README.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: zkraft

@@ -1,4 +1,4 @@
-# Pods here must meet the strictest of Kubernetes' own profiles, or they are refused.
+# Enforces the `restricted` Pod Security Standard.
 apiVersion: v1
 kind: Namespace
 metadata:

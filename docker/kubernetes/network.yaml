@@ -1,19 +1,20 @@
-# Who may call whom. Nothing is let in that is not named here; probes come from the node and are always let in. Monitoring
-# is every pod of a namespace with the label zkraft.dev/monitoring: "true".
+# Ingress is denied unless a policy below allows it. Kubelet probes are always allowed. Metrics can be scraped from
+# namespaces with the label zkraft.dev/monitoring: "true".
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: nobody
+  name: default-deny-ingress
   namespace: zkraft
 spec:
   podSelector: {}
   policyTypes: [Ingress]
 ---
-# Raft's port is for the coordinators alone. On the other two an operator inside one of them asks the rest.
+# Only coordinators may connect to the Raft port. The other two ports are for operator commands run in a coordinator
+# pod.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: coordinators-among-themselves
+  name: coordinator-peers
   namespace: zkraft
 spec:
   podSelector:
@@ -85,7 +86,7 @@ spec:
         - { protocol: TCP, port: 8080 }
         - { protocol: TCP, port: 9464 }
 ---
-# Workers hold strangers' leaves: they reach the coordinators, and names, and nothing else.
+# Workers handle clients' secret leaves, so their egress is limited to the coordinators and DNS.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

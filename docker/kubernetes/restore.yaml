@@ -1,5 +1,5 @@
-# Optional, and not in kustomization.yaml: a shell with the claim of backup.yaml, for `zkraft restore`. README.md one folder up has
-# the steps.
+# Optional pod that mounts the backup volume for `zkraft restore`; not included in kustomization.yaml. See
+# ../README.md.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -23,6 +23,8 @@ spec:
       image: zkraft-backup
       command: [sleep]
       args: [infinity]
+      env:
+        - { name: ENCRYPTION_KEY_FILE, value: /etc/zkraft/encryption/key }
       envFrom:
         - configMapRef:
             name: database
@@ -38,6 +40,7 @@ spec:
         - { name: backups, mountPath: /backups }
         - { name: tmp, mountPath: /tmp }
         - { name: database, mountPath: /etc/zkraft/database, readOnly: true }
+        - { name: encryption, mountPath: /etc/zkraft/encryption, readOnly: true }
   volumes:
     - name: backups
       persistentVolumeClaim: { claimName: backups }
@@ -45,3 +48,5 @@ spec:
       emptyDir: { sizeLimit: 16Mi }
     - name: database
       secret: { secretName: database, defaultMode: 0440 }
+    - name: encryption
+      secret: { secretName: encryption, defaultMode: 0440 }

@@ -1,4 +1,4 @@
-# Settings that are no secrets, by the environment variables of docs/reference/settings.md. Pods read them when they start.
+# Non-secret settings, which pods read at startup. See docs/reference/settings.md for the variable names.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -9,7 +9,7 @@ data:
   DATABASE_PORT: '5432'
   DATABASE_NAME: zkp_network
   DATABASE_USER: zkp_user
-  # An authority of your own: mount it and name it in NODE_EXTRA_CA_CERTS.
+  # To use a private CA, mount its certificate and set NODE_EXTRA_CA_CERTS.
   DATABASE_SSL_MODE: verify-full
   DATABASE_PASSWORD_FILE: /etc/zkraft/database/password
 ---
@@ -19,6 +19,7 @@ metadata:
   name: coordinator
   namespace: zkraft
 data:
+  ENCRYPTION_KEY_FILE: /etc/zkraft/encryption/key
   COORDINATOR_GRPC_HOST: 0.0.0.0
   COORDINATOR_HTTP_HOST: 0.0.0.0
   COORDINATOR_WORKER_TOKEN_FILE: /etc/zkraft/tokens/worker-token
@@ -26,16 +27,16 @@ data:
   COORDINATOR_TLS_CERT_FILE: /etc/zkraft/grpc/tls.crt
   COORDINATOR_TLS_KEY_FILE: /etc/zkraft/grpc/tls.key
   COORDINATOR_TLS_CLIENT_CA_FILE: /etc/zkraft/grpc/ca.crt
-  # For `zkraft workers` and `zkraft top` inside: they call coordinators as workers do.
+  # `zkraft workers` and `zkraft top` use the worker TLS settings when run in a coordinator pod.
   WORKER_TLS_CA_FILE: /etc/zkraft/grpc/ca.crt
   WORKER_TLS_CERT_FILE: /etc/zkraft/grpc/tls.crt
   WORKER_TLS_KEY_FILE: /etc/zkraft/grpc/tls.key
   COORDINATOR_RAFT_RAFT_HOST: 0.0.0.0
   COORDINATOR_RAFT_PORT: '7000'
   COORDINATOR_RAFT_DIR: /var/lib/zkp/raft
-  # All of them, by the names of the StatefulSet's pods; the first begins the cluster.
+  # All coordinators, by pod name. The first one bootstraps the cluster.
   COORDINATOR_RAFT_PEERS: coordinator-1=coordinator-1.coordinators:7000,coordinator-2=coordinator-2.coordinators:7000,coordinator-3=coordinator-3.coordinators:7000
-  # False while a cluster is recovered, so that coordinators without a log do not begin another beside it.
+  # Set to false during recovery, so that coordinators with empty directories cannot bootstrap a second cluster.
   COORDINATOR_RAFT_BOOTSTRAP: 'true'
   COORDINATOR_RAFT_TLS_ENABLED: 'true'
   COORDINATOR_RAFT_CERT_FILE: /etc/zkraft/raft/tls.crt
@@ -48,8 +49,12 @@ metadata:
   name: gateway
   namespace: zkraft
 data:
+  ENCRYPTION_KEY_FILE: /etc/zkraft/encryption/key
   SERVER_HOST: 0.0.0.0
   AUTH_MODE: keys
+  # The setup job generates single-party keys. The gateway rejects tasks for those keys until ceremony keys replace them
+  # or this setting is true. See docker/README.md.
+  CIRCUITS_ALLOW_SINGLE_PARTY_KEYS: 'false'
 ---
 apiVersion: v1
 kind: ConfigMap

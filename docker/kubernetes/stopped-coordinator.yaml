@@ -1,5 +1,5 @@
-# Optional, and not in kustomization.yaml: a shell with the log of a coordinator that does not run, for `zkraft raft recover`.
-# README.md one folder up has the steps.
+# Optional pod that mounts a stopped coordinator's Raft volume for `zkraft raft recover`; not included in
+# kustomization.yaml. See ../README.md.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -39,7 +39,7 @@ spec:
         - { name: database, mountPath: /etc/zkraft/database, readOnly: true }
   volumes:
     - name: raft
-      # Of the coordinator whose log it is.
+      # Set this to the claim of the surviving coordinator.
       persistentVolumeClaim: { claimName: raft-coordinator-1 }
     - name: database
       secret: { secretName: database, defaultMode: 0440 }

@@ -1,5 +1,5 @@
-# Optional, and not in kustomization.yaml: as many workers as the leader says it wants (coordinator_workers_wanted). It needs
-# an adapter that serves Prometheus' metrics as external ones; README.md one folder up has the rule for prometheus-adapter.
+# Optional autoscaler driven by coordinator_workers_wanted; not included in kustomization.yaml. It requires an external
+# metrics adapter. See ../README.md for the prometheus-adapter rule.
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata:
@@ -18,10 +18,10 @@ spec:
         metric:
           name: coordinator_workers_wanted
         target:
-          # Replicas = the metric's value over this.
+          # The replica count is the metric value divided by averageValue.
           type: AverageValue
           averageValue: '1'
   behavior:
     scaleDown:
-      # Whoever goes away gives back what it had not begun; not at every lull.
+      # Ignore brief idle periods, because a stopping worker releases its unstarted tasks for reassignment.
       stabilizationWindowSeconds: 300

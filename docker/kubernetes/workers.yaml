@@ -1,4 +1,4 @@
-# All pods show the certificate `worker`; a worker's id begins with that name, as a pod's does here.
+# All pods share the certificate named `worker`. Worker IDs must start with that name, which the pod names do.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -19,7 +19,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # It finishes what it proves, or hands it back, and reports.
+      # Allows the worker to finish or release its tasks and report the results.
       terminationGracePeriodSeconds: 70
       securityContext:
         runAsNonRoot: true
@@ -62,7 +62,7 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 2
-          # As many proofs at a time as the limits allow: one a processor, one for 768 MB beyond the first 384.
+          # The limits determine concurrency: each proof needs one CPU and 768 MiB, after a base of 384 MiB.
           resources:
             requests: { cpu: '2', memory: 2Gi }
             limits: { cpu: '2', memory: 2Gi }
@@ -78,8 +78,8 @@ spec:
             - { name: grpc-certs, mountPath: /etc/zkraft/grpc/tls.crt, subPath: worker.crt, readOnly: true }
             - { name: grpc-certs, mountPath: /etc/zkraft/grpc/tls.key, subPath: worker.key, readOnly: true }
       volumes:
-        # Circuits, tables and proofs not yet handed in. They outlive a restart of the container, not the pod; a task whose
-        # proof was lost with a pod is given to another worker.
+        # Cached circuits, key check results and spooled proofs survive a container restart, but not pod deletion. A
+        # task whose proof is lost is reassigned.
         - name: data
           emptyDir: { sizeLimit: 4Gi }
         - name: tokens

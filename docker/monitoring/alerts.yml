@@ -1,5 +1,5 @@
-# What somebody should look at. `page`: tasks are not being done, or soon will not be; `ticket`: it can wait until the day.
-# A follower shows no workers and no queue, so that whatever is asked of the leader alone is asked of the highest.
+# Severity `page` means that task processing has stopped or is at risk; `ticket` can wait for working hours. Rules use
+# max() to select the leader's value for worker and queue metrics.
 groups:
   - name: zkraft-consensus
     rules:
@@ -8,49 +8,49 @@ groups:
         for: 30s
         labels: { severity: page }
         annotations:
-          summary: No coordinator leads
-          description: No task is leased and no proof accepted. Gateways go on to take tasks. A majority of the coordinators must be up and reach one another; `zkraft raft list-peers` shows how each link stands.
+          summary: The cluster has no leader
+          description: Gateways still accept tasks, but no tasks are leased and no proofs are accepted. A majority of the coordinators must be running and connected. Check their links with `zkraft raft list-peers`.
       - alert: ZkraftCoordinatorDown
         expr: up{job="zkraft-coordinator"} == 0
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: 'Coordinator {{ $labels.instance }} does not answer'
-          description: Three coordinators bear the loss of one; the next one that is lost stops the network.
+          summary: 'Coordinator {{ $labels.instance }} is not responding'
+          description: A cluster of three coordinators tolerates one failure. A second failure stops task processing.
       - alert: ZkraftCoordinatorMissing
         expr: count(up{job="zkraft-coordinator"} == 1) < max(raft_num_peers)
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: '{{ $value }} coordinators are there, fewer than the cluster has'
-          description: One was not started anywhere, so that nothing of it could be asked. Start it, or remove it with `zkraft raft remove-peer`.
+          summary: 'Only {{ $value }} coordinators are up, fewer than the cluster has members'
+          description: A member is down or missing from the scrape targets. Start it, or remove it with `zkraft raft remove-peer`.
       - alert: ZkraftLeaderChanges
         expr: max(increase(raft_leader_changes_total[15m])) > 3
         labels: { severity: ticket }
         annotations:
-          summary: The leader changes again and again
-          description: Look at slow disks (raft_append_fsync_seconds), a busy processor (raft_event_loop_lag_seconds) and the network between the coordinators.
+          summary: The leader changed more than three times in 15 minutes
+          description: Check disk latency (raft_append_fsync_seconds), CPU load (raft_event_loop_lag_seconds) and the network between the coordinators.
       - alert: ZkraftFollowerBehind
         expr: max by (peer) (raft_peer_lag_entries) > 5000
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: 'Coordinator {{ $labels.peer }} lacks {{ $value }} entries'
-          description: It is away, or slower than the leader. While it lags, the loss of another one may stop the network.
+          summary: 'Coordinator {{ $labels.peer }} is {{ $value }} log entries behind the leader'
+          description: The follower is unavailable or too slow. Until it catches up, another coordinator failure may stop task processing.
       - alert: ZkraftSlowLogDisk
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(raft_append_fsync_seconds_bucket[5m]))) > 0.1
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: 'The log of {{ $labels.instance }} takes {{ $value | humanizeDuration }} to become durable'
-          description: Each decision waits for it. Give the Raft folder a disk of its own.
-      - alert: ZkraftStrangersOnRaftPort
+          summary: 'The p99 Raft log fsync latency of {{ $labels.instance }} is {{ $value | humanizeDuration }}'
+          description: Slow log writes delay commits. Put the Raft directory on a dedicated disk.
+      - alert: ZkraftRaftConnectionsRejected
         expr: increase(raft_transport_refused_total[15m]) > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
-          summary: 'Somebody is refused on the Raft port of {{ $labels.instance }}'
-          description: An expired or wrong certificate, or a stranger. `zkraft raft status` says who and why.
+          summary: '{{ $labels.instance }} is rejecting connections on its Raft port'
+          description: A peer is unknown or has an invalid or expired certificate. `zkraft raft status` shows the rejected peers and the reasons.
 
   - name: zkraft-tasks
     rules:
@@ -59,42 +59,42 @@ groups:
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: Tasks wait, and no worker is there
-          description: '{{ $value }} workers are active. Look at the logs of the workers and at worker_connected.'
+          summary: Tasks are pending, but no worker is active
+          description: Check the worker logs and the worker_connected metric.
       - alert: ZkraftTooFewWorkers
         expr: max(coordinator_workers_wanted) > max(coordinator_workers_active)
         for: 15m
         labels: { severity: ticket }
         annotations:
-          summary: 'The queue calls for {{ $value }} workers'
-          description: With as many it would be cleared within a minute at the speed that was measured.
+          summary: 'The current queue needs {{ $value }} workers'
+          description: Add workers. This number would clear the queue within one minute at the measured proving rate.
       - alert: ZkraftSlowQueue
         expr: histogram_quantile(0.95, sum by (le) (rate(coordinator_queue_wait_seconds_bucket[10m]))) > 60
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: 'Tasks wait {{ $value | humanizeDuration }} for a worker'
-          description: Start more workers, or find out why those that are there do not take tasks.
+          summary: 'The p95 queue wait time is {{ $value | humanizeDuration }}'
+          description: Add workers, or use `zkraft workers ls` to check why the existing workers receive no tasks.
       - alert: ZkraftTasksFail
         expr: sum(rate(coordinator_tasks_total{outcome="failed"}[15m])) / sum(rate(coordinator_tasks_total[15m])) > 0.05
         for: 15m
         labels: { severity: page }
         annotations:
-          summary: '{{ $value | humanizePercentage }} of the tasks fail'
-          description: '`zkraft tasks ls --status failed`, then `zkraft tasks show`, tell why.'
+          summary: '{{ $value | humanizePercentage }} of tasks are failing'
+          description: List them with `zkraft tasks ls --status failed`, and find the cause with `zkraft tasks show`.
       - alert: ZkraftBadProofs
         expr: sum(increase(coordinator_bad_proofs_total[10m])) > 0
         labels: { severity: ticket }
         annotations:
-          summary: A worker handed in a proof that does not verify
-          description: A broken machine, or an attacker. `zkraft workers ls` shows whose; three are a quarantine.
+          summary: A worker submitted an invalid proof
+          description: The worker may be faulty or malicious. Identify it with `zkraft workers ls`. Three invalid proofs quarantine a worker.
       - alert: ZkraftNoDatabase
         expr: coordinator_database_ready == 0 and on (job, instance) raft_leader == 1
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: The coordinator that leads has no database
-          description: It cannot be reached, takes nothing, or is another cluster's; `/health` of the leader says which. What was proved is safe in the log, but clients do not see it, and nothing new is leased.
+          summary: The leader cannot use the database
+          description: The database is unreachable, rejects writes or belongs to another cluster; see the leader's `/health`. Accepted proofs are safe in the Raft log, but clients cannot read them and no new tasks are leased.
 
   - name: zkraft-gateway
     rules:
@@ -103,52 +103,52 @@ groups:
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: 'Gateway {{ $labels.instance }} does not answer'
-          description: Its log says why it ended; without the database it would live and answer 503.
+          summary: 'Gateway {{ $labels.instance }} is not responding'
+          description: Check the gateway's log. A database outage does not cause this alert, because the gateway then keeps running and returns 503.
       - alert: ZkraftGatewayErrors
         expr: sum(rate(gateway_http_requests_total{status="5xx"}[5m])) / sum(rate(gateway_http_requests_total[5m])) > 0.05
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: '{{ $value | humanizePercentage }} of the requests fail for no fault of the client'
-          description: Mostly the database is away; `/health` of the gateway says so.
+          summary: '{{ $value | humanizePercentage }} of gateway requests return a 5xx status'
+          description: The usual cause is an unavailable database. Check the gateway's `/health`.
       - alert: ZkraftLongPollsRefused
         expr: sum(increase(gateway_long_polls_total{outcome="refused"}[10m])) > 0
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: Clients that want to wait find no place
+          summary: A gateway has reached its limit of concurrent long polls
           description: Raise server.long_polls_max, or start another gateway.
 
   - name: zkraft-workers
     rules:
-      - alert: ZkraftWorkerCutOff
+      - alert: ZkraftWorkerDisconnected
         expr: worker_connected == 0
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: 'Worker {{ $labels.instance }} has no coordinator'
-          description: Its log names the reason, such as a token, a certificate or an address.
-      - alert: ZkraftProofsKeptBack
+          summary: 'Worker {{ $labels.instance }} is not connected to a coordinator'
+          description: Check the worker's log for an invalid token, certificate or address.
+      - alert: ZkraftProofsUnacknowledged
         expr: worker_spooled_proofs > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
-          summary: 'Worker {{ $labels.instance }} has {{ $value }} finished proofs that nobody takes'
-          description: They are on its disk and are reported again and again. `/health` of the leader says what it lacks.
+          summary: 'Worker {{ $labels.instance }} has {{ $value }} unacknowledged proofs'
+          description: The worker has spooled the proofs to disk and keeps resending them. Check the leader's `/health`.
       - alert: ZkraftBlockedProcess
         expr: nodejs_eventloop_lag_p99_seconds{job=~"zkraft-.*"} > 0.5
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: '{{ $labels.job }} {{ $labels.instance }} answers late'
-          description: It has too little of a processor, or swaps.
+          summary: 'The p99 event loop lag of {{ $labels.job }} {{ $labels.instance }} exceeds 500 ms'
+          description: The process may be short of CPU time or swapping.
 
   - name: zkraft-certificates
     rules:
-      - alert: ZkraftCertificateEnds
+      - alert: ZkraftCertificateExpiring
         expr: min by (job, instance, use) (zkraft_certificate_end_seconds) - time() < 30 * 86400
         labels: { severity: ticket }
         annotations:
-          summary: 'The {{ $labels.use }} certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}'
-          description: After that nobody connects to it any more. Issue a new one and start the process again; processes one after the other. A worker tells of the certificate that it showed last.
+          summary: 'The {{ $labels.use }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}'
+          description: New TLS connections will fail after expiry. Issue new certificates and restart the processes one at a time. A worker reports the certificate that it last presented.

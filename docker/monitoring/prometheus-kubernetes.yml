@@ -1,4 +1,5 @@
-# The same three jobs for the pods of ../kubernetes: one scrape configuration, to be put beside those that are there.
+# Scrape configuration for the pods in ../kubernetes. Add it to your existing Prometheus configuration. It produces the
+# same job labels as prometheus.yml.
 scrape_configs:
   - job_name: zkraft
     kubernetes_sd_configs:
@@ -6,7 +7,7 @@ scrape_configs:
         namespaces:
           names: [zkraft]
     relabel_configs:
-      # Of each pod the port called http, which serves /metrics beside the health routes.
+      # Scrape only the port named http, which serves /metrics.
       - source_labels: [__meta_kubernetes_pod_label_app_kubernetes_io_name, __meta_kubernetes_pod_container_port_name]
         regex: zkraft;http
         action: keep

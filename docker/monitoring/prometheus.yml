@@ -1,4 +1,4 @@
-# Prometheus for the cluster of ../compose.yaml. The names of the jobs are what alerts.yml and the dashboard go by.
+# Prometheus configuration for ../compose.yaml. The alert rules and the dashboard depend on these job names.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

@@ -1,81 +1,44 @@
+/** Generates the command reference from the CLI's help output. */
 import { program } from '../../src/cli/program.ts';
 import { page } from './page.ts';
 
-export const COMMANDS = [
-  'dev',
-  'gateway',
-  'coordinator',
-  'worker',
-  'migrate',
-  'keys',
-  'setup',
-  'prove',
-  'verify',
-  'tree',
-  'tree build',
-  'tree root',
-  'tree path',
-  'submit',
-  'tasks',
-  'tasks ls',
-  'tasks show',
-  'tasks cancel',
-  'tasks requeue',
-  'tasks prune',
-  'workers',
-  'workers ls',
-  'workers show',
-  'workers drain',
-  'workers quarantine',
-  'workers release',
-  'cluster',
-  'cluster up',
-  'cluster status',
-  'cluster down',
-  'raft',
-  'raft status',
-  'raft list-peers',
-  'raft snapshot-info',
-  'raft add-peer',
-  'raft promote',
-  'raft remove-peer',
-  'raft transfer-leadership',
-  'raft step-down',
-  'raft recover',
-  'top',
-  'backup',
-  'restore',
-  'certs',
-  'info',
-  'gpu',
-  'gpu info',
-  'gpu test',
-  'bench',
-];
-
 export async function commandsPage(): Promise<string> {
-  const helps = await Promise.all(
-    [[], ...COMMANDS.map((name) => name.split(' '))].map(async (words) => [words, await help(words)] as const),
-  );
-  return page('Commands', "the command line's own help", [
-    'In a clone, `npm run -s zkraft -- COMMAND` is `zkraft COMMAND`. With `--json` standard output holds JSON and nothing',
-    'else. Exit codes are in [errors.md](errors.md).',
+  const sections: string[] = [];
+  for (const words of await commandPaths()) {
+    sections.push(`## ${['zkraft', ...words].join(' ')}`, '', '```text', await helpText(words), '```', '');
+    const fullHelp = await helpText([...words, '--help-all']);
+    const links = [...fullHelp.matchAll(/^Settings \((\w+)\):$/gm)].map(([, name]) => `[${name}](settings.md#${name})`);
+    if (links.length > 0) sections.push(`Also accepts these settings as flags: ${links.join(', ')}.`, '');
+  }
+  return page('Commands', 'the CLI help', [
+    'In a clone, run `zkraft COMMAND` as `npm run -s zkraft -- COMMAND`. `--help` shows the main options of a command, and',
+    '`--help-all` adds all its [settings](settings.md). With `--json`, standard output contains only JSON. Exit codes are',
+    'listed in [errors.md](errors.md).',
     '',
-    ...helps.flatMap(([words, text]) => [`## ${['zkraft', ...words].join(' ')}`, '', '```text', text, '```', '']),
+    ...sections,
   ]);
 }
 
-/** What `zkraft ... --help` prints, without the flags that stand for settings (settings.md has those). */
-async function help(words: readonly string[]): Promise<string> {
+/**
+ * Lists a command and all its subcommands, depth first, each as an array of words such as `['raft', 'status']`. The
+ * empty array stands for `zkraft` itself.
+ */
+export async function commandPaths(words: string[] = []): Promise<string[][]> {
+  const block = (await helpText(words)).split('\n\n').find((text) => text.startsWith('Commands:')) ?? '';
+  const paths = [words];
+  for (const [, name = ''] of block.matchAll(/^ {2}zkraft(?: ([a-z-]+))+/gm)) {
+    paths.push(...(await commandPaths([...words, name])));
+  }
+  return paths;
+}
+
+/** Returns the output of `zkraft WORDS --help` on a terminal that is 100 columns wide. */
+export async function helpText(words: readonly string[]): Promise<string> {
   const args = [...words, '--help'];
-  // A default that is this machine's.
+  // Unset ZKRAFT_URL, because it would change the default that the help shows for --url.
   delete process.env.ZKRAFT_URL;
   const printed = await new Promise<string>((resolve, reject) => {
     void program(args, 100).parse(args, {}, (error, _, output) => (error ? reject(error) : resolve(output)));
   });
-  const blocks = printed.trimEnd().split('\n\n');
-  const kept = blocks.map((block) =>
-    block.startsWith('Settings: ') ? `${block.split('\n')[0]} see settings.md` : block,
-  );
-  return kept.join('\n\n').replaceAll(/[ \t]+$/gm, '');
+  return printed.trimEnd().replaceAll(/[ \t]+$/gm, '');
 }

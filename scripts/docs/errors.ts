@@ -1,12 +1,15 @@
+/** Generates the error code reference. */
 import { ERROR_TABLE } from '../../src/common/index.ts';
 import { page, table } from './page.ts';
 
 export function errorsPage(): string {
   return page('Errors', '`src/common/error-table.ts`', [
-    'Every refusal carries one of these codes: in the JSON answer of the gateway (`code`), in the detail of a gRPC status',
-    "(`zkraft-error-bin`), in a failed task (`error`), and in the command line's last line. `retryable`: the same request",
-    'can succeed later, unchanged. Exit codes: 1 something failed, 2 the input or the command line was wrong, 3 the proof',
-    'does not verify, 4 something needed cannot be reached, 130 interrupted.',
+    'Every error has one of these codes. It appears in the `code` field of an HTTP error or a failed task, in the',
+    '`zkraft-error-bin` trailer of a gRPC status, and in brackets after a CLI error message. If an error is retryable, the',
+    'same request can succeed later.',
+    '',
+    'Exit codes: 1 general failure, 2 invalid input or usage, 3 the proof does not verify, 4 a required service or resource',
+    'is unavailable, 130 interrupted.',
     '',
     ...table(
       ['code', 'HTTP', 'gRPC', 'exit', 'retryable', 'meaning'],

@@ -1,3 +1,4 @@
+/** Generates the HTTP reference from the gateway's OpenAPI document. */
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { type GatewayOptions, startGateway } from '../../src/gateway/index.ts';
 import { page, table } from './page.ts';
@@ -21,15 +22,19 @@ export async function httpPage(): Promise<string> {
     Object.entries(methods).map(([method, operation]) => ({ path, method: method.toUpperCase(), operation })),
   );
   return page('HTTP', 'the schemas that validate requests', [
-    'The same description for machines is at `/openapi.json` (OpenAPI 3.1). Errors have one shape:',
-    '`{"success": false, "error": "what to do", "code": "...", "request_id": "..."}`, with a code of [errors.md](errors.md).',
-    'Every answer has `X-Request-ID`; 429 and 503 have `Retry-After`.',
+    'The gateway serves the same information at `/openapi.json` (OpenAPI 3.1). Every error response has the form',
+    '`{"success": false, "error": "...", "code": "...", "request_id": "..."}`, with a code from [errors.md](errors.md).',
+    'A 4xx response can also have `field`, which names the part of the request at fault, such as `items[3].leaf_index`.',
+    'Every response has an `X-Request-ID` header. Responses with status 429 or 503 also have `Retry-After`.',
     '',
     ...operations.flatMap(({ path, method, operation }) => section(path, method, operation)),
   ]);
 }
 
-/** As a gateway serves it; nothing behind the gateway is asked for that. */
+/**
+ * Fetches the OpenAPI document from a temporary gateway. `/openapi.json` uses neither the stores nor the hasher, so the
+ * gateway is given stubs.
+ */
 async function openApi(): Promise<{ paths: Record<string, Record<string, Operation>> }> {
   const absent = {} as never;
   const options: GatewayOptions = {
@@ -39,7 +44,9 @@ async function openApi(): Promise<{ paths: Record<string, Record<string, Operati
     batches: absent,
     health: absent,
     artifacts: absent,
-    prover: absent,
+    trees: absent,
+    uploads: absent,
+    hasher: absent,
     authentication: { mode: 'none' },
     logger: silentLogger,
   };
@@ -75,7 +82,7 @@ function section(path: string, method: string, operation: Operation): string[] {
     '',
     ...(inputs.length === 0 ? [] : table(['input', 'in', 'required', 'meaning'], inputs)),
     ...table(
-      ['answer', 'meaning'],
+      ['status', 'meaning'],
       Object.entries(operation.responses).map(([status, response]) => [status, response.description]),
     ),
   ];

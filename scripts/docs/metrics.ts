@@ -1,3 +1,4 @@
+/** Generates the metrics reference. */
 import { Registry } from 'prom-client';
 import { COORDINATOR_METRICS } from '../../src/coordinator/metrics.ts';
 import { createGatewayMetrics } from '../../src/gateway/metrics.ts';
@@ -19,15 +20,16 @@ export function metricsPage(): string {
     ['worker', Object.values(WORKER_METRICS)],
   ];
   return page('Metrics', 'the metrics that each service registers', [
-    'Each service serves Prometheus text at `metrics.path` (default `/metrics`): gateway and coordinator on their HTTP',
-    'port, a worker on `metrics.port`. Label values come from closed sets; times are in seconds. Every process shows, too,',
-    "what prom-client collects by itself: `process_*` and `nodejs_*`, the event loop's lag among them;",
-    '`zkraft_build_info`; and `zkraft_certificate_end_seconds` by `use`, when each certificate of the process ends, in Unix time.',
+    'Each service serves Prometheus metrics at `metrics.path` (default `/metrics`). The gateway and coordinator use their',
+    'HTTP port, and a worker uses `metrics.port`. Durations are in seconds.',
+    '',
+    'Every service also exports `zkraft_build_info` and the standard `process_*` and `nodejs_*` metrics, including event loop',
+    'lag. With TLS, `zkraft_certificate_end_seconds` gives the expiry time of each certificate in Unix seconds. Its `use` label names the listener.',
     '',
     ...services.flatMap(([name, rows]) => [`## ${name}`, '', ...metricsTable(rows)]),
     '## raft',
     '',
-    'The replicated log of a coordinator (`createRaftMetrics` in `src/raft`), among the metrics of its host.',
+    'Each coordinator also exports these metrics for its Raft node.',
     '',
     ...metricsTable(rowsOf(RAFT_METRICS)),
   ]);
@@ -50,7 +52,7 @@ const cells = (row: MetricRow): string[] => [
   row.help,
 ];
 
-/** The gateway's metrics have no table of their own: they are read from a registry. */
+/** Reads the gateway's metrics from a registry, since they are not declared in a table. */
 function gatewayRows(): MetricRow[] {
   const registry = new Registry();
   createGatewayMetrics(registry, () => 0);

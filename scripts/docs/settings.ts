@@ -1,13 +1,15 @@
+/** Generates the settings reference. */
 import { envOf, flagOf, SETTING_KEYS, SETTINGS, type Setting, sectionOf } from '../../src/config/index.ts';
 import { page, table } from './page.ts';
 
 export function settingsPage(): string {
   const sections = [...new Set(SETTING_KEYS.map(sectionOf))];
   return page('Settings', '`src/config/table.ts`', [
-    'A flag wins over the environment, the environment over the YAML file (`--config FILE` or `ZKRAFT_CONFIG`), the file',
-    'over the default. An unknown key or a value out of range stops the start and is named. `--print-config` shows the',
-    'result. Durations are written `50ms`, `1s`, `5m`, `2h`; lists are `a,b` in flags and environment, sequences in YAML.',
-    'A secret may come from a file: set the variable with `_FILE` appended to its path.',
+    'Precedence, highest first: flag, environment variable, YAML file (`--config FILE` or `ZKRAFT_CONFIG`), default. An',
+    'unknown key or invalid value stops startup with an error. `--print-config` shows the effective configuration.',
+    '',
+    'Write durations as `50ms`, `1s`, `5m` or `2h`. Lists are comma-separated in flags and environment variables, and',
+    'sequences in YAML. To read a secret from a file, append `_FILE` to the name of its variable and set that variable to the path.',
     '',
     ...sections.flatMap((section) => [
       `## ${section}`,

@@ -1,0 +1,82 @@
+/** Bundles the compiled entry points in `dist/src` into `dist/bundles`. See docs/design/packaging.md. */
+import { cpSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { join, relative } from 'node:path';
+import { build, transform } from 'esbuild';
+
+/** The bundles that start threads or read the package's files, and therefore run only from their installed location. */
+const INSTALLED_BUNDLES = {
+  'client-node': 'src/client/node.js',
+  'local-commands': 'src/cli/local-commands.js',
+  prover: 'src/prover/index.js',
+  'proving-thread': 'src/prover/pool/proving-thread.js',
+  snarkjs: 'src/prover/drop-in/index.js',
+  verifier: 'src/prover/verifier/node.js',
+};
+
+/** The bundles that need no other file, so that an application can include them in its own bundle. */
+const PORTABLE_BUNDLES = {
+  client: 'src/client/index.js',
+  'verifier-embedded': 'src/prover/verifier/embedded.js',
+};
+
+/** The subsystems whose type declarations the libraries use. */
+const DECLARED_SUBSYSTEMS = ['client', 'common', 'prover'];
+
+/** The first statements of each installed bundle. They run before the bundle loads any package. */
+const PROLOGUE = `'use strict';
+if (typeof __dirname !== 'string' || !require('node:fs').existsSync(__dirname + '/proving-thread.cjs')) {
+  const message = 'zkraft was included in an application bundle, where it cannot find its thread and WebAssembly files. ' +
+    'Mark the package as external (with esbuild, pass --external:zkraft) and install it next to the bundle.';
+  throw Object.assign(new Error(message), { name: 'ZkraftError', code: 'backend_unavailable' });
+}
+const __urlOf = (path) => require('node:url').pathToFileURL(require('node:path').join(__dirname, path)).href;`;
+
+/**
+ * Returns a plugin that gives each bundled module the `import.meta.url` of its compiled file in `dist/src`, so that
+ * relative URLs refer to the same files with and without bundling.
+ */
+function preserveModuleUrls(outdir) {
+  async function load({ path }) {
+    const source = readFileSync(path, 'utf8');
+    if (!source.includes('import.meta')) return undefined;
+    const { code } = await transform(source, { define: { 'import.meta.url': '__moduleUrl' } });
+    return { contents: `const __moduleUrl = __urlOf(${JSON.stringify(relative(outdir, path))});\n${code}` };
+  }
+  return { name: 'preserve-module-urls', setup: (plugin) => plugin.onLoad({ filter: /\.js$/ }, load) };
+}
+
+/** Replaces the `bundles` directory in `dist`. `dist` must be an absolute path. */
+export async function bundle(dist) {
+  const outdir = join(dist, 'bundles');
+  rmSync(outdir, { recursive: true, force: true });
+  const options = {
+    absWorkingDir: dist,
+    outdir,
+    outExtension: { '.js': '.cjs' },
+    bundle: true,
+    format: 'cjs',
+    platform: 'node',
+    target: 'node20.19',
+    packages: 'external',
+    logOverride: { 'empty-import-meta': 'error' },
+  };
+  await build({
+    ...options,
+    entryPoints: INSTALLED_BUNDLES,
+    banner: { js: PROLOGUE },
+    plugins: [preserveModuleUrls(outdir)],
+  });
+  await build({
+    ...options,
+    entryPoints: PORTABLE_BUNDLES,
+    loader: { '.wasm': 'binary' },
+    // The embedded verifier never evaluates the default kernel URLs, which are the only use of import.meta.url.
+    define: { 'import.meta.url': 'undefined' },
+  });
+  // TypeScript takes the module format of a declaration file from the nearest package.json.
+  const filter = (path) => path.endsWith('.d.ts') || statSync(path).isDirectory();
+  for (const name of DECLARED_SUBSYSTEMS) {
+    cpSync(join(dist, 'src', name), join(outdir, 'types', name), { recursive: true, filter });
+  }
+  writeFileSync(join(outdir, 'types/package.json'), '{ "type": "commonjs" }\n');
+}

@@ -1,0 +1,154 @@
+/**
+ * `npm run demo`: starts a local network, stores a tree, submits tasks, verifies the proofs with snarkjs, and shows
+ * that altered proofs and invalid requests are rejected. Exits with 0 only if every step has the expected result.
+ */
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { PACKAGE_ROOT } from '../src/common/index.ts';
+import { ensurePostgres } from './setup/postgres.ts';
+
+const DATA_DIR = join(PACKAGE_ROOT, '.zkraft', 'demo');
+const PORT_FLAGS = ['--server-port', '--coordinator-grpc-port', '--coordinator-http-port', '--metrics-port'];
+const PROOF_TIMEOUT_MS = 180_000;
+const STOP_TIMEOUT_MS = 30_000;
+
+const secondsSince = (startMs: number): string => `${((performance.now() - startMs) / 1000).toFixed(1)} s`;
+
+// Continue if PostgreSQL cannot be downloaded, because `zkraft dev` then prints installation instructions.
+await ensurePostgres(join(DATA_DIR, 'postgres')).catch((error: Error) => console.error(error.message));
+console.log('Starting PostgreSQL, a coordinator, a gateway and a worker. The first run also generates keys.');
+const network = startNetwork();
+for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => network.stop().finally(() => process.exit(130)));
+try {
+  await network.gatewayUrl.then(demonstrate).finally(network.stop);
+  console.log(`\nStopped cleanly after ${secondsSince(0)}. To keep a network running, use: npm start`);
+} catch (error) {
+  console.error(`\nThe demo failed: ${(error as Error).message}`);
+  process.exitCode = 1;
+}
+// Exit explicitly, because snarkjs leaves its worker threads running.
+process.exit();
+
+/** Starts `zkraft dev` on free ports. */
+function startNetwork(): { gatewayUrl: Promise<string>; stop(): Promise<void> } {
+  const args = ['dev', '--json', '--data-dir', DATA_DIR, '--depths', '8,16', ...PORT_FLAGS.map((flag) => `${flag}=0`)];
+  // A separate process group keeps Ctrl-C from reaching the child, so the child receives only the SIGINT from `stop`.
+  const child = spawn(process.execPath, [join(PACKAGE_ROOT, 'dist/src/cli/main.js'), ...args], {
+    stdio: ['ignore', 'pipe', 'pipe'],
+    detached: true,
+  });
+  let errors = '';
+  const recordError = (text: string): void => {
+    errors = (errors + text).slice(-4_000);
+  };
+  child.stderr.on('data', recordError);
+  const exited = once(child, 'exit').then(([code, signal]) => {
+    if (code !== 0) throw new Error(`zkraft dev exited with ${signal ?? code}:\n${errors}`);
+  });
+  const gatewayUrl = new Promise<string>((resolve, reject) => {
+    exited.then(() => reject(new Error('zkraft dev stopped before it was ready')), reject);
+    createInterface({ input: child.stdout }).on('line', (line) => {
+      const event = line.startsWith('{') ? JSON.parse(line) : {};
+      if (event.event === 'progress') console.log(`  ${event.stage}`);
+      if (event.event === 'ready') resolve(event.gateway_url);
+      if (event.error) recordError(`${line}\n`);
+    });
+  });
+  const stop = (): Promise<void> => {
+    if (!child.killed) child.kill('SIGINT');
+    setTimeout(() => child.kill('SIGKILL'), STOP_TIMEOUT_MS).unref();
+    return exited;
+  };
+  return { gatewayUrl, stop };
+}
+
+async function demonstrate(gatewayUrl: string): Promise<void> {
+  const request = async (path: string, expectedStatus: number, body?: object, method = body ? 'POST' : 'GET') => {
+    const response = await fetch(`${gatewayUrl}/api/v1${path}`, {
+      signal: AbortSignal.timeout(60_000),
+      method,
+      ...(body && { headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) }),
+    });
+    const text = await response.text();
+    assert.equal(response.status, expectedStatus, `${path} returned ${response.status}: ${text}`);
+    return JSON.parse(text);
+  };
+  const { groth16 } = await import('snarkjs');
+  const leaves: string[] = JSON.parse(readFileSync(join(PACKAGE_ROOT, 'examples/leaves.json'), 'utf8'));
+
+  console.log(`\n1. Storing examples/leaves.json as a tree at ${gatewayUrl}, and submitting tasks`);
+  const { tree_id } = await request('/trees', 201, { depth: 16 });
+  const tree = await request(`/trees/${tree_id}/leaves`, 200, { leaves });
+  console.log(`   tree ${tree_id}: ${tree.size} leaves, version ${tree.version}, root ${tree.root.slice(0, 12)}...`);
+  const submissions = [
+    ...[0, 5, leaves.length - 1].map((leaf_index) => ({ tree_id, leaf_index })),
+    ...[1, 7].map((leaf_index) => ({ leaves, leaf_index, depth: 8 })),
+  ];
+  const submittedMs = performance.now();
+  const tasks = [];
+  for (const [i, submission] of submissions.entries()) {
+    const task = await request('/tasks/merkle', 202, { ...submission, external_hash: String(i), fresh: true });
+    tasks.push(task);
+    const source = 'tree_id' in submission ? 'the stored tree' : 'a tree in the request';
+    console.log(`   ${task.task_id}  leaf ${submission.leaf_index} of ${source}: ${task.status}`);
+  }
+  const changed = await request(`/trees/${tree_id}/leaves`, 200, { leaves: ['42'] });
+  console.log(`   An append created version ${changed.version}. The tasks stay pinned to version ${tree.version}.`);
+
+  console.log('\n2. Waiting for the proofs');
+  for (const task of tasks) {
+    do {
+      assert.ok(performance.now() - submittedMs < PROOF_TIMEOUT_MS, `timed out waiting for task ${task.task_id}`);
+      Object.assign(task, await request(`/tasks/${task.task_id}?wait=20s`, 200));
+    } while (!['completed', 'failed', 'cancelled'].includes(task.status));
+    assert.equal(task.status, 'completed', `task ${task.task_id} ${task.status}: ${task.error}`);
+    console.log(`   ${task.task_id}  proved by ${task.worker_id}, attempt ${task.attempt}`);
+  }
+  const provingTime = secondsSince(submittedMs);
+
+  console.log("\n3. Verifying the proofs with snarkjs and the gateway's verification keys");
+  const keys = new Map();
+  for (const [i, { task_id, circuit_id, merkle_root, version, proof, public_signals }] of tasks.entries()) {
+    if (!keys.has(circuit_id)) keys.set(circuit_id, await request(`/circuits/${circuit_id}/verification-key`, 200));
+    assert.ok(await groth16.verify(keys.get(circuit_id), public_signals, proof), `task ${task_id}: invalid proof`);
+    const expected = [version === undefined ? merkle_root : tree.root, String(i)];
+    assert.deepEqual(public_signals, expected, `task ${task_id}: the proof is for a different root or external hash`);
+    console.log(`   ${task_id}  ${circuit_id}, root ${merkle_root.slice(0, 12)}...: VERIFIED`);
+  }
+
+  console.log('\n4. Verifying altered proofs');
+  const [{ circuit_id, proof, public_signals }, other] = tasks;
+  for (const [description, signals, altered] of [
+    ['a valid proof with a different root', public_signals.with(0, `${BigInt(public_signals[0]) + 1n}`), proof],
+    ['a proof assembled from two valid proofs', public_signals, { ...proof, pi_a: other.proof.pi_a }],
+  ]) {
+    assert.equal(await groth16.verify(keys.get(circuit_id), signals, altered), false, `${description} was accepted`);
+    console.log(`   ${description}: REJECTED`);
+  }
+
+  console.log('\n5. Submitting invalid and duplicate requests');
+  for (const [description, body] of [
+    ['leaf index out of range', { tree_id, leaf_index: changed.size }],
+    ['a zero leaf', { leaves: ['1', '0'], leaf_index: 1 }],
+  ] as const) {
+    const { code, error } = await request('/tasks/merkle', 400, body);
+    console.log(`   ${description}: 400 ${code}\n     "${error}"`);
+  }
+  // The database persists between runs. A new `external_hash` ensures that the first request below is not treated as a
+  // duplicate of a task from an earlier run.
+  const repeated = { leaves, leaf_index: 2, depth: 8, external_hash: String(Date.now()) };
+  const original = await request('/tasks/merkle', 202, repeated);
+  assert.equal((await request('/tasks/merkle', 200, repeated)).task_id, original.task_id);
+  console.log('   a repeated request: 200 with the ID of the existing task');
+  await request(`/trees/${tree_id}`, 200, undefined, 'DELETE');
+
+  console.log(`
+Summary
+   The network generated ${tasks.length} membership proofs in ${provingTime}. A proof does not reveal its leaf.
+   The coordinator verified each proof before accepting it, and snarkjs verified it again.
+   The keys (${[...keys.keys()].join(', ')}) come from a single-party setup. Use them only for development.`);
+}

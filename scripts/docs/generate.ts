@@ -1,0 +1,45 @@
+/**
+ * Generates docs/reference from the code, and the README's table and chart from bench/results (`npm run gen:docs`).
+ *
+ * With `--check`, the script writes nothing and exits with 1 if a page is out of date.
+ */
+
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { readmePage } from './bench-table.ts';
+import { chartPages } from './circuits-chart.ts';
+import { commandsPage } from './commands.ts';
+import { errorsPage } from './errors.ts';
+import { httpPage } from './http.ts';
+import { metricsPage } from './metrics.ts';
+import { settingsPage } from './settings.ts';
+
+/** Returns the text of every generated page, keyed by its path in the repository. */
+export async function pages(): Promise<ReadonlyMap<string, string>> {
+  return new Map([
+    ['docs/reference/errors.md', errorsPage()],
+    ['docs/reference/settings.md', settingsPage()],
+    ['docs/reference/commands.md', await commandsPage()],
+    ['docs/reference/metrics.md', await metricsPage()],
+    ['docs/reference/http.md', await httpPage()],
+    ['README.md', readmePage()],
+    ...chartPages(),
+  ]);
+}
+
+if (process.argv[1] === fileURLToPath(import.meta.url)) {
+  const check = process.argv.includes('--check');
+  let stale = 0;
+  for (const [path, text] of await pages()) {
+    const file = join(PACKAGE_ROOT, path);
+    mkdirSync(dirname(file), { recursive: true });
+    if (!check) writeFileSync(file, text);
+    else if (readFileSync(file, 'utf8') !== text) {
+      stale += 1;
+      process.stderr.write(`${path} is out of date; run npm run gen:docs\n`);
+    }
+  }
+  process.exit(stale === 0 ? 0 : 1);
+}

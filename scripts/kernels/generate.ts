@@ -1,0 +1,15 @@
+/**
+ * Entry point of `npm run gen:kernels`, which writes the modules in src/prover/kernels/binaries. A test checks that the
+ * committed modules match the generator's output.
+ */
+
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { generate, MODULES } from './tiers.ts';
+
+for (const name of Object.keys(MODULES)) {
+  const binary = generate(name);
+  writeFileSync(join(PACKAGE_ROOT, 'src/prover/kernels/binaries', `${name}.wasm`), binary);
+  process.stdout.write(`${name}.wasm ${binary.length} bytes\n`);
+}
