@@ -252,8 +252,11 @@ export class ThreadPool<Task> implements TaskExecutor<Task> {
 
   async #shutDown(): Promise<void> {
     const error = new ZkraftError('shutting_down', 'the prover was closed');
+    // Piscina restores its minimum number of threads whenever an aborted thread exits, even after `destroy`.
+    this.#piscina.options.minThreads = 0;
     for (const entry of [...this.#waiting, ...this.#running.values()]) this.#cancel(entry, error);
     await this.#piscina.destroy();
+    await this.#waitForRemovedThreads();
   }
 }
 

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -205,6 +206,18 @@ describe('ThreadPool shutdown', () => {
     for (const result of await results) isCodedError('shutting_down')((result as PromiseRejectedResult).reason);
     assert.equal(pool.alive, 0);
     await assert.rejects(pool.run({ do: 'echo', value: 1 }, LONG), isCodedError('shutting_down'));
+  });
+
+  it('ThreadPool.close() does not replace the thread of a running task', async () => {
+    const pool = new ThreadPool<TestTask>({ file: FILE, threads: 1, queueMax: 5 });
+    const [thread] = await once(process, 'worker');
+    await pool.run({ do: 'echo', value: 1 }, LONG);
+    const spinning = settled([pool.run({ do: 'spin' }, LONG)]);
+    const replacements: unknown[] = [];
+    const record = (replacement: unknown) => replacements.push(replacement);
+    process.on('worker', record);
+    await Promise.all([pool.close(), spinning]).finally(() => process.off('worker', record));
+    assert.deepEqual([replacements.length, pool.alive, thread.threadId], [0, 0, -1]);
   });
 });
 
