@@ -141,6 +141,10 @@ export class BatchRun {
     const { threads, running, waiting } = this.#context.executor;
     const others = running + waiting - this.#slicesInFlight;
     const missing = Math.max(1, threads - others) - this.#cpuLoops;
+    // A thread has become free near the end of the batch. Divide the last slice, so that the new loops have work.
+    const [last] = this.#slices;
+    if (missing > 0 && last !== undefined && this.#slices.length === 1)
+      this.#slices.splice(0, 1, ...divide(last, Math.ceil((last.to - last.from) / (missing + 1))));
     for (let i = 0; i < missing; i++) void this.#runCpuLoop(this.#cpuLoops === 0);
   }
 
@@ -289,10 +293,7 @@ export class BatchRun {
     const byWork = Math.floor(SLICE_POINTS / (circuit.prepared?.domainSize ?? SLICE_POINTS));
     const byThreads = Math.ceil(count / Math.max(1, executor.threads));
     const itemsMax = Math.max(1, Math.min(SLICE_ITEMS, byWork, byThreads));
-    const slices: BatchSlice[] = [];
-    for (let from = 0; from < count; from += itemsMax)
-      slices.push({ window, from, to: Math.min(count, from + itemsMax) });
-    return slices;
+    return divide({ window, from: 0, to: count }, itemsMax);
   }
 
   /** Proves a slice on the CPU and records the results. Returns true if every item succeeded. */
@@ -385,6 +386,13 @@ export class BatchRun {
     this.#waiters = [];
     for (const wake of waiting) wake();
   }
+}
+
+/** Divides a slice into consecutive slices of at most `itemsMax` items. */
+function divide({ window, from, to }: BatchSlice, itemsMax: number): BatchSlice[] {
+  const slices: BatchSlice[] = [];
+  for (let at = from; at < to; at += itemsMax) slices.push({ window, from: at, to: Math.min(to, at + itemsMax) });
+  return slices;
 }
 
 /**
