@@ -47,7 +47,7 @@ export async function build() {
   const args = ['node_modules/typescript/bin/tsc', '--project', 'tsconfig.build.json'];
   if (spawnSync(process.execPath, args, { cwd: ROOT, stdio: ['ignore', 2, 2] }).status !== 0) process.exit(1);
   for (const path of sources) {
-    if (!path.endsWith('.ts')) cpSync(join(ROOT, path), join(DIST, path));
+    if (!/\.ts$|^src.console/.test(path)) cpSync(join(ROOT, path), join(DIST, path));
   }
   // Import the bundler only now, because run.mjs imports this module before installing the dependencies.
   const { bundle } = await import('./bundle.mjs');

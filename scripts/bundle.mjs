@@ -1,6 +1,9 @@
-/** Bundles the compiled entry points in `dist/src` into `dist/bundles`. See docs/design/packaging.md. */
-import { cpSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { join, relative } from 'node:path';
+/**
+ * Bundles the compiled entry points in `dist/src`, and the sources of the console, into `dist/bundles`. See
+ * docs/design/packaging.md.
+ */
+import { cpSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { dirname, join, relative } from 'node:path';
 import { build, transform } from 'esbuild';
 
 /** The bundles that start threads or read the package's files, and therefore run only from their installed location. */
@@ -17,6 +20,13 @@ const INSTALLED_BUNDLES = {
 const PORTABLE_BUNDLES = {
   client: 'src/client/index.js',
   'verifier-embedded': 'src/prover/verifier/embedded.js',
+};
+
+/** The files that the gateway serves unchanged at `/assets`, by name. Paths are relative to the repository root. */
+const WEB_COPIES = {
+  'fma2.wasm': 'src/prover/kernels/binaries/fma2.wasm',
+  'icon.svg': 'src/console/icon.svg',
+  'int2.wasm': 'src/prover/kernels/binaries/int2.wasm',
 };
 
 /** The subsystems whose type declarations the libraries use. */
@@ -43,6 +53,41 @@ function preserveModuleUrls(outdir) {
     return { contents: `const __moduleUrl = __urlOf(${JSON.stringify(relative(outdir, path))});\n${code}` };
   }
   return { name: 'preserve-module-urls', setup: (plugin) => plugin.onLoad({ filter: /\.js$/ }, load) };
+}
+
+/** Returns the licence notices of the packages to which the files in `paths` belong. */
+function licenceNotices(root, paths) {
+  const directories = new Set(paths.flatMap((path) => /^.*node_modules\/(@[^/]+\/)?[^/]+/.exec(path)?.[0] ?? []));
+  const notices = [...directories].sort().map((directory) => {
+    const read = (file) => readFileSync(join(root, directory, file), 'utf8').trim();
+    const { name, version, license } = JSON.parse(read('package.json'));
+    const files = readdirSync(join(root, directory)).filter((file) => /^(licen[cs]e|notice)/i.test(file));
+    return [`${name} ${version} (${license})`, ...files.map(read)].join('\n\n');
+  });
+  return ['The files in this directory include the following packages.', ...notices].join(`\n\n${'-'.repeat(80)}\n`);
+}
+
+/** Writes the files that the gateway serves at `/assets` to `outdir`. */
+async function bundleWeb(root, outdir) {
+  const { metafile } = await build({
+    absWorkingDir: root,
+    entryPoints: [
+      { in: 'src/console/main.tsx', out: 'console' },
+      { in: 'src/console/console.css', out: 'console' },
+    ],
+    outdir,
+    bundle: true,
+    splitting: true,
+    minify: true,
+    format: 'esm',
+    target: 'es2023',
+    legalComments: 'none',
+    banner: { js: '/*! Third-party licences: licences.txt */' },
+    metafile: true,
+  });
+  for (const [name, path] of Object.entries(WEB_COPIES)) cpSync(join(root, path), join(outdir, name));
+  const sources = [...Object.keys(metafile.inputs), ...Object.values(WEB_COPIES)];
+  writeFileSync(join(outdir, 'licences.txt'), `${licenceNotices(root, sources)}\n`);
 }
 
 /** Replaces the `bundles` directory in `dist`. `dist` must be an absolute path. */
@@ -73,6 +118,7 @@ export async function bundle(dist) {
     // The embedded verifier never evaluates the default kernel URLs, which are the only use of import.meta.url.
     define: { 'import.meta.url': 'undefined' },
   });
+  await bundleWeb(dirname(dist), join(outdir, 'web'));
   // TypeScript takes the module format of a declaration file from the nearest package.json.
   const filter = (path) => path.endsWith('.d.ts') || statSync(path).isDirectory();
   for (const name of DECLARED_SUBSYSTEMS) {

@@ -8,4 +8,5 @@ export * from './durations.ts';
 export * from './error-table.ts';
 export * from './errors.ts';
 export * from './field.ts';
+export * from './leaf-text.ts';
 export type * from './snarkjs-json.ts';

@@ -129,7 +129,10 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
  * unauthenticated gateway.
  */
 function checkOrigin(request: FastifyRequest, reply: FastifyReply): void {
-  if (request.headers.origin === undefined || reply.hasHeader('access-control-allow-origin')) return;
+  const { origin } = request.headers;
+  if (origin === undefined || reply.hasHeader('access-control-allow-origin')) return;
+  // Allow the gateway's own pages, such as the console.
+  if (origin === `${request.protocol}://${request.host}`) return;
   throw new ZkraftError(
     'forbidden',
     'authentication is disabled, so a web page can change circuits only if cors.enabled is true and cors.allowed_origins lists its origin',

@@ -12,7 +12,6 @@ import { createAuthenticator } from './authentication.ts';
 import { Backlog } from './backlog.ts';
 import { addCircuitRoutes } from './circuit-routes.ts';
 import { Circuits } from './circuits.ts';
-import { createFrontPage } from './front-page.ts';
 import { LongPolls } from './long-polls.ts';
 import { runMaintenance } from './maintenance.ts';
 import { createGatewayMetrics, type GatewayMetrics, methodLabel } from './metrics.ts';
@@ -24,6 +23,7 @@ import { addTaskRoutes } from './task-routes.ts';
 import { addTreeRoutes } from './tree-routes.ts';
 import { addUploadRoutes } from './upload-routes.ts';
 import { Validators } from './validators.ts';
+import { addAssetRoute } from './web.ts';
 
 export interface Gateway extends AsyncDisposable {
   readonly port: number;
@@ -92,7 +92,8 @@ export async function startGateway(overrides: GatewayOptions): Promise<Gateway> 
     { service: 'gateway', ...(options.metrics.enabled ? { registry, metricsPath: options.metrics.path } : {}) },
     { live: liveSchema, metrics: metricsSchema },
   );
-  addServiceRoutes(app, new HealthChecks(options.health, circuits), createFrontPage({ withKey: byKey }));
+  addServiceRoutes(app, new HealthChecks(options.health, circuits), byKey);
+  addAssetRoute(app);
   await app.register(
     async (scope) => {
       const api = scope as HttpServer;

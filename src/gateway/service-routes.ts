@@ -9,8 +9,8 @@ import { errorResponse, type HttpServer } from '../common/http/index.ts';
 import { VERSION, ZkraftError } from '../common/index.ts';
 import type { StoreHealth } from '../store/types.ts';
 import type { Circuits } from './circuits.ts';
-import { type FrontPage, renderFrontPage } from './front-page.ts';
 import * as schemas from './schemas.ts';
+import { sendConsole } from './web.ts';
 
 const SERVICE = 'zkraft gateway';
 
@@ -38,7 +38,7 @@ export const metricsSchema = {
   },
 };
 
-export function addServiceRoutes(app: HttpServer, checks: HealthChecks, page: FrontPage): void {
+export function addServiceRoutes(app: HttpServer, checks: HealthChecks, byKey: boolean): void {
   const respond = (
     request: FastifyRequest,
     reply: FastifyReply,
@@ -92,7 +92,7 @@ export function addServiceRoutes(app: HttpServer, checks: HealthChecks, page: Fr
 
   const frontSchema = {
     operationId: 'front',
-    summary: 'Get service information as JSON or HTML, depending on the Accept header',
+    summary: 'Get service information as JSON, or the web console if the Accept header lists text/html',
     tags: ['service'],
     security: [],
     response: {
@@ -105,10 +105,7 @@ export function addServiceRoutes(app: HttpServer, checks: HealthChecks, page: Fr
   };
   app.get('/', { schema: frontSchema }, async (request, reply) => {
     reply.header('vary', 'Accept');
-    if (/\btext\/html\b/i.test(request.headers.accept ?? '')) {
-      reply.header('content-security-policy', page.contentSecurityPolicy);
-      return reply.type('text/html; charset=utf-8').send(renderFrontPage(page, originOf(request)));
-    }
+    if (/\btext\/html\b/i.test(request.headers.accept ?? '')) return sendConsole(reply, byKey);
     return reply.send({
       service: SERVICE,
       version: VERSION,
@@ -158,14 +155,6 @@ export function addServiceRoutes(app: HttpServer, checks: HealthChecks, page: Fr
       ],
     });
   });
-}
-
-/** Returns the origin that the client used, or a default if the Host header is not a valid host name. */
-function originOf(request: FastifyRequest): string {
-  const host = request.host;
-  return /^[A-Za-z0-9.-]{1,253}(:\d{1,5})?$|^\[[0-9a-fA-F:]{2,45}\](:\d{1,5})?$/.test(host)
-    ? `${request.protocol === 'https' ? 'https' : 'http'}://${host}`
-    : 'http://127.0.0.1:8080';
 }
 
 /** Time for which a check result is reused, so that frequent probes do not load the database. */

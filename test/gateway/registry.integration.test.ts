@@ -474,11 +474,13 @@ describe('circuits and versions', () => {
       authentication: { mode: 'none' },
       cors: { enabled: true, allowedOrigins: ['https://app.example'] },
     } as const;
-    const local = new Caller('anonymous', 'none', await start(open));
+    const gateway = await start(open);
+    const local = new Caller('anonymous', 'none', gateway);
     await local.version(await local.setKey('merkle-3', 'ceremony'));
     const route = 'POST /circuits/merkle-3/suspend';
     assertError(await local.call(route, undefined, { origin: 'https://other.example' }), 403, 'forbidden', /web page/);
     await local.ok(route, undefined, { origin: 'https://app.example' });
+    await local.ok(route, undefined, { origin: gateway.url });
     assertError(await local.via(await start({ ...open, trustProxy: ['127.0.0.1'] })).call(route), 403, 'forbidden');
   });
 

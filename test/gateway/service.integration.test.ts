@@ -1,6 +1,5 @@
 /** The gateway's health, circuit, front page, metrics and OpenAPI routes, and its response headers and logging. */
 import assert from 'node:assert/strict';
-import { createHash } from 'node:crypto';
 import { createRequire } from 'node:module';
 import { Writable } from 'node:stream';
 import { after, before, describe, test } from 'node:test';
@@ -155,30 +154,34 @@ describe('the front page', () => {
       assert.deepEqual([json.service, json.version, json.openapi], ['zkraft gateway', VERSION, '/openapi.json']);
     }));
 
-  test('the HTML page is self-contained and its Content Security Policy allows only its own script and style', () =>
+  test('a browser receives the console, whose Content Security Policy allows no inline code and no other origin', () =>
     withGateway({}, async ({ gateway }) => {
-      const response = await fetch(`${gateway.url}/`, {
-        headers: { accept: 'text/html,application/xhtml+xml,*/*;q=0.8' },
-      });
-      const html = await response.text();
+      const response = await fetch(`${gateway.url}/`, { headers: { accept: 'text/html,*/*;q=0.8' } });
       const policy = response.headers.get('content-security-policy') ?? '';
       assert.match(response.headers.get('content-type') ?? '', /^text\/html/);
-      assert.doesNotMatch(policy, /unsafe/);
-      for (const tag of ['script', 'style']) {
-        const inline = new RegExp(`<${tag}>([^]*?)</${tag}>`).exec(html)?.[1] ?? '';
-        const digest = createHash('sha256').update(inline).digest('base64');
-        assert.ok(policy.includes(`${tag}-src 'sha256-${digest}'`), tag);
-      }
-      assert.doesNotMatch(html, / on\w+=|src=|https?:\/\/(?!127\.0\.0\.1)/);
-      assert.ok(html.includes(`curl -sS ${gateway.url}/api/v1/tasks/merkle`));
+      assert.match(policy, /default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; style-src 'self';/);
+      assert.doesNotMatch(policy, /'unsafe|https?:|\*/);
+      const files = (await response.text()).match(/assets\/[\w.]+/g) ?? [];
+      assert.equal(files.length, 3);
+      for (const file of files) assert.equal((await fetch(`${gateway.url}/${file}`, { method: 'HEAD' })).status, 200);
     }));
 
-  test('the HTML page does not reflect an invalid host name', () =>
-    withGateway({ trustProxy: ['127.0.0.1'] }, async ({ gateway }) => {
-      const response = await fetch(`${gateway.url}/`, {
-        headers: { accept: 'text/html', 'x-forwarded-host': '"><script>alert(1)</script>' },
-      });
-      assert.doesNotMatch(await response.text(), /alert/);
+  test('a static file is compressed on request and revalidated by its ETag, and no other file can be read', () =>
+    withGateway({}, async ({ gateway }) => {
+      const url = `${gateway.url}/assets/licences.txt`;
+      const compressed = await fetch(url, { headers: { 'accept-encoding': 'br, gzip' } });
+      const plain = await fetch(url, { headers: { 'accept-encoding': 'gzip;q=0' } });
+      assert.deepEqual(
+        [compressed.headers.get('content-encoding'), plain.headers.get('content-encoding')],
+        ['gzip', null],
+      );
+      const text = await plain.text();
+      assert.equal(await compressed.text(), text);
+      assert.match(text, /^react-dom \S+ \(MIT\)\n\nMIT License/m);
+      assert.equal((await fetch(url, { headers: { 'if-none-match': plain.headers.get('etag') ?? '' } })).status, 304);
+      for (const name of ['..%2Fclient.cjs', '..%2F..%2F..%2Fpackage.json', 'missing.js']) {
+        assert.equal((await get(gateway.url, `/assets/${name}`)).json.code, 'route_not_found', name);
+      }
     }));
 });
 

@@ -36,7 +36,7 @@ export const read = (path: string): string => readFileSync(join(PACKAGE_ROOT, pa
 /** Returns the hand-written TypeScript files in `directories`, which defaults to the directories of shipped code. */
 export function sourceFiles(directories: readonly string[] = ['src', 'bench']): SourceFile[] {
   return directories
-    .flatMap((directory) => filesUnder(directory, '.ts'))
+    .flatMap((directory) => [...filesUnder(directory, '.ts'), ...filesUnder(directory, '.tsx')])
     .filter((path) => !path.includes('/gen/') && !path.endsWith('.d.ts'))
     .map((path) => {
       const text = read(path);

@@ -32,6 +32,7 @@ describe('source files', () => {
       'src/prover/verifier/node.ts',
       'src/prover/verifier/embedded.ts',
       'src/client/node.ts',
+      'src/console/main.tsx',
     ];
     const byPath = new Map(files.map((file) => [file.path, file]));
     const reached = new Set<string>();

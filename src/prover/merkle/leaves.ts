@@ -6,18 +6,12 @@ import { createReadStream } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { pipeline } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { parseElement, ZkraftError } from '../../common/index.ts';
+import { findLeafColumn, parseElement, type RawLeaf, textLeaves, ZkraftError } from '../../common/index.ts';
 import { checkLeaf } from './shape.ts';
 
 /** An element of the BN254 scalar field, as a bigint or a string matching `0|[1-9][0-9]*` or `0x[0-9a-fA-F]{1,64}`. */
 export type Leaf = bigint | string;
 export type Leaves = readonly Leaf[] | Iterable<Leaf> | AsyncIterable<Leaf> | LeafFile;
-
-/** An unvalidated leaf in a file. */
-interface RawLeaf {
-  readonly leaf: string;
-  readonly line?: number;
-}
 
 /** Maximum number of items that `batchesOf` yields together. Batching amortizes the promise overhead. */
 const BATCH = 1024;
@@ -61,11 +55,6 @@ async function* batchesOf<T>(items: Iterable<T> | AsyncIterable<T>): AsyncGenera
   yield batch;
 }
 
-/**
- * Maximum number of unparsed characters carried from one file chunk to the next. The limit bounds memory use and far
- * exceeds the length of a leaf.
- */
-const TEXT_CHARS_MAX = 4096;
 const CSV_ROW_BYTES_MAX = 1024 * 1024;
 const CHUNK_BYTES = 64 * 1024;
 
@@ -81,11 +70,6 @@ export interface LeafFileOptions {
   readonly column?: string | number | undefined;
   /** Called after each chunk with the bytes read so far and the file size. */
   readonly onRead?: ((bytes: number, bytesTotal: number) => void) | undefined;
-}
-
-/** An incremental parser that returns the complete leaves in each chunk. `last` is true at the end of the file. */
-interface LeafParser {
-  parse(text: string, last: boolean): RawLeaf[];
 }
 
 /**
@@ -116,8 +100,10 @@ export class LeafFile {
    * `invalid_leaf` or any error from `onRead`.
    */
   async *values(): AsyncGenerator<bigint[], void> {
+    const { format } = this.#options;
+    const batches = format === 'csv' ? batchesOf(this.#csvLeaves()) : textLeaves(this.#texts(), this.#name, format);
     let index = 0;
-    for await (const batch of this.#options.format === 'csv' ? batchesOf(this.#csvLeaves()) : this.#textLeaves()) {
+    for await (const batch of batches) {
       if (batch.length === 0) continue;
       yield batch.map(({ leaf, line }) =>
         parseLeaf(
@@ -127,25 +113,6 @@ export class LeafFile {
         ),
       );
     }
-  }
-
-  async *#textLeaves(): AsyncGenerator<RawLeaf[], void> {
-    const parserFor = (start: string): LeafParser => {
-      const format = this.#options.format ?? (start.trimStart().startsWith('[') ? 'json' : 'lines');
-      return format === 'json' ? new JsonParser(this.#name) : new LineParser(this.#name);
-    };
-    let parser: LeafParser | undefined;
-    let leadingSpace = '';
-    for await (const text of this.#texts()) {
-      if (parser !== undefined) yield parser.parse(text, false);
-      else if (text.trim() === '') leadingSpace = carryOver(leadingSpace + text, this.#name);
-      else {
-        parser = parserFor(text);
-        // Include leading blank lines, so that line numbers are correct.
-        yield parser.parse(leadingSpace + text, false);
-      }
-    }
-    yield (parser ?? parserFor('')).parse('', true);
   }
 
   async *#csvLeaves(): AsyncGenerator<RawLeaf, void> {
@@ -167,7 +134,7 @@ export class LeafFile {
     try {
       for await (const { record, info } of rows) {
         if (column === undefined) {
-          column = this.#findColumn(record);
+          column = findLeafColumn(record, this.#options.column, this.#name);
           if (column.hasHeader) continue;
         }
         yield { leaf: record[column.index] as string, line: info.lines };
@@ -178,19 +145,6 @@ export class LeafFile {
       const text = `${this.#name} is not valid CSV at line ${error.lines} (${error.code}); check the quotes and the number of columns`;
       throw new ZkraftError('file_invalid', text, { field: 'leaves' });
     }
-  }
-
-  #findColumn(firstRow: readonly string[]): { index: number; hasHeader: boolean } {
-    const column = String(this.#options.column ?? (firstRow.length === 1 ? 1 : 0));
-    const isNumber = /^\d+$/.test(column);
-    const index = isNumber ? Number(column) - 1 : firstRow.indexOf(column);
-    const value = firstRow[index];
-    if (value === undefined || (!isNumber && firstRow.lastIndexOf(column) !== index)) {
-      const text = `select the column of ${this.#name} that holds the leaves, by a name that occurs once in its first row or by a number from 1 to ${firstRow.length}`;
-      throw new ZkraftError('file_invalid', text, { field: 'column' });
-    }
-    // A malformed number, such as hexadecimal digits without 0x, must be reported and not skipped as a header.
-    return { index, hasHeader: !isNumber || (/^[\p{L}_]/u.test(value) && !/^[0-9a-f]{8,}$/i.test(value)) };
   }
 
   /** Yields the text of the file in chunks, without a byte order mark. */
@@ -234,84 +188,4 @@ export class LeafFile {
     const reason = cause instanceof Error ? cause.message : String(cause);
     return new ZkraftError('file_not_found', `${this.#name} cannot be read: ${reason}`, { field: 'leaves', cause });
   }
-}
-
-class LineParser implements LeafParser {
-  readonly #name: string;
-  #rest = '';
-  #line = 0;
-
-  constructor(name: string) {
-    this.#name = name;
-  }
-
-  parse(text: string, last: boolean): RawLeaf[] {
-    const lines = (this.#rest + text).split('\n');
-    this.#rest = last ? '' : carryOver(lines.pop() ?? '', this.#name);
-    const leaves: RawLeaf[] = [];
-    for (const line of lines) {
-      this.#line += 1;
-      const leaf = line.trim();
-      if (leaf !== '' && !leaf.startsWith('#')) leaves.push({ leaf, line: this.#line });
-    }
-    return leaves;
-  }
-}
-
-/** A parser for one JSON array of strings. Escape sequences are not supported, because no leaf needs them. */
-class JsonParser implements LeafParser {
-  readonly #name: string;
-  #rest = '';
-  #next: 'open' | 'first' | 'value' | 'comma' | 'end' = 'open';
-  #count = 0;
-
-  constructor(name: string) {
-    this.#name = name;
-  }
-
-  parse(text: string, last: boolean): RawLeaf[] {
-    const all = this.#rest + text;
-    const leaves: RawLeaf[] = [];
-    let at = 0;
-    for (; at < all.length; at++) {
-      const c = all.charAt(at);
-      if (c === ' ' || c === '\n' || c === '\r' || c === '\t') continue;
-      if (c === '"' && (this.#next === 'first' || this.#next === 'value')) {
-        const end = all.indexOf('"', at + 1);
-        if (end < 0) break;
-        leaves.push({ leaf: all.slice(at + 1, end) });
-        this.#count += 1;
-        this.#next = 'comma';
-        at = end;
-      } else this.#step(c);
-    }
-    this.#rest = carryOver(all.slice(at), this.#name);
-    if (last && this.#next !== 'end') throw this.#syntaxError('it ends in the middle of the array');
-    return leaves;
-  }
-
-  #step(c: string): void {
-    if (c === '[' && this.#next === 'open') this.#next = 'first';
-    else if (this.#next === 'open') throw this.#syntaxError('it does not start with [');
-    else if (c === ',' && this.#next === 'comma') this.#next = 'value';
-    else if (c === ']' && (this.#next === 'first' || this.#next === 'comma')) this.#next = 'end';
-    else if (this.#next === 'first' || this.#next === 'value') {
-      const field = `leaves[${this.#count}]`;
-      const text = `${field} (${this.#name}) is not a string; write leaves as strings, such as "7"`;
-      throw new ZkraftError('invalid_leaf', text, { field });
-    } else throw this.#syntaxError(this.#next === 'end' ? 'unexpected text follows the array' : 'a comma is missing');
-  }
-
-  #syntaxError(reason: string): ZkraftError {
-    const text = `${this.#name} is not a JSON array of strings: ${reason} (after ${this.#count} leaves)`;
-    return new ZkraftError('file_invalid', text, { field: 'leaves' });
-  }
-}
-
-/** Returns the text to carry over to the next chunk, or throws `file_invalid` if the text is too long. */
-function carryOver(text: string, name: string): string {
-  if (text.length <= TEXT_CHARS_MAX) return text;
-  throw new ZkraftError('file_invalid', `${name} contains a line or value of more than ${TEXT_CHARS_MAX} characters`, {
-    field: 'leaves',
-  });
 }
