@@ -90,8 +90,22 @@ async function bundleWeb(root, outdir) {
   writeFileSync(join(outdir, 'licences.txt'), `${licenceNotices(root, sources)}\n`);
 }
 
+/** Inlines @noble/hashes into the module that imports it, because browsers load `zkraft/verifier` from `dist/src`. */
+async function inlineKeccak(root, dist) {
+  await build({
+    entryPoints: [join(root, 'src/prover/transition/keccak.ts')],
+    outfile: join(dist, 'src/prover/transition/keccak.js'),
+    bundle: true,
+    format: 'esm',
+    banner: {
+      js: `/*! Includes @noble/hashes.\n\n${readFileSync(join(root, 'node_modules/@noble/hashes/LICENSE'))}\n*/`,
+    },
+  });
+}
+
 /** Replaces the `bundles` directory in `dist`. `dist` must be an absolute path. */
 export async function bundle(dist) {
+  await inlineKeccak(dirname(dist), dist);
   const outdir = join(dist, 'bundles');
   rmSync(outdir, { recursive: true, force: true });
   const options = {

@@ -537,6 +537,13 @@ export const ERROR_TABLE = {
     'The witness calculator exceeded its memory limit.',
   ),
   proof_invalid: row(422, 'INVALID_ARGUMENT', false, 3, 'The proof does not verify for these public signals and key.'),
+  transition_invalid: row(
+    422,
+    'INVALID_ARGUMENT',
+    false,
+    3,
+    "A link of a tree transition is malformed, does not continue the verifier's state, or has an invalid proof. Apply each link once, in order.",
+  ),
   proof_malformed: row(
     400,
     'INVALID_ARGUMENT',

@@ -17,6 +17,13 @@ export { allowedThreads } from './allowed-threads.ts';
 export * from './artifacts/index.ts';
 export { type BackendDescription, type BackendOptions, describeBackends } from './backend-selection.ts';
 export { proveSequentially } from './batch/batch-run.ts';
+export {
+  type BuiltInCircuit,
+  type BuiltInType,
+  builtInCircuit,
+  MERKLE_PUBLIC_SIGNALS,
+  requireBuiltInCircuit,
+} from './built-in.ts';
 export { BATCH_SLICE } from './claims.ts';
 export {
   type BinaryFile,
@@ -46,7 +53,6 @@ export {
   indexBits,
   MERKLE_DEPTH_MAX,
   MERKLE_LEAVES_MAX,
-  MERKLE_PUBLIC_SIGNALS,
   merkleCircuitDepth,
   merkleCircuitId,
   STANDARD_DEPTHS,
@@ -56,6 +62,7 @@ export {
   type BuildOptions,
   type GrowOptions,
   MerkleTree,
+  type TreeEdit,
   type TreeProgress,
 } from './merkle/merkle-tree.ts';
 export {
@@ -85,6 +92,7 @@ export { TreeHasher, type TreeHasherOptions } from './merkle/tree-hasher.ts';
 export { checkProvableLeaf } from './merkle-requests.ts';
 export { verifyGroth16Reference } from './reference/index.ts';
 export {
+  builtInSource,
   type CircomSource,
   type CircuitSource,
   type CompiledCircuit,
@@ -93,16 +101,19 @@ export {
   checkVerificationKey,
   compileCircuit,
   merkleSource,
+  type SetUpBuiltInOptions,
   type SetUpCircuitOptions,
   type SetUpMerkleOptions,
   type SetUpOptions,
   type SetUpResult,
   type SetUpStage,
+  setUpBuiltInCircuit,
   setUpCircuit,
   setUpMerkleCircuit,
   singlePartySetup,
 } from './setup/index.ts';
 export { poseidon2 } from './snarkjs/index.ts';
+export * from './transition/index.ts';
 export type * from './types.ts';
 export * from './validation/index.ts';
 export type { MsmShape } from './wasm/index.ts';

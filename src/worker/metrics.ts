@@ -1,10 +1,11 @@
 /**
  * Worker-specific metrics. The common registry adds process metrics, such as event-loop lag.
  *
- * Each label has a fixed set of values. Any circuit other than the built-in Merkle circuits is labelled `other`, so
+ * Each label has a fixed set of values. Any circuit other than the built-in circuits is labelled `other`, so
  * that a coordinator cannot create an unbounded number of series.
  */
 import { Counter, Gauge, Histogram, type Registry } from 'prom-client';
+import { builtInCircuit } from '../prover/index.ts';
 
 /**
  * The outcome of a task on this worker.
@@ -112,7 +113,6 @@ export interface GaugeSource {
 }
 
 const SECONDS = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300];
-const MERKLE_CIRCUIT = /^merkle-(?:[1-9]|[12]\d|3[0-2])$/;
 
 export class WorkerMetrics {
   readonly #tasks: Counter;
@@ -158,7 +158,7 @@ export class WorkerMetrics {
   }
 
   taskFinished(circuitId: string, backend: string, outcome: Outcome): void {
-    this.#tasks.inc({ circuit: MERKLE_CIRCUIT.test(circuitId) ? circuitId : 'other', backend, outcome });
+    this.#tasks.inc({ circuit: builtInCircuit(circuitId) ? circuitId : 'other', backend, outcome });
   }
 
   stage(stage: Stage, ms: number): void {

@@ -53,8 +53,9 @@ function assertSelfContained({ files, outside, unavailableGlobals }: ImportGraph
 describe('browser verifier import graph', () => {
   const all = (): boolean => true;
 
-  it('the sources of the browser verifier import no Node module or package, not even for types', () => {
-    assertSelfContained(walk('src/prover/verifier/index.ts', all), /wasm\/verify\/miller-loop\.ts$/);
+  it('the sources of the browser verifier import no Node module, and no package except the one that the build inlines', () => {
+    const isNotInlined = ({ specifier }: Import): boolean => !specifier.startsWith('@noble/hashes/');
+    assertSelfContained(walk('src/prover/verifier/index.ts', isNotInlined), /wasm\/verify\/miller-loop\.ts$/);
   });
 
   it('the compiled modules and type declarations of the browser verifier import no Node module or package', () => {

@@ -1,20 +1,25 @@
-/** Merkle circuit keys from the fixture cache. The keys for each tree depth are generated on first use. */
+/** Keys of built-in circuits from the fixture cache. The keys of each circuit are generated on first use. */
 import { join } from 'node:path';
 import {
   type ArtifactStore,
+  merkleCircuitId,
   openDirectoryArtifacts,
+  type PinnedCircuit,
   publishCircuit,
-  setUpMerkleCircuit,
+  setUpBuiltInCircuit,
 } from '../../src/prover/index.ts';
 import { fixtureDirectory } from './fixture-cache.ts';
 
 /** Fills the artifact directory `dir` as `zkraft setup` would for these depths. */
 export async function putMerkleKeys(dir: string, depths: readonly number[]): Promise<ArtifactStore> {
   const store = await openDirectoryArtifacts(dir);
-  const cache = await openDirectoryArtifacts(join(fixtureDirectory(), 'merkle'));
-  for (const depth of depths) {
-    const { circuitId } = await setUpMerkleCircuit({ depth, artifacts: cache });
-    await publishCircuit(cache, store, circuitId);
-  }
+  for (const depth of depths) await putBuiltInKeys(store, merkleCircuitId(depth));
   return store;
+}
+
+/** Adds a built-in circuit to `store` as `zkraft setup --circuit` would. */
+export async function putBuiltInKeys(store: ArtifactStore, circuitId: string): Promise<PinnedCircuit> {
+  const cache = await openDirectoryArtifacts(join(fixtureDirectory(), 'merkle'));
+  await setUpBuiltInCircuit({ circuitId, artifacts: cache });
+  return await publishCircuit(cache, store, circuitId);
 }

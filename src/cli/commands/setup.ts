@@ -1,4 +1,4 @@
-/** `zkraft setup`: generates the keys of the Merkle circuit for each requested depth, or of a circom source file. */
+/** `zkraft setup`: generates the keys of built-in circuits, or of a circom source file. */
 import { existsSync } from 'node:fs';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
@@ -12,6 +12,7 @@ import { type CommandContext, run } from '../run.ts';
 interface Args {
   readonly json: boolean;
   readonly depth?: string;
+  readonly circuit?: string;
   readonly circom?: string;
   readonly out?: string;
   readonly ptau?: string;
@@ -20,14 +21,18 @@ interface Args {
 
 export const setup: CommandModule<object, Args> = {
   command: 'setup',
-  describe: 'Generate proving and verification keys for the Merkle circuit or your own circuit',
+  describe: 'Generate proving and verification keys for a built-in circuit or your own circuit',
   builder: (yargs) =>
     settingsFlags(yargs, ['data', 'database'])
       .option('depth', {
         type: 'string',
         requiresArg: true,
-        describe: 'Tree depth, or a list such as 8,16,20,32',
+        describe: 'Tree depth of the inclusion circuit, or a list such as 8,16,20,32',
       })
+      .option(
+        'circuit',
+        stringOption('Built-in circuit, or a list: merkle-DEPTH, merkle-append-DEPTH-N or merkle-update-DEPTH-N'),
+      )
       .option('ptau', {
         type: 'string',
         requiresArg: true,
@@ -42,6 +47,7 @@ export const setup: CommandModule<object, Args> = {
       .option('out', stringOption('Directory for the files that --circom generates'))
       .option('json', JSON_OPTION)
       .example('$0 setup --depth 20', 'Generate keys without a ceremony and store them in ./.zkraft/artifacts')
+      .example('$0 setup --circuit merkle-append-20-256,merkle-update-20-4', 'Generate keys for tree transition proofs')
       .example('$0 setup --circom range.circom --out keys', 'Includes can come from circomlib and ./node_modules')
       .example(
         'DATABASE_URL=postgres://... $0 setup --depth 8,16 --publish',
@@ -50,11 +56,14 @@ export const setup: CommandModule<object, Args> = {
   handler: (argv) =>
     run(argv.json, async ({ terminal, signal }) => {
       if (argv.circom !== undefined) return await setUpSource(argv.circom, argv, { terminal, signal });
-      if (argv.depth === undefined || argv.out !== undefined) throw usageError();
+      if ((argv.depth ?? argv.circuit) === undefined || argv.out !== undefined) throw usageError();
       const config = settingsOf(argv as unknown as Record<string, unknown>);
-      const depths = parseDepths(argv.depth, 'depth');
+      const depths = argv.depth === undefined ? [] : parseDepths(argv.depth, 'depth');
       const dir = resolve(config.get('data.dir'), 'artifacts');
-      const { openDirectoryArtifacts, publishCircuit, setUpMerkleCircuit } = await import('../../prover/index.ts');
+      const { merkleCircuitId, openDirectoryArtifacts, publishCircuit, requireBuiltInCircuit, setUpBuiltInCircuit } =
+        await import('../../prover/index.ts');
+      const named = argv.circuit?.split(',').map((id) => requireBuiltInCircuit(id.trim(), 'circuit').circuitId) ?? [];
+      const circuitIds = new Set([...depths.map(merkleCircuitId), ...named]);
       const local = await openDirectoryArtifacts(dir);
       const store = argv.publish
         ? await (await import('../../launch/database.ts')).openConfiguredStore(config)
@@ -62,19 +71,21 @@ export const setup: CommandModule<object, Args> = {
       const progress = terminal.progress('Keys');
       try {
         const circuits = [];
-        for (const depth of depths) {
+        for (const circuitId of circuitIds) {
           if (argv.ptau !== undefined) {
-            await checkNoExistingKeys(local, depth, `in ${dir}; choose another --data-dir`);
-            if (store) await checkNoExistingKeys(store.artifacts, depth, 'in the database; omit --ptau to use them');
+            await checkNoExistingKeys(local, circuitId, `in ${dir}; choose another --data-dir`);
+            if (store)
+              await checkNoExistingKeys(store.artifacts, circuitId, 'in the database; omit --ptau to use them');
           }
           // Reuse the cluster's published keys instead of generating different ones.
-          if (store && !(await local.circuits.find(`merkle-${depth}`))) await fetchKeys(store.artifacts, local, depth);
-          const circuit = await setUpMerkleCircuit({
-            depth,
+          if (store && (await store.artifacts.circuits.find(circuitId)))
+            await publishCircuit(store.artifacts, local, circuitId);
+          const circuit = await setUpBuiltInCircuit({
+            circuitId,
             artifacts: local,
             signal,
             ...(argv.ptau === undefined ? {} : { ptauPath: argv.ptau }),
-            onProgress: (stage, fraction) => progress.update(fraction, `depth ${depth}: ${stage}`),
+            onProgress: (stage, fraction) => progress.update(fraction, `${circuitId}: ${stage}`),
           });
           const pinned = store ? await publishCircuit(local, store.artifacts, circuit.circuitId) : circuit;
           // Accept a match with any published version, because after a key rotation the local keys belong to an earlier
@@ -114,15 +125,18 @@ export const setup: CommandModule<object, Args> = {
 };
 
 const usageError = (): ZkraftError =>
-  new ZkraftError('usage', 'specify either --depth, optionally with --ptau and --publish, or --circom with --out');
+  new ZkraftError(
+    'usage',
+    'specify either --depth or --circuit, optionally with --ptau and --publish, or --circom with --out',
+  );
 
 /** Compiles a circom file, runs a single-party setup and writes the results to `--out`. */
 async function setUpSource(
   file: string,
-  { out, depth, ptau, publish }: Args,
+  { out, depth, circuit, ptau, publish }: Args,
   { terminal, signal }: CommandContext,
 ): Promise<number> {
-  if (out === undefined || depth !== undefined || ptau !== undefined || publish) throw usageError();
+  if (out === undefined || (depth ?? circuit ?? ptau) !== undefined || publish) throw usageError();
   const files = {
     r1cs: resolve(out, 'circuit.r1cs'),
     wasm: resolve(out, 'circuit.wasm'),
@@ -159,18 +173,12 @@ async function setUpSource(
   return 0;
 }
 
-async function fetchKeys(network: ArtifactStore, local: ArtifactStore, depth: number): Promise<void> {
-  const circuitId = `merkle-${depth}`;
-  const { publishCircuit } = await import('../../prover/index.ts');
-  if (await network.circuits.find(circuitId)) await publishCircuit(network, local, circuitId);
-}
-
 /**
  * Throws `already_set_up` if the circuit already has keys. This check applies to `--ptau`, where reusing existing keys
  * would silently ignore the ceremony file.
  */
-async function checkNoExistingKeys(store: ArtifactStore, depth: number, location: string): Promise<void> {
-  const circuit = await store.circuits.find(`merkle-${depth}`);
+async function checkNoExistingKeys(store: ArtifactStore, circuitId: string, location: string): Promise<void> {
+  const circuit = await store.circuits.find(circuitId);
   if (!circuit) return;
   throw new ZkraftError(
     'already_set_up',

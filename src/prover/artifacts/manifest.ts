@@ -5,7 +5,7 @@
  * parser rejects missing, unknown and out-of-range fields, and any non-canonical encoding.
  */
 import { DIGEST_HEX, ZkraftError } from '../../common/index.ts';
-import { MERKLE_PUBLIC_SIGNALS, merkleCircuitDepth } from '../merkle/index.ts';
+import { BUILT_IN_TYPES, builtInCircuit } from '../built-in.ts';
 import type { CircuitManifest, ManifestFile, PublicInput } from './types.ts';
 import { BLOB_BYTES_MAX, PUBLIC_SIGNALS_MAX } from './types.ts';
 
@@ -135,7 +135,7 @@ function readPublicInputs(json: unknown, signals: number): PublicInput[] {
 
 /** Returns the positions of the public signals that are inputs. A task's input determines their values. */
 export function publicInputPositions(manifest: CircuitManifest): Set<number> {
-  if (manifest.circuitType === 'merkle') return new Set(manifest.publicSignals.keys());
+  if (manifest.circuitType !== 'custom') return new Set(manifest.publicSignals.keys());
   const positions = new Set<number>();
   // Visit each position once, because an untrusted calculator can declare thousands of overlapping inputs.
   let next = 0;
@@ -156,7 +156,7 @@ function validateManifest(json: unknown): CircuitManifest {
   const manifest: CircuitManifest = {
     version: oneOf(object.version, 'version', [1]),
     circuitId: text(object.circuitId, 'circuitId', CIRCUIT_ID),
-    circuitType: oneOf(object.circuitType, 'circuitType', ['merkle', 'custom']),
+    circuitType: oneOf(object.circuitType, 'circuitType', [...BUILT_IN_TYPES, 'custom']),
     ...(object.depth === undefined ? {} : { depth: count(object.depth, 'depth', 32) }),
     proofSystem: oneOf(object.proofSystem, 'proofSystem', ['groth16']),
     curve: oneOf(object.curve, 'curve', ['bn254']),
@@ -178,21 +178,21 @@ function validateManifest(json: unknown): CircuitManifest {
       ...(files.wireNames === undefined ? {} : { wireNames: file(files.wireNames, 'files.wireNames') }),
     },
   };
-  checkMerkle(manifest);
+  checkBuiltIn(manifest);
   return manifest;
 }
 
 /** Checks that the manifest agrees with its circuit ID, because callers infer the type and depth from the ID. */
-function checkMerkle({ circuitId, circuitType, depth, publicSignals, files }: CircuitManifest): void {
-  const depthFromId = merkleCircuitDepth(circuitId);
+function checkBuiltIn({ circuitId, circuitType, depth, publicSignals, files }: CircuitManifest): void {
+  const builtIn = builtInCircuit(circuitId);
   if (circuitType === 'custom') {
-    if (depthFromId !== undefined) fail(`uses the reserved ID ${circuitId} for a custom circuit`);
+    if (builtIn !== undefined) fail(`uses the reserved ID ${circuitId} for a custom circuit`);
     if (depth !== undefined) fail('must not specify a depth for a custom circuit');
     if (files.wireNames !== undefined) fail('must not list wire names for a custom circuit');
     return;
   }
-  if (depthFromId === undefined || depthFromId !== depth)
-    fail(`has depth ${depth}, which does not match its ID ${circuitId}`);
-  if (publicSignals.join() !== MERKLE_PUBLIC_SIGNALS.join())
-    fail('must list the public signals root and externalHash, in that order');
+  if (builtIn?.type !== circuitType) fail(`has type ${circuitType}, which does not match its ID ${circuitId}`);
+  if (builtIn.depth !== depth) fail(`has depth ${depth}, which does not match its ID ${circuitId}`);
+  if (publicSignals.join() !== builtIn.publicSignals.join())
+    fail(`must list the public signals ${builtIn.publicSignals.join(', ')}, in that order`);
 }

@@ -5,6 +5,7 @@
  * circuit in leases. `BlobStore` holds the blobs, and `CircuitRegistry` permanently maps each circuit ID to one
  * manifest.
  */
+import type { BuiltInType } from '../built-in.ts';
 
 /**
  * How a proving key was generated:
@@ -56,8 +57,8 @@ export interface CircuitManifest {
   readonly circuitId: string;
   /** Owner of a registered circuit. */
   readonly owner?: string;
-  readonly circuitType: 'merkle' | 'custom';
-  /** Tree depth. Present only for Merkle circuits. */
+  readonly circuitType: BuiltInType | 'custom';
+  /** Tree depth. Present only for built-in circuits. */
   readonly depth?: number;
   readonly proofSystem: 'groth16';
   readonly curve: 'bn254';

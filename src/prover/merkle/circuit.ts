@@ -2,9 +2,10 @@
  * The interface of circuits/merkle/merkle-inclusion.circom: circuit IDs, depth selection, inputs and wire positions.
  */
 import { ZkraftError } from '../../common/index.ts';
+import { builtInCircuit } from '../built-in.ts';
 import type { CircuitInput, MerklePath } from '../types.ts';
 import { readSignals } from '../witness/input.ts';
-import { checkDepth, MERKLE_DEPTH_MAX } from './shape.ts';
+import { checkDepth } from './shape.ts';
 
 /** A pure hash of two field elements. zkraft always uses circomlib's Poseidon(2). */
 export interface Hash2 {
@@ -13,20 +14,16 @@ export interface Hash2 {
   readonly pairs?: (nodes: readonly bigint[]) => bigint[];
 }
 
-/** Names of the public signals, in circuit order. */
-export const MERKLE_PUBLIC_SIGNALS: readonly string[] = ['root', 'externalHash'];
-
 /** Returns `merkle-<depth>`. Throws `invalid_depth` unless the depth is 1 to 32. */
 export function merkleCircuitId(depth: number): string {
   checkDepth(depth);
   return `merkle-${depth}`;
 }
 
-/** Returns the depth in a Merkle circuit ID, or undefined for any other ID. */
+/** Returns the depth in `merkle-<depth>`, or undefined for any other ID. */
 export function merkleCircuitDepth(circuitId: string): number | undefined {
-  const match = /^merkle-([1-9]\d?)$/.exec(circuitId);
-  const depth = Number(match?.[1]);
-  return match && depth <= MERKLE_DEPTH_MAX ? depth : undefined;
+  const circuit = builtInCircuit(circuitId);
+  return circuit?.type === 'merkle' ? circuit.depth : undefined;
 }
 
 export interface MerkleWitnessParts {

@@ -8,7 +8,6 @@ export {
   explainMerkleFailure,
   type Hash2,
   indexBits,
-  MERKLE_PUBLIC_SIGNALS,
   type MerkleInputs,
   type MerklePathValues,
   type MerkleWitnessParts,

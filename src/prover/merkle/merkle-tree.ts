@@ -7,6 +7,7 @@
 import { ELEMENT_BYTES, fromBytesBE, toBytesBE, ZkraftError } from '../../common/index.ts';
 import { createBlockHasher, type GpuOptions } from '../gpu/tree/gpu-block-hashing.ts';
 import type { KernelChoice } from '../kernels/index.ts';
+import { type LeafChanges, type PlannedLink, type PlanOptions, planTransition } from '../transition/plan.ts';
 import type { CircuitInput } from '../types.ts';
 import { hashBlocks, leavesToBoundary, unlessAborted } from './block-hasher.ts';
 import { depthFor, merkleInput } from './circuit.ts';
@@ -54,6 +55,11 @@ export interface BuildOptions extends GrowOptions, TreeShapeOptions {
   readonly hasher?: TreeHasher | undefined;
 }
 
+/** One change for `MerkleTree.applyChanges`. The leaf 0 in an update is a removal. */
+export type TreeEdit =
+  | { readonly type: 'append'; readonly leaves: Leaves }
+  | { readonly type: 'update'; readonly updates: readonly { readonly leafIndex: number; readonly leaf: Leaf }[] };
+
 type Hashing = Pick<BuildOptions, 'hasher' | 'kernel' | 'threads'>;
 
 export class MerkleTree {
@@ -64,6 +70,7 @@ export class MerkleTree {
   #state: TreeState;
   #pages = new Map<PageId, Uint8Array>();
   #backend: 'wasm' | 'webgpu' = 'wasm';
+  #updateCount = 0;
   #changing: Promise<unknown> = Promise.resolve();
 
   /**
@@ -171,6 +178,7 @@ export class MerkleTree {
       // Overwrite the pages in place. The pages of a block share a buffer, so replacing a page would free no memory.
       for (const [id, page] of pages) this.#pages.get(id)?.set(page);
       this.#state = state;
+      this.#updateCount += updates.length;
     });
   }
 
@@ -179,7 +187,37 @@ export class MerkleTree {
     return this.update(leafIndex, zeroValueOf(this.shape));
   }
 
-  #enqueue(change: () => Promise<void>): Promise<void> {
+  /**
+   * Applies changes in order, as one atomic change, and returns the chain of links that `proveTransition` proves.
+   *
+   * `circuits` lists the IDs of the transition circuits that may be used. `sequence` is the sequence number of the first
+   * link. Its default, the number of leaves plus the number of updates since `build`, is wrong if the tree had updates
+   * before it was built here. Rejects with the errors of `planTransition`, and with those of `build` for bad leaves.
+   */
+  applyChanges(
+    edits: readonly TreeEdit[],
+    options: Pick<PlanOptions, 'circuits' | 'signal'> & { readonly sequence?: number | undefined },
+  ): Promise<PlannedLink[]> {
+    return this.#enqueue(async () => {
+      const changes: LeafChanges[] = [];
+      for (const [i, edit] of edits.entries()) changes.push(await parseEdit(edit, `changes[${i}]`));
+      const sequence = options.sequence ?? this.leafCount + this.#updateCount;
+      const tree = { state: this.#state, read: async () => this.#pages, hasher: this.#hasher };
+      const plan = planTransition({ ...options, ...tree, sequence, changes });
+      const links: PlannedLink[] = [];
+      let next = await plan.next();
+      for (; !next.done; next = await plan.next()) links.push(next.value);
+      this.#updateCount = changes.reduce(
+        (count, change) => count + (change.type === 'update' ? change.updates.length : 0),
+        sequence - this.leafCount,
+      );
+      for (const [id, page] of next.value.pages) this.#pages.set(id, page);
+      this.#state = next.value.state;
+      return links;
+    });
+  }
+
+  #enqueue<T>(change: () => Promise<T>): Promise<T> {
     const changed = this.#changing.then(change);
     this.#changing = changed.catch(() => {});
     return changed;
@@ -193,6 +231,28 @@ export class MerkleTree {
     this.#state = change.state;
     this.#backend = hashed.backend;
   }
+}
+
+async function parseEdit(edit: TreeEdit, field: string): Promise<LeafChanges> {
+  if (edit?.type === 'update' && Array.isArray(edit.updates)) {
+    const updates = edit.updates.map((update, i) => ({
+      leafIndex: update?.leafIndex,
+      leaf: parseLeaf(update?.leaf, `${field}.updates[${i}].leaf`),
+    }));
+    return { type: 'update', updates };
+  }
+  if (edit?.type !== 'append') {
+    const text = `${field} must have the type "append" and leaves, or the type "update" and an array of updates`;
+    throw new ZkraftError('invalid_request', text, { field });
+  }
+  const pieces: Uint8Array[] = [];
+  let count = 0;
+  for await (const batch of leafBatches(edit.leaves)) {
+    count += batch.length;
+    checkCount(count, TREE_LEAVES_MAX);
+    pieces.push(packLeaves(batch));
+  }
+  return { type: 'append', leaves: Buffer.concat(pieces) };
 }
 
 /** Reads the leaves to append at position `start`, hashes the complete blocks among them and reports progress. */

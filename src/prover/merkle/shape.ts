@@ -1,5 +1,5 @@
 /** The kinds of Merkle tree, their limits, and validation of depths, leaves and leaf indices. */
-import { R, ZkraftError } from '../../common/index.ts';
+import { R, ZkraftError } from '../../common/core.ts';
 
 export const MERKLE_DEPTH_MAX = 32;
 /** Maximum number of leaves that a request to a gateway may list inline. */

@@ -4,7 +4,7 @@
  *
  * The hash of (left, right) is the first element of the permutation of (0, left, right).
  */
-import { R } from '../../common/index.ts';
+import { R } from '../../common/core.ts';
 import { Fr } from './prime-field.ts';
 
 export const POSEIDON_WIDTH = 3;

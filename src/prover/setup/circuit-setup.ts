@@ -18,8 +18,9 @@ import {
   type ManifestFile,
   type PinnedCircuit,
 } from '../artifacts/index.ts';
+import { type BuiltInCircuit, builtInCircuit, requireBuiltInCircuit } from '../built-in.ts';
 import { parseR1cs, type VerificationKey } from '../formats/index.ts';
-import { checkDepth, encodeWireNames, merkleCircuitDepth, merkleCircuitId, wireNamesOf } from '../merkle/index.ts';
+import { encodeWireNames, merkleCircuitId, wireNamesOf } from '../merkle/index.ts';
 import { type JobContext, runInThread } from '../pool/one-shot.ts';
 import { type CircomSource, compileCircuit } from './compile.ts';
 import { type Phase2Stage, phase2Setup } from './phase2.ts';
@@ -57,8 +58,6 @@ export interface SetUpOptions {
 export interface SetUpCircuitOptions extends SetUpOptions {
   readonly circuitId: string;
   readonly source: CircuitSource;
-  /** Depth of the built-in Merkle circuit. Only `setUpMerkleCircuit` should set this option. */
-  readonly merkleDepth?: number;
 }
 
 export interface SetUpResult extends PinnedCircuit {
@@ -79,18 +78,18 @@ const STAGE_STARTS: Readonly<Record<SetUpStage, number>> = { compile: 0, key: 0.
  * generation, `checkCircuitFiles` and the artifact store are passed on.
  */
 export async function setUpCircuit(options: SetUpCircuitOptions): Promise<SetUpResult> {
-  const { artifacts, circuitId, source, merkleDepth, signal } = options;
+  const { circuitId } = options;
   checkCircuitId(circuitId);
-  if (options.threads !== undefined) checkThreads(options.threads, 'invalid_input');
-  if (merkleCircuitDepth(circuitId) !== merkleDepth) {
-    throw new ZkraftError(
-      'invalid_request',
-      `${circuitId} is reserved for the built-in Merkle circuit; choose another circuit ID`,
-      {
-        field: 'circuitId',
-      },
-    );
+  if (builtInCircuit(circuitId)) {
+    const message = `${circuitId} is reserved for a built-in circuit; choose another circuit ID`;
+    throw new ZkraftError('invalid_request', message, { field: 'circuitId' });
   }
+  return await setUp(options);
+}
+
+async function setUp(options: SetUpCircuitOptions, builtIn?: BuiltInCircuit): Promise<SetUpResult> {
+  const { artifacts, circuitId, source, signal } = options;
+  if (options.threads !== undefined) checkThreads(options.threads, 'invalid_input');
   const report = (stage: SetUpStage, fraction = 0): void => {
     const next = { compile: STAGE_STARTS.key, key: STAGE_STARTS.check, check: STAGE_STARTS.store, store: 1, done: 1 }[
       stage
@@ -114,8 +113,8 @@ export async function setUpCircuit(options: SetUpCircuitOptions): Promise<SetUpR
   const key = await generateKey(compiled.r1cs, options, (fraction) => report('key', fraction));
   step('check');
   const vkey = new TextEncoder().encode(`${JSON.stringify(key.verificationKey, null, 1)}\n`);
-  const names = merkleDepth === undefined ? undefined : compiled.wireNames?.(key.wires);
-  const wireNames = names && merkleDepth !== undefined ? { depth: merkleDepth, names } : undefined;
+  const names = builtIn?.type === 'merkle' ? compiled.wireNames?.(key.wires) : undefined;
+  const wireNames = names && builtIn ? { depth: builtIn.depth, names } : undefined;
   await checkCircuitFiles(
     { zkey: key.zkey, wasm: compiled.wasm, vkey, checksPoints: true, ...(wireNames ? { wireNames } : {}) },
     signal,
@@ -128,8 +127,8 @@ export async function setUpCircuit(options: SetUpCircuitOptions): Promise<SetUpR
   const manifest: CircuitManifest = {
     version: 1,
     circuitId,
-    circuitType: merkleDepth === undefined ? 'custom' : 'merkle',
-    ...(merkleDepth === undefined ? {} : { depth: merkleDepth }),
+    circuitType: builtIn?.type ?? 'custom',
+    ...(builtIn ? { depth: builtIn.depth } : {}),
     proofSystem: 'groth16',
     curve: 'bn254',
     // A key generated from a .ptau file is also marked single-party, because phase 2 has only one contribution. The
@@ -258,37 +257,47 @@ async function checkFilesExist({ blobs }: ArtifactStore, { circuitId, manifest }
   }
 }
 
-const CIRCUIT_DIR = join(PACKAGE_ROOT, 'circuits/merkle/');
-
-/**
- * Returns the circom source of the Merkle circuit for a depth from 1 to 32. Throws `invalid_depth` for any other depth.
- */
-export function merkleSource(depth: number): CircomSource {
-  checkDepth(depth);
+/** Returns the circom source of a built-in circuit. Throws `invalid_request` for any other ID. */
+export function builtInSource(circuitId: string): CircomSource {
+  const { type, depth, capacity, publicSignals } = requireBuiltInCircuit(circuitId, 'circuitId');
+  const [directory, file, main] = {
+    merkle: ['merkle', 'merkle-inclusion', `MerkleInclusion(${depth})`] as const,
+    'merkle-append': ['transition', 'merkle-append', `MerkleAppend(${depth}, ${Math.log2(capacity)})`] as const,
+    'merkle-update': ['transition', 'merkle-update', `MerkleUpdate(${depth}, ${capacity})`] as const,
+  }[type];
+  const publicInputs = new Set(publicSignals.map((name) => name.replace(/\[\d+\]$/, '')));
   return {
     text: [
       'pragma circom 2.1.6;',
-      'include "merkle-inclusion.circom";',
-      `component main {public [root, externalHash]} = MerkleInclusion(${depth});`,
+      `include "${file}.circom";`,
+      `component main {public [${[...publicInputs].join(', ')}]} = ${main};`,
       '',
     ].join('\n'),
-    includePaths: [CIRCUIT_DIR],
+    includePaths: [join(PACKAGE_ROOT, 'circuits', directory)],
     poseidonInputs: 2,
     simplification: 2,
   };
+}
+
+/** Returns the circom source of `merkle-<depth>`. Throws `invalid_depth` unless the depth is 1 to 32. */
+export const merkleSource = (depth: number): CircomSource => builtInSource(merkleCircuitId(depth));
+
+export interface SetUpBuiltInOptions extends SetUpOptions {
+  /** `merkle-<depth>`, `merkle-append-<depth>-<n>` or `merkle-update-<depth>-<n>`. */
+  readonly circuitId: string;
+}
+
+/** Sets up a built-in circuit as `setUpCircuit` does. Rejects with `invalid_request` for any other circuit ID. */
+export async function setUpBuiltInCircuit(options: SetUpBuiltInOptions): Promise<SetUpResult> {
+  const { circuitId } = options;
+  return await setUp({ ...options, source: { circom: builtInSource(circuitId) } }, builtInCircuit(circuitId));
 }
 
 export interface SetUpMerkleOptions extends SetUpOptions {
   readonly depth: number;
 }
 
-/** Runs `setUpCircuit` for the built-in circuit `merkle-<depth>`. */
-export async function setUpMerkleCircuit(options: SetUpMerkleOptions): Promise<SetUpResult> {
-  const { depth, ...rest } = options;
-  return await setUpCircuit({
-    ...rest,
-    circuitId: merkleCircuitId(depth),
-    source: { circom: merkleSource(depth) },
-    merkleDepth: depth,
-  });
+/** Runs `setUpBuiltInCircuit` for the inclusion circuit `merkle-<depth>`. */
+export async function setUpMerkleCircuit({ depth, ...options }: SetUpMerkleOptions): Promise<SetUpResult> {
+  return await setUpBuiltInCircuit({ ...options, circuitId: merkleCircuitId(depth) });
 }

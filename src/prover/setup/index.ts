@@ -1,13 +1,16 @@
 /** Circuit compilation, key generation and key validation. */
 
 export {
+  builtInSource,
   type CircuitSource,
   merkleSource,
+  type SetUpBuiltInOptions,
   type SetUpCircuitOptions,
   type SetUpMerkleOptions,
   type SetUpOptions,
   type SetUpResult,
   type SetUpStage,
+  setUpBuiltInCircuit,
   setUpCircuit,
   setUpMerkleCircuit,
 } from './circuit-setup.ts';

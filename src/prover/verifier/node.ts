@@ -19,6 +19,7 @@ export type {
   ProofLike,
   VerificationKeyLike,
 } from '../claims.ts';
+export * from '../transition/core.ts';
 export type * from './types.ts';
 
 /**

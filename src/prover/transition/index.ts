@@ -1,0 +1,11 @@
+/** Tree transition proofs: planning, proving and verifying a chain of links. See docs/design/transitions.md. */
+export * from './core.ts';
+export {
+  type LeafChanges,
+  type LinkExtent,
+  type PlannedLink,
+  type PlanOptions,
+  planTransition,
+  splitTransition,
+} from './plan.ts';
+export { type ProvedLink, proveTransition } from './prove.ts';
