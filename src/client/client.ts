@@ -8,6 +8,7 @@
  */
 import { backoffMs, formatDurationMs, ZkraftError } from '../common/core.ts';
 import { createCircuitClient } from './circuits.ts';
+import { createMonitoringClient } from './monitoring.ts';
 import { callOptions, cancelled, pause, Transport, timeoutSignal, withQuery } from './transport.ts';
 import { createTreeClient } from './trees.ts';
 import type {
@@ -202,14 +203,15 @@ export function createClientWith(options: ClientOptions, files: FileAccess): Cli
   return {
     ...createTreeClient(transport),
     ...createCircuitClient(transport, files),
+    ...createMonitoringClient(transport),
     submitMerkleTask: submitMerkle,
     submitMerkleBatch: submitMerkle,
     submitProof: async (request, call) =>
       await submit('prove', proveBody(request), request.idempotencyKey ?? globalThis.crypto.randomUUID(), call),
     batchResults,
     getTask: (taskId, { signal, retriesMax } = {}) => poll(taskId, 0, retriesMax, signal),
-    tasks: async ({ status, limit, cursor, ...call } = {}) =>
-      readTasks((await get(withQuery('api/v1/tasks', { status, limit, cursor }), call)).body),
+    tasks: async ({ status, batchId, limit, cursor, ...call } = {}) =>
+      readTasks((await get(withQuery('api/v1/tasks', { status, batch_id: batchId, limit, cursor }), call)).body),
     waitForTask,
     cancelTask,
     resubmitTask,

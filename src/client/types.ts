@@ -208,8 +208,9 @@ export interface TaskSummary extends TreeReference {
   readonly merkleRoot?: string;
   /** Leaf index of a Merkle task. Absent after the task's private input has been erased. */
   readonly leafIndex?: number;
-  /** ID of the containing batch, if any. */
+  /** ID of the containing batch, if any. `position` is the task's index in the batch request. */
   readonly batchId?: string;
+  readonly position?: number;
   readonly priority: number;
   readonly error?: string;
   readonly code?: string;
@@ -229,7 +230,9 @@ export interface TaskPage {
 }
 
 export interface TasksOptions extends PageOptions {
-  readonly status?: TaskStatus;
+  readonly status?: TaskStatus | undefined;
+  /** ID of a batch. Lists only its items, in request order. */
+  readonly batchId?: string | undefined;
 }
 
 export interface PageOptions extends CallOptions {
@@ -237,6 +240,163 @@ export interface PageOptions extends CallOptions {
   readonly limit?: number;
   /** The `nextCursor` of the previous page. */
   readonly cursor?: string | undefined;
+}
+
+/** The caller, as the gateway sees it. */
+export interface Identity {
+  /** `none` if the gateway requires no API key. All callers then share the owner `anonymous`. */
+  readonly authentication: 'none' | 'keys';
+  readonly owner: string;
+  /** The scopes of the API key. `admin` implies all others. */
+  readonly scopes: readonly string[];
+  /** Whether the caller may use `clusterStatus`, `drainWorker`, `releaseWorker` and the statistics of the network. */
+  readonly isAdmin: boolean;
+  /** The gateway's software version. */
+  readonly version: string;
+}
+
+export interface StatisticsOptions extends CallOptions {
+  /** The period that ends now. Default `15m`. The steps are 10 s, 1 min, 5 min and 15 min respectively. */
+  readonly window?: '15m' | '1h' | '6h' | '24h' | undefined;
+  /** Whether to cover all owners instead of the caller. Requires the `admin` scope. */
+  readonly network?: boolean | undefined;
+}
+
+/** Figures for one step of time. Each item of a batch counts as one task. */
+export interface StatisticsPoint {
+  /** Start of the step. */
+  readonly at: string;
+  /** Number of tasks that completed during the step. `failed` and `cancelled` are analogous. */
+  readonly completed: number;
+  readonly failed: number;
+  readonly cancelled: number;
+  /** Mean time from submission to completion of the completed tasks. Null if there were none. */
+  readonly latencyMeanMs: number | null;
+  readonly latencyMaxMs: number | null;
+  /** Highest sampled number of pending tasks. Null if no leader took a sample during the step. */
+  readonly pending: number | null;
+  /** Highest sampled number of assigned and in-progress tasks. */
+  readonly running: number | null;
+}
+
+export interface Statistics {
+  readonly stepSeconds: number;
+  /** One point for each step, oldest first. The last step is still in progress. */
+  readonly points: readonly StatisticsPoint[];
+  /** The latest sample of the queue, normally about a second old. Null if there is none from the last minute. */
+  readonly queue: { readonly pending: number; readonly running: number } | null;
+}
+
+export interface SubmissionsOptions extends PageOptions {
+  /** `unfinished` selects the pending, assigned and in-progress tasks and batches. */
+  readonly status?: 'unfinished' | 'completed' | 'failed' | 'cancelled' | undefined;
+  readonly circuitId?: string | undefined;
+}
+
+/** A single task or a whole batch. */
+export interface Submission extends TaskSummary {
+  /** Present for a batch: the number of items, and of finished items by outcome. */
+  readonly progress?: {
+    readonly size: number;
+    readonly completed: number;
+    readonly failed: number;
+    readonly cancelled: number;
+  };
+}
+
+export interface SubmissionPage {
+  /** Submissions, newest first. */
+  readonly submissions: readonly Submission[];
+  readonly nextCursor: string | undefined;
+}
+
+export interface TaskHistoryEvent {
+  readonly at: string;
+  readonly kind: 'submitted' | 'assigned' | 'started' | 'retry_scheduled' | 'completed' | 'failed' | 'cancelled';
+  /** The attempt to which the event belongs, from 1. It is 0 before the first assignment. */
+  readonly attempt: number;
+  readonly workerId?: string;
+  /** Why the attempt or the task ended without a proof. `code` is the corresponding error code. */
+  readonly error?: string;
+  readonly code?: string;
+}
+
+export interface TaskHistory {
+  readonly taskId: string;
+  /** Events, oldest first. */
+  readonly events: readonly TaskHistoryEvent[];
+  /** IDs of the tasks that were resubmitted from this task, oldest first. */
+  readonly resubmittedAs: readonly string[];
+}
+
+/** A coordinator in the Raft cluster. */
+export interface ClusterMember {
+  readonly name: string;
+  /** `voter` or `learner`, or a transitional role during a membership change. */
+  readonly role: string;
+  readonly isLeader: boolean;
+  /** Whether the leader has heard from the member within the heartbeat timeout. */
+  readonly isActive: boolean;
+  /** Number of the leader's log entries that the member lacks. */
+  readonly lagEntries: number;
+  readonly raftAddress: string;
+}
+
+export interface ClusterWorker {
+  readonly workerId: string;
+  /** `unregistered` is a worker that has left but is still drained, quarantined or known for invalid proofs. */
+  readonly liveness: 'active' | 'suspect' | 'dead' | 'unregistered';
+  readonly host: string;
+  readonly softwareVersion: string;
+  readonly backends: readonly string[];
+  readonly slots: number;
+  /** Number of occupied slots. */
+  readonly used: number;
+  /** Number of proofs that the current leader accepted from the worker in about the last minute. */
+  readonly proofsLastMinute: number;
+  /** The time for which one proof occupied a slot, in the worker's latest circuit. Null until it has been measured. */
+  readonly speed: { readonly circuitId: string; readonly msPerProof: number } | null;
+  readonly drained: boolean;
+  readonly quarantined: boolean;
+  /** Why the worker receives no tasks. Null if it is eligible. */
+  readonly unschedulableReason: string | null;
+  /** A change that an administrator has requested and the leader has not yet applied. */
+  readonly requested: 'drain' | 'release' | null;
+}
+
+/** The status that the leader publishes about once a second. */
+export interface ClusterStatus {
+  /** Name of the leader that published the status. Null if no leader has published one. */
+  readonly leader: string | null;
+  readonly term: number;
+  readonly updatedAt: string | null;
+  /** True if the status is more than 5 s old or absent: there is no leader, or it cannot reach the database. */
+  readonly isStale: boolean;
+  readonly members: readonly ClusterMember[];
+  /** The first 1,000 workers in order of ID. */
+  readonly workers: readonly ClusterWorker[];
+  readonly workerCount: number;
+}
+
+/** The methods with which the console and other monitoring tools observe a network. */
+export interface MonitoringClient {
+  /** Describes the caller. Any valid key may call it. Rejects with `unauthenticated` if a key is missing or invalid. */
+  identity(options?: CallOptions): Promise<Identity>;
+  /** Returns time series of throughput, latency and queue length. */
+  statistics(options?: StatisticsOptions): Promise<Statistics>;
+  /** Lists one page of the caller's single tasks and batches. Use `tasks({ batchId })` for the items of a batch. */
+  submissions(options?: SubmissionsOptions): Promise<SubmissionPage>;
+  /** Returns the event history of a single task or batch item. A batch has none: its ID gets `task_not_found`. */
+  taskHistory(taskId: string, options?: CallOptions): Promise<TaskHistory>;
+  /** Returns the Raft members and the workers. Requires the `admin` scope. */
+  clusterStatus(options?: CallOptions): Promise<ClusterStatus>;
+  /**
+   * Requests that the leader stop assigning tasks to a worker, and resolves when the request is stored. Requires the
+   * `admin` scope. Rejects with `worker_not_found` unless `clusterStatus` lists the worker.
+   */
+  drainWorker(workerId: string, options?: CallOptions): Promise<void>;
+  /** Requests that the leader lift a drain or quarantine, in the same way as `drainWorker`. */
+  releaseWorker(workerId: string, options?: CallOptions): Promise<void>;
 }
 
 export type CircuitStatus = 'ready' | 'suspended' | 'retired';
@@ -646,7 +806,7 @@ export interface TreeClient {
 }
 
 /** A gateway client. Every method reports failure with a `ZkraftError`. */
-export interface Client extends TreeClient, CircuitClient {
+export interface Client extends TreeClient, CircuitClient, MonitoringClient {
   /**
    * Submits a task to prove membership of one leaf. An identical request returns the existing task, unless `fresh` is
    * set or that task failed or was cancelled.

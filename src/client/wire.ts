@@ -15,6 +15,8 @@ import type {
   MerkleTaskRequest,
   ProofRequest,
   Registration,
+  Submission,
+  SubmissionPage,
   SubmittedTask,
   Task,
   TaskPage,
@@ -229,31 +231,54 @@ export function readTask(body: Json): Task {
   };
 }
 
+const readTaskSummary = (task: Json) => ({
+  taskId: text(task, 'task_id'),
+  status: status(task),
+  circuitId: text(task, 'circuit_id'),
+  ...readTreeReference(task),
+  priority: number(task, 'priority'),
+  attempt: number(task, 'attempt'),
+  createdAt: text(task, 'created_at'),
+  ...defined({
+    circuitVersion: optionalText(task, 'circuit_version'),
+    merkleRoot: optionalText(task, 'merkle_root'),
+    leafIndex: optionalNumber(task, 'leaf_index'),
+    error: optionalText(task, 'error'),
+    code: optionalText(task, 'code'),
+    fault: optionalText(task, 'fault') as Fault | undefined,
+    batchId: optionalText(task, 'batch_id'),
+    position: optionalNumber(task, 'position'),
+    workerId: optionalText(task, 'worker_id'),
+    startedAt: optionalText(task, 'started_at'),
+    completedAt: optionalText(task, 'completed_at'),
+  }),
+});
+
 export function readTasks(body: Json): TaskPage {
-  return {
-    tasks: list(body, 'tasks').map((task: Json) => ({
-      taskId: text(task, 'task_id'),
-      status: status(task),
-      circuitId: text(task, 'circuit_id'),
-      ...readTreeReference(task),
-      priority: number(task, 'priority'),
-      attempt: number(task, 'attempt'),
-      createdAt: text(task, 'created_at'),
-      ...defined({
-        circuitVersion: optionalText(task, 'circuit_version'),
-        merkleRoot: optionalText(task, 'merkle_root'),
-        leafIndex: optionalNumber(task, 'leaf_index'),
-        error: optionalText(task, 'error'),
-        code: optionalText(task, 'code'),
-        fault: optionalText(task, 'fault') as Fault | undefined,
-        batchId: optionalText(task, 'batch_id'),
-        workerId: optionalText(task, 'worker_id'),
-        startedAt: optionalText(task, 'started_at'),
-        completedAt: optionalText(task, 'completed_at'),
-      }),
-    })),
-    nextCursor: optionalText(body, 'next_cursor'),
+  return { tasks: list(body, 'tasks').map(readTaskSummary), nextCursor: optionalText(body, 'next_cursor') };
+}
+
+export function readSubmissions(body: Json): SubmissionPage {
+  const read = (entry: Json) => ({
+    ...readTaskSummary(entry),
+    ...defined({ progress: entry.progress as Submission['progress'] }),
+  });
+  return { submissions: list(body, 'submissions').map(read), nextCursor: optionalText(body, 'next_cursor') };
+}
+
+/**
+ * Reads a response whose SDK type has the same fields in camelCase. Checks only that `listField` is a list.
+ */
+export function readCamelCase<T>(body: Json, listField: string): T {
+  list(body, listField);
+  const convert = (value: unknown): unknown => {
+    if (Array.isArray(value)) return value.map(convert);
+    if (typeof value !== 'object' || value === null) return value;
+    const rename = (name: string) => name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
+    return Object.fromEntries(Object.entries(value).map(([name, item]) => [rename(name), convert(item)]));
   };
+  const { success: _success, request_id: _requestId, ...fields } = body;
+  return convert(fields) as T;
 }
 
 export interface ResultsPage {
