@@ -43,6 +43,7 @@ async function openApi(): Promise<{ paths: Record<string, Record<string, Operati
     tasks: absent,
     batches: absent,
     health: absent,
+    monitoring: absent,
     artifacts: absent,
     trees: absent,
     uploads: absent,

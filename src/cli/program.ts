@@ -18,6 +18,7 @@ import { prove } from './commands/prove.ts';
 import { raft } from './commands/raft.ts';
 import { restore } from './commands/restore.ts';
 import { setup } from './commands/setup.ts';
+import { status } from './commands/status.ts';
 import { submit } from './commands/submit.ts';
 import { tasks } from './commands/tasks.ts';
 import { top } from './commands/top.ts';
@@ -46,6 +47,7 @@ const COMMANDS = [
   circuits,
   submit,
   calldata,
+  status,
   tasks,
   workers,
   raft,

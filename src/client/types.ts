@@ -332,8 +332,7 @@ export interface TaskHistory {
 /** A coordinator in the Raft cluster. */
 export interface ClusterMember {
   readonly name: string;
-  /** `voter` or `learner`, or a transitional role during a membership change. */
-  readonly role: string;
+  readonly role: 'voter' | 'learner';
   readonly isLeader: boolean;
   /** Whether the leader has heard from the member within the heartbeat timeout. */
   readonly isActive: boolean;

@@ -37,6 +37,7 @@ import {
   tasksSharingEpoch,
   taskUnder,
 } from './state/index.ts';
+import { StatusPublisher } from './status.ts';
 
 export interface LeaderOptions {
   readonly replica: Replica;
@@ -65,6 +66,7 @@ export class Leader {
   readonly #cancellations: Cancellations;
   readonly #database: DatabaseOwnership;
   readonly #monitor: LivenessMonitor;
+  readonly #status: StatusPublisher;
   readonly #options: LeaderOptions;
   readonly #evicted = new EvictedTasks();
   /** IDs of the tasks to retry as soon as the database shows them as pending. */
@@ -163,6 +165,17 @@ export class Leader {
         this.#cancellations.wake();
       },
     });
+    this.#status = new StatusPublisher({
+      replica,
+      store: store.leaderStatus,
+      catalog,
+      heartbeats: this.heartbeats,
+      policy: this.policy,
+      speeds: this.#speeds,
+      ownsDatabase,
+      logger,
+      now,
+    });
     this.#monitor = new LivenessMonitor({
       replica,
       heartbeats: this.heartbeats,
@@ -199,6 +212,7 @@ export class Leader {
     this.#subscriptions.push(store.onCancelRequested(() => this.#cancellations.wake()));
     this.scheduler.start();
     this.#cancellations.start();
+    this.#status.start();
     this.#every(this.#monitor.intervalMs, () => this.#tick());
     this.#every(limits.cleanupIntervalMs, () => void this.#cleanUp());
     void this.#countQueue();
@@ -216,6 +230,7 @@ export class Leader {
 
   async close(): Promise<void> {
     this.#closed = true;
+    this.#status.close();
     for (const timer of this.#timers) clearInterval(timer);
     // Limit the waits below, so that a hung database cannot block shutdown. Task changes that are not yet in the
     // database stay in the replicated state, and the next leader writes them.
@@ -284,6 +299,7 @@ export class Leader {
         this.heartbeats.forget(event.workerId);
         this.fleet.forget(event.workerId);
         this.#speeds.forget(event.workerId);
+        this.#status.forget(event.workerId);
         logger.warn({ worker_id: event.workerId, reason: event.reason }, 'worker removed');
         const removed = new ZkraftError(
           'unknown_worker',
@@ -376,6 +392,7 @@ export class Leader {
     metrics.add('coordinator_tasks_total', { outcome: 'completed' });
     this.leases.end(lease);
     this.fleet.recordSuccess(lease.workerId, circuitDigest);
+    this.#status.recordProof(lease.workerId, circuitDigest);
     // The proof refutes every report that the task is unprovable.
     for (const { workerId } of replica.state.tasks.get(lease.taskId)?.failures?.recent.filter(claimsUnprovable) ?? []) {
       if (workerId === null || workerId === lease.workerId) continue;

@@ -27,12 +27,14 @@ declare module 'fastify' {
     keyId: string | undefined;
     /** Whether the response may disclose the leaves of stored trees. */
     mayReadLeaves: boolean;
-    /** Whether the request may change built-in circuits. */
+    /** Scopes of the request's API key. If authentication is disabled, only a local gateway grants `admin`. */
+    scopes: readonly Scope[];
+    /** Whether the request has the `admin` scope. */
     isAdmin: boolean;
   }
   interface FastifyContextConfig {
     /** Scope that an API key needs for this route. Required on every route under /api/v1. */
-    scope?: Scope;
+    scope?: Scope | 'any';
   }
 }
 
@@ -85,6 +87,7 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
   api.decorateRequest('client', '');
   api.decorateRequest('keyId', undefined);
   api.decorateRequest('mayReadLeaves', false);
+  api.decorateRequest('scopes');
   api.decorateRequest('isAdmin', false);
   api.addHook('onRoute', ({ url, config }) => {
     invariant(config?.scope !== undefined, `route ${url} must declare a scope`);
@@ -112,14 +115,15 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
     request.owner = identity.owner;
     request.keyId = identity.keyId;
     request.mayReadLeaves = hasScope(identity.scopes, 'leaves');
-    request.isAdmin = options.byKey ? hasScope(identity.scopes, 'admin') : options.isLocal;
+    request.scopes = !options.byKey && options.isLocal ? [...identity.scopes, 'admin'] : identity.scopes;
+    request.isAdmin = hasScope(request.scopes, 'admin');
     request.client = options.byKey ? `key ${identity.owner}` : address;
     const { scope } = request.routeOptions.config;
     // Count each scope separately, so that polling for results does not block submissions.
     const bucketKey = `${request.client} ${scope}`;
     enforceLimit(request, reply, options.byKey ? 'key' : 'address', () => buckets.take(bucketKey, performance.now()));
-    checkScope(identity.scopes, scope);
-    if (!options.byKey && scope === 'circuits') checkOrigin(request, reply);
+    checkScope(request.scopes, scope);
+    if (!options.byKey && (scope === 'circuits' || scope === 'admin')) checkOrigin(request, reply);
   });
 }
 
@@ -135,7 +139,7 @@ function checkOrigin(request: FastifyRequest, reply: FastifyReply): void {
   if (origin === `${request.protocol}://${request.host}`) return;
   throw new ZkraftError(
     'forbidden',
-    'authentication is disabled, so a web page can change circuits only if cors.enabled is true and cors.allowed_origins lists its origin',
+    'authentication is disabled, so a web page can change circuits or administer the cluster only if cors.enabled is true and cors.allowed_origins lists its origin',
   );
 }
 
@@ -143,9 +147,9 @@ const hasScope = (scopes: readonly Scope[], needed: Scope): boolean =>
   scopes.includes(needed) || scopes.includes('admin');
 
 /** Throws `forbidden` unless `scopes` includes the required scope or `admin`. */
-function checkScope(scopes: readonly Scope[], needed: Scope | undefined): void {
+function checkScope(scopes: readonly Scope[], needed: Scope | 'any' | undefined): void {
   invariant(needed !== undefined, 'a route under /api/v1 must declare a scope');
-  if (hasScope(scopes, needed)) return;
+  if (needed === 'any' || hasScope(scopes, needed)) return;
   throw new ZkraftError(
     'forbidden',
     `this API key lacks the scope ${needed}; use a key with that scope, or create one with zkraft keys create --scopes ${needed}`,

@@ -15,6 +15,7 @@ import { Circuits } from './circuits.ts';
 import { LongPolls } from './long-polls.ts';
 import { runMaintenance } from './maintenance.ts';
 import { createGatewayMetrics, type GatewayMetrics, methodLabel } from './metrics.ts';
+import { addMonitoringRoutes } from './monitoring-routes.ts';
 import { addOnChainRoutes } from './onchain-routes.ts';
 import { type CorsOptions, checkBind, DEFAULTS, type GatewayOptions, isPlainLoopback } from './options.ts';
 import { addRegistrationRoutes } from './registration-routes.ts';
@@ -106,6 +107,7 @@ export async function startGateway(overrides: GatewayOptions): Promise<Gateway> 
       addUploadRoutes(api, options.uploads, { ...DEFAULTS.uploadLimits, ...options.uploadLimits });
       addTreeRoutes(api, { ...options, metrics });
       addOnChainRoutes(api, { ...options, circuits });
+      addMonitoringRoutes(api, options);
       addCircuitRoutes(api, { ...options, circuits });
       addRegistrationRoutes(api, { ...options, circuits, validators, longPolls, metrics });
     },

@@ -5,6 +5,7 @@ import { MERKLE_LEAVES_MAX, type TreeHasher, type validateCircuit } from '../pro
 import type {
   BatchStore,
   CircuitQuota,
+  MonitoringStore,
   NetworkArtifacts,
   StoreHealth,
   TaskStore,
@@ -22,6 +23,7 @@ export interface GatewayOptions {
   readonly tasks: TaskStore;
   readonly batches: BatchStore;
   readonly health: StoreHealth;
+  readonly monitoring: MonitoringStore;
   readonly artifacts: NetworkArtifacts;
   readonly circuitLimits?: Partial<CircuitLimits>;
   /** Replacement for `validateCircuit`, for tests. */

@@ -119,6 +119,9 @@ export const listQuery = Type.Object(
     status: Type.Optional(
       Type.Enum([...TASK_STATUSES], { description: `filter by status, one of ${TASK_STATUSES.join(', ')}` }),
     ),
+    batch_id: Type.Optional(
+      Type.String({ pattern: UUID, description: 'the task_id of a batch; lists only its items, in request order' }),
+    ),
   },
   closed,
 );
@@ -301,13 +304,14 @@ export const resultsResponse = Type.Object({
   request_id: requestId,
 });
 
-const taskSummary = Type.Object({
+export const taskSummary = Type.Object({
   task_id: Type.String({ format: 'uuid' }),
   status,
   ...statementFields,
   batch_id: Type.Optional(
     Type.String({ format: 'uuid', description: 'ID of the batch that contains this task (batch items only)' }),
   ),
+  position: taskResponse.properties.position,
   priority: Type.Integer({ minimum: 0, maximum: 9 }),
   error: Type.Optional(Type.String({ description: 'human-readable failure reason' })),
   code: Type.Optional(Type.String({ description: 'error code of the failure' })),

@@ -322,7 +322,7 @@ function addListRoute(api: HttpServer, tasks: TaskStore): void {
         summary: 'List your tasks, newest first',
         description:
           'Returns one page of tasks, without their proofs. Batch items are listed individually. If next_cursor is present, pass it ' +
-          'as cursor with the same status filter to get the next page. Requires the read scope.',
+          'as cursor with the same filters to get the next page. Requires the read scope.',
         tags: ['tasks'],
         querystring: schemas.listQuery,
         response: {
@@ -332,11 +332,12 @@ function addListRoute(api: HttpServer, tasks: TaskStore): void {
       },
     },
     async (request) => {
-      const { cursor, limit: requested, status } = request.query;
+      const { cursor, limit: requested, status, batch_id: batchId } = request.query;
       const limit = requested === undefined ? LIST_LIMIT_DEFAULT : Number(requested);
       const rows = await tasks.list(request.owner, {
         limit,
         ...(status === undefined ? {} : { status }),
+        ...(batchId === undefined ? {} : { batchId }),
         ...(cursor === undefined ? {} : { after: readCursor(cursor) }),
       });
       const last = rows.at(-1);
@@ -368,12 +369,12 @@ export function readCursor(cursor: string): { createdAt: Date; id: string } {
   return { createdAt: new Date(Number(match[1])), id: match[2] };
 }
 
-function summarize(row: TaskSummary): schemas.TaskSummaryJson {
+export function summarize(row: TaskSummary): schemas.TaskSummaryJson {
   return {
     task_id: row.id,
     status: row.status,
     ...statementOf(row),
-    ...(row.batchItem === undefined ? {} : { batch_id: row.batchItem.batchId }),
+    ...(row.batchItem === undefined ? {} : { batch_id: row.batchItem.batchId, position: row.batchItem.position }),
     priority: row.priority,
     ...(row.errorMessage === undefined ? {} : { error: row.errorMessage }),
     ...(row.errorCode === undefined ? {} : { code: row.errorCode }),

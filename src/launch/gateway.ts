@@ -25,6 +25,7 @@ export async function launchGateway(
     tasks: dependencies.store,
     batches: dependencies.store,
     health: dependencies.store,
+    monitoring: dependencies.store.monitoring,
     artifacts: dependencies.store.artifacts,
     trees: dependencies.store.trees,
     hasher,

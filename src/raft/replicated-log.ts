@@ -50,6 +50,16 @@ export interface LogStatus {
   readonly isFull?: boolean;
 }
 
+/** A member of the cluster. */
+export interface LogPeer {
+  readonly name: string;
+  readonly raftAddress: string;
+  readonly role: 'voter' | 'learner';
+  readonly isLeader: boolean;
+  /** Replication progress, reported only by the leader. */
+  readonly progress?: { readonly lagEntries: number; readonly isActive: boolean };
+}
+
 export interface Applied<Result> {
   readonly index: number;
   readonly term: number;
@@ -78,6 +88,8 @@ export interface ReplicatedLog<Result> {
   /** Confirms leadership with a quorum and waits until earlier commits are applied. Returns the applied index. */
   readIndex(): Promise<number>;
   status(): LogStatus;
+  /** Lists the members that this node knows. */
+  peers(): Promise<readonly LogPeer[]>;
   /** Returns a subset of `status` that is cheap enough for hot paths. */
   briefStatus(): Pick<LogStatus, 'state' | 'term' | 'isFull'>;
   /** Subscribes to changes of role, leader or member count. Returns a function that unsubscribes. */

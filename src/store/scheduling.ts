@@ -10,6 +10,7 @@
 import { fromHex, type Logger, toHex, ZkraftError } from '../common/index.ts';
 import type { Database, Row } from './database.ts';
 import type { Listener } from './listener.ts';
+import { countOutcomes } from './monitoring.ts';
 import { READY_COLUMNS, readyTaskOf } from './task-rows.ts';
 import type {
   CancelRequest,
@@ -90,6 +91,8 @@ WITH moved AS (
   WHERE tasks.id = decided.id
     AND (tasks.fence_epoch, tasks.fence_index) < (moved.epoch, decided.fence_index)
     AND tasks.status NOT IN ('completed', 'failed', 'cancelled')
+  RETURNING tasks.owner, tasks.status, tasks.created_at, tasks.completed_at
+), statistics AS (${countOutcomes('written')}
 ), recorded AS (
   INSERT INTO task_events (task_id, epoch, log_index, kind, at, attempt, worker_id, code, message, request_id)
   SELECT events.task_id, moved.epoch, events.log_index, events.kind, events.at, events.attempt, events.worker_id, events.code,
@@ -116,7 +119,8 @@ export interface SchedulingParts {
 }
 
 export class PgSchedulingStore
-  implements Omit<SchedulingStore, 'checkEncryptionKey' | 'inputs' | 'circuitVersions' | 'suspendCircuit'>
+  implements
+    Omit<SchedulingStore, 'checkEncryptionKey' | 'leaderStatus' | 'inputs' | 'circuitVersions' | 'suspendCircuit'>
 {
   readonly #database: Database;
   readonly #projection: Database;

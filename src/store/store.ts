@@ -12,6 +12,7 @@ import type { DatabaseOptions } from './connection.ts';
 import { Database, type PoolLimits } from './database.ts';
 import { Keyring } from './encryption.ts';
 import { Listener } from './listener.ts';
+import { PgMonitoringStore } from './monitoring.ts';
 import { PgSchedulingStore, PROJECTION_SESSION } from './scheduling.ts';
 import { PgTaskControl, PgTaskHistory } from './task-control.ts';
 import { PgTaskInputs } from './task-inputs.ts';
@@ -22,6 +23,7 @@ import type {
   ApiKeyStore,
   AuditLog,
   BatchStore,
+  MonitoringStore,
   NetworkArtifacts,
   OperatorStore,
   SchedulingStore,
@@ -73,6 +75,7 @@ export interface Store extends TaskStore, BatchStore, SchedulingStore, OperatorS
   readonly keys: ApiKeyStore;
   readonly uploads: UploadStore;
   readonly audit: AuditLog;
+  readonly monitoring: MonitoringStore;
   readonly encryption: Pick<Keyring, 'status' | 'rotate'>;
   /** Rejects pending waits with `shutting_down` and closes all connections. Idempotent. */
   close(): Promise<void>;
@@ -122,6 +125,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   const batches = new PgBatchStore(database, keyring, waiters);
   const inputs = new PgTaskInputs(database, keyring);
   const history = new PgTaskHistory(database);
+  const monitoring = new PgMonitoringStore(database, keyring);
   const singleSession = { ...limits, maxConnections: 1, idleConnections: 0, queueMax: 16 };
   // A leader writes task changes in a dedicated session, which opens on first use. The next leader can find that
   // session by name and terminate it.
@@ -195,6 +199,8 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     keys: new PgApiKeyStore(database),
     uploads: new PgUploadStore(database, objects),
     audit: new PgAuditLog(database),
+    monitoring,
+    leaderStatus: monitoring,
     close: () => {
       closing ??= (async () => {
         waiters.close();

@@ -69,7 +69,7 @@ const COUNT_PENDING = `SELECT count(*)::int AS waiting FROM (
 
 const FIND = `SELECT ${OUTCOME_COLUMNS} FROM tasks WHERE id = $1`;
 
-export class PgTaskStore implements Omit<TaskStore, 'deleteFinished' | 'eraseInputs'> {
+export class PgTaskStore implements Omit<TaskStore, 'deleteFinished' | 'eraseInputs' | 'taskHistory'> {
   readonly #database: Database;
   readonly #keyring: Keyring;
   readonly #batcher: InsertBatcher;
@@ -114,16 +114,23 @@ export class PgTaskStore implements Omit<TaskStore, 'deleteFinished' | 'eraseInp
     return this.#database.transaction(operation, (run) => insertUnderKey(encrypted, claim, run));
   }
 
-  async list(owner: string, { status, after, limit }: TaskListQuery): Promise<readonly TaskSummary[]> {
+  async list(owner: string, { status, batchId, after, limit }: TaskListQuery): Promise<readonly TaskSummary[]> {
     const values: unknown[] = [owner, Math.min(LIST_ROWS_MAX, Math.max(1, limit))];
     let where = 'owner = $1';
     if (status !== undefined) where += ` AND status = $${values.push(status)}`;
-    if (after !== undefined) {
+    let source = 'tasks';
+    let order = 'created_at DESC, id DESC';
+    if (batchId !== undefined) {
+      // OFFSET 0 keeps the other conditions out of the subquery, so the planner must read the items by their batch.
+      source = `(SELECT * FROM tasks WHERE batch_id = $${values.push(batchId)} OFFSET 0) AS tasks`;
+      order = 'position';
+      if (after) where += ` AND position > (SELECT position FROM tasks WHERE id = $${values.push(after.id)})`;
+    } else if (after !== undefined) {
       where += ` AND (created_at, id) < ($${values.push(after.createdAt)}, $${values.push(after.id)}::uuid)`;
     }
     const rows = await this.#database.query(
       'listing tasks',
-      `SELECT ${SUMMARY_COLUMNS}, ${SMALL_INPUT_COLUMN} FROM tasks WHERE ${where} ORDER BY created_at DESC, id DESC LIMIT $2`,
+      `SELECT ${SUMMARY_COLUMNS}, ${SMALL_INPUT_COLUMN} FROM ${source} WHERE ${where} ORDER BY ${order} LIMIT $2`,
       values,
     );
     return withInputs(this.#keyring, rows, taskSummaryOf);

@@ -7,6 +7,7 @@
 import type { ByteChunks, ManifestFile } from '../prover/artifacts/types.ts';
 import type { FailureHistory, Fault, TaskContent, TaskPayload } from '../tasks/index.ts';
 import type { ScheduledVersion } from './circuits/types.ts';
+import type { StatusStore } from './monitoring-types.ts';
 
 export const TASK_STATUSES = ['pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled'] as const;
 export type TaskStatus = (typeof TASK_STATUSES)[number];
@@ -113,6 +114,8 @@ export type TaskSummary = Omit<TaskRow, 'proof' | 'publicSignals'>;
 
 export interface TaskListQuery {
   readonly status?: TaskStatus;
+  /** If set, the list contains only the items of this batch, in request order. */
+  readonly batchId?: string;
   /** The last task of the previous page. */
   readonly after?: { readonly createdAt: Date; readonly id: string };
   /** Page size, from 1 to 100. */
@@ -232,7 +235,7 @@ export interface ClusterRow {
 }
 
 /** Task operations for the gateway. Methods can reject with `database_unavailable` or `overloaded`. */
-export interface TaskStore {
+export interface TaskStore extends Pick<OperatorStore, 'taskHistory'> {
   /**
    * Inserts a task, or returns its existing duplicate. Can reject with `idempotency_conflict` or
    * `cancellation_pending`.
@@ -286,6 +289,7 @@ export interface ReadyFilter {
 
 /** Operations for the coordinator leader. */
 export interface SchedulingStore extends Pick<StoreHealth, 'checkEncryptionKey'> {
+  readonly leaderStatus: StatusStore;
   /**
    * Returns ready tasks in queue order.
    *
@@ -551,6 +555,7 @@ export interface BatchStore {
 }
 
 export * from './circuits/types.ts';
+export * from './monitoring-types.ts';
 export * from './trees/types.ts';
 
 /** Size of every part of an upload except the last. S3 requires at least 5 MiB per part and at most 10,000 parts. */

@@ -45,6 +45,11 @@ const ENDED: readonly TaskStatus[] = ['completed', 'failed', 'cancelled'];
 
 export class FakeStore implements SchedulingStore, StoreHealth {
   readonly rows = new Map<string, FakeRow>();
+  readonly leaderStatus = {
+    publishStatus: async () => [],
+    finishWorkerRequests: async () => {},
+    sampleQueue: async () => {},
+  };
   cluster: ClusterRow | undefined;
   /** When true, all queries fail with `database_unavailable`. */
   unavailable = false;

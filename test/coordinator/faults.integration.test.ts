@@ -384,6 +384,7 @@ describe('Raft log faults', () => {
       }),
       briefStatus: () => ({ state: 'Follower', term: 3 }),
       onStateChange: () => () => {},
+      peers: async () => [],
       handOver: async () => {},
       close: async () => {},
     };

@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { type Client, type ClusterStatus, createClient } from '../../src/client/index.ts';
 import { freePort, VERSION } from '../../src/common/index.ts';
 import { silentLogger as logger } from '../../src/common/logging/index.ts';
 import { type Coordinator, type StateEvent, startCoordinator } from '../../src/coordinator/index.ts';
@@ -44,6 +45,7 @@ interface TaskResponse {
 const cleanUps: (() => Promise<unknown>)[] = [closeSnarkjs];
 const members: Member[] = [];
 let tasksUrl: string;
+let client: Client;
 let verificationKey: VerificationKey;
 
 function closeLater<T extends { close(): Promise<void> }>(resource: T): T {
@@ -109,6 +111,7 @@ before(async () => {
       tasks: store,
       batches: store,
       health: store,
+      monitoring: store.monitoring,
       artifacts: store.artifacts,
       trees: store.trees,
       uploads: store.uploads,
@@ -119,6 +122,7 @@ before(async () => {
     }),
   );
   tasksUrl = `http://${HOST}:${gateway.port}/api/v1/tasks`;
+  client = createClient({ url: gateway.url });
   const worker = await startWorker({
     id: 'w1',
     coordinatorAddresses: members.map(({ coordinator }) => `${HOST}:${coordinator.grpcPort}`),
@@ -165,6 +169,13 @@ async function leaderOfFullCluster(): Promise<Member> {
   }
 }
 
+async function statusWhen(condition: (status: ClusterStatus) => boolean): Promise<ClusterStatus> {
+  for (; ; await sleep(150)) {
+    const status = await client.clusterStatus();
+    if (condition(status)) return status;
+  }
+}
+
 test('a task submitted over HTTP completes with a proof that snarkjs verifies', async () => {
   await proveAndVerify('1');
 });
@@ -180,4 +191,17 @@ test('after the leader fails, the worker finds the new leader and proves another
     members.some(({ raft }) => raft.status().term > term),
     'a new leader was elected',
   );
+});
+
+test('the gateway reports the new leader and the worker, and the leader applies a drain and a release', async () => {
+  const isLeader = (name: string | null) =>
+    members.some(({ raft }) => raft.status().nodeId === name && raft.status().state === 'Leader');
+  const status = await statusWhen(({ leader, workers }) => isLeader(leader) && workers[0]?.speed != null);
+  assert.equal(status.members.length, 3);
+  assert.deepEqual([status.workers[0]?.backends, status.workers[0]?.speed?.circuitId], [['wasm'], 'merkle-4']);
+  for (const drained of [true, false]) {
+    await (drained ? client.drainWorker('w1') : client.releaseWorker('w1'));
+    const { workers } = await statusWhen(({ workers }) => workers[0]?.requested === null);
+    assert.equal(workers[0]?.unschedulableReason, drained ? 'drained' : null);
+  }
 });

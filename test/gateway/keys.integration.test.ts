@@ -35,6 +35,7 @@ describe('database API keys', () => {
       tasks: store,
       batches: store,
       health: store,
+      monitoring: store.monitoring,
       artifacts: memoryArtifacts(),
       trees: store.trees,
       uploads: store.uploads,

@@ -28,6 +28,7 @@ describe('gateway with PostgreSQL', () => {
       tasks: store,
       batches: store,
       health: store,
+      monitoring: store.monitoring,
       artifacts: memoryArtifacts(),
       trees: store.trees,
       uploads: store.uploads,

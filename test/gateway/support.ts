@@ -101,6 +101,10 @@ export class MemoryTasks implements TaskStore, StoreHealth {
     return this.rows.delete(id);
   }
 
+  async taskHistory(): Promise<undefined> {
+    return undefined;
+  }
+
   async eraseInputs(): Promise<boolean> {
     return false;
   }
@@ -297,6 +301,7 @@ export async function testGateway(options: Partial<GatewayOptions> = {}): Promis
     tasks,
     batches,
     health: tasks,
+    monitoring: partialStore({}),
     artifacts: memoryArtifacts(),
     trees: noTrees,
     uploads: noUploads,

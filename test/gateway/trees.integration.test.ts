@@ -53,6 +53,7 @@ describe('stored trees', () => {
       tasks: on,
       batches: on,
       health: on,
+      monitoring: on.monitoring,
       artifacts: on.artifacts,
       trees: on.trees,
       uploads: on.uploads,

@@ -73,6 +73,7 @@ async function startNetwork(): Promise<void> {
       tasks: store,
       batches: store,
       health: store,
+      monitoring: store.monitoring,
       artifacts,
       trees,
       uploads,

@@ -30,6 +30,7 @@ async function startService(): Promise<{ ports: Record<string, number>; close():
       tasks: store,
       batches: store,
       health: store,
+      monitoring: store.monitoring,
       artifacts: store.artifacts,
       trees: store.trees,
       uploads: store.uploads,

@@ -107,6 +107,7 @@ function watchSnapshots() {
       status: () => real.status(),
       briefStatus: () => real.briefStatus(),
       onStateChange: (listener) => real.onStateChange(listener),
+      peers: async () => [],
       handOver: () => real.handOver(),
       close: () => real.close(),
     };

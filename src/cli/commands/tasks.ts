@@ -1,12 +1,12 @@
 /**
- * `zkraft tasks`: administers the tasks of all owners through a direct database connection. The exception is `tasks
- * rm`, which calls a gateway.
+ * `zkraft tasks`: administers the tasks of all owners through a direct database connection. The exceptions are `mine`,
+ * `history` and `rm`, which call a gateway.
  */
 import type { Argv, CommandModule } from 'yargs';
 import { ZkraftError } from '../../common/index.ts';
 import type { BatchRow, OperatorStore, TaskEvent, TaskHistory, TaskRow, TaskStatus } from '../../store/types.ts';
-import { type GatewayArgs, gatewayFlags, runWithClient } from '../gateway-calls.ts';
-import { JSON_OPTION, settingsFlags, settingsOf } from '../options.ts';
+import { type GatewayArgs, gatewayCommand, gatewayFlags, runWithClient, snakeCase } from '../gateway-calls.ts';
+import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../options.ts';
 import { auditIdentity } from '../process-info.ts';
 import { run } from '../run.ts';
 import { table } from '../terminal.ts';
@@ -159,6 +159,55 @@ const requeue: CommandModule<object, IdArgs> = {
     }),
 };
 
+const mine = gatewayCommand(
+  'mine',
+  'List your tasks and batches through a gateway, newest first',
+  (yargs) =>
+    gatewayFlags(yargs)
+      .option('status', {
+        choices: ['unfinished', 'completed', 'failed', 'cancelled'] as const,
+        describe: 'Filter by status',
+      })
+      .option('circuit', stringOption('Filter by circuit ID'))
+      .option('limit', { type: 'number', default: 20, describe: 'Maximum number of entries to list, up to 100' })
+      .option('cursor', stringOption('Cursor that the previous page printed'))
+      .example('$0 tasks mine --status unfinished', 'Show the progress of your batches'),
+  async ({ status, circuit, limit, cursor }, { client, terminal, signal }) => {
+    const page = await client.submissions({ status, circuitId: circuit, limit, cursor, signal });
+    const rows = page.submissions.map(({ progress, ...task }) => [
+      task.taskId,
+      task.status,
+      task.circuitId,
+      progress === undefined ? '' : `${progress.completed}/${progress.size}`,
+      task.createdAt,
+      task.code ?? '',
+    ]);
+    terminal.result({ success: true, ...snakeCase(page) }, [
+      ...table(['TASK', 'STATUS', 'CIRCUIT', 'PROOFS', 'SUBMITTED', 'ERROR'], rows),
+      ...(page.nextCursor === undefined ? [] : [`Next page: --cursor ${page.nextCursor}`]),
+    ]);
+  },
+);
+
+const history = gatewayCommand(
+  'history <id>',
+  'Show the event history of one of your tasks through a gateway',
+  (yargs) =>
+    gatewayFlags(yargs)
+      .positional('id', { type: 'string', demandOption: true, describe: 'ID of a single task or a batch item' })
+      .example('$0 tasks history TASK_ID', 'Show the worker and the error of each attempt'),
+  async ({ id }, { client, terminal, signal }) => {
+    const found = await client.taskHistory(id, { signal });
+    terminal.result(
+      { success: true, ...snakeCase(found) },
+      table(
+        ['TIME', 'EVENT', 'ATTEMPT', 'WORKER', 'ERROR'],
+        found.events.map((e) => [e.at, e.kind, String(e.attempt), e.workerId ?? '', e.error ?? '']),
+      ),
+    );
+  },
+);
+
 const rm: CommandModule<object, IdArgs & GatewayArgs> = {
   command: 'rm <id>',
   describe: 'Erase one of your finished tasks or batches through a gateway',
@@ -176,7 +225,7 @@ const rm: CommandModule<object, IdArgs & GatewayArgs> = {
 
 export const tasks: CommandModule = {
   command: 'tasks',
-  describe: 'Inspect and manage tasks (all but rm need database access)',
+  describe: 'Inspect and manage tasks (all but mine, history and rm need database access)',
   builder: (yargs) =>
     yargs
       .command(ls)
@@ -184,6 +233,8 @@ export const tasks: CommandModule = {
       .command(cancel)
       .command(requeue)
       .command(prune)
+      .command(mine)
+      .command(history)
       .command(rm)
       .option('json', JSON_OPTION)
       .demandCommand(1, 'a subcommand is required')

@@ -1,7 +1,8 @@
 /** `zkraft workers`: inspects and manages workers through the coordinator's admin service. */
 import type { Argv, CommandModule } from 'yargs';
 import type { WorkerInfo } from '../../common/rpc/index.ts';
-import { JSON_OPTION, settingsOf } from '../options.ts';
+import { runWithClient } from '../gateway-calls.ts';
+import { JSON_OPTION, settingsOf, stringOption } from '../options.ts';
 import { run } from '../run.ts';
 import { table } from '../terminal.ts';
 
@@ -85,24 +86,37 @@ const show: CommandModule<object, IdArgs> = {
     }),
 };
 
+const URL_OPTION = stringOption('Send the request to this gateway instead, with an admin key in ZKRAFT_API_KEY');
+
 const change = (
   action: 'drain' | 'quarantine' | 'release',
   describe: string,
   example: string,
-): CommandModule<object, IdArgs> => ({
+): CommandModule<object, IdArgs & { readonly url?: string | undefined }> => ({
   command: `${action} <id>`,
   describe,
   builder: (yargs) =>
-    targetFlags(yargs)
+    (action === 'quarantine' ? targetFlags(yargs) : targetFlags(yargs).option('url', URL_OPTION))
       .positional('id', { type: 'string', demandOption: true, describe: 'Worker ID' })
       .example(`$0 workers ${action} worker-1`, example),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal }) => {
+  handler: (argv) => {
+    const { json, url, id } = argv;
+    if (url !== undefined && action !== 'quarantine') {
+      return runWithClient({ json, url }, async ({ client, terminal, signal }) => {
+        await client[`${action}Worker`](id, { signal });
+        terminal.result({ success: true, worker_id: id, requested: action }, [
+          `Requested the ${action} of ${id}. zkraft status shows the result.`,
+        ]);
+        return 0;
+      });
+    }
+    return run(json, async ({ terminal }) => {
       const { changeWorker, at: endpoint } = await loadClient(argv);
       const worker = await changeWorker(endpoint, action, argv.id);
       terminal.result({ success: true, worker: workerJson(worker) }, linesOf(worker));
       return 0;
-    }),
+    });
+  },
 });
 
 export const workers: CommandModule = {

@@ -10,7 +10,7 @@ import { type Logger, ZkraftError } from '../../common/index.ts';
 import { type AdminServiceServer, RemoteError, toServiceError, type WorkerInfo } from '../../common/rpc/index.ts';
 import type { Replica } from '../replica.ts';
 import type { HeartbeatTable, SchedulingPolicy } from '../scheduler/index.ts';
-import { loadOf, STANDINGS_MAX, tasksOf } from '../state/index.ts';
+import { type CoordinatorState, loadOf, STANDINGS_MAX, tasksOf } from '../state/index.ts';
 import { checkWorkerId } from './requests.ts';
 
 /** The leader components that the admin service uses. */
@@ -40,6 +40,7 @@ interface WorkerRequest {
 
 export function createAdminService(options: AdminServiceOptions): AdminServiceServer {
   const { logger, now } = options;
+  const infoOf = (leader: AdminContext, workerId: string) => workerInfo(leader, workerId, now());
 
   function requireLeader(): AdminContext {
     const leader = options.leader();
@@ -113,50 +114,12 @@ export function createAdminService(options: AdminServiceOptions): AdminServiceSe
     );
   }
 
-  function infoOf({ replica, heartbeats, policy }: AdminContext, workerId: string): WorkerInfo | undefined {
-    const { state } = replica;
-    const worker = state.workers.get(workerId);
-    const standing = state.standings.get(workerId);
-    if (worker === undefined && standing === undefined) return undefined;
-    const drained = standing?.drained ?? false;
-    const quarantined = standing?.quarantined ?? false;
-    const stopping = worker?.draining ?? false;
-    const versionProblem = worker === undefined ? undefined : policy.versionProblem(worker.softwareVersion);
-    const reasons = [
-      ...(quarantined ? ['quarantined'] : []),
-      ...(drained ? ['drained'] : []),
-      ...(stopping ? ['stopping'] : []),
-      ...(versionProblem === undefined ? [] : [versionProblem]),
-    ];
-    return {
-      workerId,
-      registered: worker !== undefined,
-      liveness: worker === undefined ? '' : heartbeats.liveness(workerId, now()),
-      slots: worker?.slots ?? 0,
-      used: loadOf(state, workerId),
-      softwareVersion: worker?.softwareVersion ?? '',
-      backends: [...(worker?.backends ?? [])],
-      host: worker?.host ?? '',
-      sessionId: BigInt(worker?.sessionId ?? 0),
-      stopping,
-      drained,
-      quarantined,
-      badProofs: standing?.badProofs ?? 0,
-      refusedBecause: reasons.join('; '),
-      leases: [],
-      cachedCircuits: worker?.cachedCircuits.length ?? 0,
-    };
-  }
-
   return {
     listWorkers: unary(
       'ListWorkers',
       (leader, { pageSize, afterWorkerId }: { pageSize: number; afterWorkerId: string }) => {
-        const { state } = leader.replica;
-        const ids = [...new Set([...state.workers.keys(), ...state.standings.keys()])].filter(
-          (id) => id > afterWorkerId,
-        );
-        const page = ids.sort().slice(0, Math.min(pageSize || PAGE_MAX, PAGE_MAX));
+        const ids = knownWorkerIds(leader.replica.state).filter((id) => id > afterWorkerId);
+        const page = ids.slice(0, Math.min(pageSize || PAGE_MAX, PAGE_MAX));
         return { workers: page.flatMap((id) => infoOf(leader, id) ?? []) };
       },
     ),
@@ -177,6 +140,50 @@ export function createAdminService(options: AdminServiceOptions): AdminServiceSe
     releaseWorker: change('ReleaseWorker', 'released'),
   };
 }
+
+/** Describes a worker, or returns undefined if it is neither registered nor has a standing. */
+export function workerInfo(
+  { replica, heartbeats, policy }: AdminContext,
+  workerId: string,
+  nowMs: number,
+): WorkerInfo | undefined {
+  const { state } = replica;
+  const worker = state.workers.get(workerId);
+  const standing = state.standings.get(workerId);
+  if (worker === undefined && standing === undefined) return undefined;
+  const drained = standing?.drained ?? false;
+  const quarantined = standing?.quarantined ?? false;
+  const stopping = worker?.draining ?? false;
+  const versionProblem = worker === undefined ? undefined : policy.versionProblem(worker.softwareVersion);
+  const reasons = [
+    ...(quarantined ? ['quarantined'] : []),
+    ...(drained ? ['drained'] : []),
+    ...(stopping ? ['stopping'] : []),
+    ...(versionProblem === undefined ? [] : [versionProblem]),
+  ];
+  return {
+    workerId,
+    registered: worker !== undefined,
+    liveness: worker === undefined ? '' : heartbeats.liveness(workerId, nowMs),
+    slots: worker?.slots ?? 0,
+    used: loadOf(state, workerId),
+    softwareVersion: worker?.softwareVersion ?? '',
+    backends: [...(worker?.backends ?? [])],
+    host: worker?.host ?? '',
+    sessionId: BigInt(worker?.sessionId ?? 0),
+    stopping,
+    drained,
+    quarantined,
+    badProofs: standing?.badProofs ?? 0,
+    refusedBecause: reasons.join('; '),
+    leases: [],
+    cachedCircuits: worker?.cachedCircuits.length ?? 0,
+  };
+}
+
+/** Returns the IDs of the workers that `workerInfo` can describe, in order. */
+export const knownWorkerIds = ({ workers, standings }: CoordinatorState): string[] =>
+  [...new Set([...workers.keys(), ...standings.keys()])].sort();
 
 /**
  * Response fields for an unregistered worker that was just released. Releasing a worker deletes its `WorkerStanding`

@@ -184,6 +184,7 @@ CREATE TABLE batches (
 -- Deduplicates identical requests from one owner, unless the earlier batch failed or was cancelled.
 CREATE UNIQUE INDEX batches_owner_content_hash_key ON batches (owner, content_hash)
   WHERE status NOT IN ('failed', 'cancelled') AND NOT fresh;
+CREATE INDEX batches_list_idx ON batches (circuit_id, owner, status, created_at, id);
 
 CREATE TABLE tasks (
   id uuid PRIMARY KEY,
@@ -267,6 +268,8 @@ CREATE INDEX tasks_owner_idx ON tasks (owner, created_at, id);
 CREATE INDEX tasks_owner_status_idx ON tasks (owner, status, created_at, id);
 CREATE INDEX tasks_created_at_idx ON tasks (created_at, id);
 CREATE INDEX tasks_request_id_idx ON tasks (request_id);
+-- Lists submissions, together with batches_list_idx.
+CREATE INDEX tasks_single_idx ON tasks (circuit_id, owner, status, created_at, id) WHERE batch_id IS NULL;
 CREATE UNIQUE INDEX tasks_batch_position_key ON tasks (batch_id, position) WHERE batch_id IS NOT NULL;
 -- A task has at most one resubmission that has not failed or been cancelled. Omitting NULLs keeps both indexes small.
 CREATE UNIQUE INDEX tasks_resubmitted_from_key ON tasks (resubmitted_from)
@@ -339,6 +342,50 @@ CREATE TABLE cluster (
   capacity jsonb,
   claimed_at timestamptz(3) NOT NULL DEFAULT now()
 );
+
+-- A single row: the Raft members and the workers, as the leader last described them. The type is json, because jsonb
+-- rejects some strings that a worker can send.
+CREATE TABLE cluster_status (
+  singleton boolean PRIMARY KEY DEFAULT true CHECK (singleton),
+  epoch bigint NOT NULL,
+  term bigint NOT NULL,
+  status json NOT NULL,
+  updated_at timestamptz(3) NOT NULL DEFAULT now()
+);
+
+-- Changes that an administrator has requested through a gateway. The leader deletes each row after it commits the change.
+CREATE TABLE worker_requests (
+  worker_id text PRIMARY KEY CHECK (char_length(worker_id) BETWEEN 1 AND 128),
+  id bigserial,
+  action text NOT NULL CHECK (action IN ('drain', 'release'))
+);
+
+-- Outcomes and queue lengths per owner, in buckets of 10 seconds that are kept for a day. The empty owner has the totals.
+CREATE TABLE task_statistics (
+  owner text NOT NULL,
+  bucket timestamptz NOT NULL,
+  completed integer NOT NULL,
+  failed integer NOT NULL,
+  cancelled integer NOT NULL,
+  -- Time from submission to completion of the completed tasks.
+  latency_sum_ms double precision NOT NULL,
+  latency_max_ms double precision,
+  PRIMARY KEY (owner, bucket)
+);
+CREATE INDEX task_statistics_bucket_idx ON task_statistics (bucket);
+
+CREATE TABLE queue_samples (
+  owner text NOT NULL,
+  bucket timestamptz NOT NULL,
+  -- The latest sample in the bucket.
+  sampled_at timestamptz NOT NULL,
+  pending integer NOT NULL,
+  running integer NOT NULL,
+  pending_max integer NOT NULL,
+  running_max integer NOT NULL,
+  PRIMARY KEY (owner, bucket)
+);
+CREATE INDEX queue_samples_bucket_idx ON queue_samples (bucket);
 
 -- Enforces what the projection also checks: terminal tasks are immutable, and a fence never decreases.
 CREATE FUNCTION zkraft_check_task_update() RETURNS trigger LANGUAGE plpgsql AS $$

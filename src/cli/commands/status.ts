@@ -1,0 +1,72 @@
+/** `zkraft status`: shows what the console's overview shows, through a gateway. */
+import type { ClusterStatus, Statistics } from '../../client/index.ts';
+import { gatewayCommand, gatewayFlags, snakeCase } from '../gateway-calls.ts';
+import { table } from '../terminal.ts';
+
+export const status = gatewayCommand(
+  'status',
+  'Show your identity and task statistics and, for an administrator, the coordinators and workers',
+  (yargs) =>
+    gatewayFlags(yargs)
+      .option('window', {
+        choices: ['15m', '1h', '6h', '24h'] as const,
+        default: '15m' as const,
+        describe: 'Period that the statistics cover',
+      })
+      .option('network', { type: 'boolean', default: false, describe: 'Cover all owners (requires the admin scope)' })
+      .example('$0 status --window 24h --json', 'Print the time series of the last day as JSON'),
+  async ({ window, network }, { client, terminal, signal }) => {
+    const identity = await client.identity({ signal });
+    const statistics = await client.statistics({ window, network, signal });
+    const cluster = identity.isAdmin ? await client.clusterStatus({ signal }) : undefined;
+    terminal.result({ success: true, ...snakeCase({ identity, statistics, cluster }) }, [
+      ...table(undefined, [
+        ['owner', `${identity.owner} (${identity.scopes.join(', ')})`],
+        ...statisticsRows(statistics, window),
+      ]),
+      ...(cluster === undefined ? [] : clusterLines(cluster)),
+    ]);
+  },
+);
+
+function statisticsRows({ points, queue }: Statistics, window: string): string[][] {
+  const sum = (value: (point: Statistics['points'][number]) => number) => points.reduce((n, p) => n + value(p), 0);
+  const completed = sum((point) => point.completed);
+  const meanMs = Math.round(sum((point) => point.completed * (point.latencyMeanMs ?? 0)) / completed);
+  const maxMs = Math.max(...points.map((point) => point.latencyMaxMs ?? 0));
+  return [
+    [`last ${window}`, `${completed} completed, ${sum((p) => p.failed)} failed, ${sum((p) => p.cancelled)} cancelled`],
+    ...(completed === 0 ? [] : [['latency', `mean ${meanMs} ms, maximum ${maxMs} ms`]]),
+    ['queue', queue === null ? 'unknown' : `${queue.pending} pending, ${queue.running} running`],
+  ];
+}
+
+function clusterLines({ isStale, updatedAt, members, workers, workerCount }: ClusterStatus): string[] {
+  return [
+    ...(isStale ? ['', `No leader has published a status${updatedAt === null ? '' : ` since ${updatedAt}`}.`] : []),
+    '',
+    ...table(
+      ['COORDINATOR', 'ROLE', 'STATE', 'LAG'],
+      members.map(({ name, role, isLeader, isActive, lagEntries }) => [
+        name,
+        isLeader ? 'leader' : role,
+        isActive ? 'active' : 'unreachable',
+        String(lagEntries),
+      ]),
+    ),
+    '',
+    ...table(
+      ['WORKER', 'STATE', 'LOAD', 'BACKENDS', 'PROOFS/MIN', 'SPEED', 'UNSCHEDULABLE REASON'],
+      workers.map((worker) => [
+        worker.workerId,
+        worker.liveness,
+        `${worker.used}/${worker.slots}`,
+        worker.backends.join(','),
+        String(worker.proofsLastMinute),
+        worker.speed === null ? '' : `${worker.speed.msPerProof} ms (${worker.speed.circuitId})`,
+        worker.unschedulableReason ?? '',
+      ]),
+    ),
+    ...(workerCount > workers.length ? [`${workerCount - workers.length} more; run zkraft workers ls.`] : []),
+  ];
+}

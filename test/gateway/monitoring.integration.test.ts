@@ -1,0 +1,289 @@
+/** Tests the monitoring routes through the SDK and PostgreSQL: their results, their isolation and the rows they read. */
+import assert from 'node:assert/strict';
+import { after, before, test } from 'node:test';
+import { Client as Pg, Pool } from 'pg';
+import { type Client, createClient, type Submission, type SubmissionsOptions } from '../../src/client/index.ts';
+import { publishCircuit } from '../../src/prover/index.ts';
+import { newApiKey, type PublishedStatus, SCOPES, type Scope, type Store } from '../../src/store/index.ts';
+import type { TaskEvent, TaskProjection } from '../../src/store/types.ts';
+import { openTestStore } from '../store/support.ts';
+import { makeMerkleKeys } from '../support/merkle-circuits.ts';
+import { startTestPostgres } from '../support/postgres.ts';
+import { scaled } from '../support/scale.ts';
+import { assigned, completed, failed, sampleBatch, sampleTask } from '../support/store-samples.ts';
+import { testGateway, withGateway } from './support.ts';
+
+const CLUSTER = { clusterId: 'cluster-1', epoch: 1 };
+const cleanUps: (() => Promise<unknown>)[] = [];
+let store: Store;
+let pg: Pg;
+let url: string;
+let cursor = 0;
+
+before(async () => {
+  const [postgres, keys] = await Promise.all([startTestPostgres(), makeMerkleKeys(4)]);
+  const connectionString = await postgres.createDatabase();
+  store = await openTestStore({ connectionString });
+  pg = new Pg({ connectionString });
+  await pg.connect();
+  await publishCircuit(keys.store, store.artifacts, 'merkle-4');
+  await store.claimCluster(CLUSTER.clusterId);
+  const { gateway } = await testGateway({
+    tasks: store,
+    batches: store,
+    monitoring: store.monitoring,
+    authentication: { mode: 'keys', keys: [], lookup: store.keys },
+  });
+  ({ url } = gateway);
+  cleanUps.push(...[gateway, store].map((part) => () => part.close()), () => pg.end(), postgres.stop, keys.remove);
+});
+
+after(async () => {
+  for (const cleanUp of cleanUps) await cleanUp();
+});
+
+async function clientOf(name: string, scopes: readonly Scope[] = ['read']): Promise<Client> {
+  const { key, hash } = newApiKey();
+  await store.keys.create({ name, hash, scopes }, { actor: 'test', requestId: 'test' });
+  return createClient({ url, apiKey: key });
+}
+
+const project = (rows: TaskProjection[], events: TaskEvent[] = []) =>
+  store.project(CLUSTER, cursor, ++cursor, rows, events);
+const insert = async (owner: string, seed: string) =>
+  (await store.insert(sampleTask(seed, { owner, circuitId: 'merkle-4' }))).task.id;
+
+const statusOf = (leader: string, term: number): PublishedStatus => ({
+  leader,
+  term,
+  members: [],
+  worker_count: 1,
+  workers: [
+    {
+      ...{
+        worker_id: 'w1',
+        liveness: 'active',
+        host: 'nul\0',
+        software_version: '1.0.0',
+        backends: ['wasm'],
+        slots: 1,
+      },
+      ...{
+        used: 0,
+        proofs_last_minute: 0,
+        speed: null,
+        drained: false,
+        quarantined: false,
+        unschedulable_reason: null,
+      },
+    },
+  ],
+});
+
+test('statistics count each outcome once, for its owner and for the network', async () => {
+  const [ann, ben, admin] = await Promise.all([clientOf('ann'), clientOf('ben'), clientOf('root', ['admin'])]);
+  assert.equal((await ann.statistics()).queue, null);
+  const [a, b, c, d] = (await Promise.all([...'abcde'].map((seed) => insert('ann', seed)))) as string[] as [
+    string,
+    string,
+    string,
+    string,
+  ];
+  const own = await insert('ben', 'a');
+  await store.leaderStatus.sampleQueue();
+  const completedAfter = async (owner: string, id: string, ms: number) =>
+    completed(id, 5, { completedAtMs: ((await store.find(owner, id))?.createdAt.getTime() ?? 0) + ms });
+  const first = await completedAfter('ann', a, 1_000);
+  await project([first, failed(c, 5), assigned(d, 5), await completedAfter('ben', own, 9_000)]);
+  await project([{ ...first, fenceIndex: 6 }, await completedAfter('ann', b, 3_000)]);
+  await store.leaderStatus.sampleQueue();
+
+  const totals = async (client: Client, network = false) => {
+    const { points, queue } = await client.statistics({ window: '24h', network });
+    const sum = (of: (point: (typeof points)[number]) => number) => points.reduce((n, point) => n + of(point), 0);
+    assert.deepEqual([points.length, points[0]?.pending], [96, null]);
+    return [
+      sum((point) => point.completed),
+      sum((point) => point.failed),
+      sum((point) => point.completed * (point.latencyMeanMs ?? 0)),
+      Math.max(...points.map((point) => point.latencyMaxMs ?? 0)),
+      Math.max(...points.map((point) => point.pending ?? 0)),
+      queue,
+    ];
+  };
+  assert.deepEqual(await totals(ann), [2, 1, 4_000, 3_000, 5, { pending: 1, running: 1 }]);
+  assert.deepEqual(await totals(ben), [1, 0, 9_000, 9_000, 1, { pending: 0, running: 0 }]);
+  const [proofs, , , slowestMs, peak] = await totals(admin, true);
+  assert.deepEqual([proofs, slowestMs, peak], [3, 9_000, 6]);
+
+  await pg.query("UPDATE task_statistics SET bucket = bucket - interval '26 hours'");
+  await store.leaderStatus.sampleQueue();
+  assert.equal((await pg.query('SELECT FROM task_statistics')).rowCount, 0);
+});
+
+test('submissions show a batch as one entry, can be filtered and paged, and are private', async () => {
+  const [cat, dan] = await Promise.all([clientOf('cat'), clientOf('dan', ['admin'])]);
+  const single = await insert('cat', 'single');
+  const { batch } = await store.insertBatch(sampleBatch('batch', [0, 1, 2], { owner: 'cat', circuitId: 'merkle-4' }));
+  const ids = async (options: SubmissionsOptions) => (await cat.submissions(options)).submissions.map((s) => s.taskId);
+  const entry = async () => (await cat.submissions()).submissions.find(({ progress }) => progress) as Submission;
+  assert.equal((await entry()).status, 'pending');
+
+  const page = await cat.tasks({ batchId: batch.id, limit: 2 });
+  const rest = await cat.tasks({ batchId: batch.id, cursor: page.nextCursor });
+  const items = [...page.tasks, ...rest.tasks];
+  assert.deepEqual(
+    items.map(({ position }) => position),
+    [0, 1, 2],
+  );
+  await project([failed(items[0]?.taskId ?? '', 1), completed(items[1]?.taskId ?? '', 1), completed(single, 1)]);
+  const { taskId, status, progress, code, leafIndex, batchId } = await entry();
+  assert.deepEqual(
+    [taskId, status, progress, code ?? leafIndex ?? batchId],
+    [batch.id, 'in_progress', { size: 3, completed: 1, failed: 1, cancelled: 0 }, undefined],
+  );
+  assert.deepEqual(await ids({ status: 'unfinished' }), [batch.id]);
+  assert.deepEqual(await ids({ status: 'completed', circuitId: 'merkle-4' }), [single]);
+  assert.deepEqual(await ids({ status: 'failed' }), []);
+  assert.deepEqual(await ids({ circuitId: 'merkle-8' }), []);
+  const { nextCursor } = await cat.submissions({ limit: 1 });
+  assert.deepEqual([...(await ids({ limit: 1 })), ...(await ids({ cursor: nextCursor }))], await ids({}));
+  assert.deepEqual((await dan.submissions()).submissions, []);
+  assert.deepEqual((await dan.tasks({ batchId: batch.id })).tasks, []);
+});
+
+test("a task's history gives the worker and error of each attempt, only to its owner", async () => {
+  const taskId = await insert('eve', 'history');
+  const event = { taskId, atMs: 1_000, attempt: 1, workerId: 'w1', requestId: 'r' };
+  await project(
+    [failed(taskId, 2)],
+    [
+      { ...event, logIndex: 1, kind: 'assigned', code: null, message: null },
+      { ...event, logIndex: 2, kind: 'failed', code: 'internal', message: 'out of memory' },
+    ],
+  );
+  const { events } = await (await clientOf('eve')).taskHistory(taskId);
+  assert.deepEqual(
+    events.map(({ kind, workerId, error }) => [kind, workerId, error]),
+    [
+      ['submitted', undefined, undefined],
+      ['assigned', 'w1', undefined],
+      ['failed', 'w1', 'out of memory'],
+    ],
+  );
+  await assert.rejects((await clientOf('other', ['admin'])).taskHistory(taskId), { code: 'task_not_found' });
+});
+
+test('a deposed leader cannot replace the status, and a worker request survives until that request is applied', async () => {
+  const admin = await clientOf('root', ['admin']);
+  const { leaderStatus } = store;
+  assert.equal((await admin.clusterStatus()).leader, null);
+  await leaderStatus.publishStatus(CLUSTER.clusterId, statusOf('c2', 2));
+  await assert.rejects(admin.drainWorker('w2'), { code: 'worker_not_found' });
+  await admin.drainWorker('w1');
+  assert.deepEqual(await leaderStatus.publishStatus(CLUSTER.clusterId, statusOf('c1', 1)), []);
+  assert.deepEqual(await leaderStatus.publishStatus('another-cluster', statusOf('c9', 9)), []);
+  assert.equal((await admin.clusterStatus()).leader, 'c2');
+
+  const [drain] = await leaderStatus.publishStatus(CLUSTER.clusterId, statusOf('c2', 2));
+  await admin.releaseWorker('w1');
+  await leaderStatus.finishWorkerRequests([drain?.id ?? assert.fail('no request')]);
+  await pg.query("UPDATE cluster_status SET updated_at = now() - interval '6 seconds'");
+  const { workers, isStale } = await admin.clusterStatus();
+  assert.deepEqual([workers[0]?.requested, isStale], ['release', true]);
+  const audit = await store.audit.list({ target: 'w1' }, undefined, 10);
+  assert.deepEqual(
+    audit.map(({ actor, action }) => `${actor} ${action}`),
+    ['root worker.drain', 'root worker.release'],
+  );
+});
+
+test('only the admin scope reaches the routes under /cluster', async () => {
+  const scopes = SCOPES.filter((scope) => scope !== 'admin');
+  const user = await clientOf('user', scopes);
+  const calls = (client: Client) => [
+    () => client.clusterStatus(),
+    () => client.statistics({ network: true }),
+    () => client.drainWorker('w1'),
+    () => client.releaseWorker('w1'),
+  ];
+  for (const call of calls(user)) await assert.rejects(call, { code: 'forbidden' });
+  for (const call of calls(createClient({ url }))) await assert.rejects(call, { code: 'unauthenticated' });
+  const { authentication, owner, isAdmin } = await (await clientOf('writer', ['submit'])).identity();
+  assert.deepEqual([authentication, owner, isAdmin], ['keys', 'writer', false]);
+});
+
+test('without authentication, only a local gateway has an administrator, and no other web page can act as one', async () => {
+  await withGateway({ monitoring: store.monitoring }, async ({ gateway }) => {
+    assert.equal((await createClient({ url: gateway.url }).identity()).isAdmin, true);
+    const init = { method: 'POST', headers: { origin: 'https://attacker.example' } };
+    assert.equal((await fetch(`${gateway.url}/api/v1/cluster/workers/w1/drain`, init)).status, 403);
+  });
+  await withGateway({ trustProxy: ['127.0.0.1'] }, async ({ gateway }) => {
+    await assert.rejects(createClient({ url: gateway.url }).clusterStatus(), { code: 'forbidden' });
+  });
+});
+
+const HISTORY = scaled(10_000, 1_000_000);
+const BATCH_SIZE = 50;
+
+test(`with ${HISTORY} finished tasks, no query of the console or the leader's status scans the task table`, async (t) => {
+  // One owner has nearly all tasks. The older half are single tasks, which a scan by time would have to search for.
+  const common = `'big', sha256(n::text::bytea), true, 'merkle-4', sha256(''), 0, 'r', now() - ($1 - n) * interval '10 ms'`;
+  const columns = 'owner, content_hash, fresh, circuit_id, circuit_digest, priority, request_id, created_at';
+  await pg.query(
+    `INSERT INTO batches (id, ${columns}, size, completed, ended_at)
+     SELECT md5('b' || n / ${BATCH_SIZE})::uuid, ${common}, ${BATCH_SIZE}, ${BATCH_SIZE}, now()
+     FROM generate_series($1::int / 2, $1 - 1, ${BATCH_SIZE}) AS n`,
+    [HISTORY],
+  );
+  await pg.query(
+    `INSERT INTO tasks (id, ${columns}, payload, group_key, status, completed_at, proof, public_signals, batch_id, position)
+     SELECT md5(n::text)::uuid, ${common}, $2, sha256(''), 'completed', now(), decode(repeat('00', 256), 'hex'), '',
+            CASE WHEN n >= $1 / 2 THEN md5('b' || n / ${BATCH_SIZE})::uuid END, CASE WHEN n >= $1 / 2 THEN n % ${BATCH_SIZE} END
+     FROM generate_series(0, $1::int - 1) AS n`,
+    [HISTORY, sampleTask('').payload],
+  );
+  await pg.query('ANALYZE');
+  const big = await clientOf('big', ['admin']);
+  const query = t.mock.method(Pool.prototype, 'query');
+  const { submissions, nextCursor } = await big.submissions();
+  const batchId = submissions[0]?.taskId ?? '';
+  await big.submissions({ cursor: nextCursor });
+  for (const status of [undefined, 'unfinished', 'completed', 'failed', 'cancelled'] as const) {
+    for (const circuitId of [undefined, 'merkle-4', 'unused']) await big.submissions({ status, circuitId });
+  }
+  for (const status of [undefined, 'pending', 'completed', 'failed'] as const) {
+    await big.tasks({ status });
+    await big.tasks({ status, batchId });
+  }
+  const items = await big.tasks({ batchId });
+  await big.tasks({ batchId, cursor: items.nextCursor });
+  const taskId = items.tasks[0]?.taskId ?? '';
+  await Promise.all([big.getTask(batchId), big.getTask(taskId), big.taskHistory(taskId), big.clusterStatus()]);
+  await Promise.all([big.statistics(), big.statistics({ network: true, window: '24h' })]);
+  await store.leaderStatus.sampleQueue();
+  const statements = query.mock.calls.map(
+    (call) => call.arguments[0] as unknown as { text: string; values: unknown[] },
+  );
+  query.mock.restore();
+
+  // PostgreSQL's own counters cover index scans with a filter as well as sequential scans.
+  const rowsRead = async (): Promise<number> => {
+    const { rows } = await pg.query(`SELECT sum(pg_stat_get_xact_tuples_returned(id))::int AS rows FROM (
+      SELECT indexrelid AS id FROM pg_index WHERE indrelid = 'tasks'::regclass UNION SELECT 'tasks'::regclass) AS relations`);
+    return rows[0].rows;
+  };
+  let most = 0;
+  await pg.query('BEGIN');
+  for (const { text, values } of statements) {
+    const start = await rowsRead();
+    await pg.query(text, values);
+    const rows = (await rowsRead()) - start;
+    assert.ok(rows <= 4 * BATCH_SIZE, `${rows} rows read by ${text} with ${JSON.stringify(values)}`);
+    most = Math.max(most, rows);
+  }
+  await pg.query('ROLLBACK');
+  assert.ok(most >= BATCH_SIZE, 'the counters work');
+  t.diagnostic(`${statements.length} statements read at most ${most} task rows each`);
+});
