@@ -1,6 +1,12 @@
 /** Client for the coordinator's admin service. Each call follows up to `HOPS_MAX` redirects to reach the leader. */
 import { ChannelCredentials, Metadata, type ServiceError } from '@grpc/grpc-js';
-import { AdminServiceClient, fromServiceError, type RemoteError, type WorkerInfo } from '../common/rpc/index.ts';
+import {
+  AdminServiceClient,
+  channelSockets,
+  fromServiceError,
+  type RemoteError,
+  type WorkerInfo,
+} from '../common/rpc/index.ts';
 
 export type WorkerChange = 'drain' | 'quarantine' | 'release';
 
@@ -69,7 +75,8 @@ async function call<T>(
   if (target.token !== '') metadata.set('authorization', `Bearer ${target.token}`);
   let { address } = target;
   for (let hops = 0; ; hops += 1) {
-    const client = new AdminServiceClient(address, target.credentials ?? ChannelCredentials.createInsecure());
+    const sockets = channelSockets(target.credentials ?? ChannelCredentials.createInsecure());
+    const client = new AdminServiceClient(address, sockets.credentials);
     try {
       return await new Promise<T>((resolve, reject) => {
         start(client, metadata, { deadline: Date.now() + (target.deadlineMs ?? DEADLINE_MS) }, (error, response) => {
@@ -83,6 +90,7 @@ async function call<T>(
       address = leader;
     } finally {
       client.close();
+      sockets.end();
     }
   }
 }

@@ -54,9 +54,12 @@ export function serviceCommand(definition: {
         try {
           const service = group.add(await definition.start(config, group, logger));
           const addresses = Object.entries(service.addresses).map(([role, address]) => `${role} ${address}`);
-          terminal.event({ event: 'ready', service: service.name, ...service.addresses }, [
-            `${service.name} is ready: ${addresses.join(', ')}`,
-          ]);
+          const announce = (event: string, text: string): void =>
+            terminal.event({ event, service: service.name, ...service.addresses }, [
+              `${service.name} ${text}: ${addresses.join(', ')}`,
+            ]);
+          if (service.ready !== undefined) announce('started', 'has started and is not ready yet');
+          void Promise.resolve(service.ready).then(() => announce('ready', 'is ready'));
           await Promise.race([stopped(signal), service.done ?? stopped(signal)]);
         } finally {
           await group.close();

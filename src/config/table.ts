@@ -118,6 +118,11 @@ export const SETTINGS = {
     '30s',
     'Time without a heartbeat after which a worker is declared dead. A lease on a task also expires if the worker does not renew it for this long.',
   ),
+  'coordinator.reassign_timeout': setting(
+    duration,
+    '10s',
+    "Time without a heartbeat after which a worker's tasks are reassigned, provided that another worker has a free slot. At least twice coordinator.heartbeat_interval applies.",
+  ),
   'coordinator.stale_task_timeout': setting(
     duration,
     '5m',
@@ -538,6 +543,11 @@ export const SETTINGS = {
     count(0, 16_777_216),
     0,
     'Memory in MiB that the worker offers for proving keys and running proofs; 0 uses the memory of the container or machine, less a reserve of up to 384 MiB.',
+  ),
+  'worker.preload_circuits': setting(
+    count(0, 8),
+    3,
+    'Maximum number of circuits whose keys a worker loads before it reports ready. The worker chooses the circuits that it downloaded last, and then the built-in Merkle circuits, within half of its memory.',
   ),
   'worker.token': setting(text(512), '', 'Secret that authenticates the worker. Must match coordinator.worker_token.', {
     secret: true,

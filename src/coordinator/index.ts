@@ -359,11 +359,20 @@ class CoordinatorNode implements Coordinator {
     this.#leaderEvents.emit('leader');
   }
 
-  async #leaderAfter(term: number): Promise<void> {
-    const timeout = AbortSignal.timeout(ELECTION_WAIT_MS);
-    while (!this.#isClosed && !timeout.aborted && !this.#knowsLeaderAfter(term)) {
-      await once(this.#leaderEvents, 'leader', { signal: timeout }).catch(() => undefined);
+  /** Waits until `condition` holds after a change of leader, `signal` is aborted or this coordinator shuts down. */
+  async #waitForLeader(condition: () => boolean, signal: AbortSignal): Promise<void> {
+    while (!this.#isClosed && !signal.aborted && !condition()) {
+      await once(this.#leaderEvents, 'leader', { signal }).catch(() => undefined);
     }
+  }
+
+  async #nextLeader(clusterId: string, term: number, signal: AbortSignal): Promise<string | undefined> {
+    const address = (): string | undefined => {
+      const status = this.#replica?.status();
+      return status?.clusterId === clusterId && status.term > term ? status.leaderAddress || undefined : undefined;
+    };
+    await this.#waitForLeader(() => address() !== undefined, signal);
+    return address();
   }
 
   #knowsLeaderAfter(term: number): boolean {
@@ -395,8 +404,11 @@ class CoordinatorNode implements Coordinator {
       replica: () => this.#replica,
       streams: this.#streams,
       artifacts: new ArtifactSender(artifacts),
+      builtInCircuits: artifacts.circuits,
       leader: () => this.#leaderContext,
-      leaderAfter: (term) => this.#leaderAfter(term),
+      leaderAfter: (term) =>
+        this.#waitForLeader(() => this.#knowsLeaderAfter(term), AbortSignal.timeout(ELECTION_WAIT_MS)),
+      nextLeader: (clusterId, term, signal) => this.#nextLeader(clusterId, term, signal),
       authenticate: createWorkerAuth(workerToken === '' ? undefined : workerToken),
       heartbeatIntervalMs: heartbeatIntervalMs ?? 5_000,
       metrics: this.#metrics,

@@ -184,6 +184,11 @@ export class Leader {
       channel: streams,
       heartbeatTimeoutMs: limits.heartbeatTimeoutMs,
       deliveryTimeoutMs: limits.deliveryTimeoutMs,
+      reassignTimeoutMs: limits.reassignTimeoutMs,
+      ableToRun: ({ spec: { circuitDigest, payload } }) => {
+        const cost = catalog.cached(circuitDigest)?.cost;
+        return cost ? this.fleet.ableToRun({ circuitDigest, cost, kind: payload.kind, failures: [] }) : [];
+      },
       now,
       logger,
     });

@@ -46,6 +46,11 @@ export interface CoordinatorOptions {
   /** Time without a heartbeat after which a worker is removed or a lease expires. Default 30 s. */
   readonly heartbeatTimeoutMs?: number;
   readonly heartbeatIntervalMs?: number;
+  /**
+   * Time without a heartbeat after which a worker's tasks are reassigned if another worker is idle. At least two
+   * heartbeat intervals apply. Default 10 s.
+   */
+  readonly reassignTimeoutMs?: number;
   /** Maximum time that a task may stay assigned without starting. Default 5 min. */
   readonly staleTaskTimeoutMs?: number;
   /** Interval for reconciling the database with the replicated state and counting pending tasks. Default 1 min. */
@@ -84,6 +89,7 @@ export interface CoordinatorOptions {
 export interface LeaderLimits {
   readonly pollIntervalMs: number;
   readonly heartbeatTimeoutMs: number;
+  readonly reassignTimeoutMs: number;
   readonly staleTaskTimeoutMs: number;
   readonly cleanupIntervalMs: number;
   readonly taskTimeoutMs: number;
@@ -99,6 +105,7 @@ export function limitsOf(options: CoordinatorOptions): LeaderLimits {
   return {
     pollIntervalMs: options.pollIntervalMs ?? 2_000,
     heartbeatTimeoutMs: options.heartbeatTimeoutMs ?? 30_000,
+    reassignTimeoutMs: Math.max(options.reassignTimeoutMs ?? 10_000, 2 * (options.heartbeatIntervalMs ?? 0)),
     staleTaskTimeoutMs: options.staleTaskTimeoutMs ?? 300_000,
     cleanupIntervalMs: options.cleanupIntervalMs ?? 60_000,
     taskTimeoutMs: options.taskTimeoutMs ?? 300_000,

@@ -36,6 +36,7 @@ export async function launchCoordinator(
     pollIntervalMs: config.ms('coordinator.poll_interval'),
     heartbeatIntervalMs: config.ms('coordinator.heartbeat_interval'),
     heartbeatTimeoutMs: config.ms('coordinator.heartbeat_timeout'),
+    reassignTimeoutMs: config.ms('coordinator.reassign_timeout'),
     staleTaskTimeoutMs: config.ms('coordinator.stale_task_timeout'),
     cleanupIntervalMs: config.ms('coordinator.cleanup_interval'),
     taskTimeoutMs: config.ms('coordinator.task_timeout'),

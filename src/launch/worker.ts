@@ -22,12 +22,16 @@ export async function launchWorker(
     prover: Prover;
     logger: Logger;
     coordinatorAddresses?: readonly string[];
+    /** Suffix of the default worker ID. Default: random. */
+    idSuffix?: string;
     /** Overrides for the worker's shutdown timeouts. */
     limits?: { drainMs: number; flushMs: number };
   },
 ): Promise<RunningService> {
   const identity = readTlsIdentity(config, 'worker.tls_cert_file', 'worker.tls_key_file');
-  const id = config.get('worker.id') || defaultWorkerId((identity && commonNameOf(identity.cert)) ?? hostname());
+  const id =
+    config.get('worker.id') ||
+    defaultWorkerId((identity && commonNameOf(identity.cert)) ?? hostname(), dependencies.idSuffix);
   checkBindAddress(
     config.get('worker.http_host'),
     'worker.http_host',
@@ -44,6 +48,7 @@ export async function launchWorker(
     prover: dependencies.prover,
     artifacts: await openDirectoryArtifacts(join(dir, 'artifacts')),
     cacheBytesMax: config.get('worker.cache_bytes_max'),
+    preloadCircuits: config.get('worker.preload_circuits'),
     spoolDir: join(dir, 'spool'),
     heartbeatIntervalMs: config.ms('worker.heartbeat_interval'),
     registerRetries: config.get('worker.register_retries'),
@@ -60,6 +65,7 @@ export async function launchWorker(
     name: 'worker',
     addresses: { http: worker.httpUrl ?? '' },
     done: worker.done,
+    ready: worker.ready,
     closeMsMax: CLOSE_MS_MAX,
     close: () => worker.close(),
   };
@@ -107,6 +113,6 @@ export function createWorkerProver(config: Config, logger: Logger): Promise<Prov
  * Appends a random suffix to the certificate name or host name, so that workers with the same certificate or host get
  * distinct IDs.
  */
-function defaultWorkerId(name: string): string {
-  return `${workerIdPrefix(name) || 'worker'}-${randomBytes(4).toString('hex')}`;
+function defaultWorkerId(name: string, suffix = randomBytes(4).toString('hex')): string {
+  return `${workerIdPrefix(name) || 'worker'}-${suffix}`;
 }

@@ -39,6 +39,8 @@ export interface LogStatus {
   readonly snapshotIndex: number;
   /** Number of members, including this node. */
   readonly peers: number;
+  /** Addresses of the members' gRPC services, including this node's. */
+  readonly clientAddresses?: readonly string[];
   /**
    * Newest format version of state machine commands that all members can apply. The value is 0 until every member has
    * reported its version.

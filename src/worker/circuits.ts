@@ -108,8 +108,14 @@ export class Circuits {
     }
   }
 
+  /** Returns the circuits whose files are all on disk, newest first. */
   cachedCircuits(): CircuitRef[] {
     return [...this.#cached].map(([digest, { circuitId }]) => ({ circuitId, manifestDigest: fromHex(digest) }));
+  }
+
+  /** Returns a circuit's manifest without downloading its other files. */
+  async manifest(digest: string, signal: AbortSignal): Promise<PinnedCircuit['manifest']> {
+    return (await this.#description(digest, signal)).manifest;
   }
 
   /**
@@ -117,10 +123,7 @@ export class Circuits {
    * after use. Rejects with a `ZkraftError`, or with `signal.reason`.
    */
   async get({ circuitId, manifestDigest: digest }: CircuitName, signal: AbortSignal): Promise<CircuitArtifacts> {
-    const description = await untilAborted(
-      shared(this.#described, digest, () => this.#describe(digest)),
-      signal,
-    );
+    const description = await this.#description(digest, signal);
     if (description.circuitId !== circuitId) {
       throw new ZkraftError(
         'invalid_input',
@@ -142,6 +145,13 @@ export class Circuits {
 
   close(): void {
     this.#stop.abort(new ZkraftError('shutting_down', 'the worker is stopping'));
+  }
+
+  #description(digest: string, signal: AbortSignal): Promise<Description> {
+    return untilAborted(
+      shared(this.#described, digest, () => this.#describe(digest)),
+      signal,
+    );
   }
 
   async #describe(digest: string): Promise<Description> {

@@ -19,11 +19,15 @@ import {
 } from '@grpc/grpc-js';
 import { fromHex } from '../common/index.ts';
 import {
+  type ChannelSockets,
+  type CircuitRef,
   CoordinatorServiceClient,
+  channelSockets,
   type FetchArtifactResponse,
   fromErrorDetail,
   fromServiceError,
   type Lease,
+  type ListCircuitsResponse,
   type ReceiveTasksResponse,
   type RegisterWorkerRequest,
   type RegisterWorkerResponse,
@@ -34,6 +38,8 @@ import {
   type SendHeartbeatResponse,
   type SendReportsRequest,
   type SendReportsResponse,
+  type WatchLeaderRequest,
+  type WatchLeaderResponse,
   WORKER_KEY_HEADER,
 } from '../common/rpc/index.ts';
 
@@ -45,6 +51,8 @@ const REGISTER_MS = 5_000;
 /** Deadline for a completion or failure report. The leader must verify and commit the result within this time. */
 const REPORT_MS = 30_000;
 const NOTICE_MS = 5_000;
+/** Deadline for `watchLeader`. It limits how long a broken network path to a follower can go unnoticed. */
+const WATCH_MS = 60_000;
 /** Deadline for one download stream. The caller resumes an interrupted download. */
 const FETCH_MS = 10 * 60_000;
 /** Maximum incoming message size. It must exceed the size of any assignment or artifact chunk. */
@@ -75,6 +83,7 @@ export class Connection {
   readonly #token: string | undefined;
   readonly #key: string;
   readonly #client: CoordinatorServiceClient;
+  readonly #sockets: ChannelSockets;
   readonly #cancels = new Set<() => void>();
   readonly #reports = new ReportStream(() => this.#client.sendReports(this.#metadata()));
   #closeReason: RemoteError | undefined;
@@ -88,19 +97,16 @@ export class Connection {
     this.ended = new Promise((resolve) => {
       this.#resolveEnded = resolve;
     });
-    this.#client = new CoordinatorServiceClient(
-      options.address,
-      options.credentials ?? ChannelCredentials.createInsecure(),
-      {
-        'grpc.use_local_subchannel_pool': 1,
-        'grpc.enable_http_proxy': 0,
-        'grpc.service_config_disable_resolution': 1,
-        // Disable gRPC's automatic retries and the message buffering that they need. Callers do their own retries.
-        'grpc.enable_retries': 0,
-        'grpc.per_rpc_retry_buffer_size': 1,
-        'grpc.max_receive_message_length': MESSAGE_BYTES_MAX,
-      },
-    );
+    this.#sockets = channelSockets(options.credentials ?? ChannelCredentials.createInsecure());
+    this.#client = new CoordinatorServiceClient(options.address, this.#sockets.credentials, {
+      'grpc.use_local_subchannel_pool': 1,
+      'grpc.enable_http_proxy': 0,
+      'grpc.service_config_disable_resolution': 1,
+      // Disable gRPC's automatic retries and the message buffering that they need. Callers do their own retries.
+      'grpc.enable_retries': 0,
+      'grpc.per_rpc_retry_buffer_size': 1,
+      'grpc.max_receive_message_length': MESSAGE_BYTES_MAX,
+    });
   }
 
   /** Closes the connection. Only the first call has an effect. */
@@ -111,6 +117,7 @@ export class Connection {
     this.#cancels.clear();
     this.#reports.end(untyped(reason));
     this.#client.close();
+    this.#sockets.end();
     this.#resolveEnded(reason);
   }
 
@@ -128,6 +135,15 @@ export class Connection {
   ): Promise<SendHeartbeatResponse> {
     const request = { workerId: this.#workerId, sessionId: this.sessionId, ...status };
     return this.#unary((m, o, done) => this.#client.sendHeartbeat(request, m, o, done), deadlineMs);
+  }
+
+  watchLeader(request: WatchLeaderRequest): Promise<WatchLeaderResponse> {
+    return this.#unary((m, o, done) => this.#client.watchLeader(request, m, o, done), WATCH_MS);
+  }
+
+  async listCircuits(): Promise<CircuitRef[]> {
+    const start: Start<ListCircuitsResponse> = (m, o, done) => this.#client.listCircuits({}, m, o, done);
+    return (await this.#unary(start, NOTICE_MS)).circuits;
   }
 
   acknowledge(lease: Lease): Promise<void> {

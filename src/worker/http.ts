@@ -4,7 +4,7 @@
  * - /livez (from the shared HTTP server) covers only the process. Use /livez for probes that restart the worker,
  *   because a restart does not help when the coordinators are unavailable.
  * - /health succeeds while the worker is registered with a leader and the task stream is open.
- * - /ready additionally requires that the worker is not draining.
+ * - /ready additionally requires that the worker has loaded its usual keys and is not draining.
  */
 
 import type { Registry } from 'prom-client';
@@ -14,6 +14,8 @@ import type { Logger } from '../common/index.ts';
 export interface WorkerState {
   readonly workerId: string;
   readonly connected: boolean;
+  /** Whether the worker has finished loading its usual keys. */
+  readonly preloaded: boolean;
   /** Address of the connected coordinator. */
   readonly coordinator: string | undefined;
   readonly term: bigint;
@@ -46,11 +48,17 @@ export function createWorkerHttp({ logger, registry, metricsPath, state }: Worke
   });
   app.get('/ready', async (_request, reply) => {
     const current = state();
-    const status = current.draining ? 'draining' : current.connected ? 'ok' : 'no coordinator';
+    const status = readiness(current);
     reply.code(status === 'ok' ? 200 : 503);
     return { status, ...describe(current) };
   });
   return app;
+}
+
+function readiness({ draining, connected, preloaded }: WorkerState): string {
+  if (draining) return 'draining';
+  if (!connected) return 'no coordinator';
+  return preloaded ? 'ok' : 'loading keys';
 }
 
 const describe = (current: WorkerState): Record<string, unknown> => ({

@@ -2,7 +2,7 @@
  * Maintains the worker's session with the leader: discovery, registration, the task stream, heartbeats and
  * reconnection.
  *
- * - There is at most one connection at a time.
+ * - There is at most one session at a time. It ends as soon as a follower reports a later leader (leader-watch.ts).
  * - Heartbeats have their own timer and never wait for proofs or reports.
  * - Two consecutive heartbeat failures close the connection, because a deposed or paused leader often keeps its sockets
  *   open.
@@ -24,6 +24,7 @@ import {
 import { TASK_KINDS } from '../tasks/index.ts';
 import { type Clock, sleep } from './clock.ts';
 import { Connection } from './connection.ts';
+import { LeaderWatch } from './leader-watch.ts';
 import type { WorkerAccess } from './options.ts';
 import { leaseKey } from './report.ts';
 
@@ -86,6 +87,7 @@ export class Link {
   readonly #stop = new AbortController();
   readonly #waiters = new Set<() => void>();
   #connection: Connection | undefined;
+  #watch: LeaderWatch | undefined;
   #everRegistered = false;
   /** Whether the current connection attempt has registered successfully. */
   #registered = false;
@@ -221,9 +223,8 @@ export class Link {
    * Connects, registers and receives tasks until the connection closes. Resolves with the error that ended the attempt.
    */
   async #attempt(address: string): Promise<RemoteError> {
-    const { workerId, workerKey, access } = this.#options;
-    const { workerToken, credentials } = access();
-    const connection = new Connection({ address, workerId, workerToken, workerKey, credentials });
+    const access = this.#options.access();
+    const connection = this.#connect(address, access);
     const stop = (): void => connection.end(new RemoteError('shutting_down', 'the worker is stopping'));
     this.#stop.signal.addEventListener('abort', stop, { once: true });
     let stopHeartbeats: () => void = () => undefined;
@@ -238,13 +239,38 @@ export class Link {
       if (this.#draining) this.#heartbeatNow();
       return await connection.ended;
     } catch (thrown) {
-      return thrown instanceof RemoteError ? thrown : new RemoteError('internal', String(thrown), { cause: thrown });
+      if (!(thrown instanceof RemoteError)) return new RemoteError('internal', String(thrown), { cause: thrown });
+      return this.#everRegistered ? thrown : withTlsHint(thrown, access.credentials !== undefined);
     } finally {
       stopHeartbeats();
+      this.#watch?.follow([]);
       this.#connection = undefined;
       this.#stop.signal.removeEventListener('abort', stop);
       connection.end(new RemoteError('coordinator_unavailable', 'the connection to the coordinator is closed'));
     }
+  }
+
+  #connect(address: string, { workerToken, credentials }: WorkerAccess): Connection {
+    const { workerId, workerKey } = this.#options;
+    return new Connection({ address, workerId, workerToken, workerKey, credentials });
+  }
+
+  #watchFollowers(connection: Connection, { clusterId, term, followerAddresses }: RegisterWorkerResponse): void {
+    const { access, clock, random } = this.#options;
+    this.#watch = new LeaderWatch({
+      leader: { clusterId, term },
+      connect: (address) => this.#connect(address, access()),
+      onReplaced: (leaderGrpcAddress) =>
+        connection.end(new RemoteError('not_leader', 'another leader was elected', { leaderGrpcAddress })),
+      clock,
+      random,
+    });
+    this.#setFollowers(followerAddresses);
+  }
+
+  #setFollowers(addresses: readonly string[]): void {
+    this.#book.learn(addresses);
+    this.#watch?.follow(addresses);
   }
 
   /** Registers and returns the heartbeat interval in milliseconds. */
@@ -265,6 +291,7 @@ export class Link {
       lostTerm: this.#leaderLost ? this.#term : 0n,
     });
     this.#enterTerm(response);
+    this.#watchFollowers(connection, response);
     connection.sessionId = response.sessionId;
     this.#failures = 0;
     this.#registered = true;
@@ -361,11 +388,12 @@ export class Link {
           draining: this.#draining,
           loadedCircuits: this.#host.loadedCircuits(),
         };
-        const { term, drop } = await connection.heartbeat(status, deadlineMs);
+        const { term, drop, followerAddresses } = await connection.heartbeat(status, deadlineMs);
         this.#host.onHeartbeat(lagMs, true);
         if (connection.isClosed || this.#isStale(term)) return;
         this.#heartbeatAcknowledged = true;
         this.#book.succeeded();
+        this.#setFollowers(followerAddresses);
         this.#retries = 0;
         if (drop.length > 0) this.#host.onDrop(drop);
         return;
@@ -383,6 +411,18 @@ export class Link {
   }
 }
 
+/** Transport errors that occur before a TLS handshake could begin. */
+const UNREACHABLE = /ECONNREFUSED|ENOTFOUND|EHOSTUNREACH|ENETUNREACH|ETIMEDOUT|Name resolution/;
+
+/** Names the TLS settings if the coordinator accepted the TCP connection and then dropped it. */
+function withTlsHint(error: RemoteError, usesTls: boolean): RemoteError {
+  if (error.isTyped || error.code !== 'coordinator_unavailable' || UNREACHABLE.test(error.message)) return error;
+  const hint = usesTls
+    ? "this worker uses TLS: check that the coordinator does too, and that each side trusts the other's certificate"
+    : 'this worker does not use TLS: if the coordinator requires it, set worker.tls_ca_file';
+  return new RemoteError(error.code, `${error.message.trim()} (${hint})`, { cause: error });
+}
+
 const REDIRECTS_MAX = 3;
 
 export type RetryTiming = 'now' | 'wait';
@@ -390,12 +430,13 @@ export type RetryTiming = 'now' | 'wait';
 /**
  * Chooses the next coordinator address to try.
  *
- * The configured addresses are tried in order. A redirect to the leader is followed immediately, even to an unlisted
+ * The configured addresses are tried in order, followed by those learned from the leader. A redirect to the leader is followed immediately, even to an unlisted
  * address. The caller must wait after each unsuccessful pass through the list and after more than `REDIRECTS_MAX`
  * consecutive redirects, so that coordinators that redirect to each other do not cause a tight loop.
  */
 export class AddressBook {
-  readonly #listed: readonly string[];
+  readonly #configured: readonly string[];
+  #listed: readonly string[];
   #index = 0;
   #leader: string | undefined;
   #failures = 0;
@@ -403,7 +444,16 @@ export class AddressBook {
 
   /** `listed` contains the configured coordinator addresses as `host:port`. The list must not be empty. */
   constructor(listed: readonly string[]) {
+    this.#configured = listed;
     this.#listed = listed;
+  }
+
+  /** Adds the leader's followers to the configured addresses, so that one configured address suffices for failover. */
+  learn(followers: readonly string[]): void {
+    const { current } = this;
+    this.#listed = [...new Set([...this.#configured, ...followers])];
+    this.#index %= this.#listed.length;
+    if (this.current !== current) this.#leader = current;
   }
 
   get current(): string {

@@ -30,6 +30,8 @@ export interface WorkerOptions {
   readonly artifacts: LocalArtifactStore;
   /** Size limit of `artifacts`. To make room, the worker removes the least recently used files. Default 20 GiB. */
   readonly cacheBytesMax?: number;
+  /** Maximum number of circuits whose keys the worker loads before it is ready; see preload.ts. Default 0. */
+  readonly preloadCircuits?: number;
   /** Loads a fully cached circuit and checks its keys. Default: `loadCircuit` from src/prover. */
   readonly loadCircuit?: LoadCircuit;
   readonly softwareVersion: string;
@@ -96,7 +98,7 @@ const ADDRESS = /^(?:\[[0-9a-fA-F:]+\]|[^\s:/[\]]+):\d{1,5}$/;
  * Validates the worker ID, coordinator addresses and concurrency. Throws an `invalid_worker_id` or `config_invalid`
  * error that names the invalid setting.
  */
-export function checkOptions(options: WorkerOptions): void {
+export function checkOptions(options: Pick<WorkerOptions, 'id' | 'coordinatorAddresses' | 'concurrency'>): void {
   if (!WORKER_ID.test(options.id)) {
     throw new ZkraftError(
       'invalid_worker_id',

@@ -14,6 +14,7 @@ import { AssignmentIntake } from './intake.ts';
 import { Link } from './link.ts';
 import { WorkerMetrics } from './metrics.ts';
 import { checkOptions, DEFAULTS, type WorkerAccess, type WorkerOptions } from './options.ts';
+import { preloadKeys } from './preload.ts';
 import { type Report, taskLogFields } from './report.ts';
 import { Reporter } from './reporter.ts';
 import { type OpenedSpool, Spool } from './spool.ts';
@@ -25,6 +26,8 @@ const LOADED_CIRCUITS_MAX = 256;
 const HOST_NAME_CHARS_MAX = 128;
 /** Maximum time that `close` waits for the spool, so that a stalled disk cannot block shutdown. */
 const SPOOL_CLOSE_MS = 2_000;
+/** Time after which the worker reports ready even if it has not finished preloading keys. */
+const PRELOAD_MS_MAX = 120_000;
 
 export interface CloseOptions {
   /** `drainMs` and `flushMs` override the `WorkerOptions` fields of the same names. */
@@ -41,6 +44,8 @@ export interface Worker extends AsyncDisposable {
    * worker's ID, or if a coordinator refuses the ID or credentials before the worker has ever registered.
    */
   readonly done: Promise<void>;
+  /** Resolves when the worker has registered and loaded its usual keys. Never settles if the worker stops first. */
+  readonly ready: Promise<void>;
   state(): WorkerState;
   /**
    * Drains and stops the worker. The worker returns queued tasks to the coordinator, waits up to `drainMs` for running
@@ -90,6 +95,7 @@ async function openSpool({ spoolDir, id, logger }: WorkerOptions): Promise<Opene
 class RunningWorker implements Worker {
   readonly id: string;
   readonly done: Promise<void>;
+  readonly ready: Promise<void>;
   readonly #options: WorkerOptions;
   readonly #clock: Clock;
   readonly #logger: Logger;
@@ -101,11 +107,14 @@ class RunningWorker implements Worker {
   readonly #spool: Spool | undefined;
   readonly #metrics: WorkerMetrics;
   readonly #abort = new AbortController();
+  readonly #stopPreloading = new AbortController();
   readonly #http: HttpServer | undefined;
   readonly #slots: number;
   readonly #registry: Registry = createRegistry('worker');
   #listening: Listening | undefined;
   #closing: Promise<void> | undefined;
+  #isPreloaded = false;
+  #resolveReady: () => void = () => undefined;
   #resolveDone: () => void = () => undefined;
   #rejectDone: (error: unknown) => void = () => undefined;
 
@@ -122,6 +131,9 @@ class RunningWorker implements Worker {
       this.#rejectDone = reject;
     });
     this.done.catch(() => undefined);
+    this.ready = new Promise((resolve) => {
+      this.#resolveReady = resolve;
+    });
     const clock = this.#clock;
     const random = options.random ?? Math.random;
     const backoff = options.backoff ?? DEFAULTS.backoff;
@@ -257,12 +269,30 @@ class RunningWorker implements Worker {
       this.#rejectDone(error);
       void this.abort();
     });
+    void this.#preload();
+  }
+
+  async #preload(): Promise<void> {
+    const { prover, preloadCircuits: circuitsMax = 0, memoryBytes = provingMemoryBytes() } = this.#options;
+    const stop = this.#stopPreloading;
+    const connected = () => this.#link.connected().catch(() => undefined);
+    const leader = await connected();
+    if (leader === undefined) return;
+    if (circuitsMax > 0) {
+      const options = { circuitsMax, bytesMax: memoryBytes / 2, circuits: this.#circuits, prover, leader };
+      const cancelTimeout = this.#clock.after(PRELOAD_MS_MAX, () => stop.abort());
+      await preloadKeys({ ...options, logger: this.#logger }, stop.signal);
+      cancelTimeout();
+    }
+    this.#isPreloaded = true;
+    if ((await connected()) !== undefined && this.#closing === undefined) this.#resolveReady();
   }
 
   state(): WorkerState {
     return {
       workerId: this.id,
       connected: this.#link.current !== undefined,
+      preloaded: this.#isPreloaded,
       coordinator: this.#link.current?.address,
       term: this.#link.term,
       draining: this.#tasks.draining,
@@ -292,6 +322,7 @@ class RunningWorker implements Worker {
       { running: this.#tasks.running, queued: this.#tasks.queued },
       'the worker is shutting down and accepts no new tasks',
     );
+    this.#stopPreloading.abort();
     this.#link.drain();
     await this.#withTimeout(drainMs ?? this.#options.drainMs ?? DEFAULTS.drainMs, (signal) =>
       this.#tasks.drain(signal),

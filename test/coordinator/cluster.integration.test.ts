@@ -88,6 +88,21 @@ describe('a cluster of coordinators', { concurrency: 4 }, () => {
     },
   );
 
+  withCluster('followers respond to a leader watch only when they know a later leader', async (fixture) => {
+    const first = await fixture.leader();
+    const { clusterId, term, followerAddresses } = await whenServing(() => fixture.worker(first, 'w1').register());
+    const addressOf = ({ coordinator }: ClusterNode): string => `127.0.0.1:${coordinator.grpcPort}`;
+    const followers = [...fixture.members.values()].filter((member) => member !== first);
+    assert.deepEqual(followerAddresses.toSorted(), followers.map(addressOf).sort());
+    const watches = followers.map((member) => fixture.worker(member, 'w1').watchLeader(clusterId, term));
+    // This call shows that a follower responds at once if the worker has already missed an election.
+    await fixture.worker(followers[0] as ClusterNode, 'w1').watchLeader(clusterId, term - 1n);
+    fixture.network.isolate(first.name);
+    for (const { leaderGrpcAddress } of await Promise.all(watches)) {
+      assert.ok(followerAddresses.includes(leaderGrpcAddress), leaderGrpcAddress);
+    }
+  });
+
   withCluster("a new leader writes its predecessor's unwritten results exactly once", async (fixture) => {
     const first = await fixture.leader();
     const worker = await fixture.joined(first, 'w1');

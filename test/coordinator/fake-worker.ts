@@ -182,6 +182,10 @@ export class FakeWorker {
     );
   }
 
+  watchLeader(clusterId: string, term: bigint): Promise<{ leaderGrpcAddress: string }> {
+    return this.call((m, o, done) => this.#client.watchLeader({ clusterId, term }, m, o, done));
+  }
+
   /** Stops further assignments to this worker. Its current leases stay valid. */
   async drain(): Promise<void> {
     this.draining = true;

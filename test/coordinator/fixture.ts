@@ -60,6 +60,7 @@ export const TEST_TIMINGS = {
   pollIntervalMs: 40,
   heartbeatTimeoutMs: 3_600_000,
   heartbeatIntervalMs: 100,
+  reassignTimeoutMs: 3_600_000,
   deliveryTimeoutMs: 3_600_000,
   cleanupIntervalMs: 200,
   backoffBaseMs: 20,

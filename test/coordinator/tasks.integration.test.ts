@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { describe } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Lease, RemoteError } from '../../src/common/rpc/index.ts';
-import { SHORT_HEARTBEAT, TEST_TIMINGS } from './fixture.ts';
+import { type CoordinatorFixture, SHORT_HEARTBEAT, TEST_TIMINGS } from './fixture.ts';
 import { coordinatorTest, proofs } from './fixture-tests.ts';
 
 const hasCode = (code: string) => (error: unknown) => (error as RemoteError).code === code;
@@ -354,6 +354,45 @@ describe('invalid proofs', () => {
       await fixture.until(() => row.status === 'completed');
     },
     SHORT_HEARTBEAT,
+  );
+});
+
+describe('early reassignment', { concurrency: true }, () => {
+  const EARLY = { reassignTimeoutMs: 1_500 };
+
+  /** Gives one task to a worker that then stays connected but sends nothing. */
+  async function freezeWithTask(fixture: CoordinatorFixture) {
+    const frozen = await fixture.worker('frozen', 1);
+    const row = fixture.submit();
+    const { lease } = await frozen.assignment();
+    await frozen.start(lease);
+    frozen.stopHeartbeats();
+    return { frozen, row, lease };
+  }
+
+  coordinatorTest(
+    'a silent worker keeps its task while no other worker is idle, and loses it when one is',
+    async (fixture) => {
+      const { frozen, row } = await freezeWithTask(fixture);
+      await sleep(EARLY.reassignTimeoutMs + 1_500);
+      assert.equal(frozen.streamEnd, undefined);
+      const idle = await fixture.worker('idle', 1);
+      const { lease } = await idle.assignment();
+      assert.deepEqual([lease.taskId, lease.attempt], [row.id, 2]);
+    },
+    EARLY,
+  );
+
+  coordinatorTest(
+    'a silent worker keeps a task that is on its last attempt',
+    async (fixture) => {
+      const { frozen, row, lease } = await freezeWithTask(fixture);
+      await fixture.worker('idle', 1);
+      await sleep(EARLY.reassignTimeoutMs + 1_500);
+      await frozen.complete(lease, proofs.proof, proofs.signals);
+      await fixture.until(() => row.status === 'completed');
+    },
+    { ...EARLY, maxAttempts: 1 },
   );
 });
 

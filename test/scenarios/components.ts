@@ -80,7 +80,7 @@ export class ServiceComponent implements Component {
     return this.isRunning ? (this.#child?.pid ?? 0) : 0;
   }
 
-  /** The service's last `ready` event, which contains its addresses. */
+  /** The service's last `ready` event or, for a worker, `started` event, which contains its addresses. */
   get ready(): OutputEvent {
     return this.#ready;
   }
@@ -91,7 +91,7 @@ export class ServiceComponent implements Component {
     for (;;) {
       const child = children.start({ name, args: [MAIN, ...args(), '--json'], env: env(), logFile });
       this.#child = child;
-      const ready = await child.line((event) => event.event === 'ready', START_LIMIT_MS);
+      const ready = await child.line((event) => ['started', 'ready'].includes(String(event.event)), START_LIMIT_MS);
       if (ready !== undefined) {
         this.#exitExpected = false;
         this.#ready = ready;

@@ -16,6 +16,7 @@ import {
 } from '@grpc/grpc-js';
 import { freePort, toHex, ZkraftError } from '../../src/common/index.ts';
 import {
+  type CircuitRef,
   CoordinatorServiceService,
   type FetchArtifactRequest,
   FetchArtifactResponse,
@@ -37,6 +38,8 @@ import {
 export type CallName =
   | 'registerWorker'
   | 'sendHeartbeat'
+  | 'watchLeader'
+  | 'listCircuits'
   | 'receiveTasks'
   | 'acknowledgeTask'
   | 'startTask'
@@ -72,6 +75,10 @@ export class FakeCoordinator {
   term = 1n;
   clusterId = 'cluster-1';
   heartbeatIntervalMs = 40;
+  followerAddresses: string[] = [];
+  /** The response to `watchLeader`. Use the fault `hang` for a follower that knows no later leader. */
+  nextLeader = '';
+  builtInCircuits: CircuitRef[] = [];
   /** Leases that every heartbeat response revokes. */
   drop: Lease[] = [];
   /**
@@ -125,8 +132,15 @@ export class FakeCoordinator {
           heartbeatIntervalMs: BigInt(this.heartbeatIntervalMs),
           clusterId: this.clusterId,
           keep: this.keep?.(request.heldLeases) ?? request.heldLeases,
+          followerAddresses: this.followerAddresses,
         })),
-        sendHeartbeat: this.#unary('sendHeartbeat', () => ({ term: this.term, drop: this.drop })),
+        sendHeartbeat: this.#unary('sendHeartbeat', () => ({
+          term: this.term,
+          drop: this.drop,
+          followerAddresses: this.followerAddresses,
+        })),
+        watchLeader: this.#unary('watchLeader', () => ({ leaderGrpcAddress: this.nextLeader })),
+        listCircuits: this.#unary('listCircuits', () => ({ circuits: this.builtInCircuits })),
         sendReports: (call: ReportsCall) => this.#sendReports(call),
         receiveTasks: (call: ServerWritableStream<unknown, Buffer>) => this.#receiveTasks(call),
         fetchArtifact: (call: ServerWritableStream<FetchArtifactRequest, Buffer>) => void this.#fetchArtifact(call),

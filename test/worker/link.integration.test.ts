@@ -2,16 +2,20 @@
 import assert from 'node:assert/strict';
 import { afterEach, describe, it } from 'node:test';
 import { Metadata, status } from '@grpc/grpc-js';
-import { ZkraftError } from '../../src/common/index.ts';
+import { fromHex, ZkraftError } from '../../src/common/index.ts';
 import type { Lease, RegisterWorkerRequest } from '../../src/common/rpc/index.ts';
+import type { Prover } from '../../src/prover/types.ts';
 import { type Clock, systemClock } from '../../src/worker/clock.ts';
 import type { Worker } from '../../src/worker/index.ts';
 import { FakeCoordinator, notLeader } from '../support/fake-coordinator.ts';
 import {
   assignmentFor,
+  type FakeCircuit,
   fakeCircuit,
   fakeProver,
+  gate,
   gatedProver,
+  memoryArtifacts,
   type StartOverrides,
   startTestWorker,
 } from '../support/worker-fixtures.ts';
@@ -219,6 +223,33 @@ describe('reconnection', () => {
     assert.equal(paused.of('registerWorker').length, 1, 'the unresponsive coordinator should not be tried again first');
   });
 
+  it('a worker leaves a frozen leader when a follower that joined later names its successor', async () => {
+    const [frozen, follower, next] = [await coordinator(), await coordinator(), await coordinator()];
+    frozen.term = 7n;
+    follower.injectFault = () => 'hang';
+    await worker({ coordinatorAddresses: [frozen.address] });
+    await frozen.until(() => frozen.heartbeats.length > 0, 'the worker is registered');
+    frozen.followerAddresses = [follower.address];
+    await follower.until(() => follower.of('watchLeader').length > 0, 'the worker watches the follower');
+    assert.deepEqual(follower.of('watchLeader')[0], { clusterId: frozen.clusterId, term: 7n });
+    // The old leader keeps acknowledging heartbeats, so only the follower can make the worker leave.
+    follower.stop();
+    follower.injectFault = (name) => (name === 'watchLeader' ? undefined : notLeader());
+    follower.nextLeader = next.address;
+    await follower.start();
+    await next.until(() => next.streams === 1, 'the worker follows the new leader');
+  });
+
+  it('a worker with one configured address fails over to a follower that the leader named', async () => {
+    const [leader, follower] = [await coordinator(), await coordinator()];
+    leader.followerAddresses = [follower.address];
+    follower.injectFault = (name) => (name === 'watchLeader' ? 'hang' : undefined);
+    await worker({ coordinatorAddresses: [leader.address] });
+    await leader.until(() => leader.streams === 1, 'the worker is registered');
+    leader.stop();
+    await follower.until(() => follower.streams === 1, 'the worker has registered again');
+  });
+
   it('a worker registers again after unknown_worker and keeps its leases', async () => {
     const leader = withCircuit(await coordinator());
     const { prover } = gatedProver();
@@ -266,6 +297,68 @@ describe('reconnection', () => {
       () => leader.of('registerWorker').length === 2 && leader.streams === 1,
       'the worker has registered again',
     );
+  });
+});
+
+describe('readiness', () => {
+  const refOf = ({ circuitId, digest }: FakeCircuit) => ({ circuitId, manifestDigest: fromHex(digest) });
+
+  /** Starts a worker whose prover records the circuits that it loads, and then waits for `wait`. */
+  async function preloading(leader: FakeCoordinator, overrides: Partial<StartOverrides>, wait = async () => {}) {
+    const loaded: string[] = [];
+    const warm: Prover['warm'] = ({ circuitId }) => {
+      loaded.push(circuitId);
+      return wait();
+    };
+    const prover = { ...fakeProver(), warm };
+    return { loaded, started: await worker({ coordinatorAddresses: [leader.address], prover, ...overrides }) };
+  }
+
+  async function leaderWith(...builtIn: FakeCircuit[]): Promise<FakeCoordinator> {
+    const leader = await coordinator();
+    leader.builtInCircuits = builtIn.map(refOf);
+    for (const [digest, blob] of builtIn.flatMap(({ blobs }) => [...blobs])) leader.blobs.set(digest, blob);
+    return leader;
+  }
+
+  it('a worker is ready only after it has registered and loaded the built-in keys', async () => {
+    const leader = await leaderWith(circuit);
+    leader.injectFault = () => notLeader();
+    const { open, wait } = gate();
+    const { loaded, started } = await preloading(leader, { preloadCircuits: 3, httpPort: 0 }, wait);
+    let isReady = false;
+    void started.ready.then(() => {
+      isReady = true;
+    });
+    const readiness = async () => {
+      const response = await fetch(`${started.httpUrl}/ready`);
+      return [response.status, ((await response.json()) as { status: string }).status, isReady];
+    };
+    assert.deepEqual(await readiness(), [503, 'no coordinator', false]);
+    leader.heartbeatIntervalMs = 60_000;
+    leader.injectFault = () => undefined;
+    await leader.until(() => loaded.length === 1, 'the key is loading');
+    assert.deepEqual(await readiness(), [503, 'loading keys', false]);
+    open();
+    await started.ready;
+    assert.deepEqual(await readiness(), [200, 'ok', true]);
+  });
+
+  it('a worker preloads cached circuits first, and skips keys that are too large or cannot be loaded', async () => {
+    const [large, missing, small, beyondLimit] = [
+      fakeCircuit(5, 400_000),
+      fakeCircuit(6, 10),
+      fakeCircuit(7, 10),
+      fakeCircuit(8, 10),
+    ];
+    const leader = await leaderWith(large, circuit, missing, small, beyondLimit);
+    leader.heartbeatIntervalMs = 60_000;
+    leader.blobs.delete(missing.zkeyDigest);
+    const artifacts = memoryArtifacts();
+    for (const blob of circuit.blobs.values()) await artifacts.blobs.put(blob);
+    const { loaded, started } = await preloading(leader, { preloadCircuits: 4, artifacts, memoryBytes: 1_500_000 });
+    await started.ready;
+    assert.deepEqual(loaded, [circuit.circuitId, small.circuitId]);
   });
 });
 

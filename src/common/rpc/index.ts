@@ -1,4 +1,5 @@
 /** Generated gRPC messages and stubs, and error conversion for gRPC. See ../README.md. */
+export * from './channel-sockets.ts';
 export * from './errors.ts';
 export * as raftAdmin from './gen/zkraft/raft/v1/admin.ts';
 export * as raftPeer from './gen/zkraft/raft/v1/raft.ts';

@@ -1,7 +1,7 @@
 /** Failure detection on the leader: tracks worker heartbeats, resends assignments, and expires leases and workers. */
 import { type Logger, ZkraftError } from '../../common/index.ts';
 import type { Replica } from '../replica.ts';
-import { type CommandBody, liveLease } from '../state/index.ts';
+import { type CommandBody, isLive, type LiveTask, liveLease, loadOf, tasksOf, type Worker } from '../state/index.ts';
 import type { Deliveries, TaskChannel } from './deliveries.ts';
 import type { LeaseAction, LeaseTable } from './lease-table.ts';
 
@@ -30,10 +30,13 @@ export class HeartbeatTable {
     this.#seenMs.delete(workerId);
   }
 
+  /** Returns the time since the worker's last contact, which is infinite for an unknown worker. */
+  silentMs(workerId: string, nowMs: number): number {
+    return nowMs - (this.#seenMs.get(workerId) ?? Number.NEGATIVE_INFINITY);
+  }
+
   liveness(workerId: string, nowMs: number): Liveness {
-    const seenMs = this.#seenMs.get(workerId);
-    if (seenMs === undefined) return 'dead';
-    const silentMs = nowMs - seenMs;
+    const silentMs = this.silentMs(workerId, nowMs);
     if (silentMs >= this.#timeoutMs) return 'dead';
     return silentMs >= this.#timeoutMs / 2 ? 'suspect' : 'active';
   }
@@ -47,6 +50,9 @@ export interface LivenessMonitorOptions {
   readonly channel: TaskChannel;
   readonly heartbeatTimeoutMs: number;
   readonly deliveryTimeoutMs: number;
+  readonly reassignTimeoutMs: number;
+  /** Returns the IDs of the eligible workers that could run the task if they were idle. */
+  readonly ableToRun: (task: LiveTask) => readonly string[];
   /** Monotonic clock, in milliseconds. */
   readonly now: () => number;
   readonly logger: Logger;
@@ -88,18 +94,50 @@ export class LivenessMonitor {
   }
 
   sweep(): void {
-    const { replica, heartbeats, leases, heartbeatTimeoutMs, now } = this.#options;
+    const { replica, heartbeats, leases, heartbeatTimeoutMs, reassignTimeoutMs, now } = this.#options;
     const nowMs = now();
     this.#compensateForPause(nowMs);
     for (const action of leases.sweep(nowMs)) this.#execute(action);
-    for (const { id: workerId, sessionId } of replica.state.workers.values()) {
-      if (heartbeats.liveness(workerId, nowMs) !== 'dead' || this.#removing.has(workerId)) continue;
-      this.#removing.add(workerId);
-      const reason = `no heartbeat for ${heartbeatTimeoutMs} ms`;
-      void this.#propose({ kind: 'worker_removed', workerId, sessionId, reason }).then(() =>
-        this.#removing.delete(workerId),
-      );
+    const idleWorkers = new Map<string, string[]>();
+    for (const worker of replica.state.workers.values()) {
+      if (this.#removing.has(worker.id)) continue;
+      const silentMs = heartbeats.silentMs(worker.id, nowMs);
+      if (silentMs >= heartbeatTimeoutMs) this.#remove(worker, `no heartbeat for ${heartbeatTimeoutMs} ms`);
+      else if (silentMs >= reassignTimeoutMs && this.#takeIdleWorker(worker.id, idleWorkers, nowMs)) {
+        this.#remove(worker, `no heartbeat for ${reassignTimeoutMs} ms while another worker was idle`);
+      }
     }
+  }
+
+  #remove({ id: workerId, sessionId }: Worker, reason: string): void {
+    this.#removing.add(workerId);
+    void this.#propose({ kind: 'worker_removed', workerId, sessionId, reason }).then(() =>
+      this.#removing.delete(workerId),
+    );
+  }
+
+  /**
+   * Returns whether a worker with a free slot can take over a task of a silent worker. Returns false if one of the
+   * silent worker's tasks is on its last attempt, because removing the worker would fail that task.
+   *
+   * `idleWorkers` caches the idle workers by circuit digest during one sweep. Each of them replaces one silent worker.
+   */
+  #takeIdleWorker(silentId: string, idleWorkers: Map<string, string[]>, nowMs: number): boolean {
+    const { replica, heartbeats, channel, reassignTimeoutMs, ableToRun } = this.#options;
+    const { state } = replica;
+    const tasks = tasksOf(state, silentId).filter(isLive);
+    if (tasks.some(({ attempt, failures, retry }) => attempt - (failures?.excused ?? 0) >= retry.attemptsMax)) {
+      return false;
+    }
+    const isIdle = (id: string): boolean =>
+      channel.isOpen(id) &&
+      heartbeats.silentMs(id, nowMs) < reassignTimeoutMs &&
+      loadOf(state, id) < (state.workers.get(id)?.slots ?? 0);
+    return tasks.some((task) => {
+      const idle = idleWorkers.get(task.spec.circuitDigest) ?? ableToRun(task).filter(isIdle);
+      idleWorkers.set(task.spec.circuitDigest, idle);
+      return idle.pop() !== undefined;
+    });
   }
 
   /**

@@ -5,10 +5,11 @@
  * whereas reports need only a live lease. Every call must carry the key with which the worker registered.
  */
 import type { handleUnaryCall, Metadata, ServerUnaryCall, ServerWritableStream } from '@grpc/grpc-js';
-import { type Logger, ZkraftError } from '../../common/index.ts';
+import { fromHex, type Logger, ZkraftError } from '../../common/index.ts';
 import {
   type CoordinatorServiceServer,
   type Lease,
+  type ListCircuitsResponse,
   type ReceiveTasksRequest,
   type ReceiveTasksResponse,
   type RegisterWorkerRequest,
@@ -19,7 +20,9 @@ import {
   type SendHeartbeatRequest,
   type SendHeartbeatResponse,
   toServiceError,
+  type WatchLeaderRequest,
 } from '../../common/rpc/index.ts';
+import type { CircuitRegistry } from '../../prover/artifacts/types.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
 import type { Replica } from '../replica.ts';
 import type { Deliveries, Fleet, HeartbeatTable, LeaseTable, Scheduler, SchedulingPolicy } from '../scheduler/index.ts';
@@ -60,6 +63,7 @@ export interface WorkerServiceOptions {
   readonly replica: () => Replica | undefined;
   readonly streams: TaskStreams;
   readonly artifacts: ArtifactSender;
+  readonly builtInCircuits: Pick<CircuitRegistry, 'list'>;
   /** Returns the leader's components, or undefined if this node is not serving as leader. */
   readonly leader: () => LeaderContext | undefined;
   /**
@@ -67,6 +71,11 @@ export interface WorkerServiceOptions {
    * timeout.
    */
   readonly leaderAfter: (term: number) => Promise<void>;
+  /**
+   * Resolves with the address of a leader of the cluster whose term is above `term`, as soon as one is known. Resolves
+   * with undefined if `signal` is aborted or this coordinator shuts down.
+   */
+  readonly nextLeader: (clusterId: string, term: number, signal: AbortSignal) => Promise<string | undefined>;
   readonly authenticate: (metadata: Metadata) => void;
   readonly heartbeatIntervalMs: number;
   readonly metrics: CoordinatorMetrics;
@@ -213,6 +222,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
       clusterId,
       keep: kept.map(toWire),
       notice: noticeFor(leader, command.worker),
+      followerAddresses: followerAddresses(replica),
     };
   }
 
@@ -249,7 +259,22 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     // Confirm leadership before telling the worker to discard leases, because a deposed leader may not know about
     // leases that its successor granted.
     if (drop.length > 0) await replica.log.readIndex();
-    return { term: replica.term, drop: drop.map(toWire) };
+    return { term: replica.term, drop: drop.map(toWire), followerAddresses: followerAddresses(replica) };
+  }
+
+  function watchLeader(call: ServerUnaryCall<WatchLeaderRequest, unknown>): Promise<{ leaderGrpcAddress: string }> {
+    const cancelled = new AbortController();
+    call.once('cancelled', () => cancelled.abort());
+    const { clusterId, term } = call.request;
+    return options.nextLeader(clusterId, checkCount(term, 'term'), cancelled.signal).then((leaderGrpcAddress) => {
+      if (leaderGrpcAddress !== undefined) return { leaderGrpcAddress };
+      throw new ZkraftError(cancelled.signal.aborted ? 'cancelled' : 'shutting_down', 'no later leader is known');
+    });
+  }
+
+  async function listCircuits(): Promise<ListCircuitsResponse> {
+    const builtIn = await options.builtInCircuits.list();
+    return { circuits: builtIn.map(({ circuitId, digest }) => ({ circuitId, manifestDigest: fromHex(digest) })) };
   }
 
   function receiveTasks(call: ServerWritableStream<ReceiveTasksRequest, ReceiveTasksResponse>): void {
@@ -325,10 +350,17 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
       },
     }),
     sendHeartbeat: unary(handler('SendHeartbeat', requestWorkerId, heartbeat)),
+    watchLeader: (call, callback) => unary({ method: 'WatchLeader', respond: () => watchLeader(call) })(call, callback),
+    listCircuits: unary(handler('ListCircuits', () => undefined, listCircuits)),
     receiveTasks,
     sendReports: createReportStreams({ reports, callerOf, recordError }),
     fetchArtifact,
   };
+}
+
+function followerAddresses(replica: Replica): string[] {
+  const { clientAddresses = [], leaderAddress } = replica.status();
+  return clientAddresses.filter((address) => address !== leaderAddress);
 }
 
 const workerIdTaken = (workerId: string): ZkraftError =>

@@ -54,23 +54,27 @@ export interface NodeGauges {
   readonly peerLagEntries: ReadonlyMap<string, number>;
 }
 
-type MemberSummary = Pick<NodeStatus, 'peers' | 'hostVersion'>;
+type MemberSummary = Pick<NodeStatus, 'peers' | 'hostVersion' | 'clientAddresses'>;
 
 /**
- * Caches the member count and the command version that all members support, because request handlers call `status`
- * often. The values are recomputed after a membership change.
+ * Caches the member count, the members' addresses and the command version that all members support, because request
+ * handlers call `status` often. The values are recomputed after a membership change.
  */
 export class MemberSummaryCache {
   #confState: ConfState | undefined;
   #members: Members | undefined;
-  #summary: MemberSummary = { peers: 0, hostVersion: 0 };
+  #summary: MemberSummary = { peers: 0, hostVersion: 0, clientAddresses: [] };
 
   of(state: { readonly confState: ConfState; readonly members: Members } | undefined): MemberSummary {
-    if (state === undefined) return { peers: 0, hostVersion: 0 };
+    if (state === undefined) return { peers: 0, hostVersion: 0, clientAddresses: [] };
     const { confState, members } = state;
     if (this.#confState !== confState || this.#members !== members) {
-      const ids = idsOf(confState);
-      this.#summary = { peers: ids.length, hostVersion: commonHostVersion(ids.map((id) => members.get(id))) };
+      const current = idsOf(confState).map((id) => members.get(id));
+      this.#summary = {
+        peers: current.length,
+        hostVersion: commonHostVersion(current),
+        clientAddresses: current.flatMap((member) => member?.clientAddress || []),
+      };
       this.#confState = confState;
       this.#members = members;
     }

@@ -30,7 +30,7 @@ export const protobufFileName = "zkraft/v1/worker.proto";
 /**
  * The protocol between workers and the coordinator.
  *
- * Only the leader serves these calls; other coordinators return `not_leader` (FAILED_PRECONDITION). A failed call
+ * Only the leader serves these calls, except WatchLeader; others return `not_leader` (FAILED_PRECONDITION). A failed call
  * carries an encoded ErrorDetail in the trailing metadata `zkraft-error-bin`. For `not_leader`, the detail names the
  * leader if one is known, and the worker reconnects to that leader.
  *
@@ -104,6 +104,8 @@ export interface RegisterWorkerResponse {
   keep: Lease[];
   /** human-readable explanation if the worker is drained or its version is rejected; otherwise empty */
   notice: string;
+  /** host:port of every other coordinator */
+  followerAddresses: string[];
 }
 
 export interface SendHeartbeatRequest {
@@ -119,6 +121,25 @@ export interface SendHeartbeatResponse {
   term: bigint;
   /** held leases that have ended; the worker must stop proving their tasks */
   drop: Lease[];
+  /** as in RegisterWorkerResponse */
+  followerAddresses: string[];
+}
+
+export interface WatchLeaderRequest {
+  clusterId: string;
+  /** term of the leader with which the worker is registered */
+  term: bigint;
+}
+
+export interface WatchLeaderResponse {
+  leaderGrpcAddress: string;
+}
+
+export interface ListCircuitsRequest {
+}
+
+export interface ListCircuitsResponse {
+  circuits: CircuitRef[];
 }
 
 export interface ReceiveTasksRequest {
@@ -712,7 +733,15 @@ export const RegisterWorkerRequest: MessageFns<RegisterWorkerRequest> = {
 };
 
 function createBaseRegisterWorkerResponse(): RegisterWorkerResponse {
-  return { sessionId: 0n, term: 0n, heartbeatIntervalMs: 0n, clusterId: "", keep: [], notice: "" };
+  return {
+    sessionId: 0n,
+    term: 0n,
+    heartbeatIntervalMs: 0n,
+    clusterId: "",
+    keep: [],
+    notice: "",
+    followerAddresses: [],
+  };
 }
 
 export const RegisterWorkerResponse: MessageFns<RegisterWorkerResponse> = {
@@ -743,6 +772,9 @@ export const RegisterWorkerResponse: MessageFns<RegisterWorkerResponse> = {
     }
     if (message.notice !== "") {
       writer.uint32(50).string(message.notice);
+    }
+    for (const v of message.followerAddresses) {
+      writer.uint32(66).string(v!);
     }
     return writer;
   },
@@ -808,6 +840,14 @@ export const RegisterWorkerResponse: MessageFns<RegisterWorkerResponse> = {
             message.notice = reader.string();
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.followerAddresses.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -833,6 +873,7 @@ export const RegisterWorkerResponse: MessageFns<RegisterWorkerResponse> = {
     message.clusterId = object.clusterId ?? "";
     message.keep = object.keep?.map((e) => Lease.fromPartial(e)) || [];
     message.notice = object.notice ?? "";
+    message.followerAddresses = object.followerAddresses?.map((e) => e) || [];
     return message;
   },
 };
@@ -944,7 +985,7 @@ export const SendHeartbeatRequest: MessageFns<SendHeartbeatRequest> = {
 };
 
 function createBaseSendHeartbeatResponse(): SendHeartbeatResponse {
-  return { term: 0n, drop: [] };
+  return { term: 0n, drop: [], followerAddresses: [] };
 }
 
 export const SendHeartbeatResponse: MessageFns<SendHeartbeatResponse> = {
@@ -957,6 +998,9 @@ export const SendHeartbeatResponse: MessageFns<SendHeartbeatResponse> = {
     }
     for (const v of message.drop) {
       Lease.encode(v!, writer.uint32(18).fork()).join();
+    }
+    for (const v of message.followerAddresses) {
+      writer.uint32(26).string(v!);
     }
     return writer;
   },
@@ -990,6 +1034,14 @@ export const SendHeartbeatResponse: MessageFns<SendHeartbeatResponse> = {
             message.drop.push(Lease.decode(reader, reader.uint32()));
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.followerAddresses.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1009,6 +1061,230 @@ export const SendHeartbeatResponse: MessageFns<SendHeartbeatResponse> = {
     const message = createBaseSendHeartbeatResponse();
     message.term = (object.term !== undefined && object.term !== null) ? BigInt(object.term) : 0n;
     message.drop = object.drop?.map((e) => Lease.fromPartial(e)) || [];
+    message.followerAddresses = object.followerAddresses?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseWatchLeaderRequest(): WatchLeaderRequest {
+  return { clusterId: "", term: 0n };
+}
+
+export const WatchLeaderRequest: MessageFns<WatchLeaderRequest> = {
+  encode(message: WatchLeaderRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== "") {
+      writer.uint32(10).string(message.clusterId);
+    }
+    if (message.term !== 0n) {
+      if (BigInt.asUintN(64, message.term) !== message.term) {
+        throw new globalThis.Error("value provided for field message.term of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.term);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WatchLeaderRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWatchLeaderRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.clusterId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.term = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<WatchLeaderRequest>, I>>(base?: I): WatchLeaderRequest {
+    return WatchLeaderRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<WatchLeaderRequest>, I>>(object: I): WatchLeaderRequest {
+    const message = createBaseWatchLeaderRequest();
+    message.clusterId = object.clusterId ?? "";
+    message.term = (object.term !== undefined && object.term !== null) ? BigInt(object.term) : 0n;
+    return message;
+  },
+};
+
+function createBaseWatchLeaderResponse(): WatchLeaderResponse {
+  return { leaderGrpcAddress: "" };
+}
+
+export const WatchLeaderResponse: MessageFns<WatchLeaderResponse> = {
+  encode(message: WatchLeaderResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.leaderGrpcAddress !== "") {
+      writer.uint32(10).string(message.leaderGrpcAddress);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WatchLeaderResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWatchLeaderResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.leaderGrpcAddress = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<WatchLeaderResponse>, I>>(base?: I): WatchLeaderResponse {
+    return WatchLeaderResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<WatchLeaderResponse>, I>>(object: I): WatchLeaderResponse {
+    const message = createBaseWatchLeaderResponse();
+    message.leaderGrpcAddress = object.leaderGrpcAddress ?? "";
+    return message;
+  },
+};
+
+function createBaseListCircuitsRequest(): ListCircuitsRequest {
+  return {};
+}
+
+export const ListCircuitsRequest: MessageFns<ListCircuitsRequest> = {
+  encode(_: ListCircuitsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListCircuitsRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListCircuitsRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<ListCircuitsRequest>, I>>(base?: I): ListCircuitsRequest {
+    return ListCircuitsRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<ListCircuitsRequest>, I>>(_: I): ListCircuitsRequest {
+    const message = createBaseListCircuitsRequest();
+    return message;
+  },
+};
+
+function createBaseListCircuitsResponse(): ListCircuitsResponse {
+  return { circuits: [] };
+}
+
+export const ListCircuitsResponse: MessageFns<ListCircuitsResponse> = {
+  encode(message: ListCircuitsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.circuits) {
+      CircuitRef.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListCircuitsResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListCircuitsResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.circuits.push(CircuitRef.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<ListCircuitsResponse>, I>>(base?: I): ListCircuitsResponse {
+    return ListCircuitsResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<ListCircuitsResponse>, I>>(object: I): ListCircuitsResponse {
+    const message = createBaseListCircuitsResponse();
+    message.circuits = object.circuits?.map((e) => CircuitRef.fromPartial(e)) || [];
     return message;
   },
 };
@@ -2710,6 +2986,30 @@ export const CoordinatorServiceService = {
     responseDeserialize: (value: Buffer): SendReportsResponse => SendReportsResponse.decode(value),
   },
   /**
+   * Responds once this coordinator knows a leader with a later term. A worker keeps this call open to every other
+   * coordinator, because a frozen or partitioned leader closes no connection.
+   */
+  watchLeader: {
+    path: "/zkraft.v1.CoordinatorService/WatchLeader" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: WatchLeaderRequest): Buffer => Buffer.from(WatchLeaderRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): WatchLeaderRequest => WatchLeaderRequest.decode(value),
+    responseSerialize: (value: WatchLeaderResponse): Buffer => Buffer.from(WatchLeaderResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): WatchLeaderResponse => WatchLeaderResponse.decode(value),
+  },
+  /** Lists the default versions of the built-in circuits, so that a new worker can load their keys in advance. */
+  listCircuits: {
+    path: "/zkraft.v1.CoordinatorService/ListCircuits" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ListCircuitsRequest): Buffer => Buffer.from(ListCircuitsRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ListCircuitsRequest => ListCircuitsRequest.decode(value),
+    responseSerialize: (value: ListCircuitsResponse): Buffer =>
+      Buffer.from(ListCircuitsResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ListCircuitsResponse => ListCircuitsResponse.decode(value),
+  },
+  /**
    * Streams a circuit artifact by digest. The offset lets a worker resume an interrupted download.
    * The artifact must belong to a built-in circuit, or to a circuit for which the worker holds a lease.
    */
@@ -2734,6 +3034,13 @@ export interface CoordinatorServiceServer extends UntypedServiceImplementation {
   receiveTasks: handleServerStreamingCall<ReceiveTasksRequest, ReceiveTasksResponse>;
   /** Streams progress and results. Each report gets one response with the same number, possibly out of order. */
   sendReports: handleBidiStreamingCall<SendReportsRequest, SendReportsResponse>;
+  /**
+   * Responds once this coordinator knows a leader with a later term. A worker keeps this call open to every other
+   * coordinator, because a frozen or partitioned leader closes no connection.
+   */
+  watchLeader: handleUnaryCall<WatchLeaderRequest, WatchLeaderResponse>;
+  /** Lists the default versions of the built-in circuits, so that a new worker can load their keys in advance. */
+  listCircuits: handleUnaryCall<ListCircuitsRequest, ListCircuitsResponse>;
   /**
    * Streams a circuit artifact by digest. The offset lets a worker resume an interrupted download.
    * The artifact must belong to a built-in circuit, or to a circuit for which the worker holds a lease.
@@ -2791,6 +3098,41 @@ export interface CoordinatorServiceClient extends Client {
     metadata: Metadata,
     options?: Partial<CallOptions>,
   ): ClientDuplexStream<SendReportsRequest, SendReportsResponse>;
+  /**
+   * Responds once this coordinator knows a leader with a later term. A worker keeps this call open to every other
+   * coordinator, because a frozen or partitioned leader closes no connection.
+   */
+  watchLeader(
+    request: WatchLeaderRequest,
+    callback: (error: ServiceError | null, response: WatchLeaderResponse) => void,
+  ): ClientUnaryCall;
+  watchLeader(
+    request: WatchLeaderRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: WatchLeaderResponse) => void,
+  ): ClientUnaryCall;
+  watchLeader(
+    request: WatchLeaderRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: WatchLeaderResponse) => void,
+  ): ClientUnaryCall;
+  /** Lists the default versions of the built-in circuits, so that a new worker can load their keys in advance. */
+  listCircuits(
+    request: ListCircuitsRequest,
+    callback: (error: ServiceError | null, response: ListCircuitsResponse) => void,
+  ): ClientUnaryCall;
+  listCircuits(
+    request: ListCircuitsRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: ListCircuitsResponse) => void,
+  ): ClientUnaryCall;
+  listCircuits(
+    request: ListCircuitsRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: ListCircuitsResponse) => void,
+  ): ClientUnaryCall;
   /**
    * Streams a circuit artifact by digest. The offset lets a worker resume an interrupted download.
    * The artifact must belong to a built-in circuit, or to a circuit for which the worker holds a lease.

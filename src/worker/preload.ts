@@ -1,0 +1,59 @@
+/**
+ * Loads a starting worker's usual keys, so that its first task does not wait for a download or a key check.
+ *
+ * The usual circuits are those that the worker downloaded last, followed by the built-in Merkle circuits. Preloading is
+ * only an optimization: after an error, the first task of that circuit loads the key.
+ */
+import { type Logger, toHex, ZkraftError } from '../common/index.ts';
+import type { CircuitRef } from '../common/rpc/index.ts';
+import { estimateCost } from '../prover/index.ts';
+import type { Prover } from '../prover/types.ts';
+import type { Circuits } from './circuits.ts';
+import { untilAborted } from './clock.ts';
+import type { Connection } from './connection.ts';
+
+/** Limits for validating a witness calculator. Without an assignment, the circuit's own limits are unknown. */
+const WITNESS_MARGIN_BYTES = 256 * 2 ** 20;
+const WITNESS_TIMEOUT_MS = 10_000;
+
+export interface PreloadOptions {
+  readonly circuitsMax: number;
+  /** Limit on the estimated memory of all preloaded keys. */
+  readonly bytesMax: number;
+  readonly circuits: Circuits;
+  readonly prover: Prover;
+  readonly leader: Pick<Connection, 'listCircuits'>;
+  readonly logger: Logger;
+}
+
+/** Loads the keys one at a time, until `signal` is aborted. Never rejects. */
+export async function preloadKeys(options: PreloadOptions, signal: AbortSignal): Promise<void> {
+  const { circuits, prover, logger } = options;
+  let { bytesMax: freeBytes } = options;
+  for (const { circuitId, manifestDigest } of await usualCircuits(options)) {
+    const name = { circuitId, manifestDigest: toHex(manifestDigest) };
+    const inUse = new AbortController();
+    try {
+      const { keyBytes, witnessBytes } = estimateCost(await circuits.manifest(name.manifestDigest, signal));
+      if (keyBytes > freeBytes) continue;
+      freeBytes -= keyBytes;
+      const circuit = await untilAborted(circuits.get(name, inUse.signal), signal);
+      const witnessLimits = { memoryBytes: witnessBytes + WITNESS_MARGIN_BYTES, timeoutMs: WITNESS_TIMEOUT_MS };
+      await untilAborted(prover.warm(circuit, { signal, witnessLimits, precompute: false }), signal);
+      logger.info({ circuit: circuitId }, 'preloaded a proving key');
+    } catch (thrown) {
+      if (signal.aborted) return;
+      const { code } = ZkraftError.from(thrown);
+      logger.warn({ circuit: circuitId, code }, 'could not preload a proving key; its first task will load it');
+    } finally {
+      inUse.abort();
+    }
+  }
+}
+
+async function usualCircuits({ circuitsMax, circuits, leader }: PreloadOptions): Promise<CircuitRef[]> {
+  const cached = circuits.cachedCircuits();
+  const builtIn = cached.length < circuitsMax ? await leader.listCircuits().catch(() => []) : [];
+  const all = [...cached, ...builtIn.filter(({ circuitId }) => /^merkle-\d+$/.test(circuitId))];
+  return [...new Map(all.map((circuit) => [toHex(circuit.manifestDigest), circuit])).values()].slice(0, circuitsMax);
+}
