@@ -117,11 +117,7 @@ function parseHolder(text: string): Holder | undefined {
 }
 
 function isAlive(holder: Holder): boolean {
-  try {
-    process.kill(holder.pid, 0);
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'EPERM') return false;
-  }
+  if (!isProcessAlive(holder.pid)) return false;
   const born = startTimeOf(holder.pid);
   return born === undefined || holder.born === undefined || born === holder.born;
 }
@@ -131,13 +127,23 @@ function isAlive(holder: Holder): boolean {
  * be read from /proc.
  */
 function startTimeOf(pid: number): string | undefined {
+  const bootId = readText('/proc/sys/kernel/random/boot_id');
+  const startTime = statusFields(pid)?.[19];
+  return bootId === undefined || startTime === undefined ? undefined : `${bootId.trim()} ${startTime}`;
+}
+
+/** Returns whether a process is running. A zombie, which has exited but was not yet reaped, is not running. */
+export function isProcessAlive(pid: number): boolean {
   try {
-    const stat = readFileSync(`/proc/${pid}/stat`, 'latin1');
-    // The start time is field 22. Count from the last `)`, which ends field 2 (the command name), because that field
-    // can itself contain spaces and parentheses.
-    const startTime = stat.slice(stat.lastIndexOf(')') + 2).split(' ')[19];
-    return `${readFileSync('/proc/sys/kernel/random/boot_id', 'latin1').trim()} ${startTime}`;
-  } catch {
-    return undefined;
+    process.kill(pid, 0);
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'EPERM') return false;
   }
+  return statusFields(pid)?.[0] !== 'Z';
+}
+
+/** Returns the fields of /proc/PID/stat that follow the command name, which can contain spaces and parentheses. */
+function statusFields(pid: number): string[] | undefined {
+  const stat = readText(`/proc/${pid}/stat`);
+  return stat?.slice(stat.lastIndexOf(')') + 2).split(' ');
 }

@@ -5,11 +5,11 @@
  * stored under `data.dir`.
  */
 import { join, resolve } from 'node:path';
-import { type Logger, makeDirectory, ZkraftError } from '../common/index.ts';
+import { type Logger, makeDirectory, sha256Hex, ZkraftError } from '../common/index.ts';
 import type { Config } from '../config/index.ts';
 import { launchCoordinator } from '../launch/coordinator.ts';
 import { launchGateway } from '../launch/gateway.ts';
-import { ServiceGroup } from '../launch/lifecycle.ts';
+import { ServiceGroup, waitForWorkers } from '../launch/lifecycle.ts';
 import { createLightProver } from '../launch/light-prover.ts';
 import { s3OptionsOf } from '../launch/s3.ts';
 import { createWorkerProver, launchWorker } from '../launch/worker.ts';
@@ -39,7 +39,7 @@ export interface DevNetwork {
   readonly workerUrl: string;
   readonly dataDir: string;
   readonly databaseUrl: string;
-  /** A promise that rejects when the coordinator, the worker or PostgreSQL fails. */
+  /** A promise that rejects when the coordinator or the worker fails, or PostgreSQL cannot be restarted. */
   readonly done: Promise<void>;
   close(): Promise<void>;
 }
@@ -57,12 +57,17 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
     await createDataDirectory(dataDir);
     step(0, 'starting PostgreSQL');
     const abortable = signal === undefined ? {} : { signal };
-    const postgres = await startPrivatePostgres({ dir: join(dataDir, 'postgres'), logger, ...abortable });
+    const postgres = await startPrivatePostgres({
+      dir: join(dataDir, 'postgres'),
+      restart: true,
+      logger,
+      ...abortable,
+    });
     group.addClosable('postgres', () => postgres.stop());
     const postgresExited = postgres.exited.then((): never => {
       throw new ZkraftError(
         'postgres_failed',
-        `the private PostgreSQL server in ${dataDir} exited unexpectedly; restart zkraft dev`,
+        `the private PostgreSQL server in ${dataDir} keeps exiting; see postgres/postgres.log there`,
       );
     });
     // Prevent an unhandled rejection: the promise also rejects during a normal shutdown, when it may have no handler.
@@ -106,8 +111,17 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
     step(0.97, 'starting the worker');
     const grpc = coordinator.addresses.grpc as string;
     const worker = group.add(
-      await launchWorker(config, { prover, logger, coordinatorAddresses: [grpc], limits: CLOSE_LIMITS }),
+      await launchWorker(config, {
+        prover,
+        logger,
+        coordinatorAddresses: [grpc],
+        limits: CLOSE_LIMITS,
+        // Keep the ID across runs, so that a restart after a crash need not wait for the old ID's leases to expire.
+        idSuffix: sha256Hex(dataDir).slice(0, 8),
+      }),
     );
+    step(0.98, 'loading the proving keys');
+    await waitForWorkers(Promise.race([worker.ready, worker.done]), logger, signal);
     step(1, 'ready');
     return {
       gatewayUrl: gateway.addresses.http as string,

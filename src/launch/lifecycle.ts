@@ -2,6 +2,7 @@
  * Shuts down the services of a process in reverse start order. If one service fails to close or times out, the error is
  * logged and the other services are still closed.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from '../common/index.ts';
 
 export interface RunningService {
@@ -9,6 +10,8 @@ export interface RunningService {
   readonly name: string;
   /** Listening addresses by protocol: `http` or `grpc`. */
   readonly addresses: Readonly<Record<string, string>>;
+  /** A promise that resolves when the service can do its work. If absent, the service is ready once it has started. */
+  readonly ready?: Promise<void>;
   /** A promise that rejects on a fatal error, after which the process should exit. */
   readonly done?: Promise<void>;
   /** Timeout for `close`. Defaults to 20 s. */
@@ -69,4 +72,19 @@ async function withTimeout(work: Promise<void>, ms: number): Promise<void> {
   } finally {
     clearTimeout(timer);
   }
+}
+
+const READY_MS_MAX = 60_000;
+
+/**
+ * Waits until the workers of a local network are ready or `signal` is aborted. After a timeout, only logs a warning:
+ * the network must keep running, so that an operator can release a quarantined worker.
+ */
+export async function waitForWorkers(ready: Promise<unknown>, logger: Logger, signal?: AbortSignal): Promise<void> {
+  const finished = new AbortController();
+  const timeout = sleep(READY_MS_MAX, undefined, {
+    signal: AbortSignal.any([finished.signal, signal ?? finished.signal]),
+  });
+  const warn = (): void => logger.warn(`a worker was not ready within ${READY_MS_MAX / 1_000} s; see its log`);
+  await Promise.race([ready, timeout.then(warn, () => {})]).finally(() => finished.abort());
 }

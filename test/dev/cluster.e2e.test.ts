@@ -1,11 +1,14 @@
 /** Tests `zkraft cluster up`, `status` and `down` on one shared cluster. The tests run in order. */
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import { getPriority } from 'node:os';
+import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { createClient, type Task } from '../../src/client/index.ts';
 import type { Frame } from '../../src/ops/top/index.ts';
 import { zkraft } from '../support/cli.ts';
 import { ClusterUnderTest } from '../support/cluster.ts';
+import { killPostgres } from '../support/postgres.ts';
 import { FULL_SIZE } from '../support/scale.ts';
 
 const LEAVES = Array.from({ length: 16 }, (_, i) => BigInt(101 + i));
@@ -22,6 +25,14 @@ describe('zkraft cluster', () => {
     createClient({ url: cluster.gatewayUrl }).submitMerkleTask({ leaves: LEAVES, leafIndex, depth: 4, ...extra });
   const waitForTask = (taskId: string): Promise<Task> =>
     createClient({ url: cluster.gatewayUrl }).waitForTask(taskId, { timeoutMs: 60_000 });
+
+  it('the workers have loaded the proving key when the cluster is ready, and their logs contain only JSON', () => {
+    for (const name of ['worker-1', 'worker-2']) {
+      const lines = readFileSync(join(cluster.dir, 'logs', `${name}.log`), 'utf8').split('\n');
+      const messages = lines.slice(0, -1).map((line) => JSON.parse(line).msg);
+      assert.ok(messages.includes('preloaded a proving key'), String(messages));
+    }
+  });
 
   it('zkraft cluster status lists every process and the leader, and the gateway, coordinators and workers have descending CPU priorities', async () => {
     const { leader, processes } = await cluster.healthy();
@@ -71,6 +82,13 @@ describe('zkraft cluster', () => {
     assert.notEqual(restarted?.pid, leader.pid);
   });
 
+  it('the local cluster restarts a killed PostgreSQL server and continues to prove tasks', async () => {
+    await killPostgres(cluster.databaseUrl);
+    await cluster.healthy();
+    const { taskId } = await submit(5);
+    assert.equal((await waitForTask(taskId)).status, 'completed');
+  });
+
   it('the Raft port accepts a Raft certificate, and rejects a worker certificate or a plaintext connection', async () => {
     const certs = (caName: 'raft' | 'grpc', name: string) => ({
       COORDINATOR_RAFT_CA_FILE: `${cluster.dir}/certs/${caName}/ca.crt`,
@@ -104,6 +122,12 @@ describe('zkraft cluster', () => {
     it('"cluster up" restarts a stopped cluster with its tasks intact', async () => {
       await cluster.up('--depths', '4');
       assert.equal((await waitForTask(firstTaskId)).status, 'completed');
+    });
+
+    it('"cluster up" replaces the processes that a killed supervisor left running', async () => {
+      await cluster.killSupervisor();
+      await cluster.up('--depths', '4');
+      assert.equal((await waitForTask((await submit(6)).taskId)).status, 'completed');
       assert.equal(await cluster.stop(), 0);
     });
   }

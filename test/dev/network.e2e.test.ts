@@ -9,6 +9,7 @@ import { eventually } from '../raft/node/cluster-fixture.ts';
 import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';
 import { type DevProcess, startDev, zkraft } from '../support/cli.ts';
 import { findProcesses, listeningSockets } from '../support/open-ports.ts';
+import { killPostgres } from '../support/postgres.ts';
 import { FULL_SIZE } from '../support/scale.ts';
 
 const dataDir = mkdtempSync(join(tmpdir(), 'zkraft-dev-'));
@@ -219,11 +220,20 @@ describe('zkraft dev', () => {
     assert.match(second.stdout, /already_running/);
   });
 
+  it('zkraft dev restarts a killed PostgreSQL server', async () => {
+    await killPostgres(network.ready.database_url as string);
+    await eventually(async () => (await call('/ready')).status === 200);
+  });
+
   it('zkraft dev completes an accepted task after SIGKILL and a restart', async () => {
+    const workerId = async () =>
+      ((await (await fetch(`${network.ready.worker_url}/health`)).json()) as ResponseBody).worker_id;
+    const firstWorkerId = await workerId();
     const { body } = await call('/api/v1/tasks/merkle', { leaves, leaf_index: 7, depth: 4 });
     await network.stop('SIGKILL');
     network = await startDev(dataDir, [], [4]);
     assert.equal((await finished(body.task_id)).status, 'completed');
+    assert.equal(await workerId(), firstWorkerId, 'a new worker ID would have to wait for the old leases to expire');
   });
 
   if (FULL_SIZE) {

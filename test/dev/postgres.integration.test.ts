@@ -207,6 +207,26 @@ describe('private PostgreSQL', () => {
     await next.stop();
   });
 
+  test('with restart, a killed PostgreSQL server returns on the same socket, even if its lock file names a live process', async () => {
+    const server = await start({ dir: sharedDir, restart: true });
+    const { connectionString, pid } = server;
+    await query(connectionString, 'DROP TABLE IF EXISTS kept; CREATE TABLE kept (x int); INSERT INTO kept VALUES (4)');
+    // To PostgreSQL, a killed server that is still a zombie looks like any other live process of its account.
+    const { uid, gid } = statSync(server.serverDir);
+    const zombie = spawn('sleep', ['600'], { uid, gid });
+    children.push(zombie);
+    const socketDir = new URL(connectionString.replace('@/', '@x/')).searchParams.get('host') ?? '';
+    writeFileSync(join(socketDir, '.s.PGSQL.5432.lock'), `${zombie.pid}\n`);
+    process.kill(pid, 'SIGKILL');
+    try {
+      await eventually(() => server.pid !== pid);
+      assert.deepEqual(await query(connectionString, 'SELECT x FROM kept'), [{ x: 4 }]);
+    } finally {
+      await server.stop();
+    }
+    assert.equal(isAlive(server.pid), false);
+  });
+
   test('PostgreSQL startup succeeds if stale PID and lock files name unrelated live processes, and does not kill those processes', async () => {
     const dir = sharedDir;
     const first = await start({ dir });

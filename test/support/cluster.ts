@@ -34,6 +34,7 @@ export class ClusterUnderTest {
   #output: string[] = [];
   #exited: Promise<number | null> = Promise.resolve(null);
   gatewayUrl = '';
+  databaseUrl = '';
 
   private constructor(firstPort: number) {
     this.firstPort = firstPort;
@@ -71,6 +72,7 @@ export class ClusterUnderTest {
         if (event.event !== 'ready') return;
         clearTimeout(timer);
         this.gatewayUrl = event.gateway_url as string;
+        this.databaseUrl = event.database_url as string;
         ready();
       });
       void this.#exited.then((code) =>

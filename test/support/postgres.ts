@@ -5,6 +5,7 @@ import { randomBytes } from 'node:crypto';
 import { chmodSync, mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'pg';
 import { removePrivatePostgres, startPrivatePostgres } from '../../src/dev/postgres/index.ts';
 import { migrate } from '../../src/store/migrations/index.ts';
@@ -73,18 +74,31 @@ export async function startDedicatedPostgres({ durable = false } = {}): Promise<
   };
 }
 
+/** Sends SIGKILL to a supervised private server, and waits until its successor accepts queries. */
+export async function killPostgres(connectionString: string): Promise<void> {
+  const serverPid = async (): Promise<number> => {
+    const [row] = await execute(connectionString, "SELECT pg_read_file('postmaster.pid') AS text");
+    return Number.parseInt(String(row?.text), 10);
+  };
+  const killed = await serverPid();
+  process.kill(killed, 'SIGKILL');
+  for (const endMs = Date.now() + 60_000; (await serverPid().catch(() => killed)) === killed; await sleep(50)) {
+    if (Date.now() > endMs) throw new Error('PostgreSQL was not restarted');
+  }
+}
+
 async function createDatabase(server: string, { migrated = true } = {}): Promise<string> {
   const name = `test_${randomBytes(6).toString('hex')}`;
   await execute(server, `CREATE DATABASE ${name} TEMPLATE ${migrated ? TEMPLATE : 'template0'}`);
   return withDatabase(server, name);
 }
 
-async function execute(connectionString: string, sql: string): Promise<void> {
+async function execute(connectionString: string, sql: string): Promise<Record<string, unknown>[]> {
   const client = new Client({ connectionString });
   client.on('error', () => {});
   await client.connect();
   try {
-    await client.query(sql);
+    return (await client.query(sql)).rows;
   } finally {
     await client.end();
   }

@@ -5,7 +5,7 @@
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ZkraftError } from '../../common/index.ts';
+import { isProcessAlive, ZkraftError } from '../../common/index.ts';
 import type { ProcessKind } from './plan.ts';
 
 export interface ClusterRecord {
@@ -63,27 +63,18 @@ export function readClusterRecord(dir: string): ClusterRecord | undefined {
  * must also contain `cluster up`.
  */
 export function isSupervisorRunning({ pid }: ClusterRecord): boolean {
-  if (!isAlive(pid)) return false;
+  if (!isProcessAlive(pid)) return false;
   const commandLine = commandLineOf(pid);
   return commandLine === '' || /\0cluster\0up(\0|$)/.test(commandLine);
-}
-
-function isAlive(pid: number): boolean {
-  try {
-    process.kill(pid, 0);
-    return true;
-  } catch (error) {
-    return (error as NodeJS.ErrnoException).code === 'EPERM';
-  }
 }
 
 /**
  * Returns the PIDs of recorded services that are still running. To guard against PID reuse, a process counts only if
  * its command line names the service's settings file. The result is therefore empty on systems without /proc.
  */
-export function orphansOf(record: ClusterRecord): number[] {
+function orphansOf(record: ClusterRecord): number[] {
   return record.processes.flatMap(({ pid, settingsFile }) =>
-    pid !== undefined && isAlive(pid) && commandLineOf(pid).includes(settingsFile) ? [pid] : [],
+    pid !== undefined && isProcessAlive(pid) && commandLineOf(pid).includes(settingsFile) ? [pid] : [],
   );
 }
 
@@ -213,22 +204,27 @@ export async function stopCluster(dir: string): Promise<number> {
   return Math.max(count, orphans.length);
 }
 
-async function stopAll(pids: readonly number[], deadlineMs: number): Promise<void> {
-  for (const pid of pids) terminate(pid);
-  while (pids.some(isAlive)) {
+/** Kills the services that outlived their supervisor. They cannot stop gracefully, because their database is gone. */
+export async function killOrphans(record: ClusterRecord): Promise<void> {
+  await stopAll(orphansOf(record), performance.now() + STOP_MS_MAX, 'SIGKILL');
+}
+
+async function stopAll(pids: readonly number[], deadlineMs: number, signal: NodeJS.Signals = 'SIGTERM'): Promise<void> {
+  for (const pid of pids) terminate(pid, signal);
+  while (pids.some(isProcessAlive)) {
     if (performance.now() > deadlineMs) {
       throw new ZkraftError(
         'request_timeout',
-        `process ${pids.find(isAlive)} did not stop within ${STOP_MS_MAX} ms after SIGTERM; stop it manually`,
+        `process ${pids.find(isProcessAlive)} did not stop within ${STOP_MS_MAX} ms after ${signal}; stop it manually`,
       );
     }
     await sleep(POLL_INTERVAL_MS);
   }
 }
 
-function terminate(pid: number): void {
+function terminate(pid: number, signal: NodeJS.Signals): void {
   try {
-    process.kill(pid, 'SIGTERM');
+    process.kill(pid, signal);
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ESRCH') return;
     throw new ZkraftError('cluster_failed', `cannot stop process ${pid}: ${(error as Error).message}`);

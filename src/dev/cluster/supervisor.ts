@@ -34,6 +34,11 @@ const STABLE_UPTIME_MS = 30_000;
 const EXIT_INVALID_INPUT = 2;
 
 export class SupervisedProcess {
+  #resolveReady: () => void = () => {};
+  /** Resolves when the process first prints its `ready` event. */
+  readonly ready = new Promise<void>((resolve) => {
+    this.#resolveReady = resolve;
+  });
   readonly #options: SupervisedProcessOptions;
   readonly #stop = new AbortController();
   #child: ChildProcess | undefined;
@@ -51,20 +56,20 @@ export class SupervisedProcess {
   }
 
   /**
-   * Starts the process and waits until it prints its `ready` event. Rejects with `cluster_failed` if the process exits
-   * first, the wait times out or `stop()` is called.
+   * Starts the process and waits until it prints its `started` or `ready` event. Rejects with `cluster_failed` if the
+   * process exits first, the wait times out or `stop()` is called.
    */
   async start(): Promise<void> {
     const { name, logFile } = this.#options;
     const rotationTimer = setInterval(() => void rotateLog(logFile), LOG_ROTATION_INTERVAL_MS);
     rotationTimer.unref();
     this.#stop.signal.addEventListener('abort', () => clearInterval(rotationTimer), { once: true });
-    const { ready, exited } = this.#spawn();
+    const { started, exited } = this.#spawn();
     const stopped = new Promise<false>((resolve) => {
       this.#stop.signal.addEventListener('abort', () => resolve(false), { once: true });
     });
     const isReady = await Promise.race([
-      ready.then(() => true),
+      started.then(() => true),
       exited.then(() => false),
       stopped,
       timeout(READY_MS_MAX),
@@ -126,7 +131,7 @@ export class SupervisedProcess {
     }
   }
 
-  #spawn(): { readonly ready: Promise<void>; readonly exited: Promise<number | null> } {
+  #spawn(): { readonly started: Promise<void>; readonly exited: Promise<number | null> } {
     const { command, args, env, logFile } = this.#options;
     const log = openSync(logFile, 'a', 0o600);
     try {
@@ -140,15 +145,17 @@ export class SupervisedProcess {
       child.once('exit', (code) => resolve(code));
       child.once('error', () => resolve(null));
     });
-    const ready = new Promise<void>((resolve) => {
+    const started = new Promise<void>((resolve) => {
       if (child.stdout === null) return;
       createInterface({ input: child.stdout }).on('line', (line) => {
-        if (line.startsWith('{') && line.includes('"event":"ready"')) resolve();
+        const event = /^\{.*"event":"(started|ready)"/.exec(line)?.[1];
+        if (event !== undefined) resolve();
+        if (event === 'ready') this.#resolveReady();
       });
     });
     this.#exited = exited;
     if (child.pid !== undefined) this.#options.onSpawn(child.pid);
-    return { ready, exited };
+    return { started, exited };
   }
 }
 

@@ -12,12 +12,19 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { parse, stringify } from 'yaml';
 import { isPortFree, type Logger, makeDirectory, ZkraftError } from '../../common/index.ts';
 import { envOf, SETTING_KEYS } from '../../config/index.ts';
-import { ServiceGroup } from '../../launch/lifecycle.ts';
+import { ServiceGroup, waitForWorkers } from '../../launch/lifecycle.ts';
 import { migrate } from '../../store/index.ts';
 import { checkDataFormat, encryptionKeyFile, openStoreWithKeyFile, publishKeys } from '../data-directory.ts';
 import { startPrivatePostgres } from '../postgres/index.ts';
 import { ensureCertificates } from './certificates.ts';
-import { isSupervisorRunning, orphansOf, raftStates, readClusterRecord, removeRecord, writeRecord } from './control.ts';
+import {
+  isSupervisorRunning,
+  killOrphans,
+  raftStates,
+  readClusterRecord,
+  removeRecord,
+  writeRecord,
+} from './control.ts';
 import { type ClusterTopology, type PlannedProcess, type ProcessKind, planCluster } from './plan.ts';
 import { SupervisedProcess, setNiceness } from './supervisor.ts';
 
@@ -45,7 +52,7 @@ export interface RunningCluster {
   readonly pidOf: (name: string) => number | undefined;
   /** Sends SIGKILL to the named process, which is then restarted. */
   readonly kill: (name: string) => void;
-  /** A promise that rejects when PostgreSQL exits. */
+  /** A promise that rejects when PostgreSQL cannot be restarted. */
   readonly done: Promise<never>;
   close(): Promise<void>;
 }
@@ -60,8 +67,8 @@ const PROCESSES_STOP_MS = PROCESS_STOP_MS + 5_000;
 const POLL_INTERVAL_MS = 100;
 
 /**
- * Starts the cluster and waits until all coordinators are voters. Rejects with `already_running`, `port_in_use`,
- * `config_invalid`, `cluster_failed` or `postgres_failed`.
+ * Starts the cluster and waits until all coordinators are voters and all workers are ready. Rejects with
+ * `already_running`, `port_in_use`, `config_invalid`, `cluster_failed` or `postgres_failed`.
  */
 export async function launchCluster(options: ClusterOptions): Promise<RunningCluster> {
   const { logger, signal, main } = options;
@@ -75,7 +82,7 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
     signal?.throwIfAborted();
     options.onProgress?.(fraction, stage);
   };
-  checkNotRunning(dir);
+  await clearPreviousRun(dir, logger);
   for (const { name, kind } of plan) if (kind === 'coordinator') checkDataFormat(dir, join(name, 'raft'), 'dir');
   try {
     checkRaftPortsUnchanged(dir, plan);
@@ -86,12 +93,12 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
     await writeSettings(dir, plan);
     step(0.02, 'starting PostgreSQL');
     const abortable = signal === undefined ? {} : { signal };
-    const postgres = await startPrivatePostgres({ dir: join(dir, 'postgres'), logger, ...abortable });
+    const postgres = await startPrivatePostgres({ dir: join(dir, 'postgres'), restart: true, logger, ...abortable });
     group.addClosable('postgres', () => postgres.stop());
     const done = postgres.exited.then((): never => {
       throw new ZkraftError(
         'postgres_failed',
-        `the private PostgreSQL server in ${dir} exited unexpectedly; restart the cluster`,
+        `the private PostgreSQL server in ${dir} keeps exiting; see postgres/postgres.log there`,
       );
     });
     done.catch(() => {});
@@ -164,6 +171,8 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
       plan.filter(({ kind }) => kind === 'coordinator').map(({ url }) => url),
       signal,
     );
+    step(0.98, 'loading the proving keys');
+    await waitForWorkers(Promise.all(processes.map((child) => child.ready)), logger, signal);
     step(1, 'ready');
     return {
       dir,
@@ -229,15 +238,18 @@ const memoryTuning = (): NodeJS.ProcessEnv => ({
 const settingsFile = (dir: string, name: string): string => join(dir, 'config', `${name}.yaml`);
 const logFile = (dir: string, name: string): string => join(dir, 'logs', `${name}.log`);
 
-function checkNotRunning(dir: string): void {
+/** Rejects with `already_running` if a supervisor uses `dir`. Kills any services that a killed supervisor left. */
+async function clearPreviousRun(dir: string, logger: Logger): Promise<void> {
   const last = readClusterRecord(dir);
   if (last === undefined) return;
-  if (isSupervisorRunning(last) || orphansOf(last).length > 0) {
+  if (isSupervisorRunning(last)) {
     throw new ZkraftError(
       'already_running',
       `a cluster is already running in ${dir}; stop it with zkraft cluster down`,
     );
   }
+  logger.warn({ dir }, 'the previous cluster was not shut down; stopping its remaining processes');
+  await killOrphans(last);
 }
 
 async function createDirectories(dir: string): Promise<void> {

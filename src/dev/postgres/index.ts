@@ -16,7 +16,13 @@ import {
   writeLayoutRecord,
 } from './layout.ts';
 import { stopOrphanedServer } from './orphans.ts';
-import { connectionString, initializeCluster, type ServerOptions, startServer } from './server-process.ts';
+import {
+  connectionString,
+  initializeCluster,
+  type ServerOptions,
+  startServer,
+  startSupervisedServer,
+} from './server-process.ts';
 
 export { binDirectories, downloadPath } from './binaries.ts';
 
@@ -33,6 +39,8 @@ export interface PrivatePostgresOptions {
   readonly signal?: AbortSignal;
   /** Whether to use fsync. Defaults to true. Without fsync, a machine crash can destroy all data. */
   readonly durable?: boolean;
+  /** Whether to restart the server if it exits. The connection string stays the same. Defaults to false. */
+  readonly restart?: boolean;
   /**
    * Directory of the PostgreSQL binaries. By default, zkraft uses the binaries from `npm run postgres` and falls back
    * to those installed on the system.
@@ -52,7 +60,10 @@ export interface PrivatePostgres {
   readonly serverDir: string;
   /** Server version, such as 18.6. */
   readonly version: string;
-  /** Promise that resolves when the server stops or crashes. Awaiting the promise does not keep this process alive. */
+  /**
+   * Promise that resolves when the server has stopped or crashed and will not be restarted. Awaiting the promise does
+   * not keep this process alive.
+   */
   readonly exited: Promise<void>;
   /**
    * Requests a PostgreSQL fast shutdown, followed if necessary by an immediate shutdown and then SIGKILL. Resolves when
@@ -101,7 +112,9 @@ export async function startPrivatePostgres(options: PrivatePostgresOptions): Pro
     try {
       throwIfAborted(signal);
       if (major === undefined) await initializeCluster(serverOptions);
-      const server = await startServer(serverOptions);
+      const server = await (options.restart
+        ? startSupervisedServer(serverOptions, logger)
+        : startServer(serverOptions));
       logger.info(
         { dir, serverDir: layout.serverDir, version: binaries.version, pid: server.pid },
         'private PostgreSQL started',
@@ -114,7 +127,9 @@ export async function startPrivatePostgres(options: PrivatePostgresOptions): Pro
       };
       return {
         connectionString: connectionString(socketDir),
-        pid: server.pid,
+        get pid() {
+          return server.pid;
+        },
         dir,
         serverDir: layout.serverDir,
         version: binaries.version,

@@ -21,7 +21,7 @@ import {
 import { basename, dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'pg';
-import { ZkraftError } from '../../common/index.ts';
+import { backoffMs, type Logger, ZkraftError } from '../../common/index.ts';
 import { type Account, spawnIdentity, USE_EXTERNAL_SERVER } from './account.ts';
 import type { Binaries } from './binaries.ts';
 import { stopOrphanedServer } from './orphans.ts';
@@ -36,6 +36,9 @@ const STOP_FAST_MS = 5_000;
 const STOP_IMMEDIATE_MS = 3_000;
 const LOG_TAIL_BYTES = 2_000;
 const LOG_BYTES_MAX = 8 * 1024 * 1024;
+const RESTARTS_MAX = 8;
+const RESTART_BACKOFF = { initialMs: 50, capMs: 2_000 };
+const STABLE_UPTIME_MS = 10_000;
 
 /**
  * Server settings. By default, fsync, full_page_writes and synchronous_commit are all on, so that accepted tasks
@@ -146,6 +149,9 @@ function signalGroup(pid: number, signal: NodeJS.Signals): void {
  * `cancelled`.
  */
 export async function startServer(options: ServerOptions): Promise<ServerProcess> {
+  // Remove the socket's lock file. It may name a killed server that is still a zombie, or a reused PID, and PostgreSQL
+  // would mistake either for a running server. The caller has stopped any real one.
+  rmSync(join(options.socketDir, `.s.PGSQL.${PORT}.lock`), { force: true });
   const log = openLog(options.logFile);
   const settings = {
     ...SETTINGS,
@@ -188,6 +194,45 @@ export async function startServer(options: ServerOptions): Promise<ServerProcess
     throw error;
   }
   return { pid, exited, stop };
+}
+
+/**
+ * Starts the server, and starts it again on the same socket whenever it exits. `exited` resolves after `stop`, or
+ * after `RESTARTS_MAX` restarts that each failed or were followed by another exit within `STABLE_UPTIME_MS`.
+ */
+export async function startSupervisedServer(options: ServerOptions, logger: Logger): Promise<ServerProcess> {
+  let server = await startServer(options);
+  const stopping = new AbortController();
+  const { signal } = stopping;
+  const supervise = async (): Promise<void> => {
+    for (let restarts = 0; ; restarts += 1) {
+      const startedMs = performance.now();
+      await server.exited;
+      if (performance.now() - startedMs > STABLE_UPTIME_MS) restarts = 0;
+      if (signal.aborted || restarts >= RESTARTS_MAX) return;
+      logger.warn({ log: options.logFile }, 'the private PostgreSQL server is not running; restarting it');
+      try {
+        await server.stop();
+        await sleep(backoffMs(restarts, RESTART_BACKOFF), undefined, { signal });
+        server = await startServer({ ...options, signal });
+        if (signal.aborted) await server.stop();
+      } catch (error) {
+        if (!signal.aborted) logger.error({ err: error }, 'could not restart the private PostgreSQL server');
+      }
+    }
+  };
+  const exited = supervise();
+  return {
+    get pid() {
+      return server.pid;
+    },
+    exited,
+    stop: async () => {
+      stopping.abort();
+      await server.stop();
+      await exited;
+    },
+  };
 }
 
 function childOptions(options: ServerOptions, log: number) {
