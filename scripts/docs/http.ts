@@ -47,6 +47,7 @@ async function openApi(): Promise<{ paths: Record<string, Record<string, Operati
     artifacts: absent,
     trees: absent,
     uploads: absent,
+    notifications: absent,
     hasher: absent,
     authentication: { mode: 'none' },
     logger: silentLogger,

@@ -9,6 +9,7 @@ import { cluster } from './commands/cluster.ts';
 import { coordinator } from './commands/coordinator.ts';
 import { dev } from './commands/dev.ts';
 import { encryption } from './commands/encryption.ts';
+import { events } from './commands/events.ts';
 import { gateway } from './commands/gateway.ts';
 import { gpu } from './commands/gpu.ts';
 import { info } from './commands/info.ts';
@@ -25,6 +26,7 @@ import { top } from './commands/top.ts';
 import { tree } from './commands/tree.ts';
 import { trees } from './commands/trees.ts';
 import { verify } from './commands/verify.ts';
+import { webhooks } from './commands/webhooks.ts';
 import { worker } from './commands/worker.ts';
 import { workers } from './commands/workers.ts';
 import { createParser } from './parser.ts';
@@ -49,6 +51,8 @@ const COMMANDS = [
   calldata,
   status,
   tasks,
+  events,
+  webhooks,
   workers,
   raft,
   top,

@@ -9,6 +9,7 @@
 import { backoffMs, formatDurationMs, ZkraftError } from '../common/core.ts';
 import { createCircuitClient } from './circuits.ts';
 import { createMonitoringClient } from './monitoring.ts';
+import { createNotificationClient } from './notifications.ts';
 import { callOptions, cancelled, pause, Transport, timeoutSignal, withQuery } from './transport.ts';
 import { createTreeClient } from './trees.ts';
 import type {
@@ -204,6 +205,7 @@ export function createClientWith(options: ClientOptions, files: FileAccess): Cli
     ...createTreeClient(transport),
     ...createCircuitClient(transport, files),
     ...createMonitoringClient(transport),
+    ...createNotificationClient(transport),
     submitMerkleTask: submitMerkle,
     submitMerkleBatch: submitMerkle,
     submitProof: async (request, call) =>

@@ -142,12 +142,12 @@ export class Transport {
     }
   }
 
-  /** Yields a response body of any size. The client's timeout applies to each chunk instead of the whole response. */
-  async *download(path: string, options: CallOptions): AsyncGenerator<Uint8Array, void> {
+  /** Yields a response body of any size. The timeout applies to each chunk instead of the whole response. */
+  async *download(path: string, options: CallOptions, timeoutMs = this.timeoutMs): AsyncGenerator<Uint8Array, void> {
     const stop = new AbortController();
     const signal = options.signal === undefined ? stop.signal : AbortSignal.any([options.signal, stop.signal]);
     const withTimeout = <T>(step: Promise<T>): Promise<T> => {
-      const timer = setTimeout(() => stop.abort(), timerMs(this.timeoutMs));
+      const timer = setTimeout(() => stop.abort(), timerMs(timeoutMs));
       return step.finally(() => clearTimeout(timer));
     };
     try {

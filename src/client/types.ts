@@ -5,7 +5,7 @@
  * Requests accept field elements as decimal strings, 0x-prefixed hexadecimal strings or bigints. Responses use decimal
  * strings. Timestamps are RFC 3339 in UTC.
  */
-import type { Calldata, Groth16Proof, VerificationKey } from '../common/core.ts';
+import type { Calldata, Groth16Proof, VerificationKey, ZkraftError } from '../common/core.ts';
 
 export type { Calldata, Groth16Proof, VerificationKey };
 export type TaskStatus = 'pending' | 'assigned' | 'in_progress' | 'completed' | 'failed' | 'cancelled';
@@ -396,6 +396,136 @@ export interface MonitoringClient {
   drainWorker(workerId: string, options?: CallOptions): Promise<void>;
   /** Requests that the leader lift a drain or quarantine, in the same way as `drainWorker`. */
   releaseWorker(workerId: string, options?: CallOptions): Promise<void>;
+}
+
+/** The subject of an event is a single task, a whole batch or one item of a batch. */
+export type EventType = `${'task' | 'batch' | 'item'}.${'completed' | 'failed' | 'cancelled'}`;
+
+/** The end of a task, batch or item. It contains no proof: use `getTask` or `batchResults`. */
+export interface TaskEvent {
+  /** Opaque position in the stream. Pass it as `after` to resume. */
+  readonly id: string;
+  readonly type: EventType;
+  readonly timestamp: string;
+  /** ID of the task or item. For a `batch.*` event, the ID of the batch. */
+  readonly taskId: string;
+  readonly status: 'completed' | 'failed' | 'cancelled';
+  readonly circuitId: string;
+  /** For an item, its batch and its zero-based position in that batch. */
+  readonly batchId: string | undefined;
+  readonly position: number | undefined;
+  /** Error code of a task or item that ended without a proof. */
+  readonly code: string | undefined;
+  /** The event as the gateway sent it. */
+  readonly raw: Readonly<Record<string, unknown>>;
+}
+
+export interface EventOptions extends Pick<CallOptions, 'signal'> {
+  /** ID of the last event that the caller has processed. By default, the stream starts with the next event. */
+  readonly after?: string | undefined;
+  /** The event types to receive. Default: all. */
+  readonly types?: readonly EventType[] | undefined;
+  /** Maximum number of consecutive reconnections. Default: unlimited. */
+  readonly retriesMax?: number;
+  /**
+   * Callback for each successful connection. The stream yields every event after `position`, so state that the caller
+   * reads from now on misses no change.
+   */
+  readonly onOpen?: (position: string) => void;
+  /** Callback before each reconnection. If it throws, the stream ends with that error. */
+  readonly onDisconnect?: (error: ZkraftError) => void;
+}
+
+export interface WebhookSettings {
+  /** The endpoint: an HTTP(S) URL without credentials. */
+  readonly url: string;
+  /** Default: all `task.*` and `batch.*` types. */
+  readonly eventTypes?: readonly EventType[] | undefined;
+  readonly description?: string | undefined;
+  /** Default true. Events that occur while a webhook is disabled are never delivered to it. */
+  readonly enabled?: boolean | undefined;
+  /** Signing secret: `whsec_` followed by 24 to 64 bytes in base64. By default, the gateway generates one. */
+  readonly secret?: string | undefined;
+}
+
+export type WebhookChanges = { readonly [Field in keyof WebhookSettings]?: WebhookSettings[Field] | undefined };
+
+export interface Webhook {
+  readonly webhookId: string;
+  readonly url: string;
+  readonly eventTypes: readonly EventType[];
+  readonly description: string;
+  readonly enabled: boolean;
+  /** After a rotation, the time until which requests are also signed with the previous secret. */
+  readonly previousSecretExpiresAt: string | undefined;
+  readonly createdAt: string;
+  readonly raw: Readonly<Record<string, unknown>>;
+}
+
+export interface WebhookWithSecret extends Webhook {
+  readonly secret: string;
+}
+
+/** One message for one webhook, with its attempts. */
+export interface Delivery {
+  /** The value of the `webhook-id` header in every attempt. */
+  readonly deliveryId: string;
+  readonly webhookId: string;
+  readonly status: 'pending' | 'succeeded' | 'failed';
+  /** The request body. */
+  readonly event: { readonly type: EventType | 'webhook.test'; readonly data: Readonly<Record<string, unknown>> };
+  readonly attemptCount: number;
+  /** The latest 40 attempts, oldest first. An attempt without `error` succeeded. */
+  readonly attempts: readonly {
+    readonly at: string;
+    readonly durationMs: number;
+    readonly httpStatus: number | undefined;
+    readonly error: string | undefined;
+  }[];
+  readonly nextAttemptAt: string | undefined;
+  readonly createdAt: string;
+  readonly raw: Readonly<Record<string, unknown>>;
+}
+
+export interface DeliveryPage {
+  /** Deliveries, newest first. */
+  readonly deliveries: readonly Delivery[];
+  readonly nextCursor: string | undefined;
+}
+
+/** The event stream, which needs the `read` scope, and webhooks, which need the `webhooks` scope. */
+export interface NotificationClient {
+  /**
+   * Yields the caller's events in order, each once, until `signal` aborts (`cancelled`) or the caller leaves the loop.
+   * Reconnects and resumes after a connection failure or an outage. Rejects with `events_expired` if the gateway can no
+   * longer resume at the stream's position, and with `unauthenticated` if the API key is revoked.
+   */
+  events(options?: EventOptions): AsyncGenerator<TaskEvent, void>;
+  /**
+   * Creates a webhook for the events from now on. Requests follow the Standard Webhooks specification. No other method
+   * returns this secret. Rejects with `storage_quota_exceeded` if the caller has too many webhooks.
+   */
+  createWebhook(
+    settings: WebhookSettings & { readonly idempotencyKey?: string },
+    options?: CallOptions,
+  ): Promise<WebhookWithSecret>;
+  /** Lists all the caller's webhooks, oldest first. */
+  webhooks(options?: CallOptions): Promise<Webhook[]>;
+  getWebhook(webhookId: string, options?: CallOptions): Promise<Webhook>;
+  /** Changes the given fields. Pending deliveries use the new URL and secret. */
+  updateWebhook(webhookId: string, changes: WebhookChanges, options?: CallOptions): Promise<Webhook>;
+  /** Sets a new random secret. For 24 hours, requests are signed with both the new and the previous secret. */
+  rotateWebhookSecret(webhookId: string, options?: CallOptions): Promise<WebhookWithSecret>;
+  /** Deletes a webhook. Its pending deliveries are not sent. */
+  deleteWebhook(webhookId: string, options?: CallOptions): Promise<void>;
+  /** Queues a message of type `webhook.test`. Rejects with `webhook_disabled` if the webhook is disabled. */
+  testWebhook(webhookId: string, options?: CallOptions): Promise<Delivery>;
+  webhookDeliveries(
+    webhookId: string,
+    options?: PageOptions & { readonly status?: Delivery['status'] | undefined },
+  ): Promise<DeliveryPage>;
+  /** Queues an immediate attempt, whatever the delivery's status. Rejects with `delivery_not_found`. */
+  retryDelivery(webhookId: string, deliveryId: string, options?: CallOptions): Promise<Delivery>;
 }
 
 export type CircuitStatus = 'ready' | 'suspended' | 'retired';
@@ -805,7 +935,7 @@ export interface TreeClient {
 }
 
 /** A gateway client. Every method reports failure with a `ZkraftError`. */
-export interface Client extends TreeClient, CircuitClient, MonitoringClient {
+export interface Client extends TreeClient, CircuitClient, MonitoringClient, NotificationClient {
   /**
    * Submits a task to prove membership of one leaf. An identical request returns the existing task, unless `fresh` is
    * set or that task failed or was cancelled.

@@ -8,6 +8,8 @@ import type {
   Calldata,
   Circuit,
   CircuitStatus,
+  Delivery,
+  DeliveryPage,
   Fault,
   GatewayHealth,
   Groth16Proof,
@@ -19,6 +21,7 @@ import type {
   SubmissionPage,
   SubmittedTask,
   Task,
+  TaskEvent,
   TaskPage,
   TaskStatus,
   Tree,
@@ -27,6 +30,7 @@ import type {
   TreeVersion,
   TreeVersionPage,
   TrustedSetup,
+  Webhook,
 } from './types.ts';
 
 type Json = Readonly<Record<string, unknown>>;
@@ -128,6 +132,60 @@ export function checkInteger(value: number, field: string, min: number, max: num
   throw new ZkraftError('invalid_request', `${field} must be an integer from ${min} to ${max}, got ${value}`, {
     field,
   });
+}
+
+export function readEvent(body: Json): TaskEvent {
+  const data = object(body, 'data');
+  return {
+    id: text(body, 'id'),
+    type: text(body, 'type') as TaskEvent['type'],
+    timestamp: text(body, 'timestamp'),
+    taskId: text(data, 'task_id'),
+    status: text(data, 'status') as TaskEvent['status'],
+    circuitId: text(data, 'circuit_id'),
+    batchId: optionalText(data, 'batch_id'),
+    position: optionalNumber(data, 'position'),
+    code: optionalText(data, 'code'),
+    raw: body,
+  };
+}
+
+export function readWebhook(body: Json): Webhook {
+  return {
+    webhookId: text(body, 'webhook_id'),
+    url: text(body, 'url'),
+    eventTypes: list(body, 'event_types'),
+    description: text(body, 'description'),
+    enabled: body.enabled === true,
+    previousSecretExpiresAt: optionalText(body, 'previous_secret_expires_at'),
+    createdAt: text(body, 'created_at'),
+    raw: body,
+  };
+}
+
+export const readWebhooks = (body: Json): Webhook[] => list(body, 'webhooks').map(readWebhook);
+
+export function readDelivery(body: Json): Delivery {
+  return {
+    deliveryId: text(body, 'delivery_id'),
+    webhookId: text(body, 'webhook_id'),
+    status: text(body, 'status') as Delivery['status'],
+    event: object(body, 'event') as Delivery['event'],
+    attemptCount: number(body, 'attempt_count'),
+    attempts: list(body, 'attempts').map((attempt) => ({
+      at: text(attempt, 'at'),
+      durationMs: number(attempt, 'duration_ms'),
+      httpStatus: optionalNumber(attempt, 'http_status'),
+      error: optionalText(attempt, 'error'),
+    })),
+    nextAttemptAt: optionalText(body, 'next_attempt_at'),
+    createdAt: text(body, 'created_at'),
+    raw: body,
+  };
+}
+
+export function readDeliveries(body: Json): DeliveryPage {
+  return { deliveries: list(body, 'deliveries').map(readDelivery), nextCursor: optionalText(body, 'next_cursor') };
 }
 
 export function readTree(body: Json): Tree {

@@ -183,6 +183,16 @@ export const ERROR_TABLE = {
     4,
     'No usable keys are published for the required circuit. Run zkraft setup with --publish for the tree depth, or choose another depth.',
   ),
+  events_expired: row(
+    410,
+    'FAILED_PRECONDITION',
+    false,
+    2,
+    'The event stream cannot resume at this ID, because the event is older than events.retention or the database was restored. Open a new stream, then read the status of your unfinished tasks.',
+  ),
+  webhook_not_found: row(404, 'NOT_FOUND', false, 2, 'The webhook does not exist or belongs to another owner.'),
+  webhook_disabled: row(409, 'FAILED_PRECONDITION', false, 2, 'The webhook is disabled. Enable it first.'),
+  delivery_not_found: row(404, 'NOT_FOUND', false, 2, "The delivery is not in the webhook's delivery log."),
   tree_not_found: row(404, 'NOT_FOUND', false, 2, 'The tree does not exist or belongs to another owner.'),
   tree_version_not_found: row(
     404,
@@ -219,7 +229,7 @@ export const ERROR_TABLE = {
     'RESOURCE_EXHAUSTED',
     false,
     2,
-    'The request would exceed a per-owner limit on stored trees, uploads or circuits (such as trees.owner_bytes_max, trees.owner_trees_max or uploads.owner_bytes_max).',
+    'The request would exceed a per-owner limit on stored trees, uploads, circuits or webhooks (such as trees.owner_bytes_max, trees.owner_trees_max or uploads.owner_bytes_max).',
   ),
   route_not_found: row(
     404,

@@ -324,7 +324,7 @@ export const SETTINGS = {
   'server.long_polls_max': setting(
     count(1, 100_000),
     1000,
-    'Maximum number of concurrent long polls (requests with ?wait=) on one gateway. One client may use half of this limit, rounded up.',
+    'Maximum number of concurrent long polls (requests with ?wait=) and event streams on one gateway. One client may use half of this limit, rounded up.',
   ),
   'server.pending_tasks_max': setting(
     count(1_000, 100_000_000),
@@ -399,6 +399,39 @@ export const SETTINGS = {
     '5m',
     'Maximum time to receive one 8 MiB part of an upload, if longer than server.read_timeout.',
   ),
+
+  'events.retention': setting(
+    duration,
+    '24h',
+    'Time for which events are kept, so that an event stream can resume. Use the same value on every gateway.',
+  ),
+  'webhooks.allowed_private_addresses': setting(
+    list(),
+    [],
+    'Private, loopback or otherwise reserved IP addresses or CIDR ranges to which webhooks may send requests. Every owner can then reach them. Use the same value on every gateway.',
+  ),
+  'webhooks.owner_webhooks_max': setting(count(0, 100), 10, 'Maximum number of webhooks per owner.'),
+  'webhooks.concurrency': setting(
+    count(1, 256),
+    16,
+    'Maximum number of concurrent webhook requests from one gateway. One owner may use a quarter of this limit, rounded up.',
+  ),
+  'webhooks.timeout': setting(
+    duration,
+    '15s',
+    'Time limit for an endpoint to respond to a webhook request, at most 1h. Use the same value on every gateway.',
+  ),
+  'webhooks.retry_delay': setting(
+    duration,
+    '5s',
+    'Delay before the first retry of a webhook delivery, at least 100ms. The delay doubles with each retry up to 6h, and is randomly shortened by up to half.',
+  ),
+  'webhooks.retry_period': setting(
+    duration,
+    '72h',
+    'Time after which a webhook delivery that has not succeeded fails, at least 1m.',
+  ),
+  'webhooks.log_retention': setting(duration, '168h', 'Time for which a finished delivery stays in the delivery log.'),
 
   'trees.versions_kept': setting(
     count(1, 1_000_000_000),
@@ -502,7 +535,7 @@ export const SETTINGS = {
   ),
   'cors.allowed_headers': setting(
     list(),
-    ['Content-Type', 'Authorization', 'Idempotency-Key', 'X-Request-ID'],
+    ['Content-Type', 'Authorization', 'Idempotency-Key', 'Last-Event-ID', 'X-Request-ID'],
     'Headers allowed in cross-origin requests.',
   ),
 

@@ -50,7 +50,7 @@ export type KeyLookup = Pick<ApiKeyStore, 'findLive' | 'recordUse'>;
 /** Owner of all tasks when authentication is disabled. */
 export const ANONYMOUS_OWNER = 'anonymous';
 /** Scopes of anonymous clients and static keys. */
-const DEFAULT_SCOPES: readonly Scope[] = ['submit', 'read', 'cancel', 'trees', 'leaves', 'circuits'];
+const DEFAULT_SCOPES: readonly Scope[] = ['submit', 'read', 'cancel', 'trees', 'leaves', 'circuits', 'webhooks'];
 
 const BEARER = /^Bearer +([\x21-\x7e]{1,256})$/i;
 /** Format of the API keys stored in the database. A key in any other format is never looked up there. */

@@ -12,6 +12,7 @@ import { createAuthenticator } from './authentication.ts';
 import { Backlog } from './backlog.ts';
 import { addCircuitRoutes } from './circuit-routes.ts';
 import { Circuits } from './circuits.ts';
+import { addEventRoutes } from './event-routes.ts';
 import { LongPolls } from './long-polls.ts';
 import { runMaintenance } from './maintenance.ts';
 import { createGatewayMetrics, type GatewayMetrics, methodLabel } from './metrics.ts';
@@ -25,6 +26,8 @@ import { addTreeRoutes } from './tree-routes.ts';
 import { addUploadRoutes } from './upload-routes.ts';
 import { Validators } from './validators.ts';
 import { addAssetRoute } from './web.ts';
+import { WebhookDispatcher } from './webhook-dispatcher.ts';
+import { addWebhookRoutes } from './webhook-routes.ts';
 
 export interface Gateway extends AsyncDisposable {
   readonly port: number;
@@ -58,6 +61,7 @@ export async function startGateway(overrides: GatewayOptions): Promise<Gateway> 
     rateLimit: { ...DEFAULTS.rateLimit, ...overrides.rateLimit },
     treeLimits: { ...DEFAULTS.treeLimits, ...overrides.treeLimits },
     circuitLimits: { ...DEFAULTS.circuitLimits, ...overrides.circuitLimits },
+    notificationLimits: { ...DEFAULTS.notificationLimits, ...overrides.notificationLimits },
     cors: { ...DEFAULTS.cors, ...overrides.cors },
     metrics: { ...DEFAULTS.metrics, ...overrides.metrics },
   };
@@ -82,6 +86,8 @@ export async function startGateway(overrides: GatewayOptions): Promise<Gateway> 
   const isLocal = isPlainLoopback(options.host) && !options.trustProxy?.length;
   const circuits = new Circuits(options.artifacts, { allowsSingleParty: isLocal || options.allowSinglePartyKeys });
   const validators = new Validators({ ...options, metrics });
+  const { notifications, notificationLimits } = options;
+  const dispatcher = notifications && new WebhookDispatcher(notifications, notificationLimits, options.logger, metrics);
   const authenticator = createAuthenticator(options.authentication, options.logger);
 
   addRequestMetrics(app, metrics);
@@ -110,19 +116,23 @@ export async function startGateway(overrides: GatewayOptions): Promise<Gateway> 
       addMonitoringRoutes(api, options);
       addCircuitRoutes(api, { ...options, circuits });
       addRegistrationRoutes(api, { ...options, circuits, validators, longPolls, metrics });
+      if (notifications === undefined) return;
+      addEventRoutes(api, { ...options, ...notifications, authenticator, longPolls, metrics });
+      addWebhookRoutes(api, { ...notifications, ...notificationLimits, onCreated: () => dispatcher?.wake() });
     },
     { prefix: '/api/v1' },
   );
 
   let closed: Promise<void> | undefined;
   const close = (): Promise<void> => {
-    closed ??= Promise.all([app.close(), validators.close()]).then(() => {});
+    closed ??= Promise.all([app.close(), validators.close(), dispatcher?.close()]).then(() => {});
     return closed;
   };
   try {
     const { port, url } = await listenHttp(app, { host: options.host, port: options.port, portSetting: 'server.port' });
     options.logger.info({ url }, 'gateway listening');
     validators.start();
+    dispatcher?.start();
     void runMaintenance(
       {
         erase_inputs: () => options.tasks.eraseInputs(options.inputRetentionMs),
@@ -131,6 +141,10 @@ export async function startGateway(overrides: GatewayOptions): Promise<Gateway> 
         release_circuit_files: () => options.artifacts.circuits.releaseFiles(RETIRED_FILES_GRACE_MS),
         prune_registrations: () => options.artifacts.registrations.prune(REGISTRATION_RETENTION_MS),
         purge_trees: () => options.trees.purge(),
+        ...(notifications && {
+          prune_events: () => notifications.events.prune(notificationLimits.eventRetentionMs),
+          prune_deliveries: () => notifications.webhooks.prune(notificationLimits.logRetentionMs),
+        }),
       },
       { intervalMs: options.maintenanceIntervalMs, signal: app.closing, logger: options.logger, metrics },
     );
@@ -171,6 +185,7 @@ function addRequestMetrics(app: HttpServer, metrics: GatewayMetrics): void {
     metrics.requests.inc({ route, method, status: `${Math.floor(reply.statusCode / 100)}xx` });
     const query: unknown = request.query;
     const isLongPoll = typeof query === 'object' && query !== null && 'wait' in query;
-    if (!isLongPoll) metrics.durations.observe({ route, method }, reply.elapsedTime / 1_000);
+    if (!isLongPoll && route !== '/api/v1/events')
+      metrics.durations.observe({ route, method }, reply.elapsedTime / 1_000);
   });
 }

@@ -9,7 +9,7 @@ export function createGatewayMetrics(registry: Registry, openLongPolls: () => nu
   const registers = [registry];
   new Gauge({
     name: 'gateway_long_polls_open',
-    help: 'Number of long polls (requests with ?wait=) currently waiting for a task, a batch or a circuit registration.',
+    help: 'Number of long polls (requests with ?wait=) currently waiting for a task, a batch or a circuit registration, plus open event streams.',
     registers,
     collect() {
       this.set(openLongPolls());
@@ -24,7 +24,7 @@ export function createGatewayMetrics(registry: Registry, openLongPolls: () => nu
     }),
     durations: new Histogram({
       name: 'gateway_http_request_duration_seconds',
-      help: 'HTTP request duration in seconds, excluding long polls (requests with ?wait=).',
+      help: 'HTTP request duration in seconds, excluding long polls (requests with ?wait=) and event streams.',
       labelNames: ['route', 'method'],
       buckets: [0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10],
       registers,
@@ -55,8 +55,19 @@ export function createGatewayMetrics(registry: Registry, openLongPolls: () => nu
     }),
     maintenanceFailures: new Counter({
       name: 'gateway_maintenance_failures_total',
-      help: 'Failed database cleanup steps, by operation: erase_inputs, prune_registrations, release_circuit_files, prune_versions or purge_trees.',
+      help: 'Failed database cleanup steps, by operation: erase_inputs, prune_registrations, release_circuit_files, prune_versions, purge_trees, prune_events, prune_deliveries or dispatch_webhooks.',
       labelNames: ['operation'],
+      registers,
+    }),
+    eventStreams: new Gauge({
+      name: 'gateway_event_streams_open',
+      help: 'Number of open Server-Sent Events streams.',
+      registers,
+    }),
+    webhookAttempts: new Counter({
+      name: 'gateway_webhook_attempts_total',
+      help: 'Webhook delivery attempts by outcome: succeeded, retried (failed, with a retry scheduled) or failed (no further retry).',
+      labelNames: ['outcome'],
       registers,
     }),
     rateLimited: new Counter({

@@ -7,6 +7,7 @@ import type {
   CircuitQuota,
   MonitoringStore,
   NetworkArtifacts,
+  NotificationStore,
   StoreHealth,
   TaskStore,
   TreeQuota,
@@ -36,6 +37,9 @@ export interface GatewayOptions {
   readonly treeLimits?: Partial<TreeLimits>;
   readonly uploads: UploadStore;
   readonly uploadLimits?: Partial<UploadLimits>;
+  /** Storage for events and webhooks. Without it, the gateway has neither their routes nor a webhook dispatcher. */
+  readonly notifications?: NotificationStore;
+  readonly notificationLimits?: Partial<NotificationLimits>;
   /** Interval between runs of the cleanup jobs, such as the removal of expired task inputs and tree versions. */
   readonly maintenanceIntervalMs?: number;
   readonly logger: Logger;
@@ -87,6 +91,23 @@ export interface UploadLimits {
   readonly partTimeoutMs: number;
 }
 
+export interface NotificationLimits {
+  readonly eventRetentionMs: number;
+  readonly ownerWebhooksMax: number;
+  /** Addresses or CIDR ranges that webhooks may reach although they are private or reserved. */
+  readonly allowedPrivateAddresses: readonly string[];
+  /** Maximum concurrent webhook requests from this gateway. */
+  readonly concurrency: number;
+  /** Time limit for one webhook request. */
+  readonly timeoutMs: number;
+  /** Maximum delay before a delivery's first retry. The delay doubles with each retry. */
+  readonly retryDelayMs: number;
+  /** Time after which a delivery that has not succeeded fails. */
+  readonly retryPeriodMs: number;
+  /** Time for which a finished delivery stays in the log. */
+  readonly logRetentionMs: number;
+}
+
 export interface RateLimitOptions {
   readonly enabled: boolean;
   readonly requestsPerSecond: number;
@@ -116,6 +137,16 @@ export const DEFAULTS = {
     uploadTimeoutMs: 300_000,
   },
   uploadLimits: { ownerBytesMax: 16 * 2 ** 30, partTimeoutMs: 300_000 },
+  notificationLimits: {
+    eventRetentionMs: 86_400_000,
+    ownerWebhooksMax: 10,
+    allowedPrivateAddresses: [],
+    concurrency: 16,
+    timeoutMs: 15_000,
+    retryDelayMs: 5_000,
+    retryPeriodMs: 72 * 3_600_000,
+    logRetentionMs: 168 * 3_600_000,
+  },
   circuitLimits: {
     ownerCircuitsMax: 100,
     ownerVersionsMax: 1_000,
@@ -132,7 +163,7 @@ export const DEFAULTS = {
     enabled: false,
     allowedOrigins: [],
     allowedMethods: ['GET', 'POST', 'PUT', 'PATCH', 'DELETE'],
-    allowedHeaders: ['Content-Type', 'Authorization', 'Idempotency-Key', 'X-Request-ID'],
+    allowedHeaders: ['Content-Type', 'Authorization', 'Idempotency-Key', 'Last-Event-ID', 'X-Request-ID'],
   },
   readTimeoutMs: 30_000,
   writeTimeoutMs: 30_000,

@@ -41,6 +41,17 @@ export async function launchGateway(
       ownerBytesMax: config.get('uploads.owner_bytes_max'),
       partTimeoutMs: config.ms('uploads.part_timeout'),
     },
+    notifications: dependencies.store.notifications,
+    notificationLimits: {
+      eventRetentionMs: config.ms('events.retention'),
+      ownerWebhooksMax: config.get('webhooks.owner_webhooks_max'),
+      allowedPrivateAddresses: config.get('webhooks.allowed_private_addresses'),
+      concurrency: config.get('webhooks.concurrency'),
+      timeoutMs: Math.min(3_600_000, config.ms('webhooks.timeout')),
+      retryDelayMs: Math.max(100, config.ms('webhooks.retry_delay')),
+      retryPeriodMs: Math.max(60_000, config.ms('webhooks.retry_period')),
+      logRetentionMs: config.ms('webhooks.log_retention'),
+    },
     circuitLimits: {
       ownerCircuitsMax: config.get('circuits.owner_circuits_max'),
       ownerVersionsMax: config.get('circuits.owner_versions_max'),

@@ -13,6 +13,9 @@ import { Database, type PoolLimits } from './database.ts';
 import { Keyring } from './encryption.ts';
 import { Listener } from './listener.ts';
 import { PgMonitoringStore } from './monitoring.ts';
+import { PgEventStore } from './notifications/events.ts';
+import { DeliveryQueue } from './notifications/queue.ts';
+import { PgWebhookStore } from './notifications/webhooks.ts';
 import { PgSchedulingStore, PROJECTION_SESSION } from './scheduling.ts';
 import { PgTaskControl, PgTaskHistory } from './task-control.ts';
 import { PgTaskInputs } from './task-inputs.ts';
@@ -25,6 +28,7 @@ import type {
   BatchStore,
   MonitoringStore,
   NetworkArtifacts,
+  NotificationStore,
   OperatorStore,
   SchedulingStore,
   StoreHealth,
@@ -42,7 +46,7 @@ export interface StoreOptions extends DatabaseOptions {
   /**
    * Maximum connections in the pool. Default 25. Outside the pool, the store uses one connection for notifications. A
    * leader uses two more connections: one for reading ready tasks and one for writing task changes. A gateway uses up
-   * to five more connections for changing trees.
+   * to five more connections for changing trees, and up to four for the webhook queue.
    */
   readonly maxConnections?: number;
   /** Number of connections kept open when idle. Default 5. */
@@ -74,6 +78,7 @@ export interface Store extends TaskStore, BatchStore, SchedulingStore, OperatorS
   readonly trees: TreeStore;
   readonly keys: ApiKeyStore;
   readonly uploads: UploadStore;
+  readonly notifications: NotificationStore;
   readonly audit: AuditLog;
   readonly monitoring: MonitoringStore;
   readonly encryption: Pick<Keyring, 'status' | 'rotate'>;
@@ -147,6 +152,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   const blobs = new PgBlobStore(database, objects);
   const treeWriter = new Database(options, { ...limits, ...TREE_POOL_LIMITS }, logger);
   const circuits = new PgCircuitStore(database, blobs);
+  const deliveryQueue = new DeliveryQueue(database, options, logger);
   let closing: Promise<void> | undefined;
   return {
     insert: (task) => tasks.insert(task),
@@ -198,6 +204,10 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     trees: new PgTreeStore(database, treeWriter, keyring),
     keys: new PgApiKeyStore(database),
     uploads: new PgUploadStore(database, objects),
+    notifications: {
+      events: new PgEventStore(database, listener),
+      webhooks: new PgWebhookStore(database, keyring, deliveryQueue),
+    },
     audit: new PgAuditLog(database),
     monitoring,
     leaderStatus: monitoring,
@@ -206,6 +216,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
         waiters.close();
         bucket?.close();
         await listener.close();
+        await deliveryQueue.close();
         await treeWriter.close();
         await queue.close();
         await projection.close();

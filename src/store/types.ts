@@ -394,7 +394,7 @@ export interface StoreHealth {
  * API key permissions. `admin` implies all other scopes. No scope grants access to another owner's tasks, trees or
  * circuits.
  */
-export const SCOPES = ['submit', 'read', 'cancel', 'trees', 'leaves', 'circuits', 'admin'] as const;
+export const SCOPES = ['submit', 'read', 'cancel', 'trees', 'leaves', 'circuits', 'webhooks', 'admin'] as const;
 export type Scope = (typeof SCOPES)[number];
 
 /** Metadata of an API key. The key itself and its hash are not included. */
@@ -556,6 +556,7 @@ export interface BatchStore {
 
 export * from './circuits/types.ts';
 export * from './monitoring-types.ts';
+export * from './notifications/types.ts';
 export * from './trees/types.ts';
 
 /** Size of every part of an upload except the last. S3 requires at least 5 MiB per part and at most 10,000 parts. */

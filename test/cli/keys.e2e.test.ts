@@ -67,7 +67,7 @@ describe('zkraft keys', () => {
     assert.equal(created.code, 0, created.stderr);
     const key = created.stdout.split('\n')[0] as string;
     assert.match(key, /^zkr_/);
-    assert.match(created.stdout, /submit, read, cancel, trees, leaves, circuits; does not expire/);
+    assert.match(created.stdout, /submit, read, cancel, trees, leaves, circuits, webhooks; does not expire/);
     for (const args of [
       ['keys', 'ls'],
       ['keys', 'ls', '--json'],

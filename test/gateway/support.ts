@@ -276,6 +276,11 @@ const noUploads = new Proxy({} as GatewayOptions['uploads'], {
   get: () => () => Promise.reject(new ZkraftError('upload_not_found', 'upload not found')),
 });
 
+const noNotifications = {
+  events: { prune: async () => false },
+  webhooks: { isInUse: async () => false, prune: async () => false },
+} as unknown as NonNullable<GatewayOptions['notifications']>;
+
 /** Computes a path in a tree of depth 8 with third-party libraries. */
 export async function referencePath(leaves: readonly string[], leafIndex: number): Promise<MerklePath> {
   const { ReferenceTree } = await import('../support/reference-trees.ts');
@@ -305,6 +310,7 @@ export async function testGateway(options: Partial<GatewayOptions> = {}): Promis
     artifacts: memoryArtifacts(),
     trees: noTrees,
     uploads: noUploads,
+    notifications: noNotifications,
     hasher,
     maintenanceIntervalMs: HOUR_MS,
     logger: silentLogger,

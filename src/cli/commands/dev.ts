@@ -11,6 +11,8 @@ const SECTIONS = [
   'trees',
   's3',
   'uploads',
+  'events',
+  'webhooks',
   'circuits',
   'coordinator',
   'worker',

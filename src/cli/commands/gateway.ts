@@ -13,6 +13,8 @@ export const gateway = serviceCommand({
     'encryption',
     's3',
     'uploads',
+    'events',
+    'webhooks',
     'circuits',
     'rate_limit',
     'cors',

@@ -33,7 +33,7 @@ export const keys: CommandModule<object, Args> = {
         type: 'string',
         requiresArg: true,
         describe:
-          'For create: comma-separated scopes from submit, read, cancel, trees (change trees), leaves (read leaves and paths), circuits (register circuits) and admin [default: all except admin]',
+          'For create: comma-separated scopes from submit, read, cancel, trees (change trees), leaves (read leaves and paths), circuits (register circuits), webhooks (manage webhooks) and admin [default: all except admin]',
       })
       .option('expires', {
         type: 'string',
@@ -83,7 +83,9 @@ async function requestOf({ action, key, name, scopes, expires }: Args): Promise<
   const expiresInMs = expires === undefined ? undefined : (daysMs(expires) ?? parseDurationMs(expires, 'expires'));
   const newKey = {
     name: name ?? missing('--name', 'create --name acme'),
-    scopes: (scopes ?? 'submit,read,cancel,trees,leaves,circuits').split(',').map((scope) => scope.trim() as Scope),
+    scopes: (scopes ?? 'submit,read,cancel,trees,leaves,circuits,webhooks')
+      .split(',')
+      .map((scope) => scope.trim() as Scope),
     ...(expiresInMs === undefined ? {} : { expiresInMs }),
   };
   return (store, terminal) => create(store, terminal, newKey);

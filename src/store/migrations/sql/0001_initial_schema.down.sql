@@ -8,6 +8,10 @@ DROP TABLE queue_samples;
 DROP TABLE task_statistics;
 DROP TABLE worker_requests;
 DROP TABLE cluster_status;
+DROP SCHEMA IF EXISTS zkraft_queue CASCADE;
+DROP TABLE webhook_deliveries;
+DROP TABLE webhooks;
+DROP TABLE events;
 DROP TABLE cluster;
 DROP TABLE idempotency_keys;
 DROP TABLE task_events;
@@ -25,6 +29,7 @@ DROP TABLE blob_objects;
 DROP TABLE data_keys;
 
 DROP FUNCTION zkraft_reject_audit_update();
+DROP FUNCTION zkraft_add_events();
 DROP FUNCTION zkraft_count_finished_item();
 DROP FUNCTION zkraft_notify_cancel();
 DROP FUNCTION zkraft_finish_task();

@@ -447,6 +447,94 @@ CREATE TRIGGER tasks_item_done AFTER UPDATE OF status ON tasks FOR EACH ROW
   WHEN (NEW.batch_id IS NOT NULL AND NEW.status IN ('completed', 'failed', 'cancelled') AND OLD.status <> NEW.status)
   EXECUTE FUNCTION zkraft_count_finished_item();
 
+-- Notifications: each owner's events, and the webhooks that receive them. The delivery queue has its own schema,
+-- zkraft_queue, which a gateway installs with the first webhook.
+
+CREATE TABLE events (
+  owner text NOT NULL,
+  -- Numbers the owner's events from 1, without gaps.
+  seq bigint NOT NULL,
+  created_at timestamptz NOT NULL DEFAULT now(),
+  -- task, batch or item. For a batch, task_id is the batch's ID. Not a foreign key: an event can outlive its task.
+  subject text NOT NULL,
+  status text NOT NULL,
+  task_id uuid NOT NULL,
+  circuit_id text NOT NULL,
+  batch_id uuid,
+  position integer,
+  error_code text,
+  PRIMARY KEY (owner, seq)
+);
+CREATE INDEX events_created_at_idx ON events (created_at);
+
+-- Adds an event for each task and batch that a statement has finished. A terminal row cannot be updated, so every
+-- terminal row in "changed" is new. Row triggers run first, so the batches are up to date.
+--
+-- An event is numbered from its predecessor, which must therefore be committed: readers see events in the order of
+-- their numbers. A sequence would not guarantee that. The lock on the cluster row serializes the writers.
+CREATE FUNCTION zkraft_add_events() RETURNS trigger LANGUAGE plpgsql AS $$
+DECLARE
+  owners bigint;
+BEGIN
+  IF NOT EXISTS (SELECT FROM changed WHERE status IN ('completed', 'failed', 'cancelled')) THEN
+    RETURN NULL;
+  END IF;
+  WITH added AS (
+    INSERT INTO events (owner, seq, subject, status, task_id, circuit_id, batch_id, position, error_code)
+    SELECT owner,
+      coalesce((SELECT seq FROM events WHERE events.owner = ended.owner ORDER BY seq DESC LIMIT 1), 0)
+        + row_number() OVER (PARTITION BY owner ORDER BY fence_index NULLS LAST, position, id),
+      subject, status, id, circuit_id, batch_id, position, error_code
+    FROM (
+      SELECT owner, fence_index, CASE WHEN batch_id IS NULL THEN 'task' ELSE 'item' END AS subject, status, id,
+        circuit_id, batch_id, position, error_code
+      FROM changed WHERE status IN ('completed', 'failed', 'cancelled')
+      UNION ALL
+      SELECT owner, NULL, 'batch', status, id, circuit_id, NULL, NULL, NULL FROM batches
+      WHERE id = ANY (ARRAY(SELECT batch_id FROM changed WHERE status IN ('completed', 'failed', 'cancelled')))
+        AND status <> 'open'
+    ) AS ended
+    RETURNING owner
+  )
+  SELECT count(pg_notify('zkraft_event', owner)) INTO owners FROM (SELECT DISTINCT owner FROM added) AS notified;
+  RETURN NULL;
+END $$;
+CREATE TRIGGER tasks_add_events AFTER UPDATE ON tasks REFERENCING NEW TABLE AS changed
+  FOR EACH STATEMENT EXECUTE FUNCTION zkraft_add_events();
+
+CREATE TABLE webhooks (
+  id uuid PRIMARY KEY,
+  owner text NOT NULL CHECK (char_length(owner) BETWEEN 1 AND 256),
+  -- The URL and the signing secrets, encrypted with the task key.
+  endpoint bytea NOT NULL,
+  event_types text[] NOT NULL,
+  description text NOT NULL,
+  enabled boolean NOT NULL,
+  -- The last of the owner's events for which deliveries have been created.
+  event_seq bigint NOT NULL,
+  created_at timestamptz(3) NOT NULL DEFAULT now()
+);
+CREATE INDEX webhooks_owner_idx ON webhooks (owner);
+
+CREATE TABLE webhook_deliveries (
+  id uuid PRIMARY KEY,
+  seq bigint GENERATED ALWAYS AS IDENTITY,
+  -- Not a foreign key, so that deleting a webhook is fast. Its deliveries expire like all others.
+  webhook_id uuid NOT NULL,
+  body text NOT NULL,
+  status text NOT NULL DEFAULT 'pending' CHECK (status IN ('pending', 'succeeded', 'failed')),
+  attempt_count integer NOT NULL DEFAULT 0,
+  attempts jsonb NOT NULL DEFAULT '[]',
+  created_at timestamptz(3) NOT NULL DEFAULT now(),
+  -- The start of the retry period.
+  queued_at timestamptz(3) NOT NULL DEFAULT now(),
+  next_attempt_at timestamptz(3) DEFAULT now(),
+  finished_at timestamptz(3)
+);
+CREATE INDEX webhook_deliveries_webhook_idx ON webhook_deliveries (webhook_id, seq);
+CREATE INDEX webhook_deliveries_unsuccessful_idx ON webhook_deliveries (status, webhook_id, seq) WHERE status <> 'succeeded';
+CREATE INDEX webhook_deliveries_finished_at_idx ON webhook_deliveries (finished_at) WHERE finished_at IS NOT NULL;
+
 -- API keys and the audit log.
 
 CREATE TABLE api_keys (
@@ -462,7 +550,7 @@ CREATE TABLE api_keys (
   last_used_at timestamptz(3),
   CONSTRAINT api_keys_scopes_check CHECK (
     cardinality(scopes) >= 1 AND array_position(scopes, NULL) IS NULL
-    AND scopes <@ ARRAY['submit', 'read', 'cancel', 'trees', 'leaves', 'circuits', 'admin']),
+    AND scopes <@ ARRAY['submit', 'read', 'cancel', 'trees', 'leaves', 'circuits', 'webhooks', 'admin']),
   CONSTRAINT api_keys_expiry_check CHECK (expires_at > created_at)
 );
 CREATE INDEX api_keys_created_at_idx ON api_keys (created_at, id);

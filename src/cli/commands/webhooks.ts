@@ -1,0 +1,198 @@
+/** `zkraft webhooks`: manages webhooks and reads their delivery logs. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Argv, CommandModule } from 'yargs';
+import type { Delivery, Webhook } from '../../client/index.ts';
+import { ZkraftError } from '../../common/index.ts';
+import { type GatewayContext, gatewayCommand, gatewayFlags, runWithClient } from '../gateway-calls.ts';
+import { JSON_OPTION, stringOption } from '../options.ts';
+import { type Terminal, table } from '../terminal.ts';
+import { eventTypesOf } from './events.ts';
+
+const TEST_POLL_MS = 250;
+const TEST_WAIT_MS = 60_000;
+
+const SETTINGS_OPTIONS = {
+  types: stringOption('Comma-separated event types [default for a new webhook: all task.* and batch.* types]'),
+  description: stringOption('A note about the webhook'),
+};
+
+const webhookArgument = (yargs: Argv<object>) =>
+  gatewayFlags(yargs).positional('webhook', { type: 'string', demandOption: true, describe: 'Webhook ID' });
+
+const add = gatewayCommand(
+  'add <endpoint>',
+  'Create a webhook and print its signing secret',
+  (yargs) =>
+    gatewayFlags(yargs)
+      .positional('endpoint', { type: 'string', demandOption: true, describe: 'URL that receives the events' })
+      .options(SETTINGS_OPTIONS)
+      .example('$0 webhooks add https://example.com/hooks/zkraft', 'Deliver the events of tasks and batches'),
+  async ({ endpoint, types, description }, { client, terminal, signal }) => {
+    const settings = { url: endpoint, eventTypes: eventTypesOf(types), description };
+    printWebhook(terminal, await client.createWebhook(settings, { signal }));
+  },
+);
+
+const ls = gatewayCommand(
+  'ls',
+  'List your webhooks',
+  (yargs) => gatewayFlags(yargs).example('$0 webhooks ls', 'List the IDs and URLs'),
+  async (_argv, { client, terminal, signal }) => {
+    const list = await client.webhooks({ signal });
+    terminal.result(
+      { success: true, webhooks: list.map(({ raw }) => raw) },
+      table(
+        ['WEBHOOK', 'STATE', 'URL', 'DESCRIPTION'],
+        list.map((webhook) => [webhook.webhookId, stateOf(webhook), webhook.url, webhook.description]),
+      ),
+    );
+  },
+);
+
+const show = gatewayCommand(
+  'show <webhook>',
+  'Show the settings of a webhook',
+  (yargs) => webhookArgument(yargs).example('$0 webhooks show ID --json', 'Print the webhook as JSON'),
+  async ({ webhook }, { client, terminal, signal }) =>
+    printWebhook(terminal, await client.getWebhook(webhook, { signal })),
+);
+
+const update = gatewayCommand(
+  'update <webhook>',
+  'Change, disable or enable a webhook',
+  (yargs) =>
+    webhookArgument(yargs)
+      .option('endpoint', stringOption('URL that receives the events'))
+      .options(SETTINGS_OPTIONS)
+      .option('enabled', { type: 'boolean', describe: 'Enable the webhook; --no-enabled disables it' })
+      .example('$0 webhooks update ID --no-enabled', 'Stop deliveries'),
+  async ({ webhook, endpoint, types, description, enabled }, { client, terminal, signal }) => {
+    const changes = { url: endpoint, eventTypes: eventTypesOf(types), description, enabled };
+    printWebhook(terminal, await client.updateWebhook(webhook, changes, { signal }));
+  },
+);
+
+const rotate = gatewayCommand(
+  'rotate-secret <webhook>',
+  'Replace the secret; the old one also signs for 24 hours',
+  (yargs) => webhookArgument(yargs).example('$0 webhooks rotate-secret ID', 'Print a new secret'),
+  async ({ webhook }, { client, terminal, signal }) =>
+    printWebhook(terminal, await client.rotateWebhookSecret(webhook, { signal })),
+);
+
+const test: CommandModule<object, { webhook: string; url: string; json: boolean }> = {
+  command: 'test <webhook>',
+  describe: 'Send a test message and show the first attempt',
+  builder: (yargs) => webhookArgument(yargs).example('$0 webhooks test ID', 'Exit with 1 if the attempt fails'),
+  handler: (argv) =>
+    runWithClient(argv, async (context) => {
+      const { webhookId, deliveryId } = await context.client.testWebhook(argv.webhook, { signal: context.signal });
+      const delivery = await firstAttempt(context, webhookId, deliveryId);
+      context.terminal.result({ ...delivery.raw, success: delivery.status === 'succeeded' }, deliveryLines([delivery]));
+      return delivery.status === 'succeeded' ? 0 : 1;
+    }),
+};
+
+const deliveries = gatewayCommand(
+  'deliveries <webhook>',
+  'Show the delivery log, newest first',
+  (yargs) =>
+    webhookArgument(yargs)
+      .option('status', { choices: ['pending', 'succeeded', 'failed'] as const, describe: 'Filter by status' })
+      .option('limit', { type: 'number', default: 20, describe: 'Maximum number of entries, up to 100' })
+      .option('cursor', stringOption('The cursor that the previous page printed'))
+      .example('$0 webhooks deliveries ID --status failed --json', 'Print failed deliveries with their attempts'),
+  async ({ webhook, status, limit, cursor }, { client, terminal, signal }) => {
+    const page = await client.webhookDeliveries(webhook, { status, limit, cursor, signal });
+    terminal.result(
+      { success: true, deliveries: page.deliveries.map(({ raw }) => raw), next_cursor: page.nextCursor },
+      deliveryLines(page.deliveries),
+    );
+    if (page.nextCursor !== undefined) terminal.note(`Next page: --cursor ${page.nextCursor}`);
+  },
+);
+
+const retry = gatewayCommand(
+  'retry <webhook> <delivery>',
+  'Send a delivery again now',
+  (yargs) =>
+    webhookArgument(yargs)
+      .positional('delivery', { type: 'string', demandOption: true, describe: 'Delivery ID' })
+      .example('$0 webhooks retry ID DELIVERY', 'Queue another attempt'),
+  async ({ webhook, delivery }, { client, terminal, signal }) => {
+    const { raw } = await client.retryDelivery(webhook, delivery, { signal });
+    terminal.result(raw, [`Queued delivery ${delivery}.`]);
+  },
+);
+
+const rm = gatewayCommand(
+  'rm <webhook>',
+  'Delete a webhook',
+  (yargs) => webhookArgument(yargs).example('$0 webhooks rm ID', 'Delete the webhook and drop its pending deliveries'),
+  async ({ webhook }, { client, terminal, signal }) => {
+    await client.deleteWebhook(webhook, { signal });
+    terminal.result({ success: true, webhook_id: webhook }, [`Deleted webhook ${webhook}.`]);
+  },
+);
+
+export const webhooks: CommandModule = {
+  command: 'webhooks',
+  describe: 'Manage the endpoints that receive your events',
+  builder: (yargs) =>
+    yargs
+      .command(add)
+      .command(ls)
+      .command(show)
+      .command(update)
+      .command(rotate)
+      .command(test)
+      .command(deliveries)
+      .command(retry)
+      .command(rm)
+      .option('json', JSON_OPTION)
+      .demandCommand(1, 'a subcommand is required')
+      .example('$0 webhooks add https://example.com/hooks/zkraft', 'Create a webhook'),
+  handler: () => {},
+};
+
+/** Polls the newest entries of the log until the delivery has been attempted. */
+async function firstAttempt({ client, signal }: GatewayContext, webhookId: string, deliveryId: string) {
+  for (const endMs = performance.now() + TEST_WAIT_MS; performance.now() < endMs; await sleep(TEST_POLL_MS)) {
+    const page = await client.webhookDeliveries(webhookId, { limit: 100, signal });
+    const delivery = page.deliveries.find((entry) => entry.deliveryId === deliveryId && entry.attemptCount > 0);
+    if (delivery !== undefined) return delivery;
+  }
+  throw new ZkraftError(
+    'request_timeout',
+    `delivery ${deliveryId} is queued, but no attempt was seen within a minute; see zkraft webhooks deliveries ${webhookId}`,
+  );
+}
+
+const stateOf = ({ enabled }: Webhook): string => (enabled ? 'enabled' : 'disabled');
+
+function printWebhook(terminal: Terminal, webhook: Webhook & { readonly secret?: string }): void {
+  const { secret, previousSecretExpiresAt } = webhook;
+  terminal.result(
+    { ...webhook.raw, secret },
+    table(undefined, [
+      ['Webhook', webhook.webhookId],
+      ['URL', webhook.url],
+      ['State', stateOf(webhook)],
+      ['Events', webhook.eventTypes.join(', ')],
+      ...(webhook.description === '' ? [] : [['Description', webhook.description]]),
+      ...(secret === undefined ? [] : [['Secret', secret]]),
+      ...(previousSecretExpiresAt === undefined ? [] : [['Old secret', `also signs until ${previousSecretExpiresAt}`]]),
+    ]),
+  );
+  if (secret !== undefined) terminal.note('Save the secret now: it is not shown again.');
+}
+
+const deliveryLines = (list: readonly Delivery[]): string[] =>
+  table(
+    ['DELIVERY', 'CREATED', 'EVENT', 'STATUS', 'ATTEMPTS', 'LAST RESULT'],
+    list.map(({ deliveryId, createdAt, event, status, attemptCount, attempts }) => {
+      const last = attempts.at(-1);
+      const result = last === undefined ? '' : (last.error ?? `HTTP ${last.httpStatus}`);
+      return [deliveryId, createdAt, event.type, status, String(attemptCount), result];
+    }),
+  );

@@ -1,0 +1,91 @@
+/** The SDK's methods for the event stream and for webhooks. */
+import { createParser, type EventSourceMessage } from 'eventsource-parser';
+import { backoffMs, ZkraftError } from '../common/core.ts';
+import { callOptions, pathSegment, pause, type Request, type Transport, withQuery } from './transport.ts';
+import type { CallOptions, EventOptions, NotificationClient, TaskEvent, WebhookChanges } from './types.ts';
+import { readDeliveries, readDelivery, readEvent, readWebhook, readWebhooks } from './wire.ts';
+
+/** Time without data after which a stream is considered broken. The gateway sends a heartbeat every 10 seconds. */
+const SILENCE_MS = 30_000;
+const RECONNECT_BACKOFF = { initialMs: 250, capMs: 5_000 };
+const MESSAGE_CHARS_MAX = 64 * 1024;
+
+export function createNotificationClient(transport: Transport): NotificationClient {
+  const pathOf = (id: string, suffix = ''): string => `api/v1/webhooks/${pathSegment(id, 'webhookId')}${suffix}`;
+  const send = async (request: Request, options: CallOptions = {}) =>
+    (await transport.send({ ...request, ...callOptions(options) })).body;
+  const bodyOf = ({ url, eventTypes, description, enabled, secret }: WebhookChanges) => ({
+    url,
+    event_types: eventTypes,
+    description,
+    enabled,
+    secret,
+  });
+
+  /** Yields the messages of one connection. */
+  async function* connect(path: string, signal: AbortSignal | undefined): AsyncGenerator<EventSourceMessage, void> {
+    const messages: EventSourceMessage[] = [];
+    const parser = createParser({ onEvent: (message) => messages.push(message), maxBufferSize: MESSAGE_CHARS_MAX });
+    const decoder = new TextDecoder();
+    for await (const chunk of transport.download(path, { signal, retriesMax: 0 }, SILENCE_MS)) {
+      parser.feed(decoder.decode(chunk, { stream: true }));
+      yield* messages.splice(0);
+    }
+  }
+
+  async function* events(options: EventOptions = {}): AsyncGenerator<TaskEvent, void> {
+    const { signal, types, retriesMax = Number.POSITIVE_INFINITY } = options;
+    let { after } = options;
+    for (let retries = 0; ; retries += 1) {
+      let error = new ZkraftError('gateway_unavailable', 'the gateway closed the event stream');
+      try {
+        let isOpen = false;
+        // Send the position in the query, because a Last-Event-ID header would need its own CORS permission.
+        const path = withQuery('api/v1/events', { after, types: types?.join() });
+        for await (const { event, id, data } of connect(path, signal)) {
+          after = id ?? after;
+          if (!isOpen) options.onOpen?.(after ?? '');
+          isOpen = true;
+          retries = 0;
+          if (event !== 'heartbeat') yield readEvent(JSON.parse(data));
+        }
+      } catch (thrown) {
+        if (!(thrown instanceof ZkraftError) || !thrown.retryable || signal?.aborted) throw thrown;
+        error = thrown;
+      }
+      if (retries >= retriesMax) throw error;
+      options.onDisconnect?.(error);
+      await pause(backoffMs(retries, RECONNECT_BACKOFF, Math.random()), signal);
+    }
+  }
+
+  const client: NotificationClient = {
+    events,
+    createWebhook: async ({ idempotencyKey = globalThis.crypto.randomUUID(), ...settings }, options) => {
+      const headers = { 'idempotency-key': idempotencyKey };
+      const body = await send({ method: 'POST', path: 'api/v1/webhooks', body: bodyOf(settings), headers }, options);
+      return { ...readWebhook(body), secret: String(body.secret) };
+    },
+    webhooks: async (options) => readWebhooks(await send({ method: 'GET', path: 'api/v1/webhooks' }, options)),
+    getWebhook: async (id, options) => readWebhook(await send({ method: 'GET', path: pathOf(id) }, options)),
+    updateWebhook: async (id, changes, options) =>
+      readWebhook(await send({ method: 'PATCH', path: pathOf(id), body: bodyOf(changes) }, options)),
+    rotateWebhookSecret: async (id, options) => {
+      // Generate the secret here, so that a retried request does not rotate twice.
+      const secret = `whsec_${btoa(String.fromCharCode(...globalThis.crypto.getRandomValues(new Uint8Array(32))))}`;
+      return { ...(await client.updateWebhook(id, { secret }, options)), secret };
+    },
+    deleteWebhook: async (id, options = {}) => await transport.delete(pathOf(id), 'webhook_not_found', options),
+    testWebhook: async (id, options) =>
+      readDelivery(await send({ method: 'POST', path: pathOf(id, '/test') }, options)),
+    webhookDeliveries: async (id, { status, limit, cursor, ...options } = {}) => {
+      const path = withQuery(pathOf(id, '/deliveries'), { status, limit, cursor });
+      return readDeliveries(await send({ method: 'GET', path }, options));
+    },
+    retryDelivery: async (id, deliveryId, options) => {
+      const path = pathOf(id, `/deliveries/${pathSegment(deliveryId, 'deliveryId')}/retry`);
+      return readDelivery(await send({ method: 'POST', path }, options));
+    },
+  };
+  return client;
+}

@@ -1,0 +1,288 @@
+/**
+ * Webhooks and their deliveries. A webhook's URL and secrets are one record, encrypted with the task key.
+ *
+ * Each webhook has a position in its owner's events. One transaction advances that position, creates the deliveries and
+ * queues their first attempts, so each event becomes exactly one delivery.
+ */
+import { randomUUID } from 'node:crypto';
+import { sha256, toHex, ZkraftError } from '../../common/index.ts';
+import type { Database, Row, Run } from '../database.ts';
+import type { DataKey, Keyring } from '../encryption.ts';
+import { readEvents, seqOf } from './events.ts';
+import { addJobs, type DeliveryQueue } from './queue.ts';
+import type {
+  DeliveryAttempt,
+  DeliveryJob,
+  DeliveryRow,
+  DueDelivery,
+  QueueOptions,
+  WebhookCaller,
+  WebhookRow,
+  WebhookSettings,
+  WebhookStore,
+} from './types.ts';
+
+const PREVIOUS_SECRET_MS = 86_400_000;
+const FAN_OUT_EVENTS_MAX = 500;
+const FAN_OUT_WEBHOOKS_MAX = 100;
+const ATTEMPTS_LOGGED_MAX = 40;
+const PRUNE_ROWS_MAX = 2_000;
+/** First half of the advisory lock key for an owner's webhooks. The value is arbitrary. */
+const OWNER_LOCK = 721_880_415;
+
+const SELECT = 'SELECT * FROM webhooks WHERE owner = $1 AND id = $2';
+/** Creates or replaces a webhook. A new or re-enabled webhook starts after the owner's newest event. */
+const SAVE = `
+INSERT INTO webhooks (owner, id, endpoint, event_types, description, enabled, event_seq)
+VALUES ($1, $2, $3, $4, $5, $6, (SELECT coalesce(max(seq), 0) FROM events WHERE owner = $1))
+ON CONFLICT (id) DO UPDATE SET endpoint = $3, event_types = $4, description = $5, enabled = $6,
+  event_seq = CASE WHEN webhooks.enabled THEN webhooks.event_seq ELSE excluded.event_seq END
+RETURNING *`;
+const AUDIT = 'INSERT INTO audit (actor, action, target, request_id) VALUES ($1, $2, $3, $4)';
+const IS_IN_USE = `
+SELECT EXISTS (SELECT FROM webhooks) OR EXISTS (SELECT FROM webhook_deliveries WHERE status = 'pending') AS is_in_use`;
+/** Finds the webhooks that have new events. The random order lets every webhook advance if there are too many. */
+const BEHIND = `
+SELECT id FROM webhooks w WHERE enabled AND event_seq < (SELECT max(seq) FROM events WHERE owner = w.owner)
+ORDER BY random() LIMIT ${FAN_OUT_WEBHOOKS_MAX}`;
+const INSERT_DELIVERIES = `
+INSERT INTO webhook_deliveries (webhook_id, id, body) SELECT $1, * FROM unnest($2::uuid[], $3::text[]) RETURNING *`;
+const LIST_DELIVERIES = `
+SELECT * FROM webhook_deliveries WHERE webhook_id = $1 AND ($2::text IS NULL OR status = $2)
+  AND ($3::uuid IS NULL OR seq < (SELECT seq FROM webhook_deliveries WHERE id = $3 AND webhook_id = $1))
+ORDER BY seq DESC LIMIT $4`;
+const RETRY = `
+UPDATE webhook_deliveries SET status = 'pending', queued_at = now(), next_attempt_at = now(), finished_at = NULL
+WHERE webhook_id = $1 AND id = $2 RETURNING *`;
+const DUE = `
+SELECT w.*, d.body, extract(epoch FROM now() - d.queued_at)::float8 * 1000 AS age_ms
+FROM webhook_deliveries d LEFT JOIN webhooks w ON w.id = d.webhook_id
+WHERE d.id = $1 AND d.attempt_count = $2 AND d.status = 'pending'`;
+const RECORD = `
+UPDATE webhook_deliveries SET status = $3, attempt_count = attempt_count + 1,
+  attempts = CASE WHEN jsonb_array_length(attempts) < ${ATTEMPTS_LOGGED_MAX} THEN attempts ELSE attempts - 0 END || $4::jsonb,
+  next_attempt_at = now() + $5::float8 * interval '1 millisecond', finished_at = CASE WHEN $3 <> 'pending' THEN now() END
+WHERE id = $1 AND attempt_count = $2 AND status = 'pending' RETURNING id`;
+const PRUNE = `
+DELETE FROM webhook_deliveries WHERE id IN (
+  SELECT id FROM webhook_deliveries WHERE finished_at < now() - $1::float8 * interval '1 millisecond'
+  LIMIT ${PRUNE_ROWS_MAX} FOR UPDATE SKIP LOCKED)
+RETURNING 1`;
+
+export class PgWebhookStore implements WebhookStore {
+  readonly #database: Database;
+  readonly #keyring: Keyring;
+  readonly #queue: DeliveryQueue;
+
+  constructor(database: Database, keyring: Keyring, queue: DeliveryQueue) {
+    this.#database = database;
+    this.#keyring = keyring;
+    this.#queue = queue;
+  }
+
+  async create(
+    caller: WebhookCaller,
+    settings: WebhookSettings,
+    { webhooksMax, idempotencyKey = randomUUID() }: Parameters<WebhookStore['create']>[2],
+  ): Promise<WebhookRow> {
+    const { owner } = caller;
+    const key = await this.#confirmedKey();
+    // Install the queue now, so that the caller learns of a failure.
+    await this.#queue.install();
+    const id = uuidOf(key.mac('webhook', owner, idempotencyKey));
+    return await this.#database.transaction('creating a webhook', async (run) => {
+      await run('SELECT pg_advisory_xact_lock($1, hashtext($2))', [OWNER_LOCK, owner]);
+      const rows = await run('SELECT * FROM webhooks WHERE owner = $1', [owner]);
+      const repeated = rows.find((row) => row.id === id);
+      if (repeated !== undefined) {
+        const existing = webhookOf(key, repeated);
+        if (existing.url === settings.url && `${existing.eventTypes}` === `${settings.eventTypes}`) return existing;
+        const message = 'this Idempotency-Key created a webhook with another URL or other event types; use a new key';
+        throw new ZkraftError('idempotency_conflict', message, { field: 'Idempotency-Key' });
+      }
+      if (rows.length >= webhooksMax) {
+        const message = `you have ${rows.length} webhooks, and the limit is ${webhooksMax} (webhooks.owner_webhooks_max); delete one first`;
+        throw new ZkraftError('storage_quota_exceeded', message);
+      }
+      await run(AUDIT, [owner, 'webhook.create', id, caller.requestId]);
+      return await save(run, key, owner, { ...settings, id, previousSecret: undefined });
+    });
+  }
+
+  async list(owner: string): Promise<WebhookRow[]> {
+    const rows = await this.#run('SELECT * FROM webhooks WHERE owner = $1 ORDER BY created_at, id', [owner]);
+    return await Promise.all(rows.map((row) => this.#decrypt(row)));
+  }
+
+  async get(owner: string, id: string): Promise<WebhookRow> {
+    return await this.#decrypt(found(await this.#run(SELECT, [owner, id]), id));
+  }
+
+  async update({ owner, requestId }: WebhookCaller, id: string, changes: Partial<WebhookSettings>) {
+    const key = await this.#confirmedKey();
+    return await this.#database.transaction('updating a webhook', async (run) => {
+      const current = webhookOf(key, found(await run(`${SELECT} FOR UPDATE`, [owner, id]), id));
+      const next = { ...current, ...changes };
+      if (next.secret !== current.secret) {
+        next.previousSecret = { secret: current.secret, expiresAtMs: Date.now() + PREVIOUS_SECRET_MS };
+      }
+      await run(AUDIT, [owner, 'webhook.update', current.id, requestId]);
+      return await save(run, key, owner, next);
+    });
+  }
+
+  async remove({ owner, requestId }: WebhookCaller, id: string): Promise<void> {
+    await this.#database.transaction('deleting a webhook', async (run) => {
+      const row = found(await run('DELETE FROM webhooks WHERE owner = $1 AND id = $2 RETURNING id', [owner, id]), id);
+      await run(AUDIT, [owner, 'webhook.delete', row.id, requestId]);
+    });
+  }
+
+  async deliveries(owner: string, id: string, { status, before, limit }: Parameters<WebhookStore['deliveries']>[2]) {
+    found(await this.#run(SELECT, [owner, id]), id);
+    return (await this.#run(LIST_DELIVERIES, [id, status, before, limit])).map(deliveryOf);
+  }
+
+  test(owner: string, id: string): Promise<DeliveryRow> {
+    const body = JSON.stringify({ type: 'webhook.test', timestamp: new Date(), data: { webhook_id: id } });
+    return this.#queueOne(owner, id, INSERT_DELIVERIES, [[randomUUID()], [body]]);
+  }
+
+  retry(owner: string, id: string, deliveryId: string): Promise<DeliveryRow> {
+    return this.#queueOne(owner, id, RETRY, [deliveryId]);
+  }
+
+  async isInUse(): Promise<boolean> {
+    return (await this.#run(IS_IN_USE))[0]?.is_in_use;
+  }
+
+  runQueue(options: QueueOptions): Promise<void> {
+    return this.#queue.run(options);
+  }
+
+  stopQueue(): Promise<void> {
+    return this.#queue.stop();
+  }
+
+  async fanOut(): Promise<boolean> {
+    const behind = await this.#run(BEHIND);
+    let hasMore = behind.length === FAN_OUT_WEBHOOKS_MAX;
+    for (const { id } of behind) {
+      await this.#database.transaction('creating webhook deliveries', async (run) => {
+        const [webhook] = await run('SELECT * FROM webhooks WHERE id = $1 AND enabled FOR UPDATE SKIP LOCKED', [id]);
+        if (webhook === undefined) return;
+        const events = await readEvents(run, webhook.owner, Number(webhook.event_seq) + 1, FAN_OUT_EVENTS_MAX);
+        const last = events.at(-1);
+        if (last === undefined) return;
+        hasMore ||= events.length === FAN_OUT_EVENTS_MAX;
+        const wanted = events.filter(({ type }) => webhook.event_types.includes(type));
+        // Derive the IDs, so that a receiver can recognize an event that a restored database delivers again.
+        const ids = wanted.map((event) => uuidOf(sha256(`${id} ${event.id}`)));
+        const rows = await run(INSERT_DELIVERIES, [id, ids, wanted.map((event) => JSON.stringify(event))]);
+        await addJobs(run, jobsOf(webhook.owner, rows));
+        await run('UPDATE webhooks SET event_seq = $2 WHERE id = $1', [id, seqOf(last.id)]);
+      });
+    }
+    return hasMore;
+  }
+
+  async due({ deliveryId, attemptCount }: DeliveryJob): Promise<DueDelivery | undefined> {
+    const [row] = await this.#run(DUE, [deliveryId, attemptCount]);
+    return (
+      row && { body: row.body, ageMs: row.age_ms, webhook: row.id === null ? undefined : await this.#decrypt(row) }
+    );
+  }
+
+  async record(job: DeliveryJob, attempt: DeliveryAttempt, retryInMs?: number): Promise<void> {
+    const values = (status: string) => [job.deliveryId, job.attemptCount, status, attempt, retryInMs];
+    if (retryInMs === undefined) {
+      await this.#run(RECORD, values(attempt.error === undefined ? 'succeeded' : 'failed'));
+      return;
+    }
+    await this.#database.transaction('scheduling a webhook delivery', async (run) => {
+      const [row] = await run(RECORD, values('pending'));
+      if (row !== undefined) await addJobs(run, [{ ...job, attemptCount: job.attemptCount + 1 }], retryInMs);
+    });
+  }
+
+  async prune(retentionMs: number): Promise<boolean> {
+    return (await this.#run(PRUNE, [retentionMs])).length === PRUNE_ROWS_MAX;
+  }
+
+  readonly #run: Run = (text, values) => this.#database.query('accessing webhooks', text, values);
+
+  /** Runs a statement that takes the webhook's ID and `values` and returns a pending delivery, and queues an attempt. */
+  #queueOne(owner: string, id: string, statement: string, values: unknown[]): Promise<DeliveryRow> {
+    return this.#database.transaction('queueing a webhook delivery', async (run) => {
+      if (!found(await run(SELECT, [owner, id]), id).enabled) {
+        throw new ZkraftError('webhook_disabled', `webhook ${id} is disabled; enable it first`);
+      }
+      const [row] = await run(statement, [id, ...values]);
+      if (row === undefined) {
+        throw new ZkraftError('delivery_not_found', `webhook ${id} has no such delivery, or its log entry has expired`);
+      }
+      await addJobs(run, jobsOf(owner, [row]));
+      return deliveryOf(row);
+    });
+  }
+
+  /** Returns the task key after checking that the database has not been replaced since the key was cached. */
+  async #confirmedKey(): Promise<DataKey> {
+    const key = await this.#keyring.tasks();
+    await this.#keyring.confirm(key);
+    return key;
+  }
+
+  async #decrypt(row: Row): Promise<WebhookRow> {
+    const key = await this.#keyring.tasks();
+    try {
+      return webhookOf(key, row);
+    } catch (error) {
+      await this.#keyring.confirm(key);
+      throw error;
+    }
+  }
+}
+
+async function save(run: Run, key: DataKey, owner: string, webhook: Omit<WebhookRow, 'createdAt'>) {
+  const { id, url, secret, previousSecret, eventTypes, description, enabled } = webhook;
+  const endpoint = key.encrypt(`webhooks/${id}`, Buffer.from(JSON.stringify({ url, secret, previousSecret })));
+  return webhookOf(key, found(await run(SAVE, [owner, id, endpoint, eventTypes, description, enabled]), id));
+}
+
+function found([row]: readonly Row[], id: string): Row {
+  if (row !== undefined) return row;
+  throw new ZkraftError('webhook_not_found', `webhook ${id} was not found; GET /api/v1/webhooks lists your webhooks`);
+}
+
+function webhookOf(key: DataKey, row: Row): WebhookRow {
+  const { url, secret, previousSecret } = JSON.parse(key.decrypt(`webhooks/${row.id}`, row.endpoint).toString());
+  return {
+    id: row.id,
+    url,
+    secret,
+    previousSecret: previousSecret?.expiresAtMs > Date.now() ? previousSecret : undefined,
+    eventTypes: row.event_types,
+    description: row.description,
+    enabled: row.enabled,
+    createdAt: row.created_at,
+  };
+}
+
+const deliveryOf = (row: Row): DeliveryRow => ({
+  id: row.id,
+  webhookId: row.webhook_id,
+  status: row.status,
+  body: row.body,
+  attemptCount: row.attempt_count,
+  attempts: row.attempts,
+  nextAttemptAt: row.next_attempt_at ?? undefined,
+  createdAt: row.created_at,
+});
+
+const jobsOf = (owner: string, deliveries: readonly Row[]): DeliveryJob[] =>
+  deliveries.map((row) => ({ owner, deliveryId: row.id, attemptCount: row.attempt_count }));
+
+/** Formats a hash as a version 8 UUID (RFC 9562). */
+const uuidOf = (hash: Uint8Array): string =>
+  toHex(hash).replace(/^(.{8})(.{4})(.{3})(.{3})(.{12}).*/, '$1-$2-8$3-8$4-$5');

@@ -1,0 +1,507 @@
+/** Tests the event stream and webhooks with PostgreSQL. The tests finish tasks through the projection. */
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { connect } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, describe, type TestContext, test } from 'node:test';
+import { EventSource } from 'eventsource';
+import { Client as PgClient } from 'pg';
+import { type Client, createClient, type Delivery, type EventOptions, type TaskEvent } from '../../src/client/index.ts';
+import { sha256Hex } from '../../src/common/index.ts';
+import type { GatewayOptions } from '../../src/gateway/index.ts';
+import { dumpDatabase, restoreDatabase } from '../../src/ops/backup/database.ts';
+import { migrate, newApiKey, type Store, type TaskProjection } from '../../src/store/index.ts';
+import { eventually, HOUR_MS, openTestStore } from '../store/support.ts';
+import { zkraft } from '../support/cli.ts';
+import { startTestPostgres } from '../support/postgres.ts';
+import { assigned, completed, failed, sampleBatch, sampleTask } from '../support/store-samples.ts';
+import { isSignedWith, startWebhookReceiver } from '../support/webhook-receiver.ts';
+import { get, testGateway, until } from './support.ts';
+
+const postgres = await startTestPostgres();
+after(() => postgres.stop());
+
+const KEYS = ['alice', 'bob'].map((name) => ({ name, sha256: sha256Hex(name) }));
+const LIMITS = { allowedPrivateAddresses: ['127.0.0.0/8'], timeoutMs: HOUR_MS, retryDelayMs: 10 };
+const bearer = (key: string) => ({ authorization: `Bearer ${key}` });
+
+/** Opens a database, by default a new one. Everything that the fixture starts is closed when the test ends. */
+async function setUp(t: TestContext, existingDatabase?: string) {
+  const connectionString = existingDatabase ?? (await postgres.createDatabase());
+  const cleanups: (() => PromiseLike<unknown>)[] = [];
+  t.after(async () => {
+    for (const cleanup of cleanups.reverse()) await cleanup();
+  });
+  const open = async (): Promise<Store> => {
+    const opened = await openTestStore({ connectionString });
+    cleanups.push(() => opened.close());
+    return opened;
+  };
+  const store = await open();
+  const pg = new PgClient({ connectionString });
+  await pg.connect();
+  cleanups.push(() => pg.end());
+  const cluster = await store.claimCluster('cluster');
+  let { cursor } = cluster;
+  const project = async (...rows: ((index: number) => TaskProjection)[]): Promise<void> => {
+    const from = cursor;
+    const projections = rows.map((row) => row(++cursor));
+    assert.ok(await store.project(cluster, from, cursor, projections));
+  };
+  const submit = async (owner = 'alice'): Promise<string> =>
+    (await store.insert(sampleTask(randomUUID(), { owner }))).task.id;
+  return {
+    connectionString,
+    store,
+    project,
+    submit,
+    sql: async (text: string, values: unknown[] = []) => (await pg.query(text, values)).rows,
+    /** Submits and completes a task, and returns its ID. */
+    finish: async (owner = 'alice'): Promise<string> => {
+      const id = await submit(owner);
+      await project((index) => completed(id, index));
+      return id;
+    },
+    /** Starts a gateway with its own store. */
+    gateway: async (limits: GatewayOptions['notificationLimits'] = {}) => {
+      const { notifications, keys } = await open();
+      const { gateway } = await testGateway({
+        notifications,
+        notificationLimits: { ...LIMITS, ...limits },
+        authentication: { mode: 'keys', keys: KEYS, lookup: keys },
+      });
+      cleanups.push(() => gateway.close());
+      const [alice, bob] = KEYS.map(({ name }) => createClient({ url: gateway.url, apiKey: name })) as [Client, Client];
+      return { ...gateway, alice, bob };
+    },
+    receiver: async (respond?: Parameters<typeof startWebhookReceiver>[0]) => {
+      const receiver = await startWebhookReceiver(respond);
+      cleanups.push(() => receiver[Symbol.asyncDispose]());
+      return receiver;
+    },
+  };
+}
+
+/** Opens an SDK stream and collects its events. `ended` resolves to the error that ends the stream. */
+async function collect(t: TestContext, client: Client, options: EventOptions = {}) {
+  const events: TaskEvent[] = [];
+  const positions: string[] = [];
+  const ended = (async () => {
+    const onOpen = (position: string) => positions.push(position);
+    for await (const event of client.events({ signal: t.signal, onOpen, ...options })) events.push(event);
+  })().catch((error: { code: string }) => error);
+  await until(() => positions.length > 0);
+  return { events, positions, ended };
+}
+
+const statusAfter = async (url: string, id: string, key = 'alice'): Promise<number> => {
+  const response = await fetch(`${url}/api/v1/events`, { headers: { ...bearer(key), 'last-event-id': id } });
+  await response.body?.cancel();
+  return response.status;
+};
+
+/** Waits until the webhook has `count` deliveries and none is pending, and returns them, newest first. */
+async function settled(client: Client, webhookId: string, count = 1) {
+  let log: readonly Delivery[] = [];
+  await until(async () => {
+    log = (await client.webhookDeliveries(webhookId)).deliveries;
+    return log.length >= count && log.every(({ status }) => status !== 'pending');
+  });
+  return log;
+}
+
+describe('the event stream', () => {
+  test("yields the owner's finished tasks, items and batches in order, and nothing else", async (t) => {
+    const db = await setUp(t);
+    const { alice } = await db.gateway();
+    await db.finish();
+    const all = await collect(t, alice);
+    const failures = await collect(t, alice, { types: ['item.failed', 'batch.failed'] });
+    const [task, other] = [await db.submit(), await db.submit('bob')];
+    const batchId = (await db.store.insertBatch(sampleBatch('batch', [1, 2]))).batch.id;
+    const items = await db.sql('SELECT id FROM tasks WHERE batch_id = $1 ORDER BY position', [batchId]);
+    const [first, second] = items.map(({ id }) => id);
+    await db.project((index) => assigned(task, index));
+    await db.project(
+      (index) => failed(second, index),
+      (index) => completed(other, index),
+      (index) => completed(task, index),
+    );
+    // The projection repeats a row after a leader change.
+    await db.project(
+      (index) => completed(task, index),
+      (index) => completed(first, index),
+    );
+    await until(() => all.events.length >= 4 && failures.events.length >= 2);
+    assert.deepEqual(
+      all.events.map(({ type, taskId, batchId, position, code }) => [type, taskId, batchId, position, code]),
+      [
+        ['item.failed', second, batchId, 1, 'attempts_exhausted'],
+        ['task.completed', task, undefined, undefined, undefined],
+        ['item.completed', first, batchId, 0, undefined],
+        ['batch.failed', batchId, undefined, undefined, undefined],
+      ],
+    );
+    assert.deepEqual(failures.events, [all.events[0], all.events[3]]);
+    // Without webhooks, the queue is not installed.
+    assert.deepEqual(await db.sql(`SELECT FROM pg_namespace WHERE nspname = 'zkraft_queue'`), []);
+  });
+
+  test('a standard EventSource resumes on another gateway, even if it had received no event', async (t) => {
+    const db = await setUp(t);
+    const [first, second] = [await db.gateway(), await db.gateway()];
+    await db.finish();
+    let url = Promise.resolve(first.url);
+    const source = new EventSource(`${first.url}/api/v1/events`, {
+      fetch: async (_, init) =>
+        fetch(`${await url}/api/v1/events`, { ...init, headers: { ...init.headers, ...bearer('alice') } }),
+    });
+    t.after(() => source.close());
+    const received: string[] = [];
+    source.addEventListener('task.completed', ({ data }) => received.push(JSON.parse(data).data.task_id));
+    await new Promise((resolve) => source.addEventListener('heartbeat', resolve));
+    const missed = first.close().then(async () => [await db.finish(), await db.finish()]);
+    url = missed.then(() => second.url);
+    const expected = await missed;
+    await until(() => received.length >= 2);
+    expected.push(await db.finish());
+    await until(() => received.length >= 3);
+    assert.deepEqual(received, expected);
+  });
+
+  test('the SDK resumes after a disconnection, through a backlog of several pages', async (t) => {
+    const db = await setUp(t);
+    const [first, second] = [await db.gateway(), await db.gateway()];
+    let { port } = first;
+    const redirect: typeof fetch = (input, init) => fetch(Object.assign(new URL(String(input)), { port }), init);
+    const stream = await collect(t, createClient({ url: first.url, apiKey: 'alice', fetch: redirect }));
+    const task = await db.finish();
+    await until(() => stream.events.length === 1);
+    port = 1;
+    await first.close();
+    const batchId = (
+      await db.store.insertBatch(
+        sampleBatch(
+          'batch',
+          [...new Array(450).keys()].map((i) => i % 256),
+        ),
+      )
+    ).batch.id;
+    const items = (await db.sql('SELECT id FROM tasks WHERE batch_id = $1', [batchId])).map(({ id }) => id);
+    await db.project(...items.map((id) => (index: number) => completed(id, index)));
+    port = second.port;
+    await until(() => stream.events.at(-1)?.type === 'batch.completed');
+    assert.deepEqual(
+      stream.events.map(({ taskId }) => taskId),
+      [task, ...items, batchId],
+    );
+  });
+
+  test('an event cannot become visible before an earlier one, and a rollback leaves no gap', async (t) => {
+    const db = await setUp(t);
+    const [slow, fast] = [await db.submit(), await db.submit()];
+    await db.sql('BEGIN');
+    await db.sql(`UPDATE tasks SET status = 'cancelled' WHERE id = $1`, [slow]);
+    const projecting = db.project((index) => completed(fast, index));
+    const waiting = 'SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))';
+    await until(async () => (await db.sql(waiting)).length > 0);
+    assert.deepEqual(await db.store.notifications.events.read('alice', '0', 10), []);
+    await db.sql('ROLLBACK');
+    await projecting;
+    const events = await db.store.notifications.events.read('alice', '0', 10);
+    assert.deepEqual(
+      events.map(({ data }) => data.task_id),
+      [fast],
+    );
+  });
+
+  test('a pruned ID, an ID from before a restore and the ID of another owner are rejected', async (t) => {
+    const db = await setUp(t);
+    const { url, alice } = await db.gateway();
+    const { events } = db.store.notifications;
+    const ids: string[] = [];
+    for (let i = 0; i < 3; i++) ids.push(await db.finish().then(() => events.head('alice')));
+    const [oldest, middle, newest] = ids as [string, string, string];
+    await events.prune(HOUR_MS);
+    assert.deepEqual([await statusAfter(url, '0'), await statusAfter(url, oldest)], [200, 200]);
+    await events.prune(0);
+    const statuses = await Promise.all(['0', oldest, middle, newest, 'x'].map((id) => statusAfter(url, id)));
+    assert.deepEqual(statuses, [410, 410, 410, 200, 400]);
+    assert.equal(await statusAfter(url, newest, 'bob'), 410);
+
+    // A restored database loses the fourth event, and then gives its number to another one.
+    const stream = await collect(t, alice, { after: newest });
+    await db.finish();
+    await until(() => stream.events.length === 1);
+    await db.sql('DELETE FROM events WHERE seq = 4');
+    await db.finish();
+    await db.finish();
+    assert.equal((await stream.ended)?.code, 'events_expired');
+    assert.equal(stream.events.length, 1);
+  });
+
+  test('an open stream ends when its API key is revoked', async (t) => {
+    const db = await setUp(t);
+    const { url } = await db.gateway();
+    const { key, hash } = newApiKey();
+    const by = { actor: 'test', requestId: 'test' };
+    const { id } = await db.store.keys.create({ name: 'alice', hash, scopes: ['read'] }, by);
+    const client = createClient({ url, apiKey: key });
+    const stream = await collect(t, client);
+    await assert.rejects(client.webhooks(), { code: 'forbidden' });
+    await db.store.keys.revoke(id, by);
+    await until(async () => (await get(url, '/api/v1/tasks', bearer(key))).status === 401);
+    await db.finish();
+    assert.equal((await stream.ended)?.code, 'unauthenticated');
+    assert.deepEqual(stream.events, []);
+  });
+
+  test('the gateway stops reading events for a client that does not read, and then disconnects it', async (t) => {
+    const event = { id: '1-1', type: 'task.completed', timestamp: '', data: { circuit_id: 'x'.repeat(1_000) } };
+    let reads = 0;
+    let isWatched = false;
+    const events = {
+      head: async () => '0',
+      // The supply ends after about 200 MB, far more than the socket buffers hold.
+      read: async (_owner: string, _position: string, limit: number) =>
+        new Array(++reads < 1_000 ? limit : 0).fill(event),
+      watch: () => {
+        isWatched = true;
+        return () => {
+          isWatched = false;
+        };
+      },
+    };
+    const notifications = { events, webhooks: { isInUse: async () => false } } as never;
+    const { gateway } = await testGateway({ notifications, writeTimeoutMs: 300 });
+    const socket = connect(gateway.port, '127.0.0.1').on('error', () => {});
+    t.after(() => socket.destroy() && gateway.close());
+    socket.write('GET /api/v1/events HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n');
+    await until(() => reads > 0 && !isWatched);
+    assert.ok(reads < 1_000, `${reads} pages were read`);
+  });
+});
+
+describe('webhooks', () => {
+  test('two gateways deliver each subscribed event once, signed, with retries that the log records', async (t) => {
+    const db = await setUp(t);
+    const { alice, bob } = await db.gateway();
+    const target = await db.receiver();
+    const receiver = await db.receiver((response, _, index) =>
+      response.writeHead([500, 307][index] ?? 204, { location: target.url }).end(),
+    );
+    await db.finish();
+    const { webhookId, secret } = await alice.createWebhook({ url: receiver.url, eventTypes: ['task.completed'] });
+    await (await db.gateway()).bob.createWebhook({ url: target.url, eventTypes: ['task.failed'] });
+    const ignored = await db.submit();
+    await db.project((index) => failed(ignored, index));
+    await db.finish('bob');
+    const tasks = [await db.finish()];
+    const [delivery] = await settled(alice, webhookId);
+    assert.equal(delivery?.status, 'succeeded');
+    assert.deepEqual(
+      delivery.attempts.map(({ httpStatus, error }) => [httpStatus, error]),
+      [
+        [500, 'the endpoint returned HTTP 500'],
+        [307, 'the endpoint returned HTTP 307; redirects are not followed'],
+        [204, undefined],
+      ],
+    );
+    for (const { headers, body } of receiver.requests) {
+      assert.deepEqual([headers['webhook-id'], JSON.parse(body)], [delivery.deliveryId, delivery.event]);
+    }
+
+    for (let i = 0; i < 12; i++) tasks.push(await db.finish());
+    await settled(alice, webhookId, tasks.length);
+    const received = receiver.requests.slice(2).map(({ body }) => JSON.parse(body).data.task_id);
+    assert.deepEqual(received.sort(), tasks.toSorted());
+    assert.ok(receiver.requests.every((request) => isSignedWith(secret, request)));
+    assert.deepEqual(target.requests, []);
+
+    const page = await alice.webhookDeliveries(webhookId, { limit: 10 });
+    const rest = await alice.webhookDeliveries(webhookId, { limit: 10, cursor: page.nextCursor });
+    assert.deepEqual(
+      [...page.deliveries, ...rest.deliveries].map(({ event }) => event.data.task_id),
+      tasks.toReversed(),
+    );
+    assert.equal(rest.nextCursor, undefined);
+    assert.deepEqual((await alice.webhookDeliveries(webhookId, { status: 'failed' })).deliveries, []);
+
+    for (const call of [
+      () => bob.getWebhook(webhookId),
+      () => bob.updateWebhook(webhookId, { url: target.url }),
+      () => bob.deleteWebhook(webhookId),
+      () => bob.testWebhook(webhookId),
+      () => bob.webhookDeliveries(webhookId),
+      () => bob.retryDelivery(webhookId, delivery.deliveryId),
+    ]) {
+      await assert.rejects(call, { code: 'webhook_not_found' });
+    }
+    const [bobs] = await bob.webhooks();
+    await assert.rejects(bob.retryDelivery(bobs?.webhookId ?? '', delivery.deliveryId), { code: 'delivery_not_found' });
+    await db.store.notifications.webhooks.prune(0);
+    assert.deepEqual((await alice.webhookDeliveries(webhookId)).deliveries, []);
+  });
+
+  for (const allowedPrivateAddresses of [[], ['10.0.0.0/8', 'fd00::/8']]) {
+    test(`no form of a loopback address is reached if the allowed ranges are [${allowedPrivateAddresses}]`, async (t) => {
+      const db = await setUp(t);
+      const { alice } = await db.gateway({ allowedPrivateAddresses, retryDelayMs: HOUR_MS });
+      const receiver = await db.receiver();
+      const hosts = ['127.0.0.1', 'localhost', '2130706433', '0x7f.1', '0.0.0.0', '[::ffff:127.0.0.1]', '[::1]'];
+      const urls = hosts.map((host) => receiver.url.replace('127.0.0.1', host));
+      for (const url of [...urls, receiver.url.replace('http://127.0.0.1', 'HTTPS://localhost')]) {
+        await alice.createWebhook({ url });
+      }
+      await db.finish();
+      for (const { webhookId, url } of await alice.webhooks()) {
+        let error: string | undefined;
+        await until(async () => {
+          error = (await alice.webhookDeliveries(webhookId)).deliveries[0]?.attempts[0]?.error;
+          return error !== undefined || receiver.requests.length > 0;
+        });
+        assert.match(String(error), /^the host has a private or reserved address/, url);
+      }
+      assert.deepEqual(receiver.requests, []);
+    });
+  }
+
+  test('creation is validated, idempotent and limited, and URLs and secrets are stored encrypted', async (t) => {
+    const db = await setUp(t);
+    const { alice, bob } = await db.gateway({ ownerWebhooksMax: 1 });
+    const url = 'https://hooks.invalid/private-token';
+    for (const [settings, field] of [
+      [{ url: 'ftp://hooks.invalid/' }, 'url'],
+      [{ url: 'https://user:password@hooks.invalid/' }, 'url'],
+      [{ url: 'hooks.invalid' }, 'url'],
+      [{ url, secret: 'whsec_c2hvcnQ=' }, 'secret'],
+      [{ url, description: 'a\0b' }, 'description'],
+      [{ url, eventTypes: ['task.started' as never] }, 'event_types[0]'],
+    ] as const) {
+      await assert.rejects(alice.createWebhook(settings), { code: 'invalid_request', field });
+    }
+    const create = () => alice.createWebhook({ url, idempotencyKey: 'key' });
+    const [first, second] = await Promise.all([create(), create()]);
+    assert.deepEqual([second.webhookId, second.secret], [first.webhookId, first.secret]);
+    await assert.rejects(alice.createWebhook({ url: `${url}2`, idempotencyKey: 'key' }), {
+      code: 'idempotency_conflict',
+    });
+    await assert.rejects(alice.createWebhook({ url }), { code: 'storage_quota_exceeded' });
+    assert.notEqual((await bob.createWebhook({ url, idempotencyKey: 'key' })).webhookId, first.webhookId);
+    assert.doesNotMatch(JSON.stringify([await alice.webhooks(), await alice.getWebhook(first.webhookId)]), /whsec_/);
+    for (const { endpoint } of await db.sql('SELECT endpoint FROM webhooks')) {
+      assert.doesNotMatch(endpoint.toString('latin1'), /whsec_|private-token/);
+    }
+    await alice.deleteWebhook(first.webhookId);
+    assert.deepEqual(await alice.webhooks(), []);
+  });
+
+  test('HTTP 410 disables a webhook, Retry-After delays a retry, and the retry period ends a delivery', async (t) => {
+    const db = await setUp(t);
+    const { alice } = await db.gateway({ retryPeriodMs: HOUR_MS });
+    const responses = [[410], [429, '1800'], [503, '7200'], [200]] as const;
+    const receiver = await db.receiver((response, _, index) => {
+      const [status, retryAfter = ''] = responses[index] ?? [200];
+      response.writeHead(status, { 'retry-after': retryAfter }).end();
+    });
+    const { webhookId, secret } = await alice.createWebhook({ url: receiver.url });
+    await db.finish();
+    const { deliveryId = '', status } = (await settled(alice, webhookId))[0] ?? {};
+    assert.deepEqual([status, (await alice.getWebhook(webhookId)).enabled], ['failed', false]);
+    await assert.rejects(alice.retryDelivery(webhookId, deliveryId), { code: 'webhook_disabled' });
+    await db.finish();
+    await alice.updateWebhook(webhookId, { enabled: true });
+
+    await alice.retryDelivery(webhookId, deliveryId);
+    await eventually(async () => {
+      const [delivery] = (await alice.webhookDeliveries(webhookId)).deliveries;
+      assert.equal(delivery?.attemptCount, 2);
+      assert.ok(Date.parse(delivery.nextAttemptAt ?? '') - Date.parse(delivery.createdAt) >= 1_800_000);
+    });
+    await alice.retryDelivery(webhookId, deliveryId);
+    assert.equal((await settled(alice, webhookId))[0]?.status, 'failed');
+
+    const rotated = await alice.rotateWebhookSecret(webhookId);
+    await alice.updateWebhook(webhookId, { secret: rotated.secret });
+    await alice.retryDelivery(webhookId, deliveryId);
+    const log = await settled(alice, webhookId);
+    assert.deepEqual(
+      log.map((delivery) => [delivery.status, delivery.attemptCount]),
+      [['succeeded', 4]],
+    );
+    const last = receiver.requests[3];
+    assert.ok(last && secret !== rotated.secret && isSignedWith(secret, last) && isSignedWith(rotated.secret, last));
+  });
+
+  test("an endpoint that never responds occupies only its owner's share of the requests", async (t) => {
+    const db = await setUp(t);
+    const { alice, bob } = await db.gateway({ concurrency: 8 });
+    const [silent, receiver] = [await db.receiver(() => {}), await db.receiver()];
+    await alice.createWebhook({ url: silent.url });
+    const { webhookId } = await bob.createWebhook({ url: receiver.url });
+    const tasks = await Promise.all(Array.from({ length: 20 }, () => db.submit()));
+    await db.project(...tasks.map((id) => (index: number) => completed(id, index)));
+    await until(() => silent.requests.length >= 2);
+    await db.finish('bob');
+    await settled(bob, webhookId);
+    assert.equal(silent.requests.length, 2);
+  });
+
+  test('a request that exceeds the timeout is logged as failed', async (t) => {
+    const db = await setUp(t);
+    const { alice } = await db.gateway({ timeoutMs: 50, retryDelayMs: HOUR_MS, retryPeriodMs: HOUR_MS / 4 });
+    const { webhookId } = await alice.createWebhook({ url: (await db.receiver(() => {})).url });
+    await alice.testWebhook(webhookId);
+    assert.match(String((await settled(alice, webhookId))[0]?.attempts[0]?.error), /did not respond within 50/);
+  });
+
+  test('a delivery that was in flight during a backup is sent after the restore, and deliveries survive lost connections', async (t) => {
+    const source = await setUp(t);
+    const receiver = await source.receiver((response, _, index) => index > 0 && response.end());
+    const first = await source.gateway();
+    const { webhookId, secret } = await first.alice.createWebhook({ url: receiver.url });
+    await source.finish();
+    await until(() => receiver.requests.length === 1);
+    const dir = mkdtempSync(join(tmpdir(), 'zkraft-test-webhooks-'));
+    t.after(() => rmSync(dir, { recursive: true }));
+    const files = { file: join(dir, 'dump'), env: process.env };
+    const dump = await dumpDatabase({ ...files, database: { connectionString: source.connectionString } });
+    const database = { connectionString: await postgres.createDatabase() };
+    await restoreDatabase({ ...files, database, replace: true, pgDumpMajor: Number.parseInt(dump.pgDumpVersion, 10) });
+
+    // The restored job is locked by a process that does not serve this database, as after a crash.
+    const db = await setUp(t, database.connectionString);
+    await db.sql(`UPDATE zkraft_queue._private_jobs SET locked_at = locked_at - interval '2 hours'`);
+    const second = await db.gateway();
+    await settled(second.alice, webhookId);
+    assert.deepEqual(receiver.requests[1]?.headers['webhook-id'], receiver.requests[0]?.headers['webhook-id']);
+
+    await db.sql(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+                  WHERE datname = current_database() AND application_name IN ('zkraft-webhooks', 'zkraft-listen')`);
+    const task = await db.finish();
+    await until(() => receiver.requests.some(({ body }) => body.includes(task)));
+    assert.ok(receiver.requests.every((request) => isSignedWith(secret, request)));
+
+    await second.close();
+    await migrate(database, 'down', { to: 0 });
+    assert.deepEqual(await db.sql(`SELECT FROM pg_namespace WHERE nspname = 'zkraft_queue'`), []);
+  });
+
+  test('the CLI creates and tests a webhook, and prints events', async (t) => {
+    const db = await setUp(t);
+    const { url } = await db.gateway();
+    const receiver = await db.receiver();
+    const cli = (...args: string[]) => zkraft([...args, '--url', url], { ZKRAFT_API_KEY: 'alice' });
+    const task = await db.finish();
+    const created = (await cli('webhooks', 'add', receiver.url, '--types', 'batch.failed', '--json')).json();
+    assert.deepEqual(created.event_types, ['batch.failed']);
+    const tested = await cli('webhooks', 'test', String(created.webhook_id));
+    assert.equal(tested.code, 0, tested.stderr);
+    assert.match(tested.stdout, /webhook\.test +succeeded +1 +HTTP 200/);
+    assert.ok(receiver.requests[0] && isSignedWith(String(created.secret), receiver.requests[0]));
+    const printed = await cli('events', '--after', '0', '--count', '1');
+    assert.match(printed.stdout, new RegExp(`^\\S+  1-\\d+  task.completed +${task}  merkle-8\\n$`));
+  });
+});
