@@ -21,7 +21,7 @@ interface Args {
 
 export const setup: CommandModule<object, Args> = {
   command: 'setup',
-  describe: 'Generate proving and verification keys for a built-in circuit or your own circuit',
+  describe: 'Generate the keys of a built-in circuit or your own circuit',
   builder: (yargs) =>
     settingsFlags(yargs, ['data', 'database'])
       .option('depth', {

@@ -5,7 +5,7 @@ import { table } from '../terminal.ts';
 
 export const status = gatewayCommand(
   'status',
-  'Show your identity and task statistics and, for an administrator, the coordinators and workers',
+  'Show your identity, your statistics and the state of the cluster',
   (yargs) =>
     gatewayFlags(yargs)
       .option('window', {

@@ -225,7 +225,7 @@ const rm: CommandModule<object, IdArgs & GatewayArgs> = {
 
 export const tasks: CommandModule = {
   command: 'tasks',
-  describe: 'Inspect and manage tasks (all but mine, history and rm need database access)',
+  describe: 'Manage tasks (all but mine, history and rm need database access)',
   builder: (yargs) =>
     yargs
       .command(ls)
