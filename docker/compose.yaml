@@ -59,6 +59,8 @@ x-coordinator-settings: &coordinator-settings
   COORDINATOR_TLS_CERT_FILE: /run/secrets/grpc.crt
   COORDINATOR_TLS_KEY_FILE: /run/secrets/grpc.key
   COORDINATOR_TLS_CLIENT_CA_FILE: /run/secrets/grpc-ca.crt
+  COORDINATOR_WORKER_CA_CERT_FILE: /run/secrets/worker-ca-crt
+  COORDINATOR_WORKER_CA_KEY_FILE: /run/secrets/worker-ca-key
   # `zkraft workers` and `zkraft top` use the worker TLS settings when run in this container.
   WORKER_TLS_CA_FILE: /run/secrets/grpc-ca.crt
   WORKER_TLS_CERT_FILE: /run/secrets/grpc.crt
@@ -201,6 +203,8 @@ services:
       - encryption-key
       - worker-token
       - admin-token
+      - worker-ca-crt
+      - worker-ca-key
       - { source: raft-ca, target: raft-ca.crt }
       - { source: raft-coordinator-1-crt, target: raft.crt }
       - { source: raft-coordinator-1-key, target: raft.key }
@@ -224,6 +228,8 @@ services:
       - encryption-key
       - worker-token
       - admin-token
+      - worker-ca-crt
+      - worker-ca-key
       - { source: raft-ca, target: raft-ca.crt }
       - { source: raft-coordinator-2-crt, target: raft.crt }
       - { source: raft-coordinator-2-key, target: raft.key }
@@ -247,6 +253,8 @@ services:
       - encryption-key
       - worker-token
       - admin-token
+      - worker-ca-crt
+      - worker-ca-key
       - { source: raft-ca, target: raft-ca.crt }
       - { source: raft-coordinator-3-crt, target: raft.crt }
       - { source: raft-coordinator-3-key, target: raft.key }
@@ -381,6 +389,8 @@ secrets:
   raft-coordinator-3-crt: { file: ./secrets/raft/coordinator-3.crt }
   raft-coordinator-3-key: { file: ./secrets/raft/coordinator-3.key }
   grpc-ca: { file: ./secrets/grpc/ca.crt }
+  worker-ca-crt: { file: ./secrets/grpc/worker-ca.crt }
+  worker-ca-key: { file: ./secrets/grpc/worker-ca.key }
   grpc-coordinator-1-crt: { file: ./secrets/grpc/coordinator-1.crt }
   grpc-coordinator-1-key: { file: ./secrets/grpc/coordinator-1.key }
   grpc-coordinator-2-crt: { file: ./secrets/grpc/coordinator-2.crt }

@@ -1,6 +1,7 @@
 /**
  * Generates the master encryption key, passwords, tokens and certificates for the Compose and Kubernetes deployments.
  * The `raft` CA secures connections between coordinators, and the `grpc` CA secures connections from workers.
+ * The coordinators use a third CA, `grpc/worker-ca`, to issue certificates to workers that join with a token.
  *
  * Usage: node docker/make-secrets.mjs [DIRECTORY] (default: docker/secrets)
  *
@@ -9,10 +10,10 @@
  * new key cannot decrypt the existing database.
  *
  * The directory has mode 0700, which keeps other users of the host out. The files have mode 0444, because containers
- * mount them individually and run as a different user. The CA keys are never mounted and keep mode 0600.
+ * mount them individually and run as a different user. The two `ca.key` files are never mounted and keep mode 0600.
  */
 import { randomBytes } from 'node:crypto';
-import { chmodSync, existsSync, mkdirSync, writeFileSync } from 'node:fs';
+import { chmodSync, existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 
@@ -56,7 +57,7 @@ if (!existsSync(masterKeyFile) && SECRETS.some((name) => existsSync(join(directo
   );
   process.exit(1);
 }
-const { needsCertificate, writeCa, writeCertificate } = await import(pathToFileURL(CERTS).href);
+const { createCa, needsCertificate, writeCa, writeCertificate } = await import(pathToFileURL(CERTS).href);
 mkdirSync(directory, { recursive: true, mode: 0o700 });
 chmodSync(directory, 0o700);
 
@@ -88,6 +89,16 @@ for (const [caName, nodes] of [
     for (const extension of ['crt', 'key']) chmodSync(join(dir, `${name}.${extension}`), 0o444);
     created.push(`${caName}/${name}.crt`);
   }
+}
+const workerCa = (extension) => join(directory, 'grpc', `worker-ca.${extension}`);
+if (!existsSync(workerCa('crt')) || !existsSync(workerCa('key'))) {
+  const { cert, key } = await createCa('zkraft worker', { now: new Date(), days: CA_DAYS });
+  for (const extension of ['crt', 'key']) rmSync(workerCa(extension), { force: true });
+  for (const [extension, pem] of Object.entries({ key, crt: cert })) {
+    writeFileSync(workerCa(extension), pem, { mode: 0o400 });
+    chmodSync(workerCa(extension), 0o444);
+  }
+  created.push('grpc/worker-ca.crt');
 }
 process.stdout.write(
   created.length === 0

@@ -137,6 +137,8 @@ spec:
             - { name: grpc-certs, mountPath: /etc/zkraft/grpc/ca.crt, subPath: ca.crt, readOnly: true }
             - { name: grpc-certs, mountPath: /etc/zkraft/grpc/tls.crt, subPathExpr: $(COORDINATOR_ID).crt, readOnly: true }
             - { name: grpc-certs, mountPath: /etc/zkraft/grpc/tls.key, subPathExpr: $(COORDINATOR_ID).key, readOnly: true }
+            - { name: grpc-certs, mountPath: /etc/zkraft/grpc/worker-ca.crt, subPath: worker-ca.crt, readOnly: true }
+            - { name: grpc-certs, mountPath: /etc/zkraft/grpc/worker-ca.key, subPath: worker-ca.key, readOnly: true }
       volumes:
         - name: database
           secret: { secretName: database, defaultMode: 0440 }

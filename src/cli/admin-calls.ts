@@ -2,8 +2,11 @@
 import { ChannelCredentials, Metadata, type ServiceError } from '@grpc/grpc-js';
 import {
   AdminServiceClient,
+  type CreateInvitationRequest,
+  type CreateInvitationResponse,
   channelSockets,
   fromServiceError,
+  type Invitation,
   type RemoteError,
   type WorkerInfo,
 } from '../common/rpc/index.ts';
@@ -57,6 +60,22 @@ export async function changeWorker(target: AdminTarget, action: WorkerChange, wo
     }),
   );
 }
+
+/** Revokes a worker that joined with a token. The ID in the result is empty if no invitation was cancelled. */
+export const revokeWorker = (target: AdminTarget, workerId: string): Promise<{ cancelledInvitationId: string }> =>
+  call(target, (client, m, o, done) => client.revokeWorker({ workerId }, m, o, done));
+
+export const createInvitation = (
+  target: AdminTarget,
+  request: CreateInvitationRequest,
+): Promise<CreateInvitationResponse> =>
+  call(target, (client, m, o, done) => client.createInvitation(request, m, o, done));
+
+export const listInvitations = (target: AdminTarget): Promise<{ invitations: Invitation[] }> =>
+  call(target, (client, m, o, done) => client.listInvitations({}, m, o, done));
+
+export const cancelInvitation = (target: AdminTarget, id: string): Promise<object> =>
+  call(target, (client, m, o, done) => client.cancelInvitation({ id }, m, o, done));
 
 interface WorkerResponse {
   readonly worker: WorkerInfo | undefined;

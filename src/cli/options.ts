@@ -14,6 +14,9 @@ import type { Terminal } from './terminal.ts';
 
 export const JSON_OPTION = { type: 'boolean', default: false, describe: 'Print the result as JSON' } as const;
 
+/** Default directory of `zkraft cluster`. */
+export const CLUSTER_DIR = './.zkraft-cluster';
+
 export const stringOption = (describe: string) => ({ type: 'string', requiresArg: true, describe }) as const;
 
 /**

@@ -2,7 +2,7 @@
  * Shared implementation of the `gateway`, `coordinator` and `worker` commands. Each command runs one service until a
  * termination signal arrives or the service stops by itself. The command then closes the service's resources.
  */
-import type { CommandModule } from 'yargs';
+import type { Argv, CommandModule } from 'yargs';
 import type { Logger } from '../common/index.ts';
 import type { Config, SettingKey } from '../config/index.ts';
 import type { RunningService, ServiceGroup } from '../launch/lifecycle.ts';
@@ -24,14 +24,19 @@ export function serviceCommand(definition: {
   /** Settings whose flags `--help` lists. `--help-all` also lists the others. */
   readonly mainSettings: readonly SettingKey[];
   readonly examples: readonly (readonly [string, string])[];
+  /** Adds flags that are not derived from the settings table. */
+  readonly flags?: (yargs: Argv) => void;
+  /** Converts those flags to settings flags. */
+  readonly settingsFrom?: (argv: Readonly<Record<string, unknown>>) => Record<string, unknown>;
   /** Starts the service. Adds each opened resource to `group`, which closes the resources on shutdown. */
-  readonly start: (config: Config, group: ServiceGroup, logger: Logger) => Promise<RunningService>;
+  readonly start: (config: Config, group: ServiceGroup, logger: Logger, signal: AbortSignal) => Promise<RunningService>;
 }): CommandModule<object, ServiceArgs> {
   return {
     command: definition.name,
     describe: definition.describe,
     builder: (yargs) => {
       for (const [command, text] of definition.examples) yargs.example(command, text);
+      definition.flags?.(yargs);
       const sections = ['data', ...definition.sections, 'logging', 'metrics'];
       return printConfigFlag(settingsFlags(yargs, sections, definition.mainSettings)).option('json', {
         type: 'boolean',
@@ -41,7 +46,8 @@ export function serviceCommand(definition: {
     },
     handler: (argv) =>
       run(argv.json, async ({ terminal, signal }) => {
-        const config = settingsOf(argv as unknown as Record<string, unknown>);
+        const flags = argv as unknown as Record<string, unknown>;
+        const config = settingsOf({ ...flags, ...definition.settingsFrom?.(flags) });
         if (printConfigIfRequested(argv, config, terminal)) return 0;
         const { createLogger } = await import('../common/logging/index.ts');
         const logger = createLogger({
@@ -52,7 +58,7 @@ export function serviceCommand(definition: {
         const { ServiceGroup } = await import('../launch/lifecycle.ts');
         const group = new ServiceGroup(logger);
         try {
-          const service = group.add(await definition.start(config, group, logger));
+          const service = group.add(await definition.start(config, group, logger, signal));
           const addresses = Object.entries(service.addresses).map(([role, address]) => `${role} ${address}`);
           const announce = (event: string, text: string): void =>
             terminal.event({ event, service: service.name, ...service.addresses }, [

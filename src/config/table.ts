@@ -172,6 +172,17 @@ export const SETTINGS = {
     '',
     'PEM CA certificate for verifying clients of the gRPC port. If set, workers must present a certificate signed by this CA.',
   ),
+  'coordinator.worker_ca_cert_file': setting(
+    text(1024),
+    '',
+    'PEM certificate of the CA that issues certificates to workers that join with a token (see zkraft workers invite). It must be a separate CA, and the same on all coordinators. If empty, workers cannot join with a token.',
+  ),
+  'coordinator.worker_ca_key_file': setting(text(1024), '', 'PEM private key for coordinator.worker_ca_cert_file.'),
+  'coordinator.worker_certificate_lifetime': setting(
+    duration,
+    '2160h',
+    'Validity period of the certificates of workers that join with a token (at least 1m). A worker renews its certificate after a third of this time.',
+  ),
   'coordinator.admin_token': setting(
     text(512),
     '',
@@ -542,7 +553,7 @@ export const SETTINGS = {
   'worker.id': setting(
     text(128),
     '',
-    'Unique worker ID. With mutual TLS it must be the certificate name, optionally followed by a hyphen and a suffix. If empty, the certificate name or host name plus a random suffix is used.',
+    'Unique worker ID. With mutual TLS it must be the certificate name, optionally followed by a hyphen and a suffix. If empty, the certificate name or host name plus a random suffix is used. When a worker joins with a token, the coordinator appends a suffix to this name.',
   ),
   'worker.coordinator_address': setting(
     list(16),
@@ -585,6 +596,12 @@ export const SETTINGS = {
   'worker.token': setting(text(512), '', 'Secret that authenticates the worker. Must match coordinator.worker_token.', {
     secret: true,
   }),
+  'worker.join_token': setting(
+    text(8192),
+    '',
+    'Token from zkraft workers invite. The worker uses it to obtain a certificate, which it keeps in data.dir and renews. Later starts need no token.',
+    { secret: true },
+  ),
   'worker.cache_bytes_max': setting(
     count(2 ** 20, Number.MAX_SAFE_INTEGER),
     20 * 2 ** 30,
@@ -600,7 +617,7 @@ export const SETTINGS = {
   'worker.http_host': setting(
     text(),
     '127.0.0.1',
-    'Listen address for worker health and metrics. A non-loopback address requires worker.token.',
+    'Listen address for worker health and metrics. A non-loopback address requires worker.token or a join token.',
   ),
 
   'zkp.curve': setting(oneOf('bn254'), 'bn254', 'Elliptic curve. Only bn254 is supported.'),

@@ -25,11 +25,13 @@ import {
   createWorkerAuth,
   createWorkerService,
   type GrpcServer,
+  Joining,
   type LeaderContext,
   ProofValidator,
   Reports,
   startGrpcServer,
   TaskStreams,
+  WorkerCa,
 } from './service/index.ts';
 import { STATE_VERSIONS, type StateEvent, slotsUsed } from './state/index.ts';
 
@@ -98,6 +100,7 @@ class CoordinatorNode implements Coordinator {
   #leaderContext: LeaderContext | undefined;
   #validator: ProofValidator | undefined;
   #grpc: GrpcServer | undefined;
+  #joining: Joining | undefined;
   #http: HttpServer | undefined;
   #httpPort = 0;
   #leading: Promise<void> | undefined;
@@ -159,6 +162,7 @@ class CoordinatorNode implements Coordinator {
     });
     const replica = new Replica({ log: this.#log, now: Date.now, versions, logger });
     this.#replica = replica;
+    replica.subscribe((event) => this.#joining?.onEvent(event));
     // Followers also cache the verification keys of leased tasks, because a follower may become leader during a
     // database outage.
     replica.onLeasedCircuit((digest) => void this.#catalog.prefetch(digest));
@@ -400,6 +404,18 @@ class CoordinatorNode implements Coordinator {
 
   #bindGrpc(): Promise<GrpcServer> {
     const { grpcHost: host, grpcPort: port, workerToken, heartbeatIntervalMs, artifacts } = this.#options;
+    const { workerCa, grpcTls } = this.#options;
+    const ca = workerCa && new WorkerCa(workerCa, grpcTls);
+    const joining =
+      ca &&
+      new Joining({
+        ca,
+        requiresCertificate: grpcTls?.clientCa !== undefined,
+        replica: () => this.#replica,
+        isServing: () => this.#leaderContext !== undefined && !this.#isClosed,
+        logger: this.#logger,
+      });
+    this.#joining = joining;
     const service = createWorkerService({
       replica: () => this.#replica,
       streams: this.#streams,
@@ -410,6 +426,7 @@ class CoordinatorNode implements Coordinator {
         this.#waitForLeader(() => this.#knowsLeaderAfter(term), AbortSignal.timeout(ELECTION_WAIT_MS)),
       nextLeader: (clusterId, term, signal) => this.#nextLeader(clusterId, term, signal),
       authenticate: createWorkerAuth(workerToken === '' ? undefined : workerToken),
+      joinedIdOf: (authContext) => ca?.identify(authContext)?.workerId,
       heartbeatIntervalMs: heartbeatIntervalMs ?? 5_000,
       metrics: this.#metrics,
       logger: this.#logger,
@@ -422,10 +439,12 @@ class CoordinatorNode implements Coordinator {
       replica: () => this.#replica,
       leader: () => (this.#leaderContext?.blockedBy === undefined && !this.#isClosed ? this.#leaderContext : undefined),
       authenticate: createAdminAuth(adminToken === '' ? undefined : adminToken),
+      joining,
       logger: this.#logger,
       now: () => performance.now(),
     });
-    return startGrpcServer({ host, port, service, admin, tls: this.#options.grpcTls, reflection, receiveBytesMax });
+    const tls = ca?.serverTls ?? grpcTls;
+    return startGrpcServer({ host, port, service, admin, joining, tls, reflection, receiveBytesMax });
   }
 
   async #bindHttp(): Promise<void> {

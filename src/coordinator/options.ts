@@ -5,7 +5,7 @@ import type { ArtifactStore } from '../prover/artifacts/types.ts';
 import type { Prover } from '../prover/types.ts';
 import type { ReplicatedLog } from '../raft/index.ts';
 import type { SchedulingStore, StoreHealth } from '../store/types.ts';
-import type { GrpcTls } from './service/index.ts';
+import type { GrpcTls, WorkerCaOptions } from './service/index.ts';
 import type { RetryRule, StateEvent, StateVersions } from './state/index.ts';
 
 /** Information that the coordinator passes to `openLog` when opening the Raft log. */
@@ -37,6 +37,8 @@ export interface CoordinatorOptions {
   readonly grpcPort: number;
   /** TLS credentials for the gRPC port. Default: no TLS. */
   readonly grpcTls?: GrpcTls;
+  /** The CA for workers that join with a token. Requires `grpcTls`. Default: workers cannot join with a token. */
+  readonly workerCa?: WorkerCaOptions | undefined;
   /** gRPC address (host:port) used in redirects to this coordinator. Default: the bound address. */
   readonly advertisedGrpcAddress?: string;
   readonly httpHost: string;

@@ -2,7 +2,7 @@
 import type { TlsIdentity } from '../common/http/index.ts';
 import { checkBindAddress, type Logger, ZkraftError } from '../common/index.ts';
 import type { Config } from '../config/index.ts';
-import { startCoordinator } from '../coordinator/index.ts';
+import { type CoordinatorOptions, startCoordinator } from '../coordinator/index.ts';
 import type { Prover } from '../prover/index.ts';
 import type { Store } from '../store/index.ts';
 import type { RunningService } from './lifecycle.ts';
@@ -31,6 +31,7 @@ export async function launchCoordinator(
     grpcPort: config.get('coordinator.grpc_port'),
     ...(advertised === '' ? {} : { advertisedGrpcAddress: advertised }),
     ...(grpcTls ? { grpcTls } : {}),
+    workerCa: workerCaOf(config),
     httpHost: config.get('coordinator.http_host'),
     httpPort: config.get('coordinator.http_port'),
     pollIntervalMs: config.ms('coordinator.poll_interval'),
@@ -71,6 +72,13 @@ function withRejection(): { promise: Promise<void>; reject: (error: Error) => vo
   // Avoid an unhandled rejection if the coordinator fails before the caller awaits the promise.
   promise.catch(() => {});
   return { promise, reject };
+}
+
+function workerCaOf(config: Config): CoordinatorOptions['workerCa'] {
+  const pair = readTlsIdentity(config, 'coordinator.worker_ca_cert_file', 'coordinator.worker_ca_key_file');
+  if (pair === undefined) return undefined;
+  const lifetimeMs = Math.max(60_000, config.ms('coordinator.worker_certificate_lifetime'));
+  return { ...pair, lifetimeMs, raftCa: readCertificates(config, 'coordinator.raft.ca_file') };
 }
 
 function grpcTlsOf(config: Config): (TlsIdentity & { clientCa?: string }) | undefined {

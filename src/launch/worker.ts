@@ -2,10 +2,10 @@
 import { randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
-import { checkBindAddress, type Logger, VERSION, workerIdPrefix } from '../common/index.ts';
+import { checkBindAddress, isPortFree, type Logger, VERSION, workerIdPrefix, ZkraftError } from '../common/index.ts';
 import type { Config } from '../config/index.ts';
 import { createProver, openDirectoryArtifacts, type Prover } from '../prover/index.ts';
-import { provingMemoryBytes, readBudget, startWorker, type WorkerAccess } from '../worker/index.ts';
+import { JoinedIdentity, provingMemoryBytes, readBudget, startWorker, type WorkerAccess } from '../worker/index.ts';
 import { credentialsOf } from './credentials.ts';
 import type { RunningService } from './lifecycle.ts';
 import { commonNameOf, readTlsIdentity } from './tls.ts';
@@ -24,25 +24,31 @@ export async function launchWorker(
     coordinatorAddresses?: readonly string[];
     /** Suffix of the default worker ID. Default: random. */
     idSuffix?: string;
+    /** The result of `openJoinedIdentity`. It replaces the settings for the ID, the addresses and the credentials. */
+    joined?: JoinedIdentity | undefined;
     /** Overrides for the worker's shutdown timeouts. */
     limits?: { drainMs: number; flushMs: number };
   },
 ): Promise<RunningService> {
+  const { joined } = dependencies;
   const identity = readTlsIdentity(config, 'worker.tls_cert_file', 'worker.tls_key_file');
   const id =
+    joined?.workerId ||
     config.get('worker.id') ||
     defaultWorkerId((identity && commonNameOf(identity.cert)) ?? hostname(), dependencies.idSuffix);
   checkBindAddress(
     config.get('worker.http_host'),
     'worker.http_host',
-    config.get('worker.token') !== '',
+    config.get('worker.token') !== '' || joined !== undefined,
     'set worker.token',
   );
-  const access = accessLoader(config);
+  const access = joined === undefined ? accessLoader(config) : () => joined.access();
   const dir = join(config.get('data.dir'), 'worker');
   const worker = await startWorker({
     id,
-    coordinatorAddresses: [...(dependencies.coordinatorAddresses ?? config.get('worker.coordinator_address'))],
+    coordinatorAddresses: [
+      ...(dependencies.coordinatorAddresses ?? joined?.addresses ?? config.get('worker.coordinator_address')),
+    ],
     concurrency: dependencies.prover.threads,
     memoryBytes: memoryBytesOf(config),
     prover: dependencies.prover,
@@ -55,12 +61,13 @@ export async function launchWorker(
     taskTimeoutMs: config.ms('worker.task_timeout'),
     access,
     httpHost: config.get('worker.http_host'),
-    httpPort: config.get('metrics.port'),
+    httpPort: joined === undefined ? config.get('metrics.port') : await joinedHttpPort(config),
     metrics: { enabled: config.get('metrics.enabled'), path: config.get('metrics.path') },
     ...dependencies.limits,
     softwareVersion: VERSION,
     logger: dependencies.logger.child({ service: 'worker', worker_id: id }),
   });
+  joined?.startRenewing((certificate) => worker.recordCertificate(certificate));
   return {
     name: 'worker',
     addresses: { http: worker.httpUrl ?? '' },
@@ -69,6 +76,41 @@ export async function launchWorker(
     closeMsMax: CLOSE_MS_MAX,
     close: () => worker.close(),
   };
+}
+
+/**
+ * Joins the cluster if `worker.join_token` is a new token, and returns the identity from this or an earlier join.
+ * Returns undefined if the worker has never joined, or if it has a certificate from another CA in its settings.
+ */
+export async function openJoinedIdentity(
+  config: Config,
+  logger: Logger,
+  signal: AbortSignal,
+): Promise<JoinedIdentity | undefined> {
+  const token = config.get('worker.join_token');
+  if (config.get('worker.tls_cert_file') !== '') {
+    if (token === '') return undefined;
+    throw new ZkraftError(
+      'config_invalid',
+      'a worker that joins with a token gets its certificate from the coordinator; unset worker.tls_cert_file or omit the token',
+      { field: 'worker.tls_cert_file' },
+    );
+  }
+  const hasAddresses = config.sourceOf('worker.coordinator_address') !== 'default';
+  return await JoinedIdentity.open({
+    dir: join(config.get('data.dir'), 'worker'),
+    token,
+    name: config.get('worker.id') || hostname(),
+    addresses: hasAddresses ? config.get('worker.coordinator_address') : undefined,
+    logger,
+    signal,
+  });
+}
+
+/** Returns 0 if the default port is taken, so that the printed join command also works next to another worker. */
+async function joinedHttpPort(config: Config): Promise<number> {
+  const port = config.get('metrics.port');
+  return config.sourceOf('metrics.port') === 'default' && !(await isPortFree(port)) ? 0 : port;
 }
 
 const memoryBytesOf = (config: Config): number => config.get('worker.memory_mb') * 2 ** 20 || provingMemoryBytes();

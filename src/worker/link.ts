@@ -210,6 +210,7 @@ export class Link {
     // Treat a code in `FATAL_CODES` as fatal only if the error has an `ErrorDetail` (`isTyped`), which shows that a
     // coordinator sent the error. A proxy can return the same gRPC status codes.
     if (!this.#everRegistered && error.isTyped && FATAL_CODES.has(error.code)) throw error;
+    if (error.code === 'worker_revoked') throw error;
     if (registerRetries > 0 && this.#failures >= registerRetries) {
       throw new ZkraftError(
         'coordinator_unavailable',

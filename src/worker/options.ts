@@ -1,6 +1,7 @@
 /** Worker options, their defaults and their validation. */
 import type { ChannelCredentials } from '@grpc/grpc-js';
 import { type BackoffOptions, type Logger, ZkraftError } from '../common/index.ts';
+import { COORDINATOR_ADDRESS } from '../common/rpc/index.ts';
 import type { ArtifactStore, LocalArtifactStore, PinnedCircuit } from '../prover/artifacts/types.ts';
 import type { CircuitArtifacts, Prover } from '../prover/types.ts';
 import type { Clock } from './clock.ts';
@@ -92,7 +93,6 @@ export const DEFAULTS = {
 } as const;
 
 const WORKER_ID = /^[A-Za-z0-9._-]{1,128}$/;
-const ADDRESS = /^(?:\[[0-9a-fA-F:]+\]|[^\s:/[\]]+):\d{1,5}$/;
 
 /**
  * Validates the worker ID, coordinator addresses and concurrency. Throws an `invalid_worker_id` or `config_invalid`
@@ -108,7 +108,7 @@ export function checkOptions(options: Pick<WorkerOptions, 'id' | 'coordinatorAdd
       },
     );
   }
-  const invalid = options.coordinatorAddresses.find((address) => !ADDRESS.test(address));
+  const invalid = options.coordinatorAddresses.find((address) => !COORDINATOR_ADDRESS.test(address));
   if (invalid !== undefined || options.coordinatorAddresses.length === 0) {
     throw new ZkraftError(
       'config_invalid',

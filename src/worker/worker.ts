@@ -41,12 +41,15 @@ export interface Worker extends AsyncDisposable {
   readonly httpUrl: string | undefined;
   /**
    * Resolves when the worker has stopped. Rejects if `registerRetries` is exhausted, if another process keeps using the
-   * worker's ID, or if a coordinator refuses the ID or credentials before the worker has ever registered.
+   * worker's ID, if the worker is revoked, or if a coordinator refuses the ID or credentials before the worker has ever
+   * registered.
    */
   readonly done: Promise<void>;
   /** Resolves when the worker has registered and loaded its usual keys. Never settles if the worker stops first. */
   readonly ready: Promise<void>;
   state(): WorkerState;
+  /** Updates the certificate expiry metric after a renewal. Open connections keep their certificate. */
+  recordCertificate(pem: string): void;
   /**
    * Drains and stops the worker. The worker returns queued tasks to the coordinator, waits up to `drainMs` for running
    * tasks, and aborts and returns any that remain. It then waits up to `flushMs` for its reports to be acknowledged.
@@ -236,8 +239,12 @@ class RunningWorker implements Worker {
 
   #access(): WorkerAccess {
     const access = this.#options.access?.() ?? {};
-    if (access.certificate !== undefined) recordCertificateExpiry(this.#registry, 'grpc', access.certificate);
+    if (access.certificate !== undefined) this.recordCertificate(access.certificate);
     return access;
+  }
+
+  recordCertificate(pem: string): void {
+    recordCertificateExpiry(this.#registry, 'grpc', pem);
   }
 
   get httpUrl(): string | undefined {

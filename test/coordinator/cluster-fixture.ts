@@ -32,6 +32,8 @@ const INDEXES_MAX = 5_000;
 
 interface NodeOptions {
   readonly peers?: readonly ListedPeer[];
+  readonly heartbeatTimeoutMs?: number;
+  readonly electionTimeoutMs?: number;
   /** State machine versions that the node supports. Set this to simulate another release. */
   readonly versions?: StateVersions;
 }
@@ -55,11 +57,16 @@ export class ClusterFixture {
   readonly #root = memoryDirectory('zkraft-cluster-');
   readonly #options: Partial<CoordinatorOptions>;
   readonly #hashes = new Map<number, string>();
+  readonly #machines = new Map<string, StateMachine<Result>>();
   readonly #held = new Map<string, { waiting: number; readonly released: Promise<void> }>();
 
-  static async start(proofs: Proofs, options: Partial<CoordinatorOptions> = {}): Promise<ClusterFixture> {
+  static async start(
+    proofs: Proofs,
+    options: Partial<CoordinatorOptions> = {},
+    nodeOptions: NodeOptions = {},
+  ): Promise<ClusterFixture> {
     const fixture = new ClusterFixture(proofs, options);
-    await Promise.all(NAMES.map((name) => fixture.run(name)));
+    await Promise.all(NAMES.map((name) => fixture.run(name, nodeOptions)));
     // The first node bootstraps the cluster and adds the others automatically.
     await eventually(() =>
       [...fixture.members.values()].every(({ node }) => node.confState?.voters.length === NAMES.length),
@@ -75,6 +82,11 @@ export class ClusterFixture {
 
   dataDir(name: string): string {
     return join(this.#root, name);
+  }
+
+  /** Returns a snapshot of a node's current state, as JSON. */
+  latestState(name: string): string {
+    return Buffer.from(this.#machines.get(name)?.snapshot() ?? []).toString();
   }
 
   /** Discards the recorded state hashes, because a recovered cluster reuses log indices. */
@@ -248,6 +260,7 @@ export class ClusterFixture {
   }
 
   #compare(name: string, index: number, machine: StateMachine<Result>): void {
+    this.#machines.set(name, machine);
     const hash = sha256Hex(machine.snapshot());
     const known = this.#hashes.get(index);
     if (known === undefined && this.#hashes.size < INDEXES_MAX) this.#hashes.set(index, hash);

@@ -49,11 +49,17 @@ export class FakeWorker {
    * Creates a client. The worker key defaults to a hash of `id`, so the coordinator treats clients with the same ID as
    * the same worker. If `key` is null, the client sends no worker key.
    */
-  constructor(port: number, id: string, token?: string, key: string | null = sha256Hex(id)) {
+  constructor(
+    port: number,
+    id: string,
+    token?: string,
+    key: string | null = sha256Hex(id),
+    credentials = ChannelCredentials.createInsecure(),
+  ) {
     this.id = id;
     this.#token = token;
     this.#key = key;
-    this.#client = new CoordinatorServiceClient(`127.0.0.1:${port}`, ChannelCredentials.createInsecure(), {
+    this.#client = new CoordinatorServiceClient(`127.0.0.1:${port}`, credentials, {
       'grpc.use_local_subchannel_pool': 1,
     });
   }

@@ -113,7 +113,7 @@ describe('SendReports', () => {
     const handler = { method: 'StartTask', respond };
     const serve = createReportStreams({
       reports: { acknowledgement: handler, start: handler, completion: handler, failure: handler },
-      callerOf: () => ({ authContext: {}, keyHash: '' }),
+      callerOf: () => ({ authContext: {}, joinedId: undefined, keyHash: '' }),
       recordError: (_, thrown) => thrown as Error,
     } satisfies ReportStreamsOptions);
     let sent = 0;

@@ -1,12 +1,13 @@
 /** Tests `zkraft cluster up`, `status` and `down` on one shared cluster. The tests run in order. */
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
+import { once } from 'node:events';
+import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { getPriority } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { createClient, type Task } from '../../src/client/index.ts';
 import type { Frame } from '../../src/ops/top/index.ts';
-import { zkraft } from '../support/cli.ts';
+import { start, zkraft } from '../support/cli.ts';
 import { ClusterUnderTest } from '../support/cluster.ts';
 import { killPostgres } from '../support/postgres.ts';
 import { FULL_SIZE } from '../support/scale.ts';
@@ -89,20 +90,74 @@ describe('zkraft cluster', () => {
     assert.equal((await waitForTask(taskId)).status, 'completed');
   });
 
+  it('a worker joins with the token from zkraft workers invite, and exits when it is revoked', async () => {
+    await cluster.healthy();
+    const workers = async (...args: string[]) => {
+      // Retry during an election. An earlier attempt at revocation may then have succeeded.
+      for (;;) {
+        const result = await zkraft(['workers', ...args, '--dir', cluster.dir, '--json']);
+        if (result.code === 0 || result.stdout.includes('worker_not_found')) return result.json();
+        assert.match(result.stdout, /not_leader|outcome_unknown|request_timeout/);
+      }
+    };
+    const tokenFile = join(cluster.dir, 'join-token');
+    const { invitation } = (await workers('invite', '--out', tokenFile)) as { invitation: Record<string, string> };
+    const minutesLeft = (Date.parse(invitation.expires_at ?? '') - Date.now()) / 60_000;
+    assert.ok(minutesLeft > 30 && minutesLeft <= 60);
+    assert.deepEqual([invitation.uses_left, statSync(tokenFile).mode & 0o777], [1, 0o600]);
+
+    const flags = ['--data-dir', join(cluster.dir, 'joined'), '--worker-concurrency', '1', '--metrics-port', '0'];
+    const worker = start(['worker', '--join-file', tokenFile, ...flags], {});
+    try {
+      const exited = once(worker, 'close');
+      let log = '';
+      await new Promise<void>((resolve, reject) => {
+        worker.stderr?.on('data', (chunk) => {
+          log += chunk;
+          if (log.includes('registered with the leader')) resolve();
+        });
+        worker.stdout?.resume();
+        void exited.then(() => reject(new Error(log)));
+      });
+      const { workerId, key, certificate } = JSON.parse(
+        readFileSync(join(cluster.dir, 'joined/worker/identity.json'), 'utf8'),
+      );
+      writeFileSync(join(cluster.dir, 'certs/worker/joined.key'), key);
+      writeFileSync(join(cluster.dir, 'certs/worker/joined.crt'), certificate);
+      await workers('revoke', workerId);
+      assert.equal((await exited)[0], 2, log);
+      assert.match(log, /\[worker_revoked\]/);
+    } finally {
+      worker.kill('SIGKILL');
+    }
+  });
+
   it('the Raft port accepts a Raft certificate, and rejects a worker certificate or a plaintext connection', async () => {
-    const certs = (caName: 'raft' | 'grpc', name: string) => ({
-      COORDINATOR_RAFT_CA_FILE: `${cluster.dir}/certs/${caName}/ca.crt`,
-      COORDINATOR_RAFT_CERT_FILE: `${cluster.dir}/certs/${caName}/${name}.crt`,
-      COORDINATOR_RAFT_KEY_FILE: `${cluster.dir}/certs/${caName}/${name}.key`,
+    const certs = (name: string) => ({
+      COORDINATOR_RAFT_CA_FILE: `${cluster.dir}/certs/raft/ca.crt`,
+      COORDINATOR_RAFT_CERT_FILE: `${cluster.dir}/certs/${name}.crt`,
+      COORDINATOR_RAFT_KEY_FILE: `${cluster.dir}/certs/${name}.key`,
     });
-    const raft = `127.0.0.1:${cluster.firstPort + 30}`;
-    const peers = await zkraft(['raft', 'list-peers', '--address', raft, '--json'], certs('raft', 'coordinator-1'));
+    const listPeers = (env = {}) =>
+      zkraft(['raft', 'list-peers', '--address', `127.0.0.1:${cluster.firstPort + 30}`, '--json'], env);
+    const peers = await listPeers(certs('raft/coordinator-1'));
     assert.equal(peers.code, 0, peers.stdout);
     assert.equal((peers.json().peers as unknown[]).length, 3);
-    const plain = await zkraft(['raft', 'list-peers', '--address', raft, '--json']);
-    assert.notEqual(plain.code, 0, 'a plaintext connection must be rejected');
-    const worker = await zkraft(['raft', 'list-peers', '--address', raft, '--json'], certs('grpc', 'worker-1'));
-    assert.notEqual(worker.code, 0, 'a worker certificate must be rejected');
+    for (const env of [{}, certs('grpc/worker-1'), certs('worker/joined')]) {
+      const rejected = await listPeers(env);
+      assert.equal(rejected.code, 4, rejected.stdout);
+    }
+  });
+
+  it('the certificate of a worker of the local cluster does not authorize administration', async () => {
+    const at = (name: string): string => `${cluster.dir}/certs/grpc/${name}`;
+    const env = {
+      WORKER_TLS_CA_FILE: at('ca.crt'),
+      WORKER_TLS_CERT_FILE: at('worker-1.crt'),
+      WORKER_TLS_KEY_FILE: at('worker-1.key'),
+    };
+    const result = await zkraft(['workers', 'invite', '--coordinator', `127.0.0.1:${cluster.firstPort + 10}`], env);
+    assert.match(result.stderr, /admin token is missing/);
   });
 
   it('zkraft cluster up rejects a directory in which a cluster is already running', async () => {

@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { loadConfig } from '../../src/config/index.ts';
+import { WorkerCa } from '../../src/coordinator/service/index.ts';
 import { writeCertificate } from '../../src/dev/certs/index.ts';
 import { masterKeysOf } from '../../src/launch/encryption.ts';
 import { configureRaftNode } from '../../src/launch/raft.ts';
@@ -56,6 +57,12 @@ function checkEndpoints(kind: string, env: Readonly<Record<string, string>>, hos
     assert.ok(
       !raft.verify(new X509Certificate(readCertificates(config, 'coordinator.tls_client_ca_file') ?? '').publicKey),
     );
+    const workerCa = readTlsIdentity(config, 'coordinator.worker_ca_cert_file', 'coordinator.worker_ca_key_file');
+    assert.ok(workerCa && grpc);
+    new WorkerCa(
+      { ...workerCa, lifetimeMs: 60_000, raftCa: readCertificates(config, 'coordinator.raft.ca_file') },
+      { ...grpc, clientCa: readCertificates(config, 'coordinator.tls_client_ca_file') ?? '' },
+    );
     assert.ok(config.get('coordinator.worker_token').length >= 16);
   } else {
     const own = new X509Certificate(readTlsIdentity(config, 'worker.tls_cert_file', 'worker.tls_key_file')?.cert ?? '');
@@ -82,13 +89,13 @@ describe('make-secrets.mjs', () => {
     assert.equal(new Set(values).size, values.length);
   });
 
-  it('only the owner can access the secrets directory and the CA keys, and all other generated files have mode 444', () => {
+  it('only the owner can access the secrets directory and the keys of the Raft and gRPC CAs, and all other generated files have mode 444', () => {
     assert.equal(modeOf(secretsDir), '700');
-    const keys = files().filter((path) => path.endsWith('ca.key'));
+    const keys = files().filter((path) => path.endsWith('/ca.key'));
     assert.deepEqual(keys, ['grpc/ca.key', 'raft/ca.key']);
     for (const path of files()) assert.equal(modeOf(join(secretsDir, path)), keys.includes(path) ? '600' : '444', path);
     const named = Object.values(readCompose().secrets).map(({ file }) => file);
-    assert.ok(named.every((file) => !file.endsWith('ca.key')));
+    assert.ok(named.every((file) => !file.endsWith('/ca.key')));
   });
 
   it('a second run of make-secrets.mjs leaves the generated files unchanged', () => {

@@ -17,6 +17,22 @@ export interface Mutant {
 
 export const MUTANTS: readonly Mutant[] = [
   {
+    id: 'join-use-not-counted',
+    description: 'A join token admits any number of workers.',
+    edits: [{ file: 'src/coordinator/state/joining.ts', find: 'invitation.usesLeft -= 1;', replace: '' }],
+  },
+  {
+    id: 'anonymous-peer-admitted',
+    description: 'A port with a worker CA serves callers that have no client certificate.',
+    edits: [
+      {
+        file: 'src/coordinator/index.ts',
+        find: 'requiresCertificate: grpcTls?.clientCa !== undefined,',
+        replace: 'requiresCertificate: false,',
+      },
+    ],
+  },
+  {
     id: 'vote-not-persisted',
     description: 'A node does not persist its vote, so it can vote again in the same term after a restart.',
     edits: [

@@ -34,6 +34,7 @@ const ENTRY_POINTS = new Set([
   'src/common/rpc/index.ts',
   'src/common/http/index.ts',
   'src/common/metrics/index.ts',
+  'src/common/x509/index.ts',
   'src/common/core.ts',
   'src/prover/types.ts',
   'src/prover/verifier/index.ts',

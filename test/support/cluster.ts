@@ -40,14 +40,14 @@ export class ClusterUnderTest {
     this.firstPort = firstPort;
   }
 
-  static async start(depth: number): Promise<ClusterUnderTest> {
+  static async start(depth: number, ...flags: readonly string[]): Promise<ClusterUnderTest> {
     // Stay below the ephemeral port range, so that the kernel does not assign these ports to outgoing connections.
     // The range used here does not overlap the ranges of `freePort` and the fault scenarios.
     const first = await freePortBlock(20_000, 25_000, PORTS);
     if (first === undefined) throw new Error(`cannot find ${PORTS} consecutive free ports`);
     const cluster = new ClusterUnderTest(first);
     await putMerkleKeys(join(cluster.dir, 'artifacts'), [depth]);
-    await cluster.up('--depths', String(depth));
+    await cluster.up('--depths', String(depth), ...flags);
     return cluster;
   }
 

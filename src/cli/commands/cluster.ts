@@ -4,7 +4,7 @@ import type { Argv, CommandModule } from 'yargs';
 import { ZkraftError } from '../../common/index.ts';
 import type { ProcessStatus, RunningCluster } from '../../dev/cluster/index.ts';
 import { parseDepths } from '../inputs.ts';
-import { JSON_OPTION } from '../options.ts';
+import { CLUSTER_DIR, JSON_OPTION } from '../options.ts';
 import { cliCommand } from '../process-info.ts';
 import { run, stopped } from '../run.ts';
 import { table } from '../terminal.ts';
@@ -27,7 +27,7 @@ const common = <T>(yargs: Argv<T>) =>
     .option('dir', {
       type: 'string',
       requiresArg: true,
-      default: './.zkraft-cluster',
+      default: CLUSTER_DIR,
       describe: "Directory for the cluster's certificates, settings, logs and data",
     })
     .option('json', JSON_OPTION);
@@ -228,6 +228,7 @@ function banner({ gatewayUrl, processes, dir, databaseUrl }: RunningCluster): st
     '',
     `  zkraft submit --url ${gatewayUrl} --leaves examples/leaves.json --index 1`,
     '',
+    `To add a worker, run:  zkraft workers invite --dir ${dir}`,
     'To watch a failover, kill the leader process. To see the leader and its PID, run:  zkraft cluster status',
     'The circuit keys come from a single-party setup and are not for production. Press Ctrl-C to stop.',
     '',

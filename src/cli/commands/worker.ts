@@ -1,4 +1,7 @@
 /** `zkraft worker`: runs a worker, which proves the tasks that a coordinator assigns to it. */
+import { readFileSync } from 'node:fs';
+import { ZkraftError } from '../../common/index.ts';
+import { stringOption } from '../options.ts';
 import { serviceCommand } from '../service-command.ts';
 
 export const worker = serviceCommand({
@@ -13,17 +16,39 @@ export const worker = serviceCommand({
     'metrics.port',
   ],
   sections: ['worker', 'zkp'],
+  flags: (yargs) =>
+    yargs
+      .option('join', stringOption('Join a cluster with a token from zkraft workers invite [env: WORKER_JOIN_TOKEN]'))
+      .option('join-file', stringOption('Read the join token from a file [env: WORKER_JOIN_TOKEN_FILE]'))
+      .conflicts('join', 'join-file'),
+  settingsFrom: ({ join, 'join-file': file }) => {
+    const token = typeof file === 'string' ? readToken(file) : join;
+    if (token === '') throw new ZkraftError('usage', 'the join token is empty', { field: 'join' });
+    return token === undefined ? {} : { 'worker-join-token': token };
+  },
   examples: [
+    ['$0 worker --join TOKEN', 'Join a cluster over mutual TLS'],
     ['$0 worker --worker-coordinator-address 127.0.0.1:9090', 'Connect to a local coordinator'],
     [
       'WORKER_TOKEN_FILE=/run/secrets/worker $0 worker --worker-concurrency 4',
       'Use four threads and read the worker token from a file',
     ],
   ],
-  start: async (config, group, logger) => {
-    const { createWorkerProver, launchWorker } = await import('../../launch/worker.ts');
+  start: async (config, group, logger, signal) => {
+    const { createWorkerProver, launchWorker, openJoinedIdentity } = await import('../../launch/worker.ts');
+    const joined = await openJoinedIdentity(config, logger, signal);
+    if (joined !== undefined) group.addClosable('certificate renewal', () => joined.close());
     const prover = await createWorkerProver(config, logger);
     group.addClosable('prover', () => prover.close());
-    return launchWorker(config, { prover, logger });
+    return launchWorker(config, { prover, logger, joined });
   },
 });
+
+function readToken(file: string): string {
+  try {
+    return readFileSync(file, 'utf8').trim();
+  } catch (cause) {
+    const message = `--join-file cannot be read (${(cause as NodeJS.ErrnoException).code}); check the path and its permissions`;
+    throw new ZkraftError('file_not_found', message, { field: 'join-file' });
+  }
+}

@@ -7,8 +7,19 @@ export {
   AdminServiceClient,
   type AdminServiceServer,
   AdminServiceService,
+  type CreateInvitationRequest,
+  type CreateInvitationResponse,
+  type Invitation,
   type WorkerInfo,
   type WorkerLease,
 } from './gen/zkraft/v1/admin.ts';
+export {
+  type JoinRequest,
+  JoinServiceClient,
+  type JoinServiceServer,
+  JoinServiceService,
+  type WorkerCertificate,
+} from './gen/zkraft/v1/join.ts';
 export * from './gen/zkraft/v1/worker.ts';
+export * from './join-token.ts';
 export * from './worker-key.ts';

@@ -1,17 +1,23 @@
 /**
- * Implements admin.proto, with which operators inspect, drain, quarantine and release workers. Only the leader handles
- * these calls.
+ * Implements admin.proto, with which operators invite, inspect, drain, quarantine, release and revoke workers. Only the
+ * leader handles these calls.
  *
  * Changes are committed to the Raft log, so they survive failover and re-registration. Each response describes the
  * worker after the change.
  */
 import type { handleUnaryCall, Metadata, ServerUnaryCall } from '@grpc/grpc-js';
 import { type Logger, ZkraftError } from '../../common/index.ts';
-import { type AdminServiceServer, RemoteError, toServiceError, type WorkerInfo } from '../../common/rpc/index.ts';
+import {
+  type AdminServiceServer,
+  type CreateInvitationRequest,
+  toServiceError,
+  type WorkerInfo,
+} from '../../common/rpc/index.ts';
 import type { Replica } from '../replica.ts';
 import type { HeartbeatTable, SchedulingPolicy } from '../scheduler/index.ts';
 import { type CoordinatorState, loadOf, STANDINGS_MAX, tasksOf } from '../state/index.ts';
-import { checkWorkerId } from './requests.ts';
+import { describeInvitation, invitationId, type Joining } from './joining.ts';
+import { checkWorkerId, notLeaderError } from './requests.ts';
 
 /** The leader components that the admin service uses. */
 export interface AdminContext {
@@ -27,6 +33,8 @@ export interface AdminServiceOptions {
   readonly replica: () => Replica | undefined;
   /** Throws unless the caller is an operator. */
   readonly authenticate: (metadata: Metadata, peer: string) => void;
+  /** Absent if the coordinator has no worker CA. */
+  readonly joining: Joining | undefined;
   readonly logger: Logger;
   /** Monotonic clock, in milliseconds. */
   readonly now: () => number;
@@ -45,16 +53,7 @@ export function createAdminService(options: AdminServiceOptions): AdminServiceSe
   function requireLeader(): AdminContext {
     const leader = options.leader();
     if (leader !== undefined) return leader;
-    const status = options.replica()?.status();
-    const redirect = status?.state === 'Leader' ? undefined : status;
-    throw new RemoteError(
-      'not_leader',
-      'this coordinator is not the leader, or is not yet ready to lead; retry the request on the current leader',
-      {
-        ...(redirect?.leaderId === undefined ? {} : { leaderId: redirect.leaderId }),
-        ...(redirect?.leaderAddress === undefined ? {} : { leaderGrpcAddress: redirect.leaderAddress }),
-      },
-    );
+    throw notLeaderError(options.replica()?.status());
   }
 
   function unary<Request, Response>(
@@ -138,6 +137,50 @@ export function createAdminService(options: AdminServiceOptions): AdminServiceSe
     drainWorker: change('DrainWorker', 'drained'),
     quarantineWorker: change('QuarantineWorker', 'quarantined'),
     releaseWorker: change('ReleaseWorker', 'released'),
+    revokeWorker: unary('RevokeWorker', async ({ replica }, { workerId }: WorkerRequest, peer) => {
+      const secretHash = replica.state.joined.get(checkWorkerId(workerId))?.secretHash;
+      if (secretHash === undefined) {
+        throw new ZkraftError(
+          'worker_not_found',
+          `worker ${workerId} did not join with a token, or is already revoked; to block another worker, use zkraft workers quarantine`,
+          { field: 'worker_id' },
+        );
+      }
+      const cancelledInvitationId = replica.state.invitations.has(secretHash) ? invitationId(secretHash) : '';
+      await replica.propose({ kind: 'worker_revoked', workerId });
+      logger.warn({ worker_id: workerId, peer }, 'worker revoked by an operator');
+      return { cancelledInvitationId };
+    }),
+    createInvitation: unary('CreateInvitation', async ({ replica }, request: CreateInvitationRequest, peer) => {
+      if (options.joining === undefined) {
+        throw new ZkraftError(
+          'config_invalid',
+          'workers cannot join this cluster with a token; set coordinator.worker_ca_cert_file and worker_ca_key_file (see docs/guides/add-workers.md)',
+          { field: 'coordinator.worker_ca_cert_file' },
+        );
+      }
+      const response = await options.joining.invite(replica, request);
+      logger.warn({ invitation: response.invitation?.id, uses: request.uses, peer }, 'invitation created');
+      return response;
+    }),
+    listInvitations: unary('ListInvitations', ({ replica }) => ({
+      invitations: [...replica.state.invitations]
+        .filter(([, { expiresAtMs }]) => expiresAtMs > Date.now())
+        .map(([secretHash, invitation]) => describeInvitation(secretHash, invitation)),
+    })),
+    cancelInvitation: unary('CancelInvitation', async ({ replica }, { id }: { id: string }, peer) => {
+      const secretHash = [...replica.state.invitations.keys()].find((hash) => invitationId(hash) === id);
+      if (secretHash === undefined) {
+        throw new ZkraftError(
+          'invitation_not_found',
+          'no invitation has this ID; list the invitations with zkraft workers invitations',
+          { field: 'id' },
+        );
+      }
+      await replica.propose({ kind: 'invitation_cancelled', secretHash });
+      logger.warn({ invitation: id, peer }, 'invitation cancelled');
+      return {};
+    }),
   };
 }
 
@@ -150,7 +193,8 @@ export function workerInfo(
   const { state } = replica;
   const worker = state.workers.get(workerId);
   const standing = state.standings.get(workerId);
-  if (worker === undefined && standing === undefined) return undefined;
+  const joined = state.joined.get(workerId);
+  if (worker === undefined && standing === undefined && joined === undefined) return undefined;
   const drained = standing?.drained ?? false;
   const quarantined = standing?.quarantined ?? false;
   const stopping = worker?.draining ?? false;
@@ -178,12 +222,13 @@ export function workerInfo(
     refusedBecause: reasons.join('; '),
     leases: [],
     cachedCircuits: worker?.cachedCircuits.length ?? 0,
+    certificateExpiresAtMs: BigInt(joined?.expiresAtMs ?? 0),
   };
 }
 
 /** Returns the IDs of the workers that `workerInfo` can describe, in order. */
-export const knownWorkerIds = ({ workers, standings }: CoordinatorState): string[] =>
-  [...new Set([...workers.keys(), ...standings.keys()])].sort();
+export const knownWorkerIds = ({ workers, standings, joined }: CoordinatorState): string[] =>
+  [...new Set([...workers.keys(), ...standings.keys(), ...joined.keys()])].sort();
 
 /**
  * Response fields for an unregistered worker that was just released. Releasing a worker deletes its `WorkerStanding`

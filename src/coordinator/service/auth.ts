@@ -6,6 +6,7 @@ import { timingSafeEqual } from 'node:crypto';
 import type { Metadata } from '@grpc/grpc-js';
 import { isLoopback, sha256, sha256Hex, workerIdPrefix, ZkraftError } from '../../common/index.ts';
 import { WORKER_KEY, WORKER_KEY_HEADER } from '../../common/rpc/index.ts';
+import type { CoordinatorState } from '../state/index.ts';
 
 /**
  * Returns a check that throws `unauthenticated` unless a call carries the worker token. If no token is configured, all
@@ -58,12 +59,16 @@ export function workerKeyHash(metadata: Metadata): string {
   );
 }
 
+export function bearerToken(metadata: Metadata): string | undefined {
+  const header = metadata.get('authorization')[0];
+  return typeof header === 'string' ? /^Bearer +(\S+)$/i.exec(header)?.[1] : undefined;
+}
+
 function bearer(secret: string, remedy: string): (metadata: Metadata) => void {
   // Compare digests, because timingSafeEqual requires inputs of equal length.
   const expected = sha256(secret);
   return (metadata) => {
-    const header = metadata.get('authorization')[0];
-    const token = typeof header === 'string' ? /^Bearer +(\S+)$/i.exec(header)?.[1] : undefined;
+    const token = bearerToken(metadata);
     if (token === undefined || !timingSafeEqual(sha256(token), expected)) {
       throw new ZkraftError('unauthenticated', remedy, { field: 'authorization' });
     }
@@ -71,10 +76,46 @@ function bearer(secret: string, remedy: string): (metadata: Metadata) => void {
 }
 
 /**
- * The TLS authentication context of a gRPC call. `sslPeerCertificate` is absent if the client presented no certificate.
+ * The TLS authentication context of a gRPC call. `sslPeerCertificate` is absent unless the client presented a certificate
+ * that the server trusts.
  */
 export interface TlsAuthContext {
-  readonly sslPeerCertificate?: { readonly subject?: { readonly CN?: string | readonly string[] } };
+  readonly sslPeerCertificate?: {
+    readonly raw?: Buffer;
+    readonly subject?: { readonly CN?: string | readonly string[] };
+  };
+}
+
+/** The credentials that a worker presented with a call. */
+export interface Caller {
+  readonly authContext: TlsAuthContext;
+  /** The worker ID in the client certificate, if the worker CA issued that certificate. */
+  readonly joinedId: string | undefined;
+  readonly keyHash: string;
+}
+
+export const revokedError = (): ZkraftError =>
+  new ZkraftError(
+    'worker_revoked',
+    "this worker's certificate was revoked or has expired; join again with a new token from zkraft workers invite",
+  );
+
+/**
+ * Throws unless the caller may use `workerId`. A joined worker may use only its own ID, and no other caller may use
+ * that ID, even while the worker is offline.
+ */
+export function requireWorkerId(state: CoordinatorState, caller: Caller, workerId: string | undefined): void {
+  const { authContext, joinedId } = caller;
+  if (joinedId !== undefined && !state.joined.has(joinedId)) throw revokedError();
+  if (workerId === undefined || workerId === joinedId) return;
+  if (joinedId === undefined && !state.joined.has(workerId)) requireCertificateName(authContext, workerId);
+  else {
+    throw new ZkraftError(
+      'forbidden',
+      `the client certificate is not for worker ${workerId.slice(0, 128)}; the certificate and the ID of a worker that joined with a token can be used only together`,
+      { field: 'worker_id' },
+    );
+  }
 }
 
 /**

@@ -1,10 +1,16 @@
-/** The coordinator's gRPC server, with the worker, admin and health services and optional reflection. */
+/** The coordinator's gRPC server, with the worker, admin, join and health services and optional reflection. */
 
 import { join } from 'node:path';
-import { Server, ServerCredentials } from '@grpc/grpc-js';
+import { Server, ServerCredentials, type ServerInterceptor } from '@grpc/grpc-js';
 import { HealthImplementation } from 'grpc-health-check';
 import { PACKAGE_ROOT, ZkraftError } from '../../common/index.ts';
-import { type AdminServiceServer, AdminServiceService, type CoordinatorServiceServer } from '../../common/rpc/index.ts';
+import {
+  type AdminServiceServer,
+  AdminServiceService,
+  type CoordinatorServiceServer,
+  type JoinServiceServer,
+  JoinServiceService,
+} from '../../common/rpc/index.ts';
 import { WorkerServiceDefinition } from './report-streams.ts';
 
 /** PEM-encoded TLS credentials. If `clientCa` is set, clients must present a certificate signed by that CA. */
@@ -20,6 +26,11 @@ export interface GrpcServerOptions {
   readonly service: CoordinatorServiceServer;
   readonly tls: GrpcTls | undefined;
   readonly admin: AdminServiceServer;
+  /**
+   * The join service and the interceptor that authorizes every call. If this is set, the TLS handshake also succeeds
+   * for a client without a trusted certificate, and the interceptor is responsible for rejecting its calls.
+   */
+  readonly joining: { readonly service: JoinServiceServer; readonly interceptor: ServerInterceptor } | undefined;
   readonly reflection: boolean;
   /** Maximum size of a received message, in bytes. */
   readonly receiveBytesMax: number;
@@ -36,8 +47,11 @@ export interface GrpcServer {
 const SERVICE = 'zkraft.v1.CoordinatorService';
 /** Maximum size of a sent message. In practice, the largest message is a 256 KiB artifact chunk. */
 const SEND_BYTES_MAX = 4 * 1024 * 1024;
+/** Time after which a connection without calls is closed, if unauthenticated peers can connect. */
+const IDLE_MS_MAX = 30_000;
 
 export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcServer> {
+  const { joining } = options;
   const server = new Server({
     'grpc.max_receive_message_length': options.receiveBytesMax,
     'grpc.max_send_message_length': SEND_BYTES_MAX,
@@ -46,13 +60,15 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
     'grpc.keepalive_time_ms': 20_000,
     'grpc.keepalive_timeout_ms': 10_000,
     'grpc.keepalive_permit_without_calls': 1,
+    ...(joining && { interceptors: [joining.interceptor], 'grpc.max_connection_idle_ms': IDLE_MS_MAX }),
   });
   server.addService(WorkerServiceDefinition, options.service);
   server.addService(AdminServiceService, options.admin);
+  if (joining !== undefined) server.addService(JoinServiceService, joining.service);
   const health = new HealthImplementation({ '': 'NOT_SERVING', [SERVICE]: 'NOT_SERVING' });
   health.addToServer(server);
   if (options.reflection) await addReflection(server);
-  const port = await bind(server, options.host, options.port, credentialsOf(options.tls));
+  const port = await bind(server, options.host, options.port, credentialsOf(options));
   return {
     port,
     setServing(serving) {
@@ -74,8 +90,23 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
   };
 }
 
-function credentialsOf(tls: GrpcTls | undefined): ServerCredentials {
+/**
+ * Credentials that request a client certificate without requiring one, which `createSsl` cannot express. grpc-js puts a
+ * certificate in a call's authentication context only if TLS verified that certificate.
+ */
+class OptionalClientCertificate extends ServerCredentials {
+  constructor({ cert, key, clientCa }: GrpcTls) {
+    super({ requestCert: true, rejectUnauthorized: false }, { cert, key, ca: clientCa ?? [] });
+  }
+
+  override _equals(other: ServerCredentials): boolean {
+    return other === this;
+  }
+}
+
+function credentialsOf({ tls, joining }: GrpcServerOptions): ServerCredentials {
   if (tls === undefined) return ServerCredentials.createInsecure();
+  if (joining !== undefined) return new OptionalClientCertificate(tls);
   const pair = { cert_chain: Buffer.from(tls.cert), private_key: Buffer.from(tls.key) };
   const clientCa = tls.clientCa === undefined ? null : Buffer.from(tls.clientCa);
   return ServerCredentials.createSsl(clientCa, [pair], clientCa !== null);
@@ -108,6 +139,6 @@ async function addReflection(server: Server): Promise<void> {
   ]);
   const dir = join(PACKAGE_ROOT, 'proto');
   new ReflectionService(
-    loadSync(['zkraft/v1/worker.proto', 'zkraft/v1/admin.proto'], { includeDirs: [dir] }),
+    loadSync(['zkraft/v1/worker.proto', 'zkraft/v1/admin.proto', 'zkraft/v1/join.proto'], { includeDirs: [dir] }),
   ).addToServer(server);
 }

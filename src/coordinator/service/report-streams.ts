@@ -15,13 +15,7 @@ import {
   type StartTaskRequest,
   toErrorDetail,
 } from '../../common/rpc/index.ts';
-import type { TlsAuthContext } from './auth.ts';
-
-/** The credentials that a worker presented with a call. */
-export interface Caller {
-  readonly authContext: TlsAuthContext;
-  readonly keyHash: string;
-}
+import type { Caller } from './auth.ts';
 
 export interface Handler<Request, Response> {
   /** Value of the `method` label in metrics and logs. */

@@ -1,6 +1,7 @@
 /** Validation of worker requests. Each error names the invalid field and the rule that the field violates. */
 import { type ErrorCode, toHex, ZkraftError } from '../../common/index.ts';
-import type { Lease, RegisterWorkerRequest } from '../../common/rpc/index.ts';
+import { type Lease, type RegisterWorkerRequest, RemoteError } from '../../common/rpc/index.ts';
+import type { LogStatus } from '../../raft/index.ts';
 import { WORKER_CIRCUITS_MAX } from '../scheduler/index.ts';
 import type { CommandBody, LeaseRef } from '../state/index.ts';
 
@@ -105,4 +106,18 @@ export function checkLoadedCircuits(digests: readonly Uint8Array[]): string[] {
 export function checkDigest(digest: Uint8Array, field: string): Uint8Array {
   if (digest.length !== 32) rejectField(field, 'must be a 32-byte SHA-256 digest');
   return digest;
+}
+
+/** Builds the error of a node that is not serving as leader. The error names the leader if `status` does. */
+export function notLeaderError(status: LogStatus | undefined): RemoteError {
+  // Omit the redirect if this node is elected but not yet serving, because the redirect would point back to this node.
+  const redirect = status?.state === 'Leader' ? undefined : status;
+  return new RemoteError(
+    'not_leader',
+    'this coordinator is not the leader, or is not yet ready to lead; retry the request on the current leader',
+    {
+      ...(redirect?.leaderId === undefined ? {} : { leaderId: redirect.leaderId }),
+      ...(redirect?.leaderAddress === undefined ? {} : { leaderGrpcAddress: redirect.leaderAddress }),
+    },
+  );
 }

@@ -14,7 +14,6 @@ import {
   type ReceiveTasksResponse,
   type RegisterWorkerRequest,
   type RegisterWorkerResponse,
-  RemoteError,
   type ReportCompletionRequest,
   type ReportFailureRequest,
   type SendHeartbeatRequest,
@@ -28,8 +27,8 @@ import type { Replica } from '../replica.ts';
 import type { Deliveries, Fleet, HeartbeatTable, LeaseTable, Scheduler, SchedulingPolicy } from '../scheduler/index.ts';
 import { isQuarantined, type LeaseRef, mayAct, taskUnder, type Worker } from '../state/index.ts';
 import type { ArtifactCall, ArtifactSender } from './artifact-sender.ts';
-import { requireCertificateName, type TlsAuthContext, workerKeyHash } from './auth.ts';
-import { type Caller, createReportStreams, type Handler, type ReportHandlers } from './report-streams.ts';
+import { type Caller, requireWorkerId, type TlsAuthContext, workerKeyHash } from './auth.ts';
+import { createReportStreams, type Handler, type ReportHandlers } from './report-streams.ts';
 import type { Reports } from './reports.ts';
 import { asRetryable } from './reports.ts';
 import {
@@ -39,6 +38,7 @@ import {
   checkLoadedCircuits,
   checkRegistration,
   checkWorkerId,
+  notLeaderError,
 } from './requests.ts';
 import type { TaskStreams } from './task-streams.ts';
 
@@ -77,6 +77,8 @@ export interface WorkerServiceOptions {
    */
   readonly nextLeader: (clusterId: string, term: number, signal: AbortSignal) => Promise<string | undefined>;
   readonly authenticate: (metadata: Metadata) => void;
+  /** Returns the worker ID in a certificate from the worker CA. Such a certificate replaces the worker token. */
+  readonly joinedIdOf: (authContext: TlsAuthContext) => string | undefined;
   readonly heartbeatIntervalMs: number;
   readonly metrics: CoordinatorMetrics;
   readonly logger: Logger;
@@ -95,28 +97,12 @@ const toWire = (lease: LeaseRef): Lease => ({ ...lease, epoch: BigInt(lease.epoc
 export function createWorkerService(options: WorkerServiceOptions): CoordinatorServiceServer {
   const { streams, artifacts, metrics, logger, now } = options;
 
-  function requireLeader(metadata: Metadata): LeaderContext {
-    options.authenticate(metadata);
-    return requireLeading();
-  }
-
   function requireLeading(): LeaderContext {
     if (options.isClosing())
       throw new ZkraftError('shutting_down', 'this coordinator is shutting down; connect to the next leader');
     const leader = options.leader();
     if (leader === undefined || !leader.replica.isLeader) {
-      const status = options.replica()?.status();
-      // Omit the redirect if this node is elected but not yet serving, because the redirect would point back to this
-      // node.
-      const redirect = status?.state === 'Leader' ? undefined : status;
-      throw new RemoteError(
-        'not_leader',
-        'this coordinator is not the leader, or is not yet ready to lead; retry the request on the current leader',
-        {
-          ...(redirect?.leaderId === undefined ? {} : { leaderId: redirect.leaderId }),
-          ...(redirect?.leaderAddress === undefined ? {} : { leaderGrpcAddress: redirect.leaderAddress }),
-        },
-      );
+      throw notLeaderError(options.replica()?.status());
     }
     if (leader.blockedBy !== undefined) throw asRetryable(leader.blockedBy);
     return leader;
@@ -166,10 +152,10 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     workerIdOf: (request: Request) => string | undefined,
     handle: (leader: LeaderContext, request: Request, keyHash: string) => Promise<Response>,
   ): Handler<Request, Response> {
-    const respond = async ({ authContext, keyHash }: Caller, request: Request): Promise<Response> => {
+    const respond = async (caller: Caller, request: Request): Promise<Response> => {
       const leader = requireLeading();
-      requireCertificateName(authContext, workerIdOf(request));
-      const response = await handle(leader, request, keyHash);
+      requireWorkerId(leader.replica.state, caller, workerIdOf(request));
+      const response = await handle(leader, request, caller.keyHash);
       metrics.add('coordinator_rpc_total', { method, code: 'ok' });
       return response;
     };
@@ -178,8 +164,10 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
 
   /** Returns the caller's credentials. Throws if the token or the worker key is missing or invalid. */
   function callerOf(call: Pick<ServerUnaryCall<unknown, unknown>, 'metadata' | 'getAuthContext'>): Caller {
-    options.authenticate(call.metadata);
-    return { authContext: call.getAuthContext() as TlsAuthContext, keyHash: workerKeyHash(call.metadata) };
+    const authContext = call.getAuthContext() as TlsAuthContext;
+    const joinedId = options.joinedIdOf(authContext);
+    if (joinedId === undefined) options.authenticate(call.metadata);
+    return { authContext, joinedId, keyHash: workerKeyHash(call.metadata) };
   }
 
   function unary<Request, Response>({
@@ -282,10 +270,11 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     // listener.
     call.on('error', () => {});
     try {
-      const leader = requireLeader(call.metadata);
+      const caller = callerOf(call);
+      const leader = requireLeading();
       const { workerId, sessionId } = call.request;
-      requireCertificateName(call.getAuthContext() as TlsAuthContext, workerId);
-      const worker = requireSession(leader, workerId, sessionId, workerKeyHash(call.metadata));
+      requireWorkerId(leader.replica.state, caller, workerId);
+      const worker = requireSession(leader, workerId, sessionId, caller.keyHash);
       leader.heartbeats.seen(worker.id, now());
       streams.open(worker.id, worker.sessionId, call);
       metrics.add('coordinator_rpc_total', { method: 'ReceiveTasks', code: 'ok' });
@@ -300,10 +289,11 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
   function fetchArtifact(call: ArtifactCall): void {
     call.on('error', () => {});
     const send = async () => {
-      const { replica } = requireLeader(call.metadata);
-      requireCertificateName(call.getAuthContext() as TlsAuthContext, call.request.workerId);
+      const caller = callerOf(call);
+      const { replica } = requireLeading();
+      requireWorkerId(replica.state, caller, call.request.workerId);
       const worker = replica.state.workers.get(checkWorkerId(call.request.workerId));
-      requireKey(worker, workerKeyHash(call.metadata));
+      requireKey(worker, caller.keyHash);
       if (worker === undefined) {
         throw new ZkraftError(
           'unknown_worker',

@@ -10,6 +10,7 @@ import { backoffMs } from '../../common/core.ts';
 import type { Fault } from '../../tasks/index.ts';
 import { type Command, decodeCommand } from './commands.ts';
 import { pruneHistory, recordHistory } from './history.ts';
+import { createInvitation, extendCertificate, joinWorker, revokeWorker } from './joining.ts';
 import {
   type CoordinatorState,
   claimsUnprovable,
@@ -85,6 +86,23 @@ function decide(state: CoordinatorState, command: Command, index: number): State
       return removeWorker(state, command, index);
     case 'worker_state':
       return changeWorker(state, command, index);
+    case 'invitation_created':
+      return createInvitation(state, command);
+    case 'invitation_cancelled':
+      state.invitations.delete(command.secretHash);
+      return [];
+    case 'worker_joined':
+      return joinWorker(state, command);
+    case 'certificate_renewed':
+      return extendCertificate(state, command.workerId, command.expiresAtMs);
+    case 'worker_revoked': {
+      const { workerId, nowMs } = command;
+      const revoked = revokeWorker(state, workerId);
+      const sessionId = state.workers.get(workerId)?.sessionId;
+      if (revoked.length === 0 || sessionId === undefined) return revoked;
+      const removal = { kind: 'worker_removed', workerId, sessionId, reason: 'revoked', nowMs } as const;
+      return [...revoked, ...removeWorker(state, removal, index)];
+    }
     case 'chunk_assigned':
       return assignChunk(state, command, index);
     case 'task_started':

@@ -51,6 +51,23 @@ export type CommandBody =
       readonly to: 'active' | 'draining' | 'drained' | 'quarantined' | 'released';
     }
   | {
+      readonly kind: 'invitation_created';
+      readonly secretHash: string;
+      readonly uses: number;
+      readonly expiresAtMs: number;
+    }
+  | { readonly kind: 'invitation_cancelled'; readonly secretHash: string }
+  | {
+      /** Use of an invitation, for a certificate that expires at `expiresAtMs`. */
+      readonly kind: 'worker_joined';
+      readonly workerId: string;
+      readonly keyFingerprint: string;
+      readonly secretHash: string;
+      readonly expiresAtMs: number;
+    }
+  | { readonly kind: 'certificate_renewed'; readonly workerId: string; readonly expiresAtMs: number }
+  | { readonly kind: 'worker_revoked'; readonly workerId: string }
+  | {
       /** Assignment of a chunk: one or more tasks that share a lease epoch and occupy one slot. */
       readonly kind: 'chunk_assigned';
       readonly circuitId: string;
@@ -182,6 +199,13 @@ const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
     held.every(isLease),
   worker_removed: ({ workerId, sessionId, reason }) => isString(workerId) && isCount(sessionId) && isString(reason),
   worker_state: ({ workerId, to }) => isString(workerId) && WORKER_STATES.includes(to),
+  invitation_created: ({ secretHash, uses, expiresAtMs }) =>
+    isString(secretHash) && isCount(uses) && isCount(expiresAtMs),
+  invitation_cancelled: ({ secretHash }) => isString(secretHash),
+  worker_joined: ({ workerId, keyFingerprint, secretHash, expiresAtMs }) =>
+    isString(workerId) && isString(keyFingerprint) && isString(secretHash) && isCount(expiresAtMs),
+  certificate_renewed: ({ workerId, expiresAtMs }) => isString(workerId) && isCount(expiresAtMs),
+  worker_revoked: ({ workerId }) => isString(workerId),
   chunk_assigned: ({ circuitId, circuitDigest, items, retry, workerId, sessionId }) =>
     isString(circuitId) &&
     isString(circuitDigest) &&

@@ -116,6 +116,24 @@ export interface WorkerStanding {
   drained: boolean;
 }
 
+/** Permission for workers to join. A used-up invitation remains until it expires, so that a join can be repeated. */
+export interface Invitation {
+  usesLeft: number;
+  readonly expiresAtMs: number;
+}
+
+/** A worker that joined with a token. A certificate from the worker CA is accepted only while it has such a record. */
+export interface JoinedWorker {
+  /** Hex SHA-256 of the worker's public key. */
+  readonly keyFingerprint: string;
+  /** The key in `CoordinatorState.invitations` of the invitation that the worker used. */
+  readonly secretHash: string;
+  /** Latest expiry time of the worker's certificates. */
+  expiresAtMs: number;
+}
+
+export type JoinRejection = 'unknown' | 'expired' | 'used_up' | 'id_taken' | 'full';
+
 /** One event in a task's history. The state retains the record until it is written to the database. */
 export interface HistoryRecord {
   readonly taskId: string;
@@ -142,6 +160,10 @@ export interface CoordinatorState {
   projectedIndex: number;
   readonly workers: Map<string, Worker>;
   readonly standings: Map<string, WorkerStanding>;
+  /** Invitations by the hex SHA-256 of their secret. */
+  readonly invitations: Map<string, Invitation>;
+  /** Workers that joined with a token, by worker ID, whether or not they are registered. */
+  readonly joined: Map<string, JoinedWorker>;
   readonly tasks: Map<string, Task>;
   /**
    * Tasks with changes that are not yet in the database. Maps each task ID to the log index of the task's latest
@@ -168,6 +190,8 @@ export function createState(): CoordinatorState {
     projectedIndex: 0,
     workers: new Map(),
     standings: new Map(),
+    invitations: new Map(),
+    joined: new Map(),
     tasks: new Map(),
     outbox: new Map(),
     history: [],
@@ -268,6 +292,11 @@ export type StateEvent =
   | { readonly kind: 'worker_refused'; readonly workerId: string }
   | { readonly kind: 'worker_removed'; readonly workerId: string; readonly sessionId: number; readonly reason: string }
   | { readonly kind: 'worker_changed'; readonly workerId: string; readonly to: string }
+  | { readonly kind: 'invitation_created' }
+  | { readonly kind: 'join_rejected'; readonly reason: JoinRejection }
+  /** A join or renewal, for which the leader may now issue a certificate. */
+  | { readonly kind: 'certificate_granted'; readonly workerId: string }
+  | { readonly kind: 'worker_revoked'; readonly workerId: string }
   | { readonly kind: 'bad_proof'; readonly workerId: string; readonly badProofs: number }
   | { readonly kind: 'assigned'; readonly lease: LeaseRef }
   | { readonly kind: 'rejected'; readonly taskId: string; readonly reason: RejectReason }

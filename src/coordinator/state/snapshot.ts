@@ -11,7 +11,9 @@ import {
   type CoordinatorState,
   createState,
   type HistoryRecord,
+  type Invitation,
   isLive,
+  type JoinedWorker,
   type Task,
   type Worker,
   type WorkerStanding,
@@ -25,6 +27,8 @@ interface SnapshotJson {
   readonly projectedIndex: number;
   readonly workers: readonly Worker[];
   readonly standings: readonly (readonly [string, WorkerStanding])[];
+  readonly invitations: readonly (readonly [string, Invitation])[];
+  readonly joined: readonly (readonly [string, JoinedWorker])[];
   readonly tasks: readonly Task[];
   readonly outbox: readonly (readonly [string, number])[];
   readonly history: readonly HistoryRecord[];
@@ -38,6 +42,8 @@ export function encodeState(state: CoordinatorState): Uint8Array {
     projectedIndex: state.projectedIndex,
     workers: [...state.workers.values()],
     standings: [...state.standings],
+    invitations: [...state.invitations],
+    joined: [...state.joined],
     tasks: [...state.tasks.values()],
     outbox: [...state.outbox],
     history: state.history,
@@ -59,7 +65,9 @@ export function decodeState(bytes: Uint8Array, supported: number = STATE_VERSION
   if (json?.version !== undefined) checkStateVersion(json.version, supported);
   if (
     json?.version === undefined ||
-    ![json.workers, json.standings, json.tasks, json.outbox, json.history].every(Array.isArray)
+    ![json.workers, json.standings, json.invitations, json.joined, json.tasks, json.outbox, json.history].every(
+      Array.isArray,
+    )
   ) {
     throw unreadableError('the Raft snapshot has a format');
   }
@@ -73,6 +81,8 @@ export function decodeState(bytes: Uint8Array, supported: number = STATE_VERSION
   state.projectedIndex = json.projectedIndex;
   for (const worker of json.workers) state.workers.set(worker.id, worker);
   for (const [id, standing] of json.standings) state.standings.set(id, standing);
+  for (const [hash, invitation] of json.invitations) state.invitations.set(hash, invitation);
+  for (const [id, worker] of json.joined) state.joined.set(id, worker);
   for (const task of json.tasks) {
     state.tasks.set(task.spec.id, task);
     const { workerId, epoch } = task;

@@ -9,9 +9,15 @@ import { existsSync } from 'node:fs';
 import { link, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { makeDirectory, ZkraftError } from '../../common/index.ts';
-import { type CertificatePair, checkNodeName, createCa, issueCertificate, type Validity } from './certificate.ts';
+import {
+  type CertificatePair,
+  checkNodeName,
+  createCa,
+  issueCertificate,
+  type Validity,
+} from '../../common/x509/index.ts';
 
-export { type CertificatePair, createCa, issueCertificate } from './certificate.ts';
+export { type CertificatePair, createCa, issueCertificate } from '../../common/x509/index.ts';
 
 export interface CertificateFiles {
   readonly certFile: string;

@@ -13,6 +13,8 @@ export interface ClusterRecord {
   readonly pid: number;
   readonly gatewayUrl: string;
   readonly databaseUrl: string;
+  /** The coordinators' `coordinator.admin_token`. */
+  readonly adminToken: string;
   readonly processes: readonly RecordedProcess[];
 }
 
@@ -28,7 +30,7 @@ export interface RecordedProcess {
 
 const recordPath = (dir: string): string => join(dir, 'cluster.json');
 
-/** Replaces cluster.json atomically. The file has mode 0600 because it contains the database URL. */
+/** Replaces cluster.json atomically. The file has mode 0600 because it contains secrets. */
 export function writeRecord(dir: string, record: ClusterRecord): void {
   const temporary = `${recordPath(dir)}.tmp`;
   writeFileSync(temporary, `${JSON.stringify(record, null, 2)}\n`, { mode: 0o600 });

@@ -38,8 +38,11 @@ export interface PlannedProcess {
   readonly certificates: readonly CaName[];
 }
 
-/** Separate CAs for the Raft port and the worker gRPC port, so that a worker cannot authenticate as a Raft peer. */
-export const CA_NAMES = ['raft', 'grpc'] as const;
+/**
+ * Separate CAs for the Raft port and the worker gRPC port, so that a worker cannot authenticate as a Raft peer, and a
+ * third for workers that join with a token.
+ */
+export const CA_NAMES = ['raft', 'grpc', 'worker'] as const;
 export type CaName = (typeof CA_NAMES)[number];
 
 export const certificatesDir = (dir: string, caName: CaName): string => join(dir, 'certs', caName);
@@ -77,6 +80,8 @@ export function planCluster(topology: ClusterTopology): PlannedProcess[] {
           tls_cert_file: grpc.cert,
           tls_key_file: grpc.key,
           tls_client_ca_file: grpc.ca,
+          worker_ca_cert_file: filesOf('worker', 'ca').cert,
+          worker_ca_key_file: filesOf('worker', 'ca').key,
           raft: {
             node_id: name,
             raft_port: ports.raft + i,

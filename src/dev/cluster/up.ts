@@ -5,6 +5,7 @@
  * The cluster directory contains `certs/`, `config/`, `logs/`, `postgres/`, `artifacts/`, `encryption.key` and a data
  * directory for each coordinator and worker.
  */
+import { randomBytes } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
@@ -113,11 +114,14 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
     }).finally(() => store.close());
 
     const gatewayUrl = plan.find(({ kind }) => kind === 'gateway')?.url ?? '';
+    // Without a token, any local holder of a worker's certificate could administer the workers.
+    const adminToken = randomBytes(32).toString('hex');
     const saveRecord = (): void => {
       const record = {
         pid: process.pid,
         gatewayUrl,
         databaseUrl: postgres.connectionString,
+        adminToken,
         processes: plan.map(({ name, kind, url }, i) => {
           const pid = processes[i]?.pid;
           const files = { logFile: logFile(dir, name), settingsFile: settingsFile(dir, name) };
@@ -142,6 +146,7 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
         env: {
           ...environmentWithoutSettings(),
           ...(planned.kind !== 'worker' && memoryTuning()),
+          ...(planned.kind === 'coordinator' && { COORDINATOR_ADMIN_TOKEN: adminToken }),
           ...(planned.usesDatabase && {
             DATABASE_URL: postgres.connectionString,
             ENCRYPTION_KEY_FILE: encryptionKeyFile(dir),

@@ -3,8 +3,8 @@
  */
 import type { ChannelCredentials } from '@grpc/grpc-js';
 import { ZkraftError } from '../../common/index.ts';
-import { type Config, loadConfig } from '../../config/index.ts';
-import { readClusterRecord } from '../../dev/cluster/control.ts';
+import type { Config } from '../../config/index.ts';
+import { localClusterAdmin } from '../../dev/cluster/admin.ts';
 import { coordinatorCredentials } from '../../launch/credentials.ts';
 
 export interface TopTargets {
@@ -67,22 +67,16 @@ export function topTargets(flags: TargetFlags, config: Config): TopTargets {
   };
 }
 
-/** Reads the targets of a local cluster. A worker's client certificate is reused to call the leader's admin service. */
-function clusterTargets(dir: string): Omit<TopTargets, 'metricsPath' | 'adminToken'> {
-  const record = readClusterRecord(dir);
-  if (record === undefined) {
-    throw new ZkraftError('cluster_not_running', `no cluster is running in ${dir}; start one with zkraft cluster up`, {
-      field: 'dir',
-    });
-  }
+function clusterTargets(dir: string): Omit<TopTargets, 'metricsPath'> {
+  const { record, token, credentials } = localClusterAdmin(dir);
   const sources = (wanted: string): string[] =>
     record.processes.filter(({ kind }) => kind === wanted).map(({ url }) => url);
-  const file = record.processes.find(({ kind }) => kind === 'worker')?.settingsFile;
   return {
     coordinators: sources('coordinator'),
     gateways: sources('gateway'),
     workers: sources('worker'),
-    credentials: file === undefined ? undefined : coordinatorCredentials(loadConfig({ flags: {}, env: {}, file })),
+    adminToken: token,
+    credentials,
   };
 }
 

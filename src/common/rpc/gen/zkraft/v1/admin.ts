@@ -54,6 +54,8 @@ export interface WorkerInfo {
   /** set only by GetWorker */
   leases: WorkerLease[];
   cachedCircuits: number;
+  /** Unix time; 0 unless the worker joined with a token */
+  certificateExpiresAtMs: bigint;
 }
 
 export interface WorkerLease {
@@ -106,6 +108,52 @@ export interface ReleaseWorkerResponse {
   worker: WorkerInfo | undefined;
 }
 
+export interface RevokeWorkerRequest {
+  workerId: string;
+}
+
+export interface RevokeWorkerResponse {
+  /** empty if the worker's invitation no longer existed */
+  cancelledInvitationId: string;
+}
+
+export interface Invitation {
+  id: string;
+  usesLeft: number;
+  /** Unix time */
+  expiresAtMs: bigint;
+}
+
+export interface CreateInvitationRequest {
+  /** 1 to 10000 */
+  uses: number;
+  /** at most 365 days */
+  ttlMs: bigint;
+  /** host:port; if empty, the addresses that the coordinators advertise */
+  addresses: string[];
+}
+
+export interface CreateInvitationResponse {
+  invitation: Invitation | undefined;
+  token: string;
+  /** the addresses in the token */
+  addresses: string[];
+}
+
+export interface ListInvitationsRequest {
+}
+
+export interface ListInvitationsResponse {
+  invitations: Invitation[];
+}
+
+export interface CancelInvitationRequest {
+  id: string;
+}
+
+export interface CancelInvitationResponse {
+}
+
 function createBaseWorkerInfo(): WorkerInfo {
   return {
     workerId: "",
@@ -124,6 +172,7 @@ function createBaseWorkerInfo(): WorkerInfo {
     refusedBecause: "",
     leases: [],
     cachedCircuits: 0,
+    certificateExpiresAtMs: 0n,
   };
 }
 
@@ -179,6 +228,12 @@ export const WorkerInfo: MessageFns<WorkerInfo> = {
     }
     if (message.cachedCircuits !== 0) {
       writer.uint32(128).uint32(message.cachedCircuits);
+    }
+    if (message.certificateExpiresAtMs !== 0n) {
+      if (BigInt.asUintN(64, message.certificateExpiresAtMs) !== message.certificateExpiresAtMs) {
+        throw new globalThis.Error("value provided for field message.certificateExpiresAtMs of type uint64 too large");
+      }
+      writer.uint32(136).uint64(message.certificateExpiresAtMs);
     }
     return writer;
   },
@@ -324,6 +379,14 @@ export const WorkerInfo: MessageFns<WorkerInfo> = {
             message.cachedCircuits = reader.uint32();
             continue;
           }
+          case 17: {
+            if (tag !== 136) {
+              break;
+            }
+
+            message.certificateExpiresAtMs = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -357,6 +420,10 @@ export const WorkerInfo: MessageFns<WorkerInfo> = {
     message.refusedBecause = object.refusedBecause ?? "";
     message.leases = object.leases?.map((e) => WorkerLease.fromPartial(e)) || [];
     message.cachedCircuits = object.cachedCircuits ?? 0;
+    message.certificateExpiresAtMs =
+      (object.certificateExpiresAtMs !== undefined && object.certificateExpiresAtMs !== null)
+        ? BigInt(object.certificateExpiresAtMs)
+        : 0n;
     return message;
   },
 };
@@ -1037,11 +1104,564 @@ export const ReleaseWorkerResponse: MessageFns<ReleaseWorkerResponse> = {
   },
 };
 
+function createBaseRevokeWorkerRequest(): RevokeWorkerRequest {
+  return { workerId: "" };
+}
+
+export const RevokeWorkerRequest: MessageFns<RevokeWorkerRequest> = {
+  encode(message: RevokeWorkerRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.workerId !== "") {
+      writer.uint32(10).string(message.workerId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RevokeWorkerRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRevokeWorkerRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.workerId = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<RevokeWorkerRequest>, I>>(base?: I): RevokeWorkerRequest {
+    return RevokeWorkerRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<RevokeWorkerRequest>, I>>(object: I): RevokeWorkerRequest {
+    const message = createBaseRevokeWorkerRequest();
+    message.workerId = object.workerId ?? "";
+    return message;
+  },
+};
+
+function createBaseRevokeWorkerResponse(): RevokeWorkerResponse {
+  return { cancelledInvitationId: "" };
+}
+
+export const RevokeWorkerResponse: MessageFns<RevokeWorkerResponse> = {
+  encode(message: RevokeWorkerResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.cancelledInvitationId !== "") {
+      writer.uint32(10).string(message.cancelledInvitationId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RevokeWorkerResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRevokeWorkerResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.cancelledInvitationId = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<RevokeWorkerResponse>, I>>(base?: I): RevokeWorkerResponse {
+    return RevokeWorkerResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<RevokeWorkerResponse>, I>>(object: I): RevokeWorkerResponse {
+    const message = createBaseRevokeWorkerResponse();
+    message.cancelledInvitationId = object.cancelledInvitationId ?? "";
+    return message;
+  },
+};
+
+function createBaseInvitation(): Invitation {
+  return { id: "", usesLeft: 0, expiresAtMs: 0n };
+}
+
+export const Invitation: MessageFns<Invitation> = {
+  encode(message: Invitation, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== "") {
+      writer.uint32(10).string(message.id);
+    }
+    if (message.usesLeft !== 0) {
+      writer.uint32(16).uint32(message.usesLeft);
+    }
+    if (message.expiresAtMs !== 0n) {
+      if (BigInt.asUintN(64, message.expiresAtMs) !== message.expiresAtMs) {
+        throw new globalThis.Error("value provided for field message.expiresAtMs of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.expiresAtMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Invitation {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseInvitation();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.usesLeft = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.expiresAtMs = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<Invitation>, I>>(base?: I): Invitation {
+    return Invitation.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<Invitation>, I>>(object: I): Invitation {
+    const message = createBaseInvitation();
+    message.id = object.id ?? "";
+    message.usesLeft = object.usesLeft ?? 0;
+    message.expiresAtMs = (object.expiresAtMs !== undefined && object.expiresAtMs !== null)
+      ? BigInt(object.expiresAtMs)
+      : 0n;
+    return message;
+  },
+};
+
+function createBaseCreateInvitationRequest(): CreateInvitationRequest {
+  return { uses: 0, ttlMs: 0n, addresses: [] };
+}
+
+export const CreateInvitationRequest: MessageFns<CreateInvitationRequest> = {
+  encode(message: CreateInvitationRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.uses !== 0) {
+      writer.uint32(8).uint32(message.uses);
+    }
+    if (message.ttlMs !== 0n) {
+      if (BigInt.asUintN(64, message.ttlMs) !== message.ttlMs) {
+        throw new globalThis.Error("value provided for field message.ttlMs of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.ttlMs);
+    }
+    for (const v of message.addresses) {
+      writer.uint32(26).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CreateInvitationRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCreateInvitationRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.uses = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.ttlMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.addresses.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<CreateInvitationRequest>, I>>(base?: I): CreateInvitationRequest {
+    return CreateInvitationRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<CreateInvitationRequest>, I>>(object: I): CreateInvitationRequest {
+    const message = createBaseCreateInvitationRequest();
+    message.uses = object.uses ?? 0;
+    message.ttlMs = (object.ttlMs !== undefined && object.ttlMs !== null) ? BigInt(object.ttlMs) : 0n;
+    message.addresses = object.addresses?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseCreateInvitationResponse(): CreateInvitationResponse {
+  return { invitation: undefined, token: "", addresses: [] };
+}
+
+export const CreateInvitationResponse: MessageFns<CreateInvitationResponse> = {
+  encode(message: CreateInvitationResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.invitation !== undefined) {
+      Invitation.encode(message.invitation, writer.uint32(10).fork()).join();
+    }
+    if (message.token !== "") {
+      writer.uint32(18).string(message.token);
+    }
+    for (const v of message.addresses) {
+      writer.uint32(26).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CreateInvitationResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCreateInvitationResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.invitation = Invitation.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.token = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.addresses.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<CreateInvitationResponse>, I>>(base?: I): CreateInvitationResponse {
+    return CreateInvitationResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<CreateInvitationResponse>, I>>(object: I): CreateInvitationResponse {
+    const message = createBaseCreateInvitationResponse();
+    message.invitation = (object.invitation !== undefined && object.invitation !== null)
+      ? Invitation.fromPartial(object.invitation)
+      : undefined;
+    message.token = object.token ?? "";
+    message.addresses = object.addresses?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseListInvitationsRequest(): ListInvitationsRequest {
+  return {};
+}
+
+export const ListInvitationsRequest: MessageFns<ListInvitationsRequest> = {
+  encode(_: ListInvitationsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListInvitationsRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListInvitationsRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<ListInvitationsRequest>, I>>(base?: I): ListInvitationsRequest {
+    return ListInvitationsRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<ListInvitationsRequest>, I>>(_: I): ListInvitationsRequest {
+    const message = createBaseListInvitationsRequest();
+    return message;
+  },
+};
+
+function createBaseListInvitationsResponse(): ListInvitationsResponse {
+  return { invitations: [] };
+}
+
+export const ListInvitationsResponse: MessageFns<ListInvitationsResponse> = {
+  encode(message: ListInvitationsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.invitations) {
+      Invitation.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListInvitationsResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListInvitationsResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.invitations.push(Invitation.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<ListInvitationsResponse>, I>>(base?: I): ListInvitationsResponse {
+    return ListInvitationsResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<ListInvitationsResponse>, I>>(object: I): ListInvitationsResponse {
+    const message = createBaseListInvitationsResponse();
+    message.invitations = object.invitations?.map((e) => Invitation.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseCancelInvitationRequest(): CancelInvitationRequest {
+  return { id: "" };
+}
+
+export const CancelInvitationRequest: MessageFns<CancelInvitationRequest> = {
+  encode(message: CancelInvitationRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== "") {
+      writer.uint32(10).string(message.id);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CancelInvitationRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCancelInvitationRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<CancelInvitationRequest>, I>>(base?: I): CancelInvitationRequest {
+    return CancelInvitationRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<CancelInvitationRequest>, I>>(object: I): CancelInvitationRequest {
+    const message = createBaseCancelInvitationRequest();
+    message.id = object.id ?? "";
+    return message;
+  },
+};
+
+function createBaseCancelInvitationResponse(): CancelInvitationResponse {
+  return {};
+}
+
+export const CancelInvitationResponse: MessageFns<CancelInvitationResponse> = {
+  encode(_: CancelInvitationResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CancelInvitationResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCancelInvitationResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<CancelInvitationResponse>, I>>(base?: I): CancelInvitationResponse {
+    return CancelInvitationResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<CancelInvitationResponse>, I>>(_: I): CancelInvitationResponse {
+    const message = createBaseCancelInvitationResponse();
+    return message;
+  },
+};
+
 export type AdminServiceService = typeof AdminServiceService;
 export const AdminServiceService = {
   /**
-   * Lists workers in order of ID. The list includes unregistered workers that are drained, are quarantined or have
-   * submitted invalid proofs.
+   * Lists workers in order of ID. The list includes unregistered workers that are drained, are quarantined, have
+   * submitted invalid proofs or joined with a token.
    */
   listWorkers: {
     path: "/zkraft.v1.AdminService/ListWorkers" as const,
@@ -1097,12 +1717,62 @@ export const AdminServiceService = {
       Buffer.from(ReleaseWorkerResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ReleaseWorkerResponse => ReleaseWorkerResponse.decode(value),
   },
+  /**
+   * Permanently invalidates the certificates of a worker that joined with a token, closes its calls and revokes its
+   * leases. Also cancels the invitation with which the worker joined.
+   */
+  revokeWorker: {
+    path: "/zkraft.v1.AdminService/RevokeWorker" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: RevokeWorkerRequest): Buffer => Buffer.from(RevokeWorkerRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): RevokeWorkerRequest => RevokeWorkerRequest.decode(value),
+    responseSerialize: (value: RevokeWorkerResponse): Buffer =>
+      Buffer.from(RevokeWorkerResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): RevokeWorkerResponse => RevokeWorkerResponse.decode(value),
+  },
+  /** Creates an invitation and returns its join token (see join.proto). The token cannot be retrieved again. */
+  createInvitation: {
+    path: "/zkraft.v1.AdminService/CreateInvitation" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: CreateInvitationRequest): Buffer =>
+      Buffer.from(CreateInvitationRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): CreateInvitationRequest => CreateInvitationRequest.decode(value),
+    responseSerialize: (value: CreateInvitationResponse): Buffer =>
+      Buffer.from(CreateInvitationResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): CreateInvitationResponse => CreateInvitationResponse.decode(value),
+  },
+  /** Lists the invitations that have not expired, oldest first. */
+  listInvitations: {
+    path: "/zkraft.v1.AdminService/ListInvitations" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ListInvitationsRequest): Buffer =>
+      Buffer.from(ListInvitationsRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ListInvitationsRequest => ListInvitationsRequest.decode(value),
+    responseSerialize: (value: ListInvitationsResponse): Buffer =>
+      Buffer.from(ListInvitationsResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ListInvitationsResponse => ListInvitationsResponse.decode(value),
+  },
+  /** Cancels an invitation. Workers that have already joined with it are not affected. */
+  cancelInvitation: {
+    path: "/zkraft.v1.AdminService/CancelInvitation" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: CancelInvitationRequest): Buffer =>
+      Buffer.from(CancelInvitationRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): CancelInvitationRequest => CancelInvitationRequest.decode(value),
+    responseSerialize: (value: CancelInvitationResponse): Buffer =>
+      Buffer.from(CancelInvitationResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): CancelInvitationResponse => CancelInvitationResponse.decode(value),
+  },
 } as const;
 
 export interface AdminServiceServer extends UntypedServiceImplementation {
   /**
-   * Lists workers in order of ID. The list includes unregistered workers that are drained, are quarantined or have
-   * submitted invalid proofs.
+   * Lists workers in order of ID. The list includes unregistered workers that are drained, are quarantined, have
+   * submitted invalid proofs or joined with a token.
    */
   listWorkers: handleUnaryCall<ListWorkersRequest, ListWorkersResponse>;
   getWorker: handleUnaryCall<GetWorkerRequest, GetWorkerResponse>;
@@ -1115,12 +1785,23 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
   quarantineWorker: handleUnaryCall<QuarantineWorkerRequest, QuarantineWorkerResponse>;
   /** Lifts a drain or quarantine and resets the worker's count of invalid proofs. */
   releaseWorker: handleUnaryCall<ReleaseWorkerRequest, ReleaseWorkerResponse>;
+  /**
+   * Permanently invalidates the certificates of a worker that joined with a token, closes its calls and revokes its
+   * leases. Also cancels the invitation with which the worker joined.
+   */
+  revokeWorker: handleUnaryCall<RevokeWorkerRequest, RevokeWorkerResponse>;
+  /** Creates an invitation and returns its join token (see join.proto). The token cannot be retrieved again. */
+  createInvitation: handleUnaryCall<CreateInvitationRequest, CreateInvitationResponse>;
+  /** Lists the invitations that have not expired, oldest first. */
+  listInvitations: handleUnaryCall<ListInvitationsRequest, ListInvitationsResponse>;
+  /** Cancels an invitation. Workers that have already joined with it are not affected. */
+  cancelInvitation: handleUnaryCall<CancelInvitationRequest, CancelInvitationResponse>;
 }
 
 export interface AdminServiceClient extends Client {
   /**
-   * Lists workers in order of ID. The list includes unregistered workers that are drained, are quarantined or have
-   * submitted invalid proofs.
+   * Lists workers in order of ID. The list includes unregistered workers that are drained, are quarantined, have
+   * submitted invalid proofs or joined with a token.
    */
   listWorkers(
     request: ListWorkersRequest,
@@ -1202,6 +1883,73 @@ export interface AdminServiceClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ReleaseWorkerResponse) => void,
+  ): ClientUnaryCall;
+  /**
+   * Permanently invalidates the certificates of a worker that joined with a token, closes its calls and revokes its
+   * leases. Also cancels the invitation with which the worker joined.
+   */
+  revokeWorker(
+    request: RevokeWorkerRequest,
+    callback: (error: ServiceError | null, response: RevokeWorkerResponse) => void,
+  ): ClientUnaryCall;
+  revokeWorker(
+    request: RevokeWorkerRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: RevokeWorkerResponse) => void,
+  ): ClientUnaryCall;
+  revokeWorker(
+    request: RevokeWorkerRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: RevokeWorkerResponse) => void,
+  ): ClientUnaryCall;
+  /** Creates an invitation and returns its join token (see join.proto). The token cannot be retrieved again. */
+  createInvitation(
+    request: CreateInvitationRequest,
+    callback: (error: ServiceError | null, response: CreateInvitationResponse) => void,
+  ): ClientUnaryCall;
+  createInvitation(
+    request: CreateInvitationRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: CreateInvitationResponse) => void,
+  ): ClientUnaryCall;
+  createInvitation(
+    request: CreateInvitationRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: CreateInvitationResponse) => void,
+  ): ClientUnaryCall;
+  /** Lists the invitations that have not expired, oldest first. */
+  listInvitations(
+    request: ListInvitationsRequest,
+    callback: (error: ServiceError | null, response: ListInvitationsResponse) => void,
+  ): ClientUnaryCall;
+  listInvitations(
+    request: ListInvitationsRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: ListInvitationsResponse) => void,
+  ): ClientUnaryCall;
+  listInvitations(
+    request: ListInvitationsRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: ListInvitationsResponse) => void,
+  ): ClientUnaryCall;
+  /** Cancels an invitation. Workers that have already joined with it are not affected. */
+  cancelInvitation(
+    request: CancelInvitationRequest,
+    callback: (error: ServiceError | null, response: CancelInvitationResponse) => void,
+  ): ClientUnaryCall;
+  cancelInvitation(
+    request: CancelInvitationRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: CancelInvitationResponse) => void,
+  ): ClientUnaryCall;
+  cancelInvitation(
+    request: CancelInvitationRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: CancelInvitationResponse) => void,
   ): ClientUnaryCall;
 }
 

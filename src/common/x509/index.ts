@@ -1,11 +1,12 @@
 /**
- * Creates X.509 v3 certificates with ECDSA P-256 keys (RFC 5280, RFC 5480): a CA that cannot have intermediate CAs, and
- * node certificates that are valid for both TLS servers and TLS clients.
+ * Creates X.509 v3 certificates with ECDSA P-256 keys (RFC 5280, RFC 5480): a CA that cannot have intermediate CAs, node
+ * certificates that are valid for both TLS servers and TLS clients, and client-only certificates for joined workers.
  */
 import { createPrivateKey, KeyObject, webcrypto, X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
 import type { JsonGeneralName } from '@peculiar/x509';
-import { ZkraftError } from '../../common/index.ts';
+import { sha256Hex } from '../digest.ts';
+import { ZkraftError } from '../errors.ts';
 
 /** A certificate and its unencrypted private key, both PEM-encoded. */
 export interface CertificatePair {
@@ -63,6 +64,53 @@ export async function issueCertificate(
 ): Promise<CertificatePair> {
   const signingKey = await importCaKey(ca, validity.now);
   const altNames = subjectAltNames(checkNodeName(name), hosts);
+  const { privateKey, publicKey } = await generateKeys();
+  const subject = { name, publicKey, altNames, usages: ['serverAuth', 'clientAuth'] } as const;
+  return toPem(await signCertificate(ca, signingKey, subject, validityDates(validity)), privateKey);
+}
+
+/**
+ * Issues a PEM certificate for an existing P-256 key. The certificate is valid only for TLS clients, lists no hosts,
+ * and expires at `notAfter` or with the CA. Rejects with `config_invalid` for an unusable CA.
+ */
+export async function issueClientCertificate(
+  ca: CertificatePair,
+  name: string,
+  key: KeyObject,
+  now: Date,
+  notAfter: Date,
+): Promise<string> {
+  const spki = key.export({ type: 'spki', format: 'der' });
+  const publicKey = await webcrypto.subtle.importKey('spki', spki, ALGORITHM, true, ['verify']);
+  const subject = { name, publicKey, altNames: [], usages: ['clientAuth'] } as const;
+  const dates = { notBefore: wholeSeconds(now.getTime() - CLOCK_SKEW_MS), notAfter: wholeSeconds(notAfter.getTime()) };
+  const der = await signCertificate(ca, await importCaKey(ca, now), subject, dates);
+  return new X509Certificate(new Uint8Array(der)).toString();
+}
+
+/** Returns the hex SHA-256 of a public key's DER SubjectPublicKeyInfo, which is the pin of RFC 7469. */
+export const keyFingerprint = (key: KeyObject): string => sha256Hex(key.export({ type: 'spki', format: 'der' }));
+
+/** Parses all certificates of a PEM bundle. */
+export const parseCertificates = (pem: string): X509Certificate[] =>
+  (pem.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? []).map(
+    (block) => new X509Certificate(block),
+  );
+
+interface Subject {
+  readonly name: string;
+  readonly publicKey: webcrypto.CryptoKey;
+  readonly altNames: readonly JsonGeneralName[];
+  readonly usages: readonly ('serverAuth' | 'clientAuth')[];
+}
+
+/** Returns a DER end-entity certificate that expires no later than the CA. */
+async function signCertificate(
+  ca: CertificatePair,
+  signingKey: webcrypto.CryptoKey,
+  { name, publicKey, altNames, usages }: Subject,
+  { notBefore, notAfter }: { readonly notBefore: Date; readonly notAfter: Date },
+): Promise<ArrayBuffer> {
   const x509 = await loadX509();
   const issuer = new x509.X509Certificate(new X509Certificate(ca.cert).raw);
   // Tools derive key identifiers in different ways, and a certificate must refer to its issuer by the issuer's own
@@ -70,24 +118,24 @@ export async function issueCertificate(
   const { keyId } =
     issuer.getExtension(x509.SubjectKeyIdentifierExtension) ??
     (await x509.SubjectKeyIdentifierExtension.create(issuer.publicKey));
-  const { privateKey, publicKey } = await generateKeys();
   const certificate = await x509.X509CertificateGenerator.create({
     subject: new x509.Name([{ CN: [{ utf8String: name }] }]),
     issuer: issuer.subjectName,
-    ...validityDates(validity, issuer.notAfter.getTime()),
+    notBefore,
+    notAfter: notAfter < issuer.notAfter ? notAfter : issuer.notAfter,
     publicKey,
     signingKey,
     signingAlgorithm: ALGORITHM,
     extensions: [
       new x509.BasicConstraintsExtension(false, undefined, true),
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
-      new x509.ExtendedKeyUsageExtension([x509.ExtendedKeyUsage.serverAuth, x509.ExtendedKeyUsage.clientAuth]),
-      ...(altNames.length > 0 ? [new x509.SubjectAlternativeNameExtension(altNames)] : []),
+      new x509.ExtendedKeyUsageExtension(usages.map((usage) => x509.ExtendedKeyUsage[usage])),
+      ...(altNames.length > 0 ? [new x509.SubjectAlternativeNameExtension([...altNames])] : []),
       await x509.SubjectKeyIdentifierExtension.create(publicKey),
       new x509.AuthorityKeyIdentifierExtension(keyId),
     ],
   });
-  return toPem(certificate.rawData, privateKey);
+  return certificate.rawData;
 }
 
 /** Returns `name` if it is valid both as a common name and as a portable file name. Throws `usage` otherwise. */
@@ -141,14 +189,16 @@ function importCaKey({ cert, key }: CertificatePair, now: Date): Promise<webcryp
   return webcrypto.subtle.importKey('pkcs8', pkcs8, ALGORITHM, false, ['sign']);
 }
 
-function validityDates({ now, days }: Validity, latestMs = Number.POSITIVE_INFINITY) {
+function validityDates({ now, days }: Validity) {
   if (!Number.isSafeInteger(days) || days < 1 || days > DAYS_MAX) {
     throw usage('days', `days must be an integer from 1 to ${DAYS_MAX}; got ${days}`);
   }
-  // Round down to whole seconds, because RFC 5280 does not allow fractional seconds in validity dates.
-  const nowMs = Math.floor(now.getTime() / 1_000) * 1_000;
-  return { notBefore: new Date(nowMs - CLOCK_SKEW_MS), notAfter: new Date(Math.min(nowMs + days * DAY_MS, latestMs)) };
+  const nowMs = now.getTime();
+  return { notBefore: wholeSeconds(nowMs - CLOCK_SKEW_MS), notAfter: wholeSeconds(nowMs + days * DAY_MS) };
 }
+
+/** Rounds a time down, because RFC 5280 does not allow fractional seconds in validity dates. */
+const wholeSeconds = (ms: number): Date => new Date(Math.floor(ms / 1_000) * 1_000);
 
 function subjectAltNames(name: string, hosts: readonly string[]): JsonGeneralName[] {
   if (hosts.length > HOSTS_MAX) {

@@ -1,0 +1,314 @@
+/**
+ * Implements join.proto, and the interceptor that guards a gRPC port with a worker CA.
+ *
+ * A joining worker has no certificate yet, so such a port completes the TLS handshake with any client. The interceptor
+ * therefore authorizes every call from its headers, before the server reads a message. See docs/design/joining.md.
+ */
+import { createPublicKey, type KeyObject, randomBytes, verify } from 'node:crypto';
+import {
+  type handleUnaryCall,
+  type Metadata,
+  ServerInterceptingCall,
+  type ServerInterceptingCallInterface,
+  type ServerInterceptor,
+  type ServerUnaryCall,
+} from '@grpc/grpc-js';
+import { type Logger, sha256Hex, workerIdPrefix, ZkraftError } from '../../common/index.ts';
+import {
+  COORDINATOR_ADDRESS,
+  type CreateInvitationRequest,
+  type CreateInvitationResponse,
+  encodeJoinToken,
+  hostOf,
+  type Invitation,
+  JOIN_ADDRESSES_MAX,
+  type JoinRequest,
+  type JoinServiceServer,
+  JoinServiceService,
+  toServiceError,
+  type WorkerCertificate,
+} from '../../common/rpc/index.ts';
+import { keyFingerprint } from '../../common/x509/index.ts';
+import type { Replica } from '../replica.ts';
+import {
+  type CoordinatorState,
+  INVITATIONS_MAX,
+  JOINED_WORKERS_MAX,
+  type JoinRejection,
+  joinRejection,
+  type StateEvent,
+} from '../state/index.ts';
+import { bearerToken, revokedError, type TlsAuthContext } from './auth.ts';
+import { notLeaderError } from './requests.ts';
+import type { JoinedIdentity, WorkerCa } from './worker-ca.ts';
+
+export interface JoiningOptions {
+  readonly ca: WorkerCa;
+  /** Whether callers other than joining workers need a client certificate. */
+  readonly requiresCertificate: boolean;
+  /** Returns this node's replica of the state, or undefined until the Raft log is open. */
+  readonly replica: () => Replica | undefined;
+  /** Returns whether this node serves as leader, and has therefore applied all entries of earlier leaders. */
+  readonly isServing: () => boolean;
+  readonly logger: Logger;
+}
+
+const INVITATION_TTL_MS_MAX = 365 * 86_400_000;
+/** Paths of the calls that a joined worker may make. */
+const WORKER_PATHS = /^\/(zkraft\.v1\.(Coordinator|Join)Service|grpc\.health\.v1\.Health)\//;
+/** Length limit of the name in a worker ID. It leaves room for the suffix in a common name of 64 characters. */
+const NAME_CHARS_MAX = 48;
+/** Fraction of its lifetime after which a certificate is renewed. A worker can be offline for the remainder. */
+const RENEWAL_FRACTION = 1 / 3;
+
+export class Joining {
+  readonly #options: JoiningOptions;
+  /** The calls in progress of each joined worker. */
+  readonly #calls = new Map<string, Set<ServerInterceptingCallInterface>>();
+  #confirmation: Promise<unknown> | undefined;
+
+  constructor(options: JoiningOptions) {
+    this.#options = options;
+  }
+
+  readonly service: JoinServiceServer = {
+    join: this.#unary((call) => this.#join(call.request, bearerToken(call.metadata) ?? '', call.getPeer())),
+    renewCertificate: this.#unary((call) => this.#renew(call.getAuthContext() as TlsAuthContext)),
+  };
+
+  readonly interceptor: ServerInterceptor = ({ path }, call) => {
+    let untrack = (): void => {};
+    const admit = async (metadata: Metadata): Promise<void> => {
+      if (path === JoinServiceService.join.path) return await this.#checkSecret(metadata);
+      const context = call.getAuthContext() as TlsAuthContext;
+      if (context.sslPeerCertificate === undefined && this.#options.requiresCertificate) throw noCertificateError();
+      const identity = this.#options.ca.identify(context);
+      if (identity === undefined) return;
+      if (!WORKER_PATHS.test(path)) {
+        throw new ZkraftError('forbidden', "a worker's certificate cannot be used for administration");
+      }
+      // Track the call first, so that no revocation can fall between the check and the tracking.
+      untrack = this.#track(identity.workerId, call);
+      await this.#requireInState((state) => isJoined(state, identity), revokedError);
+    };
+    return new ServerInterceptingCall(call, {
+      start: (next) =>
+        next({
+          onReceiveMetadata: (metadata, proceed) =>
+            void admit(metadata)
+              .then(() => proceed(metadata))
+              .catch((thrown: unknown) => call.sendStatus(this.#rejection(thrown, call.getPeer()))),
+          onCancel: () => untrack(),
+        }),
+    });
+  };
+
+  /** Closes all calls of a worker when its revocation is applied. */
+  onEvent(event: StateEvent): void {
+    if (event.kind !== 'worker_revoked') return;
+    for (const call of [...(this.#calls.get(event.workerId) ?? [])]) call.sendStatus(toServiceError(revokedError()));
+  }
+
+  /** Creates an invitation and its token. The secret is neither logged nor replicated. */
+  async invite(replica: Replica, request: CreateInvitationRequest): Promise<CreateInvitationResponse> {
+    const { uses } = request;
+    const ttlMs = Number(request.ttlMs);
+    if (uses < 1 || uses > JOINED_WORKERS_MAX) throw invalid('uses', `must be from 1 to ${JOINED_WORKERS_MAX}`);
+    if (ttlMs < 1 || ttlMs > INVITATION_TTL_MS_MAX) throw invalid('ttl', 'must be from 1ms to 8760h');
+    const advertised = (replica.status().clientAddresses ?? []).filter(isConnectable);
+    const addresses = request.addresses.length > 0 ? request.addresses : advertised;
+    if (addresses.length === 0 || addresses.length > JOIN_ADDRESSES_MAX || !addresses.every(isConnectable)) {
+      throw invalid(
+        'addresses',
+        `must be 1 to ${JOIN_ADDRESSES_MAX} addresses (host:port) at which workers reach the coordinators; pass --addresses, or set coordinator.advertise_address`,
+      );
+    }
+    const hosts = addresses.map(hostOf);
+    const serverNames = [...new Set(advertised.map(hostOf))].filter((name) => !hosts.includes(name));
+    const secret = randomBytes(32).toString('base64url');
+    const secretHash = sha256Hex(secret);
+    const expiresAtMs = nowOf(replica.state) + ttlMs;
+    const { events } = await replica.propose({ kind: 'invitation_created', secretHash, uses, expiresAtMs });
+    if (events.length === 0) {
+      throw new ZkraftError(
+        'overloaded',
+        `the limit of ${INVITATIONS_MAX} unexpired invitations is reached; remove some with zkraft workers uninvite`,
+      );
+    }
+    const caFingerprint = this.#options.ca.coordinatorCaFingerprint;
+    return {
+      invitation: describeInvitation(secretHash, { usesLeft: uses, expiresAtMs }),
+      token: encodeJoinToken({ secret, caFingerprint, addresses, serverNames }),
+      addresses,
+    };
+  }
+
+  async #checkSecret(metadata: Metadata): Promise<void> {
+    const secretHash = sha256Hex(bearerToken(metadata) ?? '');
+    const isKnown = (state: CoordinatorState): boolean => state.invitations.has(secretHash);
+    await this.#requireInState(isKnown, () => rejectionError('unknown')).catch((thrown: unknown) => {
+      // Do not disclose the leader's address to an unauthenticated peer.
+      throw ZkraftError.from(thrown).code === 'not_leader' ? notLeaderError(undefined) : thrown;
+    });
+  }
+
+  /**
+   * Throws `error()` unless the state satisfies `condition`. A worker treats that error as final, so only a leader that
+   * a quorum has just confirmed returns it; a follower or a deposed leader may lack the latest entries. Concurrent
+   * callers share one confirmation, which limits the Raft traffic that unauthenticated peers can cause.
+   */
+  async #requireInState(condition: (state: CoordinatorState) => boolean, error: () => ZkraftError): Promise<void> {
+    const state = this.#options.replica()?.state;
+    if (state !== undefined && condition(state)) return;
+    const replica = this.#requireLeader();
+    this.#confirmation ??= replica.log.readIndex().finally(() => {
+      this.#confirmation = undefined;
+    });
+    await this.#confirmation;
+    if (!condition(replica.state)) throw error();
+  }
+
+  #requireLeader(): Replica {
+    const replica = this.#options.replica();
+    if (replica === undefined || !this.#options.isServing()) throw notLeaderError(replica?.status());
+    return replica;
+  }
+
+  async #join(request: JoinRequest, secret: string, peer: string): Promise<WorkerCertificate> {
+    const replica = this.#requireLeader();
+    const publicKey = checkKey(request, secret);
+    const fingerprint = keyFingerprint(publicKey);
+    const name = workerIdPrefix(request.name).slice(0, NAME_CHARS_MAX) || 'worker';
+    const nowMs = nowOf(replica.state);
+    const command = {
+      kind: 'worker_joined',
+      // The suffix keeps a worker from choosing the ID of another worker, including one that is offline.
+      workerId: `${name}-${fingerprint.slice(0, 12)}`,
+      keyFingerprint: fingerprint,
+      secretHash: sha256Hex(secret),
+      expiresAtMs: this.#options.ca.expiryFrom(nowMs),
+    } as const;
+    // Check before proposing, so that a spent token cannot cause writes to the log.
+    const reason = joinRejection(replica.state, command, nowMs);
+    if (reason !== undefined) throw rejectionError(reason);
+    const [event] = (await replica.propose(command)).events;
+    if (event?.kind !== 'certificate_granted') {
+      throw rejectionError(event?.kind === 'join_rejected' ? event.reason : 'unknown');
+    }
+    const invitation = invitationId(command.secretHash);
+    this.#options.logger.warn({ worker_id: event.workerId, invitation, peer }, 'worker joined with a token');
+    return await this.#issue(event.workerId, publicKey, command.expiresAtMs);
+  }
+
+  async #renew(context: TlsAuthContext): Promise<WorkerCertificate> {
+    const { ca, logger } = this.#options;
+    const identity = ca.identify(context);
+    if (identity === undefined) {
+      throw new ZkraftError('forbidden', 'only a certificate from the worker CA can be renewed with this call');
+    }
+    const { workerId, publicKey } = identity;
+    const replica = this.#requireLeader();
+    const expiresAtMs = ca.expiryFrom(nowOf(replica.state));
+    // Commit first, so that the log orders the renewal and a concurrent revocation.
+    const { events } = await replica.propose({ kind: 'certificate_renewed', workerId, expiresAtMs });
+    if (events.length === 0) throw revokedError();
+    logger.info({ worker_id: workerId }, 'worker certificate renewed');
+    return await this.#issue(workerId, publicKey, expiresAtMs);
+  }
+
+  async #issue(workerId: string, publicKey: KeyObject, expiresAtMs: number): Promise<WorkerCertificate> {
+    const pem = await this.#options.ca.issue(workerId, publicKey, expiresAtMs);
+    const renewAfterMs = Math.max(0, Math.floor((expiresAtMs - Date.now()) * RENEWAL_FRACTION));
+    return { workerId, pem, renewAfterMs: BigInt(renewAfterMs) };
+  }
+
+  #track(workerId: string, call: ServerInterceptingCallInterface): () => void {
+    const calls = this.#calls.get(workerId) ?? new Set();
+    this.#calls.set(workerId, calls.add(call));
+    return () => {
+      if (calls.delete(call) && calls.size === 0) this.#calls.delete(workerId);
+    };
+  }
+
+  #unary<Request>(
+    handle: (call: ServerUnaryCall<Request, unknown>) => Promise<WorkerCertificate>,
+  ): handleUnaryCall<Request, { certificate: WorkerCertificate | undefined }> {
+    return (call, callback) =>
+      void handle(call).then(
+        (certificate) => callback(null, { certificate }),
+        (thrown: unknown) => callback(this.#rejection(thrown, call.getPeer())),
+      );
+  }
+
+  /** Logs an error and converts it to a gRPC error. The level is `debug`, because any peer can cause a rejection. */
+  #rejection(thrown: unknown, peer: string): ReturnType<typeof toServiceError> {
+    const { code, message } = ZkraftError.from(thrown);
+    if (code === 'internal') this.#options.logger.error({ err: thrown }, 'call failed');
+    else this.#options.logger.debug({ code, reason: message, peer }, 'call rejected');
+    return toServiceError(thrown);
+  }
+}
+
+/** Returns the public ID of an invitation. */
+export const invitationId = (secretHash: string): string => secretHash.slice(0, 12);
+
+export const describeInvitation = (
+  secretHash: string,
+  { usesLeft, expiresAtMs }: { readonly usesLeft: number; readonly expiresAtMs: number },
+): Invitation => ({ id: invitationId(secretHash), usesLeft, expiresAtMs: BigInt(expiresAtMs) });
+
+const nowOf = (state: CoordinatorState): number => Math.max(state.nowMs, Date.now());
+
+/** Checks a certificate against the state. TLS checks expiry only in the handshake, and a connection can last longer. */
+function isJoined(state: CoordinatorState, { workerId, keyFingerprint }: JoinedIdentity): boolean {
+  const worker = state.joined.get(workerId);
+  return worker?.keyFingerprint === keyFingerprint && worker.expiresAtMs > Date.now();
+}
+
+const isConnectable = (address: string): boolean =>
+  address.length <= 260 && COORDINATOR_ADDRESS.test(address) && !['0.0.0.0', '::'].includes(hostOf(address));
+
+/** Returns the public key of a request. Throws `invalid_request` unless it is a P-256 key that signed the secret. */
+function checkKey({ publicKey, signature }: JoinRequest, secret: string): KeyObject {
+  try {
+    const key = createPublicKey({ key: Buffer.from(publicKey), format: 'der', type: 'spki' });
+    const isP256 = key.asymmetricKeyDetails?.namedCurve === 'prime256v1';
+    if (isP256 && verify('sha256', Buffer.from(secret), key, signature)) return key;
+  } catch {
+    // The error below also covers a malformed key or signature.
+  }
+  throw invalid('public_key', 'must be an ECDSA P-256 key, and signature must be its signature of the secret');
+}
+
+const invalid = (field: string, problem: string): ZkraftError =>
+  new ZkraftError('invalid_request', `${field} ${problem}`, { field });
+
+const noCertificateError = (): ZkraftError =>
+  new ZkraftError(
+    'unauthenticated',
+    'the client certificate is missing, has expired or is not from a trusted CA; check worker.tls_cert_file, or join with a token from zkraft workers invite',
+  );
+
+function rejectionError(reason: JoinRejection): ZkraftError {
+  if (reason === 'id_taken') {
+    return new ZkraftError('invalid_worker_id', 'the ID for this name and key is in use; choose another worker.id');
+  }
+  if (reason === 'full') {
+    return new ZkraftError(
+      'forbidden',
+      `the limit of ${JOINED_WORKERS_MAX} joined workers is reached; remove retired workers with zkraft workers revoke`,
+    );
+  }
+  const problem = {
+    expired: 'has expired',
+    used_up: 'has been used up',
+    unknown: 'is not known to this cluster, has expired or was cancelled',
+  }[reason];
+  return new ZkraftError(
+    'join_token_rejected',
+    `the join token ${problem}; create another with zkraft workers invite`,
+    {
+      field: 'worker.join_token',
+    },
+  );
+}

@@ -1,0 +1,39 @@
+/** Finds the address and the credentials with which operator commands call the admin service of a local cluster. */
+import type { ChannelCredentials } from '@grpc/grpc-js';
+import { ZkraftError } from '../../common/index.ts';
+import { loadConfig } from '../../config/index.ts';
+import { credentialsOf } from '../../launch/credentials.ts';
+import { readTlsIdentity } from '../../launch/tls.ts';
+import { caFiles } from '../certs/index.ts';
+import { type ClusterRecord, readClusterRecord } from './control.ts';
+import { certificatesDir } from './plan.ts';
+
+export interface LocalClusterAdmin {
+  readonly record: ClusterRecord;
+  /** gRPC address of the first coordinator. */
+  readonly address: string;
+  readonly token: string;
+  /** Credentials that present the certificate of the first coordinator. */
+  readonly credentials: ChannelCredentials | undefined;
+}
+
+/** Throws `cluster_not_running` if `dir` has no record of a cluster. */
+export function localClusterAdmin(dir: string): LocalClusterAdmin {
+  const record = readClusterRecord(dir);
+  if (record === undefined) {
+    throw new ZkraftError('cluster_not_running', `no cluster is running in ${dir}; start one with zkraft cluster up`, {
+      field: 'dir',
+    });
+  }
+  const config = loadConfig({
+    file: record.processes.find(({ kind }) => kind === 'coordinator')?.settingsFile,
+    flags: { 'worker-tls-ca-file': caFiles(certificatesDir(dir, 'grpc')).certFile },
+  });
+  const identity = readTlsIdentity(config, 'coordinator.tls_cert_file', 'coordinator.tls_key_file');
+  return {
+    record,
+    address: `127.0.0.1:${config.get('coordinator.grpc_port')}`,
+    token: record.adminToken,
+    credentials: credentialsOf(config, identity),
+  };
+}

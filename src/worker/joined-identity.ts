@@ -1,0 +1,371 @@
+/**
+ * The identity of a worker that joined with a token: the client of join.proto, and the files that keep the result.
+ *
+ * The worker stores its key before it sends a request. After a lost response or a crash it repeats the request with the
+ * same key, which the leader does not count as another use of the token.
+ */
+import { createPublicKey, generateKeyPairSync, sign, X509Certificate } from 'node:crypto';
+import { existsSync } from 'node:fs';
+import { readFile, rename, rm, writeFile } from 'node:fs/promises';
+import { isIP } from 'node:net';
+import { dirname, join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { checkServerIdentity, connect, type PeerCertificate } from 'node:tls';
+import { ChannelCredentials, Metadata, type ServiceError } from '@grpc/grpc-js';
+import {
+  backoffMs,
+  type DirLock,
+  diskFailure,
+  type Logger,
+  lockDir,
+  makeDirectory,
+  sha256Hex,
+  syncDirectory,
+  systemCodeOf,
+  ZkraftError,
+} from '../common/index.ts';
+import {
+  channelSockets,
+  fromServiceError,
+  hostOf,
+  JoinServiceClient,
+  type JoinToken,
+  parseJoinToken,
+  RemoteError,
+  type WorkerCertificate,
+} from '../common/rpc/index.ts';
+import { keyFingerprint } from '../common/x509/index.ts';
+import type { WorkerAccess } from './options.ts';
+
+export interface JoinOptions {
+  /** Directory for the key and the certificate. */
+  readonly dir: string;
+  /** The join token, or an empty string to use the stored identity. */
+  readonly token: string;
+  /** Name from which the leader derives the worker ID. */
+  readonly name: string;
+  /** Coordinator addresses that replace those of the token. */
+  readonly addresses?: readonly string[] | undefined;
+  readonly logger: Logger;
+  readonly signal?: AbortSignal | undefined;
+  /** Time for which an unavailable cluster is retried. Default 1 min. */
+  readonly timeoutMs?: number;
+}
+
+/** The contents of the identity file. `key`, `certificate` and `ca` are PEM-encoded. */
+interface Stored extends Pick<JoinToken, 'addresses' | 'serverNames'> {
+  readonly workerId: string;
+  readonly key: string;
+  readonly certificate: string;
+  readonly ca: string;
+  /** Hash of the secret with which the worker joined, to recognize the same token after a restart. */
+  readonly secretHash: string;
+  /** Time of the next renewal, in milliseconds since the Unix epoch. */
+  readonly renewAtMs: number;
+}
+
+const IDENTITY_FILE = 'identity.json';
+/** The key of a join that has not finished. */
+const PENDING_KEY_FILE = 'joining.key';
+const CALL_MS = 10_000;
+const JOIN_MS = 60_000;
+const JOIN_BACKOFF = { initialMs: 200, capMs: 5_000 };
+const RENEWAL_BACKOFF = { initialMs: 1_000, capMs: 600_000 };
+/** Longest sleep between comparisons with the wall clock. Timers do not advance while a machine is suspended. */
+const CLOCK_CHECK_MS = 3_600_000;
+const CHAIN_LENGTH_MAX = 8;
+
+export class JoinedIdentity {
+  readonly #options: JoinOptions;
+  readonly #lock: DirLock;
+  readonly #stop = new AbortController();
+  #stored: Stored;
+  #renewing: Promise<void> | undefined;
+
+  /**
+   * Returns the identity in `dir`, or undefined if there is neither an identity nor a token. Joins first if the token
+   * is not the one from which the stored identity came; the stored identity is replaced only on success.
+   *
+   * Rejects with `join_token_rejected`, `join_ca_mismatch`, `coordinator_unavailable`, `already_running` or
+   * `config_invalid`.
+   */
+  static async open(options: JoinOptions): Promise<JoinedIdentity | undefined> {
+    const { dir } = options;
+    const file = join(dir, IDENTITY_FILE);
+    const token = options.token === '' ? undefined : parseJoinToken(options.token);
+    if (token === undefined && !existsSync(file)) return undefined;
+    await makeDirectory(dir, 0o700).catch((error) => {
+      throw diskFailure(error, dir, 'config_invalid');
+    });
+    const lock = await lockDir(dir, { file: 'identity.lock', field: 'data.dir', code: 'config_invalid' });
+    try {
+      let stored = await readIdentity(file);
+      if (token !== undefined && stored?.secretHash !== sha256Hex(token.secret)) {
+        stored = await joinCluster(token, options);
+        await writePrivate(file, JSON.stringify(stored, null, 2));
+        options.logger.info({ worker_id: stored.workerId }, 'joined the cluster');
+      }
+      await rm(join(dir, PENDING_KEY_FILE), { force: true });
+      if (stored === undefined || Date.parse(new X509Certificate(stored.certificate).validTo) < Date.now()) {
+        throw new ZkraftError(
+          'config_invalid',
+          `the certificate in ${file} has expired; join again with a new token from zkraft workers invite`,
+          { field: 'worker.join_token' },
+        );
+      }
+      return new JoinedIdentity(options, lock, stored);
+    } catch (error) {
+      lock.release();
+      throw error;
+    }
+  }
+
+  private constructor(options: JoinOptions, lock: DirLock, stored: Stored) {
+    this.#options = options;
+    this.#lock = lock;
+    this.#stored = stored;
+  }
+
+  get workerId(): string {
+    return this.#stored.workerId;
+  }
+
+  get addresses(): readonly string[] {
+    return this.#options.addresses ?? this.#stored.addresses;
+  }
+
+  /** Returns credentials with the latest certificate. */
+  access(): WorkerAccess {
+    return { credentials: credentialsOf(this.#stored), certificate: this.#stored.certificate };
+  }
+
+  /** Obtains and stores a new certificate for the same key. */
+  async renew(): Promise<void> {
+    const { signal } = this.#stop;
+    const credentials = credentialsOf(this.#stored);
+    const issued = await callLeader(this.addresses, signal, (address) =>
+      request(address, credentials, signal, (client, options, done) =>
+        client.renewCertificate({}, new Metadata(), options, done),
+      ),
+    );
+    this.#stored = { ...this.#stored, ...storedFields(issued) };
+    await writePrivate(join(this.#options.dir, IDENTITY_FILE), JSON.stringify(this.#stored, null, 2));
+  }
+
+  /** Renews the certificate whenever it is due, until `close` is called. Failures are logged and retried. */
+  startRenewing(onRenewed: (certificate: string) => void): void {
+    this.#renewing ??= this.#renewWhenDue(onRenewed);
+  }
+
+  async close(): Promise<void> {
+    this.#stop.abort();
+    await this.#renewing;
+    this.#lock.release();
+  }
+
+  async #renewWhenDue(onRenewed: (certificate: string) => void): Promise<void> {
+    const { logger } = this.#options;
+    const { signal } = this.#stop;
+    for (let failures = 0; !signal.aborted; ) {
+      try {
+        if (failures > 0 || this.#stored.renewAtMs <= Date.now()) {
+          await this.renew();
+          failures = 0;
+          logger.info('renewed the worker certificate');
+          onRenewed(this.#stored.certificate);
+        }
+      } catch (thrown) {
+        failures += 1;
+        const { code, message } = ZkraftError.from(thrown);
+        if (!signal.aborted) logger.warn({ code }, `could not renew the worker certificate: ${message}`);
+      }
+      const dueMs = Math.min(CLOCK_CHECK_MS, this.#stored.renewAtMs - Date.now());
+      const waitMs = failures > 0 ? backoffMs(failures, RENEWAL_BACKOFF, Math.random()) : dueMs;
+      await sleep(Math.max(RENEWAL_BACKOFF.initialMs, waitMs), undefined, { signal }).catch(() => {});
+    }
+  }
+}
+
+async function joinCluster(token: JoinToken, options: JoinOptions): Promise<Stored> {
+  const { secret, caFingerprint, addresses, serverNames } = token;
+  const { logger, signal = new AbortController().signal, timeoutMs = JOIN_MS } = options;
+  const key = await pendingKey(join(options.dir, PENDING_KEY_FILE));
+  const message = {
+    name: options.name,
+    publicKey: createPublicKey(key).export({ type: 'spki', format: 'der' }),
+    signature: sign('sha256', Buffer.from(secret), key),
+  };
+  const metadata = new Metadata();
+  metadata.set('authorization', `Bearer ${secret}`);
+  const joinAt = async (address: string): Promise<Stored> => {
+    const ca = await discoverCa(address, caFingerprint, signal);
+    // Anybody can present the CA's certificate. The secret is sent only on this second connection, on which the server
+    // must prove that the CA certified it.
+    const issued = await request(address, credentialsOf({ ca, serverNames }), signal, (client, options, done) =>
+      client.join(message, metadata, options, done),
+    );
+    return { ...storedFields(issued), key, ca, addresses, serverNames, secretHash: sha256Hex(secret) };
+  };
+  const endMs = performance.now() + timeoutMs;
+  for (let retry = 0; ; retry += 1) {
+    try {
+      return await callLeader(options.addresses ?? addresses, signal, joinAt);
+    } catch (thrown) {
+      const error = ZkraftError.from(thrown);
+      if (signal.aborted || error.code !== 'coordinator_unavailable' || performance.now() > endMs) throw error;
+      logger.warn({ code: error.code }, `could not join the cluster; retrying: ${error.message}`);
+    }
+    await sleep(backoffMs(retry, JOIN_BACKOFF, Math.random()), undefined, { signal }).catch(() => {});
+  }
+}
+
+/**
+ * Tries each address and redirect once. Rejects with a coordinator's final rejection, with `join_ca_mismatch` if no
+ * address has the right CA, and otherwise with `coordinator_unavailable`.
+ */
+async function callLeader<T>(
+  addresses: readonly string[],
+  signal: AbortSignal,
+  call: (address: string) => Promise<T>,
+): Promise<T> {
+  const failures: RemoteError[] = [];
+  const candidates = new Set(addresses);
+  for (const address of candidates) {
+    signal.throwIfAborted();
+    try {
+      return await call(address);
+    } catch (thrown) {
+      signal.throwIfAborted();
+      const error = fromServiceError(thrown);
+      if (error.isTyped && !error.retryable && !['not_leader', 'outcome_unknown'].includes(error.code)) throw error;
+      if (error.leaderGrpcAddress && candidates.size < 2 * addresses.length) candidates.add(error.leaderGrpcAddress);
+      failures.push(new RemoteError(error.code, `${address}: ${error.message}`));
+    }
+  }
+  if (failures[0] !== undefined && failures.every(({ code }) => code === 'join_ca_mismatch')) throw failures[0];
+  throw new ZkraftError('coordinator_unavailable', failures.map(({ message }) => message).join('; '));
+}
+
+/** Returns the certificate with the pinned public key from the chain that a server presents. Sends no data. */
+function discoverCa(address: string, fingerprint: string, signal: AbortSignal): Promise<string> {
+  const host = hostOf(address);
+  const port = Number(address.slice(address.lastIndexOf(':') + 1));
+  const servername = isIP(host) === 0 ? { servername: host } : {};
+  const socket = connect({ host, port, ...servername, rejectUnauthorized: false, ALPNProtocols: ['h2'] });
+  const cancel = (): void => void socket.destroy(new Error('the TLS handshake did not finish in time'));
+  const timer = setTimeout(cancel, CALL_MS);
+  signal.addEventListener('abort', cancel);
+  return new Promise<string>((resolve, reject) => {
+    socket.on('error', (error) => reject(new ZkraftError('coordinator_unavailable', error.message)));
+    socket.once('secureConnect', () => {
+      let presented = socket.getPeerCertificate(true);
+      for (let depth = 0; presented?.raw !== undefined && depth < CHAIN_LENGTH_MAX; depth += 1) {
+        const pem = pinnedPem(presented.raw, fingerprint);
+        if (pem !== undefined) return resolve(pem);
+        presented = presented.issuerCertificate;
+      }
+      reject(
+        new ZkraftError(
+          'join_ca_mismatch',
+          'the server does not use the CA that the join token names, so the secret was not sent; check that the token is for this cluster and that no proxy terminates TLS',
+        ),
+      );
+    });
+  }).finally(() => {
+    clearTimeout(timer);
+    signal.removeEventListener('abort', cancel);
+    socket.destroy();
+  });
+}
+
+/** Returns an untrusted DER certificate as PEM, if it is well-formed and its public key has this fingerprint. */
+function pinnedPem(der: Buffer, fingerprint: string): string | undefined {
+  try {
+    const certificate = new X509Certificate(der);
+    return keyFingerprint(certificate.publicKey) === fingerprint ? certificate.toString() : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Builds credentials that accept a certificate from `ca` for the dialled host or for one of `serverNames`. */
+function credentialsOf({ ca, serverNames, key, certificate }: Pick<Stored, 'ca' | 'serverNames'> & Partial<Stored>) {
+  const pem = (text: string | undefined): Buffer | null => (text === undefined ? null : Buffer.from(text));
+  return ChannelCredentials.createSsl(pem(ca), pem(key), pem(certificate), {
+    checkServerIdentity: (host: string, presented: PeerCertificate) =>
+      serverNames.some((name) => checkServerIdentity(name, presented) === undefined)
+        ? undefined
+        : checkServerIdentity(host, presented),
+  });
+}
+
+type Done = (error: ServiceError | null, response: { certificate: WorkerCertificate | undefined }) => void;
+
+/** Makes one call on a connection of its own, and returns the certificate in the response. */
+function request(
+  address: string,
+  credentials: ChannelCredentials,
+  signal: AbortSignal,
+  start: (client: JoinServiceClient, options: { deadline: number }, done: Done) => { cancel(): void },
+): Promise<WorkerCertificate> {
+  const sockets = channelSockets(credentials);
+  const client = new JoinServiceClient(address, sockets.credentials, {
+    'grpc.use_local_subchannel_pool': 1,
+    'grpc.enable_http_proxy': 0,
+    'grpc.service_config_disable_resolution': 1,
+  });
+  return new Promise<WorkerCertificate>((resolve, reject) => {
+    const cancel = (): void => call.cancel();
+    const call = start(client, { deadline: Date.now() + CALL_MS }, (error, response) => {
+      signal.removeEventListener('abort', cancel);
+      if (error === null && response.certificate !== undefined) resolve(response.certificate);
+      else reject(error ?? new Error("the coordinator's response contains no certificate"));
+    });
+    signal.addEventListener('abort', cancel);
+  }).finally(() => {
+    client.close();
+    sockets.end();
+  });
+}
+
+const storedFields = ({ workerId, pem, renewAfterMs }: WorkerCertificate) => ({
+  workerId,
+  certificate: pem,
+  renewAtMs: Date.now() + Number(renewAfterMs),
+});
+
+async function pendingKey(file: string): Promise<string> {
+  if (existsSync(file)) return await readFile(file, 'utf8');
+  const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+  const key = privateKey.export({ type: 'pkcs8', format: 'pem' }).toString();
+  await writePrivate(file, key);
+  return key;
+}
+
+async function readIdentity(file: string): Promise<Stored | undefined> {
+  try {
+    const stored = JSON.parse(await readFile(file, 'utf8')) as Stored;
+    credentialsOf(stored);
+    new X509Certificate(stored.certificate);
+    return stored;
+  } catch (error) {
+    if (systemCodeOf(error) === 'ENOENT') return undefined;
+    // Omit the cause, because a JSON syntax error could quote the private key.
+    throw new ZkraftError(
+      'config_invalid',
+      `${file} is unreadable or corrupt; check its permissions, or delete it and join again with a new token`,
+      { field: 'data.dir' },
+    );
+  }
+}
+
+/** Replaces a file atomically and durably. Only the owner can read the file. */
+async function writePrivate(file: string, text: string): Promise<void> {
+  try {
+    await writeFile(`${file}.tmp`, text, { mode: 0o600, flush: true });
+    await rename(`${file}.tmp`, file);
+  } catch (error) {
+    throw diskFailure(error, file, 'config_invalid');
+  }
+  await syncDirectory(dirname(file));
+}

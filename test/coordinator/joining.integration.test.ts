@@ -1,0 +1,368 @@
+/** Tests joining with a token against three coordinators with mutual TLS. The tests share one cluster. */
+import assert from 'node:assert/strict';
+import { generateKeyPairSync, sign, X509Certificate } from 'node:crypto';
+import { once } from 'node:events';
+import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { createSecureServer } from 'node:http2';
+import type { AddressInfo } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, describe, it } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { ChannelCredentials, Client, Metadata, status } from '@grpc/grpc-js';
+import {
+  type AdminTarget,
+  cancelInvitation,
+  createInvitation,
+  listInvitations,
+  listWorkers,
+  revokeWorker,
+} from '../../src/cli/admin-calls.ts';
+import { sha256Hex } from '../../src/common/index.ts';
+import { silentLogger } from '../../src/common/logging/index.ts';
+import {
+  AdminServiceService,
+  CoordinatorServiceClient,
+  CoordinatorServiceService,
+  encodeJoinToken,
+  fromServiceError,
+  JoinServiceClient,
+  JoinServiceService,
+  parseJoinToken,
+  WORKER_KEY_HEADER,
+} from '../../src/common/rpc/index.ts';
+import { type CertificatePair, createCa, issueCertificate, keyFingerprint } from '../../src/common/x509/index.ts';
+import { WorkerCa } from '../../src/coordinator/service/index.ts';
+import { JoinedIdentity } from '../../src/worker/index.ts';
+import { eventually } from '../raft/node/cluster-fixture.ts';
+import { ClusterFixture, whenServing } from './cluster-fixture.ts';
+import { FakeWorker } from './fake-worker.ts';
+import { makeProofs, type Proofs } from './fixture.ts';
+
+const WORKER_TOKEN = 'the-shared-worker-token';
+const ADMIN_TOKEN = 'the-operators-admin-token';
+const HOUR_MS = 3_600_000;
+const LIFETIME_MS = 30 * HOUR_MS;
+const validity = { now: new Date(), days: 7 };
+
+const root = mkdtempSync(join(tmpdir(), 'zkraft-joining-'));
+const identities: JoinedIdentity[] = [];
+let proofs: Proofs;
+let cluster: ClusterFixture;
+let grpcCa: CertificatePair;
+let workerCa: CertificatePair;
+let server: CertificatePair;
+let operator: CertificatePair;
+
+const ssl = (pair?: CertificatePair): ChannelCredentials =>
+  ChannelCredentials.createSsl(Buffer.from(grpcCa.cert), pair && Buffer.from(pair.key), pair && Buffer.from(pair.cert));
+const leaderAddress = async (): Promise<string> => `127.0.0.1:${(await cluster.leader()).coordinator.grpcPort}`;
+
+/** Calls the current leader, and again if leadership changes before the call is accepted. */
+const atLeader = <T>(work: (address: string) => Promise<T>): Promise<T> =>
+  whenServing(async () => work(await leaderAddress()));
+const admin = <T>(work: (target: AdminTarget) => Promise<T>, credentials = ssl(operator)): Promise<T> =>
+  atLeader((address) => work({ address, token: ADMIN_TOKEN, credentials, deadlineMs: 60_000 }));
+
+async function invite({ uses = 1, ttlMs = HOUR_MS, addresses = [] as string[] } = {}) {
+  const { token, invitation } = await admin((at) => createInvitation(at, { uses, ttlMs: BigInt(ttlMs), addresses }));
+  return { token, id: invitation?.id ?? '', expiresAtMs: Number(invitation?.expiresAtMs) };
+}
+
+const usesLeft = async (id: string): Promise<number | undefined> =>
+  (await admin(listInvitations)).invitations.find((invitation) => invitation.id === id)?.usesLeft;
+
+const newDir = (): string => mkdtempSync(join(root, 'worker-'));
+
+async function open(token: string, dir = newDir(), more = {}): Promise<JoinedIdentity> {
+  const identity = await JoinedIdentity.open({ dir, token, name: 'gpu', logger: silentLogger, ...more });
+  assert.ok(identity);
+  identities.push(identity);
+  return identity;
+}
+
+/** Registers a worker with the leader and opens its task stream. */
+const register = (id: string, credentials: ChannelCredentials | undefined, token?: string): Promise<FakeWorker> =>
+  whenServing(async () => {
+    const worker = new FakeWorker((await cluster.leader()).coordinator.grpcPort, id, token, undefined, credentials);
+    cluster.workers.push(worker);
+    return await worker.join(1);
+  });
+
+const bearer = (secret: string): Metadata => Metadata.fromHttp2Headers({ authorization: `Bearer ${secret}` });
+
+/** Sends a Join request for `keys` without the worker's client, and returns the worker ID. */
+function rawJoin(token: string, keys = generateKeyPairSync('ec', { namedCurve: 'P-256' })): Promise<string> {
+  const { secret } = parseJoinToken(token);
+  const publicKey = keys.publicKey.export({ type: 'spki', format: 'der' });
+  const request = { name: 'gpu', publicKey, signature: sign('sha256', Buffer.from(secret), keys.privateKey) };
+  return atLeader((address) => {
+    const client = new JoinServiceClient(address, ssl());
+    return new Promise<string>((resolve, reject) =>
+      client.join(request, bearer(secret), (error, response) =>
+        error === null ? resolve(response.certificate?.workerId ?? '') : reject(fromServiceError(error)),
+      ),
+    ).finally(() => client.close());
+  });
+}
+
+/** Starts a call with valid tokens but never sends a message. Rejects with the error that ends the call. */
+function startCall(path: string, credentials: ChannelCredentials, token: string): Promise<never> {
+  const metadata = bearer(token);
+  metadata.set(WORKER_KEY_HEADER, sha256Hex('key'));
+  const same = (bytes: Buffer): Buffer => bytes;
+  return atLeader(async (address) => {
+    const client = new Client(address, credentials);
+    const call = client.makeBidiStreamRequest(path, same, same, metadata, { deadline: Date.now() + 60_000 });
+    const [error] = await once(call.resume(), 'error').finally(() => client.close());
+    throw fromServiceError(error);
+  });
+}
+
+before(async () => {
+  proofs = await makeProofs();
+  grpcCa = await createCa('gRPC', validity);
+  workerCa = await createCa('workers', validity);
+  server = await issueCertificate(grpcCa, 'coordinator', ['127.0.0.1'], validity);
+  operator = await issueCertificate(grpcCa, 'operator', [], validity);
+  cluster = await ClusterFixture.start(
+    proofs,
+    {
+      grpcTls: { ...server, clientCa: grpcCa.cert },
+      workerCa: { ...workerCa, lifetimeMs: LIFETIME_MS },
+      workerToken: WORKER_TOKEN,
+      adminToken: ADMIN_TOKEN,
+    },
+    // With long timeouts, the leader changes only when a test transfers leadership.
+    { heartbeatTimeoutMs: 20_000, electionTimeoutMs: 20_000 },
+  );
+});
+after(async () => {
+  await Promise.all(identities.map((identity) => identity.close()));
+  await cluster?.close();
+  await proofs?.close();
+  rmSync(root, { recursive: true, force: true });
+  assert.deepEqual(cluster.differences, []);
+});
+
+describe('join tokens', () => {
+  it('a token names every coordinator and the CA, and yields a client-only certificate from the worker CA', async () => {
+    const { token } = await invite();
+    const { addresses, caFingerprint } = parseJoinToken(token);
+    const ports = [...cluster.members.values()].map(({ coordinator }) => `127.0.0.1:${coordinator.grpcPort}`);
+    assert.deepEqual([...addresses].sort(), ports.sort());
+    assert.equal(caFingerprint, keyFingerprint(new X509Certificate(grpcCa.cert).publicKey));
+    const dir = newDir();
+    const identity = await open(token, dir);
+    const certificate = new X509Certificate(identity.access().certificate ?? '');
+    assert.match(identity.workerId, /^gpu-[0-9a-f]{12}$/);
+    assert.deepEqual(
+      [certificate.subject, certificate.keyUsage, certificate.subjectAltName, certificate.ca],
+      [`CN=${identity.workerId}`, ['1.3.6.1.5.5.7.3.2'], undefined, false],
+    );
+    assert.ok(certificate.verify(new X509Certificate(workerCa.cert).publicKey));
+    assert.ok(Date.parse(certificate.validTo) <= Date.now() + LIFETIME_MS);
+    assert.equal(statSync(join(dir, 'identity.json')).mode & 0o777, 0o600);
+    // The certificate replaces the shared worker token.
+    (await register(identity.workerId, identity.access().credentials)).disconnect();
+  });
+
+  it('expired, used-up, cancelled and invented tokens are rejected', async () => {
+    const [used, cancelled] = [await invite(), await invite()];
+    await open(used.token);
+    await admin((at) => cancelInvitation(at, cancelled.id));
+    const invented = encodeJoinToken({ ...parseJoinToken(used.token), secret: 'A'.repeat(43) });
+    const expired = await invite({ ttlMs: 1 });
+    while (Date.now() <= expired.expiresAtMs) await sleep(1);
+    for (const [token, message] of [
+      [expired.token, /token has expired/],
+      [used.token, /used up/],
+      [cancelled.token, /not known/],
+      [invented, /not known/],
+    ] as const) {
+      await assert.rejects(open(token), { code: 'join_token_rejected', message });
+    }
+    await assert.rejects(open(used.token.slice(0, -9)), { code: 'config_invalid', message: /malformed/ });
+  });
+
+  it('concurrent joins cannot exceed the number of uses [mutant:join-use-not-counted]', async () => {
+    const { token } = await invite({ uses: 2 });
+    const results = await Promise.allSettled(Array.from({ length: 5 }, () => open(token)));
+    assert.deepEqual(results.map((result) => (result.status === 'fulfilled' ? 'ok' : result.reason.code)).sort(), [
+      ...Array(3).fill('join_token_rejected'),
+      'ok',
+      'ok',
+    ]);
+  });
+
+  it('a worker whose response was lost gets the same ID from the next leader, and nobody else can use the token', async () => {
+    const { token, id } = await invite();
+    const keys = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+    const dir = newDir();
+    writeFileSync(join(dir, 'joining.key'), keys.privateKey.export({ type: 'pkcs8', format: 'pem' }));
+    const workerId = await rawJoin(token, keys);
+    await cluster.handOver(await cluster.leader());
+    await assert.rejects(open(token), { code: 'join_token_rejected', message: /used up/ });
+    const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+    await assert.rejects(rawJoin(token, { ...keys, privateKey }), { code: 'invalid_request', field: 'public_key' });
+    assert.equal((await open(token, dir)).workerId, workerId);
+    assert.equal(await usesLeft(id), 0);
+  });
+
+  it('a restarted worker keeps its identity, with the same token, no token or a rejected new token', async () => {
+    const { token, id } = await invite();
+    const dir = newDir();
+    const first = await open(token, dir);
+    await assert.rejects(open('', dir), { code: 'already_running' });
+    await first.close();
+    await admin((at) => cancelInvitation(at, id));
+    const other = encodeJoinToken({ ...parseJoinToken(token), secret: 'B'.repeat(43) });
+    await assert.rejects(open(other, dir), { code: 'join_token_rejected' });
+    for (const again of [token, '']) {
+      const identity = await open(again, dir);
+      assert.equal(identity.workerId, first.workerId);
+      await identity.close();
+    }
+  });
+
+  it("a worker accepts the coordinator's advertised name at another address of the token", async () => {
+    const addresses = [...cluster.members.values()].map(({ coordinator }) => `localhost:${coordinator.grpcPort}`);
+    const { token } = await invite({ addresses });
+    assert.deepEqual((await open(token)).addresses, addresses);
+  });
+
+  it('the replicated state contains the hash of a secret but not the secret', async () => {
+    const { secret } = parseJoinToken((await invite()).token);
+    const stored = cluster.latestState((await cluster.leader()).name);
+    assert.deepEqual([stored.includes(sha256Hex(secret)), stored.includes(secret)], [true, false]);
+  });
+});
+
+describe('authentication of the coordinator', () => {
+  it('a token with the fingerprint of another CA is rejected without being used', async () => {
+    const { token, id } = await invite();
+    const caFingerprint = keyFingerprint(new X509Certificate(workerCa.cert).publicKey);
+    await assert.rejects(open(encodeJoinToken({ ...parseJoinToken(token), caFingerprint })), {
+      code: 'join_ca_mismatch',
+    });
+    assert.equal(await usesLeft(id), 1);
+  });
+
+  it('an impostor receives no request, even if it presents the real CA or holds a certificate for another host', async () => {
+    const token = parseJoinToken((await invite()).token);
+    const forged = await issueCertificate(await createCa('gRPC', validity), 'coordinator', ['127.0.0.1'], validity);
+    for (const { cert, key } of [forged, operator]) {
+      let requests = 0;
+      const impostor = createSecureServer({ cert: cert + grpcCa.cert, key }, (_request, response) => {
+        requests += 1;
+        response.end();
+      });
+      await once(impostor.listen(0, '127.0.0.1'), 'listening');
+      const addresses = [`127.0.0.1:${(impostor.address() as AddressInfo).port}`];
+      const joining = open(encodeJoinToken({ ...token, addresses }), newDir(), { timeoutMs: 0 });
+      await assert
+        .rejects(joining, { code: /^(join_ca_mismatch|coordinator_unavailable)$/ })
+        .finally(() => impostor.close());
+      assert.equal(requests, 0);
+    }
+  });
+});
+
+describe('authorization on a port with a worker CA', () => {
+  it('a peer without a trusted certificate is rejected from every call before it sends a message [mutant:anonymous-peer-admitted]', async () => {
+    const untrusted = await issueCertificate(await createCa('other', validity), 'operator', [], validity);
+    const pathsOf = (service: object): string[] => Object.values(service).map(({ path }) => path);
+    for (const credentials of [ssl(), ssl(untrusted)]) {
+      for (const [token, paths] of [
+        [ADMIN_TOKEN, pathsOf(AdminServiceService)],
+        [WORKER_TOKEN, pathsOf(CoordinatorServiceService)],
+        [WORKER_TOKEN, [JoinServiceService.renewCertificate.path, '/grpc.health.v1.Health/Check']],
+      ] as const) {
+        const rejected = (path: string) =>
+          assert.rejects(
+            startCall(path, credentials, token),
+            { code: 'unauthenticated', message: /certificate/ },
+            path,
+          );
+        await Promise.all(paths.map(rejected));
+      }
+    }
+    await assert.rejects(startCall(JoinServiceService.join.path, ssl(), WORKER_TOKEN), { code: 'join_token_rejected' });
+  });
+
+  it("a joined worker's certificate is rejected by the admin service, even with the admin token", async () => {
+    const { credentials } = (await open((await invite()).token)).access();
+    await assert.rejects(admin(listWorkers, credentials), { code: 'forbidden', message: /administration/ });
+  });
+
+  it('a certificate from the existing CA still needs the worker token, and cannot take the ID of a joined worker', async () => {
+    const { workerId } = await open((await invite()).token);
+    const credentials = ssl(await issueCertificate(grpcCa, 'gpu', [], validity));
+    await assert.rejects(register('gpu-1', credentials), { code: 'unauthenticated' });
+    (await register('gpu-1', credentials, WORKER_TOKEN)).disconnect();
+    await assert.rejects(register(workerId, credentials, WORKER_TOKEN), { code: 'forbidden' });
+  });
+
+  it('a joined worker can use only its own ID, and its ID is useless with another key', async () => {
+    const identity = await open((await invite()).token);
+    for (const id of ['gpu-2', `${identity.workerId}-2`]) {
+      await assert.rejects(register(id, identity.access().credentials), { code: 'forbidden' }, id);
+    }
+    const otherKey = await issueCertificate(workerCa, identity.workerId, [], validity);
+    await assert.rejects(register(identity.workerId, ssl(otherKey)), { code: 'worker_revoked' });
+  });
+
+  it('a worker CA must be separate from the other CAs, and the root of the server certificate must be known', () => {
+    const create = (ca: CertificatePair, clientCa: string, raftCa?: string) => () =>
+      new WorkerCa({ ...ca, lifetimeMs: HOUR_MS, raftCa }, { ...server, clientCa });
+    const field = 'coordinator.worker_ca_cert_file';
+    assert.throws(create(grpcCa, grpcCa.cert), { field });
+    assert.throws(create(operator, grpcCa.cert), { field });
+    assert.throws(create(workerCa, grpcCa.cert + workerCa.cert), { field });
+    assert.throws(create(workerCa, grpcCa.cert, workerCa.cert), { field });
+    assert.throws(create(workerCa, ''), { field: 'coordinator.tls_cert_file' });
+  });
+});
+
+describe('renewal and revocation', () => {
+  it('a worker renews a certificate that is due, stores it and can register with it', async () => {
+    const dir = newDir();
+    const file = join(dir, 'identity.json');
+    await (await open((await invite()).token, dir)).close();
+    const stored = JSON.parse(readFileSync(file, 'utf8'));
+    assert.ok(stored.renewAtMs > Date.now() + LIFETIME_MS / 4 && stored.renewAtMs <= Date.now() + LIFETIME_MS / 3);
+    writeFileSync(file, JSON.stringify({ ...stored, renewAtMs: 0 }));
+    const identity = await open('', dir);
+    const renewed = await new Promise<string>((resolve) => identity.startRenewing(resolve));
+    assert.notEqual(new X509Certificate(renewed).serialNumber, new X509Certificate(stored.certificate).serialNumber);
+    assert.equal(JSON.parse(readFileSync(file, 'utf8')).certificate, renewed);
+    (await register(identity.workerId, identity.access().credentials)).disconnect();
+  });
+
+  it("revocation closes a worker's streams, and blocks registration, renewal and its token under the next leader", async () => {
+    const { token } = await invite({ uses: 2 });
+    const identity = await open(token);
+    const { workerId } = identity;
+    const { credentials } = identity.access();
+    const worker = await register(workerId, credentials);
+    const client = new CoordinatorServiceClient(await leaderAddress(), credentials as ChannelCredentials);
+    const reports = client.sendReports(Metadata.fromHttp2Headers({ [WORKER_KEY_HEADER]: sha256Hex(workerId) }));
+    // The response to an empty report shows that the stream is open.
+    reports.write({ number: 1n, report: undefined });
+    await once(reports, 'data');
+    const reportsEnd = once(reports.resume(), 'error').finally(() => client.close());
+
+    await admin((at) => revokeWorker(at, workerId));
+    assert.equal((await reportsEnd)[0].code, status.PERMISSION_DENIED);
+    await eventually(() => worker.streamEnd !== undefined);
+    assert.ok(!(await admin(listWorkers)).some((listed) => listed.workerId === workerId));
+
+    await cluster.handOver(await cluster.leader());
+    await assert.rejects(register(workerId, credentials), { code: 'worker_revoked' });
+    const renewal = async (): Promise<string> => await identity.renew().then(String, (error) => error.code);
+    let code = await renewal();
+    while (code === 'coordinator_unavailable') code = await renewal();
+    assert.equal(code, 'worker_revoked');
+    await assert.rejects(open(token), { code: 'join_token_rejected' });
+  });
+});
