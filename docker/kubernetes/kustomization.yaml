@@ -1,6 +1,6 @@
 # kubectl apply --kustomize docker/kubernetes
 #
-# Requires the images, a PostgreSQL server and four Secrets. See ../README.md.
+# Requires the images, a PostgreSQL server and five Secrets. See ../README.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: zkraft

@@ -14,6 +14,8 @@ export interface Service {
   readonly user?: string;
   readonly restart?: string;
   readonly read_only?: boolean;
+  readonly init?: boolean;
+  readonly tmpfs?: readonly string[];
   readonly privileged?: boolean;
   readonly cap_add?: readonly string[];
   readonly cap_drop?: readonly string[];

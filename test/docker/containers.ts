@@ -45,6 +45,7 @@ export interface ExitResult {
 
 export interface RunningContainer {
   readonly name: string;
+  readonly exited: Promise<ExitResult>;
   /** Runs the image's HEALTHCHECK against the remapped port. */
   health(): ExitResult;
   /** Runs another zkraft command in the same environment, like `docker compose exec`. */
@@ -124,7 +125,6 @@ function copyPackages(to: string): void {
 }
 
 export interface ContainerOptions {
-  readonly machine: Machine;
   readonly compose: Compose;
   readonly service: string;
   /** Address substitutions for environment variables. Maps an address in the Compose file to a local address. */
@@ -138,17 +138,8 @@ export interface ContainerOptions {
   readonly tmp?: boolean;
 }
 
-/** Starts a Compose service as a child process. */
-export function startContainer(options: ContainerOptions): RunningContainer & { readonly exited: Promise<ExitResult> } {
-  const { machine, compose, service: name, command } = options;
-  const service = compose.services[name];
-  if (service === undefined) throw new Error(`unknown service ${name}`);
-  const image = imageOf(service.build?.target ?? '');
-  const env = environment(options, service, image);
-  const args = [...image.entrypoint.slice(1), ...(command ?? service.command ?? image.cmd)];
-  const location = { cwd: machine.tree, env, ...owner(image) };
-
-  const child: ChildProcess = spawn(machine.node, args, { ...location, stdio: ['ignore', 'pipe', 'pipe'] });
+/** Collects the output and the exit code of a container's process. */
+export function watch(child: ChildProcess): Pick<RunningContainer, 'exited' | 'output' | 'hasExited'> {
   let text = '';
   for (const stream of [child.stdout, child.stderr]) {
     stream?.on('data', (chunk: Buffer) => {
@@ -159,6 +150,33 @@ export function startContainer(options: ContainerOptions): RunningContainer & { 
     child.on('close', (code) => resolve({ code, output: text }));
     child.on('error', (error) => resolve({ code: null, output: `${text}${error.message}` }));
   });
+  return { exited, output: () => text, hasExited: () => child.exitCode !== null || child.signalCode !== null };
+}
+
+/** Applies the substitutions in `addresses` to environment variables. */
+export const remapped = (
+  env: Readonly<Record<string, string>>,
+  addresses: ReadonlyMap<string, string>,
+): Record<string, string> =>
+  Object.fromEntries(
+    Object.entries(env).map(([key, value]) => [
+      key,
+      [...addresses].reduce((text, [from, to]) => text.replaceAll(from, to), value),
+    ]),
+  );
+
+/** Starts a Compose service as a child process. */
+export function startContainer(machine: Machine, options: ContainerOptions): RunningContainer {
+  const { compose, service: name, command } = options;
+  const service = compose.services[name];
+  if (service === undefined) throw new Error(`unknown service ${name}`);
+  const image = imageOf(service.build?.target ?? '');
+  const env = environment(machine, options, service, image);
+  const args = [...image.entrypoint.slice(1), ...(command ?? service.command ?? image.cmd)];
+  const location = { cwd: machine.tree, env, ...owner(image) };
+
+  const child: ChildProcess = spawn(machine.node, args, { ...location, stdio: ['ignore', 'pipe', 'pipe'] });
+  const running = watch(child);
   const execInContainer = (words: readonly string[]): ExitResult => {
     const { status, stdout, stderr, error } = spawnSync(machine.node, words, {
       ...location,
@@ -169,9 +187,7 @@ export function startContainer(options: ContainerOptions): RunningContainer & { 
   };
   return {
     name,
-    exited,
-    output: () => text,
-    hasExited: () => child.exitCode !== null || child.signalCode !== null,
+    ...running,
     health: () => {
       const [, program = '', url = ''] = image.healthcheck;
       return execInContainer([program, url.replace(/:\d+\//, `:${options.healthPort}/`)]);
@@ -181,15 +197,20 @@ export function startContainer(options: ContainerOptions): RunningContainer & { 
       child.kill(image.stopSignal as NodeJS.Signals);
       const graceMs = Number.parseInt(service.stop_grace_period ?? '', 10) * 1_000;
       const timer = setTimeout(() => child.kill('SIGKILL'), graceMs);
-      const end = await exited;
+      const end = await running.exited;
       clearTimeout(timer);
       return end;
     },
   };
 }
 
-function environment(options: ContainerOptions, service: Service, image: Image): Record<string, string> {
-  const { machine, compose, service: name } = options;
+function environment(
+  machine: Machine,
+  options: ContainerOptions,
+  service: Service,
+  image: Image,
+): Record<string, string> {
+  const { compose, service: name } = options;
   const hostPaths = new Map<string, string>();
   const secrets = join(machine.dir, 'run', name, 'secrets');
   for (const [inside, file] of secretsOf(compose, service)) {
@@ -208,11 +229,8 @@ function environment(options: ContainerOptions, service: Service, image: Image):
   }
   const tmp = options.tmp === true ? join(machine.dir, 'run', name, 'tmp') : join(machine.dir, 'no-tmp');
   if (options.tmp === true) makeOwned(tmp, image);
-  const values = Object.entries({ ...image.env, ...service.environment }).map(([key, value]) => {
-    const here = [...options.addresses].reduce((text, [from, to]) => text.replaceAll(from, to), value);
-    return [key, here];
-  });
-  return { TMPDIR: tmp, ...relocated(Object.fromEntries(values), hostPaths), ...options.env };
+  const values = remapped({ ...image.env, ...service.environment }, options.addresses);
+  return { TMPDIR: tmp, ...relocated(values, hostPaths), ...options.env };
 }
 
 function makeOwned(dir: string, image: Image): void {

@@ -1,0 +1,238 @@
+/**
+ * Tests that start the Compose services, prove a task, join a worker and shut the cluster down. containers.long.test.ts
+ * runs them in emulated containers, and images.long.test.ts in real ones.
+ */
+import assert from 'node:assert/strict';
+import { chmodSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { after, before, it } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Client } from 'pg';
+import { freePort } from '../../src/common/index.ts';
+import { type DedicatedPostgres, startDedicatedPostgres } from '../support/postgres.ts';
+import { closeSnarkjs, loadSnarkjs } from '../support/snarkjs-oracle.ts';
+import { readCompose, type Service } from './compose.ts';
+import type { ContainerOptions, RunningContainer } from './containers.ts';
+
+export interface ContainerRuntime {
+  /** Directory with the output of make-secrets.mjs. */
+  readonly secrets: string;
+  /** Returns the host name under which the containers reach a service. */
+  hostOf(service: string): string;
+  start(options: ContainerOptions): RunningContainer;
+  /** Returns the directory of a volume on the host. */
+  volumePath(name: string): string;
+  remove(): void;
+}
+
+const COORDINATORS = ['coordinator-1', 'coordinator-2', 'coordinator-3'];
+const WAIT_MS = 300_000;
+
+const declared = readCompose();
+/** A further worker, which has neither secrets nor settings. */
+const joiningWorker = {
+  ...declared.services['worker-1'],
+  environment: {},
+  secrets: [],
+  volumes: ['joined:/var/lib/zkp/data'],
+} as Service;
+const compose = {
+  ...declared,
+  services: { ...declared.services, 'worker-joined': joiningWorker } as Record<string, Service>,
+};
+const running = new Map<string, RunningContainer>();
+const ports = new Map<string, number>();
+const addresses = new Map<string, string>();
+let runtime: ContainerRuntime;
+let postgres: DedicatedPostgres;
+let apiKey: string;
+
+const portOf = (name: string): number => ports.get(name) ?? 0;
+const url = (name: string, path: string): string => `http://127.0.0.1:${portOf(`${name} http`)}${path}`;
+
+async function until(description: string, condition: () => Promise<boolean>): Promise<void> {
+  const endMs = Date.now() + WAIT_MS;
+  while (!(await condition().catch(() => false))) {
+    if (Date.now() > endMs || [...running.values()].some((entry) => entry.hasExited())) {
+      throw new Error(
+        `gave up waiting until ${description}\n${[...running.values()].map((entry) => `${entry.name}: ${entry.output().slice(-2_000)}`).join('\n')}`,
+      );
+    }
+    await sleep(100);
+  }
+}
+
+const respondsOk = async (name: string, path: string): Promise<boolean> =>
+  (await fetch(url(name, path))).status === 200;
+
+/** Runs a one-shot service and asserts that it succeeds. */
+async function runJob(service: string, command?: readonly string[]): Promise<void> {
+  const more = command === undefined ? {} : { command };
+  const { exited } = runtime.start({ compose, service, addresses, tmp: true, ...more });
+  const { code, output } = await exited;
+  assert.equal(code, 0, `${service}: ${output}`);
+}
+
+function start(service: string, env: Readonly<Record<string, string>>): void {
+  const healthPort = portOf(`${service} http`);
+  running.set(service, runtime.start({ compose, service, addresses, env, healthPort }));
+}
+
+/** Creates the database and role that the Compose file names, and makes the role log in with a password. */
+async function makeDatabase(): Promise<void> {
+  const { DATABASE_NAME, DATABASE_USER } = compose.services.migrate?.environment ?? {};
+  const password = readFileSync(join(runtime.secrets, 'database-password'), 'utf8');
+  const client = new Client({ connectionString: postgres.connectionString() });
+  await client.connect();
+  try {
+    await client.query(`CREATE ROLE ${DATABASE_USER} LOGIN PASSWORD '${password}'`);
+    await client.query(`CREATE DATABASE ${DATABASE_NAME} OWNER ${DATABASE_USER}`);
+    const { rows } = await client.query<{ hba_file: string }>('SHOW hba_file');
+    const file = rows[0]?.hba_file ?? '';
+    writeFileSync(file, `local all ${DATABASE_USER} scram-sha-256\n${readFileSync(file, 'utf8')}`);
+    await client.query('SELECT pg_reload_conf()');
+  } finally {
+    await client.end();
+  }
+  // Make the PostgreSQL socket accessible to all users, because the services may run as the image's user, who does not
+  // own the socket.
+  const socketDir = new URL(postgres.connectionString().replace('@/', '@localhost/')).searchParams.get('host') ?? '';
+  for (const dir of [socketDir, dirname(socketDir)]) chmodSync(dir, 0o711);
+  chmodSync(join(socketDir, '.s.PGSQL.5432'), 0o777);
+  addresses.set('postgres', socketDir);
+}
+
+async function setUp(createRuntime: () => ContainerRuntime): Promise<void> {
+  postgres = await startDedicatedPostgres();
+  runtime = createRuntime();
+  const free = await Promise.all(Array.from({ length: 3 * COORDINATORS.length + 4 }, freePort));
+  for (const name of COORDINATORS)
+    for (const port of ['grpc', 'http', 'raft']) ports.set(`${name} ${port}`, free.pop() ?? 0);
+  for (const name of ['gateway', 'worker-1', 'worker-2', 'worker-joined']) ports.set(`${name} http`, free.pop() ?? 0);
+  for (const name of COORDINATORS) {
+    addresses.set(`${name}:7000`, `${runtime.hostOf(name)}:${portOf(`${name} raft`)}`);
+    addresses.set(`${name}:9090`, `${runtime.hostOf(name)}:${portOf(`${name} grpc`)}`);
+  }
+  await makeDatabase();
+}
+
+async function tearDown(): Promise<void> {
+  await Promise.all([...running.values()].map((entry) => entry.stop()));
+  await closeSnarkjs();
+  await postgres?.stop();
+  runtime?.remove();
+}
+
+/** Defines the tests, which run in order. */
+export function composeSuite(createRuntime: () => ContainerRuntime): void {
+  before(() => setUp(createRuntime));
+  after(tearDown);
+
+  it('the migrate and setup jobs succeed when each is run twice', async () => {
+    await runJob('migrate');
+    await runJob('migrate');
+    // To save time, generate keys only for Merkle depth 4.
+    const command = compose.services.setup?.command?.map((word) => (word === '8,16,20' ? '4' : word)) ?? [];
+    assert.deepEqual(command, ['setup', '--depth', '4', '--publish']);
+    await runJob('setup', command);
+    await runJob('setup', command);
+  });
+
+  it('the coordinators, the gateway and the workers become ready, and exactly one coordinator is the leader', async () => {
+    for (const name of COORDINATORS) {
+      start(name, {
+        COORDINATOR_GRPC_PORT: String(portOf(`${name} grpc`)),
+        COORDINATOR_HTTP_PORT: String(portOf(`${name} http`)),
+        COORDINATOR_RAFT_RAFT_PORT: String(portOf(`${name} raft`)),
+      });
+    }
+    start('gateway', { SERVER_PORT: String(portOf('gateway http')) });
+    for (const name of ['worker-1', 'worker-2']) start(name, { METRICS_PORT: String(portOf(`${name} http`)) });
+    for (const name of running.keys()) await until(`${name} is ready`, () => respondsOk(name, '/ready'));
+    const states = await Promise.all(
+      COORDINATORS.map(
+        async (name) => ((await (await fetch(url(name, '/health'))).json()) as { raft: { state: string } }).raft.state,
+      ),
+    );
+    assert.equal(states.filter((state) => state === 'Leader').length, 1, states.join(', '));
+  });
+
+  it('every running service passes the health check of its image', () => {
+    for (const entry of running.values()) {
+      const { code, output } = entry.health();
+      assert.equal(code, 0, `${entry.name}: ${output}`);
+    }
+  });
+
+  it('the cluster proves a task submitted with an API key and rejects a submission without a key', async () => {
+    const created = running.get('gateway')?.exec(['keys', 'create', '--name', 'acme', '--json']);
+    assert.equal(created?.code, 0, created?.output);
+    apiKey = (JSON.parse(created?.output ?? '') as { key: string }).key;
+    const body = JSON.stringify({ leaves: ['11', '22', '33'], leaf_index: 1, depth: 4 });
+    const submit = (authorization?: string): Promise<Response> =>
+      fetch(url('gateway', '/api/v1/tasks/merkle'), {
+        method: 'POST',
+        headers: { 'content-type': 'application/json', ...(authorization === undefined ? {} : { authorization }) },
+        body,
+      });
+    assert.equal((await submit()).status, 401);
+    const response = await submit(`Bearer ${apiKey}`);
+    assert.equal(response.status, 202, await response.clone().text());
+    const { task_id: taskId } = (await response.json()) as { task_id: string };
+
+    const getJson = async (path: string): Promise<Record<string, unknown>> => {
+      const got = await fetch(url('gateway', path), { headers: { authorization: `Bearer ${apiKey}` } });
+      return (await got.json()) as Record<string, unknown>;
+    };
+    let task: Record<string, unknown> = {};
+    await until('the task is completed', async () => {
+      task = await getJson(`/api/v1/tasks/${taskId}?wait=5s`);
+      return task.status === 'completed';
+    });
+    assert.match(String(task.worker_id), /^worker-[12]$/);
+    const { verification_key: key, ...bareKey } = await getJson(`/api/v1/circuits/${task.circuit_id}/verification-key`);
+    const snarkjs = await loadSnarkjs();
+    assert.equal(
+      await snarkjs.groth16.verify((key ?? bareKey) as never, task.public_signals as never, task.proof as never),
+      true,
+    );
+  });
+
+  it("a worker joins with a token from a coordinator's container, through addresses that no certificate lists", async () => {
+    const published = COORDINATORS.map((name) => `127.0.0.2:${portOf(`${name} grpc`)}`);
+    const flags = ['--coordinator', `127.0.0.1:${portOf('coordinator-1 grpc')}`, '--addresses', published.join()];
+    let token = '';
+    await until('an invitation is created', async () => {
+      const invited = running.get('coordinator-1')?.exec(['workers', 'invite', ...flags]);
+      token = /--join (\S+)/.exec(invited?.output ?? '')?.[1] ?? '';
+      return token !== '';
+    });
+    start('worker-joined', { WORKER_JOIN_TOKEN: token, METRICS_PORT: String(portOf('worker-joined http')) });
+    await until('the worker is ready', () => respondsOk('worker-joined', '/ready'));
+  });
+
+  it('every running service exports zkraft_build_info and the expiry time of each of its own certificates', async () => {
+    for (const name of running.keys()) {
+      const text = await (await fetch(url(name, '/metrics'))).text();
+      assert.match(text, /^zkraft_build_info/m);
+      const uses = [...text.matchAll(/^zkraft_certificate_end_seconds\{use="(\w+)"\} \d{10}$/gm)].map(([, use]) => use);
+      const expected = name === 'gateway' ? [] : name.startsWith('worker') ? ['grpc'] : ['grpc', 'raft'];
+      assert.deepEqual(uses, expected, name);
+    }
+  });
+
+  it('every running service exits with code 0 when it receives its stop signal', async () => {
+    const exited = await Promise.all(
+      [...running.values()].map(async (entry) => ({ name: entry.name, ...(await entry.stop()) })),
+    );
+    running.clear();
+    for (const { name, code, output } of exited)
+      assert.equal(code, 0, `${name} exited with ${code}: ${output.slice(-2_000)}`);
+  });
+
+  it('the services write data to their volumes', () => {
+    for (const name of ['raft-1', 'raft-2', 'raft-3', 'worker-1', 'worker-2', 'joined', 'keys']) {
+      assert.ok(readdirSync(runtime.volumePath(name)).length > 0, name);
+    }
+  });
+}
