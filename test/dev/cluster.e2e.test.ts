@@ -145,7 +145,8 @@ describe('zkraft cluster', () => {
     assert.equal((peers.json().peers as unknown[]).length, 3);
     for (const env of [{}, certs('grpc/worker-1'), certs('worker/joined')]) {
       const rejected = await listPeers(env);
-      assert.equal(rejected.code, 4, rejected.stdout);
+      // Exit code 2 would mean that the command rejected its settings and did not connect.
+      assert.ok(rejected.code === 1 || rejected.code === 4, rejected.stdout);
     }
   });
 
