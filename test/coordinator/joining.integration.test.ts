@@ -134,7 +134,7 @@ before(async () => {
       adminToken: ADMIN_TOKEN,
     },
     // With long timeouts, the leader changes only when a test transfers leadership.
-    { heartbeatTimeoutMs: 20_000, electionTimeoutMs: 20_000 },
+    { heartbeatTimeoutMs: 5_000, electionTimeoutMs: 5_000 },
   );
 });
 after(async () => {
