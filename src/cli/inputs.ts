@@ -95,18 +95,18 @@ export function parseIndex(text: string, flag: string): number {
 }
 
 /**
- * Calls `write` with the absolute path of `--out` and returns that path. Converts errors other than ZkraftError to
+ * Calls `write` with the absolute path of `out` and returns that path. Converts errors other than ZkraftError to
  * `file_invalid`.
  */
-export async function writeOut(out: string, write: (path: string) => Promise<void>): Promise<string> {
+export async function writeOut(out: string, write: (path: string) => Promise<void>, flag = 'out'): Promise<string> {
   const path = resolve(out);
   try {
     await write(path);
     return path;
   } catch (cause) {
     if (cause instanceof ZkraftError) throw cause;
-    const message = `--out ${out} cannot be written: ${(cause as Error).message}`;
-    throw new ZkraftError('file_invalid', message, { field: 'out', cause });
+    const message = `--${flag} ${out} cannot be written: ${(cause as Error).message}`;
+    throw new ZkraftError('file_invalid', message, { field: flag, cause });
   }
 }
 

@@ -1,5 +1,6 @@
 /** `zkraft bench`: runs benchmarks of the prover, of Raft or of a whole cluster on this machine. */
-import { resolve } from 'node:path';
+import { access, constants, writeFile } from 'node:fs/promises';
+import { dirname, resolve } from 'node:path';
 import type { Argv, CommandModule } from 'yargs';
 import { writeJson, writeOut } from '../inputs.ts';
 import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../options.ts';
@@ -32,6 +33,7 @@ interface Args {
   readonly tasks?: string;
   readonly sizes?: string;
   readonly out?: string;
+  readonly html?: string;
   readonly json: boolean;
 }
 
@@ -94,6 +96,7 @@ export const bench: CommandModule<object, Args> = {
         advancedOption('trees: sizes of the stored trees, as log2 of the leaf count [default: 10,15,20]'),
       )
       .option('out', stringOption('Write the JSON result to this file'))
+      .option('html', stringOption('Write a self-contained HTML report with charts to this file'))
       .option('json', JSON_OPTION)
       .example('$0 bench circuits', 'Compare CLI and in-process proving with snarkjs')
       .example('$0 bench batch --batch 256', 'Compare batch proving with snarkjs')
@@ -101,6 +104,10 @@ export const bench: CommandModule<object, Args> = {
       .example('$0 bench cluster', 'Measure end-to-end task throughput'),
   handler: (argv) =>
     run(argv.json, async ({ terminal, signal }) => {
+      // Check the directories first, so that a mistyped path does not cost a whole run.
+      for (const flag of ['out', 'html'] as const) {
+        if (argv[flag] !== undefined) await writeOut(argv[flag], (path) => access(dirname(path), constants.W_OK), flag);
+      }
       if (argv.name === 'circuits') return await runCircuits(argv, terminal, signal);
       if (argv.name === 'raft') return await runRaft(argv, terminal, signal);
       if (argv.name === 'cluster') return await runCluster(argv, terminal, signal);
@@ -118,17 +125,23 @@ export const bench: CommandModule<object, Args> = {
         });
         progress.stop();
         const result = reports.length === 1 ? reports[0] : reports;
-        if (argv.out !== undefined) await writeOut(argv.out, (path) => writeJson(path, result, 2));
-        terminal.result(
-          result,
-          reports.map((report) => reportLines(report).join('\n')),
-        );
+        const lines = reports.flatMap(reportLines);
+        await saveReport(argv, result, lines);
+        terminal.result(result, lines);
         return 0;
       } finally {
         progress.stop();
       }
     }),
 };
+
+/** Writes a report to the files that `--out` and `--html` name. */
+async function saveReport({ name, out, html }: Args, report: unknown, lines: readonly string[]): Promise<void> {
+  if (out !== undefined) await writeOut(out, (path) => writeJson(path, report, 2));
+  if (html === undefined) return;
+  const { reportHtml } = await import('../../../bench/harness/report-html.ts');
+  await writeOut(html, (path) => writeFile(path, reportHtml(name, report, lines)), 'html');
+}
 
 function cacheDirOf(argv: Args): string {
   const dataDir = settingsOf(argv as unknown as Record<string, unknown>).get('data.dir');
@@ -153,9 +166,7 @@ async function runCircuits(argv: Args, terminal: Terminal, signal: AbortSignal):
         if (!process.stderr.isTTY && stage !== lastStage) terminal.note(stage);
         lastStage = stage;
       },
-      onReport: async (partial) => {
-        if (argv.out !== undefined) await writeOut(argv.out, (path) => writeJson(path, partial, 2));
-      },
+      onReport: (partial) => saveReport(argv, partial, circuitsReportLines(partial)),
     });
     progress.stop();
     terminal.result(report, circuitsReportLines(report));
@@ -200,7 +211,7 @@ async function runTrees(argv: Args, terminal: Terminal, signal: AbortSignal): Pr
   );
 }
 
-/** Runs a benchmark with a progress bar, writes the report to `--out` and prints the report. */
+/** Runs a benchmark with a progress bar, and saves and prints the report. */
 async function runAndReport<Report>(
   argv: Args,
   terminal: Terminal,
@@ -209,7 +220,7 @@ async function runAndReport<Report>(
 ): Promise<number> {
   const progress = terminal.progress(`Bench ${argv.name}`);
   const report = await measure((fraction, stage) => progress.update(fraction, stage)).finally(() => progress.stop());
-  if (argv.out !== undefined) await writeOut(argv.out, (path) => writeJson(path, report, 2));
+  await saveReport(argv, report, linesOf(report));
   terminal.result(report, linesOf(report));
   return 0;
 }

@@ -1,0 +1,39 @@
+/** Tests the HTML report with the saved results of real benchmark runs. */
+import assert from 'node:assert/strict';
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { chartsOf, reportHtml } from '../../bench/harness/report-html.ts';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
+
+const RESULTS = join(PACKAGE_ROOT, 'bench/results');
+const saved = (file: string) => JSON.parse(readFileSync(join(RESULTS, file), 'utf8'));
+
+test('every saved report has a chart', () => {
+  const files = readdirSync(RESULTS).filter((file) => file.endsWith('.json'));
+  assert.ok(files.length > 0);
+  for (const file of files) assert.ok(chartsOf(saved(file)).length > 0, file);
+});
+
+test('a comparison with the baseline charts the median times under the names of both sides', () => {
+  const report = saved('prove-20.json');
+  const { ours, baseline } = report.results[0];
+  assert.deepEqual(chartsOf(report)[0], {
+    section: 'prove, depth 20, threads 2',
+    title: 'wall ms',
+    bars: [ours, baseline].map(({ name, wall_ms }) => ({ label: name, value: wall_ms, range: '' })),
+  });
+});
+
+test('list entries with one measurement each share a chart, and a distribution is one bar', () => {
+  const steps = [1, 8].map((workers) => ({ workers, totalMs: { p50: workers, p99: 1_500 } }));
+  const bars = [1, 8].map((value) => ({ label: `steps / workers ${value}`, value, range: 'p99 1,500' }));
+  assert.deepEqual(chartsOf({ steps }), [{ section: '', title: 'median total ms', bars }]);
+});
+
+test('markup in a report is shown as text, and bars are proportional to their values', () => {
+  const name = '<script>';
+  const page = reportHtml(name, { results: [{ name, a: { name, wall_ms: 1 }, b: { wall_ms: 4 } }] }, [name]);
+  assert.doesNotMatch(page, /<script/);
+  assert.match(page, /width:25\.0%[\s\S]*width:100\.0%/);
+});
