@@ -24,9 +24,13 @@ const PORTABLE_BUNDLES = {
 
 /** The files that the gateway serves unchanged at `/assets`, by name. Paths are relative to the repository root. */
 const WEB_COPIES = {
+  'api-reference.js': 'src/gateway/api-reference.js',
   'fma2.wasm': 'src/prover/kernels/binaries/fma2.wasm',
   'icon.svg': 'src/console/icon.svg',
   'int2.wasm': 'src/prover/kernels/binaries/int2.wasm',
+  'swagger-ui-bundle.js': 'node_modules/swagger-ui-dist/swagger-ui-bundle.js',
+  'swagger-ui-bundle.js.LICENSE.txt': 'node_modules/swagger-ui-dist/swagger-ui-bundle.js.LICENSE.txt',
+  'swagger-ui.css': 'node_modules/swagger-ui-dist/swagger-ui.css',
 };
 
 /** The subsystems whose type declarations the libraries use. */

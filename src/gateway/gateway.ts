@@ -25,7 +25,7 @@ import { addTaskRoutes } from './task-routes.ts';
 import { addTreeRoutes } from './tree-routes.ts';
 import { addUploadRoutes } from './upload-routes.ts';
 import { Validators } from './validators.ts';
-import { addAssetRoute } from './web.ts';
+import { addApiReferenceRoute, addAssetRoute } from './web.ts';
 import { WebhookDispatcher } from './webhook-dispatcher.ts';
 import { addWebhookRoutes } from './webhook-routes.ts';
 
@@ -101,6 +101,7 @@ export async function startGateway(overrides: GatewayOptions): Promise<Gateway> 
   );
   addServiceRoutes(app, new HealthChecks(options.health, circuits), byKey);
   addAssetRoute(app);
+  addApiReferenceRoute(app);
   await app.register(
     async (scope) => {
       const api = scope as HttpServer;

@@ -261,7 +261,7 @@ export async function addOpenApiRoute(app: HttpServer, withKeys: boolean): Promi
         title: 'zkraft gateway',
         version: VERSION,
         description:
-          'Submit Merkle tasks and fetch Groth16 proofs over BN254. Every error response has the form ' +
+          'Submit proving tasks and fetch Groth16 proofs over BN254. Every error response has the form ' +
           '{success: false, error, code, field?, request_id}, even if the request is not valid HTTP.',
         license: { name: 'MIT', identifier: 'MIT' },
       },

@@ -67,6 +67,28 @@ export function sendConsole(reply: FastifyReply, needsKey: boolean) {
   });
 }
 
+/** Adds `GET /docs`, an interactive reference that Swagger UI builds from `/openapi.json`. */
+export function addApiReferenceRoute(app: HttpServer): void {
+  const html = `<!doctype html>
+<html lang="en">
+<head>
+<meta charset="utf-8">
+<meta name="viewport" content="width=device-width, initial-scale=1">
+<title>zkraft API reference</title>
+<link rel="icon" href="assets/icon.svg">
+<link rel="stylesheet" href="assets/swagger-ui.css">
+<script defer src="assets/swagger-ui-bundle.js"></script>
+<script type="module" src="assets/api-reference.js"></script>
+</head>
+<body><main id="root"></main></body>
+</html>
+`;
+  // The style sheet of Swagger UI embeds its icons.
+  app.get('/docs', { schema: { hide: true } }, (_request, reply) =>
+    sendPage(reply, html, { 'img-src': "'self' data:" }),
+  );
+}
+
 async function loadAsset(name: string) {
   const plain = await readFile(join(DIRECTORY, name));
   return { plain, compressed: await promisify(gzip)(plain), etag: `W/"${sha256Hex(plain).slice(0, 32)}"` };

@@ -97,7 +97,7 @@ function banner(network: DevNetwork): string[] {
     '',
     'zkraft is ready.',
     '',
-    `  gateway       ${network.gatewayUrl}   (open it in a browser; API: ${network.gatewayUrl}/openapi.json)`,
+    `  gateway       ${network.gatewayUrl}   (open it for the console; API reference: ${network.gatewayUrl}/docs)`,
     `  coordinator   ${network.coordinatorUrl}/health   workers connect to ${network.coordinatorGrpc}`,
     ...(network.workerUrl ? [`  worker        ${network.workerUrl}/health`] : []),
     `  data          ${network.dataDir}`,
