@@ -1,6 +1,8 @@
 /** The flags that select a file of leaves: `--leaves`, `--format` and `--column`. */
+import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Argv } from 'yargs';
+import { PACKAGE_ROOT } from '../common/index.ts';
 import type { LeafFile, LeafFileOptions } from '../prover/index.ts';
 import { stringOption } from './options.ts';
 
@@ -30,5 +32,12 @@ export async function leafFileOf(
   onRead?: LeafFileOptions['onRead'],
 ): Promise<LeafFile> {
   const { LeafFile } = await import('../prover/index.ts');
-  return new LeafFile(resolve(leaves), { name: `--leaves ${leaves}`, format, column, onRead });
+  // The help cites the package's sample file, so find that file from any directory.
+  const isSample = leaves === 'examples/leaves.json' && !existsSync(leaves);
+  return new LeafFile(resolve(isSample ? PACKAGE_ROOT : '.', leaves), {
+    name: `--leaves ${leaves}`,
+    format,
+    column,
+    onRead,
+  });
 }

@@ -12,10 +12,12 @@ const HANG_TIMEOUT_MS = 480_000;
 export class Application {
   readonly directory = mkdtempSync(join(tmpdir(), 'zkraft-application-'));
 
-  /** Installs the tarball and `packages` with npm, which needs the registry. */
-  async install(packages: readonly string[]): Promise<void> {
-    const flags = ['--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline'];
-    await this.#run('npm', ['install', ...flags, await this.#pack(), ...packages]);
+  #tarball = '';
+
+  /** Installs the tarball and `packages` with npm, which needs the registry. Returns npm's standard error. */
+  async install(packages: readonly string[]): Promise<string> {
+    const flags = ['--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline', '--loglevel=warn'];
+    return (await this.#execute('npm', ['install', ...flags, await this.#pack(), ...packages])).stderr;
   }
 
   /**
@@ -25,7 +27,7 @@ export class Application {
   async link(packages: readonly string[]): Promise<void> {
     const target = this.path('node_modules/zkraft');
     mkdirSync(target, { recursive: true });
-    await this.#run('tar', ['-xzf', await this.#pack(), '-C', target, '--strip-components=1']);
+    await this.run('tar', ['-xzf', await this.#pack(), '-C', target, '--strip-components=1']);
     const { dependencies } = JSON.parse(readFileSync(join(target, 'package.json'), 'utf8'));
     for (const name of [...Object.keys(dependencies), ...packages]) {
       const link = this.path(`node_modules/${name}`);
@@ -46,24 +48,34 @@ export class Application {
 
   /** Runs Node and returns its standard output. Rejects unless the process exits by itself with code 0. */
   node(...args: string[]): Promise<string> {
-    return this.#run(process.execPath, args);
+    return this.run(process.execPath, args);
   }
 
   remove(): void {
     rmSync(this.directory, { recursive: true, force: true });
   }
 
-  async #pack(): Promise<string> {
-    this.write('package.json', '{}');
-    return this.path(await this.#run('npm', ['pack', PACKAGE_ROOT, '--ignore-scripts', '--silent']));
+  /** Runs a command, like `node`. */
+  async run(command: string, args: readonly string[]): Promise<string> {
+    return (await this.#execute(command, args)).stdout.trim();
   }
 
-  async #run(command: string, args: readonly string[]): Promise<string> {
+  /** Runs one of this checkout's tools on the tarball that was installed. */
+  check(tool: 'attw' | 'publint', ...flags: string[]): Promise<string> {
+    return this.node(join(PACKAGE_ROOT, 'node_modules/.bin', tool), this.#tarball, ...flags);
+  }
+
+  async #pack(): Promise<string> {
+    this.write('package.json', '{}');
+    this.#tarball = this.path(await this.run('npm', ['pack', PACKAGE_ROOT, '--ignore-scripts', '--silent']));
+    return this.#tarball;
+  }
+
+  #execute(command: string, args: readonly string[]) {
     const env = { ...process.env, ZKRAFT_THREADS: '2', FORCE_COLOR: '0' };
     const options = { cwd: this.directory, env, timeout: HANG_TIMEOUT_MS };
-    const { stdout } = await promisify(execFile)(command, args, options).catch((error) => {
+    return promisify(execFile)(command, args, options).catch((error) => {
       throw new Error(`${error.message}${error.stdout}`);
     });
-    return stdout.trim();
   }
 }

@@ -94,7 +94,7 @@ createVerifier(${options}).then(async (verifier) => {
 const VERIFIER_OUTPUT = 'true public_signals_malformed object';
 
 /** Defines the tests. `install` must add zkraft, Jest and @types/node to the application. */
-export function tarballSuite(install: (application: Application) => Promise<void>): void {
+export function tarballSuite(install: (application: Application) => Promise<unknown>): void {
   const app = new Application();
   let commandModules: string[];
 
@@ -119,6 +119,15 @@ export function tarballSuite(install: (application: Application) => Promise<void
     commandModules = (await runAndListModules(main, 'prove', ...args, '--out', '.', '--data-dir', 'data')).modules;
   });
   after(() => app.remove());
+
+  it('publint has no errors, warnings or suggestions', async () => {
+    assert.match(await app.check('publint', '--strict'), /All good/);
+  });
+
+  it('the sample file that the help cites is found from the directory of an application', async () => {
+    const args = ['tree', 'root', '--leaves', 'examples/leaves.json', '--depth', '4'];
+    assert.match(await app.node('node_modules/zkraft/dist/src/cli/main.js', ...args), /^\d+$/);
+  });
 
   it('zkraft prove loads one bundle and only three of the direct dependencies', async () => {
     const dependencies = await app.node('-p', "Object.keys(require('zkraft/package.json').dependencies).join()");

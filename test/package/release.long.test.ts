@@ -1,0 +1,79 @@
+/**
+ * Checks that the package is ready to publish. ZKRAFT_TEST_NODES lists further Node.js executables, separated by
+ * commas, with which to run the installed package.
+ */
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { createInterface } from 'node:readline';
+import { after, before, test } from 'node:test';
+import { removePrivatePostgres } from '../../src/dev/postgres/index.ts';
+import { Application } from './application.ts';
+
+const MAIN = 'node_modules/.bin/zkraft';
+const NODES = [process.execPath, ...(process.env.ZKRAFT_TEST_NODES?.split(',') ?? [])];
+
+const PROGRAM = `
+import { createClient } from 'zkraft/client';
+import { createVerifier } from 'zkraft/verifier';
+const url = process.argv[2];
+const client = createClient({ url });
+const { taskId } = await client.submitMerkleTask({ leaves: ['11', '22', '33'], leafIndex: 1, depth: 4 });
+const task = await client.waitForTask(taskId);
+const key = await client.verificationKey(task.circuitId, task.circuitVersion);
+const assets = await Promise.all(['console.js', 'swagger-ui-bundle.js'].map((name) => fetch(url + '/assets/' + name, { method: 'HEAD' })));
+console.log(await (await createVerifier()).verify(key, task.proof, task.publicSignals), assets.every(({ ok }) => ok));`;
+
+const app = new Application();
+let installLog: string;
+
+before(async () => {
+  installLog = await app.install([]);
+});
+after(() => app.remove());
+
+test('npm installs the tarball without warnings', () => {
+  assert.doesNotMatch(installLog, /\bwarn/i);
+});
+
+test('the types of every entry point are right in every module resolution mode', async () => {
+  assert.match(await app.check('attw', '--no-definitely-typed'), /No problems found/);
+});
+
+for (const [i, node] of NODES.entries()) {
+  test(`zkraft dev, zkraft prove and the SDK work with ${node}`, async (t) => {
+    t.diagnostic(await app.run(node, ['--version']));
+    const data = ['--data-dir', `data-${i}`];
+    const ports = ['server', 'coordinator-grpc', 'coordinator-http', 'metrics'].map((name) => `--${name}-port=0`);
+    const dev = spawn(node, [MAIN, 'dev', '--json', '--depths', '4', ...data, ...ports], { cwd: app.directory });
+    let log = '';
+    dev.stderr.on('data', (chunk) => {
+      log += chunk;
+    });
+    const closed = once(dev, 'close');
+    try {
+      let url: string | undefined;
+      for await (const line of createInterface({ input: dev.stdout })) {
+        if (line.startsWith('{"')) url = JSON.parse(line).gateway_url;
+        if (url !== undefined) break;
+      }
+      dev.stdout.resume();
+      assert.equal(await app.run(node, [app.write('program.mjs', PROGRAM), url ?? assert.fail(log)]), 'true true');
+    } finally {
+      dev.kill('SIGINT');
+      await closed;
+      await removePrivatePostgres(app.path(`data-${i}/postgres`));
+    }
+    assert.equal(dev.exitCode, 0, log);
+    assert.doesNotMatch(log, /^\(node:\d+\).*Warning/m);
+
+    const prove = ['prove', '--leaves', 'examples/leaves.json', '--index', '3', '--depth', '4', '--out', `proof-${i}`];
+    await app.run(node, [MAIN, ...prove, ...data]);
+    const files = { vkey: 'verification_key', proof: 'proof', public: 'public' };
+    await app.run(node, [
+      MAIN,
+      'verify',
+      ...Object.entries(files).map(([flag, file]) => `--${flag}=proof-${i}/${file}.json`),
+    ]);
+  });
+}
