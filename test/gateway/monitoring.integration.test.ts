@@ -7,6 +7,7 @@ import { publishCircuit } from '../../src/prover/index.ts';
 import { newApiKey, type PublishedStatus, SCOPES, type Scope, type Store } from '../../src/store/index.ts';
 import type { TaskEvent, TaskProjection } from '../../src/store/types.ts';
 import { openTestStore } from '../store/support.ts';
+import { zkraft } from '../support/cli.ts';
 import { makeMerkleKeys } from '../support/merkle-circuits.ts';
 import { startTestPostgres } from '../support/postgres.ts';
 import { scaled } from '../support/scale.ts';
@@ -42,11 +43,14 @@ after(async () => {
   for (const cleanUp of cleanUps) await cleanUp();
 });
 
-async function clientOf(name: string, scopes: readonly Scope[] = ['read']): Promise<Client> {
+async function keyOf(name: string, scopes: readonly Scope[]): Promise<string> {
   const { key, hash } = newApiKey();
   await store.keys.create({ name, hash, scopes }, { actor: 'test', requestId: 'test' });
-  return createClient({ url, apiKey: key });
+  return key;
 }
+
+const clientOf = async (name: string, scopes: readonly Scope[] = ['read']): Promise<Client> =>
+  createClient({ url, apiKey: await keyOf(name, scopes) });
 
 const project = (rows: TaskProjection[], events: TaskEvent[] = []) =>
   store.project(CLUSTER, cursor, ++cursor, rows, events);
@@ -196,6 +200,18 @@ test('a deposed leader cannot replace the status, and a worker request survives 
     audit.map(({ actor, action }) => `${actor} ${action}`),
     ['root worker.drain', 'root worker.release'],
   );
+});
+
+test('the CLI lists submissions, shows a history and the status, and drains a worker through the gateway', async () => {
+  const env = { ZKRAFT_API_KEY: await keyOf('fay', ['admin']) };
+  const run = async (...args: string[]) => (await zkraft([...args, '--url', url], env)).stdout;
+  const taskId = await insert('fay', 'cli');
+  await store.leaderStatus.publishStatus(CLUSTER.clusterId, statusOf('c2', 2));
+  assert.match(await run('tasks', 'mine', '--status', 'unfinished'), new RegExp(`${taskId} +pending +merkle-4`));
+  assert.match(await run('tasks', 'history', taskId), /submitted/);
+  await run('workers', 'drain', 'w1');
+  const { identity, cluster } = JSON.parse(await run('status', '--json'));
+  assert.deepEqual([identity.is_admin, cluster.workers[0].requested], [true, 'drain']);
 });
 
 test('only the admin scope reaches the routes under /cluster', async () => {
