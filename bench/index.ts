@@ -3,6 +3,7 @@
  * separate entry points.
  */
 export type { BenchReport, BenchResult, Figures } from './harness/report.ts';
+export { reportHtml } from './harness/report-html.ts';
 export { duration, reportLines } from './harness/report-text.ts';
 export { type BenchFlags, type BenchOptions, parseBenchOptions } from './options.ts';
 export { gpuBenchFlags } from './prover/gpu/defaults.ts';

@@ -139,7 +139,7 @@ export const bench: CommandModule<object, Args> = {
 async function saveReport({ name, out, html }: Args, report: unknown, lines: readonly string[]): Promise<void> {
   if (out !== undefined) await writeOut(out, (path) => writeJson(path, report, 2));
   if (html === undefined) return;
-  const { reportHtml } = await import('../../../bench/harness/report-html.ts');
+  const { reportHtml } = await import('../../../bench/index.ts');
   await writeOut(html, (path) => writeFile(path, reportHtml(name, report, lines)), 'html');
 }
 
