@@ -9,6 +9,8 @@ export interface Bench {
   readonly warmUp?: number;
   /** Whether the benchmark uses the Merkle circuit selected by `--depth`. Missing keys are generated first. */
   readonly needsCircuit: boolean;
+  /** Selects another built-in circuit. `bench all` omits such benchmarks, because their keys take minutes to generate. */
+  circuitId?(options: { depth: number; batch: number }): string;
   /** Whether the benchmark needs pregenerated proofs for the Merkle circuit. */
   readonly needsProofs?: true;
   /** Whether the benchmark requires a GPU. `bench all` omits such benchmarks. */

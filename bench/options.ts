@@ -21,7 +21,7 @@ export interface BenchOptions {
   readonly names: readonly BenchName[];
   readonly depth: number;
   readonly threads: number;
-  /** Number of proofs per batch. */
+  /** Number of proofs per batch, or of leaves per proof for `bench append`. */
   readonly batch: number;
   /** Tree sizes for `bench gpu`, as base-2 logarithms of the leaf count. */
   readonly trees: readonly number[];
@@ -72,7 +72,7 @@ export const parseRuns = (text: string | undefined): number | undefined => parse
 
 function namesOf(name: string): readonly BenchName[] {
   const all = Object.keys(BENCHES) as BenchName[];
-  if (name === 'all') return all.filter((known) => !BENCHES[known].needsGpu);
+  if (name === 'all') return all.filter((known) => !BENCHES[known].needsGpu && !BENCHES[known].circuitId);
   const found = all.find((known) => known === name);
   if (found) return [found];
   throw new ZkraftError(

@@ -4,6 +4,7 @@
  */
 import { ZkraftError } from '../src/common/index.ts';
 import type { Bench } from './bench.ts';
+import { appendBench } from './prover/append/index.ts';
 import { batchBench, batchRandomBench } from './prover/batch/index.ts';
 import { fieldBench } from './prover/field/index.ts';
 import { gpuBench } from './prover/gpu/index.ts';
@@ -30,6 +31,7 @@ export type BenchName =
   | 'msm'
   | 'ntt'
   | 'field'
+  | 'append'
   | 'gpu';
 
 export const BENCHES: Readonly<Record<BenchName, Bench>> = {
@@ -45,6 +47,7 @@ export const BENCHES: Readonly<Record<BenchName, Bench>> = {
   msm: msmBench,
   ntt: nttBench,
   field: fieldBench,
+  append: appendBench,
   gpu: gpuBench,
 };
 

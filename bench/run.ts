@@ -22,7 +22,7 @@ export interface BenchContext {
 export async function runBenches(options: BenchOptions, context: BenchContext): Promise<BenchReport[]> {
   const benches = options.names.map((name) => BENCHES[name]);
   const circuit = benches.some((bench) => bench.needsCircuit)
-    ? await prepareCircuitFiles(options.depth, context)
+    ? await prepareCircuitFiles(options.depth, { ...context, circuitId: benches[0]?.circuitId?.(options) })
     : undefined;
   try {
     if (circuit && benches.some((bench) => bench.needsProofs)) await prepareProofs(circuit.directory);

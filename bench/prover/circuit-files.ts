@@ -13,10 +13,11 @@ import {
   loadCircuit,
   MerkleTree,
   type MerkleWireMap,
+  merkleCircuitId,
   openDirectoryArtifacts,
   type ProofClaim,
   type StoredCircuit,
-  setUpMerkleCircuit,
+  setUpBuiltInCircuit,
   type VerificationKey,
 } from '../../src/prover/index.ts';
 import { merkleInput } from '../../src/prover/merkle/index.ts';
@@ -52,22 +53,24 @@ export interface CircuitFiles {
 
 export interface PrepareCircuitOptions {
   readonly artifactsDir: string;
+  /** Default: the inclusion circuit, to which the sample inputs apply. */
+  readonly circuitId?: string | undefined;
   readonly signal?: AbortSignal;
   readonly onProgress?: (fraction: number, stage: string) => void;
 }
 
 /**
- * Writes the circuit files, generating keys if necessary. Passes on the errors of `setUpMerkleCircuit` and
+ * Writes the circuit files, generating keys if necessary. Passes on the errors of `setUpBuiltInCircuit` and
  * `loadCircuit`.
  */
 export async function prepareCircuitFiles(depth: number, options: PrepareCircuitOptions): Promise<CircuitFiles> {
-  const { artifactsDir, signal, onProgress } = options;
+  const { artifactsDir, signal, onProgress, circuitId = merkleCircuitId(depth) } = options;
   const artifacts = await openDirectoryArtifacts(artifactsDir);
-  const pinned = await setUpMerkleCircuit({
-    depth,
+  const pinned = await setUpBuiltInCircuit({
+    circuitId,
     artifacts,
     ...(signal ? { signal } : {}),
-    onProgress: (stage, fraction) => onProgress?.(fraction, `keys for depth ${depth}: ${stage}`),
+    onProgress: (stage, fraction) => onProgress?.(fraction, `keys for ${circuitId}: ${stage}`),
   });
   const circuit = await loadCircuit(artifacts, pinned, signal ? { signal } : {});
   const metadata: CircuitMetadata = {

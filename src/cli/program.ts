@@ -23,6 +23,7 @@ import { status } from './commands/status.ts';
 import { submit } from './commands/submit.ts';
 import { tasks } from './commands/tasks.ts';
 import { top } from './commands/top.ts';
+import { transition } from './commands/transition.ts';
 import { tree } from './commands/tree.ts';
 import { trees } from './commands/trees.ts';
 import { verify } from './commands/verify.ts';
@@ -45,6 +46,7 @@ const COMMANDS = [
   prove,
   verify,
   tree,
+  transition,
   trees,
   circuits,
   submit,

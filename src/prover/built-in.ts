@@ -8,7 +8,8 @@ export type BuiltInType = (typeof BUILT_IN_TYPES)[number];
 /** Names of the public signals of the inclusion circuit, in circuit order. */
 export const MERKLE_PUBLIC_SIGNALS: readonly string[] = ['root', 'externalHash'];
 const APPEND_PUBLIC_SIGNALS = ['oldRoot', 'newRoot', 'start', 'count', 'challenge', 'evaluation'];
-const APPEND_CAPACITY_MAX = 1024;
+/** The compiler needs about 3 MB per leaf, and its WebAssembly build is limited to 4 GiB. */
+const APPEND_CAPACITY_MAX = 512;
 const UPDATE_CAPACITY_MAX = 16;
 
 export interface BuiltInCircuit {
@@ -23,7 +24,7 @@ export interface BuiltInCircuit {
 
 /** Parses `merkle-<depth>`, `merkle-append-<depth>-<n>` or `merkle-update-<depth>-<n>`. Returns undefined otherwise. */
 export function builtInCircuit(circuitId: string): BuiltInCircuit | undefined {
-  const match = /^(merkle)-([1-9]\d?)$|^(merkle-append|merkle-update)-([1-9]\d?)-([1-9]\d{0,3})$/.exec(circuitId);
+  const match = /^(merkle)-([1-9]\d?)$|^(merkle-append|merkle-update)-([1-9]\d?)-([1-9]\d{0,2})$/.exec(circuitId);
   if (match === null) return undefined;
   const type = (match[1] ?? match[3]) as BuiltInType;
   const [depth, capacity] = [Number(match[2] ?? match[4]), Number(match[5] ?? 1)];

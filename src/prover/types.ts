@@ -30,7 +30,7 @@ export type SignalValue = string | number | bigint | boolean | object;
 export type CircuitInput = Readonly<Record<string, SignalValue>>;
 
 /**
- * The mapping from wires of the Merkle circuit to values of the built-in witness generator. Callers must treat the
+ * The mapping from wires of a built-in circuit to values of its built-in witness generator. Callers must treat the
  * mapping as opaque.
  */
 export interface MerkleWireMap {
@@ -52,8 +52,8 @@ export interface CircuitArtifacts {
   readonly wasm?: Uint8Array;
   readonly verificationKey: VerificationKey;
   /**
-   * Wire map that lets the `wasm` backend use the built-in witness generator. `loadCircuit` sets this field for Merkle
-   * circuits.
+   * Wire map that lets the `wasm` backend use the built-in witness generator. `loadCircuit` sets this field for
+   * built-in circuits.
    */
   readonly merkleWires?: MerkleWireMap;
 }

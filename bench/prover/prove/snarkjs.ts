@@ -8,7 +8,10 @@ import { circuitDirOf } from '../scalars.ts';
 import { loadSnarkjs } from '../snarkjs-curve.ts';
 
 /** Creates the contender. `inputOf` overrides the inputs stored with the circuit files. */
-export async function makeSnarkjs(spec: ContenderSpec, inputOf?: (sample: number) => CircuitInput): Promise<Contender> {
+export async function makeSnarkjs(
+  spec: ContenderSpec,
+  inputOf?: (sample: number) => CircuitInput | Promise<CircuitInput>,
+): Promise<Contender> {
   const { circuit, inputFor } = await readCircuitFiles(circuitDirOf(spec));
   const { snarkjs, curve, name } = await loadSnarkjs(spec.threads);
   const wasm = { type: 'mem', data: circuit.wasm } as const;
@@ -17,7 +20,8 @@ export async function makeSnarkjs(spec: ContenderSpec, inputOf?: (sample: number
     name,
     operations: 1,
     run: async (sample) => {
-      const { proof, publicSignals } = await snarkjs.groth16.fullProve((inputOf ?? inputFor)(sample), wasm, zkey);
+      const input = await (inputOf ?? inputFor)(sample);
+      const { proof, publicSignals } = await snarkjs.groth16.fullProve(input, wasm, zkey);
       if (!(await snarkjs.groth16.verify(circuit.verificationKey, publicSignals, proof))) {
         throw new ZkraftError('bench_failed', `${name} generated an invalid proof`);
       }

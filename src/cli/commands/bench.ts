@@ -41,7 +41,7 @@ interface Args {
  * Benchmark names for the help text. The names are repeated here so that printing help does not load the benchmarks.
  */
 const NAMES =
-  'prove, prove-throughput, batch, batch-random, setup, verify, verify-batch, hash, tree, msm, ntt, field, all (all of the above), circuits, gpu, raft, cluster, network, or trees';
+  'prove, prove-throughput, batch, batch-random, setup, verify, verify-batch, hash, tree, msm, ntt, field, all (all of the above), append, circuits, gpu, raft, cluster, network, or trees';
 
 /** Declares an option that `--help-all` shows and `--help` omits. */
 const advancedOption = (describe: string) => ({ ...stringOption(describe), hidden: true });
@@ -54,7 +54,10 @@ export const bench: CommandModule<object, Args> = {
       .positional('name', { type: 'string', demandOption: true, describe: NAMES })
       .option('depth', stringOption('Depth of the Merkle circuit, 1 to 32 [default: 20]'))
       .option('threads', stringOption('Threads for each benchmarked implementation [default: all cores]'))
-      .option('batch', stringOption('Proofs per batch [default: 256; trees: 200; network: 100]'))
+      .option(
+        'batch',
+        stringOption('Proofs per batch [default: 256; trees: 200; network: 100]; append: leaves per proof'),
+      )
       .option('trees', advancedOption('gpu: tree sizes, as log2 of the leaf count [default: 16,18,20,22,24]'))
       .option('kernel', advancedOption('WebAssembly kernel: auto, fma2, fma4 or int2 [default: auto]'))
       .option(

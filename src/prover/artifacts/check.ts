@@ -1,10 +1,12 @@
 /** Checks that the files of a stored circuit belong together. The work runs in a separate thread. */
 import { ZkraftError } from '../../common/index.ts';
+import type { BuiltInCircuit } from '../built-in.ts';
 import { type BinaryFile, openZkey, parseVerificationKey, readRange, type VerificationKey } from '../formats/index.ts';
 import { loadKernelModule, selectKernels } from '../kernels/index.ts';
 import { mapMerkleWires, matchesCalculator, parseWireNames } from '../merkle/index.ts';
 import { runInThread } from '../pool/one-shot.ts';
 import { checkKeyHeader, checkProvingKey } from '../setup/proving-key.ts';
+import { mapTransitionWires, TransitionWitnessGenerator } from '../transition/witness-generator.ts';
 import type { MerkleWireMap } from '../types.ts';
 import { WasmHost, WasmThread } from '../wasm/index.ts';
 import { requireSameCircuit, WitnessCalculator } from '../witness/index.ts';
@@ -15,10 +17,9 @@ export interface CircuitFiles {
   /** Verification key as UTF-8 JSON. If present, it must match the key inside the zkey. */
   readonly vkey?: Uint8Array;
   /**
-   * The Merkle circuit's depth and the file that lists its wire names. If given, the names must match the witness
-   * calculator.
+   * The built-in circuit and the file that lists its wire names. If given, the names must match the witness calculator.
    */
-  readonly wireNames?: { readonly depth: number; readonly names: Uint8Array };
+  readonly wireNames?: { readonly circuit: BuiltInCircuit; readonly names: Uint8Array };
   /**
    * Whether to validate all points and coefficients of the key now. By default, they are validated when a prover first
    * loads the key.
@@ -77,7 +78,7 @@ export async function runFileCheck({ zkey, wasm, vkey, wireNames, checksPoints }
  * happen with another circom version. The prover then uses the witness calculator.
  */
 async function buildCheckedWireMap(
-  { depth, names }: NonNullable<CircuitFiles['wireNames']>,
+  { circuit, names }: NonNullable<CircuitFiles['wireNames']>,
   calculator: WitnessCalculator,
 ): Promise<MerkleWireMap | undefined> {
   const parsed = parseWireNames(names);
@@ -87,11 +88,15 @@ async function buildCheckedWireMap(
     });
   };
   if (parsed.length !== calculator.wires) fail(`found ${parsed.length} names for ${calculator.wires} wires`);
-  const map = mapMerkleWires(parsed, depth);
+  const isInclusion = circuit.type === 'merkle';
+  const map = isInclusion ? mapMerkleWires(parsed, circuit.depth) : mapTransitionWires(parsed, circuit);
   if (map === undefined || !WebAssembly.validate(SIMD_PROBE)) return undefined;
   // Use the integer kernels, because they need no V8 flag.
   const module = await loadKernelModule('int2');
-  if (!(await matchesCalculator(map, calculator, module))) fail('the witnesses differ');
+  const matches = isInclusion
+    ? await matchesCalculator(map, calculator, module)
+    : (await TransitionWitnessGenerator.create(module)).matchesCalculator(circuit, map, calculator);
+  if (!matches) fail('the witnesses differ');
   return map;
 }
 

@@ -5,6 +5,7 @@
  * proving key. A prover validates the key's points and coefficients when it first uses the key.
  */
 import { DIGEST_HEX, sha256Hex, slicedSha256Hex, ZkraftError } from '../../common/index.ts';
+import { builtInCircuit } from '../built-in.ts';
 import type { KeyPolicy } from '../claims.ts';
 import {
   type BinaryFile,
@@ -36,8 +37,8 @@ export interface LoadOptions {
  * not required. Rejects with `circuit_not_found`, `artifact_not_found`, `artifact_corrupt` or an error of
  * `checkCircuitFiles`.
  *
- * The key of a Merkle circuit is small and is read into memory. For any other circuit, a key in a local store stays on
- * disk, and the witness calculator, which may be untrusted, does not run until a prover uses the circuit.
+ * The key of an inclusion circuit is small and is read into memory. Any other key in a local store stays on disk. The
+ * witness calculator of a custom circuit, which may be untrusted, does not run until a prover uses the circuit.
  */
 export async function loadCircuit(
   store: ArtifactStore,
@@ -46,12 +47,12 @@ export async function loadCircuit(
 ): Promise<StoredCircuit> {
   const { digest, manifest } = await resolveManifest(store, circuitRef);
   const { zkey, wasm, vkey, wireNames } = manifest.files;
-  const { depth } = manifest;
+  const circuit = builtInCircuit(manifest.circuitId);
   const files = {
-    zkey: await (wireNames ? fetchFile : openKey)(store, zkey),
+    zkey: await (wireNames && circuit?.type === 'merkle' ? fetchFile : openKey)(store, zkey),
     wasm: await fetchFile(store, wasm),
     vkey: await fetchFile(store, vkey),
-    ...(wireNames && depth !== undefined ? { wireNames: { depth, names: await fetchFile(store, wireNames) } } : {}),
+    ...(wireNames && circuit ? { wireNames: { circuit, names: await fetchFile(store, wireNames) } } : {}),
   };
   const { verificationKey, wires, merkleWires } = files.wireNames
     ? await checkCircuitFiles(files, options.signal)

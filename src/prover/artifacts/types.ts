@@ -87,7 +87,7 @@ export interface CircuitManifest {
     readonly wasm: ManifestFile;
     readonly zkey: ManifestFile;
     readonly vkey: ManifestFile;
-    /** File that lists each wire's signal name for the built-in witness generator. Only Merkle circuits have it. */
+    /** File that lists each wire's signal name for the built-in witness generator. Only built-in circuits have it. */
     readonly wireNames?: ManifestFile;
   };
 }

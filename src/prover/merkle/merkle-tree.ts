@@ -111,6 +111,14 @@ export class MerkleTree {
     return this.#state.size;
   }
 
+  /**
+   * The sequence number of the next transition link: the number of leaves plus the number of updates. Updates before
+   * `build` are counted only after `applyChanges` has been given a `sequence`.
+   */
+  get sequence(): number {
+    return this.leafCount + this.#updateCount;
+  }
+
   /** `webgpu` if a GPU hashed the complete blocks of the most recent successful build or append, otherwise `wasm`. */
   get backend(): 'wasm' | 'webgpu' {
     return this.#backend;
@@ -191,8 +199,8 @@ export class MerkleTree {
    * Applies changes in order, as one atomic change, and returns the chain of links that `proveTransition` proves.
    *
    * `circuits` lists the IDs of the transition circuits that may be used. `sequence` is the sequence number of the first
-   * link. Its default, the number of leaves plus the number of updates since `build`, is wrong if the tree had updates
-   * before it was built here. Rejects with the errors of `planTransition`, and with those of `build` for bad leaves.
+   * link. Specify it if the tree had updates before it was built here. Rejects with the errors of `planTransition`, with
+   * `invalid_request` for a malformed change or sequence number, and with the errors of `build` for bad leaves.
    */
   applyChanges(
     edits: readonly TreeEdit[],
@@ -201,7 +209,11 @@ export class MerkleTree {
     return this.#enqueue(async () => {
       const changes: LeafChanges[] = [];
       for (const [i, edit] of edits.entries()) changes.push(await parseEdit(edit, `changes[${i}]`));
-      const sequence = options.sequence ?? this.leafCount + this.#updateCount;
+      const { sequence = this.sequence } = options;
+      if (!Number.isSafeInteger(sequence) || sequence < this.leafCount) {
+        const text = `sequence must be the number of leaves (${this.leafCount}) plus the number of earlier updates`;
+        throw new ZkraftError('invalid_request', text, { field: 'sequence' });
+      }
       const tree = { state: this.#state, read: async () => this.#pages, hasher: this.#hasher };
       const plan = planTransition({ ...options, ...tree, sequence, changes });
       const links: PlannedLink[] = [];

@@ -48,7 +48,7 @@ export function mapMerkleWires(names: readonly string[], depth: number): MerkleW
     .map((source) => ((source - levelValue(0, 0)) % VALUES_PER_LEVEL) - LEVEL_VALUES.trace)
     .filter((pack) => pack >= 0);
   const packs = [...new Set(trace)].sort((a, b) => a - b);
-  return { depth, sources: shared(sources), packs: shared(packs) };
+  return { depth, sources: sharedWords(sources), packs: sharedWords(packs) };
 }
 
 /** Strips the suffix that circom adds to anonymous components: `PathStep_87_3607[0]` becomes `PathStep[0]`. */
@@ -67,7 +67,7 @@ function hasInputsInPlace(sources: readonly number[], depth: number): boolean {
   );
 }
 
-function shared(values: readonly number[]): Uint32Array {
+export function sharedWords(values: readonly number[]): Uint32Array {
   const array = new Uint32Array(new SharedArrayBuffer(4 * values.length));
   array.set(values);
   return array;
@@ -98,32 +98,37 @@ function namedValues(depth: number): ReadonlyMap<string, number> {
  * offset in that level's part of the value table.
  */
 function levelNames(): [name: string, value: number][] {
-  const trace = (pack: number): number => LEVEL_VALUES.trace + pack;
-  const names: [string, number][] = [
+  return [
     ['left', LEVEL_VALUES.left],
     ['right', LEVEL_VALUES.right],
     ['parent', LEVEL_VALUES.parent],
+    ...poseidonTraceNames().map(([name, pack]): [string, number] => [`Poseidon.${name}`, LEVEL_VALUES.trace + pack]),
   ];
-  const poseidon = (name: string, value: number): void => {
-    names.push([`Poseidon.pEx.${name}`, value]);
+}
+
+/** Lists the signals inside circomlib's Poseidon(2) that can keep a wire, each with its pack in the kernel's trace. */
+export function poseidonTraceNames(): [name: string, pack: number][] {
+  const names: [string, number][] = [];
+  const poseidon = (name: string, pack: number): void => {
+    names.push([`pEx.${name}`, pack]);
   };
   for (let round = 0; round < POSEIDON_FULL_ROUNDS; round++) {
     for (let i = 0; i < POSEIDON_WIDTH; i++) {
-      poseidon(`sigmaF[${round}][${i}].in2`, trace(fullSboxPack(round, i, 2)));
-      poseidon(`sigmaF[${round}][${i}].in4`, trace(fullSboxPack(round, i, 4)));
+      poseidon(`sigmaF[${round}][${i}].in2`, fullSboxPack(round, i, 2));
+      poseidon(`sigmaF[${round}][${i}].in4`, fullSboxPack(round, i, 4));
       // In circomlib, the `ark` components add the round constants between the S-boxes and the matrix multiplication.
       // ark[0] precedes the first round, and the last round adds no constants.
       const isLast = round === POSEIDON_FULL_ROUNDS - 1;
-      poseidon(isLast ? `mixLast[0].in[${i}]` : `ark[${round + 1}].out[${i}]`, trace(sboxOutputPack(round, i)));
+      poseidon(isLast ? `mixLast[0].in[${i}]` : `ark[${round + 1}].out[${i}]`, sboxOutputPack(round, i));
     }
   }
   for (let round = 0; round < POSEIDON_PARTIAL_ROUNDS; round++) {
-    poseidon(`sigmaP[${round}].in2`, trace(partialSboxPack(round, 2)));
-    poseidon(`sigmaP[${round}].in4`, trace(partialSboxPack(round, 4)));
+    poseidon(`sigmaP[${round}].in2`, partialSboxPack(round, 2));
+    poseidon(`sigmaP[${round}].in4`, partialSboxPack(round, 4));
     // The first output of a partial round is the input of the next S-box.
     const isLast = round === POSEIDON_PARTIAL_ROUNDS - 1;
     const next = isLast ? fullSboxPack(POSEIDON_FULL_ROUNDS / 2, 0, 1) : partialSboxPack(round + 1, 1);
-    poseidon(`mixS[${round}].out[0]`, trace(next));
+    poseidon(`mixS[${round}].out[0]`, next);
   }
   return names;
 }
@@ -131,8 +136,8 @@ function levelNames(): [name: string, value: number][] {
 const WIRE_NAMES_HEADER = 'zkraft wire names 1';
 const ONE = 'one';
 const UNNAMED = '-';
-/** Size limit of a wire name file, far above the size needed for the deepest Merkle circuit. */
-const WIRE_NAMES_BYTES_MAX = 16 * 1024 * 1024;
+/** Size limit of a wire name file, above the size needed for the largest built-in circuit. */
+const WIRE_NAMES_BYTES_MAX = 64 * 1024 * 1024;
 const NAME = /^[\x21-\x7e]{1,256}$/;
 
 /** Extracts the names of the first `wires` wires from a circom .sym file. Unnamed wires are undefined. */

@@ -113,8 +113,8 @@ async function setUp(options: SetUpCircuitOptions, builtIn?: BuiltInCircuit): Pr
   const key = await generateKey(compiled.r1cs, options, (fraction) => report('key', fraction));
   step('check');
   const vkey = new TextEncoder().encode(`${JSON.stringify(key.verificationKey, null, 1)}\n`);
-  const names = builtIn?.type === 'merkle' ? compiled.wireNames?.(key.wires) : undefined;
-  const wireNames = names && builtIn ? { depth: builtIn.depth, names } : undefined;
+  const names = builtIn && compiled.wireNames?.(key.wires);
+  const wireNames = names && builtIn ? { circuit: builtIn, names } : undefined;
   await checkCircuitFiles(
     { zkey: key.zkey, wasm: compiled.wasm, vkey, checksPoints: true, ...(wireNames ? { wireNames } : {}) },
     signal,

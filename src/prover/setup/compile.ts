@@ -48,8 +48,8 @@ export interface CompileOptions {
   readonly timeoutMs?: number;
 }
 
-/** Default time limit for compiling one circuit. */
-const COMPILE_TIMEOUT_MS = 600_000;
+/** Default time limit for compiling one circuit. The largest built-in circuits take many minutes on a busy machine. */
+const COMPILE_TIMEOUT_MS = 3_600_000;
 /** Maximum number of characters of compiler output in an error message. */
 const DIAGNOSTIC_CHARS_MAX = 4_000;
 

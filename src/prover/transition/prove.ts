@@ -1,5 +1,6 @@
 /** Proves a chain of links with a local prover. */
 import { type Groth16Proof, ZkraftError } from '../../common/index.ts';
+import { proveSequentially } from '../batch/batch-run.ts';
 import type { BatchOptions, CircuitArtifacts, Prover } from '../types.ts';
 import { linkPublicSignals, type TransitionLink, transitionCalldata } from './link.ts';
 import type { PlannedLink } from './plan.ts';
@@ -32,7 +33,12 @@ export async function* proveTransition(
     const circuit = circuits.get(circuitId) ?? (await circuitOf(circuitId));
     circuits.set(circuitId, circuit);
     const inputs = links.slice(from, to).map(({ input }) => input);
-    for await (const item of prover.proveBatch(circuit, inputs, options)) {
+    // Unlike a batch item, a single proof is split across idle threads.
+    const items =
+      inputs.length === 1
+        ? proveSequentially(inputs, (input) => prover.prove(circuit, input, options), options)
+        : prover.proveBatch(circuit, inputs, options);
+    for await (const item of items) {
       if ('error' in item) throw item.error;
       const { link } = links[from + item.position] as PlannedLink;
       const { proof, publicSignals } = item.result;

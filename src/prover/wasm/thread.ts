@@ -3,12 +3,14 @@
  * memory, and has its own verifier and hasher. Each task includes the memory addresses of its data, so the thread keeps
  * no state for proving keys.
  */
+
 import { invariant, ZkraftError } from '../../common/index.ts';
 import type { ProverBackend, ProvingKey, UncheckedClaim } from '../backend.ts';
 import type { Groth16Proof, VerificationKey, Witness } from '../formats/index.ts';
 import { instantiateKernels, type KernelModule, type Kernels } from '../kernels/index.ts';
 import type { Hash2 } from '../merkle/index.ts';
 import { MerkleWitnessGenerator } from '../merkle/index.ts';
+import { TransitionWitnessGenerator } from '../transition/witness-generator.ts';
 import type { BadProof } from '../types.ts';
 import {
   blindMsms,
@@ -61,6 +63,7 @@ export class WasmThread implements ProverBackend {
   readonly #verifier: Verifier;
   readonly #module: KernelModule;
   #hash: Promise<Hash2> | undefined;
+  #transitionGenerator: Promise<TransitionWitnessGenerator> | undefined;
   #witnessGenerator: Promise<MerkleWitnessGenerator> | undefined;
 
   static async create(data: WasmThreadData): Promise<WasmThread> {
@@ -144,6 +147,11 @@ export class WasmThread implements ProverBackend {
   merkleWitnessGenerator(): Promise<MerkleWitnessGenerator> {
     this.#witnessGenerator ??= MerkleWitnessGenerator.create(this.#module);
     return this.#witnessGenerator;
+  }
+
+  transitionWitnessGenerator(): Promise<TransitionWitnessGenerator> {
+    this.#transitionGenerator ??= TransitionWitnessGenerator.create(this.#module);
+    return this.#transitionGenerator;
   }
 
   prepare(task: PrepareTask): Promise<unknown> {

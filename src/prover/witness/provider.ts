@@ -1,10 +1,11 @@
 /**
- * Supplies witnesses inside a proving thread. Uses the built-in generator for the Merkle circuit where possible, and
+ * Supplies witnesses inside a proving thread. Uses the built-in generator of a built-in circuit where possible, and
  * circom's witness calculator otherwise.
  */
 
 import { LRUCache } from 'lru-cache';
 import { invariant, R, ZkraftError } from '../../common/index.ts';
+import { type BuiltInCircuit, builtInCircuit } from '../built-in.ts';
 import { type Witness, witnessValue } from '../formats/index.ts';
 import {
   explainMerkleFailure,
@@ -55,8 +56,10 @@ export class WitnessProvider {
 
   async warm(backend: BackendName, circuit: SharedCircuit): Promise<void> {
     // With the built-in generator, the calculator is only a fallback and is compiled on first use.
-    if (usesGenerator(backend, circuit)) await requireWasmThread(this.#wasm).merkleWitnessGenerator();
-    else if (circuit.wasm) this.#calculatorFor(circuit);
+    if (usesGenerator(backend, circuit)) {
+      const thread = requireWasmThread(this.#wasm);
+      await (transitionCircuit(circuit) ? thread.transitionWitnessGenerator() : thread.merkleWitnessGenerator());
+    } else if (circuit.wasm) this.#calculatorFor(circuit);
   }
 
   /**
@@ -70,9 +73,7 @@ export class WitnessProvider {
     request: WitnessRequest,
     isBatchItem = false,
   ): Promise<Witness> {
-    const generated = usesGenerator(backend, circuit)
-      ? await this.#generate(circuit.merkleWires, request, isBatchItem)
-      : undefined;
+    const generated = usesGenerator(backend, circuit) ? await this.#generate(circuit, request, isBatchItem) : undefined;
     // If the built-in generator produced no witness, circom's calculator computes the witness or reports the input
     // error.
     const witness = generated ?? this.#calculatorFor(circuit).run(request.input(), request.options);
@@ -107,8 +108,11 @@ export class WitnessProvider {
     return calculator;
   }
 
-  async #generate(wires: MerkleWireMap, request: WitnessRequest, isBatchItem: boolean): Promise<Witness | undefined> {
+  async #generate(circuit: MappedCircuit, request: WitnessRequest, isBatchItem: boolean): Promise<Witness | undefined> {
     const thread = requireWasmThread(this.#wasm);
+    const wires = circuit.merkleWires;
+    const transition = transitionCircuit(circuit);
+    if (transition) return (await thread.transitionWitnessGenerator()).generate(transition, wires, request.input());
     const path = request.path(wires.depth, await thread.hash2());
     const generator = await thread.merkleWitnessGenerator();
     this.#hasUsedGenerator = true;
@@ -116,11 +120,15 @@ export class WitnessProvider {
   }
 }
 
+type MappedCircuit = SharedCircuit & { readonly merkleWires: MerkleWireMap };
+
+function transitionCircuit({ circuitId }: SharedCircuit): BuiltInCircuit | undefined {
+  const circuit = builtInCircuit(circuitId);
+  return circuit?.type === 'merkle' ? undefined : circuit;
+}
+
 /** Returns true if the built-in generator supports this backend and circuit. */
-function usesGenerator(
-  backend: BackendName,
-  circuit: SharedCircuit,
-): circuit is SharedCircuit & { readonly merkleWires: MerkleWireMap } {
+function usesGenerator(backend: BackendName, circuit: SharedCircuit): circuit is MappedCircuit {
   return backend === 'wasm' && circuit.merkleWires !== undefined;
 }
 

@@ -6,6 +6,7 @@ import { after, before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { sha256Hex } from '../../../src/common/index.ts';
 import { runFileCheck } from '../../../src/prover/artifacts/check.ts';
+import { requireBuiltInCircuit } from '../../../src/prover/built-in.ts';
 import {
   type ArtifactStore,
   type CircuitArtifacts,
@@ -159,7 +160,11 @@ describe('circuit setup', () => {
       [names.replace('main.leaf', ''), /the name of wire 3 is malformed/],
     ] as const) {
       await assert.rejects(
-        runFileCheck({ zkey, wasm, wireNames: { depth: 2, names: text(changed) } }),
+        runFileCheck({
+          zkey,
+          wasm,
+          wireNames: { circuit: requireBuiltInCircuit('merkle-2', 'id'), names: text(changed) },
+        }),
         isCodedError('artifact_corrupt', message),
       );
     }

@@ -1,0 +1,26 @@
+/** The zkraft side of `bench append`. One operation is one appended leaf. */
+import { ZkraftError } from '../../../src/common/index.ts';
+import { createProver, proveTransition } from '../../../src/prover/index.ts';
+import type { Contender, ContenderSpec } from '../../harness/contender.ts';
+import { readCircuitFiles } from '../circuit-files.ts';
+import { describeOurs } from '../ours.ts';
+import { circuitDirOf } from '../scalars.ts';
+import { planAppends } from './links.ts';
+
+export async function makeOurs(spec: ContenderSpec): Promise<Contender> {
+  const { circuit } = await readCircuitFiles(circuitDirOf(spec));
+  const links = Number(spec.params.links);
+  const prover = await createProver({ backend: 'wasm', threads: spec.threads, kernel: spec.kernel ?? 'auto' });
+  await prover.warm(circuit);
+  return {
+    ...(await describeOurs(prover.backend, spec.kernel)),
+    operations: links * Number(spec.params.batch),
+    run: async () => {
+      let proved = 0;
+      for await (const _ of proveTransition(prover, await planAppends(spec, links), () => circuit)) proved += 1;
+      if (proved !== links) throw new ZkraftError('bench_failed', `the chain has ${proved} of ${links} proofs`);
+      return undefined;
+    },
+    close: () => prover.close(),
+  };
+}
