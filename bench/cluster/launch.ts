@@ -13,6 +13,8 @@ export interface BenchCluster extends RunningCluster {
 }
 
 const COORDINATORS = 3;
+/** The Raft heartbeat timeout and election timeout. */
+export const RAFT_TIMEOUT_MS = 1_000;
 /**
  * The benchmark looks for `block` consecutive free ports between `first` and `last`. This range is below Linux's
  * default range of ephemeral ports.
@@ -33,7 +35,7 @@ export async function launchBenchCluster(
     ...options,
     coordinators: COORDINATORS,
     ports: { gateway: first, grpc: first + 10, http: first + 20, raft: first + 30, worker: first + 40 },
-    raftTimeout: '1s',
+    raftTimeout: `${RAFT_TIMEOUT_MS}ms`,
     // Disable rate limiting, because all requests come from one IP address and would exceed the per-client limit.
     settings: { gateway: { rate_limit: { enabled: false } } },
     logger: createLogger({ level: 'warn', format: 'console', output: 'stderr' }),

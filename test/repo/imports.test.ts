@@ -29,6 +29,7 @@ const ENTRY_POINTS = new Set([
   'bench/network/index.ts',
   'bench/trees/index.ts',
   'bench/raft/index.ts',
+  'bench/failover/index.ts',
   'src/client/node.ts',
   'src/common/logging/index.ts',
   'src/common/rpc/index.ts',

@@ -41,7 +41,7 @@ interface Args {
  * Benchmark names for the help text. The names are repeated here so that printing help does not load the benchmarks.
  */
 const NAMES =
-  'prove, prove-throughput, batch, batch-random, setup, verify, verify-batch, hash, tree, msm, ntt, field, all (all of the above), append, circuits, gpu, raft, cluster, network, or trees';
+  'prove, prove-throughput, batch, batch-random, setup, verify, verify-batch, hash, tree, msm, ntt, field, all (all of the above), append, circuits, gpu, raft, cluster, failover, network, or trees';
 
 /** Declares an option that `--help-all` shows and `--help` omits. */
 const advancedOption = (describe: string) => ({ ...stringOption(describe), hidden: true });
@@ -63,7 +63,7 @@ export const bench: CommandModule<object, Args> = {
       .option(
         'runs',
         stringOption(
-          'Samples per process [default: 2 to 10]; circuits, network, trees: samples [default: 3]; raft: failovers [default: 50]',
+          'Samples per process [default: 2 to 10]; circuits, network, trees: samples [default: 3]; raft, failover: faults [default: 50, 10]',
         ),
       )
       .option('launches', advancedOption('Number of fresh processes in which each implementation is run [default: 3]'))
@@ -114,6 +114,7 @@ export const bench: CommandModule<object, Args> = {
       if (argv.name === 'circuits') return await runCircuits(argv, terminal, signal);
       if (argv.name === 'raft') return await runRaft(argv, terminal, signal);
       if (argv.name === 'cluster') return await runCluster(argv, terminal, signal);
+      if (argv.name === 'failover') return await runFailover(argv, terminal, signal);
       if (argv.name === 'network') return await runNetwork(argv, terminal, signal);
       if (argv.name === 'trees') return await runTrees(argv, terminal, signal);
       const { gpuBenchFlags, parseBenchOptions, reportLines, runBenches } = await import('../../../bench/index.ts');
@@ -195,6 +196,14 @@ async function runCluster(argv: Args, terminal: Terminal, signal: AbortSignal): 
   const options = parseClusterBenchOptions(argv);
   return await runAndReport(argv, terminal, clusterReportLines, (onProgress) =>
     runClusterBench(options, { main: cliCommand(), signal, onProgress }),
+  );
+}
+
+async function runFailover(argv: Args, terminal: Terminal, signal: AbortSignal): Promise<number> {
+  const { failoverReportLines, parseRuns, runFailoverBench } = await import('../../../bench/failover/index.ts');
+  const runs = parseRuns(argv.runs);
+  return await runAndReport(argv, terminal, failoverReportLines, (onProgress) =>
+    runFailoverBench(runs, { main: cliCommand(), signal, onProgress }),
   );
 }
 
