@@ -283,7 +283,8 @@ services:
       # Circuit validation copies the uploaded files here, because /tmp is small and counts as memory.
       TMPDIR: /var/lib/zkp/data
       ENCRYPTION_KEY_FILE: /run/secrets/encryption-key
-    secrets: [database-password, encryption-key]
+      METRICS_TOKEN_FILE: /run/secrets/metrics-token
+    secrets: [database-password, encryption-key, metrics-token]
     volumes:
       - validation:/var/lib/zkp/data
     depends_on:
@@ -379,6 +380,7 @@ volumes:
 secrets:
   database-password: { file: ./secrets/database-password }
   encryption-key: { file: ./secrets/encryption-key }
+  metrics-token: { file: ./secrets/metrics-token }
   worker-token: { file: ./secrets/worker-token }
   admin-token: { file: ./secrets/admin-token }
   raft-ca: { file: ./secrets/raft/ca.crt }

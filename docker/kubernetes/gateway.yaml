@@ -105,6 +105,7 @@ spec:
           volumeMounts:
             - { name: database, mountPath: /etc/zkraft/database, readOnly: true }
             - { name: encryption, mountPath: /etc/zkraft/encryption, readOnly: true }
+            - { name: tokens, mountPath: /etc/zkraft/tokens, readOnly: true }
             - { name: tmp, mountPath: /tmp }
       volumes:
         # Holds the files of one circuit during validation. The size must exceed uploads.owner_bytes_max.
@@ -114,3 +115,8 @@ spec:
           secret: { secretName: database, defaultMode: 0440 }
         - name: encryption
           secret: { secretName: encryption, defaultMode: 0440 }
+        - name: tokens
+          secret:
+            secretName: tokens
+            defaultMode: 0440
+            items: [{ key: metrics-token, path: metrics-token }]

@@ -52,6 +52,7 @@ metadata:
   namespace: zkraft
 data:
   ENCRYPTION_KEY_FILE: /etc/zkraft/encryption/key
+  METRICS_TOKEN_FILE: /etc/zkraft/tokens/metrics-token
   SERVER_HOST: 0.0.0.0
   AUTH_MODE: keys
   # The setup job generates single-party keys. The gateway rejects tasks for those keys until ceremony keys replace them

@@ -2,6 +2,9 @@
 # same job labels as prometheus.yml.
 scrape_configs:
   - job_name: zkraft
+    # Gateways require metrics.token. Mount a copy of docker/secrets/metrics-token at this path.
+    authorization:
+      credentials_file: /etc/prometheus/zkraft/metrics-token
     kubernetes_sd_configs:
       - role: pod
         namespaces:

@@ -11,6 +11,8 @@ scrape_configs:
     static_configs:
       - targets: ['coordinator-1:8090', 'coordinator-2:8090', 'coordinator-3:8090']
   - job_name: zkraft-gateway
+    authorization:
+      credentials_file: /run/secrets/metrics-token
     static_configs:
       - targets: ['gateway:8080']
   - job_name: zkraft-worker

@@ -10,6 +10,7 @@ import {
   type SettingKey,
   sectionOf,
 } from '../config/index.ts';
+import type { ServiceCommand } from '../launch/check-settings.ts';
 import type { Terminal } from './terminal.ts';
 
 export const JSON_OPTION = { type: 'boolean', default: false, describe: 'Print the result as JSON' } as const;
@@ -52,7 +53,7 @@ export function settingsFlags<T>(
 export function printConfigFlag<T>(yargs: Argv<T>): Argv<T & { 'print-config'?: boolean }> {
   return yargs.option('print-config', {
     type: 'boolean',
-    describe: 'Print the effective settings without secrets, then exit',
+    describe: 'Check the settings and print them without secrets, then exit',
   });
 }
 
@@ -62,18 +63,12 @@ export function settingsOf(argv: Readonly<Record<string, unknown>>, env: NodeJS.
   return loadConfig({ flags: argv, env, file: file === '' ? undefined : file });
 }
 
-/**
- * Prints the settings if `--print-config` was given. Returns true if the settings were printed, in which case the
- * command should exit.
- */
-export function printConfigIfRequested(
-  argv: { 'print-config'?: boolean | undefined },
-  config: Config,
-  terminal: Terminal,
-): boolean {
-  if (argv['print-config'] !== true) return false;
+/** Implements `--print-config` and returns the exit code. Rejects if start-up would reject the settings. */
+export async function printConfig(command: ServiceCommand, config: Config, terminal: Terminal): Promise<number> {
+  const { checkSettings } = await import('../launch/check-settings.ts');
+  checkSettings(command, config);
   terminal.result(config.toJSON(), [config.toYaml().trimEnd()]);
-  return true;
+  return 0;
 }
 
 export const ALLOW_INSECURE_KEY_OPTION = {

@@ -5,8 +5,9 @@
 import type { Argv, CommandModule } from 'yargs';
 import type { Logger } from '../common/index.ts';
 import type { Config, SettingKey } from '../config/index.ts';
+import type { ServiceCommand } from '../launch/check-settings.ts';
 import type { RunningService, ServiceGroup } from '../launch/lifecycle.ts';
-import { printConfigFlag, printConfigIfRequested, settingsFlags, settingsOf } from './options.ts';
+import { printConfig, printConfigFlag, settingsFlags, settingsOf } from './options.ts';
 import { run, stopped } from './run.ts';
 
 export interface ServiceArgs {
@@ -15,7 +16,7 @@ export interface ServiceArgs {
 }
 
 export function serviceCommand(definition: {
-  readonly name: string;
+  readonly name: ServiceCommand;
   readonly describe: string;
   /**
    * Sections of the settings table that the command accepts as flags, in addition to `data`, `logging` and `metrics`.
@@ -48,7 +49,7 @@ export function serviceCommand(definition: {
       run(argv.json, async ({ terminal, signal }) => {
         const flags = argv as unknown as Record<string, unknown>;
         const config = settingsOf({ ...flags, ...definition.settingsFrom?.(flags) });
-        if (printConfigIfRequested(argv, config, terminal)) return 0;
+        if (argv['print-config'] === true) return await printConfig(definition.name, config, terminal);
         const { createLogger } = await import('../common/logging/index.ts');
         const logger = createLogger({
           level: config.get('logging.level'),

@@ -293,7 +293,7 @@ export const ERROR_TABLE = {
     'PERMISSION_DENIED',
     false,
     2,
-    'A gateway without authentication accepts only loopback names in the Host header. Use localhost, or enable authentication.',
+    'A server that listens on loopback without authentication accepts only loopback names in the Host header. Use localhost or, on a gateway, enable authentication.',
   ),
   forbidden: row(403, 'PERMISSION_DENIED', false, 2, 'The caller does not have permission for this operation.'),
 

@@ -36,6 +36,9 @@ export function isLoopback(host: string): boolean {
   return plain === '::1' || /^::ffff:127\.\d+\.\d+\.\d+$/.test(plain);
 }
 
+/** Returns true if a listener on `host` accepts connections on every interface. */
+export const isWildcard = (host: string): boolean => ['0.0.0.0', '::', '[::]', ''].includes(host);
+
 /**
  * Throws `bind_unauthenticated` if an unauthenticated listener would bind to a non-loopback `host`. The message names
  * `setting` and suggests `remedy`.

@@ -7,6 +7,7 @@
 import { readFileSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { parseDurationMs, ZkraftError } from '../common/index.ts';
+import { derivedDefaults } from './derived.ts';
 import { findViolation } from './schema.ts';
 import { envOf, flagOf, SETTING_KEYS, SETTINGS, type Setting, type SettingKey, type SettingValue } from './table.ts';
 
@@ -57,7 +58,9 @@ export function loadConfig(sources: ConfigSources = {}): Config {
       return values.get(key);
     }
   };
-  return makeConfig(values, origins, latest);
+  const config = makeConfig(values, origins, latest);
+  for (const [key, value] of derivedDefaults(config)) values.set(key, value);
+  return config;
 }
 
 function findValue(
@@ -167,6 +170,7 @@ function readConfigFile(path: string): Map<SettingKey, unknown> {
   return found;
 }
 
+/** Adds the settings under `node` to `found`. A top-level `raft` section is an alias of `coordinator.raft`. */
 function collect(node: unknown, prefix: string, path: string, found: Map<SettingKey, unknown>): void {
   if (node === null || typeof node !== 'object' || Array.isArray(node)) {
     throw new ZkraftError(
@@ -178,7 +182,10 @@ function collect(node: unknown, prefix: string, path: string, found: Map<Setting
     );
   }
   for (const [name, value] of Object.entries(node)) {
-    const key = prefix ? `${prefix}.${name}` : name;
+    const key = prefix ? `${prefix}.${name}` : name === 'raft' ? 'coordinator.raft' : name;
+    if (found.has(key as SettingKey)) {
+      throw new ZkraftError('config_invalid', `${path}: ${key} is set twice; remove one of the values`, { field: key });
+    }
     if (Object.hasOwn(SETTINGS, key)) found.set(key as SettingKey, value);
     else if (SETTING_KEYS.some((known) => known.startsWith(`${key}.`))) collect(value ?? {}, key, path, found);
     else throw new ZkraftError('config_invalid', `${path}: unknown setting ${key}${suggestion(key)}`, { field: key });

@@ -82,10 +82,15 @@ export const SETTINGS = {
     'coordinator-1',
     'Name of this coordinator in logs and health reports, and its default Raft node ID.',
   ),
+  'coordinator.private_network': setting(
+    flag,
+    false,
+    'Trust every host that can reach this coordinator. Allows plaintext Raft and workers without a token beyond loopback, and makes the gRPC, HTTP and Raft ports listen on 0.0.0.0 by default. Any such host can then read private inputs and administer Raft.',
+  ),
   'coordinator.grpc_host': setting(
     text(),
     '127.0.0.1',
-    'Listen address of the gRPC service for workers. A non-loopback address requires coordinator.worker_token.',
+    'Listen address of the gRPC service for workers. A non-loopback address requires coordinator.worker_token or coordinator.private_network.',
   ),
   'coordinator.grpc_port': setting(port, 9090, 'Port of the gRPC service for workers; 0 selects a free port.', {
     env: ['GRPC_PORT'],
@@ -93,12 +98,12 @@ export const SETTINGS = {
   'coordinator.advertise_address': setting(
     text(),
     '',
-    'gRPC address (host:port) to which workers are redirected when this coordinator is the leader. If empty, the listen address is used.',
+    'gRPC address (host:port) to which workers are redirected when this coordinator is the leader. If empty, the listen address is used or, for a wildcard address, the host of this node in coordinator.raft.peers.',
   ),
   'coordinator.http_host': setting(
     text(),
     '127.0.0.1',
-    'Listen address for coordinator health and metrics. A non-loopback address requires coordinator.worker_token.',
+    'Listen address for coordinator health and metrics. A non-loopback address requires coordinator.worker_token or coordinator.private_network.',
   ),
   'coordinator.http_port': setting(port, 8090, 'Port for coordinator health and metrics; 0 selects a free port.', {
     env: ['HTTP_PORT'],
@@ -156,7 +161,7 @@ export const SETTINGS = {
   'coordinator.worker_token': setting(
     text(512),
     '',
-    'Shared secret that workers must present. If empty, no token is checked and the coordinator must listen on loopback.',
+    'Shared secret that workers must present. If empty, no token is checked, and the coordinator must listen on loopback unless coordinator.private_network is set.',
     {
       secret: true,
     },
@@ -209,7 +214,7 @@ export const SETTINGS = {
   'coordinator.raft.raft_host': setting(
     text(),
     '127.0.0.1',
-    'Listen address for Raft. A non-loopback address requires coordinator.raft.tls_enabled.',
+    'Listen address for Raft. A non-loopback address requires coordinator.raft.tls_enabled or coordinator.private_network. With TLS, the default is 0.0.0.0 if coordinator.raft.peers gives this node a non-loopback address.',
   ),
   'coordinator.raft.raft_port': setting(
     port,
@@ -257,7 +262,7 @@ export const SETTINGS = {
   'coordinator.raft.tls_enabled': setting(
     flag,
     false,
-    'Enable mutual TLS on the Raft port, using coordinator.raft.cert_file, key_file and ca_file. Required if coordinator.raft.raft_host is not a loopback address.',
+    'Enable mutual TLS on the Raft port, using coordinator.raft.cert_file, key_file and ca_file. Required beyond loopback, unless coordinator.private_network is set.',
   ),
   'coordinator.raft.cert_file': setting(
     text(1024),
@@ -681,6 +686,12 @@ export const SETTINGS = {
     port,
     9464,
     'Port for worker health and metrics; 0 selects a free port. The gateway and coordinator serve metrics on their HTTP ports.',
+  ),
+  'metrics.token': setting(
+    textMatching('^([!-~]{16,256})?$'),
+    '',
+    "Bearer token of 16 to 256 characters for the gateway's metrics. If auth.mode is keys, reading them requires this token or an API key with the admin scope.",
+    { secret: true },
   ),
   'metrics.path': setting(textMatching('^/[A-Za-z0-9/_-]{1,64}$'), '/metrics', 'HTTP path of the Prometheus metrics.'),
 } as const satisfies Record<string, Setting>;

@@ -7,7 +7,7 @@
 import { EventEmitter, once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type HttpServer, listenHttp } from '../common/http/index.ts';
-import { type Logger, VERSION, ZkraftError } from '../common/index.ts';
+import { isLoopback, type Logger, VERSION, ZkraftError } from '../common/index.ts';
 import { recordCertificateExpiry } from '../common/metrics/index.ts';
 import { RemoteError } from '../common/rpc/index.ts';
 import type { LogStatus, ReplicatedLog } from '../raft/index.ts';
@@ -37,7 +37,7 @@ import { STATE_VERSIONS, type StateEvent, slotsUsed } from './state/index.ts';
 
 export { COORDINATOR_METRICS } from './metrics.ts';
 export type { CoordinatorOptions, LogHost } from './options.ts';
-export type { CoordinatorStatus } from './service/index.ts';
+export { type CoordinatorStatus, WorkerCa } from './service/index.ts';
 export type { StateEvent, StateVersions } from './state/index.ts';
 
 export interface Coordinator {
@@ -87,6 +87,26 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
   return node;
 }
 
+/** Throws `config_invalid` if a token is set but too short. */
+export function checkTokens({
+  workerToken = '',
+  adminToken = '',
+}: Pick<CoordinatorOptions, 'workerToken' | 'adminToken'>): void {
+  for (const [name, token] of [
+    ['worker', workerToken],
+    ['admin', adminToken],
+  ] as const) {
+    if (token === '' || token.length >= TOKEN_CHARS_MIN) continue;
+    throw new ZkraftError(
+      'config_invalid',
+      `coordinator.${name}_token must have at least ${TOKEN_CHARS_MIN} characters`,
+      {
+        field: `coordinator.${name}_token`,
+      },
+    );
+  }
+}
+
 class CoordinatorNode implements Coordinator {
   readonly #options: CoordinatorOptions;
   readonly #logger: Logger;
@@ -134,20 +154,8 @@ class CoordinatorNode implements Coordinator {
   }
 
   async start(): Promise<void> {
-    const { id, workerToken = '', adminToken = '' } = this.#options;
-    for (const [name, token] of [
-      ['worker', workerToken],
-      ['admin', adminToken],
-    ] as const) {
-      if (token === '' || token.length >= TOKEN_CHARS_MIN) continue;
-      throw new ZkraftError(
-        'config_invalid',
-        `coordinator.${name}_token must have at least ${TOKEN_CHARS_MIN} characters`,
-        {
-          field: `coordinator.${name}_token`,
-        },
-      );
-    }
+    const { id } = this.#options;
+    checkTokens(this.#options);
     // Bind the ports first, so that a duplicate coordinator on this machine fails before it opens the log.
     this.#grpc = await this.#bindGrpc();
     await this.#bindHttp();
@@ -450,6 +458,7 @@ class CoordinatorNode implements Coordinator {
   async #bindHttp(): Promise<void> {
     const { httpHost, httpPort, store, metrics } = this.#options;
     this.#http = createStatusHttp({
+      isLocal: isLoopback(httpHost),
       store,
       status: () => this.status(),
       logger: this.#logger,

@@ -1,20 +1,21 @@
 /**
  * Access control, applied before the request body is read: Host header check, authentication, rate limit and scope
  * check, in that order. The Host header is checked only if authentication is disabled and no proxy is trusted. The
- * other checks apply only to routes under /api/v1.
+ * other checks apply to routes under /api/v1 and, if authentication is enabled, to the metrics.
  *
  * A request without a valid key counts against the rate limit of the client's IP address, which slows key guessing.
  * Once that limit is reached, unknown keys are rejected without a database lookup. An authenticated request counts
  * against the rate limit of the key's owner, separately for each scope.
  */
+import { timingSafeEqual } from 'node:crypto';
 import { performance } from 'node:perf_hooks';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { HttpServer } from '../common/http/index.ts';
-import { addressKey, invariant, ZkraftError } from '../common/index.ts';
+import { addressKey, invariant, sha256, ZkraftError } from '../common/index.ts';
 import type { Scope } from '../store/types.ts';
 import type { Authenticator, Identity } from './authentication.ts';
 import type { GatewayMetrics } from './metrics.ts';
-import { isPlainLoopback, type RateLimitOptions } from './options.ts';
+import type { RateLimitOptions } from './options.ts';
 import { addressMatcher, TokenBuckets } from './rate-limit.ts';
 
 declare module 'fastify' {
@@ -53,6 +54,8 @@ export interface AccessOptions {
   readonly isLocal: boolean;
   readonly rateLimit: RateLimitOptions;
   readonly metrics: GatewayMetrics;
+  /** A bearer token that grants access to every route of the scope, without an owner or a rate limit. */
+  readonly token?: string | undefined;
 }
 
 /** Adds authentication, rate limiting and the scope check to every route of `api`. */
@@ -93,6 +96,7 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
     invariant(config?.scope !== undefined, `route ${url} must declare a scope`);
   });
   api.addHook('onRequest', async (request, reply) => {
+    if (options.token && isBearerOf(options.token, request)) return;
     const address = `address ${addressKey(request.ip)}`;
     const nowMs = performance.now();
     let isLookedUp = false;
@@ -123,14 +127,14 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
     const bucketKey = `${request.client} ${scope}`;
     enforceLimit(request, reply, options.byKey ? 'key' : 'address', () => buckets.take(bucketKey, performance.now()));
     checkScope(request.scopes, scope);
-    if (!options.byKey && (scope === 'circuits' || scope === 'admin')) checkOrigin(request, reply);
+    if (!options.byKey && !['GET', 'HEAD'].includes(request.method)) checkOrigin(request, reply);
   });
 }
 
 /**
  * Rejects a request from a web page whose origin the CORS settings do not allow. Browsers send a cross-origin POST that
- * has no body without a preflight request. Without this check, any page could therefore suspend a circuit on an
- * unauthenticated gateway.
+ * has no body without a preflight request. Without this check, any page could therefore cancel a task or suspend a
+ * circuit on an unauthenticated gateway.
  */
 function checkOrigin(request: FastifyRequest, reply: FastifyReply): void {
   const { origin } = request.headers;
@@ -139,9 +143,12 @@ function checkOrigin(request: FastifyRequest, reply: FastifyReply): void {
   if (origin === `${request.protocol}://${request.host}`) return;
   throw new ZkraftError(
     'forbidden',
-    'authentication is disabled, so a web page can change circuits or administer the cluster only if cors.enabled is true and cors.allowed_origins lists its origin',
+    'authentication is disabled, so a web page can change data only if cors.enabled is true and cors.allowed_origins lists its origin',
   );
 }
+
+const isBearerOf = (token: string, request: FastifyRequest): boolean =>
+  timingSafeEqual(sha256(singleHeader(request, 'authorization') ?? ''), sha256(`Bearer ${token}`));
 
 const hasScope = (scopes: readonly Scope[], needed: Scope): boolean =>
   scopes.includes(needed) || scopes.includes('admin');
@@ -163,27 +170,4 @@ function checkScope(scopes: readonly Scope[], needed: Scope | 'any' | undefined)
 function singleHeader(request: FastifyRequest, name: string): string | undefined {
   const values = request.raw.headersDistinct[name];
   return values?.length === 1 ? values[0] : undefined;
-}
-
-/**
- * Rejects requests whose Host header is not a loopback name. Otherwise a web page could reach an unauthenticated
- * loopback gateway through DNS rebinding.
- */
-export function checkHostNames(app: HttpServer): void {
-  app.addHook('onRequest', async (request) => {
-    const host = request.headers.host;
-    // Accept a request without a Host header. Such a request cannot come from a browser, and HTTP/1.0 clients may omit
-    // the header.
-    if (host === undefined || host === '') return;
-    const name = host
-      .replace(/:\d*$/, '')
-      .replace(/^\[(.*)\]$/, '$1')
-      .toLowerCase();
-    if (isPlainLoopback(name) || name.endsWith('.localhost')) return;
-    throw new ZkraftError(
-      'host_not_allowed',
-      'authentication is disabled, so this gateway accepts only loopback host names; ' +
-        'use http://127.0.0.1, or set auth.mode to keys to serve other names',
-    );
-  });
 }

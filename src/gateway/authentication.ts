@@ -11,7 +11,7 @@
 import { timingSafeEqual } from 'node:crypto';
 import { LRUCache } from 'lru-cache';
 import { DIGEST_HEX, fromHex, type Logger, sha256, toHex, ZkraftError } from '../common/index.ts';
-import type { ApiKeyStore, Scope } from '../store/types.ts';
+import { ANONYMOUS_OWNER, type ApiKeyStore, type Scope } from '../store/types.ts';
 
 export type AuthenticationOptions =
   | { readonly mode: 'none' }
@@ -47,8 +47,6 @@ export interface ApiKey {
 
 export type KeyLookup = Pick<ApiKeyStore, 'findLive' | 'recordUse'>;
 
-/** Owner of all tasks when authentication is disabled. */
-export const ANONYMOUS_OWNER = 'anonymous';
 /** Scopes of anonymous clients and static keys. */
 const DEFAULT_SCOPES: readonly Scope[] = ['submit', 'read', 'cancel', 'trees', 'leaves', 'circuits', 'webhooks'];
 

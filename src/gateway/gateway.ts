@@ -5,9 +5,9 @@
  * of gateways can run, and any of them can crash without losing an accepted task.
  */
 import cors from '@fastify/cors';
-import { addProcessRoutes, createHttpServer, type HttpServer, listenHttp } from '../common/http/index.ts';
+import { addLiveRoute, addMetricsRoute, createHttpServer, type HttpServer, listenHttp } from '../common/http/index.ts';
 import { createRegistry, recordCertificateExpiry } from '../common/metrics/index.ts';
-import { addAccessControl, checkHostNames } from './access.ts';
+import { addAccessControl } from './access.ts';
 import { createAuthenticator } from './authentication.ts';
 import { Backlog } from './backlog.ts';
 import { addCircuitRoutes } from './circuit-routes.ts';
@@ -72,6 +72,7 @@ export async function startGateway(overrides: GatewayOptions): Promise<Gateway> 
     logger: options.logger,
     service: 'gateway',
     processRoutes: false,
+    isLocal: !byKey && !options.trustProxy?.length,
     ...(options.trustProxy ? { trustProxy: options.trustProxy } : {}),
     ...(options.tls ? { tls: options.tls } : {}),
     bodyLimitBytes: options.bodyLimitBytes,
@@ -91,14 +92,17 @@ export async function startGateway(overrides: GatewayOptions): Promise<Gateway> 
   const authenticator = createAuthenticator(options.authentication, options.logger);
 
   addRequestMetrics(app, metrics);
-  if (!byKey && !options.trustProxy?.length) checkHostNames(app);
   if (options.cors.enabled) await allowOrigins(app, options.cors);
   await addOpenApiRoute(app, byKey);
-  addProcessRoutes(
-    app,
-    { service: 'gateway', ...(options.metrics.enabled ? { registry, metricsPath: options.metrics.path } : {}) },
-    { live: liveSchema, metrics: metricsSchema },
-  );
+  addLiveRoute(app, 'gateway', liveSchema);
+  if (options.metrics.enabled) {
+    await app.register(async (scope) => {
+      const { path, token } = options.metrics;
+      const access = { authenticator, byKey, isLocal, rateLimit: options.rateLimit, metrics, token };
+      if (byKey) addAccessControl(scope as HttpServer, access);
+      addMetricsRoute(scope as HttpServer, registry, path, { schema: metricsSchema, config: { scope: 'admin' } });
+    });
+  }
   addServiceRoutes(app, new HealthChecks(options.health, circuits), byKey);
   addAssetRoute(app);
   addApiReferenceRoute(app);

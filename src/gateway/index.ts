@@ -1,11 +1,11 @@
 /** The HTTP gateway. See README.md. */
-export {
-  ANONYMOUS_OWNER,
-  type ApiKey,
-  type AuthenticationOptions,
-  type Authenticator,
-  type Identity,
-  type KeyLookup,
+export type {
+  ApiKey,
+  AuthenticationOptions,
+  Authenticator,
+  Identity,
+  KeyLookup,
 } from './authentication.ts';
 export { type Gateway, startGateway } from './gateway.ts';
-export type { CorsOptions, GatewayOptions, RateLimitOptions } from './options.ts';
+export { type CorsOptions, checkBind, type GatewayOptions, type RateLimitOptions } from './options.ts';
+export { addressMatcher } from './rate-limit.ts';

@@ -68,7 +68,8 @@ export interface GatewayOptions {
   readonly authentication: AuthenticationOptions;
   /** Server certificate and private key. If set, the gateway accepts only HTTPS. */
   readonly tls?: TlsIdentity;
-  readonly metrics?: { readonly enabled: boolean; readonly path: string };
+  /** With API keys, reading the metrics requires the bearer token `token` or a key with the `admin` scope. */
+  readonly metrics?: { readonly enabled: boolean; readonly path: string; readonly token?: string };
 }
 
 export interface CircuitLimits extends CircuitQuota {
@@ -172,7 +173,7 @@ export const DEFAULTS = {
   longPollsMax: 1_000,
   pendingTasksMax: 1_000_000,
   inputRetentionMs: 86_400_000,
-  metrics: { enabled: true, path: '/metrics' },
+  metrics: { enabled: true, path: '/metrics', token: '' },
 } as const;
 
 /** Throws `bind_unauthenticated` if authentication is disabled and `host` is not a loopback address. */

@@ -30,11 +30,13 @@ export const liveSchema = {
 export const metricsSchema = {
   operationId: 'metrics',
   summary: 'Get Prometheus metrics',
+  description:
+    'If authentication is enabled, send metrics.token or an API key with the admin scope as the bearer token.',
   tags: ['service'],
-  security: [],
   response: {
     200: { description: 'Metrics in Prometheus text format.', content: { 'text/plain': { schema: Type.String() } } },
     ...schemas.serviceErrorResponses,
+    ...schemas.errorResponses(['unauthenticated', 'forbidden', 'rate_limited']),
   },
 };
 

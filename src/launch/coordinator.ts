@@ -2,7 +2,7 @@
 import type { TlsIdentity } from '../common/http/index.ts';
 import { checkBindAddress, type Logger, ZkraftError } from '../common/index.ts';
 import type { Config } from '../config/index.ts';
-import { type CoordinatorOptions, startCoordinator } from '../coordinator/index.ts';
+import { type CoordinatorOptions, checkTokens, startCoordinator, WorkerCa } from '../coordinator/index.ts';
 import type { Prover } from '../prover/index.ts';
 import type { Store } from '../store/index.ts';
 import type { RunningService } from './lifecycle.ts';
@@ -14,8 +14,11 @@ export async function launchCoordinator(
   dependencies: { store: Store; verifier: Prover; logger: Logger; log?: RaftNodeLocation },
 ): Promise<RunningService> {
   const token = config.get('coordinator.worker_token');
-  for (const key of ['coordinator.grpc_host', 'coordinator.http_host'] as const) {
-    checkBindAddress(config.get(key), key, token !== '', 'set coordinator.worker_token');
+  checkListeners(config);
+  if (config.get('coordinator.private_network')) {
+    dependencies.logger.warn(
+      'coordinator.private_network is set: every host that can reach this coordinator is trusted',
+    );
   }
   const advertised = config.get('coordinator.advertise_address');
   const grpcTls = grpcTlsOf(config);
@@ -61,6 +64,27 @@ export async function launchCoordinator(
     done,
     close: () => coordinator.close(),
   };
+}
+
+/** Throws the error with which `launchCoordinator` would reject the settings, without opening anything. */
+export function checkCoordinatorSettings(config: Config, log: RaftNodeLocation = { dir: '' }): void {
+  checkListeners(config);
+  const [tls, workerCa] = [grpcTlsOf(config), workerCaOf(config)];
+  if (workerCa !== undefined) new WorkerCa(workerCa, tls);
+  configureRaftNode(config, log, () => {});
+  checkTokens({
+    workerToken: config.get('coordinator.worker_token'),
+    adminToken: config.get('coordinator.admin_token'),
+  });
+}
+
+function checkListeners(config: Config): void {
+  const isAllowed = config.get('coordinator.worker_token') !== '' || config.get('coordinator.private_network');
+  const remedy =
+    'set coordinator.worker_token, or set coordinator.private_network if every host on the network is trusted';
+  for (const key of ['coordinator.grpc_host', 'coordinator.http_host'] as const) {
+    checkBindAddress(config.get(key), key, isAllowed, remedy);
+  }
 }
 
 /** Returns a promise that never resolves, and a function that rejects the promise. */

@@ -1,10 +1,12 @@
 /** Starts a gateway from settings. */
-import type { Logger } from '../common/index.ts';
-import { ZkraftError } from '../common/index.ts';
+import { createHttpServer } from '../common/http/index.ts';
+import { type Logger, ZkraftError } from '../common/index.ts';
+import { silentLogger } from '../common/logging/index.ts';
 import type { Config } from '../config/index.ts';
-import { type GatewayOptions, startGateway } from '../gateway/index.ts';
+import { addressMatcher, checkBind, type GatewayOptions, startGateway } from '../gateway/index.ts';
 import { allowedThreads, TreeHasher } from '../prover/index.ts';
 import type { Store } from '../store/index.ts';
+import { ANONYMOUS_OWNER } from '../store/types.ts';
 import type { RunningService } from './lifecycle.ts';
 import { readTlsIdentity } from './tls.ts';
 
@@ -87,7 +89,11 @@ export async function launchGateway(
     pendingTasksMax: config.get('server.pending_tasks_max'),
     inputRetentionMs: config.ms('server.task_input_retention'),
     authentication: authenticationOf(config, dependencies.store),
-    metrics: { enabled: config.get('metrics.enabled'), path: config.get('metrics.path') },
+    metrics: {
+      enabled: config.get('metrics.enabled'),
+      path: config.get('metrics.path'),
+      token: config.get('metrics.token'),
+    },
     logger: dependencies.logger.child({ service: 'gateway' }),
   });
   return {
@@ -97,13 +103,23 @@ export async function launchGateway(
   };
 }
 
+/** Throws the error with which `launchGateway` would reject the settings, without opening anything. */
+export function checkGatewaySettings(config: Config): void {
+  readTlsIdentity(config, 'server.tls_cert_file', 'server.tls_key_file');
+  authenticationOf(config);
+  checkBind(config.get('server.host'), config.get('auth.mode'));
+  // Fastify validates the proxy addresses. A server that never listens needs no closing.
+  createHttpServer({ logger: silentLogger, service: 'gateway', trustProxy: config.get('server.trust_proxy') });
+  addressMatcher(config.get('rate_limit.whitelist'), 'rate_limit.whitelist');
+}
+
 /** SHA-256 of the empty string, which `printf %s "$API_KEY" | sha256sum` prints if API_KEY is unset. */
 const EMPTY_SHA256 = 'e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855';
 
 const KEY_ENTRY = /^([A-Za-z0-9._-]{1,64}):([0-9a-fA-F]{64})$/;
 
 /** Configures authentication with the static keys in `auth.keys` and the keys in the database. */
-function authenticationOf(config: Config, store: Store): GatewayOptions['authentication'] {
+function authenticationOf(config: Config, store?: Store): GatewayOptions['authentication'] {
   if (config.get('auth.mode') === 'none') return { mode: 'none' };
   const keys = config.get('auth.keys').map((entry, i) => {
     const match = KEY_ENTRY.exec(entry);
@@ -115,6 +131,10 @@ function authenticationOf(config: Config, store: Store): GatewayOptions['authent
           field: 'auth.keys',
         },
       );
+    }
+    if (match[1] === ANONYMOUS_OWNER) {
+      const message = `auth.keys[${i}] uses the name ${ANONYMOUS_OWNER}, which owns everything submitted without authentication; choose another name`;
+      throw new ZkraftError('config_invalid', message, { field: 'auth.keys' });
     }
     const sha256 = match[2].toLowerCase();
     if (sha256 === EMPTY_SHA256) {
@@ -128,5 +148,5 @@ function authenticationOf(config: Config, store: Store): GatewayOptions['authent
     }
     return { name: match[1], sha256 };
   });
-  return { mode: 'keys', keys, lookup: store.keys };
+  return { mode: 'keys', keys, ...(store && { lookup: store.keys }) };
 }

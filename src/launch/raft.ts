@@ -5,12 +5,13 @@
  * listed node may bootstrap the cluster, and only if no peer reports an existing cluster. The leader then adds the
  * other nodes.
  */
-import { checkBindAddress, isLoopback, type Logger, ZkraftError } from '../common/index.ts';
+import { checkBindAddress, isLoopback, isWildcard, type Logger, ZkraftError } from '../common/index.ts';
 import { recordCertificateExpiry } from '../common/metrics/index.ts';
 import { raftAdmin } from '../common/rpc/index.ts';
 import type { Config, SettingKey } from '../config/index.ts';
 import type { CoordinatorOptions, StateEvent } from '../coordinator/index.ts';
 import {
+  checkSecurity,
   createRaftAdminService,
   createRaftMetrics,
   grpcTransport,
@@ -41,17 +42,20 @@ export function configureRaftNode(
   onFatal: (error: ZkraftError) => void,
 ): OpenLog {
   const name = config.get('coordinator.raft.node_id') || config.get('coordinator.id');
+  if (name === '') throw invalid('coordinator.id', 'must not be empty');
   const peers = listedPeers(config, name);
   const port = location.raftPort ?? config.get('coordinator.raft.raft_port');
   const host = config.get('coordinator.raft.raft_host');
   const security = securityOf(config);
-  checkBindAddress(host, 'coordinator.raft.raft_host', security.mode === 'mutual-tls', TLS_REMEDY);
-  if (peers.length > 1) checkMultiNodeSettings(peers, port, security);
+  if (port !== 0) checkSecurity(security, name);
+  const mayLeaveLoopback = security.mode === 'mutual-tls' || config.get('coordinator.private_network');
+  checkBindAddress(host, 'coordinator.raft.raft_host', mayLeaveLoopback, TLS_REMEDY);
+  if (peers.length > 1) checkMultiNodeSettings(peers, port, mayLeaveLoopback);
   const listedAddress = peers.find((peer) => peer.name === name)?.raftAddress;
   if (listedAddress === undefined && port !== 0 && isWildcard(host)) {
     throw invalid(
       PEERS,
-      `peers cannot connect to the wildcard address ${host} in coordinator.raft.raft_host; list this node with a reachable address`,
+      `peers cannot connect to the wildcard address ${host} in coordinator.raft.raft_host; list the coordinators, including this node, with reachable addresses`,
     );
   }
   if (
@@ -125,7 +129,8 @@ const TIMEOUT_RATIO_MAX = 10;
 const TIMEOUT_MS_RECOMMENDED = 250;
 const PEERS = 'coordinator.raft.peers' satisfies SettingKey;
 const TLS_REMEDY =
-  'set coordinator.raft.tls_enabled to true, and set cert_file, key_file and ca_file under coordinator.raft';
+  'set coordinator.raft.tls_enabled to true, and set cert_file, key_file and ca_file under coordinator.raft (see zkraft certs), ' +
+  'or set coordinator.private_network to true if every host on the network is trusted';
 
 function listedPeers(config: Config, name: string): readonly ListedPeer[] {
   const peers = config.get(PEERS).map(({ id, address }) => ({ name: id, raftAddress: address }));
@@ -173,7 +178,7 @@ function securityOf(config: Config): TransportSecurity {
   return security;
 }
 
-function checkMultiNodeSettings(peers: readonly ListedPeer[], port: number, security: TransportSecurity): void {
+function checkMultiNodeSettings(peers: readonly ListedPeer[], port: number, mayLeaveLoopback: boolean): void {
   if (port === 0) {
     throw invalid(
       'coordinator.raft.raft_port',
@@ -181,14 +186,17 @@ function checkMultiNodeSettings(peers: readonly ListedPeer[], port: number, secu
     );
   }
   const remote = peers.find(({ raftAddress }) => !isLoopback(raftAddress.slice(0, raftAddress.lastIndexOf(':'))));
-  if (remote === undefined || security.mode === 'mutual-tls') return;
+  if (remote === undefined || mayLeaveLoopback) return;
   throw invalid(
     'coordinator.raft.tls_enabled',
-    `mutual TLS is required because ${remote.name} has the non-loopback address ${remote.raftAddress}; ${TLS_REMEDY} (see zkraft certs)`,
+    `mutual TLS is required because ${remote.name} has the non-loopback address ${remote.raftAddress}; ${TLS_REMEDY}`,
   );
 }
 
 function checkTimeouts(config: Config): void {
+  if (config.ms('coordinator.raft.commit_timeout') > TIMEOUT_MS_MAX) {
+    throw invalid('coordinator.raft.commit_timeout', `must be at most ${TIMEOUT_MS_MAX / 1_000}s; 50ms is recommended`);
+  }
   for (const field of TIMEOUTS) {
     const ms = config.ms(field);
     if (ms >= TIMEOUT_MS_MIN && ms <= TIMEOUT_MS_MAX) continue;
@@ -222,8 +230,6 @@ function warnAboutShortTimeouts(config: Config, logger: Logger): void {
     );
   }
 }
-
-const isWildcard = (host: string): boolean => ['0.0.0.0', '::', '[::]', ''].includes(host);
 
 const invalid = (field: SettingKey, problem: string): ZkraftError =>
   new ZkraftError('config_invalid', `${field}: ${problem}`, { field });

@@ -3,9 +3,17 @@ import { randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
 import { checkBindAddress, isPortFree, type Logger, VERSION, workerIdPrefix, ZkraftError } from '../common/index.ts';
+import { parseJoinToken } from '../common/rpc/index.ts';
 import type { Config } from '../config/index.ts';
 import { createProver, openDirectoryArtifacts, type Prover } from '../prover/index.ts';
-import { JoinedIdentity, provingMemoryBytes, readBudget, startWorker, type WorkerAccess } from '../worker/index.ts';
+import {
+  checkOptions,
+  JoinedIdentity,
+  provingMemoryBytes,
+  readBudget,
+  startWorker,
+  type WorkerAccess,
+} from '../worker/index.ts';
 import { credentialsOf } from './credentials.ts';
 import type { RunningService } from './lifecycle.ts';
 import { commonNameOf, readTlsIdentity } from './tls.ts';
@@ -36,12 +44,7 @@ export async function launchWorker(
     joined?.workerId ||
     config.get('worker.id') ||
     defaultWorkerId((identity && commonNameOf(identity.cert)) ?? hostname(), dependencies.idSuffix);
-  checkBindAddress(
-    config.get('worker.http_host'),
-    'worker.http_host',
-    config.get('worker.token') !== '' || joined !== undefined,
-    'set worker.token',
-  );
+  checkListener(config, joined !== undefined);
   const access = joined === undefined ? accessLoader(config) : () => joined.access();
   const dir = join(config.get('data.dir'), 'worker');
   const worker = await startWorker({
@@ -87,15 +90,8 @@ export async function openJoinedIdentity(
   logger: Logger,
   signal: AbortSignal,
 ): Promise<JoinedIdentity | undefined> {
-  const token = config.get('worker.join_token');
-  if (config.get('worker.tls_cert_file') !== '') {
-    if (token === '') return undefined;
-    throw new ZkraftError(
-      'config_invalid',
-      'a worker that joins with a token gets its certificate from the coordinator; unset worker.tls_cert_file or omit the token',
-      { field: 'worker.tls_cert_file' },
-    );
-  }
+  const token = joinTokenOf(config);
+  if (config.get('worker.tls_cert_file') !== '') return undefined;
   const hasAddresses = config.sourceOf('worker.coordinator_address') !== 'default';
   return await JoinedIdentity.open({
     dir: join(config.get('data.dir'), 'worker'),
@@ -107,10 +103,44 @@ export async function openJoinedIdentity(
   });
 }
 
+function joinTokenOf(config: Config): string {
+  const token = config.get('worker.join_token');
+  if (token === '' || config.get('worker.tls_cert_file') === '') return token;
+  throw new ZkraftError(
+    'config_invalid',
+    'a worker that joins with a token gets its certificate from the coordinator; unset worker.tls_cert_file or omit the token',
+    { field: 'worker.tls_cert_file' },
+  );
+}
+
 /** Returns 0 if the default port is taken, so that the printed join command also works next to another worker. */
 async function joinedHttpPort(config: Config): Promise<number> {
   const port = config.get('metrics.port');
   return config.sourceOf('metrics.port') === 'default' && !(await isPortFree(port)) ? 0 : port;
+}
+
+/** Throws the error with which `launchWorker` would reject the settings, without opening anything. */
+export function checkWorkerSettings(config: Config): void {
+  const token = joinTokenOf(config);
+  if (token !== '') parseJoinToken(token);
+  const hasJoined =
+    config.get('worker.tls_cert_file') === '' && JoinedIdentity.exists(join(config.get('data.dir'), 'worker'));
+  const isJoined = token !== '' || hasJoined;
+  checkListener(config, isJoined);
+  if (!isJoined) accessLoader(config);
+  checkOptions({
+    id: config.get('worker.id') || 'worker',
+    coordinatorAddresses: config.get('worker.coordinator_address'),
+  });
+}
+
+function checkListener(config: Config, isJoined: boolean): void {
+  checkBindAddress(
+    config.get('worker.http_host'),
+    'worker.http_host',
+    config.get('worker.token') !== '' || isJoined,
+    'set worker.token',
+  );
 }
 
 const memoryBytesOf = (config: Config): number => config.get('worker.memory_mb') * 2 ** 20 || provingMemoryBytes();

@@ -55,6 +55,7 @@ export {
   MERKLE_LEAVES_MAX,
   merkleCircuitDepth,
   merkleCircuitId,
+  merkleInput,
   STANDARD_DEPTHS,
 } from './merkle/index.ts';
 export { type Leaf, LeafFile, type LeafFileOptions, type Leaves } from './merkle/leaves.ts';

@@ -8,7 +8,15 @@ import { randomBytes, randomUUID } from 'node:crypto';
 import { sha256, ZkraftError } from '../common/index.ts';
 import type { Database, Row } from './database.ts';
 import { optional } from './task-rows.ts';
-import { type ApiKeyRow, type ApiKeyStore, type AuditContext, type NewApiKey, SCOPES, type Scope } from './types.ts';
+import {
+  ANONYMOUS_OWNER,
+  type ApiKeyRow,
+  type ApiKeyStore,
+  type AuditContext,
+  type NewApiKey,
+  SCOPES,
+  type Scope,
+} from './types.ts';
 
 const NAME = /^[A-Za-z0-9._-]{1,64}$/;
 /**
@@ -133,6 +141,9 @@ function check({ name, hash, scopes, expiresInMs }: NewApiKey): void {
     throw new ZkraftError('invalid_request', message, { field });
   };
   if (!NAME.test(name)) reject('name', 'a key name must be 1 to 64 letters, digits, dots, underscores or hyphens');
+  if (name === ANONYMOUS_OWNER) {
+    reject('name', `the name ${name} owns everything submitted without authentication; choose another name`);
+  }
   if (hash.length !== 32) reject('hash', `the key hash is ${hash.length} bytes; expected 32`);
   const unknown = scopes.find((scope) => !SCOPES.includes(scope));
   if (unknown !== undefined) reject('scopes', `unknown scope "${unknown}"; valid scopes are ${SCOPES.join(', ')}`);

@@ -496,6 +496,9 @@ export interface StoreHealth {
 export const SCOPES = ['submit', 'read', 'cancel', 'trees', 'leaves', 'circuits', 'webhooks', 'admin'] as const;
 export type Scope = (typeof SCOPES)[number];
 
+/** Owner of everything that is submitted while authentication is disabled. No API key can have this name. */
+export const ANONYMOUS_OWNER = 'anonymous';
+
 /** Metadata of an API key. The key itself and its hash are not included. */
 export interface ApiKeyRow {
   readonly id: string;

@@ -28,15 +28,18 @@ export interface WorkerState {
 
 export interface WorkerHttpOptions {
   readonly logger: Logger;
+  /** Whether the server listens only on loopback. */
+  readonly isLocal: boolean;
   readonly registry: Registry | undefined;
   readonly metricsPath: string | undefined;
   readonly state: () => WorkerState;
 }
 
-export function createWorkerHttp({ logger, registry, metricsPath, state }: WorkerHttpOptions): HttpServer {
+export function createWorkerHttp({ logger, isLocal, registry, metricsPath, state }: WorkerHttpOptions): HttpServer {
   const app = createHttpServer({
     logger,
     service: 'worker',
+    isLocal,
     ...(registry === undefined ? {} : { registry }),
     ...(metricsPath === undefined ? {} : { metricsPath }),
     bodyLimitBytes: 1024,

@@ -4,5 +4,5 @@ export type { Clock } from './clock.ts';
 export type { WorkerState } from './http.ts';
 export { JoinedIdentity, type JoinOptions } from './joined-identity.ts';
 export { WORKER_METRICS } from './metrics.ts';
-export type { WorkerAccess, WorkerOptions } from './options.ts';
+export { checkOptions, type WorkerAccess, type WorkerOptions } from './options.ts';
 export { type CloseOptions, startWorker, type Worker } from './worker.ts';

@@ -120,6 +120,11 @@ export class JoinedIdentity {
     }
   }
 
+  /** Returns whether a worker has joined with this directory. */
+  static exists(dir: string): boolean {
+    return existsSync(join(dir, IDENTITY_FILE));
+  }
+
   private constructor(options: JoinOptions, lock: DirLock, stored: Stored) {
     this.#options = options;
     this.#lock = lock;

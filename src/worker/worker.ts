@@ -2,7 +2,7 @@
 import { hostname } from 'node:os';
 import type { Registry } from 'prom-client';
 import { type HttpServer, type Listening, listenHttp } from '../common/http/index.ts';
-import { diskFailure, fromHex, type Logger, ZkraftError } from '../common/index.ts';
+import { diskFailure, fromHex, isLoopback, type Logger, ZkraftError } from '../common/index.ts';
 import { createRegistry, recordCertificateExpiry } from '../common/metrics/index.ts';
 import { loadCircuit } from '../prover/index.ts';
 import { provingMemoryBytes, readBudget } from './budget.ts';
@@ -230,6 +230,7 @@ class RunningWorker implements Worker {
       options.httpPort === undefined
         ? undefined
         : createWorkerHttp({
+            isLocal: isLoopback(options.httpHost ?? '127.0.0.1'),
             logger,
             registry: options.metrics?.enabled === false ? undefined : registry,
             metricsPath: options.metrics?.path,

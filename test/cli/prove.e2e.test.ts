@@ -189,7 +189,7 @@ describe('zkraft prove --path and --index', () => {
     assert.deepEqual([proved, failed], [2, 0]);
   });
 
-  it('zkraft prove --path accepts the output of zkraft tree path', async () => {
+  it('zkraft prove accepts, with --path or --input, the output of zkraft tree path', async () => {
     const path = await zkraft([
       'tree',
       'path',
@@ -204,6 +204,9 @@ describe('zkraft prove --path and --index', () => {
     const run = await zkraft(files.customArgs('--path', files.file('path.json', path.stdout), '--external-hash', '5'));
     assert.equal(run.code, 0, run.stdout);
     await assertWrittenProof([files.input.root, '5']);
+    const custom = await zkraft(files.proveArgs({ input: files.pathOf('path.json') }));
+    assert.equal(custom.code, 0, custom.stdout);
+    await assertWrittenProof([files.input.root, '0']);
   });
 });
 

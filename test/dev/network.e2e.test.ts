@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { get, type IncomingMessage } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
@@ -156,6 +158,14 @@ describe('zkraft dev', () => {
     };
     assert.equal(health.raft.state, 'Leader');
     assert.equal(health.raft.is_leader, true);
+  });
+
+  it('every service of zkraft dev rejects a Host header that is not a loopback name', async () => {
+    for (const base of ['gateway_url', 'coordinator_url', 'worker_url']) {
+      const request = get(`${network.ready[base]}/health`, { headers: { host: 'evil.example' } });
+      const [response] = (await once(request, 'response')) as [IncomingMessage];
+      assert.equal(response.resume().statusCode, 421, base);
+    }
   });
 
   it('zkraft submit writes proof files that zkraft verify accepts, unless a public signal is altered', async () => {

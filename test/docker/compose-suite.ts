@@ -212,8 +212,9 @@ export function composeSuite(createRuntime: () => ContainerRuntime): void {
   });
 
   it('every running service exports zkraft_build_info and the expiry time of each of its own certificates', async () => {
+    const authorization = `Bearer ${readFileSync(join(runtime.secrets, 'metrics-token'), 'utf8')}`;
     for (const name of running.keys()) {
-      const text = await (await fetch(url(name, '/metrics'))).text();
+      const text = await (await fetch(url(name, '/metrics'), { headers: { authorization } })).text();
       assert.match(text, /^zkraft_build_info/m);
       const uses = [...text.matchAll(/^zkraft_certificate_end_seconds\{use="(\w+)"\} \d{10}$/gm)].map(([, use]) => use);
       const expected = name === 'gateway' ? [] : name.startsWith('worker') ? ['grpc'] : ['grpc', 'raft'];

@@ -219,6 +219,30 @@ describe('rate limit', () => {
   });
 });
 
+describe('requests without an API key', () => {
+  test('without authentication, a page of another origin cannot cancel or submit tasks, but the gateway page can', () =>
+    withGateway({}, async ({ gateway }) => {
+      const { task_id: id } = (await submit(gateway.url, BODY)).json;
+      const cancel = async (origin: string) =>
+        (await fetch(`${gateway.url}/api/v1/tasks/${id}/cancel`, { method: 'POST', headers: { origin } })).status;
+      assert.deepEqual([await cancel('http://evil.example'), await cancel('null')], [403, 403]);
+      assert.equal((await submit(gateway.url, BODY, { origin: 'http://evil.example' })).status, 403);
+      assert.equal(await cancel(gateway.url), 202);
+    }));
+
+  test('with authentication, the metrics require the metrics token, which grants nothing else', () => {
+    const metrics = { enabled: true, path: '/metrics', token: 'metrics-token-0123' };
+    return withGateway({ authentication: KEYS, metrics }, async ({ gateway }) => {
+      const statusOf = async (path: string, headers = {}) => (await fetch(`${gateway.url}${path}`, { headers })).status;
+      const scraper = { authorization: `Bearer ${metrics.token}` };
+      assert.equal(await statusOf('/metrics'), 401);
+      assert.equal(await statusOf('/metrics', alice), 403);
+      assert.equal(await statusOf('/metrics', scraper), 200);
+      assert.equal(await statusOf('/api/v1/tasks', scraper), 401);
+    });
+  });
+});
+
 describe('CORS', () => {
   const origin = 'https://app.example';
   const preflight = (url: string, from: string) =>

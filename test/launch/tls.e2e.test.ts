@@ -175,6 +175,22 @@ describe('TLS', { skip: WITHOUT_OPENSSL }, () => {
       }
     });
 
+    it('a worker without TLS is never ready, and its error names the TLS setting', async () => {
+      const address = ['--worker-coordinator-address', network.ready.coordinator_grpc as string];
+      const limits = ['--worker-register-retries', '1', '--worker-concurrency', '1', '--metrics-port', '0'];
+      const { code, stdout } = await zkraft([
+        'worker',
+        '--json',
+        '--data-dir',
+        join(dir, 'plain'),
+        ...address,
+        ...limits,
+      ]);
+      assert.equal(code, 4, stdout);
+      assert.match(stdout, /"event":"started".*does not use TLS.*worker\.tls_ca_file/s);
+      assert.doesNotMatch(stdout, /"event":"ready"/);
+    });
+
     it('zkraft workers ls succeeds with a client certificate and fails over plaintext', async () => {
       const args = ['workers', 'ls', '--coordinator', network.ready.coordinator_grpc as string, '--json'];
       const tls = {

@@ -2,7 +2,7 @@
 import type { CommandModule } from 'yargs';
 import type { DevNetwork } from '../../dev/network.ts';
 import { parseDepths } from '../inputs.ts';
-import { printConfigFlag, printConfigIfRequested, settingsFlags, settingsOf } from '../options.ts';
+import { printConfig, printConfigFlag, settingsFlags, settingsOf } from '../options.ts';
 import { run, stopped } from '../run.ts';
 
 const SECTIONS = [
@@ -50,7 +50,7 @@ export const dev: CommandModule<object, Args> = {
   handler: (argv) =>
     run(argv.json, async ({ terminal, signal }) => {
       const config = settingsOf(argv as unknown as Record<string, unknown>);
-      if (printConfigIfRequested(argv, config, terminal)) return 0;
+      if (argv['print-config'] === true) return await printConfig('dev', config, terminal);
       const { launchDev } = await import('../../dev/network.ts');
       const { createLogger } = await import('../../common/logging/index.ts');
       const logger = createLogger({

@@ -271,11 +271,11 @@ async function customCircuitJob(argv: Args): Promise<Job> {
   const { zkey, wasm, wtns, 'allow-insecure-key': allowInsecureKey } = argv;
   for (const flag of wtns === undefined ? (['zkey', 'wasm', 'input'] as const) : (['zkey'] as const)) {
     if (argv[flag] !== undefined) continue;
-    const message = `--${flag} is missing; a custom circuit needs --zkey with either --wasm and --input or --wtns`;
+    const message = `--${flag} is missing; a custom circuit needs --zkey with either --wasm and --input or --wtns, and the output of zkraft tree path needs only --path`;
     throw new ZkraftError('usage', message, { field: flag });
   }
   if (allowInsecureKey) process.stderr.write(INSECURE_KEY_WARNING);
-  const { circuitFromFiles } = await import('../../prover/index.ts');
+  const { circuitFromFiles, merkleInput, pathFromJson } = await import('../../prover/index.ts');
   const circuit = await circuitFromFiles({ zkey: zkey as string, wasm, allowInsecureKey });
   if (wtns !== undefined) return { circuit, start: (prover, options) => prover.proveWitness(circuit, wtns, options) };
   const input = await readJson(argv.input as string, 'input');
@@ -284,7 +284,11 @@ async function customCircuitJob(argv: Args): Promise<Job> {
       field: 'input',
     });
   }
-  return { circuit, start: (prover, options) => prover.prove(circuit, input as CircuitInput, options) };
+  // The output of `zkraft tree path` stands for the signals of the Merkle circuit, as exported by `circuits export`.
+  const isPath = ['success', 'leaf_index', 'siblings', 'path_indices'].every((name) => name in input);
+  const path = isPath ? pathFromJson(input) : undefined;
+  const signals = path ? merkleInput({ ...path, externalHash: 0n, path }) : (input as CircuitInput);
+  return { circuit, start: (prover, options) => prover.prove(circuit, signals, options) };
 }
 
 const writeProof = (out: string, result: ProveResult, circuit: CircuitArtifacts): Promise<string> =>

@@ -2,7 +2,8 @@
 export { type ErrorResponse, errorResponse, extendReadTimeout } from './error-response.ts';
 export { type JsonLimits, parseJsonBody } from './json-body.ts';
 export {
-  addProcessRoutes,
+  addLiveRoute,
+  addMetricsRoute,
   createHttpServer,
   type HttpServer,
   type HttpServerOptions,

@@ -23,11 +23,13 @@ import fastify, {
   type FastifySchema,
   LogController,
   type RawServerDefault,
+  type RouteShorthandOptions,
 } from 'fastify';
 import type { Registry } from 'prom-client';
 import type { ErrorCode } from '../error-table.ts';
 import { ZkraftError } from '../errors.ts';
 import type { Logger } from '../logging/index.ts';
+import { isLoopback } from '../network.ts';
 import { VERSION } from '../package.ts';
 import {
   createWriteTimeout,
@@ -90,9 +92,11 @@ export interface HttpServerOptions {
   readonly jsonDepthMax?: number;
   /**
    * Whether to add /livez and the metrics route (default true). If a plugin must be registered before these routes,
-   * pass false and call `addProcessRoutes` afterwards.
+   * pass false and call `addLiveRoute` and `addMetricsRoute` afterwards.
    */
   readonly processRoutes?: boolean;
+  /** Whether to reject requests whose Host header is not a loopback name. */
+  readonly isLocal?: boolean | undefined;
   /** Server certificate. If set, the server accepts only HTTPS. */
   readonly tls?: TlsIdentity;
 }
@@ -157,8 +161,12 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
   addJsonParser(app, limits.jsonDepth);
   addHeaders(app, writeTimeout);
   addRequestChecks(app, closing.signal);
+  if (options.isLocal) checkHostNames(app);
   addRequestLog(app);
-  if (options.processRoutes !== false) addProcessRoutes(app, options);
+  if (options.processRoutes !== false) {
+    addLiveRoute(app, options.service);
+    if (options.registry) addMetricsRoute(app, options.registry, options.metricsPath);
+  }
 
   app.addHook('preClose', async () => {
     closing.abort();
@@ -332,6 +340,21 @@ function addRequestChecks(app: HttpServer, closing: AbortSignal): void {
   app.setNotFoundHandler(reject);
 }
 
+/** Prevents a web page from reaching an unauthenticated loopback server through DNS rebinding. */
+function checkHostNames(app: HttpServer): void {
+  app.addHook('onRequest', async (request) => {
+    // Accept a request without a Host header. Such a request cannot come from a browser, and HTTP/1.0 clients may omit
+    // the header.
+    const name = (request.headers.host || 'localhost').replace(/:\d*$/, '').toLowerCase();
+    if (isLoopback(name) || name.endsWith('.localhost')) return;
+    throw new ZkraftError(
+      'host_not_allowed',
+      'this server listens on loopback without authentication, so it accepts only loopback host names; ' +
+        'use http://127.0.0.1 or, to serve other names on a gateway, set auth.mode to keys',
+    );
+  });
+}
+
 /** Logs one line per response. Omits the query, body and error message, which can contain client input. */
 function addRequestLog(app: HttpServer): void {
   const quiet = new Set(['/livez', '/health', '/ready', '/metrics']);
@@ -350,19 +373,20 @@ function addRequestLog(app: HttpServer): void {
   });
 }
 
-/** Adds `/livez` and, if there is a registry, the metrics route. `schemas` describes these routes for OpenAPI. */
-export function addProcessRoutes(
-  app: HttpServer,
-  { service, registry, metricsPath }: Pick<HttpServerOptions, 'service' | 'registry' | 'metricsPath'>,
-  schemas: { readonly live?: FastifySchema; readonly metrics?: FastifySchema } = {},
-): void {
-  app.get('/livez', { schema: schemas.live ?? {} }, async (_request, reply) =>
+/** Adds `/livez`. `schema` describes the route for OpenAPI. */
+export function addLiveRoute(app: HttpServer, service: string, schema: FastifySchema = {}): void {
+  app.get('/livez', { schema }, async (_request, reply) =>
     reply.send({ status: 'ok', service, version: VERSION, uptime_s: Math.floor(process.uptime()) }),
   );
-  if (!registry) return;
-  app.get(metricsPath ?? '/metrics', { schema: schemas.metrics ?? {} }, async (_request, reply) =>
-    reply.type(registry.contentType).send(await registry.metrics()),
-  );
+}
+
+export function addMetricsRoute(
+  app: HttpServer,
+  registry: Registry,
+  path = '/metrics',
+  options: Pick<RouteShorthandOptions, 'schema' | 'config'> = {},
+): void {
+  app.get(path, options, async (_request, reply) => reply.type(registry.contentType).send(await registry.metrics()));
 }
 
 export interface ListenOptions {

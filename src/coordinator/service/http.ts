@@ -38,6 +38,8 @@ export interface CoordinatorStatus {
 
 export interface StatusHttpOptions {
   readonly store: StoreHealth;
+  /** Whether the server listens only on loopback. */
+  readonly isLocal: boolean;
   /** Metrics to serve at `metricsPath` (default /metrics). If absent, the endpoint is disabled. */
   readonly registry?: Registry;
   readonly metricsPath?: string;
@@ -54,6 +56,7 @@ export function createStatusHttp(options: StatusHttpOptions): HttpServer {
   const app = createHttpServer({
     logger,
     service: 'coordinator',
+    isLocal: options.isLocal,
     bodyLimitBytes: 1_024,
     ...(registry === undefined ? {} : { registry }),
     ...(metricsPath === undefined ? {} : { metricsPath }),

@@ -17,11 +17,11 @@ const TLS_HINT =
 /** Scrapes all targets concurrently, then fetches the leader's worker list. Failures are reported in the result. */
 export async function pollCluster(targets: TopTargets, listWorkers: ListWorkers, signal: AbortSignal): Promise<Round> {
   const at = new Date();
-  const scrapeAll = (urls: readonly string[]) =>
-    Promise.all(urls.map((url) => scrapeProcess(url, targets.metricsPath, signal)));
+  const scrapeAll = (urls: readonly string[], token?: string) =>
+    Promise.all(urls.map((url) => scrapeProcess(url, targets.metricsPath, signal, token)));
   const [coordinators, gateways, workers] = await Promise.all([
     scrapeAll(targets.coordinators),
-    scrapeAll(targets.gateways),
+    scrapeAll(targets.gateways, targets.metricsToken),
     scrapeAll(targets.workers),
   ]);
   const address = leaderAddress(coordinators);

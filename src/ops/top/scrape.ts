@@ -17,9 +17,17 @@ export type Fields = Readonly<Record<string, unknown>>;
 const RESPONSE_TIMEOUT_MS = 3_000;
 const BODY_BYTES_MAX = 8 * 1024 * 1024;
 
-export async function scrapeProcess(url: string, metricsPath: string, signal: AbortSignal): Promise<Scrape> {
+export async function scrapeProcess(
+  url: string,
+  metricsPath: string,
+  signal: AbortSignal,
+  metricsToken = '',
+): Promise<Scrape> {
   const atMs = performance.now();
-  const [health, metrics] = await Promise.all([get(`${url}/health`, signal), get(`${url}${metricsPath}`, signal)]);
+  const [health, metrics] = await Promise.all([
+    get(`${url}/health`, signal),
+    get(`${url}${metricsPath}`, signal, metricsToken),
+  ]);
   return {
     url,
     health: health === undefined ? 'unavailable' : health.ok ? 'ok' : 'unhealthy',
@@ -32,9 +40,13 @@ export async function scrapeProcess(url: string, metricsPath: string, signal: Ab
 async function get(
   url: string,
   signal: AbortSignal,
+  token = '',
 ): Promise<{ readonly ok: boolean; readonly text: string } | undefined> {
   try {
-    const response = await fetch(url, { signal: AbortSignal.any([signal, AbortSignal.timeout(RESPONSE_TIMEOUT_MS)]) });
+    const response = await fetch(url, {
+      headers: token === '' ? {} : { authorization: `Bearer ${token}` },
+      signal: AbortSignal.any([signal, AbortSignal.timeout(RESPONSE_TIMEOUT_MS)]),
+    });
     let text = '';
     const decoder = new TextDecoder();
     for await (const chunk of response.body ?? []) {

@@ -13,6 +13,8 @@ export interface TopTargets {
   readonly gateways: readonly string[];
   readonly workers: readonly string[];
   readonly metricsPath: string;
+  /** Bearer token for the gateways' metrics. */
+  readonly metricsToken?: string;
   /** Token for the leader's admin service. */
   readonly adminToken: string;
   readonly credentials: ChannelCredentials | undefined;
@@ -41,7 +43,11 @@ export function topTargets(flags: TargetFlags, config: Config): TopTargets {
       field: 'dir',
     });
   }
-  const common = { metricsPath: config.get('metrics.path'), adminToken: config.get('coordinator.admin_token') };
+  const common = {
+    metricsPath: config.get('metrics.path'),
+    metricsToken: config.get('metrics.token'),
+    adminToken: config.get('coordinator.admin_token'),
+  };
   if (flags.dir !== undefined) return { ...common, ...clusterTargets(flags.dir) };
   const credentials = coordinatorCredentials(config);
   if (addresses.length > 0) {

@@ -4,5 +4,5 @@ export { type OperatorChannel, operatorChannel } from './dial.ts';
 export { PROTOCOL_VERSION } from './handshake.ts';
 export type { DropReason, TransportObserver } from './options.ts';
 export { TRANSPORT_LIMITS, type TransportLimits } from './options.ts';
-export type { TransportSecurity } from './security.ts';
+export { checkSecurity, type TransportSecurity } from './security.ts';
 export { type GrpcTransportOptions, grpcTransport } from './transport.ts';

@@ -1,0 +1,28 @@
+/**
+ * Validates the settings of a command for `--print-config`. The checks are those of start-up, except for the ones that
+ * need a port, a directory or the database.
+ */
+import type { Config } from '../config/index.ts';
+import { clientConfig, noMasterKey } from '../store/index.ts';
+import { checkCoordinatorSettings } from './coordinator.ts';
+import { databaseOptions } from './database.ts';
+import { masterKeysOf } from './encryption.ts';
+import { checkGatewaySettings } from './gateway.ts';
+import { s3OptionsOf } from './s3.ts';
+import { checkWorkerSettings } from './worker.ts';
+
+export type ServiceCommand = 'gateway' | 'coordinator' | 'worker' | 'dev';
+
+/** Throws the error with which `zkraft COMMAND` would reject the settings. */
+export function checkSettings(command: ServiceCommand, config: Config): void {
+  if (command !== 'worker') s3OptionsOf(config);
+  if (command === 'dev') {
+    checkCoordinatorSettings(config, { dir: '', raftPort: 0 });
+  } else if (command !== 'worker') {
+    clientConfig(databaseOptions(config));
+    if (masterKeysOf(config).length === 0 && command === 'gateway') throw noMasterKey();
+  }
+  if (command === 'coordinator') checkCoordinatorSettings(config);
+  if (command === 'gateway' || command === 'dev') checkGatewaySettings(config);
+  if (command === 'worker' || command === 'dev') checkWorkerSettings(config);
+}

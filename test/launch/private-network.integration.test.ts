@@ -1,0 +1,160 @@
+/** Tests a cluster whose nodes share one YAML file and differ only in a few environment variables, as in Compose. */
+import assert from 'node:assert/strict';
+import dns from 'node:dns';
+import { rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, describe, it } from 'node:test';
+import { freePort } from '../../src/common/index.ts';
+import { silentLogger } from '../../src/common/logging/index.ts';
+import { type Config, loadConfig } from '../../src/config/index.ts';
+import { writeCa, writeCertificate } from '../../src/dev/certs/index.ts';
+import { raftStates } from '../../src/dev/cluster/control.ts';
+import { checkSettings, type ServiceCommand } from '../../src/launch/check-settings.ts';
+import { launchCoordinator } from '../../src/launch/coordinator.ts';
+import { ServiceGroup } from '../../src/launch/lifecycle.ts';
+import { openStore } from '../../src/store/index.ts';
+import { eventually } from '../raft/node/cluster-fixture.ts';
+import { zkraft } from '../support/cli.ts';
+import { ENCRYPTION_KEY, encryptionKeys } from '../support/encryption.ts';
+import { memoryDirectory } from '../support/memory-directory.ts';
+import { startTestPostgres } from '../support/postgres.ts';
+import { fakeProver, startTestWorker } from '../support/worker-fixtures.ts';
+
+const dir = memoryDirectory('zkraft-private-network-');
+after(() => rmSync(dir, { recursive: true, force: true }));
+
+const NODES = [1, 2, 3];
+const OPT_IN = { COORDINATOR_PRIVATE_NETWORK: 'true' };
+
+function sharedFile(raftPorts = [7000, 7000, 7000], more = ''): string {
+  const peers = NODES.map((n) => `      - { id: coordinator-${n}, address: "coordinator-${n}:${raftPorts[n - 1]}" }`);
+  const path = join(dir, 'coordinator.yaml');
+  writeFileSync(
+    path,
+    `coordinator:
+  id: coordinator-1
+  grpc_port: 9090
+  http_port: 8090
+  raft:
+    node_id: coordinator-1
+    raft_port: 7000
+    raft_dir: /var/lib/zkp/raft
+    bootstrap: true
+    peers:
+${peers.join('\n')}
+    heartbeat_timeout: 1s
+    election_timeout: 1s
+    commit_timeout: 50ms
+    max_append_entries: 64
+    snapshot_interval: 120s
+    snapshot_threshold: 8192
+database: { host: postgres, port: 5432, database: zkp_network, user: zkp_user, password: zkp_password }
+${more}`,
+  );
+  return path;
+}
+
+const environmentOf = (n: number) => ({
+  COORDINATOR_ID: `coordinator-${n}`,
+  RAFT_NODE_ID: `coordinator-${n}`,
+  RAFT_PORT: '7000',
+  RAFT_BOOTSTRAP: String(n === 1),
+  GRPC_PORT: '9090',
+  HTTP_PORT: '8090',
+  DATABASE_HOST: 'postgres',
+});
+
+const addressesOf = (config: Config) => [
+  config.get('coordinator.raft.raft_host'),
+  config.get('coordinator.grpc_host'),
+  config.get('coordinator.http_host'),
+  config.get('coordinator.advertise_address'),
+];
+
+describe('coordinators that share a settings file', () => {
+  it('with coordinator.private_network, a node listens on all interfaces and advertises its peer name', () => {
+    const config = loadConfig({ file: sharedFile(), env: { ...environmentOf(2), ...OPT_IN } });
+    checkSettings('coordinator', config);
+    assert.deepEqual(addressesOf(config), ['0.0.0.0', '0.0.0.0', '0.0.0.0', 'coordinator-2:9090']);
+  });
+
+  it('a top-level raft section enables TLS, which opens only the Raft port', async () => {
+    const options = { dir, force: false, now: new Date(), days: 1 };
+    await writeCa('test CA', options);
+    const { certFile, keyFile } = await writeCertificate('coordinator-2', ['coordinator-2'], options);
+    const tls = `raft: { tls_enabled: true, cert_file: ${certFile}, key_file: ${keyFile}, ca_file: ${join(dir, 'ca.crt')} }`;
+    const configOf = (n: number, more: string) =>
+      loadConfig({ file: sharedFile(undefined, more), env: environmentOf(n) });
+    checkSettings('coordinator', configOf(2, tls));
+    assert.deepEqual(addressesOf(configOf(2, tls)), ['0.0.0.0', '127.0.0.1', '127.0.0.1', '']);
+    assert.throws(() => checkSettings('coordinator', configOf(3, tls)), { field: 'coordinator.raft.cert_file' });
+    assert.throws(() => configOf(2, 'raft: { bootstrap: false }'), /coordinator.raft.bootstrap is set twice/);
+  });
+
+  it('three nodes form a plaintext cluster, and a worker that knows only the first node outlives that node', async (t) => {
+    t.mock.method(dns.promises, 'lookup', async () => [{ address: '127.0.0.1', family: 4 }]);
+    const group = new ServiceGroup(silentLogger);
+    t.after(() => group.close());
+    const postgres = await startTestPostgres();
+    group.addClosable('postgres', () => postgres.stop());
+    const store = await openStore({ encryptionKeys, connectionString: await postgres.createDatabase() });
+    group.addClosable('store', () => store.close());
+    const [raftPorts, grpcPorts] = [await Promise.all(NODES.map(freePort)), await Promise.all(NODES.map(freePort))];
+    const file = sharedFile(raftPorts);
+    const nodes = await Promise.all(
+      NODES.map(async (n) => {
+        // The nodes share one host here, so they need their own ports and directories.
+        const own = { RAFT_PORT: `${raftPorts[n - 1]}`, GRPC_PORT: `${grpcPorts[n - 1]}`, HTTP_PORT: '0' };
+        const env = { ...environmentOf(n), ...OPT_IN, ...own, RAFT_DIR: join(dir, `raft-${n}`) };
+        const flags = {
+          'coordinator-advertise-address': loadConfig({ file, env }).get('coordinator.advertise_address'),
+          ...Object.fromEntries(['raft-raft', 'grpc', 'http'].map((port) => [`coordinator-${port}-host`, '127.0.0.1'])),
+          'coordinator-heartbeat-interval': '200ms',
+        };
+        const dependencies = { store, verifier: fakeProver(), logger: silentLogger };
+        return group.add(await launchCoordinator(loadConfig({ file, env, flags }), dependencies));
+      }),
+    );
+    const states = () => raftStates(nodes.map(({ addresses }) => addresses.http as string));
+    await eventually(async () => String((await states()).sort()) === 'Follower,Follower,Leader');
+    const worker = await startTestWorker({ coordinatorAddresses: [`coordinator-1:${grpcPorts[0]}`], flushMs: 0 });
+    group.addClosable('worker', () => worker.abort());
+    await worker.ready;
+    await nodes[0]?.close();
+    await eventually(() => /^coordinator-[23]:/.test(worker.state().coordinator ?? ''));
+  });
+});
+
+describe('--print-config', () => {
+  it('--print-config rejects plaintext between named peers as start-up does, and the error names the opt-in', async () => {
+    const args = ['coordinator', '--config', sharedFile(), '--json'];
+    const { code, stdout } = await zkraft([...args, '--print-config']);
+    assert.equal(code, 2, stdout);
+    assert.match(stdout, /mutual TLS is required.*coordinator\.private_network/);
+  });
+
+  const invalid: readonly [ServiceCommand, Record<string, string>, string][] = [
+    ['coordinator', { COORDINATOR_GRPC_HOST: '0.0.0.0' }, 'coordinator.grpc_host'],
+    ['coordinator', { COORDINATOR_ADMIN_TOKEN: 'short' }, 'coordinator.admin_token'],
+    ['coordinator', { COORDINATOR_TLS_CERT_FILE: '/missing' }, 'coordinator.tls_key_file'],
+    ['coordinator', { COORDINATOR_RAFT_COMMIT_TIMEOUT: '2m' }, 'coordinator.raft.commit_timeout'],
+    ['coordinator', { DATABASE_URL: 'mysql://host' }, 'database.url'],
+    ['coordinator', { S3_ENDPOINT: 'http://s3' }, 's3.bucket'],
+    ['gateway', { ENCRYPTION_KEY: 'abc' }, 'encryption.key'],
+    ['gateway', { SERVER_HOST: '0.0.0.0' }, 'server.host'],
+    ['gateway', { SERVER_TRUST_PROXY: 'proxy' }, 'server.trust_proxy'],
+    ['gateway', { RATE_LIMIT_WHITELIST: 'office' }, 'rate_limit.whitelist'],
+    ['gateway', { AUTH_MODE: 'keys', AUTH_KEYS: `anonymous:${'a'.repeat(64)}` }, 'auth.keys'],
+    ['worker', { WORKER_ID: 'a b' }, 'worker.id'],
+    ['worker', { COORDINATOR_ADDRESS: 'no-port' }, 'worker.coordinator_address'],
+    ['worker', { WORKER_TLS_CA_FILE: '/missing' }, 'worker.tls_ca_file'],
+    ['dev', { WORKER_HTTP_HOST: '0.0.0.0' }, 'worker.http_host'],
+  ];
+  it('checkSettings accepts the defaults, and names the setting that would stop start-up', () => {
+    for (const [command, env, field] of invalid) {
+      checkSettings(command, loadConfig({ env: { ENCRYPTION_KEY } }));
+      assert.throws(() => checkSettings(command, loadConfig({ env: { ENCRYPTION_KEY, ...env } })), { field }, field);
+    }
+    assert.throws(() => checkSettings('gateway', loadConfig()), { code: 'encryption_key_missing' });
+  });
+});
