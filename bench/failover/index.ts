@@ -119,7 +119,7 @@ export function failoverReportLines({
     `Time from the leader's fault to the next proof; ${runs} faults of each kind; election timeout: ${duration(election_timeout_ms)}`,
     '',
     ...table([
-      ['fault', 'fastest', 'median', 'slowest', 'median in election timeouts'],
+      ['fault', 'fastest', 'median', 'slowest', 'in timeouts'],
       ...FAULTS.map((fault) => {
         const { min, median, max } = recovery_ms[fault];
         return [fault, duration(min), duration(median), duration(max), (median / election_timeout_ms).toFixed(2)];

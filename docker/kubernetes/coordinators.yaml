@@ -145,7 +145,10 @@ spec:
         - name: encryption
           secret: { secretName: encryption, defaultMode: 0440 }
         - name: tokens
-          secret: { secretName: tokens, defaultMode: 0440 }
+          secret:
+            secretName: tokens
+            defaultMode: 0440
+            items: [{ key: worker-token, path: worker-token }, { key: admin-token, path: admin-token }]
         - name: raft-certs
           secret: { secretName: raft-certs, defaultMode: 0440 }
         - name: grpc-certs

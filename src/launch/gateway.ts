@@ -110,7 +110,8 @@ export function checkGatewaySettings(config: Config): void {
   checkBind(config.get('server.host'), config.get('auth.mode'));
   // Fastify validates the proxy addresses. A server that never listens needs no closing.
   createHttpServer({ logger: silentLogger, service: 'gateway', trustProxy: config.get('server.trust_proxy') });
-  addressMatcher(config.get('rate_limit.whitelist'), 'rate_limit.whitelist');
+  for (const key of ['rate_limit.whitelist', 'webhooks.allowed_private_addresses'] as const)
+    addressMatcher(config.get(key), key);
 }
 
 /** SHA-256 of the empty string, which `printf %s "$API_KEY" | sha256sum` prints if API_KEY is unset. */
