@@ -122,6 +122,21 @@ export class BenchDatabase {
     };
   }
 
+  /** Counts the owners that have pending tasks. */
+  async backloggedOwners(): Promise<number> {
+    const { rowCount } = await this.#client.query(`SELECT DISTINCT owner FROM tasks WHERE status = 'pending'`);
+    return rowCount ?? 0;
+  }
+
+  /** Returns the time for which each assignment occupied a slot, in Unix milliseconds. A running one ends now. */
+  async chunks(): Promise<{ owner: string; startedMs: number; endedMs: number }[]> {
+    const { rows } = await this.#client.query<{ owner: string; started: Date; ended: Date }>(
+      `SELECT owner, min(at) AS started, max(coalesce(completed_at, now())) AS ended
+       FROM task_events JOIN tasks ON tasks.id = task_id WHERE kind = 'assigned' GROUP BY owner, log_index`,
+    );
+    return rows.map(({ owner, started, ended }) => ({ owner, startedMs: started.getTime(), endedMs: ended.getTime() }));
+  }
+
   /** Inserts backdated copies of a completed task, with their events, to simulate a large history. */
   async addHistory(rows: number, signal: AbortSignal): Promise<void> {
     for (let done = 0; done < rows; done += HISTORY_BATCH_ROWS) {

@@ -23,6 +23,7 @@ const PORTS = { first: 21_000, last: 30_000, block: 60 } as const;
 
 export async function launchBenchCluster(
   options: Pick<ClusterOptions, 'dir' | 'workers' | 'workerConcurrency' | 'depths' | 'main' | 'signal' | 'onProgress'>,
+  requiresKeys = false,
 ): Promise<BenchCluster> {
   const first = await freePortBlock(PORTS.first, PORTS.last, PORTS.block);
   if (first === undefined) {
@@ -37,7 +38,7 @@ export async function launchBenchCluster(
     ports: { gateway: first, grpc: first + 10, http: first + 20, raft: first + 30, worker: first + 40 },
     raftTimeout: `${RAFT_TIMEOUT_MS}ms`,
     // Disable rate limiting, because all requests come from one IP address and would exceed the per-client limit.
-    settings: { gateway: { rate_limit: { enabled: false } } },
+    settings: { gateway: { rate_limit: { enabled: false }, ...(requiresKeys && { auth: { mode: 'keys' } }) } },
     logger: createLogger({ level: 'warn', format: 'console', output: 'stderr' }),
   });
   return { ...cluster, coordinators: Array.from({ length: COORDINATORS }, (_, i) => `127.0.0.1:${first + 10 + i}`) };
@@ -45,7 +46,7 @@ export async function launchBenchCluster(
 
 /** Runs `body` on a temporary cluster with one worker that generates real proofs, and then removes the cluster. */
 export async function withProvingCluster<Result>(
-  { threads, depths }: { readonly threads: number; readonly depths: readonly number[] },
+  { threads, depths, requiresKeys }: { threads: number; depths: readonly number[]; requiresKeys?: boolean },
   context: Pick<ClusterOptions, 'main' | 'signal'> & Partial<Pick<ClusterOptions, 'onProgress'>>,
   body: (cluster: BenchCluster, database: BenchDatabase) => Promise<Result>,
 ): Promise<Result> {
@@ -54,15 +55,18 @@ export async function withProvingCluster<Result>(
   let cluster: BenchCluster | undefined;
   let database: BenchDatabase | undefined;
   try {
-    cluster = await launchBenchCluster({
-      dir,
-      workers: 1,
-      workerConcurrency: threads,
-      depths,
-      main,
-      signal,
-      onProgress: (_, stage) => context.onProgress?.(0, stage),
-    });
+    cluster = await launchBenchCluster(
+      {
+        dir,
+        workers: 1,
+        workerConcurrency: threads,
+        depths,
+        main,
+        signal,
+        onProgress: (_, stage) => context.onProgress?.(0, stage),
+      },
+      requiresKeys,
+    );
     database = await BenchDatabase.open(cluster.databaseUrl);
     return await body(cluster, database);
   } catch (error) {

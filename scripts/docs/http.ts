@@ -48,6 +48,7 @@ async function openApi(): Promise<{ paths: Record<string, Record<string, Operati
     trees: absent,
     uploads: absent,
     notifications: absent,
+    owners: absent,
     hasher: absent,
     authentication: { mode: 'none' },
     logger: silentLogger,

@@ -15,6 +15,7 @@ import { gpu } from './commands/gpu.ts';
 import { info } from './commands/info.ts';
 import { keys } from './commands/keys.ts';
 import { migrate } from './commands/migrate.ts';
+import { owners, usage } from './commands/owners.ts';
 import { prove } from './commands/prove.ts';
 import { raft } from './commands/raft.ts';
 import { restore } from './commands/restore.ts';
@@ -41,6 +42,8 @@ const COMMANDS = [
   worker,
   migrate,
   keys,
+  owners,
+  usage,
   encryption,
   setup,
   prove,

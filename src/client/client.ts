@@ -10,6 +10,7 @@ import { backoffMs, formatDurationMs, ZkraftError } from '../common/core.ts';
 import { createCircuitClient } from './circuits.ts';
 import { createMonitoringClient } from './monitoring.ts';
 import { createNotificationClient } from './notifications.ts';
+import { createOwnerClient } from './owners.ts';
 import { callOptions, cancelled, pause, Transport, timeoutSignal, withQuery } from './transport.ts';
 import { createTreeClient } from './trees.ts';
 import type {
@@ -206,6 +207,7 @@ export function createClientWith(options: ClientOptions, files: FileAccess): Cli
     ...createCircuitClient(transport, files),
     ...createMonitoringClient(transport),
     ...createNotificationClient(transport),
+    ...createOwnerClient(transport),
     submitMerkleTask: submitMerkle,
     submitMerkleBatch: submitMerkle,
     submitProof: async (request, call) =>

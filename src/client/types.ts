@@ -934,8 +934,75 @@ export interface TreeClient {
   lookupLeaf(tree: string, leaf: FieldElement, options?: CallOptions): Promise<TreePath>;
 }
 
+/** A period of UTC days, each in the form YYYY-MM-DD. Both ends are included. */
+export interface UsageOptions extends CallOptions {
+  /** Default: the first day of the month of `to`. */
+  readonly from?: string | undefined;
+  /** Default: today. */
+  readonly to?: string | undefined;
+}
+
+export interface UsageTotals {
+  /** Number of accepted proofs. Each item of a batch counts. */
+  readonly proofs: number;
+  /** Number of failed tasks. */
+  readonly failed: number;
+  /** Time for which the accepted proofs occupied worker slots. */
+  readonly provingSeconds: number;
+}
+
+/** The operator's settings for an owner. A limit of null means that the gateway's default applies. */
+export interface OwnerSettings {
+  readonly owner: string;
+  /** From 1 to 1,000. Owners with pending tasks share proving time in proportion to their weights. */
+  readonly weight: number;
+  readonly pendingProofsMax: number | null;
+  /** Limit on the proofs accepted in one UTC day plus the unfinished tasks. */
+  readonly dailyProofsMax: number | null;
+  /** The gateway's JSON. */
+  readonly raw: Readonly<Record<string, unknown>>;
+}
+
+/** An owner's settings, its totals for a period, and its current storage. */
+export interface OwnerUsage extends OwnerSettings, UsageTotals {
+  /** Size of the stored trees, with their retained versions. */
+  readonly treeBytes: number;
+  /** Size of the uploads and circuit files. */
+  readonly fileBytes: number;
+}
+
+/** The caller's usage. The limits are those in effect, and a `dailyProofsMax` of null means no limit. */
+export interface Usage extends OwnerUsage {
+  readonly from: string;
+  readonly to: string;
+  /** The days on which a task completed or failed, oldest first. */
+  readonly days: readonly (UsageTotals & { readonly day: string })[];
+}
+
+export interface OwnerPage {
+  readonly from: string;
+  readonly to: string;
+  readonly owners: readonly OwnerUsage[];
+  /** The `cursor` of the next page. Absent on the last page. */
+  readonly nextCursor?: string;
+}
+
+/** The methods for usage, weights and quotas. A malformed day or setting is rejected with `invalid_request`. */
+export interface OwnerClient {
+  /** Returns the caller's usage. Tasks still count after they are deleted. */
+  usage(options?: UsageOptions): Promise<Usage>;
+  /** Lists one page of all owners by name, with `limit` from 1 to 100 (default 20). Requires the `admin` scope. */
+  owners(options?: UsageOptions & { readonly limit?: number; readonly cursor?: string }): Promise<OwnerPage>;
+  /** Changes the given settings of an owner, and returns all of its settings. Requires the `admin` scope. */
+  updateOwner(
+    owner: string,
+    changes: { readonly [Name in 'weight' | 'pendingProofsMax' | 'dailyProofsMax']?: OwnerSettings[Name] | undefined },
+    options?: CallOptions,
+  ): Promise<OwnerSettings>;
+}
+
 /** A gateway client. Every method reports failure with a `ZkraftError`. */
-export interface Client extends TreeClient, CircuitClient, MonitoringClient, NotificationClient {
+export interface Client extends TreeClient, CircuitClient, MonitoringClient, NotificationClient, OwnerClient {
   /**
    * Submits a task to prove membership of one leaf. An identical request returns the existing task, unless `fresh` is
    * set or that task failed or was cancelled.

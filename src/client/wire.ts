@@ -15,6 +15,9 @@ import type {
   Groth16Proof,
   MerkleBatchRequest,
   MerkleTaskRequest,
+  OwnerPage,
+  OwnerSettings,
+  OwnerUsage,
   ProofRequest,
   Registration,
   Submission,
@@ -31,6 +34,8 @@ import type {
   TreeVersionPage,
   TrustedSetup,
   Webhook,
+  Usage,
+  UsageTotals,
 } from './types.ts';
 
 type Json = Readonly<Record<string, unknown>>;
@@ -432,6 +437,41 @@ export function readRegistration(body: Json): Registration {
     raw: body,
   };
 }
+
+export const readOwnerSettings = (body: Json): OwnerSettings => ({
+  owner: text(body, 'owner'),
+  weight: number(body, 'weight'),
+  pendingProofsMax: optionalNumber(body, 'pending_proofs_max') ?? null,
+  dailyProofsMax: optionalNumber(body, 'daily_proofs_max') ?? null,
+  raw: body,
+});
+
+const readTotals = (body: Json): UsageTotals => ({
+  proofs: number(body, 'proofs'),
+  failed: number(body, 'failed'),
+  provingSeconds: number(body, 'proving_seconds'),
+});
+
+const readOwnerUsage = (body: Json): OwnerUsage => ({
+  ...readOwnerSettings(body),
+  ...readTotals(body),
+  treeBytes: number(body, 'tree_bytes'),
+  fileBytes: number(body, 'file_bytes'),
+});
+
+export const readUsage = (body: Json): Usage => ({
+  ...readOwnerUsage(body),
+  from: text(body, 'from'),
+  to: text(body, 'to'),
+  days: list(body, 'days').map((totals) => ({ day: text(totals, 'day'), ...readTotals(totals) })),
+});
+
+export const readOwners = (body: Json): OwnerPage => ({
+  from: text(body, 'from'),
+  to: text(body, 'to'),
+  owners: list(body, 'owners').map(readOwnerUsage),
+  ...defined({ nextCursor: optionalText(body, 'next_cursor') }),
+});
 
 export const readUpload = (body: Json) => ({
   uploadId: text(body, 'upload_id'),

@@ -279,7 +279,14 @@ export const ERROR_TABLE = {
     'RESOURCE_EXHAUSTED',
     true,
     4,
-    'The submission would exceed the limit on pending tasks per owner (server.pending_tasks_max). Retry later.',
+    "The submission would exceed the owner's limit on pending proofs (server.pending_tasks_max, or zkraft owners set). Retry later.",
+  ),
+  proof_quota_exceeded: row(
+    429,
+    'RESOURCE_EXHAUSTED',
+    false,
+    4,
+    "The submission would exceed the owner's limit on proofs per day (server.daily_proofs_max, or zkraft owners set). Retry after midnight UTC.",
   ),
   unauthenticated: row(
     401,

@@ -136,7 +136,7 @@ export const SETTINGS = {
   'coordinator.cleanup_interval': setting(
     duration,
     '1m',
-    'Interval at which the leader reconciles the task statuses in the database with the Raft state and recounts the pending tasks. This interval does not affect how soon leases expire.',
+    'Interval at which the leader reconciles the task statuses in the database with the Raft state. This interval does not affect how soon leases expire.',
   ),
   'coordinator.task_timeout': setting(
     duration,
@@ -345,7 +345,12 @@ export const SETTINGS = {
   'server.pending_tasks_max': setting(
     count(1_000, 100_000_000),
     1_000_000,
-    'Maximum number of pending tasks per owner (API key name). Further submissions are rejected with backlog_full.',
+    'Maximum number of pending proofs per owner (API key name); each item of a batch counts. Further submissions are rejected with backlog_full. zkraft owners set overrides the limit for one owner.',
+  ),
+  'server.daily_proofs_max': setting(
+    count(0, 1_000_000_000),
+    0,
+    'Maximum number of proofs per owner and UTC day, including unfinished tasks; 0 means no limit. Further submissions are rejected with proof_quota_exceeded. zkraft owners set overrides the limit for one owner.',
   ),
   'server.task_input_bytes_max': setting(
     count(1024, 2_000_000),
@@ -357,10 +362,15 @@ export const SETTINGS = {
     '24h',
     'Time after a task ends at which a gateway erases its private input (the Merkle path or the input signals). The proof remains available, but the task can no longer be resubmitted.',
   ),
+  'server.task_retention': setting(
+    duration,
+    '720h',
+    'Time after a task or batch ends at which a gateway deletes it with its proofs, event history, idempotency keys and audit rows; 0s keeps tasks indefinitely. Usage totals are not affected.',
+  ),
   'server.maintenance_interval': setting(
     duration,
     '10s',
-    'Interval at which a gateway removes expired task inputs, unused circuit files, expired tree versions and the remaining rows of deleted trees (at least 100ms).',
+    'Interval at which a gateway removes expired tasks and task inputs, unused circuit files, expired tree versions and the remaining rows of deleted trees (at least 100ms).',
   ),
   'server.trust_proxy': setting(
     list(),

@@ -349,6 +349,8 @@ class CoordinatorNode implements Coordinator {
       catalog: this.#catalog,
       leases,
       fleet,
+      speeds: leader.speeds,
+      suspender: leader.suspender,
       metrics: this.#metrics,
       logger: this.#logger,
       now,

@@ -6,7 +6,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isErrorCode, type Logger, ZkraftError } from '../common/index.ts';
-import type { SchedulingStore } from '../store/types.ts';
+import type { ScheduledVersion, SchedulingStore } from '../store/types.ts';
 import { TASK_KINDS } from '../tasks/index.ts';
 import type { CircuitCatalog } from './circuits.ts';
 import type { CoordinatorMetrics, LeaderGauges } from './metrics.ts';
@@ -27,8 +27,9 @@ import {
   Scheduler,
   type SchedulingPolicy,
   WorkerSpeeds,
+  workersWanted,
 } from './scheduler/index.ts';
-import type { TaskStreams } from './service/index.ts';
+import { CircuitSuspender, mayBeCircuitCrash, type TaskStreams } from './service/index.ts';
 import {
   claimsUnprovable,
   type LeaseRef,
@@ -55,6 +56,8 @@ export interface LeaderOptions {
 }
 
 const DATABASE_GRACE_MS = 800;
+/** Interval for counting pending tasks, unless `cleanupIntervalMs` is shorter. Kubernetes scales at this interval. */
+const QUEUE_COUNT_MS = 15_000;
 
 export class Leader {
   readonly heartbeats: HeartbeatTable;
@@ -63,6 +66,8 @@ export class Leader {
   readonly scheduler: Scheduler;
   readonly fleet: Fleet;
   readonly policy: SchedulingPolicy;
+  readonly speeds = new WorkerSpeeds();
+  readonly suspender: CircuitSuspender;
   readonly #cancellations: Cancellations;
   readonly #database: DatabaseOwnership;
   readonly #monitor: LivenessMonitor;
@@ -71,11 +76,12 @@ export class Leader {
   readonly #evicted = new EvictedTasks();
   /** IDs of the tasks to retry as soon as the database shows them as pending. */
   readonly #immediateRetries = new Set<string>();
-  readonly #speeds = new WorkerSpeeds();
   readonly #subscriptions: (() => void)[] = [];
   readonly #timers: NodeJS.Timeout[] = [];
   #closed = false;
   #queueDepth = 0;
+  /** Estimated proving time of the pending tasks. */
+  #queuedMs = 0;
   #isRaising = false;
   #isPublishing = false;
   /** The JSON of the last value that `#publishCapacity` wrote. */
@@ -84,6 +90,7 @@ export class Leader {
   constructor(options: LeaderOptions) {
     const { replica, store, streams, catalog, limits, metrics, logger, now, epochNow } = options;
     this.#options = options;
+    this.suspender = new CircuitSuspender(catalog, logger);
     this.heartbeats = new HeartbeatTable(limits.heartbeatTimeoutMs);
     const deadlines = { staleMs: limits.staleTaskTimeoutMs, timeoutMs: limits.taskTimeoutMs };
     this.leases = new LeaseTable({
@@ -141,7 +148,7 @@ export class Leader {
       catalog,
       fleet: this.fleet,
       evicted: this.#evicted,
-      speeds: this.#speeds,
+      speeds: this.speeds,
       retry: limits.retry,
       pollIntervalMs: limits.pollIntervalMs,
       outboxMax: limits.outboxMax,
@@ -171,7 +178,7 @@ export class Leader {
       catalog,
       heartbeats: this.heartbeats,
       policy: this.policy,
-      speeds: this.#speeds,
+      speeds: this.speeds,
       ownsDatabase,
       logger,
       now,
@@ -213,13 +220,19 @@ export class Leader {
     // Stop if `close` was called while the database was being claimed. Otherwise nothing would release the timers and
     // subscriptions created below.
     if (this.#closed) return;
-    this.#subscriptions.push(store.onInserted(() => this.scheduler.wake()));
+    this.#subscriptions.push(
+      store.onInserted((owners) => {
+        if (owners === undefined) this.scheduler.rescan();
+        for (const owner of owners ?? []) this.scheduler.inserted(owner);
+      }),
+    );
     this.#subscriptions.push(store.onCancelRequested(() => this.#cancellations.wake()));
     this.scheduler.start();
     this.#cancellations.start();
     this.#status.start();
     this.#every(this.#monitor.intervalMs, () => this.#tick());
     this.#every(limits.cleanupIntervalMs, () => void this.#cleanUp());
+    this.#every(Math.min(QUEUE_COUNT_MS, limits.cleanupIntervalMs), () => void this.#countQueue());
     void this.#countQueue();
   }
 
@@ -249,7 +262,7 @@ export class Leader {
     const { state } = this.#options.replica;
     const slots = [...state.workers.values()].reduce((sum, worker) => sum + worker.slots, 0);
     const slotsPerWorker = state.workers.size === 0 ? 1 : slots / state.workers.size;
-    return this.#speeds.workersWanted(this.#queueDepth, slotsUsed(state), slotsPerWorker);
+    return workersWanted(this.#queuedMs, slotsUsed(state), slotsPerWorker);
   }
 
   #every(ms: number, callback: () => void): void {
@@ -267,7 +280,7 @@ export class Leader {
       // While the disk is full, the Raft log cannot commit workers' reports or lease expiries, so restart the heartbeat
       // and lease timeouts instead of enforcing them.
       this.#monitor.resetDeadlines();
-      this.#speeds.discardRunning();
+      this.speeds.discardRunning();
     } else {
       void this.#raiseVersion();
       void this.#publishCapacity();
@@ -277,6 +290,8 @@ export class Leader {
 
   #onEvent(event: StateEvent): void {
     const { replica, streams, metrics, logger, now } = this.#options;
+    if ('workerId' in event) this.fleet.touch(event.workerId);
+    else if ('lease' in event) this.fleet.touch(event.lease.workerId);
     switch (event.kind) {
       case 'worker_added':
         this.heartbeats.seen(event.workerId, now());
@@ -303,8 +318,8 @@ export class Leader {
       case 'worker_removed': {
         this.heartbeats.forget(event.workerId);
         this.fleet.forget(event.workerId);
-        this.#speeds.forget(event.workerId);
         this.#status.forget(event.workerId);
+        this.speeds.forget(event.workerId);
         logger.warn({ worker_id: event.workerId, reason: event.reason }, 'worker removed');
         const removed = new ZkraftError(
           'unknown_worker',
@@ -328,19 +343,19 @@ export class Leader {
         break;
       case 'assigned':
         this.leases.grant(event.lease, now());
-        this.#speeds.leased(event.lease, now());
+        this.speeds.leased(event.lease, now());
         this.deliveries.send(event.lease);
         break;
       case 'started':
         this.leases.started(event.lease, now());
-        this.#speeds.started(event.lease, now());
+        this.speeds.started(event.lease, now());
         break;
       case 'completed':
         this.#onCompleted(event.lease, event.circuitDigest);
         break;
       case 'lease_ended':
         this.leases.end(event.lease);
-        if (event.fault === 'worker') this.fleet.recordFailure(event.lease.workerId, event.lease.epoch);
+        this.#accountForFailure(event);
         if (!event.reported) this.deliveries.cancel(event.lease, event.code);
         this.scheduler.wake();
         break;
@@ -358,10 +373,12 @@ export class Leader {
       case 'failed':
         metrics.add('coordinator_tasks_total', { outcome: 'failed' });
         logger.error({ ...this.#logFields(event.taskId), attempt: event.attempt, code: event.code }, 'task failed');
+        this.#checkForCrashes(event.taskId);
         break;
       case 'cancelled':
         metrics.add('coordinator_tasks_total', { outcome: 'cancelled' });
         logger.info(this.#logFields(event.taskId), 'task cancelled');
+        this.scheduler.cancelled(event.taskId);
         break;
       case 'projected':
         this.#evicted.record(event.evicted);
@@ -388,19 +405,51 @@ export class Leader {
       this.#options.logger.warn({ worker_id: workerId }, `worker will not be assigned tasks: ${problem}`);
   }
 
+  #circuitOf(taskId: string): ScheduledVersion | undefined {
+    const spec = this.#options.replica.state.tasks.get(taskId)?.spec;
+    return spec !== undefined && 'circuitDigest' in spec ? this.#options.catalog.cached(spec.circuitDigest) : undefined;
+  }
+
+  /**
+   * Charges the owner for a lease that ended without a proof, and lowers the reputation of a worker that was at fault.
+   * A crash that the circuit may have caused counts against the worker only once another worker proves the task.
+   */
+  #accountForFailure(event: Extract<StateEvent, { kind: 'lease_ended' }>): void {
+    const { lease, fault } = event;
+    const elapsedMs = this.speeds.meter(lease, this.#options.now());
+    // The owner does not pay for the time that the leader takes to detect a lost worker.
+    this.scheduler.settle(lease.taskId, fault === 'worker' || fault === 'infrastructure' ? undefined : elapsedMs);
+    if (mayBeCircuitCrash(event, this.#circuitOf(lease.taskId))) return;
+    if (event.fault === 'worker') this.fleet.recordFailure(lease.workerId, lease.epoch);
+  }
+
+  /** Counts a circuit fault if a failed task crashed or stalled at least two workers. */
+  #checkForCrashes(taskId: string): void {
+    const circuit = this.#circuitOf(taskId);
+    const { failures, error } = this.#options.replica.state.tasks.get(taskId) ?? {};
+    const crashes = failures?.recent.filter((failure) => mayBeCircuitCrash(failure, circuit)) ?? [];
+    if (circuit !== undefined && error?.code === 'attempts_exhausted' && crashes.length >= 2)
+      void this.suspender.recordFault(circuit.digest, 'prover_crashed');
+  }
+
   #onCompleted(lease: LeaseRef, circuitDigest: string): void {
     const { metrics, now, replica } = this.#options;
     const elapsedMs = this.leases.ageMs(lease, now());
     const isLast = tasksSharingEpoch(replica.state, lease).length === 0;
-    this.#speeds.completed(lease, circuitDigest, isLast, elapsedMs, now());
+    this.speeds.completed(lease, circuitDigest, isLast, elapsedMs, now());
     metrics.time('coordinator_task_seconds', elapsedMs);
     metrics.add('coordinator_tasks_total', { outcome: 'completed' });
     this.leases.end(lease);
     this.fleet.recordSuccess(lease.workerId, circuitDigest);
     this.#status.recordProof(lease.workerId, circuitDigest);
-    // The proof refutes every report that the task is unprovable.
-    for (const { workerId } of replica.state.tasks.get(lease.taskId)?.failures?.recent.filter(claimsUnprovable) ?? []) {
+    const { provingMs, failures } = replica.state.tasks.get(lease.taskId) ?? {};
+    this.scheduler.settle(lease.taskId, provingMs);
+    // The proof refutes every report that the task is unprovable, and shows that the circuit caused no earlier crash.
+    for (const failure of failures?.recent ?? []) {
+      const { workerId } = failure;
       if (workerId === null || workerId === lease.workerId) continue;
+      if (mayBeCircuitCrash(failure, this.#circuitOf(lease.taskId))) this.fleet.recordFailure(workerId, lease.epoch);
+      if (!claimsUnprovable(failure)) continue;
       this.fleet.recordFailure(workerId, lease.epoch);
       this.#options.logger.warn(
         { ...this.#logFields(lease.taskId), worker_id: workerId },
@@ -455,12 +504,22 @@ export class Leader {
     if (!this.#database.isOwned) return;
     // Make the next `#publishCapacity` call write again, in case the database was restored from a backup.
     this.#publishedCapacity = undefined;
-    await Promise.all([this.#database.recheck(), this.#countQueue()]);
+    await this.#database.recheck();
   }
 
   async #countQueue(): Promise<void> {
+    const { store, catalog } = this.#options;
     try {
-      this.#queueDepth = await this.#options.store.countPending();
+      const pending = await store.countPendingByCircuit();
+      await catalog.refresh([...pending.keys()]);
+      this.#queueDepth = 0;
+      this.#queuedMs = 0;
+      for (const [digest, tasks] of pending) {
+        const circuit = catalog.cached(digest);
+        this.#queueDepth += tasks;
+        // More workers would not help a suspended circuit.
+        if (circuit?.isSuspended === false) this.#queuedMs += tasks * this.speeds.estimateMs(circuit);
+      }
     } catch (error) {
       this.#options.logger.debug({ err: error }, 'could not count the pending tasks');
     }
@@ -483,6 +542,7 @@ export class Leader {
       coordinator_capacity_total: slots,
       coordinator_capacity_used: slotsUsed(state),
       coordinator_queue_depth: this.#queueDepth,
+      coordinator_queue_seconds: this.#queuedMs / 1_000,
       coordinator_workers_wanted: this.workersWanted(),
       coordinator_outbox_size: state.outbox.size,
       coordinator_database_ready: Number(this.#database.isOwned && this.#database.projector.isHealthy),

@@ -42,11 +42,15 @@ export const COORDINATOR_METRICS = {
   },
   coordinator_queue_depth: {
     type: 'gauge',
-    help: 'Pending tasks in the database, counted by the leader every coordinator.cleanup_interval. Always 0 on a non-leader.',
+    help: 'Pending tasks in the database, counted by the leader every 15 s. Always 0 on a non-leader.',
+  },
+  coordinator_queue_seconds: {
+    type: 'gauge',
+    help: 'Estimated time that one slot would need to prove all pending tasks, except those of suspended circuits. Always 0 on a non-leader.',
   },
   coordinator_workers_wanted: {
     type: 'gauge',
-    help: 'Estimated workers needed to run the assigned tasks and finish all pending tasks within one minute. Always 0 on a non-leader.',
+    help: 'Estimated workers needed to run the assigned tasks and clear coordinator_queue_seconds within one minute. Always 0 on a non-leader.',
   },
   coordinator_state_version: {
     type: 'gauge',
@@ -135,6 +139,7 @@ export const LEADER_GAUGES = [
   'coordinator_capacity_total',
   'coordinator_capacity_used',
   'coordinator_queue_depth',
+  'coordinator_queue_seconds',
   'coordinator_workers_wanted',
   'coordinator_outbox_size',
   'coordinator_database_ready',

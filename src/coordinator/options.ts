@@ -55,7 +55,7 @@ export interface CoordinatorOptions {
   readonly reassignTimeoutMs?: number;
   /** Maximum time that a task may stay assigned without starting. Default 5 min. */
   readonly staleTaskTimeoutMs?: number;
-  /** Interval for reconciling the database with the replicated state and counting pending tasks. Default 1 min. */
+  /** Interval for reconciling the database with the replicated state. Default 1 min. */
   readonly cleanupIntervalMs?: number;
   readonly taskTimeoutMs?: number;
   /**

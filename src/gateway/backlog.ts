@@ -1,25 +1,36 @@
 /**
- * Limits each owner's pending tasks, so that one owner cannot fill the queue.
+ * Enforces each owner's quotas: a limit on pending proofs, and optionally a limit on proofs per day. Each item of a batch
+ * counts as one proof.
  *
- * The gateway counts an owner's pending tasks in the database, then keeps an estimate by adding the tasks that it
- * admits. The gateway queries the database only if no estimate exists, the last query failed or a submission would
- * exceed the limit. Gateways keep separate estimates, so an owner who uses several gateways can exceed the limit by the
- * number of tasks that each gateway admits between queries.
+ * The gateway counts an owner's tasks in the database, then keeps an estimate by adding the tasks that it admits. The
+ * gateway queries the database only if the estimate is absent or a few seconds old, the last query failed or a
+ * submission would exceed a limit. Gateways keep separate estimates, so an owner who uses several gateways can exceed a
+ * limit by the number of tasks that each gateway admits between queries.
  */
 import { performance } from 'node:perf_hooks';
 import { LRUCache } from 'lru-cache';
 import { ZkraftError } from '../common/index.ts';
+import type { OwnerQuota } from '../store/types.ts';
 
 export interface BacklogOptions {
-  /** Maximum pending tasks per owner. */
+  /** Maximum pending tasks of an owner that has no limit of its own. */
   readonly max: number;
   /** Counts an owner's pending tasks, stopping at `atMost`. */
   readonly count: (owner: string, atMost: number) => Promise<number>;
+  readonly quota?: (owner: string) => Promise<OwnerQuota | undefined>;
 }
 
-interface Estimate {
+interface Counts {
   /** The owner's pending tasks at the last database count, plus the tasks that this gateway has admitted since. */
   pending: number;
+  readonly pendingMax: number;
+  /** The same estimate for the proofs that count towards the daily limit. */
+  daily: number;
+  readonly dailyMax: number;
+}
+
+interface Estimate extends Counts {
+  readonly countedMs: number;
   /** Whether the last query for the owner's pending task count failed or timed out. */
   readonly countFailed: boolean;
   /** Earliest time of the next count, on the `performance.now()` clock. */
@@ -28,6 +39,8 @@ interface Estimate {
 
 const OWNERS_MAX = 10_000;
 const RECOUNT_MS_MIN = 1_000;
+/** Age at which an estimate is replaced, so that changed limits and the admissions of other gateways take effect. */
+const ESTIMATE_MS_MAX = 5_000;
 const FAILURE_PAUSE_MS_MAX = 10_000;
 /**
  * Minimum delay between a successful count of an owner's tasks and the next count, as a multiple of the query's
@@ -44,21 +57,25 @@ export class Backlog {
     this.#options = options;
   }
 
-  /** Reserves capacity for `tasks` new tasks, or rejects with `backlog_full`. */
+  /** Reserves capacity for `tasks` new tasks, or rejects with `proof_quota_exceeded` or `backlog_full`. */
   async admit(owner: string, tasks: number): Promise<void> {
-    const { max } = this.#options;
     let estimate = this.#estimates.get(owner);
-    const needsRecount = estimate === undefined || estimate.countFailed || estimate.pending + tasks > max;
-    if (estimate === undefined || (needsRecount && performance.now() >= estimate.nextCountMs)) {
-      estimate = await this.#countOnce(owner);
+    if (estimate === undefined || needsRecount(estimate, tasks)) estimate = await this.#countOnce(owner);
+    const { pending, pendingMax, daily, dailyMax } = estimate;
+    if (daily + tasks > dailyMax) {
+      throw new ZkraftError(
+        'proof_quota_exceeded',
+        `${tasks} more proofs would exceed your daily quota: about ${daily} are unfinished or were proved today, and the limit is ${dailyMax}; retry after midnight UTC, or ask the operator to raise the limit (server.daily_proofs_max, or zkraft owners set)`,
+      );
     }
-    if (estimate.pending + tasks > max) {
+    if (pending + tasks > pendingMax) {
       throw new ZkraftError(
         'backlog_full',
-        `this request would exceed your pending task limit: you have about ${estimate.pending} pending tasks, and the limit is ${max} (server.pending_tasks_max); retry later`,
+        `${tasks} more proofs would exceed your pending task limit: you have about ${pending} pending tasks, and the limit is ${pendingMax} (server.pending_tasks_max, or zkraft owners set); retry later`,
       );
     }
     estimate.pending += tasks;
+    estimate.daily += tasks;
   }
 
   /** Recounts an owner's tasks. Concurrent callers share one query. */
@@ -74,14 +91,33 @@ export class Backlog {
     const startedMs = performance.now();
     // If the count fails, keep the previous estimate instead of failing the request. If the database is down, the
     // request's next query reports the error.
-    const counted = await this.#options.count(owner, this.#options.max).catch(() => undefined);
+    const counted = await this.#read(owner).catch(() => undefined);
     const endedMs = performance.now();
     const durationMs = endedMs - startedMs;
     const pauseMs = counted === undefined ? Math.min(FAILURE_PAUSE_MS_MAX, 5 * durationMs) : PAUSE_FACTOR * durationMs;
     const nextCountMs = endedMs + Math.max(RECOUNT_MS_MIN, pauseMs);
-    const pending = counted ?? this.#estimates.get(owner)?.pending ?? 0;
-    const estimate = { pending, countFailed: counted === undefined, nextCountMs };
+    const unknown = { pending: 0, pendingMax: this.#options.max, daily: 0, dailyMax: Number.POSITIVE_INFINITY };
+    const counts = counted ?? this.#estimates.get(owner) ?? unknown;
+    const estimate = { ...counts, countedMs: endedMs, countFailed: counted === undefined, nextCountMs };
     this.#estimates.set(owner, estimate);
     return estimate;
   }
+
+  async #read(owner: string): Promise<Counts> {
+    const quota = await this.#options.quota?.(owner);
+    const pendingMax = quota?.pendingProofsMax ?? this.#options.max;
+    return {
+      pending: await this.#options.count(owner, pendingMax),
+      pendingMax,
+      daily: quota?.dailyProofs ?? 0,
+      dailyMax: quota?.dailyProofsMax ?? Number.POSITIVE_INFINITY,
+    };
+  }
+}
+
+function needsRecount(estimate: Estimate, tasks: number): boolean {
+  const { pending, pendingMax, daily, dailyMax, countFailed, countedMs, nextCountMs } = estimate;
+  const nowMs = performance.now();
+  const isOver = pending + tasks > pendingMax || daily + tasks > dailyMax;
+  return nowMs >= nextCountMs && (isOver || countFailed || nowMs - countedMs >= ESTIMATE_MS_MAX);
 }

@@ -19,6 +19,7 @@ import { createGatewayMetrics, type GatewayMetrics, methodLabel } from './metric
 import { addMonitoringRoutes } from './monitoring-routes.ts';
 import { addOnChainRoutes } from './onchain-routes.ts';
 import { type CorsOptions, checkBind, DEFAULTS, type GatewayOptions, isPlainLoopback } from './options.ts';
+import { addOwnerRoutes } from './owner-routes.ts';
 import { addRegistrationRoutes } from './registration-routes.ts';
 import { addOpenApiRoute, addServiceRoutes, HealthChecks, liveSchema, metricsSchema } from './service-routes.ts';
 import { addTaskRoutes } from './task-routes.ts';
@@ -113,7 +114,9 @@ export async function startGateway(overrides: GatewayOptions): Promise<Gateway> 
       const backlog = new Backlog({
         max: options.pendingTasksMax,
         count: (owner, atMost) => options.tasks.countPendingOf(owner, atMost),
+        quota: async (owner) => await options.owners?.quota(owner, options.dailyProofsMax),
       });
+      if (options.owners) addOwnerRoutes(api, { ...options, owners: options.owners });
       addTaskRoutes(api, { ...options, circuits, longPolls, metrics, backlog });
       addUploadRoutes(api, options.uploads, { ...DEFAULTS.uploadLimits, ...options.uploadLimits });
       addTreeRoutes(api, { ...options, metrics });
@@ -141,6 +144,8 @@ export async function startGateway(overrides: GatewayOptions): Promise<Gateway> 
     void runMaintenance(
       {
         erase_inputs: () => options.tasks.eraseInputs(options.inputRetentionMs),
+        prune_tasks: async () =>
+          options.taskRetentionMs > 0 && (await options.tasks.pruneFinished(options.taskRetentionMs)),
         remove_files: () => options.uploads.removeUnused(),
         prune_versions: () => options.trees.prune(options.treeLimits),
         release_circuit_files: () => options.artifacts.circuits.releaseFiles(RETIRED_FILES_GRACE_MS),

@@ -8,6 +8,7 @@ import type {
   MonitoringStore,
   NetworkArtifacts,
   NotificationStore,
+  OwnerStore,
   StoreHealth,
   TaskStore,
   TreeQuota,
@@ -61,8 +62,14 @@ export interface GatewayOptions {
   readonly longPollsMax?: number;
   /** Maximum concurrent long polls per client. Default: half of `longPollsMax`, rounded up. */
   readonly longPollsPerClientMax?: number;
-  /** Maximum pending tasks per owner. */
+  /** Usage and settings of owners. Without this store, the gateway has no daily quotas and no routes for owners. */
+  readonly owners?: OwnerStore;
+  /** Default limit on an owner's pending tasks. */
   readonly pendingTasksMax?: number;
+  /** Default limit on an owner's proofs per day, or null for no limit. */
+  readonly dailyProofsMax?: number | null;
+  /** Time for which a task is kept after it ends. 0 keeps tasks indefinitely. */
+  readonly taskRetentionMs?: number;
   /** Time for which a task's private input is kept after the task ends. */
   readonly inputRetentionMs?: number;
   readonly authentication: AuthenticationOptions;
@@ -172,6 +179,8 @@ export const DEFAULTS = {
   longPollMaxMs: 30_000,
   longPollsMax: 1_000,
   pendingTasksMax: 1_000_000,
+  dailyProofsMax: null,
+  taskRetentionMs: 30 * 86_400_000,
   inputRetentionMs: 86_400_000,
   metrics: { enabled: true, path: '/metrics', token: '' },
 } as const;

@@ -34,7 +34,7 @@ export const submitFields = {
       minimum: 0,
       maximum: 9,
       'x-error-code': 'invalid_priority',
-      description: 'an integer from 0 (default) to 9; higher priorities are scheduled first',
+      description: 'an integer from 0 (default) to 9; among your own tasks, higher priorities are scheduled first',
     }),
   ),
   fresh: Type.Optional(Type.Boolean({ description: 'if true, create a new task even if an identical task exists' })),

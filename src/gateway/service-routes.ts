@@ -270,6 +270,7 @@ export async function addOpenApiRoute(app: HttpServer, withKeys: boolean): Promi
       servers: [{ url: '/' }],
       tags: [
         { name: 'tasks', description: 'Submit and manage proving tasks' },
+        { name: 'owners', description: 'Usage, weights and quotas' },
         { name: 'trees', description: 'Stored Merkle trees, their versions and their paths' },
         { name: 'circuits', description: 'Available circuits and their verification keys' },
         { name: 'monitoring', description: 'Your identity, statistics, and the coordinators and workers' },

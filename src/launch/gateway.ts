@@ -30,6 +30,7 @@ export async function launchGateway(
     monitoring: dependencies.store.monitoring,
     artifacts: dependencies.store.artifacts,
     trees: dependencies.store.trees,
+    owners: dependencies.store.owners,
     hasher,
     treeLimits: {
       ownerBytesMax: config.get('trees.owner_bytes_max'),
@@ -87,6 +88,8 @@ export async function launchGateway(
     longPollMaxMs: config.ms('server.long_poll_max'),
     longPollsMax: config.get('server.long_polls_max'),
     pendingTasksMax: config.get('server.pending_tasks_max'),
+    dailyProofsMax: config.get('server.daily_proofs_max') || null,
+    taskRetentionMs: config.ms('server.task_retention'),
     inputRetentionMs: config.ms('server.task_input_retention'),
     authentication: authenticationOf(config, dependencies.store),
     metrics: {

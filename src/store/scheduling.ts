@@ -18,6 +18,7 @@ import type {
   LeasedTask,
   ReadyFilter,
   ReadyKey,
+  ReadyOwners,
   ReadyTask,
   SchedulingStore,
   TaskEvent,
@@ -39,24 +40,37 @@ export const PROJECTION_ROWS_MAX = 2_000;
 export const PAGE_ROWS_MAX = 10_000;
 
 /**
- * Reads ready tasks. For each priority, the scan of `tasks_ready_idx` starts at a position given by the caller, which
- * avoids rescanning the index entries of tasks that have left the queue. Retry backoff is always under two minutes, so
- * a `not_before` more than two minutes ahead must come from a leader whose clock was ahead. Such a task is treated as
- * ready.
+ * Reads ready tasks. For each owner and priority, the scan of `tasks_ready_idx` starts at a position given by the
+ * caller, which avoids rescanning the index entries of tasks that have left the queue. Retry backoff is always under
+ * two minutes, so a `not_before` more than two minutes ahead must come from a leader whose clock was ahead. Such a task
+ * is treated as ready.
  *
  * Table statistics describe a queue poorly, so the plan must not depend on them. Only `tasks_ready_idx` provides the
- * requested order, and the session disables sorting. The priority is compared with `= ANY`, because a plain `=` would
- * let the planner drop the priority from the sort key and scan `tasks_created_at_idx`, which includes finished tasks.
+ * requested order, and the session disables sorting. The owner is compared with `= ANY`, because a plain `=` would
+ * let the planner drop the owner from the sort key and scan `tasks_created_at_idx`, which includes finished tasks.
  */
 const READY = `
-SELECT ready.* FROM unnest($3::smallint[], $4::timestamptz[], $5::uuid[]) AS lane (priority, created_at, id)
+SELECT ready.* FROM unnest($3::smallint[], $4::timestamptz[], $5::uuid[], $8::text[]) AS lane (priority, created_at, id, owner)
 CROSS JOIN LATERAL (
   SELECT ${READY_COLUMNS} FROM tasks
   WHERE status = 'pending' AND cancel_requested_at IS NULL AND id <> ALL($6::uuid[]) AND circuit_digest <> ALL($7::bytea[])
     AND (not_before IS NULL OR not_before <= $2 OR not_before > $2 + interval '2 minutes')
-    AND tasks.priority = ANY(ARRAY[lane.priority]) AND (tasks.created_at, tasks.id) > (lane.created_at, lane.id)
-  ORDER BY tasks.priority DESC, tasks.created_at, tasks.id LIMIT $1
+    AND tasks.owner COLLATE "C" = ANY(ARRAY[lane.owner]) AND tasks.priority = lane.priority
+    AND (tasks.created_at, tasks.id) > (lane.created_at, lane.id)
+  ORDER BY tasks.owner COLLATE "C", tasks.created_at, tasks.id LIMIT $1
 ) AS ready`;
+
+/** Returns the owners of pending tasks, with one index probe for each, and then the owners that have a weight. */
+const READY_OWNERS = `
+WITH RECURSIVE ready (owner) AS (
+  SELECT ''::text
+  UNION ALL
+  SELECT (SELECT owner FROM tasks WHERE status = 'pending' AND tasks.owner COLLATE "C" > ready.owner
+          ORDER BY tasks.owner COLLATE "C" LIMIT 1)
+  FROM ready WHERE ready.owner IS NOT NULL
+)
+SELECT owner, NULL::int AS weight FROM ready WHERE owner <> ''
+UNION ALL SELECT owner, weight FROM owners WHERE weight <> 1`;
 
 /**
  * Transfers ownership of the database from cluster $2 to its successor, cluster $1. Incrementing the epoch makes the
@@ -75,9 +89,9 @@ WITH moved AS (
 ), decided AS (
   SELECT * FROM unnest($5::uuid[], $6::bigint[], $7::text[], $8::int[], $9::text[], $10::bigint[],
                        $11::timestamptz[], $12::timestamptz[], $13::timestamptz[], $14::bytea[], $15::bytea[],
-                       $16::text[], $17::text[], $18::jsonb[])
+                       $16::text[], $17::text[], $18::jsonb[], $28::bigint[])
     AS row (id, fence_index, status, attempt, worker_id, lease_epoch, not_before, started_at, completed_at, proof,
-            public_signals, error_code, error_message, failures)
+            public_signals, error_code, error_message, failures, proving_ms)
 ), written AS (
   UPDATE tasks SET
     status = decided.status, attempt = decided.attempt, worker_id = decided.worker_id,
@@ -91,8 +105,16 @@ WITH moved AS (
   WHERE tasks.id = decided.id
     AND (tasks.fence_epoch, tasks.fence_index) < (moved.epoch, decided.fence_index)
     AND tasks.status NOT IN ('completed', 'failed', 'cancelled')
-  RETURNING tasks.owner, tasks.status, tasks.created_at, tasks.completed_at
+  RETURNING tasks.owner, tasks.status, tasks.created_at, tasks.completed_at, decided.proving_ms
 ), statistics AS (${countOutcomes('written')}
+), counted AS (
+  -- A task becomes terminal only once, so a repeated write counts nothing.
+  INSERT INTO owner_usage AS usage (owner, day, proofs, failed, proving_ms)
+  SELECT owner, (now() AT TIME ZONE 'UTC')::date, count(*) FILTER (WHERE status = 'completed'),
+         count(*) FILTER (WHERE status = 'failed'), sum(proving_ms)
+  FROM written WHERE status IN ('completed', 'failed') GROUP BY owner
+  ON CONFLICT (owner, day) DO UPDATE SET proofs = usage.proofs + excluded.proofs,
+    failed = usage.failed + excluded.failed, proving_ms = usage.proving_ms + excluded.proving_ms
 ), recorded AS (
   INSERT INTO task_events (task_id, epoch, log_index, kind, at, attempt, worker_id, code, message, request_id)
   SELECT events.task_id, moved.epoch, events.log_index, events.kind, events.at, events.attempt, events.worker_id, events.code,
@@ -151,9 +173,20 @@ export class PgSchedulingStore
       plainArray(after.map(({ id }) => id)),
       plainArray(except),
       bytesArray(exceptCircuits.map(fromHex)),
+      after.map(({ owner }) => owner),
     ]);
     // The rows of each priority arrive in queue order, which the stable sort preserves.
     return rows.map(readyTaskOf).sort((a, b) => b.priority - a.priority);
+  }
+
+  async readyOwners(): Promise<ReadyOwners> {
+    const rows = await this.#queue.query('finding the owners of pending tasks', READY_OWNERS);
+    return {
+      owners: rows.flatMap(({ owner, weight }) => (weight === null ? [owner as string] : [])),
+      weights: new Map(
+        rows.flatMap(({ owner, weight }) => (weight === null ? [] : [[owner as string, weight as number]])),
+      ),
+    };
   }
 
   async leasedTasks(afterId: string | undefined, limit: number): Promise<readonly LeasedTask[]> {
@@ -190,7 +223,7 @@ export class PgSchedulingStore
     }));
   }
 
-  onInserted(listener: () => void): () => void {
+  onInserted(listener: (owners: ReadonlySet<string> | undefined) => void): () => void {
     return this.#on(INSERTED_CHANNEL, listener);
   }
 
@@ -198,17 +231,19 @@ export class PgSchedulingStore
     return this.#on(CANCEL_CHANNEL, listener);
   }
 
-  #on(channel: string, listener: () => void): () => void {
-    let due = false;
+  /** Calls `listener` with the payloads of the notifications, or with undefined if some may have been lost. */
+  #on(channel: string, listener: (payloads: ReadonlySet<string> | undefined) => void): () => void {
+    let due: Set<string | undefined> | undefined;
     // Coalesce the notifications of one event-loop iteration into one call.
-    const call = (): void => {
-      if (due) return;
-      due = true;
+    const call = (payload?: string): void => {
+      if (due !== undefined) return void due.add(payload);
+      const payloads = new Set([payload]);
+      due = payloads;
       setImmediate(() => {
-        due = false;
+        due = undefined;
         if (stopped) return;
         try {
-          listener();
+          listener(payloads.has(undefined) ? undefined : (payloads as Set<string>));
         } catch (error) {
           this.#logger.error({ reason: (error as Error).message }, 'a database notification handler failed');
         }
@@ -261,13 +296,15 @@ export class PgSchedulingStore
         'internal',
         `the Raft index stored in the database must not move back from ${expectedCursor} to ${cursor}`,
       );
+    const newest = newestPerTask(rows);
     const values = [
       cluster.clusterId,
       cluster.epoch,
       expectedCursor,
       cursor,
-      ...columnsOf(newestPerTask(rows)),
+      ...columnsOf(newest),
       ...eventColumnsOf(events),
+      plainArray(newest.map((row) => row.provingMs ?? 0)),
     ];
     const moved = await this.#projection.query('writing task changes', PROJECT, values, 'project');
     if (moved.length > 0) return true;
@@ -286,12 +323,12 @@ export class PgSchedulingStore
     );
   }
 
-  async countPending(): Promise<number> {
-    const [row] = await this.#database.query(
+  async countPendingByCircuit(): Promise<ReadonlyMap<string, number>> {
+    const rows = await this.#database.query(
       'counting pending tasks',
-      "SELECT count(*) AS tasks FROM tasks WHERE status = 'pending'",
+      "SELECT circuit_digest, count(*) AS tasks FROM tasks WHERE status = 'pending' GROUP BY circuit_digest",
     );
-    return Number(row?.tasks ?? 0);
+    return new Map(rows.map((row) => [toHex(row.circuit_digest as Buffer), Number(row.tasks)]));
   }
 
   /**

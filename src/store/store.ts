@@ -9,13 +9,15 @@ import { Objects, PgBlobStore, PgUploadStore, S3Bucket, type S3Options } from '.
 import { PgRegistrationStore } from './circuits/registrations.ts';
 import { PgCircuitStore } from './circuits/versions.ts';
 import type { DatabaseOptions } from './connection.ts';
-import { Database, type PoolLimits } from './database.ts';
+import { Database, type PoolLimits, type Run } from './database.ts';
 import { Keyring } from './encryption.ts';
 import { Listener } from './listener.ts';
 import { PgMonitoringStore } from './monitoring.ts';
 import { PgEventStore } from './notifications/events.ts';
 import { DeliveryQueue } from './notifications/queue.ts';
 import { PgWebhookStore } from './notifications/webhooks.ts';
+import { PgOwnerStore } from './owners.ts';
+import { pruneStep } from './prune.ts';
 import { PgSchedulingStore, PROJECTION_SESSION } from './scheduling.ts';
 import { PgTaskControl, PgTaskHistory } from './task-control.ts';
 import { PgTaskInputs } from './task-inputs.ts';
@@ -30,6 +32,7 @@ import type {
   NetworkArtifacts,
   NotificationStore,
   OperatorStore,
+  OwnerStore,
   SchedulingStore,
   StoreHealth,
   TaskStore,
@@ -77,6 +80,7 @@ export interface Store extends TaskStore, BatchStore, SchedulingStore, OperatorS
   readonly artifacts: NetworkArtifacts;
   readonly trees: TreeStore;
   readonly keys: ApiKeyStore;
+  readonly owners: OwnerStore;
   readonly uploads: UploadStore;
   readonly notifications: NotificationStore;
   readonly audit: AuditLog;
@@ -164,6 +168,10 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     resubmit: (owner, id, requestId, options) => tasks.resubmit(owner, id, requestId, options),
     deleteFinished: (owner, id, requestId, keyId) => control.deleteFinished(owner, id, requestId, keyId),
     eraseInputs: (retentionMs) => inputs.erase(retentionMs),
+    pruneFinished: async (retentionMs) => {
+      const run: Run = (text, values) => database.query('pruning old tasks', text, values);
+      return (await pruneStep(run, new Date(Date.now() - retentionMs))) !== undefined;
+    },
     findByIdempotencyKey: (owner, key, requestHash) => tasks.findByIdempotencyKey(owner, key, requestHash),
     findSameTask: (task) => tasks.findSameTask(task),
     findSameBatch: (batch) => batches.findSameBatch(batch),
@@ -178,6 +186,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     cancelAnyBatch: (id, by, requestId) => batches.requestCancel({ id, owner: undefined, by, requestId }),
     resubmitAny: (id, by, requestId) => control.resubmit({ id, owner: undefined, by, requestId }),
     readyTasks: (after, limit, options) => scheduling.readyTasks(after, limit, options),
+    readyOwners: () => scheduling.readyOwners(),
     leasedTasks: (afterId, limit) => scheduling.leasedTasks(afterId, limit),
     inputs: (taskIds) => inputs.read(taskIds),
     onInserted: (callback) => scheduling.onInserted(callback),
@@ -189,7 +198,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     circuitVersions: (digests) => circuits.byDigests(digests),
     suspendCircuit: (digest, reason) => circuits.suspendVersion(digest, reason),
     publishCapacity: (clusterId, capacity) => scheduling.publishCapacity(clusterId, capacity),
-    countPending: () => scheduling.countPending(),
+    countPendingByCircuit: () => scheduling.countPendingByCircuit(),
     checkEncryptionKey: () => keyring.check(),
     encryption: keyring,
     ping: async () => {
@@ -203,6 +212,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     artifacts: { blobs, circuits, registrations: new PgRegistrationStore(database, keyring) },
     trees: new PgTreeStore(database, treeWriter, keyring),
     keys: new PgApiKeyStore(database),
+    owners: new PgOwnerStore(database),
     uploads: new PgUploadStore(database, objects),
     notifications: {
       events: new PgEventStore(database, listener),

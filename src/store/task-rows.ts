@@ -11,9 +11,9 @@ export const TERMINAL: readonly TaskStatus[] = ['completed', 'failed', 'cancelle
 export const isTerminal = (status: TaskStatus): boolean => TERMINAL.includes(status);
 
 const COMMON_COLUMNS =
-  'id, circuit_id, circuit_digest, payload, priority, attempt, request_id, created_at, batch_id, position, failures';
+  'id, owner, circuit_id, circuit_digest, payload, priority, attempt, request_id, created_at, batch_id, position, failures';
 export const READY_COLUMNS = `${COMMON_COLUMNS}, group_key, (SELECT octet_length(ciphertext) FROM task_inputs WHERE task_id = tasks.id) AS input_bytes`;
-export const SUMMARY_COLUMNS = `${COMMON_COLUMNS}, tree_id, tree_version, owner, status, worker_id, error_code, error_message, started_at, completed_at, cancel_requested_at, cancel_requested_by, resubmitted_from`;
+export const SUMMARY_COLUMNS = `${COMMON_COLUMNS}, tree_id, tree_version, status, worker_id, error_code, error_message, started_at, completed_at, cancel_requested_at, cancel_requested_by, resubmitted_from`;
 export const TASK_COLUMNS = `${SUMMARY_COLUMNS}, proof, public_signals`;
 
 const UUID = /^[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$/i;
@@ -39,6 +39,7 @@ export const readyTaskOf = (row: Row): ReadyTask => ({
 function commonFieldsOf(row: Row): Omit<ReadyTask, 'groupKey' | 'inputBytes'> {
   return {
     id: row.id as string,
+    owner: row.owner as string,
     circuitId: row.circuit_id as string,
     circuitDigest: toHex(row.circuit_digest as Buffer),
     payload: row.payload,
@@ -64,7 +65,6 @@ export function taskSummaryOf(row: Row): TaskSummary {
   return {
     ...commonFieldsOf(row),
     ...treeReferenceOf(row),
-    owner: row.owner as string,
     status: row.status as TaskStatus,
     workerId: optional(row.worker_id, String),
     errorCode: optional(row.error_code, String),

@@ -135,6 +135,7 @@ export interface InsertOutcome {
  */
 export interface ReadyTask {
   readonly id: string;
+  readonly owner: string;
   readonly circuitId: string;
   readonly circuitDigest: string;
   readonly payload: TaskPayload;
@@ -151,18 +152,27 @@ export interface ReadyTask {
   readonly batchItem?: BatchPosition;
 }
 
-/** A position in the ready queue, which is ordered by descending priority, then `created_at`, then `id`. */
-export type ReadyKey = Pick<ReadyTask, 'priority' | 'createdAt' | 'id'>;
+/** A position in the ready queue of one owner and priority, which is ordered by `created_at` and then `id`. */
+export type ReadyKey = Pick<ReadyTask, 'owner' | 'priority' | 'createdAt' | 'id'>;
 
 /**
- * The `after` argument that makes `readyTasks` read from the start of the queue. The list has one position for each
- * priority, highest priority first.
+ * Returns the `after` argument that makes `readyTasks` read all queues of an owner from the start. The list has one
+ * position for each priority, highest priority first.
  */
-export const READY_FROM_START: readonly ReadyKey[] = [9, 8, 7, 6, 5, 4, 3, 2, 1, 0].map((priority) => ({
-  priority,
-  createdAt: new Date(0),
-  id: '00000000-0000-0000-0000-000000000000',
-}));
+export const readyFromStart = (owner: string): readonly ReadyKey[] =>
+  [9, 8, 7, 6, 5, 4, 3, 2, 1, 0].map((priority) => ({
+    owner,
+    priority,
+    createdAt: new Date(0),
+    id: '00000000-0000-0000-0000-000000000000',
+  }));
+
+export interface ReadyOwners {
+  /** The owners that have pending tasks. */
+  readonly owners: readonly string[];
+  /** The weights other than 1, by owner. */
+  readonly weights: ReadonlyMap<string, number>;
+}
 
 /** A task that is assigned or in progress according to the database. */
 export interface LeasedTask {
@@ -219,6 +229,8 @@ export interface TaskProjection {
   /** The proof. This field and `publicSignals` are non-null if and only if the task is completed. */
   readonly proof: Uint8Array | null;
   readonly publicSignals: Uint8Array | null;
+  /** Proving time of a completed task, which is added to the owner's usage. Default 0. */
+  readonly provingMs?: number | undefined;
   /** Error code. Required for a failed task, and null for a completed one. */
   readonly errorCode: string | null;
   readonly errorMessage: string | null;
@@ -272,6 +284,11 @@ export interface TaskStore extends Pick<OperatorStore, 'taskHistory'> {
    * true if more such inputs may remain.
    */
   eraseInputs(retentionMs: number): Promise<boolean>;
+  /**
+   * Deletes a bounded number of tasks and batches that finished at least `retentionMs` ago, and of audit rows about
+   * tasks that are as old. Returns true if more may remain.
+   */
+  pruneFinished(retentionMs: number): Promise<boolean>;
   /** Returns the existing task that `task` duplicates by content, unless that task is being cancelled. */
   findSameTask(task: NewTask): Promise<SubmittedTask | undefined>;
   /** Counts the owner's pending tasks, stopping at `atMost`. */
@@ -292,8 +309,8 @@ export interface SchedulingStore extends Pick<StoreHealth, 'checkEncryptionKey'>
   /**
    * Returns ready tasks in queue order.
    *
-   * - `after`: one queue position for each priority to read. Only tasks that follow the position are returned.
-   * - `limit`: maximum number of tasks per priority.
+   * - `after`: one position for each owner and priority to read. Only tasks that follow the position are returned.
+   * - `limit`: maximum number of tasks per position.
    * - `options.nowMs`: tasks whose retry backoff has not ended by this time are omitted. Default: the current time.
    * - `options.except`: IDs of tasks to omit.
    * - `options.exceptCircuits`: digests of the circuits whose tasks are omitted.
@@ -301,6 +318,8 @@ export interface SchedulingStore extends Pick<StoreHealth, 'checkEncryptionKey'>
    * Tasks with a cancellation request are always omitted.
    */
   readyTasks(after: readonly ReadyKey[], limit: number, options?: ReadyFilter): Promise<readonly ReadyTask[]>;
+  /** Finds the owners with pending tasks. The cost grows with the number of those owners, not with their backlogs. */
+  readyOwners(): Promise<ReadyOwners>;
   /**
    * Lists assigned and in-progress tasks in ID order, so that the leader can find tasks that are leased in the database
    * but have no lease in the Raft state.
@@ -312,10 +331,11 @@ export interface SchedulingStore extends Pick<StoreHealth, 'checkEncryptionKey'>
    */
   inputs(taskIds: readonly string[]): Promise<ReadonlyMap<string, Uint8Array>>;
   /**
-   * Calls `listener` when tasks have been inserted, and each time the notification connection is established. Several
-   * inserts may result in one call. Returns a function that unsubscribes.
+   * Calls `listener` with the owners of newly inserted tasks. Several inserts may result in one call. Each time the
+   * notification connection is established, the owners are undefined, because notifications may have been lost. Returns
+   * a function that unsubscribes.
    */
-  onInserted(listener: () => void): () => void;
+  onInserted(listener: (owners: ReadonlySet<string> | undefined) => void): () => void;
   /** Lists unfinished tasks that have a cancellation request, in ID order. */
   cancelRequests(afterId: string | undefined, limit: number): Promise<readonly CancelRequest[]>;
   /** Subscribes to cancellation requests, in the same way as `onInserted`. */
@@ -347,8 +367,8 @@ export interface SchedulingStore extends Pick<StoreHealth, 'checkEncryptionKey'>
    * owns the database.
    */
   publishCapacity(clusterId: string, capacity: Readonly<Record<string, number>>): Promise<void>;
-  /** Counts pending tasks. The cost does not grow with the number of finished tasks. */
-  countPending(): Promise<number>;
+  /** Counts pending tasks by circuit digest. The cost does not grow with the number of finished tasks. */
+  countPendingByCircuit(): Promise<ReadonlyMap<string, number>>;
 }
 
 /** Filter for an operator's task listing, which covers all owners and is ordered newest first. */
@@ -542,6 +562,59 @@ export interface ApiKeyStore {
   findLive(hash: Uint8Array): Promise<ApiKeyRow | undefined>;
   /** Updates the key's `lastUsedAt`, at most once a minute. */
   recordUse(id: string): Promise<void>;
+}
+
+/** The operator's settings for one owner. A limit of null means that the gateway's default applies. */
+export interface OwnerSettings {
+  /** The owner's share of proving time relative to other owners, from 1 to 1,000. */
+  readonly weight: number;
+  readonly pendingProofsMax: number | null;
+  readonly dailyProofsMax: number | null;
+}
+
+/** Settings to change. A setting that is absent or undefined keeps its value. */
+export type OwnerChanges = { readonly [Name in keyof OwnerSettings]?: OwnerSettings[Name] | undefined };
+
+export interface UsageTotals {
+  /** Number of accepted proofs. */
+  readonly proofs: number;
+  /** Number of failed tasks. */
+  readonly failed: number;
+  /** Time that workers spent on the accepted proofs. */
+  readonly provingMs: number;
+}
+
+/** An inclusive range of UTC days, each in the form YYYY-MM-DD. */
+export interface DayRange {
+  readonly from: string;
+  readonly to: string;
+}
+
+/** An owner's settings, its usage in a range of days, and its current storage. */
+export interface OwnerUsage extends OwnerSettings, UsageTotals {
+  readonly owner: string;
+  readonly treeBytes: number;
+  /** Size of the owner's uploads and circuit files. */
+  readonly fileBytes: number;
+}
+
+/** The limits that apply to an owner's submissions. */
+export interface OwnerQuota extends Omit<OwnerSettings, 'weight'> {
+  /** The proofs accepted today (UTC) plus the unfinished tasks. 0 if `dailyProofsMax` is null. */
+  readonly dailyProofs: number;
+}
+
+/** Settings and usage of owners. Any name is an owner, whether or not it has an API key or tasks. */
+export interface OwnerStore {
+  usage(owner: string, days: DayRange): Promise<OwnerUsage>;
+  /** Returns the totals of each day on which a task of the owner completed or failed, oldest first. */
+  dailyUsage(owner: string, days: DayRange): Promise<readonly (UsageTotals & { readonly day: string })[]>;
+  /** Lists the owners that follow `after` by name and have an API key, settings, usage, trees or files. */
+  list(days: DayRange, after: string | undefined, limit: number): Promise<readonly OwnerUsage[]>;
+  /** Changes the given settings and writes an audit row. */
+  update(owner: string, changes: OwnerChanges, by: AuditContext): Promise<OwnerSettings>;
+  /** Returns the owner's limits. `defaultDailyMax` applies if the owner has no daily limit of its own. */
+  quota(owner: string, defaultDailyMax: number | null): Promise<OwnerQuota>;
 }
 
 export interface AuditEntry extends AuditContext {

@@ -7,6 +7,7 @@ import {
   LookaheadBudget,
   WorkerSpeeds,
   type WorkerView,
+  workersWanted,
 } from '../../src/coordinator/scheduler/index.ts';
 import type { ReadyTask } from '../../src/store/types.ts';
 
@@ -31,6 +32,7 @@ const worker: WorkerView = {
 
 const row = (id: number, fields: Partial<ReadyTask> = {}): ReadyTask => ({
   id: String(id),
+  owner: 'alice',
   circuitId: 'merkle-8',
   circuitDigest: 'ab',
   payload: { kind: 'merkle', root: '1', externalHash: '0' },
@@ -93,7 +95,7 @@ describe('ChunkPlan', () => {
     plan.start(row(1), { ...worker, id: 'w2', reliable: false }, 4);
     const allowed = { ...worker, id: 'w3' };
     plan.start(row(2), allowed, 4);
-    plan.join(row(3, { attempt: 1 }), [allowed]);
+    plan.join(row(3, { attempt: 1 }), () => [allowed]);
     for (const id of [4, 5]) plan.join(row(id));
     assert.deepEqual(take(plan), ['0 1', '2 4', '3 5']);
   });
@@ -146,18 +148,22 @@ describe('WorkerSpeeds', () => {
     const speeds = new WorkerSpeeds();
     speeds.completed(lease(5), 'c', true, 40, 2_000);
     assert.equal(speeds.of('w1', 'c'), undefined);
-    assert.equal(speeds.slotMs, 40);
+    assert.equal(speeds.meter(lease(5), 2_000), undefined);
   });
 
-  test('WorkerSpeeds estimates how many workers are needed to run the current leases and clear the queue in one minute', () => {
+  test('WorkerSpeeds divides the duration of an assignment among its tasks, without the preparation time', () => {
     const speeds = new WorkerSpeeds();
+    speeds.leased(lease(5), 1_000);
+    speeds.started(lease(5), 9_200);
     assert.deepEqual(
-      [speeds.workersWanted(0, 0, 2), speeds.workersWanted(9_000, 0, 2), speeds.workersWanted(9_000, 2, 2)],
-      [0, 1, 2],
-      'one extra worker is wanted while the speed is unknown',
+      [9_500, 9_500, 9_800].map((nowMs) => speeds.meter(lease(5), nowMs)),
+      [500, 0, 300],
     );
-    speeds.completed(lease(5), 'c', true, 100, 2_000);
-    assert.equal(speeds.workersWanted(0, 7, 2), 4, 'busy workers are wanted even if the queue is empty');
-    assert.equal(speeds.workersWanted(6_000, 8, 2), 9, 'clearing 600 s of work in one minute takes ten more slots');
   });
+});
+
+test('workersWanted counts the workers needed to run the current leases and clear the queue in one minute', () => {
+  assert.equal(workersWanted(0, 0, 2), 0);
+  assert.equal(workersWanted(0, 7, 2), 4, 'busy workers are wanted even if the queue is empty');
+  assert.equal(workersWanted(600_000, 8, 2), 9, 'clearing 600 s of work in one minute takes ten more slots');
 });

@@ -13,6 +13,7 @@ import type {
   LeasedTask,
   ReadyFilter,
   ReadyKey,
+  ReadyOwners,
   ReadyTask,
   ScheduledVersion,
   SchedulingStore,
@@ -34,6 +35,7 @@ export interface FakeRow extends ReadyTask {
   startedAtMs: number | null;
   proof: Uint8Array | null;
   publicSignals: Uint8Array | null;
+  provingMs?: number | undefined;
   errorCode: string | null;
   errorMessage: string | null;
   cancelRequestedBy: string | null;
@@ -67,10 +69,12 @@ export class FakeStore implements SchedulingStore, StoreHealth {
   /** Number of calls to `claimCluster`. */
   claims = 0;
   #claims: Promise<void> | undefined;
+  /** Number of calls to `readyTasks` and `readyOwners`. */
   reads = 0;
   /** Task events in the order written, without duplicates. */
   readonly events: TaskEvent[] = [];
-  readonly #listeners = new Set<() => void>();
+  readonly weights = new Map<string, number>();
+  readonly #listeners = new Set<(owners: ReadonlySet<string> | undefined) => void>();
   readonly #cancelListeners = new Set<() => void>();
   /** Circuit versions by digest, in addition to the circuits that are pinned in `artifacts`. */
   readonly versions = new Map<string, ScheduledVersion>();
@@ -102,6 +106,7 @@ export class FakeStore implements SchedulingStore, StoreHealth {
   insert(task: Partial<FakeRow> & Pick<FakeRow, 'circuitDigest'>): FakeRow {
     const row: FakeRow = {
       id: randomUUID(),
+      owner: 'alice',
       circuitId: 'merkle-4',
       payload: { kind: 'merkle', root: '0', externalHash: '0' },
       input: Uint8Array.of(1, 2, 3),
@@ -126,7 +131,7 @@ export class FakeStore implements SchedulingStore, StoreHealth {
       ...task,
     };
     this.rows.set(row.id, row);
-    setImmediate(() => this.notify());
+    setImmediate(() => this.notify(new Set([row.owner])));
     return row;
   }
 
@@ -166,8 +171,8 @@ export class FakeStore implements SchedulingStore, StoreHealth {
     return this.events.filter((event) => event.taskId === id);
   }
 
-  notify(): void {
-    for (const listener of this.#listeners) listener();
+  notify(owners?: ReadonlySet<string>): void {
+    for (const listener of this.#listeners) listener(owners);
   }
 
   row(id: string): FakeRow {
@@ -191,10 +196,23 @@ export class FakeStore implements SchedulingStore, StoreHealth {
       .sort(byKey);
     const page = after
       .toSorted((a, b) => b.priority - a.priority)
-      .flatMap((key) => ready.filter((row) => row.priority === key.priority && byKey(row, key) > 0).slice(0, limit))
+      .flatMap((key) =>
+        ready
+          .filter((row) => row.owner === key.owner && row.priority === key.priority && byKey(row, key) > 0)
+          .slice(0, limit),
+      )
       .map((row) => ({ ...row }));
     this.rowsRead += page.length;
     return page;
+  }
+
+  async readyOwners(): Promise<ReadyOwners> {
+    await this.#roundTrip();
+    this.reads += 1;
+    const owners = new Set(
+      [...this.rows.values()].flatMap(({ status, owner }) => (status === 'pending' ? [owner] : [])),
+    );
+    return { owners: [...owners], weights: this.weights };
   }
 
   async leasedTasks(afterId: string | undefined, limit: number): Promise<readonly LeasedTask[]> {
@@ -223,7 +241,7 @@ export class FakeStore implements SchedulingStore, StoreHealth {
     if (this.keyError !== undefined) throw new ZkraftError(this.keyError, 'set encryption.key');
   }
 
-  onInserted(listener: () => void): () => void {
+  onInserted(listener: (owners: ReadonlySet<string> | undefined) => void): () => void {
     this.#listeners.add(listener);
     return () => {
       this.#listeners.delete(listener);
@@ -287,9 +305,12 @@ export class FakeStore implements SchedulingStore, StoreHealth {
     return true;
   }
 
-  async countPending(): Promise<number> {
+  async countPendingByCircuit(): Promise<ReadonlyMap<string, number>> {
     await this.#roundTrip();
-    return [...this.rows.values()].filter((row) => row.status === 'pending').length;
+    const counts = new Map<string, number>();
+    for (const { status, circuitDigest } of this.rows.values())
+      if (status === 'pending') counts.set(circuitDigest, (counts.get(circuitDigest) ?? 0) + 1);
+    return counts;
   }
 
   async ping(): Promise<void> {

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { describe, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { fromBytesBE, fromHex, R, sha256Hex, toBytesBE } from '../../src/common/index.ts';
 import type { RegisterWorkerRequest } from '../../src/common/rpc/index.ts';
 import { RESULT_BYTES_MAX } from '../../src/coordinator/scheduler/index.ts';
@@ -164,6 +165,49 @@ describe('fault attribution', () => {
     },
   );
 
+  for (const isRefuted of [false, true]) {
+    const title = isRefuted
+      ? 'a crash in a registered circuit counts against the worker once another worker proves the task'
+      : 'a registered circuit that crashes two workers counts against neither';
+    coordinatorTest(
+      title,
+      async (fixture) => {
+        const [circuit, other] = [await addCircuit(fixture), await addCircuit(fixture)];
+        const crashed = await addWorker(fixture, 'z');
+        circuit.submit();
+        await crashed.prove();
+        const second = await addWorker(fixture, 'y');
+        circuit.submit();
+        await crashed.fail('prover_crashed');
+        await (isRefuted ? second.prove() : second.fail('prover_crashed'));
+        await second.client.drain();
+        await addWorker(fixture, 'a');
+        const recent = [{ workerId: 'y', fault: 'worker', code: 'internal' }] as const;
+        const retry = other.submit({ attempt: 1, failures: { excused: 0, recent } });
+        await fixture.until(() => retry.workerId !== null);
+        assert.equal(retry.workerId, isRefuted ? 'a' : 'z');
+      },
+      { maxAttempts: 2 },
+    );
+  }
+
+  coordinatorTest(
+    'a registered circuit is suspended after three tasks have each killed two worker processes',
+    async (fixture) => {
+      const circuit = await addCircuit(fixture);
+      const rows = [0, 1, 2].map(() => circuit.submit());
+      for (const id of ['a', 'b']) {
+        assert.equal(circuit.isSuspended(), false);
+        const { client } = await addWorker(fixture, id, { slots: 3 });
+        await client.assignment(2);
+        // A restarted worker registers without its leases. This one supports no tasks, so the retries go elsewhere.
+        await client.register({ taskKinds: ['merkle'] });
+      }
+      await fixture.until(() => circuit.isSuspended() === true && rows.every(({ status }) => status === 'failed'));
+    },
+    { maxAttempts: 2 },
+  );
+
   coordinatorTest('the leader never suspends a built-in circuit [mutant:built-in-suspended]', async (fixture) => {
     const worker = await addWorker(fixture, 'a', { memoryBytes: 2n ** 40n });
     for (let i = 0; i < 3; i++) {
@@ -225,6 +269,58 @@ describe('scheduling by cost', () => {
       assert.equal((await worker.next()).lease.taskId, waiting.id);
     },
   );
+
+  coordinatorTest(
+    "another owner's task does not take a reserved worker, until the reservation is cancelled",
+    async (fixture) => {
+      const [small, large] = [await addCircuit(fixture), await addCircuit(fixture, { proofBytes: 90 })];
+      const [, waiting] = [small.submit(), large.submit()];
+      const worker = await addWorker(fixture, 'a', { slots: 4 });
+      await worker.next();
+      await addWorker(fixture, 'b', { memoryBytes: 1n });
+      await fullPass(fixture);
+      const other = small.submit({ owner: 'bob' });
+      await fullPass(fixture);
+      assert.equal(other.status, 'pending');
+      fixture.store.requestCancel(waiting.id);
+      assert.equal((await worker.next()).lease.taskId, other.id);
+    },
+  );
+
+  coordinatorTest(
+    'the leader charges an owner the measured time, and records that time with the proof',
+    async (fixture) => {
+      const [honest, overstated] = [
+        await addCircuit(fixture, { proveMs: 1 }),
+        await addCircuit(fixture, { proveMs: 1e9 }),
+      ];
+      const row = overstated.submit();
+      const worker = await addWorker(fixture, 'a');
+      await worker.client.assignment();
+      const [next] = [overstated.submit(), honest.submit({ owner: 'bob' }), honest.submit({ owner: 'bob' })];
+      await sleep(20);
+      await worker.prove();
+      await fixture.until(() => row.status === 'completed');
+      const { provingMs = 0 } = row;
+      assert.ok(provingMs >= 10 && provingMs < 1e9, `${provingMs} ms`);
+      // Bob's first task now takes longer than Alice's did, so the turn passes back to Alice.
+      await worker.client.assignment(1);
+      await sleep(provingMs + 20);
+      await worker.prove();
+      assert.equal((await worker.next()).lease.taskId, next.id);
+    },
+  );
+
+  coordinatorTest('the autoscaling signal follows the proving time of the pending tasks', async (fixture) => {
+    const [fast, slow] = [await addCircuit(fixture), await addCircuit(fixture, { proveMs: 100_000 })];
+    const suspended = await addCircuit(fixture, { proveMs: 1_000_000 });
+    suspended.update({ isSuspended: true });
+    for (const circuit of [fast, fast, slow, slow, suspended]) circuit.submit();
+    let text = '';
+    while (!/^coordinator_queue_depth\S* 5$/m.test(text)) ({ text } = await fixture.http('/metrics'));
+    assert.match(text, /^coordinator_queue_seconds\S* 200.2$/m);
+    assert.match(text, /^coordinator_workers_wanted\S* 4$/m);
+  });
 
   coordinatorTest('the scheduler prefers a loaded key, then a key on disk', async (fixture) => {
     const circuit = await addCircuit(fixture);

@@ -19,7 +19,7 @@ import {
 import { MARK_LAG_MS, ReadyMarks } from '../../src/coordinator/scheduler/ready-scan.ts';
 import { Reputation } from '../../src/coordinator/scheduler/reputation.ts';
 import type { LeaseRef } from '../../src/coordinator/state/index.ts';
-import { type LeasedTask, READY_FROM_START, type ReadyKey, type ReadyTask } from '../../src/store/types.ts';
+import { type LeasedTask, type ReadyKey, type ReadyTask, readyFromStart } from '../../src/store/types.ts';
 import { fc } from '../support/fast-check.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { type FakeRow, FakeStore } from './fake-store.ts';
@@ -55,6 +55,13 @@ const task = (fields: Partial<TaskView> = {}): TaskView => ({
   kind: 'merkle',
   ...fields,
 });
+
+const READY_FROM_START = readyFromStart('alice');
+
+async function* scanAll(store: FakeStore, nowMs: number, pageRows = 256): AsyncGenerator<ReadyTask> {
+  const firstPage = await store.readyTasks(READY_FROM_START, pageRows);
+  yield* scanReady({ store, rank: policy.rank, nowMs, pageRows, from: READY_FROM_START, firstPage });
+}
 
 describe('scheduling policy', () => {
   test('the scheduling policy never chooses a worker that is full, incompatible or short of memory', () => {
@@ -117,7 +124,7 @@ describe('scanReady', () => {
           store.insert({ circuitDigest: DIGEST, priority, createdAt: new Date(NOW - ageMs) });
         }
         const seen: ReadyTask[] = [];
-        for await (const row of scanReady({ store, rank: policy.rank, nowMs: NOW, pageRows })) seen.push(row);
+        for await (const row of scanAll(store, NOW, pageRows)) seen.push(row);
         assert.equal(new Set(seen.map((row) => row.id)).size, list.length);
         const ranks = seen.map((row) => policy.rank(row.priority, row.createdAt.getTime(), NOW));
         ranks.forEach((rank, i) => {
@@ -134,7 +141,7 @@ describe('scanReady', () => {
       store.insert({ circuitDigest: DIGEST, priority: 9, createdAt: new Date(NOW) });
     }
     const old = store.insert({ circuitDigest: DIGEST, priority: 0, createdAt: new Date(0) });
-    for await (const row of scanReady({ store, rank: policy.rank, nowMs: NOW })) {
+    for await (const row of scanAll(store, NOW)) {
       assert.equal(row.id, old.id);
       break;
     }
@@ -147,7 +154,7 @@ describe('scanReady', () => {
       store.insert({ circuitDigest: DIGEST, createdAt: new Date(NOW - i) });
     }
     let seen = 0;
-    for await (const _ of scanReady({ store, rank: policy.rank, nowMs: NOW, pageRows: 16 })) seen += 1;
+    for await (const _ of scanAll(store, NOW, 16)) seen += 1;
     assert.equal(seen, 2_000);
     assert.ok(store.reads <= 11, `${store.reads} pages`);
   });
@@ -184,7 +191,7 @@ describe('scheduling simulation', () => {
       running = running.filter(({ endsMs }) => endsMs > nowMs);
       let free = workers.reduce((sum, { freeSlots }) => sum + freeSlots, 0);
       if (free === 0) continue;
-      for await (const ready of scanReady({ store, rank: policy.rank, nowMs })) {
+      for await (const ready of scanAll(store, nowMs)) {
         const chosen = policy.choose(task(), workers);
         if (chosen === undefined) continue;
         chosen.freeSlots -= 1;
@@ -395,6 +402,7 @@ describe('Reputation', () => {
 
 describe('the saved position of the queue scan (ReadyMarks)', () => {
   const task = (second: number, priority = 5): ReadyKey => ({
+    owner: 'alice',
     priority,
     createdAt: new Date(second * 1_000),
     id: `00000000-0000-4000-8000-${String(second).padStart(12, '0')}`,
@@ -412,7 +420,7 @@ describe('the saved position of the queue scan (ReadyMarks)', () => {
   const [a, b, c, d] = [task(10), task(11), task(12), task(60)] as const;
 
   test('the saved scan position in the task queue advances to the last leased task, separately for each priority', () => {
-    const marks = new ReadyMarks();
+    const marks = new ReadyMarks('alice');
     pass(marks, [task(1, 9), a, b, d], [d]);
     assert.deepEqual(startOf(marks), b);
     assert.deepEqual(startOf(marks, 9), task(1, 9));
@@ -423,7 +431,7 @@ describe('the saved position of the queue scan (ReadyMarks)', () => {
   });
 
   test('the scan position never advances past a skipped task', () => {
-    const marks = new ReadyMarks();
+    const marks = new ReadyMarks('alice');
     pass(marks, [a, b, c, d], [b]);
     assert.deepEqual(startOf(marks), a);
     pass(marks, [b, c, d], [b]);
@@ -433,7 +441,7 @@ describe('the saved position of the queue scan (ReadyMarks)', () => {
   });
 
   test('after a priority level is fully scanned, its scan position advances unless the scheduler skipped a task at that level', () => {
-    const marks = new ReadyMarks();
+    const marks = new ReadyMarks('alice');
     pass(marks, [d], [d]);
     marks.finish(5);
     marks.finish(9);
@@ -442,7 +450,7 @@ describe('the saved position of the queue scan (ReadyMarks)', () => {
   });
 
   test('the scan position lags behind the newest task, so that an insert that commits late is not missed', () => {
-    const marks = new ReadyMarks();
+    const marks = new ReadyMarks('alice');
     pass(marks, [a, b, c]);
     assert.deepEqual(startOf(marks), { ...FIRST, createdAt: new Date(12_000 - MARK_LAG_MS) });
     pass(marks, [d], [d]);
@@ -450,7 +458,7 @@ describe('the saved position of the queue scan (ReadyMarks)', () => {
   });
 
   test('the next scan starts at the head of the queue if the saved position is cleared during a scheduling pass', () => {
-    const marks = new ReadyMarks();
+    const marks = new ReadyMarks('alice');
     pass(marks, [a, b, d]);
     marks.begin();
     marks.visit(c);

@@ -109,6 +109,10 @@ export class MemoryTasks implements TaskStore, StoreHealth {
     return false;
   }
 
+  async pruneFinished(): Promise<boolean> {
+    return false;
+  }
+
   async countPendingOf(owner: string, atMost: number): Promise<number> {
     this.#check();
     const waiting = [...this.rows.values()].filter((row) => row.owner === owner && row.status === 'pending');

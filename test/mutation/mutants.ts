@@ -297,7 +297,20 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'large-task-starved',
     description: 'A large task reserves no worker.',
-    edits: [{ file: 'src/coordinator/scheduler/scheduler.ts', find: 'this.#reserve(task, pass);', replace: ';' }],
+    edits: [
+      {
+        file: 'src/coordinator/scheduler/scheduler.ts',
+        find: 'this.#reserve(task, row, pass);',
+        replace: 'undefined;',
+      },
+    ],
+  },
+  {
+    id: 'owners-unfair',
+    description: 'An owner is not charged for its proving time.',
+    edits: [
+      { file: 'src/coordinator/scheduler/fair-queue.ts', find: 'account.tag += ms', replace: 'account.tag += 0' },
+    ],
   },
   {
     id: 'chunk-spans-owners',

@@ -5,7 +5,7 @@ import { after, before, beforeEach, describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'pg';
 import { sha256 } from '../../src/common/index.ts';
-import { type NewBatch, READY_FROM_START, type Store, type TaskProjection } from '../../src/store/index.ts';
+import { type NewBatch, readyFromStart, type Store, type TaskProjection } from '../../src/store/index.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { assigned, completed, failed, sampleBatch, sampleContent, sampleTask } from '../support/store-samples.ts';
 import { HOUR_MS, openTestStore } from './support.ts';
@@ -60,7 +60,7 @@ describe('batches', () => {
     const { batch, created } = await store.insertBatch(sampleBatch('new', [7, 3, 3, 199, 0]));
     assert.equal(created, true);
     assert.deepEqual([batch.status, batch.size, batch.counts.pending, batch.attempt], ['pending', 5, 5, 0]);
-    const ready = await store.readyTasks(READY_FROM_START, 10);
+    const ready = await store.readyTasks(readyFromStart('alice'), 10);
     assert.deepEqual(
       ready.map(({ batchItem }) => batchItem),
       [0, 1, 2, 3, 4].map((position) => ({ batchId: batch.id, position })),

@@ -97,7 +97,7 @@ describe('prune', () => {
     await endAt(1, ids, 95);
     await age();
     await assert.rejects(pruneAfter(90, AbortSignal.abort(new Error('enough'))));
-    assert.equal(await count('tasks'), 2);
-    assert.equal((await pruneAfter(90)).tasks, 2);
+    assert.equal(await count('tasks'), 1);
+    assert.equal((await pruneAfter(90)).tasks, 1);
   });
 });

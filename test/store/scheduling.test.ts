@@ -4,8 +4,8 @@ import { Client } from 'pg';
 import {
   PROJECTION_ROWS_MAX,
   PROJECTION_SESSION,
-  READY_FROM_START,
   type ReadyTask,
+  readyFromStart,
   type Store,
 } from '../../src/store/index.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
@@ -101,7 +101,7 @@ describe('SchedulingStore', () => {
     // With equal creation times, the ID determines the order.
     await client.query('UPDATE tasks SET created_at = now()');
     const ready = async (except: readonly string[]) =>
-      (await store.readyTasks(READY_FROM_START, 1, { except })).map(({ id }) => id);
+      (await store.readyTasks(readyFromStart('alice'), 1, { except })).map(({ id }) => id);
     assert.deepEqual(await ready([]), [first]);
     assert.deepEqual(await ready([first, second]), [third]);
   });
@@ -111,7 +111,7 @@ describe('SchedulingStore', () => {
     // Give many tasks the same creation time, so that only the ID orders them.
     await client.query(`UPDATE tasks SET created_at = to_timestamp(1700000000.123) WHERE priority < 2`);
     const seen: ReadyTask[] = [];
-    for (let after = READY_FROM_START; after.length > 0; ) {
+    for (let after = readyFromStart('alice'); after.length > 0; ) {
       const page = await store.readyTasks(after, 7);
       assert.deepEqual(page.map(key), page.map(key).toSorted(), 'each page should be sorted');
       assert.ok(seen.push(...page) <= 40);
@@ -144,7 +144,7 @@ describe('SchedulingStore', () => {
            5, 'r', created_at + n * interval '1 ms' FROM tasks, generate_series(1, 3000) AS n`,
       );
       for (const statement of statements) await client.query(statement);
-      assert.equal((await store.readyTasks(READY_FROM_START, 4)).length, 4);
+      assert.equal((await store.readyTasks(readyFromStart('alice'), 4)).length, 4);
       // Close the store first, because PostgreSQL may not publish a session's index statistics until the session ends.
       await store.close();
       await eventually(async () => {
@@ -172,7 +172,7 @@ describe('SchedulingStore', () => {
       return JSON.stringify(rows);
     };
     assert.match(await explain(`request_id = 'r77'`), /tasks_request_id_idx/);
-    assert.match(await explain(`resubmitted_from = '${READY_FROM_START[0]?.id}'`), /tasks_resubmitted_from_idx/);
+    assert.match(await explain(`resubmitted_from = '${readyFromStart('alice')[0]?.id}'`), /tasks_resubmitted_from_idx/);
   });
 
   test("a task awaiting retry becomes ready when the leader's clock reaches the task's not_before time", async () => {
@@ -182,9 +182,9 @@ describe('SchedulingStore', () => {
     await store.project(CLUSTER, 0, 1, [
       pending(id, 1, { attempt: 1, notBeforeMs: until, errorCode: 'lease_expired' }),
     ]);
-    assert.deepEqual(await store.readyTasks(READY_FROM_START, 10), []);
-    assert.deepEqual(await store.readyTasks(READY_FROM_START, 10, { nowMs: until - 1 }), []);
-    const [ready] = await store.readyTasks(READY_FROM_START, 10, { nowMs: until });
+    assert.deepEqual(await store.readyTasks(readyFromStart('alice'), 10), []);
+    assert.deepEqual(await store.readyTasks(readyFromStart('alice'), 10, { nowMs: until - 1 }), []);
+    const [ready] = await store.readyTasks(readyFromStart('alice'), 10, { nowMs: until });
     assert.deepEqual([ready?.id, ready?.attempt], [id, 1]);
   });
 
@@ -194,7 +194,7 @@ describe('SchedulingStore', () => {
     await store.project(CLUSTER, 0, 1, [
       pending(id, 1, { attempt: 1, notBeforeMs: Date.now() + 86_400_000, errorCode: 'lease_expired' }),
     ]);
-    const [ready] = await store.readyTasks(READY_FROM_START, 10);
+    const [ready] = await store.readyTasks(readyFromStart('alice'), 10);
     assert.equal(ready?.id, id);
   });
 
@@ -240,9 +240,9 @@ describe('SchedulingStore', () => {
     const leased = await find(c);
     assert.deepEqual([leased?.status, leased?.workerId, leased?.attempt], ['assigned', 'gpu-7', 2]);
     assert.equal((await store.claimCluster(CLUSTER.clusterId)).cursor, 5);
-    assert.equal(await store.countPending(), 0);
+    assert.equal((await store.countPendingByCircuit()).size, 0);
     await insert('d');
-    assert.equal(await store.countPending(), 1);
+    assert.deepEqual([...(await store.countPendingByCircuit())], [['ab'.repeat(32), 1]]);
   });
 
   test('store.project preserves text that contains SQL and array syntax', async () => {
@@ -346,11 +346,11 @@ describe('SchedulingStore', () => {
          5, 'r' FROM tasks, generate_series(1, $1) AS n`,
       [PROJECTION_ROWS_MAX - 1],
     );
-    const ready = await store.readyTasks(READY_FROM_START, PROJECTION_ROWS_MAX);
+    const ready = await store.readyTasks(readyFromStart('alice'), PROJECTION_ROWS_MAX);
     assert.equal(ready.length, PROJECTION_ROWS_MAX);
     const rows = ready.map(({ id }) => completed(id, 1));
     assert.equal(await store.project(CLUSTER, 0, 1, rows), true);
-    assert.equal(await store.countPending(), 0);
+    assert.equal((await store.countPendingByCircuit()).size, 0);
     await assert.rejects(store.project(CLUSTER, 1, 2, [...rows, pending('x', 2)]), { code: 'internal' });
   });
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, before, beforeEach, describe, test } from 'node:test';
-import { READY_FROM_START, type Store, type TaskEvent } from '../../src/store/index.ts';
+import { readyFromStart, type Store, type TaskEvent } from '../../src/store/index.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { assigned, completed, failed, sampleTask } from '../support/store-samples.ts';
 import { eventually, openTestStore } from './support.ts';
@@ -51,7 +51,7 @@ describe('task cancellation, resubmission and history', () => {
     const [request] = await store.cancelRequests(undefined, 10);
     assert.deepEqual([request?.taskId, request?.by, request?.attempt], [id, 'alice', 0]);
     assert.match(request?.cancelRequestId ?? '', /^r-\d+$/);
-    assert.deepEqual(await store.readyTasks(READY_FROM_START, 10), []);
+    assert.deepEqual(await store.readyTasks(readyFromStart('alice'), 10), []);
   });
 
   test('cancelRequests pages by task ID and omits finished tasks', async () => {

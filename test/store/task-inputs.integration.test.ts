@@ -6,7 +6,7 @@ import { Client } from 'pg';
 import { toHex } from '../../src/common/index.ts';
 import {
   type NewTask,
-  READY_FROM_START,
+  readyFromStart,
   type Store,
   type TaskEvent,
   type TaskProjection,
@@ -69,7 +69,7 @@ describe('task inputs and deletion', () => {
   test('tasks share a group key only if their owner, circuit and group are equal [mutant:group-crosses-owners]', async () => {
     const variants = [{}, {}, { owner: 'bob' }, { circuitDigest: 'cd'.repeat(32) }, { group: 'other' }];
     const ids = await Promise.all(variants.map((more, i) => insert(`task ${i}`, { group: 'shared', ...more })));
-    const ready = await store.readyTasks(READY_FROM_START, 10);
+    const ready = await store.readyTasks(readyFromStart('alice'), 10);
     const keys = ids.map((id) => ready.find((task) => task.id === id)?.groupKey);
     assert.deepEqual(
       keys.map((key) => keys.indexOf(key)),

@@ -41,7 +41,7 @@ interface Args {
  * Benchmark names for the help text. The names are repeated here so that printing help does not load the benchmarks.
  */
 const NAMES =
-  'prove, prove-throughput, batch, batch-random, setup, verify, verify-batch, hash, tree, msm, ntt, field, all (all of the above), append, circuits, gpu, raft, cluster, failover, network, or trees';
+  'prove, prove-throughput, batch, batch-random, setup, verify, verify-batch, hash, tree, msm, ntt, field, all (all of the above), append, circuits, gpu, raft, cluster, failover, fairness, scheduler, network, or trees';
 
 /** Declares an option that `--help-all` shows and `--help` omits. */
 const advancedOption = (describe: string) => ({ ...stringOption(describe), hidden: true });
@@ -89,11 +89,21 @@ export const bench: CommandModule<object, Args> = {
         'cache-dir',
         advancedOption('circuits, network: directory for the built-in circuits [default: DATA_DIR/bench]'),
       )
-      .option('seconds', stringOption('cluster: duration of each measurement, in seconds [default: 15]'))
+      .option(
+        'seconds',
+        stringOption(
+          'cluster: duration of each measurement, in seconds [default: 15]; fairness: time over which shares are measured [default: 60]',
+        ),
+      )
       .option('workers', stringOption('cluster: numbers of workers to measure throughput with [default: 1,8,64]'))
       .option('rate', advancedOption('cluster: tasks/s in latency and failover tests [default: half the peak rate]'))
       .option('history', advancedOption('cluster: numbers of stored tasks to test with, such as 1000,5000'))
-      .option('tasks', advancedOption('cluster: task count of an extra long run that records memory use'))
+      .option(
+        'tasks',
+        advancedOption(
+          'cluster: task count of an extra long run that records memory use; fairness: size of each backlog [default: 20000]',
+        ),
+      )
       .option(
         'sizes',
         advancedOption('trees: sizes of the stored trees, as log2 of the leaf count [default: 10,15,20]'),
@@ -115,6 +125,8 @@ export const bench: CommandModule<object, Args> = {
       if (argv.name === 'raft') return await runRaft(argv, terminal, signal);
       if (argv.name === 'cluster') return await runCluster(argv, terminal, signal);
       if (argv.name === 'failover') return await runFailover(argv, terminal, signal);
+      if (argv.name === 'fairness') return await runFairness(argv, terminal, signal);
+      if (argv.name === 'scheduler') return await runScheduler(argv, terminal, signal);
       if (argv.name === 'network') return await runNetwork(argv, terminal, signal);
       if (argv.name === 'trees') return await runTrees(argv, terminal, signal);
       const { gpuBenchFlags, parseBenchOptions, reportLines, runBenches } = await import('../../../bench/index.ts');
@@ -204,6 +216,20 @@ async function runFailover(argv: Args, terminal: Terminal, signal: AbortSignal):
   const runs = parseRuns(argv.runs);
   return await runAndReport(argv, terminal, failoverReportLines, (onProgress) =>
     runFailoverBench(runs, { main: cliCommand(), signal, onProgress }),
+  );
+}
+
+async function runFairness(argv: Args, terminal: Terminal, signal: AbortSignal): Promise<number> {
+  const { fairnessReportLines, runFairnessBench } = await import('../../../bench/fairness/index.ts');
+  return await runAndReport(argv, terminal, fairnessReportLines, (onProgress) =>
+    runFairnessBench(argv, { main: cliCommand(), signal, onProgress }),
+  );
+}
+
+async function runScheduler(argv: Args, terminal: Terminal, signal: AbortSignal): Promise<number> {
+  const { runSchedulerBench, schedulerReportLines } = await import('../../../bench/scheduler/index.ts');
+  return await runAndReport(argv, terminal, schedulerReportLines, (onProgress) =>
+    runSchedulerBench(argv, { signal, onProgress }),
   );
 }
 

@@ -277,6 +277,7 @@ function rowOf(task: Task, fenceIndex: number, nowMs: number, aheadMs: number): 
     completedAtMs: task.completedAtMs === null ? null : Math.min(task.completedAtMs, nowMs),
     proof: bytesOf(task.proof),
     publicSignals: bytesOf(task.publicSignals),
+    provingMs: task.provingMs,
     errorCode: task.error?.code ?? null,
     errorMessage: task.error?.message ?? null,
     failures: task.failures,

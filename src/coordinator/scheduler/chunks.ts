@@ -12,6 +12,7 @@ import { LRUCache } from 'lru-cache';
 import type { ReadyTask, ScheduledVersion } from '../../store/types.ts';
 import type { LeaseRef } from '../state/index.ts';
 import { WORKER_CIRCUITS_MAX } from './fleet.ts';
+import { Heap } from './heap.ts';
 import { bytesToAdd, type WorkerView } from './policy.ts';
 
 const CHUNK_MS = 2_000;
@@ -85,11 +86,15 @@ export interface Chunk {
   readonly worker: WorkerView;
   /** Maximum number of tasks. */
   readonly size: number;
+  /** Position among the chunks of the group. */
+  readonly position: number;
   rows: ReadyTask[];
 }
 
 interface Group {
   readonly chunks: Chunk[];
+  /** The chunks that have room, least full first. */
+  readonly open: Heap<Chunk>;
   /** The tasks of all chunks in this group, in queue order. */
   readonly rows: ReadyTask[];
 }
@@ -101,56 +106,68 @@ interface Group {
 const groupOf = (row: ReadyTask): string =>
   `${row.groupKey}/${row.priority}/${row.payload.kind}/${row.circuitId}/${row.circuitDigest}/${roundedInputBytes(row)}`;
 
-const fullness = ({ rows, size }: Chunk): number => rows.length / size;
+/** Number of chunks that are considered for a retried task, which not every worker may receive. */
+const RETRY_CHUNKS_MAX = 32;
 
 /** The chunks that a scheduling pass has started but not yet leased. */
 export class ChunkPlan {
   readonly #groups = new Map<string, Group>();
   readonly #chunks: Chunk[] = [];
+  /** Number of tasks that the chunks can still take, by owner and by circuit digest. */
+  readonly #ownerRoom = new Map<string, number>();
+  readonly #circuitRoom = new Map<string, number>();
   #tasks = 0;
-  #capacity = 0;
 
   get tasks(): number {
     return this.#tasks;
   }
 
-  get hasRoom(): boolean {
-    return this.#tasks < this.#capacity;
+  hasRoomForOwner(owner: string): boolean {
+    return (this.#ownerRoom.get(owner) ?? 0) > 0;
   }
 
-  hasRoomFor(circuitDigest: string): boolean {
-    return this.#chunks.some((chunk) => chunk.rows[0]?.circuitDigest === circuitDigest && fullness(chunk) < 1);
+  hasRoomForCircuit(circuitDigest: string): boolean {
+    return (this.#circuitRoom.get(circuitDigest) ?? 0) > 0;
   }
 
   /** Starts a chunk of at most `size` tasks. The caller must deduct one of the worker's free slots. */
   start(row: ReadyTask, worker: WorkerView, size: number): void {
-    const group = this.#groups.get(groupOf(row)) ?? { chunks: [], rows: [] };
-    const chunk = { worker, size, rows: [row] };
+    const key = groupOf(row);
+    const group = this.#groups.get(key) ?? { chunks: [], open: new Heap((a, b) => a.position < b.position), rows: [] };
+    const chunk = { worker, size, position: group.chunks.length, rows: [] };
     group.chunks.push(chunk);
-    group.rows.push(row);
-    this.#groups.set(groupOf(row), group);
+    this.#groups.set(key, group);
     this.#chunks.push(chunk);
-    this.#tasks += 1;
-    this.#capacity += size;
+    this.#addRoom(row, size);
+    this.#add(row, chunk, group);
   }
 
   /**
-   * Adds a task to the least full chunk of the task's group. Returns false if no chunk can take the task. If `allowed`
-   * is given, only the chunks of the workers in `allowed` are considered.
+   * Adds a task to the least full chunk of the task's group. Returns false if no chunk can take the task. If `allow` is
+   * given, it selects the workers that may receive the task from those of the least full chunks.
    */
-  join(row: ReadyTask, allowed?: readonly WorkerView[]): boolean {
+  join(row: ReadyTask, allow?: (workers: readonly WorkerView[]) => readonly WorkerView[]): boolean {
     const group = this.#groups.get(groupOf(row));
     if (group === undefined || runsAlone(row)) return false;
-    let best: Chunk | undefined;
-    for (const chunk of group.chunks) {
-      if (allowed?.includes(chunk.worker) === false) continue;
-      if (fullness(chunk) < (best === undefined ? 1 : fullness(best))) best = chunk;
-    }
-    if (best === undefined) return false;
-    best.rows.push(row);
+    const chunks = group.open.lowest(allow === undefined ? 1 : RETRY_CHUNKS_MAX);
+    const allowed = allow?.(chunks.map(({ worker }) => worker));
+    const chunk = chunks.find(({ worker }) => allowed?.includes(worker) !== false);
+    if (chunk !== undefined) this.#add(row, chunk, group);
+    return chunk !== undefined;
+  }
+
+  #add(row: ReadyTask, chunk: Chunk, group: Group): void {
+    chunk.rows.push(row);
     group.rows.push(row);
+    if (chunk.rows.length < chunk.size) group.open.set(chunk, chunk.rows.length / chunk.size);
+    else group.open.delete(chunk);
+    this.#addRoom(row, -1);
     this.#tasks += 1;
-    return true;
+  }
+
+  #addRoom({ owner, circuitDigest }: ReadyTask, tasks: number): void {
+    this.#ownerRoom.set(owner, (this.#ownerRoom.get(owner) ?? 0) + tasks);
+    this.#circuitRoom.set(circuitDigest, (this.#circuitRoom.get(circuitDigest) ?? 0) + tasks);
   }
 
   /**
@@ -168,7 +185,8 @@ export class ChunkPlan {
     }
     this.#groups.clear();
     this.#tasks = 0;
-    this.#capacity = 0;
+    this.#ownerRoom.clear();
+    this.#circuitRoom.clear();
     return this.#chunks.splice(0);
   }
 }
@@ -216,6 +234,28 @@ const RUNNING_MAX = 10_000;
  */
 const START_REPORT_DELAY_MS = 200;
 
+/** Number of circuits whose average time per proof is kept. */
+const CIRCUITS_MAX = 4_096;
+/** Weight of the latest assignment in a circuit's average time per proof. */
+const SMOOTHING = 0.2;
+/** Time within which `workersWanted` workers would clear the queue. */
+const DRAIN_MS = 60_000;
+
+/**
+ * Estimates the workers needed to run the current leases and clear `queuedMs` of proving time within a minute. Running
+ * tasks are included because the queue is empty while the workers keep up with the load, and an estimate of zero would
+ * make an autoscaler remove those workers.
+ */
+export const workersWanted = (queuedMs: number, slotsUsed: number, slotsPerWorker: number): number =>
+  Math.ceil((slotsUsed + queuedMs / DRAIN_MS) / slotsPerWorker);
+
+interface Timing {
+  startedMs: number;
+  /** Time up to which `meter` has attributed the assignment's duration to its tasks. */
+  meteredMs: number;
+  completed: number;
+}
+
 /**
  * Estimates the time per proof for each worker and circuit: the duration of an assignment divided by the number of its
  * accepted proofs. Timing starts when the lease is granted, or later if the start report shows that proving was
@@ -223,22 +263,35 @@ const START_REPORT_DELAY_MS = 200;
  */
 export class WorkerSpeeds {
   /** Assignments being timed, by lease epoch. */
-  readonly #running = new LRUCache<number, { startedMs: number; completed: number }>({ max: RUNNING_MAX });
+  readonly #running = new LRUCache<number, Timing>({ max: RUNNING_MAX });
   /** Milliseconds per proof, by worker ID and circuit digest. */
   readonly #msPerProof = new Map<string, Map<string, number>>();
-
-  #slotMs: number | undefined;
+  /** Moving average of the milliseconds per proof over all workers, by circuit digest. */
+  readonly #circuitMs = new LRUCache<string, number>({ max: CIRCUITS_MAX });
 
   /** Starts timing an assignment. Further leases of the same chunk are ignored. */
   leased({ epoch }: LeaseRef, nowMs: number): void {
     if (this.#running.has(epoch)) return;
-    this.#running.set(epoch, { startedMs: nowMs, completed: 0 });
+    this.#running.set(epoch, { startedMs: nowMs, meteredMs: nowMs, completed: 0 });
   }
 
   /** Corrects the start time of an assignment when the worker's start report arrives. */
   started({ epoch }: LeaseRef, nowMs: number): void {
     const work = this.#running.get(epoch);
     if (work?.completed === 0) work.startedMs = Math.max(work.startedMs, nowMs - START_REPORT_DELAY_MS);
+  }
+
+  /**
+   * Returns the proving time of a task that ends now: the whole milliseconds since its assignment started, or since the
+   * previous task of the assignment ended. Returns undefined for a lease that a previous leader granted.
+   */
+  meter({ epoch }: LeaseRef, nowMs: number): number | undefined {
+    const work = this.#running.get(epoch);
+    if (work === undefined) return undefined;
+    const fromMs = Math.max(work.startedMs, work.meteredMs);
+    const provingMs = Math.max(0, Math.round(nowMs - fromMs));
+    work.meteredMs = fromMs + provingMs;
+    return provingMs;
   }
 
   /**
@@ -258,10 +311,12 @@ export class WorkerSpeeds {
     nowMs: number,
   ): void {
     const work = this.#running.get(epoch);
-    if (work !== undefined) work.completed += 1;
-    const msPerProof = work === undefined ? elapsedMs : Math.min(elapsedMs, (nowMs - work.startedMs) / work.completed);
-    this.#slotMs = this.#slotMs === undefined ? msPerProof : this.#slotMs * 0.9 + msPerProof * 0.1;
-    if (work === undefined || !isLast) return;
+    if (work === undefined) return;
+    work.completed += 1;
+    if (!isLast) return;
+    const msPerProof = Math.min(elapsedMs, (nowMs - work.startedMs) / work.completed);
+    const averageMs = this.#circuitMs.get(circuitDigest) ?? msPerProof;
+    this.#circuitMs.set(circuitDigest, averageMs + SMOOTHING * (msPerProof - averageMs));
     this.#running.delete(epoch);
     const byCircuit = this.#msPerProof.get(workerId) ?? new Map<string, number>();
     if (byCircuit.size >= WORKER_CIRCUITS_MAX) byCircuit.clear();
@@ -274,20 +329,9 @@ export class WorkerSpeeds {
     this.#running.clear();
   }
 
-  /**
-   * Estimates the workers needed to run the current leases and clear the queue within a minute. Running tasks are
-   * included because the queue is empty while the workers keep up with the load, and an estimate of zero would make an
-   * autoscaler remove those workers.
-   */
-  workersWanted(queueDepth: number, slotsUsed: number, slotsPerWorker: number): number {
-    // Without a speed estimate, request one extra slot if any task is pending.
-    const slots = this.#slotMs === undefined ? Math.min(queueDepth, 1) : (queueDepth * this.#slotMs) / 60_000;
-    return Math.ceil((slotsUsed + slots) / slotsPerWorker);
-  }
-
-  /** Moving average of the time that one proof occupies a slot, over all workers and circuits. */
-  get slotMs(): number | undefined {
-    return this.#slotMs;
+  /** Estimates the time for which one proof of a circuit occupies a slot. Uses the circuit's cost until it is measured. */
+  estimateMs({ digest, cost }: Pick<ScheduledVersion, 'digest' | 'cost'>): number {
+    return Math.max(1, this.#circuitMs.get(digest) ?? cost.witnessMs + cost.proveMs);
   }
 
   /** Returns the worker's milliseconds per proof for a circuit, or undefined if that time has not been measured. */

@@ -6,6 +6,7 @@ import type { TaskChannel } from './deliveries.ts';
 import type { HeartbeatTable } from './liveness.ts';
 import { addTasks, type SchedulingPolicy, type TaskView, type WorkerView } from './policy.ts';
 import { Reputation } from './reputation.ts';
+import { WorkerIndex } from './worker-index.ts';
 
 export interface FleetOptions {
   readonly replica: Pick<Replica, 'state'>;
@@ -29,7 +30,11 @@ interface Observations {
 
 export class Fleet {
   readonly reputation = new Reputation();
+  /** The eligible workers as of the last `refresh`, with the changes that the current scheduling pass has made. */
+  readonly index: WorkerIndex;
   readonly #options: FleetOptions;
+  /** IDs of the workers whose entries in `index` may be out of date. */
+  readonly #changed: Set<string>;
   /**
    * The circuits that each worker is known to have. Each registration creates a new `Worker` record, which discards the
    * earlier observations.
@@ -40,6 +45,43 @@ export class Fleet {
 
   constructor(options: FleetOptions) {
     this.#options = options;
+    this.index = new WorkerIndex(options.policy);
+    this.#changed = new Set(options.replica.state.workers.keys());
+  }
+
+  /** Records that a worker's registration, standing, leases or connection may have changed. */
+  touch(workerId: string): void {
+    this.#changed.add(workerId);
+  }
+
+  /** Finds the changes that no event reports: closed streams and missed heartbeats. */
+  checkConnections(): void {
+    for (const { id, isConnected } of this.index.views()) if (!isConnected || !this.#isConnected(id)) this.touch(id);
+  }
+
+  /** Brings the index up to date. Call this only between passes, because it discards chunks that are not leased. */
+  refresh(): void {
+    for (const workerId of this.#changed) {
+      const worker = this.#options.replica.state.workers.get(workerId);
+      if (worker !== undefined && this.#isEligible(worker)) this.index.set(this.#viewOf(worker));
+      else this.index.delete(workerId);
+    }
+    this.#changed.clear();
+  }
+
+  /** Indexes a view that the current pass has changed. The next `refresh` rebuilds the view. */
+  update(view: WorkerView): void {
+    this.index.set(view);
+    this.touch(view.id);
+  }
+
+  /** Returns whether a worker in the index is still connected. If it is not, the worker loses its free slots. */
+  confirmConnected(view: WorkerView): boolean {
+    if (this.#isConnected(view.id)) return true;
+    view.isConnected = false;
+    view.freeSlots = 0;
+    this.update(view);
+    return false;
   }
 
   /** Records an accepted proof, which raises the worker's reputation and shows that the worker has the circuit. */
@@ -47,6 +89,7 @@ export class Fleet {
     const worker = this.#options.replica.state.workers.get(workerId);
     if (worker === undefined) return;
     this.reputation.recordSuccess(workerId);
+    this.touch(workerId);
     const { cachedCircuits, loadedCircuits } = this.#observed(worker);
     for (const digests of [cachedCircuits, loadedCircuits]) {
       digests.add(circuitDigest);
@@ -58,10 +101,12 @@ export class Fleet {
   /** Lowers a worker's reputation for the failed assignment that `epoch` identifies. Ignores unregistered workers. */
   recordFailure(workerId: string, epoch: number): void {
     if (this.#options.replica.state.workers.has(workerId)) this.reputation.recordFailure({ workerId, epoch });
+    this.touch(workerId);
   }
 
   recordLoaded(worker: Worker, circuitDigests: readonly string[]): void {
     this.#observed(worker).loadedCircuits = new Set(circuitDigests);
+    this.touch(worker.id);
   }
 
   forget(workerId: string): void {
@@ -71,17 +116,25 @@ export class Fleet {
 
   /** Returns the workers that are eligible for tasks, including busy and reconnecting workers, in a stable order. */
   workers(): WorkerView[] {
-    const { replica, policy } = this.#options;
-    const { state } = replica;
-    return [...state.workers.values()]
-      .filter((worker) => !isDraining(state, worker) && !isQuarantined(state, worker.id))
-      .filter(({ id, softwareVersion }) => policy.versionProblem(softwareVersion) === undefined && !this.#isAbsent(id))
-      .map((worker) => this.#viewOf(worker));
+    const registered = [...this.#options.replica.state.workers.values()];
+    return registered.filter((worker) => this.#isEligible(worker)).map((worker) => this.#viewOf(worker));
   }
 
   /** Returns the IDs of the eligible workers that could run the task if they were idle. */
   ableToRun(task: TaskView): string[] {
     return this.workers().flatMap((worker) => (this.#options.policy.canRun(task, worker) ? [worker.id] : []));
+  }
+
+  #isEligible(worker: Worker): boolean {
+    const { replica, policy } = this.#options;
+    if (isDraining(replica.state, worker) || isQuarantined(replica.state, worker.id)) return false;
+    return policy.versionProblem(worker.softwareVersion) === undefined && !this.#isAbsent(worker.id);
+  }
+
+  /** Returns whether the worker can receive an assignment now. */
+  #isConnected(workerId: string): boolean {
+    const { channel, heartbeats, now } = this.#options;
+    return channel.isOpen(workerId) && heartbeats.liveness(workerId, now()) === 'active';
   }
 
   /**
@@ -100,12 +153,21 @@ export class Fleet {
   }
 
   #viewOf(worker: Worker): WorkerView {
-    const { replica, catalog, channel, heartbeats, now } = this.#options;
+    const { replica, catalog } = this.#options;
     const { id, slots, memoryBytes } = worker;
-    const isConnected = channel.isOpen(id) && heartbeats.liveness(id, now()) === 'active';
+    const { cachedCircuits, loadedCircuits } = this.#observed(worker);
+    const isConnected = this.#isConnected(id);
     const view: WorkerView = {
-      ...worker,
-      ...this.#observed(worker),
+      id,
+      sessionId: worker.sessionId,
+      slots,
+      memoryBytes,
+      softwareVersion: worker.softwareVersion,
+      backends: worker.backends,
+      chunkMax: worker.chunkMax,
+      taskKinds: worker.taskKinds,
+      cachedCircuits,
+      loadedCircuits,
       isConnected,
       isReserved: false,
       freeSlots: isConnected ? Math.max(0, slots - loadOf(replica.state, id)) : 0,

@@ -5,6 +5,7 @@ export * from './circuit-limits.ts';
 export * from './deliveries.ts';
 export * from './encryption-key.ts';
 export * from './evicted-tasks.ts';
+export * from './fair-queue.ts';
 export * from './fleet.ts';
 export * from './lease-table.ts';
 export * from './liveness.ts';

@@ -1,9 +1,9 @@
 /**
  * The scheduling policy: pure functions that rank tasks and choose a worker for each task.
  *
- * A task's rank is its priority plus 1 for each `ageingMs` of waiting time, so no task starves. Among eligible workers,
- * the policy prefers, in this order, the worker that has the key loaded, has the circuit on disk, has the larger
- * fraction of free slots, or has the lower ID.
+ * Rank orders the tasks of one owner. A task's rank is its priority plus 1 for each `ageingMs` of waiting time, so no
+ * task starves. Among eligible workers, the policy prefers, in this order, the worker that has the key loaded, has the
+ * circuit on disk, has the larger fraction of free slots, or has the lower ID.
  *
  * A retry goes to the best tier (`retryTier`) that contains an eligible worker, and waits if all workers in that tier
  * are busy. As long as a reliable worker is eligible and has not failed the task, the task therefore loses at most one
@@ -38,7 +38,7 @@ export interface WorkerView {
   /** Number of leased or planned tasks, by circuit digest. Valid only if the worker has a free slot. */
   readonly running: Map<string, number>;
   /** Whether the worker has an open task stream and a recent heartbeat. If false, `freeSlots` is 0. */
-  readonly isConnected: boolean;
+  isConnected: boolean;
   /** Whether the current scheduling pass has reserved the worker for a waiting task. */
   isReserved: boolean;
   readonly softwareVersion: string;
@@ -65,12 +65,12 @@ export interface SchedulingPolicy {
   canRun(task: TaskView, worker: WorkerView): boolean;
   /** Returns the reason why workers of this version get no tasks, or undefined if the version is acceptable. */
   versionProblem(softwareVersion: string): string | undefined;
-  /** Chooses a worker for the task, or returns undefined if the task must wait. `workers` must include busy workers. */
-  choose(task: TaskView, workers: readonly WorkerView[]): WorkerView | undefined;
   /**
-   * Chooses the worker to keep free for a task that must wait. The choice does not depend on the workers' load, so
-   * successive passes reserve the same worker until it has enough free memory.
+   * Chooses a worker for the task, or returns undefined if the task must wait. For a retry, `workers` must include busy
+   * workers.
    */
+  choose(task: TaskView, workers: readonly WorkerView[]): WorkerView | undefined;
+  /** Chooses the worker to keep free for a task that must wait: the first suitable one, whatever its load. */
   chooseReserved(task: TaskView, workers: readonly WorkerView[]): WorkerView | undefined;
   /** Returns the workers that may receive the task, whether or not they are busy. */
   candidates(task: TaskView, workers: readonly WorkerView[]): WorkerView[];
@@ -170,21 +170,26 @@ export function createPolicy(options: PolicyOptions): SchedulingPolicy {
  * other connected workers, reconnecting workers, workers that failed the task (an earlier failure ranks higher), and
  * workers that reported the task as unprovable.
  */
-function retryTier({ id, reliable, isConnected }: WorkerView, failures: readonly Failure[]): number {
-  const index = failures.findIndex(({ workerId }) => workerId === id);
+function retryTier(worker: WorkerView, failures: readonly Failure[]): number {
+  const index = failures.findIndex(({ workerId }) => workerId === worker.id);
   const failure = failures[index];
   if (failure !== undefined) return claimsUnprovable(failure) ? -failures.length : -index;
+  return workerTier(worker);
+}
+
+/** Returns the tier of a worker that has not failed the task, from 1 to 3. */
+export function workerTier({ reliable, isConnected }: WorkerView): number {
   if (!isConnected) return 1;
   return reliable ? 3 : 2;
 }
 
-function keyLocality({ circuitDigest }: TaskView, { loadedCircuits, cachedCircuits }: WorkerView): number {
+export function keyLocality(circuitDigest: string, { loadedCircuits, cachedCircuits }: WorkerView): number {
   if (loadedCircuits.has(circuitDigest)) return 2;
   return cachedCircuits.has(circuitDigest) ? 1 : 0;
 }
 
 function prefer(task: TaskView, a: WorkerView, b: WorkerView): boolean {
-  const locality = keyLocality(task, a) - keyLocality(task, b);
+  const locality = keyLocality(task.circuitDigest, a) - keyLocality(task.circuitDigest, b);
   if (locality !== 0) return locality > 0;
   const freeA = a.freeSlots / a.slots;
   const freeB = b.freeSlots / b.slots;

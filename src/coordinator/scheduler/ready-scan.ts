@@ -1,12 +1,12 @@
 /**
- * Iterates over ready tasks in descending rank order, keeping one page of rows per priority in memory.
+ * Iterates over one owner's ready tasks in descending rank order, keeping one page of rows per priority in memory.
  *
  * The store returns the tasks of each priority oldest first, which is also their rank order. Merging these lists
- * therefore gives the exact overall order, regardless of backlog size. One query reads the first page of every
- * priority. Later pages are read per priority and grow in size, because a scan that needs them is probably working
- * through a long backlog.
+ * therefore gives the exact overall order, regardless of backlog size. The caller reads the first page of every
+ * priority, for several owners in one query. Later pages are read per priority and grow in size, because a scan that
+ * needs them is probably working through a long backlog.
  */
-import { READY_FROM_START, type ReadyKey, type ReadyTask, type SchedulingStore } from '../../store/types.ts';
+import { type ReadyKey, type ReadyTask, readyFromStart, type SchedulingStore } from '../../store/types.ts';
 import type { SchedulingPolicy } from './policy.ts';
 
 export const PAGE_ROWS_MAX = 256;
@@ -16,16 +16,17 @@ export interface ReadyScanOptions {
   readonly store: Pick<SchedulingStore, 'readyTasks'>;
   readonly rank: SchedulingPolicy['rank'];
   readonly nowMs: number;
-  /** Rows per priority in the first query. */
-  readonly pageRows?: number;
+  /** The owner's rows from the first query, which started at `from` and returned at most `pageRows` per priority. */
+  readonly firstPage: readonly ReadyTask[];
+  readonly pageRows: number;
   /** IDs of tasks to exclude. */
   readonly except?: readonly string[];
   /** Digests of circuits whose tasks are excluded. A digest added during the scan applies to subsequent queries. */
   readonly exceptCircuits?: ReadonlySet<string>;
   /** Called when the caller has processed the last task of a priority. */
   readonly onLaneEnd?: (priority: number) => void;
-  /** Start position for each priority. Default: the head of the queue. */
-  readonly from?: readonly ReadyKey[];
+  /** Start position for each priority. */
+  readonly from: readonly ReadyKey[];
 }
 
 /** Scan state for one priority. */
@@ -41,11 +42,10 @@ interface Lane {
 }
 
 export async function* scanReady(options: ReadyScanOptions): AsyncGenerator<ReadyTask> {
-  const { store, pageRows = PAGE_ROWS_MAX, from = READY_FROM_START, except = [] } = options;
+  const { store, firstPage, pageRows, from, except = [] } = options;
   const lanes = from.map((key): Lane => ({ priority: key.priority, rows: [], used: 0, pageRows, after: key }));
   const filter = () => ({ except, exceptCircuits: [...(options.exceptCircuits ?? [])] });
-  const first = await store.readyTasks(from, pageRows, filter());
-  for (const lane of lanes) fill(lane, first);
+  for (const lane of lanes) fill(lane, firstPage);
   for (const { rows, priority } of lanes) if (rows.length === 0) options.onLaneEnd?.(priority);
   for (;;) {
     const lane = highest(lanes, options);
@@ -97,14 +97,15 @@ function highest(lanes: readonly Lane[], { rank, nowMs }: ReadyScanOptions): Lan
 export const MARK_LAG_MS = 500;
 
 /**
- * Saves a queue position (a mark) for each priority, so that the next scheduling pass starts after the tasks already
- * leased.
+ * Saves a queue position (a mark) for each priority of one owner, so that the next scheduling pass starts after the
+ * tasks already leased.
  *
  * PostgreSQL keeps dead index entries until a vacuum, so scanning from the head of the queue would revisit every task
  * leased since the last vacuum. Marks are only an optimisation. A retry or a slow insert can place a task before the
  * mark, so the scheduler clears the marks at each poll, when a retry becomes due and when an assignment fails.
  */
 export class ReadyMarks {
+  readonly #start: readonly ReadyKey[];
   readonly #marks = new Map<number, ReadyKey>();
   /**
    * For each priority, the ID of the task that the pass is considering. Entries are added by `visit` and removed by
@@ -119,13 +120,17 @@ export class ReadyMarks {
   #newestMs = 0;
   #isFrozen = false;
 
+  constructor(owner: string) {
+    this.#start = readyFromStart(owner);
+  }
+
   /** Starts a pass and returns its start position for each priority. */
   begin(): readonly ReadyKey[] {
     this.#open.clear();
     this.#skipped.clear();
     this.#isFrozen = false;
     const latest = new Date(Math.max(0, this.#newestMs - MARK_LAG_MS));
-    return READY_FROM_START.map((start) => {
+    return this.#start.map((start) => {
       const mark = this.#marks.get(start.priority);
       if (mark === undefined) return start;
       return mark.createdAt <= latest ? mark : { ...start, createdAt: latest };
@@ -142,10 +147,10 @@ export class ReadyMarks {
   /**
    * Records that the task just visited is leased or finished, so the saved queue position may advance past that task.
    */
-  consume({ priority, createdAt, id }: ReadyKey): void {
+  consume({ owner, priority, createdAt, id }: ReadyKey): void {
     this.#open.delete(priority);
     if (this.#isFrozen || this.#skipped.has(priority)) return;
-    this.#marks.set(priority, { priority, createdAt, id });
+    this.#marks.set(priority, { owner, priority, createdAt, id });
   }
 
   /**
@@ -154,7 +159,7 @@ export class ReadyMarks {
    * excluded circuits again.
    */
   finish(priority: number): void {
-    const start = READY_FROM_START.find((key) => key.priority === priority);
+    const start = this.#start.find((key) => key.priority === priority);
     if (start !== undefined && !this.#open.has(priority))
       this.consume({ ...start, createdAt: new Date(this.#newestMs) });
   }

@@ -1,13 +1,14 @@
 /**
  * The scheduling loop. It runs one pass at a time, triggered by new tasks, freed slots and a periodic poll.
  *
- * A pass reads ready tasks in rank order. Each task starts a chunk (chunks.ts) on the worker that the policy chooses.
- * If no slot is free for a task, the task joins a chunk of its group or is skipped. The pass reserves a worker for a
- * skipped task, so that smaller, lower-ranked tasks cannot keep taking the memory that the skipped task needs.
+ * A pass gives each free slot to the owner whose turn it is (fair-queue.ts), and reads that owner's ready tasks in rank
+ * order. Each task starts a chunk (chunks.ts) on the worker that the policy chooses. If no slot is free for a task, the
+ * task joins a chunk of its group or is skipped. The pass reserves a worker for a skipped task, so that smaller tasks
+ * cannot keep taking the memory that the skipped task needs. The cost of a pass depends on the number of tasks that it
+ * reads, and only logarithmically on the numbers of workers and owners.
  *
  * Three rules limit the load on the database: passes have a minimum interval; a slow pass that leased nothing is
- * followed by an equally long pause, up to one second; and a freed slot triggers no pass if the previous pass emptied
- * the queue.
+ * followed by an equally long pause, up to one second; and a freed slot triggers no pass if no owner has ready tasks.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LRUCache } from 'lru-cache';
@@ -20,22 +21,23 @@ import type { CoordinatorMetrics } from '../metrics.ts';
 import type { Replica } from '../replica.ts';
 import { isLive, type RetryRule } from '../state/index.ts';
 import type { WorkerSpeeds } from './chunks.ts';
-import { type Chunk, ChunkPlan, LookaheadBudget, plannedSize, resultBytes } from './chunks.ts';
+import { type Chunk, ChunkPlan, chunkSize, LookaheadBudget, plannedSize, resultBytes } from './chunks.ts';
 import type { EncryptionKeyCheck } from './encryption-key.ts';
 import type { EvictedTasks } from './evicted-tasks.ts';
+import { type Account, FairQueue } from './fair-queue.ts';
 import type { Fleet } from './fleet.ts';
 import { addTasks, type SchedulingPolicy, type TaskView, type WorkerView } from './policy.ts';
-import { PAGE_ROWS_MAX, ReadyMarks, scanReady } from './ready-scan.ts';
+import { PAGE_ROWS_MAX, scanReady } from './ready-scan.ts';
 
 export interface SchedulerOptions {
-  readonly replica: Replica;
-  readonly store: Pick<SchedulingStore, 'readyTasks'>;
+  readonly replica: Pick<Replica, 'state' | 'propose'>;
+  readonly store: Pick<SchedulingStore, 'readyTasks' | 'readyOwners'>;
   readonly encryptionKey: Pick<EncryptionKeyCheck, 'isUsable'>;
   readonly policy: SchedulingPolicy;
   readonly catalog: Pick<CircuitCatalog, 'refresh' | 'cached' | 'prefetch'>;
-  readonly fleet: Pick<Fleet, 'workers'>;
+  readonly fleet: Fleet;
   readonly evicted: EvictedTasks;
-  readonly speeds: Pick<WorkerSpeeds, 'of'>;
+  readonly speeds: Pick<WorkerSpeeds, 'of' | 'estimateMs'>;
   readonly retry: RetryRule;
   readonly pollIntervalMs: number;
   /**
@@ -84,6 +86,10 @@ const UNSUPPORTED_LOG_MS = 60_000;
  * extra row costs PostgreSQL about one page read, even if the pass does not use the row.
  */
 const PAGE_ROWS_MIN = 16;
+/** Maximum number of owners whose first pages one query reads. */
+const OWNERS_PER_QUERY_MAX = 16;
+/** Maximum number of reserved workers. Each pass tries to place every task that has a reservation. */
+const RESERVATIONS_MAX = 32;
 /**
  * The scheduler stops leasing when the public signals in the replicated state, plus those expected from leased tasks,
  * reach this size.
@@ -95,21 +101,40 @@ export const RESULT_BYTES_MAX = 16 * 1024 * 1024;
  */
 const BLOCKED_LIMITS = { max: 256, ttl: 60_000 };
 
+/** The progress of a pass through one owner's ready tasks. */
+interface Scan {
+  readonly account: Account;
+  readonly rows: AsyncGenerator<ReadyTask>;
+  /** The value of `account.activation` before the first query. */
+  readonly activation: number;
+  /** The next task to consider, or undefined after the last task. */
+  head: ReadyTask | undefined;
+  /** Whether the scan skipped a task that the next pass must consider again. */
+  hasWaiting: boolean;
+}
+
 /** The working state of one scheduling pass. */
 interface Pass {
-  readonly workers: readonly WorkerView[];
   readonly plan: ChunkPlan;
+  readonly window: { has(taskId: string): boolean };
+  readonly scans: Map<Account, Scan>;
   /** The circuits that the pass has looked up, by digest. The value is undefined for a blocked circuit. */
   readonly circuits: Map<string, ScheduledVersion | undefined>;
   /** Digests of the circuits whose tasks the pass no longer reads. */
   readonly excluded: Set<string>;
-  freeSlots: number;
+  /** Whether `excluded` contains a circuit whose tasks the next pass must read. */
+  hasDeferred: boolean;
+  /** The ID of the reserved worker for each task that had a reservation when the pass started. */
+  readonly reserved: Map<string, string>;
+  /** The owners that the pass has served, each with its charge for planned chunks and reservations. */
+  readonly plannedMs: Map<Account, number>;
+  /** The accounts of the owners of planned chunks, by owner. */
+  readonly accounts: Map<string, Account>;
   /** The unused part of `RESULT_BYTES_MAX`. */
   freeResultBytes: number;
+  /** Number of chunks leased. */
+  leased: number;
 }
-
-const isFull = ({ freeSlots, plan, freeResultBytes }: Pass): boolean =>
-  (freeSlots === 0 && !plan.hasRoom) || freeResultBytes <= 0;
 
 export class Scheduler {
   readonly counts: SchedulerCounts = { tasksAssigned: 0, assignmentsFailed: 0, pollCycles: 0 };
@@ -118,21 +143,19 @@ export class Scheduler {
   readonly #options: SchedulerOptions;
   /** Digests of circuits that have pending tasks, but are unknown, suspended or too large for every worker. */
   readonly #blocked = new LRUCache<string, true>(BLOCKED_LIMITS);
-  readonly #marks = new ReadyMarks();
+  readonly #fair = new FairQueue();
+  /** The tasks that have reserved a worker, by ID. A reservation outlasts the turn of the task's owner. */
+  readonly #reservations = new Map<string, { readonly row: ReadyTask; readonly workerId: string }>();
   readonly #lookahead = new LookaheadBudget();
   #unsupportedLoggedMs = Number.NEGATIVE_INFINITY;
-  /**
-   * Number of extra ready tasks that the next pass reads in order to fill chunks. The number is twice the number of
-   * tasks that joined a chunk in the previous pass.
-   */
-  #chunkRows = 0;
+  /** An upper bound on `#resultBytes()`, which saves most passes from visiting every leased task. */
+  #resultBytesBound = Number.POSITIVE_INFINITY;
+  #isStarted = false;
   #woken = false;
-  /**
-   * Whether a slot was freed since the last pass started. A freed slot triggers a pass unless `#isExhausted` is set.
-   */
+  /** Whether a slot was freed since the last pass started. */
   #slotFreed = false;
-  /** Whether the last pass leased every ready task. */
-  #isExhausted = false;
+  /** Whether the next pass must look for owners with pending tasks, and scan from the head of each queue. */
+  #mustRescan = true;
   #running: Promise<void> | undefined;
   #poll: NodeJS.Timeout | undefined;
   #pauseTimer: NodeJS.Timeout | undefined;
@@ -144,7 +167,11 @@ export class Scheduler {
   }
 
   start(): void {
-    this.#poll = setInterval(() => this.rescan(), this.#options.pollIntervalMs);
+    this.#isStarted = true;
+    this.#poll = setInterval(() => {
+      this.#options.fleet.checkConnections();
+      this.rescan();
+    }, this.#options.pollIntervalMs);
     this.#poll.unref();
     this.wake();
   }
@@ -160,10 +187,26 @@ export class Scheduler {
     this.#begin();
   }
 
-  /** Schedules a pass that starts at the head of the queue instead of at the saved scan positions. */
-  rescan(): void {
-    this.#marks.clear();
+  /** Notifies the scheduler that an owner has new tasks. */
+  inserted(owner: string): void {
+    this.#fair.activate(owner);
     this.wake();
+  }
+
+  /** Schedules a pass that starts at the head of every owner's queue instead of at the saved scan positions. */
+  rescan(): void {
+    this.#mustRescan = true;
+    this.wake();
+  }
+
+  /** Corrects the charge for a task whose lease has ended. If `provingMs` is undefined, the estimate stands. */
+  settle(taskId: string, provingMs: number | undefined): void {
+    this.#fair.settle(taskId, provingMs);
+  }
+
+  /** Releases the worker that a cancelled task has reserved, if any. */
+  cancelled(taskId: string): void {
+    if (this.#reservations.delete(taskId)) this.wake();
   }
 
   async close(): Promise<void> {
@@ -174,11 +217,11 @@ export class Scheduler {
   }
 
   get #isDue(): boolean {
-    return !this.#closed && (this.#woken || (this.#slotFreed && !this.#isExhausted));
+    return !this.#closed && (this.#woken || (this.#slotFreed && (this.#fair.hasBacklog || this.#mustRescan)));
   }
 
   #begin(): void {
-    if (!this.#isDue || this.#running !== undefined || this.#pauseTimer !== undefined) return;
+    if (!this.#isStarted || !this.#isDue || this.#running !== undefined || this.#pauseTimer !== undefined) return;
     this.#running = this.#loop().finally(() => {
       this.#running = undefined;
       this.#begin();
@@ -189,7 +232,6 @@ export class Scheduler {
     while (this.#isDue) {
       this.#woken = false;
       this.#slotFreed = false;
-      this.#isExhausted = false;
       const startedMs = this.#options.now();
       const leased = await this.#tryPass();
       const elapsedMs = this.#options.now() - startedMs;
@@ -209,7 +251,7 @@ export class Scheduler {
   async #tryPass(): Promise<number> {
     const { logger } = this.#options;
     try {
-      const leased = await this.#pass();
+      const leased = await this.runPass();
       if (this.#failing) logger.info('scheduling has resumed');
       this.#failing = false;
       return leased;
@@ -222,66 +264,173 @@ export class Scheduler {
     }
   }
 
-  async #pass(): Promise<number> {
-    const { replica, store, policy, fleet, encryptionKey, evicted, outboxMax, ownsDatabase, epochNow } = this.#options;
-    const marks = this.#marks;
+  /** Runs one pass and returns the number of chunks leased. Simulations call this instead of `start`. */
+  async runPass(): Promise<number> {
+    const { replica, fleet, encryptionKey, evicted, outboxMax, ownsDatabase } = this.#options;
     if (!ownsDatabase() || replica.state.outbox.size >= outboxMax || !(await encryptionKey.isUsable())) return 0;
-    const workers = fleet.workers();
-    const freeSlots = workers.reduce((sum, worker) => sum + worker.freeSlots, 0);
-    if (freeSlots === 0) return 0;
+    fleet.refresh();
+    if (fleet.index.freeSlots === 0) return 0;
     this.counts.pollCycles += 1;
+    const excluded = await this.#stillBlocked();
+    if (this.#mustRescan) await this.#reloadOwners();
+    if (this.#resultBytesBound > RESULT_BYTES_MAX / 2) this.#resultBytesBound = this.#resultBytes();
     const window = evicted.open();
-    let leased = 0;
-    /** Whether ready tasks may remain unleased after this pass. */
-    let tasksRemain = false;
-    const plan = new ChunkPlan();
-    const leasePlan = async () => {
-      const chunks = plan.take();
-      while (chunks.length > 0) {
-        const granted = await Promise.all(chunks.splice(0, PROPOSALS_MAX).map((chunk) => this.#lease(chunk, window)));
-        leased += granted.filter(Boolean).length;
-        tasksRemain ||= granted.includes(false);
-      }
+    const pass: Pass = {
+      plan: new ChunkPlan(),
+      window,
+      scans: new Map(),
+      circuits: new Map(),
+      excluded,
+      hasDeferred: false,
+      reserved: new Map(),
+      plannedMs: new Map(),
+      accounts: new Map(),
+      freeResultBytes: RESULT_BYTES_MAX - this.#resultBytesBound,
+      leased: 0,
     };
     try {
-      const excluded = await this.#stillBlocked(workers);
-      const freeResultBytes = RESULT_BYTES_MAX - this.#resultBytes();
-      const pass: Pass = { workers, plan, circuits: new Map(), excluded, freeSlots, freeResultBytes };
-      // Read more rows than there are free slots, because some tasks may have no eligible worker.
-      const pageRows = Math.min(PAGE_ROWS_MAX, PAGE_ROWS_MIN + 2 * freeSlots + this.#chunkRows);
-      this.#chunkRows = 0;
-      const from = marks.begin();
-      const scan = { store, rank: policy.rank, nowMs: epochNow(), pageRows, from, except: this.#unprojectedTasks() };
-      const onLaneEnd = (priority: number) => excluded.size > 0 && marks.finish(priority);
-      for await (const row of scanReady({ ...scan, exceptCircuits: excluded, onLaneEnd })) {
-        if (plan.tasks >= PLANNED_MAX || this.#lookahead.isSpent) await leasePlan();
-        if (isFull(pass) || this.#closed || !ownsDatabase()) {
-          tasksRemain = true;
-          break;
-        }
-        marks.visit(row);
-        const held = replica.state.tasks.get(row.id);
-        if (held !== undefined || window.has(row.id)) {
-          // A task that is `pending` in the replicated state awaits a retry. The task can be leased only after the
-          // projector has written its status to the database and the task has been evicted from the state. Leave the
-          // task for a later pass.
-          if (held?.phase === 'pending') tasksRemain = true;
-          else marks.consume(row);
-          continue;
-        }
-        if (await this.#mustWait(row, pass)) tasksRemain = true;
-        else marks.consume(row);
-      }
+      await this.#placeReserved(pass);
+      await this.#giveOutSlots(pass);
+      await this.#fillChunks(pass);
       this.isThrottled = pass.freeResultBytes <= 0;
     } finally {
-      await leasePlan();
+      await this.#leasePlan(pass);
+      this.#fair.endPass();
       window.close();
     }
     // The pass set aside memory for full chunks. If a chunk was not filled, a waiting task may now fit, so run another
     // pass.
-    if (leased > 0 && workers.some(({ isReserved }) => isReserved)) this.#woken = true;
-    this.#isExhausted = !tasksRemain && !this.#woken;
-    return leased;
+    if (pass.leased > 0 && this.#reservations.size > 0) this.#woken = true;
+    return pass.leased;
+  }
+
+  async #reloadOwners(): Promise<void> {
+    this.#mustRescan = false;
+    try {
+      const { owners, weights } = await this.#options.store.readyOwners();
+      this.#fair.reload(owners, weights);
+    } catch (error) {
+      this.#mustRescan = true;
+      throw error;
+    }
+  }
+
+  #mayContinue(pass: Pass): boolean {
+    return pass.freeResultBytes > 0 && !this.#closed && this.#options.ownsDatabase();
+  }
+
+  /** Places each task that has a reservation, or renews the reservation. These tasks have already had their turn. */
+  async #placeReserved(pass: Pass): Promise<void> {
+    for (const { row, workerId } of [...this.#reservations.values()]) {
+      if (!pass.circuits.has(row.circuitDigest)) await this.#lookUp(row.circuitDigest, pass);
+      if (!this.#mayContinue(pass)) return;
+      // The task may have been cancelled during the lookup.
+      if (!this.#reservations.delete(row.id)) continue;
+      pass.reserved.set(row.id, workerId);
+      this.#mustWait(row, this.#fair.activate(row.owner), pass);
+    }
+  }
+
+  /** Gives each free slot to the owner whose turn it is. */
+  async #giveOutSlots(pass: Pass): Promise<void> {
+    const { index } = this.#options.fleet;
+    while (index.freeSlots > 0 && this.#mayContinue(pass)) {
+      const [account] = this.#fair.next(1);
+      if (account === undefined) return;
+      const scan = pass.scans.get(account);
+      if (scan !== undefined) await this.#considerHead(scan, pass);
+      else await this.#openScans(this.#fair.next(Math.min(index.freeSlots, OWNERS_PER_QUERY_MAX)), pass);
+    }
+  }
+
+  /** Fills the planned chunks. Their owners take turns, because all scans share the lookahead budget. */
+  async #fillChunks(pass: Pass): Promise<void> {
+    const hasRoom = ({ owner }: Account): boolean => pass.plan.hasRoomForOwner(owner) && this.#mayContinue(pass);
+    await this.#openScans([...pass.accounts.values()].filter(hasRoom), pass);
+    const canFill = ({ account, head }: Scan): boolean => head !== undefined && hasRoom(account);
+    for (let scans = [...pass.scans.values()]; scans.length > 0; scans = scans.filter(canFill)) {
+      for (const scan of scans) if (canFill(scan)) await this.#considerHead(scan, pass);
+    }
+  }
+
+  /** Reads the first pages of the owners that the pass has not yet scanned, in one query. */
+  async #openScans(owners: readonly Account[], pass: Pass): Promise<void> {
+    const { store, policy, fleet, epochNow } = this.#options;
+    const accounts = owners.filter((account) => !pass.scans.has(account));
+    if (accounts.length === 0) return;
+    // Read more rows than there are free slots, because some tasks may have no eligible worker.
+    const rows = accounts.reduce((sum, { chunkRows }) => sum + chunkRows, PAGE_ROWS_MIN + 2 * fleet.index.freeSlots);
+    const pageRows = Math.min(PAGE_ROWS_MAX, Math.ceil(rows / accounts.length));
+    const starts = accounts.map((account) => ({
+      account,
+      activation: account.activation,
+      from: account.marks.begin(),
+    }));
+    const { excluded: exceptCircuits } = pass;
+    const except = this.#unprojectedTasks();
+    const positions = starts.flatMap(({ from }) => from);
+    const page = await store.readyTasks(positions, pageRows, { except, exceptCircuits: [...exceptCircuits] });
+    const common = { store, rank: policy.rank, nowMs: epochNow(), pageRows, except, exceptCircuits };
+    for (const { account, activation, from } of starts) {
+      account.chunkRows = 0;
+      const firstPage = page.filter(({ owner }) => owner === account.owner);
+      const onLaneEnd = (priority: number) =>
+        exceptCircuits.size > 0 && !pass.hasDeferred && account.marks.finish(priority);
+      const ready = scanReady({ ...common, from, firstPage, onLaneEnd });
+      const scan: Scan = { account, rows: ready, activation, head: undefined, hasWaiting: false };
+      pass.scans.set(account, scan);
+      await this.#advance(scan, pass);
+    }
+  }
+
+  /** Moves a scan to its next task. After the last task, the owner gets no more turns in this pass. */
+  async #advance(scan: Scan, pass: Pass): Promise<void> {
+    const { account } = scan;
+    scan.head = (await scan.rows.next()).value;
+    if (scan.head !== undefined) return;
+    const mayHaveTasks = scan.hasWaiting || pass.hasDeferred || account.activation !== scan.activation;
+    if (mayHaveTasks) this.#fair.setAside(account);
+    else this.#fair.deactivate(account);
+  }
+
+  /** Considers the next task of a scan. */
+  async #considerHead(scan: Scan, pass: Pass): Promise<void> {
+    const { account, head: row } = scan;
+    // An owner that was activated after its scan ended waits for the next pass.
+    if (row === undefined) return this.#fair.setAside(account);
+    if (!pass.circuits.has(row.circuitDigest)) await this.#lookUp(row.circuitDigest, pass);
+    if (pass.hasDeferred) account.marks.freeze();
+    account.marks.visit(row);
+    const held = this.#options.replica.state.tasks.get(row.id);
+    // A task that is `pending` in the replicated state awaits a retry. The task can be leased only after the projector
+    // has written its status to the database and the task has been evicted from the state.
+    const mustWait =
+      held !== undefined || pass.window.has(row.id)
+        ? held?.phase === 'pending'
+        : pass.reserved.has(row.id) || this.#mustWait(row, account, pass);
+    if (mustWait) scan.hasWaiting = true;
+    else account.marks.consume(row);
+    await this.#advance(scan, pass);
+    const { tasks } = pass.plan;
+    if (tasks >= PLANNED_MAX || (tasks > 0 && this.#lookahead.isSpent)) await this.#leasePlan(pass);
+  }
+
+  /** Leases the planned chunks. Each owner is then charged for its tasks, instead of for full chunks. */
+  async #leasePlan(pass: Pass): Promise<void> {
+    for (const [account, ms] of pass.plannedMs) this.#fair.charge(account, -ms);
+    pass.plannedMs.clear();
+    const chunks = pass.plan.take();
+    while (chunks.length > 0) {
+      const granted = await Promise.all(chunks.splice(0, PROPOSALS_MAX).map((chunk) => this.#lease(chunk, pass)));
+      pass.leased += granted.filter(Boolean).length;
+    }
+  }
+
+  /** Charges an owner for a chunk or a reservation until the plan is leased. */
+  #chargePlanned(account: Account, ms: number, pass: Pass): void {
+    if (!pass.plannedMs.has(account)) this.#fair.serve(account);
+    pass.plannedMs.set(account, (pass.plannedMs.get(account) ?? 0) + ms);
+    this.#fair.charge(account, ms);
   }
 
   /**
@@ -307,21 +456,21 @@ export class Scheduler {
   /**
    * Returns a cached circuit version, or undefined if the version is unknown, suspended or too large for every worker.
    */
-  #runnable(digest: string, workers: readonly WorkerView[]): ScheduledVersion | undefined {
+  #runnable(digest: string): ScheduledVersion | undefined {
     const circuit = this.#options.catalog.cached(digest);
     if (circuit === undefined || circuit.isSuspended) return undefined;
     const { keyBytes, proofBytes } = circuit.cost;
-    return workers.some(({ memoryBytes }) => keyBytes + proofBytes <= memoryBytes) ? circuit : undefined;
+    return keyBytes + proofBytes <= (this.#options.fleet.index.memoryBytesMax ?? -1) ? circuit : undefined;
   }
 
   /** Checks the blocked circuits again, and returns the digests of those that remain blocked. */
-  async #stillBlocked(workers: readonly WorkerView[]): Promise<Set<string>> {
+  async #stillBlocked(): Promise<Set<string>> {
     const digests = [...this.#blocked.keys()];
     await this.#options.catalog.refresh(digests);
     for (const digest of digests) {
-      if (this.#runnable(digest, workers) === undefined) continue;
+      if (this.#runnable(digest) === undefined) continue;
       this.#blocked.delete(digest);
-      this.#marks.clear();
+      this.#mustRescan = true;
     }
     return new Set(this.#blocked.keys());
   }
@@ -329,7 +478,7 @@ export class Scheduler {
   async #lookUp(digest: string, pass: Pass): Promise<void> {
     const { catalog } = this.#options;
     await catalog.refresh([digest]);
-    const circuit = this.#runnable(digest, pass.workers);
+    const circuit = this.#runnable(digest);
     pass.circuits.set(digest, circuit);
     if (circuit !== undefined) return await catalog.prefetch(digest);
     this.#blocked.set(digest, true);
@@ -340,12 +489,12 @@ export class Scheduler {
    * Tries to put a task into a chunk, and returns whether the next pass must consider the task again. Returns false for
    * a task of a blocked circuit, because the scheduler rescans the queue when the circuit is unblocked.
    */
-  async #mustWait(row: ReadyTask, pass: Pass): Promise<boolean> {
-    if (!pass.circuits.has(row.circuitDigest)) await this.#lookUp(row.circuitDigest, pass);
+  #mustWait(row: ReadyTask, account: Account, pass: Pass): boolean {
     const circuit = pass.circuits.get(row.circuitDigest);
     if (circuit === undefined) return false;
-    if (this.#isSupported(row) && this.#place(row, circuit, pass)) {
+    if (this.#isSupported(row) && this.#place(row, circuit, account, pass)) {
       pass.freeResultBytes -= resultBytes(circuit);
+      this.#resultBytesBound += resultBytes(circuit);
       return false;
     }
     if (pass.plan.tasks > 0) this.#lookahead.skipped();
@@ -353,45 +502,73 @@ export class Scheduler {
   }
 
   /** Starts a chunk with the task, or adds the task to a chunk. Returns false if neither is possible. */
-  #place(row: ReadyTask, circuit: ScheduledVersion, pass: Pass): boolean {
-    const { policy, speeds, now } = this.#options;
-    const { workers, plan } = pass;
+  #place(row: ReadyTask, circuit: ScheduledVersion, account: Account, pass: Pass): boolean {
+    const { policy, fleet, speeds, now } = this.#options;
     const { circuitDigest, payload, failures } = row;
     const task: TaskView = { circuitDigest, cost: circuit.cost, kind: payload.kind, failures: failures?.recent ?? [] };
-    const worker = pass.freeSlots > 0 ? policy.choose(task, workers) : undefined;
+    const worker = this.#choose(task, row, pass);
     if (worker !== undefined) {
       const size = plannedSize(row, circuit, worker, speeds.of(worker.id, circuitDigest));
-      plan.start(row, worker, size);
+      pass.plan.start(row, worker, size);
+      pass.accounts.set(row.owner, account);
       addTasks(worker, task, size);
       worker.freeSlots -= 1;
-      pass.freeSlots -= 1;
+      fleet.update(worker);
+      this.#chargePlanned(account, size * speeds.estimateMs(circuit), pass);
       this.#lookahead.refill(now());
       return true;
     }
-    if (plan.join(row, failures && policy.candidates(task, workers))) {
-      this.#chunkRows += 2;
+    const allow = (workers: readonly WorkerView[]) =>
+      policy.candidates(task, [...workers, ...fleet.index.largest(task, 0)]);
+    if (pass.plan.join(row, failures && allow)) {
+      account.chunkRows += 2;
       this.#lookahead.matched();
       return true;
     }
-    if (pass.freeSlots > 0) this.#reserve(task, pass);
+    if (fleet.index.freeSlots === 0 && !pass.reserved.has(row.id)) return false;
+    const reserved = this.#reserve(task, row, pass);
+    const proofMs = speeds.estimateMs(circuit);
+    if (reserved !== undefined) this.#chargePlanned(account, chunkSize(reserved, proofMs) * proofMs, pass);
     return false;
   }
 
+  /** Chooses a connected worker with a free slot, from the index's shortlist and the worker that the task reserved. */
+  #choose(task: TaskView, row: ReadyTask, pass: Pass): WorkerView | undefined {
+    const { policy, fleet } = this.#options;
+    while (fleet.index.freeSlots > 0) {
+      const worker = policy.choose(task, [...this.#reservedFor(row, pass), ...fleet.index.shortlist(task)]);
+      if (worker === undefined || fleet.confirmConnected(worker)) return worker;
+    }
+    return undefined;
+  }
+
+  /** Returns the worker that the task had reserved when the pass started, as a list of at most one. */
+  #reservedFor({ id }: ReadyTask, pass: Pass): WorkerView[] {
+    const worker = this.#options.fleet.index.get(pass.reserved.get(id) ?? '');
+    return worker === undefined ? [] : [worker];
+  }
+
   /**
-   * Reserves a worker for a waiting task, so that the pass starts no more chunks on that worker. If no worker can be
-   * reserved, the task is not a retry, and no chunk of the task's circuit has room, the pass stops reading that
+   * Reserves and returns a worker for a waiting task, so that no other task starts a chunk on that worker. If no worker
+   * can be reserved, the task is not a retry, and no chunk of the task's circuit has room, the pass stops reading that
    * circuit's tasks.
    */
-  #reserve(task: TaskView, pass: Pass): void {
-    const worker = this.#options.policy.chooseReserved(task, pass.workers);
+  #reserve(task: TaskView, row: ReadyTask, pass: Pass): WorkerView | undefined {
+    const { policy, fleet } = this.#options;
+    const { size } = this.#reservations;
+    const workers =
+      size < RESERVATIONS_MAX ? [...this.#reservedFor(row, pass), ...fleet.index.largest(task, size)] : [];
+    const worker = policy.chooseReserved(task, workers);
     if (worker !== undefined) {
-      pass.freeSlots -= worker.freeSlots;
       worker.freeSlots = 0;
       worker.isReserved = true;
-    } else if (task.failures.length === 0 && !pass.plan.hasRoomFor(task.circuitDigest)) {
+      fleet.update(worker);
+      this.#reservations.set(row.id, { row, workerId: worker.id });
+    } else if (task.failures.length === 0 && !pass.plan.hasRoomForCircuit(task.circuitDigest)) {
       pass.excluded.add(task.circuitDigest);
-      this.#marks.freeze();
+      pass.hasDeferred = true;
     }
+    return worker;
   }
 
   /** Returns whether this release understands the task's payload, which a newer gateway may have written. */
@@ -412,11 +589,13 @@ export class Scheduler {
    * Leases a chunk, omitting tasks that were cancelled while the chunk was being filled. Returns whether the leases
    * were granted.
    */
-  async #lease({ rows: chosen, worker }: Chunk, window: { has(taskId: string): boolean }): Promise<boolean> {
-    const { replica, retry, metrics, logger, epochNow } = this.#options;
-    const rows = chosen.filter(({ id }) => !window.has(id) && !replica.state.tasks.has(id));
+  async #lease({ rows: chosen, worker }: Chunk, pass: Pass): Promise<boolean> {
+    const { replica, retry, speeds, metrics, logger, epochNow } = this.#options;
+    const rows = chosen.filter(({ id }) => !pass.window.has(id) && !replica.state.tasks.has(id));
     const [first] = rows;
     if (first === undefined) return false;
+    const estimatedMs = speeds.estimateMs(pass.circuits.get(first.circuitDigest) as ScheduledVersion);
+    for (const { id } of rows) this.#fair.chargeTask(pass.accounts.get(first.owner) as Account, id, estimatedMs);
     const fieldsOf = (row: ReadyTask) => ({
       request_id: row.requestId,
       task_id: row.id,
@@ -443,8 +622,7 @@ export class Scheduler {
       });
       const [event] = events;
       if (event?.kind !== 'assigned') {
-        this.counts.assignmentsFailed += 1;
-        this.#marks.clear();
+        this.#recordFailure(rows);
         logger.debug(
           { ...fields, reason: event?.kind === 'rejected' ? event.reason : event?.kind },
           'assignment rejected by the state machine',
@@ -461,10 +639,16 @@ export class Scheduler {
       }
       return true;
     } catch (error) {
-      this.counts.assignmentsFailed += 1;
-      this.#marks.clear();
+      this.#recordFailure(rows);
       logger.warn({ ...fields, err: ZkraftError.from(error) }, 'could not commit the assignment to the Raft log');
       return false;
     }
+  }
+
+  /** Refunds the tasks of a failed assignment, and makes the next pass read them again. */
+  #recordFailure(rows: readonly ReadyTask[]): void {
+    this.counts.assignmentsFailed += 1;
+    this.#mustRescan = true;
+    for (const { id } of rows) this.#fair.settle(id, 0);
   }
 }

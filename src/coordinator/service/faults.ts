@@ -6,6 +6,7 @@
  */
 import { LRUCache } from 'lru-cache';
 import { ERROR_TABLE, type ErrorCode, type Logger } from '../../common/index.ts';
+import type { ScheduledVersion } from '../../store/types.ts';
 import type { Failure, FaultLocation } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import { claimsUnprovable } from '../state/index.ts';
@@ -26,6 +27,22 @@ export function judgeClaim(report: Failure, earlier: readonly Failure[], able: r
   const claimants = new Set([report, ...claims].map(({ workerId }) => workerId));
   return able.every((id) => claimants.has(id)) ? 'unconfirmed' : 'retry';
 }
+
+const CRASH_CODES: ReadonlySet<string> = new Set<ErrorCode>([
+  'prover_crashed',
+  'prover_timeout',
+  'out_of_memory',
+  'lease_expired',
+]);
+
+/**
+ * Returns whether a worker fault may have been caused by the circuit instead. An uploaded witness calculator can crash
+ * or stall a prover thread or the whole worker process, and the leader cannot distinguish that from a faulty worker.
+ */
+export const mayBeCircuitCrash = (
+  { fault, code }: Partial<Pick<Failure, 'fault' | 'code'>>,
+  circuit: Pick<ScheduledVersion, 'owner'> | undefined,
+): boolean => circuit?.owner !== undefined && fault === 'worker' && CRASH_CODES.has(code ?? '');
 
 const TEMPLATE = /^[A-Za-z_$][\w$]{0,63}$/;
 const FIELD = /^[A-Za-z_$][\w$.[\]]{0,95}$/;

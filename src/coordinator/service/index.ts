@@ -2,6 +2,7 @@
 export * from './admin-service.ts';
 export * from './artifact-sender.ts';
 export * from './auth.ts';
+export { CircuitSuspender, mayBeCircuitCrash } from './faults.ts';
 export * from './grpc-server.ts';
 export * from './http.ts';
 export * from './joining.ts';

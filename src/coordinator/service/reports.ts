@@ -15,7 +15,7 @@ import { type Failure, kindOf } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
 import type { Decision, Replica } from '../replica.ts';
-import type { Fleet, LeaseTable } from '../scheduler/index.ts';
+import type { Fleet, LeaseTable, WorkerSpeeds } from '../scheduler/index.ts';
 import {
   claimsUnprovable,
   type LeaseRef,
@@ -26,7 +26,7 @@ import {
   tasksSharingEpoch,
   taskUnder,
 } from '../state/index.ts';
-import { CircuitSuspender, describeClaim, type FaultVerdict, judgeClaim } from './faults.ts';
+import { type CircuitSuspender, describeClaim, type FaultVerdict, judgeClaim } from './faults.ts';
 import { checkLease } from './requests.ts';
 import type { ProofValidator } from './verification.ts';
 
@@ -36,6 +36,8 @@ export interface ReportsOptions {
   readonly catalog: CircuitCatalog;
   readonly leases: LeaseTable;
   readonly fleet: Fleet;
+  readonly speeds: WorkerSpeeds;
+  readonly suspender: CircuitSuspender;
   readonly metrics: CoordinatorMetrics;
   readonly logger: Logger;
   readonly now: () => number;
@@ -53,7 +55,7 @@ export class Reports {
 
   constructor(options: ReportsOptions) {
     this.#options = options;
-    this.#suspender = new CircuitSuspender(options.catalog, options.logger);
+    this.#suspender = options.suspender;
   }
 
   async acknowledge(lease: LeaseRef, keyHash: string): Promise<void> {
@@ -140,11 +142,15 @@ export class Reports {
   }
 
   async #complete(lease: LeaseRef, request: ReportCompletionRequest): Promise<void> {
-    const { replica, validator, catalog, leases, metrics, logger, now } = this.#options;
+    const { replica, validator, catalog, leases, speeds, metrics, logger, now } = this.#options;
     if (this.#wasCompletedUnder(lease)) return;
     const task = await this.#liveTask(lease);
     const fields = this.#fields(lease, task);
     leases.renew(lease, now());
+    // Measure the time before verification, which is not the worker's work.
+    const version = catalog.cached(task.spec.circuitDigest);
+    const provingMs =
+      speeds.meter(lease, now()) ?? (version === undefined ? 0 : Math.round(speeds.estimateMs(version)));
     const isWanted = () => replica.isLeader && taskUnder(replica.state, lease) !== undefined;
     const { proof, publicSignals: signals } = request;
     const submitted = { workerId: lease.workerId, proof, signals, isWanted };
@@ -164,6 +170,7 @@ export class Reports {
       lease,
       proof: Buffer.from(request.proof).toString('base64'),
       publicSignals: Buffer.concat(request.publicSignals).toString('base64'),
+      provingMs,
     });
     if (events[0]?.kind !== 'completed') {
       if (this.#wasCompletedUnder(lease)) return;
@@ -173,8 +180,8 @@ export class Reports {
     this.#suspender.recordSuccess(circuitDigest);
     // Label the metric with the circuit ID only for built-in circuits. Owners choose the IDs of registered circuits, so
     // those IDs would make the set of label values unbounded.
-    const version = catalog.cached(circuitDigest);
-    const circuit = version !== undefined && version.owner === undefined ? circuitId : 'other';
+    const proved = catalog.cached(circuitDigest);
+    const circuit = proved !== undefined && proved.owner === undefined ? circuitId : 'other';
     metrics.add('coordinator_proofs_total', {
       circuit,
       backend: BACKENDS.has(request.backend) ? request.backend : 'other',

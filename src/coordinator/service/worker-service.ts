@@ -277,6 +277,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
       const worker = requireSession(leader, workerId, sessionId, caller.keyHash);
       leader.heartbeats.seen(worker.id, now());
       streams.open(worker.id, worker.sessionId, call);
+      leader.fleet.touch(worker.id);
       metrics.add('coordinator_rpc_total', { method: 'ReceiveTasks', code: 'ok' });
       logger.info({ worker_id: worker.id, session: worker.sessionId }, 'task stream opened');
       for (const lease of leader.leases.undelivered(worker.id)) leader.deliveries.send(lease);

@@ -265,7 +265,7 @@ function start(state: CoordinatorState, lease: LeaseRef, index: number): StateEv
  * that finishes quickly.
  */
 function complete(state: CoordinatorState, command: CommandOf<'task_completed'>, index: number): StateEvent[] {
-  const { lease, proof, publicSignals } = command;
+  const { lease, proof, publicSignals, provingMs } = command;
   const task = taskUnder(state, lease);
   if (task === undefined) return [stale(state, lease.taskId)];
   dropLease(state, task);
@@ -274,6 +274,7 @@ function complete(state: CoordinatorState, command: CommandOf<'task_completed'>,
   task.completedAtMs = state.nowMs;
   task.proof = proof;
   task.publicSignals = publicSignals;
+  if (provingMs !== undefined) task.provingMs = provingMs;
   task.error = null;
   touch(state, lease.taskId, index);
   return [{ kind: 'completed', lease, circuitDigest: task.spec.circuitDigest }];

@@ -84,6 +84,8 @@ export type CommandBody =
       readonly lease: LeaseRef;
       readonly proof: string;
       readonly publicSignals: string;
+      /** Time that the worker spent on the task, as measured by the leader. Counts towards the owner's usage. */
+      readonly provingMs?: number;
     }
   | {
       readonly kind: 'task_failed';
@@ -216,7 +218,8 @@ const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
     isString(workerId) &&
     isCount(sessionId),
   task_started: ({ lease }) => isLease(lease),
-  task_completed: ({ lease, proof, publicSignals }) => isLease(lease) && isString(proof) && isString(publicSignals),
+  task_completed: ({ lease, proof, publicSignals, provingMs = 0 }) =>
+    isLease(lease) && isString(proof) && isString(publicSignals) && isCount(provingMs),
   task_failed: ({ lease, code, message, fault, retryable, badProof }) =>
     isFault(fault) &&
     isLease(lease) &&

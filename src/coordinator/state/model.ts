@@ -74,6 +74,8 @@ export interface Task {
    */
   proof: string | null;
   publicSignals: string | null;
+  /** Proving time of a completed task. */
+  provingMs?: number;
   error: TaskError | null;
   /** The history of failed attempts. Absent if no failed attempt is known. */
   failures?: FailureHistory;

@@ -13,17 +13,20 @@ const OWNER_UPLOADS_MAX = 1_000;
 const DELETE_ROWS_MAX = 100;
 
 /**
- * Returns the number of uploads of owner $1, and the total size of those uploads, the owner's non-permanent circuit
- * files, and a new file with digest $2 and size $3. Identical files count once towards the size.
+ * Builds a query for the digest and size of each upload and non-permanent circuit file of an owner, given as an SQL
+ * expression. Identical files appear once.
  */
+export const ownerFiles = (owner: string): string => `
+  SELECT digest, bytes FROM uploads JOIN blob_objects USING (id) WHERE uploads.owner = ${owner}
+  UNION SELECT b.digest, o.bytes FROM circuit_versions v
+    JOIN circuit_files f ON f.version_digest = v.digest
+    JOIN blobs b ON b.digest = f.blob_digest JOIN blob_objects o ON o.id = b.object_id
+    WHERE v.owner = ${owner} AND NOT b.permanent`;
+
+/** Returns the number of uploads of owner $1, and the size of its files with a new file of digest $2 and size $3. */
 const USAGE = `
   SELECT (SELECT count(*) FROM uploads WHERE owner = $1)::integer AS uploads, sum(bytes) AS bytes FROM (
-    SELECT $2::bytea, $3::bigint AS bytes
-    UNION SELECT digest, bytes FROM uploads JOIN blob_objects USING (id) WHERE owner = $1
-    UNION SELECT b.digest, o.bytes FROM circuit_versions v
-      JOIN circuit_files f ON f.version_digest = v.digest
-      JOIN blobs b ON b.digest = f.blob_digest JOIN blob_objects o ON o.id = b.object_id
-      WHERE v.owner = $1 AND NOT b.permanent
+    SELECT $2::bytea, $3::bigint AS bytes UNION ${ownerFiles('$1')}
   ) files`;
 
 interface UploadObject extends StoredObject {

@@ -12,6 +12,8 @@ DROP SCHEMA IF EXISTS zkraft_queue CASCADE;
 DROP TABLE webhook_deliveries;
 DROP TABLE webhooks;
 DROP TABLE events;
+DROP TABLE owner_usage;
+DROP TABLE owners;
 DROP TABLE cluster;
 DROP TABLE idempotency_keys;
 DROP TABLE task_events;

@@ -185,6 +185,7 @@ CREATE TABLE batches (
 CREATE UNIQUE INDEX batches_owner_content_hash_key ON batches (owner, content_hash)
   WHERE status NOT IN ('failed', 'cancelled') AND NOT fresh;
 CREATE INDEX batches_list_idx ON batches (circuit_id, owner, status, created_at, id);
+CREATE INDEX batches_ended_at_idx ON batches (ended_at) WHERE ended_at IS NOT NULL;
 
 CREATE TABLE tasks (
   id uuid PRIMARY KEY,
@@ -257,7 +258,8 @@ CREATE TABLE tasks (
 -- Deduplicates identical requests from one owner, unless the earlier task failed or was cancelled.
 CREATE UNIQUE INDEX tasks_owner_content_hash_key ON tasks (owner, content_hash)
   WHERE status NOT IN ('failed', 'cancelled') AND NOT fresh;
-CREATE INDEX tasks_ready_idx ON tasks (priority DESC, created_at, id) WHERE status = 'pending';
+-- No other index on owner has this collation, so only this index provides the order that the scheduler's queries request.
+CREATE INDEX tasks_ready_idx ON tasks (owner COLLATE "C", priority, created_at, id) WHERE status = 'pending';
 CREATE INDEX tasks_leased_idx ON tasks (id) WHERE status IN ('assigned', 'in_progress');
 CREATE INDEX tasks_cancel_requested_idx ON tasks (id)
   WHERE cancel_requested_at IS NOT NULL AND status IN ('pending', 'assigned', 'in_progress');
@@ -402,10 +404,10 @@ BEGIN
 END $$;
 CREATE TRIGGER tasks_check_update BEFORE UPDATE ON tasks FOR EACH ROW EXECUTE FUNCTION zkraft_check_task_update();
 
--- The payload is empty, so that PostgreSQL merges the notifications of one transaction.
+-- Sends one notification for each owner that has new tasks.
 CREATE FUNCTION zkraft_notify_inserted() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
-  PERFORM pg_notify('zkraft_task_inserted', '') WHERE EXISTS (SELECT FROM inserted);
+  PERFORM pg_notify('zkraft_task_inserted', owner) FROM (SELECT DISTINCT owner FROM inserted) AS owners;
   RETURN NULL;
 END $$;
 CREATE TRIGGER tasks_inserted AFTER INSERT ON tasks REFERENCING NEW TABLE AS inserted
@@ -534,6 +536,23 @@ CREATE TABLE webhook_deliveries (
 CREATE INDEX webhook_deliveries_webhook_idx ON webhook_deliveries (webhook_id, seq);
 CREATE INDEX webhook_deliveries_unsuccessful_idx ON webhook_deliveries (status, webhook_id, seq) WHERE status <> 'succeeded';
 CREATE INDEX webhook_deliveries_finished_at_idx ON webhook_deliveries (finished_at) WHERE finished_at IS NOT NULL;
+-- The operator's settings for an owner. An owner without a row has weight 1, and a NULL limit is the gateway's default.
+CREATE TABLE owners (
+  owner text PRIMARY KEY CHECK (char_length(owner) BETWEEN 1 AND 256),
+  weight integer NOT NULL DEFAULT 1 CHECK (weight BETWEEN 1 AND 1000),
+  pending_proofs_max integer CHECK (pending_proofs_max >= 0),
+  daily_proofs_max integer CHECK (daily_proofs_max >= 0)
+);
+
+-- Finished tasks by owner and UTC day. The projection adds to these totals, and deleting tasks does not change them.
+CREATE TABLE owner_usage (
+  owner text NOT NULL,
+  day date NOT NULL,
+  proofs bigint NOT NULL,
+  failed bigint NOT NULL,
+  proving_ms bigint NOT NULL,
+  PRIMARY KEY (owner, day)
+);
 
 -- API keys and the audit log.
 

@@ -1,0 +1,106 @@
+/** `zkraft usage` and `zkraft owners`: the usage, weights and quotas of owners, through a gateway. */
+import type { Argv, CommandModule } from 'yargs';
+import type { OwnerSettings, OwnerUsage, UsageTotals } from '../../client/index.ts';
+import { ZkraftError } from '../../common/index.ts';
+import { gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
+import { stringOption } from '../options.ts';
+import { table } from '../terminal.ts';
+
+const PAGE_OWNERS = 100;
+
+const periodFlags = (yargs: Argv<object>) =>
+  gatewayFlags(yargs)
+    .option('from', stringOption('First UTC day, as YYYY-MM-DD [default: the first day of the month]'))
+    .option('to', stringOption('Last UTC day, as YYYY-MM-DD [default: today]'));
+
+const TOTALS_HEAD = ['PROOFS', 'FAILED', 'PROVING SECONDS'];
+const totalsCells = ({ proofs, failed, provingSeconds }: UsageTotals): string[] => [
+  String(proofs),
+  String(failed),
+  provingSeconds.toFixed(1),
+];
+const mebibytes = (bytes: number): string => `${(bytes / 2 ** 20).toFixed(1)} MiB`;
+const limitText = (limit: number | null, otherwise: string): string => String(limit ?? otherwise);
+const settingsText = ({ weight, pendingProofsMax, dailyProofsMax }: OwnerSettings, otherwise: string): string =>
+  `weight ${weight}; limit on pending proofs: ${limitText(pendingProofsMax, otherwise)}; on proofs per day: ${limitText(dailyProofsMax, otherwise)}`;
+
+export const usage = gatewayCommand(
+  'usage',
+  'Show your proofs, proving time, storage and quotas',
+  (yargs) => periodFlags(yargs).example('$0 usage --from 2026-01-01 --to 2026-01-31', 'Show the usage of one month'),
+  async ({ from, to }, { client, terminal, signal }) => {
+    const result = await client.usage({ from, to, signal });
+    terminal.result(result.raw, [
+      `Usage of ${result.owner} from ${result.from} to ${result.to} (UTC)`,
+      ...table(
+        ['DAY', ...TOTALS_HEAD],
+        [...result.days.map((totals) => [totals.day, ...totalsCells(totals)]), ['total', ...totalsCells(result)]],
+      ),
+      '',
+      `Storage: ${mebibytes(result.treeBytes)} of trees, ${mebibytes(result.fileBytes)} of circuit files`,
+      `Settings: ${settingsText(result, 'none')}`,
+    ]);
+  },
+);
+
+const ls = gatewayCommand(
+  'ls',
+  'List the usage, weight and quotas of all owners',
+  periodFlags,
+  async ({ from, to }, { client, terminal, signal }) => {
+    let page = await client.owners({ from, to, limit: PAGE_OWNERS, signal });
+    const period = { from: page.from, to: page.to };
+    const all: OwnerUsage[] = [...page.owners];
+    while (page.nextCursor !== undefined) {
+      page = await client.owners({ ...period, limit: PAGE_OWNERS, cursor: page.nextCursor, signal });
+      all.push(...page.owners);
+    }
+    terminal.result({ success: true, ...period, owners: all.map(({ raw }) => raw) }, [
+      `Usage from ${period.from} to ${period.to} (UTC)`,
+      ...table(
+        ['OWNER', 'WEIGHT', 'PENDING MAX', 'DAILY MAX', ...TOTALS_HEAD, 'TREES', 'FILES'],
+        all.map((owner) => [
+          owner.owner,
+          String(owner.weight),
+          limitText(owner.pendingProofsMax, 'default'),
+          limitText(owner.dailyProofsMax, 'default'),
+          ...totalsCells(owner),
+          mebibytes(owner.treeBytes),
+          mebibytes(owner.fileBytes),
+        ]),
+      ),
+    ]);
+  },
+);
+
+const set = gatewayCommand(
+  'set <owner>',
+  "Change an owner's weight or quotas",
+  (yargs) =>
+    gatewayFlags(yargs)
+      .positional('owner', { type: 'string', demandOption: true, describe: "The name of the owner's API keys" })
+      .option('weight', stringOption('Share of proving time relative to other owners, 1 to 1000'))
+      .option('pending-proofs-max', stringOption('Limit on pending proofs, or "default" for server.pending_tasks_max'))
+      .option('daily-proofs-max', stringOption('Limit on proofs per UTC day, or "default" for server.daily_proofs_max'))
+      .example('$0 owners set acme --weight 3', 'Give acme three times the proving time of an owner with weight 1'),
+  async (argv, { client, terminal, signal }) => {
+    const limitFlag = (flag: 'pending-proofs-max' | 'daily-proofs-max') =>
+      argv[flag] === 'default' ? null : integerFlag(argv, flag);
+    const changes = {
+      weight: integerFlag(argv, 'weight'),
+      pendingProofsMax: limitFlag('pending-proofs-max'),
+      dailyProofsMax: limitFlag('daily-proofs-max'),
+    };
+    if (Object.values(changes).every((value) => value === undefined))
+      throw new ZkraftError('usage', 'nothing to change; pass --weight, --pending-proofs-max or --daily-proofs-max');
+    const settings = await client.updateOwner(argv.owner, changes, { signal });
+    terminal.result(settings.raw, [`${settings.owner} has ${settingsText(settings, 'default')}`]);
+  },
+);
+
+export const owners: CommandModule = {
+  command: 'owners',
+  describe: 'List the usage of all owners, and set their weights and quotas (admin scope)',
+  builder: (yargs) => yargs.command(ls).command(set).demandCommand(1, 'Specify a subcommand'),
+  handler: () => {},
+};

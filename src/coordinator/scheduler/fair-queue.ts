@@ -1,0 +1,143 @@
+/**
+ * Weighted fair queuing between owners. Based on start-time fair queuing (Goyal, Vin and Cheng, SIGCOMM 1996).
+ *
+ * Each owner has a tag: the proving time charged to the owner, divided by the owner's weight. The backlogged owner with
+ * the lowest tag gets the next free slot. A task is charged its estimated time when it is leased, and the charge is
+ * corrected to the measured time when the lease ends, so a wrong estimate distorts the shares only briefly.
+ *
+ * An owner that becomes backlogged starts level with the owners that are being served. Idle time therefore earns no
+ * credit, and the owner's first task does not wait for another owner's backlog.
+ */
+import { Heap } from './heap.ts';
+import { ReadyMarks } from './ready-scan.ts';
+
+/**
+ * Maximum amount by which the tag of an owner whose tasks cannot use the free slots falls behind. Without a limit, that
+ * owner would later take all workers for as long as it had waited.
+ */
+export const CREDIT_MS_MAX = 10_000;
+
+/** The scheduler's record of one owner. */
+export interface Account {
+  readonly owner: string;
+  readonly marks: ReadyMarks;
+  tag: number;
+  /** Whether the owner may have ready tasks. */
+  isBacklogged: boolean;
+  /** Sequence number of the activation that made the owner backlogged. At equal tags, the earlier owner goes first. */
+  since: number;
+  /** Sequence number of the owner's latest activation. */
+  activation: number;
+  /** Number of tasks whose charges are not yet settled. */
+  unsettled: number;
+  /** Number of extra rows that the next scan reads to fill chunks: twice the tasks that joined one in the last scan. */
+  chunkRows: number;
+}
+
+export class FairQueue {
+  readonly #accounts = new Map<string, Account>();
+  /** The backlogged owners, except those that the current pass has set aside. */
+  readonly #turns = new Heap<Account>((a, b) => a.since < b.since);
+  readonly #setAside = new Set<Account>();
+  readonly #charges = new Map<string, { readonly account: Account; readonly estimatedMs: number }>();
+  #weights: ReadonlyMap<string, number> = new Map();
+  /** The highest tag at which an owner has been served. */
+  #virtualMs = 0;
+  #activations = 0;
+
+  get hasBacklog(): boolean {
+    return this.#turns.size + this.#setAside.size > 0;
+  }
+
+  /** Returns the first `count` owners in the order of their turns. */
+  next(count: number): Account[] {
+    return this.#turns.lowest(count);
+  }
+
+  /** Records that an owner may have ready tasks. */
+  activate(owner: string): Account {
+    const account = this.#accounts.get(owner) ?? newAccount(owner);
+    this.#accounts.set(owner, account);
+    account.activation = ++this.#activations;
+    if (account.isBacklogged) return account;
+    account.isBacklogged = true;
+    account.since = account.activation;
+    account.tag = Math.max(account.tag, Math.min(this.#virtualMs, this.#turns.first?.tag ?? this.#virtualMs));
+    this.#turns.set(account, account.tag);
+    return account;
+  }
+
+  /** Records that an owner has no ready tasks. */
+  deactivate(account: Account): void {
+    account.isBacklogged = false;
+    this.#turns.delete(account);
+  }
+
+  /** Gives a backlogged owner no more turns until `endPass`. */
+  setAside(account: Account): void {
+    this.#turns.delete(account);
+    this.#setAside.add(account);
+  }
+
+  endPass(): void {
+    for (const account of this.#setAside) {
+      account.tag = Math.max(account.tag, this.#virtualMs - CREDIT_MS_MAX);
+      this.#turns.set(account, account.tag);
+    }
+    this.#setAside.clear();
+  }
+
+  /**
+   * Activates the owners that have pending tasks, makes their scans start at the head of the queue, and replaces the
+   * weights. An owner without a weight has weight 1. Forgets idle owners that owe nothing.
+   */
+  reload(owners: readonly string[], weights: ReadonlyMap<string, number>): void {
+    this.#weights = weights;
+    for (const owner of owners) this.activate(owner);
+    const isIdle = !this.hasBacklog;
+    for (const account of this.#accounts.values()) {
+      account.marks.clear();
+      if (account.isBacklogged || account.unsettled > 0) continue;
+      if (isIdle || account.tag <= this.#virtualMs) this.#accounts.delete(account.owner);
+    }
+  }
+
+  /** Advances the virtual time to the tag of an owner that receives a slot. */
+  serve({ tag }: Account): void {
+    this.#virtualMs = Math.max(this.#virtualMs, tag);
+  }
+
+  /** Charges an owner for proving time. A negative time is a refund. */
+  charge(account: Account, ms: number): void {
+    account.tag += ms / (this.#weights.get(account.owner) ?? 1);
+    if (this.#turns.has(account)) this.#turns.set(account, account.tag);
+  }
+
+  /** Charges an owner for a task that is being leased. The caller must eventually call `settle`. */
+  chargeTask(account: Account, taskId: string, estimatedMs: number): void {
+    this.settle(taskId, undefined);
+    this.#charges.set(taskId, { account, estimatedMs });
+    account.unsettled += 1;
+    this.charge(account, estimatedMs);
+  }
+
+  /** Replaces a task's estimated time with `measuredMs`, if that is known. Ignores a task that was not charged. */
+  settle(taskId: string, measuredMs: number | undefined): void {
+    const charged = this.#charges.get(taskId);
+    if (charged === undefined) return;
+    this.#charges.delete(taskId);
+    charged.account.unsettled -= 1;
+    if (measuredMs !== undefined) this.charge(charged.account, measuredMs - charged.estimatedMs);
+  }
+}
+
+const newAccount = (owner: string): Account => ({
+  owner,
+  marks: new ReadyMarks(owner),
+  tag: Number.NEGATIVE_INFINITY,
+  isBacklogged: false,
+  since: 0,
+  activation: 0,
+  unsettled: 0,
+  chunkRows: 0,
+});

@@ -1,0 +1,135 @@
+/** Tests usage, weights, quotas and automatic retention through the SDK and CLI, with a real gateway and PostgreSQL. */
+import assert from 'node:assert/strict';
+import { after, before, test } from 'node:test';
+import { type Client, createClient } from '../../src/client/index.ts';
+import { sha256Hex } from '../../src/common/index.ts';
+import type { Gateway } from '../../src/gateway/index.ts';
+import { newApiKey, readyFromStart, type Scope, type Store } from '../../src/store/index.ts';
+import { openTestStore } from '../store/support.ts';
+import { zkraft } from '../support/cli.ts';
+import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { completed, failed } from '../support/store-samples.ts';
+import { HOUR_MS, testGateway, until } from './support.ts';
+
+const CLUSTER = { clusterId: 'owners', epoch: 1 };
+const LEAVES = Array.from({ length: 8 }, (_, i) => BigInt(i + 1));
+
+let postgres: TestPostgres;
+let store: Store;
+let gateway: Gateway;
+let admin: Client & { key: string };
+let cursor = 0;
+
+async function addOwner(name: string, scopes: readonly Scope[] = ['submit', 'read', 'trees']) {
+  const { key, hash } = newApiKey();
+  await store.keys.create({ name, hash, scopes }, { actor: 'test', requestId: 'test' });
+  return { ...createClient({ url: gateway.url, apiKey: key }), key };
+}
+
+const submit = (client: Client, proofs: number) =>
+  client.submitMerkleBatch(
+    { leaves: LEAVES, leafIndices: [...LEAVES.keys()].slice(0, proofs), fresh: true },
+    { retriesMax: 0 },
+  );
+
+const pendingIds = async (owner: string) => (await store.readyTasks(readyFromStart(owner), 100)).map(({ id }) => id);
+
+const project = (rows: Parameters<Store['project']>[3]) => store.project(CLUSTER, cursor, ++cursor, rows);
+
+before(async () => {
+  postgres = await startTestPostgres();
+  store = await openTestStore({ connectionString: await postgres.createDatabase() });
+  await store.claimCluster(CLUSTER.clusterId);
+  ({ gateway } = await testGateway({
+    ...{ tasks: store, batches: store, trees: store.trees, owners: store.owners },
+    authentication: { mode: 'keys', keys: [], lookup: store.keys },
+    dailyProofsMax: 100,
+    taskRetentionMs: HOUR_MS,
+    maintenanceIntervalMs: 100,
+  }));
+  admin = await addOwner('root', ['admin']);
+});
+after(async () => {
+  await gateway?.close();
+  await store?.close();
+  await postgres?.stop();
+});
+
+test('usage counts each finished task once, and survives the automatic deletion of old tasks', async () => {
+  const [alice, bob] = [await addOwner('alice'), await addOwner('bob')];
+  const batch = await submit(alice, 3);
+  const [first = '', second = '', third = ''] = await pendingIds('alice');
+  const single = async () => (await alice.submitMerkleTask({ leaves: LEAVES, leafIndex: 0, fresh: true })).taskId;
+  const [old, recent, waiting] = [await single(), await single(), await single()];
+  const rows = (index: number) => [
+    ...[first, second, old].map((id) => completed(id, index, { provingMs: 500 })),
+    failed(third, index),
+    completed(recent, index, { provingMs: 250, completedAtMs: Date.now() }),
+  ];
+  await project(rows(1));
+  await project(rows(2));
+  await until(async () => (await store.findBatch('alice', batch.taskId)) === undefined);
+  assert.equal(await store.pruneFinished(HOUR_MS), false);
+  assert.equal((await alice.tasks()).tasks.length, 3, 'the tasks that were created recently are kept');
+  await until(async () => !(await store.pruneFinished(0)) && (await store.find('alice', recent)) === undefined);
+  assert.deepEqual(
+    (await alice.tasks()).tasks.map(({ taskId }) => taskId),
+    [waiting],
+  );
+
+  await alice.appendLeaves((await alice.createTree({ depth: 4 })).treeId, LEAVES);
+  await store.uploads.start('alice', { digest: sha256Hex('file'), bytes: 1_234 }, 10_000);
+  const period = { from: '2020-01-01', to: '2999-01-01' };
+  const { proofs, failed: failures, provingSeconds, days, treeBytes, fileBytes } = await alice.usage(period);
+  assert.deepEqual([proofs, failures, provingSeconds, fileBytes], [4, 1, 1.75, 1_234]);
+  assert.deepEqual(
+    days.map((day) => day.proofs),
+    [4],
+  );
+  assert.ok(treeBytes > 0);
+  const other = await bob.usage(period);
+  assert.deepEqual([other.proofs, other.treeBytes, other.fileBytes, other.dailyProofsMax], [0, 0, 0, 100]);
+  assert.equal((await alice.usage({ to: '2020-01-31' })).proofs, 0);
+
+  const page = await admin.owners({ ...period, limit: 1 });
+  assert.deepEqual([page.owners[0]?.proofs, page.owners[0]?.treeBytes, page.nextCursor], [4, treeBytes, 'alice']);
+  assert.equal((await admin.owners({ cursor: 'alice' })).owners[0]?.owner, 'bob');
+});
+
+test('quotas count the proofs in a batch, and the daily quota includes the proofs that are finished', async () => {
+  const [carol, dave] = [await addOwner('carol'), await addOwner('dave')];
+  await admin.updateOwner('carol', { pendingProofsMax: 5 });
+  await submit(carol, 4);
+  await assert.rejects(submit(carol, 2), { code: 'backlog_full' });
+  await submit(carol, 1);
+
+  await admin.updateOwner('dave', { dailyProofsMax: 5 });
+  await submit(dave, 4);
+  await assert.rejects(submit(dave, 2), { code: 'proof_quota_exceeded', message: /limit is 5/ });
+  const [done = '', lost = ''] = await pendingIds('dave');
+  await project([completed(done, 10), failed(lost, 10)]);
+  const { dailyProofs } = await store.owners.quota('dave', null);
+  const today = (await dave.usage({ from: new Date().toISOString().slice(0, 10) })).proofs;
+  // The finished proof no longer counts if the UTC day has just changed.
+  assert.ok(dailyProofs === 3 || today === 0, `${dailyProofs} proofs`);
+});
+
+test('only an administrator changes settings, omitted settings are kept, and the leader reads the weights', async () => {
+  const erin = await addOwner('erin');
+  await assert.rejects(erin.updateOwner('erin', { weight: 9 }), { code: 'forbidden' });
+  await assert.rejects(erin.owners(), { code: 'forbidden' });
+  await assert.rejects(admin.updateOwner('erin', { weight: 0 }), { code: 'invalid_request', field: 'weight' });
+  await assert.rejects(erin.usage({ to: '2026-02-30' }), { code: 'invalid_request', field: 'to' });
+  await assert.rejects(erin.usage({ from: '2026-02-02', to: '2026-02-01' }), { field: 'from' });
+  await admin.updateOwner('erin', { pendingProofsMax: 7, dailyProofsMax: 8 });
+
+  const args = ['owners', 'set', 'erin', '--weight', '3', '--daily-proofs-max', 'default', '--json'];
+  const { stdout } = await zkraft([...args, '--url', gateway.url], { ZKRAFT_API_KEY: admin.key });
+  const { weight, pending_proofs_max, daily_proofs_max } = JSON.parse(stdout);
+  assert.deepEqual([weight, pending_proofs_max, daily_proofs_max], [3, 7, null]);
+  assert.equal((await store.audit.list({ target: 'erin' }, undefined, 10)).length, 2);
+
+  await submit(erin, 2);
+  const { owners, weights } = await store.readyOwners();
+  assert.deepEqual([owners.filter((name) => name >= 'erin'), [...weights]], [['erin'], [['erin', 3]]]);
+});
