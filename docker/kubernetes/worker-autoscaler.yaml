@@ -1,5 +1,6 @@
 # Optional autoscaler driven by coordinator_workers_wanted; not included in kustomization.yaml. It requires an external
 # metrics adapter. See ../README.md for the prometheus-adapter rule.
+# The metric follows queued proving time (coordinator_queue_seconds), so a few slow proofs count like many fast ones.
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata:

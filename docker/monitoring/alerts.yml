@@ -67,7 +67,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: 'The current queue needs {{ $value }} workers'
-          description: Add workers. This number would clear the queue within one minute at the measured proving rate.
+          description: Add workers. This number would clear the queued proving time (coordinator_queue_seconds) within one minute.
       - alert: ZkraftSlowQueue
         expr: histogram_quantile(0.95, sum by (le) (rate(coordinator_queue_wait_seconds_bucket[10m]))) > 60
         for: 10m

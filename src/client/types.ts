@@ -55,7 +55,7 @@ export interface BatchItem {
 
 /** Fields common to single and batch submissions. */
 interface SubmissionOptions {
-  /** Priority from 0 (default) to 9. Higher values are scheduled first. */
+  /** Priority from 0 (default) to 9. Among one owner's tasks, higher values are scheduled first. */
   readonly priority?: number | undefined;
   /**
    * An application-defined field element, such as a message hash. It becomes a public signal, so the proof is valid

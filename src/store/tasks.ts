@@ -69,7 +69,9 @@ const COUNT_PENDING = `SELECT count(*)::int AS waiting FROM (
 
 const FIND = `SELECT ${OUTCOME_COLUMNS} FROM tasks WHERE id = $1`;
 
-export class PgTaskStore implements Omit<TaskStore, 'deleteFinished' | 'eraseInputs' | 'taskHistory' | 'pruneFinished'> {
+export class PgTaskStore
+  implements Omit<TaskStore, 'deleteFinished' | 'eraseInputs' | 'taskHistory' | 'pruneFinished'>
+{
   readonly #database: Database;
   readonly #keyring: Keyring;
   readonly #batcher: InsertBatcher;

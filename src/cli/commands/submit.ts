@@ -55,7 +55,7 @@ export const submit: CommandModule<object, Args> = {
           'File with a JSON array of the required public signals (null: any value); with --inputs, an array of such arrays',
         ),
       )
-      .option('priority', { type: 'number', describe: 'Scheduling priority, 0 (lowest) to 9 (highest)' })
+      .option('priority', { type: 'number', describe: 'Priority among your tasks, 0 (lowest) to 9 (highest)' })
       .option('external-hash', stringOption('Public input that binds the proof to a context, such as a message hash'))
       .option('circuit-version', stringOption('Digest of the circuit version to use'))
       .option('fresh', {
