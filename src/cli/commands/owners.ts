@@ -3,7 +3,7 @@ import type { Argv, CommandModule } from 'yargs';
 import type { OwnerSettings, OwnerUsage, UsageTotals } from '../../client/index.ts';
 import { ZkraftError } from '../../common/index.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
-import { stringOption } from '../options.ts';
+import { JSON_OPTION, stringOption } from '../options.ts';
 import { table } from '../terminal.ts';
 
 const PAGE_OWNERS = 100;
@@ -101,6 +101,6 @@ const set = gatewayCommand(
 export const owners: CommandModule = {
   command: 'owners',
   describe: 'List the usage of all owners, and set their weights and quotas (admin scope)',
-  builder: (yargs) => yargs.command(ls).command(set).demandCommand(1, 'Specify a subcommand'),
+  builder: (yargs) => yargs.command(ls).command(set).option('json', JSON_OPTION).demandCommand(1, 'a subcommand is required').example('$0 owners ls', 'Show what each owner has used this month'),
   handler: () => {},
 };

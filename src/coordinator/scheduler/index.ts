@@ -7,6 +7,7 @@ export * from './encryption-key.ts';
 export * from './evicted-tasks.ts';
 export * from './fair-queue.ts';
 export * from './fleet.ts';
+export * from './heap.ts';
 export * from './lease-table.ts';
 export * from './liveness.ts';
 export * from './policy.ts';
