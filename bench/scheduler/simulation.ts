@@ -4,7 +4,14 @@
  */
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { createMetrics } from '../../src/coordinator/metrics.ts';
-import { createPolicy, EvictedTasks, Fleet, Heap, Scheduler, WorkerSpeeds } from '../../src/coordinator/scheduler/index.ts';
+import {
+  createPolicy,
+  EvictedTasks,
+  Fleet,
+  Heap,
+  Scheduler,
+  WorkerSpeeds,
+} from '../../src/coordinator/scheduler/index.ts';
 import { apply, type CommandBody, createState, type LeaseRef } from '../../src/coordinator/state/index.ts';
 import type { ReadyKey, ReadyTask, ScheduledVersion } from '../../src/store/types.ts';
 

@@ -33,9 +33,9 @@ import type {
   TreeVersion,
   TreeVersionPage,
   TrustedSetup,
-  Webhook,
   Usage,
   UsageTotals,
+  Webhook,
 } from './types.ts';
 
 type Json = Readonly<Record<string, unknown>>;

@@ -18,7 +18,7 @@ const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
   launch: ['gateway', 'worker', 'coordinator', 'store', 'raft', 'prover', 'config', 'common'],
   dev: ['launch', 'store', 'raft', 'prover', 'config', 'common'],
   ops: ['dev', 'launch', 'store', 'raft', 'config', 'common'],
-  bench: ['dev', 'launch', 'client', 'worker', 'tasks', 'prover', 'raft', 'common'],
+  bench: ['dev', 'launch', 'client', 'worker', 'coordinator', 'store', 'tasks', 'prover', 'raft', 'common'],
   cli: ['ops', 'dev', 'launch', 'client', 'store', 'tasks', 'prover', 'config', 'common', 'bench'],
 };
 
@@ -26,7 +26,9 @@ const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
 const ENTRY_POINTS = new Set([
   'bench/circuits/index.ts',
   'bench/cluster/index.ts',
+  'bench/fairness/index.ts',
   'bench/network/index.ts',
+  'bench/scheduler/index.ts',
   'bench/trees/index.ts',
   'bench/raft/index.ts',
   'bench/failover/index.ts',
@@ -109,6 +111,8 @@ describe('imports', () => {
         .filter((target) => !/^src\/(launch|dev|ops)\//.test(target))
         // The benchmarks measure prover internals, so they may import the index.ts of a prover subdirectory.
         .filter((target) => !(file.path.startsWith('bench/') && /^src\/prover\/[a-z]+\/index\.ts$/.test(target)))
+        // The scheduler benchmark assembles the coordinator's components without a network.
+        .filter((target) => !(file.path.startsWith('bench/scheduler/') && target.startsWith('src/coordinator/')))
         .map((target) => `${file.path} -> ${target}`),
     );
     assert.deepEqual(offenders, []);

@@ -101,6 +101,12 @@ const set = gatewayCommand(
 export const owners: CommandModule = {
   command: 'owners',
   describe: 'List the usage of all owners, and set their weights and quotas (admin scope)',
-  builder: (yargs) => yargs.command(ls).command(set).option('json', JSON_OPTION).demandCommand(1, 'a subcommand is required').example('$0 owners ls', 'Show what each owner has used this month'),
+  builder: (yargs) =>
+    yargs
+      .command(ls)
+      .command(set)
+      .option('json', JSON_OPTION)
+      .demandCommand(1, 'a subcommand is required')
+      .example('$0 owners ls', 'Show what each owner has used this month'),
   handler: () => {},
 };
