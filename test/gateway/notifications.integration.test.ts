@@ -84,16 +84,19 @@ async function setUp(t: TestContext, existingDatabase?: string) {
   };
 }
 
-/** Opens an SDK stream and collects its events. `ended` resolves to the error that ends the stream. */
+/** Opens an SDK stream and collects its events. `ended` waits for the error that ends the stream. */
 async function collect(t: TestContext, client: Client, options: EventOptions = {}) {
   const events: TaskEvent[] = [];
   const positions: string[] = [];
-  const ended = (async () => {
+  let error: { code: string } | undefined;
+  (async () => {
     const onOpen = (position: string) => positions.push(position);
     for await (const event of client.events({ signal: t.signal, onOpen, ...options })) events.push(event);
-  })().catch((error: { code: string }) => error);
+  })().catch((thrown) => {
+    error = thrown;
+  });
   await until(() => positions.length > 0);
-  return { events, positions, ended };
+  return { events, ended: () => until(() => error !== undefined).then(() => error) };
 }
 
 const statusAfter = async (url: string, id: string, key = 'alice'): Promise<number> => {
@@ -238,7 +241,7 @@ describe('the event stream', () => {
     await db.sql('DELETE FROM events WHERE seq = 4');
     await db.finish();
     await db.finish();
-    assert.equal((await stream.ended)?.code, 'events_expired');
+    assert.equal((await stream.ended())?.code, 'events_expired');
     assert.equal(stream.events.length, 1);
   });
 
@@ -254,7 +257,7 @@ describe('the event stream', () => {
     await db.store.keys.revoke(id, by);
     await until(async () => (await get(url, '/api/v1/tasks', bearer(key))).status === 401);
     await db.finish();
-    assert.equal((await stream.ended)?.code, 'unauthenticated');
+    assert.equal((await stream.ended())?.code, 'unauthenticated');
     assert.deepEqual(stream.events, []);
   });
 

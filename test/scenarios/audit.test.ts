@@ -5,6 +5,7 @@ import { SeededRandom } from '../support/seeded-random.ts';
 import { auditRecords, type EventRecord, type TaskRecord } from './audit.ts';
 import { COMPONENT_NAMES, COORDINATORS } from './components.ts';
 import { FAULT_CYCLE_LENGTH, FAULT_KINDS, planFaults } from './fault-plan.ts';
+import { auditNotifications, type Received } from './notification-audit.ts';
 import { makeRequests } from './task-load.ts';
 
 const requests = makeRequests(new SeededRandom(1), 2, [2]);
@@ -48,6 +49,22 @@ describe('scenario audit', () => {
       violationsWith({ submissions: [first, { ...second, taskIds: new Set(['task-0']) }] }),
       /two different/,
     );
+  });
+
+  it('the notification audit accepts a repeated webhook, and detects lost, repeated, reordered and forged events', () => {
+    const request = (event: string, id = event, isSigned = true) => ({ event, id, isSigned });
+    const events = ['a', 'b'];
+    const webhook = [request('b'), request('a'), request('b')];
+    const audit = (overrides: Partial<Received>): string =>
+      [...auditNotifications(events, { eventSource: events, sdk: events, webhook, ...overrides })].join('\n');
+    assert.equal(audit({}), '');
+    assert.match(audit({ eventSource: ['a'] }), /EventSource received b 0 times/);
+    assert.match(audit({ sdk: ['a', 'a', 'b'] }), /stream received a 2 times/);
+    assert.match(audit({ sdk: ['a', 'b', 'c'] }), /c, which did not happen/);
+    assert.match(audit({ sdk: ['b', 'a'] }), /streams differ/);
+    assert.match(audit({ webhook: [request('a')] }), /webhook received b 0 times/);
+    assert.match(audit({ webhook: [...webhook, request('a', 'other')] }), /webhook received a 2 times/);
+    assert.match(audit({ webhook: [...webhook, request('a', 'a', false)] }), /invalid signature/);
   });
 
   it('the scenario audit detects a task that was never submitted', () => {

@@ -44,9 +44,15 @@ export async function loadOracles(): Promise<void> {
   await (await loadSnarkjs()).curves.getCurveFromName('bn128');
 }
 
-export async function auditScenario(network: Network, submissions: readonly Submission[]): Promise<Audit> {
+/** `otherTaskIds` are further accepted tasks, whose proofs the caller verifies. */
+export async function auditScenario(
+  network: Network,
+  submissions: readonly Submission[],
+  otherTaskIds: readonly string[] = [],
+): Promise<Audit> {
   const { tasks, events } = await readRecord(network);
-  const violations = [...auditRecords(tasks, events, submissions)];
+  const others = otherTaskIds.map((id) => ({ taskIds: new Set([id]) }));
+  const violations = [...auditRecords(tasks, events, [...submissions, ...others])];
   const retries: Record<string, number> = {};
   for (const { kind, code } of events) {
     if (kind === 'retry_scheduled') retries[code ?? 'none'] = (retries[code ?? 'none'] ?? 0) + 1;

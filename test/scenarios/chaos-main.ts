@@ -24,7 +24,7 @@ const values = yargs(process.argv.slice(2))
   .options({
     minutes: { type: 'string', default: '2', describe: 'Inject faults for this many minutes' },
     faults: { type: 'string', describe: 'Inject this many faults, ignoring --minutes' },
-    tasks: { type: 'string', describe: 'Maximum number of tasks to submit' },
+    tasks: { type: 'string', describe: 'Maximum number of tasks with inline leaves' },
     seed: {
       type: 'string',
       default: process.env.ZKRAFT_CHAOS_SEED ?? String(randomInt(SEED_BELOW)),

@@ -10,6 +10,7 @@ export const withProofsInFlight = (injections: readonly Injection[]): number =>
 
 export function reportLines(result: ChaosResult): string[] {
   const { seed, tasks, injections, load, audit, startRetries, loggedErrors, statesCompared, durationMs } = result;
+  const { events, connections, webhookRequests, webhookRepeats } = result.notifications;
   const retries = Object.entries(audit.retries).sort(([a], [b]) => a.localeCompare(b));
   const retriesAll = retries.reduce((sum, [, count]) => sum + count, 0);
   const overlapping = injections.filter(({ fault }) => fault.overlaps).length;
@@ -19,6 +20,8 @@ export function reportLines(result: ChaosResult): string[] {
     `seed                   ${seed}`,
     `faults                 ${injections.length}, ${withProofsInFlight(injections)} with proofs in flight, ${overlapping} overlapping`,
     `tasks                  ${tasks} submitted, ${audit.completed} completed, ${audit.verified} proofs verified`,
+    ...Object.entries(result.workloads).map(([name, summary]) => `${name.padEnd(23)}${summary}`),
+    `events                 ${events} expected; ${connections} stream connections; ${webhookRequests} webhook requests, ${webhookRepeats} of them repeats after acceptance`,
     `submits                ${load.tries} requests: ${load.noResponse} without a response, ${load.rejected} rejected, ${load.sentTwice} deliberate duplicates`,
     `waits                  ${load.waitedFor} tasks waited for with long-polls`,
     `attempts               ${audit.completed + retriesAll}, at most ${audit.attemptsMax} per task; retries: ${retriesAll}`,
@@ -38,7 +41,7 @@ export function summaryLine(result: ChaosResult): string {
   const perMinute = (injections.length * 60_000) / durationMs;
   return (
     `chaos: seed ${seed}, ${injections.length} faults (${perMinute.toFixed(1)} per minute), ${tasks} tasks, ` +
-    `${audit.completed} completed, ${audit.verified} proofs verified, ${statesCompared} states compared, ` +
+    `${audit.completed} completed, ${audit.verified} proofs verified, ${result.notifications.events} events, ${statesCompared} states compared, ` +
     `${violations === 0 ? 'no violations' : `${violations} violations`}`
   );
 }

@@ -13,13 +13,13 @@ import { FAULT_CYCLE_LENGTH } from './fault-plan.ts';
 const SEED = Number(process.env.ZKRAFT_CHAOS_SEED ?? 20);
 const FAULTS = FAULT_CYCLE_LENGTH;
 const TASKS = 3 * FAULTS;
-const TIMEOUT_MS = 8 * 60_000;
+const TIMEOUT_MS = 12 * 60_000;
 const WITHOUT_PROC = existsSync('/proc/self/stat') ? false : 'needs /proc to find the processes of PostgreSQL';
 
 describe('network with killed, paused, restarted and partitioned components', { skip: WITHOUT_PROC }, () => {
   after(() => closeSnarkjs());
 
-  it('every accepted task completes exactly once with a valid proof despite kills, pauses, restarts and partitions', async (t) => {
+  it('every accepted request takes effect once, and every event is delivered, despite kills, pauses, restarts and partitions', async (t) => {
     const interrupt = new AbortController();
     for (const name of ['SIGINT', 'SIGTERM'] as const) process.once(name, () => interrupt.abort(new Error(name)));
     const report = (line: string): void => t.diagnostic(line);
@@ -28,8 +28,9 @@ describe('network with killed, paused, restarted and partitioned components', { 
     for (const line of reportLines(result)) t.diagnostic(line);
     assert.deepEqual(result.audit.violations, []);
     assert.deepEqual(result.loggedErrors, []);
-    assert.equal(result.audit.completed, TASKS);
-    assert.equal(result.audit.verified, TASKS);
+    assert.ok(result.tasks > TASKS && result.notifications.events > result.tasks);
+    assert.equal(result.audit.completed, result.tasks);
+    assert.equal(result.audit.verified, result.tasks);
     assert.equal(result.injections.length, FAULTS);
     assert.ok(result.statesCompared > 0, 'no state was compared');
     assert.ok(withProofsInFlight(result.injections) * 3 >= FAULTS * 2, 'too few faults occurred with proofs in flight');

@@ -1,18 +1,24 @@
 /**
- * The chaos scenario. It submits tasks while components are killed, paused, restarted and partitioned, and then checks
- * that every task completed exactly once with a valid proof.
+ * The chaos scenario. It submits tasks, changes trees and registers circuits while components are killed, paused,
+ * restarted and partitioned. It then checks that every request took effect exactly once, that every proof is valid, and
+ * that every event reached the event streams and a webhook.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { createClient } from '../../src/client/index.ts';
+import { areaCircuit } from '../support/area-circuit.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
+import { closeSnarkjs } from '../support/snarkjs-oracle.ts';
 import { type Audit, auditScenario } from './audit.ts';
+import { circuitWorkload, treeWorkloads, type Workload, type WorkloadAudit } from './chaos-workloads.ts';
 import { type Injection, injectFaults } from './fault-injection.ts';
 import { planFaults } from './fault-plan.ts';
 import { Network } from './network.ts';
+import { type NotificationAudit, WEBHOOK_ENV, watchNotifications } from './notification-audit.ts';
 import { type LoadCounts, makeRequests, TaskLoad } from './task-load.ts';
 
 export interface ChaosOptions {
   readonly seed: number;
-  /** Maximum number of tasks to submit. Fewer are submitted if `injectForMs` ends the run early. */
+  /** Maximum number of tasks with inline leaves. Fewer are submitted if `injectForMs` ends the run early. */
   readonly tasks: number;
   readonly faults: number;
   /** Time after which no further fault is injected. By default, all planned faults are injected. */
@@ -29,7 +35,11 @@ export interface ChaosOptions {
 
 export interface ChaosResult {
   readonly seed: number;
+  /** Number of tasks of all workloads, counting each item of a batch. */
   readonly tasks: number;
+  /** What each workload did, by name. */
+  readonly workloads: Readonly<Record<string, string>>;
+  readonly notifications: NotificationAudit;
   readonly injections: readonly Injection[];
   readonly load: LoadCounts;
   readonly audit: Audit;
@@ -50,9 +60,11 @@ const STEADY_MS = 1_000;
 /**
  * Number of additional unfinished tasks that are allowed in order to keep the workers busy between faults. The next
  * fault is delayed while the number of unfinished tasks exceeds `backlogMax`, which is `tasks / faults`, rounded up,
- * plus this margin.
+ * plus this margin. The margin includes the tasks of the other workloads.
  */
-const BACKLOG_MARGIN = 4;
+const BACKLOG_MARGIN = 10;
+/** Client options with which a request outlasts any fault. */
+const PERSISTENT = { timeoutMs: 5_000, retry: { retriesMax: 1_000, initialMs: 100, capMs: 1_000 } };
 
 /**
  * Runs the scenario. Rejects on a timeout, or if a component exits unexpectedly or fails to start or stop. All
@@ -65,7 +77,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
   const limit = setTimeout(() => {
     stop(new Error(`the scenario timed out after ${options.timeoutMs / 1_000} s`));
   }, options.timeoutMs);
-  const network = await Network.prepare({ depths: DEPTHS, onUnexpectedExit: stop });
+  const network = await Network.prepare({ depths: DEPTHS, env: WEBHOOK_ENV, onUnexpectedExit: stop });
   const onExit = (): void => network.killAll();
   process.once('exit', onExit);
   signal?.addEventListener('abort', () => stop(signal.reason), { once: true });
@@ -81,6 +93,8 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     throw abort.signal.aborted ? abort.signal.reason : error;
   } finally {
     clearTimeout(limit);
+    // Close the event streams and the webhook receiver, and end the requests of a failed run.
+    abort.abort();
     await network.killAndWait();
     process.off('exit', onExit);
     if (keep) report(`logs and data are kept in ${network.dir}`);
@@ -90,31 +104,71 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
 
 async function runOn(network: Network, options: ChaosOptions, abort: AbortController): Promise<ChaosResult> {
   const { seed, report } = options;
+  const area = await areaCircuit();
+  // Loading circomlibjs later would discard the global reference to snarkjs's threads, and the process would not exit.
+  await closeSnarkjs();
   report('starting PostgreSQL, three coordinators, a gateway and two workers');
   await network.start();
+  const { signal } = abort;
+  const client = createClient({
+    ...PERSISTENT,
+    url: network.gatewayUrl,
+    // After an abort, fail with an error that the SDK does not retry.
+    fetch: (input, init) => (signal.aborted ? Promise.resolve(new Response('', { status: 400 })) : fetch(input, init)),
+  });
+  const auditNotifications = await watchNotifications(network, client, signal);
+  const workloads = [
+    ...(await treeWorkloads(client, new SeededRandom(seed + 1))),
+    circuitWorkload(client, new SeededRandom(seed + 2), area),
+  ];
   const startedMs = performance.now();
+  const stopWorkloads = runWorkloads(workloads, abort);
   const { injections, load } = await injectUnderLoad(network, options, abort);
-  await waitForAllTasks(network, report, abort.signal);
-  const tasks = load.submissions.length;
-  report(`verifying ${tasks} proofs`);
-  const audit = await auditScenario(network, load.submissions);
+  await stopWorkloads();
+  await waitForAllTasks(network, report, signal);
+  report('waiting for the events');
+  const notifications = await auditNotifications();
+  report('verifying the trees and proofs');
+  const audits = new Map<string, WorkloadAudit>();
+  for (const { name, audit } of workloads) audits.set(name, await audit());
+  const others = [...audits.values()];
+  const otherTaskIds = others.flatMap(({ taskIds }) => taskIds);
+  const audit = await auditScenario(network, load.submissions, otherTaskIds);
+  const verified = others.reduce((sum, other) => sum + other.verified, audit.verified);
   const durationMs = Math.round(performance.now() - startedMs);
   report('stopping all components');
   await network.stop();
   const startRetries = [...network.components.values()].reduce((sum, component) => sum + component.startRetries, 0);
   const loggedErrors = network.loggedErrors();
   const states = network.comparedStates();
-  const violations = [...audit.violations, ...states.violations];
+  const violations = [audit, ...others, notifications, states].flatMap((part) => part.violations);
   return {
     seed,
-    tasks,
+    tasks: load.submissions.length + otherTaskIds.length,
+    workloads: Object.fromEntries([...audits].map(([name, { summary }]) => [name, summary])),
+    notifications,
     injections,
     load: load.counts,
-    audit: { ...audit, violations },
+    audit: { ...audit, verified, violations },
     startRetries,
     loggedErrors,
     statesCompared: states.compared,
     durationMs,
+  };
+}
+
+/** Repeats the steps of each workload. Returns a function that waits for the current steps and starts no more. */
+function runWorkloads(workloads: readonly Workload[], abort: AbortController): () => Promise<unknown> {
+  let isStopped = false;
+  const running = Promise.all(
+    workloads.map(async ({ step, pauseMs }) => {
+      while (!isStopped) await step().then(() => sleep(pauseMs, undefined, { signal: abort.signal }));
+    }),
+  );
+  running.catch((error: unknown) => abort.abort(error));
+  return () => {
+    isStopped = true;
+    return running;
   };
 }
 
