@@ -42,7 +42,8 @@ export const WEB_FILES: FileAccess = {
   },
   // Web Crypto has no incremental digest, so this implementation reads the whole file into memory.
   async digest(source) {
-    const digest = await globalThis.crypto.subtle.digest('SHA-256', await source.read(0, source.bytes));
+    const bytes = (await source.read(0, source.bytes)) as Uint8Array<ArrayBuffer>;
+    const digest = await globalThis.crypto.subtle.digest('SHA-256', bytes);
     return Array.from(new Uint8Array(digest), (byte) => byte.toString(16).padStart(2, '0')).join('');
   },
 };

@@ -11,7 +11,7 @@ import { gzip } from 'node:zlib';
 import type { FastifyReply } from 'fastify';
 import Type from 'typebox';
 import type { HttpServer } from '../common/http/index.ts';
-import { PACKAGE_ROOT, sha256Hex, VERSION, ZkraftError } from '../common/index.ts';
+import { PACKAGE_ROOT, sha256Hex, ZkraftError } from '../common/index.ts';
 
 const DIRECTORY = join(PACKAGE_ROOT, 'dist/bundles/web');
 
@@ -53,7 +53,7 @@ export function sendConsole(reply: FastifyReply, needsKey: boolean) {
 <link rel="stylesheet" href="assets/console.css">
 <script type="module" src="assets/console.js"></script>
 </head>
-<body data-needs-key="${needsKey}" data-version="${VERSION}">
+<body data-needs-key="${needsKey}">
 <div id="root"></div>
 <noscript>The zkraft console requires JavaScript. <a href="openapi.json">openapi.json</a> describes the HTTP API.</noscript>
 </body>

@@ -140,7 +140,13 @@ export class Network {
       ...options.env,
     });
     const gateway = (name: 'gateway' | 'gateway-2', port: number): Component => {
-      const args = () => ['gateway', '--server-port', String(port), '--rate-limit-enabled=false'];
+      const args = () => [
+        'gateway',
+        '--server-port',
+        String(port),
+        '--rate-limit-enabled=false',
+        ...flagsOf(this.#flags.get(name) ?? {}),
+      ];
       return new ServiceComponent({ name, args, env: database, ...watched(name) });
     };
     const certs = (caName: (typeof CA_NAMES)[number], name: string) => {
@@ -262,7 +268,7 @@ export class Network {
   }
 
   /**
-   * Sets flag overrides for a coordinator or worker, and environment overrides for a coordinator. They replace any
+   * Sets flag overrides for a service, and environment overrides for a coordinator. They replace any
    * earlier overrides and take effect at the component's next start.
    */
   configure(name: ComponentName, flags: Flags, env: NodeJS.ProcessEnv = {}): void {

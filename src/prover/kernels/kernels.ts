@@ -285,7 +285,7 @@ export async function compileKernelModule(
   bytes: ArrayBufferView | ArrayBuffer,
 ): Promise<KernelModule> {
   const { lanes, pairBytes }: Shape = KERNEL_MODULES[name];
-  const module = await WebAssembly.compile(bytes);
+  const module = await WebAssembly.compile(bytes as ArrayBuffer);
   return { name, lanes, packBytes: (pairBytes * lanes) / 2, cellBytes: CELL_BYTES, module };
 }
 

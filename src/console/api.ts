@@ -1,0 +1,99 @@
+/** Hooks through which the views read from the gateway and act on it. */
+import { keepPreviousData, useQuery, useQueryClient } from '@tanstack/react-query';
+import { createContext, useContext, useEffect, useRef, useState } from 'react';
+import { type CallOptions, type Client, type Identity, ZkraftError } from '../client/index.ts';
+import { navigate } from './location.ts';
+
+export interface Session {
+  readonly client: Client;
+  readonly identity: Identity;
+  /** The error of the latest read, if the gateway or its database was unavailable. */
+  readonly outage: ZkraftError | undefined;
+  /** Returns whether the API key has a scope. The gateway enforces scopes; the console only hides what would fail. */
+  can(scope: string): boolean;
+  signOut(): void;
+}
+
+export const SessionContext = createContext<Session | undefined>(undefined);
+export const useSession = (): Session => useContext(SessionContext) as Session;
+
+/** Polling intervals. A view stays far below the default rate limit, which it shares with the owner's programs. */
+export const FAST_POLL_MS = 1_000;
+export const POLL_MS = 2_500;
+export const SLOW_POLL_MS = 10_000;
+
+export interface Reading<T> {
+  readonly data: T | undefined;
+  readonly error: ZkraftError | undefined;
+  retry(): void;
+}
+
+/**
+ * Reads from the gateway, and again every `pollMs` while the page is visible. `key` must contain every value on which
+ * `read` depends. The previous data stays available during an outage and while a new key is loading.
+ */
+export function useReading<T>(
+  key: readonly unknown[],
+  read: (client: Client, call: CallOptions) => Promise<T>,
+  pollMs: number | false | ((data: T | undefined) => number),
+): Reading<T> {
+  const { client } = useSession();
+  const query = useQuery({
+    queryKey: key,
+    queryFn: ({ signal }) => read(client, { signal, retriesMax: 0 }),
+    placeholderData: keepPreviousData,
+    refetchInterval({ state }) {
+      if (state.error) return ZkraftError.from(state.error).retryable && POLL_MS;
+      return typeof pollMs === 'function' ? pollMs(state.data) : pollMs;
+    },
+  });
+  // A query without data clears its error during each retry. Keep the error, so that the view does not flicker.
+  const lastError = useRef<ZkraftError>(undefined);
+  if (query.error || query.isSuccess) lastError.current = query.error ? ZkraftError.from(query.error) : undefined;
+  return { data: query.data, error: lastError.current, retry: () => void query.refetch() };
+}
+
+export const useCircuits = () => useReading(['circuits'], (client, call) => client.circuits(call), SLOW_POLL_MS);
+
+export interface ActionProgress {
+  readonly text: string;
+  /** Completed fraction from 0 to 1, if known. */
+  readonly fraction?: number;
+}
+
+export interface ActionContext {
+  readonly client: Client;
+  /** Signal that aborts when the user cancels the action or leaves the view. */
+  readonly signal: AbortSignal;
+  report(progress: ActionProgress): void;
+}
+
+/** An action. If it resolves to a string, the console goes to that path. Otherwise it refreshes the current view. */
+export type Action = (context: ActionContext) => unknown;
+
+/** Runs one action at a time, and tracks its progress and its error. */
+export function useAction() {
+  const { client } = useSession();
+  const queries = useQueryClient();
+  const running = useRef<AbortController>(undefined);
+  const [state, setState] = useState<{ isRunning?: true; progress?: ActionProgress; error?: ZkraftError }>({});
+  useEffect(() => () => running.current?.abort(), []);
+
+  async function run(action: Action): Promise<void> {
+    if (running.current) return;
+    running.current = new AbortController();
+    const { signal } = running.current;
+    setState({ isRunning: true });
+    try {
+      const path = await action({ client, signal, report: (progress) => setState({ isRunning: true, progress }) });
+      if (typeof path === 'string') navigate(path);
+      else void queries.invalidateQueries();
+      setState({});
+    } catch (thrown) {
+      setState(signal.aborted ? {} : { error: ZkraftError.from(thrown) });
+    } finally {
+      running.current = undefined;
+    }
+  }
+  return { ...state, run, cancel: () => running.current?.abort(), dismiss: () => setState({}) };
+}

@@ -1,0 +1,268 @@
+/** The building blocks that the views use to display data. */
+import { type ReactNode, useId, useState } from 'react';
+import { Link } from 'wouter';
+import type { ZkraftError } from '../client/index.ts';
+import type { Reading } from './api.ts';
+import { abbreviate, formatTime, labelOf } from './format.ts';
+import { Icon, type IconName } from './icons.tsx';
+
+export type Tone = 'good' | 'busy' | 'warning' | 'bad' | 'neutral';
+
+export const Brand = () => (
+  <div className="brand">
+    <img src="assets/icon.svg" alt="" width="26" height="26" />
+    zkraft
+  </div>
+);
+
+interface PageProps {
+  title: string;
+  parent?: { readonly label: string; readonly path: string };
+  badge?: ReactNode;
+  actions?: ReactNode;
+  children: ReactNode;
+}
+
+export const Page = ({ title, parent, badge, actions, children }: PageProps) => (
+  <>
+    <title>{`${title} · zkraft`}</title>
+    <div className="page-header">
+      <div className="page-title">
+        {parent && (
+          <Link href={parent.path} className="parent">
+            {parent.label}
+          </Link>
+        )}
+        <h1>{title}</h1>
+        {badge}
+      </div>
+      <div className="actions">{actions}</div>
+    </div>
+    {children}
+  </>
+);
+
+export function Card(props: { title?: string; note?: ReactNode; actions?: ReactNode; children: ReactNode }) {
+  const { title, note, actions, children } = props;
+  const id = useId();
+  return (
+    <section className="card" aria-labelledby={title && id}>
+      {title && (
+        <div className="card-header">
+          <h2 id={id}>{title}</h2>
+          {note && <span className="muted">{note}</span>}
+          {actions && <div className="actions">{actions}</div>}
+        </div>
+      )}
+      {children}
+    </section>
+  );
+}
+
+/** A list of labelled values, which omits the values that are undefined. */
+export const Facts = ({ facts }: { facts: Readonly<Record<string, ReactNode>> }) => (
+  <dl className="facts">
+    {Object.entries(facts).map(
+      ([label, value]) =>
+        value !== undefined && (
+          <div key={label}>
+            <dt>{label}</dt>
+            <dd>{value}</dd>
+          </div>
+        ),
+    )}
+  </dl>
+);
+
+/** A row of prominent figures. */
+export const Figures = ({ figures }: { figures: Readonly<Record<string, string>> }) => (
+  <dl className="figures">
+    {Object.entries(figures).map(([label, value]) => (
+      <div key={label} className="card">
+        <dt>{label}</dt>
+        <dd>{value}</dd>
+      </div>
+    ))}
+  </dl>
+);
+
+export interface Column<Row> {
+  readonly title: string;
+  readonly cell: (row: Row) => ReactNode;
+  /** `number` aligns the column to the right, `minor` hides it on a narrow screen, and `wide` gives it a whole line there. */
+  readonly className?: string;
+}
+
+/** A table. On a narrow screen, the style sheet displays each row as a block of labelled values. */
+export function Table<Row>(props: { rows: readonly Row[]; keyOf(row: Row): string | number; columns: Column<Row>[] }) {
+  const { rows, keyOf, columns } = props;
+  return (
+    <div className="table">
+      <table>
+        <thead>
+          <tr>
+            {columns.map(({ title, className }) => (
+              <th key={title} scope="col" className={className}>
+                {title}
+              </th>
+            ))}
+          </tr>
+        </thead>
+        <tbody>
+          {rows.map((row) => (
+            <tr key={keyOf(row)}>
+              {columns.map(({ title, className, cell }) => (
+                <td key={title} className={className} data-title={title}>
+                  {cell(row) ?? <span className="muted absent">–</span>}
+                </td>
+              ))}
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </div>
+  );
+}
+
+/** Tracks the cursors of a paged list. `pager` renders the buttons for a page whose successor has the cursor `next`. */
+export function usePages() {
+  const [cursors, setCursors] = useState<readonly string[]>([]);
+  const pager = (next: string | undefined) =>
+    (cursors.length > 0 || next !== undefined) && (
+      <div className="pager">
+        <span className="muted">Page {cursors.length + 1}</span>
+        <button
+          type="button"
+          className="button"
+          disabled={cursors.length === 0}
+          onClick={() => setCursors(cursors.slice(0, -1))}
+        >
+          Previous
+        </button>
+        <button
+          type="button"
+          className="button"
+          disabled={next === undefined}
+          onClick={() => next && next !== cursors.at(-1) && setCursors([...cursors, next])}
+        >
+          Next
+        </button>
+      </div>
+    );
+  return { cursor: cursors.at(-1), pager };
+}
+
+export const Badge = ({ tone, children }: { tone: Tone; children: ReactNode }) => (
+  <span className={`badge ${tone}`}>{children}</span>
+);
+
+const STATUS_TONES: Readonly<Record<string, Tone>> = {
+  assigned: 'busy',
+  in_progress: 'busy',
+  completed: 'good',
+  ready: 'good',
+  active: 'good',
+  suspended: 'warning',
+  suspect: 'warning',
+  failed: 'bad',
+  dead: 'bad',
+};
+
+/** The status of a task, a circuit or a worker. */
+export const Status = ({ status }: { status: string }) => (
+  <Badge tone={STATUS_TONES[status] ?? 'neutral'}>{labelOf(status)}</Badge>
+);
+
+/** A bar that shows `parts` as shares of `total`. */
+export function Bar(props: { label: string; total: number; parts: Partial<Record<Tone, number>> }) {
+  const { label, total, parts } = props;
+  const value = Object.values(parts).reduce((sum, part) => sum + part, 0);
+  return (
+    <span className="bar" role="progressbar" aria-label={label} aria-valuemax={total} aria-valuenow={value}>
+      {Object.entries(parts).map(([tone, part]) => (
+        <span key={tone} className={tone} style={{ width: `${(100 * part) / (total || 1)}%` }} />
+      ))}
+    </span>
+  );
+}
+
+/** A long identifier or field element, abbreviated, with a button that copies all of it. */
+export function Value({ value, label }: { value: string; label: string }) {
+  const [copied, setCopied] = useState<string>();
+  // Browsers provide the clipboard only to pages from localhost or HTTPS. Elsewhere, show the whole value.
+  if (!isSecureContext) return <code>{value}</code>;
+  return (
+    <span className="value">
+      <code title={value}>{abbreviate(value)}</code>
+      <button
+        type="button"
+        className="icon-button"
+        aria-label={`Copy ${label}`}
+        onClick={() =>
+          navigator.clipboard.writeText(value).then(
+            () => setCopied(value),
+            () => {},
+          )
+        }
+        onBlur={() => setCopied(undefined)}
+      >
+        <Icon name={copied === value ? 'check' : 'copy'} />
+      </button>
+    </span>
+  );
+}
+
+export const Time = ({ at }: { at: string }) => (
+  <time dateTime={at} title={at}>
+    {formatTime(at)}
+  </time>
+);
+
+export function Notice(props: { tone: Tone; title: string; action?: ReactNode; children?: ReactNode }) {
+  const { tone, title, action, children } = props;
+  return (
+    <div className={`notice ${tone}`} role={tone === 'bad' ? 'alert' : 'status'}>
+      <div>
+        <strong>{title}</strong>
+        {children && <p>{children}</p>}
+      </div>
+      {action}
+    </div>
+  );
+}
+
+export const ErrorNotice = ({ error, action }: { error: ZkraftError; action?: ReactNode }) => (
+  <Notice tone="bad" title={labelOf(error.code)} action={action}>
+    {error.message}
+  </Notice>
+);
+
+export function Empty(props: { icon: IconName; title: string; action?: ReactNode; children?: ReactNode }) {
+  return (
+    <div className="empty">
+      <Icon name={props.icon} />
+      <strong>{props.title}</strong>
+      {props.children && <p className="muted">{props.children}</p>}
+      {props.action}
+    </div>
+  );
+}
+
+export const Loading = () => (
+  <div className="loading" role="status">
+    Loading…
+  </div>
+);
+
+/** Renders the data of a reading, or its loading or error state. Existing data stays visible during an outage. */
+export function Loaded<T>({ reading, children }: { reading: Reading<T>; children(data: T): ReactNode }) {
+  const { data, error, retry } = reading;
+  if (data !== undefined && (error === undefined || error.retryable)) return children(data);
+  if (error === undefined) return <Loading />;
+  const action = error.row.http !== 404 && (
+    <button type="button" className="button" onClick={retry}>
+      Retry
+    </button>
+  );
+  return <ErrorNotice error={error} action={action} />;
+}

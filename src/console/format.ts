@@ -1,0 +1,41 @@
+/** Formats numbers, sizes, durations and identifiers for display. */
+const INTEGER = new Intl.NumberFormat('en');
+const SIGNIFICANT = new Intl.NumberFormat('en', { maximumSignificantDigits: 3 });
+
+export const formatCount = (count: number): string => INTEGER.format(count);
+export const formatDecimal = (value: number): string => SIGNIFICANT.format(value);
+
+export const plural = (count: number, one: string, many = `${one}s`): string =>
+  `${formatCount(count)} ${count === 1 ? one : many}`;
+
+export function formatBytes(bytes: number): string {
+  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
+  return `${formatDecimal(bytes / 1024 ** power)} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][power]}`;
+}
+
+export function formatMs(ms: number): string {
+  if (ms < 1_000) return `${formatDecimal(ms)} ms`;
+  if (ms < 120_000) return `${formatDecimal(ms / 1_000)} s`;
+  return ms < 7_200_000 ? `${formatDecimal(ms / 60_000)} min` : `${formatDecimal(ms / 3_600_000)} h`;
+}
+
+/** Formats the time between two timestamps, or returns undefined if one is missing. */
+export const formatElapsed = (from: string | undefined, to: string | undefined): string | undefined =>
+  from && to ? formatMs(Math.max(0, Date.parse(to) - Date.parse(from))) : undefined;
+
+/** Formats a timestamp in the browser's time zone. The date is omitted if it is today. */
+export function formatTime(at: string): string {
+  const date = new Date(at);
+  const time = date.toLocaleTimeString('en-GB');
+  if (date.toDateString() === new Date().toDateString()) return time;
+  return `${date.toLocaleDateString('en-GB', { dateStyle: 'medium' })}, ${time}`;
+}
+
+/** Shortens a long field element or digest to its first `kept` and last 6 characters. */
+export const abbreviate = (text: string, kept = 8): string =>
+  text.length <= kept + 7 ? text : `${text.slice(0, kept)}…${text.slice(-6)}`;
+
+export const shortId = (id: string): string => id.slice(0, 8);
+
+/** Converts an API name such as `in_progress` to a label. */
+export const labelOf = (name: string): string => name.charAt(0).toUpperCase() + name.slice(1).replaceAll('_', ' ');

@@ -1,0 +1,197 @@
+/** The building blocks that the views use to take input and run actions. */
+import { type ComponentProps, type FormEvent, type ReactNode, useEffect, useId, useRef, useState } from 'react';
+import { type Action, type ActionContext, useAction } from './api.ts';
+import { Bar, ErrorNotice } from './components.tsx';
+import { formatBytes } from './format.ts';
+import { Icon, type IconName } from './icons.tsx';
+
+interface LabelProps {
+  label: string;
+  hint?: ReactNode;
+}
+
+function Labelled({ label, hint, children }: LabelProps & { children(attributes: object): ReactNode }) {
+  const id = useId();
+  return (
+    <div className="field">
+      <label htmlFor={id}>{label}</label>
+      {children({ id, 'aria-describedby': hint ? `${id}-hint` : undefined })}
+      {hint && <small id={`${id}-hint`}>{hint}</small>}
+    </div>
+  );
+}
+
+/** Attributes that keep private input out of the browser's form history and spell checker. */
+const PRIVATE = { autoComplete: 'off', spellCheck: false } as const;
+
+export const Field = ({ label, hint, ...input }: LabelProps & ComponentProps<'input'>) => (
+  <Labelled {...{ label, hint }}>{(attributes) => <input {...PRIVATE} {...attributes} {...input} />}</Labelled>
+);
+
+export const TextArea = ({ label, hint, ...input }: LabelProps & ComponentProps<'textarea'>) => (
+  <Labelled {...{ label, hint }}>{(attributes) => <textarea {...PRIVATE} {...attributes} {...input} />}</Labelled>
+);
+
+interface SelectProps extends LabelProps {
+  value: string;
+  /** The label of each value. */
+  options: Readonly<Record<string, string>>;
+  onChange(value: string): void;
+}
+
+export const Select = ({ label, hint, value, options, onChange }: SelectProps) => (
+  <Labelled {...{ label, hint }}>
+    {(attributes) => (
+      <select {...attributes} value={value} onChange={(event) => onChange(event.target.value)}>
+        {Object.entries(options).map(([option, text]) => (
+          <option key={option} value={option}>
+            {text}
+          </option>
+        ))}
+      </select>
+    )}
+  </Labelled>
+);
+
+/** An area that takes one file, by drag and drop or from the file chooser. */
+export function FileDrop(props: { prompt: string; hint: string; file?: File | undefined; onFile(file: File): void }) {
+  const { prompt, hint, file, onFile } = props;
+  const [isOver, setOver] = useState(false);
+  return (
+    <label
+      className={isOver ? 'drop over' : 'drop'}
+      onDragOver={(event) => {
+        event.preventDefault();
+        setOver(true);
+      }}
+      onDragLeave={() => setOver(false)}
+      onDrop={(event) => {
+        event.preventDefault();
+        setOver(false);
+        const [dropped] = event.dataTransfer.files;
+        if (dropped && !event.currentTarget.control?.matches(':disabled')) onFile(dropped);
+      }}
+    >
+      <Icon name="upload" />
+      <strong>{file ? `${file.name} (${formatBytes(file.size)})` : prompt}</strong>
+      <small>{hint}</small>
+      <input
+        type="file"
+        className="visually-hidden"
+        onChange={({ target }) => {
+          if (target.files?.[0]) onFile(target.files[0]);
+          // Let the user choose the same file again after correcting it.
+          target.value = '';
+        }}
+      />
+    </label>
+  );
+}
+
+interface FormProps {
+  submitLabel: string;
+  /** The form's action. `field` returns the trimmed value of a named control, or undefined if it is empty. */
+  onSubmit(context: ActionContext, field: (name: string) => string | undefined): unknown;
+  children: ReactNode;
+}
+
+/** A form that shows the progress and the error of its action, and keeps its input after an error. */
+export function Form({ submitLabel, onSubmit, children }: FormProps) {
+  const { run, cancel, isRunning, progress, error } = useAction();
+  function submit(event: FormEvent<HTMLFormElement>): void {
+    event.preventDefault();
+    const values = new FormData(event.currentTarget);
+    void run((context) => onSubmit(context, (name) => values.get(name)?.toString().trim() || undefined));
+  }
+  return (
+    <form className="form" onSubmit={submit}>
+      <fieldset className="form" disabled={progress !== undefined}>
+        {children}
+      </fieldset>
+      {progress && (
+        <div className="field">
+          <span role="status">{progress.text}</span>
+          <Bar label={progress.text} total={1} parts={{ busy: progress.fraction ?? 0 }} />
+        </div>
+      )}
+      {error && <ErrorNotice error={error} />}
+      <div className="actions">
+        <button type="submit" className="button primary" aria-disabled={isRunning}>
+          {submitLabel}
+        </button>
+        {progress && (
+          <button type="button" className="button" onClick={cancel}>
+            Stop
+          </button>
+        )}
+      </div>
+    </form>
+  );
+}
+
+/** A button that runs an action. While the action reports progress, the button shows the progress and cancels it. */
+export function ActionButton(props: { action: Action; icon?: IconName; isPrimary?: boolean; children: ReactNode }) {
+  const { action, icon, isPrimary, children } = props;
+  const { run, cancel, dismiss, isRunning, progress, error } = useAction();
+  return (
+    <>
+      <button
+        type="button"
+        className={isPrimary ? 'button primary' : 'button'}
+        aria-disabled={isRunning && !progress}
+        onClick={() => (progress ? cancel() : run(action))}
+      >
+        {icon && <Icon name={icon} />}
+        {progress ? `Stop (${progress.text})` : children}
+      </button>
+      {error && (
+        <div className="toast">
+          <ErrorNotice error={error} action={<CloseButton onClick={dismiss} />} />
+        </div>
+      )}
+    </>
+  );
+}
+
+const CloseButton = ({ onClick }: { onClick(): void }) => (
+  <button type="button" className="icon-button" aria-label="Close" onClick={onClick}>
+    <Icon name="close" />
+  </button>
+);
+
+/** A modal dialog. The browser confines the focus to it, closes it on Escape and then restores the focus. */
+export function Dialog({ title, onClose, children }: { title: string; onClose(): void; children: ReactNode }) {
+  const dialog = useRef<HTMLDialogElement>(null);
+  useEffect(() => {
+    dialog.current?.showModal();
+    dialog.current?.querySelector<HTMLElement>('input, textarea')?.focus();
+  }, []);
+  return (
+    <dialog ref={dialog} aria-label={title} onClose={onClose}>
+      <div className="card-header">
+        <h2>{title}</h2>
+        <CloseButton onClick={() => dialog.current?.close()} />
+      </div>
+      {children}
+    </dialog>
+  );
+}
+
+/** A button that opens a dialog with the same title. */
+export function DialogButton(props: { title: string; isPrimary?: boolean; children(close: () => void): ReactNode }) {
+  const { title, isPrimary, children } = props;
+  const [isOpen, setOpen] = useState(false);
+  const close = (): void => setOpen(false);
+  return (
+    <>
+      <button type="button" className={isPrimary ? 'button primary' : 'button'} onClick={() => setOpen(true)}>
+        {title}
+      </button>
+      {isOpen && (
+        <Dialog title={title} onClose={close}>
+          {children(close)}
+        </Dialog>
+      )}
+    </>
+  );
+}

@@ -1,0 +1,110 @@
+/**
+ * Sign-in, and the state that belongs to one API key.
+ *
+ * The key is kept in the tab's session storage and sent only in the Authorization header. Signing out discards the
+ * key together with all data that was read with it.
+ */
+import { QueryCache, QueryClient, QueryClientProvider } from '@tanstack/react-query';
+import { type FormEvent, type ReactNode, useEffect, useState } from 'react';
+import { createClient, type Identity, ZkraftError } from '../client/index.ts';
+import { POLL_MS, SessionContext } from './api.ts';
+import { Brand, ErrorNotice, Loading, Notice } from './components.tsx';
+import { Field } from './forms.tsx';
+import { load, store } from './storage.ts';
+
+const REQUEST_TIMEOUT_MS = 15_000;
+
+export function SessionProvider({ needsKey, children }: { needsKey: boolean; children: ReactNode }) {
+  const [apiKey, setApiKey] = useState(() => load('sessionStorage', 'key'));
+  const [wasRejected, setRejected] = useState(false);
+  function changeKey(key: string | undefined, isRejected = false): void {
+    store('sessionStorage', 'key', key);
+    setApiKey(key);
+    setRejected(isRejected);
+  }
+  if (apiKey === undefined && (needsKey || wasRejected)) return <SignIn wasRejected={wasRejected} onKey={changeKey} />;
+  return (
+    <Connection key={apiKey} apiKey={apiKey} onEnd={(isRejected) => changeKey(undefined, isRejected)}>
+      {children}
+    </Connection>
+  );
+}
+
+function Connection(props: { apiKey: string | undefined; onEnd(isRejected: boolean): void; children: ReactNode }) {
+  const { apiKey, onEnd, children } = props;
+  const [identity, setIdentity] = useState<Identity>();
+  const [outage, setOutage] = useState<ZkraftError>();
+  const [{ client, queries, onError }] = useState(() => {
+    function onError(thrown: unknown): void {
+      const error = ZkraftError.from(thrown);
+      if (error.code === 'unauthenticated') onEnd(true);
+      else setOutage(error.retryable ? error : undefined);
+    }
+    return {
+      onError,
+      client: createClient({ url: location.href, timeoutMs: REQUEST_TIMEOUT_MS, ...(apiKey && { apiKey }) }),
+      queries: new QueryClient({
+        queryCache: new QueryCache({ onError, onSuccess: () => setOutage(undefined) }),
+        // A gateway on this machine is reachable even if the browser is offline.
+        defaultOptions: { queries: { retry: false, networkMode: 'always' } },
+      }),
+    };
+  });
+  const [failure, setFailure] = useState<ZkraftError>();
+  useEffect(() => {
+    let timer: number | undefined;
+    const identify = () =>
+      client.identity({ retriesMax: 0 }).then(setIdentity, (thrown) => {
+        setFailure(ZkraftError.from(thrown));
+        timer = window.setTimeout(identify, POLL_MS);
+        onError(thrown);
+      });
+    void identify();
+    return () => clearTimeout(timer);
+  }, [client, onError]);
+
+  if (identity === undefined) {
+    return <main className="gate">{failure ? <ErrorNotice error={failure} /> : <Loading />}</main>;
+  }
+  const can = (scope: string): boolean => identity.scopes.includes(scope) || identity.scopes.includes('admin');
+  return (
+    <QueryClientProvider client={queries}>
+      <SessionContext value={{ client, identity, outage, can, signOut: () => onEnd(false) }}>{children}</SessionContext>
+    </QueryClientProvider>
+  );
+}
+
+function SignIn({ wasRejected, onKey }: { wasRejected: boolean; onKey(key: string): void }) {
+  function submit(event: FormEvent<HTMLFormElement>): void {
+    event.preventDefault();
+    onKey(String(new FormData(event.currentTarget).get('key')).trim());
+  }
+  return (
+    <main className="gate">
+      <title>Sign in · zkraft</title>
+      <Brand />
+      <form className="card form" onSubmit={submit}>
+        <h1>Sign in</h1>
+        {wasRejected && (
+          <Notice tone="bad" title="The gateway rejected the API key">
+            The key is mistyped, has expired or was revoked.
+          </Notice>
+        )}
+        <Field
+          label="API key"
+          name="key"
+          type="password"
+          required
+          pattern="\s*[!-~]+\s*"
+          hint="The key stays in this browser tab until you sign out or close the tab."
+        />
+        <button type="submit" className="button primary">
+          Sign in
+        </button>
+      </form>
+      <p className="muted">
+        An operator creates keys with <code>zkraft keys create</code>.
+      </p>
+    </main>
+  );
+}

@@ -1,0 +1,67 @@
+/** The Circuits page: the built-in circuits and those that the owner registered. */
+import { Link } from 'wouter';
+import type { Circuit, CircuitVersion } from '../../client/index.ts';
+import { useCircuits } from '../api.ts';
+import { Badge, Card, Empty, Loaded, Page, Status, Table } from '../components.tsx';
+import { formatBytes, formatCount, formatMs } from '../format.ts';
+import { circuitPath } from '../location.ts';
+
+export const isBuiltIn = ({ raw }: Circuit): boolean => raw.built_in === true;
+
+export function Setup({ trustedSetup }: Pick<CircuitVersion, 'trustedSetup'>) {
+  if (trustedSetup === 'ceremony') return <Badge tone="good">Ceremony</Badge>;
+  return trustedSetup === 'single-party' ? (
+    <Badge tone="warning">Single party</Badge>
+  ) : (
+    <Badge tone="neutral">Unknown</Badge>
+  );
+}
+
+export function CircuitsView() {
+  const reading = useCircuits();
+  return (
+    <Page title="Circuits">
+      <Card>
+        <Loaded reading={reading}>
+          {(circuits) =>
+            circuits.length === 0 ? (
+              <Empty icon="circuits" title="No circuits yet">
+                An operator publishes the built-in circuits with <code>zkraft setup --publish</code>.
+              </Empty>
+            ) : (
+              <Table
+                rows={circuits.toSorted((a, b) => a.circuitId.localeCompare(b.circuitId, 'en', { numeric: true }))}
+                keyOf={({ circuitId }) => circuitId}
+                columns={[
+                  { title: 'Circuit', cell: ({ circuitId }) => <Link href={circuitPath(circuitId)}>{circuitId}</Link> },
+                  { title: 'Status', cell: ({ status }) => <Status status={status} /> },
+                  { title: 'Source', cell: (circuit) => (isBuiltIn(circuit) ? 'Built in' : 'Registered') },
+                  { title: 'Setup', cell: ({ trustedSetup }) => <Setup trustedSetup={trustedSetup} /> },
+                  { title: 'Constraints', className: 'number', cell: ({ constraints }) => formatCount(constraints) },
+                  {
+                    title: 'Proving key',
+                    className: 'number minor',
+                    cell: ({ files }) => files.zkey && formatBytes(files.zkey.bytes),
+                  },
+                  {
+                    title: 'Proof time',
+                    className: 'number',
+                    cell: ({ cost }) => (
+                      <>
+                        {formatMs(cost.witnessMs + cost.proveMs)}{' '}
+                        <span className="muted">{cost.measured ? 'measured' : 'estimated'}</span>
+                      </>
+                    ),
+                  },
+                ]}
+              />
+            )
+          }
+        </Loaded>
+      </Card>
+      <p className="muted">
+        Register your own circom circuit with <code>zkraft circuits add ID --zkey FILE --wasm FILE</code>.
+      </p>
+    </Page>
+  );
+}

@@ -1,0 +1,133 @@
+/** The workers and the Raft members, which only administrators see. */
+import { useState } from 'react';
+import type { ClusterMember, ClusterStatus, ClusterWorker } from '../../client/index.ts';
+import { POLL_MS, useReading } from '../api.ts';
+import { Badge, Bar, Card, Empty, Loaded, Notice, Status, Table } from '../components.tsx';
+import { formatCount, formatMs, formatTime, labelOf, plural } from '../format.ts';
+import { ActionButton, Field } from '../forms.tsx';
+
+const WORKERS_SHOWN = 25;
+
+export function Cluster() {
+  const cluster = useReading(['cluster'], (client, call) => client.clusterStatus(call), POLL_MS);
+  return (
+    <Loaded reading={cluster}>
+      {(status) => (
+        <>
+          {status.isStale && (
+            <Notice tone="warning" title="No leader is reporting">
+              {status.updatedAt && `The tables below are from ${formatTime(status.updatedAt)}. `}
+              The coordinators are electing a leader, lack a majority or cannot reach the database. New tasks are
+              accepted and wait.
+            </Notice>
+          )}
+          <Workers {...status} />
+          {status.members.length > 0 && <Members {...status} />}
+        </>
+      )}
+    </Loaded>
+  );
+}
+
+function Workers({ workers, workerCount }: ClusterStatus) {
+  const [filter, setFilter] = useState('');
+  const shown = workers.filter(({ workerId }) => workerId.includes(filter.trim())).slice(0, WORKERS_SHOWN);
+  const search = (workerCount > WORKERS_SHOWN || filter !== '') && (
+    <div className="filters">
+      <Field label="Worker ID" type="search" value={filter} onChange={(event) => setFilter(event.target.value)} />
+    </div>
+  );
+  const note = `${shown.length < workerCount ? `${shown.length} of ` : ''}${formatCount(workerCount)}`;
+  return (
+    <Card title="Workers" note={note} actions={search}>
+      {workerCount === 0 ? (
+        <Empty icon="circuits" title="No workers">
+          Tasks stay pending until a worker connects. Start one with <code>zkraft worker</code>.
+        </Empty>
+      ) : (
+        <Table
+          rows={shown}
+          keyOf={(worker) => worker.workerId}
+          columns={[
+            {
+              title: 'Worker',
+              cell: ({ workerId, host, softwareVersion }) => (
+                <b title={`${host}, version ${softwareVersion}`}>{workerId}</b>
+              ),
+            },
+            { title: 'Status', cell: (worker) => <WorkerStatus {...worker} /> },
+            { title: 'Backend', cell: ({ backends }) => backends.join(', ') || undefined },
+            {
+              title: 'Speed',
+              cell: ({ speed }) =>
+                speed && (
+                  <>
+                    {formatMs(speed.msPerProof)} per proof <span className="muted">({speed.circuitId})</span>
+                  </>
+                ),
+            },
+            {
+              title: 'Load',
+              cell: ({ workerId, used, slots }) => (
+                <span className="gauge">
+                  <Bar label={`Occupied slots of ${workerId}`} total={slots} parts={{ busy: Math.min(used, slots) }} />
+                  {used} / {slots}
+                </span>
+              ),
+            },
+            { title: 'Last minute', className: 'number', cell: (worker) => plural(worker.proofsLastMinute, 'proof') },
+            { title: 'Action', className: 'number control', cell: (worker) => <WorkerAction {...worker} /> },
+          ]}
+        />
+      )}
+    </Card>
+  );
+}
+
+function WorkerStatus({ liveness, drained, quarantined, requested, unschedulableReason }: ClusterWorker) {
+  if (requested !== null) return <Badge tone="busy">{labelOf(requested)} requested</Badge>;
+  if (quarantined) return <Badge tone="bad">Quarantined</Badge>;
+  if (drained) return <Badge tone="warning">Drained</Badge>;
+  return (
+    <>
+      <Status status={liveness} />
+      {liveness === 'active' && unschedulableReason !== null && <small>{unschedulableReason}</small>}
+    </>
+  );
+}
+
+function WorkerAction({ workerId, drained, quarantined, requested }: ClusterWorker) {
+  const verb = requested === 'drain' || (requested === null && (drained || quarantined)) ? 'release' : 'drain';
+  return (
+    <ActionButton action={({ client, signal }) => client[`${verb}Worker`](workerId, { signal })}>
+      {labelOf(verb)}
+      <span className="visually-hidden"> {workerId}</span>
+    </ActionButton>
+  );
+}
+
+function Members({ members, term, isStale }: ClusterStatus) {
+  function role({ isLeader, role }: ClusterMember) {
+    if (!isLeader) return role === 'voter' ? 'Follower' : labelOf(role);
+    return isStale ? 'Former leader' : <Badge tone="busy">Leader</Badge>;
+  }
+  function health({ isActive }: ClusterMember) {
+    if (isStale) return <Status status="unknown" />;
+    return isActive ? <Status status="active" /> : <Badge tone="bad">Unreachable</Badge>;
+  }
+  return (
+    <Card title="Coordinators" note={`Raft term ${term}`}>
+      <Table
+        rows={members.toSorted((a, b) => a.name.localeCompare(b.name))}
+        keyOf={({ name }) => name}
+        columns={[
+          { title: 'Member', cell: ({ name }) => <b>{name}</b> },
+          { title: 'Status', cell: health },
+          { title: 'Role', cell: role },
+          { title: 'Raft address', className: 'minor', cell: ({ raftAddress }) => <code>{raftAddress}</code> },
+          { title: 'Log lag', className: 'number', cell: ({ lagEntries }) => plural(lagEntries, 'entry', 'entries') },
+        ]}
+      />
+    </Card>
+  );
+}

@@ -1,0 +1,176 @@
+/** Downloads of proofs, and their verification in the browser with `zkraft/verifier`. */
+import { useState } from 'react';
+import { type BatchResult, formatCalldata, type Task, type VerificationKey, ZkraftError } from '../../client/index.ts';
+import type { ProofLike, ProofVerifier } from '../../prover/verifier/index.ts';
+import type { Action, ActionContext } from '../api.ts';
+import { Card, Notice } from '../components.tsx';
+import { formatJson, parseJson, saveFile } from '../files.ts';
+import { formatCount, plural, shortId } from '../format.ts';
+import { ActionButton, TextArea } from '../forms.tsx';
+
+/** The errors that mean that the proof is invalid, as opposed to a failure of the verifier. */
+const REJECTIONS: ReadonlySet<string> = new Set(['proof_malformed', 'public_signals_malformed', 'invalid_request']);
+
+interface Verdict {
+  readonly tone: 'good' | 'bad';
+  readonly title: string;
+  readonly children: string;
+}
+
+let verifier: Promise<ProofVerifier> | undefined;
+
+/** Downloads and starts the verifier on first use. */
+function loadVerifier(): Promise<ProofVerifier> {
+  verifier ??= import('../../prover/verifier/index.ts')
+    .then(({ createVerifier }) => createVerifier({ kernelUrl: 'assets' }))
+    .catch((error) => {
+      verifier = undefined;
+      throw error;
+    });
+  return verifier;
+}
+
+export function Proof({ taskId, circuitId, circuitVersion, proof, publicSignals }: Task) {
+  const original = { proof: formatJson(proof), signals: formatJson(publicSignals) };
+  const [texts, setTexts] = useState(original);
+  // A verdict is shown only for the texts that were verified.
+  const [result, setResult] = useState<{ texts: object; verdict: Verdict }>();
+  const isEdited = texts.proof !== original.proof || texts.signals !== original.signals;
+
+  const verify: Action = async ({ client, signal }) => {
+    const [verifier, key] = await Promise.all([
+      loadVerifier(),
+      client.verificationKey(circuitId, circuitVersion, { signal }),
+    ]);
+    const reject = (children: string) =>
+      setResult({ texts, verdict: { tone: 'bad', title: 'Proof rejected', children } });
+    try {
+      const claim = [
+        parseJson<ProofLike>(texts.proof, 'the proof'),
+        parseJson<string[]>(texts.signals, 'the list of public signals'),
+      ] as const;
+      if (!(await verifier.verify(key, ...claim))) return reject('The pairing check failed for these public signals.');
+    } catch (thrown) {
+      const error = ZkraftError.from(thrown);
+      if (!REJECTIONS.has(error.code)) throw error;
+      return reject(error.message);
+    }
+    const children = `This browser checked the proof and its public signals against the verification key of ${circuitId}.`;
+    setResult({ texts, verdict: { tone: 'good', title: 'Proof is valid', children } });
+  };
+  const saveCalldata: Action = async ({ client, signal }) =>
+    saveFile('calldata.txt', formatCalldata(await client.taskCalldata(taskId, { signal })));
+
+  const downloads = (
+    <>
+      <ActionButton icon="download" action={() => saveFile('proof.json', original.proof)}>
+        proof.json
+      </ActionButton>
+      <ActionButton icon="download" action={() => saveFile('public.json', original.signals)}>
+        public.json
+      </ActionButton>
+      <ActionButton icon="download" action={saveCalldata}>
+        calldata.txt
+      </ActionButton>
+    </>
+  );
+  return (
+    <Card title="Proof" actions={downloads}>
+      <div className="columns">
+        <TextArea
+          label="Groth16 proof"
+          rows={9}
+          value={texts.proof}
+          onChange={({ target }) => setTexts({ ...texts, proof: target.value })}
+        />
+        <TextArea
+          label="Public signals"
+          rows={9}
+          value={texts.signals}
+          onChange={({ target }) => setTexts({ ...texts, signals: target.value })}
+        />
+      </div>
+      {result?.texts === texts && <Notice {...result.verdict} />}
+      <div className="actions">
+        <ActionButton isPrimary action={verify}>
+          Verify in browser
+        </ActionButton>
+        {isEdited ? (
+          <button type="button" className="button" onClick={() => setTexts(original)}>
+            Undo changes
+          </button>
+        ) : (
+          <span className="muted">Change a digit to see the verifier reject the proof.</span>
+        )}
+      </div>
+    </Card>
+  );
+}
+
+/** The actions on all the proofs of a finished batch. */
+export function BatchProofs({ taskId, size = 0 }: Task) {
+  const [verdict, setVerdict] = useState<Verdict>();
+  async function* results({ client, signal, report }: ActionContext): AsyncGenerator<BatchResult, void> {
+    for await (const result of client.batchResults(taskId, { signal })) {
+      signal.throwIfAborted();
+      report({ text: `${formatCount(result.position + 1)} of ${formatCount(size)}` });
+      yield result;
+    }
+  }
+
+  const verify: Action = async (context) => {
+    const { client, signal } = context;
+    setVerdict(undefined);
+    const verifier = await loadVerifier();
+    // The links of a transition chain use different circuits, so look up the key of each version.
+    const keys = new Map<string | undefined, VerificationKey>();
+    let count = 0;
+    for await (const { taskId, circuitVersion, position, proof, publicSignals = [] } of results(context)) {
+      if (proof === undefined) continue;
+      let key = keys.get(circuitVersion);
+      if (key === undefined) {
+        const { circuitId } = await client.getTask(taskId, { signal });
+        key = await client.verificationKey(circuitId, circuitVersion, { signal });
+        keys.set(circuitVersion, key);
+      }
+      if (!(await verifier.verify(key, proof, publicSignals))) {
+        return setVerdict({
+          tone: 'bad',
+          title: 'Proof rejected',
+          children: `The proof at position ${position} is invalid.`,
+        });
+      }
+      count += 1;
+    }
+    setVerdict({
+      tone: 'good',
+      title: 'All proofs are valid',
+      children: `This browser checked ${plural(count, 'proof')}.`,
+    });
+  };
+  const save: Action = async (context) => {
+    const lines: string[] = [];
+    for await (const result of results(context)) {
+      // Write the field names of the HTTP API.
+      const fields = Object.entries(result).map(([name, value]) => [
+        name.replaceAll(/[A-Z]/g, '_$&').toLowerCase(),
+        value,
+      ]);
+      lines.push(`${JSON.stringify(Object.fromEntries(fields))}\n`);
+    }
+    saveFile(`results-${shortId(taskId)}.jsonl`, lines.join(''));
+  };
+  return (
+    <>
+      {verdict && <Notice {...verdict} />}
+      <div className="actions">
+        <ActionButton isPrimary action={verify}>
+          Verify all in browser
+        </ActionButton>
+        <ActionButton icon="download" action={save}>
+          All results
+        </ActionButton>
+      </div>
+    </>
+  );
+}

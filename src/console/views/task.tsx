@@ -1,0 +1,290 @@
+/** The page of one task or batch. */
+import { useState } from 'react';
+import { Link } from 'wouter';
+import type { Task, TaskHistoryEvent, TaskStatus, TaskSummary } from '../../client/index.ts';
+import { FAST_POLL_MS, POLL_MS, SLOW_POLL_MS, useReading, useSession } from '../api.ts';
+import {
+  Bar,
+  Card,
+  Empty,
+  Facts,
+  Loaded,
+  Notice,
+  Page,
+  Status,
+  Table,
+  Time,
+  type Tone,
+  usePages,
+  Value,
+} from '../components.tsx';
+import { formatCount, formatElapsed, labelOf, shortId } from '../format.ts';
+import { ActionButton, DialogButton, Form, Select } from '../forms.tsx';
+import { circuitPath, taskPath, treePath } from '../location.ts';
+import { BatchProofs, Proof } from './proof.tsx';
+import { ErrorSummary, TASK_COLUMNS } from './tasks.tsx';
+
+const STATUS_TONES: Readonly<Record<TaskStatus, Tone>> = {
+  completed: 'good',
+  in_progress: 'busy',
+  assigned: 'busy',
+  pending: 'warning',
+  failed: 'bad',
+  cancelled: 'neutral',
+};
+
+const isFinished = ({ status }: Task): boolean => ['completed', 'failed', 'cancelled'].includes(status);
+
+const taskLink = (taskId: string | undefined) =>
+  taskId && (
+    <Link key={taskId} href={taskPath(taskId)}>
+      <code>{shortId(taskId)}</code>
+    </Link>
+  );
+
+export function TaskView({ taskId }: { taskId: string }) {
+  const reading = useReading(
+    ['task', taskId],
+    (client, call) => client.getTask(taskId, call),
+    (task) => (task && isFinished(task) ? SLOW_POLL_MS : FAST_POLL_MS),
+  );
+  const { data } = reading;
+  // The ID of an item starts like that of its batch, so name an item by its position.
+  const heading = data?.batchId
+    ? {
+        title: `Item ${data.position}`,
+        parent: { label: `Batch ${shortId(data.batchId)}`, path: taskPath(data.batchId) },
+      }
+    : {
+        title: `${data?.size === undefined ? 'Task' : 'Batch'} ${shortId(taskId)}`,
+        parent: { label: 'Tasks', path: '/tasks' },
+      };
+  return (
+    <Page
+      {...heading}
+      badge={
+        data && (
+          <span role="status">
+            <Status status={data.status} />
+          </span>
+        )
+      }
+      actions={data && <TaskActions {...data} />}
+    >
+      <Loaded reading={reading}>
+        {(task) => (
+          <>
+            <TaskNotice {...task} />
+            {task.counts && <BatchProgress task={task} counts={task.counts} />}
+            <div className={task.counts ? 'stack' : 'columns'}>
+              <Card title="Details">
+                <TaskFacts {...task} />
+              </Card>
+              {task.counts ? <BatchItems {...task} /> : <Timeline {...task} />}
+            </div>
+            {task.proof && <Proof {...task} />}
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}
+
+function TaskActions(task: Task) {
+  const { can } = useSession();
+  const { taskId, status, size } = task;
+  if (!isFinished(task)) {
+    if (!can('cancel') || task.cancelRequestedAt !== undefined) return null;
+    const title = size === undefined ? 'Cancel task' : 'Cancel batch';
+    return (
+      <DialogButton title={title}>
+        {(close) => (
+          <Form
+            submitLabel={title}
+            onSubmit={({ client, signal }) => client.cancelTask(taskId, { signal }).then(close)}
+          >
+            <p>Work that has not finished will stop. Finished proofs are kept.</p>
+          </Form>
+        )}
+      </DialogButton>
+    );
+  }
+  if (status === 'completed' || size !== undefined || !can('submit')) return null;
+  return (
+    <ActionButton
+      isPrimary
+      action={async ({ client, signal }) => taskPath((await client.resubmitTask(taskId, { signal })).taskId)}
+    >
+      Resubmit
+    </ActionButton>
+  );
+}
+
+function TaskNotice(task: Task) {
+  const { status, code, error, fault, waitingReason, cancelRequestedAt } = task;
+  if (status === 'failed') {
+    const title = `${labelOf(code ?? status)}${fault ? ` (${fault} fault)` : ''}`;
+    return (
+      <Notice tone="bad" title={title}>
+        {error}
+      </Notice>
+    );
+  }
+  if (isFinished(task)) return null;
+  if (cancelRequestedAt) return <Notice tone="busy" title="Cancellation requested" />;
+  return (
+    waitingReason && (
+      <Notice tone="warning" title="Waiting for a worker">
+        {waitingReason}
+      </Notice>
+    )
+  );
+}
+
+const TaskFacts = (task: Task) => (
+  <Facts
+    facts={{
+      ID: <Value value={task.taskId} label="ID" />,
+      Circuit: <Link href={circuitPath(task.circuitId, task.circuitVersion)}>{task.circuitId}</Link>,
+      Tree: task.treeId && (
+        <>
+          <Link href={treePath(task.treeId)}>
+            <code>{shortId(task.treeId)}</code>
+          </Link>
+          {task.version !== undefined && `, version ${task.version}`}
+        </>
+      ),
+      'Merkle root': task.merkleRoot && <Value value={task.merkleRoot} label="Merkle root" />,
+      'Resubmitted from': taskLink(task.resubmittedFrom),
+      Worker: task.workerId,
+      Submitted: <Time at={task.createdAt} />,
+      'Time in queue': task.attempt > 1 ? undefined : formatElapsed(task.createdAt, task.startedAt),
+      Duration: formatElapsed(task.createdAt, task.completedAt),
+    }}
+  />
+);
+
+const ATTEMPT_EVENTS: Partial<Record<TaskHistoryEvent['kind'], readonly [label: string, tone: Tone]>> = {
+  assigned: ['assigned', 'busy'],
+  started: ['started', 'busy'],
+  retry_scheduled: ['ended, retry scheduled', 'warning'],
+  completed: ['completed', 'good'],
+  failed: ['failed', 'bad'],
+};
+
+function Timeline(task: Task) {
+  const { taskId, status, attempt, createdAt } = task;
+  const history = useReading(
+    ['history', taskId, status, attempt],
+    (client, call) => client.taskHistory(taskId, call),
+    isFinished(task) ? false : POLL_MS,
+  );
+  return (
+    <Card title="Timeline">
+      <Loaded reading={history}>
+        {({ events, resubmittedAs }) => (
+          <ol className="timeline">
+            {events.map(({ at, kind, attempt, workerId, error }) => {
+              const [label, tone = 'neutral'] = ATTEMPT_EVENTS[kind] ?? [];
+              return (
+                <li key={`${attempt} ${kind} ${at}`}>
+                  <span className={`dot ${tone}`} />
+                  <div>
+                    <b>{label && attempt > 0 ? `Attempt ${attempt} ${label}` : labelOf(kind)}</b>{' '}
+                    {workerId && <span className="muted">on {workerId}</span>}
+                    {error && <p className={kind === 'cancelled' ? 'muted' : 'error-text'}>{error}</p>}
+                  </div>
+                  <time className="muted" dateTime={at} title={at}>
+                    {kind === 'submitted' ? '' : `+${formatElapsed(createdAt, at)}`}
+                  </time>
+                </li>
+              );
+            })}
+            {resubmittedAs.map((id) => (
+              <li key={id}>
+                <span className="dot neutral" />
+                <b>Resubmitted as {taskLink(id)}</b>
+              </li>
+            ))}
+          </ol>
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
+function BatchProgress({ task, counts }: { task: Task; counts: NonNullable<Task['counts']> }) {
+  const { size = 0 } = task;
+  const { completed, failed, cancelled } = counts;
+  return (
+    <Card title="Progress" note={`${formatCount(completed)} of ${formatCount(size)} proved`}>
+      <Bar label="Finished items" total={size} parts={{ good: completed, bad: failed, neutral: cancelled }} />
+      <div className="actions">
+        {Object.entries(STATUS_TONES).map(([status, tone]) => (
+          <span key={status} className="legend">
+            <span className={`dot ${tone}`} />
+            {labelOf(status)} <b>{formatCount(counts[status as TaskStatus])}</b>
+          </span>
+        ))}
+      </div>
+      {isFinished(task) && completed > 0 && <BatchProofs {...task} />}
+    </Card>
+  );
+}
+
+function BatchItems(task: Task) {
+  const [status, setStatus] = useState('');
+  const options = { '': 'All', ...Object.fromEntries(Object.keys(STATUS_TONES).map((name) => [name, labelOf(name)])) };
+  const actions = (
+    <div className="filters">
+      <Select label="Status" value={status} options={options} onChange={setStatus} />
+    </div>
+  );
+  return (
+    <Card title="Items" actions={actions}>
+      <ItemPages key={status} batch={task} status={(status || undefined) as TaskStatus | undefined} />
+    </Card>
+  );
+}
+
+function ItemPages({ batch, status }: { batch: Task; status: TaskStatus | undefined }) {
+  const { cursor, pager } = usePages();
+  const page = useReading(
+    ['items', batch.taskId, batch.status, status, cursor],
+    (client, call) => client.tasks({ batchId: batch.taskId, cursor, ...(status && { status }), ...call }),
+    isFinished(batch) ? false : POLL_MS,
+  );
+  return (
+    <Loaded reading={page}>
+      {({ tasks, nextCursor }) => (
+        <>
+          {tasks.length === 0 ? (
+            <Empty icon="tasks" title="No matching items" />
+          ) : (
+            <Table<TaskSummary>
+              rows={tasks}
+              keyOf={({ taskId }) => taskId}
+              columns={[
+                { title: 'Item', cell: ({ taskId, position }) => <Link href={taskPath(taskId)}>Item {position}</Link> },
+                TASK_COLUMNS.status,
+                { title: 'Worker', cell: ({ workerId }) => workerId },
+                { title: 'Attempts', className: 'minor', cell: ({ attempt }) => attempt },
+                ...(tasks.some(({ error }) => error)
+                  ? [
+                      {
+                        title: 'Error',
+                        className: 'wide',
+                        cell: ({ error }: TaskSummary) => error && <ErrorSummary error={error} />,
+                      },
+                    ]
+                  : []),
+                TASK_COLUMNS.duration,
+              ]}
+            />
+          )}
+          {pager(nextCursor)}
+        </>
+      )}
+    </Loaded>
+  );
+}

@@ -1,0 +1,144 @@
+/** The Tasks page: a live list of the owner's single tasks and batches. */
+import { Link, useSearchParams } from 'wouter';
+import type { Submission, SubmissionsOptions, TaskSummary } from '../../client/index.ts';
+import { type Action, POLL_MS, useCircuits, useReading, useSession } from '../api.ts';
+import { Bar, Card, type Column, Empty, Loaded, Page, Status, Table, Time, usePages } from '../components.tsx';
+import { formatCount, formatElapsed, shortId } from '../format.ts';
+import { ActionButton, Field, Select } from '../forms.tsx';
+import { navigate, taskPath } from '../location.ts';
+
+const STATUSES = {
+  '': 'All',
+  unfinished: 'Unfinished',
+  completed: 'Completed',
+  failed: 'Failed',
+  cancelled: 'Cancelled',
+};
+const TASK_ID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
+
+/** The columns that this list shares with the list of a batch's items. */
+export const TASK_COLUMNS = {
+  status: { title: 'Status', cell: ({ status }) => <Status status={status} /> },
+  duration: {
+    title: 'Duration',
+    className: 'number minor',
+    cell: (task) => formatElapsed(task.createdAt, task.completedAt),
+  },
+} satisfies Record<string, Column<TaskSummary>>;
+
+export const ErrorSummary = ({ error }: { error: string }) => (
+  <span className="error-summary" title={error}>
+    {error}
+  </span>
+);
+
+export function TasksView() {
+  const [query] = useSearchParams();
+  const status = query.get('status') ?? '';
+  const circuit = query.get('circuit') ?? '';
+  const circuitIds = [circuit, ...(useCircuits().data ?? []).map(({ circuitId }) => circuitId)];
+  const circuits = { ...Object.fromEntries(['', ...circuitIds].map((id) => [id, id])), '': 'All' };
+  function filter(change: object): void {
+    const chosen = Object.entries({ status, circuit, ...change }).filter(([, value]) => value !== '');
+    navigate(`/tasks?${new URLSearchParams(chosen)}`);
+  }
+  const actions = (
+    <div className="filters">
+      <Field
+        label="Open"
+        type="search"
+        placeholder="Paste a task ID"
+        onChange={({ target }) => TASK_ID.test(target.value.trim()) && navigate(taskPath(target.value.trim()))}
+      />
+      <Select label="Status" value={status} options={STATUSES} onChange={(status) => filter({ status })} />
+      <Select label="Circuit" value={circuit} options={circuits} onChange={(circuit) => filter({ circuit })} />
+    </div>
+  );
+  return (
+    <Page title="Tasks" actions={actions}>
+      <Card>
+        <Submissions
+          key={String(query)}
+          status={(status || undefined) as SubmissionsOptions['status']}
+          circuitId={circuit || undefined}
+        />
+      </Card>
+    </Page>
+  );
+}
+
+function Submissions(filter: Pick<SubmissionsOptions, 'status' | 'circuitId'>) {
+  const { cursor, pager } = usePages();
+  const page = useReading(
+    ['submissions', filter, cursor],
+    (client, call) => client.submissions({ ...filter, cursor, ...call }),
+    POLL_MS,
+  );
+  const isFiltered = (filter.status ?? filter.circuitId ?? cursor) !== undefined;
+  return (
+    <Loaded reading={page}>
+      {({ submissions, nextCursor }) => (
+        <>
+          {submissions.length === 0 && (isFiltered ? <Empty icon="tasks" title="No matching tasks" /> : <FirstTask />)}
+          {submissions.length > 0 && (
+            <Table<Submission>
+              rows={submissions}
+              keyOf={({ taskId }) => taskId}
+              columns={[
+                {
+                  title: 'Task',
+                  cell: ({ taskId }) => (
+                    <Link href={taskPath(taskId)} title={taskId}>
+                      <code>{shortId(taskId)}</code>
+                    </Link>
+                  ),
+                },
+                TASK_COLUMNS.status,
+                { title: 'Circuit', cell: ({ circuitId }) => circuitId },
+                { title: 'Submitted', cell: ({ createdAt }) => <Time at={createdAt} /> },
+                { title: 'Progress', className: 'wide', cell: progressOf },
+                TASK_COLUMNS.duration,
+              ]}
+            />
+          )}
+          {pager(nextCursor)}
+        </>
+      )}
+    </Loaded>
+  );
+}
+
+function progressOf({ progress, error, status }: Submission) {
+  if (progress === undefined && status === 'failed' && error !== undefined) return <ErrorSummary error={error} />;
+  const single = {
+    size: 1,
+    completed: Number(status === 'completed'),
+    failed: 0,
+    cancelled: Number(status === 'cancelled'),
+  };
+  const { size, completed, failed, cancelled } = progress ?? single;
+  return (
+    <span className="gauge">
+      <Bar label="Finished proofs" total={size} parts={{ good: completed, bad: failed, neutral: cancelled }} />
+      {formatCount(completed)} / {formatCount(size)}
+      {failed > 0 && `, ${formatCount(failed)} failed`}
+    </span>
+  );
+}
+
+const submitExample: Action = async ({ client, signal }) =>
+  taskPath((await client.submitMerkleTask({ leaves: ['1', '2', '3'], leafIndex: 1 }, { signal })).taskId);
+
+function FirstTask() {
+  const action = useSession().can('submit') && (
+    <ActionButton isPrimary action={submitExample}>
+      Prove an example
+    </ActionButton>
+  );
+  return (
+    <Empty icon="tasks" title="No tasks yet" action={action}>
+      Prove leaves of a <Link href="/trees">tree</Link>, submit an input to a <Link href="/circuits">circuit</Link>, or
+      use the <a href="docs">HTTP API</a>. The example proves that a leaf belongs to a tree of three leaves.
+    </Empty>
+  );
+}

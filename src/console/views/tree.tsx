@@ -1,0 +1,154 @@
+/** The page of one stored tree: its root history, the path of a leaf, and proofs of its leaves. */
+import { type Tree, type TreeVersion, ZkraftError } from '../../client/index.ts';
+import { type ActionContext, POLL_MS, useReading, useSession } from '../api.ts';
+import { Card, Facts, Loaded, Page, Table, Time, usePages, Value } from '../components.tsx';
+import { formatBytes, formatCount, plural, shortId } from '../format.ts';
+import { DialogButton, Field, Form } from '../forms.tsx';
+import { taskPath } from '../location.ts';
+import { AddLeavesForm } from './leaf-import.tsx';
+import { isProvable, LeafPath } from './leaf-path.tsx';
+
+const BATCH_ITEMS_MAX = 1_000;
+const VERSIONS_PER_PAGE = 10;
+
+export function TreeView({ treeId }: { treeId: string }) {
+  const reading = useReading(['tree', treeId], (client, call) => client.getTree(treeId, call), POLL_MS);
+  const { data } = reading;
+  return (
+    <Page
+      title={data?.name ?? `Tree ${shortId(treeId)}`}
+      parent={{ label: 'Trees', path: '/trees' }}
+      actions={data && <TreeActions tree={data} />}
+    >
+      <Loaded reading={reading}>
+        {(tree) => (
+          <div className="columns with-aside">
+            <div className="stack">
+              <Card title="Details">
+                <Facts
+                  facts={{
+                    ID: <Value value={tree.treeId} label="ID" />,
+                    Root: tree.root ? <Value value={tree.root} label="root" /> : undefined,
+                    Kind: `${tree.kind}, depth ${tree.depth}`,
+                    Leaves: `${formatCount(tree.size)}${tree.publicLeaves ? ' (public)' : ''}`,
+                    Version: tree.version,
+                    'Zero value':
+                      tree.zeroValue === '0' ? undefined : <Value value={tree.zeroValue} label="zero value" />,
+                    Storage: formatBytes(tree.storageBytes),
+                    Created: <Time at={tree.createdAt} />,
+                  }}
+                />
+              </Card>
+              <RootHistory {...tree} />
+            </div>
+            <LeafPath tree={tree} />
+          </div>
+        )}
+      </Loaded>
+    </Page>
+  );
+}
+
+/** Parses leaf indices such as `0-99, 250`. */
+function parseIndices(text: string): number[] {
+  const indices: number[] = [];
+  const invalid = (message: string) => new ZkraftError('invalid_leaf_index', message);
+  for (const part of text.split(',')) {
+    const [, first, last = first] = /^\s*(\d{1,10})\s*(?:-\s*(\d{1,10})\s*)?$/.exec(part) ?? [];
+    const count = Number(last) - Number(first) + 1;
+    if (!(count > 0)) throw invalid('write leaf indices and ascending ranges, separated by commas, such as 0-99, 250');
+    if (indices.length + count > BATCH_ITEMS_MAX) {
+      throw invalid(`a batch holds at most ${formatCount(BATCH_ITEMS_MAX)} leaves; submit several batches`);
+    }
+    for (let i = 0; i < count; i++) indices.push(Number(first) + i);
+  }
+  return indices;
+}
+
+export const ExternalHashField = () => (
+  <Field
+    label="External hash"
+    name="externalHash"
+    placeholder="0"
+    hint="Optional. A public value, such as a message hash, to which each proof is bound."
+  />
+);
+
+function TreeActions({ tree }: { tree: Tree }) {
+  const { can } = useSession();
+  const { treeId } = tree;
+  async function prove({ client, signal }: ActionContext, field: (name: string) => string | undefined) {
+    const request = { treeId, leafIndices: parseIndices(field('indices') ?? ''), externalHash: field('externalHash') };
+    return taskPath((await client.submitMerkleBatch(request, { signal })).taskId);
+  }
+  return (
+    <>
+      {can('trees') && (
+        <>
+          <DialogButton title="Delete tree">
+            {() => (
+              <Form
+                submitLabel="Delete tree"
+                onSubmit={({ client, signal }) => client.deleteTree(treeId, { signal }).then(() => '/trees')}
+              >
+                <p>This deletes {plural(tree.size, 'leaf', 'leaves')} and the root history. It cannot be undone.</p>
+              </Form>
+            )}
+          </DialogButton>
+          <DialogButton title="Add leaves">{(close) => <AddLeavesForm tree={tree} onDone={close} />}</DialogButton>
+        </>
+      )}
+      {can('submit') && isProvable(tree) && (
+        <DialogButton title="Prove a batch" isPrimary>
+          {() => (
+            <Form submitLabel="Submit batch" onSubmit={prove}>
+              <Field
+                label="Leaf indices"
+                name="indices"
+                required
+                defaultValue={`0-${Math.min(tree.size, 100) - 1}`}
+                hint={`Up to ${formatCount(BATCH_ITEMS_MAX)} leaves, as indices and ranges such as 0-99, 250.`}
+              />
+              <ExternalHashField />
+            </Form>
+          )}
+        </DialogButton>
+      )}
+    </>
+  );
+}
+
+function describeChange({ change }: TreeVersion): string {
+  if (change.type === 'create') return 'Created';
+  return `${change.type === 'append' ? 'Appended' : 'Updated'} ${formatCount(change.count)}`;
+}
+
+function RootHistory({ treeId, version }: Tree) {
+  const { cursor, pager } = usePages();
+  const page = useReading(
+    ['versions', treeId, version, cursor],
+    (client, call) => client.treeVersions(treeId, { limit: VERSIONS_PER_PAGE, cursor, ...call }),
+    false,
+  );
+  return (
+    <Card title="Root history">
+      <Loaded reading={page}>
+        {({ versions, nextCursor }) => (
+          <>
+            <Table
+              rows={versions}
+              keyOf={(row) => row.version}
+              columns={[
+                { title: 'Version', cell: (row) => <b>v{row.version}</b> },
+                { title: 'Root', cell: ({ root }) => root && <Value value={root} label="root" /> },
+                { title: 'Change', cell: describeChange },
+                { title: 'Time', className: 'number', cell: ({ createdAt }) => <Time at={createdAt} /> },
+              ]}
+            />
+            {pager(nextCursor)}
+          </>
+        )}
+      </Loaded>
+    </Card>
+  );
+}

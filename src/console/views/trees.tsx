@@ -1,0 +1,76 @@
+/** The Trees page: the owner's stored trees, and the creation of a tree from a file. */
+import { useState } from 'react';
+import { Link } from 'wouter';
+import { SLOW_POLL_MS, useReading, useSession } from '../api.ts';
+import { Card, Empty, Loaded, Page, Table, Time, usePages, Value } from '../components.tsx';
+import { formatBytes, formatCount, shortId } from '../format.ts';
+import { Dialog, FileDrop } from '../forms.tsx';
+import { treePath } from '../location.ts';
+import { LEAF_FORMATS, NewTreeForm } from './leaf-import.tsx';
+
+export function TreesView() {
+  const canCreate = useSession().can('trees');
+  const [draft, setDraft] = useState<{ file?: File }>();
+  const { cursor, pager } = usePages();
+  const page = useReading(['trees', cursor], (client, call) => client.trees({ cursor, ...call }), SLOW_POLL_MS);
+  const actions = canCreate && (
+    <button type="button" className="button primary" onClick={() => setDraft({})}>
+      New tree
+    </button>
+  );
+  return (
+    <Page title="Trees" actions={actions}>
+      <Card>
+        <Loaded reading={page}>
+          {({ trees, nextCursor }) => (
+            <>
+              {trees.length === 0 ? (
+                <Empty icon="trees" title={cursor ? 'No more trees' : 'No trees yet'}>
+                  A stored tree keeps your leaves encrypted, so that a task needs only the index of a leaf.
+                </Empty>
+              ) : (
+                <Table
+                  rows={trees}
+                  keyOf={({ treeId }) => treeId}
+                  columns={[
+                    {
+                      title: 'Tree',
+                      cell: ({ treeId, name }) => <Link href={treePath(treeId)}>{name ?? shortId(treeId)}</Link>,
+                    },
+                    { title: 'Kind', cell: ({ kind, depth }) => `${kind}, depth ${depth}` },
+                    {
+                      title: 'Root',
+                      className: 'minor',
+                      cell: ({ root }) => root && <Value value={root} label="root" />,
+                    },
+                    { title: 'Leaves', className: 'number', cell: ({ size }) => formatCount(size) },
+                    { title: 'Version', className: 'number', cell: ({ version }) => version },
+                    {
+                      title: 'Storage',
+                      className: 'number minor',
+                      cell: ({ storageBytes }) => formatBytes(storageBytes),
+                    },
+                    { title: 'Created', className: 'number minor', cell: ({ createdAt }) => <Time at={createdAt} /> },
+                  ]}
+                />
+              )}
+              {pager(nextCursor)}
+            </>
+          )}
+        </Loaded>
+      </Card>
+      {canCreate && (
+        <FileDrop
+          prompt="Drop a file of leaves to create a tree"
+          hint={LEAF_FORMATS}
+          onFile={(file) => setDraft({ file })}
+        />
+      )}
+      {draft && (
+        <Dialog title="New tree" onClose={() => setDraft(undefined)}>
+          <NewTreeForm dropped={draft.file} />
+        </Dialog>
+      )}
+    </Page>
+  );
+}

@@ -1,0 +1,304 @@
+/**
+ * Drives the console in Chromium against a cluster of real processes. The steps build on each other and share one tab,
+ * which is never reloaded before the last step.
+ */
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { IMT } from '@zk-kit/imt';
+import { poseidon2 } from 'poseidon-lite/poseidon2';
+import { type Client, createClient, formatCalldata, toCalldata } from '../../src/client/index.ts';
+import { newApiKey, openStore, type Scope } from '../../src/store/index.ts';
+import type { ComponentName } from '../scenarios/components.ts';
+import { type Network, RELAXED_TIMEOUTS, DEPTH as SMALL_DEPTH, withNetwork } from '../scenarios/network.ts';
+import { until, untilLeader } from '../scenarios/probes.ts';
+import { areaCircuit } from '../support/area-circuit.ts';
+import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';
+import { encryptionKeys } from '../support/encryption.ts';
+import { FULL_SIZE, scaled } from '../support/scale.ts';
+import { snarkjsVerify } from '../support/snarkjs-oracle.ts';
+import { HANG_TIMEOUT_MS, Tab } from './tab.ts';
+
+const DEPTH = scaled(SMALL_DEPTH, 16);
+const CIRCUIT = `merkle-${DEPTH}`;
+const LEAVES = Array.from({ length: scaled(12, 10_000) }, (_, i) => BigInt(i + 1) ** 17n);
+const ITEMS = scaled(3, 120);
+const WORKERS = ['worker-1', 'worker-2'];
+const MARKUP = '<img src=x onerror=alert(1)>';
+
+type Step = (tab: Tab, context: { readonly client: Client; readonly network: Network }) => Promise<void>;
+
+const workerRow = (tab: Tab, id: string) => tab.card('Workers').getByRole('row').filter({ hasText: id });
+const seeStatus = (tab: Tab, status: string) => tab.see(status, tab.page.locator('.page-title'));
+
+async function changeWorkers(tab: Tab, verb: string, status: string): Promise<void> {
+  await tab.follow('Overview');
+  for (const id of WORKERS) await tab.click(`${verb} ${id}`);
+  for (const id of WORKERS) await tab.see(status, workerRow(tab, id));
+}
+
+const importTree: Step = async (tab, { client }) => {
+  await tab.follow('Tasks');
+  await tab.see('No tasks yet');
+  await tab.follow('Trees');
+  await tab.see('No trees yet');
+  await tab.drop('Drop a file of leaves to create a tree', 'members.txt', '1\n2\nthree\n');
+  await tab.see(`circuits for depth ${DEPTH}`);
+  await tab.click('Create tree');
+  await tab.see('leaves[2] (members.txt, line 3) is not a field element');
+  assert.deepEqual((await client.trees()).trees, []);
+  await tab.inspect('new-tree');
+
+  // Hold back the first append until its progress is visible.
+  const shown = tab.see(`Imported 0 of ${LEAVES.length.toLocaleString('en')} leaves`);
+  await tab.page.route(/\/leaves\b/, (route) => shown.then(() => route.continue()), { times: 1 });
+  const csv = `name,leaf\n${LEAVES.map((leaf, i) => `"member, ${i}",${leaf}\n`).join('')}`;
+  await tab.drop('members.txt (', 'members.csv', csv);
+  await tab.page.getByLabel('Column').fill('leaf');
+  await tab.click('Create tree');
+  const expected = new IMT(poseidon2, DEPTH, 0n, 2, [...LEAVES]);
+  await tab.card('Root history').getByTitle(String(expected.root)).waitFor();
+
+  await tab.page.getByLabel('Leaf index').fill('5');
+  await tab.page.keyboard.press('Enter');
+  await tab.see('leaf 5: ');
+  const { siblings, pathIndices } = expected.createProof(5);
+  const nodes = await tab.page.locator('.path .node:not(.end)').all();
+  const drawn = nodes.map(async (node) => [
+    await node.locator('title').textContent(),
+    Number((await node.getAttribute('transform'))?.startsWith('translate(-')),
+  ]);
+  assert.deepEqual(
+    await Promise.all(drawn),
+    siblings.map(([sibling], level) => [String(sibling), pathIndices[level]]),
+  );
+  await tab.inspect('tree');
+};
+
+const cancelAndResubmit: Step = async (tab) => {
+  await changeWorkers(tab, 'Drain', 'Drained');
+  await tab.follow('Trees');
+  await tab.see('members');
+  await tab.inspect('trees');
+  await tab.follow('members');
+  await tab.click('Prove leaf 0');
+  await tab.click('Cancel task');
+  await tab.click('Cancel task');
+  await seeStatus(tab, 'Cancelled');
+  await tab.click('Resubmit');
+  await tab.see('Resubmitted from');
+  await seeStatus(tab, 'Pending');
+};
+
+const proveBatch: Step = async (tab, { client }) => {
+  await tab.follow('Trees');
+  await tab.follow('members');
+  await tab.click('Prove a batch');
+  await tab.page.getByLabel('Leaf indices').fill(`1-${ITEMS - 1}, ${LEAVES.length - 1}`);
+  await tab.click('Submit batch');
+  await tab.see(new RegExp(`^0 of ${ITEMS} proved`));
+  for (const id of WORKERS) await client.releaseWorker(id);
+  if (FULL_SIZE) await tab.see(new RegExp(`^(?!0|${ITEMS})\\d+ of ${ITEMS} proved`));
+  await tab.see(`${ITEMS} of ${ITEMS} proved`);
+  await tab.click('Verify all in browser');
+  await tab.see(`This browser checked ${ITEMS} proofs.`);
+  await tab.inspect('batch');
+  assert.equal((await tab.download('All results')).match(/"proof":.*"public_signals":/g)?.length, ITEMS);
+};
+
+const verifyProof: Step = async (tab, { client }) => {
+  await tab.card('Items').getByRole('link').first().click();
+  await tab.see(/^Attempt \d+ completed/, tab.card('Timeline'));
+  const proof = JSON.parse(await tab.download('proof.json'));
+  const signals = JSON.parse(await tab.download('public.json'));
+  if (FULL_SIZE) assert.ok(await snarkjsVerify(await client.verificationKey(CIRCUIT), signals, proof));
+  assert.equal(await tab.download('calldata.txt'), formatCalldata(toCalldata(proof, signals)));
+
+  const alterations = [
+    ['Groth16 proof', { ...proof, pi_a: proof.pi_c, pi_c: proof.pi_a }],
+    ['Groth16 proof', { ...proof, pi_a: proof.pi_a.with(0, '7') }],
+    ['Public signals', signals.with(1, '1')],
+  ];
+  for (const [label, altered] of alterations) {
+    await tab.click('Verify in browser');
+    await tab.see('Proof is valid');
+    await tab.page.getByLabel(label).fill(JSON.stringify(altered));
+    await tab.page.getByText('Proof is valid').waitFor({ state: 'hidden' });
+    await tab.click('Verify in browser');
+    await tab.see('Proof rejected');
+    if (label === 'Public signals') await tab.inspect('task');
+    await tab.click('Undo changes');
+  }
+};
+
+const filterTasks: Step = async (tab) => {
+  const rows = tab.page.locator('tbody tr');
+  await tab.follow('Tasks');
+  await tab.see('1 / 1');
+  await tab.see(`${ITEMS} / ${ITEMS}`);
+  assert.equal(await rows.count(), 3);
+  await tab.inspect('tasks');
+  await tab.page.getByLabel('Status').selectOption('cancelled');
+  await rows.nth(1).waitFor({ state: 'detached' });
+  await tab.see('Cancelled', rows);
+  assert.equal(await rows.count(), 1);
+};
+
+const killLeader: Step = async (tab, { network }) => {
+  await changeWorkers(tab, 'Drain', 'Drained');
+  await changeWorkers(tab, 'Release', 'Active');
+  await tab.see(String(ITEMS + 1), tab.page.locator('.figures > div').filter({ hasText: 'Completed' }));
+  const members = tab.card('Coordinators').getByRole('row');
+  const agreedLeader = (): Promise<ComponentName> =>
+    until(
+      'the console shows the leader',
+      async () => {
+        const name = await untilLeader(network);
+        return (await members.filter({ hasText: name }).getByText('Leader', { exact: true }).count()) === 1 && name;
+      },
+      HANG_TIMEOUT_MS,
+      500,
+    );
+  const killed = await agreedLeader();
+  await network.component(killed).kill();
+  assert.notEqual(await agreedLeader(), killed);
+  await tab.see('Unreachable', members.filter({ hasText: killed }));
+  await tab.inspect('overview');
+  assert.equal(tab.loads, 1);
+};
+
+const useCircuit: Step = async (tab, { client }) => {
+  if (FULL_SIZE) {
+    const { zkey, wasm, input } = await areaCircuit();
+    await client.addCircuit({ circuitId: 'area', zkey, wasm, sampleInput: input });
+    await tab.follow('Circuits');
+    await tab.see('measured');
+    await tab.inspect('circuits');
+    await tab.follow('area');
+    await tab.click('Submit an input');
+    await tab.page.getByLabel('Input', { exact: true }).fill(JSON.stringify(input));
+    await tab.inspect('submit-input');
+    await tab.click('Submit task');
+    assert.deepEqual(JSON.parse(await tab.download('public.json')), ['42']);
+  }
+  await tab.follow('Circuits');
+  await tab.follow(CIRCUIT);
+  assert.deepEqual(JSON.parse(await tab.download('verification_key.json')), await client.verificationKey(CIRCUIT));
+  await tab.inspect('circuit');
+  await tab.click('Submit an input');
+  await tab.click('Submit task');
+  await seeStatus(tab, 'Completed');
+};
+
+const showMarkup: Step = async (tab, { client }) => {
+  // The gateway rejects markup in most names, so put it into the responses.
+  await tab.page.route('**/api/v1/**', async (route) => {
+    const response = await route.fetch();
+    const body = (await response.text())
+      .replaceAll(/"(name|worker_id|error)":"/g, `$&${MARKUP}`)
+      .replaceAll(/"(status|kind)":"cancelled"/g, `"$1":"failed","error":"${MARKUP}"`);
+    await route.fulfill({ response, body });
+  });
+  await client.suspendCircuit(CIRCUIT, { reason: MARKUP });
+  const [cancelled] = (await client.submissions({ status: 'cancelled' })).submissions;
+  const visit = (path: string) => tab.page.evaluate(`location.hash = '${path}'`);
+  const places = [
+    ['/', tab.card('Workers'), tab.card('Coordinators')],
+    ['/trees', tab.page.getByRole('link')],
+    [`/circuits/${CIRCUIT}`, tab.page.getByRole('alert')],
+    ['/tasks', tab.page.getByRole('cell')],
+    [`/tasks/${cancelled?.taskId}`, tab.page.getByRole('alert'), tab.card('Timeline')],
+  ] as const;
+  for (const [path, ...elements] of places) {
+    await visit(path);
+    for (const element of elements) await element.filter({ hasText: MARKUP }).first().waitFor();
+    assert.equal(await tab.page.locator('main img').count(), 0);
+  }
+  await tab.inspect('failed-task');
+  await tab.page.unrouteAll({ behavior: 'wait' });
+};
+
+const signIn: Step = async (tab, { network }) => {
+  const store = await openStore({ encryptionKeys, connectionString: network.connectionString });
+  async function createKey(name: string, scopes: Scope[]): Promise<string> {
+    const { key, hash } = newApiKey();
+    await store.keys.create({ name, hash, scopes }, { actor: 'test', requestId: 'test' });
+    return key;
+  }
+  const keys = Promise.all([createKey('reader', ['read']), createKey('operator', ['admin'])]);
+  const [reader, operator] = await keys.finally(() => store.close());
+  async function enter(key: string): Promise<void> {
+    await tab.page.getByLabel('API key').fill(key);
+    await tab.page.keyboard.press('Enter');
+  }
+
+  await tab.follow('Trees');
+  await tab.see('members');
+  await network.component('gateway').kill();
+  await tab.see('Disconnected');
+  await tab.see('members');
+  await tab.inspect('disconnected');
+  network.configure('gateway', { 'auth-mode': 'keys' });
+  await network.component('gateway').start();
+  await tab.see('The gateway rejected the API key');
+  await tab.inspect('sign-in');
+
+  await enter(operator);
+  await tab.follow('Overview');
+  await tab.card('Workers').waitFor();
+  await tab.click('Sign out');
+  // The browser has logged the requests that failed during the outage and for lack of a key.
+  tab.errors.splice(
+    0,
+    Number.POSITIVE_INFINITY,
+    ...tab.errors.filter((text) => !/^Failed to load resource/.test(text)),
+  );
+  await tab.page.reload();
+  await enter(reader);
+  await tab.card('Throughput').waitFor();
+  assert.equal(await tab.card('Workers').count(), 0);
+  await tab.follow('Trees');
+  await tab.see('No trees yet');
+  assert.equal(await tab.page.getByRole('button', { name: 'New tree' }).count(), 0);
+};
+
+const STEPS: Readonly<Record<string, Step>> = {
+  [`an invalid file creates nothing, and ${LEAVES.length} dropped leaves give the root and path of @zk-kit/imt`]:
+    importTree,
+  'a task stays pending while the workers are drained, and can be cancelled and resubmitted': cancelAndResubmit,
+  [`a batch shows its progress, and the browser verifies its ${ITEMS} proofs`]: proveBatch,
+  'a proof can be downloaded, and the browser accepts it but rejects altered points and signals': verifyProof,
+  'the task list shows a batch as one row and filters by status': filterTasks,
+  'the overview shows the new leader after the old one is killed, without a reload': killLeader,
+  'a circuit page provides the verification key and takes an input': useCircuit,
+  'markup in names and error messages is shown as text': showMarkup,
+  'the console reports an outage, asks for a key, and shows an owner no cluster and no foreign data': signIn,
+};
+
+it('the console works against a real cluster', { skip: skipWithoutBrowser }, async (t) => {
+  const options = {
+    report: (line: string) => t.diagnostic(line),
+    depths: [DEPTH],
+    coordinators: { ...RELAXED_TIMEOUTS, 'logging-level': 'info' },
+    workers: { 'zkp-backend': 'wasm' },
+  };
+  const { loggedErrors } = await withNetwork(options, async (network) => {
+    const browser = await launchBrowser();
+    try {
+      const tab = await Tab.open(browser, network.gatewayUrl);
+      const client = createClient({ url: network.gatewayUrl });
+      for (const [title, step] of Object.entries(STEPS)) {
+        let hasPassed = false;
+        await t.test(title, async () => {
+          await step(tab, { client, network });
+          assert.deepEqual(tab.errors, []);
+          hasPassed = true;
+        });
+        assert.ok(hasPassed, `a step failed; the page shows:\n${await tab.page.locator('body').innerText()}`);
+      }
+    } finally {
+      await browser.close();
+    }
+    return {};
+  });
+  assert.deepEqual(loggedErrors, []);
+});

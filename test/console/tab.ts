@@ -1,0 +1,112 @@
+/** A browser tab that records the console's errors, and checks the accessibility and the layout of its views. */
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
+import { createRequire } from 'node:module';
+import { join } from 'node:path';
+import type { Browser, Locator, Page } from 'playwright-core';
+import { scaled } from '../support/scale.ts';
+
+const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
+/** Returns the serious and critical findings of axe-core, and the number of pixels by which the page is too wide. */
+const INSPECT = `axe.run({ resultTypes: ['violations'], preload: false }).then(({ violations }) => ({
+  findings: violations
+    .filter(({ impact }) => impact === 'serious' || impact === 'critical')
+    .flatMap(({ id, nodes }) => nodes.map(({ html }) => id + ': ' + html)),
+  overflow: document.documentElement.scrollWidth - document.documentElement.clientWidth,
+}))`;
+
+const VIEWPORTS = { desktop: { width: 1280, height: 800 }, phone: { width: 375, height: 740 } };
+type Display = readonly [keyof typeof VIEWPORTS, 'light' | 'dark'];
+const ALL_DISPLAYS: readonly Display[] = [
+  ['phone', 'dark'],
+  ['phone', 'light'],
+  ['desktop', 'dark'],
+  ['desktop', 'light'],
+];
+/** The inspections of the small test. Each takes seconds, so only the full-size test inspects every view and display. */
+const SAMPLED_DISPLAYS: Readonly<Record<string, Display[]>> = {
+  tree: [['phone', 'dark']],
+  task: [['desktop', 'dark']],
+  overview: [['phone', 'light']],
+};
+export const HANG_TIMEOUT_MS = scaled(120_000, 600_000);
+
+export class Tab {
+  readonly page: Page;
+  /** Uncaught exceptions and logged errors, which include failed requests and violations of the security policy. */
+  readonly errors: string[] = [];
+  /** Number of times that the tab has loaded a document. */
+  loads = 0;
+
+  private constructor(page: Page) {
+    this.page = page;
+    page.setDefaultTimeout(HANG_TIMEOUT_MS);
+    page.on('pageerror', (error) => this.errors.push(String(error)));
+    page.on('console', (message) => message.type() === 'error' && this.errors.push(message.text()));
+    page.on('load', () => this.loads++);
+  }
+
+  static async open(browser: Browser, url: string): Promise<Tab> {
+    const tab = new Tab(await browser.newPage({ viewport: VIEWPORTS.desktop, reducedMotion: 'reduce' }));
+    await tab.page.goto(url);
+    return tab;
+  }
+
+  /** Clicks a button, in the dialog if one is open. */
+  async click(name: string): Promise<void> {
+    const dialog = this.page.getByRole('dialog');
+    await ((await dialog.count()) > 0 ? dialog : this.page).getByRole('button', { name, exact: true }).click();
+  }
+
+  follow(name: string): Promise<void> {
+    return this.page.getByRole('link', { name, exact: true }).first().click();
+  }
+
+  /** Waits until `text` is visible. */
+  see(text: string | RegExp, within: Locator | Page = this.page): Promise<void> {
+    return within.getByText(text).filter({ visible: true }).first().waitFor();
+  }
+
+  card(name: string): Locator {
+    return this.page.getByRole('region', { name, exact: true });
+  }
+
+  /** Clicks a button and returns the text of the file that the browser saves. */
+  async download(name: string): Promise<string> {
+    const [download] = await Promise.all([this.page.waitForEvent('download'), this.click(name)]);
+    return await readFile(await download.path(), 'utf8');
+  }
+
+  /** Drops a file on the element that contains `text`. */
+  async drop(text: string, name: string, content: string): Promise<void> {
+    const dataTransfer = await this.page.evaluateHandle(`(() => {
+      const transfer = new DataTransfer();
+      transfer.items.add(new File([${JSON.stringify(content)}], ${JSON.stringify(name)}));
+      return transfer;
+    })()`);
+    await this.page.getByText(text).dispatchEvent('drop', { dataTransfer });
+  }
+
+  /**
+   * Asserts that the current view has no serious axe-core finding and needs no horizontal scrolling. If
+   * ZKRAFT_SCREENSHOTS names a directory, saves screenshots there.
+   */
+  async inspect(view: string): Promise<void> {
+    const { page } = this;
+    await page.getByText('Loading…').first().waitFor({ state: 'hidden' });
+    if (await page.evaluate(`typeof axe === 'undefined'`)) await page.evaluate(AXE);
+    for (const [width, colorScheme] of scaled(SAMPLED_DISPLAYS[view] ?? [], ALL_DISPLAYS)) {
+      const name = `${view}-${width}-${colorScheme}`;
+      await page.setViewportSize(VIEWPORTS[width]);
+      await page.emulateMedia({ colorScheme });
+      await page.locator(`html[data-theme=${colorScheme}]`).waitFor();
+      // The charts adapt to a new width in the next frame.
+      await page.evaluate('new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))');
+      const directory = process.env.ZKRAFT_SCREENSHOTS;
+      if (directory) await page.screenshot({ path: join(directory, `${name}.png`), fullPage: true });
+      assert.deepEqual({ name, ...(await page.evaluate<object>(INSPECT)) }, { name, findings: [], overflow: 0 });
+    }
+    await page.setViewportSize(VIEWPORTS.desktop);
+  }
+}
