@@ -227,7 +227,7 @@ const ATTACKS: readonly Attack[] = [
   }),
   onAppend('a negative count', 'countRange', appendTo(FIVE.slice(0, 4), 5, -1), { 'countBits.in': 0n }),
   onAppend('crossing a subtree', 'maskLength', appendTo(leavesUpTo(8), 7, 2)),
-  onAppend('crossing a subtree with a mask entry of 2', 'prefix', appendTo(leavesUpTo(8), 7, 2), {
+  onAppend('crossing a subtree with a mask entry of 2', 'prefix', appendTo(leavesUpTo(7), 7, 2), {
     'isUsed.mask[3]': 2n,
   }),
   onAppend('a start beyond the tree', 'bitSum', { ...appendTwo, start: 16 + 5 }),
