@@ -105,7 +105,7 @@ export class PooledProver implements Prover {
     const { signal, onProgress } = options;
     throwIfAborted(signal);
     const shared = { ...(await this.#circuits.get(circuit)), witnessLimits: options.witnessLimits };
-    const use = this.#host && this.#useKey(this.#host, shared, options);
+    const use = this.#host && this.#acquireKey(this.#host, shared, options);
     try {
       const [key] = await unlessAborted(Promise.all([use?.ready, ...this.#warmThreads({ circuit: shared })]), signal);
       if (options.precompute === false) return;
@@ -228,7 +228,7 @@ export class PooledProver implements Prover {
   ): AsyncGenerator<BatchItem, void> {
     throwIfAborted(signal);
     const shared = { ...(await this.#circuits.get(circuit)), witnessLimits };
-    const use = this.#useKey(host, shared, {});
+    const use = this.#acquireKey(host, shared, {});
     this.#activeProofs += 1;
     try {
       const key = await unlessAborted(use.ready, signal);
@@ -241,7 +241,7 @@ export class PooledProver implements Prover {
   }
 
   /** Starts loading the circuit's key if necessary. The caller must release the result. */
-  #useKey(host: WasmHost, circuit: SharedCircuit, { onProgress }: WarmOptions): KeyUse {
+  #acquireKey(host: WasmHost, circuit: SharedCircuit, { onProgress }: WarmOptions): KeyUse {
     const run = async (piece: PrepareTask): Promise<unknown> => {
       let onReleased = (): void => {};
       const released = new Promise<void>((resolve) => (onReleased = resolve));
@@ -271,7 +271,7 @@ export class PooledProver implements Prover {
 
     const isParallel = this.#shouldParallelize(options.mode ?? this.#mode);
     const startedAtMs = performance.now();
-    const use = this.#useKey(host, shared, options);
+    const use = this.#acquireKey(host, shared, options);
     let loadMs = 0;
     const loading = use.ready.then(async (key) => {
       await key.precomputeIfDue(signal);
