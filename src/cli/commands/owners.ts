@@ -100,7 +100,7 @@ const set = gatewayCommand(
 
 export const owners: CommandModule = {
   command: 'owners',
-  describe: 'List the usage of all owners, and set their weights and quotas (admin scope)',
+  describe: 'List the usage of owners, and set their weights and quotas',
   builder: (yargs) =>
     yargs
       .command(ls)
