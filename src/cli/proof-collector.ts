@@ -2,6 +2,7 @@
  * Waits for submitted tasks, then verifies and saves their proofs. Each proof is verified locally with the key of its
  * task's circuit version.
  */
+import { writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import type { BatchResult, ExpectedSignals, SubmittedTask, Task, VerificationKey } from '../client/index.ts';
 import { makeDirectory, ZkraftError } from '../common/index.ts';
@@ -80,7 +81,7 @@ export class ProofCollector {
   /** Collects the proofs of a batch as they arrive, prints the result and returns the exit code. */
   async collectBatch(submitted: SubmittedTask, requested: readonly RequestedProof[]): Promise<number> {
     const { client, terminal, signal } = this.#context;
-    const { wait, timeoutMs, out } = this.#options;
+    const { wait, out } = this.#options;
     const { taskId, status, treeId, version } = submitted;
     const size = requested.length;
     const identity = { task_id: taskId, tree_id: treeId, version, size };
@@ -91,23 +92,11 @@ export class ProofCollector {
     const batch = await client.getTask(taskId, { signal });
     const key = await this.#keyOf(batch);
     await this.#save(taskId, { verification_key: key });
-    const progress = terminal.progress('Proofs');
-    const checkWaiting = () => client.getTask(taskId, { signal, retriesMax: 0 }).then(this.#noteWaiting, () => {});
-    const timer = setInterval(checkWaiting, WAITING_CHECK_MS);
-    const results: BatchResult[] = [];
-    try {
-      for await (const result of client.batchResults(taskId, { signal, timeoutMs })) {
-        timer.refresh();
-        results.push(result);
-        progress.update(results.length / size, `${results.length} of ${size}`);
-        if (result.status !== 'completed') continue;
-        await this.#verify(key, result, requested[result.position]);
-        await this.#save(join(taskId, String(result.position)), { proof: result.proof, public: result.publicSignals });
-      }
-    } finally {
-      clearInterval(timer);
-      progress.stop();
-    }
+    const results = await this.#readBatch(taskId, size, async (result) => {
+      if (result.status !== 'completed') return;
+      await this.#verify(key, result, requested[result.position]);
+      await this.#save(join(taskId, String(result.position)), { proof: result.proof, public: result.publicSignals });
+    });
     const unproved = results.filter((result) => result.status !== 'completed');
     const completed = results.length - unproved.length;
     terminal.result(
@@ -135,13 +124,79 @@ export class ProofCollector {
     return completed === size ? 0 : 1;
   }
 
+  /**
+   * Collects the links of a transition chain, prints the result and returns the exit code. With `retries`, first
+   * resubmits the links that have no proof. `--out` is written only if the chain is complete.
+   */
+  async collectChain(chain: Task, { retries }: { readonly retries: boolean }): Promise<number> {
+    const { client, terminal, signal } = this.#context;
+    const { taskId, treeId, fromVersion, version, counts, size = 0 } = chain;
+    const identity = { task_id: taskId, tree_id: treeId, from_version: fromVersion, version, size };
+    if (retries && counts && counts.failed + counts.cancelled > 0) {
+      await this.#readBatch(taskId, size, async (result) => {
+        if (result.status !== 'completed') await client.resubmitTask(result.taskId, { signal });
+      });
+    }
+    if (!this.#options.wait) {
+      const { status } = await client.getTask(taskId, { signal });
+      terminal.result({ success: true, ...identity, status }, [`${size} links  ${taskId}  ${status}`]);
+      return 0;
+    }
+    const { linkPublicSignals } = await import('../prover/verifier/node.ts');
+    const results = await this.#readBatch(taskId, size, async (result) => {
+      const { status, link } = result;
+      if (status !== 'completed' || link === undefined) return;
+      const key = await this.#keyOf({ ...result, circuitId: link.circuit_id });
+      await this.#verify(key, result, { expected: linkPublicSignals(link) });
+    });
+    const links = results.map(({ taskId: id, publicSignals, circuitVersion, ...result }) => ({
+      ...result,
+      task_id: id,
+      public_signals: publicSignals,
+      circuit_version: circuitVersion,
+    }));
+    const unproved = results.filter((result) => result.status !== 'completed');
+    const lines = [
+      ...unproved.map((result) => outcomeLine(`link ${result.position}`, result)),
+      `${size - unproved.length} of ${size} links from version ${fromVersion} to ${version} proved and verified, as task ${taskId}.`,
+    ];
+    if (unproved.length > 0) lines.push(`To retry the other links, run zkraft trees prove ${treeId} --task ${taskId}`);
+    else if (this.#options.out !== undefined) {
+      const text = links.map((link) => `${JSON.stringify(link)}\n`);
+      lines.push(`Written to ${await writeOut(this.#options.out, (file) => writeFile(file, text))}.`);
+    }
+    terminal.result({ success: unproved.length === 0, ...identity, results: links }, lines);
+    return unproved.length === 0 ? 0 : 1;
+  }
+
+  /** Passes each result of a batch to `onResult`, shows the progress and returns all results. */
+  async #readBatch(taskId: string, size: number, onResult: (result: BatchResult) => Promise<void>) {
+    const { client, terminal, signal } = this.#context;
+    const progress = terminal.progress('Proofs');
+    const checkWaiting = () => client.getTask(taskId, { signal, retriesMax: 0 }).then(this.#noteWaiting, () => {});
+    const timer = setInterval(checkWaiting, WAITING_CHECK_MS);
+    const results: BatchResult[] = [];
+    try {
+      for await (const result of client.batchResults(taskId, { signal, timeoutMs: this.#options.timeoutMs })) {
+        timer.refresh();
+        results.push(result);
+        progress.update(results.length / size, `${results.length} of ${size}`);
+        await onResult(result);
+      }
+    } finally {
+      clearInterval(timer);
+      progress.stop();
+    }
+    return results;
+  }
+
   readonly #noteWaiting = ({ waitingReason }: Task): void => {
     if (waitingReason === undefined || waitingReason === this.#waitingReason) return;
     this.#waitingReason = waitingReason;
     this.#context.terminal.note(`Waiting: ${waitingReason}`);
   };
 
-  #keyOf({ circuitId, circuitVersion }: Task): Promise<VerificationKey> {
+  #keyOf({ circuitId, circuitVersion }: Pick<Task, 'circuitId' | 'circuitVersion'>): Promise<VerificationKey> {
     const { client, signal } = this.#context;
     const key = this.#keys.get(circuitVersion) ?? client.verificationKey(circuitId, circuitVersion, { signal });
     this.#keys.set(circuitVersion, key);
@@ -173,12 +228,13 @@ export class ProofCollector {
   }
 }
 
-function statusLine(
-  { taskId, status, error, fault }: Pick<Task, 'taskId' | 'status' | 'error' | 'fault'>,
-  requested: readonly RequestedProof[],
-  position: number,
-): string {
+type Outcome = Pick<Task, 'taskId' | 'status' | 'error' | 'fault'>;
+
+function statusLine(outcome: Outcome, requested: readonly RequestedProof[], position: number): string {
   const leafIndex = requested[position]?.leafIndex;
-  const label = leafIndex === undefined ? `input ${position}` : `leaf ${leafIndex}`;
+  return outcomeLine(leafIndex === undefined ? `input ${position}` : `leaf ${leafIndex}`, outcome);
+}
+
+function outcomeLine(label: string, { taskId, status, error, fault }: Outcome): string {
   return `${label}  ${taskId}  ${status}${fault ? ` (${fault} fault)` : ''}${error ? `  ${error}` : ''}`;
 }

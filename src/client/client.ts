@@ -37,6 +37,7 @@ import {
   readTask,
   readTasks,
   submitBody,
+  transitionBody,
 } from './wire.ts';
 
 const POLL_MS = 20_000;
@@ -212,6 +213,13 @@ export function createClientWith(options: ClientOptions, files: FileAccess): Cli
     submitMerkleBatch: submitMerkle,
     submitProof: async (request, call) =>
       await submit('prove', proveBody(request), request.idempotencyKey ?? globalThis.crypto.randomUUID(), call),
+    submitTransition: async (request, call) =>
+      await submit(
+        'transition',
+        transitionBody(request),
+        request.idempotencyKey ?? globalThis.crypto.randomUUID(),
+        call,
+      ),
     batchResults,
     getTask: (taskId, { signal, retriesMax } = {}) => poll(taskId, 0, retriesMax, signal),
     tasks: async ({ status, batchId, limit, cursor, ...call } = {}) =>

@@ -31,11 +31,24 @@ export function createTreeClient(transport: Transport): TreeClient {
   };
 
   const client: TreeClient = {
-    createTree: ({ name, kind, depth, zeroValue, publicLeaves } = {}, options = {}) => {
-      const body = { name, kind, depth, zero_value: zeroValue?.toString(), public_leaves: publicLeaves };
+    createTree: (
+      { name, kind, depth, zeroValue, publicLeaves, proveTransitions, circuitVersions } = {},
+      options = {},
+    ) => {
+      const body = {
+        name,
+        kind,
+        depth,
+        zero_value: zeroValue?.toString(),
+        public_leaves: publicLeaves,
+        prove_transitions: proveTransitions,
+        circuit_versions: circuitVersions,
+      };
       return change({ method: 'POST', path: 'api/v1/trees', body }, options);
     },
     getTree: async (tree, options) => readTree(await get(pathOf(tree), options)),
+    setTreeCircuits: async (tree, circuitVersions, options = {}) =>
+      await change({ method: 'PATCH', path: pathOf(tree), body: { circuit_versions: circuitVersions } }, options),
     trees: async ({ limit, cursor, ...options } = {}) =>
       readTrees(await get(withQuery('api/v1/trees', { limit, cursor }), options)),
     deleteTree: async (tree, options = {}) => await transport.delete(pathOf(tree), 'tree_not_found', options),

@@ -114,6 +114,33 @@ export type ProofRequest = Omit<SubmissionOptions, 'externalHash'> & { readonly 
       } & Without<'input'>)
   );
 
+/** A chain of proofs from the root of one version of a stored tree to the root of a later version. */
+export interface TransitionRequest extends Omit<SubmissionOptions, 'externalHash'> {
+  /** ID or name of a fixed tree with the zero value 0 and `publicLeaves`. */
+  readonly treeId: string;
+  readonly fromVersion: number;
+  readonly toVersion: number;
+}
+
+/** The change that one proof of a transition chain covers, in the JSON form that `verifyTransition` accepts. */
+export type TransitionLink = {
+  readonly circuit_id: string;
+  /** Number of leaves appended plus the number of updates applied before this link, since the empty tree. */
+  readonly sequence: number;
+  readonly old_root: string;
+  readonly new_root: string;
+} & (
+  | { readonly type: 'append'; readonly start: number; readonly leaves: readonly string[] }
+  | { readonly type: 'update'; readonly updates: readonly { readonly leaf_index: number; readonly leaf: string }[] }
+);
+
+/** The fields of a link of a transition chain. */
+interface LinkFields {
+  readonly link?: TransitionLink;
+  /** Transaction data that applies a completed link to the TransitionTree contract. */
+  readonly calldata?: `0x${string}`;
+}
+
 /** The stored tree that a task uses, if any, and the tree version that was selected at submission. */
 interface TreeReference {
   readonly treeId?: string;
@@ -140,7 +167,7 @@ export interface CancelledTask {
   readonly requestId: string;
 }
 
-export interface Task extends TreeReference {
+export interface Task extends TreeReference, LinkFields {
   readonly taskId: string;
   readonly status: TaskStatus;
   readonly circuitId: string;
@@ -169,6 +196,8 @@ export interface Task extends TreeReference {
   readonly cancelRequestedAt?: string;
   /** ID of the failed or cancelled task from which this task was resubmitted. */
   readonly resubmittedFrom?: string;
+  /** The tree version at which a transition chain starts. `version` is the version at which the chain ends. */
+  readonly fromVersion?: number;
   /** Number of items, if this task is a batch. `counts` gives the number of items in each status. */
   readonly size?: number;
   readonly counts?: Readonly<Record<TaskStatus, number>>;
@@ -181,7 +210,7 @@ export interface Task extends TreeReference {
 }
 
 /** The result of one item of a batch. */
-export interface BatchResult {
+export interface BatchResult extends LinkFields {
   /** Zero-based position of the item in the batch request. */
   readonly position: number;
   /** Leaf index of a Merkle task. Absent after the task's private input has been erased. */
@@ -789,8 +818,12 @@ export interface NewTree {
   readonly depth?: number | undefined;
   /** Value of the empty and removed leaves of a fixed tree. Default 0, which the built-in circuit requires. */
   readonly zeroValue?: FieldElement | undefined;
-  /** Declares that the leaves are not secret. */
+  /** Declares that the leaves are not secret, which transition proofs require. */
   readonly publicLeaves?: boolean | undefined;
+  /** Whether each change also submits its transition chain. Implies `publicLeaves`. */
+  readonly proveTransitions?: boolean | undefined;
+  /** The circuit versions that transition proofs may use. By default, the default version of every available circuit. */
+  readonly circuitVersions?: readonly string[] | undefined;
 }
 
 /** A stored tree at one version. */
@@ -801,6 +834,15 @@ export interface Tree {
   readonly depth: number;
   readonly zeroValue: string;
   readonly publicLeaves: boolean;
+  readonly proveTransitions: boolean;
+  /** The circuit versions that transition proofs may use, or null for all default versions. */
+  readonly circuitVersions: readonly string[] | null;
+  /** Number of leaves appended plus the number of updates applied, since the empty tree. */
+  readonly sequence: number;
+  /** With `proveTransitions`, the chain that was submitted with this version. Version 0 has none. */
+  readonly transitionTaskId?: string;
+  /** With `proveTransitions`, whether a chain that covers this version has completed. */
+  readonly proved?: boolean;
   /** Number of appended leaves, including removed leaves. */
   readonly size: number;
   readonly version: number;
@@ -827,7 +869,8 @@ export interface LeafUpdate {
   readonly leaf: FieldElement;
 }
 
-export interface TreeVersion extends Pick<Tree, 'version' | 'root' | 'size' | 'createdAt' | 'raw'> {
+export interface TreeVersion
+  extends Pick<Tree, 'version' | 'root' | 'size' | 'sequence' | 'transitionTaskId' | 'proved' | 'createdAt' | 'raw'> {
   readonly change:
     | { readonly type: 'create' }
     | { readonly type: 'append'; readonly start: number; readonly count: number }
@@ -905,6 +948,8 @@ export interface ImportResult {
 export interface TreeClient {
   createTree(tree?: NewTree, options?: Omit<ChangeOptions, 'expectedVersion'>): Promise<Tree>;
   getTree(tree: string, options?: CallOptions): Promise<Tree>;
+  /** Sets the circuit versions that later transition chains may use. Null allows all default versions. */
+  setTreeCircuits(tree: string, circuitVersions: readonly string[] | null, options?: CallOptions): Promise<Tree>;
   /** Lists one page of the caller's trees. */
   trees(options?: PageOptions): Promise<TreePage>;
   /** Deletes a tree and all its versions. Rejects with `tree_in_use` while the tree has unfinished tasks. */
@@ -1015,6 +1060,12 @@ export interface Client extends TreeClient, CircuitClient, MonitoringClient, Not
   submitMerkleBatch(request: MerkleBatchRequest, options?: CallOptions): Promise<SubmittedTask>;
   /** Submits a task or batch for a registered circuit. The operator and the workers can read the private inputs. */
   submitProof(request: ProofRequest, options?: CallOptions): Promise<SubmittedTask>;
+  /**
+   * Submits a transition chain, which is a batch. `batchResults` yields the links in order, each with `link` and
+   * `calldata`. To retry a failed link, pass its `taskId` to `resubmitTask` and read the results again. Rejects with
+   * `invalid_request`, `tree_version_not_found`, `circuit_unavailable` or `chain_too_long`.
+   */
+  submitTransition(request: TransitionRequest, options?: CallOptions): Promise<SubmittedTask>;
   /**
    * Yields the results of a batch in request order. An item's result is yielded when that item and all earlier items
    * have finished. Throws `request_timeout` after `timeoutMs`.

@@ -27,6 +27,7 @@ import type {
   TaskEvent,
   TaskPage,
   TaskStatus,
+  TransitionRequest,
   Tree,
   TreePage,
   TreePath,
@@ -91,6 +92,15 @@ export function proveBody(request: ProofRequest): Json {
     fresh: request.fresh,
   };
 }
+
+export const transitionBody = (request: TransitionRequest): Json => ({
+  tree_id: request.treeId,
+  from_version: request.fromVersion,
+  to_version: request.toVersion,
+  circuit_version: request.circuitVersion,
+  priority: request.priority,
+  fresh: request.fresh,
+});
 
 const NESTING_MAX = 64;
 
@@ -193,6 +203,17 @@ export function readDeliveries(body: Json): DeliveryPage {
   return { deliveries: list(body, 'deliveries').map(readDelivery), nextCursor: optionalText(body, 'next_cursor') };
 }
 
+const readTransitionState = (body: Json) => ({
+  sequence: number(body, 'sequence'),
+  ...defined({
+    transitionTaskId: optionalText(body, 'transition_task_id'),
+    proved: body.proved as boolean | undefined,
+  }),
+});
+
+const readLink = (body: Json) =>
+  defined({ link: body.link as Task['link'], calldata: body.calldata as Task['calldata'] });
+
 export function readTree(body: Json): Tree {
   return {
     treeId: text(body, 'tree_id'),
@@ -201,6 +222,9 @@ export function readTree(body: Json): Tree {
     depth: number(body, 'depth'),
     zeroValue: optionalText(body, 'zero_value') ?? '0',
     publicLeaves: body.public_leaves === true,
+    proveTransitions: body.prove_transitions === true,
+    circuitVersions: (body.circuit_versions ?? null) as Tree['circuitVersions'],
+    ...readTransitionState(body),
     size: number(body, 'size'),
     version: number(body, 'version'),
     oldestVersion: number(body, 'oldest_version'),
@@ -222,6 +246,7 @@ export function readVersion(body: Json): TreeVersion {
     root: optionalText(body, 'root') ?? null,
     size: number(body, 'size'),
     createdAt: text(body, 'created_at'),
+    ...readTransitionState(body),
     change: body.change as TreeVersion['change'],
     ...(body.updates === undefined ? {} : { updates: list(body, 'updates').map(readUpdate) }),
     raw: body,
@@ -281,6 +306,7 @@ export function readTask(body: Json): Task {
       completedAt: optionalText(body, 'completed_at'),
       cancelRequestedAt: optionalText(body, 'cancel_requested_at'),
       resubmittedFrom: optionalText(body, 'resubmitted_from'),
+      fromVersion: optionalNumber(body, 'from_version'),
       size: body.size as number | undefined,
       counts: body.counts as Task['counts'],
       batchId: optionalText(body, 'batch_id'),
@@ -290,6 +316,7 @@ export function readTask(body: Json): Task {
       fault: optionalText(body, 'fault') as Fault | undefined,
     }),
     ...readTreeReference(body),
+    ...readLink(body),
     raw: body,
   };
 }
@@ -356,6 +383,7 @@ export function readResults(body: Json): ResultsPage {
       position: number(result, 'position'),
       taskId: text(result, 'task_id'),
       status: status(result),
+      ...readLink(result),
       ...defined({
         leafIndex: optionalNumber(result, 'leaf_index'),
         externalHash: optionalText(result, 'external_hash'),

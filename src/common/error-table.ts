@@ -176,6 +176,13 @@ export const ERROR_TABLE = {
     1,
     'No gateway could finish validating the circuit, although its files may be valid. Check the gateway logs, and register the files again.',
   ),
+  circuit_preparing: row(
+    503,
+    'UNAVAILABLE',
+    true,
+    4,
+    'zkraft dev is still generating the keys of a transition circuit, which it does on first use. Retry shortly.',
+  ),
   circuit_unavailable: row(
     409,
     'FAILED_PRECONDITION',
@@ -215,6 +222,13 @@ export const ERROR_TABLE = {
     false,
     2,
     'The leaves do not fit. A tree holds at most 2^24 leaves, and a fixed tree also holds at most 2^depth.',
+  ),
+  chain_too_long: row(
+    400,
+    'INVALID_ARGUMENT',
+    false,
+    2,
+    'The transition chain would cover too many versions or leaves, or have too many links. Prove a shorter range, make smaller changes or publish a larger circuit.',
   ),
   tree_in_use: row(
     409,

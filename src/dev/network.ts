@@ -16,6 +16,7 @@ import { createWorkerProver, launchWorker } from '../launch/worker.ts';
 import { migrate } from '../store/index.ts';
 import { checkDataFormat, openStoreWithKeyFile, publishKeys } from './data-directory.ts';
 import { startPrivatePostgres } from './postgres/index.ts';
+import { TransitionKeys } from './transition-keys.ts';
 
 /**
  * Short worker shutdown timeouts, so that `zkraft dev` exits soon after Ctrl-C. Unfinished tasks are retried after the
@@ -107,7 +108,9 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
       }),
     );
     step(0.94, 'starting the gateway');
-    const gateway = group.add(await launchGateway(config, { store, logger }));
+    const transitionKeys = new TransitionKeys(join(dataDir, 'artifacts'), store, logger);
+    group.addClosable('transition keys', () => transitionKeys.close());
+    const gateway = group.add(await launchGateway(config, { store, logger, provideKeys: transitionKeys.provide }));
     step(0.97, 'starting the worker');
     const grpc = coordinator.addresses.grpc as string;
     const worker = group.add(

@@ -23,6 +23,7 @@ import { addOwnerRoutes } from './owner-routes.ts';
 import { addRegistrationRoutes } from './registration-routes.ts';
 import { addOpenApiRoute, addServiceRoutes, HealthChecks, liveSchema, metricsSchema } from './service-routes.ts';
 import { addTaskRoutes } from './task-routes.ts';
+import { Transitions } from './transitions.ts';
 import { addTreeRoutes } from './tree-routes.ts';
 import { addUploadRoutes } from './upload-routes.ts';
 import { Validators } from './validators.ts';
@@ -117,9 +118,10 @@ export async function startGateway(overrides: GatewayOptions): Promise<Gateway> 
         quota: async (owner) => await options.owners?.quota(owner, options.dailyProofsMax),
       });
       if (options.owners) addOwnerRoutes(api, { ...options, owners: options.owners });
-      addTaskRoutes(api, { ...options, circuits, longPolls, metrics, backlog });
+      const transitions = new Transitions({ ...options, circuits, backlog });
+      addTaskRoutes(api, { ...options, circuits, longPolls, metrics, backlog, transitions });
       addUploadRoutes(api, options.uploads, { ...DEFAULTS.uploadLimits, ...options.uploadLimits });
-      addTreeRoutes(api, { ...options, metrics });
+      addTreeRoutes(api, { ...options, metrics, transitions });
       addOnChainRoutes(api, { ...options, circuits });
       addMonitoringRoutes(api, options);
       addCircuitRoutes(api, { ...options, circuits });

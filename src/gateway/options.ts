@@ -5,6 +5,7 @@ import { MERKLE_LEAVES_MAX, type TreeHasher, type validateCircuit } from '../pro
 import type {
   BatchStore,
   CircuitQuota,
+  LeafChange,
   MonitoringStore,
   NetworkArtifacts,
   NotificationStore,
@@ -32,6 +33,11 @@ export interface GatewayOptions {
   readonly validate?: typeof validateCircuit;
   /** Whether to accept tasks for keys from a single-party trusted setup, even if other hosts can reach the gateway. */
   readonly allowSinglePartyKeys?: boolean;
+  /**
+   * A function that generates and publishes keys for a transition circuit. The gateway calls it when a tree needs a
+   * type of circuit that has no keys at the tree's depth. Only `zkraft dev` sets this option.
+   */
+  readonly provideKeys?: ((type: LeafChange['type'], depth: number) => Promise<void>) | undefined;
   readonly trees: TreeStore;
   /** Hasher for stored trees and submitted leaves. The caller must close the hasher. */
   readonly hasher: TreeHasher;

@@ -7,6 +7,7 @@
  */
 import Type, { type Static, type TObject } from 'typebox';
 import { ERROR_TABLE, type ErrorCode } from '../common/index.ts';
+import type { TransitionLink } from '../prover/index.ts';
 import { TASK_STATUSES } from '../store/types.ts';
 import { FAULTS } from '../tasks/index.ts';
 
@@ -18,13 +19,15 @@ export const ELEMENT = '^(0|[1-9][0-9]{0,77}|0x[0-9a-fA-F]{1,64})$';
 const DECIMAL = '^(0|[1-9][0-9]*)$';
 export const UUID = '^[0-9a-fA-F]{8}-[0-9a-fA-F]{4}-[0-9a-fA-F]{4}-[0-9a-fA-F]{4}-[0-9a-fA-F]{12}$';
 
+export const DIGEST = '^[0-9a-f]{64}$';
+
 export const closed = { additionalProperties: false };
 
 /** Body fields that a submission of any task kind accepts. */
 export const submitFields = {
   circuit_version: Type.Optional(
     Type.String({
-      pattern: '^[0-9a-f]{64}$',
+      pattern: DIGEST,
       description:
         'the required version of the circuit and its keys: a circuit_version from GET /api/v1/circuits; if omitted, the default version',
     }),
@@ -149,7 +152,12 @@ const g2 = Type.Array(Type.Array(decimal, { minItems: 2, maxItems: 2 }), { minIt
 
 const treeFields = {
   tree_id: Type.Optional(Type.String({ format: 'uuid', description: 'ID of the stored tree, if the task uses one' })),
-  version: Type.Optional(Type.Integer({ minimum: 0, description: 'version of the stored tree, fixed at submission' })),
+  version: Type.Optional(
+    Type.Integer({
+      minimum: 0,
+      description: 'version of the stored tree, fixed at submission; for a transition chain and its links, to_version',
+    }),
+  ),
 };
 
 export const submitResponse = Type.Object({
@@ -214,10 +222,36 @@ const proofFields = {
   ),
 };
 
+/** Fields present only on a link of a transition chain. */
+const linkFields = {
+  link: Type.Optional(
+    Type.Unsafe<TransitionLink>(
+      Type.Object(
+        {
+          type: Type.Enum(['append', 'update']),
+          circuit_id: Type.String(),
+          sequence: Type.Integer({ description: 'number of leaves appended and updates applied before this link' }),
+          old_root: decimal,
+          new_root: decimal,
+          start: Type.Optional(Type.Integer({ description: 'index of the first appended leaf' })),
+          leaves: Type.Optional(Type.Array(decimal, { description: 'the appended leaves' })),
+          updates: Type.Optional(Type.Array(Type.Object({ leaf_index: Type.Integer(), leaf: decimal }))),
+        },
+        { description: 'the change that a link of a transition chain proves, as verifyTransition accepts it' },
+      ),
+    ),
+  ),
+  calldata: Type.Optional(
+    Type.String({
+      description: 'transaction data that applies a completed link to the TransitionTree contract, in 0x hexadecimal',
+    }),
+  ),
+};
+
 /** Fields that describe what a task proves. */
 const statementFields = {
   circuit_type: Type.String(),
-  circuit_id: Type.String(),
+  circuit_id: Type.String({ description: 'for a transition chain, the circuit of the first link' }),
   circuit_version: Type.String({ description: "SHA-256 of the circuit's manifest" }),
   merkle_root: Type.Optional(
     Type.String({ pattern: DECIMAL, description: 'Merkle root, in decimal (Merkle tasks only)' }),
@@ -240,7 +274,9 @@ export const taskResponse = Type.Object({
   task_id: Type.String({ format: 'uuid' }),
   status,
   ...proofFields,
+  ...linkFields,
   ...statementFields,
+  from_version: Type.Optional(Type.Integer({ description: 'tree version at which a transition chain starts' })),
   trusted_setup: Type.Optional(trustedSetup),
   verification_key_id: Type.Optional(Type.String({ description: 'SHA-256 of the verification key for this proof' })),
   verification_key_url: Type.Optional(Type.String({ description: 'path of that key, valid after a key rotation' })),
@@ -286,6 +322,7 @@ const batchResult = Type.Object({
   task_id: Type.String({ format: 'uuid', description: 'ID of the individual task for this item' }),
   status,
   ...proofFields,
+  ...linkFields,
   error: Type.Optional(Type.String({ description: 'human-readable failure reason' })),
   code: Type.Optional(Type.String({ description: 'error code of the failure' })),
   fault,

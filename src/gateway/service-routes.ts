@@ -115,6 +115,7 @@ export function addServiceRoutes(app: HttpServer, checks: HealthChecks, byKey: b
       routes: [
         'POST /api/v1/tasks/merkle',
         'POST /api/v1/tasks/prove',
+        'POST /api/v1/tasks/transition',
         'GET /api/v1/tasks',
         'GET /api/v1/tasks/{id}?wait=20s',
         'GET /api/v1/tasks/{id}/calldata',
@@ -126,6 +127,7 @@ export function addServiceRoutes(app: HttpServer, checks: HealthChecks, byKey: b
         'POST /api/v1/trees',
         'GET /api/v1/trees',
         'GET /api/v1/trees/{id}',
+        'PATCH /api/v1/trees/{id}',
         'DELETE /api/v1/trees/{id}',
         'POST /api/v1/trees/{id}/leaves',
         'PATCH /api/v1/trees/{id}/leaves',

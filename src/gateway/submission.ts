@@ -17,7 +17,7 @@ export interface TaskRequest {
 export interface ResolvedRequest extends Pick<Submission, 'group' | 'tree'> {
   readonly circuit: Pick<PinnedCircuit, 'circuitId' | 'digest'>;
   /** One task, or the items of a batch. */
-  readonly content: TaskContent<TaskPayload> | Pick<NewBatch, 'items'>;
+  readonly content: TaskContent<TaskPayload> | Pick<NewBatch, 'items' | 'fromVersion'>;
 }
 
 export type SubmitOptions = Pick<Submission, 'owner' | 'requestId' | 'idempotencyKey' | 'keyId' | 'priority' | 'fresh'>;
@@ -38,16 +38,7 @@ export async function submit(
   let requested: NewTask | NewBatch | undefined;
   try {
     const resolved = await request.resolve();
-    const { circuit, content, ...source } = resolved;
-    requested = {
-      ...options,
-      ...source,
-      ...content,
-      circuitId: circuit.circuitId,
-      circuitDigest: circuit.digest,
-      contentHash: contentHash(resolved),
-      requestHash: request.hash,
-    };
+    requested = { ...submissionOf(resolved, options), ...resolved.content, requestHash: request.hash };
     await backlog.admit(options.owner, 'items' in requested ? requested.items.length : 1);
   } catch (error) {
     if (ZkraftError.from(error).code === 'database_unavailable') throw error;
@@ -66,6 +57,13 @@ export async function submit(
   }
   const { task, created } = await tasks.insert(requested);
   return { row: task, created };
+}
+
+/** Returns the fields that the store needs in addition to the request's content. */
+export function submissionOf(resolved: ResolvedRequest, options: SubmitOptions): Submission {
+  const { circuit, content: _, ...source } = resolved;
+  const { circuitId, digest: circuitDigest } = circuit;
+  return { ...options, ...source, circuitId, circuitDigest, contentHash: contentHash(resolved) };
 }
 
 /** Returns the task or batch that the request's idempotency key is bound to, if any. */
@@ -87,6 +85,9 @@ export function contentHash({ circuit, tree, content }: Omit<ResolvedRequest, 'g
   const hash = createHash('sha256').update(JSON.stringify([circuit.digest, tree?.id, tree?.version]));
   for (const { payload, input } of 'items' in content ? content.items : [content]) {
     hash.update(JSON.stringify([payload, input.length])).update(input);
+  }
+  if ('items' in content && content.fromVersion !== undefined) {
+    hash.update(JSON.stringify([content.fromVersion, content.items.map((item) => item.circuitDigest)]));
   }
   return hash.digest();
 }

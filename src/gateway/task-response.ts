@@ -1,7 +1,7 @@
 /** Converts task and batch rows to API responses. */
 import { invariant, unpackElements } from '../common/index.ts';
 import type { PinnedCircuit } from '../prover/artifacts/types.ts';
-import { decodeProofUnchecked } from '../prover/index.ts';
+import { decodeProofUnchecked, transitionCalldata } from '../prover/index.ts';
 import type { BatchRow, TaskRow, TaskStatus } from '../store/types.ts';
 import { kindOf } from '../tasks/index.ts';
 import { verificationKeyUrl } from './circuits.ts';
@@ -30,6 +30,7 @@ export function describeTask(row: TaskRow, circuit: PinnedCircuit | undefined, r
     status: row.status,
     ...(row.status === 'completed' ? resultOf(row) : {}),
     ...statementOf(row),
+    ...linkOf(row),
     ...keysOf(circuit),
     ...(row.errorMessage === undefined ? {} : { error: row.errorMessage }),
     ...(row.errorCode === undefined ? {} : { code: row.errorCode }),
@@ -58,7 +59,8 @@ export function describeBatch(row: BatchRow, circuit: PinnedCircuit | undefined,
     task_id: row.id,
     status: row.status,
     ...shared,
-    ...keysOf(circuit),
+    // The links of a chain can have different keys.
+    ...(row.fromVersion === undefined ? keysOf(circuit) : { from_version: row.fromVersion }),
     ...(failure === undefined
       ? {}
       : {
@@ -88,6 +90,12 @@ function keysOf(
     verification_key_id: files.vkey.digest,
     verification_key_url: verificationKeyUrl(circuit),
   };
+}
+
+/** Returns the published data of a link of a transition chain and, once the link is proved, its calldata. */
+export function linkOf({ link, proof }: TaskRow): Pick<TaskResponse, 'link' | 'calldata'> {
+  if (link === undefined) return {};
+  return { link, ...(proof && { calldata: transitionCalldata(link, decodeProofUnchecked(proof)) }) };
 }
 
 export function resultOf(row: TaskRow): Pick<TaskResponse, 'proof' | 'public_signals'> {

@@ -8,9 +8,11 @@ import { MERKLE_ERRORS, type MerkleDependencies, MerkleRequests, merkleBody } fr
 import { INPUT_JSON_LIMITS, JSON_EXPANSION, PROVE_ERRORS, parseProveRequest, proveBody } from './prove-request.ts';
 import * as schemas from './schemas.ts';
 import { type SubmissionDependencies, submit, type TaskRequest } from './submission.ts';
-import { describeBatch, describeTask, isTerminal, resultOf, statementOf, treeOf } from './task-response.ts';
+import { describeBatch, describeTask, isTerminal, linkOf, resultOf, statementOf, treeOf } from './task-response.ts';
+import { TRANSITION_ERRORS, type Transitions, transitionBody } from './transitions.ts';
 
 export interface TaskRouteDependencies extends LongPollDependencies, SubmissionDependencies, MerkleDependencies {
+  readonly transitions: Transitions;
   readonly leavesMax: number;
   readonly inputBytesMax: number;
   readonly bodyLimitBytes: number;
@@ -45,6 +47,7 @@ const SUBMIT_RESPONSES = {
 export function addTaskRoutes(api: HttpServer, deps: TaskRouteDependencies): void {
   addMerkleRoute(api, deps);
   addProveRoute(api, deps);
+  addTransitionRoute(api, deps);
   addStatusRoute(api, deps);
   addResultsRoute(api, deps);
   addListRoute(api, deps.tasks);
@@ -108,6 +111,34 @@ function addProveRoute(api: HttpServer, deps: TaskRouteDependencies): void {
     },
     async (request, reply) =>
       await accept(await parseProveRequest(request.body, request.owner, deps), request, reply, deps),
+  );
+}
+
+function addTransitionRoute(api: HttpServer, deps: TaskRouteDependencies): void {
+  api.post(
+    '/tasks/transition',
+    {
+      config: { scope: 'submit' },
+      schema: {
+        operationId: 'submitTransitionTask',
+        summary: 'Submit a chain of proofs from one version of a stored tree to a later version',
+        description:
+          'The tree must be a fixed tree with the zero value 0 and public_leaves. The task is a batch whose items, the links, are proved in ' +
+          'parallel. /api/v1/tasks/{id}/results returns the links in order, each with its circuit, its leaves and its calldata. An identical ' +
+          'request returns the existing chain with 200, unless fresh is true or that chain failed or was cancelled. To retry one link, ' +
+          'resubmit its task_id. Requires the submit scope.',
+        tags: ['tasks'],
+        querystring: schemas.noQuery,
+        headers: schemas.submitHeaders,
+        body: transitionBody,
+        response: {
+          ...SUBMIT_RESPONSES,
+          ...schemas.errorResponses([...schemas.API_ERRORS, ...SUBMIT_ERRORS, ...TRANSITION_ERRORS]),
+        },
+      },
+      ...submitHooks(deps),
+    },
+    async (request, reply) => await accept(deps.transitions.parse(request.body, request.owner), request, reply, deps),
   );
 }
 
@@ -232,6 +263,8 @@ async function findBatch(
 }
 
 const RESULTS_LIMIT_DEFAULT = 100;
+/** Number of published leaves at which a page of links ends. The limit keeps a response below about 3 MB. */
+const RESULTS_LEAVES_MAX = 16_384;
 
 /**
  * Adds `GET /tasks/{id}/results`. A page stops at the first unfinished item, so a client that follows `next_after`
@@ -246,7 +279,7 @@ function addResultsRoute(api: HttpServer, deps: TaskRouteDependencies): void {
         operationId: 'getBatchResults',
         summary: 'Get the results of a batch in request order',
         description:
-          'Applies to tasks submitted with leaf_indices, items or inputs. A page stops before the first unfinished item. ' +
+          'Applies to tasks submitted with leaf_indices, items or inputs, and to transition chains. A page stops before the first unfinished item. ' +
           'To get the next page, pass next_after in the "after" query parameter. The last page has no next_after. Requires the read scope.',
         tags: ['tasks'],
         params: schemas.taskParams,
@@ -272,12 +305,17 @@ function addResultsRoute(api: HttpServer, deps: TaskRouteDependencies): void {
           ? current
           : await longPoll(request, deps, current, (signal) => read(waitMs, signal), isReady);
       if (page === undefined) throw batchNotFound();
-      const lastPosition = after + page.items.length;
+      let leaves = 0;
+      const items = page.items.filter(({ link }) => {
+        if (link?.type === 'append') leaves += link.leaves.length;
+        return leaves <= RESULTS_LEAVES_MAX;
+      });
+      const lastPosition = after + items.length;
       return {
         success: true as const,
         task_id: id,
         size: page.size,
-        results: page.items.map(describeBatchItem),
+        results: items.map(describeBatchItem),
         ...(lastPosition >= page.size - 1 ? {} : { next_after: lastPosition }),
         request_id: request.id,
       };
@@ -292,6 +330,7 @@ function describeBatchItem(row: TaskRow): schemas.BatchResultJson {
     task_id: row.id,
     status: row.status,
     ...(row.status === 'completed' ? resultOf(row) : {}),
+    ...linkOf(row),
     ...(row.errorMessage === undefined ? {} : { error: row.errorMessage }),
     ...(row.errorCode === undefined ? {} : { code: row.errorCode }),
     ...(row.fault === undefined ? {} : { fault: row.fault }),
@@ -454,7 +493,8 @@ function addControlRoutes(api: HttpServer, { tasks, batches, backlog, circuits }
         description:
           'The new task has the same statement, circuit version and priority, even if its stored tree has changed, and gives the ID of the original task in ' +
           'resubmitted_from. Repeating the request returns the same new task with status 200. A task can be resubmitted only until ' +
-          'its private input is erased (server.task_input_retention). Requires the submit scope.',
+          'its private input is erased (server.task_input_retention). A resubmitted link of a transition chain replaces the original in the ' +
+          'results of the chain, and the chain is unfinished until the new task finishes. Requires the submit scope.',
         tags: ['tasks'],
         params: schemas.taskParams,
         querystring: schemas.noQuery,

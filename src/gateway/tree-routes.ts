@@ -10,7 +10,6 @@ import {
   type TreeHasher,
   type TreePath,
   type TreeShape,
-  type TreeState,
   treeShape,
   zeroValueOf,
 } from '../prover/index.ts';
@@ -22,11 +21,13 @@ import {
   type TreePaths,
   type TreeStore,
   type TreeVersion,
+  type VersionState,
 } from '../store/types.ts';
 import type { GatewayMetrics } from './metrics.ts';
 import type { TreeLimits } from './options.ts';
-import { API_ERRORS, errorResponses, noQuery } from './schemas.ts';
+import { API_ERRORS, CIRCUIT_TASK_ERRORS, errorResponses, noQuery } from './schemas.ts';
 import { checkIdempotencyKey, readCursor, writeCursor } from './task-routes.ts';
+import type { Transitions } from './transitions.ts';
 import * as schemas from './tree-schemas.ts';
 import { ChangeLimiter, readLeafArray, readLeafLines } from './tree-uploads.ts';
 
@@ -34,6 +35,7 @@ export interface TreeRouteDependencies {
   readonly trees: TreeStore;
   readonly hasher: TreeHasher;
   readonly treeLimits: TreeLimits;
+  readonly transitions: Transitions;
   readonly metrics: GatewayMetrics;
 }
 
@@ -44,7 +46,9 @@ const tags = ['trees'];
 
 const BODY_ERRORS: readonly ErrorCode[] = ['invalid_json', 'body_too_large', 'unsupported_media_type'];
 const HASH_ERRORS: readonly ErrorCode[] = ['prover_crashed', 'out_of_memory'];
+const KEY_ERRORS: readonly ErrorCode[] = [...CIRCUIT_TASK_ERRORS, 'circuit_unavailable', 'circuit_preparing'];
 const WRITE_ERRORS: readonly ErrorCode[] = [
+  ...KEY_ERRORS,
   ...BODY_ERRORS,
   ...HASH_ERRORS,
   'invalid_idempotency_key',
@@ -56,6 +60,9 @@ const CHANGE_ERRORS: readonly ErrorCode[] = [
   'tree_not_found',
   'invalid_leaf',
   'tree_version_conflict',
+  'chain_too_long',
+  'backlog_full',
+  'proof_quota_exceeded',
 ];
 const VERSION_ERRORS: readonly ErrorCode[] = ['tree_not_found', 'tree_version_not_found'];
 
@@ -70,7 +77,10 @@ export function addTreeRoutes(api: HttpServer, deps: TreeRouteDependencies): voi
   addLeafRoutes(api, deps);
 }
 
-function addWriteRoutes(api: HttpServer, { trees, hasher, treeLimits, metrics }: TreeRouteDependencies): void {
+function addWriteRoutes(
+  api: HttpServer,
+  { trees, hasher, treeLimits, transitions, metrics }: TreeRouteDependencies,
+): void {
   const limiter = new ChangeLimiter();
   const changed = schemas.treeResponse('The tree at the version that the request created.');
 
@@ -85,13 +95,25 @@ function addWriteRoutes(api: HttpServer, { trees, hasher, treeLimits, metrics }:
       const caller = callerOf(request);
       const id = await trees.idOf(caller.owner, reference);
       const change = await read();
-      const { tree, created } = await trees.change(caller, id, change, treeLimits, hasher);
+      const { tree, created } = await trees.change(caller, id, change, treeLimits, hasher, (history) =>
+        transitions.chainOfChange(history, caller),
+      );
       if (created) {
         const { type } = change;
         const count = type === 'append' ? change.leaves.length / ELEMENT_BYTES : change.updates.length;
         metrics.treeVersions.inc({ type });
         metrics.treeLeaves.inc({ type }, count);
-        request.log.info({ tree_id: id, owner: caller.owner, tree_version: tree.version, type, count }, 'tree changed');
+        request.log.info(
+          {
+            tree_id: id,
+            owner: caller.owner,
+            tree_version: tree.version,
+            type,
+            count,
+            task_id: tree.transition?.taskId,
+          },
+          'tree changed',
+        );
       }
       reply.header('x-cache', created ? 'MISS' : 'HIT');
       return envelope(request, describeTree(request, tree));
@@ -104,7 +126,9 @@ function addWriteRoutes(api: HttpServer, { trees, hasher, treeLimits, metrics }:
       schema: {
         operationId: 'createTree',
         summary: 'Create an empty Merkle tree',
-        description: 'A tree holds up to 2^24 leaves and is hashed with Poseidon. Requires the trees scope.',
+        description:
+          'A tree holds up to 2^24 leaves and is hashed with Poseidon. With prove_transitions, each change submits its transition chain in the ' +
+          'same transaction, and a change whose chain cannot be submitted is rejected. Requires the trees scope.',
         tags,
         querystring: noQuery,
         headers: schemas.writeHeaders,
@@ -117,23 +141,56 @@ function addWriteRoutes(api: HttpServer, { trees, hasher, treeLimits, metrics }:
       },
     },
     async (request, reply) => {
-      const { name = null, kind = 'fixed', zero_value: zero, public_leaves: publicLeaves = false } = request.body;
+      const {
+        name = null,
+        kind = 'fixed',
+        zero_value: zero,
+        prove_transitions: provesTransitions = false,
+      } = request.body;
+      const { public_leaves: publicLeaves = provesTransitions, circuit_versions: circuitVersions = null } =
+        request.body;
       const depth = request.body.depth ?? (kind === 'fixed' ? schemas.DEPTH_DEFAULT : undefined);
       const shape = treeShape({
         kind,
         ...(depth !== undefined && { depth }),
         ...(zero !== undefined && { zeroValue: parseElement(zero, 'zero_value', 'invalid_request') }),
       });
-      const { tree, created } = await trees.create(
-        callerOf(request),
-        { name, shape, publicLeaves },
-        treeLimits,
-        hasher,
-      );
+      const settings = { name, shape, publicLeaves, provesTransitions, circuitVersions };
+      await transitions.checkSettings(settings);
+      const { tree, created } = await trees.create(callerOf(request), settings, treeLimits, hasher);
       if (created) request.log.info({ tree_id: tree.id, owner: request.owner }, 'tree created');
       reply.header('x-cache', created ? 'MISS' : 'HIT').header('location', `/api/v1/trees/${tree.id}`);
       return reply.code(created ? 201 : 200).send(envelope(request, describeTree(request, tree)));
     },
+  );
+
+  api.patch(
+    '/trees/:id',
+    {
+      config: { scope: 'trees' },
+      schema: {
+        operationId: 'setTreeCircuits',
+        summary: 'Set the circuit versions that the transition proofs of a tree may use',
+        description:
+          'Use this route after a key rotation. It creates no version and does not affect chains that were already submitted. Requires the trees scope.',
+        tags,
+        params: schemas.params,
+        querystring: noQuery,
+        body: schemas.configureBody,
+        response: {
+          200: schemas.treeResponse('The tree at its current version.'),
+          ...errors(...BODY_ERRORS, ...KEY_ERRORS, 'tree_not_found'),
+        },
+      },
+    },
+    (request) =>
+      limiter.run(request, async () => {
+        const tree = await trees.get(request.owner, request.params.id);
+        const { circuit_versions: circuitVersions } = request.body;
+        await transitions.checkSettings({ ...tree, circuitVersions });
+        const changed = await trees.setCircuitVersions(callerOf(request), tree.id, circuitVersions);
+        return envelope(request, describeTree(request, changed));
+      }),
   );
 
   // Only the append route accepts text. The parser leaves the body unread, so that the handler can stream it.
@@ -418,9 +475,15 @@ const envelope = <T extends object>(request: FastifyRequest, fields: T) => ({
 
 const describeShape = (shape: TreeShape) => ({ kind: shape.kind, zero_value: String(zeroValueOf(shape)) });
 
-function describeState(request: FastifyRequest, { shape, size, version, root }: TreeState & { version: number }) {
+function describeState(request: FastifyRequest, { shape, size, version, root, sequence, transition }: VersionState) {
   const isLeaf = shape.kind === 'lean' && size === 1;
-  return { size, version, root: isLeaf && !request.mayReadLeaves ? null : String(root) };
+  return {
+    size,
+    version,
+    root: isLeaf && !request.mayReadLeaves ? null : String(root),
+    sequence,
+    ...(transition && { transition_task_id: transition.taskId, proved: transition.isProved }),
+  };
 }
 
 const describeTree = (request: FastifyRequest, tree: StoredTree) => ({
@@ -429,6 +492,8 @@ const describeTree = (request: FastifyRequest, tree: StoredTree) => ({
   ...describeShape(tree.shape),
   depth: depthOf(tree),
   public_leaves: tree.publicLeaves,
+  prove_transitions: tree.provesTransitions,
+  circuit_versions: tree.circuitVersions,
   ...describeState(request, tree),
   oldest_version: tree.oldestVersion,
   storage_bytes: tree.storageBytes,

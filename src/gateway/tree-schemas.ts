@@ -1,7 +1,7 @@
 /** Request and response schemas of the routes under /api/v1/trees. schemas.ts describes the conventions. */
 import Type, { type TProperties } from 'typebox';
 import { APPEND_LEAVES_MAX, UPDATES_MAX } from '../store/types.ts';
-import { closed, decimal, ELEMENT, listQuery, requestId, time } from './schemas.ts';
+import { closed, DIGEST, decimal, ELEMENT, listQuery, requestId, time } from './schemas.ts';
 
 export const DEPTH_DEFAULT = 20;
 /**
@@ -81,6 +81,17 @@ export const leavesQuery = Type.Object(
   closed,
 );
 
+const CIRCUIT_VERSIONS_MAX = 32;
+const circuitVersions = Type.Unsafe<readonly string[] | null>({
+  type: ['array', 'null'],
+  items: Type.String({ pattern: DIGEST, description: 'a circuit_version from GET /api/v1/circuits' }),
+  minItems: 1,
+  maxItems: CIRCUIT_VERSIONS_MAX,
+  description: `1 to ${CIRCUIT_VERSIONS_MAX} versions of merkle-append and merkle-update circuits that transition proofs may use, or null for the default versions of all such circuits`,
+});
+
+export const configureBody = Type.Object({ circuit_versions: circuitVersions }, closed);
+
 export const createBody = Type.Object(
   {
     name: Type.Optional(
@@ -110,9 +121,15 @@ export const createBody = Type.Object(
     public_leaves: Type.Optional(
       Type.Boolean({
         description:
-          'whether the owner declares the leaves to be public (default false); encryption and scopes apply in either case',
+          'whether the owner declares the leaves to be public (default false), which transition proofs require; any key with the read scope can read the leaves in those proofs',
       }),
     ),
+    prove_transitions: Type.Optional(
+      Type.Boolean({
+        description: 'whether each change also submits its transition chain (default false); implies public_leaves',
+      }),
+    ),
+    circuit_versions: Type.Optional(circuitVersions),
   },
   closed,
 );
@@ -162,6 +179,16 @@ const state = {
   root: nullable(
     'Merkle root, in decimal; the root of a lean tree with one leaf equals that leaf, so it is null without the leaves scope',
   ),
+  sequence: Type.Integer({ description: 'number of leaves appended and updates applied since the empty tree' }),
+  transition_task_id: Type.Optional(
+    Type.String({
+      format: 'uuid',
+      description: 'with prove_transitions, the chain that was submitted with this version',
+    }),
+  ),
+  proved: Type.Optional(
+    Type.Boolean({ description: 'with prove_transitions, whether a chain that covers this version has completed' }),
+  ),
 };
 const tree = {
   tree_id: treeId,
@@ -170,6 +197,8 @@ const tree = {
   depth: Type.Integer({ description: 'tree depth; the depth of a lean tree grows with its size' }),
   zero_value: zeroValue,
   public_leaves: Type.Boolean(),
+  prove_transitions: Type.Boolean(),
+  circuit_versions: circuitVersions,
   ...state,
   oldest_version: Type.Integer({ description: 'the oldest retained version' }),
   storage_bytes: Type.Integer({ description: 'bytes that the tree counts against trees.owner_bytes_max' }),

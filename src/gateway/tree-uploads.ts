@@ -31,8 +31,13 @@ export class ChangeLimiter {
    * Runs `change` with memory reserved for the request's leaves. Rejects with `rate_limited` if the reservation would
    * exceed the owner's limit, or with `overloaded` if the reservation would exceed the gateway's limit.
    */
-  async run<T>({ owner, raw }: { owner: string; raw: IncomingMessage }, change: () => Promise<T>): Promise<T> {
-    const bytes = Math.max(CHANGE_BYTES_MIN, packedBytesMax(raw));
+  run<T>({ owner, raw }: { owner: string; raw: IncomingMessage }, change: () => Promise<T>): Promise<T> {
+    return this.runWithBytes(owner, packedBytesMax(raw), change);
+  }
+
+  /** Works like `run`, for a request whose body does not indicate how much memory it needs. */
+  async runWithBytes<T>(owner: string, neededBytes: number, change: () => Promise<T>): Promise<T> {
+    const bytes = Math.max(CHANGE_BYTES_MIN, neededBytes);
     if ((this.#ownerBytes.get(owner) ?? 0) + bytes > OWNER_BYTES_MAX) {
       throw new ZkraftError(
         'rate_limited',

@@ -12,7 +12,7 @@ import { readTlsIdentity } from './tls.ts';
 
 export async function launchGateway(
   config: Config,
-  dependencies: { store: Store; logger: Logger },
+  dependencies: { store: Store; logger: Logger } & Pick<GatewayOptions, 'provideKeys'>,
 ): Promise<RunningService> {
   const tls = readTlsIdentity(config, 'server.tls_cert_file', 'server.tls_key_file');
   // The hasher starts threads on demand, so a failed start leaves nothing to close.
@@ -29,6 +29,7 @@ export async function launchGateway(
     health: dependencies.store,
     monitoring: dependencies.store.monitoring,
     artifacts: dependencies.store.artifacts,
+    provideKeys: dependencies.provideKeys,
     trees: dependencies.store.trees,
     owners: dependencies.store.owners,
     hasher,

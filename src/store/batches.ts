@@ -4,6 +4,9 @@
  * Item IDs are derived from the batch ID and ascend with the position in the request. Pending tasks of equal priority
  * are ordered by creation time and then ID, so items are scheduled in request order. A trigger counts finished items in
  * the batch row; the full counts by status are computed on demand.
+ *
+ * A transition chain is a batch whose items (links) have their own circuits. A resubmitted link stays in the chain, so
+ * the queries below read only the current item at each position.
  */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -20,7 +23,16 @@ import {
   SMALL_INPUT_COLUMN,
   withInputs,
 } from './task-inputs.ts';
-import { isTerminal, isUuid, lastFaultOf, optional, TASK_COLUMNS, taskRowOf, treeReferenceOf } from './task-rows.ts';
+import {
+  IS_CURRENT_ITEM,
+  isTerminal,
+  isUuid,
+  lastFaultOf,
+  optional,
+  TASK_COLUMNS,
+  taskRowOf,
+  treeReferenceOf,
+} from './task-rows.ts';
 import type { TerminalWaiters } from './terminal-waiters.ts';
 import {
   BATCH_SIZE_MAX,
@@ -28,6 +40,7 @@ import {
   type BatchRow,
   type BatchStatus,
   type BatchStore,
+  CHAIN_LINKS_MAX,
   type NewBatch,
   type ResultsPage,
   type ResultsQuery,
@@ -48,17 +61,20 @@ const MARK_RETRIES_MAX = 100;
 
 const INSERT = `
 WITH batch AS (
-  INSERT INTO batches (id, owner, content_hash, fresh, circuit_id, circuit_digest, priority, request_id, size)
-  VALUES ($1, $2, $3, $4, $5, $6, $7, $8, cardinality($9::uuid[]))
+  INSERT INTO batches (id, owner, content_hash, fresh, circuit_id, circuit_digest, priority, request_id, size,
+                       from_version)
+  VALUES ($1, $2, $3, $4, $5, $6, $7, $8, cardinality($9::uuid[]), $16)
   ON CONFLICT (owner, content_hash) WHERE status NOT IN ('failed', 'cancelled') AND NOT fresh DO NOTHING
   RETURNING *
 ), items AS (
   -- All items share the batch's content hash, so set fresh to exempt them from the check for duplicate tasks.
   INSERT INTO tasks (id, batch_id, position, payload, owner, content_hash, fresh, circuit_id, circuit_digest, priority,
-                     request_id, group_key, tree_id, tree_version)
-  SELECT given.id, batch.id, given.number - 1, given.payload, owner, content_hash, true, circuit_id, circuit_digest,
-         priority, request_id, $12::bytea, $13::uuid, $14::bigint
-  FROM batch, unnest($9::uuid[], $10::jsonb[]) WITH ORDINALITY AS given (id, payload, number)
+                     request_id, group_key, tree_id, tree_version, link)
+  SELECT given.id, batch.id, given.number - 1, given.payload, owner, content_hash, true,
+         coalesce(given.circuit, circuit_id), coalesce(given.digest, circuit_digest),
+         priority, request_id, $12::bytea, $13::uuid, $14::bigint, given.link
+  FROM batch, unnest($9::uuid[], $10::jsonb[], $17::text[], $18::bytea[], $19::json[])
+    WITH ORDINALITY AS given (id, payload, circuit, digest, link, number)
 ), inputs AS (
   INSERT INTO task_inputs (task_id, ciphertext)
   SELECT given.* FROM batch, unnest($9::uuid[], $11::bytea[]) AS given (id, ciphertext)
@@ -76,19 +92,24 @@ WHERE owner = $1 AND content_hash = $2 AND status NOT IN ('failed', 'cancelled')
 
 /** Reads a batch with its item counts by status and the failed item with the lowest position, if any. */
 const FIND = `
-SELECT batches.*, counts.*, first_item.*, failure.*, ${waitingColumn('count_pending > 0')}
+SELECT batches.*, counts.*, first_item.*, failure.*, first_pending.*
 FROM batches
 CROSS JOIN LATERAL (
-  SELECT payload, tree_id, tree_version FROM tasks WHERE batch_id = batches.id AND position = 0
+  SELECT payload, tree_id, tree_version FROM tasks WHERE batch_id = batches.id AND position = 0 LIMIT 1
 ) AS first_item
 CROSS JOIN LATERAL (
   SELECT ${TASK_STATUSES.map((status) => `count(*) FILTER (WHERE status = '${status}')::int AS count_${status}`).join(', ')},
          max(attempt) AS attempt, min(started_at) AS started_at
-  FROM tasks WHERE batch_id = batches.id
+  FROM tasks WHERE batch_id = batches.id AND ${IS_CURRENT_ITEM}
 ) AS counts
 LEFT JOIN LATERAL (
+  SELECT ${waitingColumn('true')} FROM (
+    SELECT circuit_digest FROM tasks WHERE batch_id = batches.id AND status = 'pending' ORDER BY position LIMIT 1
+  ) AS item
+) AS first_pending ON true
+LEFT JOIN LATERAL (
   SELECT position, error_code, error_message, failures FROM tasks
-  WHERE batch_id = batches.id AND status = 'failed' AND batches.failed > 0 ORDER BY position LIMIT 1
+  WHERE batch_id = batches.id AND status = 'failed' AND batches.failed > 0 AND ${IS_CURRENT_ITEM} ORDER BY position LIMIT 1
 ) AS failure ON true
 WHERE id = $1 AND ($2::text IS NULL OR owner = $2)`;
 
@@ -120,8 +141,9 @@ export class PgBatchStore implements BatchStore {
 
   async insertBatch(batch: NewBatch): Promise<{ batch: BatchRow; created: boolean }> {
     const { length } = batch.items;
-    if (length < 1 || length > BATCH_SIZE_MAX) {
-      throw new ZkraftError('invalid_request', `the batch has ${length} items; it must have 1 to ${BATCH_SIZE_MAX}`);
+    const lengthMax = batch.fromVersion === undefined ? BATCH_SIZE_MAX : CHAIN_LINKS_MAX;
+    if (length < 1 || length > lengthMax) {
+      throw new ZkraftError('invalid_request', `the batch has ${length} items; it must have 1 to ${lengthMax}`);
     }
     const id = batchId();
     const operation = 'inserting a batch';
@@ -203,17 +225,19 @@ export class PgBatchStore implements BatchStore {
         id.toLowerCase(),
         waitMs,
         () =>
-          this.#database.query(operation, 'SELECT status FROM tasks WHERE batch_id = $1 AND position = $2', [
-            id,
-            after + 1,
-          ]),
+          this.#database.query(
+            operation,
+            `SELECT status FROM tasks WHERE batch_id = $1 AND position = $2 AND ${IS_CURRENT_ITEM}`,
+            [id, after + 1],
+          ),
         ([next]) => next === undefined || isTerminal(next.status as TaskStatus),
         signal,
       );
     }
     const rows = await this.#database.query(
       operation,
-      `SELECT ${TASK_COLUMNS}, ${SMALL_INPUT_COLUMN} FROM tasks WHERE batch_id = $1 AND position > $2 ORDER BY position LIMIT $3`,
+      `SELECT ${TASK_COLUMNS}, ${SMALL_INPUT_COLUMN} FROM tasks
+       WHERE batch_id = $1 AND position > $2 AND ${IS_CURRENT_ITEM} ORDER BY position LIMIT $3`,
       [id, after, limit],
     );
     // An empty result means that the batch was deleted after its size was read.
@@ -256,6 +280,10 @@ export class PgBatchStore implements BatchStore {
   }
 }
 
+/** Inserts a batch as part of the caller's transaction, and returns its ID or that of an identical batch. */
+export const insertBatchWith = (run: Run, batch: NewBatch, taskKey: DataKey): Promise<string> =>
+  insertOnce(batchId(), batch, taskKey, run);
+
 /** Inserts the batch unless it is a duplicate. Returns `id`, or the ID of the existing batch. */
 async function insertOnce(id: string, batch: NewBatch, key: DataKey, run: Run): Promise<string> {
   const values = valuesOf(id, batch, key);
@@ -290,6 +318,10 @@ function valuesOf(id: string, batch: NewBatch, key: DataKey): unknown[] {
     batch.tree?.id ?? null,
     batch.tree?.version ?? null,
     batch.keyId ?? null,
+    batch.fromVersion ?? null,
+    items.map(({ link }) => link?.circuit_id),
+    items.map(({ circuitDigest }) => circuitDigest && fromHex(circuitDigest)),
+    items.map(({ link }) => link && JSON.stringify(link)),
   ];
 }
 
@@ -316,6 +348,7 @@ function batchRowOf(row: Row): BatchRow {
     circuitDigest: (row.circuit_digest as Buffer).toString('hex'),
     payload: row.payload,
     ...treeReferenceOf(row),
+    ...(row.from_version !== null && { fromVersion: Number(row.from_version) }),
     attempt: row.attempt as number,
     ...lastFaultOf(row),
     ...waitingReasonOf(row),

@@ -4,6 +4,7 @@
  * A cancellation request marks the task's row and notifies the leader. The task is cancelled only if the leader commits
  * the cancellation to the Raft log before the task finishes. Finished tasks are immutable, so resubmission inserts a
  * new task with a copy of the input. Unique indexes ensure that repeated resubmissions do not create duplicate tasks.
+ * The copy of a link of a transition chain takes the link's position, because a chain is useless with a link missing.
  */
 import { randomUUID } from 'node:crypto';
 import { ZkraftError } from '../common/index.ts';
@@ -11,7 +12,7 @@ import { requireReady } from './circuits/versions.ts';
 import type { Database, Row } from './database.ts';
 import type { Keyring } from './encryption.ts';
 import { decryptInput, encryptInput, INPUT_COLUMN } from './task-inputs.ts';
-import { isTerminal, isUuid, TASK_COLUMNS, taskRowOf } from './task-rows.ts';
+import { IS_CURRENT_ITEM, isTerminal, isUuid, TASK_COLUMNS, taskRowOf } from './task-rows.ts';
 import type {
   CancelOutcome,
   ResubmitOptions,
@@ -40,12 +41,18 @@ WHERE id = $1 AND ($2::text IS NULL OR owner = $2) AND NOT EXISTS (SELECT FROM r
 const RESUBMIT = `
 WITH created AS (
 INSERT INTO tasks (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, tree_id,
-                   tree_version, priority, request_id, resubmitted_from)
+                   tree_version, priority, request_id, resubmitted_from, link, batch_id, position)
 SELECT $3, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, tree_id, tree_version,
-       priority, $4, id
+       priority, $4, id, link, CASE WHEN link IS NOT NULL THEN batch_id END, CASE WHEN link IS NOT NULL THEN position END
 FROM tasks WHERE id = $1 AND ($2::text IS NULL OR owner = $2) AND status IN ('failed', 'cancelled')
 ON CONFLICT DO NOTHING
 RETURNING *
+), reopened AS (
+  -- An identical chain may have been submitted since this one failed, so set fresh to exempt it from deduplication.
+  UPDATE batches SET failed = failed - (original.status = 'failed')::int,
+    cancelled = cancelled - (original.status = 'cancelled')::int,
+    fresh = batches.fresh OR batches.status <> 'open', ended_at = NULL, cancel_requested_at = NULL
+  FROM created, tasks original WHERE batches.id = created.batch_id AND original.id = $1
 ), inputs AS (
   INSERT INTO task_inputs (task_id, ciphertext) SELECT id, $7::bytea FROM created
 ), audited AS (
@@ -72,6 +79,10 @@ FROM (SELECT id FROM task UNION ALL SELECT id FROM batch) AS deleted
 RETURNING target`;
 
 const FIND = `SELECT ${TASK_COLUMNS}, ${INPUT_COLUMN} FROM tasks WHERE id = $1 AND ($2::text IS NULL OR owner = $2)`;
+
+/** Finds the item that now holds the position of the link $1. */
+const FIND_CURRENT_LINK = `SELECT ${TASK_COLUMNS}, ${INPUT_COLUMN} FROM tasks
+WHERE (batch_id, position) = (SELECT batch_id, position FROM tasks WHERE id = $1) AND ${IS_CURRENT_ITEM}`;
 
 const FIND_RESUBMISSION = `
 SELECT ${TASK_COLUMNS}, cancel_requested_at IS NOT NULL AND status <> 'completed' AS is_cancelling FROM tasks
@@ -119,18 +130,23 @@ export class PgTaskControl {
     if (!isUuid(id)) return undefined;
     const operation = 'resubmitting a task';
     for (let tries = 0; tries < TRIES_MAX; tries++) {
-      const [row] = await this.#database.query(operation, FIND, [id, owner ?? null]);
+      let [row] = await this.#database.query(operation, FIND, [id, owner ?? null]);
+      if (row?.link) [row] = await this.#database.query(operation, FIND_CURRENT_LINK, [id]);
       if (!row) return undefined;
       const earlier: TaskRow = taskRowOf(row);
-      if (earlier.status !== 'failed' && earlier.status !== 'cancelled') return { task: earlier, outcome: 'rejected' };
-      const [existing] = await this.#database.query(operation, FIND_RESUBMISSION, [id]);
+      if (earlier.status !== 'failed' && earlier.status !== 'cancelled') {
+        if (earlier.id === id.toLowerCase()) return { task: earlier, outcome: 'rejected' };
+        if (earlier.cancelRequestedAt && earlier.status !== 'completed') throw cancellationPending('task');
+        return { task: earlier, outcome: 'duplicate' };
+      }
+      const [existing] = await this.#database.query(operation, FIND_RESUBMISSION, [earlier.id]);
       if (existing?.is_cancelling === true) throw cancellationPending('task');
       if (existing) return { task: taskRowOf(existing), outcome: 'duplicate' };
       const newId = randomUUID();
       const ciphertext = await this.#copyInput(row, newId);
       await requireReady((text, values) => this.#database.query(operation, text, values), earlier.circuitDigest);
       await admit?.(earlier);
-      const values = [id, owner ?? null, newId, requestId, by, keyId ?? null, ciphertext];
+      const values = [earlier.id, owner ?? null, newId, requestId, by, keyId ?? null, ciphertext];
       const [created] = await this.#database.query(operation, RESUBMIT, values);
       if (created) return { task: taskRowOf(created), outcome: 'created' };
     }

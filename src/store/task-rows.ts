@@ -14,7 +14,10 @@ const COMMON_COLUMNS =
   'id, owner, circuit_id, circuit_digest, payload, priority, attempt, request_id, created_at, batch_id, position, failures';
 export const READY_COLUMNS = `${COMMON_COLUMNS}, group_key, (SELECT octet_length(ciphertext) FROM task_inputs WHERE task_id = tasks.id) AS input_bytes`;
 export const SUMMARY_COLUMNS = `${COMMON_COLUMNS}, tree_id, tree_version, status, worker_id, error_code, error_message, started_at, completed_at, cancel_requested_at, cancel_requested_by, resubmitted_from`;
-export const TASK_COLUMNS = `${SUMMARY_COLUMNS}, proof, public_signals`;
+export const TASK_COLUMNS = `${SUMMARY_COLUMNS}, proof, public_signals, link`;
+/** A condition on `tasks` that excludes a link of a chain once a resubmission has taken the link's position. */
+export const IS_CURRENT_ITEM = `(tasks.status NOT IN ('failed', 'cancelled') OR NOT EXISTS (
+  SELECT FROM tasks successor WHERE successor.resubmitted_from = tasks.id AND successor.batch_id IS NOT NULL))`;
 
 const UUID = /^[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$/i;
 export const isUuid = (text: string): boolean => UUID.test(text);
@@ -58,6 +61,7 @@ export function taskRowOf(row: Row): TaskRow {
     ...taskSummaryOf(row),
     proof: optional(row.proof, bytes),
     publicSignals: optional(row.public_signals, bytes),
+    ...(row.link && { link: row.link }),
   };
 }
 

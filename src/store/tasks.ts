@@ -23,6 +23,7 @@ import {
   withInputs,
 } from './task-inputs.ts';
 import {
+  IS_CURRENT_ITEM,
   isTerminal,
   isUuid,
   SUMMARY_COLUMNS,
@@ -124,7 +125,7 @@ export class PgTaskStore
     let order = 'created_at DESC, id DESC';
     if (batchId !== undefined) {
       // OFFSET 0 keeps the other conditions out of the subquery, so the planner must read the items by their batch.
-      source = `(SELECT * FROM tasks WHERE batch_id = $${values.push(batchId)} OFFSET 0) AS tasks`;
+      source = `(SELECT * FROM tasks WHERE batch_id = $${values.push(batchId)} AND ${IS_CURRENT_ITEM} OFFSET 0) AS tasks`;
       order = 'position';
       if (after) where += ` AND position > (SELECT position FROM tasks WHERE id = $${values.push(after.id)})`;
     } else if (after !== undefined) {

@@ -5,44 +5,13 @@
  * has committed. Each such write carries its log index, so that a deposed leader cannot overwrite newer data.
  */
 import type { ByteChunks, ManifestFile } from '../prover/artifacts/types.ts';
-import type { FailureHistory, Fault, TaskContent, TaskPayload } from '../tasks/index.ts';
+import type { TransitionLink } from '../prover/index.ts';
+import type { FailureHistory, Fault, TaskPayload } from '../tasks/index.ts';
 import type { ScheduledVersion } from './circuits/types.ts';
+import type { NewBatch, NewTask, TreeReference } from './submission-types.ts';
 
 export const TASK_STATUSES = ['pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled'] as const;
 export type TaskStatus = (typeof TASK_STATUSES)[number];
-
-/** The version of a stored tree from which a task's input was read. */
-export interface TreeReference {
-  readonly id: string;
-  readonly version: number;
-}
-
-/**
- * The fields that a new task and a new batch share. The store writes `contentHash`, `requestHash` and `group` only as
- * keyed hashes that also cover the owner.
- */
-export interface Submission {
-  readonly owner: string;
-  /** Hash of the statements to prove. Submissions of one owner with equal hashes are duplicates. */
-  readonly contentHash: Uint8Array;
-  /** Hash of the request, used to detect reuse of an idempotency key for another request. Default: `contentHash`. */
-  readonly requestHash?: Uint8Array;
-  readonly idempotencyKey?: string;
-  readonly circuitId: string;
-  /** Hex digest of the circuit's manifest. */
-  readonly circuitDigest: string;
-  /** Tasks with the same owner, circuit and group can share proving work. */
-  readonly group: string;
-  readonly tree?: TreeReference;
-  readonly priority: number;
-  readonly requestId: string;
-  /** Whether to create a new task even if an identical one exists. */
-  readonly fresh: boolean;
-  /** ID of the caller's API key, for the audit log. */
-  readonly keyId?: string;
-}
-
-export interface NewTask extends Submission, TaskContent<TaskPayload> {}
 
 export interface TaskRow {
   readonly id: string;
@@ -64,6 +33,8 @@ export interface TaskRow {
   readonly proof: Uint8Array | undefined;
   /** Concatenated public signals of a completed task, 32 bytes each. */
   readonly publicSignals: Uint8Array | undefined;
+  /** The roots and leaves that a link of a transition chain publishes. */
+  readonly link?: TransitionLink;
   readonly errorCode: string | undefined;
   readonly errorMessage: string | undefined;
   /** Cause of the last attempt's failure, for a failed task. */
@@ -109,7 +80,7 @@ export interface ResubmitOutcome {
 }
 
 /** A task without its proof and public signals, for listings. */
-export type TaskSummary = Omit<TaskRow, 'proof' | 'publicSignals'>;
+export type TaskSummary = Omit<TaskRow, 'proof' | 'publicSignals' | 'link'>;
 
 export interface TaskListQuery {
   readonly status?: TaskStatus;
@@ -259,7 +230,8 @@ export interface TaskStore extends Pick<OperatorStore, 'taskHistory'> {
   /** Records a cancellation request for the leader to process. Returns undefined if the owner has no such task. */
   requestCancel(owner: string, id: string, requestId: string): Promise<CancelOutcome | undefined>;
   /**
-   * Creates a copy of a failed or cancelled task. Returns undefined if the owner has no such task. Rejects with
+   * Creates a copy of a failed or cancelled task. The copy of a link takes that link's position in its chain, and
+   * reopens the chain if it had finished. Returns undefined if the owner has no such task. Rejects with
    * `task_input_erased` or `data_corrupt` if the input is no longer available, and with `circuit_suspended` or
    * `circuit_retired` unless the task's circuit version is ready.
    */
@@ -644,16 +616,13 @@ export interface AuditLog {
 
 /** Maximum number of items in a batch. */
 export const BATCH_SIZE_MAX = 1_000;
+/** Maximum number of links in a transition chain. Any one update of a tree fits, whatever the size of the circuit. */
+export const CHAIN_LINKS_MAX = 5_000;
 
 export interface BatchPosition {
   readonly batchId: string;
   /** Zero-based position of the item in the request. */
   readonly position: number;
-}
-
-export interface NewBatch extends Submission {
-  /** 1 to `BATCH_SIZE_MAX` items, in the order in which they are scheduled and returned. Duplicates are allowed. */
-  readonly items: readonly TaskContent<TaskPayload>[];
 }
 
 export type BatchStatus = 'pending' | 'in_progress' | 'completed' | 'failed' | 'cancelled';
@@ -681,6 +650,8 @@ export interface BatchRow
   > {
   /** Payload of the first item. */
   readonly payload: TaskPayload;
+  /** The tree version at which a transition chain starts. */
+  readonly fromVersion?: number;
   readonly status: BatchStatus;
   readonly size: number;
   /** Number of items in each status. The counts add up to `size`. */
@@ -731,6 +702,7 @@ export interface BatchStore {
 
 export * from './circuits/types.ts';
 export * from './notifications/types.ts';
+export * from './submission-types.ts';
 export * from './trees/types.ts';
 
 /** Size of every part of an upload except the last. S3 requires at least 5 MiB per part and at most 10,000 parts. */

@@ -25,12 +25,16 @@ import type { BatchItem, CircuitInput } from '../prover/types.ts';
 import type { Fault } from './faults.ts';
 import { environmentFault, type TaskContent, type TaskOperations } from './operations.ts';
 
-export interface CircuitPayload {
-  readonly kind: 'circuit';
+/** The public signals that a task binds. */
+export interface Binding {
   /** A bit mask in hexadecimal. Bit i is set if public signal i is bound. */
   readonly bound: string;
   /** SHA-256 of the bound values in position order, in hexadecimal. */
   readonly digest: string;
+}
+
+export interface CircuitPayload extends Binding {
+  readonly kind: 'circuit';
 }
 
 export interface CircuitDescription {
@@ -130,6 +134,15 @@ export function circuitTask(
     const value = given ?? (wanted === null ? undefined : toBytesBE(wanted));
     if (value !== undefined) bound.push({ position, isInput: given !== undefined, value });
   }
+  return boundTask('circuit', bound, signals);
+}
+
+/** Builds the payload and input of a task of any kind that uses this module's encoding. */
+export function boundTask<Kind extends string>(
+  kind: Kind,
+  bound: readonly BoundSignal[],
+  signals: EncodedSignals,
+): TaskContent<Binding & { readonly kind: Kind }> {
   const header = Buffer.alloc(2 + bound.length * BOUND_SIGNAL_BYTES);
   header.writeUInt16BE(bound.length);
   for (const [i, { position, isInput, value }] of bound.entries()) {
@@ -138,7 +151,10 @@ export function circuitTask(
     header.writeUInt8(Number(isInput), at + 2);
     header.set(value, at + 3);
   }
-  return { payload: payloadOf(bound), input: Buffer.concat([header, ...signals.map(({ record }) => record)]) };
+  return {
+    payload: { kind, ...bindingOf(bound) },
+    input: Buffer.concat([header, ...signals.map(({ record }) => record)]),
+  };
 }
 
 /** Returns the value of each public input by position. */
@@ -164,8 +180,7 @@ function publicInputValues(manifest: CircuitManifest, signals: EncodedSignals): 
   return found;
 }
 
-const payloadOf = (bound: readonly BoundSignal[]): CircuitPayload => ({
-  kind: 'circuit',
+const bindingOf = (bound: readonly BoundSignal[]): Binding => ({
   bound: bound.reduce((mask, { position }) => mask | (1n << BigInt(position)), 0n).toString(16),
   digest: sha256Hex(...bound.map(({ value }) => value)),
 });
@@ -174,7 +189,7 @@ const payloadOf = (bound: readonly BoundSignal[]): CircuitPayload => ({
  * Splits a task's input into bound signals and input signals, without converting the values. Throws `invalid_input` if
  * the input is truncated or does not match the payload.
  */
-function readTask({ payload, input }: TaskContent<CircuitPayload>) {
+function readTask({ payload, input }: TaskContent<Binding>) {
   const bytes = Buffer.from(input.buffer, input.byteOffset, input.byteLength);
   const bound: BoundSignal[] = [];
   const signals: ReturnType<typeof readRecord>[] = [];
@@ -192,7 +207,7 @@ function readTask({ payload, input }: TaskContent<CircuitPayload>) {
   } catch {
     throw invalidInput('the input of the task is truncated');
   }
-  const actual = payloadOf(bound);
+  const actual = bindingOf(bound);
   if (actual.bound === payload.bound && actual.digest === payload.digest) return { bound, signals };
   throw invalidInput('the input of the task does not match its payload');
 }
@@ -232,7 +247,8 @@ const FAULTS: Readonly<Partial<Record<ErrorCode, Fault>>> = {
   self_check_failed: 'circuit',
 };
 
-export const circuitOperations: TaskOperations<CircuitPayload, CircuitDescription> = {
+/** The operations that all kinds with this module's encoding share. */
+export const bindingOperations: Omit<TaskOperations<Binding, never>, 'faultOf' | 'describe'> = {
   isPayload: (fields) =>
     Object.keys(fields).length === 3 &&
     typeof fields.bound === 'string' &&
@@ -248,8 +264,6 @@ export const circuitOperations: TaskOperations<CircuitPayload, CircuitDescriptio
     return signals.length === names.length && sha256Hex(packElements(values)) === digest;
   },
 
-  faultOf: (code) => FAULTS[code] ?? environmentFault(code),
-
   async *prove(tasks, { prover, circuit, signal, witnessLimits }) {
     const parts = tasks.map(readTask);
     const inputs = parts.map(({ signals }) =>
@@ -264,6 +278,10 @@ export const circuitOperations: TaskOperations<CircuitPayload, CircuitDescriptio
         : prover.proveBatch(circuit, inputs, options);
     for await (const item of items) yield checkItem(item, parts[item.position]?.bound ?? []);
   },
+};
 
+export const circuitOperations: TaskOperations<CircuitPayload, CircuitDescription> = {
+  ...bindingOperations,
+  faultOf: (code) => FAULTS[code] ?? environmentFault(code),
   describe: () => ({ circuit_type: 'custom' }),
 };

@@ -2,6 +2,7 @@
 import { type CircuitDescription, type CircuitPayload, circuitOperations } from './circuit.ts';
 import { type MerkleDescription, type MerklePayload, merkleOperations } from './merkle.ts';
 import type { TaskOperations } from './operations.ts';
+import { type TransitionDescription, type TransitionPayload, transitionOperations } from './transition.ts';
 
 export {
   type CircuitPayload,
@@ -14,14 +15,20 @@ export * from './faults.ts';
 export { type MerklePayload, merkleTask, readMerkleTask } from './merkle.ts';
 export type { ProvingContext, TaskContent } from './operations.ts';
 
-export type TaskPayload = MerklePayload | CircuitPayload;
+export { transitionTask } from './transition.ts';
+
+export type TaskPayload = MerklePayload | CircuitPayload | TransitionPayload;
 export type TaskDescription =
   | MerkleDescription
-  | (CircuitDescription & Partial<Omit<MerkleDescription, 'circuit_type'>>);
+  | ((CircuitDescription | TransitionDescription) & Partial<Omit<MerkleDescription, 'circuit_type'>>);
 /** The operations of one task kind. */
 export type TaskKind = TaskOperations<TaskPayload, TaskDescription>;
 
-const KINDS: Readonly<Record<TaskPayload['kind'], TaskKind>> = { merkle: merkleOperations, circuit: circuitOperations };
+const KINDS: Readonly<Record<TaskPayload['kind'], TaskKind>> = {
+  merkle: merkleOperations,
+  circuit: circuitOperations,
+  transition: transitionOperations,
+};
 
 /** Names of the task kinds that this release supports. */
 export const TASK_KINDS: readonly string[] = Object.keys(KINDS);

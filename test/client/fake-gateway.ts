@@ -43,7 +43,7 @@ export async function startFakeGateway(t: TestContext) {
     if (resource === 'circuits') return send({ protocol: 'groth16', IC: [], version: searchParams.get('version') });
     if (resource === 'trees') {
       const tree = { tree_id: id, kind: 'fixed', depth: 20, size: 2 ** 20, version };
-      return send({ ...tree, oldest_version: 0, storage_bytes: 0, created_at: '' });
+      return send({ ...tree, oldest_version: 0, sequence: 0, storage_bytes: 0, created_at: '' });
     }
     if (id === 'merkle') {
       const body = await text(request).catch(() => undefined);

@@ -1,4 +1,4 @@
-/** Runs the commands in the READMEs of examples/range and examples/semaphore against one network. */
+/** Runs the commands in the READMEs of examples/range, examples/semaphore and examples/transitions on one network. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { chmodSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
@@ -10,8 +10,10 @@ import { poseidon2 } from 'poseidon-lite/poseidon2';
 import { downloadSemaphore } from '../../bench/circuits/semaphore.ts';
 import { createClient } from '../../src/client/index.ts';
 import { PACKAGE_ROOT, R } from '../../src/common/index.ts';
+import { openDirectoryArtifacts } from '../../src/prover/index.ts';
 import { type DevProcess, startDev } from '../support/cli.ts';
 import { isRegistryUnavailable } from '../support/foreign-packages.ts';
+import { putBuiltInKeys } from '../support/shared-keys.ts';
 
 /** Returns the first code block in the given language from an example's README. */
 function codeBlock(example: string, language: string): string {
@@ -19,7 +21,7 @@ function codeBlock(example: string, language: string): string {
   return readme.split(`\`\`\`${language}\n`)[1]?.split('```')[0] ?? assert.fail(`no ${language} block`);
 }
 
-describe('the examples with registered circuits', () => {
+describe('the examples that need a network', () => {
   let dir: string;
   let network: DevProcess;
 
@@ -75,6 +77,35 @@ describe('the examples with registered circuits', () => {
         if (status === 'failed') assert.match(error, /(Range|Num2Bits).*line:? \d+/);
       }
       assert.deepEqual(statuses, [...valid.map(() => 'completed'), ...invalid.map(() => 'failed')]);
+    });
+  });
+
+  it('the transitions example keeps a contract in step, with keys that zkraft dev publishes on first use', async (t) => {
+    // Put cached keys in the data directory, so that `zkraft dev` only has to publish them.
+    const circuitIds = ['merkle-append-4-4', 'merkle-update-4-2'];
+    const artifacts = await openDirectoryArtifacts(join(dir, '.zkraft/artifacts'));
+    for (const circuitId of circuitIds) await putBuiltInKeys(artifacts, circuitId);
+    const client = createClient({ url: network.gatewayUrl });
+    const published = async () =>
+      (await client.circuits()).map((c) => c.circuitId).filter((id) => circuitIds.includes(id));
+    assert.deepEqual(await published(), []);
+    assert.equal(await shell(codeBlock('transitions', 'sh'), PACKAGE_ROOT), codeBlock('transitions', 'text'));
+    assert.deepEqual(await published(), circuitIds);
+
+    await t.test('trees prove writes one chain for several versions', async () => {
+      const { treeId } = await client.createTree({ depth: 4, publicLeaves: true });
+      await client.appendLeaves(treeId, [1n]);
+      await client.appendLeaves(treeId, [2n]);
+      const { root } = await client.removeLeaves(treeId, [0]);
+      assert.match(
+        await shell(`zkraft trees prove ${treeId} --from 0 --out chain.jsonl`),
+        /^2 of 2 links from version 0 to 3/,
+      );
+      const [append, update] = readFileSync(join(dir, 'chain.jsonl'), 'utf8')
+        .trim()
+        .split('\n')
+        .map((line) => JSON.parse(line));
+      assert.deepEqual([append.link.leaves, update.link.new_root], [['1', '2'], root]);
     });
   });
 

@@ -10,11 +10,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Client as PgClient } from 'pg';
 import { isPortFree } from '../../src/common/index.ts';
 import { writeCa, writeCertificate } from '../../src/dev/certs/index.ts';
-import { publishKeys } from '../../src/dev/data-directory.ts';
 import { removePrivatePostgres } from '../../src/dev/postgres/index.ts';
+import { merkleCircuitId } from '../../src/prover/index.ts';
 import { migrate, openStore } from '../../src/store/index.ts';
 import { ENCRYPTION_KEY, encryptionKeys } from '../support/encryption.ts';
-import { putMerkleKeys } from '../support/shared-keys.ts';
+import { putBuiltInKeys } from '../support/shared-keys.ts';
 import { closeSnarkjs } from '../support/snarkjs-oracle.ts';
 import { type ManagedProcess, ProcessRegistry } from './child-processes.ts';
 import {
@@ -30,6 +30,8 @@ import { PeerLinks, peerHost } from './peer-links.ts';
 export interface NetworkOptions {
   /** Merkle tree depths for which keys are published. */
   readonly depths: readonly number[];
+  /** IDs of other built-in circuits for which keys are published. */
+  readonly circuits?: readonly string[];
   readonly onUnexpectedExit: (error: Error) => void;
   /** URLs of modules to preload into each coordinator, for fault injection. */
   readonly preload?: readonly string[];
@@ -114,7 +116,7 @@ export class Network {
   readonly #coordinatorUrls: readonly string[];
   readonly #raftPorts: readonly number[];
   #links: PeerLinks | undefined;
-  readonly #depths: readonly number[];
+  readonly #circuits: readonly string[];
   readonly #children = new ProcessRegistry();
   readonly #grpcPorts: readonly number[];
   readonly #flags = new Map<ComponentName, Flags>();
@@ -124,7 +126,7 @@ export class Network {
     const [http = 0, http2 = 0, ...others] = ports;
     const portsOf = (i: number) => others.slice(3 * i, 3 * i + 3) as [number, number, number];
     this.dir = dir;
-    this.#depths = options.depths;
+    this.#circuits = [...options.depths.map(merkleCircuitId), ...(options.circuits ?? [])];
     this.gatewayUrl = `http://127.0.0.1:${http}`;
     this.gatewayUrls = [http, http2].slice(0, options.gateways ?? 1).map((port) => `http://127.0.0.1:${port}`);
     this.#coordinatorUrls = COORDINATORS.map((_, i) => `http://127.0.0.1:${portsOf(i)[1]}`);
@@ -436,10 +438,12 @@ export class Network {
   }
 
   async #makeKeys(): Promise<void> {
-    const dir = join(this.dir, 'artifacts');
-    await putMerkleKeys(dir, this.#depths);
     const store = await openStore({ encryptionKeys, connectionString: this.connectionString });
-    await publishKeys({ dir, store, depths: this.#depths, onProgress: () => {} }).finally(() => store.close());
+    try {
+      for (const circuitId of this.#circuits) await putBuiltInKeys(store.artifacts, circuitId);
+    } finally {
+      await store.close();
+    }
   }
 }
 

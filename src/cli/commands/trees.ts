@@ -3,11 +3,12 @@ import { rename, rm, stat, writeFile } from 'node:fs/promises';
 import { pipeline } from 'node:stream/promises';
 import type { Argv, CommandModule } from 'yargs';
 import type { LeafUpdate, Tree, TreePath, TreeVersion } from '../../client/index.ts';
-import { parseElement, systemCodeOf, ZkraftError } from '../../common/index.ts';
-import { gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
+import { parseDurationMs, parseElement, systemCodeOf, ZkraftError } from '../../common/index.ts';
+import { type GatewayArgs, gatewayCommand, gatewayFlags, integerFlag, runWithClient } from '../gateway-calls.ts';
 import { parseDepth, parseIndex, parseIndices, readJson, writeOut } from '../inputs.ts';
 import { leafFileOf, leafFlags } from '../leaf-flags.ts';
 import { JSON_OPTION, stringOption } from '../options.ts';
+import { ProofCollector } from '../proof-collector.ts';
 import { type Terminal, table } from '../terminal.ts';
 
 const UPDATES_MAX = 4096;
@@ -18,6 +19,7 @@ const PRIVATE_FILE = { mode: 0o600 };
 const VERSION_OPTION = stringOption('A retained version of the tree [default: the current version]');
 const LEAF_OPTION = stringOption('Leaf value. Omit it to read standard input, which other users cannot see');
 const PATH_OUT_OPTION = stringOption('Write the path to this file, for zkraft prove --path or zkraft submit --path');
+const CIRCUITS_OPTION = stringOption('Comma-separated digests of the circuit versions that transition proofs may use');
 const CHANGE_OPTIONS = {
   'expected-version': stringOption('Fail unless the tree has this version'),
   'idempotency-key': stringOption('Apply the change only once, even if the command is repeated with this key'),
@@ -40,11 +42,20 @@ const create = gatewayCommand(
       .option('depth', stringOption('Depth of a fixed tree, 1 to 32 [default: 20]'))
       .option('zero-value', stringOption('Value of the empty leaves of a fixed tree [default: 0]'))
       .option('public-leaves', { type: 'boolean', describe: 'Declare that the leaves are not secret' })
+      .option('prove-transitions', { type: 'boolean', describe: 'Prove every change; implies --public-leaves' })
+      .option('circuit-versions', CIRCUITS_OPTION)
       .example('$0 trees create members', 'Create a tree for up to 2^20 leaves'),
   async (argv, { client, terminal, signal }) => {
     const { name, kind, 'zero-value': zeroValue, 'public-leaves': publicLeaves } = argv;
     const depth = argv.depth === undefined ? undefined : parseDepth(argv.depth, 'depth');
-    printTree(terminal, await client.createTree({ name, kind, depth, zeroValue, publicLeaves }, { signal }));
+    const transitions = {
+      proveTransitions: argv['prove-transitions'],
+      circuitVersions: argv['circuit-versions']?.split(','),
+    };
+    printTree(
+      terminal,
+      await client.createTree({ name, kind, depth, zeroValue, publicLeaves, ...transitions }, { signal }),
+    );
   },
 );
 
@@ -202,6 +213,89 @@ const versions = gatewayCommand(
   },
 );
 
+interface ProveArgs extends GatewayArgs {
+  readonly tree: string;
+  readonly from?: string;
+  readonly to?: string;
+  readonly task?: string;
+  readonly 'circuit-version'?: string;
+  readonly priority?: number;
+  readonly wait: boolean;
+  readonly timeout?: string;
+  readonly out?: string;
+}
+
+const prove: CommandModule<object, ProveArgs> = {
+  command: 'prove <tree>',
+  describe: 'Prove the transition between two versions, as a chain of proofs',
+  builder: (yargs) =>
+    treeArgument(yargs)
+      .option('from', stringOption('Version at which the chain starts [default: the version before --to]'))
+      .option('to', stringOption('Version at which the chain ends [default: the current version]'))
+      .option('task', {
+        ...stringOption('Resume this chain instead, and resubmit its failed and cancelled links'),
+        conflicts: ['from', 'to', 'circuit-version', 'priority'],
+      })
+      .option('circuit-version', stringOption('Digest of a circuit version to use for the links of its type'))
+      .option('priority', { type: 'number', describe: 'Scheduling priority, 0 (lowest) to 9 (highest)' })
+      .option('wait', {
+        type: 'boolean',
+        default: true,
+        describe: 'Wait for the proofs; --no-wait exits after submitting',
+      })
+      .option('timeout', stringOption('Maximum time to wait [default: 1h]'))
+      .option('out', stringOption('Write the links, proofs and calldata to this file'))
+      .example('$0 trees prove members --from 0 --out chain.jsonl', 'Prove all changes since the empty tree'),
+  handler: (argv) =>
+    runWithClient(argv, async (context) => {
+      const { client, signal } = context;
+      const { wait, out, priority, 'circuit-version': circuitVersion } = argv;
+      const [from, to] = [integerFlag(argv, 'from'), integerFlag(argv, 'to')];
+      const timeoutMs = parseDurationMs(argv.timeout ?? '1h', 'timeout');
+      const collector = new ProofCollector(context, { wait, timeoutMs, out });
+      const { treeId, version } = await client.getTree(argv.tree, { signal });
+      if (argv.task === undefined) {
+        const toVersion = to ?? version;
+        const request = {
+          treeId,
+          fromVersion: from ?? Math.max(0, toVersion - 1),
+          toVersion,
+          priority,
+          circuitVersion,
+        };
+        const { taskId } = await client.submitTransition(request, { signal });
+        return await collector.collectChain(await client.getTask(taskId, { signal }), { retries: false });
+      }
+      const chain = await client.getTask(argv.task, { signal });
+      if (chain.fromVersion !== undefined && chain.treeId === treeId)
+        return await collector.collectChain(chain, { retries: true });
+      const message = `--task is not a transition chain of ${argv.tree}; use an ID from zkraft trees prove or zkraft trees versions`;
+      throw new ZkraftError('usage', message, { field: 'task' });
+    }),
+};
+
+const setCircuits = gatewayCommand(
+  'set-circuits <tree>',
+  'Set the circuit versions that transition proofs may use',
+  (yargs) =>
+    treeArgument(yargs)
+      .option('circuit-versions', CIRCUITS_OPTION)
+      .option('all', { type: 'boolean', describe: 'Allow the default version of every available circuit' })
+      .check((argv) => {
+        if ((argv['circuit-versions'] === undefined) === (argv.all === true)) return true;
+        throw new ZkraftError(
+          'usage',
+          'specify either --circuit-versions or --all (see zkraft trees set-circuits --help)',
+        );
+      })
+      .example('$0 trees set-circuits members --circuit-versions DIGEST,DIGEST', 'Use new keys after a rotation'),
+  async (argv, { client, terminal, signal }) =>
+    printTree(
+      terminal,
+      await client.setTreeCircuits(argv.tree, argv['circuit-versions']?.split(',') ?? null, { signal }),
+    ),
+);
+
 const path = gatewayCommand(
   'path <tree>',
   'Print the Merkle path of a leaf as JSON',
@@ -294,6 +388,8 @@ export const trees: CommandModule = {
       .command(update)
       .command(remove)
       .command(versions)
+      .command(prove)
+      .command(setCircuits)
       .command(path)
       .command(lookup)
       .command(exportLeaves)
@@ -337,6 +433,9 @@ async function readUpdates(file: string): Promise<LeafUpdate[]> {
 
 const rootText = (root: string | null): string => root ?? '(requires the leaves scope)';
 
+const transitionText = ({ transitionTaskId, proved }: Tree | TreeVersion): string =>
+  transitionTaskId === undefined ? '' : `${transitionTaskId} (${proved ? 'proved' : 'not proved'})`;
+
 const treeLines = (tree: Tree): string[] =>
   table(undefined, [
     ['Tree', tree.name === null ? tree.treeId : `${tree.treeId} (${tree.name})`],
@@ -344,19 +443,22 @@ const treeLines = (tree: Tree): string[] =>
     ['Leaves', `${tree.size} (${tree.storageBytes} bytes stored)`],
     ['Version', `${tree.version} (oldest retained: ${tree.oldestVersion})`],
     ['Root', rootText(tree.root)],
+    ...(tree.proveTransitions ? [['Transition', transitionText(tree) || 'none yet']] : []),
+    ...(tree.circuitVersions ?? []).map((digest) => ['Circuit', digest]),
   ]);
 
 const printTree = (terminal: Terminal, tree: Tree): void => terminal.result(tree.raw, treeLines(tree));
 
 const versionLines = (list: readonly TreeVersion[]): string[] =>
   table(
-    ['VERSION', 'CREATED', 'CHANGE', 'SIZE', 'ROOT'],
-    list.map(({ version, createdAt, change, size, root }) => [
+    ['VERSION', 'CREATED', 'CHANGE', 'SIZE', 'ROOT', ...(list.some(transitionText) ? ['TRANSITION'] : [])],
+    list.map(({ version, createdAt, change, size, root }, i) => [
       String(version),
       createdAt,
       change.type === 'create' ? change.type : `${change.type} ${change.count}`,
       String(size),
       rootText(root),
+      ...(list.some(transitionText) ? [transitionText(list[i] as TreeVersion)] : []),
     ]),
   );
 

@@ -49,6 +49,8 @@ export interface CircuitStore extends CircuitRegistry {
    * default version.
    */
   findVersion(owner: string | undefined, circuitId: string, digest?: string): Promise<CircuitVersion | undefined>;
+  /** Returns versions of any owner and status by digest. Unknown digests are omitted. */
+  byDigests(digests: readonly string[]): Promise<ReadonlyMap<string, CircuitVersion>>;
   /** Lists the default versions of the built-in circuits and the owner's circuits, in ID order. */
   listDefaults(owner: string, afterId: string | undefined, limit: number): Promise<readonly CircuitVersion[]>;
   /** Lists all versions of these circuits, newest first. */

@@ -10,8 +10,12 @@ const STEP_TREES_MAX = 16;
 const STEP_VERSIONS_MAX = 256;
 const STEP_ROWS_MAX = 2_048;
 
-/** The oldest version of tree `t` that is among the newest $1 versions or is used by an unfinished task. */
+/**
+ * The oldest version of tree `t` that is among the newest $1 versions, is used by an unfinished task, or precedes a
+ * version that still needs a transition proof.
+ */
 const OLDEST_MAX = `least(t.version - $1 + 1,
+  (SELECT min(version) - 1 FROM tree_versions WHERE tree_id = t.id AND needs_proof),
   (SELECT min(tree_version) FROM tasks WHERE tree_id = t.id AND tree_version >= t.oldest_version AND ${UNFINISHED}))`;
 /** Whether a version replaced its predecessor at least $2 milliseconds ago. */
 const HAS_EXPIRED_PREDECESSOR = `created_at <= now() - $2 * interval '1 millisecond'`;

@@ -4,6 +4,7 @@ import { isDeepStrictEqual } from 'node:util';
 import {
   ELEMENT_BYTES,
   fromBytesBE,
+  invariant,
   packElements,
   toBytesBE,
   unpackElements,
@@ -23,23 +24,27 @@ import {
   type TreeState,
   updateLeaves,
 } from '../../prover/index.ts';
+import { insertBatchWith } from '../batches.ts';
 import type { Database, PoolLimits, Row, Run } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
 import { pruneVersions, purgeDeleted, UNFINISHED, VERSION_BYTES } from './cleanup.ts';
 import { ENTRY_BYTES, LookupIndex } from './lookup-index.ts';
-import { VersionPages } from './pages.ts';
+import { VersionPages, versionRemoved } from './pages.ts';
 import type {
+  ChainPlanner,
   LeafChange,
   NewTree,
   PathRequest,
   StoredTree,
   TreeCaller,
+  TreeHistory,
   TreePaths,
   TreeQuota,
   TreeRetention,
   TreeStore,
   TreeVersion,
   TreeWrite,
+  VersionState,
 } from './types.ts';
 import { WriteQueue } from './write-queue.ts';
 
@@ -62,29 +67,35 @@ const DELETE_STEPS_MAX = 8;
 const READ_ATTEMPTS_MAX = 3;
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
 
-const VERSION_COLUMNS = 'version, size, root, change_type, change_count, created_at AS changed_at';
+const VERSION_COLUMNS =
+  'version, size, root, change_type, change_count, sequence, transition_id, needs_proof, created_at AS changed_at';
 /**
  * Selects the trees of owner $1 at version $2, or at their current versions if $2 is null. The version columns are null
  * if the requested version is not retained.
  */
 const SELECT_TREES = `
-SELECT t.id, name, depth, zero_value, public_leaves, t.version AS newest_version, oldest_version, storage_bytes,
-  t.created_at, v.*
+SELECT t.id, name, depth, zero_value, public_leaves, prove_transitions, circuit_versions, t.version AS newest_version,
+  oldest_version, storage_bytes, t.created_at, v.*
 FROM trees t LEFT JOIN LATERAL (
   SELECT ${VERSION_COLUMNS} FROM tree_versions
   WHERE tree_id = t.id AND version = coalesce($2, t.version) AND pruned_at IS NULL LIMIT 1
 ) v ON true
 WHERE owner = $1 AND deleted_at IS NULL`;
 const INSERT_TREE = `
-INSERT INTO trees (id, owner, name, depth, zero_value, public_leaves, creation_key_hash, storage_bytes)
-VALUES ($1, $2, $3, $4, $5, $6, $7, ${VERSION_BYTES}) ON CONFLICT DO NOTHING RETURNING true`;
+INSERT INTO trees (id, owner, name, depth, zero_value, public_leaves, creation_key_hash, prove_transitions,
+  circuit_versions, storage_bytes)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, ${VERSION_BYTES}) ON CONFLICT DO NOTHING RETURNING true`;
 const INSERT_VERSION = `
 WITH inserted AS (
   INSERT INTO tree_versions
-    (tree_id, version, size, root, change_type, change_count, updates, replaced_pages, key_hash, request_hash)
-  VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)
+    (tree_id, version, size, root, change_type, change_count, updates, replaced_pages, key_hash, request_hash,
+     sequence, transition_id, needs_proof)
+  VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $12, $13, $13::uuid IS NOT NULL)
 )
 UPDATE trees SET version = $2, storage_bytes = $11 WHERE id = $1`;
+const SELECT_CHANGES = `
+SELECT version, size, change_type, updates FROM tree_versions
+WHERE tree_id = $1 AND version > $2 AND version <= $3 AND pruned_at IS NULL ORDER BY version`;
 
 export class PgTreeStore implements TreeStore {
   readonly #database: Database;
@@ -102,7 +113,7 @@ export class PgTreeStore implements TreeStore {
 
   async create(
     caller: TreeCaller,
-    { name, shape, publicLeaves }: NewTree,
+    { name, shape, publicLeaves, provesTransitions, circuitVersions }: NewTree,
     quota: TreeQuota,
     hasher: TreeHasher,
   ): Promise<TreeWrite> {
@@ -120,13 +131,15 @@ export class PgTreeStore implements TreeStore {
       const [earlier] = await run(`${SELECT_TREES} AND creation_key_hash = $3`, [owner, null, keyHash]);
       if (earlier !== undefined) {
         const tree = treeOf(earlier, await this.#keyring.get(earlier.id, run));
-        if (!isDeepStrictEqual([tree.name, tree.shape, tree.publicLeaves], [name, shape, publicLeaves]))
-          throw idempotencyConflict();
-        return { tree: { ...tree, ...state, version: 0 }, created: false };
+        const requested = { name, shape, publicLeaves, provesTransitions, circuitVersions };
+        if (!isDeepStrictEqual({ ...tree, ...requested }, tree)) throw idempotencyConflict();
+        const { transition: _ofCurrentVersion, ...settings } = tree;
+        return { tree: { ...settings, ...state, version: 0, sequence: 0 }, created: false };
       }
       const id = randomUUID();
       const fixed = shape.kind === 'fixed' ? [shape.depth, toBytesBE(shape.zeroValue)] : [null, null];
-      if ((await run(INSERT_TREE, [id, owner, name, ...fixed, publicLeaves, keyHash])).length === 0) {
+      const values = [id, owner, name, ...fixed, publicLeaves, keyHash, provesTransitions, circuitVersions];
+      if ((await run(INSERT_TREE, values)).length === 0) {
         throw new ZkraftError(
           'tree_name_taken',
           `you already have a tree named ${name}; choose another name, or delete that tree`,
@@ -152,13 +165,22 @@ export class PgTreeStore implements TreeStore {
         null,
         null,
         VERSION_BYTES,
+        0,
+        null,
       ]);
       await audit(run, caller, 'tree.create', id, { name, kind: shape.kind });
       return { tree: treeOf(await findTree(run, owner, id), key), created: true };
     });
   }
 
-  change(caller: TreeCaller, id: string, change: LeafChange, quota: TreeQuota, hasher: TreeHasher): Promise<TreeWrite> {
+  change(
+    caller: TreeCaller,
+    id: string,
+    change: LeafChange,
+    quota: TreeQuota,
+    hasher: TreeHasher,
+    planChain?: ChainPlanner,
+  ): Promise<TreeWrite> {
     const { owner, idempotencyKey } = caller;
     const write = async (run: Run): Promise<TreeWrite> => {
       await lockTree(run, owner, id);
@@ -186,6 +208,13 @@ export class PgTreeStore implements TreeStore {
       const addedBytes = bytes + VERSION_BYTES + (updates?.length ?? count * ENTRY_BYTES);
       const storageBytes = tree.storageBytes + addedBytes;
       const root = encryptRoot(key, id, version, state);
+      const sequence = tree.sequence + count;
+      let taskId: string | undefined;
+      if (tree.provesTransitions) {
+        invariant(planChain, 'a change to a tree that proves its transitions must have a chain planner');
+        const chain = await planChain({ tree, read: new VersionPages(run, key, tree).read, changes: [change] });
+        taskId = await insertBatchWith(run, chain, await this.#keyring.tasks());
+      }
       await audit(run, caller, `tree.${change.type}`, id, { version, count });
       await lockOwner(run, owner);
       await checkBytes(run, owner, addedBytes, quota);
@@ -201,10 +230,23 @@ export class PgTreeStore implements TreeStore {
         keyHash,
         requestHash,
         storageBytes,
+        sequence,
+        taskId,
       ]);
-      return { tree: { ...tree, ...state, version, storageBytes }, created: true };
+      const transition = taskId && { transition: { taskId, isProved: false } };
+      return { tree: { ...tree, ...state, version, sequence, storageBytes, ...transition }, created: true };
     };
     return this.#queue.run(id, () => this.#writer.transaction('changing a tree', write));
+  }
+
+  setCircuitVersions(caller: TreeCaller, id: string, digests: readonly string[] | null): Promise<StoredTree> {
+    const write = async (run: Run): Promise<StoredTree> => {
+      await lockTree(run, caller.owner, id);
+      await run('UPDATE trees SET circuit_versions = $2 WHERE id = $1', [id, digests]);
+      await audit(run, caller, 'tree.configure', id, { circuit_versions: digests });
+      return (await this.#open(run, caller.owner, id)).tree;
+    };
+    return this.#queue.run(id, () => this.#writer.transaction('configuring a tree', write));
   }
 
   delete(caller: TreeCaller, id: string): Promise<void> {
@@ -277,6 +319,31 @@ export class PgTreeStore implements TreeStore {
 
   async leaves(tree: StoredTree, from: number, to: number): Promise<Uint8Array> {
     return readLeaves(tree, from, to, new VersionPages(this.#read, await this.#keyring.get(tree.id), tree).read);
+  }
+
+  async history(tree: StoredTree, toVersion: number): Promise<TreeHistory> {
+    const key = await this.#keyring.get(tree.id);
+    const rows = await this.#read(SELECT_CHANGES, [tree.id, tree.version, toVersion]);
+    if (rows.length !== toVersion - tree.version) throw versionRemoved(tree.version);
+    const changes: LeafChange[] = [];
+    let { size } = tree;
+    for (const [i, row] of rows.entries()) {
+      const version = Number(row.version);
+      if (row.change_type === 'update') {
+        changes.push({
+          type: 'update',
+          updates: unpackUpdates(key.decrypt(updatesIdentity(tree.id, version), row.updates)),
+        });
+      } else if (rows[i + 1]?.change_type !== 'append') {
+        // Read consecutive appends from the last of their versions. A later update may have replaced those leaves.
+        changes.push({
+          type: 'append',
+          leaves: await this.leaves({ ...tree, version, size: row.size }, size, row.size),
+        });
+        size = row.size;
+      }
+    }
+    return { tree, read: new VersionPages(this.#read, key, tree).read, changes };
   }
 
   paths(
@@ -480,12 +547,13 @@ function unpackUpdates(bytes: Uint8Array): LeafUpdate[] {
   }));
 }
 
-function stateOf(row: Row, key: DataKey): TreeState & { version: number } {
+function stateOf(row: Row, key: DataKey): VersionState {
   const shape: TreeShape =
     row.depth === null ? { kind: 'lean' } : { kind: 'fixed', depth: row.depth, zeroValue: fromBytesBE(row.zero_value) };
   const version = Number(row.version);
   const root = fromBytesBE(key.decrypt(rootIdentity(row.id, version, row.size, shape), row.root));
-  return { shape, version, size: row.size, root };
+  const transition = row.transition_id && { transition: { taskId: row.transition_id, isProved: !row.needs_proof } };
+  return { shape, version, size: row.size, root, sequence: Number(row.sequence), ...transition };
 }
 
 const treeOf = (row: Row, key: DataKey): StoredTree => ({
@@ -493,6 +561,8 @@ const treeOf = (row: Row, key: DataKey): StoredTree => ({
   id: row.id,
   name: row.name,
   publicLeaves: row.public_leaves,
+  provesTransitions: row.prove_transitions,
+  circuitVersions: row.circuit_versions,
   oldestVersion: Number(row.oldest_version),
   storageBytes: Number(row.storage_bytes),
   createdAt: row.created_at,

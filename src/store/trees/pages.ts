@@ -38,6 +38,13 @@ export function binaryParameters(records: readonly Uint8Array[]): [number[], num
   return [starts, lengths, Buffer.concat(records)];
 }
 
+export const versionRemoved = (version: number): ZkraftError =>
+  new ZkraftError(
+    'tree_version_not_found',
+    `version ${version} of the tree was removed during the request; use a newer version`,
+    { field: 'version' },
+  );
+
 /** The pages of one tree version, for the duration of one operation. */
 export class VersionPages {
   readonly #run: Run;
@@ -61,13 +68,7 @@ export class VersionPages {
         this.#version,
         ids.slice(at, at + STATEMENT_PAGES_MAX),
       ]);
-      if (rows.length === 0) {
-        throw new ZkraftError(
-          'tree_version_not_found',
-          `version ${this.#version} of the tree was removed during the request; use a newer version`,
-          { field: 'version' },
-        );
-      }
+      if (rows.length === 0) throw versionRemoved(this.#version);
       for (const { id, version, content } of rows) {
         if (content === null) {
           throw new ZkraftError('data_corrupt', 'a page of the tree is missing; restore the database from a backup');

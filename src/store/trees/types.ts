@@ -1,25 +1,37 @@
 /** The interface and limits of the tree store. */
-import type { LeafUpdate, TreeHasher, TreePath, TreeShape, TreeState } from '../../prover/index.ts';
+import type { LeafUpdate, PageReader, TreeHasher, TreePath, TreeShape, TreeState } from '../../prover/index.ts';
+import type { NewBatch } from '../submission-types.ts';
 
 /** Maximum number of leaves in one append. */
 export const APPEND_LEAVES_MAX = 2 ** 18;
 /** Maximum number of leaf updates in one version. */
 export const UPDATES_MAX = 4_096;
 
+/** The state of a tree at one version. */
+export interface VersionState extends TreeState {
+  readonly version: number;
+  /** Number of leaves appended plus the number of updates applied, since the empty tree. */
+  readonly sequence: number;
+  /** The chain that was submitted with this version, and whether any chain that covers the version has completed. */
+  readonly transition?: { readonly taskId: string; readonly isProved: boolean };
+}
+
 /** A tree at one version. */
-export interface StoredTree extends TreeState {
+export interface StoredTree extends VersionState {
   readonly id: string;
   readonly name: string | null;
   readonly publicLeaves: boolean;
-  readonly version: number;
+  /** Whether each change submits a transition chain. */
+  readonly provesTransitions: boolean;
+  /** Digests of the circuit versions that transition proofs may use, or null for all default versions. */
+  readonly circuitVersions: readonly string[] | null;
   readonly oldestVersion: number;
   /** Bytes that the tree's retained versions count against the owner's quota. */
   readonly storageBytes: number;
   readonly createdAt: Date;
 }
 
-export interface TreeVersion extends TreeState {
-  readonly version: number;
+export interface TreeVersion extends VersionState {
   readonly createdAt: Date;
   readonly change:
     | { readonly type: 'create' }
@@ -56,20 +68,31 @@ export interface TreeQuota {
 
 /**
  * A version is retained while it is one of the newest `versionsKept` versions, or was current within the last
- * `versionRetentionMs`. An unfinished task also retains the version that the task uses and all later versions.
+ * `versionRetentionMs`. An unfinished task also retains the version that the task uses and all later versions, and a version
+ * that still needs a transition proof retains its predecessor and all later versions.
  */
 export interface TreeRetention {
   readonly versionsKept: number;
   readonly versionRetentionMs: number;
 }
 
-export type NewTree = Pick<StoredTree, 'name' | 'shape' | 'publicLeaves'>;
+export type NewTree = Pick<StoredTree, 'name' | 'shape' | 'publicLeaves' | 'provesTransitions' | 'circuitVersions'>;
 
 /** The content of a new version. Appended leaves are 32 bytes each, big-endian. */
 export type LeafChange = { readonly expectedVersion?: number | undefined } & (
   | { readonly type: 'append'; readonly leaves: Uint8Array }
   | { readonly type: 'update'; readonly updates: readonly LeafUpdate[] }
 );
+
+/** The data from which a transition chain is planned: a tree at the first version, its pages and the later changes. */
+export interface TreeHistory {
+  readonly tree: StoredTree;
+  readonly read: PageReader;
+  readonly changes: readonly LeafChange[];
+}
+
+/** A function that plans and admits the chain of one change. If it rejects, the store rejects the change. */
+export type ChainPlanner = (history: TreeHistory) => Promise<NewBatch>;
 
 export interface TreeWrite {
   readonly tree: StoredTree;
@@ -91,9 +114,19 @@ export interface TreeStore {
   /**
    * Adds one version atomically. Changes wait in memory for their turn, so the caller must limit concurrent calls. Can
    * reject with `tree_version_conflict`, `tree_full`, `invalid_leaf_index`, `storage_quota_exceeded` or
-   * `idempotency_conflict`.
+   * `idempotency_conflict`. If the tree proves its transitions, `planChain` is required, and the store inserts that
+   * chain in the same transaction.
    */
-  change(caller: TreeCaller, id: string, change: LeafChange, quota: TreeQuota, hasher: TreeHasher): Promise<TreeWrite>;
+  change(
+    caller: TreeCaller,
+    id: string,
+    change: LeafChange,
+    quota: TreeQuota,
+    hasher: TreeHasher,
+    planChain?: ChainPlanner,
+  ): Promise<TreeWrite>;
+  /** Replaces the list of circuit versions that later chains may use. */
+  setCircuitVersions(caller: TreeCaller, id: string, digests: readonly string[] | null): Promise<StoredTree>;
   /**
    * Deletes a tree and its key. `purge` removes the remaining rows of a large tree. Rejects with `tree_in_use` if the
    * tree has unfinished tasks.
@@ -110,6 +143,8 @@ export interface TreeStore {
   version(owner: string, reference: string, version: number): Promise<TreeVersion & { updates?: LeafUpdate[] }>;
   /** Returns the packed leaves in [from, to) of a version that `get` returned. */
   leaves(tree: StoredTree, from: number, to: number): Promise<Uint8Array>;
+  /** Reads the changes from a version that `get` returned up to `toVersion`. The caller must limit their size. */
+  history(from: StoredTree, toVersion: number): Promise<TreeHistory>;
   /** Returns paths in the order of `selection`. Rejects with `invalid_leaf_index` if an index is out of range. */
   paths(
     owner: string,

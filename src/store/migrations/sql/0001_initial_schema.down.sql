@@ -30,6 +30,7 @@ DROP TABLE blobs;
 DROP TABLE blob_objects;
 DROP TABLE data_keys;
 
+DROP FUNCTION zkraft_complete_chain();
 DROP FUNCTION zkraft_reject_audit_update();
 DROP FUNCTION zkraft_add_events();
 DROP FUNCTION zkraft_count_finished_item();

@@ -163,6 +163,9 @@ CREATE TABLE batches (
   request_id text NOT NULL CHECK (char_length(request_id) BETWEEN 1 AND 256),
   created_at timestamptz(3) NOT NULL DEFAULT now(),
   size integer NOT NULL CHECK (size >= 1),
+  -- Set if the batch is a transition chain, which leads from this tree version to the tree_version of its items. The
+  -- items of a chain (its links) have their own circuits, and the circuit columns above describe the first link.
+  from_version bigint CHECK (from_version >= 0),
 
   -- Counts of finished items. A trigger maintains them, so the projection does not need to handle batches.
   completed integer NOT NULL DEFAULT 0 CHECK (completed >= 0),
@@ -233,6 +236,8 @@ CREATE TABLE tasks (
   batch_id uuid REFERENCES batches (id) ON DELETE CASCADE,
   -- Zero-based position in the batch request.
   position integer CHECK (position >= 0),
+  -- The roots and leaves that a link of a transition chain publishes. They outlive the task's input.
+  link json,
 
   CONSTRAINT tasks_batch_item_check CHECK ((batch_id IS NULL) = (position IS NULL)),
   CONSTRAINT tasks_cancel_request_check CHECK (
@@ -272,7 +277,9 @@ CREATE INDEX tasks_created_at_idx ON tasks (created_at, id);
 CREATE INDEX tasks_request_id_idx ON tasks (request_id);
 -- Lists submissions, together with batches_list_idx.
 CREATE INDEX tasks_single_idx ON tasks (circuit_id, owner, status, created_at, id) WHERE batch_id IS NULL;
-CREATE UNIQUE INDEX tasks_batch_position_key ON tasks (batch_id, position) WHERE batch_id IS NOT NULL;
+-- A position holds one item. In a chain, it also holds that item's resubmission, the resubmission of that, and so on.
+CREATE UNIQUE INDEX tasks_batch_position_key ON tasks (batch_id, position, coalesce(resubmitted_from, batch_id))
+  WHERE batch_id IS NOT NULL;
 -- A task has at most one resubmission that has not failed or been cancelled. Omitting NULLs keeps both indexes small.
 CREATE UNIQUE INDEX tasks_resubmitted_from_key ON tasks (resubmitted_from)
   WHERE resubmitted_from IS NOT NULL AND status NOT IN ('failed', 'cancelled');
@@ -604,6 +611,9 @@ CREATE TABLE trees (
   depth smallint CHECK (depth BETWEEN 1 AND 32),
   zero_value bytea CHECK (octet_length(zero_value) = 32),
   public_leaves boolean NOT NULL,
+  prove_transitions boolean NOT NULL,
+  -- Hexadecimal digests of the circuit versions that transition proofs may use. NULL allows all default versions.
+  circuit_versions text[],
   version bigint NOT NULL DEFAULT 0,
   oldest_version bigint NOT NULL DEFAULT 0,
   storage_bytes bigint NOT NULL CHECK (storage_bytes >= 0),
@@ -616,6 +626,7 @@ CREATE TABLE trees (
   erased_through uuid NOT NULL DEFAULT '00000000-0000-0000-0000-000000000000',
   UNIQUE (owner, name),
   CONSTRAINT trees_shape_check CHECK ((depth IS NULL) = (zero_value IS NULL)),
+  CONSTRAINT trees_transitions_check CHECK (public_leaves OR NOT prove_transitions),
   CONSTRAINT trees_version_check CHECK (oldest_version BETWEEN 0 AND version)
 );
 CREATE INDEX trees_deleted_at_idx ON trees (deleted_at) WHERE deleted_at IS NOT NULL;
@@ -627,6 +638,12 @@ CREATE TABLE tree_versions (
   root bytea NOT NULL,
   change_type text NOT NULL CHECK (change_type IN ('create', 'append', 'update')),
   change_count integer NOT NULL,
+  -- The sum of change_count over this version and all earlier versions.
+  sequence bigint NOT NULL,
+  -- The chain that was submitted with the change. Not a foreign key: the chain can be deleted.
+  transition_id uuid,
+  -- True from the submission of that chain until any chain that covers this version has completed.
+  needs_proof boolean NOT NULL,
   updates bytea,
   -- Pages whose previous rows are needed only by earlier versions.
   replaced_pages integer[] NOT NULL,
@@ -641,6 +658,20 @@ CREATE TABLE tree_versions (
 ALTER TABLE tree_versions ALTER COLUMN updates SET STORAGE EXTERNAL;
 CREATE UNIQUE INDEX tree_versions_key_hash_key ON tree_versions (key_hash) WHERE key_hash IS NOT NULL;
 CREATE INDEX tree_versions_pruned_at_idx ON tree_versions (pruned_at) WHERE pruned_at IS NOT NULL;
+CREATE INDEX tree_versions_needs_proof_idx ON tree_versions (tree_id, version) WHERE needs_proof;
+
+-- Marks the versions that a completed chain covers as proved, which releases them for pruning.
+CREATE FUNCTION zkraft_complete_chain() RETURNS trigger LANGUAGE plpgsql AS $$
+DECLARE
+  target record;
+BEGIN
+  SELECT tree_id, tree_version INTO target FROM tasks WHERE batch_id = NEW.id LIMIT 1;
+  UPDATE tree_versions SET needs_proof = false
+  WHERE tree_id = target.tree_id AND version > NEW.from_version AND version <= target.tree_version AND needs_proof;
+  RETURN NULL;
+END $$;
+CREATE TRIGGER batches_chain_completed AFTER UPDATE OF completed ON batches FOR EACH ROW
+  WHEN (NEW.from_version IS NOT NULL AND NEW.completed = NEW.size) EXECUTE FUNCTION zkraft_complete_chain();
 
 -- The next two tables have no foreign key, which would add a query for each imported row. Writers lock the tree's row.
 -- A page row is valid from its version until the next version of the same page.

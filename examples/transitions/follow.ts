@@ -1,0 +1,58 @@
+/**
+ * Keeps a contract in step with a stored tree. Start a network with `npm start`, then run
+ * `npx tsx examples/transitions/follow.ts`.
+ */
+import { createClient } from 'zkraft/client';
+import { deployTransitionTree, LocalChain } from '../../test/support/evm.ts';
+
+const client = createClient({ url: process.env.ZKRAFT_URL ?? 'http://127.0.0.1:8080' });
+
+// 1. Create a tree that proves its changes, and change it. Each request also submits a chain of proofs.
+const { treeId, depth } = await client.createTree({ depth: 4, proveTransitions: true });
+await client.appendLeaves(treeId, [11n, 22n, 33n, 44n, 55n]);
+await client.removeLeaves(treeId, [1]);
+
+// 2. Deploy the contract with a verifier for each circuit, and restrict the tree to those circuit versions.
+const circuits = (await client.circuits()).filter((each) => each.depth === depth && each.circuitType !== 'merkle');
+const verifiers: Record<string, string> = {};
+for (const { circuitId, circuitVersion } of circuits) {
+  verifiers[circuitId] = await client.solidityVerifier(circuitId, circuitVersion);
+}
+const contract = await deployTransitionTree(new LocalChain(), verifiers);
+await client.setTreeCircuits(
+  treeId,
+  circuits.map((each) => each.circuitVersion),
+);
+
+/**
+ * Sends the links that the contract lacks. The contract's sequence number is the only record of progress, so the
+ * function can resume after a crash, even in the middle of a chain.
+ */
+async function catchUp(): Promise<void> {
+  const applied = Number(await contract.call('sequence'));
+  const tree = await client.getTree(treeId);
+  const chains: string[] = [];
+  for (let number = tree.version; number >= tree.oldestVersion; number--) {
+    const { sequence, transitionTaskId } = await client.treeVersion(treeId, number);
+    if (sequence <= applied || transitionTaskId === undefined) break;
+    chains.unshift(transitionTaskId);
+  }
+  for (const taskId of chains) {
+    for await (const { link, calldata, error } of client.batchResults(taskId)) {
+      if (link === undefined || calldata === undefined) throw new Error(`chain ${taskId} has no proof: ${error}`);
+      if (link.sequence < applied) continue;
+      await contract.send(calldata);
+      const change = link.type === 'append' ? link.leaves : link.updates.map((u) => `${u.leaf_index}=${u.leaf}`);
+      console.log(`${link.circuit_id}: ${link.type} ${change.join(' ')}`);
+    }
+  }
+  const isInStep = String(await contract.call('root')) === tree.root;
+  console.log(`Version ${tree.version}: the contract ${isInStep ? 'has' : 'does not have'} the root of the tree`);
+}
+
+// 3. Follow the tree.
+await catchUp();
+await client.appendLeaves(treeId, [66n]);
+await catchUp();
+
+await client.deleteTree(treeId);

@@ -1,0 +1,340 @@
+/**
+ * Tests the submission, results, retries and retention of transition chains. Uses a real PostgreSQL database and
+ * placeholder keys. The tests finish links as the leader would.
+ */
+import assert from 'node:assert/strict';
+import { after, before, describe, test } from 'node:test';
+import { IMT } from '@zk-kit/imt';
+import { Client as PgClient } from 'pg';
+import { poseidon2 } from 'poseidon-lite/poseidon2';
+import { type BatchResult, type Client, createClient, type NewTree } from '../../src/client/index.ts';
+import { sha256Hex } from '../../src/common/index.ts';
+import type { Gateway, GatewayOptions } from '../../src/gateway/index.ts';
+import { encodeManifest } from '../../src/prover/artifacts/index.ts';
+import { builtInCircuit, linkPublicSignals } from '../../src/prover/index.ts';
+import type { Store } from '../../src/store/index.ts';
+import { kindOf } from '../../src/tasks/index.ts';
+import { openTestStore } from '../store/support.ts';
+import { zkraft } from '../support/cli.ts';
+import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { completed, failed } from '../support/store-samples.ts';
+import { testGateway } from './support.ts';
+
+const DEPTH = 6;
+const [APPEND_2, APPEND_8, UPDATE_2] = ['merkle-append-6-2', 'merkle-append-6-8', 'merkle-update-6-2'] as const;
+const leavesOf = (count: number, first = 1): bigint[] => Array.from({ length: count }, (_, i) => BigInt(first + i));
+const rootOf = (leaves: readonly bigint[]): string => String(new IMT(poseidon2, DEPTH, 0n, 2, [...leaves]).root);
+
+describe('transition chains', () => {
+  let postgres: TestPostgres;
+  let connectionString: string;
+  let store: Store;
+  let gateway: Gateway;
+  let client: Client;
+  const digests: Record<string, string> = {};
+
+  const startGateway = async (options: Partial<GatewayOptions> = {}) =>
+    (await testGateway({ tasks: store, batches: store, trees: store.trees, artifacts: store.artifacts, ...options }))
+      .gateway;
+  const clientOf = ({ url }: Gateway, apiKey = ''): Client =>
+    createClient({ url, ...(apiKey && { apiKey }), retry: { retriesMax: 0 } });
+
+  async function publish(circuitId: string): Promise<void> {
+    const { type, depth, publicSignals } = builtInCircuit(circuitId) ?? assert.fail(circuitId);
+    const { blobs, circuits } = store.artifacts;
+    const file = { digest: await blobs.put(Buffer.from('key')), bytes: 3 };
+    const manifest = encodeManifest({
+      version: 1,
+      circuitId,
+      circuitType: type,
+      depth,
+      proofSystem: 'groth16',
+      curve: 'bn254',
+      trustedSetup: 'single-party',
+      setupCheck: 'made-here',
+      publicSignals,
+      constraints: 1_000,
+      wires: 1_000,
+      createdAt: '2026-01-02T03:04:05.000Z',
+      files: { r1cs: file, wasm: file, zkey: file, vkey: file },
+    });
+    digests[circuitId] = (await circuits.pin(circuitId, await blobs.put(manifest))).digest;
+  }
+
+  before(async () => {
+    postgres = await startTestPostgres();
+    connectionString = await postgres.createDatabase();
+    store = await openTestStore({ connectionString });
+    for (const circuitId of [APPEND_2, APPEND_8, UPDATE_2, 'merkle-append-17-1']) await publish(circuitId);
+    gateway = await startGateway({
+      authentication: { mode: 'keys', keys: ['alice', 'bob'].map((name) => ({ name, sha256: sha256Hex(name) })) },
+    });
+    client = clientOf(gateway, 'alice');
+  });
+  after(async () => {
+    await gateway?.close();
+    await store?.close();
+    await postgres?.stop();
+  });
+
+  async function sql(text: string, values: unknown[] = []) {
+    const database = new PgClient({ connectionString });
+    await database.connect();
+    return (await database.query(text, values).finally(() => database.end())).rows;
+  }
+  const createTree = async (options: NewTree = { publicLeaves: true }) =>
+    (await client.createTree({ depth: DEPTH, ...options })).treeId;
+  const prove = (treeId: string, fromVersion: number, toVersion: number, circuitVersion?: string) =>
+    client.submitTransition({ treeId, fromVersion, toVersion, circuitVersion });
+
+  /** Finishes the pending links of a chain. The links at `failing` positions fail. */
+  async function finish(chainId: string | undefined, failing: readonly number[] = []): Promise<BatchResult[]> {
+    const links = await sql(`SELECT id, position FROM tasks WHERE batch_id = $1 AND status = 'pending'`, [chainId]);
+    const rows = links.map(({ id, position }) => (failing.includes(position) ? failed : completed)(id, 1));
+    const cluster = await store.claimCluster('cluster');
+    await store.project(cluster, cluster.cursor, cluster.cursor + 1, rows);
+    const results: BatchResult[] = [];
+    for await (const result of client.batchResults(chainId as string)) results.push(result);
+    return results;
+  }
+  const circuitsOf = (results: readonly BatchResult[]) => results.map(({ link }) => link?.circuit_id);
+  async function oldestAfterPruning(treeId: string): Promise<number> {
+    while (await store.trees.prune({ versionsKept: 1, versionRetentionMs: 0 }));
+    return (await client.getTree(treeId)).oldestVersion;
+  }
+
+  test('a chain merges versions, uses the cheapest circuits and passes through the roots of @zk-kit/imt', async () => {
+    const treeId = await createTree();
+    await client.appendLeaves(treeId, leavesOf(3));
+    await client.appendLeaves(treeId, leavesOf(2, 4));
+    await client.appendLeaves(treeId, leavesOf(4, 6));
+    await client.removeLeaves(treeId, [4]);
+    await client.updateLeaves(treeId, [
+      { leafIndex: 4, leaf: 50n },
+      { leafIndex: 0, leaf: 0n },
+    ]);
+    await client.appendLeaves(treeId, [10n]);
+    await client.removeLeaves(treeId, [9]);
+    const { taskId } = await prove(treeId, 1, 6);
+    const results = await finish(taskId);
+    const updated = leavesOf(9).with(4, 50n);
+    const roots = [
+      leavesOf(3),
+      leavesOf(8),
+      leavesOf(9),
+      updated,
+      updated.with(0, 0n),
+      [...updated.with(0, 0n), 10n],
+    ].map(rootOf);
+    const expected = [
+      { circuit_id: APPEND_8, sequence: 3, type: 'append', start: 3, leaves: ['4', '5', '6', '7', '8'] },
+      { circuit_id: APPEND_2, sequence: 8, type: 'append', start: 8, leaves: ['9'] },
+      {
+        circuit_id: UPDATE_2,
+        sequence: 9,
+        type: 'update',
+        updates: [
+          { leaf_index: 4, leaf: '0' },
+          { leaf_index: 4, leaf: '50' },
+        ],
+      },
+      { circuit_id: UPDATE_2, sequence: 11, type: 'update', updates: [{ leaf_index: 0, leaf: '0' }] },
+      { circuit_id: APPEND_2, sequence: 12, type: 'append', start: 9, leaves: ['10'] },
+    ];
+    assert.deepEqual(
+      results.map(({ link, circuitVersion }) => [link, circuitVersion]),
+      expected.map((link, i) => [{ ...link, old_root: roots[i], new_root: roots[i + 1] }, digests[link.circuit_id]]),
+    );
+    const chain = await client.getTask(taskId);
+    assert.deepEqual(
+      [chain.status, chain.fromVersion, chain.version, chain.verificationKeyId],
+      ['completed', 1, 6, undefined],
+    );
+    assert.deepEqual([(await prove(treeId, 1, 6)).taskId, (await client.getTree(treeId)).sequence], [taskId, 14]);
+
+    // The coordinator accepts exactly the signals that follow from the published link.
+    for (const { taskId: id, link } of results) {
+      const { payload } = (await store.find('alice', id)) ?? assert.fail();
+      const signals = linkPublicSignals(link ?? assert.fail()).map(BigInt);
+      const matches = (values: bigint[]) => kindOf(payload).matchesSignals(payload, values, values.map(String));
+      assert.deepEqual(
+        [matches(signals), signals.some((value, i) => matches(signals.with(i, value + 1n)))],
+        [true, false],
+      );
+      assert.equal(kindOf(payload).faultOf('unsatisfied_constraint'), 'worker');
+    }
+
+    await store.eraseInputs(0);
+    await client.deleteTree(treeId);
+    assert.deepEqual(await finish(taskId), results, 'links and calldata outlive the inputs and the tree');
+  });
+
+  test('a resubmitted link takes its position in the chain, and the chain can then complete', async () => {
+    const treeId = await createTree();
+    await client.appendLeaves(treeId, leavesOf(20));
+    const { taskId } = await prove(treeId, 0, 1);
+    const [first, second, third] = await finish(taskId, [1]);
+    assert.ok(first && second && third);
+    assert.deepEqual([(await client.getTask(taskId)).status, second.calldata], ['failed', undefined]);
+    assert.ok((await prove(treeId, 0, 1)).created, 'an identical chain must not prevent the retry');
+
+    const retries = await Promise.all([1, 2, 3].map(() => client.resubmitTask(second.taskId)));
+    assert.equal(retries.filter(({ created }) => created).length, 1);
+    const reopened = await client.getTask(taskId);
+    assert.deepEqual(
+      [reopened.status, reopened.counts?.failed, reopened.counts?.pending, reopened.error],
+      ['in_progress', 0, 1, undefined],
+    );
+    assert.equal(
+      (await store.batchResults('alice', taskId, { after: undefined, limit: 9, waitMs: 0 }))?.items.length,
+      1,
+    );
+    assert.equal((await finish(taskId, [1]))[1]?.taskId, retries[0]?.taskId);
+
+    // The ID of the original link still works after its replacement has failed.
+    const last = await client.resubmitTask(second.taskId);
+    const results = await finish(taskId);
+    assert.deepEqual(
+      results.map((result) => result.taskId),
+      [first.taskId, last.taskId, third.taskId],
+    );
+    assert.deepEqual([results[1]?.link, results[1]?.calldata?.slice(0, 2)], [second.link, '0x']);
+    assert.equal((await client.getTask(taskId)).status, 'completed');
+    assert.equal((await client.tasks({ batchId: taskId })).tasks.length, 3);
+  });
+
+  test('zkraft trees prove --task resubmits only the links that have no proof', async () => {
+    const treeId = await createTree({ proveTransitions: true });
+    const { transitionTaskId: taskId = '' } = await client.appendLeaves(treeId, leavesOf(20));
+    await finish(taskId, [0, 2]);
+    const args = ['trees', 'prove', treeId, '--task', taskId, '--no-wait', '--url', gateway.url];
+    const { code, stderr } = await zkraft(args, { ZKRAFT_API_KEY: 'alice' });
+    assert.equal(code, 0, stderr);
+    const { counts } = await client.getTask(taskId);
+    assert.deepEqual([counts?.pending, counts?.completed, counts?.failed], [2, 1, 0]);
+  });
+
+  test('prove_transitions submits one chain per change, and retains every version until a chain proves it', async () => {
+    const treeId = await createTree({ proveTransitions: true });
+    const changes = [await client.appendLeaves(treeId, [1n], { idempotencyKey: 'once' })];
+    assert.deepEqual(
+      (await client.appendLeaves(treeId, [1n], { idempotencyKey: 'once' })).transitionTaskId,
+      changes[0]?.transitionTaskId,
+    );
+    for (const leaf of [2n, 0n, 4n]) changes.push(await client.updateLeaves(treeId, [{ leafIndex: 0, leaf }]));
+    const ids = changes.map((tree) => tree.transitionTaskId);
+    const { versions } = await client.treeVersions(treeId);
+    assert.deepEqual(versions.map((version) => version.transitionTaskId).reverse(), [undefined, ...ids]);
+    assert.equal((await prove(treeId, 1, 2)).taskId, ids[1]);
+
+    await finish(ids[0]);
+    await finish(ids[1], [0]);
+    const [link] = await finish(ids[2], [0]);
+    await finish(ids[3]);
+    await client.deleteTask(ids[1] as string);
+    assert.equal(await oldestAfterPruning(treeId), 1);
+    assert.deepEqual(
+      (await client.treeVersions(treeId)).versions.map(({ proved }) => proved),
+      [true, false, false, true],
+    );
+    await finish((await prove(treeId, 1, 2)).taskId);
+    assert.equal(await oldestAfterPruning(treeId), 2);
+    await client.resubmitTask(link?.taskId as string);
+    await finish(ids[2]);
+    assert.equal(await oldestAfterPruning(treeId), 4);
+  });
+
+  test('a change and its chain are stored together or not at all', async (t) => {
+    const limited = await startGateway({ pendingTasksMax: 3, treeLimits: { ownerBytesMax: 3_000 } });
+    t.after(limited.close);
+    const anonymous = clientOf(limited);
+    const { treeId } = await anonymous.createTree({ depth: DEPTH, proveTransitions: true });
+    const stored = async () => [(await anonymous.getTree(treeId)).size, (await anonymous.tasks()).tasks.length];
+    await assert.rejects(anonymous.appendLeaves(treeId, leavesOf(25)), { code: 'backlog_full' });
+    assert.deepEqual(await stored(), [0, 0]);
+    await anonymous.appendLeaves(treeId, leavesOf(16));
+    // The storage quota is checked after the chain has been inserted.
+    await assert.rejects(anonymous.appendLeaves(treeId, leavesOf(8)), { code: 'storage_quota_exceeded' });
+    assert.deepEqual(await stored(), [16, 2]);
+  });
+
+  test('a chain uses only the circuit versions that the tree lists and that accept tasks', async (t) => {
+    const [small, large] = [digests[APPEND_2], digests[APPEND_8]] as [string, string];
+    const treeId = await createTree({ proveTransitions: true, circuitVersions: [small] });
+    const append = async (count: number) =>
+      circuitsOf(await finish((await client.appendLeaves(treeId, leavesOf(count))).transitionTaskId));
+    assert.deepEqual(await append(4), [APPEND_2, APPEND_2]);
+    await assert.rejects(client.removeLeaves(treeId, [0]), { code: 'circuit_unavailable', message: /set-circuits/ });
+    await assert.rejects(prove(treeId, 0, 1, large), { code: 'invalid_request', field: 'circuit_version' });
+    assert.equal((await client.setTreeCircuits(treeId, null)).circuitVersions, null);
+    assert.deepEqual(await append(4), [APPEND_8]);
+    assert.deepEqual(circuitsOf(await finish((await prove(treeId, 1, 2, small)).taskId)), [APPEND_2, APPEND_2]);
+
+    const by = { actor: 'test', requestId: 'test' };
+    await store.artifacts.circuits.suspend({ circuitId: APPEND_8 }, 'test', by);
+    const uncached = await startGateway();
+    t.after(uncached.close);
+    const other = clientOf(uncached);
+    const tree = await other.createTree({ depth: DEPTH, proveTransitions: true });
+    const { transitionTaskId = '' } = await other.appendLeaves(tree.treeId, leavesOf(4));
+    assert.equal((await other.getTask(transitionTaskId)).size, 2);
+    await assert.rejects(other.setTreeCircuits(tree.treeId, [large]), { code: 'circuit_suspended' });
+    await store.artifacts.circuits.resume({ circuitId: APPEND_8 }, by);
+  });
+
+  test('a page of results ends early if its links have many leaves', async () => {
+    const treeId = await createTree();
+    await client.appendLeaves(treeId, leavesOf(24));
+    const { taskId } = await prove(treeId, 0, 1);
+    const padded = JSON.stringify({ leaves: leavesOf(7_000).map(String) });
+    await sql('UPDATE tasks SET link = link::jsonb || $2::jsonb WHERE batch_id = $1', [taskId, padded]);
+    assert.equal((await finish(taskId, [0, 1, 2])).length, 3);
+    const response = await fetch(`${gateway.url}/api/v1/tasks/${taskId}/results`, {
+      headers: { authorization: 'Bearer alice' },
+    });
+    assert.equal(((await response.json()) as { next_after: number }).next_after, 1);
+  });
+
+  test('bad input is rejected at submission with its field and remedy', async () => {
+    const withChanges = async (options?: NewTree): Promise<string> => {
+      const treeId = await createTree(options);
+      for (const leaf of [1n, 2n]) await client.appendLeaves(treeId, [leaf]);
+      return treeId;
+    };
+    const pruned = await withChanges();
+    await oldestAfterPruning(pruned);
+    const treeId = await withChanges();
+    const proveNew = async (options: NewTree) => prove(await withChanges({ publicLeaves: true, ...options }), 0, 1);
+    const automatic = (options: NewTree) => createTree({ proveTransitions: true, ...options });
+    const deep = await automatic({ depth: 17 });
+    const cases: [() => Promise<unknown>, string, string | undefined, RegExp][] = [
+      [() => prove(treeId, 2, 1), 'invalid_request', 'to_version', /swap the two/],
+      [() => prove(treeId, 1, 1), 'invalid_request', 'to_version', /no change to prove/],
+      [() => prove(treeId, 0, 3), 'tree_version_not_found', 'to_version', /does not exist yet.*0 to 2/],
+      [() => prove(pruned, 0, 2), 'tree_version_not_found', 'from_version', /pruned.*version_retention/],
+      [() => prove(treeId, 0, 1, digests['merkle-append-17-1']), 'circuit_not_found', 'circuit_version', /append-6-N/],
+      [
+        () => clientOf(gateway, 'bob').submitTransition({ treeId, fromVersion: 0, toVersion: 1 }),
+        'tree_not_found',
+        'tree_id',
+        /your trees/,
+      ],
+      [() => proveNew({ kind: 'lean', depth: undefined }), 'invalid_request', 'tree_id', /lean.*use a fixed tree/],
+      [() => proveNew({ zeroValue: 1n }), 'invalid_request', 'tree_id', /whose zero value is 0/],
+      [() => proveNew({ publicLeaves: false }), 'invalid_request', 'tree_id', /public_leaves: true/],
+      [
+        () => proveNew({ depth: 20 }),
+        'circuit_unavailable',
+        undefined,
+        /setup --circuit merkle-append-20-256 --publish/,
+      ],
+      [() => automatic({ publicLeaves: false }), 'invalid_request', 'prove_transitions', /public_leaves: true/],
+      [() => automatic({ zeroValue: 1n }), 'invalid_request', 'prove_transitions', /whose zero value is 0/],
+      [() => automatic({ depth: 5 }), 'circuit_unavailable', undefined, /merkle-append-5-32/],
+      [() => automatic({ circuitVersions: ['ab'.repeat(32)] }), 'circuit_not_found', 'circuit_versions[0]', /lists/],
+      [() => client.appendLeaves(deep, leavesOf(5_001)), 'chain_too_long', undefined, /5001 links.*larger circuit/],
+    ];
+    for (const [request, code, field, message] of cases) await assert.rejects(request, { code, field, message });
+    assert.equal((await client.getTree(deep)).version, 0);
+  });
+});
