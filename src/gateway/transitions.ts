@@ -15,6 +15,7 @@ import {
   type NewTree,
   type TreeCaller,
   type TreeHistory,
+  UPDATES_MAX,
 } from '../store/types.ts';
 import { transitionTask } from '../tasks/index.ts';
 import type { Backlog } from './backlog.ts';
@@ -29,6 +30,11 @@ import { ChangeLimiter } from './tree-uploads.ts';
 const CHAIN_LEAVES_MAX = 2 ** 16;
 /** Approximate memory for one leaf of a planned chain: the packed leaf, the input and the published decimal value. */
 const PLANNED_LEAF_BYTES = 4 * ELEMENT_BYTES;
+/**
+ * Approximate further memory for each update, which loads two pages and has its own siblings, and for each version,
+ * which can add a link whose input is padded to the size of its circuit.
+ */
+const PLANNED_STEP_BYTES = 16 * 1024;
 /** Maximum time that a request waits for `provideKeys`. The limit is below the SDK's default request timeout. */
 const KEYS_WAIT_MS = 20_000;
 
@@ -116,7 +122,11 @@ export class Transitions {
       const leaves = last.sequence - first.sequence;
       checkLimit(to - from, CHAIN_LINKS_MAX, 'versions', SHORTER_RANGE);
       checkLimit(leaves, CHAIN_LEAVES_MAX, 'leaves', SHORTER_RANGE);
-      return await this.#limiter.runWithBytes(owner, leaves * PLANNED_LEAF_BYTES, async () =>
+      // The planner hashes one update at a time, so an update costs far more time and memory than an appended leaf.
+      const updates = leaves - (last.size - first.size);
+      checkLimit(updates, UPDATES_MAX, 'updates', SHORTER_RANGE);
+      const bytes = leaves * PLANNED_LEAF_BYTES + (updates + to - from) * PLANNED_STEP_BYTES;
+      return await this.#limiter.runWithBytes(owner, bytes, async () =>
         this.#plan(await trees.history(first, to), to, SHORTER_RANGE, digest),
       );
     };
@@ -257,7 +267,7 @@ const SMALLER_CHANGE: Remedy = { text: 'the tree is unchanged, so send the chang
 function checkLimit(
   count: number,
   max: number,
-  unit: 'versions' | 'leaves' | 'links',
+  unit: 'versions' | 'leaves' | 'updates' | 'links',
   { text, ...where }: Remedy,
 ): void {
   if (count <= max) return;

@@ -35,9 +35,12 @@ export class ChangeLimiter {
     return this.runWithBytes(owner, packedBytesMax(raw), change);
   }
 
-  /** Works like `run`, for a request whose body does not indicate how much memory it needs. */
+  /**
+   * Works like `run`, for a request whose body does not indicate how much memory it needs. A request that needs more
+   * than the owner's limit reserves that whole limit, and so runs alone.
+   */
   async runWithBytes<T>(owner: string, neededBytes: number, change: () => Promise<T>): Promise<T> {
-    const bytes = Math.max(CHANGE_BYTES_MIN, neededBytes);
+    const bytes = Math.min(OWNER_BYTES_MAX, Math.max(CHANGE_BYTES_MIN, neededBytes));
     if ((this.#ownerBytes.get(owner) ?? 0) + bytes > OWNER_BYTES_MAX) {
       throw new ZkraftError(
         'rate_limited',

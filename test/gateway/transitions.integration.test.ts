@@ -8,7 +8,7 @@ import { IMT } from '@zk-kit/imt';
 import { Client as PgClient } from 'pg';
 import { poseidon2 } from 'poseidon-lite/poseidon2';
 import { type BatchResult, type Client, createClient, type NewTree } from '../../src/client/index.ts';
-import { sha256Hex } from '../../src/common/index.ts';
+import { sha256Hex, ZkraftError } from '../../src/common/index.ts';
 import type { Gateway, GatewayOptions } from '../../src/gateway/index.ts';
 import { encodeManifest } from '../../src/prover/artifacts/index.ts';
 import { builtInCircuit, linkPublicSignals } from '../../src/prover/index.ts';
@@ -256,6 +256,39 @@ describe('transition chains', () => {
     // The storage quota is checked after the chain has been inserted.
     await assert.rejects(anonymous.appendLeaves(treeId, leavesOf(8)), { code: 'storage_quota_exceeded' });
     assert.deepEqual(await stored(), [16, 2]);
+  });
+
+  test('a change that exceeds the daily quota is rejected whole', async (t) => {
+    const limited = await startGateway({
+      authentication: { mode: 'keys', keys: [{ name: 'carol', sha256: sha256Hex('carol') }] },
+      owners: store.owners,
+      dailyProofsMax: 2,
+    });
+    t.after(limited.close);
+    const carol = clientOf(limited, 'carol');
+    const { treeId } = await carol.createTree({ depth: DEPTH, proveTransitions: true });
+    await assert.rejects(carol.appendLeaves(treeId, leavesOf(17)), { code: 'proof_quota_exceeded' });
+    assert.deepEqual([(await carol.getTree(treeId)).version, (await carol.tasks()).tasks.length], [0, 0]);
+    assert.equal((await carol.appendLeaves(treeId, leavesOf(16))).version, 1);
+  });
+
+  test('a range has a limit on updates, and a large range is planned alone', async (t) => {
+    const treeId = await createTree();
+    await client.appendLeaves(treeId, [1n]);
+    const updates = leavesOf(2_049).map((leaf) => ({ leafIndex: 0, leaf }));
+    for (let i = 0; i < 2; i++) await client.updateLeaves(treeId, updates);
+    await assert.rejects(prove(treeId, 0, 3), { code: 'chain_too_long', field: 'to_version', message: /4098 updates/ });
+
+    // Send a second request while the first holds its reservation, and then end the first.
+    let concurrent: unknown;
+    const interrupt = async (): Promise<never> => {
+      concurrent = await prove(treeId, 0, 1).catch(({ code }) => code);
+      throw new ZkraftError('tree_version_not_found', 'removed by the test');
+    };
+    t.mock.method(store.trees, 'history', interrupt, { times: 1 });
+    await assert.rejects(prove(treeId, 1, 2), { code: 'tree_version_not_found' });
+    assert.equal(concurrent, 'rate_limited');
+    await finish((await prove(treeId, 0, 1)).taskId);
   });
 
   test('a chain uses only the circuit versions that the tree lists and that accept tasks', async (t) => {
