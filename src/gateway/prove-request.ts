@@ -105,7 +105,7 @@ export async function parseProveRequest(body: ProveBody, owner: string, deps: Pr
       const circuit = await deps.circuits.forTask(owner, body.circuit_id, body.circuit_version);
       const { manifest } = circuit;
       if (manifest.publicInputs === undefined) {
-        const message = `${body.circuit_id} is not a registered circuit; use POST /api/v1/tasks/merkle for a built-in circuit, or run zkraft circuits add`;
+        const message = `${body.circuit_id} is not a registered circuit; use POST /api/v1/tasks/merkle or /api/v1/tasks/transition for a built-in circuit, or run zkraft circuits add`;
         throw requestError('circuit_id', message);
       }
       const items = await mapItems(parsed, isBatch, ({ signals, expected }) =>
