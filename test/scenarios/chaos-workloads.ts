@@ -8,6 +8,7 @@ import type { areaCircuit } from '../support/area-circuit.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
 import type { SeededRandom } from '../support/seeded-random.ts';
 import { snarkjsVerify } from '../support/snarkjs-oracle.ts';
+import { auditTransitions, TransitionLoad, type TransitionRecord } from './transition-load.ts';
 
 export interface Workload {
   readonly name: string;
@@ -16,6 +17,8 @@ export interface Workload {
   step(): Promise<void>;
   /** Checks the results after the last step, when all tasks have finished. */
   audit(): Promise<WorkloadAudit>;
+  /** Further checks that block the event loop, and therefore run after the network has stopped. */
+  auditAfterStop?(): Promise<Pick<WorkloadAudit, 'verified' | 'violations'>>;
 }
 
 export interface WorkloadAudit {
@@ -33,6 +36,10 @@ const TWICE_ONE_IN = 5;
 const STEPS_PER_REGISTRATION = 6;
 /** Stays below the default of circuits.owner_circuits_max. */
 const REGISTRATIONS_MAX = 90;
+const TRANSITION_DEPTH = 4;
+export const TRANSITION_CIRCUITS = ['merkle-append-4-4', 'merkle-update-4-2'];
+/** A transition tree is soon full, so the workload starts a new one after this many changes. */
+const CHANGES_PER_TREE = 24;
 
 /** A result together with the statement and the key that it must satisfy. */
 interface Claim {
@@ -164,4 +171,36 @@ export function circuitWorkload(
     return { ...proofs, violations, summary: `${circuitIds.length} registered, ${claims.length} tasks` };
   };
   return { name: 'custom circuits', pauseMs: 1_500, step, audit };
+}
+
+/** Changes trees that prove their transitions. The audit applies every link to the reference contract in an EVM. */
+export function transitionWorkload(client: Client, random: SeededRandom): Workload {
+  const records: TransitionRecord[] = [];
+  let load: TransitionLoad | undefined;
+  let changes = 0;
+  const step = async (): Promise<void> => {
+    if (load === undefined || changes % CHANGES_PER_TREE === 0)
+      load = await TransitionLoad.create(client, random, TRANSITION_DEPTH);
+    const count = 1 + random.below(3);
+    await (changes % 2 === 0 && load.size + count <= 2 ** TRANSITION_DEPTH ? load.append(count) : load.update(count));
+    records[Math.floor(changes++ / CHANGES_PER_TREE)] = await load.collect(WAIT.timeoutMs);
+  };
+  const audit = async (): Promise<WorkloadAudit> => {
+    const taskIds = records.flatMap(({ links }) => links.map(({ taskId }) => taskId));
+    return { summary: `${changes} changes, ${taskIds.length} links`, taskIds, verified: 0, violations: [] };
+  };
+  const auditAfterStop = async () => {
+    const violations: string[] = [];
+    let verified = 0;
+    for (const record of records) {
+      try {
+        await auditTransitions(record);
+        verified += record.links.length;
+      } catch (error) {
+        violations.push(`the contract did not reach the state of a tree: ${error}`);
+      }
+    }
+    return { verified, violations };
+  };
+  return { name: 'transitions', pauseMs: 5_000, step, audit, auditAfterStop };
 }

@@ -1,5 +1,5 @@
 /**
- * The chaos scenario. It submits tasks, changes trees and registers circuits while components are killed, paused,
+ * The chaos scenario. It submits tasks, changes trees, proves transitions and registers circuits while components are killed, paused,
  * restarted and partitioned. It then checks that every request took effect exactly once, that every proof is valid, and
  * that every event reached the event streams and a webhook.
  */
@@ -9,7 +9,14 @@ import { areaCircuit } from '../support/area-circuit.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { closeSnarkjs } from '../support/snarkjs-oracle.ts';
 import { type Audit, auditScenario } from './audit.ts';
-import { circuitWorkload, treeWorkloads, type Workload, type WorkloadAudit } from './chaos-workloads.ts';
+import {
+  circuitWorkload,
+  TRANSITION_CIRCUITS,
+  transitionWorkload,
+  treeWorkloads,
+  type Workload,
+  type WorkloadAudit,
+} from './chaos-workloads.ts';
 import { type Injection, injectFaults } from './fault-injection.ts';
 import { planFaults } from './fault-plan.ts';
 import { Network } from './network.ts';
@@ -62,7 +69,7 @@ const STEADY_MS = 1_000;
  * fault is delayed while the number of unfinished tasks exceeds `backlogMax`, which is `tasks / faults`, rounded up,
  * plus this margin. The margin includes the tasks of the other workloads.
  */
-const BACKLOG_MARGIN = 10;
+const BACKLOG_MARGIN = 12;
 /** Client options with which a request outlasts any fault. */
 const PERSISTENT = { timeoutMs: 5_000, retry: { retriesMax: 1_000, initialMs: 100, capMs: 1_000 } };
 
@@ -77,7 +84,12 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
   const limit = setTimeout(() => {
     stop(new Error(`the scenario timed out after ${options.timeoutMs / 1_000} s`));
   }, options.timeoutMs);
-  const network = await Network.prepare({ depths: DEPTHS, env: WEBHOOK_ENV, onUnexpectedExit: stop });
+  const network = await Network.prepare({
+    depths: DEPTHS,
+    circuits: TRANSITION_CIRCUITS,
+    env: WEBHOOK_ENV,
+    onUnexpectedExit: stop,
+  });
   const onExit = (): void => network.killAll();
   process.once('exit', onExit);
   signal?.addEventListener('abort', () => stop(signal.reason), { once: true });
@@ -120,6 +132,7 @@ async function runOn(network: Network, options: ChaosOptions, abort: AbortContro
   const workloads = [
     ...(await treeWorkloads(client, new SeededRandom(seed + 1))),
     circuitWorkload(client, new SeededRandom(seed + 2), area),
+    transitionWorkload(client, new SeededRandom(seed + 3)),
   ];
   const startedMs = performance.now();
   const stopWorkloads = runWorkloads(workloads, abort);
@@ -134,14 +147,17 @@ async function runOn(network: Network, options: ChaosOptions, abort: AbortContro
   const others = [...audits.values()];
   const otherTaskIds = others.flatMap(({ taskIds }) => taskIds);
   const audit = await auditScenario(network, load.submissions, otherTaskIds);
-  const verified = others.reduce((sum, other) => sum + other.verified, audit.verified);
   const durationMs = Math.round(performance.now() - startedMs);
   report('stopping all components');
   await network.stop();
+  report('applying the transition proofs to the contract');
+  const parts: Pick<Audit, 'verified' | 'violations'>[] = [audit, ...others];
+  for (const { auditAfterStop } of workloads) if (auditAfterStop) parts.push(await auditAfterStop());
+  const verified = parts.reduce((sum, part) => sum + part.verified, 0);
   const startRetries = [...network.components.values()].reduce((sum, component) => sum + component.startRetries, 0);
   const loggedErrors = network.loggedErrors();
   const states = network.comparedStates();
-  const violations = [audit, ...others, notifications, states].flatMap((part) => part.violations);
+  const violations = [...parts, notifications, states].flatMap((part) => part.violations);
   return {
     seed,
     tasks: load.submissions.length + otherTaskIds.length,
