@@ -87,10 +87,10 @@ async function prepare(load: (typeof LOADS)[number], size: (typeof SIZES)[number
 export function schedulerReportLines({ machine, node, runs, sizes, loads }: SchedulerReport): string[] {
   return [
     `${machine.cpu}, ${machine.cores} cores, ${machine.platform}, Node ${node}`,
-    `Time per scheduling decision; median of ${runs} runs of ${DECISIONS} decisions`,
+    `Time per scheduling decision by workers / owners; median of ${runs} runs of ${DECISIONS} decisions`,
     '',
     ...table([
-      ['load', ...sizes.map(({ workers, owners }) => `${workers} workers, ${owners} owners`), 'ratio'],
+      ['load', ...sizes.map(({ workers, owners }) => `${workers} / ${owners}`), 'ratio'],
       ...loads.map(({ load, decision_us, ratio }) => [
         load,
         ...decision_us.map((us) => `${us.toFixed(1)} µs`),
