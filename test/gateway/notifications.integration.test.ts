@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
+import type { ServerResponse } from 'node:http';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -15,7 +16,7 @@ import { dumpDatabase, restoreDatabase } from '../../src/ops/backup/database.ts'
 import { migrate, newApiKey, type Store, type TaskProjection } from '../../src/store/index.ts';
 import { eventually, HOUR_MS, openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
-import { startTestPostgres } from '../support/postgres.ts';
+import { startDedicatedPostgres, startTestPostgres } from '../support/postgres.ts';
 import { assigned, completed, failed, sampleBatch, sampleTask } from '../support/store-samples.ts';
 import { isSignedWith, startWebhookReceiver } from '../support/webhook-receiver.ts';
 import { get, testGateway, until } from './support.ts';
@@ -40,15 +41,15 @@ async function setUp(t: TestContext, existingDatabase?: string) {
     return opened;
   };
   const store = await open();
-  const pg = new PgClient({ connectionString });
+  const pg = new PgClient({ connectionString }).on('error', () => {});
   await pg.connect();
   cleanups.push(() => pg.end());
   const cluster = await store.claimCluster('cluster');
   let { cursor } = cluster;
   const project = async (...rows: ((index: number) => TaskProjection)[]): Promise<void> => {
-    const from = cursor;
-    const projections = rows.map((row) => row(++cursor));
-    assert.ok(await store.project(cluster, from, cursor, projections));
+    const projections = rows.map((row, i) => row(cursor + 1 + i));
+    assert.ok(await store.project(cluster, cursor, cursor + rows.length, projections));
+    cursor += rows.length;
   };
   const submit = async (owner = 'alice'): Promise<string> =>
     (await store.insert(sampleTask(randomUUID(), { owner }))).task.id;
@@ -490,6 +491,35 @@ describe('webhooks', () => {
     await second.close();
     await migrate(database, 'down', { to: 0 });
     assert.deepEqual(await db.sql(`SELECT FROM pg_namespace WHERE nspname = 'zkraft_queue'`), []);
+  });
+
+  test('an open stream and a delivery in flight survive a crash of PostgreSQL', async (t) => {
+    const server = await startDedicatedPostgres({ durable: true });
+    const db = await setUp(t, await server.createDatabase()).finally(() => t.after(() => server.stop()));
+    // The timeout also determines when the interrupted job is released.
+    const { alice } = await db.gateway({ timeoutMs: 5_000 });
+    const held: ServerResponse[] = [];
+    const receiver = await db.receiver((response, _, index) => (index === 0 ? held.push(response) : response.end()));
+    const { webhookId } = await alice.createWebhook({ url: receiver.url });
+    const stream = await collect(t, alice);
+    const tasks = [await db.finish()];
+    await until(() => held.length > 0);
+    await server.kill();
+    // The gateway can neither log this attempt nor finish its job.
+    held[0]?.end();
+    await server.restart();
+    await eventually(async () => tasks.push(await db.submit()));
+    await eventually(() => db.project((index) => completed(tasks[1] ?? '', index)));
+    const log = await settled(alice, webhookId, 2);
+    assert.deepEqual(
+      log.map(({ event, status }) => [event.data.task_id, status]),
+      tasks.toReversed().map((id) => [id, 'succeeded']),
+    );
+    await until(() => stream.events.length >= 2);
+    assert.deepEqual(
+      stream.events.map(({ taskId }) => taskId),
+      tasks,
+    );
   });
 
   test('the CLI creates and tests a webhook, and prints events', async (t) => {
