@@ -181,7 +181,7 @@ export const ERROR_TABLE = {
     'UNAVAILABLE',
     true,
     4,
-    'zkraft dev is still generating the keys of a transition circuit, which it does on first use. Retry shortly.',
+    'The development network is generating the keys of a transition circuit for its first use. Retry shortly.',
   ),
   circuit_unavailable: row(
     409,
