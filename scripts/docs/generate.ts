@@ -1,5 +1,5 @@
 /**
- * Generates docs/reference from the code, and the README's table and chart from bench/results (`npm run gen:docs`).
+ * Generates docs/reference from the code, and the README's chart from bench/results (`npm run gen:docs`).
  *
  * With `--check`, the script writes nothing and exits with 1 if a page is out of date.
  */
@@ -8,7 +8,6 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import { readmePage } from './bench-table.ts';
 import { chartPages } from './circuits-chart.ts';
 import { commandsPage } from './commands.ts';
 import { errorsPage } from './errors.ts';
@@ -24,7 +23,6 @@ export async function pages(): Promise<ReadonlyMap<string, string>> {
     ['docs/reference/commands.md', await commandsPage()],
     ['docs/reference/metrics.md', await metricsPage()],
     ['docs/reference/http.md', await httpPage()],
-    ['README.md', readmePage()],
     ...chartPages(),
   ]);
 }

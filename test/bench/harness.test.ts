@@ -4,16 +4,7 @@ import type { ContenderSpec, Sample, Side } from '../../bench/harness/contender.
 import { measureCase, type StartContender } from '../../bench/harness/launch.ts';
 import { resultOf } from '../../bench/harness/report.ts';
 import { significant, spreadOf } from '../../bench/harness/statistics.ts';
-import {
-  BENCHES,
-  type BenchFlags,
-  type BenchReport,
-  duration,
-  type Figures,
-  parseBenchOptions,
-  reportLines,
-} from '../../bench/index.ts';
-import { speedTable } from '../../scripts/docs/bench-table.ts';
+import { BENCHES, type BenchFlags, duration, parseBenchOptions, reportLines } from '../../bench/index.ts';
 import { fc } from '../support/fast-check.ts';
 
 const spec = (side: Side): ContenderSpec => ({ bench: 'prove', side, params: { depth: 2 }, threads: 1 });
@@ -279,42 +270,5 @@ describe('rounding', () => {
       '951 ms',
       '12.3 s',
     ]);
-  });
-});
-
-const side = (name: string, wall_ms: number, more: Partial<Figures> = {}): Figures => {
-  const spread = { min: wall_ms, q1: wall_ms, q3: wall_ms, max: wall_ms };
-  const spreads = { wall_ms: spread, cpu_ms: spread };
-  return { name, wall_ms, cpu_ms: wall_ms, spread: spreads, peak_rss_mb: 100, operations: 1, ...more };
-};
-
-const report = (more: Partial<Figures> = {}): BenchReport => ({
-  machine: { cpu: 'CPU', cores: 2, memory_gb: 8, platform: 'linux-x64' },
-  node: '20.19.0',
-  tier: 'fma',
-  results: [
-    {
-      bench: 'prove',
-      params: { depth: 20, threads: 2 },
-      ours: side('zkraft', 100, more),
-      baseline: side('snarkjs', 950),
-      ratio_wall: 9.5,
-      ratio_cpu: 10.25,
-      launches: 3,
-      runs: 5,
-    },
-  ],
-});
-
-describe('README speed table', () => {
-  it('the speed table shows the zkraft time, the snarkjs time, the speed-up and the machine of a benchmark report', () => {
-    assert.equal(
-      speedTable([['One proof', report()]]).at(-1),
-      '| One proof | 100 ms | 950 ms | 9.5x | CPU, 2 cores, Node 20.19.0 |',
-    );
-  });
-
-  it('speedTable rejects a report in which the baseline ran in place of zkraft', () => {
-    assert.throws(() => speedTable([['One proof', report({ stand_in: true })]]), /no zkraft measurement/);
   });
 });

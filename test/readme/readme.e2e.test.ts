@@ -35,7 +35,7 @@ const dataDir = mkdtempSync(join(tmpdir(), 'zkraft-readme-'));
 /** README commands that this test does not run. The test checks only that package.json defines their scripts. */
 const TOP_LEVEL = ['npm run demo', 'npm test', 'npm start'];
 /** README commands that are left to the cluster tests, because `cluster up` runs until it is stopped. */
-const CLUSTER = ['npm run -s zkraft -- cluster up', 'npm run -s zkraft -- cluster status'];
+const CLUSTER = /^npm run -s zkraft -- (cluster up|workers invite|worker --join-file)\b/;
 const COMMAND_MS = 240_000;
 
 describe('the README', () => {
@@ -44,6 +44,7 @@ describe('the README', () => {
   const shell = (command: string): { code: number | null; out: string } => {
     const localized = command
       .replaceAll('http://127.0.0.1:8080', network.gatewayUrl)
+      .replaceAll('./report.html', join(dataDir, 'report.html'))
       .replaceAll('./proofs', join(dataDir, 'proofs'))
       .replaceAll('./proof', join(dataDir, 'proof'));
     const short = localized.startsWith('npm run bench')
@@ -74,7 +75,7 @@ describe('the README', () => {
     ).scripts;
     const seen = { topLevel: 0, cluster: 0, curl: 0, zkraft: 0, bench: 0 };
     for (const command of commands) {
-      if (CLUSTER.includes(command)) {
+      if (CLUSTER.test(command)) {
         seen.cluster += 1;
         continue;
       }
@@ -96,20 +97,8 @@ describe('the README', () => {
       } else if (command.startsWith('npm run bench')) seen.bench += 1;
       else seen.zkraft += 1;
     }
-    assert.deepEqual(seen, { topLevel: 3, cluster: 2, curl: 2, zkraft: 7, bench: scaled(0, 1) });
-  });
-
-  it('the sample task submission response in the README has the same fields as a real response', () => {
-    const shown = JSON.parse((readme.find((block) => block.language === 'json') as Block).code) as Record<
-      string,
-      unknown
-    >;
-    const { out } = shell(
-      `curl -s http://127.0.0.1:8080/api/v1/tasks/merkle -H 'content-type: application/json' -d '{"leaves":["9"],"leaf_index":0}'`,
-    );
-    const real = JSON.parse(out) as Record<string, unknown>;
-    assert.deepEqual(Object.keys(shown).sort(), Object.keys(real).sort());
-    assert.equal(shown.status, real.status);
+    assert.deepEqual(seen, { topLevel: 3, cluster: 3, curl: 2, zkraft: 6, bench: scaled(0, 1) });
+    if (FULL_SIZE) assert.match(readFileSync(join(dataDir, 'report.html'), 'utf8'), /<figure>/);
   });
 
   it('the TypeScript sample in the README completes a task against a local gateway', () => {

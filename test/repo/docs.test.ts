@@ -9,7 +9,7 @@ import { filesUnder, read, sourceFiles } from './source-tree.ts';
 
 const files = sourceFiles();
 const markdown = [
-  ...['README.md', 'ARCHITECTURE.md', 'CONTRIBUTING.md', 'CHANGELOG.md'],
+  ...['README.md', 'ARCHITECTURE.md', 'CONTRIBUTING.md', 'CHANGELOG.md', 'SECURITY.md'],
   ...['docs', 'src', 'circuits', 'proto', 'bench', 'docker', 'test', 'examples'].flatMap((directory) =>
     filesUnder(directory, '.md'),
   ),
