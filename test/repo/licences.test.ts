@@ -67,7 +67,7 @@ describe('GPL packages', () => {
 
   it('every GPL-licensed runtime dependency in package.json is in the GPL list of this test file', () => {
     const manifest = JSON.parse(read('package.json')) as Record<string, Record<string, string>>;
-    const direct = Object.keys({ ...manifest.dependencies, ...manifest.optionalDependencies });
+    const direct = Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies });
     const gpl = direct.filter((name) => {
       try {
         return /GPL/.test(
