@@ -84,7 +84,10 @@ function* measurementsOf(value: unknown, path: readonly Step[], metric?: string)
   }
 }
 
-/** Groups the measurements of a report into charts. Omits charts of one bar, unless there are no others. */
+/**
+ * Groups the measurements of a report into charts. Durations that have no counterpart share one chart. Other charts
+ * of one bar are omitted, unless no chart would remain.
+ */
 export function chartsOf(report: unknown): Chart[] {
   const measurements = [...measurementsOf(report, [])];
   const textOf = (path: readonly Step[]) => path.flatMap(({ label }) => (label === 'results' ? [] : label)).join(' / ');
@@ -99,7 +102,11 @@ export function chartsOf(report: unknown): Chart[] {
     charts.set(`${section}\n${metric}`, chart);
     chart.bars.push({ label: textOf(path.slice(length)) || metric, value, range });
   }
-  const comparisons = [...charts.values()].filter(({ bars }) => bars.length > 1);
+  const durations = [...charts.values()]
+    .filter(({ title, bars }) => bars.length === 1 && title.endsWith(' ms'))
+    .flatMap(({ title, bars }) => bars.map((bar) => ({ ...bar, label: [...new Set([bar.label, title])].join(' / ') })));
+  const all = [{ section: '', title: 'durations ms', bars: durations }, ...charts.values()];
+  const comparisons = all.filter(({ bars }) => bars.length > 1);
   return comparisons.length > 0 ? comparisons : [...charts.values()];
 }
 

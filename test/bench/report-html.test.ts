@@ -31,6 +31,14 @@ test('list entries with one measurement each share a chart, and a distribution i
   assert.deepEqual(chartsOf({ steps }), [{ section: '', title: 'median total ms', bars }]);
 });
 
+test('durations with different names are compared in one chart', () => {
+  const [chart] = chartsOf({ runs: 3, idle_ms: { median: 2 }, bound_ms: 5 });
+  assert.deepEqual(
+    chart?.bars.map(({ label, value }) => `${label} ${value}`),
+    ['median idle ms 2', 'bound ms 5'],
+  );
+});
+
 test('markup in a report is shown as text, and bars are proportional to their values', () => {
   const name = '<script>';
   const page = reportHtml(name, { results: [{ name, a: { name, wall_ms: 1 }, b: { wall_ms: 4 } }] }, [name]);
