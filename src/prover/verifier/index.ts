@@ -32,7 +32,7 @@ export type {
   VerificationKeyLike,
 } from '../claims.ts';
 export * from '../transition/core.ts';
-export type * from './types.ts';
+export type { ProofVerifier, VerifierKernel, VerifierOptions, VerifierTier } from './types.ts';
 
 /**
  * Creates a Groth16 verifier. Downloads a kernel module (0.7 MB; 0.2 MB compressed) and runs its known-answer

@@ -20,7 +20,7 @@ export type {
   VerificationKeyLike,
 } from '../claims.ts';
 export * from '../transition/core.ts';
-export type * from './types.ts';
+export type { ProofVerifier, VerifierKernel, VerifierOptions, VerifierTier } from './types.ts';
 
 /**
  * Creates a Groth16 verifier. Rejects with `backend_unavailable` if the kernel cannot run here, and with
