@@ -126,8 +126,9 @@ export class PgTaskStore
     if (batchId !== undefined) {
       // OFFSET 0 keeps the other conditions out of the subquery, so the planner must read the items by their batch.
       source = `(SELECT * FROM tasks WHERE batch_id = $${values.push(batchId)} AND ${IS_CURRENT_ITEM} OFFSET 0) AS tasks`;
-      order = 'position';
-      if (after) where += ` AND position > (SELECT position FROM tasks WHERE id = $${values.push(after.id)})`;
+      // A resubmitted link of a chain has the same position as the link that it replaces.
+      order = 'position, id';
+      if (after) where += ` AND (position, id) > (SELECT position, id FROM tasks WHERE id = $${values.push(after.id)})`;
     } else if (after !== undefined) {
       where += ` AND (created_at, id) < ($${values.push(after.createdAt)}, $${values.push(after.id)}::uuid)`;
     }
