@@ -5,6 +5,8 @@
  * therefore has no additional connections, polling or start-up time.
  */
 import { EventEmitter } from 'node:events';
+import { createRequire } from 'node:module';
+import { parse } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { WorkerEvents, WorkerPool } from 'graphile-worker';
 import { Pool } from 'pg';
@@ -68,7 +70,7 @@ export class DeliveryQueue {
 
   /** Creates or upgrades the queue's schema if necessary. */
   async install(): Promise<void> {
-    const { library, options } = await this.#load();
+    const { library, options } = this.#load();
     try {
       await library.runMigrations({ ...options, pgPool: this.#pool });
     } catch (error) {
@@ -89,7 +91,7 @@ export class DeliveryQueue {
       await this.install();
       await this.#run(REWIND_TASK_IDS);
       void this.stop();
-      await this.#start(options);
+      this.#start(options);
     }
     if (performance.now() < this.#releaseAtMs) return;
     this.#releaseAtMs = performance.now() + Math.min(RELEASE_INTERVAL_MS, options.abandonedAfterMs);
@@ -108,8 +110,8 @@ export class DeliveryQueue {
     await briefly(this.#pool.end());
   }
 
-  async #start({ concurrency, ownerConcurrency, handle }: QueueOptions): Promise<void> {
-    const { library, options } = await this.#load();
+  #start({ concurrency, ownerConcurrency, handle }: QueueOptions): void {
+    const { library, options } = this.#load();
     const isBusy = (owner: string): boolean =>
       [...this.#running].filter((job) => job.owner === owner).length >= ownerConcurrency;
     const deliver = async (payload: unknown): Promise<void> => {
@@ -146,13 +148,29 @@ export class DeliveryQueue {
     this.#workers = workers;
   }
 
-  async #load() {
-    const library = await import('graphile-worker');
+  #load() {
+    const library = loadLibrary();
     // Omit the metadata, which holds driver errors. Callers report failures themselves.
     const logger = new library.Logger(() => (level, message) => {
       if (String(level) === 'error') this.#logger.debug({ reason: message }, 'the webhook queue reported an error');
     });
     return { library, options: { schema: SCHEMA, logger } };
+  }
+}
+
+/**
+ * Loads graphile-worker. While it loads, the library searches the working directory and its parents for a configuration
+ * file and executes it, so anybody who can write to a directory such as /tmp could run code in the gateway. No option
+ * disables the search. Report the root as the working directory instead; loading is synchronous, so no other code is
+ * affected.
+ */
+function loadLibrary(): typeof import('graphile-worker') {
+  const { cwd } = process;
+  process.cwd = () => parse(process.execPath).root;
+  try {
+    return createRequire(import.meta.url)('graphile-worker');
+  } finally {
+    process.cwd = cwd;
   }
 }
 
