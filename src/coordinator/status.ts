@@ -95,8 +95,8 @@ export class StatusPublisher {
     };
     const requests = await publish();
     if (requests.length === 0) return;
-    const { workers, standings } = replica.state;
-    const known = requests.filter(({ workerId }) => workers.has(workerId) || standings.has(workerId));
+    const knownIds = new Set(knownWorkerIds(replica.state));
+    const known = requests.filter(({ workerId }) => knownIds.has(workerId));
     await Promise.all(
       known.map(async ({ workerId, action }) => {
         const to = action === 'drain' ? 'drained' : 'released';

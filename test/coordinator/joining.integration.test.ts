@@ -231,6 +231,18 @@ describe('join tokens', () => {
     assert.deepEqual((await open(token)).addresses, addresses);
   });
 
+  it("a gateway's request drains a joined worker that is offline", async (t) => {
+    const { workerId } = await open((await invite()).token);
+    const { leaderStatus } = cluster.store;
+    let requests = [{ id: 1, workerId, action: 'drain' }];
+    t.mock.method(leaderStatus, 'publishStatus', async () => requests);
+    t.mock.method(leaderStatus, 'finishWorkerRequests', async () => {
+      requests = [];
+    });
+    await eventually(() => requests.length === 0);
+    assert.equal((await admin(listWorkers)).find((listed) => listed.workerId === workerId)?.drained, true);
+  });
+
   it('the replicated state contains the hash of a secret but not the secret', async () => {
     const { secret } = parseJoinToken((await invite()).token);
     const stored = cluster.latestState((await cluster.leader()).name);
