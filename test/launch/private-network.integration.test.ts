@@ -78,6 +78,12 @@ describe('coordinators that share a settings file', () => {
     assert.deepEqual(addressesOf(config), ['0.0.0.0', '0.0.0.0', '0.0.0.0', 'coordinator-2:9090']);
   });
 
+  it('with coordinator.private_network, a coordinator without peers starts and keeps its Raft port on loopback', () => {
+    const config = loadConfig({ env: { ENCRYPTION_KEY, ...OPT_IN } });
+    checkSettings('coordinator', config);
+    assert.deepEqual(addressesOf(config), ['127.0.0.1', '0.0.0.0', '0.0.0.0', '']);
+  });
+
   it('a top-level raft section enables TLS, which opens only the Raft port', async () => {
     const options = { dir, force: false, now: new Date(), days: 1 };
     await writeCa('test CA', options);
