@@ -87,6 +87,19 @@ describe('fair queuing', () => {
     assert.equal(busy.tag - stuck.tag, CREDIT_MS_MAX);
   });
 
+  test('an owner that is set aside keeps its turn after a large estimate was refunded', () => {
+    const queue = new FairQueue();
+    const busy = queue.activate('busy');
+    queue.chargeTask(busy, 'cancelled', 1_000_000);
+    queue.serve(busy);
+    queue.settle('cancelled', 0);
+    const waiting = queue.activate('waiting');
+    queue.setAside(waiting);
+    queue.charge(busy, 2_000);
+    queue.endPass();
+    assert.equal(queue.next(1)[0]?.owner, 'waiting');
+  });
+
   test("a task that needs a whole worker is not starved by another owner's small tasks, and does not starve them", async () => {
     const owners = [owner('a', { proofBytes: WORKER_BYTES - 1, proofMs: 2_000 }), owner('b', { proofMs: 700 })];
     const simulation = new Simulation(owners, { count: 1, slots: 4, chunkMax: 1 });

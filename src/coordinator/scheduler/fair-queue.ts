@@ -49,6 +49,11 @@ export class FairQueue {
     return this.#turns.size + this.#setAside.size > 0;
   }
 
+  /** The tag of the owners that are being served. It is below the virtual time after an estimate was refunded. */
+  get #levelMs(): number {
+    return Math.min(this.#virtualMs, this.#turns.first?.tag ?? this.#virtualMs);
+  }
+
   /** Returns the first `count` owners in the order of their turns. */
   next(count: number): Account[] {
     return this.#turns.lowest(count);
@@ -62,7 +67,7 @@ export class FairQueue {
     if (account.isBacklogged) return account;
     account.isBacklogged = true;
     account.since = account.activation;
-    account.tag = Math.max(account.tag, Math.min(this.#virtualMs, this.#turns.first?.tag ?? this.#virtualMs));
+    account.tag = Math.max(account.tag, this.#levelMs);
     this.#turns.set(account, account.tag);
     return account;
   }
@@ -80,8 +85,9 @@ export class FairQueue {
   }
 
   endPass(): void {
+    const tagMin = this.#levelMs - CREDIT_MS_MAX;
     for (const account of this.#setAside) {
-      account.tag = Math.max(account.tag, this.#virtualMs - CREDIT_MS_MAX);
+      account.tag = Math.max(account.tag, tagMin);
       this.#turns.set(account, account.tag);
     }
     this.#setAside.clear();
