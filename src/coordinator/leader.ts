@@ -24,6 +24,7 @@ import {
   HeartbeatTable,
   LeaseTable,
   LivenessMonitor,
+  type QueuedWork,
   Scheduler,
   type SchedulingPolicy,
   WorkerSpeeds,
@@ -80,8 +81,7 @@ export class Leader {
   readonly #timers: NodeJS.Timeout[] = [];
   #closed = false;
   #queueDepth = 0;
-  /** Estimated proving time of the pending tasks. */
-  #queuedMs = 0;
+  #queuedWork: QueuedWork[] = [];
   #isRaising = false;
   #isPublishing = false;
   /** The JSON of the last value that `#publishCapacity` wrote. */
@@ -262,7 +262,7 @@ export class Leader {
     const { state } = this.#options.replica;
     const slots = [...state.workers.values()].reduce((sum, worker) => sum + worker.slots, 0);
     const slotsPerWorker = state.workers.size === 0 ? 1 : slots / state.workers.size;
-    return workersWanted(this.#queuedMs, slotsUsed(state), slotsPerWorker);
+    return workersWanted(this.#queuedWork, slotsUsed(state), slotsPerWorker);
   }
 
   #every(ms: number, callback: () => void): void {
@@ -513,12 +513,12 @@ export class Leader {
       const pending = await store.countPendingByCircuit();
       await catalog.refresh([...pending.keys()]);
       this.#queueDepth = 0;
-      this.#queuedMs = 0;
+      this.#queuedWork = [];
       for (const [digest, tasks] of pending) {
         const circuit = catalog.cached(digest);
         this.#queueDepth += tasks;
         // More workers would not help a suspended circuit.
-        if (circuit?.isSuspended === false) this.#queuedMs += tasks * this.speeds.estimateMs(circuit);
+        if (circuit?.isSuspended === false) this.#queuedWork.push({ tasks, proofMs: this.speeds.estimateMs(circuit) });
       }
     } catch (error) {
       this.#options.logger.debug({ err: error }, 'could not count the pending tasks');
@@ -542,7 +542,7 @@ export class Leader {
       coordinator_capacity_total: slots,
       coordinator_capacity_used: slotsUsed(state),
       coordinator_queue_depth: this.#queueDepth,
-      coordinator_queue_seconds: this.#queuedMs / 1_000,
+      coordinator_queue_seconds: this.#queuedWork.reduce((sum, { tasks, proofMs }) => sum + tasks * proofMs, 0) / 1_000,
       coordinator_workers_wanted: this.workersWanted(),
       coordinator_outbox_size: state.outbox.size,
       coordinator_database_ready: Number(this.#database.isOwned && this.#database.projector.isHealthy),

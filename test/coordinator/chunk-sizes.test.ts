@@ -163,7 +163,8 @@ describe('WorkerSpeeds', () => {
 });
 
 test('workersWanted counts the workers needed to run the current leases and clear the queue in one minute', () => {
-  assert.equal(workersWanted(0, 0, 2), 0);
-  assert.equal(workersWanted(0, 7, 2), 4, 'busy workers are wanted even if the queue is empty');
-  assert.equal(workersWanted(600_000, 8, 2), 9, 'clearing 600 s of work in one minute takes ten more slots');
+  assert.equal(workersWanted([], 0, 2), 0);
+  assert.equal(workersWanted([], 7, 2), 4, 'busy workers are wanted even if the queue is empty');
+  assert.equal(workersWanted([{ tasks: 600, proofMs: 1_000 }], 8, 2), 9, '600 s of work takes ten more slots');
+  assert.equal(workersWanted([{ tasks: 1, proofMs: 600_000 }], 0, 1), 1, 'one slow proof can use only one slot');
 });

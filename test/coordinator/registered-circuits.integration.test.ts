@@ -319,7 +319,7 @@ describe('scheduling by cost', () => {
     let text = '';
     while (!/^coordinator_queue_depth\S* 5$/m.test(text)) ({ text } = await fixture.http('/metrics'));
     assert.match(text, /^coordinator_queue_seconds\S* 200.2$/m);
-    assert.match(text, /^coordinator_workers_wanted\S* 4$/m);
+    assert.match(text, /^coordinator_workers_wanted\S* 3$/m);
   });
 
   coordinatorTest('the scheduler prefers a loaded key, then a key on disk', async (fixture) => {
