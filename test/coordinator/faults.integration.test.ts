@@ -286,6 +286,7 @@ describe('verifier faults', () => {
     const row = fixture.submit();
     const { lease } = await worker.assignment();
     worker.held = [lease];
+    await sleep(300);
     await assert.rejects(worker.complete(lease, proofs.proof, proofs.signals), (error: unknown) => {
       assert.ok(hasCode('prover_aborted')(error));
       return !isPermanentRejection(error);
@@ -294,6 +295,7 @@ describe('verifier faults', () => {
     await worker.complete(lease, proofs.proof, proofs.signals);
     await fixture.until(() => row.status === 'completed');
     assert.equal(row.attempt, 1);
+    assert.ok((row.provingMs ?? 0) >= 290, `the time until the first report is missing from ${row.provingMs} ms`);
   });
 });
 

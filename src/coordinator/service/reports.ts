@@ -51,6 +51,8 @@ export class Reports {
   readonly #verifying = new Map<string, Promise<void>>();
   /** Failure reports in progress, by lease, so that a duplicate report is not proposed again. */
   readonly #failing = new Map<string, Promise<boolean>>();
+  /** The proving time measured at a task's first completion report, in case the worker must send the report again. */
+  readonly #provingMs = new WeakMap<LiveTask, number>();
   readonly #suspender: CircuitSuspender;
 
   constructor(options: ReportsOptions) {
@@ -150,7 +152,10 @@ export class Reports {
     // Measure the time before verification, which is not the worker's work.
     const version = catalog.cached(task.spec.circuitDigest);
     const provingMs =
-      speeds.meter(lease, now()) ?? (version === undefined ? 0 : Math.round(speeds.estimateMs(version)));
+      this.#provingMs.get(task) ??
+      speeds.meter(lease, now()) ??
+      (version === undefined ? 0 : Math.round(speeds.estimateMs(version)));
+    this.#provingMs.set(task, provingMs);
     const isWanted = () => replica.isLeader && taskUnder(replica.state, lease) !== undefined;
     const { proof, publicSignals: signals } = request;
     const submitted = { workerId: lease.workerId, proof, signals, isWanted };
