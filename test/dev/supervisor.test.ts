@@ -1,10 +1,12 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { appendFileSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { getPriority, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it, type TestContext } from 'node:test';
 import { silentLogger } from '../../src/common/logging/index.ts';
+import { type ClusterRecord, isSupervisorRunning } from '../../src/dev/cluster/control.ts';
 import { rotateLog, SupervisedProcess, setNiceness } from '../../src/dev/cluster/supervisor.ts';
 
 const READY = `process.stdout.write(JSON.stringify({ event: 'ready' }) + '\\n'); setInterval(() => {}, 1_000);`;
@@ -41,6 +43,13 @@ it('rotateLog moves the contents of a log to FILE.1 only when the log exceeds th
   await rotateLog(file, 10);
   appendFileSync(file, 'next');
   assert.deepEqual([readFileSync(file, 'utf8'), readFileSync(`${file}.1`, 'utf8')], ['next', 'ten bytes.more']);
+});
+
+it('a supervisor is recognised if its command line has options before "up"', async (t) => {
+  const child = spawn('sh', ['-c', 'echo; read line', 'cluster', '--dir', 'data', 'up']);
+  t.after(() => void child.kill('SIGKILL'));
+  await once(child.stdout, 'data');
+  assert.ok(isSupervisorRunning({ pid: child.pid } as ClusterRecord));
 });
 
 const AUTOGROUP = '/proc/self/autogroup';

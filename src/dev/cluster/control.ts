@@ -62,12 +62,12 @@ export function readClusterRecord(dir: string): ClusterRecord | undefined {
 
 /**
  * Checks whether the supervisor is running. The PID may have been reused, so the process's command line, if available,
- * must also contain `cluster up`.
+ * must also contain `cluster` and `up`, possibly with options between them.
  */
 export function isSupervisorRunning({ pid }: ClusterRecord): boolean {
   if (!isProcessAlive(pid)) return false;
   const commandLine = commandLineOf(pid);
-  return commandLine === '' || /\0cluster\0up(\0|$)/.test(commandLine);
+  return commandLine === '' || /\0cluster\0(.*\0)?up(\0|$)/.test(commandLine);
 }
 
 /**
