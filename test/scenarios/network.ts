@@ -167,6 +167,8 @@ export class Network {
         'coordinator-id': name,
         'coordinator-grpc-port': grpc,
         'coordinator-http-port': status,
+        // The default, 0.0.0.0, would conflict with the proxies, which use the same port on other loopback addresses.
+        'coordinator-raft-raft-host': '127.0.0.1',
         'coordinator-raft-raft-port': raft,
         'coordinator-raft-raft-dir': join(dir, name),
         'coordinator-raft-peers': peers,
