@@ -17,12 +17,15 @@ const REQUEST_TIMEOUT_MS = 15_000;
 export function SessionProvider({ needsKey, children }: { needsKey: boolean; children: ReactNode }) {
   const [apiKey, setApiKey] = useState(() => load('sessionStorage', 'key'));
   const [wasRejected, setRejected] = useState(false);
+  // The gateway may have enabled authentication since the page was loaded.
+  const [isKeyRequired, setKeyRequired] = useState(needsKey);
   function changeKey(key: string | undefined, isRejected = false): void {
     store('sessionStorage', 'key', key);
     setApiKey(key);
     setRejected(isRejected);
+    setKeyRequired(true);
   }
-  if (apiKey === undefined && (needsKey || wasRejected)) return <SignIn wasRejected={wasRejected} onKey={changeKey} />;
+  if (apiKey === undefined && isKeyRequired) return <SignIn wasRejected={wasRejected} onKey={changeKey} />;
   return (
     <Connection key={apiKey} apiKey={apiKey} onEnd={(isRejected) => changeKey(undefined, isRejected)}>
       {children}

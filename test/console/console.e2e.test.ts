@@ -245,13 +245,14 @@ const signIn: Step = async (tab, { network }) => {
   await enter(operator);
   await tab.follow('Overview');
   await tab.card('Workers').waitFor();
-  await tab.click('Sign out');
   // The browser has logged the requests that failed during the outage and for lack of a key.
   tab.errors.splice(
     0,
     Number.POSITIVE_INFINITY,
     ...tab.errors.filter((text) => !/^Failed to load resource/.test(text)),
   );
+  await tab.click('Sign out');
+  await tab.page.getByLabel('API key').waitFor();
   await tab.page.reload();
   await enter(reader);
   await tab.card('Throughput').waitFor();
