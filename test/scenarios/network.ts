@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client as PgClient } from 'pg';
-import { isPortFree } from '../../src/common/index.ts';
+import { freePortBlock } from '../../src/common/index.ts';
 import { writeCa, writeCertificate } from '../../src/dev/certs/index.ts';
 import { removePrivatePostgres } from '../../src/dev/postgres/index.ts';
 import { merkleCircuitId } from '../../src/prover/index.ts';
@@ -456,13 +456,10 @@ const flagsOf = (flags: Flags): string[] => Object.entries(flags).flatMap(([flag
  * socket.
  */
 async function freePorts(count: number): Promise<number[]> {
-  const ports: number[] = [];
-  for (let tries = 0; ports.length < count && tries < 1_000; tries++) {
-    const port = 26_000 + Math.floor(Math.random() * 6_000);
-    if (!ports.includes(port) && (await isPortFree(port))) ports.push(port);
-  }
-  if (ports.length < count) throw new Error(`cannot find ${count} free ports between 26000 and 32000`);
-  return ports;
+  // Two networks that start together are much less likely to choose the same block than to share one of several ports.
+  const first = await freePortBlock(26_000, 32_000, count);
+  if (first === undefined) throw new Error(`cannot find ${count} consecutive free ports between 26000 and 32000`);
+  return Array.from({ length: count }, (_, i) => first + i);
 }
 
 /** The hash of the replicated state at a Raft log index. Coordinators log these hashes at debug level. */

@@ -106,7 +106,7 @@ describe('chunks', () => {
   it('a worker advertises its maximum chunk size and its task kinds when it registers', async () => {
     const { leader } = await setUp();
     const [registration] = leader.of<{ chunkMax: number; taskKinds: string[] }>('registerWorker');
-    assert.deepEqual([registration?.chunkMax, registration?.taskKinds], [128, ['merkle', 'circuit']]);
+    assert.deepEqual([registration?.chunkMax, registration?.taskKinds], [128, ['merkle', 'circuit', 'transition']]);
   });
 
   it("a worker fails only the malformed item of a chunk, and proves every other item with that item's external hash", async () => {
