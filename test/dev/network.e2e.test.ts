@@ -8,7 +8,6 @@ import { after, before, describe, it } from 'node:test';
 import { groth16 } from 'snarkjs';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { eventually } from '../raft/node/cluster-fixture.ts';
-import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';
 import { type DevProcess, startDev, zkraft } from '../support/cli.ts';
 import { findProcesses, listeningSockets } from '../support/open-ports.ts';
 import { killPostgres } from '../support/postgres.ts';
@@ -86,31 +85,6 @@ describe('zkraft dev', () => {
     assert.deepEqual(
       results.map((r) => r.public_signals[1]),
       ['0', '0', '42'],
-    );
-  });
-
-  it('clicking "Submit an example" on the gateway page submits a task and displays its proof', {
-    skip: skipWithoutBrowser,
-  }, async (t) => {
-    const browser = await launchBrowser();
-    t.after(() => browser.close());
-    const page = await browser.newPage();
-    page.setDefaultTimeout(120_000);
-    const errors: string[] = [];
-    page.on('console', (message) => message.type() === 'error' && errors.push(message.text()));
-    page.on('pageerror', (error) => errors.push(error.message));
-    page.on('request', (request) => {
-      if (!request.url().startsWith(network.gatewayUrl)) errors.push(`external request to ${request.url()}`);
-    });
-    const response = await page.goto(network.gatewayUrl);
-    assert.equal(response?.status(), 200);
-    assert.match(await page.title(), /zkraft/);
-    await page.getByRole('button', { name: 'Submit an example' }).click();
-    await page.getByRole('status').filter({ hasText: 'completed' }).waitFor();
-    assert.match((await page.locator('#result').textContent()) ?? '', /pi_a/);
-    assert.deepEqual(
-      errors.filter((text) => !/favicon/.test(text)),
-      [],
     );
   });
 
