@@ -9,7 +9,7 @@
  */
 
 import { FAULTS, type FailureHistory, type Fault, isTaskPayload } from '../../tasks/index.ts';
-import type { LeaseRef, RetryRule, TaskSpec } from './model.ts';
+import type { LeaseRef, RetryRule, TaskSpec, Worker } from './model.ts';
 
 export const COMMAND_VERSION = 1;
 
@@ -21,21 +21,7 @@ export interface ChunkItem extends Pick<TaskSpec, 'id' | 'requestId' | 'payload'
 export type CommandBody =
   | {
       readonly kind: 'worker_added';
-      readonly worker: {
-        readonly id: string;
-        readonly slots: number;
-        readonly memoryBytes: number;
-        readonly softwareVersion: string;
-        readonly backends: readonly string[];
-        readonly cachedCircuits: readonly string[];
-        readonly host: string;
-        /** Hex SHA-256 of the worker's key. */
-        readonly keyHash: string;
-        /** Maximum number of tasks that the worker accepts in one assignment. */
-        readonly chunkMax: number;
-        /** Kinds of task that the worker can prove. */
-        readonly taskKinds: readonly string[];
-      };
+      readonly worker: Omit<Worker, 'sessionId' | 'draining'>;
       /** Leases that the worker claims to hold. Applying the command expires the worker's other leases. */
       readonly held: readonly LeaseRef[];
     }
