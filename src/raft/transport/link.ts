@@ -79,10 +79,6 @@ export class Link {
     return this.#options.isPersistent;
   }
 
-  get queuedBytes(): number {
-    return this.#queue.bytes;
-  }
-
   get status(): PeerLink {
     const problem = this.#problem;
     if (this.#connection?.openMs !== undefined) return { state: 'connected', problem: '' };
