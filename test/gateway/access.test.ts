@@ -80,7 +80,7 @@ describe('API keys', () => {
       assert.notEqual(second.json.task_id, first.json.task_id);
     }));
 
-  test('the health routes, front page and OpenAPI document need no API key', () =>
+  test('the health routes, console page and OpenAPI document need no API key', () =>
     withGateway({ authentication: KEYS }, async ({ gateway }) => {
       for (const path of ['/livez', '/health', '/ready', '/openapi.json', '/']) {
         assert.equal((await get(gateway.url, path)).status, 200, path);

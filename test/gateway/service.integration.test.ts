@@ -1,4 +1,4 @@
-/** The gateway's health, circuit, front page, metrics and OpenAPI routes, and its response headers and logging. */
+/** The gateway's health, circuit, console, metrics and OpenAPI routes, and its response headers and logging. */
 import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
 import { Writable } from 'node:stream';
@@ -147,7 +147,7 @@ describe('response headers', () => {
     }));
 });
 
-describe('the front page', () => {
+describe('the root route and static files', () => {
   test('GET / returns JSON by default', () =>
     withGateway({}, async ({ gateway }) => {
       const { json } = await get(gateway.url, '/');
