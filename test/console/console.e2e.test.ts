@@ -253,13 +253,21 @@ const signIn: Step = async (tab, { network }) => {
   );
   await tab.click('Sign out');
   await tab.page.getByLabel('API key').waitFor();
-  await tab.page.reload();
+  assert.equal(await tab.page.getByRole('alert').count(), 0);
+  assert.equal(await tab.page.evaluate('sessionStorage.length'), 0);
+
+  // Without a reload, so that the previous identity and data would still be in memory.
   await enter(reader);
   await tab.card('Throughput').waitFor();
   assert.equal(await tab.card('Workers').count(), 0);
   await tab.follow('Trees');
   await tab.see('No trees yet');
   assert.equal(await tab.page.getByRole('button', { name: 'New tree' }).count(), 0);
+
+  await tab.page.reload();
+  await tab.click('Sign out');
+  await tab.page.reload();
+  await tab.page.getByLabel('API key').waitFor();
 };
 
 const STEPS: Readonly<Record<string, Step>> = {
