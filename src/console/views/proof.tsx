@@ -108,7 +108,7 @@ export function Proof({ taskId, circuitId, circuitVersion, proof, publicSignals 
 }
 
 /** The actions on all the proofs of a finished batch. */
-export function BatchProofs({ taskId, size = 0 }: Task) {
+export function BatchProofs({ taskId, circuitId, size = 0 }: Task) {
   const [verdict, setVerdict] = useState<Verdict>();
   async function* results({ client, signal, report }: ActionContext): AsyncGenerator<BatchResult, void> {
     for await (const result of client.batchResults(taskId, { signal })) {
@@ -125,12 +125,11 @@ export function BatchProofs({ taskId, size = 0 }: Task) {
     // The links of a transition chain use different circuits, so look up the key of each version.
     const keys = new Map<string | undefined, VerificationKey>();
     let count = 0;
-    for await (const { taskId, circuitVersion, position, proof, publicSignals = [] } of results(context)) {
+    for await (const { link, circuitVersion, position, proof, publicSignals = [] } of results(context)) {
       if (proof === undefined) continue;
       let key = keys.get(circuitVersion);
       if (key === undefined) {
-        const { circuitId } = await client.getTask(taskId, { signal });
-        key = await client.verificationKey(circuitId, circuitVersion, { signal });
+        key = await client.verificationKey(link?.circuit_id ?? circuitId, circuitVersion, { signal });
         keys.set(circuitVersion, key);
       }
       if (!(await verifier.verify(key, proof, publicSignals))) {
