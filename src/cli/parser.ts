@@ -19,7 +19,7 @@ export function createParser(
   // In yargs, --help-all unhides options but does not print the help text, so append --help.
   return yargs(argv.includes('--help-all') ? [...argv, '--help'] : [...argv])
     .scriptName('zkraft')
-    .usage('$0 <command>\n\nA zero-knowledge proving network: submit tasks, run workers, prove and verify.')
+    .usage('$0 <command>\nA zero-knowledge proving network: submit tasks, run workers, prove and verify.')
     .parserConfiguration({ 'camel-case-expansion': false, 'greedy-arrays': false, 'duplicate-arguments-array': true })
     .command(commands)
     .middleware((parsed) => rejectRepeatedFlags(parsed, argv), true)

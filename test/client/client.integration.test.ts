@@ -451,7 +451,7 @@ describe('SDK client', () => {
     }
   });
 
-  it('zkraft/client imports no Node.js module or npm package, and uses neither Buffer nor process', async () => {
+  it('zkraft/client imports no Node.js module and no package but eventsource-parser, and uses neither Buffer nor process', async () => {
     const { readFile } = await import('node:fs/promises');
     const pending = [new URL('../../../src/client/index.ts', import.meta.url)];
     const loaded = new Set<string>();
@@ -460,6 +460,7 @@ describe('SDK client', () => {
       loaded.add(file.href);
       const text = await readFile(file, 'utf8');
       for (const [, specifier = ''] of text.matchAll(/^(?:import|export) .*?from '([^']+)'/gms)) {
+        if (specifier === 'eventsource-parser') continue;
         assert.match(specifier, /^\.\.?\//, `${file.pathname} imports ${specifier}`);
         pending.push(new URL(specifier, file));
       }

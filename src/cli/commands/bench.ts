@@ -54,10 +54,7 @@ export const bench: CommandModule<object, Args> = {
       .positional('name', { type: 'string', demandOption: true, describe: NAMES })
       .option('depth', stringOption('Depth of the Merkle circuit, 1 to 32 [default: 20]'))
       .option('threads', stringOption('Threads for each benchmarked implementation [default: all cores]'))
-      .option(
-        'batch',
-        stringOption('Proofs per batch [default: 256; trees: 200; network: 100]; append: leaves per proof'),
-      )
+      .option('batch', stringOption('Proofs or appended leaves per batch [default: 256; trees: 200; network: 100]'))
       .option('trees', advancedOption('gpu: tree sizes, as log2 of the leaf count [default: 16,18,20,22,24]'))
       .option('kernel', advancedOption('WebAssembly kernel: auto, fma2, fma4 or int2 [default: auto]'))
       .option(
