@@ -255,6 +255,10 @@ const prove: CommandModule<object, ProveArgs> = {
       const collector = new ProofCollector(context, { wait, timeoutMs, out });
       const { treeId, version } = await client.getTree(argv.tree, { signal });
       if (argv.task === undefined) {
+        if (from !== undefined && from > version) {
+          const message = `--from ${from} is beyond the current version of the tree, which is ${version}; see zkraft trees versions`;
+          throw new ZkraftError('tree_version_not_found', message, { field: 'from' });
+        }
         const toVersion = to ?? version;
         const request = {
           treeId,

@@ -68,7 +68,7 @@ export function checkProvableShape(shape: TreeShape, field: string): asserts sha
     shape.kind === 'lean'
       ? 'the built-in Merkle circuits do not accept lean trees, whose paths vary in length'
       : 'the built-in Merkle circuits do not accept a zero value other than 0, because anyone could prove membership of the padding';
-  const remedy = 'use a fixed tree whose zero value is 0, or your own circuit';
+  const remedy = 'use a fixed tree whose zero value is 0 or, for membership proofs, your own circuit';
   throw new ZkraftError('invalid_request', `${field}: ${text}; ${remedy}`, { field });
 }
 
