@@ -2,7 +2,7 @@
 import { useEffect, useRef } from 'react';
 import { Link, Route, Router, Switch } from 'wouter';
 import { useSession } from './api.ts';
-import { Brand, Card, Empty, Notice, Page } from './components.tsx';
+import { Brand, Card, Empty, ErrorBoundary, Notice, Page } from './components.tsx';
 import { Icon } from './icons.tsx';
 import { usePath, useQueryString } from './location.ts';
 import { ThemeButton } from './theme.tsx';
@@ -78,26 +78,28 @@ export function App() {
             </Notice>
           </div>
         )}
-        <Switch key={path}>
-          <Route path="/" component={OverviewView} />
-          <Route path="/tasks" component={TasksView} />
-          <Route path="/tasks/:id">{({ id }) => <TaskView taskId={id} />}</Route>
-          <Route path="/trees" component={TreesView} />
-          <Route path="/trees/:id">{({ id }) => <TreeView treeId={id} />}</Route>
-          <Route path="/circuits" component={CircuitsView} />
-          <Route path="/circuits/:id">{({ id }) => <CircuitView circuitId={id} />}</Route>
-          <Route>
-            <Page title="Page not found">
-              <Card>
-                <Empty
-                  icon="overview"
-                  title="The console has no such page"
-                  action={<Link href="/">Go to the overview</Link>}
-                />
-              </Card>
-            </Page>
-          </Route>
-        </Switch>
+        <ErrorBoundary key={path}>
+          <Switch>
+            <Route path="/" component={OverviewView} />
+            <Route path="/tasks" component={TasksView} />
+            <Route path="/tasks/:id">{({ id }) => <TaskView taskId={id} />}</Route>
+            <Route path="/trees" component={TreesView} />
+            <Route path="/trees/:id">{({ id }) => <TreeView treeId={id} />}</Route>
+            <Route path="/circuits" component={CircuitsView} />
+            <Route path="/circuits/:id">{({ id }) => <CircuitView circuitId={id} />}</Route>
+            <Route>
+              <Page title="Page not found">
+                <Card>
+                  <Empty
+                    icon="overview"
+                    title="The console has no such page"
+                    action={<Link href="/">Go to the overview</Link>}
+                  />
+                </Card>
+              </Page>
+            </Route>
+          </Switch>
+        </ErrorBoundary>
       </main>
     </Router>
   );

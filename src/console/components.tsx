@@ -1,5 +1,5 @@
 /** The building blocks that the views use to display data. */
-import { type ReactNode, useId, useState } from 'react';
+import { Component, type ReactNode, useId, useState } from 'react';
 import { Link } from 'wouter';
 import type { ZkraftError } from '../client/index.ts';
 import type { Reading } from './api.ts';
@@ -265,4 +265,19 @@ export function Loaded<T>({ reading, children }: { reading: Reading<T>; children
     </button>
   );
   return <ErrorNotice error={error} action={action} />;
+}
+
+/** Reports an exception during the rendering of a view. Without it, React would remove the whole page. */
+export class ErrorBoundary extends Component<{ children: ReactNode }, { message?: string }> {
+  override state: { message?: string } = {};
+  static getDerivedStateFromError = (thrown: unknown) => ({ message: String(thrown) });
+
+  override render() {
+    if (this.state.message === undefined) return this.props.children;
+    return (
+      <Notice tone="bad" title="The console cannot display this page">
+        Reload the page, because the gateway may have been upgraded. {this.state.message}
+      </Notice>
+    );
+  }
 }

@@ -1,5 +1,5 @@
 /** The building blocks that the views use to take input and run actions. */
-import { type ComponentProps, type FormEvent, type ReactNode, useEffect, useId, useRef, useState } from 'react';
+import { type ComponentProps, type FormEvent, type ReactNode, useId, useLayoutEffect, useRef, useState } from 'react';
 import { type Action, type ActionContext, useAction } from './api.ts';
 import { Bar, ErrorNotice } from './components.tsx';
 import { formatBytes } from './format.ts';
@@ -162,9 +162,12 @@ const CloseButton = ({ onClick }: { onClick(): void }) => (
 /** A modal dialog. The browser confines the focus to it, closes it on Escape and then restores the focus. */
 export function Dialog({ title, onClose, children }: { title: string; onClose(): void; children: ReactNode }) {
   const dialog = useRef<HTMLDialogElement>(null);
-  useEffect(() => {
-    dialog.current?.showModal();
-    dialog.current?.querySelector<HTMLElement>('input, textarea')?.focus();
+  useLayoutEffect(() => {
+    const element = dialog.current as HTMLDialogElement;
+    element.showModal();
+    element.querySelector<HTMLElement>('input, textarea')?.focus();
+    // The browser does not restore the focus if React removes a dialog that is still open.
+    return () => element.close();
   }, []);
   return (
     <dialog ref={dialog} aria-label={title} onClose={onClose}>

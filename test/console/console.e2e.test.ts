@@ -82,6 +82,7 @@ const cancelAndResubmit: Step = async (tab) => {
   await tab.follow('members');
   await tab.click('Prove leaf 0');
   await tab.click('Cancel task');
+  await tab.inspect('cancel-task');
   await tab.click('Cancel task');
   await seeStatus(tab, 'Cancelled');
   await tab.click('Resubmit');
@@ -94,6 +95,7 @@ const proveBatch: Step = async (tab, { client }) => {
   await tab.follow('members');
   await tab.click('Prove a batch');
   await tab.page.getByLabel('Leaf indices').fill(`1-${ITEMS - 1}, ${LEAVES.length - 1}`);
+  await tab.inspect('prove-batch');
   await tab.click('Submit batch');
   await tab.see(new RegExp(`^0 of ${ITEMS} proved`));
   for (const id of WORKERS) await client.releaseWorker(id);
@@ -185,22 +187,111 @@ const useCircuit: Step = async (tab, { client }) => {
   assert.deepEqual(JSON.parse(await tab.download('verification_key.json')), await client.verificationKey(CIRCUIT));
   await tab.inspect('circuit');
   await tab.click('Submit an input');
+  await tab.inspect('submit-leaves');
   await tab.click('Submit task');
   await seeStatus(tab, 'Completed');
 };
 
+const useKeyboard: Step = async (tab) => {
+  const { keyboard } = tab.page;
+  await tab.follow('Trees');
+  await tab.see('members');
+  await keyboard.press('Tab');
+  assert.equal(await tab.focused(), 'New tree');
+  await keyboard.press('Tab');
+  await keyboard.press('Enter');
+  await tab.card('Root history').waitFor();
+  for (const name of ['Trees', 'Delete tree', 'Add leaves']) {
+    await keyboard.press('Tab');
+    assert.equal(await tab.focused(), name);
+  }
+  await keyboard.press('Enter');
+  await tab.page.getByRole('dialog').waitFor();
+  await keyboard.press('Escape');
+  await tab.page.getByRole('dialog').waitFor({ state: 'detached' });
+  assert.equal(await tab.focused(), 'Add leaves');
+};
+
+const resumeImport: Step = async (tab, { client }) => {
+  const leaves = Array.from({ length: 3_000 }, (_, i) => BigInt(i + 1));
+  await tab.follow('Trees');
+  await tab.drop('Drop a file of leaves to create a tree', 'resumed.txt', leaves.join('\n'));
+  // Leave the second append unanswered, so that the import is stopped after the first.
+  let appends = 0;
+  await tab.page.route(/\/leaves\b/, (route) => ++appends !== 2 && route.continue());
+  await tab.click('Create tree');
+  await until('the second append starts', async () => appends === 2, HANG_TIMEOUT_MS, 100);
+  await tab.click('Stop');
+  await tab.see('The import is incomplete');
+  await tab.inspect('stopped-import');
+  assert.equal((await client.getTree('resumed')).size, 2_048);
+  await tab.page.unrouteAll();
+  await tab.click('Resume import');
+
+  await tab.click('Add leaves');
+  await tab.drop('Drop or choose a file of leaves', 'more.json', '["7", "0x08"]');
+  await tab.inspect('add-leaves');
+  await tab.click('Add leaves');
+  const expected = new IMT(poseidon2, DEPTH, 0n, 2, [...leaves, 7n, 8n]);
+  await tab.card('Root history').getByTitle(String(expected.root)).waitFor();
+  await tab.page.getByRole('dialog').waitFor({ state: 'detached' });
+  assert.equal(await tab.focused(), 'Add leaves');
+
+  await tab.click('Delete tree');
+  await tab.see('This deletes 3,002 leaves');
+  await tab.inspect('delete-tree');
+  await tab.click('Delete tree');
+  await tab.button('New tree').waitFor();
+  await assert.rejects(client.getTree('resumed'), { code: 'tree_not_found' });
+};
+
+const verifyChain: Step = async (tab, { client }) => {
+  const { treeId } = await client.createTree({ name: 'registry', depth: 4, proveTransitions: true });
+  await client.appendLeaves(treeId, ['11', '12', '13', '14', '15', '16']);
+  await tab.visit(`/trees/${treeId}`);
+  await tab.follow('Appended 6');
+  await tab.click('Verify all in browser');
+  await tab.see('This browser checked 2 proofs.');
+  await tab.inspect('chain');
+
+  // The proof and its public signals stay valid, but the link claims another leaf.
+  await tab.rewriteResponses((body) => body.replace('"16"', '"17"'));
+  await tab.click('Verify all in browser');
+  await tab.see('Proof of item 1 rejected');
+  await tab.page.unrouteAll({ behavior: 'wait' });
+
+  await tab.follow('Item 1');
+  await tab.see('Append 2 leaves at index 4');
+  await tab.click('Verify in browser');
+  await tab.see('Proof is valid');
+  await tab.inspect('link');
+  const { calldata } = await client.getTask(tab.page.url().split('/').at(-1) as string);
+  assert.equal(await tab.download('calldata.txt'), calldata);
+};
+
+const surviveException: Step = async (tab) => {
+  await tab.follow('Circuits');
+  await tab.see(CIRCUIT);
+  await tab.page.evaluate(`window.original = Date.prototype.toLocaleTimeString;
+    void (Date.prototype.toLocaleTimeString = () => { throw new Error('injected'); })`);
+  await tab.follow('Trees');
+  await tab.see('The console cannot display this page');
+  await tab.inspect('exception');
+  await tab.page.evaluate('void (Date.prototype.toLocaleTimeString = original)');
+  assert.match(tab.errors.splice(0).join(), /injected/);
+  await tab.follow('Tasks');
+  await tab.see(`${ITEMS} / ${ITEMS}`);
+};
+
 const showMarkup: Step = async (tab, { client }) => {
   // The gateway rejects markup in most names, so put it into the responses.
-  await tab.page.route('**/api/v1/**', async (route) => {
-    const response = await route.fetch();
-    const body = (await response.text())
+  await tab.rewriteResponses((body) =>
+    body
       .replaceAll(/"(name|worker_id|error)":"/g, `$&${MARKUP}`)
-      .replaceAll(/"(status|kind)":"cancelled"/g, `"$1":"failed","error":"${MARKUP}"`);
-    await route.fulfill({ response, body });
-  });
+      .replaceAll(/"(status|kind)":"cancelled"/g, `"$1":"failed","error":"${MARKUP}"`),
+  );
   await client.suspendCircuit(CIRCUIT, { reason: MARKUP });
   const [cancelled] = (await client.submissions({ status: 'cancelled' })).submissions;
-  const visit = (path: string) => tab.page.evaluate(`location.hash = '${path}'`);
   const places = [
     ['/', tab.card('Workers'), tab.card('Coordinators')],
     ['/trees', tab.page.getByRole('link')],
@@ -209,7 +300,7 @@ const showMarkup: Step = async (tab, { client }) => {
     [`/tasks/${cancelled?.taskId}`, tab.page.getByRole('alert'), tab.card('Timeline')],
   ] as const;
   for (const [path, ...elements] of places) {
-    await visit(path);
+    await tab.visit(path);
     for (const element of elements) await element.filter({ hasText: MARKUP }).first().waitFor();
     assert.equal(await tab.page.locator('main img').count(), 0);
   }
@@ -279,6 +370,12 @@ const STEPS: Readonly<Record<string, Step>> = {
   'the task list shows a batch as one row and filters by status': filterTasks,
   'the overview shows the new leader after the old one is killed, without a reload': killLeader,
   'a circuit page provides the verification key and takes an input': useCircuit,
+  'Tab follows the order of the page, and Escape closes a dialog and restores the focus': useKeyboard,
+  'an exception in a view is reported, and the other views still work': surviveException,
+  ...(FULL_SIZE && {
+    'a stopped import resumes, and a tree can be extended and deleted': resumeImport,
+    'the browser verifies a transition chain, and rejects a link whose leaves were altered': verifyChain,
+  }),
   'markup in names and error messages is shown as text': showMarkup,
   'the console reports an outage, asks for a key, and shows an owner no cluster and no foreign data': signIn,
 };
@@ -287,6 +384,7 @@ it('the console works against a real cluster', { skip: skipWithoutBrowser }, asy
   const options = {
     report: (line: string) => t.diagnostic(line),
     depths: [DEPTH],
+    circuits: scaled([], ['merkle-append-4-4']),
     coordinators: { ...RELAXED_TIMEOUTS, 'logging-level': 'info' },
     workers: { 'zkp-backend': 'wasm' },
   };

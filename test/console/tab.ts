@@ -53,14 +53,33 @@ export class Tab {
     return tab;
   }
 
-  /** Clicks a button, in the dialog if one is open. */
-  async click(name: string): Promise<void> {
-    const dialog = this.page.getByRole('dialog');
-    await ((await dialog.count()) > 0 ? dialog : this.page).getByRole('button', { name, exact: true }).click();
+  /**
+   * Locates a button, in the dialog if one is open. One selector covers both cases, because a dialog can close while
+   * Playwright waits for the button.
+   */
+  button(name: string): Locator {
+    return this.page.locator('dialog, body:not(:has(dialog))').getByRole('button', { name, exact: true });
+  }
+
+  click(name: string): Promise<void> {
+    return this.button(name).click();
   }
 
   follow(name: string): Promise<void> {
     return this.page.getByRole('link', { name, exact: true }).first().click();
+  }
+
+  /** Goes to a path of the console without loading a document. */
+  async visit(path: string): Promise<void> {
+    await this.page.evaluate(`location.hash = '${path}'`);
+  }
+
+  /** Passes the body of each API response through `rewrite`, until `page.unrouteAll` is called. */
+  async rewriteResponses(rewrite: (body: string) => string): Promise<void> {
+    await this.page.route('**/api/v1/**', async (route) => {
+      const response = await route.fetch();
+      await route.fulfill({ response, body: rewrite(await response.text()) });
+    });
   }
 
   /** Waits until `text` is visible. */
@@ -76,6 +95,11 @@ export class Tab {
   async download(name: string): Promise<string> {
     const [download] = await Promise.all([this.page.waitForEvent('download'), this.click(name)]);
     return await readFile(await download.path(), 'utf8');
+  }
+
+  /** Returns the text of the element that has the keyboard focus. */
+  focused(): Promise<string> {
+    return this.page.evaluate('document.activeElement.textContent.slice(0, 100)');
   }
 
   /** Drops a file on the element that contains `text`. */
@@ -104,7 +128,8 @@ export class Tab {
       // The charts adapt to a new width in the next frame.
       await page.evaluate('new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))');
       const directory = process.env.ZKRAFT_SCREENSHOTS;
-      if (directory) await page.screenshot({ path: join(directory, `${name}.png`), fullPage: true });
+      const fullPage = (await page.getByRole('dialog').count()) === 0;
+      if (directory) await page.screenshot({ path: join(directory, `${name}.png`), fullPage });
       assert.deepEqual({ name, ...(await page.evaluate<object>(INSPECT)) }, { name, findings: [], overflow: 0 });
     }
     await page.setViewportSize(VIEWPORTS.desktop);

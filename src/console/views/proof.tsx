@@ -17,11 +17,12 @@ interface Verdict {
   readonly children: string;
 }
 
+const importVerifier = () => import('../../prover/verifier/index.ts');
 let verifier: Promise<ProofVerifier> | undefined;
 
 /** Downloads and starts the verifier on first use. */
 function loadVerifier(): Promise<ProofVerifier> {
-  verifier ??= import('../../prover/verifier/index.ts')
+  verifier ??= importVerifier()
     .then(({ createVerifier }) => createVerifier({ kernelUrl: 'assets' }))
     .catch((error) => {
       verifier = undefined;
@@ -30,7 +31,26 @@ function loadVerifier(): Promise<ProofVerifier> {
   return verifier;
 }
 
-export function Proof({ taskId, circuitId, circuitVersion, proof, publicSignals }: Task) {
+/**
+ * Verifies a proof, and returns the reason if the proof is invalid. The public signals of a transition link contain
+ * only a digest of its leaves, so they must also equal the signals that are derived from the link.
+ */
+async function findDefect(
+  key: VerificationKey,
+  proof: ProofLike,
+  signals: readonly string[],
+  link: Task['link'],
+): Promise<string | undefined> {
+  if (!(await (await loadVerifier()).verify(key, proof, signals))) {
+    return 'The pairing check failed for these public signals.';
+  }
+  if (link && String((await importVerifier()).linkPublicSignals(link)) !== String(signals)) {
+    return 'The public signals do not match the roots and leaves of the link.';
+  }
+  return undefined;
+}
+
+export function Proof({ taskId, circuitId, circuitVersion, proof, publicSignals, link, calldata }: Task) {
   const original = { proof: formatJson(proof), signals: formatJson(publicSignals) };
   const [texts, setTexts] = useState(original);
   // A verdict is shown only for the texts that were verified.
@@ -38,18 +58,13 @@ export function Proof({ taskId, circuitId, circuitVersion, proof, publicSignals 
   const isEdited = texts.proof !== original.proof || texts.signals !== original.signals;
 
   const verify: Action = async ({ client, signal }) => {
-    const [verifier, key] = await Promise.all([
-      loadVerifier(),
-      client.verificationKey(circuitId, circuitVersion, { signal }),
-    ]);
+    const key = await client.verificationKey(circuitId, circuitVersion, { signal });
     const reject = (children: string) =>
       setResult({ texts, verdict: { tone: 'bad', title: 'Proof rejected', children } });
     try {
-      const claim = [
-        parseJson<ProofLike>(texts.proof, 'the proof'),
-        parseJson<string[]>(texts.signals, 'the list of public signals'),
-      ] as const;
-      if (!(await verifier.verify(key, ...claim))) return reject('The pairing check failed for these public signals.');
+      const signals = parseJson<string[]>(texts.signals, 'the list of public signals');
+      const defect = await findDefect(key, parseJson(texts.proof, 'the proof'), signals, link);
+      if (defect) return reject(defect);
     } catch (thrown) {
       const error = ZkraftError.from(thrown);
       if (!REJECTIONS.has(error.code)) throw error;
@@ -59,7 +74,7 @@ export function Proof({ taskId, circuitId, circuitVersion, proof, publicSignals 
     setResult({ texts, verdict: { tone: 'good', title: 'Proof is valid', children } });
   };
   const saveCalldata: Action = async ({ client, signal }) =>
-    saveFile('calldata.txt', formatCalldata(await client.taskCalldata(taskId, { signal })));
+    saveFile('calldata.txt', calldata ?? formatCalldata(await client.taskCalldata(taskId, { signal })));
 
   const downloads = (
     <>
@@ -121,7 +136,6 @@ export function BatchProofs({ taskId, circuitId, size = 0 }: Task) {
   const verify: Action = async (context) => {
     const { client, signal } = context;
     setVerdict(undefined);
-    const verifier = await loadVerifier();
     // The links of a transition chain use different circuits, so look up the key of each version.
     const keys = new Map<string | undefined, VerificationKey>();
     let count = 0;
@@ -132,13 +146,8 @@ export function BatchProofs({ taskId, circuitId, size = 0 }: Task) {
         key = await client.verificationKey(link?.circuit_id ?? circuitId, circuitVersion, { signal });
         keys.set(circuitVersion, key);
       }
-      if (!(await verifier.verify(key, proof, publicSignals))) {
-        return setVerdict({
-          tone: 'bad',
-          title: 'Proof rejected',
-          children: `The proof at position ${position} is invalid.`,
-        });
-      }
+      const defect = await findDefect(key, proof, publicSignals, link);
+      if (defect) return setVerdict({ tone: 'bad', title: `Proof of item ${position} rejected`, children: defect });
       count += 1;
     }
     setVerdict({

@@ -18,7 +18,7 @@ import {
   usePages,
   Value,
 } from '../components.tsx';
-import { formatCount, formatElapsed, labelOf, shortId } from '../format.ts';
+import { formatCount, formatElapsed, labelOf, plural, shortId } from '../format.ts';
 import { ActionButton, DialogButton, Form, Select } from '../forms.tsx';
 import { circuitPath, taskPath, treePath } from '../location.ts';
 import { BatchProofs, Proof } from './proof.tsx';
@@ -141,6 +141,15 @@ function TaskNotice(task: Task) {
   );
 }
 
+const linkFacts = (link: NonNullable<Task['link']>) => ({
+  Change:
+    link.type === 'append'
+      ? `Append ${plural(link.leaves.length, 'leaf', 'leaves')} at index ${formatCount(link.start)}`
+      : `Update ${plural(link.updates.length, 'leaf', 'leaves')}`,
+  'Old root': <Value value={link.old_root} label="old root" />,
+  'New root': <Value value={link.new_root} label="new root" />,
+});
+
 const TaskFacts = (task: Task) => (
   <Facts
     facts={{
@@ -155,6 +164,7 @@ const TaskFacts = (task: Task) => (
         </>
       ),
       'Merkle root': task.merkleRoot && <Value value={task.merkleRoot} label="Merkle root" />,
+      ...(task.link && linkFacts(task.link)),
       'Resubmitted from': taskLink(task.resubmittedFrom),
       Worker: task.workerId,
       Submitted: <Time at={task.createdAt} />,

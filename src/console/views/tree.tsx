@@ -1,4 +1,5 @@
 /** The page of one stored tree: its root history, the path of a leaf, and proofs of its leaves. */
+import { Link } from 'wouter';
 import { type Tree, type TreeVersion, ZkraftError } from '../../client/index.ts';
 import { type ActionContext, POLL_MS, useReading, useSession } from '../api.ts';
 import { Card, Facts, Loaded, Page, Table, Time, usePages, Value } from '../components.tsx';
@@ -118,9 +119,11 @@ function TreeActions({ tree }: { tree: Tree }) {
   );
 }
 
-function describeChange({ change }: TreeVersion): string {
+/** Describes the change that created a version, as a link to its transition chain if it has one. */
+function describeChange({ change, transitionTaskId }: TreeVersion) {
   if (change.type === 'create') return 'Created';
-  return `${change.type === 'append' ? 'Appended' : 'Updated'} ${formatCount(change.count)}`;
+  const text = `${change.type === 'append' ? 'Appended' : 'Updated'} ${formatCount(change.count)}`;
+  return transitionTaskId ? <Link href={taskPath(transitionTaskId)}>{text}</Link> : text;
 }
 
 function RootHistory({ treeId, version }: Tree) {
