@@ -18,7 +18,7 @@ import { API_ERRORS, closed, errorResponses } from './schemas.ts';
 import { Wakeup } from './wakeup.ts';
 
 const PAGE_EVENTS = 200;
-/** Minimum interval between two reads of a stream that has caught up, so that events share a query under load. */
+/** Minimum interval between two reads of a stream. The interval limits the database load of a client's streams. */
 const READ_INTERVAL_MS = 100;
 const HEARTBEAT_MS = 10_000;
 /** Maximum streams per client on one gateway. Each stream of an owner queries the database for the same events. */
@@ -92,7 +92,8 @@ export function addEventRoutes(api: HttpServer, options: EventRouteOptions): voi
       position = page.at(-1)?.id ?? position;
       const wanted = page.filter(({ type }) => types.includes(type));
       if (wanted.length > 0) yield wanted.map((event) => message(event.type, event.id, event)).join('');
-      if (page.length < PAGE_EVENTS) await wakeup.wait(READ_INTERVAL_MS, heartbeatAtMs - performance.now());
+      if (page.length === PAGE_EVENTS) wakeup.wake();
+      await wakeup.wait(READ_INTERVAL_MS, heartbeatAtMs - performance.now());
     }
   }
 

@@ -23,7 +23,7 @@ export class WebhookDispatcher {
   readonly #limits: NotificationLimits;
   readonly #logger: Logger;
   readonly #metrics: GatewayMetrics;
-  readonly #isAllowed: ((address: string) => boolean) | undefined;
+  readonly #isAllowed: (address: string) => boolean;
   readonly #stop = new AbortController();
   readonly #wakeup = new Wakeup(this.#stop.signal);
   #running: Promise<void> | undefined;
@@ -34,8 +34,7 @@ export class WebhookDispatcher {
     this.#limits = limits;
     this.#logger = logger;
     this.#metrics = metrics;
-    const allowed = limits.allowedPrivateAddresses;
-    this.#isAllowed = allowed.length > 0 ? addressMatcher(allowed, 'webhooks.allowed_private_addresses') : undefined;
+    this.#isAllowed = addressMatcher(limits.allowedPrivateAddresses, 'webhooks.allowed_private_addresses');
     setMaxListeners(0, this.#stop.signal);
   }
 

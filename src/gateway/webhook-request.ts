@@ -2,13 +2,18 @@
  * Sends one signed request to a webhook's endpoint, as the Standard Webhooks specification describes
  * (https://www.standardwebhooks.com). The dispatcher loads this module on first use.
  */
+import { ADDRCONFIG } from 'node:dns';
 import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
 import { request as httpRequest, type IncomingMessage } from 'node:http';
 import { request as httpsRequest } from 'node:https';
+import type { LookupFunction } from 'node:net';
 import { RequestFilteringHttpAgent, RequestFilteringHttpsAgent } from 'request-filtering-agent';
 import { Webhook } from 'standardwebhooks';
 import { formatDurationMs, systemCodeOf, VERSION } from '../common/index.ts';
+
+/** Matches the IPv6 global unicast range, 2000::/3. The agent rejects the special-purpose ranges within it. */
+const GLOBAL_UNICAST = /^[23][0-9a-f]{3}:/;
 
 export interface WebhookRequest {
   readonly url: string;
@@ -17,8 +22,8 @@ export interface WebhookRequest {
   readonly body: string;
   /** Each secret adds one signature. */
   readonly secrets: readonly string[];
-  /** Returns whether the operator allows a private address. Undefined if the operator allows none. */
-  readonly isAllowed: ((address: string) => boolean) | undefined;
+  /** Returns whether the operator allows a private address. */
+  readonly isAllowed: (address: string) => boolean;
   /** Time limit for everything from the DNS lookup to the response headers. */
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
@@ -69,10 +74,17 @@ export async function sendWebhook(request: WebhookRequest): Promise<WebhookOutco
 
 async function post({ url, id, body, secrets, isAllowed }: WebhookRequest, signal: AbortSignal) {
   const { href, hostname, protocol } = new URL(url);
-  // The agent prints a warning whenever it compares an address with a range of the other IP version, so pass it single
-  // addresses. It resolves the name again and checks the addresses that it connects to, which defeats DNS rebinding.
-  const resolved = isAllowed === undefined ? [] : await lookup(hostname.replace(/^\[|\]$/g, ''), { all: true });
-  const allowIPAddressList = resolved.map(({ address }) => address).filter((address) => isAllowed?.(address));
+  const resolved = await lookup(hostname.replace(/^\[|\]$/g, ''), { all: true, hints: ADDRCONFIG });
+  const addresses = resolved.map(({ address }) => address);
+  const filter = {
+    // The agent prints a warning if it compares an address with a range of the other IP version, so list single addresses.
+    allowIPAddressList: addresses.filter(isAllowed),
+    // By default, the agent accepts every IPv6 address that is in none of its ranges, such as ::a00:1 for 10.0.0.1.
+    denyIPAddressList: addresses.filter((address) => address.includes(':') && !GLOBAL_UNICAST.test(address)),
+    // Connect only to the addresses above, which defeats DNS rebinding. With autoSelectFamily, Node.js expects a list.
+    autoSelectFamily: true,
+    lookup: ((_hostname, _options, done) => setImmediate(done, null, resolved)) satisfies LookupFunction,
+  };
   const now = new Date();
   const headers = {
     'content-type': 'application/json',
@@ -83,7 +95,7 @@ async function post({ url, id, body, secrets, isAllowed }: WebhookRequest, signa
   };
   const [send, Agent] =
     protocol === 'https:' ? [httpsRequest, RequestFilteringHttpsAgent] : [httpRequest, RequestFilteringHttpAgent];
-  const options = { method: 'POST', headers, agent: new Agent({ allowIPAddressList }), signal };
+  const options = { method: 'POST', headers, agent: new Agent(filter), signal };
   return await new Promise<IncomingMessage>((resolve, reject) => {
     send(href, options, resolve).on('error', reject).end(body);
   });

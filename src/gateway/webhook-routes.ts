@@ -228,7 +228,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
         params,
         response: {
           202: success('The queued delivery.', deliveryFields),
-          ...errors('webhook_not_found', 'webhook_disabled'),
+          ...errors('webhook_not_found', 'webhook_disabled', 'storage_quota_exceeded'),
         },
       },
     },
@@ -305,7 +305,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
         }),
         response: {
           202: success('The queued delivery.', deliveryFields),
-          ...errors('webhook_not_found', 'delivery_not_found', 'webhook_disabled'),
+          ...errors('webhook_not_found', 'delivery_not_found', 'webhook_disabled', 'storage_quota_exceeded'),
         },
       },
     },

@@ -246,6 +246,14 @@ describe('the event stream', () => {
     assert.equal(stream.events.length, 1);
   });
 
+  test('pruning leaves no gap after the clock has stepped backwards', async (t) => {
+    const db = await setUp(t);
+    for (let i = 0; i < 4; i++) await db.finish();
+    await db.sql(`UPDATE events SET created_at = now() - interval '2 hours' WHERE seq IN (2, 3)`);
+    await db.store.notifications.events.prune(HOUR_MS);
+    assert.deepEqual(await db.sql('SELECT seq::int FROM events ORDER BY seq'), [{ seq: 3 }, { seq: 4 }]);
+  });
+
   test('an open stream ends when its API key is revoked', async (t) => {
     const db = await setUp(t);
     const { url } = await db.gateway();
@@ -263,14 +271,14 @@ describe('the event stream', () => {
   });
 
   test('the gateway stops reading events for a client that does not read, and then disconnects it', async (t) => {
-    const event = { id: '1-1', type: 'task.completed', timestamp: '', data: { circuit_id: 'x'.repeat(1_000) } };
+    const event = { id: '1-1', type: 'task.completed', timestamp: '', data: { circuit_id: 'x'.repeat(10_000) } };
     let reads = 0;
     let isWatched = false;
     const events = {
       head: async () => '0',
       // The supply ends after about 200 MB, far more than the socket buffers hold.
       read: async (_owner: string, _position: string, limit: number) =>
-        new Array(++reads < 1_000 ? limit : 0).fill(event),
+        new Array(++reads < 100 ? limit : 0).fill(event),
       watch: () => {
         isWatched = true;
         return () => {
@@ -284,7 +292,25 @@ describe('the event stream', () => {
     t.after(() => socket.destroy() && gateway.close());
     socket.write('GET /api/v1/events HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n');
     await until(() => reads > 0 && !isWatched);
-    assert.ok(reads < 1_000, `${reads} pages were read`);
+    assert.ok(reads < 100, `${reads} pages were read`);
+  });
+
+  test('a stream that skips a backlog of unwanted events pauses between its reads', async (t) => {
+    const readAtMs: number[] = [];
+    const events = {
+      head: async () => '0',
+      read: async (_owner: string, _position: string, limit: number) =>
+        new Array(readAtMs.push(performance.now()) < 5 ? limit : 0).fill({ id: '1-1', type: 'task.completed' }),
+      watch: () => () => {},
+    };
+    const { gateway } = await testGateway({
+      notifications: { events, webhooks: { isInUse: async () => false } } as never,
+    });
+    t.after(gateway.close);
+    await collect(t, createClient({ url: gateway.url }), { types: ['task.failed'] });
+    await until(() => readAtMs.length >= 5);
+    // The first two reads can be adjacent. Three intervals of 100 ms follow.
+    assert.ok(Number(readAtMs[4]) - Number(readAtMs[0]) > 250);
   });
 });
 
@@ -352,9 +378,13 @@ describe('webhooks', () => {
   for (const allowedPrivateAddresses of [[], ['10.0.0.0/8', 'fd00::/8']]) {
     test(`no form of a loopback address is reached if the allowed ranges are [${allowedPrivateAddresses}]`, async (t) => {
       const db = await setUp(t);
-      const { alice } = await db.gateway({ allowedPrivateAddresses, retryDelayMs: HOUR_MS });
+      const { alice } = await db.gateway({ allowedPrivateAddresses, retryDelayMs: HOUR_MS, ownerWebhooksMax: 20 });
       const receiver = await db.receiver();
       const hosts = ['127.0.0.1', 'localhost', '2130706433', '0x7f.1', '0.0.0.0', '[::ffff:127.0.0.1]', '[::1]'];
+      // 127.0.0.1 as an IPv4-compatible, IPv4-translated, NAT64, 6to4 and Teredo address, and under an unassigned prefix.
+      for (const prefix of ['::', '::ffff:0:', '64:ff9b::', '2002:7f00:1::', '2001:0:7f00:1::', '4000::']) {
+        hosts.push(`[${prefix}7f00:1]`);
+      }
       const urls = hosts.map((host) => receiver.url.replace('127.0.0.1', host));
       for (const url of [...urls, receiver.url.replace('http://127.0.0.1', 'HTTPS://localhost')]) {
         await alice.createWebhook({ url });
@@ -400,6 +430,53 @@ describe('webhooks', () => {
     }
     await alice.deleteWebhook(first.webhookId);
     assert.deepEqual(await alice.webhooks(), []);
+  });
+
+  test("reusing the Idempotency-Key of a deleted webhook does not revive the webhook's deliveries", async (t) => {
+    const db = await setUp(t);
+    const { alice } = await db.gateway({ retryDelayMs: HOUR_MS });
+    const { url } = await db.receiver((response) => response.writeHead(500).end());
+    const deleted = await alice.createWebhook({ url, idempotencyKey: 'key' });
+    await alice.testWebhook(deleted.webhookId);
+    await alice.deleteWebhook(deleted.webhookId);
+    const { webhookId } = await alice.createWebhook({ url, idempotencyKey: 'key' });
+    assert.deepEqual((await alice.webhookDeliveries(webhookId)).deliveries, []);
+  });
+
+  test('events wait while a webhook has 10,000 pending deliveries, and a manual retry adds no second job', async (t) => {
+    const db = await setUp(t);
+    // No gateway runs, so the deliveries stay pending.
+    const { webhooks } = db.store.notifications;
+    const { id } = await webhooks.create(
+      { owner: 'alice', requestId: 'test' },
+      { url: 'https://hooks.invalid/', secret: '', eventTypes: ['task.completed'], description: '', enabled: true },
+      { webhooksMax: 1 },
+    );
+    await db.sql(
+      `INSERT INTO webhook_deliveries (id, webhook_id, body) SELECT gen_random_uuid(), $1, '' FROM generate_series(1, 9999)`,
+      [id],
+    );
+    const tasks = [await db.finish(), await db.finish(), await db.finish()];
+    await db.sql(`UPDATE events SET created_at = created_at - interval '1 hour'`);
+    const fanOut = async () => {
+      await webhooks.fanOut();
+      return await db.sql(
+        `SELECT id, body::json #>> '{data,task_id}' AS task FROM webhook_deliveries WHERE body <> '' ORDER BY seq`,
+      );
+    };
+    const [first, ...others] = await fanOut();
+    assert.deepEqual([first.task, others, (await fanOut()).length], [tasks[0], [], 1]);
+    const due = await webhooks.due({ owner: 'alice', deliveryId: first.id, attemptCount: 0 });
+    assert.ok(Number(due?.ageMs) > HOUR_MS - 1, 'the retry period starts at the time of the event');
+    await assert.rejects(webhooks.test('alice', id), { code: 'storage_quota_exceeded' });
+    await webhooks.retry('alice', id, first.id);
+    assert.equal((await db.sql('SELECT FROM zkraft_queue.jobs')).length, 1);
+
+    await db.sql(`DELETE FROM webhook_deliveries WHERE body = ''`);
+    assert.deepEqual(
+      (await fanOut()).map(({ task }) => task),
+      tasks,
+    );
   });
 
   test('HTTP 410 disables a webhook, Retry-After delays a retry, and the retry period ends a delivery', async (t) => {

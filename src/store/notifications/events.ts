@@ -16,15 +16,18 @@ const ID = `seq || '-' || (extract(epoch FROM created_at) * 1000000)::bigint AS 
 const READ = `SELECT ${ID}, * FROM events WHERE owner = $1 AND seq >= $2 ORDER BY seq LIMIT $3`;
 /**
  * An event is deleted only when its successor is old too, because a client that resumes after the event needs the row.
- * Each owner's newest event therefore remains, and the trigger numbers the next event from it.
+ * Each owner's newest event therefore remains, and the trigger numbers the next event from it. All predecessors of a deleted
+ * event are deleted too, so that no gap appears if the clock has stepped backwards.
  */
 const PRUNE = `
-DELETE FROM events WHERE (owner, seq) IN (
+WITH expired AS (
   SELECT owner, seq FROM events e
   WHERE created_at < now() - $1::float8 * interval '1 millisecond'
     AND (SELECT created_at FROM events WHERE owner = e.owner AND seq = e.seq + 1) < now() - $1::float8 * interval '1 millisecond'
     AND NOT EXISTS (SELECT FROM webhooks w WHERE w.owner = e.owner AND w.enabled AND w.event_seq < e.seq)
   ORDER BY created_at, seq LIMIT ${PRUNE_ROWS_MAX})
+DELETE FROM events USING (SELECT owner, max(seq) AS seq FROM expired GROUP BY owner) AS newest
+WHERE events.owner = newest.owner AND events.seq <= newest.seq
 RETURNING 1`;
 
 export class PgEventStore implements EventStore {
@@ -61,7 +64,7 @@ export class PgEventStore implements EventStore {
   }
 
   async prune(retentionMs: number): Promise<boolean> {
-    return (await this.#run(PRUNE, [retentionMs])).length === PRUNE_ROWS_MAX;
+    return (await this.#run(PRUNE, [retentionMs])).length >= PRUNE_ROWS_MAX;
   }
 }
 

@@ -27,11 +27,14 @@ const RELEASE_INTERVAL_MS = 5_000;
 const CLOSE_TIMEOUT_MS = 2_000;
 const INSUFFICIENT_PRIVILEGE = '42501';
 
-/** Adds jobs, each with its owner as a flag. A job fails only if the database does, so the attempt limit is high. */
+/**
+ * Adds jobs, each with its owner as a flag. A job fails only if the database does, so the attempt limit is high. The job
+ * key makes a manual retry replace the queued job of the same attempt.
+ */
 const ADD_JOBS = `
 SELECT count(*) FROM ${SCHEMA}.add_jobs(ARRAY(
-  SELECT ('${TASK}', job, NULL, now() + $2::float8 * interval '1 millisecond', 1000, NULL, NULL,
-          ARRAY[job ->> 'owner'])::${SCHEMA}.job_spec
+  SELECT ('${TASK}', job, NULL, now() + $2::float8 * interval '1 millisecond', 1000,
+          concat(job ->> 'deliveryId', '/', job ->> 'attemptCount'), NULL, ARRAY[job ->> 'owner'])::${SCHEMA}.job_spec
   FROM json_array_elements($1::json) AS job))`;
 /** Releases the jobs of processes that crashed or lost the database. The library would wait for four hours. */
 const RELEASE_ABANDONED = `

@@ -101,7 +101,7 @@ export interface DeliveryJob {
 
 export interface DueDelivery {
   readonly body: string;
-  /** Time since the delivery was created or manually retried. */
+  /** Time since the event occurred, or since the delivery was manually retried. */
   readonly ageMs: number;
   /** The webhook, or undefined if it has been deleted. */
   readonly webhook: WebhookRow | undefined;
@@ -139,9 +139,9 @@ export interface WebhookStore {
     id: string,
     query: { readonly status?: DeliveryStatus; readonly before?: string | undefined; readonly limit: number },
   ): Promise<DeliveryRow[]>;
-  /** Queues a `webhook.test` message. */
+  /** Queues a `webhook.test` message. Rejects with `storage_quota_exceeded` at the limit on pending deliveries. */
   test(owner: string, id: string): Promise<DeliveryRow>;
-  /** Queues an immediate attempt and restarts the retry period. Rejects with `delivery_not_found`. */
+  /** Queues an immediate attempt and restarts the retry period. Rejects like `test`, or with `delivery_not_found`. */
   retry(owner: string, id: string, deliveryId: string): Promise<DeliveryRow>;
 
   /** Returns whether any webhook or pending delivery exists. */

@@ -23,6 +23,8 @@ import type {
 } from './types.ts';
 
 const PREVIOUS_SECRET_MS = 86_400_000;
+/** Maximum pending deliveries of one webhook. At the limit, the webhook's position stops advancing. */
+const PENDING_DELIVERIES_MAX = 10_000;
 const FAN_OUT_EVENTS_MAX = 500;
 const FAN_OUT_WEBHOOKS_MAX = 100;
 const ATTEMPTS_LOGGED_MAX = 40;
@@ -33,8 +35,8 @@ const OWNER_LOCK = 721_880_415;
 const SELECT = 'SELECT * FROM webhooks WHERE owner = $1 AND id = $2';
 /** Creates or replaces a webhook. A new or re-enabled webhook starts after the owner's newest event. */
 const SAVE = `
-INSERT INTO webhooks (owner, id, endpoint, event_types, description, enabled, event_seq)
-VALUES ($1, $2, $3, $4, $5, $6, (SELECT coalesce(max(seq), 0) FROM events WHERE owner = $1))
+INSERT INTO webhooks (owner, id, endpoint, event_types, description, enabled, creation_key_hash, event_seq)
+VALUES ($1, $2, $3, $4, $5, $6, $7, (SELECT coalesce(max(seq), 0) FROM events WHERE owner = $1))
 ON CONFLICT (id) DO UPDATE SET endpoint = $3, event_types = $4, description = $5, enabled = $6,
   event_seq = CASE WHEN webhooks.enabled THEN webhooks.event_seq ELSE excluded.event_seq END
 RETURNING *`;
@@ -45,8 +47,13 @@ SELECT EXISTS (SELECT FROM webhooks) OR EXISTS (SELECT FROM webhook_deliveries W
 const BEHIND = `
 SELECT id FROM webhooks w WHERE enabled AND event_seq < (SELECT max(seq) FROM events WHERE owner = w.owner)
 ORDER BY random() LIMIT ${FAN_OUT_WEBHOOKS_MAX}`;
+const FREE_CAPACITY = `
+SELECT ${PENDING_DELIVERIES_MAX} - count(*)::int AS capacity FROM webhook_deliveries WHERE status = 'pending' AND webhook_id = $1`;
+/** Creates deliveries. The retry period starts at the time in $4, or now if that time is null. */
 const INSERT_DELIVERIES = `
-INSERT INTO webhook_deliveries (webhook_id, id, body) SELECT $1, * FROM unnest($2::uuid[], $3::text[]) RETURNING *`;
+INSERT INTO webhook_deliveries (webhook_id, id, body, queued_at)
+SELECT $1, id, body, coalesce(at, now()) FROM unnest($2::uuid[], $3::text[], $4::timestamptz[]) AS given (id, body, at)
+RETURNING *`;
 const LIST_DELIVERIES = `
 SELECT * FROM webhook_deliveries WHERE webhook_id = $1 AND ($2::text IS NULL OR status = $2)
   AND ($3::uuid IS NULL OR seq < (SELECT seq FROM webhook_deliveries WHERE id = $3 AND webhook_id = $1))
@@ -83,17 +90,19 @@ export class PgWebhookStore implements WebhookStore {
   async create(
     caller: WebhookCaller,
     settings: WebhookSettings,
-    { webhooksMax, idempotencyKey = randomUUID() }: Parameters<WebhookStore['create']>[2],
+    { webhooksMax, idempotencyKey }: Parameters<WebhookStore['create']>[2],
   ): Promise<WebhookRow> {
     const { owner } = caller;
     const key = await this.#confirmedKey();
     // Install the queue now, so that the caller learns of a failure.
     await this.#queue.install();
-    const id = uuidOf(key.mac('webhook', owner, idempotencyKey));
+    // The ID is random, because the deliveries of a deleted webhook remain, and a reused key must not adopt them.
+    const id = randomUUID();
+    const keyHash = idempotencyKey === undefined ? undefined : key.mac('webhook', owner, idempotencyKey);
     return await this.#database.transaction('creating a webhook', async (run) => {
       await run('SELECT pg_advisory_xact_lock($1, hashtext($2))', [OWNER_LOCK, owner]);
       const rows = await run('SELECT * FROM webhooks WHERE owner = $1', [owner]);
-      const repeated = rows.find((row) => row.id === id);
+      const repeated = keyHash && rows.find((row) => row.creation_key_hash?.equals(keyHash));
       if (repeated !== undefined) {
         const existing = webhookOf(key, repeated);
         if (existing.url === settings.url && `${existing.eventTypes}` === `${settings.eventTypes}`) return existing;
@@ -105,7 +114,7 @@ export class PgWebhookStore implements WebhookStore {
         throw new ZkraftError('storage_quota_exceeded', message);
       }
       await run(AUDIT, [owner, 'webhook.create', id, caller.requestId]);
-      return await save(run, key, owner, { ...settings, id, previousSecret: undefined });
+      return await save(run, key, owner, { ...settings, id, previousSecret: undefined }, keyHash);
     });
   }
 
@@ -145,7 +154,7 @@ export class PgWebhookStore implements WebhookStore {
 
   test(owner: string, id: string): Promise<DeliveryRow> {
     const body = JSON.stringify({ type: 'webhook.test', timestamp: new Date(), data: { webhook_id: id } });
-    return this.#queueOne(owner, id, INSERT_DELIVERIES, [[randomUUID()], [body]]);
+    return this.#queueOne(owner, id, INSERT_DELIVERIES, [[randomUUID()], [body], [null]]);
   }
 
   retry(owner: string, id: string, deliveryId: string): Promise<DeliveryRow> {
@@ -166,21 +175,26 @@ export class PgWebhookStore implements WebhookStore {
 
   async fanOut(): Promise<boolean> {
     const behind = await this.#run(BEHIND);
-    let hasMore = behind.length === FAN_OUT_WEBHOOKS_MAX;
+    let hasMore = false;
     for (const { id } of behind) {
       await this.#database.transaction('creating webhook deliveries', async (run) => {
         const [webhook] = await run('SELECT * FROM webhooks WHERE id = $1 AND enabled FOR UPDATE SKIP LOCKED', [id]);
         if (webhook === undefined) return;
+        const capacity = await freeCapacity(run, id);
+        if (capacity <= 0) return;
         const events = await readEvents(run, webhook.owner, Number(webhook.event_seq) + 1, FAN_OUT_EVENTS_MAX);
         const last = events.at(-1);
         if (last === undefined) return;
-        hasMore ||= events.length === FAN_OUT_EVENTS_MAX;
+        hasMore ||= events.length === FAN_OUT_EVENTS_MAX || behind.length === FAN_OUT_WEBHOOKS_MAX;
         const wanted = events.filter(({ type }) => webhook.event_types.includes(type));
+        const [firstDeferred] = wanted.splice(capacity);
         // Derive the IDs, so that a receiver can recognize an event that a restored database delivers again.
         const ids = wanted.map((event) => uuidOf(sha256(`${id} ${event.id}`)));
-        const rows = await run(INSERT_DELIVERIES, [id, ids, wanted.map((event) => JSON.stringify(event))]);
+        const bodies = wanted.map((event) => JSON.stringify(event));
+        const rows = await run(INSERT_DELIVERIES, [id, ids, bodies, wanted.map(({ timestamp }) => timestamp)]);
         await addJobs(run, jobsOf(webhook.owner, rows));
-        await run('UPDATE webhooks SET event_seq = $2 WHERE id = $1', [id, seqOf(last.id)]);
+        const seq = firstDeferred === undefined ? seqOf(last.id) : seqOf(firstDeferred.id) - 1;
+        await run('UPDATE webhooks SET event_seq = $2 WHERE id = $1', [id, seq]);
       });
     }
     return hasMore;
@@ -214,12 +228,16 @@ export class PgWebhookStore implements WebhookStore {
   /** Runs a statement that takes the webhook's ID and `values` and returns a pending delivery, and queues an attempt. */
   #queueOne(owner: string, id: string, statement: string, values: unknown[]): Promise<DeliveryRow> {
     return this.#database.transaction('queueing a webhook delivery', async (run) => {
-      if (!found(await run(SELECT, [owner, id]), id).enabled) {
+      if (!found(await run(`${SELECT} FOR UPDATE`, [owner, id]), id).enabled) {
         throw new ZkraftError('webhook_disabled', `webhook ${id} is disabled; enable it first`);
       }
       const [row] = await run(statement, [id, ...values]);
       if (row === undefined) {
         throw new ZkraftError('delivery_not_found', `webhook ${id} has no such delivery, or its log entry has expired`);
+      }
+      if ((await freeCapacity(run, id)) < 0) {
+        const message = `webhook ${id} has reached the limit of ${PENDING_DELIVERIES_MAX} pending deliveries; retry a pending delivery, or wait until some have finished`;
+        throw new ZkraftError('storage_quota_exceeded', message);
       }
       await addJobs(run, jobsOf(owner, [row]));
       return deliveryOf(row);
@@ -244,10 +262,19 @@ export class PgWebhookStore implements WebhookStore {
   }
 }
 
-async function save(run: Run, key: DataKey, owner: string, webhook: Omit<WebhookRow, 'createdAt'>) {
+/** Returns how many more pending deliveries a webhook may have. The caller must hold the lock on the webhook's row. */
+const freeCapacity = async (run: Run, id: string): Promise<number> => (await run(FREE_CAPACITY, [id]))[0]?.capacity;
+
+async function save(
+  run: Run,
+  key: DataKey,
+  owner: string,
+  webhook: Omit<WebhookRow, 'createdAt'>,
+  keyHash?: Uint8Array,
+) {
   const { id, url, secret, previousSecret, eventTypes, description, enabled } = webhook;
   const endpoint = key.encrypt(`webhooks/${id}`, Buffer.from(JSON.stringify({ url, secret, previousSecret })));
-  return webhookOf(key, found(await run(SAVE, [owner, id, endpoint, eventTypes, description, enabled]), id));
+  return webhookOf(key, found(await run(SAVE, [owner, id, endpoint, eventTypes, description, enabled, keyHash]), id));
 }
 
 function found([row]: readonly Row[], id: string): Row {

@@ -514,6 +514,8 @@ CREATE TRIGGER tasks_add_events AFTER UPDATE ON tasks REFERENCING NEW TABLE AS c
 CREATE TABLE webhooks (
   id uuid PRIMARY KEY,
   owner text NOT NULL CHECK (char_length(owner) BETWEEN 1 AND 256),
+  -- Keyed hash of the Idempotency-Key of the request that created the webhook, if any.
+  creation_key_hash bytea,
   -- The URL and the signing secrets, encrypted with the task key.
   endpoint bytea NOT NULL,
   event_types text[] NOT NULL,
