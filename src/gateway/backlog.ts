@@ -57,7 +57,10 @@ export class Backlog {
     this.#options = options;
   }
 
-  /** Reserves capacity for `tasks` new tasks, or rejects with `proof_quota_exceeded` or `backlog_full`. */
+  /**
+   * Reserves capacity for `tasks` new tasks, or rejects with `proof_quota_exceeded` or `backlog_full`. If the
+   * owner has no estimate and the count fails, rejects with the error of the count.
+   */
   async admit(owner: string, tasks: number): Promise<void> {
     let estimate = this.#estimates.get(owner);
     if (estimate === undefined || needsRecount(estimate, tasks)) estimate = await this.#countOnce(owner);
@@ -89,16 +92,15 @@ export class Backlog {
 
   async #count(owner: string): Promise<Estimate> {
     const startedMs = performance.now();
-    // If the count fails, keep the previous estimate instead of failing the request. If the database is down, the
-    // request's next query reports the error.
-    const counted = await this.#read(owner).catch(() => undefined);
+    const previous = this.#estimates.get(owner);
+    // If the count fails, keep the previous estimate. Without an estimate, the owner's limits are unknown.
+    const counts = await this.#read(owner).catch((error) => previous ?? Promise.reject(error));
+    const countFailed = counts === previous;
     const endedMs = performance.now();
     const durationMs = endedMs - startedMs;
-    const pauseMs = counted === undefined ? Math.min(FAILURE_PAUSE_MS_MAX, 5 * durationMs) : PAUSE_FACTOR * durationMs;
+    const pauseMs = countFailed ? Math.min(FAILURE_PAUSE_MS_MAX, 5 * durationMs) : PAUSE_FACTOR * durationMs;
     const nextCountMs = endedMs + Math.max(RECOUNT_MS_MIN, pauseMs);
-    const unknown = { pending: 0, pendingMax: this.#options.max, daily: 0, dailyMax: Number.POSITIVE_INFINITY };
-    const counts = counted ?? this.#estimates.get(owner) ?? unknown;
-    const estimate = { ...counts, countedMs: endedMs, countFailed: counted === undefined, nextCountMs };
+    const estimate = { ...counts, countedMs: endedMs, countFailed, nextCountMs };
     this.#estimates.set(owner, estimate);
     return estimate;
   }

@@ -304,7 +304,7 @@ describe('pending task limit', () => {
     assert.equal(counts, 3);
   });
 
-  test("if counting an owner's pending tasks fails, the gateway uses its last estimate, or admits the request if there is no estimate", async (t) => {
+  test("if counting an owner's pending tasks fails, the gateway uses its last estimate, or rejects the request if there is no estimate", async (t) => {
     const clock = freezeClock(t);
     let isUnavailable = false;
     const count = async (): Promise<number> => {
@@ -316,7 +316,9 @@ describe('pending task limit', () => {
     isUnavailable = true;
     clock.advance(1_050);
     await assert.rejects(backlog.admit('alice', 1), BACKLOG_FULL);
-    await backlog.admit('bob', 1);
+    await assert.rejects(backlog.admit('bob', 1), /database unavailable/);
+    isUnavailable = false;
+    await assert.rejects(backlog.admit('bob', 1), BACKLOG_FULL);
   });
 
   test('submissions over the pending task limit get 429 until tasks finish, and each batch item counts towards the limit', async (t) => {
