@@ -849,8 +849,8 @@ export interface Tree {
   /** The oldest version that is still retained. */
   readonly oldestVersion: number;
   /**
-   * The Merkle root. The root of a lean tree with one leaf equals that leaf, so for such a tree this field is null
-   * unless the API key has the `leaves` scope.
+   * The Merkle root, or null in a list if the stored root is damaged. The root of a lean tree with one leaf equals
+   * that leaf, so for such a tree this field is null unless the API key has the `leaves` scope.
    */
   readonly root: string | null;
   readonly storageBytes: number;

@@ -2,7 +2,16 @@
 import { createHash } from 'node:crypto';
 import { ZkraftError } from '../common/index.ts';
 import type { PinnedCircuit } from '../prover/artifacts/types.ts';
-import type { BatchRow, BatchStore, NewBatch, NewTask, Submission, SubmittedTask, TaskStore } from '../store/types.ts';
+import type {
+  BatchRow,
+  BatchStore,
+  NewBatch,
+  NewBatchItem,
+  NewTask,
+  Submission,
+  SubmittedTask,
+  TaskStore,
+} from '../store/types.ts';
 import type { TaskContent, TaskPayload } from '../tasks/index.ts';
 import type { Backlog } from './backlog.ts';
 
@@ -16,8 +25,16 @@ export interface TaskRequest {
 
 export interface ResolvedRequest extends Pick<Submission, 'group' | 'tree'> {
   readonly circuit: Pick<PinnedCircuit, 'circuitId' | 'digest'>;
-  /** One task, or the items of a batch. */
-  readonly content: TaskContent<TaskPayload> | Pick<NewBatch, 'items' | 'fromVersion'>;
+  /** One task, the items of a batch, or a transition chain. */
+  readonly content: TaskContent<TaskPayload> | Pick<NewBatch, 'items'> | ChainOutline;
+}
+
+/** A transition chain whose links are not yet computed. Planning is expensive, so it follows the quota check. */
+export interface ChainOutline {
+  readonly fromVersion: number;
+  /** The circuit version of each link. */
+  readonly circuitDigests: readonly string[];
+  plan(): Promise<NewBatchItem[]>;
 }
 
 export type SubmitOptions = Pick<Submission, 'owner' | 'requestId' | 'idempotencyKey' | 'keyId' | 'priority' | 'fresh'>;
@@ -38,8 +55,16 @@ export async function submit(
   let requested: NewTask | NewBatch | undefined;
   try {
     const resolved = await request.resolve();
-    requested = { ...submissionOf(resolved, options), ...resolved.content, requestHash: request.hash };
-    await backlog.admit(options.owner, 'items' in requested ? requested.items.length : 1);
+    const { content } = resolved;
+    const submission = { ...submissionOf(resolved, options), requestHash: request.hash };
+    if ('plan' in content) {
+      // The search for a duplicate, below, does not use the items.
+      requested = { ...submission, items: [] };
+      requested = await admitChain(submission, content, backlog);
+    } else {
+      requested = { ...submission, ...content };
+      await backlog.admit(options.owner, 'items' in content ? content.items.length : 1);
+    }
   } catch (error) {
     if (ZkraftError.from(error).code === 'database_unavailable') throw error;
     // The client may have missed an earlier response. If a matching task or batch exists, return it even though a new
@@ -57,6 +82,12 @@ export async function submit(
   }
   const { task, created } = await tasks.insert(requested);
   return { row: task, created };
+}
+
+/** Admits the links of a chain against the owner's quota, and then plans them. */
+export async function admitChain(submission: Submission, chain: ChainOutline, backlog: Backlog): Promise<NewBatch> {
+  await backlog.admit(submission.owner, chain.circuitDigests.length);
+  return { ...submission, fromVersion: chain.fromVersion, items: await chain.plan() };
 }
 
 /** Returns the fields that the store needs in addition to the request's content. */
@@ -83,11 +114,10 @@ async function findOriginal(
  */
 export function contentHash({ circuit, tree, content }: Omit<ResolvedRequest, 'group'>): Uint8Array {
   const hash = createHash('sha256').update(JSON.stringify([circuit.digest, tree?.id, tree?.version]));
+  // Tree versions are immutable, so the range and the circuits determine the links of a chain.
+  if ('plan' in content) return hash.update(JSON.stringify([content.fromVersion, content.circuitDigests])).digest();
   for (const { payload, input } of 'items' in content ? content.items : [content]) {
     hash.update(JSON.stringify([payload, input.length])).update(input);
-  }
-  if ('items' in content && content.fromVersion !== undefined) {
-    hash.update(JSON.stringify([content.fromVersion, content.items.map((item) => item.circuitDigest)]));
   }
   return hash.digest();
 }

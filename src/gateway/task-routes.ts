@@ -138,7 +138,8 @@ function addTransitionRoute(api: HttpServer, deps: TaskRouteDependencies): void 
       },
       ...submitHooks(deps),
     },
-    async (request, reply) => await accept(deps.transitions.parse(request.body, request.owner), request, reply, deps),
+    async (request, reply) =>
+      await accept(deps.transitions.parse(request.body, request.owner, request.raw.socket), request, reply, deps),
   );
 }
 

@@ -2,6 +2,7 @@
  * Plans transition chains, both for `POST /tasks/transition` and for the changes of a tree with `prove_transitions`.
  * See "Transition chains" in docs/design/trees.md.
  */
+import type { Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import Type, { type Static } from 'typebox';
 import { ELEMENT_BYTES, type ErrorCode, invariant, sha256, ZkraftError } from '../common/index.ts';
@@ -22,7 +23,7 @@ import type { Backlog } from './backlog.ts';
 import type { Circuits } from './circuits.ts';
 import type { GatewayOptions } from './options.ts';
 import { CIRCUIT_TASK_ERRORS, closed, DIGEST, submitFields } from './schemas.ts';
-import { type ResolvedRequest, submissionOf, type TaskRequest } from './submission.ts';
+import { admitChain, type ChainOutline, type ResolvedRequest, submissionOf, type TaskRequest } from './submission.ts';
 import { params as treeParams } from './tree-schemas.ts';
 import { ChangeLimiter } from './tree-uploads.ts';
 
@@ -73,7 +74,16 @@ export interface TransitionDependencies extends Pick<GatewayOptions, 'trees' | '
 }
 
 type ChangeType = LeafChange['type'];
-type ResolvedChain = ResolvedRequest & { readonly content: Pick<NewBatch, 'items' | 'fromVersion'> };
+type ResolvedChain = Omit<ResolvedRequest, 'content'> & { readonly content: ChainOutline };
+
+interface ChainOptions {
+  readonly toVersion: number;
+  readonly remedy: Remedy;
+  /** The circuit version that the request names. */
+  readonly digest?: string | undefined;
+  /** The client's connection. Planning stops when it closes. */
+  readonly socket?: Socket;
+}
 
 export class Transitions {
   readonly #deps: TransitionDependencies;
@@ -91,11 +101,20 @@ export class Transitions {
       await this.#requested(digest, depth, `circuit_versions[${i}]`);
     }
     // A tree may be append-only, so the keys for updates are not required until the first update.
-    if (tree.provesTransitions) await this.#usable(tree, depth, 'append');
+    if (!tree.provesTransitions) return;
+    await this.#ensureKeys(tree, 'append');
+    await this.#usable(tree, depth, 'append');
+  }
+
+  /** Waits for the development keys that a change needs. Call this method before the change locks its tree. */
+  async prepareChange(owner: string, treeId: string, type: ChangeType): Promise<void> {
+    if (this.#deps.provideKeys === undefined) return;
+    const tree = await this.#deps.trees.get(owner, treeId);
+    if (tree.provesTransitions) await this.#ensureKeys(tree, type);
   }
 
   /** Validates a body that matches `transitionBody`. */
-  parse(body: Static<typeof transitionBody>, owner: string): TaskRequest {
+  parse(body: Static<typeof transitionBody>, owner: string, socket: Socket): TaskRequest {
     const { tree_id: reference, from_version: from, to_version: to, circuit_version: digest } = body;
     if (to <= from) {
       const remedy = to < from ? 'a chain leads only forwards, so swap the two' : 'there is no change to prove';
@@ -126,22 +145,25 @@ export class Transitions {
       const updates = leaves - (last.size - first.size);
       checkLimit(updates, UPDATES_MAX, 'updates', SHORTER_RANGE);
       const bytes = leaves * PLANNED_LEAF_BYTES + (updates + to - from) * PLANNED_STEP_BYTES;
-      return await this.#limiter.runWithBytes(owner, bytes, async () =>
-        this.#plan(await trees.history(first, to), to, SHORTER_RANGE, digest),
-      );
+      if (leaves > updates) await this.#ensureKeys(current, 'append');
+      if (updates > 0) await this.#ensureKeys(current, 'update');
+      const limited = <T>(work: () => Promise<T>) => this.#limiter.runWithBytes(owner, bytes, work);
+      const options = { toVersion: to, remedy: SHORTER_RANGE, digest, socket };
+      const chain = await limited(async () => this.#outline(await trees.history(first, to), options));
+      return { ...chain, content: { ...chain.content, plan: () => limited(chain.content.plan) } };
     };
     return { hash: sha256(JSON.stringify(['transition', reference, from, to, digest])), resolve };
   }
 
-  /** Plans the chain of one change that is not yet committed, and admits its links against the owner's quota. */
+  /** Admits and plans the chain of one change that is not yet committed. */
   async chainOfChange(history: TreeHistory, { owner, requestId, keyId }: TreeCaller): Promise<NewBatch> {
-    const chain = await this.#plan(history, history.tree.version + 1, SMALLER_CHANGE);
-    await this.#deps.backlog.admit(owner, chain.content.items.length);
+    const chain = await this.#outline(history, { toVersion: history.tree.version + 1, remedy: SMALLER_CHANGE });
     const options = { owner, requestId, ...(keyId !== undefined && { keyId }), priority: 0, fresh: false };
-    return { ...submissionOf(chain, options), ...chain.content };
+    return await admitChain(submissionOf(chain, options), chain.content, this.#deps.backlog);
   }
 
-  async #plan(history: TreeHistory, toVersion: number, remedy: Remedy, digest?: string): Promise<ResolvedChain> {
+  /** Divides the changes into links and chooses their circuits, without hashing. */
+  async #outline(history: TreeHistory, { toVersion, remedy, digest, socket }: ChainOptions): Promise<ResolvedChain> {
     const { tree, read, changes } = history;
     const counts = changes.map((change) => ({
       type: change.type,
@@ -155,25 +177,34 @@ export class Transitions {
     );
     const versions = await this.#choose(tree, new Set(changes.map(({ type }) => type)), digest);
     const circuits = [...versions.keys()];
-    checkLimit(splitTransition(tree, counts, circuits).length, CHAIN_LINKS_MAX, 'links', remedy);
-    const { hasher } = this.#deps;
-    const items: NewBatchItem[] = [];
-    let first: PinnedCircuit | undefined;
-    for await (const planned of planTransition({
-      state: tree,
-      sequence: tree.sequence,
-      read,
-      hasher,
-      changes,
-      circuits,
-    })) {
-      const circuit = versions.get(planned.link.circuit_id) as PinnedCircuit;
-      first ??= circuit;
-      items.push({ ...(await transitionTask(planned)), link: planned.link, circuitDigest: circuit.digest });
-    }
+    const links = splitTransition(tree, counts, circuits).map(
+      ({ circuitId }) => versions.get(circuitId) as PinnedCircuit,
+    );
+    checkLimit(links.length, CHAIN_LINKS_MAX, 'links', remedy);
+    const [first] = links;
     invariant(first, 'a chain must have at least one link');
-    const content = { items, fromVersion: tree.version };
+    const plan = async (): Promise<NewBatchItem[]> => {
+      const options = { state: tree, sequence: tree.sequence, read, hasher: this.#deps.hasher, changes, circuits };
+      const items: NewBatchItem[] = [];
+      for await (const planned of planTransition(options)) {
+        if (socket?.destroyed)
+          throw new ZkraftError('cancelled', 'the client disconnected while the chain was planned');
+        const circuitDigest = (links[items.length] as PinnedCircuit).digest;
+        items.push({ ...(await transitionTask(planned)), link: planned.link, circuitDigest });
+      }
+      return items;
+    };
+    const content = { fromVersion: tree.version, circuitDigests: links.map((link) => link.digest), plan };
     return { circuit: first, group: tree.id, tree: { id: tree.id, version: toVersion }, content };
+  }
+
+  /** Waits for `provideKeys`, if that option is set and the tree's depth has no keys for this type of change. */
+  async #ensureKeys(tree: NewTree, type: ChangeType): Promise<void> {
+    const { artifacts, provideKeys } = this.#deps;
+    if (provideKeys === undefined || tree.circuitVersions !== null) return;
+    const depth = provableDepth(tree, 'tree_id');
+    if ((await artifacts.circuits.list()).some((circuit) => fits(circuit, type, depth))) return;
+    await waitForKeys(provideKeys(type, depth));
   }
 
   /** Returns the version of each circuit that a chain may use, by circuit ID. */
@@ -208,18 +239,11 @@ export class Transitions {
 
   /** Returns the allowed versions of one type that accept tasks. If there are none, rejects with the reason. */
   async #usable(tree: NewTree, depth: number, type: ChangeType): Promise<PinnedCircuit[]> {
-    const { artifacts, circuits, provideKeys } = this.#deps;
+    const { artifacts, circuits } = this.#deps;
     const listed = tree.circuitVersions;
-    const find = async (): Promise<PinnedCircuit[]> => {
-      const known = listed && (await artifacts.circuits.byDigests(listed));
-      const all = known ? listed.flatMap((digest) => known.get(digest) ?? []) : await artifacts.circuits.list();
-      return all.filter((circuit) => fits(circuit, type, depth));
-    };
-    let allowed = await find();
-    if (allowed.length === 0 && listed === null && provideKeys) {
-      await waitForKeys(provideKeys(type, depth));
-      allowed = await find();
-    }
+    const known = listed && (await artifacts.circuits.byDigests(listed));
+    const all = known ? listed.flatMap((digest) => known.get(digest) ?? []) : await artifacts.circuits.list();
+    const allowed = all.filter((circuit) => fits(circuit, type, depth));
     const usable: PinnedCircuit[] = [];
     let firstError: unknown;
     for (const { circuitId, digest } of allowed) {

@@ -16,12 +16,11 @@ import {
 import {
   APPEND_LEAVES_MAX,
   type LeafChange,
-  type StoredTree,
+  type ListedTree,
   type TreeCaller,
   type TreePaths,
   type TreeStore,
   type TreeVersion,
-  type VersionState,
 } from '../store/types.ts';
 import type { GatewayMetrics } from './metrics.ts';
 import type { TreeLimits } from './options.ts';
@@ -95,6 +94,7 @@ function addWriteRoutes(
       const caller = callerOf(request);
       const id = await trees.idOf(caller.owner, reference);
       const change = await read();
+      await transitions.prepareChange(caller.owner, id, change.type);
       const { tree, created } = await trees.change(caller, id, change, treeLimits, hasher, (history) =>
         transitions.chainOfChange(history, caller),
       );
@@ -296,7 +296,7 @@ function addMetadataRoutes(api: HttpServer, { trees }: TreeRouteDependencies): v
       schema: {
         operationId: 'listTrees',
         summary: 'List your trees, newest first',
-        description: 'Requires the read scope.',
+        description: 'A tree whose stored root is damaged is listed with a null root. Requires the read scope.',
         tags,
         querystring: schemas.treesQuery,
         response: { 200: schemas.treesResponse, ...errors() },
@@ -308,7 +308,7 @@ function addMetadataRoutes(api: HttpServer, { trees }: TreeRouteDependencies): v
       const rows = await trees.list(request.owner, limit + 1, cursor === undefined ? undefined : readCursor(cursor));
       return envelope(request, {
         trees: rows.slice(0, limit).map((tree) => describeTree(request, tree)),
-        ...(rows.length > limit && { next_cursor: writeCursor(rows[limit - 1] as StoredTree) }),
+        ...(rows.length > limit && { next_cursor: writeCursor(rows[limit - 1] as ListedTree) }),
       });
     },
   );
@@ -475,18 +475,19 @@ const envelope = <T extends object>(request: FastifyRequest, fields: T) => ({
 
 const describeShape = (shape: TreeShape) => ({ kind: shape.kind, zero_value: String(zeroValueOf(shape)) });
 
-function describeState(request: FastifyRequest, { shape, size, version, root, sequence, transition }: VersionState) {
+function describeState(request: FastifyRequest, state: ListedTree | TreeVersion) {
+  const { shape, size, version, root, sequence, transition } = state;
   const isLeaf = shape.kind === 'lean' && size === 1;
   return {
     size,
     version,
-    root: isLeaf && !request.mayReadLeaves ? null : String(root),
+    root: root === null || (isLeaf && !request.mayReadLeaves) ? null : String(root),
     sequence,
     ...(transition && { transition_task_id: transition.taskId, proved: transition.isProved }),
   };
 }
 
-const describeTree = (request: FastifyRequest, tree: StoredTree) => ({
+const describeTree = (request: FastifyRequest, tree: ListedTree) => ({
   tree_id: tree.id,
   name: tree.name,
   ...describeShape(tree.shape),

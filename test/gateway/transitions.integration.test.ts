@@ -3,6 +3,9 @@
  * placeholder keys. The tests finish links as the leader would.
  */
 import assert from 'node:assert/strict';
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
+import { once } from 'node:events';
+import type { Socket } from 'node:net';
 import { after, before, describe, test } from 'node:test';
 import { IMT } from '@zk-kit/imt';
 import { Client as PgClient } from 'pg';
@@ -18,7 +21,7 @@ import { openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { completed, failed } from '../support/store-samples.ts';
-import { testGateway } from './support.ts';
+import { testGateway, until } from './support.ts';
 
 const DEPTH = 6;
 const [APPEND_2, APPEND_8, UPDATE_2] = ['merkle-append-6-2', 'merkle-append-6-8', 'merkle-update-6-2'] as const;
@@ -203,6 +206,23 @@ describe('transition chains', () => {
     assert.equal((await client.tasks({ batchId: taskId })).tasks.length, 3);
   });
 
+  test('resubmitting a link while its chain is being deleted is task_not_found', async (t) => {
+    const treeId = await createTree();
+    await client.appendLeaves(treeId, [1n]);
+    const { taskId } = await prove(treeId, 0, 1);
+    const [link] = await finish(taskId, [0]);
+    const deleter = new PgClient({ connectionString });
+    await deleter.connect();
+    t.after(() => deleter.end());
+    await deleter.query('BEGIN');
+    await deleter.query('DELETE FROM batches WHERE id = $1', [taskId]);
+    const resubmitted = client.resubmitTask(link?.taskId as string).catch(({ code }) => code);
+    const waiting = 'SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))';
+    await until(async () => (await deleter.query(waiting)).rows.length > 0);
+    await deleter.query('COMMIT');
+    assert.equal(await resubmitted, 'task_not_found');
+  });
+
   test('zkraft trees prove --task resubmits only the links that have no proof', async () => {
     const treeId = await createTree({ proveTransitions: true });
     const { transitionTaskId: taskId = '' } = await client.appendLeaves(treeId, leavesOf(20));
@@ -270,6 +290,67 @@ describe('transition chains', () => {
     await assert.rejects(carol.appendLeaves(treeId, leavesOf(17)), { code: 'proof_quota_exceeded' });
     assert.deepEqual([(await carol.getTree(treeId)).version, (await carol.tasks()).tasks.length], [0, 0]);
     assert.equal((await carol.appendLeaves(treeId, leavesOf(16))).version, 1);
+  });
+
+  test('a chain that exceeds the quota is not planned, but a duplicate is still returned', async (t) => {
+    const limited = await startGateway({
+      authentication: { mode: 'keys', keys: [{ name: 'dave', sha256: sha256Hex('dave') }] },
+      pendingTasksMax: 1,
+    });
+    t.after(limited.close);
+    const dave = clientOf(limited, 'dave');
+    const { treeId } = await dave.createTree({ depth: DEPTH, publicLeaves: true });
+    for (const leaf of [1n, 2n, 3n]) await dave.appendLeaves(treeId, [leaf]);
+    const submit = (toVersion: number) => dave.submitTransition({ treeId, fromVersion: 1, toVersion });
+    const { taskId } = await submit(2);
+    const read = t.mock.fn(() => Promise.reject(new Error('the planner read a page')));
+    const history = store.trees.history.bind(store.trees);
+    t.mock.method(store.trees, 'history', async (...args: Parameters<typeof history>) => ({
+      ...(await history(...args)),
+      read,
+    }));
+    await assert.rejects(submit(3), { code: 'backlog_full' });
+    assert.deepEqual([(await submit(2)).taskId, read.mock.callCount()], [taskId, 0]);
+  });
+
+  test('planning stops when the client disconnects', async (t) => {
+    const treeId = await createTree();
+    await client.appendLeaves(treeId, leavesOf(20));
+    let socket: Socket;
+    const onRequest = (message: unknown): void => {
+      ({ socket } = message as { socket: Socket });
+    };
+    subscribe('http.server.request.start', onRequest);
+    t.after(() => unsubscribe('http.server.request.start', onRequest));
+    const stop = new AbortController();
+    const history = store.trees.history.bind(store.trees);
+    t.mock.method(store.trees, 'history', async (...args: Parameters<typeof history>) => {
+      stop.abort();
+      await once(socket, 'close').catch(() => {});
+      return await history(...args);
+    });
+    // A submission ends with an insertion or, after a failure, with a search for a duplicate.
+    const [insert, search] = [t.mock.method(store, 'insertBatch'), t.mock.method(store, 'findSameBatch')];
+    const request = client.submitTransition({ treeId, fromVersion: 0, toVersion: 1 }, { signal: stop.signal });
+    await assert.rejects(request, { code: 'cancelled' });
+    await until(() => insert.mock.callCount() + search.mock.callCount() > 0);
+    assert.equal(insert.mock.callCount(), 0);
+  });
+
+  test('a change waits for development keys without locking its tree', async (t) => {
+    const provided: string[] = [];
+    const provideKeys = async (type: string, depth: number): Promise<void> => {
+      await sql('SELECT FROM trees WHERE depth = $1 FOR UPDATE NOWAIT', [depth]);
+      await publish(`merkle-${type}-${depth}-2`);
+      provided.push(type);
+    };
+    const development = await startGateway({ provideKeys });
+    t.after(development.close);
+    const anonymous = clientOf(development);
+    const { treeId } = await anonymous.createTree({ depth: 3, proveTransitions: true });
+    await anonymous.appendLeaves(treeId, [1n]);
+    await anonymous.removeLeaves(treeId, [0]);
+    assert.deepEqual(provided, ['append', 'update']);
   });
 
   test('a range has a limit on updates, and a large range is planned alone', async (t) => {

@@ -531,6 +531,17 @@ describe('stored trees', () => {
     });
   }
 
+  test('a tree with a damaged root is listed without its root, together with the other trees', async () => {
+    const id = await createTree(2);
+    const intact = await ok('POST', '', { name: 'intact' });
+    await sql(damages['an altered depth'], id);
+    const { trees } = await ok('GET', '');
+    assert.deepEqual(Object.fromEntries(trees.map(({ name, root }: Record<string, unknown>) => [name, root])), {
+      t: null,
+      intact: intact.root,
+    });
+  });
+
   test('4,096 updates fit in one request, and an export that fails midway aborts the connection', async (t) => {
     await createTree(9_000);
     const leaves = range(9_000).map((leaf, i) => (i % 2 === 0 && i < 8_192 ? R - BigInt(leaf) : leaf));

@@ -33,6 +33,7 @@ import { VersionPages, versionRemoved } from './pages.ts';
 import type {
   ChainPlanner,
   LeafChange,
+  ListedTree,
   NewTree,
   PathRequest,
   StoredTree,
@@ -278,15 +279,22 @@ export class PgTreeStore implements TreeStore {
     return (await this.#open(this.#read, owner, reference, version)).tree;
   }
 
-  list(owner: string, limit: number, after?: Pick<StoredTree, 'createdAt' | 'id'>): Promise<StoredTree[]> {
+  list(owner: string, limit: number, after?: Pick<StoredTree, 'createdAt' | 'id'>): Promise<ListedTree[]> {
     return this.#inSnapshot(async (run) => {
       const rows = await run(
         `${SELECT_TREES} AND ($3::timestamptz IS NULL OR (t.created_at, t.id) < ($3, $4::uuid))
          ORDER BY t.created_at DESC, t.id DESC LIMIT $5`,
         [owner, null, after?.createdAt, after?.id, limit],
       );
-      const trees: StoredTree[] = [];
-      for (const row of rows) trees.push(treeOf(row, await this.#keyring.get(row.id, run)));
+      const trees: ListedTree[] = [];
+      for (const row of rows) {
+        try {
+          trees.push(treeOf(row, await this.#keyring.get(row.id, run)));
+        } catch (error) {
+          if (ZkraftError.from(error).code !== 'data_corrupt') throw error;
+          trees.push({ ...metadataOf(row), root: null });
+        }
+      }
       return trees;
     });
   }
@@ -547,17 +555,22 @@ function unpackUpdates(bytes: Uint8Array): LeafUpdate[] {
   }));
 }
 
-function stateOf(row: Row, key: DataKey): VersionState {
+function stateOf(row: Row): Omit<VersionState, 'root'> {
   const shape: TreeShape =
     row.depth === null ? { kind: 'lean' } : { kind: 'fixed', depth: row.depth, zeroValue: fromBytesBE(row.zero_value) };
-  const version = Number(row.version);
-  const root = fromBytesBE(key.decrypt(rootIdentity(row.id, version, row.size, shape), row.root));
   const transition = row.transition_id && { transition: { taskId: row.transition_id, isProved: !row.needs_proof } };
-  return { shape, version, size: row.size, root, sequence: Number(row.sequence), ...transition };
+  return { shape, version: Number(row.version), size: row.size, sequence: Number(row.sequence), ...transition };
 }
 
-const treeOf = (row: Row, key: DataKey): StoredTree => ({
-  ...stateOf(row, key),
+function rootOf(row: Row, key: DataKey): bigint {
+  const { version, size, shape } = stateOf(row);
+  return fromBytesBE(key.decrypt(rootIdentity(row.id, version, size, shape), row.root));
+}
+
+const treeOf = (row: Row, key: DataKey): StoredTree => ({ ...metadataOf(row), root: rootOf(row, key) });
+
+const metadataOf = (row: Row): Omit<StoredTree, 'root'> => ({
+  ...stateOf(row),
   id: row.id,
   name: row.name,
   publicLeaves: row.public_leaves,
@@ -571,5 +584,5 @@ const treeOf = (row: Row, key: DataKey): StoredTree => ({
 function versionOf(row: Row, key: DataKey): TreeVersion {
   const { change_type: type, change_count: count } = row;
   const change = { type, ...(type === 'append' && { start: row.size - count }), ...(type !== 'create' && { count }) };
-  return { ...stateOf(row, key), createdAt: row.changed_at, change };
+  return { ...stateOf(row), root: rootOf(row, key), createdAt: row.changed_at, change };
 }

@@ -31,6 +31,9 @@ export interface StoredTree extends VersionState {
   readonly createdAt: Date;
 }
 
+/** A tree in a list. `root` is null if the stored root or the tree's key is damaged. */
+export type ListedTree = Omit<StoredTree, 'root'> & { readonly root: bigint | null };
+
 export interface TreeVersion extends VersionState {
   readonly createdAt: Date;
   readonly change:
@@ -136,7 +139,7 @@ export interface TreeStore {
   idOf(owner: string, reference: string): Promise<string>;
   get(owner: string, reference: string, version?: number): Promise<StoredTree>;
   /** Lists trees, newest first. */
-  list(owner: string, limit: number, after?: Pick<StoredTree, 'createdAt' | 'id'>): Promise<StoredTree[]>;
+  list(owner: string, limit: number, after?: Pick<StoredTree, 'createdAt' | 'id'>): Promise<ListedTree[]>;
   /** Lists retained versions below `before`, newest first. */
   versions(owner: string, reference: string, limit: number, before?: number): Promise<TreeVersion[]>;
   /** Returns one version. If an update created the version, `updates` lists the updates in request order. */
