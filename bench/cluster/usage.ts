@@ -1,5 +1,6 @@
 /** Reads the CPU and memory usage of processes from /proc. No figures are available on systems other than Linux. */
-import { readdirSync, readFileSync } from 'node:fs';
+import { readdirSync } from 'node:fs';
+import { processStatFields, tryReadFile } from '../../src/common/index.ts';
 
 export interface Usage {
   /** User and system CPU time of all threads since the process started. */
@@ -13,15 +14,15 @@ export interface Usage {
 const TICK_MS = 10;
 const PARENT = 1;
 const OWN_TICKS = [11, 12] as const;
-/** Indices of the CPU time fields in the result of `statOf`: the process's own time and that of reaped children. */
+/** Indices of the CPU time fields in the result of `processStatFields`: the process's own time and that of reaped children. */
 const ALL_TICKS = [11, 12, 13, 14] as const;
 
 /** Returns a process's usage, or `undefined` if the process or /proc does not exist. */
 export function usageOf(pid: number, includeExitedChildren = false): Usage | undefined {
-  const fields = statOf(pid);
+  const fields = processStatFields(pid);
   if (fields === undefined) return undefined;
   const ticks = (includeExitedChildren ? ALL_TICKS : OWN_TICKS).reduce((sum, i) => sum + Number(fields[i]), 0);
-  const status = readOrEmpty(`/proc/${pid}/status`);
+  const status = tryReadFile(`/proc/${pid}/status`) ?? '';
   const megabytes = (name: string): number =>
     Number(new RegExp(`^${name}:\\s+(\\d+) kB`, 'm').exec(status)?.[1]) / 1024;
   return { cpuMs: ticks * TICK_MS, rssMb: megabytes('VmRSS'), peakRssMb: megabytes('VmHWM') };
@@ -46,7 +47,7 @@ export function usageWithChildren(pid: number): Usage | undefined {
 }
 
 export const parentOf = (pid: number): number | undefined => {
-  const parent = Number(statOf(pid)?.[PARENT]);
+  const parent = Number(processStatFields(pid)?.[PARENT]);
   return Number.isInteger(parent) ? parent : undefined;
 };
 
@@ -62,21 +63,7 @@ function childrenOf(pid: number): number[] {
 }
 
 function privateMb(pid: number): number {
-  const text = readOrEmpty(`/proc/${pid}/smaps_rollup`);
+  const text = tryReadFile(`/proc/${pid}/smaps_rollup`) ?? '';
   const kilobytes = [...text.matchAll(/^Private_\w+:\s+(\d+) kB/gm)].reduce((sum, [, kb]) => sum + Number(kb), 0);
   return kilobytes / 1024;
-}
-
-/** Returns the fields of /proc/PID/stat after the command name. The name can contain spaces and parentheses. */
-function statOf(pid: number): string[] | undefined {
-  const text = readOrEmpty(`/proc/${pid}/stat`);
-  return text === '' ? undefined : text.slice(text.lastIndexOf(')') + 2).split(' ');
-}
-
-function readOrEmpty(path: string): string {
-  try {
-    return readFileSync(path, 'utf8');
-  } catch {
-    return '';
-  }
 }

@@ -6,8 +6,7 @@
  * Neither figure is available on other platforms. No other child of the calling process may exit during a measurement.
  */
 import { spawn } from 'node:child_process';
-import { readFileSync } from 'node:fs';
-import { ZkraftError } from '../../src/common/index.ts';
+import { processStatFields, tryReadFile, ZkraftError } from '../../src/common/index.ts';
 import type { Sample } from './contender.ts';
 
 /** Clock ticks per second in /proc (USER_HZ). The value is 100 on every Linux architecture that Node supports. */
@@ -83,21 +82,11 @@ export async function runMeasured(
 
 /** Returns the user and system CPU time of all reaped children, in clock ticks. */
 function childrenTicks(): number | undefined {
-  // The second field is the command name in parentheses. The name may contain spaces, so count fields from the closing
-  // parenthesis.
-  const fields = tryRead('/proc/self/stat')?.split(') ').at(-1)?.split(' ');
+  const fields = processStatFields('self');
   return fields && Number(fields[13]) + Number(fields[14]);
 }
 
 function peakKbOf(pid: number): number | undefined {
-  const found = /^VmHWM:\s*(\d+) kB/m.exec(tryRead(`/proc/${pid}/status`) ?? '');
+  const found = /^VmHWM:\s*(\d+) kB/m.exec(tryReadFile(`/proc/${pid}/status`) ?? '');
   return found ? Number(found[1]) : undefined;
-}
-
-function tryRead(path: string): string | undefined {
-  try {
-    return readFileSync(path, 'utf8');
-  } catch {
-    return undefined;
-  }
 }

@@ -8,7 +8,7 @@
  */
 import { createHash } from 'node:crypto';
 import { appendFileSync, createReadStream } from 'node:fs';
-import { type FileHandle, open, readFile, rename, rm, stat, truncate, writeFile } from 'node:fs/promises';
+import { open, readFile, rm, stat, truncate } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import {
   type DirLock,
@@ -18,6 +18,7 @@ import {
   lockDir,
   makeDirectory,
   parseElement,
+  replaceFile,
   syncDirectory,
   systemCodeOf,
   ZkraftError,
@@ -184,7 +185,7 @@ export class JobDirectory {
 
   /** Atomically writes a JSON file in the directory. */
   async writeJson(name: string, value: unknown): Promise<void> {
-    await replaceFile(join(this.#dir, name), `${JSON.stringify(value, null, 1)}\n`);
+    await saveFile(join(this.#dir, name), `${JSON.stringify(value, null, 1)}\n`);
   }
 
   /**
@@ -200,7 +201,7 @@ export class JobDirectory {
       const path = join(this.#dir, `${name}.jsonl`);
       const retried = scan.failed;
       scan = await this.#runPass(name, path, retried, prove);
-      await replaceFile(this.resultsPath, mergeLines(this.resultsPath, path, new Set(retried)));
+      await saveFile(this.resultsPath, mergeLines(this.resultsPath, path, new Set(retried)));
       await rm(path);
     }
     this.failed = scan.failed;
@@ -319,17 +320,11 @@ async function* mergeLines(path: string, retryPath: string, retried: ReadonlySet
   }
 }
 
-async function replaceFile(path: string, content: string | AsyncIterable<Buffer>): Promise<void> {
-  let file: FileHandle | undefined;
+async function saveFile(path: string, content: string | AsyncIterable<Buffer>): Promise<void> {
   try {
-    file = await open(`${path}.tmp`, 'w', FILE_MODE);
-    await writeFile(file, content);
-    await file.sync();
-    await rename(`${path}.tmp`, path);
+    await replaceFile(path, content);
     await syncDirectory(dirname(path));
   } catch (error) {
     throw diskFailure(error, path, 'file_invalid');
-  } finally {
-    await file?.close();
   }
 }

@@ -1,11 +1,4 @@
-/**
- * Reads the CPU and memory limits that Linux control groups (v1 or v2) impose on this process.
- *
- * In a container, `os.totalmem()` and `os.cpus()` describe the host, so a process that sizes its thread pools and
- * caches from those values can be killed for exceeding its memory limit. The limits of all ancestor groups also apply,
- * so the lowest limit is the effective one.
- */
-import { readFileSync } from 'node:fs';
+import { tryReadFile } from './files.ts';
 
 /** Returns the text of a file, or undefined if the file cannot be read. */
 export type ReadTextFile = (path: string) => string | undefined;
@@ -56,11 +49,3 @@ function* groupsAndAncestors(text: string): Generator<{ version: 1 | 2; path: st
 
 /** Parses an unsigned integer. Returns NaN for any other text, including `max` and `-1`, which mean "no limit". */
 const parseLimit = (text = ''): number => (/^\d+$/.test(text.trim()) ? Number(text) : Number.NaN);
-
-function tryReadFile(path: string): string | undefined {
-  try {
-    return readFileSync(path, 'utf8');
-  } catch {
-    return undefined;
-  }
-}

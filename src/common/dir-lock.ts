@@ -6,11 +6,12 @@
  * it.
  */
 import { randomUUID } from 'node:crypto';
-import { closeSync, openSync, readFileSync, renameSync, rmSync, writeSync } from 'node:fs';
+import { closeSync, openSync, renameSync, rmSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ErrorCode } from './error-table.ts';
 import { ZkraftError } from './errors.ts';
+import { processStatFields, tryReadFile } from './files.ts';
 
 const ATTEMPTS_MAX = 40;
 const RETRY_MS = 25;
@@ -34,7 +35,7 @@ export async function lockDir(dir: string, options: DirLockOptions): Promise<Dir
   const ownLock = JSON.stringify({ pid: process.pid, born: startTimeOf(process.pid), token: randomUUID() });
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
     if (createExclusively(path, ownLock, options)) return { release: () => releaseIfHeld(path, ownLock) };
-    const seen = readText(path);
+    const seen = tryReadFile(path);
     const holder = seen === undefined ? undefined : parseHolder(seen);
     if (holder && isAlive(holder)) {
       throw new ZkraftError(
@@ -83,21 +84,13 @@ function removeStaleLock(path: string, seen: string, options: DirLockOptions): v
     return; // Another process removed the stale lock first.
   }
   // Another process may have created a valid lock between the read and the rename. If so, restore that lock.
-  const moved = readText(tempPath);
+  const moved = tryReadFile(tempPath);
   if (moved !== undefined && moved !== seen) createExclusively(path, moved, options);
   rmSync(tempPath, { force: true });
 }
 
 function releaseIfHeld(path: string, ownLock: string): void {
-  if (readText(path) === ownLock) rmSync(path, { force: true });
-}
-
-function readText(path: string): string | undefined {
-  try {
-    return readFileSync(path, 'utf8');
-  } catch {
-    return undefined;
-  }
+  if (tryReadFile(path) === ownLock) rmSync(path, { force: true });
 }
 
 interface Holder {
@@ -127,8 +120,8 @@ function isAlive(holder: Holder): boolean {
  * be read from /proc.
  */
 function startTimeOf(pid: number): string | undefined {
-  const bootId = readText('/proc/sys/kernel/random/boot_id');
-  const startTime = statusFields(pid)?.[19];
+  const bootId = tryReadFile('/proc/sys/kernel/random/boot_id');
+  const startTime = processStatFields(pid)?.[19];
   return bootId === undefined || startTime === undefined ? undefined : `${bootId.trim()} ${startTime}`;
 }
 
@@ -139,11 +132,5 @@ export function isProcessAlive(pid: number): boolean {
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'EPERM') return false;
   }
-  return statusFields(pid)?.[0] !== 'Z';
-}
-
-/** Returns the fields of /proc/PID/stat that follow the command name, which can contain spaces and parentheses. */
-function statusFields(pid: number): string[] | undefined {
-  const stat = readText(`/proc/${pid}/stat`);
-  return stat?.slice(stat.lastIndexOf(')') + 2).split(' ');
+  return processStatFields(pid)?.[0] !== 'Z';
 }

@@ -1,4 +1,4 @@
-/** Converts between duration strings (`50ms`, `1s`, `5m`, `2h`) and integer milliseconds. */
+/** Converts between duration strings (`50ms`, `1s`, `5m`, `2h`) and integer milliseconds, and limits waits. */
 import { ZkraftError } from './errors.ts';
 
 const UNIT_MS: Readonly<Record<string, number>> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000 };
@@ -29,3 +29,16 @@ const TIMER_MS_MAX = 2 ** 31 - 1;
 
 /** Rounds a delay up to an integer and clamps it to the range that timers support (0 to about 24 days). */
 export const timerMs = (ms: number): number => Math.min(TIMER_MS_MAX, Math.max(0, Math.ceil(ms)));
+
+/** Waits for `work`, but rejects with the result of `timeoutError` after `ms`. The timeout does not cancel `work`. */
+export async function withTimeout<T>(work: Promise<T>, ms: number, timeoutError: () => Error): Promise<T> {
+  let timer: ReturnType<typeof setTimeout> | undefined;
+  const timeout = new Promise<never>((_, reject) => {
+    timer = setTimeout(() => reject(timeoutError()), ms);
+  });
+  try {
+    return await Promise.race([work, timeout]);
+  } finally {
+    clearTimeout(timer);
+  }
+}

@@ -61,10 +61,7 @@ export class ZkraftError extends Error {
       const field = 'field' in thrown && typeof thrown.field === 'string' ? thrown.field : undefined;
       return new ZkraftError(thrown.code, thrown.message, { cause: thrown, ...(field ? { field } : {}) });
     }
-    return (
-      allocationError(thrown) ??
-      new ZkraftError('internal', thrown instanceof Error ? thrown.message : String(thrown), { cause: thrown })
-    );
+    return allocationError(thrown) ?? new ZkraftError('internal', messageOf(thrown), { cause: thrown });
   }
 }
 
@@ -94,6 +91,9 @@ export function invariant(condition: unknown, message: string): asserts conditio
  * because under Jest the errors of Node's own modules belong to another realm.
  */
 export const systemCodeOf = (thrown: unknown): unknown => (thrown as { code?: unknown } | null | undefined)?.code;
+
+/** Returns the message of an `Error`, or any other thrown value as a string. */
+export const messageOf = (thrown: unknown): string => (thrown instanceof Error ? thrown.message : String(thrown));
 
 /**
  * Describes a `JSON.parse` error by its position only, because the error's own message quotes the parsed text, which

@@ -1,8 +1,10 @@
-/** File system helpers: directory creation and fsync, chunked reads and error conversion. */
-import { type FileHandle, mkdir, open, stat } from 'node:fs/promises';
+/** File system helpers: directory creation and fsync, atomic replacement, reads and error conversion. */
+
+import { readFileSync } from 'node:fs';
+import { type FileHandle, mkdir, open, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import type { ErrorCode } from './error-table.ts';
-import { systemCodeOf, ZkraftError } from './errors.ts';
+import { messageOf, systemCodeOf, ZkraftError } from './errors.ts';
 
 /**
  * Creates `path` and any missing parents, tolerating concurrent creation. Rejects with the system error.
@@ -39,6 +41,46 @@ export async function syncDirectory(path: string): Promise<void> {
   await handle?.close();
 }
 
+/**
+ * Replaces a file atomically: writes `PATH.tmp` with mode 0600, fsyncs it and renames it. Rejects with the system error.
+ * A power failure can undo the rename until the caller has synced the directory.
+ */
+export async function replaceFile(
+  path: string,
+  content: string | Uint8Array | AsyncIterable<Uint8Array>,
+): Promise<void> {
+  const temporaryPath = `${path}.tmp`;
+  const file = await open(temporaryPath, 'w', 0o600);
+  try {
+    await writeFile(file, content);
+    await file.sync();
+  } catch (error) {
+    await file.close().catch(() => {});
+    await rm(temporaryPath, { force: true }).catch(() => {});
+    throw error;
+  }
+  await file.close();
+  await rename(temporaryPath, path);
+}
+
+/** Returns the text of a file, or undefined if the file cannot be read. */
+export function tryReadFile(path: string): string | undefined {
+  try {
+    return readFileSync(path, 'utf8');
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * Returns the fields of /proc/PID/stat that follow the command name, which can contain spaces and parentheses. Index 0
+ * is field 3 of proc(5). Returns undefined if the process or /proc does not exist.
+ */
+export function processStatFields(pid: number | 'self'): string[] | undefined {
+  const text = tryReadFile(`/proc/${pid}/stat`);
+  return text?.slice(text.lastIndexOf(')') + 2).split(' ');
+}
+
 const CHUNK_BYTES = 1024 * 1024;
 
 /**
@@ -64,7 +106,7 @@ const DISK_FULL_CODES = new Set<unknown>(['ENOSPC', 'EDQUOT', 'EFBIG']);
 export function diskFailure(error: unknown, path: string, code: ErrorCode): ZkraftError {
   if (error instanceof ZkraftError) return error;
   const systemCode = systemCodeOf(error);
-  const reason = error instanceof Error ? error.message : String(error);
+  const reason = messageOf(error);
   if (DISK_FULL_CODES.has(systemCode)) {
     return new ZkraftError(
       'disk_full',

@@ -1,12 +1,11 @@
 /** Routes that need no authentication: `/`, `/health`, `/ready` and `/openapi.json`. */
 
 import { performance } from 'node:perf_hooks';
-import { setTimeout as sleep } from 'node:timers/promises';
 import swagger from '@fastify/swagger';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import Type from 'typebox';
 import { errorResponse, type HttpServer } from '../common/http/index.ts';
-import { VERSION, ZkraftError } from '../common/index.ts';
+import { VERSION, withTimeout, ZkraftError } from '../common/index.ts';
 import type { StoreHealth } from '../store/types.ts';
 import type { Circuits } from './circuits.ts';
 import * as schemas from './schemas.ts';
@@ -235,13 +234,10 @@ function cachedCheck(check: () => Promise<void>): () => Promise<ZkraftError | un
 
 /** Awaits `check` with a timeout. Resolves to the error if the check fails or times out, and to undefined otherwise. */
 async function errorOf(check: Promise<void>): Promise<ZkraftError | undefined> {
-  const timer = new AbortController();
-  const timeout = sleep(CHECK_TIMEOUT_MS, undefined, { signal: timer.signal }).then(() => {
-    throw new ZkraftError('database_unavailable', `PostgreSQL did not respond within ${CHECK_TIMEOUT_MS / 1_000} s`);
-  });
-  timeout.catch(() => {});
+  const timeoutError = () =>
+    new ZkraftError('database_unavailable', `PostgreSQL did not respond within ${CHECK_TIMEOUT_MS / 1_000} s`);
   try {
-    await Promise.race([check, timeout]);
+    await withTimeout(check, CHECK_TIMEOUT_MS, timeoutError);
     return undefined;
   } catch (thrown) {
     const error = ZkraftError.from(thrown);
@@ -251,8 +247,6 @@ async function errorOf(check: Promise<void>): Promise<ZkraftError | undefined> {
           'the PostgreSQL health check failed unexpectedly; check the PostgreSQL server and the database settings',
         )
       : error;
-  } finally {
-    timer.abort();
   }
 }
 

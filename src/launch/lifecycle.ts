@@ -3,7 +3,7 @@
  * logged and the other services are still closed.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Logger } from '../common/index.ts';
+import { type Logger, withTimeout } from '../common/index.ts';
 
 export interface RunningService {
   /** Service name for logs, for example `gateway`. */
@@ -50,7 +50,12 @@ export class ServiceGroup {
     for (const service of this.#services.reverse()) {
       const startedMs = performance.now();
       try {
-        await withTimeout(service.close(), service.closeMsMax ?? CLOSE_MS_MAX);
+        const limitMs = service.closeMsMax ?? CLOSE_MS_MAX;
+        await withTimeout(
+          service.close(),
+          limitMs,
+          () => new Error(`closing the component timed out after ${limitMs} ms`),
+        );
         this.#logger.debug(
           { component: service.name, ms: Math.round(performance.now() - startedMs) },
           'component closed',
@@ -59,18 +64,6 @@ export class ServiceGroup {
         this.#logger.error({ component: service.name, err: error }, 'component did not close cleanly');
       }
     }
-  }
-}
-
-async function withTimeout(work: Promise<void>, ms: number): Promise<void> {
-  let timer: NodeJS.Timeout | undefined;
-  const limit = new Promise<never>((_, reject) => {
-    timer = setTimeout(() => reject(new Error(`closing the component timed out after ${ms} ms`)), ms);
-  });
-  try {
-    await Promise.race([work, limit]);
-  } finally {
-    clearTimeout(timer);
   }
 }
 

@@ -6,7 +6,7 @@
  */
 import { createPublicKey, generateKeyPairSync, sign, X509Certificate } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { readFile, rename, rm, writeFile } from 'node:fs/promises';
+import { readFile, rm } from 'node:fs/promises';
 import { isIP } from 'node:net';
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -19,6 +19,7 @@ import {
   type Logger,
   lockDir,
   makeDirectory,
+  replaceFile,
   sha256Hex,
   syncDirectory,
   systemCodeOf,
@@ -367,8 +368,7 @@ async function readIdentity(file: string): Promise<Stored | undefined> {
 /** Replaces a file atomically and durably. Only the owner can read the file. */
 async function writePrivate(file: string, text: string): Promise<void> {
   try {
-    await writeFile(`${file}.tmp`, text, { mode: 0o600, flush: true });
-    await rename(`${file}.tmp`, file);
+    await replaceFile(file, text);
   } catch (error) {
     throw diskFailure(error, file, 'config_invalid');
   }

@@ -9,6 +9,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, openSync, readdirSync, readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { parentOf } from '../../bench/cluster/usage.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 
 const LOG_TAIL_CHARS = 2_000;
@@ -204,18 +205,5 @@ function processes(): number[] {
       .map(Number);
   } catch {
     return [];
-  }
-}
-
-/**
- * Reads the parent PID from /proc/PID/stat. Parsing starts after the last `)`, because the command name in that file
- * may itself contain spaces and parentheses.
- */
-function parentOf(pid: number): number | undefined {
-  try {
-    const stat = readFileSync(`/proc/${pid}/stat`, 'latin1');
-    return Number(stat.slice(stat.lastIndexOf(')') + 2).split(' ')[1]);
-  } catch {
-    return undefined;
   }
 }

@@ -1,6 +1,7 @@
 /** Starts, measures and stops the soak test's coordinator process. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
+import { withTimeout } from '../../src/common/index.ts';
 
 /** Resource usage of the process. `collected` is present only if garbage collection was requested. */
 export interface Measurement {
@@ -117,14 +118,5 @@ async function stop(child: ChildProcess, exited: Promise<never>): Promise<void> 
   clearTimeout(timer);
 }
 
-async function within<T>(promise: Promise<T>, ms: number, otherwise: string): Promise<T> {
-  let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<never>((_, reject) => {
-    timer = setTimeout(() => reject(new Error(`${otherwise} within ${ms} ms`)), ms);
-  });
-  try {
-    return await Promise.race([promise, late]);
-  } finally {
-    clearTimeout(timer);
-  }
-}
+const within = <T>(promise: Promise<T>, ms: number, otherwise: string): Promise<T> =>
+  withTimeout(promise, ms, () => new Error(`${otherwise} within ${ms} ms`));

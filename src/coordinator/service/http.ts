@@ -7,7 +7,7 @@
  */
 import type { Registry } from 'prom-client';
 import { createHttpServer, type HttpServer } from '../../common/http/index.ts';
-import { type Logger, VERSION, ZkraftError } from '../../common/index.ts';
+import { type Logger, VERSION, withTimeout, ZkraftError } from '../../common/index.ts';
 import type { LogStatus } from '../../raft/index.ts';
 import type { StoreHealth } from '../../store/types.ts';
 import { isEncryptionKeyError } from '../scheduler/index.ts';
@@ -131,21 +131,13 @@ function createPing(store: StoreHealth): () => Promise<Problem | undefined> {
   let pingedMs = Number.NEGATIVE_INFINITY;
   let result: Promise<Problem | undefined> = Promise.resolve(undefined);
   const ping = async (): Promise<Problem | undefined> => {
-    let timer: NodeJS.Timeout | undefined;
-    const timeout = new Promise<never>((_, reject) => {
-      timer = setTimeout(
-        () =>
-          reject(
-            new ZkraftError(
-              'database_unavailable',
-              `PostgreSQL did not respond to a health check within ${PING_MS} ms`,
-            ),
-          ),
-        PING_MS,
-      );
-    });
     try {
-      await Promise.race([store.ping().then(() => store.checkEncryptionKey()), timeout]);
+      await withTimeout(
+        store.ping().then(() => store.checkEncryptionKey()),
+        PING_MS,
+        () =>
+          new ZkraftError('database_unavailable', `PostgreSQL did not respond to a health check within ${PING_MS} ms`),
+      );
       return undefined;
     } catch (thrown) {
       const error = ZkraftError.from(thrown);
@@ -159,8 +151,6 @@ function createPing(store: StoreHealth): () => Promise<Problem | undefined> {
               'the database schema does not match this release; run zkraft migrate up if the schema is older, or upgrade zkraft if the schema is newer',
           }
         : { code: 'database_unavailable', message: 'PostgreSQL is unreachable or read-only' };
-    } finally {
-      clearTimeout(timer);
     }
   };
   return () => {

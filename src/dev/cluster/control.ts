@@ -5,7 +5,7 @@
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { isProcessAlive, ZkraftError } from '../../common/index.ts';
+import { isProcessAlive, tryReadFile, ZkraftError } from '../../common/index.ts';
 import type { ProcessKind } from './plan.ts';
 
 export interface ClusterRecord {
@@ -81,13 +81,7 @@ function orphansOf(record: ClusterRecord): number[] {
 }
 
 /** Returns a process's NUL-separated command line, or an empty string if /proc does not provide it. */
-function commandLineOf(pid: number): string {
-  try {
-    return readFileSync(`/proc/${pid}/cmdline`, 'utf8');
-  } catch {
-    return '';
-  }
-}
+const commandLineOf = (pid: number): string => tryReadFile(`/proc/${pid}/cmdline`) ?? '';
 
 export interface ProcessStatus {
   readonly name: string;

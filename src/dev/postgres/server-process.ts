@@ -21,7 +21,7 @@ import {
 import { basename, dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'pg';
-import { backoffMs, type Logger, ZkraftError } from '../../common/index.ts';
+import { backoffMs, type Logger, withTimeout, ZkraftError } from '../../common/index.ts';
 import { type Account, spawnIdentity, USE_EXTERNAL_SERVER } from './account.ts';
 import type { Binaries } from './binaries.ts';
 import { stopOrphanedServer } from './orphans.ts';
@@ -316,20 +316,11 @@ async function stopChild(
     if (hasExited()) break;
     child.kill('SIGCONT');
     child.kill(signal);
-    await within(exited, limitMs);
+    // The timer keeps the event loop alive. The child process handle does not, because `startServer` calls `unref`.
+    await withTimeout(exited, limitMs, () => new Error('timeout')).catch(() => {});
   }
   // Stop any remaining backend processes, which can outlive a main server process that was killed with SIGKILL.
   await stopOrphanedServer(data);
-}
-
-/**
- * Waits up to `limitMs` for `exited`. The timer keeps the event loop alive during the wait. The child process handle
- * cannot keep the loop alive, because `startServer` calls `unref` on that handle.
- */
-async function within(exited: Promise<void>, limitMs: number): Promise<void> {
-  const timer = new AbortController();
-  await Promise.race([exited, sleep(limitMs, undefined, { signal: timer.signal }).catch(() => {})]);
-  timer.abort();
 }
 
 function openLog(path: string): number {

@@ -1,12 +1,12 @@
 /** Finds and runs pg_dump and pg_restore. */
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { rootCertificates } from 'node:tls';
 import { promisify } from 'node:util';
 import { Client } from 'pg';
-import { ZkraftError } from '../../common/index.ts';
+import { tryReadFile, ZkraftError } from '../../common/index.ts';
 import { binDirectories } from '../../dev/postgres/index.ts';
 import { clientConfig, type DatabaseOptions, DUMP_SESSION } from '../../store/index.ts';
 
@@ -170,15 +170,7 @@ function caBundleFile(extra = ''): string {
   const dir = mkdtempSync(join(tmpdir(), 'zkraft-ca-'));
   process.once('exit', () => rmSync(dir, { recursive: true, force: true }));
   const file = join(dir, 'ca.pem');
-  writeFileSync(file, [...rootCertificates, readOptionalFile(extra)].join('\n'));
+  writeFileSync(file, [...rootCertificates, tryReadFile(extra) ?? ''].join('\n'));
   caBundles.set(extra, file);
   return file;
-}
-
-function readOptionalFile(file: string): string {
-  try {
-    return file === '' ? '' : readFileSync(file, 'utf8');
-  } catch {
-    return '';
-  }
 }

@@ -5,7 +5,7 @@
  * After the fsync, the log updates the `end.mark` file, then its in-memory cache, and finally resolves the callers'
  * promises.
  */
-import { invariant, ZkraftError } from '../../common/index.ts';
+import { invariant, messageOf, ZkraftError } from '../../common/index.ts';
 import { entryBytes } from '../core/entry-size.ts';
 import {
   EMPTY_CONF_STATE,
@@ -376,7 +376,7 @@ export class DurableLog implements LogStorage {
       return error;
     return new ZkraftError(
       'log_write_failed',
-      `a write to the Raft log in ${this.#disk.location} failed (${error instanceof Error ? error.message : String(error)}); ` +
+      `a write to the Raft log in ${this.#disk.location} failed (${messageOf(error)}); ` +
         'the data may or may not be on disk, so this node must stop; check the disk, then restart the node',
       { cause: error },
     );

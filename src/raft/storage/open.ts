@@ -4,7 +4,7 @@
  * When a log is created, its identity file is written last. If that file is missing, either creation was interrupted
  * and can safely be repeated, or the directory is damaged.
  */
-import { ZkraftError } from '../../common/index.ts';
+import { messageOf, ZkraftError } from '../../common/index.ts';
 import { type ConfState, EMPTY_CONF_STATE, EMPTY_HARD_STATE, type SnapshotMetadata } from '../types.ts';
 import { ENTRY_RANGE, encodeRecord, FIRST_DIGEST, HEAD_KEY, LINK_RANGE, linkKey, nextHead } from './batch-record.ts';
 import type { Disk } from './disk.ts';
@@ -103,7 +103,7 @@ export async function createLog(disk: Disk, options: CreateLogOptions): Promise<
  */
 async function checkWrite(disk: Disk, write: Promise<void>): Promise<void> {
   await write.catch((error: unknown) => {
-    const reason = error instanceof Error ? error.message : String(error);
+    const reason = messageOf(error);
     if (ENVIRONMENT_ERROR.test(reason)) throw error;
     throw new ZkraftError(
       'log_write_failed',

@@ -6,7 +6,7 @@
  * they are superseded. If a write fails with an I/O error other than a full disk, the store rejects all later writes.
  */
 import { createHash, type Hash } from 'node:crypto';
-import { ZkraftError } from '../../common/index.ts';
+import { messageOf, ZkraftError } from '../../common/index.ts';
 import type { SnapshotMetadata } from '../types.ts';
 import type { FreeSpaceGuard } from './disk-guards.ts';
 import type { FileReader, FileWriter, SnapshotDirectory } from './snapshot-directory.ts';
@@ -223,7 +223,7 @@ export class SnapshotStore {
   #toWriteError(error: unknown): ZkraftError {
     if (error instanceof ZkraftError) return error;
     const code = error instanceof Error && 'code' in error ? error.code : undefined;
-    const detail = error instanceof Error ? error.message : String(error);
+    const detail = messageOf(error);
     if (code === 'ENOSPC' || code === 'EDQUOT') {
       return new ZkraftError(
         'disk_full',
