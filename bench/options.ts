@@ -108,7 +108,7 @@ export function parseCount(
   code: 'usage' | 'invalid_depth' = 'usage',
 ): number | undefined {
   if (text === undefined) return undefined;
-  const value = /^[1-9]\d{0,5}$/.test(text) ? Number(text) : 0;
+  const value = /^[1-9]\d{0,7}$/.test(text) ? Number(text) : 0;
   if (value >= 1 && value <= max) return value;
   throw new ZkraftError(code, `--${flag} must be an integer from 1 to ${max}; received ${text}`, { field: flag });
 }

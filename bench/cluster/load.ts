@@ -5,9 +5,15 @@
  */
 import { join } from 'node:path';
 import { setNiceness } from '../../src/dev/cluster/index.ts';
-import { IpcProcess } from './ipc-process.ts';
+import { IpcProcess } from '../harness/ipc-process.ts';
 import type { Statement } from './statements.ts';
 import type { SubmitConfig, SubmitFigures } from './submitter.ts';
+
+/**
+ * Starts a child in its own session, like every other process of the cluster. Linux can divide CPU time between
+ * sessions (autogroup scheduling), so processes that shared a session would each get less CPU time.
+ */
+const OWN_SESSION = { detached: true };
 
 export interface ClientsConfig {
   readonly gatewayUrl: string;
@@ -53,14 +59,16 @@ export class Load {
     const leaves = config.statements.map((statement) => statement.leaves);
     const clients = await IpcProcess.start<ClientsRequest>({
       name: 'the client process',
-      script: 'clients-process',
+      script: new URL('./clients-process.js', import.meta.url),
+      forkOptions: OWN_SESSION,
       configFile: join(config.dir, 'clients.json'),
       config: { gatewayUrl, leaves } satisfies ClientsConfig,
     });
     try {
       const workers = await IpcProcess.start<WorkersRequest>({
         name: 'the worker process',
-        script: 'workers-process',
+        script: new URL('./workers-process.js', import.meta.url),
+        forkOptions: OWN_SESSION,
         configFile: join(config.dir, 'workers.json'),
         config: config satisfies WorkersConfig,
         onNotification: (count) => void clients.request({ kind: 'proved', count: Number(count) }).catch(() => {}),

@@ -1,6 +1,7 @@
 /** The system under test: the processes of `zkraft cluster up`, with the benchmark's clients and workers. */
 
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { ZkraftError } from '../../src/common/index.ts';
 import { writeCertificate } from '../../src/dev/certs/index.ts';
 import type { RunningCluster } from '../../src/dev/cluster/index.ts';
@@ -90,7 +91,7 @@ export class BenchNetwork {
       for (const { name, url, kind } of this.#cluster.processes) {
         if (kind === 'coordinator' && (await isLeader(url))) return this.#cluster.kill(name);
       }
-      await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+      await sleep(POLL_MS);
     }
     throw new ZkraftError('bench_failed', `no coordinator became leader within ${LEADER_MS_MAX} ms`);
   }

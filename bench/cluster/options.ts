@@ -1,5 +1,6 @@
 /** Parses and validates the flags of `zkraft bench cluster`. */
 import { ZkraftError } from '../../src/common/index.ts';
+import { parseCount } from '../options.ts';
 
 /** Raw flag values from the command line. */
 export interface ClusterBenchFlags {
@@ -36,16 +37,16 @@ const STEPS_MAX = 8;
 /** Applies defaults to the flags. Throws `usage` for an invalid value. */
 export function parseClusterBenchOptions(flags: ClusterBenchFlags): ClusterBenchOptions {
   return {
-    seconds: flags.seconds === undefined ? SECONDS : parseInteger('seconds', flags.seconds, SECONDS_MAX),
+    seconds: parseCount('seconds', flags.seconds, SECONDS_MAX) ?? SECONDS,
     workers: flags.workers === undefined ? WORKERS : parseAscending('workers', flags.workers, WORKERS_MAX),
-    rate: flags.rate === undefined ? undefined : parseInteger('rate', flags.rate, RATE_MAX),
+    rate: parseCount('rate', flags.rate, RATE_MAX),
     history: flags.history === undefined ? [] : parseAscending('history', flags.history, ROWS_MAX),
-    tasks: flags.tasks === undefined ? 0 : parseInteger('tasks', flags.tasks, ROWS_MAX),
+    tasks: parseCount('tasks', flags.tasks, ROWS_MAX) ?? 0,
   };
 }
 
 export function parseAscending(flag: string, text: string, max: number): number[] {
-  const values = text.split(',').map((part) => parseInteger(flag, part.trim(), max));
+  const values = text.split(',').map((part) => parseCount(flag, part.trim(), max) as number);
   const isAscending = values.every((value, i) => i === 0 || value > (values[i - 1] ?? 0));
   if (isAscending && values.length <= STEPS_MAX) return values;
   throw new ZkraftError(
@@ -55,10 +56,4 @@ export function parseAscending(flag: string, text: string, max: number): number[
       field: flag,
     },
   );
-}
-
-function parseInteger(flag: string, text: string, max: number): number {
-  const value = /^[1-9]\d{0,7}$/.test(text) ? Number(text) : 0;
-  if (value >= 1 && value <= max) return value;
-  throw new ZkraftError('usage', `--${flag} ${text} is invalid; use an integer from 1 to ${max}`, { field: flag });
 }

@@ -4,9 +4,12 @@
  * The nodes use mutual TLS, a write is acknowledged once a majority has stored it on disk, and all nodes must end with
  * the same state. No other Raft implementation is measured for comparison.
  */
+
+import { setTimeout as sleep } from 'node:timers/promises';
 import { ZkraftError } from '../../src/common/index.ts';
 import { describeMachine } from '../harness/machine.ts';
-import { BenchCluster, type NodeProcess, pause, retry } from './cluster.ts';
+import { parseRuns } from '../options.ts';
+import { BenchCluster, type NodeProcess, retry } from './cluster.ts';
 import { gaps, type LoadFigures, type RaftReport } from './report.ts';
 
 export { type RaftReport, raftReportLines } from './report.ts';
@@ -30,11 +33,7 @@ const TIMEOUTS_MS = [1_000, 250] as const;
 const ROUNDS = 50;
 
 /** Parses `--runs`. Throws `usage` for an invalid value. */
-export function parseRounds(runs: string | undefined): number {
-  const rounds = runs === undefined ? ROUNDS : Number(runs);
-  if (Number.isInteger(rounds) && rounds >= 1 && rounds <= 1_000) return rounds;
-  throw new ZkraftError('usage', `--runs ${runs} is invalid; use an integer from 1 to 1000`, { field: 'runs' });
-}
+export const parseRounds = (runs: string | undefined): number => parseRuns(runs) ?? ROUNDS;
 
 export async function runRaftBench(options: RaftBenchOptions): Promise<RaftReport> {
   const { rounds, loadMs = LOAD_MS, warmUpMs = WARM_UP_MS, onProgress } = options;
@@ -109,7 +108,7 @@ async function waitForConvergence(cluster: BenchCluster): Promise<void> {
 /** Transfers leadership and returns the gap between the old leader's last commit and the new leader's first. */
 async function transferGap(cluster: BenchCluster): Promise<number> {
   const old = await cluster.leader();
-  await pause(200);
+  await sleep(200);
   await retry(() => old.request({ kind: 'transfer' }));
   const next = await firstCommitAfter(cluster, old);
   const { lastMs } = (await cluster.commitTimes()).find(({ node }) => node === old)?.commitTimes ?? {};
@@ -119,11 +118,11 @@ async function transferGap(cluster: BenchCluster): Promise<number> {
 async function failoverMs(cluster: BenchCluster, timeoutMs: number): Promise<number> {
   const old = await cluster.leader();
   // Give all nodes time to learn of the leader. The random delay varies the time between a heartbeat and the kill.
-  await pause(timeoutMs + Math.random() * timeoutMs);
+  await sleep(timeoutMs + Math.random() * timeoutMs);
   const killedMs = Date.now();
   await old.kill();
   const committedMs = await firstCommitAfter(cluster, old);
-  const restarted = await cluster.startNode(old.config.name);
+  const restarted = await cluster.startNode(old.name);
   await restarted.request({ kind: 'writing', on: true });
   return committedMs - killedMs;
 }

@@ -1,16 +1,15 @@
-/** One node of `bench raft`: a key-value store on the production transport and storage. */
-import { readFileSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { grpcTransport, openRaftNode } from '../../src/raft/index.ts';
+import { readConfig, serveRequests } from '../harness/ipc-process.ts';
 import { latencies } from '../harness/latencies.ts';
-import type { CommitTimes, NodeConfig, NodeRequest, NodeResponse } from './cluster.ts';
+import type { CommitTimes, NodeConfig, NodeRequest } from './cluster.ts';
 import { COMMAND_BYTES } from './index.ts';
 import { encodeKvCommand, KvMachine } from './kv/index.ts';
 import type { LoadFigures } from './report.ts';
 
-const config = JSON.parse(process.argv[2] ?? '{}') as NodeConfig;
+const config = readConfig<NodeConfig>();
 const machine = new KvMachine();
-const pem = (path: string): string => readFileSync(path, 'utf8');
 const node = await openRaftNode<string>({
   dir: config.dir,
   name: config.name,
@@ -19,7 +18,7 @@ const node = await openRaftNode<string>({
   bootstrap: config.bootstrap,
   connect: grpcTransport({
     listen: config.raftAddress,
-    security: { mode: 'mutual-tls', cert: pem(config.certFile), key: pem(config.keyFile), ca: pem(config.caFile) },
+    security: { mode: 'mutual-tls', ...config.tls },
     logger: silentLogger,
   }),
   heartbeatTimeoutMs: config.timeoutMs,
@@ -58,12 +57,12 @@ async function write(): Promise<void> {
   while (isWriting) {
     const { state } = node.status();
     if (state !== 'Leader') {
-      await new Promise((resolve) => setTimeout(resolve, 1));
+      await sleep(1);
       continue;
     }
     const committed = await node.propose(nextPut()).catch(() => undefined);
     if (committed === undefined) {
-      await new Promise((resolve) => setTimeout(resolve, 1));
+      await sleep(1);
       continue;
     }
     lastMs = wallMs();
@@ -114,14 +113,4 @@ async function handle(request: NodeRequest): Promise<unknown> {
   }
 }
 
-process.on('message', ({ id, request }: { id: number; request: NodeRequest }) => {
-  const respond = (body: Omit<NodeResponse, 'id'>): void => {
-    if (process.connected) process.send?.({ id, ...body } satisfies NodeResponse);
-  };
-  handle(request).then(
-    (value) => respond({ value }),
-    (error: Error) => respond({ error: error.message }),
-  );
-});
-process.on('disconnect', () => process.exit(0));
-process.send?.({ id: 0, value: 'ready' } satisfies NodeResponse);
+serveRequests(handle);

@@ -1,7 +1,6 @@
 /** Request-response IPC between the benchmark and its child processes. Contains both the parent and the child side. */
-import { type ChildProcess, fork } from 'node:child_process';
+import { type ChildProcess, type ForkOptions, fork } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
 import { ZkraftError } from '../../src/common/index.ts';
 
 interface IpcRequest<Request> {
@@ -22,8 +21,8 @@ const CLOSE_MS_MAX = 30_000;
 export interface IpcProcessOptions {
   /** Name for error messages, such as "the client process". */
   readonly name: string;
-  /** Name of a script in this directory, without its extension. */
-  readonly script: string;
+  readonly script: URL;
+  readonly forkOptions: ForkOptions;
   /** File through which `config` is passed to the child. */
   readonly configFile: string;
   readonly config: unknown;
@@ -34,14 +33,14 @@ export interface IpcProcessOptions {
 }
 
 export class IpcProcess<Request> {
-  readonly #name: string;
+  readonly name: string;
   readonly #child: ChildProcess;
   readonly #waiting = new Map<number, (response: IpcResponse) => void>();
   readonly #exited: Promise<void>;
   #next = 1;
 
   private constructor(name: string, child: ChildProcess, onNotification: (value: unknown) => void) {
-    this.#name = name;
+    this.name = name;
     this.#child = child;
     child.on('message', (response: IpcResponse) => {
       if (response.id === NOTIFICATION_ID) return onNotification(response.value);
@@ -59,13 +58,9 @@ export class IpcProcess<Request> {
 
   /** Starts the child and resolves once it is ready. Rejects with `bench_failed` if the child exits first. */
   static async start<Request>(options: IpcProcessOptions): Promise<IpcProcess<Request>> {
-    const { name, script, configFile, config, onNotification = () => {}, started } = options;
+    const { name, script, forkOptions, configFile, config, onNotification = () => {}, started } = options;
     writeFileSync(configFile, JSON.stringify(config), { mode: 0o600 });
-    const path = fileURLToPath(new URL(`./${script}.js`, import.meta.url));
-    const stdio = ['ignore', 'ignore', 'inherit', 'ipc'] as const;
-    // `detached` starts the child in its own session, like every other process of the cluster. Linux can divide CPU
-    // time between sessions (autogroup scheduling), so processes that shared a session would each get less CPU time.
-    const child = fork(path, [configFile], { stdio: [...stdio], execArgv: process.execArgv, detached: true });
+    const child = fork(script, [configFile], { stdio: ['ignore', 'ignore', 'inherit', 'ipc'], ...forkOptions });
     if (child.pid !== undefined) started?.(child.pid);
     const ipc = new IpcProcess<Request>(name, child, onNotification);
     await ipc.#awaitResponse(0);
@@ -76,12 +71,21 @@ export class IpcProcess<Request> {
     return this.#child.pid ?? 0;
   }
 
-  request(request: Request): Promise<unknown> {
+  get hasExited(): boolean {
+    return this.#child.exitCode !== null || this.#child.signalCode !== null;
+  }
+
+  request<T = unknown>(request: Request): Promise<T> {
     const id = this.#next++;
     const response = this.#awaitResponse(id);
     if (this.#child.connected) this.#child.send({ id, request } satisfies IpcRequest<Request>, () => {});
-    else this.#waiting.get(id)?.({ id, error: `${this.#name} exited` });
-    return response;
+    else this.#waiting.get(id)?.({ id, error: `${this.name} exited` });
+    return response as Promise<T>;
+  }
+
+  async kill(): Promise<void> {
+    this.#child.kill('SIGKILL');
+    await this.#exited;
   }
 
   /** Sends `last`, a request that makes the child exit, and awaits the exit. Kills the child on failure or timeout. */
