@@ -3,7 +3,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type Logger, ZkraftError } from '../common/index.ts';
 import { silentLogger } from '../common/logging/index.ts';
 import { PgApiKeyStore } from './api-keys.ts';
-import { PgAuditLog } from './audit.ts';
 import { PgBatchStore } from './batches.ts';
 import { Objects, PgBlobStore, PgUploadStore, S3Bucket, type S3Options } from './blobs/index.ts';
 import { PgRegistrationStore } from './circuits/registrations.ts';
@@ -26,7 +25,6 @@ import { TerminalWaiters } from './terminal-waiters.ts';
 import { PgTreeStore, TREE_POOL_LIMITS } from './trees/index.ts';
 import type {
   ApiKeyStore,
-  AuditLog,
   BatchStore,
   MonitoringStore,
   NetworkArtifacts,
@@ -83,7 +81,6 @@ export interface Store extends TaskStore, BatchStore, SchedulingStore, OperatorS
   readonly owners: OwnerStore;
   readonly uploads: UploadStore;
   readonly notifications: NotificationStore;
-  readonly audit: AuditLog;
   readonly monitoring: MonitoringStore;
   readonly encryption: Pick<Keyring, 'status' | 'rotate'>;
   /** Rejects pending waits with `shutting_down` and closes all connections. Idempotent. */
@@ -218,7 +215,6 @@ export async function openStore(options: StoreOptions): Promise<Store> {
       events: new PgEventStore(database, listener),
       webhooks: new PgWebhookStore(database, keyring, deliveryQueue),
     },
-    audit: new PgAuditLog(database),
     monitoring,
     leaderStatus: monitoring,
     close: () => {

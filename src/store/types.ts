@@ -589,31 +589,6 @@ export interface OwnerStore {
   quota(owner: string, defaultDailyMax: number | null): Promise<OwnerQuota>;
 }
 
-export interface AuditEntry extends AuditContext {
-  /** Name of the operation, in the lower-case form `subject.verb`, such as `task.submit`. */
-  readonly action: string;
-  /** ID of the affected object. */
-  readonly target: string;
-  /** Additional data, at most 4 KiB as JSON. It must not contain secrets, leaves or keys. */
-  readonly detail?: Readonly<Record<string, string | number | boolean | readonly string[] | null>>;
-}
-
-export interface AuditRow extends Required<AuditEntry> {
-  readonly id: number;
-  readonly at: Date;
-}
-
-/** The append-only log of operations and their actors. */
-export interface AuditLog {
-  append(entry: AuditEntry): Promise<void>;
-  /** Lists up to `limit` (1 to 1,000) rows after `afterId`, oldest first. */
-  list(
-    by: { readonly target: string } | { readonly requestId: string },
-    afterId: number | undefined,
-    limit: number,
-  ): Promise<readonly AuditRow[]>;
-}
-
 /** Maximum number of items in a batch. */
 export const BATCH_SIZE_MAX = 1_000;
 /** Maximum number of links in a transition chain. Any one update of a tree fits, whatever the size of the circuit. */

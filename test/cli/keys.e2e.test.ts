@@ -7,7 +7,7 @@ import { launchGateway } from '../../src/launch/gateway.ts';
 import { openStore, type Store } from '../../src/store/index.ts';
 import { zkraft } from '../support/cli.ts';
 import { encryptionKeys } from '../support/encryption.ts';
-import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { auditRows, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 
 describe('zkraft keys', () => {
   let postgres: TestPostgres;
@@ -52,7 +52,7 @@ describe('zkraft keys', () => {
     } finally {
       await gateway.close();
     }
-    const entries = await store.audit.list({ target: id as string }, undefined, 10);
+    const entries = await auditRows(env.DATABASE_URL, { target: id as string });
     assert.deepEqual(
       entries.map(({ action }) => action),
       ['key.create', 'key.revoke'],

@@ -11,7 +11,7 @@ import { silentLogger } from '../../src/common/logging/index.ts';
 import { type Gateway, type GatewayOptions, type KeyLookup, startGateway } from '../../src/gateway/index.ts';
 import { newApiKey, openStore, type Scope, type Store } from '../../src/store/index.ts';
 import { encryptionKeys } from '../support/encryption.ts';
-import { type DedicatedPostgres, startDedicatedPostgres } from '../support/postgres.ts';
+import { auditRows, type DedicatedPostgres, startDedicatedPostgres } from '../support/postgres.ts';
 import { freezeClock, get, hasher, memoryArtifacts, submit, testGateway, until } from './support.ts';
 
 const AUDIT_IDENTITY = { actor: 'operator', requestId: 'test' };
@@ -89,7 +89,7 @@ describe('database API keys', () => {
   test('a submission writes an audit row with the owner, key ID and request ID', async () => {
     const { id, headers } = await createKey('audited');
     const { json } = await submit(gateway.url, body(), { ...headers, 'x-request-id': 'submit-77' });
-    const [row, ...more] = await store.audit.list({ requestId: 'submit-77' }, undefined, 10);
+    const [row, ...more] = await auditRows(connectionString, { requestId: 'submit-77' });
     assert.deepEqual(more, []);
     assert.deepEqual([row?.actor, row?.action, row?.target], ['audited', 'task.submit', json.task_id]);
     assert.equal(row?.detail.key_id, id);

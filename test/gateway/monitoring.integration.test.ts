@@ -9,13 +9,14 @@ import type { TaskEvent, TaskProjection } from '../../src/store/types.ts';
 import { openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
 import { makeMerkleKeys } from '../support/merkle-circuits.ts';
-import { startTestPostgres } from '../support/postgres.ts';
+import { auditRows, startTestPostgres } from '../support/postgres.ts';
 import { scaled } from '../support/scale.ts';
 import { assigned, completed, failed, sampleBatch, sampleTask } from '../support/store-samples.ts';
 import { testGateway, withGateway } from './support.ts';
 
 const CLUSTER = { clusterId: 'cluster-1', epoch: 1 };
 const cleanUps: (() => Promise<unknown>)[] = [];
+let connectionString: string;
 let store: Store;
 let pg: Pg;
 let url: string;
@@ -23,7 +24,7 @@ let cursor = 0;
 
 before(async () => {
   const [postgres, keys] = await Promise.all([startTestPostgres(), makeMerkleKeys(4)]);
-  const connectionString = await postgres.createDatabase();
+  connectionString = await postgres.createDatabase();
   store = await openTestStore({ connectionString });
   pg = new Pg({ connectionString });
   await pg.connect();
@@ -195,7 +196,7 @@ test('a deposed leader cannot replace the status, and a worker request survives 
   await pg.query("UPDATE cluster_status SET updated_at = now() - interval '6 seconds'");
   const { workers, isStale } = await admin.clusterStatus();
   assert.deepEqual([workers[0]?.requested, isStale], ['release', true]);
-  const audit = await store.audit.list({ target: 'w1' }, undefined, 10);
+  const audit = await auditRows(connectionString, { target: 'w1' });
   assert.deepEqual(
     audit.map(({ actor, action }) => `${actor} ${action}`),
     ['root worker.drain', 'root worker.release'],

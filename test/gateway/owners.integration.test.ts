@@ -7,7 +7,7 @@ import type { Gateway } from '../../src/gateway/index.ts';
 import { newApiKey, readyFromStart, type Scope, type Store } from '../../src/store/index.ts';
 import { openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
-import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { auditRows, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { completed, failed } from '../support/store-samples.ts';
 import { HOUR_MS, testGateway, until } from './support.ts';
 
@@ -15,6 +15,7 @@ const CLUSTER = { clusterId: 'owners', epoch: 1 };
 const LEAVES = Array.from({ length: 8 }, (_, i) => BigInt(i + 1));
 
 let postgres: TestPostgres;
+let connectionString: string;
 let store: Store;
 let gateway: Gateway;
 let admin: Client & { key: string };
@@ -38,7 +39,8 @@ const project = (rows: Parameters<Store['project']>[3]) => store.project(CLUSTER
 
 before(async () => {
   postgres = await startTestPostgres();
-  store = await openTestStore({ connectionString: await postgres.createDatabase() });
+  connectionString = await postgres.createDatabase();
+  store = await openTestStore({ connectionString });
   await store.claimCluster(CLUSTER.clusterId);
   ({ gateway } = await testGateway({
     ...{ tasks: store, batches: store, trees: store.trees, owners: store.owners },
@@ -127,7 +129,7 @@ test('only an administrator changes settings, omitted settings are kept, and the
   const { stdout } = await zkraft([...args, '--url', gateway.url], { ZKRAFT_API_KEY: admin.key });
   const { weight, pending_proofs_max, daily_proofs_max } = JSON.parse(stdout);
   assert.deepEqual([weight, pending_proofs_max, daily_proofs_max], [3, 7, null]);
-  assert.equal((await store.audit.list({ target: 'erin' }, undefined, 10)).length, 2);
+  assert.equal((await auditRows(connectionString, { target: 'erin' })).length, 2);
 
   await submit(erin, 2);
   const { owners, weights } = await store.readyOwners();

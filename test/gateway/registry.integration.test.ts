@@ -25,7 +25,7 @@ import { newApiKey, type Scope, type Store } from '../../src/store/index.ts';
 import { HOUR_MS, openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
 import { BENIGN_INPUT, hostileCircuit } from '../support/hostile-calculators.ts';
-import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { auditRows, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { upload } from '../support/uploads.ts';
 import { type JsonResponse, testGateway, until } from './support.ts';
 
@@ -205,7 +205,7 @@ const lease = async () => (await store.artifacts.registrations.lease(HOUR_MS)) ?
 const failTask = (id: string) =>
   database.query(`UPDATE tasks SET status = 'failed', error_code = 'internal' WHERE id = $1`, [id]);
 const auditOf = async (target: string) =>
-  (await store.audit.list({ target }, undefined, 100)).map(({ action }) => action.replace('circuit.', ''));
+  (await auditRows(connectionString, { target })).map(({ action }) => action.replace('circuit.', ''));
 
 before(async () => {
   postgres = await startTestPostgres();

@@ -15,7 +15,7 @@ import { newApiKey, type Scope, type Store } from '../../src/store/index.ts';
 import { LookupIndex } from '../../src/store/trees/lookup-index.ts';
 import { eventually, HOUR_MS, openTestStore } from '../store/support.ts';
 import { fc } from '../support/fast-check.ts';
-import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { auditRows, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
 import { sampleTask } from '../support/store-samples.ts';
 import { type JsonResponse, parseRaw } from './support.ts';
@@ -426,7 +426,7 @@ describe('stored trees', () => {
       assertError(await call(method, `/t${path}`, body, { key: await createKey(owner, remaining) }), 403, 'forbidden');
       await ok(method, `/t${path}`, body, { key: await createKey(owner, [scope]) });
     }
-    const audit = await store.audit.list({ target: id }, undefined, 10);
+    const audit = await auditRows(connectionString, { target: id });
     assert.deepEqual(
       audit.map(({ action }) => action),
       ['tree.create', 'tree.append', 'tree.append', 'tree.update', 'tree.delete'],

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'pg';
 import { sha256, ZkraftError } from '../../src/common/index.ts';
 import { type ApiKeyRow, KEY_PATTERN, newApiKey, type Scope, type Store } from '../../src/store/index.ts';
-import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { auditRows, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { failed, sampleTask } from '../support/store-samples.ts';
 import { HOUR_MS, openTestStore } from './support.ts';
 
@@ -13,12 +13,13 @@ const CLUSTER = 'b0a9c1de-0000-4000-8000-000000000001';
 
 describe('store access control', () => {
   let postgres: TestPostgres;
+  let url: string;
   let store: Store;
   let client: Client;
 
   before(async () => {
     postgres = await startTestPostgres();
-    const url = await postgres.createDatabase();
+    url = await postgres.createDatabase();
     store = await openTestStore({ connectionString: url });
     client = new Client({ connectionString: url });
     await client.connect();
@@ -77,7 +78,7 @@ describe('store access control', () => {
       assert.equal(first.id, row.id);
       assert.ok(first.revokedAt instanceof Date);
       assert.deepEqual(await store.keys.revoke(row.id, BY), first);
-      const actions = (await store.audit.list({ target: row.id }, undefined, 10)).map(({ action }) => action);
+      const actions = (await auditRows(url, { target: row.id })).map(({ action }) => action);
       assert.deepEqual(actions, ['key.create', 'key.revoke']);
     });
 
@@ -161,34 +162,15 @@ describe('store access control', () => {
   });
 
   describe('the audit log', () => {
-    test('audit rows can be filtered by target or request ID, and are paginated in insertion order', async () => {
-      for (let i = 0; i < 5; i++) {
-        await store.audit.append({ ...BY, requestId: `r-${i % 2}`, action: 'task.cancel', target: 't', detail: { i } });
-      }
-      const rows = await store.audit.list({ target: 't' }, undefined, 3);
-      assert.deepEqual(
-        rows.map(({ detail }) => detail.i),
-        [0, 1, 2],
-      );
-      assert.ok(rows[0]?.at instanceof Date);
-      const rest = await store.audit.list({ target: 't' }, rows.at(-1)?.id, 3);
-      assert.deepEqual(
-        rest.map(({ detail }) => detail.i),
-        [3, 4],
-      );
-      assert.equal((await store.audit.list({ requestId: 'r-1' }, undefined, 10)).length, 2);
-    });
-
     test('the audit log rejects oversized details, malformed action names and changes to existing rows', async () => {
-      const entry = { ...BY, action: 'task.cancel', target: 't' };
-      await assert.rejects(
-        store.audit.append({ ...entry, detail: { text: 'x'.repeat(5_000) } }),
-        coded('internal', /at most 4096 bytes/),
-      );
-      await assert.rejects(
-        store.audit.append({ ...entry, action: 'Cancel' }),
-        coded('internal', /must have the form subject\.verb/),
-      );
+      const insert = (action: string, detail: object) =>
+        client.query(`INSERT INTO audit (actor, action, target, request_id, detail) VALUES ('a', $1, 't', 'r', $2)`, [
+          action,
+          detail,
+        ]);
+      await insert('task.cancel', {});
+      await assert.rejects(insert('task.cancel', { text: 'x'.repeat(5_000) }), { constraint: 'audit_detail_check' });
+      await assert.rejects(insert('Cancel', {}), { constraint: 'audit_action_check' });
       await assert.rejects(client.query(`UPDATE audit SET actor = 'nobody'`), {
         constraint: 'audit_append_only_check',
       });
@@ -199,14 +181,14 @@ describe('store access control', () => {
       const { task: row } = await store.insert(task);
       await store.insert({ ...task, requestId: 'submit-2' });
       await store.insert({ ...sampleTask('audited too'), idempotencyKey: 'k', requestId: 'submit-3' });
-      const [entry, ...more] = await store.audit.list({ target: row.id }, undefined, 10);
+      const [entry, ...more] = await auditRows(url, { target: row.id });
       assert.deepEqual(more, []);
       assert.deepEqual(
         [entry?.actor, entry?.action, entry?.requestId, entry?.detail],
         ['alice', 'task.submit', 'submit-1', { circuit_id: 'merkle-8', key_id: 'key-7' }],
       );
-      assert.equal((await store.audit.list({ requestId: 'submit-2' }, undefined, 10)).length, 0);
-      assert.equal((await store.audit.list({ requestId: 'submit-3' }, undefined, 10)).length, 1);
+      assert.equal((await auditRows(url, { requestId: 'submit-2' })).length, 0);
+      assert.equal((await auditRows(url, { requestId: 'submit-3' })).length, 1);
     });
   });
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, beforeEach, describe, test } from 'node:test';
 import { readyFromStart, type Store, type TaskEvent } from '../../src/store/index.ts';
-import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { auditRows, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { assigned, completed, failed, sampleTask } from '../support/store-samples.ts';
 import { eventually, openTestStore } from './support.ts';
 
@@ -9,6 +9,7 @@ const CLUSTER = { clusterId: 'b0a9c1de-0000-4000-8000-000000000001', epoch: 1 };
 
 describe('task cancellation, resubmission and history', () => {
   let postgres: TestPostgres;
+  let connectionString: string;
   let store: Store;
   let cursor = 0;
 
@@ -21,7 +22,8 @@ describe('task cancellation, resubmission and history', () => {
   });
   beforeEach(async () => {
     await store?.close();
-    store = await openTestStore({ connectionString: await postgres.createDatabase() });
+    connectionString = await postgres.createDatabase();
+    store = await openTestStore({ connectionString });
     await store.claimCluster(CLUSTER.clusterId);
     cursor = 0;
   });
@@ -168,7 +170,7 @@ describe('task cancellation, resubmission and history', () => {
     const id = await insert('noted');
     await project(failed(id, 1));
     const again = await store.resubmit('alice', id, 'request-7', { keyId: 'key-1' });
-    const [row] = await store.audit.list({ target: again?.task.id ?? '' }, undefined, 5);
+    const [row] = await auditRows(connectionString, { target: again?.task.id ?? '' });
     assert.deepEqual([row?.actor, row?.action, row?.requestId], ['alice', 'task.submit', 'request-7']);
     assert.deepEqual([row?.detail.resubmitted_from, row?.detail.key_id], [id, 'key-1']);
   });

@@ -11,7 +11,7 @@ import {
   type TaskEvent,
   type TaskProjection,
 } from '../../src/store/index.ts';
-import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { auditRows, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { assigned, completed, failed, sampleBatch, sampleTask } from '../support/store-samples.ts';
 import { eventually, HOUR_MS, openTestStore } from './support.ts';
 
@@ -139,7 +139,7 @@ describe('task inputs and deletion', () => {
       assert.deepEqual(await column(`SELECT 1 FROM ${table}`), [], table);
     }
     assert.deepEqual(
-      (await store.audit.list({ requestId: 'r' }, undefined, 10)).map((row) => [
+      (await auditRows(connectionString, { requestId: 'r' })).map((row) => [
         row.actor,
         row.action,
         row.target,

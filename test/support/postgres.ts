@@ -93,12 +93,33 @@ async function createDatabase(server: string, { migrated = true } = {}): Promise
   return withDatabase(server, name);
 }
 
-async function execute(connectionString: string, sql: string): Promise<Record<string, unknown>[]> {
+interface AuditRow {
+  actor: string;
+  action: string;
+  target: string;
+  requestId: string;
+  detail: Record<string, unknown>;
+}
+
+/** Returns the audit rows with the given target or request ID, oldest first. */
+export function auditRows(connectionString: string, by: { target?: string; requestId?: string }): Promise<AuditRow[]> {
+  return execute<AuditRow>(
+    connectionString,
+    'SELECT actor, action, target, request_id AS "requestId", detail FROM audit WHERE target = $1 OR request_id = $2 ORDER BY id',
+    [by.target, by.requestId],
+  );
+}
+
+async function execute<Row = Record<string, unknown>>(
+  connectionString: string,
+  sql: string,
+  values: unknown[] = [],
+): Promise<Row[]> {
   const client = new Client({ connectionString });
   client.on('error', () => {});
   await client.connect();
   try {
-    return (await client.query(sql)).rows;
+    return (await client.query(sql, values)).rows;
   } finally {
     await client.end();
   }
