@@ -11,7 +11,7 @@
 import { timingSafeEqual } from 'node:crypto';
 import { LRUCache } from 'lru-cache';
 import { DIGEST_HEX, fromHex, type Logger, sha256, toHex, ZkraftError } from '../common/index.ts';
-import { ANONYMOUS_OWNER, type ApiKeyStore, type Scope } from '../store/types.ts';
+import { ANONYMOUS_OWNER, type ApiKeyStore, KEY_PATTERN, type Scope } from '../store/types.ts';
 
 export type AuthenticationOptions =
   | { readonly mode: 'none' }
@@ -51,8 +51,6 @@ export type KeyLookup = Pick<ApiKeyStore, 'findLive' | 'recordUse'>;
 const DEFAULT_SCOPES: readonly Scope[] = ['submit', 'read', 'cancel', 'trees', 'leaves', 'circuits', 'webhooks'];
 
 const BEARER = /^Bearer +([\x21-\x7e]{1,256})$/i;
-/** Format of the API keys stored in the database. A key in any other format is never looked up there. */
-const DATABASE_KEY = /^zkr_[A-Za-z0-9_-]{43}$/;
 const CACHE_TTL_MS = 2_000;
 const CACHED_KEYS_MAX = 10_000;
 const RECORD_USE_INTERVAL_MS = 60_000;
@@ -70,7 +68,7 @@ export function createAuthenticator(options: AuthenticationOptions, logger: Logg
       const hash = sha256(key);
       const owner = find(hash);
       if (owner !== undefined) return { owner, scopes: DEFAULT_SCOPES };
-      return DATABASE_KEY.test(key) ? await cache?.find(hash, beforeLookup) : undefined;
+      return KEY_PATTERN.test(key) ? await cache?.find(hash, beforeLookup) : undefined;
     },
   };
 }

@@ -9,7 +9,7 @@ import { publicInputPositions } from '../prover/index.ts';
 import type { CircuitActor, CircuitName, CircuitVersion, NetworkArtifacts, VersionSummary } from '../store/types.ts';
 import * as schemas from './circuit-schemas.ts';
 import { type Circuits, requireArtifacts, verificationKeyUrl } from './circuits.ts';
-import { API_ERRORS, circuitParams, errorResponses, noQuery, verificationKey } from './schemas.ts';
+import { API_ERRORS, BODY_ERRORS, circuitParams, errorResponses, noQuery, verificationKey } from './schemas.ts';
 
 export interface CircuitRouteDependencies {
   readonly circuits: Circuits;
@@ -19,7 +19,6 @@ export interface CircuitRouteDependencies {
 const tags = ['circuits'];
 const errors = (...codes: ErrorCode[]) => errorResponses([...API_ERRORS, 'circuit_not_found', ...codes]);
 export const REQUIRED_SCOPE = 'Requires the circuits scope, or the admin scope for a built-in circuit.';
-export const BODY_ERRORS: readonly ErrorCode[] = ['invalid_json', 'body_too_large', 'unsupported_media_type'];
 
 export function addCircuitRoutes(api: HttpServer, deps: CircuitRouteDependencies): void {
   addReadRoutes(api, deps);

@@ -2,9 +2,9 @@
 import Type, { type Static } from 'typebox';
 import { CIRCUIT_ID, PUBLIC_SIGNALS_MAX } from '../prover/index.ts';
 import { CIRCUIT_STATUSES, REGISTRATION_STATUSES } from '../store/types.ts';
-import { circuitParams, closed, requestId, time, trustedSetup } from './schemas.ts';
+import { circuitParams, closed, DIGEST, requestId, time, trustedSetup } from './schemas.ts';
 
-const digest = (description: string) => Type.String({ pattern: '^[0-9a-f]{64}$', description });
+const digest = (description: string) => Type.String({ pattern: DIGEST, description });
 const duration = (description: string) => Type.String({ pattern: '^\\d{1,9}(ms|s|m|h)$', description });
 const upload = (file: string) => digest(`the SHA-256 of the uploaded ${file}, as 64 lower-case hexadecimal digits`);
 const success = { success: Type.Literal(true), request_id: requestId };

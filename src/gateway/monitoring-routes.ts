@@ -1,8 +1,8 @@
 /** Routes for the console and other monitoring tools: identity, statistics, submissions, task histories and the cluster. */
 import type { FastifyRequest } from 'fastify';
-import Type, { type TProperties, type TSchema } from 'typebox';
+import Type, { type TSchema } from 'typebox';
 import type { HttpServer } from '../common/http/index.ts';
-import { type ErrorCode, VERSION, ZkraftError } from '../common/index.ts';
+import { VERSION, ZkraftError } from '../common/index.ts';
 import { type MonitoringStore, SCOPES, type SubmissionRow, type TaskStore } from '../store/types.ts';
 import * as schemas from './schemas.ts';
 import { readCursor, summarize, writeCursor } from './task-routes.ts';
@@ -24,9 +24,6 @@ const text = (description: string) => Type.String({ description });
 const flag = (description: string) => Type.Boolean({ description });
 const nullable = <T extends TSchema>(schema: T, description: string) =>
   Type.Union([Type.Null(), schema], { description });
-const success = <T extends TProperties>(description: string, properties: T) =>
-  Type.Object({ success: Type.Literal(true), ...properties, request_id: schemas.requestId }, { description });
-const errors = (...codes: ErrorCode[]) => schemas.errorResponses([...schemas.API_ERRORS, ...codes]);
 const ok = (request: FastifyRequest) => ({ success: true as const, request_id: request.id });
 
 const statisticsQuery = Type.Object(
@@ -40,7 +37,7 @@ const statisticsQuery = Type.Object(
   schemas.closed,
 );
 
-const statisticsResponse = success('The time series. Each item of a batch counts as one task.', {
+const statisticsResponse = schemas.successResponse('The time series. Each item of a batch counts as one task.', {
   step_seconds: count('length of one step'),
   points: Type.Array(
     Type.Object({
@@ -77,7 +74,7 @@ const submissionsQuery = Type.Object(
   schemas.closed,
 );
 
-const submissionsResponse = success('A page of submissions.', {
+const submissionsResponse = schemas.successResponse('A page of submissions.', {
   submissions: Type.Array(
     Type.Object({
       ...schemas.taskSummary.properties,
@@ -97,7 +94,7 @@ const submissionsResponse = success('A page of submissions.', {
   next_cursor: schemas.tasksResponse.properties.next_cursor,
 });
 
-const historyResponse = success('The event history.', {
+const historyResponse = schemas.successResponse('The event history.', {
   task_id: Type.String({ format: 'uuid' }),
   events: Type.Array(
     Type.Object({
@@ -113,7 +110,7 @@ const historyResponse = success('The event history.', {
   resubmitted_as: Type.Array(Type.String({ format: 'uuid' }), { description: 'tasks resubmitted from this task' }),
 });
 
-const clusterResponse = success('The status that the leader published last.', {
+const clusterResponse = schemas.successResponse('The status that the leader published last.', {
   leader: nullable(Type.String(), 'name of the leader that published the status; null if none has'),
   term: count('Raft term of that leader'),
   updated_at: nullable(Type.String({ format: 'date-time' }), 'time of publication (UTC)'),
@@ -172,14 +169,14 @@ function addIdentityRoute(api: HttpServer, { authentication }: MonitoringDepende
     tags: ['monitoring'],
     querystring: schemas.noQuery,
     response: {
-      200: success('The caller.', {
+      200: schemas.successResponse('The caller.', {
         authentication: Type.Enum(['none', 'keys'], { description: 'the value of auth.mode' }),
         owner: text("owner of the caller's tasks, trees and circuits"),
         scopes: Type.Array(Type.Enum([...SCOPES]), { description: 'admin implies all other scopes' }),
         is_admin: flag('whether the caller has the admin scope'),
         version: text("the gateway's software version"),
       }),
-      ...errors(),
+      ...schemas.apiErrorResponses(),
     },
   };
   api.get('/identity', { config: { scope: 'any' }, schema }, async (request) => ({
@@ -200,7 +197,7 @@ function addStatisticsRoute(api: HttpServer, { monitoring }: MonitoringDependenc
     description: `Deleting a task does not change the statistics. Requires the ${scope} scope.`,
     tags: ['monitoring'],
     querystring: statisticsQuery,
-    response: { 200: statisticsResponse, ...errors() },
+    response: { 200: statisticsResponse, ...schemas.apiErrorResponses() },
   };
   api.get(isNetwork ? '/cluster/statistics' : '/statistics', { config: { scope }, schema }, async (request) => {
     const owner = isNetwork ? undefined : request.owner;
@@ -224,7 +221,7 @@ function addSubmissionsRoute(api: HttpServer, { monitoring }: MonitoringDependen
       'pass it as cursor with the same filters to get the next page. Requires the read scope.',
     tags: ['tasks'],
     querystring: submissionsQuery,
-    response: { 200: submissionsResponse, ...errors() },
+    response: { 200: submissionsResponse, ...schemas.apiErrorResponses() },
   };
   const describe = (row: SubmissionRow) => {
     if (row.progress === undefined) return summarize(row);
@@ -249,7 +246,7 @@ function addHistoryRoute(api: HttpServer, { tasks }: MonitoringDependencies): vo
     tags: ['tasks'],
     params: schemas.taskParams,
     querystring: schemas.noQuery,
-    response: { 200: historyResponse, ...errors('invalid_task_id', 'task_not_found') },
+    response: { 200: historyResponse, ...schemas.apiErrorResponses('invalid_task_id', 'task_not_found') },
   };
   api.get('/tasks/:id/history', { config: { scope: 'read' }, schema }, async (request) => {
     const history = await tasks.taskHistory(request.params.id);
@@ -281,7 +278,7 @@ function addClusterRoute(api: HttpServer, { monitoring }: MonitoringDependencies
     description: 'The leader publishes the status in the database about once a second. Requires the admin scope.',
     tags: ['monitoring'],
     querystring: schemas.noQuery,
-    response: { 200: clusterResponse, ...errors() },
+    response: { 200: clusterResponse, ...schemas.apiErrorResponses() },
   };
   api.get('/cluster', { config: { scope: 'admin' }, schema }, async (request) => {
     const stored = await monitoring.clusterStatus();
@@ -312,7 +309,10 @@ function addWorkerRoute(
     tags: ['monitoring'],
     params: Type.Object({ id: text('a worker_id from GET /api/v1/cluster') }),
     querystring: schemas.noQuery,
-    response: { 202: success('The request was stored.', { worker_id: Type.String() }), ...errors('worker_not_found') },
+    response: {
+      202: schemas.successResponse('The request was stored.', { worker_id: Type.String() }),
+      ...schemas.apiErrorResponses('worker_not_found'),
+    },
   };
   api.post(`/cluster/workers/:id/${action}`, { config: { scope: 'admin' }, schema }, async (request, reply) => {
     const { id } = request.params;

@@ -3,7 +3,7 @@ import Type from 'typebox';
 import type { HttpServer } from '../common/http/index.ts';
 import { ZkraftError } from '../common/index.ts';
 import type { DayRange, OwnerSettings, OwnerStore, OwnerUsage, UsageTotals } from '../store/types.ts';
-import { API_ERRORS, closed, errorResponses, noQuery, requestId } from './schemas.ts';
+import { API_ERRORS, BODY_ERRORS, closed, errorResponses, noQuery, requestId } from './schemas.ts';
 
 const OWNER = '^[A-Za-z0-9._-]{1,64}$';
 const PROOFS_MAX = 1_000_000_000;
@@ -179,7 +179,7 @@ export function addOwnerRoutes(api: HttpServer, deps: OwnerRouteDependencies): v
             { success: Type.Literal(true), owner: Type.String(), ...settingsFields, request_id: requestId },
             { description: "The owner's settings after the change." },
           ),
-          ...errorResponses([...API_ERRORS, 'invalid_json', 'body_too_large', 'unsupported_media_type']),
+          ...errorResponses([...API_ERRORS, ...BODY_ERRORS]),
         },
       },
     },

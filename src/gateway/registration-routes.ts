@@ -4,18 +4,12 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { HttpServer } from '../common/http/index.ts';
 import { type ErrorCode, parseDurationMs, ZkraftError } from '../common/index.ts';
 import type { NewRegistration, Registration, UploadStore } from '../store/types.ts';
-import {
-  actorOf,
-  BODY_ERRORS,
-  type CircuitRouteDependencies,
-  checkMayChange,
-  REQUIRED_SCOPE,
-} from './circuit-routes.ts';
+import { actorOf, type CircuitRouteDependencies, checkMayChange, REQUIRED_SCOPE } from './circuit-routes.ts';
 import * as schemas from './circuit-schemas.ts';
 import { type LongPollDependencies, longPoll } from './long-polls.ts';
 import type { CircuitLimits } from './options.ts';
 import { INPUT_JSON_LIMITS } from './prove-request.ts';
-import { API_ERRORS, circuitParams, errorResponses, noQuery } from './schemas.ts';
+import { API_ERRORS, BODY_ERRORS, circuitParams, errorResponses, noQuery } from './schemas.ts';
 import type { Validators } from './validators.ts';
 
 export interface RegistrationRouteDependencies extends CircuitRouteDependencies, LongPollDependencies {

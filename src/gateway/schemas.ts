@@ -5,7 +5,7 @@
  * schema's description is appended to the error message. The routes perform the checks that a schema cannot
  * express.
  */
-import Type, { type Static, type TObject } from 'typebox';
+import Type, { type Static, type TObject, type TProperties } from 'typebox';
 import { ERROR_TABLE, type ErrorCode } from '../common/index.ts';
 import type { TransitionLink } from '../prover/index.ts';
 import { TASK_STATUSES } from '../store/types.ts';
@@ -449,6 +449,16 @@ export const API_ERRORS: readonly ErrorCode[] = [
   'artifact_corrupt',
 ];
 
+/** Errors of a route that takes a JSON body. */
+export const BODY_ERRORS: readonly ErrorCode[] = ['invalid_json', 'body_too_large', 'unsupported_media_type'];
+
+/** Errors of a route that reads or writes encrypted data. */
+export const ENCRYPTION_ERRORS: readonly ErrorCode[] = [
+  'encryption_key_missing',
+  'encryption_key_wrong',
+  'data_corrupt',
+];
+
 /** Errors for a circuit version that accepts no tasks. */
 export const CIRCUIT_TASK_ERRORS: readonly ErrorCode[] = [
   'circuit_not_found',
@@ -456,6 +466,13 @@ export const CIRCUIT_TASK_ERRORS: readonly ErrorCode[] = [
   'circuit_retired',
   'single_party_key',
 ];
+
+/** Builds the schema of a successful response with the given fields. */
+export const successResponse = <T extends TProperties>(description: string, properties: T) =>
+  Type.Object({ success: Type.Literal(true), ...properties, request_id: requestId }, { description });
+
+/** Builds the error response schemas of a route under /api/v1 that can also return `codes`. */
+export const apiErrorResponses = (...codes: ErrorCode[]) => errorResponses([...API_ERRORS, ...codes]);
 
 /** Builds the response schemas for a list of error codes, grouped by HTTP status. */
 export function errorResponses(codes: readonly ErrorCode[]): Record<number, TObject> {

@@ -2,13 +2,10 @@
 import { invariant, unpackElements } from '../common/index.ts';
 import type { PinnedCircuit } from '../prover/artifacts/types.ts';
 import { decodeProofUnchecked, transitionCalldata } from '../prover/index.ts';
-import type { BatchRow, TaskRow, TaskStatus } from '../store/types.ts';
+import type { BatchRow, TaskRow, TaskSummary } from '../store/types.ts';
 import { kindOf } from '../tasks/index.ts';
 import { verificationKeyUrl } from './circuits.ts';
 import type { TaskResponse } from './schemas.ts';
-
-export const isTerminal = (status: TaskStatus): boolean =>
-  status === 'completed' || status === 'failed' || status === 'cancelled';
 
 /** Returns the response fields that identify the stored tree and the tree version that a task uses. */
 export const treeOf = ({ tree }: Pick<TaskRow, 'tree'>) =>
@@ -22,6 +19,22 @@ export const statementOf = (row: Pick<TaskRow, 'payload' | 'input' | 'tree' | 'c
   ...treeOf(row),
 });
 
+/** Returns the response fields that describe why a task failed. */
+export const failureOf = (row: TaskSummary) => ({
+  ...(row.errorMessage === undefined ? {} : { error: row.errorMessage }),
+  ...(row.errorCode === undefined ? {} : { code: row.errorCode }),
+  ...(row.fault === undefined ? {} : { fault: row.fault }),
+});
+
+/** Returns the response fields for a task's attempt, worker and times. */
+export const progressOf = (row: TaskSummary) => ({
+  attempt: row.attempt,
+  ...(row.workerId === undefined ? {} : { worker_id: row.workerId }),
+  created_at: row.createdAt.toISOString(),
+  ...(row.startedAt === undefined ? {} : { started_at: row.startedAt.toISOString() }),
+  ...(row.completedAt === undefined ? {} : { completed_at: row.completedAt.toISOString() }),
+});
+
 /** Builds a task's status response. `circuit` is the version that the task pinned. */
 export function describeTask(row: TaskRow, circuit: PinnedCircuit | undefined, requestId: string): TaskResponse {
   return {
@@ -32,15 +45,9 @@ export function describeTask(row: TaskRow, circuit: PinnedCircuit | undefined, r
     ...statementOf(row),
     ...linkOf(row),
     ...keysOf(circuit),
-    ...(row.errorMessage === undefined ? {} : { error: row.errorMessage }),
-    ...(row.errorCode === undefined ? {} : { code: row.errorCode }),
-    ...(row.fault === undefined ? {} : { fault: row.fault }),
+    ...failureOf(row),
     ...(row.waitingReason === undefined ? {} : { waiting_reason: row.waitingReason }),
-    attempt: row.attempt,
-    ...(row.workerId === undefined ? {} : { worker_id: row.workerId }),
-    created_at: row.createdAt.toISOString(),
-    ...(row.startedAt === undefined ? {} : { started_at: row.startedAt.toISOString() }),
-    ...(row.completedAt === undefined ? {} : { completed_at: row.completedAt.toISOString() }),
+    ...progressOf(row),
     ...(row.cancelRequestedAt === undefined ? {} : { cancel_requested_at: row.cancelRequestedAt.toISOString() }),
     ...(row.resubmittedFrom === undefined ? {} : { resubmitted_from: row.resubmittedFrom }),
     ...(row.batchItem === undefined ? {} : { batch_id: row.batchItem.batchId, position: row.batchItem.position }),

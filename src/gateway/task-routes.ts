@@ -2,13 +2,30 @@
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { errorResponse, type HttpServer } from '../common/http/index.ts';
 import { type ErrorCode, parseDurationMs, ZkraftError } from '../common/index.ts';
-import type { BatchRow, ResultsPage, SubmittedTask, TaskRow, TaskStore, TaskSummary } from '../store/types.ts';
+import {
+  type BatchRow,
+  isTerminal,
+  type ResultsPage,
+  type SubmittedTask,
+  type TaskRow,
+  type TaskStore,
+  type TaskSummary,
+} from '../store/types.ts';
 import { type LongPollDependencies, longPoll } from './long-polls.ts';
 import { MERKLE_ERRORS, type MerkleDependencies, MerkleRequests, merkleBody } from './merkle-request.ts';
 import { INPUT_JSON_LIMITS, JSON_EXPANSION, PROVE_ERRORS, parseProveRequest, proveBody } from './prove-request.ts';
 import * as schemas from './schemas.ts';
 import { type SubmissionDependencies, submit, type TaskRequest } from './submission.ts';
-import { describeBatch, describeTask, isTerminal, linkOf, resultOf, statementOf, treeOf } from './task-response.ts';
+import {
+  describeBatch,
+  describeTask,
+  failureOf,
+  linkOf,
+  progressOf,
+  resultOf,
+  statementOf,
+  treeOf,
+} from './task-response.ts';
 import { TRANSITION_ERRORS, type Transitions, transitionBody } from './transitions.ts';
 
 export interface TaskRouteDependencies extends LongPollDependencies, SubmissionDependencies, MerkleDependencies {
@@ -18,8 +35,6 @@ export interface TaskRouteDependencies extends LongPollDependencies, SubmissionD
   readonly bodyLimitBytes: number;
   readonly longPollMaxMs: number;
 }
-
-const ENCRYPTION_ERRORS: readonly ErrorCode[] = ['encryption_key_missing', 'encryption_key_wrong', 'data_corrupt'];
 
 const SUBMIT_ERRORS: readonly ErrorCode[] = [
   'invalid_json',
@@ -33,7 +48,7 @@ const SUBMIT_ERRORS: readonly ErrorCode[] = [
   'cancellation_pending',
   'body_too_large',
   'unsupported_media_type',
-  ...ENCRYPTION_ERRORS,
+  ...schemas.ENCRYPTION_ERRORS,
 ];
 
 const SUBMIT_RESPONSES = {
@@ -332,9 +347,7 @@ function describeBatchItem(row: TaskRow): schemas.BatchResultJson {
     status: row.status,
     ...(row.status === 'completed' ? resultOf(row) : {}),
     ...linkOf(row),
-    ...(row.errorMessage === undefined ? {} : { error: row.errorMessage }),
-    ...(row.errorCode === undefined ? {} : { code: row.errorCode }),
-    ...(row.fault === undefined ? {} : { fault: row.fault }),
+    ...failureOf(row),
   };
 }
 
@@ -417,14 +430,8 @@ export function summarize(row: TaskSummary): schemas.TaskSummaryJson {
     ...statementOf(row),
     ...(row.batchItem === undefined ? {} : { batch_id: row.batchItem.batchId, position: row.batchItem.position }),
     priority: row.priority,
-    ...(row.errorMessage === undefined ? {} : { error: row.errorMessage }),
-    ...(row.errorCode === undefined ? {} : { code: row.errorCode }),
-    ...(row.fault === undefined ? {} : { fault: row.fault }),
-    attempt: row.attempt,
-    ...(row.workerId === undefined ? {} : { worker_id: row.workerId }),
-    created_at: row.createdAt.toISOString(),
-    ...(row.startedAt === undefined ? {} : { started_at: row.startedAt.toISOString() }),
-    ...(row.completedAt === undefined ? {} : { completed_at: row.completedAt.toISOString() }),
+    ...failureOf(row),
+    ...progressOf(row),
   };
 }
 
@@ -508,7 +515,7 @@ function addControlRoutes(api: HttpServer, { tasks, batches, backlog, circuits }
           },
           ...schemas.errorResponses([
             ...CONTROL_ERRORS,
-            ...ENCRYPTION_ERRORS,
+            ...schemas.ENCRYPTION_ERRORS,
             'circuit_not_found',
             'circuit_retired',
             'task_input_erased',

@@ -24,7 +24,7 @@ import {
 } from '../store/types.ts';
 import type { GatewayMetrics } from './metrics.ts';
 import type { TreeLimits } from './options.ts';
-import { API_ERRORS, CIRCUIT_TASK_ERRORS, errorResponses, noQuery } from './schemas.ts';
+import { API_ERRORS, BODY_ERRORS, CIRCUIT_TASK_ERRORS, ENCRYPTION_ERRORS, errorResponses, noQuery } from './schemas.ts';
 import { checkIdempotencyKey, readCursor, writeCursor } from './task-routes.ts';
 import type { Transitions } from './transitions.ts';
 import * as schemas from './tree-schemas.ts';
@@ -43,7 +43,6 @@ const LIST_LIMIT_DEFAULT = 20;
 const EXPORT_LEAVES = 4_096;
 const tags = ['trees'];
 
-const BODY_ERRORS: readonly ErrorCode[] = ['invalid_json', 'body_too_large', 'unsupported_media_type'];
 const HASH_ERRORS: readonly ErrorCode[] = ['prover_crashed', 'out_of_memory'];
 const KEY_ERRORS: readonly ErrorCode[] = [...CIRCUIT_TASK_ERRORS, 'circuit_unavailable', 'circuit_preparing'];
 const WRITE_ERRORS: readonly ErrorCode[] = [
@@ -66,9 +65,7 @@ const CHANGE_ERRORS: readonly ErrorCode[] = [
 const VERSION_ERRORS: readonly ErrorCode[] = ['tree_not_found', 'tree_version_not_found'];
 
 const errors = (...codes: ErrorCode[]) =>
-  errorResponses([
-    ...new Set<ErrorCode>([...API_ERRORS, 'encryption_key_missing', 'encryption_key_wrong', 'data_corrupt', ...codes]),
-  ]);
+  errorResponses([...new Set<ErrorCode>([...API_ERRORS, ...ENCRYPTION_ERRORS, ...codes])]);
 
 export function addTreeRoutes(api: HttpServer, deps: TreeRouteDependencies): void {
   addWriteRoutes(api, deps);

@@ -1,7 +1,7 @@
 /** Request and response schemas of the routes under /api/v1/trees. schemas.ts describes the conventions. */
-import Type, { type TProperties } from 'typebox';
+import Type from 'typebox';
 import { APPEND_LEAVES_MAX, UPDATES_MAX } from '../store/types.ts';
-import { closed, DIGEST, decimal, ELEMENT, listQuery, requestId, time } from './schemas.ts';
+import { closed, DIGEST, decimal, ELEMENT, listQuery, successResponse, time } from './schemas.ts';
 
 export const DEPTH_DEFAULT = 20;
 /**
@@ -19,8 +19,6 @@ const LEAF_INDEX = {
 const digits = (options: { description: string }) => Type.String({ pattern: '^[0-9]{1,15}$', ...options });
 const optionalDigits = (description: string) => Type.Optional(digits({ description }));
 const nullable = (description: string) => Type.Unsafe<string | null>({ type: ['string', 'null'], description });
-const response = <T extends TProperties>(description: string, properties: T) =>
-  Type.Object({ success: Type.Literal(true), ...properties, request_id: requestId }, { description });
 
 const kind = Type.Enum(['fixed', 'lean'], {
   description: 'fixed (default) matches @zk-kit/imt and fixed-merkle-tree, and lean matches @zk-kit/lean-imt',
@@ -214,17 +212,17 @@ const version = {
   }),
 };
 
-export const treeResponse = (description: string) => response(description, tree);
-export const treesResponse = response('A page of trees.', {
+export const treeResponse = (description: string) => successResponse(description, tree);
+export const treesResponse = successResponse('A page of trees.', {
   trees: Type.Array(Type.Object(tree)),
   next_cursor: nextCursor,
 });
-export const deleteResponse = response('The tree was deleted.', { tree_id: treeId });
-export const versionsResponse = response('A page of versions.', {
+export const deleteResponse = successResponse('The tree was deleted.', { tree_id: treeId });
+export const versionsResponse = successResponse('A page of versions.', {
   versions: Type.Array(Type.Object(version)),
   next_cursor: nextCursor,
 });
-export const versionResponse = response('The version.', {
+export const versionResponse = successResponse('The version.', {
   ...version,
   updates: Type.Optional(
     Type.Array(Type.Object({ leaf_index: Type.Integer(), leaf: decimal }), {
@@ -236,7 +234,7 @@ export const leavesResponse = {
   description: 'One decimal leaf per line. The X-Tree-Version and X-Tree-Size headers give the version and its size.',
   content: { 'text/plain': { schema: Type.String() } },
 };
-export const pathResponse = response('The Merkle path.', {
+export const pathResponse = successResponse('The Merkle path.', {
   tree_id: treeId,
   kind,
   zero_value: zeroValue,

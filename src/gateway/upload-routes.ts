@@ -6,7 +6,7 @@ import { type ErrorCode, ZkraftError } from '../common/index.ts';
 import { BLOB_BYTES_MAX } from '../prover/index.ts';
 import { UPLOAD_PART_BYTES, type UploadStore } from '../store/types.ts';
 import type { UploadLimits } from './options.ts';
-import { API_ERRORS, closed, errorResponses, noQuery, requestId, UUID } from './schemas.ts';
+import { apiErrorResponses, BODY_ERRORS, closed, DIGEST, noQuery, successResponse, UUID } from './schemas.ts';
 
 /** Maximum parts in progress on one gateway. Each part uses at most one pooled database connection at a time. */
 const PARTS_MAX = 16;
@@ -16,8 +16,8 @@ const config = { scope: 'circuits' } as const;
 const common = { tags: ['circuits'], querystring: noQuery };
 const id = Type.String({ pattern: UUID, description: 'the upload_id (a UUID) returned by POST /api/v1/uploads' });
 const responses = <T extends TProperties>(description: string, properties: T, codes: ErrorCode[]) => ({
-  200: Type.Object({ success: Type.Literal(true), ...properties, request_id: requestId }, { description }),
-  ...errorResponses([...API_ERRORS, ...codes]),
+  200: successResponse(description, properties),
+  ...apiErrorResponses(...codes),
 });
 
 export function addUploadRoutes(api: HttpServer, uploads: UploadStore, limits: UploadLimits): void {
@@ -35,7 +35,7 @@ export function addUploadRoutes(api: HttpServer, uploads: UploadStore, limits: U
         body: Type.Object(
           {
             digest: Type.String({
-              pattern: '^[0-9a-f]{64}$',
+              pattern: DIGEST,
               description: 'the SHA-256 digest of the file, as 64 lower-case hexadecimal digits',
             }),
             bytes: Type.Integer({ minimum: 1, maximum: BLOB_BYTES_MAX, description: 'the file size, at most 64 GiB' }),
@@ -49,7 +49,7 @@ export function addUploadRoutes(api: HttpServer, uploads: UploadStore, limits: U
             part_bytes: Type.Integer({ description: 'the size of every part except the last' }),
             missing_parts: Type.Array(Type.Integer(), { description: 'the parts to send, numbered from 0' }),
           },
-          ['invalid_json', 'body_too_large', 'unsupported_media_type', 'storage_quota_exceeded', 'storage_unavailable'],
+          [...BODY_ERRORS, 'storage_quota_exceeded', 'storage_unavailable'],
         ),
       },
     },

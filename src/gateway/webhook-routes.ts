@@ -1,9 +1,9 @@
 /** Routes under /api/v1/webhooks: endpoints and their delivery logs. */
 import { randomBytes } from 'node:crypto';
 import type { FastifyRequest } from 'fastify';
-import Type, { type Static, type TProperties } from 'typebox';
+import Type, { type Static } from 'typebox';
 import type { HttpServer } from '../common/http/index.ts';
-import { type ErrorCode, ZkraftError } from '../common/index.ts';
+import { ZkraftError } from '../common/index.ts';
 import {
   DELIVERY_STATUSES,
   type DeliveryRow,
@@ -12,12 +12,19 @@ import {
   type WebhookSettings,
   type WebhookStore,
 } from '../store/types.ts';
-import { API_ERRORS, closed, errorResponses, noQuery, requestId, time, UUID } from './schemas.ts';
+import {
+  apiErrorResponses,
+  BODY_ERRORS,
+  closed,
+  ENCRYPTION_ERRORS,
+  noQuery,
+  successResponse,
+  time,
+  UUID,
+} from './schemas.ts';
 
 const DEFAULT_EVENT_TYPES = EVENT_TYPES.filter((type) => !type.startsWith('item.'));
 const SECRET_BYTES = { min: 24, generated: 32, max: 64 };
-const BODY_ERRORS: ErrorCode[] = ['invalid_json', 'body_too_large', 'unsupported_media_type'];
-const KEY_ERRORS: ErrorCode[] = ['encryption_key_missing', 'encryption_key_wrong', 'data_corrupt'];
 
 const settings = Type.Object(
   {
@@ -83,9 +90,6 @@ const operation = (operationId: string, summary: string, description = '') => ({
   tags: ['notifications'],
   querystring: noQuery,
 });
-const success = <T extends TProperties>(description: string, properties: T) =>
-  Type.Object({ success: Type.Literal(true), ...properties, request_id: requestId }, { description });
-const errors = (...codes: ErrorCode[]) => errorResponses([...API_ERRORS, ...codes]);
 
 export interface WebhookRouteOptions {
   readonly webhooks: WebhookStore;
@@ -121,10 +125,10 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
         }),
         body: settings,
         response: {
-          201: success('The webhook and its secret.', { ...webhookFields, secret: Type.String() }),
-          ...errors(
+          201: successResponse('The webhook and its secret.', { ...webhookFields, secret: Type.String() }),
+          ...apiErrorResponses(
             ...BODY_ERRORS,
-            ...KEY_ERRORS,
+            ...ENCRYPTION_ERRORS,
             'invalid_idempotency_key',
             'idempotency_conflict',
             'storage_quota_exceeded',
@@ -158,8 +162,10 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
       schema: {
         ...operation('listWebhooks', 'List your webhooks'),
         response: {
-          200: success('All your webhooks, oldest first.', { webhooks: Type.Array(Type.Object(webhookFields)) }),
-          ...errors(...KEY_ERRORS),
+          200: successResponse('All your webhooks, oldest first.', {
+            webhooks: Type.Array(Type.Object(webhookFields)),
+          }),
+          ...apiErrorResponses(...ENCRYPTION_ERRORS),
         },
       },
     },
@@ -173,7 +179,10 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
       schema: {
         ...operation('getWebhook', 'Get a webhook'),
         params,
-        response: { 200: success('The webhook.', webhookFields), ...errors(...KEY_ERRORS, 'webhook_not_found') },
+        response: {
+          200: successResponse('The webhook.', webhookFields),
+          ...apiErrorResponses(...ENCRYPTION_ERRORS, 'webhook_not_found'),
+        },
       },
     },
     async (request) => ok(request, describeWebhook(await webhooks.get(request.owner, request.params.id))),
@@ -192,8 +201,8 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
         params,
         body: Type.Partial(settings, closed),
         response: {
-          200: success('The changed webhook.', webhookFields),
-          ...errors(...BODY_ERRORS, ...KEY_ERRORS, 'webhook_not_found'),
+          200: successResponse('The changed webhook.', webhookFields),
+          ...apiErrorResponses(...BODY_ERRORS, ...ENCRYPTION_ERRORS, 'webhook_not_found'),
         },
       },
     },
@@ -210,7 +219,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
       schema: {
         ...operation('deleteWebhook', 'Delete a webhook', 'Pending deliveries are not sent.'),
         params,
-        response: { 200: success('The webhook is deleted.', {}), ...errors('webhook_not_found') },
+        response: { 200: successResponse('The webhook is deleted.', {}), ...apiErrorResponses('webhook_not_found') },
       },
     },
     async (request) => {
@@ -227,8 +236,8 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
         ...operation('testWebhook', 'Send a test message', 'Queues a message of type webhook.test.'),
         params,
         response: {
-          202: success('The queued delivery.', deliveryFields),
-          ...errors('webhook_not_found', 'webhook_disabled', 'storage_quota_exceeded'),
+          202: successResponse('The queued delivery.', deliveryFields),
+          ...apiErrorResponses('webhook_not_found', 'webhook_disabled', 'storage_quota_exceeded'),
         },
       },
     },
@@ -268,11 +277,11 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
           closed,
         ),
         response: {
-          200: success('A page of deliveries, newest first.', {
+          200: successResponse('A page of deliveries, newest first.', {
             deliveries: Type.Array(Type.Object(deliveryFields)),
             next_cursor: Type.Optional(Type.String({ description: 'present if there are more deliveries' })),
           }),
-          ...errors('webhook_not_found'),
+          ...apiErrorResponses('webhook_not_found'),
         },
       },
     },
@@ -304,8 +313,8 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
           delivery: Type.String({ pattern: UUID, description: 'a delivery_id (a UUID) from the delivery log' }),
         }),
         response: {
-          202: success('The queued delivery.', deliveryFields),
-          ...errors('webhook_not_found', 'delivery_not_found', 'webhook_disabled', 'storage_quota_exceeded'),
+          202: successResponse('The queued delivery.', deliveryFields),
+          ...apiErrorResponses('webhook_not_found', 'delivery_not_found', 'webhook_disabled', 'storage_quota_exceeded'),
         },
       },
     },

@@ -19,11 +19,6 @@ import {
 } from './types.ts';
 
 const NAME = /^[A-Za-z0-9._-]{1,64}$/;
-/**
- * API key format: `zkr_` followed by 32 bytes in base64url. The fixed format makes leaked keys recognizable and
- * malformed ones cheap to reject.
- */
-export const KEY_PATTERN = /^zkr_[A-Za-z0-9_-]{43}$/;
 const ID_PREFIX = /^[0-9a-f][0-9a-f-]{3,35}$/;
 const ROWS_MAX = 1_000;
 /** Longest key lifetime: about 100 years. */

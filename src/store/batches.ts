@@ -25,7 +25,6 @@ import {
 } from './task-inputs.ts';
 import {
   IS_CURRENT_ITEM,
-  isTerminal,
   isUuid,
   lastFaultOf,
   optional,
@@ -41,6 +40,7 @@ import {
   type BatchStatus,
   type BatchStore,
   CHAIN_LINKS_MAX,
+  isTerminal,
   type NewBatch,
   type ResultsPage,
   type ResultsQuery,

@@ -1,5 +1,5 @@
 /** PostgreSQL storage for tasks, batches, artifacts, API keys and the audit log. See README.md. */
-export { KEY_PATTERN, newApiKey } from './api-keys.ts';
+export { newApiKey } from './api-keys.ts';
 export { S3Bucket, type S3Options } from './blobs/index.ts';
 export { statusError } from './circuits/versions.ts';
 export {
@@ -23,5 +23,4 @@ export {
 export { type Pruned, type PruneOptions, prune } from './prune.ts';
 export { PAGE_ROWS_MAX, PROJECTION_ROWS_MAX, PROJECTION_SESSION } from './scheduling.ts';
 export { openStore, type Store, type StoreOptions } from './store.ts';
-export { isTerminal } from './task-rows.ts';
 export * from './types.ts';

@@ -8,18 +8,19 @@
 import type { Database, Row } from './database.ts';
 import type { Keyring } from './encryption.ts';
 import { SMALL_INPUT_COLUMN, withInputs } from './task-inputs.ts';
-import { optional, SUMMARY_COLUMNS, TERMINAL, taskSummaryOf } from './task-rows.ts';
-import type {
-  AuditContext,
-  MonitoringStore,
-  PublishedStatus,
-  StatisticsRow,
-  StatusStore,
-  StoredStatus,
-  SubmissionQuery,
-  SubmissionRow,
-  TaskStatus,
-  WorkerRequest,
+import { optional, SUMMARY_COLUMNS, taskSummaryOf } from './task-rows.ts';
+import {
+  type AuditContext,
+  type MonitoringStore,
+  type PublishedStatus,
+  type StatisticsRow,
+  type StatusStore,
+  type StoredStatus,
+  type SubmissionQuery,
+  type SubmissionRow,
+  type TaskStatus,
+  TERMINAL,
+  type WorkerRequest,
 } from './types.ts';
 
 /** The owner under which the statistics tables hold the totals of the network. No real owner has an empty name. */

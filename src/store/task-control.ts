@@ -12,15 +12,16 @@ import { requireReady } from './circuits/versions.ts';
 import type { Database, Row } from './database.ts';
 import type { Keyring } from './encryption.ts';
 import { decryptInput, encryptInput, INPUT_COLUMN } from './task-inputs.ts';
-import { IS_CURRENT_ITEM, isTerminal, isUuid, TASK_COLUMNS, taskRowOf } from './task-rows.ts';
-import type {
-  CancelOutcome,
-  ResubmitOptions,
-  ResubmitOutcome,
-  TaskEvent,
-  TaskFilter,
-  TaskHistory,
-  TaskRow,
+import { IS_CURRENT_ITEM, isUuid, TASK_COLUMNS, taskRowOf } from './task-rows.ts';
+import {
+  type CancelOutcome,
+  isTerminal,
+  type ResubmitOptions,
+  type ResubmitOutcome,
+  type TaskEvent,
+  type TaskFilter,
+  type TaskHistory,
+  type TaskRow,
 } from './types.ts';
 
 /** Maximum attempts to cancel or resubmit a task whose row is being changed concurrently. */

@@ -7,9 +7,6 @@ import type { Row } from './database.ts';
 import type { ReadyTask, TaskRow, TaskStatus, TaskSummary } from './types.ts';
 import { waitingReasonOf } from './waiting-reasons.ts';
 
-export const TERMINAL: readonly TaskStatus[] = ['completed', 'failed', 'cancelled'];
-export const isTerminal = (status: TaskStatus): boolean => TERMINAL.includes(status);
-
 const COMMON_COLUMNS =
   'id, owner, circuit_id, circuit_digest, payload, priority, attempt, request_id, created_at, batch_id, position, failures';
 export const READY_COLUMNS = `${COMMON_COLUMNS}, group_key, (SELECT octet_length(ciphertext) FROM task_inputs WHERE task_id = tasks.id) AS input_bytes`;

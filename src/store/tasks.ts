@@ -24,28 +24,28 @@ import {
 } from './task-inputs.ts';
 import {
   IS_CURRENT_ITEM,
-  isTerminal,
   isUuid,
   SUMMARY_COLUMNS,
   TASK_COLUMNS,
-  TERMINAL,
   taskRowOf,
   taskSummaryOf,
   treeReferenceOf,
 } from './task-rows.ts';
 import type { TerminalWaiters } from './terminal-waiters.ts';
-import type {
-  CancelOutcome,
-  InsertOutcome,
-  NewTask,
-  ResubmitOptions,
-  ResubmitOutcome,
-  SubmittedTask,
-  TaskListQuery,
-  TaskRow,
-  TaskStatus,
-  TaskStore,
-  TaskSummary,
+import {
+  type CancelOutcome,
+  type InsertOutcome,
+  isTerminal,
+  type NewTask,
+  type ResubmitOptions,
+  type ResubmitOutcome,
+  type SubmittedTask,
+  type TaskListQuery,
+  type TaskRow,
+  type TaskStatus,
+  type TaskStore,
+  type TaskSummary,
+  TERMINAL,
 } from './types.ts';
 import { waitingColumn } from './waiting-reasons.ts';
 

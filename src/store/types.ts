@@ -12,6 +12,8 @@ import type { NewBatch, NewTask, TreeReference } from './submission-types.ts';
 
 export const TASK_STATUSES = ['pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled'] as const;
 export type TaskStatus = (typeof TASK_STATUSES)[number];
+export const TERMINAL: readonly TaskStatus[] = ['completed', 'failed', 'cancelled'];
+export const isTerminal = (status: TaskStatus): boolean => TERMINAL.includes(status);
 
 export interface TaskRow {
   readonly id: string;
@@ -480,6 +482,12 @@ export interface StoreHealth {
    */
   checkEncryptionKey(): Promise<void>;
 }
+
+/**
+ * API key format: `zkr_` followed by 32 bytes in base64url. The fixed format makes leaked keys recognizable and
+ * malformed ones cheap to reject.
+ */
+export const KEY_PATTERN = /^zkr_[A-Za-z0-9_-]{43}$/;
 
 /**
  * API key permissions. `admin` implies all other scopes. No scope grants access to another owner's tasks, trees or

@@ -5,6 +5,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Argv, CommandModule } from 'yargs';
 import { describeJsonError, ZkraftError } from '../../common/index.ts';
 import type { ArtifactStore, LinkClaim, TransitionState, TreeEdit, VerificationKeyLike } from '../../prover/index.ts';
+import { integerFlag } from '../gateway-calls.ts';
 import { parseDepth, readBytes, readJson, writeJson, writeOut } from '../inputs.ts';
 import { type LeafArgs, leafFileOf, leafFlags } from '../leaf-flags.ts';
 import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../options.ts';
@@ -92,7 +93,7 @@ export const transition: CommandModule = {
 
 async function runProve(argv: ProveArgs, { terminal, signal }: CommandContext): Promise<number> {
   const depth = parseDepth(argv.depth, 'depth');
-  const [sequence, threads] = [parseCount(argv.sequence, 'sequence'), parseCount(argv.threads, 'threads')];
+  const [sequence, threads] = [integerFlag(argv, 'sequence'), integerFlag(argv, 'threads')];
   const edits = await readEdits(argv);
   const { createProver, loadCircuit, MerkleTree, proveTransition, requireBuiltInCircuit } = await import(
     '../../prover/index.ts'
@@ -187,12 +188,6 @@ async function localArtifacts(argv: object): Promise<ArtifactStore> {
   return await openDirectoryArtifacts(
     resolve(settingsOf(argv as Record<string, unknown>).get('data.dir'), 'artifacts'),
   );
-}
-
-function parseCount(text: string | undefined, flag: string): number | undefined {
-  if (text === undefined) return undefined;
-  if (/^\d{1,15}$/.test(text)) return Number(text);
-  throw new ZkraftError('usage', `--${flag} must be a non-negative integer, got ${text}`, { field: flag });
 }
 
 /** Reads `--append` or `--changes`. `MerkleTree.applyChanges` validates the result. */

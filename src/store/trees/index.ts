@@ -27,6 +27,7 @@ import {
 import { insertBatchWith } from '../batches.ts';
 import type { Database, PoolLimits, Row, Run } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
+import { isUuid } from '../task-rows.ts';
 import { pruneVersions, purgeDeleted, UNFINISHED, VERSION_BYTES } from './cleanup.ts';
 import { ENTRY_BYTES, LookupIndex } from './lookup-index.ts';
 import { VersionPages, versionRemoved } from './pages.ts';
@@ -66,7 +67,6 @@ export const TREE_POOL_LIMITS = {
 /** Maximum number of cleanup steps that `delete` runs before returning. Periodic maintenance runs the rest. */
 const DELETE_STEPS_MAX = 8;
 const READ_ATTEMPTS_MAX = 3;
-const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
 
 const VERSION_COLUMNS =
   'version, size, root, change_type, change_count, sequence, transition_id, needs_proof, created_at AS changed_at';
@@ -119,7 +119,7 @@ export class PgTreeStore implements TreeStore {
     hasher: TreeHasher,
   ): Promise<TreeWrite> {
     const { owner, idempotencyKey } = caller;
-    if (name !== null && UUID.test(name)) {
+    if (name !== null && isUuid(name)) {
       throw new ZkraftError('invalid_request', 'name must not have the form of a UUID; choose another name', {
         field: 'name',
       });
@@ -492,7 +492,7 @@ async function checkBytes(run: Run, owner: string, addedBytes: number, quota: Tr
 }
 
 async function findTree(run: Run, owner: string, reference: string, version?: number): Promise<Row> {
-  const [row] = await run(`${SELECT_TREES} AND ${UUID.test(reference) ? 't.id' : 'name'} = $3`, [
+  const [row] = await run(`${SELECT_TREES} AND ${isUuid(reference) ? 't.id' : 'name'} = $3`, [
     owner,
     version,
     reference,
