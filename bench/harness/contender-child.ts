@@ -49,6 +49,10 @@ export class ContenderChild {
   async end(): Promise<void> {
     await this.#process.end();
   }
+
+  kill(): void {
+    this.#process.kill();
+  }
 }
 
 type ResponseOf<K extends FromContender['kind']> = Extract<FromContender, { kind: K }>;

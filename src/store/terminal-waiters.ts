@@ -36,10 +36,6 @@ export class TerminalWaiters {
     this.#options = options;
   }
 
-  get count(): number {
-    return this.#count;
-  }
-
   /**
    * Calls `read` initially and after each wake-up, until its result satisfies `isFinal` or `timeoutMs` elapses, and
    * returns the last result. The waiter registers before the first read, so that a notification during that read is not

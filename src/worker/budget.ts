@@ -5,7 +5,6 @@ import { type ReadTextFile, readCgroupLimits } from '../common/index.ts';
 export interface Budget {
   /** Memory available to the process. */
   readonly memoryBytes: number;
-  readonly memoryFrom: 'cgroup v2' | 'cgroup v1' | 'machine';
   /** Number of CPUs, at least 1. A fractional quota is rounded down, because the main thread also needs CPU time. */
   readonly cpus: number;
   /** Number of proofs to generate concurrently, at least 1. */
@@ -42,7 +41,6 @@ export function readBudget(
   const proofsInMemory = Math.floor((memoryBytes - RESERVED_BYTES) / PER_PROOF_BYTES);
   return {
     memoryBytes,
-    memoryFrom: limited ? `cgroup v${memory.version}` : 'machine',
     cpus,
     concurrency: Math.max(1, Math.min(cpus, proofsInMemory, CONCURRENCY_MAX)),
   };

@@ -205,7 +205,7 @@ async function joinCluster(token: JoinToken, options: JoinOptions): Promise<Stor
   metadata.set('authorization', `Bearer ${secret}`);
   const joinAt = async (address: string): Promise<Stored> => {
     const ca = await discoverCa(address, caFingerprint, signal);
-    // Anybody can present the CA's certificate. The secret is sent only on this second connection, on which the server
+    // Any server can present the CA's certificate. The secret is sent only on this second connection, on which the server
     // must prove that the CA certified it.
     const issued = await request(address, credentialsOf({ ca, serverNames }), signal, (client, options, done) =>
       client.join(message, metadata, options, done),

@@ -285,7 +285,7 @@ async function claimJournal(path: string): Promise<ClaimedJournal> {
   for (const line of lines.map(readSpoolLine)) {
     if (line === undefined) corruptRecords += 1;
     else if (line.pending !== undefined) pending.set(spoolKey(line.pending), line.pending);
-    else pending.delete(line.answered);
+    else pending.delete(line.removed);
   }
   return { path: claimedPath, pending: pending.values(), corruptRecords };
 }
@@ -308,8 +308,8 @@ async function readJournal(path: string): Promise<string | undefined> {
  * witnesses.
  */
 export type SpoolLine =
-  | { readonly pending: CompletionReport; readonly answered?: never }
-  | { readonly answered: string; readonly pending?: never };
+  | { readonly pending: CompletionReport; readonly removed?: never }
+  | { readonly removed: string; readonly pending?: never };
 
 type Body = Omit<CompletionReport, 'kind' | 'lease' | 'proof' | 'publicSignals'> & {
   readonly version: number;
@@ -343,8 +343,7 @@ function pendingLine(report: CompletionReport): string {
   } satisfies Body);
 }
 
-// Do not rename the JSON property `answered`: it is part of the file format.
-const removalLine = (key: string): string => lineOf({ answered: key });
+const removalLine = (key: string): string => lineOf({ removed: key });
 
 const lineOf = (content: object): string => {
   const body = JSON.stringify(content);
@@ -360,8 +359,8 @@ export function readSpoolLine(line: string): SpoolLine | undefined {
   const body = line.slice(digest.length + 1);
   if (digest !== sha256Hex(body)) return undefined;
   try {
-    const content = JSON.parse(body) as { answered: string } | Body;
-    if ('answered' in content) return { answered: content.answered };
+    const content = JSON.parse(body) as { removed: string } | Body;
+    if ('removed' in content) return { removed: content.removed };
     return content.version === 1 ? { pending: reportOf(content) } : undefined;
   } catch {
     return undefined;

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { fromBytesBE, fromHex, R, sha256Hex, toBytesBE } from '../../src/common/index.ts';
 import type { RegisterWorkerRequest } from '../../src/common/rpc/index.ts';
 import { RESULT_BYTES_MAX } from '../../src/coordinator/scheduler/index.ts';
-import { describeClaim, judgeClaim } from '../../src/coordinator/service/faults.ts';
+import { describeClaim, evaluateClaim } from '../../src/coordinator/service/faults.ts';
 import { EXCUSED_ATTEMPTS_MAX } from '../../src/coordinator/state/index.ts';
 import type { CircuitCost } from '../../src/prover/index.ts';
 import type { ScheduledVersion } from '../../src/store/types.ts';
@@ -61,15 +61,15 @@ async function fullPass(fixture: CoordinatorFixture): Promise<void> {
 }
 
 describe('fault attribution', () => {
-  test('judgeClaim confirms a fault only if a second worker reports the same fault class [mutant:fault-self-confirmed]', () => {
+  test('evaluateClaim confirms a fault only if a second worker reports the same fault class [mutant:fault-self-confirmed]', () => {
     const by = (workerId: string, fault: Fault) => ({ workerId, fault, code: 'internal' });
     const report = by('a', 'circuit');
-    assert.equal(judgeClaim(report, [], ['a']), 'unconfirmed');
-    assert.equal(judgeClaim(report, [report], ['a', 'b']), 'retry');
-    assert.equal(judgeClaim(report, [by('b', 'worker')], ['a', 'b']), 'retry');
-    assert.equal(judgeClaim(report, [by('b', 'input')], ['a', 'b', 'c']), 'retry');
-    assert.equal(judgeClaim(report, [by('b', 'input')], ['a', 'b']), 'unconfirmed');
-    assert.equal(judgeClaim(report, [by('b', 'circuit')], ['a', 'b', 'c']), 'confirmed');
+    assert.equal(evaluateClaim(report, [], ['a']), 'unconfirmed');
+    assert.equal(evaluateClaim(report, [report], ['a', 'b']), 'retry');
+    assert.equal(evaluateClaim(report, [by('b', 'worker')], ['a', 'b']), 'retry');
+    assert.equal(evaluateClaim(report, [by('b', 'input')], ['a', 'b', 'c']), 'retry');
+    assert.equal(evaluateClaim(report, [by('b', 'input')], ['a', 'b']), 'unconfirmed');
+    assert.equal(evaluateClaim(report, [by('b', 'circuit')], ['a', 'b', 'c']), 'confirmed');
   });
 
   test('describeClaim omits reported template and signal names that are not short identifiers', () => {

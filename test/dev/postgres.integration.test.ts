@@ -6,9 +6,7 @@ import {
   existsSync,
   mkdirSync,
   mkdtempSync,
-  readdirSync,
   readFileSync,
-  readlinkSync,
   renameSync,
   rmSync,
   statSync,
@@ -27,6 +25,7 @@ import {
   startPrivatePostgres,
 } from '../../src/dev/postgres/index.ts';
 import { eventually } from '../raft/node/cluster-fixture.ts';
+import { listeningSockets } from '../support/open-ports.ts';
 import { FULL_SIZE, scaled } from '../support/scale.ts';
 
 const CHILD = fileURLToPath(new URL('../support/postgres-child.js', import.meta.url));
@@ -127,7 +126,7 @@ describe('private PostgreSQL', () => {
       settings.map(({ setting }) => setting),
       ['on', 'on', '', 'on'],
     );
-    assert.deepEqual(listeningAddresses(first.pid), []);
+    assert.deepEqual(listeningSockets(first.pid), []);
     const socket = new URL(first.connectionString.replace('@/', '@x/')).searchParams.get('host') ?? '';
     assert.equal(statSync(socket).mode & 0o777, 0o700);
     assert.ok(Buffer.byteLength(socket) <= 90);
@@ -389,26 +388,6 @@ describe('private PostgreSQL', () => {
     assert.match(other.message ?? '', /belongs to the account with uid/);
   });
 });
-
-/** Returns the addresses of the process's listening TCP sockets. */
-function listeningAddresses(pid: number): string[] {
-  const held = new Set(
-    readdirSync(`/proc/${pid}/fd`).flatMap((fd) => {
-      try {
-        return [/socket:\[(\d+)\]/.exec(readlinkSync(`/proc/${pid}/fd/${fd}`))?.[1] ?? ''];
-      } catch {
-        return [];
-      }
-    }),
-  );
-  return ['tcp', 'tcp6'].flatMap((table) =>
-    readFileSync(`/proc/${pid}/net/${table}`, 'utf8')
-      .split('\n')
-      .map((line) => line.trim().split(/\s+/))
-      .filter((fields) => fields[3] === '0A' && held.has(fields[9] ?? ''))
-      .map((fields) => fields[1] ?? ''),
-  );
-}
 
 function isAlive(pid: number): boolean {
   try {

@@ -44,7 +44,7 @@ export interface ChaosResult {
   readonly seed: number;
   /** Number of tasks of all workloads, counting each item of a batch. */
   readonly tasks: number;
-  /** What each workload did, by name. */
+  /** Summary of each workload, by name. */
   readonly workloads: Readonly<Record<string, string>>;
   readonly notifications: NotificationAudit;
   readonly injections: readonly Injection[];

@@ -22,7 +22,6 @@ interface CurveGroup {
   add(a: Uint8Array, b: Uint8Array): Uint8Array;
   toAffine(point: Uint8Array): Uint8Array;
   toObject(point: Uint8Array): unknown;
-  toRprLEM(into: Uint8Array, at: number, point: Uint8Array): void;
 }
 
 export interface SnarkjsCurve {

@@ -19,7 +19,7 @@ describe('readBudget', () => {
       }),
       machine,
     );
-    assert.deepEqual(budget, { memoryBytes: 4 * GIB, memoryFrom: 'cgroup v2', cpus: 3, concurrency: 3 });
+    assert.deepEqual(budget, { memoryBytes: 4 * GIB, cpus: 3, concurrency: 3 });
   });
 
   it('readBudget uses the lowest memory limit among a cgroup and its ancestors', () => {
@@ -45,7 +45,7 @@ describe('readBudget', () => {
       }),
       machine,
     );
-    assert.deepEqual(budget, { memoryBytes: 3 * GIB, memoryFrom: 'cgroup v1', cpus: 2, concurrency: 2 });
+    assert.deepEqual(budget, { memoryBytes: 3 * GIB, cpus: 2, concurrency: 2 });
   });
 
   it("readBudget uses the machine's memory and CPU count when cgroups are unlimited or absent", () => {
@@ -62,7 +62,6 @@ describe('readBudget', () => {
     });
     for (const read of [v2, v1, files({})]) {
       const budget = readBudget(read, machine);
-      assert.equal(budget.memoryFrom, 'machine');
       assert.equal(budget.memoryBytes, 64 * GIB);
       assert.equal(budget.cpus, 32);
     }
@@ -70,7 +69,7 @@ describe('readBudget', () => {
 
   it("readBudget ignores a cgroup memory limit that exceeds the machine's memory", () => {
     const read = files({ '/proc/self/cgroup': '0::/\n', '/sys/fs/cgroup/memory.max': `${512 * GIB}\n` });
-    assert.equal(readBudget(read, machine).memoryFrom, 'machine');
+    assert.equal(readBudget(read, machine).memoryBytes, machine.memoryBytes);
   });
 
   it('readBudget allows one CPU and one concurrent proof even in a very small container', () => {
@@ -89,7 +88,7 @@ describe('readBudget', () => {
       '/sys/fs/cgroup/memory.max': 'lots',
       '/sys/fs/cgroup/cpu.max': '0 0',
     });
-    assert.equal(readBudget(read, machine).memoryFrom, 'machine');
+    assert.equal(readBudget(read, machine).memoryBytes, machine.memoryBytes);
   });
 
   it('on this machine, readBudget allows at least one CPU, one concurrent proof and 64 MiB of memory', () => {

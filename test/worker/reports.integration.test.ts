@@ -71,7 +71,7 @@ async function spooled(id = 'w1'): Promise<number> {
   const pending = new Set<string>();
   for (const line of texts.flatMap((text) => text.split('\n').map(readSpoolLine))) {
     if (line?.pending !== undefined) pending.add(spoolKey(line.pending));
-    if (line?.answered !== undefined) pending.delete(line.answered);
+    if (line?.removed !== undefined) pending.delete(line.removed);
   }
   return pending.size;
 }

@@ -68,7 +68,7 @@ describe('Spool', () => {
     spool.remove(report(1));
     t.mock.timers.tick(1_000);
     const endMs = Date.now() + 60_000;
-    while (!(await readJournal()).includes('answered')) assert.ok(Date.now() < endMs, 'the removal was never written');
+    while (!(await readJournal()).includes('removed')) assert.ok(Date.now() < endMs, 'the removal was never written');
     assert.deepEqual((await Spool.open(dir, 'w1')).recovered, []);
   });
 

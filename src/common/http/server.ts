@@ -81,7 +81,6 @@ export interface HttpServerOptions {
   readonly writeTimeoutMs?: number;
   /** Maximum idle time between requests on a connection. */
   readonly keepAliveTimeoutMs?: number;
-  readonly headerBytesMax?: number;
   /**
    * Maximum number of open connections. One client address may use at most half of this limit, rounded up. The
    * per-address limit is disabled if `trustProxy` is set, because a proxy serves many clients.
@@ -89,7 +88,6 @@ export interface HttpServerOptions {
   readonly connectionsMax?: number;
   /** Time that the server waits after shutdown starts before it destroys the remaining connections. */
   readonly closeGraceMs?: number;
-  readonly jsonDepthMax?: number;
   /**
    * Whether to add /livez and the metrics route (default true). If a plugin must be registered before these routes,
    * pass false and call `addLiveRoute` and `addMetricsRoute` afterwards.
@@ -114,6 +112,8 @@ const REQUEST_ID = /^[A-Za-z0-9._-]{1,64}$/;
  */
 const DRAIN_FACTOR = 8;
 const TLS_HANDSHAKE_MS = 10_000;
+const HEADER_BYTES_MAX = 16 * 1024;
+const JSON_DEPTH_MAX = 16;
 
 export function createHttpServer(options: HttpServerOptions): HttpServer {
   const limits = {
@@ -122,7 +122,6 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
     writeMs: options.writeTimeoutMs ?? 30_000,
     keepAliveMs: options.keepAliveTimeoutMs ?? 120_000,
     graceMs: options.closeGraceMs ?? 2_000,
-    jsonDepth: options.jsonDepthMax ?? 16,
   };
   const writeTimeout = createWriteTimeout(limits.writeMs);
   const closing = new AbortController();
@@ -158,7 +157,7 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
   };
   app.setErrorHandler((error, request, reply) => sendError(error, request, reply));
 
-  addJsonParser(app, limits.jsonDepth);
+  addJsonParser(app);
   addHeaders(app, writeTimeout);
   addRequestChecks(app, closing.signal);
   if (options.isLocal) checkHostNames(app);
@@ -175,11 +174,11 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
   return app;
 
   function createFastify(
-    { logger, trustProxy, headerBytesMax, tls }: HttpServerOptions,
+    { logger, trustProxy, tls }: HttpServerOptions,
     { bodyBytes, requestMs, keepAliveMs }: { bodyBytes: number; requestMs: number; keepAliveMs: number },
   ): HttpServer {
     const http = {
-      maxHeaderSize: headerBytesMax ?? 16 * 1024,
+      maxHeaderSize: HEADER_BYTES_MAX,
       // Disable the Node.js check for a missing Host header, because its error response has an empty body.
       // `addRequestChecks` sends a JSON error response instead.
       requireHostHeader: false,
@@ -258,7 +257,7 @@ function drain(raw: IncomingMessage, reply: FastifyReply, bytesMax: number): voi
   raw.resume();
 }
 
-function addJsonParser(app: HttpServer, depthMax: number): void {
+function addJsonParser(app: HttpServer): void {
   app.removeAllContentTypeParsers();
   app.addContentTypeParser('application/json', { parseAs: 'buffer' }, (request, body, done) => {
     const charset = /;\s*charset\s*=\s*"?([^";\s]*)/i.exec(request.headers['content-type'] ?? '')?.[1];
@@ -275,7 +274,7 @@ function addJsonParser(app: HttpServer, depthMax: number): void {
           'unsupported charset or Content-Encoding; send the body as uncompressed application/json in UTF-8',
         );
       }
-      done(null, parseJsonBody(body as Buffer, depthMax, request.routeOptions.config.jsonLimits));
+      done(null, parseJsonBody(body as Buffer, JSON_DEPTH_MAX, request.routeOptions.config.jsonLimits));
     } catch (thrown) {
       done(thrown as Error);
     }

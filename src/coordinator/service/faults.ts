@@ -21,7 +21,7 @@ export type FaultVerdict = 'retry' | 'confirmed' | 'unconfirmed';
  * Decides whether a reported input or circuit fault fails the task. `able` lists the IDs of the workers that could run
  * the task.
  */
-export function judgeClaim(report: Failure, earlier: readonly Failure[], able: readonly string[]): FaultVerdict {
+export function evaluateClaim(report: Failure, earlier: readonly Failure[], able: readonly string[]): FaultVerdict {
   const claims = earlier.filter((failure) => claimsUnprovable(failure) && failure.workerId !== report.workerId);
   if (claims.some(({ fault }) => fault === report.fault)) return 'confirmed';
   const claimants = new Set([report, ...claims].map(({ workerId }) => workerId));

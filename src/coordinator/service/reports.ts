@@ -26,7 +26,7 @@ import {
   tasksSharingEpoch,
   taskUnder,
 } from '../state/index.ts';
-import { type CircuitSuspender, describeClaim, type FaultVerdict, judgeClaim } from './faults.ts';
+import { type CircuitSuspender, describeClaim, evaluateClaim, type FaultVerdict } from './faults.ts';
 import { checkLease } from './requests.ts';
 import type { ProofValidator } from './verification.ts';
 
@@ -108,7 +108,7 @@ export class Reports {
     const code: ErrorCode = isErrorCode(request.code) ? request.code : 'internal';
     const fault = kindOf(task.spec.payload).faultOf(code);
     const failure = { workerId: lease.workerId, fault, code };
-    const verdict = claimsUnprovable(failure) ? await this.#judge(task, failure) : 'retry';
+    const verdict = claimsUnprovable(failure) ? await this.#evaluate(task, failure) : 'retry';
     const message = claimsUnprovable(failure)
       ? describeClaim(code, request.location ?? {})
       : `${ERROR_TABLE[code].text} See the log of worker ${lease.workerId} for details.`;
@@ -131,12 +131,12 @@ export class Reports {
     return willRetry(decision);
   }
 
-  async #judge({ spec, failures }: LiveTask, failure: Failure): Promise<FaultVerdict> {
+  async #evaluate({ spec, failures }: LiveTask, failure: Failure): Promise<FaultVerdict> {
     const { catalog, fleet } = this.#options;
     const { circuitDigest, payload } = spec;
     const { cost } = await catalog.require(circuitDigest);
     const earlier = failures?.recent ?? [];
-    return judgeClaim(
+    return evaluateClaim(
       failure,
       earlier,
       fleet.ableToRun({ circuitDigest, cost, kind: payload.kind, failures: earlier }),

@@ -27,10 +27,6 @@ interface TaskStream {
 export class TaskStreams implements TaskChannel {
   readonly #streams = new Map<string, TaskStream>();
 
-  get size(): number {
-    return this.#streams.size;
-  }
-
   open(workerId: string, sessionId: number, call: TaskStreamCall): void {
     const older = this.#streams.get(workerId);
     const stream: TaskStream = { call, sessionId, unread: 0, unreadBytes: 0 };

@@ -59,8 +59,8 @@ export interface CommitNotifierOptions {
 
 /**
  * Limits how long the leader delays sending a new commit index. Under load the next append message carries the index,
- * so the core sends no separate message. If followers still need the index after `commitTimeoutMs`, this class tells
- * the core to send it.
+ * so the core sends no separate message. If followers still need the index after `commitTimeoutMs`, this class makes
+ * the core send it.
  */
 export class CommitNotifier {
   readonly #options: CommitNotifierOptions;

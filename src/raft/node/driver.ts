@@ -249,7 +249,7 @@ export class Driver<Result> implements PeerEvents {
         observer.committed?.(runtime.now() - proposedMs);
         resolve(applied);
       };
-      this.#proposals.enqueue({ data, proposedMs, resolve: done, reject });
+      this.#proposals.enqueue({ data, resolve: done, reject });
       if (deferrable) this.#batcher.flushSoon();
       else this.#batcher.flushNow();
     });
@@ -275,8 +275,7 @@ export class Driver<Result> implements PeerEvents {
   /** Runs `append`, which proposes one entry directly to the core, and resolves once that entry is applied. */
   proposeDirect(append: (core: RawNode) => { index: number; term: number }): Promise<Applied<Result>> {
     return new Promise<Applied<Result>>((resolve, reject) => {
-      const proposedMs = this.#options.runtime.now();
-      const proposal: Proposal<Result> = { data: NO_BYTES, proposedMs, resolve, reject };
+      const proposal: Proposal<Result> = { data: NO_BYTES, resolve, reject };
       this.call((core) => {
         const { index, term } = append(core);
         this.#proposals.adopt(proposal, index, term);

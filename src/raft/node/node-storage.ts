@@ -33,8 +33,6 @@ export interface OpenStorage {
 }
 
 export interface NodeStorage {
-  /** Description of the location for error messages. */
-  readonly where: string;
   /** Opens the log and the snapshot store, or returns `undefined` if there is no log. See `openLog` for the errors. */
   open(): Promise<OpenStorage | undefined>;
   /** Returns the node ID and UUID of a node that has no log yet. The first call generates and persists them. */
@@ -59,10 +57,6 @@ export class DirectoryStorage implements NodeStorage {
 
   constructor(options: DirectoryStorageOptions) {
     this.#options = options;
-  }
-
-  get where(): string {
-    return this.#options.dir;
   }
 
   async open(): Promise<OpenStorage | undefined> {

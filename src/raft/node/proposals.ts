@@ -26,7 +26,6 @@ export const PROPOSAL_LIMITS: ProposalLimits = {
 
 export interface Proposal<Result> {
   readonly data: Uint8Array;
-  readonly proposedMs: number;
   readonly resolve: (applied: Applied<Result>) => void;
   readonly reject: (error: ZkraftError) => void;
 }

@@ -145,10 +145,6 @@ export class DurableLog implements LogStorage {
     return windowEnd >= residentFrom ? lastIndex + 1 : Math.max(lo, windowEnd);
   }
 
-  isResident(lo: LogIndex, hi: LogIndex): boolean {
-    return lo >= hi || this.residentTo(lo) >= hi;
-  }
-
   async load(lo: LogIndex, hi: LogIndex): Promise<void> {
     const end = Math.min(hi, this.#tail.residentFrom);
     if (lo < this.firstIndex() || lo >= end) return;

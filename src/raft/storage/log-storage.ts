@@ -39,8 +39,6 @@ export interface LogStorage extends StorageView {
   readonly identity: LogIdentity;
   /** Returns the exclusive end of the in-memory range that starts at `lo`, or `lo` if that entry is not in memory. */
   residentTo(lo: LogIndex): LogIndex;
-  /** Checks whether all entries in [lo, hi) are in memory. */
-  isResident(lo: LogIndex, hi: LogIndex): boolean;
   /**
    * Caches the entries in [lo, hi) for a lagging follower, up to `DurableLogOptions.windowBytesMax`. They replace the
    * entries that the previous call cached.

@@ -270,10 +270,6 @@ class SendQueue {
     return this.#waiting.length - this.#taken;
   }
 
-  get bytes(): number {
-    return this.#bytes;
-  }
-
   add(message: StreamMessage): EnqueueFailure | undefined {
     const bytes = messageBytes(message);
     const { messageBytesMax, queueMessagesMax, queueBytesMax } = this.#limits;

@@ -163,7 +163,7 @@ export class DeliveryQueue {
 
 /**
  * Loads graphile-worker. While it loads, the library searches the working directory and its parents for a configuration
- * file and executes it, so anybody who can write to a directory such as /tmp could run code in the gateway. No option
+ * file and executes it, so any user who can write to a directory such as /tmp could run code in the gateway. No option
  * disables the search. Report the root as the working directory instead; loading is synchronous, so no other code is
  * affected.
  */

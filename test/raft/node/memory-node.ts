@@ -68,7 +68,6 @@ let incarnationCount = 0;
 type MemoryNodeStorageOptions = Pick<OpenLogOptions, 'residentBytesMax' | 'windowBytesMax'>;
 
 export class MemoryNodeStorage implements NodeStorage {
-  readonly where = 'simulated storage';
   readonly disk = new SimulatedDisk({ autoSync: true });
   readonly snapshotDir = new SimulatedDirectory({ autoSync: true });
   readonly #nodeName: string;

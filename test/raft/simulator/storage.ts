@@ -32,12 +32,9 @@ export class SimulatedStorage implements NodeStorage {
 
   constructor(options: SimulatedStorageOptions) {
     this.#options = options;
-    this.disk = new SimulatedDisk({ location: this.where });
-    this.snapshotDir = new SimulatedDirectory({ location: this.where });
-  }
-
-  get where(): string {
-    return `the disk of ${this.#options.nodeName}`;
+    const location = `the disk of ${options.nodeName}`;
+    this.disk = new SimulatedDisk({ location });
+    this.snapshotDir = new SimulatedDirectory({ location });
   }
 
   get nodeId(): number {

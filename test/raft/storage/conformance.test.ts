@@ -264,13 +264,13 @@ for (const [name, createFixture] of Object.entries(LOG_BACKENDS)) {
       }
       await log.close();
       const storage = await fixture.open({ residentBytesMax: 20_000 });
-      assert.equal(storage.isResident(1, 10), false);
-      assert.equal(storage.isResident(990, 1_001), true);
+      assert.ok(storage.residentTo(1) < 10);
+      assert.ok(storage.residentTo(990) >= 1_001);
       assert.deepEqual(storage.entries(1, 1_001, ALL), entries);
       assert.deepEqual([storage.term(1), storage.term(500), storage.term(501)], [1, 1, 2]);
       await storage.load(400, 600);
-      assert.equal(storage.isResident(400, 600), true);
-      assert.equal(storage.isResident(399, 600), false);
+      assert.ok(storage.residentTo(400) >= 600);
+      assert.ok(storage.residentTo(399) < 600);
       assert.deepEqual(
         [399, 400, 599, 600, 990, 1_001].map((lo) => storage.residentTo(lo)),
         [399, 600, 600, 600, 1_001, 1_001],
@@ -286,7 +286,7 @@ for (const [name, createFixture] of Object.entries(LOG_BACKENDS)) {
       assert.deepEqual(texts(storage, 448, 453)?.slice(-3), ['z 450', 'z 451', 'z 452']);
       assert.equal(storage.lastIndex(), 452);
       await storage.append({ entries: entryRange(453, 900, 2, 'x'.repeat(82)) });
-      assert.equal(storage.isResident(450, 453), false);
+      assert.ok(storage.residentTo(450) < 453);
       assert.deepEqual(texts(storage, 450, 453), ['z 450', 'z 451', 'z 452']);
       await storage.close();
     });
