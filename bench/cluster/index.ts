@@ -24,7 +24,7 @@ import type { ClusterReport, FailoverFigures, MemorySample, ProcessFigures, Step
 import type { SubmitConfig, SubmitFigures } from './submitter.ts';
 import type { Usage } from './usage.ts';
 
-export { type ClusterBenchFlags, type ClusterBenchOptions, parseClusterBenchOptions } from './options.ts';
+export { parseClusterBenchOptions } from './options.ts';
 export { type ClusterReport, clusterReportLines } from './report.ts';
 
 export interface ClusterBenchContext {

@@ -12,7 +12,7 @@ import { parseRuns } from '../options.ts';
 import { BenchCluster, type NodeProcess, retry } from './cluster.ts';
 import { gaps, type LoadFigures, type RaftReport } from './report.ts';
 
-export { type RaftReport, raftReportLines } from './report.ts';
+export { raftReportLines } from './report.ts';
 
 export interface RaftBenchOptions {
   /** Number of leader kills, and of leadership transfers, for each election timeout in `TIMEOUTS_MS`. */

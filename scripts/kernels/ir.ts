@@ -78,7 +78,7 @@ export type Instruction =
    */
   | { readonly op: 'text'; readonly text: string; readonly args: readonly number[]; readonly effect: boolean };
 
-export const abs = (x: bigint): bigint => (x < 0n ? -x : x);
+const abs = (x: bigint): bigint => (x < 0n ? -x : x);
 const floorShift = (x: bigint, by: bigint): bigint => x >> by;
 
 const float64 = new DataView(new ArrayBuffer(8));

@@ -37,7 +37,7 @@ import { STATE_VERSIONS, type StateEvent, slotsUsed } from './state/index.ts';
 
 export { COORDINATOR_METRICS } from './metrics.ts';
 export type { CoordinatorOptions, LogHost } from './options.ts';
-export { type CoordinatorStatus, WorkerCa } from './service/index.ts';
+export { WorkerCa } from './service/index.ts';
 export type { StateEvent, StateVersions } from './state/index.ts';
 
 export interface Coordinator {

@@ -1,11 +1,5 @@
 /** The HTTP gateway. See README.md. */
-export type {
-  ApiKey,
-  AuthenticationOptions,
-  Authenticator,
-  Identity,
-  KeyLookup,
-} from './authentication.ts';
+export type { KeyLookup } from './authentication.ts';
 export { type Gateway, startGateway } from './gateway.ts';
-export { type CorsOptions, checkBind, type GatewayOptions, type RateLimitOptions } from './options.ts';
+export { checkBind, type GatewayOptions } from './options.ts';
 export { addressMatcher } from './rate-limit.ts';

@@ -36,7 +36,7 @@ const POLICY = {
 };
 
 /** Sends a page. `overrides` replaces or adds directives of its Content Security Policy. */
-export function sendPage(reply: FastifyReply, html: string, overrides: Readonly<Record<string, string>> = {}) {
+function sendPage(reply: FastifyReply, html: string, overrides: Readonly<Record<string, string>> = {}) {
   const directives = Object.entries({ ...POLICY, ...overrides }).map((directive) => directive.join(' '));
   return reply.header('content-security-policy', directives.join('; ')).type('text/html; charset=utf-8').send(html);
 }

@@ -235,13 +235,7 @@ const invalid = (field: SettingKey, problem: string): ZkraftError =>
   new ZkraftError('config_invalid', `${field}: ${problem}`, { field });
 
 // Re-exported for `zkraft raft`, because the CLI layer does not import src/raft.
-export {
-  type DirectoryReport,
-  inspectDirectory,
-  operatorChannel,
-  type RecoveryResult,
-  recoverDirectory,
-} from '../raft/index.ts';
+export { inspectDirectory, operatorChannel, recoverDirectory } from '../raft/index.ts';
 
 /**
  * Loads the TLS files for Raft connections, or selects plaintext if no TLS file is configured. Throws `config_invalid`.

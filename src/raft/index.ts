@@ -1,12 +1,6 @@
 /** Raft consensus: the `ReplicatedLog` interface and its implementation. See README.md. */
 
-export {
-  type CopyOptions,
-  type DirectoryReport,
-  inspectDirectory,
-  type LockedDirectory,
-  lockDirectory,
-} from './admin/offline.ts';
+export { type DirectoryReport, inspectDirectory, type LockedDirectory, lockDirectory } from './admin/offline.ts';
 export { type RecoveryResult, recoverDirectory, swapDirectory } from './admin/recover.ts';
 export { createRaftAdminService } from './admin/service.ts';
 export * as raftCore from './core/index.ts';

@@ -9,8 +9,7 @@ import { Client, type ClientConfig } from 'pg';
 import { ZkraftError } from '../common/index.ts';
 import { mapPgError } from './pg-errors.ts';
 
-export const SSL_MODES = ['disable', 'require', 'verify-ca', 'verify-full'] as const;
-export type SslMode = (typeof SSL_MODES)[number];
+const SSL_MODES = ['disable', 'require', 'verify-ca', 'verify-full'] as const;
 
 export interface DatabaseOptions {
   /** A `postgresql://` URL. If it is set, the other fields are ignored. */

@@ -2,25 +2,10 @@
 export { newApiKey } from './api-keys.ts';
 export { S3Bucket, type S3Options } from './blobs/index.ts';
 export { statusError } from './circuits/versions.ts';
-export {
-  clientConfig,
-  type DatabaseOptions,
-  DUMP_SESSION,
-  SSL_MODES,
-  type SslMode,
-  withSession,
-} from './connection.ts';
-export { checkMasterKeys, generateMasterKey, type MasterKeyStatus, masterKeyId, noMasterKey } from './encryption.ts';
-export {
-  type MigrateDirection,
-  type MigrateOptions,
-  type MigrateResult,
-  type MigrateTarget,
-  type MigrationStatus,
-  migrate,
-  readSchemaVersion,
-} from './migrations/index.ts';
-export { type Pruned, type PruneOptions, prune } from './prune.ts';
-export { PAGE_ROWS_MAX, PROJECTION_ROWS_MAX, PROJECTION_SESSION } from './scheduling.ts';
+export { clientConfig, type DatabaseOptions, DUMP_SESSION, withSession } from './connection.ts';
+export { checkMasterKeys, generateMasterKey, masterKeyId, noMasterKey } from './encryption.ts';
+export { migrate, readSchemaVersion } from './migrations/index.ts';
+export { type Pruned, prune } from './prune.ts';
+export { PROJECTION_ROWS_MAX, PROJECTION_SESSION } from './scheduling.ts';
 export { openStore, type Store, type StoreOptions } from './store.ts';
 export * from './types.ts';

@@ -37,7 +37,7 @@ export const PROJECTION_SESSION = 'zkraft projection';
  * call well within the statement timeout.
  */
 export const PROJECTION_ROWS_MAX = 2_000;
-export const PAGE_ROWS_MAX = 10_000;
+const PAGE_ROWS_MAX = 10_000;
 
 /**
  * Reads ready tasks. For each owner and priority, the scan of `tasks_ready_idx` starts at a position given by the

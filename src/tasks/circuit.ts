@@ -42,7 +42,7 @@ export interface CircuitDescription {
 }
 
 /** Upper bound on the size of an encoded input, which must fit in one message to a worker. */
-export const TASK_INPUT_BYTES_MAX = 2 * 1024 * 1024;
+const TASK_INPUT_BYTES_MAX = 2 * 1024 * 1024;
 
 const BOUND_SIGNAL_BYTES = 3 + ELEMENT_BYTES;
 const SIGNAL_HEADER_BYTES = 6;

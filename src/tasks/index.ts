@@ -4,16 +4,10 @@ import { type MerkleDescription, type MerklePayload, merkleOperations } from './
 import type { TaskOperations } from './operations.ts';
 import { type TransitionDescription, type TransitionPayload, transitionOperations } from './transition.ts';
 
-export {
-  type CircuitPayload,
-  circuitTask,
-  type ExpectedSignals,
-  encodeSignals,
-  TASK_INPUT_BYTES_MAX,
-} from './circuit.ts';
+export { circuitTask, type ExpectedSignals, encodeSignals } from './circuit.ts';
 export * from './faults.ts';
 export { type MerklePayload, merkleTask, readMerkleTask } from './merkle.ts';
-export type { ProvingContext, TaskContent } from './operations.ts';
+export type { TaskContent } from './operations.ts';
 
 export { transitionTask } from './transition.ts';
 

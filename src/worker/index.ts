@@ -1,8 +1,7 @@
 /** The worker: receives tasks from the coordinator, proves them and reports the results. See README.md. */
 export { provingMemoryBytes, readBudget } from './budget.ts';
 export type { Clock } from './clock.ts';
-export type { WorkerState } from './http.ts';
-export { JoinedIdentity, type JoinOptions } from './joined-identity.ts';
+export { JoinedIdentity } from './joined-identity.ts';
 export { WORKER_METRICS } from './metrics.ts';
 export { checkOptions, type WorkerAccess, type WorkerOptions } from './options.ts';
-export { type CloseOptions, startWorker, type Worker } from './worker.ts';
+export { startWorker, type Worker } from './worker.ts';

@@ -97,7 +97,7 @@ function copyInto(tree: string, { from, sources, target }: CopyLine, built: stri
 }
 
 /** Returns the top-level packages that the `npm ci` command in `run` installs, given its --omit flags. */
-export function packagesOf(lock: Readonly<Record<string, object>>, run: string): string[] {
+function packagesOf(lock: Readonly<Record<string, object>>, run: string): string[] {
   const omitted = [...run.matchAll(/--omit=(\w+)/g)].map((match) => match[1]);
   return Object.entries(lock)
     .filter(

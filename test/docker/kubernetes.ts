@@ -96,7 +96,7 @@ export const readManifests = (): Manifest[] =>
     .filter((file) => !file.endsWith('kustomization.yaml'))
     .flatMap((file) => manifestsOf(readFileSync(join(PACKAGE_ROOT, file), 'utf8'), file));
 
-export const manifestsOf = (text: string, file: string): Manifest[] =>
+const manifestsOf = (text: string, file: string): Manifest[] =>
   parseAllDocuments(text, { version: '1.1', merge: true }).map((document) => {
     const [problem] = document.errors;
     if (problem !== undefined) throw new Error(`${file}: ${problem.message}`);

@@ -32,7 +32,7 @@ import { MemoryBatches } from './memory-batches.ts';
 export const HOUR_MS = 3_600_000;
 
 /** An in-memory TaskStore with owner isolation, deduplication by content hash and idempotency key conflicts. */
-export class MemoryTasks implements TaskStore, StoreHealth {
+class MemoryTasks implements TaskStore, StoreHealth {
   readonly rows = new Map<string, TaskRow>();
   readonly submitted: NewTask[] = [];
   readonly waiting = new Set<() => void>();

@@ -11,7 +11,7 @@ import { makeMerkleKeys } from '../support/merkle-circuits.ts';
 import { startTestPostgres } from '../support/postgres.ts';
 import { startTarget, type Target, type TargetOptions } from './target.ts';
 
-export const DEPTH = 4;
+const DEPTH = 4;
 export const HONEST_ADDRESS = '127.0.0.1';
 export const HOSTILE_ADDRESS = '127.0.0.66';
 

@@ -8,8 +8,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { TaskStore } from '../../src/store/index.ts';
 import { nthTask, type Statements } from './statements.ts';
 
-export const PENDING_MIN = 400;
-export const WAVE_TASKS = 400;
+const PENDING_MIN = 400;
+const WAVE_TASKS = 400;
 const INSERT_CONCURRENCY = 8;
 const URGENT_INTERVAL = 50;
 const URGENT = 9;

@@ -163,7 +163,7 @@ export function median(values: readonly number[]): number {
  * Returns the lower quartile, or NaN for an empty list. Latencies are compared at this quartile, because machine load
  * affects the fastest tasks least, whereas a real regression slows all tasks.
  */
-export function lowerQuartile(values: readonly number[]): number {
+function lowerQuartile(values: readonly number[]): number {
   const sorted = [...values].sort((a, b) => a - b);
   return sorted[Math.floor((sorted.length - 1) / 4)] ?? Number.NaN;
 }

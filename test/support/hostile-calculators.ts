@@ -8,7 +8,7 @@ import { fnv1a64 } from '../../src/prover/witness/input.ts';
 import { cachedCompile, cachedSetup } from './compiled-circuits.ts';
 import { cachedFixture } from './fixture-cache.ts';
 
-export const PRODUCT_SOURCE = `pragma circom 2.1.6;
+const PRODUCT_SOURCE = `pragma circom 2.1.6;
 template Product() {
   signal input a; signal input b; signal output out;
   assert(b != 0);

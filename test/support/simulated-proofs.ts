@@ -35,8 +35,8 @@ const INFINITY = {
     ['0', '0'],
   ],
 } as const;
-export const timesG1 = (k: bigint) => (k === 0n ? INFINITY.g1 : g1ToJson(finite(G1.multiply(G1.generator, k))));
-export const timesG2 = (k: bigint) => (k === 0n ? INFINITY.g2 : g2ToJson(finite(G2.multiply(G2.generator, k))));
+const timesG1 = (k: bigint) => (k === 0n ? INFINITY.g1 : g1ToJson(finite(G1.multiply(G1.generator, k))));
+const timesG2 = (k: bigint) => (k === 0n ? INFINITY.g2 : g2ToJson(finite(G2.multiply(G2.generator, k))));
 
 /** Generates a key with a random trapdoor. `inputs` overrides the discrete logarithms of the IC points. */
 export function simulatedKey(random: SeededRandom, nPublic: number, inputs?: readonly bigint[]): SimulatedKey {

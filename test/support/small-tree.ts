@@ -10,7 +10,7 @@ const zeroRootsOf = new WeakMap<Hash2, bigint[]>();
  * Returns an array whose entry i is the root of an empty subtree of height i, for all i up to at least `height`. The
  * array is cached per hash function.
  */
-export function zeroRoots(hash: Hash2, height: number): readonly bigint[] {
+function zeroRoots(hash: Hash2, height: number): readonly bigint[] {
   const roots = zeroRootsOf.get(hash) ?? [0n];
   zeroRootsOf.set(hash, roots);
   for (let last = roots.at(-1) ?? 0n; roots.length <= height; ) {

@@ -17,7 +17,7 @@ import { merkleTask } from '../../src/tasks/index.ts';
 import { startWorker, type Worker, type WorkerOptions } from '../../src/worker/index.ts';
 
 /** A placeholder proof made of the G1 and G2 generators. It can be encoded, but does not verify. */
-export const PLACEHOLDER_PROOF: Groth16Proof = {
+const PLACEHOLDER_PROOF: Groth16Proof = {
   pi_a: ['1', '2', '1'],
   pi_b: [
     [
@@ -44,7 +44,7 @@ export interface FakeProver extends Prover {
   onProve: (statement: PathStatement, options: ProveOptions) => Promise<void>;
 }
 
-export const resultOf = (statement: PathStatement): ProveResult => ({
+const resultOf = (statement: PathStatement): ProveResult => ({
   proof: PLACEHOLDER_PROOF,
   publicSignals: [String(statement.path.root), String(statement.externalHash)],
   backend: 'snarkjs',
@@ -219,7 +219,7 @@ export function fakeCircuit(depth = 4, zkeyBytes = 200_000): FakeCircuit {
 }
 
 /** Replaces the prover's `loadCircuit`, which would reject the fake keys. */
-export const loadFakeCircuit: WorkerOptions['loadCircuit'] = async (artifacts, { circuitId, digest, manifest }) => ({
+const loadFakeCircuit: WorkerOptions['loadCircuit'] = async (artifacts, { circuitId, digest, manifest }) => ({
   digest,
   circuitId,
   zkey: await artifacts.blobs.get(manifest.files.zkey.digest),
@@ -229,7 +229,7 @@ export const loadFakeCircuit: WorkerOptions['loadCircuit'] = async (artifacts, {
 
 let epoch = 100n;
 
-export const leaseFor = (workerId: string, taskId: string = randomUUID()): Lease => {
+const leaseFor = (workerId: string, taskId: string = randomUUID()): Lease => {
   epoch += 1n;
   return { taskId, workerId, attempt: 1, epoch };
 };

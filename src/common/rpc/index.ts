@@ -11,7 +11,6 @@ export {
   type CreateInvitationResponse,
   type Invitation,
   type WorkerInfo,
-  type WorkerLease,
 } from './gen/zkraft/v1/admin.ts';
 export {
   type JoinRequest,

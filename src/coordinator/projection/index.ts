@@ -1,4 +1,3 @@
 /** The projection, which writes committed changes of the replicated state to PostgreSQL. */
 
 export * from './ownership.ts';
-export * from './projector.ts';

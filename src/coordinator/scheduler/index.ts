@@ -12,5 +12,4 @@ export * from './lease-table.ts';
 export * from './liveness.ts';
 export * from './policy.ts';
 export * from './ready-scan.ts';
-export * from './reputation.ts';
 export * from './scheduler.ts';

@@ -69,7 +69,7 @@ export function describeClaim(
 }
 
 /** A circuit version is suspended after this many calls to `recordFault` with no accepted proof between them. */
-export const CIRCUIT_FAULTS_MAX = 3;
+const CIRCUIT_FAULTS_MAX = 3;
 
 /** Suspends registered circuit versions that keep failing. The fault counts are reset when the leader changes. */
 export class CircuitSuspender {

@@ -11,7 +11,7 @@
 import { FAULTS, type FailureHistory, type Fault, isTaskPayload } from '../../tasks/index.ts';
 import type { LeaseRef, RetryRule, TaskSpec, Worker } from './model.ts';
 
-export const COMMAND_VERSION = 1;
+const COMMAND_VERSION = 1;
 
 export interface ChunkItem extends Pick<TaskSpec, 'id' | 'requestId' | 'payload'> {
   readonly attempt: number;

@@ -7,7 +7,7 @@
  */
 import type { CoordinatorState, HistoryRecord, StateEvent } from './model.ts';
 
-export const HISTORY_MAX = 50_000;
+const HISTORY_MAX = 50_000;
 
 /** Appends a history record for each task status change caused by the log entry at `index`. */
 export function recordHistory(state: CoordinatorState, events: readonly StateEvent[], index: number): void {

@@ -1,5 +1,4 @@
 /** A local cluster of separate processes, managed by `zkraft cluster`. See ../README.md. */
-export { type ClusterStatus, clusterStatus, type ProcessStatus, stopCluster } from './control.ts';
-export type { ClusterPorts, ClusterTopology } from './plan.ts';
+export { clusterStatus, type ProcessStatus, stopCluster } from './control.ts';
 export { setNiceness } from './supervisor.ts';
 export { type ClusterOptions, launchCluster, type RunningCluster } from './up.ts';

@@ -4,9 +4,9 @@ import type { ListedWorker, Round } from './frame.ts';
 import { fields, type Scrape, scrapeProcess } from './scrape.ts';
 import type { TopTargets } from './targets.ts';
 
-export { type Frame, frameOf, type ListedWorker, type Round } from './frame.ts';
+export { type Frame, frameOf, type Round } from './frame.ts';
 export { parseMetrics } from './scrape.ts';
-export { type TargetFlags, type TopTargets, topTargets } from './targets.ts';
+export { topTargets } from './targets.ts';
 
 /** A function that lists workers through the admin service at a gRPC address. */
 export type ListWorkers = (address: string) => Promise<readonly ListedWorker[]>;

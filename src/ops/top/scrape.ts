@@ -78,7 +78,7 @@ export interface Sample {
 }
 
 /** The metric samples from one scrape, indexed by name. */
-export class Metrics {
+class Metrics {
   readonly #samples: ReadonlyMap<string, readonly Sample[]>;
 
   constructor(samples: readonly Sample[]) {

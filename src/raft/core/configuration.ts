@@ -20,7 +20,7 @@ export const EMPTY_CONFIGURATION: Configuration = {
   autoLeave: false,
 };
 
-export const sorted = (ids: Iterable<NodeId>): NodeId[] => [...ids].sort((a, b) => a - b);
+const sorted = (ids: Iterable<NodeId>): NodeId[] => [...ids].sort((a, b) => a - b);
 
 export const isJoint = (configuration: JointVoters): boolean => configuration.outgoing.size > 0;
 

@@ -43,7 +43,7 @@ export const placeholderMember = (nodeId: NodeId): Member => ({
 
 export type MemberRole = 'voter' | 'learner';
 
-export const FIRST_EPOCH = 1;
+const FIRST_EPOCH = 1;
 const TEXT_MAX = 255;
 /** Maximum number of predecessor clusters in the record. */
 const PREDECESSORS_MAX = 16;
@@ -58,7 +58,7 @@ export interface Lineage {
 
 export const INITIAL_LINEAGE: Lineage = { epoch: FIRST_EPOCH, predecessors: [] };
 
-export function isMember(value: unknown): value is Member {
+function isMember(value: unknown): value is Member {
   if (typeof value !== 'object' || value === null) return false;
   const { nodeId, hostVersion, ...texts } = value as Record<string, unknown>;
   if (!Number.isSafeInteger(nodeId) || (nodeId as number) <= 0) return false;

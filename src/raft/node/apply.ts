@@ -25,7 +25,7 @@ export interface SliceLimits {
   readonly durationMsMax: number;
 }
 
-export const SLICE_LIMITS: SliceLimits = { entriesMax: 2_048, durationMsMax: 5 };
+const SLICE_LIMITS: SliceLimits = { entriesMax: 2_048, durationMsMax: 5 };
 /** Number of entries applied between checks of the time limit, to reduce the cost of reading the clock. */
 const ENTRIES_PER_CLOCK_READ = 16;
 

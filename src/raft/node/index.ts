@@ -2,27 +2,14 @@
 
 export type { ListedPeer } from '../membership/bootstrap.ts';
 export { MEMBERSHIP_RULES, type MembershipRules } from '../membership/changes.ts';
-export type { Member, MemberRole } from '../membership/members.ts';
+export type { Member } from '../membership/members.ts';
 export { SNAPSHOT_POLICY, type SnapshotPolicy } from '../snapshot/snapshotter.ts';
-export { NotLeaderError, outcomeUnknown } from './errors.ts';
+export { outcomeUnknown } from './errors.ts';
 export type { RaftNodeOptions } from './lifecycle.ts';
-export { DirectoryStorage, type NodeStorage } from './node-storage.ts';
 export { type OpenNodeOptions, openRaftNode } from './open-node.ts';
-export type {
-  ConnectTransport,
-  NodeObserver,
-  NodeTransport,
-  PeerEvents,
-  PeerIdentity,
-  PeerLink,
-  PeerTransport,
-  Refusal,
-  Runtime,
-  TransportHost,
-} from './ports.ts';
+export type { ConnectTransport, NodeObserver, NodeTransport, PeerIdentity, Runtime, TransportHost } from './ports.ts';
 export { singleNodeTransport, systemRuntime } from './ports.ts';
-export { PROPOSAL_LIMITS, type ProposalLimits } from './proposals.ts';
+export { PROPOSAL_LIMITS } from './proposals.ts';
 export { type CommandOptions, RaftNode } from './raft-node.ts';
 export type { ResultCodec } from './replicated-state.ts';
-export { SESSION_LIMITS } from './sessions.ts';
-export type { NodeGauges, NodeStatus, PeerStatus, SnapshotInfo } from './status.ts';
+export type { NodeStatus, PeerStatus } from './status.ts';

@@ -17,7 +17,7 @@ export interface SessionLimits {
 }
 
 /** Default limits. They affect replicated state and must be identical on all nodes. */
-export const SESSION_LIMITS: SessionLimits = {
+const SESSION_LIMITS: SessionLimits = {
   sessionsMax: 4_096,
   idleEntriesMax: 1_000_000,
   resultBytesMax: 4_096,

@@ -12,12 +12,12 @@ import { invariant, sha256, ZkraftError } from '../../common/index.ts';
 import type { HardState, LogIndex, SnapshotMetadata, Term } from '../types.ts';
 import type { LogIdentity } from './log-storage.ts';
 
-export const RECORD_VERSION = 1;
+const RECORD_VERSION = 1;
 /**
  * Number of recent write batches whose hash chain records (`BatchLink`) are kept. At startup, the chain can reveal a
  * missing batch only among these recent batches.
  */
-export const LINKS_KEPT = 1024;
+const LINKS_KEPT = 1024;
 export const HEAD_KEY = 'head';
 export const linkKey = (sequence: number): string => `link${String(sequence % LINKS_KEPT).padStart(4, '0')}`;
 export const LINK_RANGE = { gte: 'link', lt: 'linl' };

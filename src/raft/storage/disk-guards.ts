@@ -18,7 +18,7 @@ export interface FreeSpaceOptions {
  * Default minimum free space. This reserve leaves room for LevelDB compaction and a snapshot, and gives an operator
  * time to react.
  */
-export const FREE_BYTES_MIN = 512 * 1024 * 1024;
+const FREE_BYTES_MIN = 512 * 1024 * 1024;
 const PROBE_INTERVAL_MS = 1_000;
 /**
  * Estimated bytes written to disk for each byte of a log entry. LevelDB writes the entry to its write-ahead log, then
@@ -84,7 +84,7 @@ export class FreeSpaceGuard {
 }
 
 /** Returns the bytes available to an unprivileged process on the file system that contains `path`. */
-export async function freeBytesOf(path: string): Promise<number> {
+async function freeBytesOf(path: string): Promise<number> {
   const { bavail, bsize } = await statfs(path);
   return bavail * bsize;
 }

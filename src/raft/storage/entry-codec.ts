@@ -15,7 +15,7 @@ import { crc32 } from 'node:zlib';
 import { ZkraftError } from '../../common/index.ts';
 import type { Entry, EntryType, LogIndex } from '../types.ts';
 
-export const ENTRY_VERSION = 2;
+const ENTRY_VERSION = 2;
 const HEADER_BYTES = 18;
 const TYPES: readonly EntryType[] = ['normal', 'conf-change', 'conf-change-v2'];
 

@@ -4,14 +4,7 @@ import { LevelDisk } from './level-disk.ts';
 import type { LogStorage } from './log-storage.ts';
 import { type CreateLogOptions, createLog, hasLog, type OpenLogOptions, openLog } from './open.ts';
 
-export type { Disk } from './disk.ts';
-export {
-  type DiskStallOptions,
-  DiskStallWatch,
-  FreeSpaceGuard,
-  type FreeSpaceOptions,
-  type StallVerdict,
-} from './disk-guards.ts';
+export { DiskStallWatch, FreeSpaceGuard } from './disk-guards.ts';
 export { syncDir, writeFileDurably } from './durable-files.ts';
 export { decodeIdentity, IDENTITY_FILE } from './identity.ts';
 export type { LogAppend, LogIdentity, LogStorage } from './log-storage.ts';
@@ -22,7 +15,6 @@ export {
   SnapshotStore,
   type SnapshotStoreOptions,
   type SnapshotWriter,
-  type VerifiedSnapshot,
 } from './snapshot-store.ts';
 
 /** Opens the LevelDB log in `dir`. See `openLog`. */

@@ -19,7 +19,7 @@ import { ENVIRONMENT_ERROR, readLog, toReadError } from './verify-log.ts';
  * Default size of the in-memory cache of recent entries. The default is small because cached entries use considerably
  * more heap memory than their encoded size.
  */
-export const RESIDENT_BYTES_MAX = 4 * 1024 * 1024;
+const RESIDENT_BYTES_MAX = 4 * 1024 * 1024;
 
 export interface CreateLogOptions extends DurableLogOptions {
   readonly identity: LogIdentity;

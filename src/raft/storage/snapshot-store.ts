@@ -16,7 +16,7 @@ import type { FileReader, FileWriter, SnapshotDirectory } from './snapshot-direc
  * would delay heartbeats.
  */
 export const SNAPSHOT_CHUNK_BYTES = 1024 * 1024;
-export const SNAPSHOT_BYTES_MAX = 1024 * 1024 * 1024;
+const SNAPSHOT_BYTES_MAX = 1024 * 1024 * 1024;
 /** Maximum concurrent writers: one for a local snapshot and one for a snapshot from a peer. */
 const WRITERS_MAX = 2;
 

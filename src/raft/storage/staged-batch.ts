@@ -9,7 +9,7 @@ import { entryBytes } from '../core/entry-size.ts';
 import type { Entry, HardState, LogIndex, SnapshotMetadata, Term } from '../types.ts';
 import type { LogAppend } from './log-storage.ts';
 
-export const SNAPSHOTS_KEPT = 2;
+const SNAPSHOTS_KEPT = 2;
 
 /** The state that a batch builds on: the durable log or the previous batch. */
 export interface LogState {

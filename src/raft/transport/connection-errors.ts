@@ -28,7 +28,7 @@ export interface ClientWording {
   readonly plainRemedy: string;
 }
 
-export const NODE: ClientWording = {
+const NODE: ClientWording = {
   caFile: "this node's ca_file",
   certificate: "this node's certificate",
   remedy: 'issue a new certificate (zkraft certs issue NAME --force) and restart this node',

@@ -13,7 +13,7 @@ import { createTestNode, MemoryNodeStorage } from './memory-node.ts';
 
 type PeerMessage = raftCore.PeerMessage;
 
-export const PEERS = [2, 3] as const;
+const PEERS = [2, 3] as const;
 export const TIMEOUT_MS = 1_000;
 const TICK_MS = TIMEOUT_MS / 10;
 /** Number of event loop iterations that `settle` waits, chosen to be enough for the node to become idle. */

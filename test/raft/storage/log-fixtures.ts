@@ -64,7 +64,7 @@ export const hasCode =
   (error: unknown): boolean =>
     error instanceof ZkraftError && error.code === code && (pattern === undefined || pattern.test(error.message));
 
-export const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
+const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 export const entry = (index: number, term: number, text = `entry ${index}`, type: EntryType = 'normal'): Entry => ({
   index,

@@ -65,7 +65,7 @@ const LETTERS: Readonly<Record<ConfChangeKind, string>> = {
 };
 
 /** Formats configuration change steps, such as `v1 l2 r3`. */
-export const describeSteps = (steps: readonly ConfChangeStep[]): string =>
+const describeSteps = (steps: readonly ConfChangeStep[]): string =>
   steps.map(({ kind, nodeId }) => `${LETTERS[kind]}${nodeId}`).join(' ');
 
 /** Parses the output of `describeSteps`. Throws etcd's error message for an unknown token. */
@@ -91,7 +91,7 @@ function quoted(data: Uint8Array): string {
   })}"`;
 }
 
-export function describeEntry(entry: Entry): string {
+function describeEntry(entry: Entry): string {
   const change = decodeConfChange(entry);
   const text = change === undefined ? quoted(entry.data) : describeSteps(stepsOf(change));
   return `${entry.term}/${entry.index} ${ENTRY_TYPES[entry.type]}${text === '' ? '' : ` ${text}`}`;
@@ -200,7 +200,7 @@ export function describeMessage(message: Described, indent = ''): string {
   return text;
 }
 
-export const messagesOf = (ready: Ready): Described[] =>
+const messagesOf = (ready: Ready): Described[] =>
   [...ready.messages, ready.storageAppend, ready.storageApply].filter((message) => message !== undefined);
 
 export function describeReady(ready: Ready): string {

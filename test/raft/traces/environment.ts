@@ -17,7 +17,7 @@ import { ScriptError } from './datadriven.ts';
 import { describeEntries, describeMessage, describeReady } from './describe.ts';
 
 /** An output buffer with nested indentation. It discards writes while `quiet` is set. */
-export class Output {
+class Output {
   #text = '';
   quiet = false;
 
