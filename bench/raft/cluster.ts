@@ -1,3 +1,4 @@
+/** A cluster of three Raft nodes, each in its own local process, with certificates from a temporary CA. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,3 +1,4 @@
+/** One node of `bench raft`: a key-value store on the production transport and storage. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { grpcTransport, openRaftNode } from '../../src/raft/index.ts';

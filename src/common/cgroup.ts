@@ -1,3 +1,10 @@
+/**
+ * Reads the CPU and memory limits that Linux control groups (v1 or v2) impose on this process.
+ *
+ * In a container, `os.totalmem()` and `os.cpus()` describe the host, so a process that sizes its thread pools and
+ * caches from those values can be killed for exceeding its memory limit. The limits of all ancestor groups also apply,
+ * so the lowest limit is the effective one.
+ */
 import { tryReadFile } from './files.ts';
 
 /** Returns the text of a file, or undefined if the file cannot be read. */

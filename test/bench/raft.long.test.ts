@@ -1,9 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { runRaftBench } from '../../bench/raft/index.ts';
-import { WITHOUT_OPENSSL } from '../support/certificates.ts';
 
-describe('Raft benchmark', { skip: WITHOUT_OPENSSL }, () => {
+describe('Raft benchmark', () => {
   it('the Raft benchmark measures throughput, and times leadership transfers and failovers at two election timeouts', async () => {
     const stages: string[] = [];
     const report = await runRaftBench({
