@@ -20,7 +20,7 @@ COPY tsconfig.json tsconfig.build.json ./
 COPY scripts/build.mjs scripts/bundle.mjs scripts/
 COPY bench bench
 COPY src src
-RUN npm run build
+RUN node scripts/build.mjs
 
 # Install the production dependencies, without the optional WebGPU package.
 FROM ${NODE_IMAGE} AS packages

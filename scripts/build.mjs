@@ -1,6 +1,6 @@
 /**
- * `npm run build`: compiles the source directories into `dist/`, which mirrors the repository, and copies their assets.
- * The script then bundles the entry points (see bundle.mjs).
+ * Compiles the source directories into `dist/`, which mirrors the repository, copies their assets and bundles the entry
+ * points (see bundle.mjs). The dependencies must be installed; `npm run build` does that first, through run.mjs.
  *
  * The build is incremental and does not check types; `npm run typecheck` does.
  */

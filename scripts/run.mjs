@@ -28,6 +28,8 @@ function install() {
   }
   console.error('Installing dependencies...');
   const args = ['ci', '--no-audit', '--no-fund', '--loglevel=error', '--ignore-scripts', '--prefer-offline'];
+  // `npm pack --dry-run` passes its flag to the prepack script through the environment, but the build needs real files.
+  args.push('--dry-run=false');
   // Redirect npm's output to standard error, so that standard output contains only the output of the script.
   const { status, error } = spawnSync('npm', args, { cwd: ROOT, stdio: ['ignore', 2, 2] });
   if (status !== 0) fail(`npm ci failed: ${error?.message ?? `exit code ${status}`}`);

@@ -3,8 +3,8 @@
  * install.long.test.ts runs them after a real `npm install`.
  */
 import assert from 'node:assert/strict';
-import { cpSync } from 'node:fs';
-import { join } from 'node:path';
+import { cpSync, existsSync, readdirSync, readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { after, before, it } from 'node:test';
 import { type BuildOptions, buildSync } from 'esbuild';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
@@ -122,6 +122,28 @@ export function tarballSuite(install: (application: Application) => Promise<unkn
 
   it('publint has no errors, warnings or suggestions', async () => {
     assert.match(await app.check('publint', '--strict'), /All good/);
+  });
+
+  it('every relative link in a Markdown file of the package points to a file of the package', () => {
+    const root = app.path('node_modules/zkraft');
+    const pages = readdirSync(root, { recursive: true, encoding: 'utf8' }).filter(
+      (path) => path.endsWith('.md') && !path.includes('node_modules'),
+    );
+    assert.ok(pages.includes('README.md'));
+    const broken = pages.flatMap((page) =>
+      [...readFileSync(join(root, page), 'utf8').matchAll(/\]\((?!https?:)([^)#\s]+)/g)]
+        .filter(([, link = '']) => !existsSync(join(root, dirname(page), link)))
+        .map(([, link]) => `${page}: ${link}`),
+    );
+    assert.deepEqual(broken, []);
+  });
+
+  it('the package omits the secrets that docker/make-secrets.mjs writes', async () => {
+    await app.node('node_modules/zkraft/docker/make-secrets.mjs');
+    assert.ok(existsSync(app.path('node_modules/zkraft/docker/secrets/encryption-key')));
+    const listing = await app.run('npm', ['pack', './node_modules/zkraft', '--dry-run', '--json', '--ignore-scripts']);
+    assert.match(listing, /docker\/compose\.yaml/);
+    assert.doesNotMatch(listing, /docker\/secrets/);
   });
 
   it('the sample file that the help cites is found from the directory of an application', async () => {
