@@ -5,6 +5,7 @@
  * `wall_ms` and `tasksPerSecond` do. An object with a `median` or `p50` is one measurement with a range. Measurements
  * with the same key share a chart. A list entry that has several of them gets a chart of its own.
  */
+import { duration } from './report-text.ts';
 
 export interface Bar {
   readonly label: string;
@@ -33,8 +34,11 @@ interface Measurement extends Omit<Bar, 'label'> {
 }
 
 const UNIT = /\b(ms|us|ns|s|seconds?|mb|bytes|gas|share|percent)\b/;
+const TIME_UNIT = /\b(ms|us|(?<!per )s)\b/;
+const MS_PER_UNIT: Readonly<Record<string, number>> = { us: 1e-3, ms: 1, s: 1e3 };
 const CENTRE = /^(median|p50)\b/;
 const STATISTIC = /^(min|p9\d|max)\b/;
+const BASELINE = /snarkjs|rapidsnark|circomlibjs|ffjavascript|wasmcurves|reference|baseline/;
 const SKIPPED_KEYS = new Set(['machine', 'params', 'spread']);
 
 const isObject = (value: unknown): value is Json => typeof value === 'object' && value !== null;
@@ -43,14 +47,33 @@ const wordsOf = (key: string): string =>
     .replace(/([a-z\d])([A-Z])/g, '$1 $2')
     .replaceAll('_', ' ')
     .toLowerCase();
-const format = (value: number): string => value.toLocaleString('en', { maximumSignificantDigits: 4 });
+const formatNumber = (value: number): string => value.toLocaleString('en', { maximumSignificantDigits: 4 });
 
-/** Returns the fields that identify a list entry: its first strings and its `params`, or else its first number. */
-function identityOf(entry: Json): [string, unknown][] {
+/** Formats a measurement of `metric`. A time gets the unit that suits its size. */
+function format(metric: string, value: number): string {
+  const unit = TIME_UNIT.exec(metric)?.[0];
+  return unit === undefined ? formatNumber(value) : duration(value * (MS_PER_UNIT[unit] ?? 1));
+}
+
+/**
+ * Returns the label of a list entry, and the entry's other fields. The label consists of the entry's first strings and
+ * its `params`, or else its counts (as in `64 workers`), or else its first number.
+ */
+function identify(entry: Json): { label: string; rest: Json } {
   const fields = Object.entries(entry);
   const strings = fields.filter(([, value]) => typeof value === 'string').slice(0, 2);
-  if (strings.length === 0) return fields.filter(([, value]) => typeof value === 'number').slice(0, 1);
-  return [...strings, ...Object.entries(isObject(entry.params) ? entry.params : {})];
+  const numbers = fields.filter(([, value]) => typeof value === 'number');
+  const counts = numbers.filter(([key]) => !UNIT.test(wordsOf(key)));
+  if (strings.length === 0 && counts.length > 0) {
+    return {
+      label: counts.map(([key, n]) => `${Number(n).toLocaleString('en')} ${wordsOf(key)}`).join(', '),
+      rest: entry,
+    };
+  }
+  const params = Object.entries(isObject(entry.params) ? entry.params : {});
+  const identity = strings.length > 0 ? [...strings, ...params] : numbers.slice(0, 1);
+  const words = identity.map(([key, item]) => (typeof item === 'string' ? item : `${wordsOf(key)} ${item}`));
+  return { label: words.join(', '), rest: { ...entry, [identity[0]?.[0] ?? '']: undefined } };
 }
 
 function* measurementsOf(value: unknown, path: readonly Step[], metric?: string): Generator<Measurement> {
@@ -58,10 +81,10 @@ function* measurementsOf(value: unknown, path: readonly Step[], metric?: string)
   if (!isObject(value)) return;
   if (Array.isArray(value)) {
     for (const [i, entry] of value.entries()) {
-      const identity = isObject(entry) ? identityOf(entry) : [];
-      const words = identity.map(([key, item]) => (typeof item === 'string' ? item : `${wordsOf(key)} ${item}`));
-      const rest = isObject(entry) ? { ...entry, [identity[0]?.[0] ?? '']: undefined } : entry;
-      yield* measurementsOf(rest, [...path, { label: words.join(', ') || `#${i + 1}`, isEntry: true }], metric);
+      const { label, rest } = isObject(entry) ? identify(entry) : { label: '', rest: entry };
+      // The entry's label replaces the name of the list.
+      const parent = label === '' ? path : path.slice(0, -1);
+      yield* measurementsOf(rest, [...parent, { label: label || `#${i + 1}`, isEntry: true }], metric);
     }
     return;
   }
@@ -70,9 +93,11 @@ function* measurementsOf(value: unknown, path: readonly Step[], metric?: string)
     .map(([key, item]) => [wordsOf(key), item] as const);
   const [centreKey, centre] = fields.find(([key]) => CENTRE.test(key)) ?? [];
   if (typeof centre === 'number') {
+    const name = `median ${metric ?? UNIT.exec(centreKey ?? '')?.[0] ?? ''}`;
     const others = fields.filter(([key, item]) => STATISTIC.test(key) && typeof item === 'number');
-    const range = others.map(([key, item]) => `${key.split(' ')[0]} ${format(item as number)}`).join(', ');
-    yield { metric: `median ${metric ?? UNIT.exec(centreKey ?? '')?.[0] ?? ''}`, path, value: centre, range };
+    const texts = others.map(([key, item]) => `${key.split(' ')[0]} ${format(name, item as number)}`);
+    const isConstant = others.every(([, item]) => item === centre);
+    yield { metric: name, path, value: centre, range: isConstant ? '' : texts.join(', ') };
   }
   for (const [key, item] of fields) {
     if (typeof centre === 'number' && (metric !== undefined || CENTRE.test(key) || STATISTIC.test(key))) continue;
@@ -90,7 +115,7 @@ function* measurementsOf(value: unknown, path: readonly Step[], metric?: string)
  */
 export function chartsOf(report: unknown): Chart[] {
   const measurements = [...measurementsOf(report, [])];
-  const textOf = (path: readonly Step[]) => path.flatMap(({ label }) => (label === 'results' ? [] : label)).join(' / ');
+  const textOf = (path: readonly Step[]) => path.map(({ label }) => label).join(' / ');
   const charts = new Map<string, Chart & { bars: Bar[] }>();
   for (const { metric, path, value, range } of measurements) {
     const countUnder = (length: number) =>
@@ -104,7 +129,9 @@ export function chartsOf(report: unknown): Chart[] {
   }
   const durations = [...charts.values()]
     .filter(({ title, bars }) => bars.length === 1 && title.endsWith(' ms'))
-    .flatMap(({ title, bars }) => bars.map((bar) => ({ ...bar, label: [...new Set([bar.label, title])].join(' / ') })));
+    .flatMap(({ title, bars }) =>
+      bars.map((bar) => ({ ...bar, label: [...new Set([bar.label, title])].join(' / ').slice(0, -3) })),
+    );
   const all = [{ section: '', title: 'durations ms', bars: durations }, ...charts.values()];
   const comparisons = all.filter(({ bars }) => bars.length > 1);
   return comparisons.length > 0 ? comparisons : [...charts.values()];
@@ -120,26 +147,29 @@ section { display: grid; gap: 1rem; grid-template-columns: repeat(auto-fill, min
 figure { margin: 0; padding: 1rem; border: 1px solid #8885; border-radius: 6px; break-inside: avoid; }
 figcaption { font-weight: 600; margin-bottom: .5rem; }
 table { width: 100%; table-layout: fixed; font-size: 13px; }
-th { width: 42%; font-weight: normal; text-align: left; overflow-wrap: anywhere; }
-td:last-child { width: 6.5em; text-align: right; font-variant-numeric: tabular-nums; }
+th { width: 48%; font-weight: normal; text-align: left; overflow-wrap: anywhere; }
+td:last-child { width: 6em; text-align: right; font-variant-numeric: tabular-nums; }
 small { display: block; opacity: .7; }
 .bar { height: 14px; min-width: 1px; background: #3b74d1; border-radius: 0 3px 3px 0; print-color-adjust: exact; }
 .baseline { background: #949aa5; }`;
 
-/** Turns the words of a key, such as `peak rss mb`, into a caption. */
+/** Turns the words of a key, such as `peak rss mb`, into a caption. Times are shown with their own units. */
 const captionOf = (title: string): string =>
   title
-    .replace(/\b(wall|cpu|load) (?=ms|us)/, '$1 time ')
+    .replace(/\b(latency|durations) ms\b/, '$1')
+    .replace(TIME_UNIT, 'time')
+    .replace(/^per s$/, 'operations per s')
+    .replace(/\bper s$/, 'per second')
     .replace(/\b(cpu|rss)\b/g, (name) => name.toUpperCase())
-    .replace(/ (ms|us|mb)\b.*/, (unit) => ` (${unit.trim().replace('mb', 'MiB')})`)
+    .replace(/ mb$/, ' (MiB)')
     .replace(/^./, (letter) => letter.toUpperCase());
 
 function figureOf({ title, bars }: Chart): string {
   const largest = Math.max(...bars.map(({ value }) => value)) || 1;
   const rows = bars.map(({ label, value, range }) => {
-    const style = `class="bar${/snarkjs|rapidsnark|circomlibjs|baseline/.test(label) ? ' baseline' : ''}"`;
+    const style = `class="bar${BASELINE.test(label) ? ' baseline' : ''}"`;
     const bar = `<div ${style} style="width:${((100 * value) / largest).toFixed(1)}%"></div>`;
-    return `<tr><th scope="row">${html(label)}<small>${range}</small></th><td>${bar}</td><td>${format(value)}</td></tr>`;
+    return `<tr><th scope="row">${html(label)}<small>${range}</small></th><td>${bar}</td><td>${format(title, value)}</td></tr>`;
   });
   return `<figure><figcaption>${html(captionOf(title))}</figcaption><table>\n${rows.join('\n')}\n</table></figure>`;
 }
@@ -147,8 +177,9 @@ function figureOf({ title, bars }: Chart): string {
 /** Returns the page for the benchmark `name`: the text report in `lines`, the charts, and the report's JSON. */
 export function reportHtml(name: string, report: unknown, lines: readonly string[]): string {
   const charts = chartsOf(report);
-  const sections = [...new Set(charts.map(({ section }) => section))].map((section) => {
+  const sections = [...new Set(['', ...charts.map(({ section }) => section)])].flatMap((section) => {
     const figures = charts.filter((chart) => chart.section === section).map(figureOf);
+    if (figures.length === 0) return [];
     return `<h2>${html(section || 'Overview')}</h2>\n<section>\n${figures.join('\n')}\n</section>`;
   });
   return `<!doctype html>

@@ -9,11 +9,14 @@ export function reportLines(report: BenchReport): string[] {
   ];
 }
 
+const counted = (count: number, one: string, many: string): string => `${count} ${count === 1 ? one : many}`;
+
 function resultLines(result: BenchResult): string[] {
   const { bench, params, ours, baseline, launches, runs } = result;
   const parameters = Object.entries(params).map(([name, value]) => `${name} ${value}`);
+  const samples = `${counted(launches * runs, 'sample', 'samples')} from ${counted(launches, 'process', 'processes')}`;
   return [
-    `${[bench, ...parameters].join(', ')}  (medians of ${launches} x ${runs} samples)`,
+    `${[bench, ...parameters].join(', ')}  (median and range of ${samples} per side)`,
     sideLine('ours', ours),
     sideLine('baseline', baseline),
     ...(ours.stand_in

@@ -28,11 +28,10 @@ export interface SchedulerReport {
   readonly machine: Machine;
   readonly node: string;
   readonly runs: number;
-  readonly sizes: typeof SIZES;
   readonly loads: readonly {
     readonly load: (typeof LOADS)[number];
     /** Median microseconds per decision, for each size. */
-    readonly decision_us: readonly number[];
+    readonly sizes: readonly { readonly workers: number; readonly owners: number; readonly decision_us: number }[];
     /** The time in the large network divided by the time in the small one. */
     readonly ratio: number;
   }[];
@@ -55,10 +54,12 @@ export async function runSchedulerBench(
       if (signal.aborted) throw new ZkraftError('cancelled', 'the benchmark was cancelled');
       for (const { measure, samples } of sides) samples.push(await measure());
     }
-    const [small = 0, large = 0] = sides.map(({ samples }) => spreadOf(samples.slice(1)).median);
-    loads.push({ load, decision_us: [small, large].map((us) => significant(us)), ratio: significant(large / small) });
+    const medians = sides.map(({ samples }) => spreadOf(samples.slice(1)).median);
+    const [small = 0, large = 0] = medians;
+    const sizes = SIZES.map((size, i) => ({ ...size, decision_us: significant(medians[i] ?? 0) }));
+    loads.push({ load, sizes, ratio: significant(large / small) });
   }
-  return { bench: 'scheduler', machine: describeMachine(), node: process.versions.node, runs, sizes: SIZES, loads };
+  return { bench: 'scheduler', machine: describeMachine(), node: process.versions.node, runs, loads };
 }
 
 /** Brings a simulation to a steady state, and returns a function that measures the microseconds per decision. */
@@ -84,16 +85,16 @@ async function prepare(load: (typeof LOADS)[number], size: (typeof SIZES)[number
   };
 }
 
-export function schedulerReportLines({ machine, node, runs, sizes, loads }: SchedulerReport): string[] {
+export function schedulerReportLines({ machine, node, runs, loads }: SchedulerReport): string[] {
   return [
     `${machine.cpu}, ${machine.cores} cores, ${machine.platform}, Node ${node}`,
     `Time per scheduling decision by workers / owners; median of ${runs} runs of ${DECISIONS} decisions`,
     '',
     ...table([
-      ['load', ...sizes.map(({ workers, owners }) => `${workers} / ${owners}`), 'ratio'],
-      ...loads.map(({ load, decision_us, ratio }) => [
+      ['load', ...SIZES.map(({ workers, owners }) => `${workers} / ${owners}`), 'ratio'],
+      ...loads.map(({ load, sizes, ratio }) => [
         load,
-        ...decision_us.map((us) => `${us.toFixed(1)} µs`),
+        ...sizes.map(({ decision_us }) => `${decision_us.toFixed(1)} µs`),
         ratio.toFixed(2),
       ]),
     ]),

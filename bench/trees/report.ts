@@ -64,7 +64,7 @@ export function treesReportLines({ machine, node, depth, threads, sizes, queue, 
     ...row(`  ratio to ${measure === 'import' ? 'tree root' : 'the smallest tree'}`, (size) =>
       size[measure]?.ratio?.toFixed(2),
     ),
-    ...row('  peak MB', (size) => size[measure]?.peak_rss_mb),
+    ...row('  peak MiB', (size) => size[measure]?.peak_rss_mb),
   ];
   return [
     `${machine.cpu}, ${machine.cores} cores, ${machine.platform}, Node ${node}`,
@@ -89,6 +89,6 @@ export function treesReportLines({ machine, node, depth, threads, sizes, queue, 
           `${queue.items} single tasks: ${median(queue.singles)}; one batch: ${median(queue.batch)}; ratio ${queue.singles.ratio?.toFixed(2)}`,
         ]),
     '',
-    ...table(Object.entries(peak_rss_mb).map(([name, mb]) => [`${name}, peak MB`, String(mb)])),
+    ...table(Object.entries(peak_rss_mb).map(([name, mb]) => [`${name}, peak MiB`, String(mb)])),
   ];
 }

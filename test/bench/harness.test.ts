@@ -132,7 +132,7 @@ describe('benchmark results', () => {
     assert.deepEqual(lines, [
       'CPU, 2 cores, linux-x64, Node 20.0.0, kernels: fma',
       '',
-      'prove, depth 2  (medians of 1 x 3 samples)',
+      'prove, depth 2  (median and range of 3 samples from 1 process per side)',
       '  ours       100 ms [90 ms - 110 ms]  CPU 50 ms  102 MiB  (ours)',
       '  baseline   900 ms [800 ms - 1.2 s]  CPU 200 ms  102 MiB  (baseline)',
       '  baseline takes 9.00 times as long as zkraft, 4.00 times the CPU time',

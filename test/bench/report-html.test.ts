@@ -9,10 +9,17 @@ import { PACKAGE_ROOT } from '../../src/common/index.ts';
 const RESULTS = join(PACKAGE_ROOT, 'bench/results');
 const saved = (file: string) => JSON.parse(readFileSync(join(RESULTS, file), 'utf8'));
 
-test('every saved report has a chart', () => {
+test('every saved report has a chart, and the bars of a chart have distinct names', () => {
   const files = readdirSync(RESULTS).filter((file) => file.endsWith('.json'));
   assert.ok(files.length > 0);
-  for (const file of files) assert.ok(chartsOf(saved(file)).length > 0, file);
+  for (const file of files) {
+    const charts = chartsOf(saved(file));
+    assert.ok(charts.length > 0, file);
+    for (const { bars } of charts) {
+      const names = new Set(bars.map(({ label }) => label).filter((label) => !label.includes('#')));
+      assert.equal(names.size, bars.length, file);
+    }
+  }
 });
 
 test('a comparison with the baseline charts the median times under the names of both sides', () => {
@@ -26,8 +33,8 @@ test('a comparison with the baseline charts the median times under the names of 
 });
 
 test('list entries with one measurement each share a chart, and a distribution is one bar', () => {
-  const steps = [1, 8].map((workers) => ({ workers, totalMs: { p50: workers, p99: 1_500 } }));
-  const bars = [1, 8].map((value) => ({ label: `steps / workers ${value}`, value, range: 'p99 1,500' }));
+  const steps = [1, 8].map((historyRows) => ({ workers: 64, historyRows, totalMs: { p50: historyRows, p99: 1_500 } }));
+  const bars = [1, 8].map((value) => ({ label: `64 workers, ${value} history rows`, value, range: 'p99 1.5 s' }));
   assert.deepEqual(chartsOf({ steps }), [{ section: '', title: 'median total ms', bars }]);
 });
 
@@ -35,7 +42,7 @@ test('durations with different names are compared in one chart', () => {
   const [chart] = chartsOf({ runs: 3, idle_ms: { median: 2 }, bound_ms: 5 });
   assert.deepEqual(
     chart?.bars.map(({ label, value }) => `${label} ${value}`),
-    ['median idle ms 2', 'bound ms 5'],
+    ['median idle 2', 'bound 5'],
   );
 });
 
