@@ -12,10 +12,18 @@ export interface LeafArgs {
   readonly column?: string | undefined;
 }
 
+/** The sample file that the examples in the help cite, relative to the root of the package. */
+const SAMPLE_LEAVES = 'examples/leaves.json';
+
 /** Adds `--leaves`, `--format` and `--column`. A command that requires the file also calls `demandOption('leaves')`. */
 export const leafFlags = <T>(yargs: Argv<T>) =>
   yargs
-    .option('leaves', stringOption('File of leaves: a JSON array of strings, one leaf per line, or CSV'))
+    .option(
+      'leaves',
+      stringOption(
+        `File of leaves: a JSON array of strings, one leaf per line, or CSV. ${SAMPLE_LEAVES} falls back to the sample in the package`,
+      ),
+    )
     .option('format', {
       ...stringOption('Format of --leaves [default: csv with --column or a .csv file, otherwise detected]'),
       choices: ['json', 'lines', 'csv'] as const,
@@ -26,15 +34,20 @@ export const leafFlags = <T>(yargs: Argv<T>) =>
       implies: 'leaves',
     });
 
+/**
+ * Resolves the path of a file of leaves against the working directory. If the path is `examples/leaves.json` and that
+ * file does not exist, returns the package's copy, so that the examples in the help work in any directory.
+ */
+export const leafPathOf = (path: string): string =>
+  path === SAMPLE_LEAVES && !existsSync(path) ? resolve(PACKAGE_ROOT, path) : resolve(path);
+
 /** Returns the file that the flags select. */
 export async function leafFileOf(
   { leaves, format, column }: LeafArgs & { readonly leaves: string },
   onRead?: LeafFileOptions['onRead'],
 ): Promise<LeafFile> {
   const { LeafFile } = await import('../prover/index.ts');
-  // The help cites the package's sample file, so find that file from any directory.
-  const isSample = leaves === 'examples/leaves.json' && !existsSync(leaves);
-  return new LeafFile(resolve(isSample ? PACKAGE_ROOT : '.', leaves), {
+  return new LeafFile(leafPathOf(leaves), {
     name: `--leaves ${leaves}`,
     format,
     column,

@@ -86,7 +86,7 @@ export const submit: CommandModule<object, Args> = {
       .hide('wait')
       .check(checkFlags)
       .example('$0 submit --circuit range --input input.json', 'Prove a registered circuit')
-      .example('$0 submit --leaves leaves.json --index 3', 'Prove one leaf of a small tree')
+      .example('$0 submit --leaves examples/leaves.json --index 3', 'Prove one leaf of a small tree')
       .example('$0 submit --tree members --items items.csv --out ./job', 'Prove many items; run it again to resume'),
   handler: (argv) =>
     runWithClient(argv, async (context) => {

@@ -7,7 +7,7 @@ import { describeJsonError, ZkraftError } from '../../common/index.ts';
 import type { ArtifactStore, LinkClaim, TransitionState, TreeEdit, VerificationKeyLike } from '../../prover/index.ts';
 import { integerFlag } from '../gateway-calls.ts';
 import { parseDepth, readBytes, readJson, writeJson, writeOut } from '../inputs.ts';
-import { type LeafArgs, leafFileOf, leafFlags } from '../leaf-flags.ts';
+import { type LeafArgs, leafFileOf, leafFlags, leafPathOf } from '../leaf-flags.ts';
 import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../options.ts';
 import { type CommandContext, run } from '../run.ts';
 
@@ -56,7 +56,10 @@ const prove: CommandModule<object, ProveArgs> = {
         demandOption: true,
       })
       .option('json', JSON_OPTION)
-      .example('$0 transition prove --depth 20 --append leaves.json --out chain.jsonl', 'Prove a first append'),
+      .example(
+        '$0 transition prove --depth 20 --append examples/leaves.json --out chain.jsonl',
+        'Prove a first append',
+      ),
   handler: (argv) => run(argv.json, (context) => runProve(argv, context)),
 };
 
@@ -87,7 +90,10 @@ export const transition: CommandModule = {
       .command(verify)
       .option('json', JSON_OPTION)
       .demandCommand(1, 'a subcommand is required')
-      .example('$0 transition prove --depth 20 --append leaves.json --out chain.jsonl', 'Prove a first append'),
+      .example(
+        '$0 transition prove --depth 20 --append examples/leaves.json --out chain.jsonl',
+        'Prove a first append',
+      ),
   handler: () => {},
 };
 
@@ -194,7 +200,7 @@ async function localArtifacts(argv: object): Promise<ArtifactStore> {
 async function readEdits({ append, changes }: ProveArgs): Promise<TreeEdit[]> {
   const { LeafFile } = await import('../../prover/index.ts');
   if (append !== undefined) {
-    return [{ type: 'append', leaves: new LeafFile(resolve(append), { name: `--append ${append}` }) }];
+    return [{ type: 'append', leaves: new LeafFile(leafPathOf(append), { name: `--append ${append}` }) }];
   }
   if (changes === undefined) throw new ZkraftError('usage', 'specify the changes with --append or --changes');
   const json = await readJson(changes, 'changes');
