@@ -1,6 +1,8 @@
 /**
  * Runs an anonymous poll for a Semaphore v4 group. Start a network with `npm start`, then run `npx tsx
  * examples/semaphore/poll.ts`. The workers and the network's operator can see each voter's secret.
+ *
+ * This example runs only in a clone of the repository, because it uses the EVM of the tests.
  */
 import { readFile } from 'node:fs/promises';
 import { keccak_256 } from '@noble/hashes/sha3';

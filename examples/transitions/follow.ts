@@ -1,6 +1,6 @@
 /**
- * Keeps a contract in step with a stored tree. Start a network with `npm start`, then run
- * `npx tsx examples/transitions/follow.ts`.
+ * Keeps a contract synchronized with a stored tree. This example runs only in a clone of the repository, because it uses
+ * the EVM of the tests. Start a network with `npm start`, then run `npx tsx examples/transitions/follow.ts`.
  */
 import { createClient } from 'zkraft/client';
 import { deployTransitionTree, LocalChain } from '../../test/support/evm.ts';

@@ -5,15 +5,16 @@ import { page } from './page.ts';
 export async function commandsPage(): Promise<string> {
   const sections: string[] = [];
   for (const words of await commandPaths()) {
-    sections.push(`## ${['zkraft', ...words].join(' ')}`, '', '```text', await helpText(words), '```', '');
     const fullHelp = await helpText([...words, '--help-all']);
+    const blocks = fullHelp.split('\n\n').filter((block) => !block.startsWith('Settings ('));
+    sections.push(`## ${['zkraft', ...words].join(' ')}`, '', '```text', blocks.join('\n\n'), '```', '');
     const links = [...fullHelp.matchAll(/^Settings \((\w+)\):$/gm)].map(([, name]) => `[${name}](settings.md#${name})`);
     if (links.length > 0) sections.push(`Also accepts these settings as flags: ${links.join(', ')}.`, '');
   }
   return page('Commands', 'the CLI help', [
     'In a clone, run `zkraft COMMAND` as `npm run -s zkraft -- COMMAND`. `--help` shows the main options of a command, and',
-    '`--help-all` adds all its [settings](settings.md). With `--json`, standard output contains only JSON. Exit codes are',
-    'listed in [errors.md](errors.md).',
+    '`--help-all` adds the other options, which this page includes, and the [settings](settings.md). With `--json`, standard',
+    'output contains only JSON. Exit codes are listed in [errors.md](errors.md).',
     '',
     ...sections,
   ]);
