@@ -139,9 +139,12 @@ export function tarballSuite(install: (application: Application) => Promise<unkn
   });
 
   it('the package omits the secrets that docker/make-secrets.mjs writes', async () => {
-    await app.node('node_modules/zkraft/docker/make-secrets.mjs');
-    assert.ok(existsSync(app.path('node_modules/zkraft/docker/secrets/encryption-key')));
-    const listing = await app.run('npm', ['pack', './node_modules/zkraft', '--dry-run', '--json', '--ignore-scripts']);
+    await app.node('node_modules/zkraft/docker/make-secrets.mjs', 'checkout/docker/secrets');
+    for (const path of ['package.json', 'docker']) {
+      cpSync(app.path(`node_modules/zkraft/${path}`), app.path(`checkout/${path}`), { recursive: true });
+    }
+    assert.ok(existsSync(app.path('checkout/docker/secrets/encryption-key')));
+    const listing = await app.run('npm', ['pack', './checkout', '--dry-run', '--json', '--ignore-scripts']);
     assert.match(listing, /docker\/compose\.yaml/);
     assert.doesNotMatch(listing, /docker\/secrets/);
   });
