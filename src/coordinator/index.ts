@@ -416,11 +416,13 @@ class CoordinatorNode implements Coordinator {
     const { grpcHost: host, grpcPort: port, workerToken, heartbeatIntervalMs, artifacts } = this.#options;
     const { workerCa, grpcTls } = this.#options;
     const ca = workerCa && new WorkerCa(workerCa, grpcTls);
+    const authenticate = createWorkerAuth(workerToken === '' ? undefined : workerToken);
     const joining =
       ca &&
       new Joining({
         ca,
         requiresCertificate: grpcTls?.clientCa !== undefined,
+        authenticate,
         replica: () => this.#replica,
         isServing: () => this.#leaderContext !== undefined && !this.#isClosed,
         logger: this.#logger,
@@ -435,7 +437,7 @@ class CoordinatorNode implements Coordinator {
       leaderAfter: (term) =>
         this.#waitForLeader(() => this.#knowsLeaderAfter(term), AbortSignal.timeout(ELECTION_WAIT_MS)),
       nextLeader: (clusterId, term, signal) => this.#nextLeader(clusterId, term, signal),
-      authenticate: createWorkerAuth(workerToken === '' ? undefined : workerToken),
+      authenticate,
       joinedIdOf: (authContext) => ca?.identify(authContext)?.workerId,
       heartbeatIntervalMs: heartbeatIntervalMs ?? 5_000,
       metrics: this.#metrics,

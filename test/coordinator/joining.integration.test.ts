@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { generateKeyPairSync, sign, X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { createSecureServer } from 'node:http2';
-import type { AddressInfo } from 'node:net';
+import { connect, createSecureServer } from 'node:http2';
+import { type AddressInfo, createConnection, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
@@ -33,6 +33,7 @@ import {
 } from '../../src/common/rpc/index.ts';
 import { type CertificatePair, createCa, issueCertificate, keyFingerprint } from '../../src/common/x509/index.ts';
 import { WorkerCa } from '../../src/coordinator/service/index.ts';
+import { UNAUTHENTICATED_MAX } from '../../src/coordinator/service/unauthenticated-connections.ts';
 import { JoinedIdentity } from '../../src/worker/index.ts';
 import { eventually } from '../raft/node/cluster-fixture.ts';
 import { ClusterFixture, whenServing } from './cluster-fixture.ts';
@@ -336,7 +337,80 @@ describe('authorization on a port with a worker CA', () => {
   });
 });
 
+describe('unauthenticated connections', () => {
+  /** Opens one connection more than the limit. Checks that the oldest is closed, and that the workers are unaffected. */
+  async function exceedLimit(port: number, workers: readonly FakeWorker[]): Promise<void> {
+    const oldest = connect(`https://127.0.0.1:${port}`, { ca: grpcCa.cert }).on('error', () => {});
+    // The idle timeout would also close the connection, but with a GOAWAY frame.
+    const ending = new Promise((resolve) => {
+      for (const event of ['goaway', 'close']) oldest.once(event, () => resolve(event));
+    });
+    const headers = { ':method': 'POST', 'content-type': 'application/grpc', authorization: 'Bearer wrong' };
+    await once(oldest.request({ ...headers, ':path': CoordinatorServiceService.listCircuits.path }).end(), 'response');
+    const sockets: Socket[] = [];
+    try {
+      while (sockets.length < UNAUTHENTICATED_MAX) {
+        const socket = createConnection(port, '127.0.0.1').on('error', () => {});
+        sockets.push(socket);
+        await once(socket, 'connect');
+      }
+      assert.equal(await ending, 'close');
+      for (const worker of workers) {
+        await worker.heartbeat();
+        assert.equal(worker.streamEnd, undefined, worker.id);
+        worker.disconnect();
+      }
+    } finally {
+      for (const socket of [oldest, ...sockets]) socket.destroy();
+    }
+  }
+
+  it('the limit closes the oldest unauthenticated connection, but not those of workers with a certificate', async () => {
+    const identity = await open((await invite()).token);
+    const workers = [
+      await register(identity.workerId, identity.access().credentials),
+      await register('operator-1', ssl(operator), WORKER_TOKEN),
+    ];
+    await exceedLimit((await cluster.leader()).coordinator.grpcPort, workers);
+  });
+
+  it('without a client CA, the worker token exempts a connection from the limit', async (t) => {
+    const single = new ClusterFixture(proofs, {
+      grpcTls: { ...server, cert: server.cert + grpcCa.cert },
+      workerCa: { ...workerCa, lifetimeMs: LIFETIME_MS },
+      workerToken: WORKER_TOKEN,
+    });
+    t.after(() => single.close());
+    const { grpcPort } = (await single.run('c1', { peers: [{ name: 'c1', raftAddress: 'c1' }] })).coordinator;
+    const worker = new FakeWorker(grpcPort, 'w1', WORKER_TOKEN, undefined, ssl());
+    single.workers.push(worker);
+    await exceedLimit(grpcPort, [await whenServing(() => worker.join(1))]);
+  });
+});
+
 describe('renewal and revocation', () => {
+  it("revocation ends a worker's WatchLeader call to a follower, and the follower rejects the next call", async () => {
+    const identity = await open((await invite()).token);
+    const leader = await cluster.leader();
+    const { coordinator, name } = [...cluster.members.values()].find((member) => member !== leader) ?? assert.fail();
+    await eventually(() => cluster.latestState(name).includes(identity.workerId));
+    const worker = new FakeWorker(
+      coordinator.grpcPort,
+      identity.workerId,
+      undefined,
+      undefined,
+      identity.access().credentials,
+    );
+    cluster.workers.push(worker);
+    const { clusterId } = coordinator.status().raft;
+    const ended = assert.rejects(worker.watchLeader(clusterId, 1_000_000n), { code: 'worker_revoked' });
+    // The response to this later call on the same connection shows that the first call is open.
+    await worker.watchLeader(clusterId, 0n);
+    await admin((at) => revokeWorker(at, identity.workerId));
+    await ended;
+    await assert.rejects(worker.watchLeader(clusterId, 0n), { code: 'not_leader' });
+  });
+
   it('a worker renews a certificate that is due, stores it and can register with it', async () => {
     const dir = newDir();
     const file = join(dir, 'identity.json');

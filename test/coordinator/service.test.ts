@@ -1,10 +1,13 @@
-/** Unit tests of the gRPC layer: download backpressure, certificate names, report decoding and error encoding. */
+/** Unit tests of the gRPC layer: time limits, download backpressure, certificate names, report decoding and error encoding. */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { Socket } from 'node:net';
 import { Writable } from 'node:stream';
 import { describe, it, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Metadata, status } from '@grpc/grpc-js';
 import { ERROR_TABLE, type ErrorCode, ZkraftError } from '../../src/common/index.ts';
+import { silentLogger } from '../../src/common/logging/index.ts';
 import {
   ERROR_DETAIL_KEY,
   fromServiceError,
@@ -12,10 +15,22 @@ import {
   type ReportCompletionRequest,
   SendReportsRequest,
   toServiceError,
+  WORKER_KEY_HEADER,
 } from '../../src/common/rpc/index.ts';
+import { createMetrics } from '../../src/coordinator/metrics.ts';
 import { type ArtifactCall, ArtifactSender } from '../../src/coordinator/service/artifact-sender.ts';
 import { requireCertificateName } from '../../src/coordinator/service/auth.ts';
 import { WorkerServiceDefinition } from '../../src/coordinator/service/report-streams.ts';
+import {
+  UNAUTHENTICATED_MAX,
+  UNAUTHENTICATED_MS,
+  UnauthenticatedConnections,
+} from '../../src/coordinator/service/unauthenticated-connections.ts';
+import {
+  createWorkerService,
+  WATCH_MS_MAX,
+  type WorkerServiceOptions,
+} from '../../src/coordinator/service/worker-service.ts';
 import { createState } from '../../src/coordinator/state/index.ts';
 import type { ArtifactStore } from '../../src/prover/artifacts/types.ts';
 import { isCodedError } from '../support/coded-errors.ts';
@@ -178,4 +193,52 @@ test('a malformed gRPC error detail is decoded as an internal error', () => {
   metadata.set(ERROR_DETAIL_KEY, Buffer.from([0xff, 0xff, 0xff]));
   const broken = Object.assign(new Error('x'), { code: status.ABORTED, details: 'x', metadata });
   assert.equal(fromServiceError(broken).code, 'internal');
+});
+
+describe('limits on calls and connections', () => {
+  const socketFrom = (value: number): Socket => Object.defineProperty(new Socket(), 'remotePort', { value });
+
+  it('a WatchLeader call without a deadline ends with request_timeout', async (t) => {
+    t.mock.timers.enable({ apis: ['setTimeout'] });
+    const options: Partial<WorkerServiceOptions> = {
+      nextLeader: (_clusterId, _term, signal) => once(signal, 'abort').then(() => undefined),
+      joinedIdOf: () => 'w1',
+      metrics: createMetrics(),
+      logger: silentLogger,
+    };
+    const metadata = Metadata.fromHttp2Headers({ [WORKER_KEY_HEADER]: 'a'.repeat(64) });
+    const call = { request: { clusterId: 'c', term: 1n }, metadata, getAuthContext: () => ({}), once() {} };
+    const codes: string[] = [];
+    createWorkerService(options as WorkerServiceOptions).watchLeader(call as never, (error) => {
+      codes.push(fromServiceError(error).code);
+    });
+    t.mock.timers.tick(WATCH_MS_MAX);
+    await new Promise(setImmediate);
+    assert.deepEqual(codes, ['request_timeout']);
+  });
+
+  it('a connection is closed after its lifetime, unless it has authenticated', (t) => {
+    t.mock.timers.enable({ apis: ['setTimeout'] });
+    const connections = new UnauthenticatedConnections();
+    const sockets = [1, 2].map(socketFrom);
+    for (const socket of sockets) connections.add(socket);
+    connections.authenticated({ remotePort: 2 });
+    const closedAfter = (ms: number): boolean[] => {
+      t.mock.timers.tick(ms);
+      return sockets.map(({ destroyed }) => destroyed);
+    };
+    assert.deepEqual(closedAfter(UNAUTHENTICATED_MS - 1), [false, false]);
+    assert.deepEqual(closedAfter(1), [true, false]);
+  });
+
+  it('an unauthenticated connection beyond the limit closes only the oldest one', () => {
+    const connections = new UnauthenticatedConnections();
+    const sockets = Array.from({ length: UNAUTHENTICATED_MAX + 1 }, (_, port) => socketFrom(port));
+    for (const socket of sockets) connections.add(socket);
+    assert.deepEqual(
+      sockets.flatMap(({ destroyed, remotePort }) => (destroyed ? [remotePort] : [])),
+      [0],
+    );
+    connections.closeAll();
+  });
 });

@@ -1,5 +1,7 @@
 /** The coordinator's gRPC server, with the worker, admin, join and health services and optional reflection. */
 
+import { once } from 'node:events';
+import { type AddressInfo, createServer, type Server as Listener } from 'node:net';
 import { join } from 'node:path';
 import { Server, ServerCredentials, type ServerInterceptor } from '@grpc/grpc-js';
 import { HealthImplementation } from 'grpc-health-check';
@@ -12,6 +14,7 @@ import {
   JoinServiceService,
 } from '../../common/rpc/index.ts';
 import { WorkerServiceDefinition } from './report-streams.ts';
+import type { UnauthenticatedConnections } from './unauthenticated-connections.ts';
 
 /** PEM-encoded TLS credentials. If `clientCa` is set, clients must present a certificate signed by that CA. */
 export interface GrpcTls {
@@ -30,7 +33,13 @@ export interface GrpcServerOptions {
    * The join service and the interceptor that authorizes every call. If this is set, the TLS handshake also succeeds
    * for a client without a trusted certificate, and the interceptor is responsible for rejecting its calls.
    */
-  readonly joining: { readonly service: JoinServiceServer; readonly interceptor: ServerInterceptor } | undefined;
+  readonly joining:
+    | {
+        readonly service: JoinServiceServer;
+        readonly interceptor: ServerInterceptor;
+        readonly unauthenticated: UnauthenticatedConnections;
+      }
+    | undefined;
   readonly reflection: boolean;
   /** Maximum size of a received message, in bytes. */
   readonly receiveBytesMax: number;
@@ -47,7 +56,7 @@ export interface GrpcServer {
 const SERVICE = 'zkraft.v1.CoordinatorService';
 /** Maximum size of a sent message. In practice, the largest message is a 256 KiB artifact chunk. */
 const SEND_BYTES_MAX = 4 * 1024 * 1024;
-/** Time after which a connection without calls is closed, if unauthenticated peers can connect. */
+/** Time after which a connection without calls, such as that of a revoked worker, is closed if there is a worker CA. */
 const IDLE_MS_MAX = 30_000;
 
 export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcServer> {
@@ -68,7 +77,12 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
   const health = new HealthImplementation({ '': 'NOT_SERVING', [SERVICE]: 'NOT_SERVING' });
   health.addToServer(server);
   if (options.reflection) await addReflection(server);
-  const port = await bind(server, options.host, options.port, credentialsOf(options));
+  const credentials = credentialsOf(options);
+  const listener = joining && createListener(server, credentials, joining.unauthenticated);
+  const address = `${options.host.includes(':') ? `[${options.host}]` : options.host}:${options.port}`;
+  const port = await (listener ? listen(listener, options) : bind(server, address, credentials)).catch((error) => {
+    throw listenError(error, address);
+  });
   return {
     port,
     setServing(serving) {
@@ -78,6 +92,8 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
     },
     close: (graceMs) =>
       new Promise((resolve) => {
+        listener?.close();
+        joining?.unauthenticated.closeAll();
         const timer = setTimeout(() => {
           server.forceShutdown();
           resolve();
@@ -112,23 +128,41 @@ function credentialsOf({ tls, joining }: GrpcServerOptions): ServerCredentials {
   return ServerCredentials.createSsl(clientCa, [pair], clientCa !== null);
 }
 
-function bind(server: Server, host: string, port: number, credentials: ServerCredentials): Promise<number> {
-  const address = `${host.includes(':') ? `[${host}]` : host}:${port}`;
-  return new Promise((resolve, reject) => {
-    server.bindAsync(address, credentials, (error, bound) => {
-      if (error === null) return resolve(bound);
-      const inUse = /EADDRINUSE/.test(error.message);
-      reject(
-        new ZkraftError(
-          inUse ? 'port_in_use' : 'config_invalid',
-          inUse
-            ? `${address} is in use; stop the process that listens there, or set coordinator.grpc_port to a free port`
-            : `cannot listen on ${address} for gRPC: ${error.message}; check coordinator.grpc_host and coordinator.grpc_port`,
-          { field: 'coordinator.grpc_port', cause: error },
-        ),
-      );
-    });
+/** Creates a TCP listener for the server, because grpc-js does not expose the connections that it accepts itself. */
+function createListener(
+  server: Server,
+  credentials: ServerCredentials,
+  unauthenticated: UnauthenticatedConnections,
+): Listener {
+  const injector = server.createConnectionInjector(credentials);
+  return createServer({ noDelay: true }, (socket) => {
+    // The TLS socket that wraps this socket reports the errors.
+    socket.on('error', () => {});
+    unauthenticated.add(socket);
+    injector.injectConnection(socket);
   });
+}
+
+async function listen(listener: Listener, { host, port }: GrpcServerOptions): Promise<number> {
+  await once(listener.listen(port, host), 'listening');
+  return (listener.address() as AddressInfo).port;
+}
+
+function bind(server: Server, address: string, credentials: ServerCredentials): Promise<number> {
+  return new Promise((resolve, reject) => {
+    server.bindAsync(address, credentials, (error, port) => (error === null ? resolve(port) : reject(error)));
+  });
+}
+
+function listenError(error: Error, address: string): ZkraftError {
+  const inUse = /EADDRINUSE/.test(error.message);
+  return new ZkraftError(
+    inUse ? 'port_in_use' : 'config_invalid',
+    inUse
+      ? `${address} is in use; stop the process that listens there, or set coordinator.grpc_port to a free port`
+      : `cannot listen on ${address} for gRPC: ${error.message}; check coordinator.grpc_host and coordinator.grpc_port`,
+    { field: 'coordinator.grpc_port', cause: error },
+  );
 }
 
 /** Adds the reflection service. Its dependencies and the .proto files are loaded only when reflection is enabled. */

@@ -40,12 +40,15 @@ import {
 } from '../state/index.ts';
 import { bearerToken, revokedError, type TlsAuthContext } from './auth.ts';
 import { notLeaderError } from './requests.ts';
+import { UnauthenticatedConnections } from './unauthenticated-connections.ts';
 import type { JoinedIdentity, WorkerCa } from './worker-ca.ts';
 
 export interface JoiningOptions {
   readonly ca: WorkerCa;
   /** Whether callers other than joining workers need a client certificate. */
   readonly requiresCertificate: boolean;
+  /** Throws unless a call has the worker token. */
+  readonly authenticate: (metadata: Metadata) => void;
   /** Returns this node's replica of the state, or undefined until the Raft log is open. */
   readonly replica: () => Replica | undefined;
   /** Returns whether this node serves as leader, and has therefore applied all entries of earlier leaders. */
@@ -62,6 +65,7 @@ const NAME_CHARS_MAX = 48;
 const RENEWAL_FRACTION = 1 / 3;
 
 export class Joining {
+  readonly unauthenticated = new UnauthenticatedConnections();
   readonly #options: JoiningOptions;
   /** The calls in progress of each joined worker. */
   readonly #calls = new Map<string, Set<ServerInterceptingCallInterface>>();
@@ -78,18 +82,24 @@ export class Joining {
 
   readonly interceptor: ServerInterceptor = ({ path }, call) => {
     let untrack = (): void => {};
+    const authenticated = (): void => this.unauthenticated.authenticated(call.getConnectionInfo());
     const admit = async (metadata: Metadata): Promise<void> => {
       if (path === JoinServiceService.join.path) return await this.#checkSecret(metadata);
       const context = call.getAuthContext() as TlsAuthContext;
       if (context.sslPeerCertificate === undefined && this.#options.requiresCertificate) throw noCertificateError();
       const identity = this.#options.ca.identify(context);
-      if (identity === undefined) return;
+      if (identity === undefined) {
+        // The service checks the token of this call. Here, the token only determines whether the connection is limited.
+        if (context.sslPeerCertificate !== undefined || this.#hasWorkerToken(metadata)) authenticated();
+        return;
+      }
       if (!WORKER_PATHS.test(path)) {
         throw new ZkraftError('forbidden', "a worker's certificate cannot be used for administration");
       }
       // Track the call first, so that no revocation can fall between the check and the tracking.
       untrack = this.#track(identity.workerId, call);
       await this.#requireInState((state) => isJoined(state, identity), revokedError);
+      authenticated();
     };
     return new ServerInterceptingCall(call, {
       start: (next) =>
@@ -141,6 +151,15 @@ export class Joining {
       token: encodeJoinToken({ secret, caFingerprint, addresses, serverNames }),
       addresses,
     };
+  }
+
+  #hasWorkerToken(metadata: Metadata): boolean {
+    try {
+      this.#options.authenticate(metadata);
+      return true;
+    } catch {
+      return false;
+    }
   }
 
   async #checkSecret(metadata: Metadata): Promise<void> {

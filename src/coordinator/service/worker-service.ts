@@ -20,6 +20,7 @@ import {
   type SendHeartbeatResponse,
   toServiceError,
   type WatchLeaderRequest,
+  type WatchLeaderResponse,
 } from '../../common/rpc/index.ts';
 import type { CircuitRegistry } from '../../prover/artifacts/types.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
@@ -91,6 +92,9 @@ export interface WorkerServiceOptions {
  * registrations.
  */
 const WORKERS_MAX = 10_000;
+
+/** Maximum duration of a `WatchLeader` call. It applies to a caller that sets no deadline, or a longer one. */
+export const WATCH_MS_MAX = 90_000;
 
 const toWire = (lease: LeaseRef): Lease => ({ ...lease, epoch: BigInt(lease.epoch) });
 
@@ -250,14 +254,16 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     return { term: replica.term, drop: drop.map(toWire), followerAddresses: followerAddresses(replica) };
   }
 
-  function watchLeader(call: ServerUnaryCall<WatchLeaderRequest, unknown>): Promise<{ leaderGrpcAddress: string }> {
-    const cancelled = new AbortController();
-    call.once('cancelled', () => cancelled.abort());
-    const { clusterId, term } = call.request;
-    return options.nextLeader(clusterId, checkCount(term, 'term'), cancelled.signal).then((leaderGrpcAddress) => {
-      if (leaderGrpcAddress !== undefined) return { leaderGrpcAddress };
-      throw new ZkraftError(cancelled.signal.aborted ? 'cancelled' : 'shutting_down', 'no later leader is known');
-    });
+  /** The call names no worker ID to check. The interceptor in joining.ts rejects or ends a revoked worker's call. */
+  async function watchLeader(call: ServerUnaryCall<WatchLeaderRequest, unknown>): Promise<WatchLeaderResponse> {
+    const term = checkCount(call.request.term, 'term');
+    const ended = new AbortController();
+    call.once('cancelled', () => ended.abort('cancelled'));
+    const timer = setTimeout(() => ended.abort('request_timeout'), WATCH_MS_MAX);
+    const leaderGrpcAddress = await options.nextLeader(call.request.clusterId, term, ended.signal);
+    clearTimeout(timer);
+    if (leaderGrpcAddress !== undefined) return { leaderGrpcAddress };
+    throw new ZkraftError(ended.signal.reason ?? 'shutting_down', 'no later leader is known');
   }
 
   async function listCircuits(): Promise<ListCircuitsResponse> {
