@@ -22,8 +22,16 @@ export interface SimulatedOwner {
   /** The time per proof of the owner's circuit, and the time that the circuit's registered cost claims. */
   readonly proofMs: number;
   readonly claimedMs: number;
-  /** Memory for one proof. Each worker offers `WORKER_BYTES`. */
+  /** Memory for one proof. By default, each worker offers `WORKER_BYTES`. */
   readonly proofBytes: number;
+}
+
+export interface SimulatedWorkers {
+  readonly count: number;
+  readonly slots: number;
+  readonly chunkMax: number;
+  /** The memory of the first workers. */
+  readonly memoryBytes?: readonly number[];
 }
 
 interface Queue extends SimulatedOwner {
@@ -49,6 +57,8 @@ export class Simulation {
   nowMs = 0;
   /** Real time spent in the simulated database and in the state machine. */
   outsideMs = 0;
+  /** Number of queries for ready tasks. */
+  queries = 0;
   readonly #state = createState();
   readonly #queues = new Map<string, Queue>();
   readonly #running = new Heap<Running>((a, b) => a.startedMs < b.startedMs);
@@ -56,7 +66,7 @@ export class Simulation {
   readonly #fleet: Fleet;
   readonly #scheduler: Scheduler;
 
-  constructor(owners: readonly SimulatedOwner[], workers: { count: number; slots: number; chunkMax: number }) {
+  constructor(owners: readonly SimulatedOwner[], workers: SimulatedWorkers) {
     for (const owner of owners) {
       const cost = {
         measured: true,
@@ -70,7 +80,8 @@ export class Simulation {
     }
     for (let i = 0; i < workers.count; i++) {
       const { slots, chunkMax } = workers;
-      const offer = { slots, chunkMax, memoryBytes: WORKER_BYTES, backends: ['wasm'], taskKinds: [PAYLOAD.kind] };
+      const memoryBytes = workers.memoryBytes?.[i] ?? WORKER_BYTES;
+      const offer = { slots, chunkMax, memoryBytes, backends: ['wasm'], taskKinds: [PAYLOAD.kind] };
       const cachedCircuits = [0, 1, 2].flatMap((n) => owners[(i + n) % owners.length]?.name ?? []);
       const worker = { ...offer, id: `worker-${i}`, softwareVersion: VERSION, cachedCircuits, host: '', keyHash: '' };
       this.#apply({ kind: 'worker_added', worker, held: [] });
@@ -91,7 +102,12 @@ export class Simulation {
     this.#scheduler = new Scheduler({
       ...common,
       store: {
-        readyTasks: async (after, limit) => this.#outside(() => after.flatMap((key) => this.#page(key, limit))),
+        readyTasks: async (after, limit, { exceptCircuits = [] } = {}) => {
+          this.queries += 1;
+          return this.#outside(() =>
+            after.flatMap((key) => (exceptCircuits.includes(key.owner) ? [] : this.#page(key, limit))),
+          );
+        },
         readyOwners: async () => ({ owners: [], weights: new Map(owners.map(({ name, weight }) => [name, weight])) }),
       },
       encryptionKey: { isUsable: async () => true },

@@ -108,6 +108,33 @@ describe('fair queuing', () => {
     simulation.submit('a', ENDLESS);
     assertNear(await ratioOver(simulation, 200_000), 1);
   });
+
+  test('a slot that no task can use causes no queries, and is used once a task fits', async () => {
+    const large = Array.from({ length: 20 }, (_, i) => owner(`large-${i}`, { proofBytes: 100, proofMs: 1_000 }));
+    const simulation = new Simulation([...large, owner('small')], {
+      count: 2,
+      slots: 1,
+      chunkMax: 1,
+      memoryBytes: [50],
+    });
+    for (const { name } of large) simulation.submit(name, ENDLESS);
+    await runUntil(simulation, () => true);
+    const { queries } = simulation;
+    const chunks = await runUntil(simulation, () => simulation.nowMs >= 10_000);
+    assert.ok(simulation.queries - queries <= chunks, `${simulation.queries - queries} queries for ${chunks} chunks`);
+    simulation.submit('small', 1);
+    assert.equal(await runUntil(simulation, () => simulation.progressOf('small').leased === 1), 0);
+  });
+
+  test('a slot that lacked memory is used once another task of its worker ends', async () => {
+    const owners = [owner('a', { proofBytes: 450 }), owner('b', { proofBytes: 450 })];
+    const simulation = new Simulation(owners, { count: 40, slots: 4, chunkMax: 1 });
+    for (const { name } of owners) simulation.submit(name, ENDLESS);
+    await runUntil(simulation, () => simulation.nowMs > 1_000);
+    // Each worker has memory for two proofs, and five rounds of 200 ms have ended.
+    const provingMs = simulation.progressOf('a').provingMs + simulation.progressOf('b').provingMs;
+    assert.ok(provingMs >= 40 * 2 * 1_000, `${provingMs} ms`);
+  });
 });
 
 test('Heap returns its lowest items in order after any sequence of changes', () => {

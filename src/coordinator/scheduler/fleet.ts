@@ -59,14 +59,20 @@ export class Fleet {
     for (const { id, isConnected } of this.index.views()) if (!isConnected || !this.#isConnected(id)) this.touch(id);
   }
 
-  /** Brings the index up to date. Call this only between passes, because it discards chunks that are not leased. */
-  refresh(): void {
+  /**
+   * Brings the index up to date, and returns the number of free slots that the changed workers had before. Call this
+   * only between passes, because it discards chunks that are not leased.
+   */
+  refresh(): number {
+    let changedSlots = 0;
     for (const workerId of this.#changed) {
+      changedSlots += this.index.get(workerId)?.freeSlots ?? 0;
       const worker = this.#options.replica.state.workers.get(workerId);
       if (worker !== undefined && this.#isEligible(worker)) this.index.set(this.#viewOf(worker));
       else this.index.delete(workerId);
     }
     this.#changed.clear();
+    return changedSlots;
   }
 
   /** Indexes a view that the current pass has changed. The next `refresh` rebuilds the view. */

@@ -7,8 +7,9 @@
  * cannot keep taking the memory that the skipped task needs. The cost of a pass depends on the number of tasks that it
  * reads, and only logarithmically on the numbers of workers and owners.
  *
- * Three rules limit the load on the database: passes have a minimum interval; a slow pass that leased nothing is
- * followed by an equally long pause, up to one second; and a freed slot triggers no pass if no owner has ready tasks.
+ * Four rules limit the load on the database: passes have a minimum interval; a slow pass that leased nothing is
+ * followed by an equally long pause, up to one second; a freed slot triggers no pass if no owner has ready tasks; and
+ * a slot that no task could use is not offered again until its worker or the queue may have changed.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LRUCache } from 'lru-cache';
@@ -150,6 +151,10 @@ export class Scheduler {
   #unsupportedLoggedMs = Number.NEGATIVE_INFINITY;
   /** An upper bound on `#resultBytes()`, which saves most passes from visiting every leased task. */
   #resultBytesBound = Number.POSITIVE_INFINITY;
+  /** A lower bound on the free slots that no ready task can use. A pass stops when only that many are left. */
+  #unusableSlots = 0;
+  /** Whether `wake` was called since the last pass started, so that a task may now be able to use those slots. */
+  #mustOfferAllSlots = false;
   #isStarted = false;
   #woken = false;
   /** Whether a slot was freed since the last pass started. */
@@ -183,6 +188,7 @@ export class Scheduler {
   }
 
   wake(): void {
+    this.#mustOfferAllSlots = true;
     this.#woken = true;
     this.#begin();
   }
@@ -268,10 +274,12 @@ export class Scheduler {
   async runPass(): Promise<number> {
     const { replica, fleet, encryptionKey, evicted, outboxMax, ownsDatabase } = this.#options;
     if (!ownsDatabase() || replica.state.outbox.size >= outboxMax || !(await encryptionKey.isUsable())) return 0;
-    fleet.refresh();
+    this.#unusableSlots = Math.max(0, this.#unusableSlots - fleet.refresh());
     if (fleet.index.freeSlots === 0) return 0;
     this.counts.pollCycles += 1;
     const excluded = await this.#stillBlocked();
+    if (this.#mustRescan || this.#mustOfferAllSlots) this.#unusableSlots = 0;
+    this.#mustOfferAllSlots = false;
     if (this.#mustRescan) await this.#reloadOwners();
     if (this.#resultBytesBound > RESULT_BYTES_MAX / 2) this.#resultBytesBound = this.#resultBytes();
     const window = evicted.open();
@@ -334,9 +342,12 @@ export class Scheduler {
   /** Gives each free slot to the owner whose turn it is. */
   async #giveOutSlots(pass: Pass): Promise<void> {
     const { index } = this.#options.fleet;
-    while (index.freeSlots > 0 && this.#mayContinue(pass)) {
+    while (index.freeSlots > this.#unusableSlots && this.#mayContinue(pass)) {
       const [account] = this.#fair.next(1);
-      if (account === undefined) return;
+      if (account === undefined) {
+        this.#unusableSlots = index.freeSlots;
+        return;
+      }
       const scan = pass.scans.get(account);
       if (scan !== undefined) await this.#considerHead(scan, pass);
       else await this.#openScans(this.#fair.next(Math.min(index.freeSlots, OWNERS_PER_QUERY_MAX)), pass);
