@@ -514,11 +514,14 @@ export class Leader {
       await catalog.refresh([...pending.keys()]);
       this.#queueDepth = 0;
       this.#queuedWork = [];
+      // Without workers, their size is unknown. Every task then counts, so that an autoscaler starts the first worker.
+      const bytesMax = this.fleet.index.memoryBytesMax ?? Number.POSITIVE_INFINITY;
       for (const [digest, tasks] of pending) {
         const circuit = catalog.cached(digest);
         this.#queueDepth += tasks;
-        // More workers would not help a suspended circuit.
-        if (circuit?.isSuspended === false) this.#queuedWork.push({ tasks, proofMs: this.speeds.estimateMs(circuit) });
+        // More workers would not help a circuit that is suspended or too large for every worker.
+        if (circuit?.isSuspended !== false || circuit.cost.keyBytes + circuit.cost.proofBytes > bytesMax) continue;
+        this.#queuedWork.push({ tasks, proofMs: this.speeds.estimateMs(circuit) });
       }
     } catch (error) {
       this.#options.logger.debug({ err: error }, 'could not count the pending tasks');

@@ -46,7 +46,7 @@ export const COORDINATOR_METRICS = {
   },
   coordinator_queue_seconds: {
     type: 'gauge',
-    help: 'Estimated time that one slot would need to prove all pending tasks, except those of suspended circuits. Always 0 on a non-leader.',
+    help: 'Estimated time that one slot would need to prove all pending tasks, except those of circuits that are suspended or too large for every worker. Always 0 on a non-leader.',
   },
   coordinator_workers_wanted: {
     type: 'gauge',

@@ -322,6 +322,16 @@ describe('scheduling by cost', () => {
     assert.match(text, /^coordinator_workers_wanted\S* 3$/m);
   });
 
+  coordinatorTest('the autoscaling signal omits tasks that are too large for every worker', async (fixture) => {
+    const large = await addCircuit(fixture, { proofBytes: 101, proveMs: 100_000 });
+    await addWorker(fixture, 'a');
+    await fullPass(fixture);
+    large.submit();
+    let text = '';
+    while (!/^coordinator_queue_depth\S* 1$/m.test(text)) ({ text } = await fixture.http('/metrics'));
+    assert.match(text, /^coordinator_workers_wanted\S* 0$/m);
+  });
+
   coordinatorTest('the scheduler prefers a loaded key, then a key on disk', async (fixture) => {
     const circuit = await addCircuit(fixture);
     const manifestDigest = fromHex(circuit.digest);
