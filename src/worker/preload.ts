@@ -52,8 +52,12 @@ export async function preloadKeys(options: PreloadOptions, signal: AbortSignal):
 }
 
 async function usualCircuits({ circuitsMax, circuits, leader }: PreloadOptions): Promise<CircuitRef[]> {
-  const cached = circuits.cachedCircuits();
-  const builtIn = cached.length < circuitsMax ? await leader.listCircuits().catch(() => []) : [];
+  const builtIn = await leader.listCircuits().catch(() => []);
+  const defaults = new Set(builtIn.map(({ manifestDigest }) => toHex(manifestDigest)));
+  // The cache can hold built-in keys of another network that used the same data directory, or from before a rotation.
+  const cached = circuits
+    .cachedCircuits()
+    .filter(({ circuitId, manifestDigest }) => !circuitId.startsWith('merkle-') || defaults.has(toHex(manifestDigest)));
   const all = [...cached, ...builtIn.filter(({ circuitId }) => /^merkle-\d+$/.test(circuitId))];
   return [...new Map(all.map((circuit) => [toHex(circuit.manifestDigest), circuit])).values()].slice(0, circuitsMax);
 }

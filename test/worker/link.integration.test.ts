@@ -360,6 +360,16 @@ describe('readiness', () => {
     await started.ready;
     assert.deepEqual(loaded, [circuit.circuitId, small.circuitId]);
   });
+
+  it("a worker does not preload a cached built-in key that is not one of the leader's", async () => {
+    const leader = await leaderWith(circuit);
+    leader.heartbeatIntervalMs = 60_000;
+    const artifacts = memoryArtifacts();
+    for (const blob of fakeCircuit(5, 10).blobs.values()) await artifacts.blobs.put(blob);
+    const { loaded, started } = await preloading(leader, { preloadCircuits: 1, artifacts });
+    await started.ready;
+    assert.deepEqual(loaded, [circuit.circuitId]);
+  });
 });
 
 describe('Raft terms', () => {
