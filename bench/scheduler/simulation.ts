@@ -135,6 +135,13 @@ export class Simulation {
     this.#scheduler.inserted(owner);
   }
 
+  /** Removes a worker that has no leases. */
+  removeWorker(workerId: string): void {
+    const sessionId = this.#state.workers.get(workerId)?.sessionId ?? 0;
+    this.#apply({ kind: 'worker_removed', workerId, sessionId, reason: 'simulated' });
+    this.#fleet.touch(workerId);
+  }
+
   /** Runs one scheduling pass and returns the number of chunks leased. */
   schedule(): Promise<number> {
     return this.#scheduler.runPass();

@@ -126,14 +126,16 @@ describe('fair queuing', () => {
     assert.equal(await runUntil(simulation, () => simulation.progressOf('small').leased === 1), 0);
   });
 
-  test('a slot that lacked memory is used once another task of its worker ends', async () => {
-    const owners = [owner('a', { proofBytes: 450 }), owner('b', { proofBytes: 450 })];
-    const simulation = new Simulation(owners, { count: 40, slots: 4, chunkMax: 1 });
-    for (const { name } of owners) simulation.submit(name, ENDLESS);
-    await runUntil(simulation, () => simulation.nowMs > 1_000);
-    // Each worker has memory for two proofs, and five rounds of 200 ms have ended.
-    const provingMs = simulation.progressOf('a').provingMs + simulation.progressOf('b').provingMs;
-    assert.ok(provingMs >= 40 * 2 * 1_000, `${provingMs} ms`);
+  test('the other slots stay in use after a worker with an unusable slot leaves', async () => {
+    const simulation = new Simulation([owner('a', { proofBytes: 100 })], {
+      ...workers,
+      chunkMax: 1,
+      memoryBytes: [50],
+    });
+    simulation.submit('a', ENDLESS);
+    await runUntil(simulation, () => true);
+    simulation.removeWorker('worker-0');
+    assert.equal(await runUntil(simulation, () => simulation.progressOf('a').leased === 12), 10);
   });
 });
 
