@@ -18,9 +18,9 @@ it('zkraft bench scheduler times a decision for each load and network size', asy
     report.loads.map(({ load }) => load),
     ['saturated', 'half idle'],
   );
-  for (const { decision_us, ratio } of report.loads) {
-    const [small = 0, large = 0] = decision_us;
-    assert.ok(small > 0 && Math.abs((ratio * small) / large - 1) < 0.02, `${decision_us}: ${ratio}`);
+  for (const { sizes, ratio } of report.loads) {
+    const [small = 0, large = 0] = sizes.map(({ decision_us }) => decision_us);
+    assert.ok(small > 0 && Math.abs((ratio * small) / large - 1) < 0.02, `${small}, ${large}: ${ratio}`);
   }
 });
 
