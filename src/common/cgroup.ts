@@ -13,8 +13,8 @@ export type ReadTextFile = (path: string) => string | undefined;
 export interface CgroupLimits {
   /** CPU quota in cores, possibly fractional. Infinity if there is no quota. */
   readonly cpus: number;
-  /** Memory limit and the cgroup version that imposes it. Undefined if there is no limit. */
-  readonly memory: { readonly bytes: number; readonly version: 1 | 2 } | undefined;
+  /** Memory limit. Infinity if there is no limit. */
+  readonly memoryBytes: number;
 }
 
 const MOUNT = '/sys/fs/cgroup';
@@ -24,7 +24,7 @@ const UNLIMITED_BYTES = 2 ** 60;
 /** Returns the effective limits. A missing or malformed file counts as no limit. */
 export function readCgroupLimits(read: ReadTextFile = tryReadFile): CgroupLimits {
   let cpus = Number.POSITIVE_INFINITY;
-  let memory: CgroupLimits['memory'];
+  let memoryBytes = Number.POSITIVE_INFINITY;
   for (const { version, path } of groupsAndAncestors(read('/proc/self/cgroup') ?? '')) {
     const [quota, period] =
       version === 2
@@ -35,9 +35,9 @@ export function readCgroupLimits(read: ReadTextFile = tryReadFile): CgroupLimits
     const bytes = parseLimit(
       read(version === 2 ? `${MOUNT}${path}/memory.max` : `${MOUNT}/memory${path}/memory.limit_in_bytes`),
     );
-    if (bytes > 0 && bytes < (memory?.bytes ?? UNLIMITED_BYTES)) memory = { bytes, version };
+    if (bytes > 0 && bytes < UNLIMITED_BYTES) memoryBytes = Math.min(memoryBytes, bytes);
   }
-  return { cpus, memory };
+  return { cpus, memoryBytes };
 }
 
 /**

@@ -34,10 +34,9 @@ export function readBudget(
   read?: ReadTextFile,
   machine: Machine = { memoryBytes: totalmem(), cpus: availableParallelism() },
 ): Budget {
-  const { memory, cpus: quota } = readCgroupLimits(read);
-  const limited = memory !== undefined && memory.bytes < machine.memoryBytes;
-  const memoryBytes = limited ? memory.bytes : machine.memoryBytes;
-  const cpus = Math.max(1, Math.floor(Math.min(machine.cpus, quota)));
+  const limits = readCgroupLimits(read);
+  const memoryBytes = Math.min(machine.memoryBytes, limits.memoryBytes);
+  const cpus = Math.max(1, Math.floor(Math.min(machine.cpus, limits.cpus)));
   const proofsInMemory = Math.floor((memoryBytes - RESERVED_BYTES) / PER_PROOF_BYTES);
   return {
     memoryBytes,

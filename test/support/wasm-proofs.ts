@@ -76,7 +76,7 @@ export class ProofHarness {
     const kernel = await loadKernelModule(name);
     const verifying = kernel.lanes === 2 ? kernel : await loadKernelModule('fma2');
     const host = await WasmHost.create({
-      selected: { kernel, verifying, productNs: 0, reasons: [] },
+      selected: { kernel, verifying, reasons: [] },
       circuitsMax: 1,
       tableBytesMax: tables === 'streamed' ? 0 : undefined,
     });

@@ -21,7 +21,14 @@ import {
   writeFile,
 } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
-import { DIGEST_HEX, slicedSha256Hex, syncDirectory, systemCodeOf, ZkraftError } from '../../common/index.ts';
+import {
+  DIGEST_HEX,
+  messageOf,
+  slicedSha256Hex,
+  syncDirectory,
+  systemCodeOf,
+  ZkraftError,
+} from '../../common/index.ts';
 import { CIRCUIT_ID, checkCircuitId, parseManifest } from './manifest.ts';
 import { collectChunks, verifyChunks } from './streams.ts';
 import {
@@ -46,7 +53,7 @@ export async function openDirectoryArtifacts(dir: string): Promise<LocalArtifact
       await mkdir(join(root, directory), { recursive: true, mode: 0o700 });
     await removeAbandonedFiles(join(root, 'tmp'));
   } catch (cause) {
-    throw new ZkraftError('file_not_found', `the artifact directory ${root} cannot be used: ${reason(cause)}`, {
+    throw new ZkraftError('file_not_found', `the artifact directory ${root} cannot be used: ${messageOf(cause)}`, {
       field: 'data.dir',
       cause,
     });
@@ -55,7 +62,6 @@ export async function openDirectoryArtifacts(dir: string): Promise<LocalArtifact
   return { blobs, circuits: new DirectoryCircuits(root, blobs) };
 }
 
-const reason = (cause: unknown): string => (cause instanceof Error ? cause.message : String(cause));
 const hasCode = (error: unknown, code: string): boolean => systemCodeOf(error) === code;
 
 /** Writes and syncs a new temporary file, and returns its path. */
@@ -189,7 +195,7 @@ class DirectoryBlobs implements LocalBlobStore {
           field: 'digest',
         });
       }
-      throw new ZkraftError('file_not_found', `${path} cannot be read: ${reason(cause)}`, { cause });
+      throw new ZkraftError('file_not_found', `${path} cannot be read: ${messageOf(cause)}`, { cause });
     }
   }
 }
@@ -217,7 +223,7 @@ class DirectoryCircuits implements CircuitRegistry {
       await syncDirectory(dirname(path));
     } catch (cause) {
       if (!hasCode(cause, 'EEXIST')) {
-        throw new ZkraftError('file_not_found', `${path} cannot be written: ${reason(cause)}`, { cause });
+        throw new ZkraftError('file_not_found', `${path} cannot be written: ${messageOf(cause)}`, { cause });
       }
     } finally {
       await unlink(temporary);
@@ -236,7 +242,7 @@ class DirectoryCircuits implements CircuitRegistry {
       digest = (await readFile(path, 'utf8')).trim();
     } catch (cause) {
       if (hasCode(cause, 'ENOENT')) return undefined;
-      throw new ZkraftError('file_not_found', `${path} cannot be read: ${reason(cause)}`, { cause });
+      throw new ZkraftError('file_not_found', `${path} cannot be read: ${messageOf(cause)}`, { cause });
     }
     if (!DIGEST_HEX.test(digest)) {
       throw new ZkraftError(

@@ -61,7 +61,7 @@ function requireGroth16(json: unknown, description: string, required: readonly s
 }
 
 /** Limit on the number of public signals. The limit also bounds a key's `IC` array, which has `nPublic + 1` points. */
-export const PUBLIC_SIGNALS_MAX = 65_536;
+const PUBLIC_SIGNALS_MAX = 65_536;
 
 /** Checks the protocol, the curve and the presence of a proof's points. Throws `proof_malformed`. */
 export const requireProofObject = (json: unknown): JsonObject =>

@@ -1,15 +1,8 @@
 /** BN254 field and curve arithmetic in WebAssembly. See README.md. */
 export { HASH_WORK_PACKS, hashParameterBytes, hashParameterList, writeHashParameters } from './hash-parameters.ts';
 export * from './kernels.ts';
-export { findFailingKernel, KNOWN_ANSWER_BYTES, readWords, writeWords } from './known-answers.ts';
-export {
-  ELEMENTS,
-  type ElementName,
-  FIELD_CELL_STRIDE,
-  POINT_SCRATCH_PACKS,
-  RESERVED_BYTES,
-  TWIDDLE_BYTES,
-} from './layout-constants.ts';
+export { findFailingKernel, readWords, writeWords } from './known-answers.ts';
+export { FIELD_CELL_STRIDE, POINT_SCRATCH_PACKS, RESERVED_BYTES, TWIDDLE_BYTES } from './layout-constants.ts';
 export {
   fullSboxPack,
   POSEIDON_TRACE_PACKS,

@@ -47,7 +47,7 @@ export function findFailingKernel(kernels: Kernels): string | undefined {
 }
 
 /** Size in bytes of the scratch space that `findFailingKernel` uses, starting at RESERVED_BYTES. */
-export const KNOWN_ANSWER_BYTES = 65_536;
+const KNOWN_ANSWER_BYTES = 65_536;
 
 function checkPrimeField(kernels: Kernels, name: 'fq' | 'fr', F: PrimeField, modulus: bigint): string | undefined {
   const { lanes, packBytes, exports } = kernels;

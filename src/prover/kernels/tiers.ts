@@ -11,7 +11,7 @@
 
 import { readFile } from 'node:fs/promises';
 import v8 from 'node:v8';
-import { ZkraftError } from '../../common/index.ts';
+import { messageOf, ZkraftError } from '../../common/index.ts';
 import {
   compileKernelModule,
   createKernelMemory,
@@ -30,8 +30,6 @@ export interface SelectedKernels {
   readonly kernel: KernelModule;
   /** The two-lane module used for verification. This is the same module as `kernel`, unless `kernel` has four lanes. */
   readonly verifying: KernelModule;
-  /** Approximate time of one Fq multiplication in nanoseconds, as measured while selecting the module. */
-  readonly productNs: number;
   /** Human-readable log of the selection steps. */
   readonly reasons: readonly string[];
 }
@@ -67,7 +65,11 @@ async function select(choice: KernelChoice): Promise<SelectedKernels> {
   const log = (reason: string): void => {
     reasons.push(reason);
   };
-  const chosen = (found: Candidate, two = found): SelectedKernels => ({ ...found, verifying: two.kernel, reasons });
+  const chosen = (found: Candidate, two = found): SelectedKernels => ({
+    kernel: found.kernel,
+    verifying: two.kernel,
+    reasons,
+  });
   if (choice === 'int2') return chosen(await probeModule('int2', log));
   const relaxed = enableRelaxedSimd(log);
   if (choice === 'fma4') {
@@ -78,7 +80,7 @@ async function select(choice: KernelChoice): Promise<SelectedKernels> {
   if (relaxed) {
     const found = await probeModule('fma2', log).catch((error: unknown) => {
       if (choice === 'fma2') throw error;
-      log(`fma2: ${error instanceof Error ? error.message : String(error)}`);
+      log(`fma2: ${messageOf(error)}`);
       return undefined;
     });
     if (found !== undefined) return chosen(found);

@@ -8,7 +8,6 @@ export {
   explainMerkleFailure,
   type Hash2,
   indexBits,
-  type MerkleInputs,
   type MerklePathValues,
   type MerkleWitnessParts,
   merkleCircuitDepth,
@@ -19,6 +18,6 @@ export {
   readMerkleInputs,
   STANDARD_DEPTHS,
 } from './circuit.ts';
-export { checkDepth, checkLeafIndex, MERKLE_DEPTH_MAX, MERKLE_LEAVES_MAX } from './shape.ts';
+export { checkLeafIndex, MERKLE_DEPTH_MAX, MERKLE_LEAVES_MAX } from './shape.ts';
 export { encodeWireNames, mapMerkleWires, parseWireNames, wireNamesOf } from './wire-map.ts';
 export { MerkleWitnessGenerator, matchesCalculator } from './witness-generator.ts';

@@ -6,7 +6,7 @@ import { createReadStream } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { pipeline } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { findLeafColumn, parseElement, type RawLeaf, textLeaves, ZkraftError } from '../../common/index.ts';
+import { findLeafColumn, messageOf, parseElement, type RawLeaf, textLeaves, ZkraftError } from '../../common/index.ts';
 import { checkLeaf } from './shape.ts';
 
 /** An element of the BN254 scalar field, as a bigint or a string matching `0|[1-9][0-9]*` or `0x[0-9a-fA-F]{1,64}`. */
@@ -185,7 +185,9 @@ export class LeafFile {
   }
 
   #unreadable(cause: unknown): ZkraftError {
-    const reason = cause instanceof Error ? cause.message : String(cause);
-    return new ZkraftError('file_not_found', `${this.#name} cannot be read: ${reason}`, { field: 'leaves', cause });
+    return new ZkraftError('file_not_found', `${this.#name} cannot be read: ${messageOf(cause)}`, {
+      field: 'leaves',
+      cause,
+    });
   }
 }

@@ -10,7 +10,7 @@
  */
 import type { Worker } from 'node:worker_threads';
 import { Piscina } from 'piscina';
-import { type ErrorJson, timerMs, ZkraftError } from '../../common/index.ts';
+import { type ErrorJson, messageOf, timerMs, ZkraftError } from '../../common/index.ts';
 import { allowManyListeners, type RunTaskOptions, type TaskExecutor, type TaskOutcome } from './executor.ts';
 
 /**
@@ -240,8 +240,9 @@ export class ThreadPool<Task> implements TaskExecutor<Task> {
 
   #threadLostError(cause: unknown): ZkraftError {
     if (this.#closing) return new ZkraftError('shutting_down', 'the prover was closed');
-    const reason = cause instanceof Error ? cause.message : String(cause);
-    return new ZkraftError('prover_crashed', `a prover thread crashed (${reason}) and is being replaced`, { cause });
+    return new ZkraftError('prover_crashed', `a prover thread crashed (${messageOf(cause)}) and is being replaced`, {
+      cause,
+    });
   }
 
   /** Rejects queued and running tasks with `shutting_down` and terminates all threads. Idempotent. */

@@ -87,7 +87,7 @@ const pow5 = (x: bigint): bigint => Fr.mul(x, Fr.square(Fr.square(x)));
 export const applyMatrix = (matrix: readonly (readonly bigint[])[], x: readonly bigint[]): bigint[] =>
   matrix.map((row) => row.reduce((sum, entry, j) => Fr.add(sum, Fr.mul(entry, x[j] as bigint)), 0n));
 
-export function poseidonPermutation(input: readonly bigint[]): bigint[] {
+function poseidonPermutation(input: readonly bigint[]): bigint[] {
   const { roundConstants, matrix } = poseidonParameters();
   const lastPartial = POSEIDON_FULL_ROUNDS / 2 + POSEIDON_PARTIAL_ROUNDS;
   return roundConstants.reduce<bigint[]>(

@@ -83,7 +83,7 @@ function inverseModulo(a: bigint, modulus: bigint): bigint {
   return t0 < 0n ? t0 + modulus : t0;
 }
 
-export function createPrimeField(modulus: bigint): PrimeField {
+function createPrimeField(modulus: bigint): PrimeField {
   const field: PrimeField = {
     modulus,
     zero: 0n,

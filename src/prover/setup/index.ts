@@ -15,14 +15,13 @@ export {
   setUpMerkleCircuit,
 } from './circuit-setup.ts';
 export { type CircomSource, type CompiledCircuit, type CompileOptions, compileCircuit } from './compile.ts';
-export { type Phase2Options, type Phase2Stage, phase2Setup } from './phase2.ts';
+export { phase2Setup } from './phase2.ts';
 export { checkProvingKey } from './proving-key.ts';
 export {
   chooseArithmetic,
   type SetupArithmetic,
   type SetupProgress,
   type SetupResult,
-  type SinglePartyOptions,
   singlePartySetup,
 } from './single-party.ts';
 export { checkVerificationKey } from './verification-key.ts';

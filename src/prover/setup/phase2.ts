@@ -13,7 +13,7 @@ import { type FileHandle, mkdtemp, open, readFile, rm, writeFile } from 'node:fs
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { type ErrorJson, Q, ZkraftError } from '../../common/index.ts';
+import { type ErrorJson, messageOf, Q, ZkraftError } from '../../common/index.ts';
 import { G1_BYTES, G2_BYTES, parseR1cs, readInteger, type VerificationKey, viewOf } from '../formats/index.ts';
 import { checkProvingKey } from './proving-key.ts';
 import { domainSizeOf } from './qap.ts';
@@ -165,7 +165,7 @@ export async function runPhase2(
 
   onStage('key');
   const circuitHash = await zKey.newZKey(r1csPath, ptauPath, initial).catch((thrown: unknown) => {
-    throw invalidPtau(`snarkjs failed with "${thrown instanceof Error ? thrown.message : thrown}"`, thrown);
+    throw invalidPtau(`snarkjs failed with "${messageOf(thrown)}"`, thrown);
   });
   if (circuitHash === -1)
     throw invalidPtau('snarkjs rejected it for this circuit; use a file that is large enough and prepared for phase 2');

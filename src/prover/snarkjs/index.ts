@@ -10,7 +10,7 @@
 import { createRequire } from 'node:module';
 import { pathToFileURL } from 'node:url';
 import { LRUCache } from 'lru-cache';
-import { allocationError, ZkraftError } from '../../common/index.ts';
+import { allocationError, messageOf, ZkraftError } from '../../common/index.ts';
 import type { ProverBackend, ProvingKey, UncheckedClaim } from '../backend.ts';
 import {
   encodeWtns,
@@ -63,10 +63,12 @@ export const snarkjsBackend: ProverBackend = {
     try {
       result = await snarkjs.groth16.prove(zkey, encodeWtns(witness));
     } catch (cause) {
-      const reason = cause instanceof Error ? cause.message : String(cause);
       throw (
         allocationError(cause) ??
-        new ZkraftError('zkey_invalid', `snarkjs cannot prove with this zkey: ${reason}`, { field: 'zkey', cause })
+        new ZkraftError('zkey_invalid', `snarkjs cannot prove with this zkey: ${messageOf(cause)}`, {
+          field: 'zkey',
+          cause,
+        })
       );
     }
     const publicSignals = parsePublicSignals(result.publicSignals);

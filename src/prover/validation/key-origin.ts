@@ -22,7 +22,7 @@ const HASH_BYTES = 64;
 const CONTRIBUTION_BYTES = 3 * G1_BYTES + G2_BYTES + HASH_BYTES;
 const BEACON_TYPE = 1;
 
-export const otherCircuit = (reason: string): ZkraftError =>
+const otherCircuit = (reason: string): ZkraftError =>
   new ZkraftError('zkey_invalid', `the zkey is a key for another circuit: ${reason}; use files from one compilation`, {
     field: 'zkey',
   });

@@ -4,7 +4,7 @@
  * This entry point imports no Node modules or packages, even indirectly, and needs no threads, shared memory or special
  * HTTP headers.
  */
-import { ZkraftError } from '../../common/core.ts';
+import { messageOf, ZkraftError } from '../../common/core.ts';
 import {
   compileKernelModule,
   createUnsharedMemory,
@@ -85,8 +85,7 @@ async function compileKernel(file: KernelFile, bytes: Uint8Array): Promise<Kerne
     module = await compileKernelModule(file, withoutSharing(bytes));
   } catch (thrown) {
     if (thrown instanceof ZkraftError) throw thrown;
-    const reason = thrown instanceof Error ? thrown.message : String(thrown);
-    throw new ZkraftError('backend_unavailable', `failed to compile kernel module ${file}: ${reason}`, {
+    throw new ZkraftError('backend_unavailable', `failed to compile kernel module ${file}: ${messageOf(thrown)}`, {
       field: 'kernel',
       cause: thrown,
     });

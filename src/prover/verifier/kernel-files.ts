@@ -3,7 +3,7 @@
  *
  * Each URL is a literal `new URL(..., import.meta.url)` expression, because bundlers use that pattern to find assets.
  */
-import { ZkraftError } from '../../common/core.ts';
+import { messageOf, ZkraftError } from '../../common/core.ts';
 import type { VerifierOptions } from './types.ts';
 
 /** Default URLs of the two modules that the browser verifier uses. */
@@ -64,7 +64,7 @@ async function fetchFile(url: URL): Promise<Uint8Array> {
     if (!response.ok || response.body === null) throw failed(`HTTP status ${response.status}`);
     return await readLimited(response.body, failed);
   } catch (error) {
-    throw error instanceof ZkraftError ? error : failed(error instanceof Error ? error.message : String(error), error);
+    throw error instanceof ZkraftError ? error : failed(messageOf(error), error);
   }
 }
 

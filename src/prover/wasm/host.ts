@@ -79,10 +79,8 @@ export class WasmHost {
   }
 
   constructor(options: HostOptions, kernels: Kernels) {
-    const {
-      tableBytesMax = TABLE_BYTES_MAX,
-      memoryBytesMax = Math.min(totalmem(), readCgroupLimits().memory?.bytes ?? totalmem()),
-    } = options;
+    const { tableBytesMax = TABLE_BYTES_MAX, memoryBytesMax = Math.min(totalmem(), readCgroupLimits().memoryBytes) } =
+      options;
     this.kernels = kernels;
     this.#options = options;
     this.#limits = { tableBytesMax, memoryBytesMax: Math.min(memoryBytesMax, ADDRESS_SPACE_BYTES) };

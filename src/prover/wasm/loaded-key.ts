@@ -7,7 +7,6 @@ import { ZkraftError } from '../../common/index.ts';
 import type { VerificationKey } from '../formats/index.ts';
 import type { Kernels } from '../kernels/index.ts';
 import {
-  aligned,
   type KeyPlan,
   MSM_NAMES,
   type MsmName,
@@ -16,7 +15,7 @@ import {
   pointSource,
   SECTION_NAMES,
 } from './groth16/index.ts';
-import type { Region } from './memory-regions.ts';
+import { aligned, type Region } from './memory-regions.ts';
 import {
   costOf,
   type MsmShape,

@@ -20,7 +20,7 @@ interface Gap {
   bytes: number;
 }
 
-const aligned = (bytes: number): number => Math.ceil(bytes / ALIGNMENT) * ALIGNMENT;
+export const aligned = (bytes: number): number => Math.ceil(bytes / ALIGNMENT) * ALIGNMENT;
 
 export class MemoryRegions {
   readonly #memory: WebAssembly.Memory;

@@ -11,7 +11,6 @@ import { type Groth16Proof, R_WORDS, readInteger, viewOf, type Witness, writeInt
 import type { Kernels } from '../kernels/index.ts';
 import type { Sharing } from '../types.ts';
 import {
-  aligned,
   type BlindingContext,
   blindMsms,
   computeMsm,
@@ -24,6 +23,7 @@ import {
   WORDS_BYTES,
   writeWitness,
 } from './groth16/index.ts';
+import { aligned } from './memory-regions.ts';
 import { additionsOf, addPoints, countFullScalars, type PlainPoint, planMsm } from './msm/index.ts';
 
 export interface ChainedProof {

@@ -6,7 +6,7 @@ import { readInteger, SCALAR_BYTES, viewOf } from '../formats/index.ts';
 /** A function that fills a buffer with random bytes. Only tests replace the system CSPRNG. */
 export type RandomSource = (bytes: Uint8Array) => void;
 
-export const systemRandom: RandomSource = (bytes) => {
+const systemRandom: RandomSource = (bytes) => {
   randomFillSync(bytes);
 };
 

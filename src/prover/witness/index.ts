@@ -12,7 +12,7 @@
  * The calculator's log output is discarded, because it may contain private values. A calculator can loop forever, so
  * the caller must either pass limits or run the calculator in a thread with a timeout.
  */
-import { allocationError, R, ZkraftError } from '../../common/index.ts';
+import { allocationError, messageOf, R, ZkraftError } from '../../common/index.ts';
 import type { PublicInput } from '../artifacts/types.ts';
 import { isBelow, R_WORDS, SCALAR_BYTES, viewOf, type Witness, witnessValue } from '../formats/index.ts';
 import type { CircuitInput, WitnessLimits } from '../types.ts';
@@ -34,7 +34,7 @@ export interface RunOptions {
 
 const ELEMENT_WORDS = 8;
 /** Maximum size in bytes of a witness calculator's .wasm file. V8 cannot compile a larger module. */
-export const WASM_BYTES_MAX = 1024 * 1024 * 1024;
+const WASM_BYTES_MAX = 1024 * 1024 * 1024;
 /** Maximum number of wires in a circuit. At 32 bytes per wire, the largest witness is 1 GiB. */
 const WIRES_MAX = 1 << 25;
 const TEMPLATE_CHARS_MAX = 64;
@@ -224,7 +224,7 @@ function requireFieldElements(witness: Witness): Witness {
 /** Converts an exception that does not depend on the input to a coded error. */
 function moduleError(error: unknown): ZkraftError {
   if (error instanceof ZkraftError) return error;
-  return allocationError(error) ?? invalidCalculator(error instanceof Error ? error.message : String(error), error);
+  return allocationError(error) ?? invalidCalculator(messageOf(error), error);
 }
 
 /** An instance of a calculator's module, which computes at most one witness. */

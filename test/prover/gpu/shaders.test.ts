@@ -5,7 +5,7 @@ import { after, before, describe, it } from 'node:test';
 import { Gpu, productsShader } from '../../../src/prover/gpu/device/index.ts';
 import { knownAnswerShader } from '../../../src/prover/gpu/device/known-answers.ts';
 import { digitsShader, scanShader } from '../../../src/prover/gpu/wgsl/digits.ts';
-import { hashesShader, type LimbBits, lintShader, type Shader, shader } from '../../../src/prover/gpu/wgsl/index.ts';
+import { hashesShader, type LimbBits, type Shader, shader } from '../../../src/prover/gpu/wgsl/index.ts';
 import { accumulateShader, collectShader, combineShader } from '../../../src/prover/gpu/wgsl/msm.ts';
 import {
   affineShader,
@@ -79,3 +79,17 @@ describe('shaders', () => {
     assert.deepEqual(lintShader('var<storage, read> a: array<u32>;\n// var x;\nvar x: u32 = 1u;'), []);
   });
 });
+
+/**
+ * Returns a message for each local `var` without an initialiser. WGSL specifies zero initialisation, but on Vulkan such
+ * a variable in a loop can keep its value from the previous iteration.
+ */
+function lintShader(source: string): string[] {
+  const problems: string[] = [];
+  for (const [i, line] of source.split('\n').entries()) {
+    for (const [text] of line.replace(/\/\/.*/, '').matchAll(/\bvar\s+\w+\s*(:[^=;]*)?;/g)) {
+      problems.push(`line ${i + 1}: ${text} has no initialiser`);
+    }
+  }
+  return problems;
+}

@@ -5,10 +5,11 @@ import type { Kernels } from '../../../src/prover/kernels/index.ts';
 import { Fr, rootOfUnity } from '../../../src/prover/reference/index.ts';
 import {
   arrayBytes,
-  cosetNtt,
   DOMAIN_WORK_PACKS,
   type Domain,
   elementOffset,
+  forwardColumns,
+  forwardRow,
   inverseNtt,
   layOutDomain,
   reversedBits,
@@ -229,3 +230,13 @@ describe('kernel NTTs', () => {
     }
   });
 });
+
+/**
+ * Transforms the array at address `at` in place, from a polynomial's coefficients in bit-reversed order to its values,
+ * with modular reduction applied. The polynomial is evaluated on the odd coset if `domain.isShifted` is set, and on the
+ * domain itself otherwise. `work` is the address of `nttWorkPacks` scratch packs.
+ */
+function cosetNtt(kernels: Kernels, domain: Domain, at: number, work: number): void {
+  for (let row = 0; row < domain.rows; row++) forwardRow(kernels, domain, at, row, work);
+  forwardColumns(kernels, domain, at, domain.rowPacks);
+}

@@ -1,6 +1,6 @@
 /** Loads Dawn, Google's WebGPU implementation, and finds and describes GPU adapters. */
 import { createRequire } from 'node:module';
-import { ZkraftError } from '../../../common/index.ts';
+import { messageOf, ZkraftError } from '../../../common/index.ts';
 /** The identity and capabilities of an adapter. */
 export interface AdapterReport {
   readonly vendor: string;
@@ -98,7 +98,7 @@ export async function findAdapters(): Promise<readonly FoundAdapter[]> {
     await gpu.requestAdapter();
     return [];
   } catch (thrown) {
-    const text = thrown instanceof Error ? thrown.message : String(thrown);
+    const text = messageOf(thrown);
     return [...text.matchAll(LISTED)].map(([, backend = '', name = '']) => ({ name, backend }));
   }
 }

@@ -37,7 +37,7 @@ export interface ResidentKeyOptions {
   readonly tableBytesMax?: number;
 }
 
-export class ResidentKey {
+class ResidentKey {
   /** Bytes of GPU memory that the key's MSM tables occupy. The buffers of `GpuQuotient` are not counted. */
   readonly bytes: number;
   readonly #gpu: Gpu;
@@ -203,10 +203,6 @@ export class ResidentKeys {
     this.#keys.delete(digest);
     this.#keys.set(digest, key);
     return key;
-  }
-
-  destroy(): void {
-    for (const digest of this.#keys.keys()) this.#drop(digest);
   }
 
   get #bytes(): number {

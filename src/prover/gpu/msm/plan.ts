@@ -44,7 +44,7 @@ export interface TableLimits {
 export const tableBytes = ({ group, points, stored }: TablePlan): number => points * stored * affineBytes(group);
 
 /** Estimates the number of base field multiplications in one MSM whose scalars have no zero digits. */
-export function productsOf({ group, points, windows, passes, buckets }: TablePlan): number {
+function productsOf({ group, points, windows, passes, buckets }: TablePlan): number {
   const additions = points * windows * PRODUCTS.mixedAddition + 2 * passes * buckets * PRODUCTS.addition;
   return additions * COORDINATE_PRODUCTS[group];
 }

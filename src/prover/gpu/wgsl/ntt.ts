@@ -14,7 +14,7 @@
 import type { LimbBits } from './limbs.ts';
 import { type Shader, shader } from './shader.ts';
 
-export const TILE_BITS = 8;
+const TILE_BITS = 8;
 const TILE = 2 ** TILE_BITS;
 const THREADS = TILE / 2;
 

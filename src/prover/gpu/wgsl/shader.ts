@@ -38,17 +38,3 @@ export function shader({ limbBits, fields, buffers, numbers = [], body }: Shader
   }
   return { source: `${[...parts, body].join('\n')}\n`, buffers, numbers };
 }
-
-/**
- * Returns a message for each local `var` without an initialiser. WGSL specifies zero initialisation, but on Vulkan such
- * a variable in a loop can keep its value from the previous iteration.
- */
-export function lintShader(source: string): string[] {
-  const problems: string[] = [];
-  for (const [i, line] of source.split('\n').entries()) {
-    for (const [text] of line.replace(/\/\/.*/, '').matchAll(/\bvar\s+\w+\s*(:[^=;]*)?;/g)) {
-      problems.push(`line ${i + 1}: ${text} has no initialiser`);
-    }
-  }
-  return problems;
-}

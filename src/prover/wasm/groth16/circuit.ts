@@ -9,6 +9,7 @@
 import { ZkraftError } from '../../../common/index.ts';
 import { type ByteRange, COEFFICIENT_BYTES, G1_BYTES, type ZkeyFile } from '../../formats/index.ts';
 import type { Kernels } from '../../kernels/index.ts';
+import { aligned } from '../memory-regions.ts';
 import {
   GROUPS,
   type GroupName,
@@ -23,8 +24,6 @@ import {
 import { type QuotientPlan, quotientWorkBytes } from '../quotient/index.ts';
 
 export const WORDS_BYTES = 32;
-const ALIGNMENT = 128;
-export const aligned = (bytes: number): number => Math.ceil(bytes / ALIGNMENT) * ALIGNMENT;
 
 /** The MSMs of a proof. B2 is first because it is the most expensive, and H is last because it needs the quotient. */
 export const MSM_NAMES = ['b2', 'a', 'c', 'h'] as const;

@@ -9,7 +9,7 @@ import { invariant, ZkraftError } from '../../../common/index.ts';
 import { type Groth16Proof, readInteger, viewOf, type Witness, witnessValue } from '../../formats/index.ts';
 import type { Kernels } from '../../kernels/index.ts';
 import { Fr, G1, G2, g1ToJson, g2ToJson } from '../../reference/index.ts';
-import { wipeMemory } from '../memory-regions.ts';
+import { aligned, wipeMemory } from '../memory-regions.ts';
 import {
   addPoints,
   BucketMsm,
@@ -27,7 +27,6 @@ import { computeHScalars } from '../quotient/index.ts';
 import { type RandomSource, sampleScalar } from '../scalars.ts';
 import type { Verifier } from '../verifier.ts';
 import {
-  aligned,
   type KeyPlan,
   MSM_NAMES,
   type MsmName,

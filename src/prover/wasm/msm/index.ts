@@ -1,6 +1,6 @@
 /** Multi-scalar multiplication (MSM) with optional precomputation. See ../README.md. */
 export { BucketMsm } from './bucket-msm.ts';
-export { addPoints, GROUPS, type Group, type GroupName, g1Of, g2Of, type PlainPoint } from './groups.ts';
+export { addPoints, GROUPS, type GroupName, g1Of, g2Of, type PlainPoint } from './groups.ts';
 export {
   additionsOf,
   costOf,

@@ -4,9 +4,7 @@ export * from './h-scalars.ts';
 export type { Share } from './kernel-memory.ts';
 export {
   arrayBytes,
-  cosetNtt,
   DOMAIN_WORK_PACKS,
-  type Domain,
   elementOffset,
   inverseNtt,
   layOutDomain,
@@ -14,4 +12,3 @@ export {
   reversedBits,
   writeDomain,
 } from './ntt.ts';
-export type { CoefficientChunks } from './sparse-rows.ts';

@@ -9,7 +9,7 @@ export const WORDS_BYTES = 32;
 export type PackShape = Pick<KernelModule, 'lanes' | 'packBytes'>;
 
 /** Alignment of arrays and tables in bytes, equal to one cache line. */
-export const ALIGNMENT = 64;
+const ALIGNMENT = 64;
 export const aligned = (bytes: number): number => Math.ceil(bytes / ALIGNMENT) * ALIGNMENT;
 
 /** A bump allocator that only computes addresses. `end` is the first unused address. */

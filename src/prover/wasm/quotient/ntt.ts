@@ -295,16 +295,6 @@ export function inverseRow(
   }
 }
 
-/**
- * Transforms the array at address `at` in place, from a polynomial's coefficients in bit-reversed order to its values,
- * with modular reduction applied. The polynomial is evaluated on the odd coset if `domain.isShifted` is set, and on the
- * domain itself otherwise. `work` is the address of `nttWorkPacks` scratch packs.
- */
-export function cosetNtt(kernels: Kernels, domain: Domain, at: number, work: number): void {
-  for (let row = 0; row < domain.rows; row++) forwardRow(kernels, domain, at, row, work);
-  forwardColumns(kernels, domain, at, domain.rowPacks);
-}
-
 /** Runs the first step of the forward NTT on one row of the array at address `at`. */
 export function forwardRow(kernels: Kernels, domain: Domain, at: number, row: number, work: number): void {
   const { rowPacks, lanes, coset } = domain;

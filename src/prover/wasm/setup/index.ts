@@ -12,12 +12,5 @@ export {
   planFixedBase,
   SLICE_PRODUCTS_MAX,
 } from './fixed-base.ts';
-export {
-  computeKeyScalars,
-  type KeyCircuit,
-  type KeyCounts,
-  type KeyScalars,
-  keyCounts,
-  TRAPDOOR_FIELDS,
-} from './key-scalars.ts';
+export { computeKeyScalars, type KeyCounts, keyCounts, TRAPDOOR_FIELDS } from './key-scalars.ts';
 export { hasTwoPowerOrder, ORDER_WORK_PACKS } from './lagrange.ts';

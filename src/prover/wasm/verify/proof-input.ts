@@ -17,7 +17,7 @@ const CODE = 'proof_malformed';
 
 /** The canonical coordinates of a proof: A.x, A.y, B.x.c0, B.x.c1, B.y.c0, B.y.c1, C.x and C.y. */
 export type Coordinates = readonly bigint[];
-export const COORDINATES = 8;
+const COORDINATES = 8;
 
 export function readProof(json: unknown): Coordinates {
   const object = requireProofObject(json);
