@@ -91,6 +91,8 @@ export function useAction() {
       setState({});
     } catch (thrown) {
       setState(signal.aborted ? {} : { error: ZkraftError.from(thrown) });
+      // An interrupted action, such as an import, may have taken effect in part.
+      void queries.invalidateQueries();
     } finally {
       running.current = undefined;
     }

@@ -90,13 +90,14 @@ export function FileDrop(props: { prompt: string; hint: string; file?: File | un
 
 interface FormProps {
   submitLabel: string;
+  isDestructive?: boolean;
   /** The form's action. `field` returns the trimmed value of a named control, or undefined if it is empty. */
   onSubmit(context: ActionContext, field: (name: string) => string | undefined): unknown;
   children: ReactNode;
 }
 
 /** A form that shows the progress and the error of its action, and keeps its input after an error. */
-export function Form({ submitLabel, onSubmit, children }: FormProps) {
+export function Form({ submitLabel, isDestructive, onSubmit, children }: FormProps) {
   const { run, cancel, isRunning, progress, error } = useAction();
   function submit(event: FormEvent<HTMLFormElement>): void {
     event.preventDefault();
@@ -116,7 +117,11 @@ export function Form({ submitLabel, onSubmit, children }: FormProps) {
       )}
       {error && <ErrorNotice error={error} />}
       <div className="actions">
-        <button type="submit" className="button primary" aria-disabled={isRunning}>
+        <button
+          type="submit"
+          className={`button primary${isDestructive ? ' destructive' : ''}`}
+          aria-disabled={isRunning}
+        >
           {submitLabel}
         </button>
         {progress && (

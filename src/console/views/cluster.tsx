@@ -125,7 +125,12 @@ function Members({ members, term, isStale }: ClusterStatus) {
           { title: 'Status', cell: health },
           { title: 'Role', cell: role },
           { title: 'Raft address', className: 'minor', cell: ({ raftAddress }) => <code>{raftAddress}</code> },
-          { title: 'Log lag', className: 'number', cell: ({ lagEntries }) => plural(lagEntries, 'entry', 'entries') },
+          {
+            title: 'Log lag',
+            className: 'number',
+            // A new leader does not know the log of a member that has not responded to it.
+            cell: ({ isActive, lagEntries }) => (isActive ? plural(lagEntries, 'entry', 'entries') : undefined),
+          },
         ]}
       />
     </Card>

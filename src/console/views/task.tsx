@@ -101,6 +101,7 @@ function TaskActions(task: Task) {
         {(close) => (
           <Form
             submitLabel={title}
+            isDestructive
             onSubmit={({ client, signal }) => client.cancelTask(taskId, { signal }).then(close)}
           >
             <p>Work that has not finished will stop. Finished proofs are kept.</p>

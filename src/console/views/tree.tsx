@@ -90,9 +90,13 @@ function TreeActions({ tree }: { tree: Tree }) {
             {() => (
               <Form
                 submitLabel="Delete tree"
+                isDestructive
                 onSubmit={({ client, signal }) => client.deleteTree(treeId, { signal }).then(() => '/trees')}
               >
-                <p>This deletes {plural(tree.size, 'leaf', 'leaves')} and the root history. It cannot be undone.</p>
+                <p>
+                  This deletes {plural(tree.size, 'leaf', 'leaves')} and the root history of{' '}
+                  <b>{tree.name ?? shortId(treeId)}</b>. It cannot be undone.
+                </p>
               </Form>
             )}
           </DialogButton>
