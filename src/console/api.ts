@@ -4,7 +4,7 @@ import { createContext, useContext, useEffect, useRef, useState } from 'react';
 import { type CallOptions, type Client, type Identity, ZkraftError } from '../client/index.ts';
 import { navigate } from './location.ts';
 
-export interface Session {
+interface Session {
   readonly client: Client;
   readonly identity: Identity;
   /** The error of the latest read, if the gateway or its database was unavailable. */
@@ -55,7 +55,7 @@ export function useReading<T>(
 
 export const useCircuits = () => useReading(['circuits'], (client, call) => client.circuits(call), SLOW_POLL_MS);
 
-export interface ActionProgress {
+interface ActionProgress {
   readonly text: string;
   /** Completed fraction from 0 to 1, if known. */
   readonly fraction?: number;

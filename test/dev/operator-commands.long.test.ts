@@ -53,7 +53,10 @@ describe('task and worker administration', () => {
   const submit = async (leafIndex: number): Promise<string> =>
     (await client.submitMerkleTask({ leaves, leafIndex, depth: DEPTH })).taskId;
   const tasks = async (...args: string[]) =>
-    zkraft(['tasks', ...args, '--json'], { DATABASE_URL: network.ready.database_url });
+    zkraft(['tasks', ...args, '--json'], {
+      DATABASE_URL: network.ready.database_url,
+      ENCRYPTION_KEY_FILE: join(dataDir, 'encryption.key'),
+    });
   const workers = async (...args: string[]) =>
     zkraft(['workers', ...args, '--coordinator', network.ready.coordinator_grpc as string, '--json']);
   const logged = (): Record<string, unknown>[] =>

@@ -6,8 +6,7 @@ import { createProver } from '../../src/prover/index.ts';
 import { naiveLevels, oraclePoseidon } from '../support/merkle-circuits.ts';
 import { snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import { COORDINATORS } from './components.ts';
-import type { Network } from './network.ts';
-import { withNetwork } from './network.ts';
+import { type Network, RELAXED_TIMEOUTS, withNetwork } from './network.ts';
 import { until } from './probes.ts';
 
 const SIZE = 1_000;
@@ -38,8 +37,8 @@ FROM task_events WHERE kind = 'assigned' GROUP BY epoch, log_index, worker_id OR
 describe('batch during worker and leader failures', () => {
   it('when a worker and then the leader are killed, every batch item completes exactly once and at most one chunk is retried', async (t) => {
     const report = (line: string): void => t.diagnostic(line);
-    const options = { report, depths: [DEPTH], workers: { 'zkp-backend': 'wasm' } };
-    const { results, leases, completions, elapsedMs, states, loggedErrors } = await withNetwork(
+    const options = { report, depths: [DEPTH], coordinators: RELAXED_TIMEOUTS, workers: { 'zkp-backend': 'wasm' } };
+    const { results, leases, causes, completions, elapsedMs, states, loggedErrors } = await withNetwork(
       options,
       proveThroughKills,
     );
@@ -55,7 +54,7 @@ describe('batch during worker and leader failures', () => {
       `retried: ${lost.map(({ worker, tasks, retried }) => `${retried} of ${tasks} of ${worker}`).join(', ') || 'none'}`,
     );
     assert.ok(leases.length < SIZE / 3, 'the leases must average more than three batch items each');
-    assert.ok(lost.length <= 1, "more than the killed worker's chunk was retried");
+    assert.ok(lost.length <= 1, `more than the killed worker's chunk was retried: ${JSON.stringify(causes)}`);
     assert.deepEqual(states.violations, []);
     assert.deepEqual(loggedErrors, []);
   });
@@ -88,7 +87,10 @@ async function proveThroughKills(network: Network) {
   const [completions] = await network.query<{ tasks: number; events: number }>(
     `SELECT count(DISTINCT task_id)::int AS tasks, count(*)::int AS events FROM task_events WHERE kind = 'completed'`,
   );
-  return { results, elapsedMs, completions, leases: await network.query<Lease>(LEASES) };
+  const causes = await network.query(
+    `SELECT DISTINCT worker_id, message FROM task_events WHERE kind = 'retry_scheduled'`,
+  );
+  return { results, elapsedMs, completions, causes, leases: await network.query<Lease>(LEASES) };
 }
 
 /** Verifies each proof against the root computed by circomlibjs and the requested external hash. */
