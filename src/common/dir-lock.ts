@@ -132,5 +132,7 @@ export function isProcessAlive(pid: number): boolean {
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'EPERM') return false;
   }
-  return processStatFields(pid)?.[0] !== 'Z';
+  // Linux reports state Z once the main thread has exited, but the other threads hold the files and ports until they exit.
+  const fields = processStatFields(pid);
+  return fields?.[0] !== 'Z' || Number(fields[17]) > 1;
 }
