@@ -1,9 +1,11 @@
 /** Tests joining with a token against three coordinators with mutual TLS. The tests share one cluster. */
 import assert from 'node:assert/strict';
 import { generateKeyPairSync, sign, X509Certificate } from 'node:crypto';
+import dns from 'node:dns/promises';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { connect, createSecureServer } from 'node:http2';
+import { syncBuiltinESMExports } from 'node:module';
 import { type AddressInfo, createConnection, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -386,6 +388,30 @@ describe('unauthenticated connections', () => {
     single.workers.push(worker);
     await exceedLimit(grpcPort, [await whenServing(() => worker.join(1))]);
   });
+});
+
+it('a port with a worker CA listens on every local address of its host name', async (t) => {
+  const lookup = t.mock.method(dns, 'lookup', async () =>
+    // The first address cannot be bound, like ::1 on a host without IPv6.
+    ['192.0.2.1', '127.0.0.1', '127.0.0.77'].map((address) => ({ address, family: 4 })),
+  );
+  syncBuiltinESMExports();
+  const single = new ClusterFixture(proofs, {
+    grpcHost: 'localhost',
+    grpcTls: { ...server, cert: server.cert + grpcCa.cert },
+    workerCa: { ...workerCa, lifetimeMs: LIFETIME_MS },
+  });
+  t.after(async () => {
+    lookup.mock.restore();
+    syncBuiltinESMExports();
+    await single.close();
+  });
+  const { grpcPort } = (await single.run('c1', { peers: [{ name: 'c1', raftAddress: 'c1' }] })).coordinator;
+  for (const host of ['127.0.0.1', '127.0.0.77']) {
+    const socket = createConnection(grpcPort, host);
+    await once(socket, 'connect');
+    socket.destroy();
+  }
 });
 
 describe('renewal and revocation', () => {

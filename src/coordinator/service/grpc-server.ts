@@ -1,7 +1,8 @@
 /** The coordinator's gRPC server, with the worker, admin, join and health services and optional reflection. */
 
+import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
-import { type AddressInfo, createServer, type Server as Listener } from 'node:net';
+import { type AddressInfo, createServer, type Server as Listener, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { Server, ServerCredentials, type ServerInterceptor } from '@grpc/grpc-js';
 import { HealthImplementation } from 'grpc-health-check';
@@ -78,9 +79,9 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
   health.addToServer(server);
   if (options.reflection) await addReflection(server);
   const credentials = credentialsOf(options);
-  const listener = joining && createListener(server, credentials, joining.unauthenticated);
+  const listener = joining && new ConnectionListener(server, credentials, joining.unauthenticated);
   const address = `${options.host.includes(':') ? `[${options.host}]` : options.host}:${options.port}`;
-  const port = await (listener ? listen(listener, options) : bind(server, address, credentials)).catch((error) => {
+  const port = await (listener?.listen(options) ?? bind(server, address, credentials)).catch((error) => {
     throw listenError(error, address);
   });
   return {
@@ -128,24 +129,42 @@ function credentialsOf({ tls, joining }: GrpcServerOptions): ServerCredentials {
   return ServerCredentials.createSsl(clientCa, [pair], clientCa !== null);
 }
 
-/** Creates a TCP listener for the server, because grpc-js does not expose the connections that it accepts itself. */
-function createListener(
-  server: Server,
-  credentials: ServerCredentials,
-  unauthenticated: UnauthenticatedConnections,
-): Listener {
-  const injector = server.createConnectionInjector(credentials);
-  return createServer({ noDelay: true }, (socket) => {
-    // The TLS socket that wraps this socket reports the errors.
-    socket.on('error', () => {});
-    unauthenticated.add(socket);
-    injector.injectConnection(socket);
-  });
-}
+/** Accepts TCP connections for the server, because grpc-js does not expose the connections that it accepts itself. */
+class ConnectionListener {
+  readonly #listeners: Listener[] = [];
+  readonly #accept: (socket: Socket) => void;
 
-async function listen(listener: Listener, { host, port }: GrpcServerOptions): Promise<number> {
-  await once(listener.listen(port, host), 'listening');
-  return (listener.address() as AddressInfo).port;
+  constructor(server: Server, credentials: ServerCredentials, unauthenticated: UnauthenticatedConnections) {
+    const injector = server.createConnectionInjector(credentials);
+    this.#accept = (socket) => {
+      // The TLS socket that wraps this socket reports the errors.
+      socket.on('error', () => {});
+      unauthenticated.add(socket);
+      injector.injectConnection(socket);
+    };
+  }
+
+  /** Listens on every address of the host and returns the port. Like grpc-js, rejects only if no address can be bound. */
+  async listen({ host, port }: GrpcServerOptions): Promise<number> {
+    let boundPort: number | undefined;
+    let firstError: unknown;
+    for (const { address } of await lookup(host, { all: true })) {
+      const listener = createServer({ noDelay: true }, this.#accept);
+      try {
+        await once(listener.listen(boundPort ?? port, address), 'listening');
+        this.#listeners.push(listener);
+        boundPort = (listener.address() as AddressInfo).port;
+      } catch (error) {
+        firstError ??= error;
+      }
+    }
+    if (boundPort === undefined) throw firstError ?? new Error('the host has no address');
+    return boundPort;
+  }
+
+  close(): void {
+    for (const listener of this.#listeners) listener.close();
+  }
 }
 
 function bind(server: Server, address: string, credentials: ServerCredentials): Promise<number> {
