@@ -1,11 +1,18 @@
 /** Formats a benchmark report as human-readable text, with one block per result. */
 import type { BenchReport, BenchResult, Figures } from './report.ts';
 
+const WARM_PROVING = ['prove', 'prove-throughput', 'batch', 'batch-random', 'append'];
+const WARM_PROVING_NOTE = [
+  'These times exclude startup and key loading. The keys come from zkraft setup, and zkraft proves faster with them than',
+  'with standard keys. zkraft bench circuits measures whole commands with standard keys.',
+];
+
 export function reportLines(report: BenchReport): string[] {
   const { machine, node, tier, results } = report;
   return [
     `${machine.cpu}, ${machine.cores} cores, ${machine.platform}, Node ${node}, kernels: ${tier}`,
     ...results.flatMap((result) => ['', ...resultLines(result)]),
+    ...(results.some(({ bench }) => WARM_PROVING.includes(bench)) ? ['', ...WARM_PROVING_NOTE] : []),
   ];
 }
 

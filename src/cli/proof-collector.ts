@@ -118,7 +118,7 @@ export class ProofCollector {
       },
       [
         ...unproved.map((result) => statusLine(result, requested, result.position)),
-        `${completed} of ${size} proved and verified, as task ${taskId}.${out === undefined ? '' : ` Written to ${resolve(out, taskId)}.`}`,
+        `${completed} of ${size} proved and verified, as task ${taskId}.${out === undefined ? '' : ` Written to ${resolve(out, taskId)}, in directories numbered by position in the request.`}`,
       ],
     );
     return completed === size ? 0 : 1;

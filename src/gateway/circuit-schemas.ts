@@ -51,7 +51,7 @@ export const suspendBody = Type.Object(
       }),
     ),
   },
-  closed,
+  { ...closed, examples: [{ reason: 'the circuit is under review' }] },
 );
 
 const versionFields = {
@@ -170,7 +170,7 @@ export const addBody = Type.Object(
       ),
     ),
   },
-  closed,
+  { ...closed, examples: [{ circuit_id: 'multiplier', files: { zkey: 'a'.repeat(64), wasm: 'b'.repeat(64) } }] },
 );
 
 export const keyBody = Type.Object({ zkey: upload('proving key'), ptau: upload('powers-of-tau file'), stage }, closed);

@@ -142,7 +142,7 @@ export const merkleBody = (leavesMax: number, defaultDepth: number) =>
       external_hash: Type.Optional(externalHashSchema),
       ...submitFields,
     },
-    closed,
+    { ...closed, examples: [{ leaves: ['11', '22', '33'], leaf_index: 1 }] },
   );
 
 type MerkleBody = Static<ReturnType<typeof merkleBody>>;

@@ -173,7 +173,7 @@ export function addOwnerRoutes(api: HttpServer, deps: OwnerRouteDependencies): v
           }),
         }),
         querystring: noQuery,
-        body: Type.Partial(Type.Object(settingsFields), closed),
+        body: Type.Partial(Type.Object(settingsFields), { ...closed, examples: [{ weight: 2 }] }),
         response: {
           200: Type.Object(
             { success: Type.Literal(true), owner: Type.String(), ...settingsFields, request_id: requestId },

@@ -64,7 +64,7 @@ export const proveBody = Type.Object(
     ),
     ...submitFields,
   },
-  closed,
+  { ...closed, examples: [{ circuit_id: 'multiplier', input: { a: '3', b: '11' } }] },
 );
 
 type ProveBody = Static<typeof proveBody>;

@@ -65,7 +65,7 @@ export const transitionBody = Type.Object(
       }),
     ),
   },
-  closed,
+  { ...closed, examples: [{ tree_id: 'registry', from_version: 0, to_version: 1 }] },
 );
 
 export interface TransitionDependencies extends Pick<GatewayOptions, 'trees' | 'artifacts' | 'hasher' | 'provideKeys'> {

@@ -88,7 +88,10 @@ const circuitVersions = Type.Unsafe<readonly string[] | null>({
   description: `1 to ${CIRCUIT_VERSIONS_MAX} versions of merkle-append and merkle-update circuits that transition proofs may use, or null for the default versions of all such circuits`,
 });
 
-export const configureBody = Type.Object({ circuit_versions: circuitVersions }, closed);
+export const configureBody = Type.Object(
+  { circuit_versions: circuitVersions },
+  { ...closed, examples: [{ circuit_versions: null }] },
+);
 
 export const createBody = Type.Object(
   {
@@ -129,7 +132,7 @@ export const createBody = Type.Object(
     ),
     circuit_versions: Type.Optional(circuitVersions),
   },
-  closed,
+  { ...closed, examples: [{ name: 'members', depth: 20 }] },
 );
 
 export const appendJson = Type.Object(
@@ -142,7 +145,7 @@ export const appendJson = Type.Object(
     }),
     expected_version: expectedVersion,
   },
-  closed,
+  { ...closed, examples: [{ leaves: ['11', '22', '33'] }] },
 );
 export const appendBody = {
   content: {
@@ -163,10 +166,10 @@ export const updateBody = Type.Object(
     ),
     expected_version: expectedVersion,
   },
-  closed,
+  { ...closed, examples: [{ updates: [{ leaf_index: 1, leaf: '44' }] }] },
 );
 
-export const lookupBody = Type.Object({ leaf }, closed);
+export const lookupBody = Type.Object({ leaf }, { ...closed, examples: [{ leaf: '33' }] });
 
 const treeId = Type.String({ format: 'uuid' });
 const zeroValue = Type.String({ description: 'value of a removed leaf, in decimal; 0 for a lean tree' });

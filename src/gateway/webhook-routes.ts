@@ -48,7 +48,7 @@ const settings = Type.Object(
       Type.String({ maxLength: 128, description: 'the signing secret: whsec_ followed by 24 to 64 bytes in base64' }),
     ),
   },
-  closed,
+  { ...closed, examples: [{ url: 'https://example.com/hooks/zkraft' }] },
 );
 
 const webhookFields = {
@@ -199,7 +199,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
           'Omitted fields are unchanged. For 24 hours after the secret changes, requests carry signatures for both secrets.',
         ),
         params,
-        body: Type.Partial(settings, closed),
+        body: Type.Partial(settings, { ...closed, examples: [{ enabled: false }] }),
         response: {
           200: successResponse('The changed webhook.', webhookFields),
           ...apiErrorResponses(...BODY_ERRORS, ...ENCRYPTION_ERRORS, 'webhook_not_found'),

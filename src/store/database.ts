@@ -73,8 +73,9 @@ export class Database {
       client.on('error', () => {});
     });
     // The pool emits this event when an idle connection fails. The pool also discards that connection, so logging is
-    // enough.
+    // enough. `end` does not wait until the connections have closed, so a failure after `end` is of no interest.
     this.#pool.on('error', (error) => {
+      if (this.#pool.ending) return;
       logger.warn({ reason: mapPgError(error, 'idle').message }, 'an idle database connection failed');
     });
   }

@@ -129,7 +129,8 @@ describe('benchmark results', () => {
     const sides = [side('ours', samples([90, 100, 110], 50)), side('baseline', samples([800, 900, 1200], 200))];
     const machine = { cpu: 'CPU', cores: 2, memory_gb: 8, platform: 'linux-x64' };
     const lines = reportLines({ machine, node: '20.0.0', tier: 'fma', results: [resultOf(label, sides)] });
-    assert.deepEqual(lines, [
+    assert.match(lines.slice(6).join(' '), /exclude startup and key loading.*standard keys/);
+    assert.deepEqual(lines.slice(0, 6), [
       'CPU, 2 cores, linux-x64, Node 20.0.0, kernels: fma',
       '',
       'prove, depth 2  (median and range of 3 samples from 1 process per side)',
@@ -143,7 +144,7 @@ describe('benchmark results', () => {
     const sides = [side('ours', samples([50], 50), true), side('baseline', samples([100], 50))];
     const machine = { cpu: 'CPU', cores: 2, memory_gb: 8, platform: 'linux-x64' };
     const lines = reportLines({ machine, node: '20.0.0', tier: 'none', results: [resultOf(label, sides)] });
-    assert.match(lines.at(-1) ?? '', /no ratio/);
+    assert.match(lines[5] ?? '', /no ratio/);
   });
 });
 

@@ -5,7 +5,7 @@ import { sha256Hex } from '../../src/common/index.ts';
 import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';
 import { withGateway } from './support.ts';
 
-test('/docs sends an authenticated request, with no errors and no other origin', { skip: skipWithoutBrowser }, (t) =>
+test('/docs sends authenticated requests, with no errors and no other origin', { skip: skipWithoutBrowser }, (t) =>
   withGateway(
     { authentication: { mode: 'keys', keys: [{ name: 'ann', sha256: sha256Hex('key') }] } },
     async (fixture) => {
@@ -28,6 +28,15 @@ test('/docs sends an authenticated request, with no errors and no other origin',
       await page.locator('.modal-ux .btn-done').click();
       await page.locator('.execute').click();
       assert.match(await page.locator('.live-responses-table').innerText(), /"owner": "ann"/);
+
+      const submission = page.locator('.opblock-post').first();
+      await submission.locator('.opblock-summary-control').click();
+      await submission.locator('.execute').click();
+      assert.match(
+        await submission.locator('.live-responses-table').innerText(),
+        /"task_id"/,
+        'the example is rejected',
+      );
       assert.deepEqual(problems, []);
       await browser.close();
     },

@@ -249,7 +249,7 @@ const text = { type: 'string', minLength: 1 };
 const media = {
   type: 'object',
   required: ['schema'],
-  properties: { schema: { type: ['object', 'boolean'] } },
+  properties: { schema: { type: ['object', 'boolean'] }, example: {} },
   additionalProperties: false,
 };
 const content = { type: 'object', additionalProperties: media, minProperties: 1 };

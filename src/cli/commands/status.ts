@@ -49,7 +49,7 @@ function clusterLines({ isStale, updatedAt, members, workers, workerCount }: Clu
       ['COORDINATOR', 'ROLE', 'STATE', 'LAG'],
       members.map(({ name, role, isLeader, isActive, lagEntries }) => [
         name,
-        isLeader ? 'leader' : role,
+        isLeader ? 'leader' : role.replace(/^voter$/, 'follower'),
         isActive ? 'active' : 'unreachable',
         String(lagEntries),
       ]),

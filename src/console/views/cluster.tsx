@@ -124,7 +124,12 @@ function Members({ members, term, isStale }: ClusterStatus) {
           { title: 'Member', cell: ({ name }) => <b>{name}</b> },
           { title: 'Status', cell: health },
           { title: 'Role', cell: role },
-          { title: 'Raft address', className: 'minor', cell: ({ raftAddress }) => <code>{raftAddress}</code> },
+          {
+            title: 'Raft address',
+            className: 'minor',
+            // The single coordinator of zkraft dev does not listen for peers.
+            cell: ({ raftAddress }) => (raftAddress.endsWith(':0') ? undefined : <code>{raftAddress}</code>),
+          },
           {
             title: 'Log lag',
             className: 'number',
