@@ -69,12 +69,12 @@ WITH batch AS (
 ), items AS (
   -- All items share the batch's content hash, so set fresh to exempt them from the check for duplicate tasks.
   INSERT INTO tasks (id, batch_id, position, payload, owner, content_hash, fresh, circuit_id, circuit_digest, priority,
-                     request_id, group_key, tree_id, tree_version, link)
+                     request_id, group_key, tree_id, tree_version, link, input_bytes)
   SELECT given.id, batch.id, given.number - 1, given.payload, owner, content_hash, true,
          coalesce(given.circuit, circuit_id), coalesce(given.digest, circuit_digest),
-         priority, request_id, $12::bytea, $13::uuid, $14::bigint, given.link
-  FROM batch, unnest($9::uuid[], $10::jsonb[], $17::text[], $18::bytea[], $19::json[])
-    WITH ORDINALITY AS given (id, payload, circuit, digest, link, number)
+         priority, request_id, $12::bytea, $13::uuid, $14::bigint, given.link, octet_length(given.ciphertext)
+  FROM batch, unnest($9::uuid[], $10::jsonb[], $17::text[], $18::bytea[], $19::json[], $11::bytea[])
+    WITH ORDINALITY AS given (id, payload, circuit, digest, link, ciphertext, number)
 ), inputs AS (
   INSERT INTO task_inputs (task_id, ciphertext)
   SELECT given.* FROM batch, unnest($9::uuid[], $11::bytea[]) AS given (id, ciphertext)

@@ -49,9 +49,9 @@ WITH given AS (
             priority, request_id, key_id, ciphertext)
 ), task AS (
   INSERT INTO tasks (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, tree_id,
-                     tree_version, priority, request_id)
+                     tree_version, priority, request_id, input_bytes)
   SELECT id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, tree_id, tree_version,
-         priority, request_id
+         priority, request_id, octet_length(ciphertext)
   FROM given ORDER BY owner, content_hash
   ON CONFLICT (owner, content_hash) WHERE status NOT IN ('failed', 'cancelled') AND NOT fresh DO NOTHING
   RETURNING id, owner, circuit_id, request_id

@@ -42,9 +42,10 @@ WHERE id = $1 AND ($2::text IS NULL OR owner = $2) AND NOT EXISTS (SELECT FROM r
 const RESUBMIT = `
 WITH created AS (
 INSERT INTO tasks (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, tree_id,
-                   tree_version, priority, request_id, resubmitted_from, link, batch_id, position)
+                   tree_version, priority, request_id, resubmitted_from, link, batch_id, position, input_bytes)
 SELECT $3, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, tree_id, tree_version,
-       priority, $4, id, link, CASE WHEN link IS NOT NULL THEN batch_id END, CASE WHEN link IS NOT NULL THEN position END
+       priority, $4, id, link, CASE WHEN link IS NOT NULL THEN batch_id END, CASE WHEN link IS NOT NULL THEN position END,
+       octet_length($7::bytea)
 FROM tasks WHERE id = $1 AND ($2::text IS NULL OR owner = $2) AND status IN ('failed', 'cancelled')
   -- Wait for a concurrent deletion of the chain, which would otherwise cause a foreign key violation.
   AND (link IS NULL OR EXISTS (SELECT FROM batches WHERE batches.id = tasks.batch_id FOR KEY SHARE))

@@ -9,7 +9,7 @@ import { waitingReasonOf } from './waiting-reasons.ts';
 
 const COMMON_COLUMNS =
   'id, owner, circuit_id, circuit_digest, payload, priority, attempt, request_id, created_at, batch_id, position, failures';
-export const READY_COLUMNS = `${COMMON_COLUMNS}, group_key, (SELECT octet_length(ciphertext) FROM task_inputs WHERE task_id = tasks.id) AS input_bytes`;
+export const READY_COLUMNS = `${COMMON_COLUMNS}, group_key, input_bytes`;
 export const SUMMARY_COLUMNS = `${COMMON_COLUMNS}, tree_id, tree_version, status, worker_id, error_code, error_message, started_at, completed_at, cancel_requested_at, cancel_requested_by, resubmitted_from`;
 export const TASK_COLUMNS = `${SUMMARY_COLUMNS}, proof, public_signals, link`;
 /** A condition on `tasks` that excludes a link of a chain once a resubmission has taken the link's position. */
@@ -32,7 +32,7 @@ export const lastFaultOf = ({ failures }: Row): Pick<TaskRow, 'fault'> =>
 export const readyTaskOf = (row: Row): ReadyTask => ({
   ...commonFieldsOf(row),
   groupKey: toHex(row.group_key as Buffer),
-  inputBytes: row.input_bytes ?? 0,
+  inputBytes: row.input_bytes,
   ...(row.failures !== null && { failures: row.failures }),
 });
 

@@ -7,6 +7,7 @@
  */
 import { createLogger } from '../../src/common/logging/index.ts';
 import { type StateEvent, startCoordinator } from '../../src/coordinator/index.ts';
+import { keepHeapSmall } from '../../src/launch/gc-tuning.ts';
 import { createProver } from '../../src/prover/index.ts';
 import type { ReplicatedLog, StateMachine } from '../../src/raft/index.ts';
 import { openStore } from '../../src/store/index.ts';
@@ -19,9 +20,18 @@ type Log = ReplicatedLog<readonly StateEvent[]>;
 const { connectionString, logDir } = JSON.parse(process.argv[2] ?? '{}') as Record<string, string>;
 if (connectionString === undefined || logDir === undefined) throw new Error('connectionString and logDir are required');
 
+// Limit heap growth as zkraft coordinator does. Otherwise V8 can let 100 MB of garbage accumulate, which looks like a leak.
+keepHeapSmall();
+
 const emit = (message: FromCoordinator): void => void process.send?.(message);
 const logger = createLogger({ level: 'warn', format: 'json', output: 'stderr' });
 const store = await openStore({ encryptionKeys, connectionString, logger, applicationName: 'soak-coordinator' });
+let readyScans = 0;
+const readyTasks = store.readyTasks.bind(store);
+store.readyTasks = (positions, ...rest) => {
+  readyScans += positions.length;
+  return readyTasks(positions, ...rest);
+};
 const prover = await createProver({ backend: 'wasm', threads: 1 });
 const watched = watchSnapshots();
 const coordinator = await startCoordinator({
@@ -51,7 +61,7 @@ emit({ kind: 'ready', port: coordinator.grpcPort });
 function measure(collect: boolean): Measurement {
   const { user, system } = process.cpuUsage();
   const rssBytes = process.memoryUsage.rss();
-  const light = { cpuMs: (user + system) / 1_000, rssBytes };
+  const light = { cpuMs: (user + system) / 1_000, rssBytes, readyScans };
   if (!collect) return { ...light, collected: undefined };
   // Run the garbage collector twice, because finalizers triggered by the first run can release more objects.
   for (let times = 0; times < 2; times++) globalThis.gc?.();

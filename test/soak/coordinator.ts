@@ -9,6 +9,8 @@ export interface Measurement {
   readonly cpuMs: number;
   /** Resident set size, read before any forced garbage collection. */
   readonly rssBytes: number;
+  /** Cumulative number of index scans that ready-task queries requested: one for each owner and priority. */
+  readonly readyScans: number;
   readonly collected: Collected | undefined;
 }
 

@@ -108,7 +108,7 @@ async function measure(options: SoakOptions, parts: Parts): Promise<SoakResult> 
   const { coordinator, load, costs, logDir } = parts;
   const samples: Sample[] = [];
   await load.waitForCompleted(options.warmUp);
-  let { collected: before } = await coordinator.measure(true);
+  let { collected: before, readyScans } = await coordinator.measure(true);
   await costs.take();
   load.takeLatencies();
   const startedMs = performance.now();
@@ -127,11 +127,13 @@ async function measure(options: SoakOptions, parts: Parts): Promise<SoakResult> 
         readyMs: ready.ms / ready.calls,
         readyPages: ready.pages / ready.calls,
         readyRows: ready.rows / ready.calls,
+        readyScans: (now.readyScans - readyScans) / ready.calls,
         projectMs: project.ms / tasks,
         projectPages: project.pages / tasks,
         indexHeight: await costs.indexHeight(),
       });
       used = now.cpuMs;
+      readyScans = now.readyScans;
       from += tasks;
     }
     const { collected, rssBytes } = await coordinator.measure(true);

@@ -7,6 +7,7 @@ const WINDOW: Window = {
   readyMs: 0.5,
   readyPages: 60,
   readyRows: 32,
+  readyScans: 10,
   projectMs: 0.8,
   projectPages: 120,
   indexHeight: 2,

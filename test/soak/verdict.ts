@@ -40,6 +40,8 @@ export interface Window {
   readonly readyPages: number;
   /** Mean number of rows that one query for ready tasks returns. */
   readonly readyRows: number;
+  /** Mean number of index scans in one query for ready tasks. */
+  readonly readyScans: number;
   /** Mean time that PostgreSQL spends writing one task's state changes. */
   readonly projectMs: number;
   /** Mean number of page accesses for writing one task's state changes. */
@@ -56,8 +58,8 @@ export interface Thresholds {
   readonly memoryGrowthMax: number;
   /** Maximum cost growth factor from the first sample to the last. */
   readonly costGrowthMax: number;
-  /** Page budget of one ready-task query: a fixed part, plus a part for each returned row. README.md derives both. */
-  readonly readyPagesMax: { readonly perQuery: number; readonly perRow: number };
+  /** Page budget of one ready-task query: a fixed part, plus parts for each scan and row. README.md derives them. */
+  readonly readyPagesMax: { readonly perQuery: number; readonly perScan: number; readonly perRow: number };
 }
 
 export const THRESHOLDS: Thresholds = {
@@ -65,7 +67,7 @@ export const THRESHOLDS: Thresholds = {
   logBytesMax: 64_000_000,
   memoryGrowthMax: 1.1,
   costGrowthMax: 1.2,
-  readyPagesMax: { perQuery: 35, perRow: 1.5 },
+  readyPagesMax: { perQuery: 5, perScan: 3, perRow: 1.5 },
 };
 
 export interface Finding {
@@ -142,10 +144,11 @@ export function evaluate(samples: readonly Sample[], thresholds: Thresholds): Fi
 
 /** Checks that the ready-task query stays within its page budget in every sample. */
 function evaluateReadyPages(samples: readonly Sample[], { readyPagesMax }: Thresholds): Finding {
-  const { perQuery, perRow } = readyPagesMax;
-  const shareOfBudget = ({ readyPages, readyRows }: Window) => readyPages / (perQuery + perRow * readyRows);
+  const { perQuery, perScan, perRow } = readyPagesMax;
+  const shareOfBudget = ({ readyPages, readyScans, readyRows }: Window) =>
+    readyPages / (perQuery + perScan * readyScans + perRow * readyRows);
   const peak = Math.max(...samples.map(({ windows }) => median(windows.map(shareOfBudget))));
-  const text = `peak ${(peak * 100).toFixed(0)} % of the limit of ${perQuery} pages plus ${perRow} per returned row`;
+  const text = `peak ${(peak * 100).toFixed(0)} % of the limit of ${perQuery} pages plus ${perScan} per index scan and ${perRow} per returned row`;
   return { name: 'ready-task query', pass: peak <= 1, text };
 }
 

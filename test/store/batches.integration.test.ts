@@ -56,6 +56,24 @@ describe('batches', () => {
   const page = (id: string, after: number | undefined, limit = 100, waitMs = 0) =>
     store.batchResults('alice', id, { after, limit, waitMs });
 
+  test('readyTasks reports the input size of batch items, single tasks and resubmitted tasks', async () => {
+    await insert('sized', [1, 2]);
+    await store.insert(sampleTask('single'));
+    const { id } = (await store.insert(sampleTask('resubmitted'))).task;
+    await project(failed(id, 0));
+    await store.resubmit('alice', id, 'r');
+    const ready = await store.readyTasks(readyFromStart('alice'), 10);
+    const { rows } = await client.query(
+      'SELECT task_id, octet_length(ciphertext) AS bytes FROM task_inputs WHERE task_id <> $1',
+      [id],
+    );
+    assert.equal(rows.length, 4);
+    assert.deepEqual(
+      new Map(ready.map((task) => [task.id, task.inputBytes])),
+      new Map(rows.map((row) => [row.task_id, row.bytes])),
+    );
+  });
+
   test('readyTasks returns the items of a new batch in request order, whatever their leaf indices', async () => {
     const { batch, created } = await store.insertBatch(sampleBatch('new', [7, 3, 3, 199, 0]));
     assert.equal(created, true);

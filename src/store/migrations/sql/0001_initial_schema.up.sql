@@ -201,6 +201,8 @@ CREATE TABLE tasks (
   payload jsonb NOT NULL CHECK (jsonb_typeof(payload -> 'kind') IS NOT DISTINCT FROM 'string'),
   -- Tasks with equal keys can share proving work.
   group_key bytea NOT NULL CHECK (octet_length(group_key) = 32),
+  -- Size of the ciphertext in task_inputs. It is stored here so that the scheduler reads only this table.
+  input_bytes integer NOT NULL DEFAULT 0 CHECK (input_bytes >= 0),
   -- The stored tree version that the input was read from, if any. Not a foreign key: a task can outlive its tree.
   tree_id uuid,
   tree_version bigint CHECK (tree_version >= 0),
