@@ -78,7 +78,7 @@ async function assertSafeFailover(
   const newLeader = await waitForLeader(network, oldLeader);
   await harness.completed(taskIds);
   await until('the outbox is empty', async () => (await network.healthOf(newLeader))?.outbox === 0);
-  const digests = await tableDigests(network);
+  const digests = await stableDigests(network);
   const logLength = network.log(oldLeader).length;
   network.component(oldLeader).resume();
   await until(`${oldLeader} has caught up`, async () => {
@@ -86,9 +86,18 @@ async function assertSafeFailover(
     return old?.raft.state === 'Follower' && old.raft.applied_index === current?.raft.applied_index;
   });
   await sleep(LATE_WRITE_MS);
-  assert.deepEqual(await tableDigests(network), digests, 'the old leader changed rows');
+  assert.deepEqual(await stableDigests(network), digests, 'the old leader changed rows');
   await harness.completed(await harness.submitMany(1));
   assert.match(network.log(oldLeader).slice(logLength), /lost leadership/);
+}
+
+/**
+ * Returns the digests of all tables except the monitoring tables, which the new leader rewrites periodically.
+ * gateway/monitoring.integration.test.ts checks that a deposed leader cannot replace the status.
+ */
+async function stableDigests(network: Network): Promise<Record<string, string>> {
+  const { cluster_status: _status, queue_samples: _samples, ...digests } = await tableDigests(network);
+  return digests;
 }
 
 /** Waits for a leader without querying the `excluded` coordinator, which is paused and would not respond. */

@@ -69,8 +69,8 @@ describe('task inputs and deletion', () => {
   test('tasks share a group key only if their owner, circuit and group are equal [mutant:group-crosses-owners]', async () => {
     const variants = [{}, {}, { owner: 'bob' }, { circuitDigest: 'cd'.repeat(32) }, { group: 'other' }];
     const ids = await Promise.all(variants.map((more, i) => insert(`task ${i}`, { group: 'shared', ...more })));
-    const ready = await store.readyTasks(readyFromStart('alice'), 10);
-    const keys = ids.map((id) => ready.find((task) => task.id === id)?.groupKey);
+    const ready = await store.readyTasks(['alice', 'bob'].flatMap(readyFromStart), 10);
+    const keys = ids.map((id) => (ready.find((task) => task.id === id) ?? assert.fail(id)).groupKey);
     assert.deepEqual(
       keys.map((key) => keys.indexOf(key)),
       [0, 0, 2, 3, 4],
