@@ -4,15 +4,7 @@
  */
 import type { Argv, CommandModule } from 'yargs';
 import { ZkraftError } from '../../common/index.ts';
-import {
-  type BatchRow,
-  type OperatorStore,
-  TASK_STATUSES,
-  type TaskEvent,
-  type TaskHistory,
-  type TaskRow,
-  type TaskStatus,
-} from '../../store/types.ts';
+import type { BatchRow, OperatorStore, TaskEvent, TaskHistory, TaskRow, TaskStatus } from '../../store/types.ts';
 import { type GatewayArgs, gatewayCommand, gatewayFlags, runWithClient, snakeCase } from '../gateway-calls.ts';
 import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../options.ts';
 import { auditIdentity } from '../process-info.ts';
@@ -35,6 +27,8 @@ interface ListArgs extends Args {
   readonly before?: string;
 }
 
+const STATUSES = ['pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled'] as const;
+
 const common = <T>(yargs: Argv<T>) => settingsFlags(yargs, ['database']).option('json', JSON_OPTION);
 
 const withIdArgument = <T>(yargs: Argv<T>, describe = 'Task ID') =>
@@ -56,7 +50,7 @@ const ls: CommandModule<object, ListArgs> = {
   describe: 'List the tasks of all owners, newest first',
   builder: (yargs) =>
     common(yargs)
-      .option('status', { choices: TASK_STATUSES, describe: 'Filter by status' })
+      .option('status', { choices: STATUSES, describe: 'Filter by status' })
       .option('owner', { type: 'string', requiresArg: true, describe: 'Filter by owner (the name of the API key)' })
       .option('request', {
         type: 'string',
