@@ -82,7 +82,7 @@ function* measurementsOf(value: unknown, path: readonly Step[], metric?: string)
   if (Array.isArray(value)) {
     for (const [i, entry] of value.entries()) {
       const { label, rest } = isObject(entry) ? identify(entry) : { label: '', rest: entry };
-      // The entry's label replaces the name of the list.
+      // If an array element has a label, name its bars after that label instead of the array's key.
       const parent = label === '' ? path : path.slice(0, -1);
       yield* measurementsOf(rest, [...parent, { label: label || `#${i + 1}`, isEntry: true }], metric);
     }

@@ -77,7 +77,8 @@ async function post({ url, id, body, secrets, isAllowed }: WebhookRequest, signa
   const resolved = await lookup(hostname.replace(/^\[|\]$/g, ''), { all: true, hints: ADDRCONFIG });
   const addresses = resolved.map(({ address }) => address);
   const filter = {
-    // The agent prints a warning if it compares an address with a range of the other IP version, so list single addresses.
+    // List single addresses, because request-filtering-agent warns if it compares an IPv4 address with an IPv6 range,
+    // or the reverse.
     allowIPAddressList: addresses.filter(isAllowed),
     // By default, the agent accepts every IPv6 address that is in none of its ranges, such as ::a00:1 for 10.0.0.1.
     denyIPAddressList: addresses.filter((address) => address.includes(':') && !GLOBAL_UNICAST.test(address)),

@@ -49,7 +49,7 @@ SELECT id FROM webhooks w WHERE enabled AND event_seq < (SELECT max(seq) FROM ev
 ORDER BY random() LIMIT ${FAN_OUT_WEBHOOKS_MAX}`;
 const FREE_CAPACITY = `
 SELECT ${PENDING_DELIVERIES_MAX} - count(*)::int AS capacity FROM webhook_deliveries WHERE status = 'pending' AND webhook_id = $1`;
-/** Creates deliveries. The retry period starts at the time in $4, or now if that time is null. */
+/** Creates deliveries. $4 holds the time at which each delivery's retry period starts; null means now. */
 const INSERT_DELIVERIES = `
 INSERT INTO webhook_deliveries (webhook_id, id, body, queued_at)
 SELECT $1, id, body, coalesce(at, now()) FROM unnest($2::uuid[], $3::text[], $4::timestamptz[]) AS given (id, body, at)
@@ -96,7 +96,8 @@ export class PgWebhookStore implements WebhookStore {
     const key = await this.#confirmedKey();
     // Install the queue now, so that the caller learns of a failure.
     await this.#queue.install();
-    // The ID is random, because the deliveries of a deleted webhook remain, and a reused key must not adopt them.
+    // Do not derive the ID from the idempotency key. A new webhook with a reused key would then receive the pending
+    // deliveries of a deleted webhook.
     const id = randomUUID();
     const keyHash = idempotencyKey === undefined ? undefined : key.mac('webhook', owner, idempotencyKey);
     return await this.#database.transaction('creating a webhook', async (run) => {
