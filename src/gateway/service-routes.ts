@@ -7,7 +7,7 @@ import Type from 'typebox';
 import { errorResponse, type HttpServer } from '../common/http/index.ts';
 import { VERSION, withTimeout, ZkraftError } from '../common/index.ts';
 import type { StoreHealth } from '../store/types.ts';
-import type { Circuits } from './circuits.ts';
+import type { Circuits } from './circuits/cache.ts';
 import * as schemas from './schemas.ts';
 import { sendConsole } from './web.ts';
 

@@ -2,26 +2,26 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Logger, ZkraftError } from '../common/index.ts';
 import { silentLogger } from '../common/logging/index.ts';
-import { PgApiKeyStore } from './api-keys.ts';
-import { PgBatchStore } from './batches.ts';
-import { Objects, PgBlobStore, PgUploadStore, S3Bucket, type S3Options } from './blobs/index.ts';
+import { PgApiKeyStore } from './admin/api-keys.ts';
+import { PgMonitoringStore } from './admin/monitoring.ts';
+import { PgOwnerStore } from './admin/owners.ts';
+import { pruneStep } from './admin/prune.ts';
+import { Objects, PgBlobStore, PgUploadStore, S3Bucket, type S3Options } from './circuits/blobs/index.ts';
 import { PgRegistrationStore } from './circuits/registrations.ts';
 import { PgCircuitStore } from './circuits/versions.ts';
 import type { DatabaseOptions } from './connection.ts';
 import { Database, type PoolLimits, type Run } from './database.ts';
 import { Keyring } from './encryption.ts';
 import { Listener } from './listener.ts';
-import { PgMonitoringStore } from './monitoring.ts';
 import { PgEventStore } from './notifications/events.ts';
 import { DeliveryQueue } from './notifications/queue.ts';
 import { PgWebhookStore } from './notifications/webhooks.ts';
-import { PgOwnerStore } from './owners.ts';
-import { pruneStep } from './prune.ts';
-import { PgSchedulingStore, PROJECTION_SESSION } from './scheduling.ts';
-import { PgTaskControl, PgTaskHistory } from './task-control.ts';
-import { PgTaskInputs } from './task-inputs.ts';
-import { idsToWake, PgTaskStore } from './tasks.ts';
-import { TerminalWaiters } from './terminal-waiters.ts';
+import { PgBatchStore } from './tasks/batches.ts';
+import { PgTaskControl, PgTaskHistory } from './tasks/control.ts';
+import { PgTaskInputs } from './tasks/inputs.ts';
+import { PgSchedulingStore, PROJECTION_SESSION } from './tasks/scheduling.ts';
+import { idsToWake, PgTaskStore } from './tasks/tasks.ts';
+import { TerminalWaiters } from './tasks/terminal-waiters.ts';
 import { PgTreeStore, TREE_POOL_LIMITS } from './trees/index.ts';
 import type {
   ApiKeyStore,

@@ -8,7 +8,7 @@ import type { ByteChunks, ManifestFile } from '../prover/artifacts/types.ts';
 import type { TransitionLink } from '../prover/index.ts';
 import type { FailureHistory, Fault, TaskPayload } from '../tasks/index.ts';
 import type { ScheduledVersion } from './circuits/types.ts';
-import type { NewBatch, NewTask, TreeReference } from './submission-types.ts';
+import type { NewBatch, NewTask, TreeReference } from './tasks/submission-types.ts';
 
 export const TASK_STATUSES = ['pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled'] as const;
 export type TaskStatus = (typeof TASK_STATUSES)[number];
@@ -685,7 +685,7 @@ export interface BatchStore {
 
 export * from './circuits/types.ts';
 export * from './notifications/types.ts';
-export * from './submission-types.ts';
+export * from './tasks/submission-types.ts';
 export * from './trees/types.ts';
 
 /** Size of every part of an upload except the last. S3 requires at least 5 MiB per part and at most 10,000 parts. */

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { addressKey, sha256Hex, ZkraftError } from '../../src/common/index.ts';
-import { Backlog } from '../../src/gateway/backlog.ts';
 import type { GatewayOptions } from '../../src/gateway/index.ts';
 import { addressMatcher, TokenBuckets } from '../../src/gateway/rate-limit.ts';
+import { Backlog } from '../../src/gateway/tasks/backlog.ts';
 import { freezeClock, get, parseRaw, raw, submit, testGateway, withGateway } from './support.ts';
 
 const BODY = { leaves: ['1', '2', '3'], leaf_index: 1 };

@@ -1,7 +1,7 @@
 /** Caching of circuit lookups in the gateway. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Circuits } from '../../src/gateway/circuits.ts';
+import { Circuits } from '../../src/gateway/circuits/cache.ts';
 import type { CircuitStore, CircuitVersion, NetworkArtifacts } from '../../src/store/index.ts';
 
 const ready = { circuitId: 'merkle-20', digest: 'ab'.repeat(32), status: 'ready' } as CircuitVersion;

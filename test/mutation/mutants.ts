@@ -382,7 +382,7 @@ export const MUTANTS: readonly Mutant[] = [
     description: 'The projection overwrites the row of a finished task, or a row written from a later log entry.',
     edits: [
       {
-        file: 'src/store/scheduling.ts',
+        file: 'src/store/tasks/scheduling.ts',
         find: 'AND (tasks.fence_epoch, tasks.fence_index) < (moved.epoch, decided.fence_index)',
         replace:
           'AND (tasks.fence_epoch, tasks.fence_index) < (moved.epoch, decided.fence_index) OR tasks.id = decided.id',
@@ -405,7 +405,7 @@ export const MUTANTS: readonly Mutant[] = [
     description: "One owner can read another owner's task.",
     edits: [
       {
-        file: 'src/store/tasks.ts',
+        file: 'src/store/tasks/tasks.ts',
         find: 'return row?.owner === owner ?',
         replace: 'return row ?',
       },
@@ -414,14 +414,14 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'group-crosses-owners',
     description: 'Tasks of different owners share proving work.',
-    edits: [{ file: 'src/store/task-inputs.ts', find: "'task group', owner,", replace: "'task group'," }],
+    edits: [{ file: 'src/store/tasks/inputs.ts', find: "'task group', owner,", replace: "'task group'," }],
   },
   {
     id: 'input-not-bound-to-task',
     description: 'The encrypted input of one task is accepted for another task.',
     edits: [
       {
-        file: 'src/store/task-inputs.ts',
+        file: 'src/store/tasks/inputs.ts',
         find: '(taskId: string): string =>',
         replace: "(_id: string, taskId = ''): string =>",
       },
@@ -430,12 +430,12 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'projection-races-deletion',
     description: 'The projection writes an event for a task that is being deleted.',
-    edits: [{ file: 'src/store/scheduling.ts', find: ' FOR KEY SHARE SKIP LOCKED', replace: '' }],
+    edits: [{ file: 'src/store/tasks/scheduling.ts', find: ' FOR KEY SHARE SKIP LOCKED', replace: '' }],
   },
   {
     id: 'path-root-unchecked',
     description: 'The gateway accepts a Merkle path that does not lead to its root.',
-    edits: [{ file: 'src/gateway/merkle-request.ts', find: '=== path.root)', replace: '>= 0n)' }],
+    edits: [{ file: 'src/gateway/tasks/merkle-request.ts', find: '=== path.root)', replace: '>= 0n)' }],
   },
   {
     id: 'authentication-skipped',
@@ -485,12 +485,12 @@ export const MUTANTS: readonly Mutant[] = [
     description: 'A delayed write from a previous leader moves the projection cursor back.',
     edits: [
       {
-        file: 'src/store/scheduling.ts',
+        file: 'src/store/tasks/scheduling.ts',
         find: 'UPDATE cluster SET cursor = $4 WHERE cluster_id = $1 AND epoch = $2 AND cursor = $3 RETURNING epoch',
         replace:
           'UPDATE cluster SET cursor = $4 WHERE cluster_id = $1 AND epoch = $2 AND $3::bigint >= 0 RETURNING epoch',
       },
-      { file: 'src/store/scheduling.ts', find: 'TERMINATE_OTHER_SESSIONS, [', replace: "'SELECT $1::text', [" },
+      { file: 'src/store/tasks/scheduling.ts', find: 'TERMINATE_OTHER_SESSIONS, [', replace: "'SELECT $1::text', [" },
     ],
   },
 ];

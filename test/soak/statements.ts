@@ -6,7 +6,7 @@
  */
 import { randomUUID } from 'node:crypto';
 import { toBytesBE } from '../../src/common/index.ts';
-import { contentHash } from '../../src/gateway/submission.ts';
+import { contentHash } from '../../src/gateway/tasks/submission.ts';
 import {
   type ArtifactStore,
   createProver,

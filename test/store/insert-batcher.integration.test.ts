@@ -4,7 +4,7 @@ import { Client } from 'pg';
 import { ZkraftError } from '../../src/common/index.ts';
 import type { Database } from '../../src/store/database.ts';
 import type { Store } from '../../src/store/index.ts';
-import { InsertBatcher } from '../../src/store/insert-batcher.ts';
+import { InsertBatcher } from '../../src/store/tasks/insert-batcher.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { scaled } from '../support/scale.ts';
 import { sampleTask } from '../support/store-samples.ts';

@@ -7,7 +7,7 @@ import { fromHex, toHex, ZkraftError } from '../../common/index.ts';
 import type { CircuitCost, PinnedCircuit } from '../../prover/artifacts/types.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
-import { isUuid } from '../task-rows.ts';
+import { isUuid } from '../tasks/rows.ts';
 import type {
   CircuitActor,
   CircuitName,

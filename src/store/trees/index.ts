@@ -24,10 +24,10 @@ import {
   type TreeState,
   updateLeaves,
 } from '../../prover/index.ts';
-import { insertBatchWith } from '../batches.ts';
 import type { Database, PoolLimits, Row, Run } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
-import { isUuid } from '../task-rows.ts';
+import { insertBatchWith } from '../tasks/batches.ts';
+import { isUuid } from '../tasks/rows.ts';
 import { pruneVersions, purgeDeleted, UNFINISHED, VERSION_BYTES } from './cleanup.ts';
 import { ENTRY_BYTES, LookupIndex } from './lookup-index.ts';
 import { VersionPages, versionRemoved } from './pages.ts';

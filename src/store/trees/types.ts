@@ -1,6 +1,6 @@
 /** The interface and limits of the tree store. */
 import type { LeafUpdate, PageReader, TreeHasher, TreePath, TreeShape, TreeState } from '../../prover/index.ts';
-import type { NewBatch } from '../submission-types.ts';
+import type { NewBatch } from '../tasks/submission-types.ts';
 
 /** Maximum number of leaves in one append. */
 export const APPEND_LEAVES_MAX = 2 ** 18;

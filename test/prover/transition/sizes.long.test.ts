@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, it } from 'node:test';
 import { R, sha256Hex } from '../../../src/common/index.ts';
-import { solidityVerifier } from '../../../src/gateway/solidity-verifier.ts';
+import { solidityVerifier } from '../../../src/gateway/circuits/solidity-verifier.ts';
 import {
   createProver,
   emptyTransitionState,

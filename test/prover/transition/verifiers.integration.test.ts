@@ -6,7 +6,7 @@ import { after, describe, it } from 'node:test';
 import { IMT } from '@zk-kit/imt';
 import { poseidon2 } from 'poseidon-lite/poseidon2';
 import { R, toCalldata } from '../../../src/common/index.ts';
-import { solidityVerifier } from '../../../src/gateway/solidity-verifier.ts';
+import { solidityVerifier } from '../../../src/gateway/circuits/solidity-verifier.ts';
 import {
   createProver,
   MerkleTree,

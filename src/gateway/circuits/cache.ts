@@ -1,0 +1,157 @@
+/**
+ * Looks up circuit versions and their verification keys, and decides which versions accept tasks.
+ *
+ * Submissions use a cache, so a gateway can accept tasks for a version for up to `CACHE_TTL_MS` after another process
+ * replaces, suspends or retires the version. Rejections are never cached.
+ */
+import { LRUCache } from 'lru-cache';
+import { ZkraftError } from '../../common/index.ts';
+import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
+import { type CircuitVersion, type NetworkArtifacts, statusError, type TaskRow } from '../../store/index.ts';
+
+const CACHE_TTL_MS = 1_000;
+const VERSIONS_MAX = 512;
+const KEYS_MAX = 64;
+
+export class Circuits {
+  readonly #artifacts: NetworkArtifacts;
+  readonly #allowsSingleParty: boolean;
+  /** Versions that accept tasks, by circuit ID, requested version and owner. */
+  readonly #usable = new LRUCache<string, PinnedCircuit>({ max: VERSIONS_MAX, ttl: CACHE_TTL_MS, ttlResolution: 0 });
+  /**
+   * Lookups in flight, shared by concurrent requests. The lookups are kept outside `#usable`, so that requests for
+   * unknown IDs cannot evict cached versions.
+   */
+  readonly #lookups = new Map<string, Promise<CircuitVersion>>();
+  /** Circuit versions by manifest digest. Entries do not expire, because a manifest never changes. */
+  readonly #manifests = new LRUCache<string, PinnedCircuit>({ max: VERSIONS_MAX });
+  readonly #keys = new LRUCache<string, Uint8Array>({ max: KEYS_MAX });
+
+  constructor(artifacts: NetworkArtifacts, options: { allowsSingleParty: boolean }) {
+    this.#artifacts = artifacts;
+    this.#allowsSingleParty = options.allowsSingleParty;
+  }
+
+  /**
+   * Returns the circuit version to use for a new task. Rejects with `circuit_not_found`, `circuit_suspended`,
+   * `circuit_retired` or `single_party_key`. Without an owner, only built-in circuits are found.
+   */
+  async forTask(owner: string | undefined, circuitId: string, version?: string): Promise<PinnedCircuit> {
+    const key = [circuitId, version, owner].join(' ');
+    const cached = this.#usable.get(key);
+    if (cached) return cached;
+    const lookup = this.#lookups.get(key) ?? this.get(owner, circuitId, version);
+    this.#lookups.set(key, lookup);
+    try {
+      const circuit = await lookup;
+      const error = statusError(circuit) ?? this.#setupError(circuit);
+      if (error) throw error;
+      // Do not cache the result if `invalidate` removed the lookup, because the result may be out of date.
+      if (this.#lookups.get(key) === lookup) this.#usable.set(key, circuit);
+      return circuit;
+    } finally {
+      if (this.#lookups.get(key) === lookup) this.#lookups.delete(key);
+    }
+  }
+
+  #setupError({ circuitId, manifest }: PinnedCircuit): ZkraftError | undefined {
+    if (this.#allowsSingleParty || manifest.trustedSetup !== 'single-party') return undefined;
+    return new ZkraftError(
+      'single_party_key',
+      `one party generated the keys of this version of ${circuitId} and could forge proofs, and this gateway is reachable ` +
+        'beyond loopback; install a ceremony key (zkraft circuits export, then zkraft circuits set-key), or set ' +
+        'circuits.allow_single_party_keys to true on the gateway if every verifier trusts that party',
+    );
+  }
+
+  /**
+   * Calls `forTask` for the built-in Merkle circuit of the given depth. Rejects with `circuit_unavailable` if `version`
+   * is omitted and no keys are published for that depth.
+   */
+  async merkle(depth: number, version?: string): Promise<PinnedCircuit> {
+    try {
+      return await this.forTask(undefined, `merkle-${depth}`, version);
+    } catch (error) {
+      if (version !== undefined || ZkraftError.from(error).code !== 'circuit_not_found') throw error;
+      throw new ZkraftError(
+        'circuit_unavailable',
+        `no keys are published for depth ${depth}; run zkraft setup --depth ${depth} --publish, ` +
+          'or choose a depth that GET /api/v1/circuits lists',
+        { field: 'depth' },
+      );
+    }
+  }
+
+  /** Makes the next submission for this circuit ID read the database. */
+  invalidate(circuitId: string): void {
+    for (const cache of [this.#usable, this.#lookups]) {
+      for (const key of [...cache.keys()]) if (key.startsWith(`${circuitId} `)) cache.delete(key);
+    }
+  }
+
+  /**
+   * Reads a circuit version of any status from the database. If `version` is omitted, reads the default version.
+   * Rejects with `circuit_not_found` if the version does not exist.
+   */
+  async get(owner: string | undefined, circuitId: string, version?: string): Promise<CircuitVersion> {
+    const circuit = await this.#artifacts.circuits.findVersion(owner, circuitId, version);
+    if (circuit) {
+      this.#manifests.set(circuit.digest, circuit);
+      return circuit;
+    }
+    throw new ZkraftError(
+      'circuit_not_found',
+      version === undefined
+        ? 'circuit not found; zkraft circuits ls or GET /api/v1/circuits lists the available circuits'
+        : `circuit_version is not a version of ${circuitId}; GET /api/v1/circuits lists the available circuits and their versions`,
+      { field: version === undefined ? 'circuit_id' : 'circuit_version' },
+    );
+  }
+
+  /** Returns the version that an existing task or batch pinned. */
+  async pinnedBy(task: Pick<TaskRow, 'owner' | 'circuitId' | 'circuitDigest'>): Promise<PinnedCircuit | undefined> {
+    const { owner, circuitId, circuitDigest: digest } = task;
+    const circuit =
+      this.#manifests.get(digest) ?? (await this.#artifacts.circuits.findVersion(owner, circuitId, digest));
+    this.#manifests.set(digest, circuit);
+    return circuit;
+  }
+
+  hasAny(): Promise<boolean> {
+    return this.#artifacts.circuits.hasAny();
+  }
+
+  /** Returns the published bytes of the verification key. The store verifies their digest. */
+  async verificationKey(circuit: PinnedCircuit): Promise<Uint8Array> {
+    const { digest } = circuit.manifest.files.vkey;
+    const cached = this.#keys.get(digest);
+    if (cached) return cached;
+    const bytes = await requireArtifacts(this.#artifacts.blobs.get(digest));
+    this.#keys.set(digest, bytes);
+    return bytes;
+  }
+}
+
+/**
+ * Converts `artifact_not_found` to `artifact_corrupt`: a missing file of a published circuit is a server error, not a
+ * 404.
+ */
+export async function requireArtifacts<T>(read: Promise<T>): Promise<T> {
+  try {
+    return await read;
+  } catch (thrown) {
+    const error = ZkraftError.from(thrown);
+    if (error.code !== 'artifact_not_found') throw thrown;
+    throw new ZkraftError(
+      'artifact_corrupt',
+      "a file of a published circuit is missing; publish the circuit's keys again",
+      {
+        cause: thrown,
+      },
+    );
+  }
+}
+
+/** Returns the URL of a verification key. The URL names the circuit version, so a key rotation does not affect it. */
+export const verificationKeyUrl = ({ circuitId, digest }: PinnedCircuit): string =>
+  `/api/v1/circuits/${circuitId}/verification-key?version=${digest}`;

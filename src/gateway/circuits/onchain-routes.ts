@@ -1,0 +1,105 @@
+/** Routes for on-chain use: the Solidity verifier of a circuit and the calldata of a proof. */
+import Type from 'typebox';
+import type { HttpServer } from '../../common/http/index.ts';
+import { formatCalldata, invariant, toCalldata, ZkraftError } from '../../common/index.ts';
+import type { BatchStore, TaskStore } from '../../store/types.ts';
+import { versionQuery } from '../circuit-schemas.ts';
+import { API_ERRORS, circuitParams, errorResponses, noQuery, requestId, taskParams } from '../schemas.ts';
+import { resultOf } from '../tasks/response.ts';
+import type { Circuits } from './cache.ts';
+import { solidityVerifier } from './solidity-verifier.ts';
+
+const calldataResponse = Type.Object(
+  {
+    success: Type.Literal(true),
+    task_id: Type.String({ format: 'uuid' }),
+    circuit_id: Type.String(),
+    circuit_version: Type.String({ description: 'the version whose verifier accepts the proof' }),
+    arguments: Type.Array(Type.Unknown(), {
+      description: 'the arguments of verifyProof, [a, b, c, publicSignals], as nested arrays of 0x strings',
+    }),
+    calldata: Type.String({ description: 'the same arguments as snarkjs zkey export soliditycalldata prints them' }),
+    request_id: requestId,
+  },
+  { description: 'The proof and its public signals in the order that the verifier contract expects.' },
+);
+
+export function addOnChainRoutes(
+  api: HttpServer,
+  { circuits, tasks, batches }: { circuits: Circuits; tasks: TaskStore; batches: BatchStore },
+): void {
+  api.get(
+    '/circuits/:id/verifier.sol',
+    {
+      config: { scope: 'read' },
+      schema: {
+        operationId: 'getSolidityVerifier',
+        summary: 'Download the Solidity verifier of a circuit',
+        description:
+          "The contract is generated from snarkjs's template and is licensed under GPL-3.0. With version, it remains " +
+          'available after the version is retired or the circuit is removed. Requires the read scope.',
+        tags: ['circuits'],
+        params: circuitParams,
+        querystring: versionQuery,
+        response: {
+          200: { description: 'The source of the contract.', content: { 'text/plain': { schema: Type.String() } } },
+          ...errorResponses([...API_ERRORS, 'circuit_not_found']),
+        },
+      },
+    },
+    async (request, reply) => {
+      const circuit = await circuits.get(request.owner, request.params.id, request.query.version);
+      const key = JSON.parse(new TextDecoder().decode(await circuits.verificationKey(circuit)));
+      const source = await solidityVerifier(key);
+      reply.type('text/plain; charset=utf-8').header('x-trusted-setup', circuit.manifest.trustedSetup);
+      return reply.send(source as never);
+    },
+  );
+
+  api.get(
+    '/tasks/:id/calldata',
+    {
+      config: { scope: 'read' },
+      schema: {
+        operationId: 'getTaskCalldata',
+        summary: 'Get the proof of a completed task as the arguments of a Solidity verifier',
+        description: 'For a batch, use the task_id of one of its results. Requires the read scope.',
+        tags: ['tasks'],
+        params: taskParams,
+        querystring: noQuery,
+        response: {
+          200: calldataResponse,
+          ...errorResponses([...API_ERRORS, 'invalid_task_id', 'task_not_found', 'task_not_completed']),
+        },
+      },
+    },
+    async (request) => {
+      const id = request.params.id.toLowerCase();
+      const task = await tasks.find(request.owner, id);
+      if (task === undefined) {
+        if (await batches.findBatch(request.owner, id)) {
+          const message = 'a batch has one proof per item; use the task_id of one of its results';
+          throw new ZkraftError('invalid_request', message, { field: 'id' });
+        }
+        throw new ZkraftError('task_not_found', 'task not found; use the task_id of one of your tasks', {
+          field: 'id',
+        });
+      }
+      if (task.status !== 'completed') {
+        throw new ZkraftError('task_not_completed', `the task is ${task.status}; only a completed task has calldata`);
+      }
+      const { proof, public_signals: signals } = resultOf(task);
+      invariant(proof && signals, 'a completed task must have a proof and public signals');
+      const args = toCalldata(proof, signals);
+      return {
+        success: true as const,
+        task_id: id,
+        circuit_id: task.circuitId,
+        circuit_version: task.circuitDigest,
+        arguments: args,
+        calldata: formatCalldata(args),
+        request_id: request.id,
+      };
+    },
+  );
+}

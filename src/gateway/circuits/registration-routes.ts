@@ -1,0 +1,234 @@
+/** Routes that register a circuit or a replacement key, and that report and cancel the resulting validation. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { FastifyReply, FastifyRequest } from 'fastify';
+import type { HttpServer } from '../../common/http/index.ts';
+import { type ErrorCode, parseDurationMs, ZkraftError } from '../../common/index.ts';
+import type { NewRegistration, Registration, UploadStore } from '../../store/types.ts';
+import * as schemas from '../circuit-schemas.ts';
+import type { CircuitLimits } from '../options.ts';
+import { API_ERRORS, BODY_ERRORS, circuitParams, errorResponses, noQuery } from '../schemas.ts';
+import { type LongPollDependencies, longPoll } from '../tasks/long-polls.ts';
+import { INPUT_JSON_LIMITS } from '../tasks/prove-request.ts';
+import { actorOf, type CircuitRouteDependencies, checkMayChange, REQUIRED_SCOPE } from './routes.ts';
+import type { Validators } from './validators.ts';
+
+export interface RegistrationRouteDependencies extends CircuitRouteDependencies, LongPollDependencies {
+  readonly uploads: UploadStore;
+  readonly validators: Pick<Validators, 'wake'>;
+  readonly circuitLimits: CircuitLimits;
+  readonly longPollMaxMs: number;
+}
+
+const tags = ['circuits'];
+const RESERVED_ID = /^merkle-/i;
+const TIMEOUT_MS_MIN = 1_000;
+/** Interval between the database reads of a long poll. The interval starts at `min` and doubles up to `max`. */
+const POLL_MS = { min: 100, max: 2_000 };
+
+const REGISTER_ERRORS: readonly ErrorCode[] = [
+  ...API_ERRORS,
+  ...BODY_ERRORS,
+  'upload_not_found',
+  'upload_incomplete',
+  'circuit_limit_exceeded',
+  'encryption_key_missing',
+  'encryption_key_wrong',
+];
+const REGISTER_STEPS =
+  'Upload the files first (POST /api/v1/uploads), then follow the validation at /api/v1/registrations/{id}. Repeating ' +
+  'the request returns the unfinished registration, or a ready one if an unretired version has passed the same validation.';
+
+export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDependencies): void {
+  const { circuits, uploads } = deps;
+  const { registrations } = deps.artifacts;
+
+  const describe = (request: FastifyRequest, registration: Registration | undefined) => {
+    if (registration === undefined) {
+      const message =
+        'registration not found; use the registration_id returned by one of your requests in the last day';
+      throw new ZkraftError('registration_not_found', message, { field: 'id' });
+    }
+    const { id, circuitId, status, stage, progress, error, digest } = registration;
+    // Invalidate the cache, because a client that sees `ready` expects its next task to use the new version.
+    if (status === 'ready') circuits.invalidate(circuitId);
+    return {
+      success: true as const,
+      registration_id: id,
+      circuit_id: circuitId,
+      status,
+      stage,
+      progress,
+      ...(digest !== undefined && { circuit_version: digest }),
+      ...(error && { error: error.message, code: error.code }),
+      request_id: request.id,
+    };
+  };
+
+  const register = async (reply: FastifyReply, fieldPrefix: string, wanted: Omit<NewRegistration, 'by'>) => {
+    const { request } = reply;
+    // Reject a digest that is given for two files. The storage quota counts the digest once, but a validator would
+    // write two temporary copies.
+    const files = Object.entries(wanted.request.files);
+    for (const [name, digest] of files) {
+      const [other] = files.find(([otherName, otherDigest]) => otherName !== name && otherDigest === digest) ?? [];
+      if (other === undefined) continue;
+      throw invalid(fieldPrefix + name, `is the same file as ${fieldPrefix}${other}; pass a different file for each`);
+    }
+    const registration = await registrations.submit(
+      { ...wanted, by: actorOf(request) },
+      deps.circuitLimits,
+      async () => {
+        for (const [name, digest] of files) {
+          await uploads.requireComplete(request.owner, digest, fieldPrefix + name);
+        }
+      },
+    );
+    deps.validators.wake();
+    reply.code(202).header('location', `/api/v1/registrations/${registration.id}`);
+    return describe(request, registration);
+  };
+
+  api.post(
+    '/circuits',
+    {
+      config: { scope: 'circuits', jsonLimits: INPUT_JSON_LIMITS },
+      schema: {
+        operationId: 'addCircuit',
+        summary: 'Register a circom circuit, or a new version of one',
+        description: `${REGISTER_STEPS} Requires the circuits scope.`,
+        tags,
+        querystring: noQuery,
+        body: schemas.addBody,
+        response: { 202: schemas.registrationResponse, ...errorResponses(REGISTER_ERRORS) },
+      },
+    },
+    async (request, reply) => {
+      const { circuit_id: circuitId, files, public_inputs: names, sample_input: sample, stage, timeout } = request.body;
+      if (RESERVED_ID.test(circuitId)) {
+        throw invalid('circuit_id', 'starts with merkle-, which is reserved for built-in circuits; choose another ID');
+      }
+      if (files.ptau !== undefined && files.r1cs === undefined) {
+        throw invalid(
+          'files.ptau',
+          'can verify the key only together with files.r1cs; add the r1cs file, or omit ptau',
+        );
+      }
+      return register(reply, 'files.', {
+        request: {
+          circuit: { owner: request.owner, circuitId },
+          files,
+          ...(names && { publicInputNames: names }),
+          isStaged: stage ?? false,
+          ...(timeout !== undefined && { timeoutMs: parseTimeout(timeout, deps.circuitLimits.proofTimeoutMsMax) }),
+        },
+        ...(sample && { sampleInput: JSON.stringify(sample) }),
+        identity: JSON.stringify(['add', files.zkey, files.ptau, files.wasm, files.r1cs, names]),
+      });
+    },
+  );
+
+  api.post(
+    '/circuits/:id/keys',
+    {
+      config: { scope: 'circuits' },
+      schema: {
+        operationId: 'setCircuitKey',
+        summary: 'Add a version of a circuit with another proving key',
+        description:
+          "The key is verified against the default version's r1cs file and the powers-of-tau file. Earlier versions accept " +
+          `tasks until they are retired. ${REGISTER_STEPS} ${REQUIRED_SCOPE}`,
+        tags,
+        params: circuitParams,
+        querystring: noQuery,
+        body: schemas.keyBody,
+        response: { 202: schemas.registrationResponse, ...errorResponses([...REGISTER_ERRORS, 'circuit_not_found']) },
+      },
+    },
+    async (request, reply) => {
+      const base = await circuits.get(request.owner, request.params.id);
+      checkMayChange(request, base);
+      const { owner, circuitId, manifest, timeoutMs } = base;
+      const { wasm, r1cs } = manifest.files;
+      if (r1cs === undefined) {
+        const message = `${circuitId} was registered without an r1cs file, so a new key cannot be verified; register the new key with zkraft circuits add`;
+        throw new ZkraftError('invalid_request', message, { field: 'id' });
+      }
+      const { zkey, ptau, stage = false } = request.body;
+      return register(reply, '', {
+        request: {
+          circuit: { ...(owner !== undefined && { owner }), circuitId },
+          files: { zkey, ptau },
+          baseDigest: base.digest,
+          isStaged: stage,
+          ...(timeoutMs !== undefined && { timeoutMs }),
+        },
+        // The identity omits `baseDigest`, so that a request repeated after the key rotation still matches. The base of
+        // that repeated request is the new version.
+        identity: JSON.stringify(['key', zkey, ptau, wasm.digest, r1cs.digest, manifest.publicSignals]),
+      });
+    },
+  );
+
+  const response = { 200: schemas.registrationResponse, ...errorResponses([...API_ERRORS, 'registration_not_found']) };
+
+  api.get(
+    '/registrations/:id',
+    {
+      config: { scope: 'circuits' },
+      schema: {
+        operationId: 'getRegistration',
+        summary: 'Get the progress or result of a circuit registration',
+        description: 'A finished registration is kept for one day. Requires the circuits scope.',
+        tags,
+        params: schemas.registrationParams,
+        querystring: schemas.registrationQuery,
+        response,
+      },
+    },
+    async (request) => {
+      const waitMs = Math.min(parseDurationMs(request.query.wait ?? '0s', 'wait'), deps.longPollMaxMs);
+      const read = () => registrations.find(request.owner, request.params.id);
+      const current = await read();
+      if (waitMs === 0 || isFinished(current)) return describe(request, current);
+      const wait = async (signal: AbortSignal) => {
+        const endMs = performance.now() + waitMs;
+        for (let pollMs = POLL_MS.min; ; pollMs = Math.min(2 * pollMs, POLL_MS.max)) {
+          const remainingMs = Math.max(0, endMs - performance.now());
+          await sleep(Math.min(pollMs, remainingMs), undefined, { signal });
+          const latest = await read();
+          if (isFinished(latest) || remainingMs <= pollMs) return latest;
+        }
+      };
+      return describe(request, await longPoll(request, deps, current, wait, isFinished));
+    },
+  );
+
+  api.delete(
+    '/registrations/:id',
+    {
+      config: { scope: 'circuits' },
+      schema: {
+        operationId: 'cancelRegistration',
+        summary: 'Cancel a circuit registration',
+        description: 'A registration that has already finished is returned unchanged. Requires the circuits scope.',
+        tags,
+        params: schemas.registrationParams,
+        querystring: noQuery,
+        response,
+      },
+    },
+    async (request) => describe(request, await registrations.cancel(request.params.id, actorOf(request))),
+  );
+}
+
+const isFinished = (registration: Registration | undefined): boolean =>
+  registration?.status !== 'pending' && registration?.status !== 'validating';
+
+function parseTimeout(text: string, maxMs: number): number {
+  const timeoutMs = parseDurationMs(text, 'timeout');
+  if (timeoutMs >= TIMEOUT_MS_MIN && timeoutMs <= maxMs) return timeoutMs;
+  throw invalid('timeout', `is ${text}; it must be from 1s to ${maxMs / 1_000}s (circuits.proof_timeout_max)`);
+}
+
+const invalid = (field: string, problem: string): ZkraftError =>
+  new ZkraftError('invalid_request', `${field} ${problem}`, { field });

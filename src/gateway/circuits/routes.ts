@@ -1,0 +1,346 @@
+/** Routes under /api/v1/circuits that describe circuits, serve their files and change the status of their versions. */
+import { once } from 'node:events';
+import { Readable } from 'node:stream';
+import type { FastifyRequest } from 'fastify';
+import Type from 'typebox';
+import type { HttpServer } from '../../common/http/index.ts';
+import { type ErrorCode, ZkraftError } from '../../common/index.ts';
+import { publicInputPositions } from '../../prover/index.ts';
+import type { CircuitActor, CircuitName, CircuitVersion, NetworkArtifacts, VersionSummary } from '../../store/types.ts';
+import * as schemas from '../circuit-schemas.ts';
+import { API_ERRORS, BODY_ERRORS, circuitParams, errorResponses, noQuery, verificationKey } from '../schemas.ts';
+import { type Circuits, requireArtifacts, verificationKeyUrl } from './cache.ts';
+
+export interface CircuitRouteDependencies {
+  readonly circuits: Circuits;
+  readonly artifacts: NetworkArtifacts;
+}
+
+const tags = ['circuits'];
+const errors = (...codes: ErrorCode[]) => errorResponses([...API_ERRORS, 'circuit_not_found', ...codes]);
+export const REQUIRED_SCOPE = 'Requires the circuits scope, or the admin scope for a built-in circuit.';
+
+export function addCircuitRoutes(api: HttpServer, deps: CircuitRouteDependencies): void {
+  addReadRoutes(api, deps);
+  addDownloadRoutes(api, deps);
+  addStatusRoutes(api, deps);
+}
+
+function addReadRoutes(api: HttpServer, deps: CircuitRouteDependencies): void {
+  const store = deps.artifacts.circuits;
+  api.get(
+    '/circuits',
+    {
+      config: { scope: 'read' },
+      schema: {
+        operationId: 'listCircuits',
+        summary: 'List the built-in circuits and your registered circuits',
+        tags,
+        querystring: schemas.listQuery,
+        response: { 200: schemas.circuitsResponse, ...errorResponses(API_ERRORS) },
+      },
+    },
+    async (request) => {
+      const limit = Number(request.query.limit ?? 100);
+      const found = await store.listDefaults(request.owner, request.query.cursor, limit + 1);
+      const page = found.slice(0, limit);
+      const versions = await store.listVersions(page);
+      const last = page.at(-1);
+      return {
+        success: true as const,
+        circuits: page.map((circuit) => describeCircuit(circuit, versions)),
+        ...(last && found.length > limit && { next_cursor: last.circuitId }),
+        request_id: request.id,
+      };
+    },
+  );
+
+  api.get(
+    '/circuits/:id',
+    {
+      config: { scope: 'read' },
+      schema: {
+        operationId: 'getCircuit',
+        summary: 'Get the metadata and versions of a circuit',
+        tags,
+        params: circuitParams,
+        querystring: schemas.versionQuery,
+        response: { 200: schemas.circuitResponse, ...errors() },
+      },
+    },
+    (request) => circuitResponse(request, request.params.id, request.query.version, deps),
+  );
+}
+
+function addDownloadRoutes(api: HttpServer, { circuits, artifacts }: CircuitRouteDependencies): void {
+  api.get(
+    '/circuits/:id/verification-key',
+    {
+      config: { scope: 'read' },
+      schema: {
+        operationId: 'getVerificationKey',
+        summary: 'Download the verification key of a circuit in snarkjs format',
+        description:
+          'Returns the published file unchanged. The SHA-256 digest of the file is used as the verification_key_id and as the ETag. ' +
+          'The X-Trusted-Setup header states how the key was generated: single-party, ceremony or unknown. ' +
+          'With version, the key remains available after the version is retired or the circuit is removed.',
+        tags,
+        params: circuitParams,
+        querystring: schemas.versionQuery,
+        response: {
+          200: { ...verificationKey, description: 'The verification key.' },
+          304: Type.Null({ description: 'The ETag of the verification key matches the If-None-Match header.' }),
+          ...errors(),
+        },
+      },
+      // Bypass schema serialization: the response must match the published bytes exactly.
+      serializerCompiler: () => (value) => JSON.stringify(value),
+    },
+    async (request, reply) => {
+      const circuit = await circuits.get(request.owner, request.params.id, request.query.version);
+      const { digest } = circuit.manifest.files.vkey;
+      const isUnchanged = matchesEtag(request.headers['if-none-match'], digest);
+      // Read the key before setting the cache headers, so that an error response is not cached.
+      const bytes = isUnchanged ? undefined : await circuits.verificationKey(circuit);
+      reply
+        .header('etag', `"${digest}"`)
+        // The default version can change at any time, so a cache must revalidate the response unless the request names
+        // a version.
+        .header('cache-control', request.query.version === undefined ? 'private, no-cache' : 'private, max-age=3600')
+        .header('x-trusted-setup', circuit.manifest.trustedSetup);
+      if (bytes === undefined) return reply.code(304).send(null);
+      return reply.type('application/json; charset=utf-8').send(Buffer.from(bytes) as never);
+    },
+  );
+
+  api.get(
+    '/circuits/:id/files/:file',
+    {
+      config: { scope: 'read' },
+      schema: {
+        operationId: 'getCircuitFile',
+        summary: 'Download the proving key, witness calculator or constraint system of a circuit',
+        description:
+          'Streams a file of a version that is not retired. If an error occurs after the response has started, the gateway aborts the connection.',
+        tags,
+        params: schemas.fileParams,
+        querystring: schemas.versionQuery,
+        response: {
+          200: schemas.fileResponse,
+          ...errors('circuit_retired', 'artifact_not_found', 'storage_unavailable'),
+        },
+      },
+    },
+    async (request, reply) => {
+      const { id, file: name } = request.params;
+      const circuit = await circuits.get(request.owner, id, request.query.version);
+      if (circuit.status === 'retired') {
+        const message = `this version of ${id} is retired, so only its verification key is available`;
+        throw new ZkraftError('circuit_retired', message, { field: 'version' });
+      }
+      const file = circuit.manifest.files[name];
+      if (file === undefined) {
+        throw new ZkraftError('artifact_not_found', `${id} was registered without its ${name} file`, { field: 'file' });
+      }
+      // Fastify reads the response stream even for a HEAD request, so use an empty stream in that case.
+      const chunks = request.method === 'HEAD' ? [] : artifacts.blobs.read(file.digest);
+      const stream = Readable.from(chunks, { objectMode: false });
+      // Wait for the first chunk, so that a storage failure becomes an ordinary error response.
+      if (request.method !== 'HEAD') await requireArtifacts(once(stream, 'readable'));
+      reply.type('application/octet-stream').header('etag', `"${file.digest}"`).header('content-length', file.bytes);
+      return reply.send(stream as never);
+    },
+  );
+}
+
+function addStatusRoutes(api: HttpServer, deps: CircuitRouteDependencies): void {
+  const { circuits } = deps;
+  const store = deps.artifacts.circuits;
+  /** Finds a version, checks that the caller may change it, and applies the change. */
+  const change = async (
+    request: FastifyRequest & { params: { id: string } },
+    digest: string | undefined,
+    apply: (version: CircuitVersion, by: CircuitActor) => Promise<void>,
+  ) => {
+    const version = await circuits.get(request.owner, request.params.id, digest);
+    checkMayChange(request, version);
+    await apply(version, actorOf(request));
+    circuits.invalidate(version.circuitId);
+    return circuitResponse(request, version.circuitId, version.digest, deps);
+  };
+
+  api.post(
+    '/circuits/:id/suspend',
+    {
+      config: { scope: 'circuits' },
+      schema: {
+        operationId: 'suspendCircuit',
+        summary: 'Suspend all existing versions of a circuit',
+        description: `New tasks are rejected, and pending tasks wait until the circuit is resumed. The body is optional. ${REQUIRED_SCOPE}`,
+        tags,
+        params: circuitParams,
+        querystring: noQuery,
+        body: schemas.suspendBody,
+        response: { 200: schemas.circuitResponse, ...errors(...BODY_ERRORS) },
+      },
+      preValidation: async (request) => {
+        request.body ??= {};
+      },
+    },
+    (request) =>
+      change(request, undefined, (circuit, by) => store.suspend(circuit, request.body.reason ?? 'on request', by)),
+  );
+
+  api.post(
+    '/circuits/:id/resume',
+    {
+      config: { scope: 'circuits' },
+      schema: {
+        operationId: 'resumeCircuit',
+        summary: 'Resume all suspended versions of a circuit',
+        description: `To let the pending tasks of a removed circuit finish, pass any of its versions. ${REQUIRED_SCOPE}`,
+        tags,
+        params: circuitParams,
+        querystring: schemas.versionQuery,
+        response: { 200: schemas.circuitResponse, ...errors() },
+      },
+    },
+    (request) => change(request, request.query.version, (circuit, by) => store.resume(circuit, by)),
+  );
+
+  api.post(
+    '/circuits/:id/versions/:digest/activate',
+    {
+      config: { scope: 'circuits' },
+      schema: {
+        operationId: 'activateCircuitVersion',
+        summary: 'Make a version the default for new tasks',
+        description: `Every gateway applies the change within about a second. Existing tasks keep their version. ${REQUIRED_SCOPE}`,
+        tags,
+        params: schemas.versionParams,
+        querystring: noQuery,
+        response: { 200: schemas.circuitResponse, ...errors('circuit_suspended', 'circuit_retired') },
+      },
+    },
+    (request) => change(request, request.params.digest, (version, by) => store.activate(version, by)),
+  );
+
+  api.post(
+    '/circuits/:id/versions/:digest/retire',
+    {
+      config: { scope: 'circuits' },
+      schema: {
+        operationId: 'retireCircuitVersion',
+        summary: 'Stop accepting tasks for a version that is not the default',
+        description: `Accepted tasks still finish. The files are then removed, except for the verification key. ${REQUIRED_SCOPE}`,
+        tags,
+        params: schemas.versionParams,
+        querystring: noQuery,
+        response: { 200: schemas.circuitResponse, ...errors('circuit_in_use') },
+      },
+    },
+    (request) => change(request, request.params.digest, (version, by) => store.retire(version, by)),
+  );
+
+  api.delete(
+    '/circuits/:id',
+    {
+      config: { scope: 'circuits' },
+      schema: {
+        operationId: 'removeCircuit',
+        summary: 'Remove a registered circuit',
+        description:
+          'Retires all versions and cancels unfinished registrations. Accepted tasks still finish, unless the circuit is suspended. Verification keys remain available by version. Requires the circuits scope.',
+        tags,
+        params: circuitParams,
+        querystring: noQuery,
+        response: { 200: schemas.removeResponse, ...errors('circuit_in_use') },
+      },
+    },
+    async (request) => {
+      await change(request, undefined, (circuit, by) => {
+        if (circuit.owner !== undefined) return store.remove(circuit, by);
+        // If a built-in circuit could be removed, a later `zkraft setup --publish` would republish the original keys
+        // and undo any key rotation.
+        throw new ZkraftError('circuit_in_use', 'a built-in circuit cannot be removed; suspend it instead');
+      });
+      return { success: true as const, circuit_id: request.params.id, request_id: request.id };
+    },
+  );
+}
+
+export const actorOf = ({ owner, id, keyId }: FastifyRequest): CircuitActor => ({ actor: owner, requestId: id, keyId });
+
+/** Throws `forbidden` if the circuit is built in and the caller is not an administrator. */
+export function checkMayChange(request: FastifyRequest, { owner, circuitId }: CircuitName): void {
+  if (owner !== undefined || request.isAdmin) return;
+  throw new ZkraftError(
+    'forbidden',
+    `changing the built-in circuit ${circuitId} requires an API key with the scope admin; create one with zkraft keys create --scopes admin`,
+  );
+}
+
+async function circuitResponse(
+  request: FastifyRequest,
+  circuitId: string,
+  digest: string | undefined,
+  { circuits, artifacts }: CircuitRouteDependencies,
+) {
+  const version = await circuits.get(request.owner, circuitId, digest);
+  const circuit = describeCircuit(version, await artifacts.circuits.listVersions([version]));
+  return { success: true as const, circuit, request_id: request.id };
+}
+
+const describeVersion = (version: VersionSummary) => ({
+  circuit_version: version.digest,
+  status: version.status,
+  is_default: version.isDefault,
+  trusted_setup: version.trustedSetup,
+  verification_key_id: version.verificationKeyId,
+  created_at: version.createdAt.toISOString(),
+});
+
+/** Builds the JSON description of a circuit version. Entries of `versions` for other circuits are ignored. */
+function describeCircuit(circuit: CircuitVersion, versions: readonly VersionSummary[]): schemas.CircuitJson {
+  const { circuitId, owner, manifest, cost, suspendedReason, timeoutMs } = circuit;
+  const { zkey, wasm, r1cs, vkey } = manifest.files;
+  const bound = publicInputPositions(manifest);
+  return {
+    circuit_id: circuitId,
+    circuit_type: manifest.circuitType,
+    built_in: owner === undefined,
+    ...describeVersion({ ...circuit, trustedSetup: manifest.trustedSetup, verificationKeyId: vkey.digest }),
+    ...(suspendedReason !== undefined && { suspended_reason: suspendedReason }),
+    ...(manifest.depth !== undefined && { depth: manifest.depth }),
+    proof_system: manifest.proofSystem,
+    curve: manifest.curve,
+    setup_check: manifest.setupCheck,
+    ...(manifest.contributions !== undefined && { contributions: manifest.contributions }),
+    ...(manifest.ptauDigest !== undefined && { ptau_digest: manifest.ptauDigest }),
+    public_signals: [...manifest.publicSignals],
+    signals: manifest.publicSignals.map((name, position) => ({ position, name, bound: bound.has(position) })),
+    constraints: manifest.constraints,
+    cost: {
+      measured: cost.measured,
+      witness_ms: cost.witnessMs,
+      prove_ms: cost.proveMs,
+      load_ms: cost.loadMs,
+      key_bytes: cost.keyBytes,
+      proof_bytes: cost.proofBytes,
+      witness_bytes: cost.witnessBytes,
+    },
+    ...(timeoutMs !== undefined && { timeout_ms: timeoutMs }),
+    files: { zkey, wasm, ...(r1cs && { r1cs }) },
+    manifest_id: circuit.digest,
+    verification_key_url: verificationKeyUrl(circuit),
+    versions: versions.filter((other) => other.circuitId === circuitId && other.owner === owner).map(describeVersion),
+  };
+}
+
+/**
+ * Tests whether an If-None-Match header (`*` or a list of weak or strong tags) matches `digest`. See RFC 9110, 13.1.2.
+ */
+function matchesEtag(header: string | undefined, digest: string): boolean {
+  if (header === undefined) return false;
+  return header.split(',').some((tag) => ['*', `"${digest}"`, `W/"${digest}"`].includes(tag.trim()));
+}

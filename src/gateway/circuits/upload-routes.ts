@@ -1,0 +1,160 @@
+/** Routes under /api/v1/uploads. Parts are streamed to the store, so any gateway can receive any part. */
+import type { IncomingMessage } from 'node:http';
+import Type, { type TProperties } from 'typebox';
+import { extendReadTimeout, type HttpServer } from '../../common/http/index.ts';
+import { type ErrorCode, ZkraftError } from '../../common/index.ts';
+import { BLOB_BYTES_MAX } from '../../prover/index.ts';
+import { UPLOAD_PART_BYTES, type UploadStore } from '../../store/types.ts';
+import type { UploadLimits } from '../options.ts';
+import { apiErrorResponses, BODY_ERRORS, closed, DIGEST, noQuery, successResponse, UUID } from '../schemas.ts';
+
+/** Maximum parts in progress on one gateway. Each part uses at most one pooled database connection at a time. */
+const PARTS_MAX = 16;
+const OWNER_PARTS_MAX = 4;
+
+const config = { scope: 'circuits' } as const;
+const common = { tags: ['circuits'], querystring: noQuery };
+const id = Type.String({ pattern: UUID, description: 'the upload_id (a UUID) returned by POST /api/v1/uploads' });
+const responses = <T extends TProperties>(description: string, properties: T, codes: ErrorCode[]) => ({
+  200: successResponse(description, properties),
+  ...apiErrorResponses(...codes),
+});
+
+export function addUploadRoutes(api: HttpServer, uploads: UploadStore, limits: UploadLimits): void {
+  api.post(
+    '/uploads',
+    {
+      config,
+      schema: {
+        ...common,
+        operationId: 'startUpload',
+        summary: 'Start or resume the upload of a circuit file',
+        description:
+          'Repeating the request returns the same upload and the parts that are still missing. The digest is verified when a circuit ' +
+          'is registered with the file. An upload expires 24 hours after its last use. Requires the circuits scope.',
+        body: Type.Object(
+          {
+            digest: Type.String({
+              pattern: DIGEST,
+              description: 'the SHA-256 digest of the file, as 64 lower-case hexadecimal digits',
+            }),
+            bytes: Type.Integer({ minimum: 1, maximum: BLOB_BYTES_MAX, description: 'the file size, at most 64 GiB' }),
+          },
+          closed,
+        ),
+        response: responses(
+          'The new or existing upload.',
+          {
+            upload_id: Type.String(),
+            part_bytes: Type.Integer({ description: 'the size of every part except the last' }),
+            missing_parts: Type.Array(Type.Integer(), { description: 'the parts to send, numbered from 0' }),
+          },
+          [...BODY_ERRORS, 'storage_quota_exceeded', 'storage_unavailable'],
+        ),
+      },
+    },
+    async (request) => {
+      const upload = await uploads.start(request.owner, request.body, limits.ownerBytesMax);
+      return {
+        success: true as const,
+        upload_id: upload.id,
+        part_bytes: UPLOAD_PART_BYTES,
+        missing_parts: upload.missingParts,
+        request_id: request.id,
+      };
+    },
+  );
+
+  api.register(async (scope) => {
+    const running = new Set<{ readonly owner: string }>();
+    // The parser leaves the body unread, so that the handler can stream it.
+    scope.removeAllContentTypeParsers();
+    scope.addContentTypeParser('*', async () => '');
+    (scope as HttpServer).put(
+      '/uploads/:id/parts/:part',
+      {
+        config,
+        schema: {
+          ...common,
+          operationId: 'uploadPart',
+          summary: 'Send one part of an upload',
+          description:
+            `Parts can be sent in any order and to any gateway, up to ${OWNER_PARTS_MAX} at a time. Content-Length is required. ` +
+            'Sending a stored part again has no effect. Requires the circuits scope.',
+          params: Type.Object({
+            id,
+            part: Type.String({ pattern: '^(0|[1-9][0-9]{0,3})$', description: 'a part number from missing_parts' }),
+          }),
+          body: {
+            content: {
+              'application/octet-stream': {
+                schema: Type.String({ description: 'the bytes of the file from offset part * part_bytes' }),
+              },
+            },
+          },
+          response: responses('The part is stored.', {}, [
+            'unsupported_media_type',
+            'upload_not_found',
+            'storage_unavailable',
+          ]),
+        },
+      },
+      async (request) => {
+        const { owner, params, headers, raw } = request;
+        const isBinary = /^application\/octet-stream\s*(;|$)/i.test(headers['content-type'] ?? '');
+        if (!isBinary || (headers['content-encoding'] ?? 'identity') !== 'identity') {
+          throw new ZkraftError('unsupported_media_type', 'send the part as uncompressed application/octet-stream');
+        }
+        if ([...running].filter((other) => other.owner === owner).length >= OWNER_PARTS_MAX) {
+          const message = `${OWNER_PARTS_MAX} of your parts are already being uploaded; retry after one of them finishes`;
+          throw new ZkraftError('rate_limited', message);
+        }
+        if (running.size >= PARTS_MAX) {
+          throw new ZkraftError('overloaded', 'too many uploads are in progress on this gateway; retry later');
+        }
+        extendReadTimeout(raw, limits.partTimeoutMs);
+        running.add(request);
+        try {
+          await uploads.writePart(
+            owner,
+            params.id,
+            Number(params.part),
+            Number(headers['content-length']),
+            bodyOf(raw),
+          );
+        } finally {
+          running.delete(request);
+        }
+        return { success: true as const, request_id: request.id };
+      },
+    );
+  });
+
+  api.delete(
+    '/uploads/:id',
+    {
+      config,
+      schema: {
+        ...common,
+        operationId: 'deleteUpload',
+        summary: 'Delete an upload',
+        description: 'A circuit that is already registered keeps its files. Requires the circuits scope.',
+        params: Type.Object({ id }),
+        response: responses('The upload is deleted.', {}, ['upload_not_found']),
+      },
+    },
+    async (request) => {
+      await uploads.remove(request.owner, request.params.id);
+      return { success: true as const, request_id: request.id };
+    },
+  );
+}
+
+async function* bodyOf(request: IncomingMessage): AsyncGenerator<Uint8Array> {
+  try {
+    // Keep the connection open if the store fails, so that the client receives the error response.
+    yield* request.iterator({ destroyOnReturn: false });
+  } catch {
+    throw new ZkraftError('invalid_request', 'the connection closed before the part was complete; send the part again');
+  }
+}

@@ -1,0 +1,242 @@
+/**
+ * Validates circuit registrations. A validator leases a registration from the database, copies the uploaded files to a
+ * temporary directory and passes the file paths to a child process. The gateway itself never parses or executes the
+ * files.
+ */
+import { mkdtemp, readdir, rm, stat, utimes } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type ErrorCode, invariant, type Logger, ZkraftError } from '../../common/index.ts';
+import { encodeManifest, saveBlob, validateCircuit } from '../../prover/index.ts';
+import type { NetworkArtifacts, RegistrationLease, UploadStore } from '../../store/types.ts';
+import type { GatewayMetrics } from '../metrics.ts';
+import type { CircuitLimits } from '../options.ts';
+
+const LEASE_MS = 30_000;
+/** Interval at which a validator renews its lease, reports progress and detects cancellation. */
+const RENEW_MS = 1_000;
+/** Interval at which an idle validator looks for registrations that other gateways accepted or abandoned. */
+const POLL_MS = 3_000;
+const ATTEMPTS_MAX = 3;
+const DIRECTORY_PREFIX = 'zkraft-registration-';
+
+/**
+ * Errors that do not indicate a problem with the uploaded files. The error messages may contain local paths, so the
+ * messages are logged but not returned to the client.
+ */
+const INFRASTRUCTURE_ERRORS: ReadonlySet<ErrorCode> = new Set([
+  'database_unavailable',
+  'storage_unavailable',
+  'overloaded',
+  'disk_full',
+  'file_not_found',
+  'prover_crashed',
+  'internal',
+]);
+
+export interface ValidatorDependencies {
+  readonly artifacts: NetworkArtifacts;
+  readonly uploads: Pick<UploadStore, 'commit'>;
+  readonly circuitLimits: CircuitLimits;
+  readonly logger: Logger;
+  readonly metrics: Pick<GatewayMetrics, 'validations'>;
+  /** Replacement for `validateCircuit`, for tests. */
+  readonly validate?: typeof validateCircuit;
+}
+
+/** The state of one validation attempt. */
+interface Attempt {
+  readonly lease: RegistrationLease;
+  readonly stop: AbortController;
+  directory?: string;
+  stage: string;
+  progress: number;
+}
+
+type Outcome = 'ready' | 'rejected' | 'error' | 'interrupted';
+
+export class Validators {
+  readonly #deps: ValidatorDependencies;
+  readonly #attempts = new Set<Attempt>();
+  #loops: Promise<void>[] = [];
+  #idle = new AbortController();
+  #isClosed = false;
+
+  constructor(deps: ValidatorDependencies) {
+    this.#deps = deps;
+  }
+
+  start(): void {
+    this.#loops = Array.from({ length: this.#deps.circuitLimits.validators }, () => this.#loop());
+  }
+
+  /** Makes idle validators look for a registration now. */
+  wake(): void {
+    this.#idle.abort();
+    this.#idle = new AbortController();
+  }
+
+  /** Aborts the validations in progress and returns their registrations to the queue. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.wake();
+    for (const { stop } of this.#attempts) stop.abort();
+    await Promise.all(this.#loops);
+  }
+
+  async #loop(): Promise<void> {
+    const { artifacts, logger } = this.#deps;
+    let hasWarned = false;
+    while (!this.#isClosed) {
+      // Take the signal before the query, so that a call to `wake` during the query is not lost.
+      const { signal } = this.#idle;
+      try {
+        const lease = await artifacts.registrations.lease(LEASE_MS);
+        hasWarned = false;
+        if (lease) {
+          await this.#run(lease);
+          continue;
+        }
+      } catch (thrown) {
+        const reason = ZkraftError.from(thrown).message;
+        if (!hasWarned) logger.warn({ reason }, 'cannot process circuit registrations; retrying');
+        hasWarned = true;
+      }
+      await sleep(POLL_MS, undefined, { signal, ref: false }).catch(() => {});
+    }
+  }
+
+  async #run(lease: RegistrationLease): Promise<void> {
+    const { artifacts, logger, metrics } = this.#deps;
+    if (this.#isClosed) return artifacts.registrations.release(lease);
+    const attempt: Attempt = { lease, stop: new AbortController(), stage: 'copying', progress: 0 };
+    this.#attempts.add(attempt);
+    const renewing = this.#renew(attempt);
+    try {
+      const outcome = await this.#validate(attempt).catch((thrown) => this.#recordFailure(attempt, thrown));
+      metrics.validations.inc({ outcome });
+      logger.info({ ...logFields(lease), outcome }, 'circuit validation ended');
+    } finally {
+      attempt.stop.abort();
+      this.#attempts.delete(attempt);
+      await renewing;
+      if (attempt.directory) await rm(attempt.directory, { recursive: true, force: true });
+    }
+  }
+
+  /** Renews the lease until the attempt stops, and stops the attempt if the lease is lost. */
+  async #renew(attempt: Attempt): Promise<void> {
+    const { lease, stop } = attempt;
+    const { registrations } = this.#deps.artifacts;
+    while (await sleep(RENEW_MS, true, { signal: stop.signal }).catch(() => false)) {
+      if (attempt.directory) await utimes(attempt.directory, new Date(), new Date()).catch(() => {});
+      // Validation continues during a database outage. The store rejects the result if the lease was lost meanwhile.
+      const isHeld = await registrations.renew(lease, LEASE_MS, attempt.stage, attempt.progress).catch(() => true);
+      if (!isHeld) stop.abort();
+    }
+  }
+
+  async #validate(attempt: Attempt): Promise<Outcome> {
+    const { artifacts, uploads, circuitLimits, validate = validateCircuit } = this.#deps;
+    const { lease } = attempt;
+    const { signal } = attempt.stop;
+    const { circuit, files, baseDigest, publicInputNames } = lease.request;
+    if (lease.attempt > ATTEMPTS_MAX) throw attemptsExhausted('the gateway stopped or lost its database connection');
+    await removeAbandonedDirectories();
+    const directory = await mkdtemp(join(tmpdir(), DIRECTORY_PREFIX));
+    attempt.directory = directory;
+
+    const pathOf = (name: string): string => join(directory, name);
+    for (const [name, digest] of Object.entries(files))
+      await uploads.commit(lease.by.actor, digest, pathOf(name), signal);
+    const base = baseDigest
+      ? await artifacts.circuits.findVersion(circuit.owner, circuit.circuitId, baseDigest)
+      : undefined;
+    if (base) {
+      const { wasm, r1cs } = base.manifest.files;
+      invariant(r1cs, 'a key can be replaced only in a version that has an r1cs file');
+      await saveBlob(artifacts.blobs, wasm, pathOf('wasm'), signal);
+      await saveBlob(artifacts.blobs, r1cs, pathOf('r1cs'), signal);
+    }
+    const sampleInput = await lease.readSampleInput();
+
+    const { manifest, vkey, cost } = await validate({
+      ...circuit,
+      paths: {
+        zkey: pathOf('zkey'),
+        wasm: pathOf('wasm'),
+        ...((base ?? files.r1cs) !== undefined && { r1cs: pathOf('r1cs') }),
+        ...(files.ptau !== undefined && { ptau: pathOf('ptau') }),
+      },
+      ...(base && { base: base.manifest }),
+      ...(publicInputNames && { publicInputNames }),
+      ...(sampleInput !== undefined && { sampleInput: JSON.parse(sampleInput) }),
+      memoryBytesMax: circuitLimits.validationMemoryBytesMax,
+      timeoutMs: circuitLimits.validationTimeoutMs,
+      signal,
+      onProgress: (stage, progress) => Object.assign(attempt, { stage, progress }),
+    });
+    await artifacts.blobs.put(vkey);
+    const digest = await artifacts.blobs.put(encodeManifest(manifest));
+    // A key replacement has no sample input with which to measure the cost, so reuse the base version's measured cost.
+    const bestCost = base?.cost.measured ? base.cost : cost;
+    return (await artifacts.registrations.complete(lease, { ...circuit, digest, manifest }, bestCost))
+      ? 'ready'
+      : 'interrupted';
+  }
+
+  async #recordFailure(attempt: Attempt, thrown: unknown): Promise<Outcome> {
+    const { lease, stop } = attempt;
+    const { registrations } = this.#deps.artifacts;
+    if (stop.signal.aborted) {
+      await registrations.release(lease);
+      return 'interrupted';
+    }
+    const error = ZkraftError.from(thrown);
+    if (!INFRASTRUCTURE_ERRORS.has(error.code)) {
+      await registrations.fail(lease, error);
+      return error.code === 'validation_failed' ? 'error' : 'rejected';
+    }
+    this.#deps.logger.warn(
+      { ...logFields(lease), code: error.code, reason: error.message },
+      'circuit validation failed',
+    );
+    attempt.stage = `waiting to retry after ${error.code}`;
+    if (lease.attempt >= ATTEMPTS_MAX) await registrations.fail(lease, attemptsExhausted(error.code));
+    // Record the stage and let the lease expire instead of releasing it, which delays the next attempt.
+    else await registrations.renew(lease, LEASE_MS, attempt.stage, 0);
+    return 'error';
+  }
+}
+
+const logFields = ({ id, request, attempt, by }: RegistrationLease) => ({
+  registration_id: id,
+  circuit_id: request.circuit.circuitId,
+  attempt,
+  request_id: by.requestId,
+});
+
+const attemptsExhausted = (cause: string): ZkraftError =>
+  new ZkraftError(
+    'validation_failed',
+    `the circuit could not be validated in ${ATTEMPTS_MAX} attempts (last failure: ${cause}); check the logs, memory and temporary disk space of the gateways, and register the files again`,
+  );
+
+/**
+ * Removes the temporary directories that crashed gateways left behind. A directory in use is kept, because its
+ * validator regularly updates the modification time.
+ */
+async function removeAbandonedDirectories(): Promise<void> {
+  for (const name of await readdir(tmpdir()).catch(() => [])) {
+    if (!name.startsWith(DIRECTORY_PREFIX)) continue;
+    const path = join(tmpdir(), name);
+    try {
+      const { mtimeMs, uid } = await stat(path);
+      const isOurs = uid === (process.getuid?.() ?? uid);
+      if (isOurs && Date.now() - mtimeMs >= LEASE_MS) await rm(path, { recursive: true });
+    } catch {
+      // Another validator removed the directory first.
+    }
+  }
+}

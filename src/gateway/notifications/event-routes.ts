@@ -1,0 +1,149 @@
+/**
+ * GET /api/v1/events: the owner's events as Server-Sent Events (HTML Standard, section 9.2).
+ *
+ * Each stream reads the database from its own position, and reads the next page only when the client has accepted the
+ * previous one. A slow client therefore occupies one page of memory and misses nothing.
+ */
+import { PassThrough } from 'node:stream';
+import { pipeline } from 'node:stream/promises';
+import type { FastifyRequest } from 'fastify';
+import Type from 'typebox';
+import type { HttpServer } from '../../common/http/index.ts';
+import { ZkraftError } from '../../common/index.ts';
+import { EVENT_TYPES, type EventStore, type OwnerEvent, POSITION_PATTERN } from '../../store/types.ts';
+import type { Authenticator } from '../authentication.ts';
+import type { GatewayMetrics } from '../metrics.ts';
+import { API_ERRORS, closed, errorResponses } from '../schemas.ts';
+import { LongPolls } from '../tasks/long-polls.ts';
+import { Wakeup } from '../wakeup.ts';
+
+const PAGE_EVENTS = 200;
+/** Minimum interval between two reads of a stream. The interval limits the database load of a client's streams. */
+const READ_INTERVAL_MS = 100;
+const HEARTBEAT_MS = 10_000;
+/** Maximum streams per client on one gateway. Each stream of an owner queries the database for the same events. */
+const CLIENT_STREAMS_MAX = 64;
+
+const TYPE = `(${EVENT_TYPES.join('|').replaceAll('.', '\\.')})`;
+const position = (description: string) => Type.Optional(Type.String({ pattern: POSITION_PATTERN, description }));
+
+const schema = {
+  operationId: 'streamEvents',
+  tags: ['notifications'],
+  summary: 'Stream the events of your finished tasks and batches',
+  description:
+    'Sends Server-Sent Events. The name of each event is its type, and its data is JSON: {id, type, timestamp, data: {task_id, status, ' +
+    'circuit_id, batch_id?, position?, code?}}. An event named heartbeat opens the stream and follows at least every 10 seconds; its ID is ' +
+    'the current position. To resume on any gateway without a gap, send the last ID that you received. Without an ID, the stream starts ' +
+    'with the next event. Requires the read scope.',
+  headers: Type.Object({ 'last-event-id': position('the ID of the last event received; overrides after') }),
+  querystring: Type.Object(
+    {
+      after: position('the ID of the last event received'),
+      types: Type.Optional(
+        Type.String({
+          pattern: `^${TYPE}(,${TYPE}){0,8}$`,
+          description: `comma-separated event types from ${EVENT_TYPES.join(', ')}; if omitted, all types`,
+        }),
+      ),
+    },
+    closed,
+  ),
+  response: {
+    200: { description: 'The event stream.', content: { 'text/event-stream': { schema: Type.Unknown() } } },
+    ...errorResponses([...API_ERRORS, 'events_expired']),
+  },
+};
+
+export interface EventRouteOptions {
+  readonly events: EventStore;
+  readonly authenticator: Authenticator;
+  /** The gateway's limit on waiting requests, which streams share with long polls. */
+  readonly longPolls: LongPolls;
+  readonly writeTimeoutMs: number;
+  readonly metrics: GatewayMetrics;
+}
+
+export function addEventRoutes(api: HttpServer, options: EventRouteOptions): void {
+  const { events, authenticator, longPolls, metrics } = options;
+  const perClient = new LongPolls({ max: Number.POSITIVE_INFINITY, perClientMax: CLIENT_STREAMS_MAX });
+  // The server closes a connection on which it has written nothing for the write timeout.
+  const heartbeatMs = Math.min(HEARTBEAT_MS, options.writeTimeoutMs / 3);
+
+  /** Yields the text of a stream. Ends if the API key becomes invalid or the position disappears from the database. */
+  async function* messages(request: FastifyRequest, start: string, types: readonly string[], wakeup: Wakeup) {
+    let position = start;
+    let heartbeatAtMs = 0;
+    while (!wakeup.signal.aborted) {
+      if (performance.now() >= heartbeatAtMs) {
+        // The position also passes events that `types` excludes, so the client's ID does not expire.
+        yield `retry: 1000\n${message('heartbeat', position, {})}`;
+        heartbeatAtMs = performance.now() + heartbeatMs;
+      }
+      let page: OwnerEvent[] = [];
+      try {
+        const read = await events.read(request.owner, position, PAGE_EVENTS);
+        if ((await authenticator.authenticate(request.headers.authorization, () => {})) === undefined) return;
+        page = read;
+      } catch (thrown) {
+        // Stay connected during a database outage. After another error, the client reconnects and receives that error.
+        if (!ZkraftError.from(thrown).retryable) return;
+      }
+      position = page.at(-1)?.id ?? position;
+      const wanted = page.filter(({ type }) => types.includes(type));
+      if (wanted.length > 0) yield wanted.map((event) => message(event.type, event.id, event)).join('');
+      if (page.length === PAGE_EVENTS) wakeup.wake();
+      await wakeup.wait(READ_INTERVAL_MS, heartbeatAtMs - performance.now());
+    }
+  }
+
+  api.get('/events', { config: { scope: 'read' }, schema, exposeHeadRoute: false }, async (request, reply) => {
+    const { owner, query, headers } = request;
+    const cleanups: (() => void)[] = [];
+    try {
+      for (const limit of [perClient, longPolls]) cleanups.push(acquire(limit, request.client));
+      const resumed = headers['last-event-id'] ?? query.after;
+      if (resumed !== undefined) await events.read(owner, resumed, 0);
+      const start = resumed ?? (await events.head(owner));
+
+      const stop = new AbortController();
+      const onStop = (): void => stop.abort();
+      const { socket } = request.raw;
+      socket.setMaxListeners(0).once('close', onStop);
+      api.closing.addEventListener('abort', onStop);
+      if (socket.destroyed || api.closing.aborted) onStop();
+      const wakeup = new Wakeup(stop.signal);
+      const body = new PassThrough();
+      metrics.eventStreams.inc();
+      cleanups.push(
+        () => metrics.eventStreams.dec(),
+        () => api.closing.removeEventListener('abort', onStop),
+      );
+      cleanups.push(events.watch(owner, wakeup.wake));
+      // A response that waits behind a pipelined one is not closed with its socket.
+      socket.once('close', () => body.destroy());
+      if (socket.destroyed) body.destroy();
+      // X-Accel-Buffering stops nginx from buffering the response.
+      reply.headers({ 'content-type': 'text/event-stream', 'x-accel-buffering': 'no', connection: 'close' }).send(body);
+      // The pipeline fails only if the client disconnects.
+      await pipeline(messages(request, start, query.types?.split(',') ?? EVENT_TYPES, wakeup), body).catch(() => {});
+      return reply;
+    } finally {
+      for (const cleanup of cleanups) cleanup();
+    }
+  });
+}
+
+const message = (name: string, id: string, data: object): string =>
+  `event: ${name}\nid: ${id}\ndata: ${JSON.stringify(data)}\n\n`;
+
+function acquire(limit: LongPolls, client: string): () => void {
+  try {
+    return limit.acquire(client);
+  } catch (thrown) {
+    throw new ZkraftError(
+      ZkraftError.from(thrown).code,
+      `too many event streams and long polls are open (at most ${CLIENT_STREAMS_MAX} streams per client, within server.long_polls_max); close one or retry later`,
+    );
+  }
+}

@@ -1,0 +1,314 @@
+/**
+ * The body of `POST /tasks/merkle`: its schema, its validation and its resolution to one Merkle path per task.
+ *
+ * A request has one source (`leaves`, `tree_id` or `path`) and one selection (`leaf_index`, `leaf_indices` or `items`).
+ * A request with `path` has no selection field, because the path identifies the leaf. Leaves and leaf indices are
+ * private, so errors name the field but never its value.
+ */
+import { LRUCache } from 'lru-cache';
+import Type, { type Static } from 'typebox';
+import {
+  type ErrorCode,
+  invariant,
+  packElements,
+  parseElement,
+  sha256,
+  sha256Hex,
+  ZkraftError,
+} from '../../common/index.ts';
+import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
+import { checkProvableShape, depthFor, MerkleTree, pathFromJson, type TreeHasher } from '../../prover/index.ts';
+import type { MerklePath } from '../../prover/types.ts';
+import type { TreeStore } from '../../store/index.ts';
+import { BATCH_SIZE_MAX, type TreeReference } from '../../store/types.ts';
+import { merkleTask } from '../../tasks/index.ts';
+import type { Circuits } from '../circuits/cache.ts';
+import { closed, ELEMENT, submitFields } from '../schemas.ts';
+import type { TaskRequest } from './submission.ts';
+
+/** Errors that are specific to Merkle requests. */
+export const MERKLE_ERRORS: readonly ErrorCode[] = [
+  'invalid_leaves',
+  'invalid_leaf',
+  'invalid_leaf_index',
+  'invalid_depth',
+  'invalid_external_hash',
+  'wrong_path',
+  'tree_not_found',
+  'tree_version_not_found',
+  'prover_crashed',
+  'out_of_memory',
+];
+
+const leafSchema = Type.String({
+  pattern: ELEMENT,
+  'x-error-code': 'invalid_leaf',
+  description:
+    'a leaf must be a field element written as a decimal or 0x-prefixed hexadecimal string, such as "7" or "0x1f"',
+});
+const nodeSchema = Type.String({
+  pattern: ELEMENT,
+  description: 'a field element as a decimal or 0x-prefixed hexadecimal string',
+});
+const leafIndexSchema = Type.Integer({
+  minimum: 0,
+  maximum: 2 ** 32 - 1,
+  'x-error-code': 'invalid_leaf_index',
+  description: 'zero-based index of the leaf to prove, less than the number of leaves',
+  examples: [1],
+});
+const externalHashSchema = Type.String({
+  pattern: ELEMENT,
+  'x-error-code': 'invalid_external_hash',
+  description:
+    'a field element as a decimal or 0x-prefixed hexadecimal string, below r (the order of the BN254 scalar field); ' +
+    'the value, such as a message hash, becomes a public signal, so the proof is valid only for this value ' +
+    '(required in items; otherwise the default is 0)',
+});
+
+export const merkleBody = (leavesMax: number, defaultDepth: number) =>
+  Type.Object(
+    {
+      leaves: Type.Optional(
+        Type.Array(leafSchema, {
+          minItems: 1,
+          maxItems: leavesMax,
+          'x-error-code': 'invalid_leaves',
+          description:
+            `the leaves of the tree in order, as an array of 1 to ${leavesMax} strings; ` +
+            'for a larger tree, create a stored tree (POST /api/v1/trees) and send its tree_id',
+          examples: [['1', '2', '0x2a']],
+        }),
+      ),
+      tree_id: Type.Optional(
+        Type.String({
+          pattern: '^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$',
+          description: 'the ID or name of a stored fixed-depth tree whose zero value is 0, instead of leaves',
+        }),
+      ),
+      version: Type.Optional(
+        Type.Integer({
+          minimum: 0,
+          maximum: Number.MAX_SAFE_INTEGER,
+          description: 'the version of the stored tree; defaults to the current version at the time of submission',
+        }),
+      ),
+      path: Type.Optional(
+        Type.Object(
+          {
+            root: nodeSchema,
+            leaf: leafSchema,
+            leaf_index: leafIndexSchema,
+            siblings: Type.Array(nodeSchema, { maxItems: 32, description: 'sibling nodes from the leaf upwards' }),
+          },
+          {
+            additionalProperties: true,
+            description:
+              'a Merkle path to prove, instead of leaves and leaf_index; the output of zkraft tree path and of ' +
+              'GET /api/v1/trees/{id}/path is accepted unchanged',
+          },
+        ),
+      ),
+      leaf_index: Type.Optional(leafIndexSchema),
+      leaf_indices: Type.Optional(
+        Type.Array(leafIndexSchema, {
+          minItems: 1,
+          maxItems: BATCH_SIZE_MAX,
+          'x-error-code': 'invalid_leaf_index',
+          description:
+            `1 to ${BATCH_SIZE_MAX} leaf indices to prove as a batch with one external hash, instead of leaf_index; ` +
+            'results follow this order, duplicates are allowed, and ascending order is proved fastest',
+          examples: [[0, 1, 2]],
+        }),
+      ),
+      items: Type.Optional(
+        Type.Array(Type.Object({ leaf_index: leafIndexSchema, external_hash: externalHashSchema }, closed), {
+          minItems: 1,
+          maxItems: BATCH_SIZE_MAX,
+          description: `1 to ${BATCH_SIZE_MAX} leaves to prove as a batch, each with its own external hash, instead of leaf_indices`,
+        }),
+      ),
+      depth: Type.Optional(
+        Type.Integer({
+          minimum: 1,
+          maximum: 32,
+          'x-error-code': 'invalid_depth',
+          description:
+            `tree depth, 1 to 32; defaults to ${defaultDepth} if the leaves fit, otherwise to the smallest of the depths ` +
+            '8, 16, 20 and 32 at which the leaves fit; a stored tree or a path determines its own depth',
+          examples: [8],
+        }),
+      ),
+      external_hash: Type.Optional(externalHashSchema),
+      ...submitFields,
+    },
+    { ...closed, examples: [{ leaves: ['11', '22', '33'], leaf_index: 1 }] },
+  );
+
+type MerkleBody = Static<ReturnType<typeof merkleBody>>;
+
+export interface MerkleDependencies {
+  readonly circuits: Circuits;
+  readonly trees: Pick<TreeStore, 'paths'>;
+  readonly hasher: TreeHasher;
+  readonly defaultDepth: number;
+}
+
+interface SelectedLeaf {
+  readonly leafIndex: number;
+  readonly externalHash: bigint;
+  /** The request field that selects the leaf, for error messages. */
+  readonly field: string;
+}
+
+interface Source {
+  /** Canonical form of the source that the client specified. This value is part of the request hash. */
+  readonly identity: readonly unknown[];
+  /** Returns the path of each selected leaf, and the circuit for the depth of those paths. */
+  read(): Promise<{ circuit: PinnedCircuit; paths: readonly MerklePath[]; tree?: TreeReference }>;
+}
+
+export class MerkleRequests {
+  readonly #deps: MerkleDependencies;
+  /**
+   * Trees built from `leaves`. The trees are cached because clients often submit several tasks for one tree. Entries
+   * expire quickly, because they hold private leaves. Caching the promise lets concurrent requests share one build.
+   */
+  readonly #inlineTrees = new LRUCache<string, Promise<MerkleTree>>({ max: 256, ttl: 30_000, ttlAutopurge: true });
+
+  constructor(deps: MerkleDependencies) {
+    this.#deps = deps;
+  }
+
+  /** Validates a body that matches `merkleBody`. A list of leaf indices or items is a batch, even if its length is 1. */
+  parse(body: MerkleBody, owner: string): TaskRequest {
+    checkCombination(body);
+    const selection = readSelection(body);
+    const isBatch = body.items !== undefined || body.leaf_indices !== undefined;
+    const source = this.#source(body, owner, selection);
+    const selected = selection.map(({ leafIndex, externalHash }) => [leafIndex, externalHash.toString(16)]);
+    return {
+      hash: sha256(JSON.stringify(['merkle', source.identity, isBatch, selected, body.circuit_version])),
+      resolve: async () => {
+        const { paths, ...found } = await source.read();
+        const items = selection.map(({ externalHash, field }, position) => {
+          const path = paths[position] as MerklePath;
+          if (path.leaf !== 0n) return merkleTask(path, externalHash);
+          throw fieldError(
+            'invalid_leaf',
+            field,
+            'selects a leaf that is zero, which marks a removed or empty position and cannot be proved; select another leaf',
+          );
+        });
+        const [first] = items;
+        invariant(first !== undefined, 'a request must select at least one leaf');
+        return { ...found, group: first.payload.root, content: isBatch ? { items } : first };
+      },
+    };
+  }
+
+  #source(body: MerkleBody, owner: string, selection: readonly SelectedLeaf[]): Source {
+    if (body.leaves !== undefined) return this.#leavesSource(body.leaves, body, owner, selection);
+    if (body.tree_id !== undefined) return this.#treeSource(body.tree_id, body, owner, selection);
+    return this.#pathSource(body);
+  }
+
+  #leavesSource(texts: readonly string[], body: MerkleBody, owner: string, selection: readonly SelectedLeaf[]): Source {
+    const leaves = texts.map((text, i) => parseElement(text, `leaves[${i}]`, 'invalid_leaf'));
+    const count = leaves.length;
+    const outside = selection.find(({ leafIndex }) => leafIndex >= count);
+    if (outside) throw fieldError('invalid_leaf_index', outside.field, `must be 0 to ${count - 1} for ${count} leaves`);
+    const depth = depthFor(count, body.depth, this.#deps.defaultDepth);
+    const identity = ['leaves', depth, sha256Hex(packElements(leaves))];
+    return {
+      identity,
+      read: async () => {
+        const circuit = await this.#circuit(depth, body);
+        // The cache key includes the owner. Otherwise, a fast response would reveal that another owner had submitted
+        // the same leaves.
+        const tree = await this.#inlineTree(JSON.stringify([owner, identity]), leaves, depth);
+        return { circuit, paths: selection.map(({ leafIndex }) => tree.path(leafIndex)) };
+      },
+    };
+  }
+
+  #inlineTree(key: string, leaves: readonly bigint[], depth: number): Promise<MerkleTree> {
+    let tree = this.#inlineTrees.get(key);
+    if (tree === undefined) {
+      tree = MerkleTree.build({ leaves, depth, hasher: this.#deps.hasher });
+      this.#inlineTrees.set(key, tree);
+      tree.catch(() => this.#inlineTrees.delete(key));
+    }
+    return tree;
+  }
+
+  #treeSource(idOrName: string, body: MerkleBody, owner: string, selection: readonly SelectedLeaf[]): Source {
+    const { trees, hasher } = this.#deps;
+    return {
+      identity: ['tree', idOrName, body.version, body.depth],
+      read: async () => {
+        const { treeId, shape, version, paths } = await trees.paths(owner, idOrName, body.version, selection, hasher);
+        checkProvableShape(shape, 'tree_id');
+        return { circuit: await this.#circuit(shape.depth, body), paths, tree: { id: treeId, version } };
+      },
+    };
+  }
+
+  #pathSource(body: MerkleBody): Source {
+    const path = pathFromJson(body.path);
+    return {
+      identity: ['path', body.depth, sha256Hex(packElements([path.root, path.leaf, ...path.siblings]))],
+      read: async () => {
+        const circuit = await this.#circuit(path.siblings.length, body);
+        if ((await this.#deps.hasher.rootOf(path)) === path.root) return { circuit, paths: [path] };
+        throw fieldError(
+          'wrong_path',
+          'path',
+          'does not lead to its root; check that root, leaf, leaf_index and siblings come from the same version of a Poseidon tree, and that siblings are ordered from the leaf upwards',
+        );
+      },
+    };
+  }
+
+  #circuit(depth: number, body: MerkleBody): Promise<PinnedCircuit> {
+    if ((body.depth ?? depth) === depth) return this.#deps.circuits.merkle(depth, body.circuit_version);
+    throw fieldError('invalid_depth', 'depth', `is ${body.depth}, but the tree has depth ${depth}; omit depth`);
+  }
+}
+
+/** Checks that the body has one source, one selection and no field that would be ignored. */
+function checkCombination(body: MerkleBody): void {
+  const requireOne = (fields: readonly [keyof MerkleBody, ...(keyof MerkleBody)[]], remedy: string): void => {
+    const [first, second] = fields.filter((field) => body[field] !== undefined);
+    if (first === undefined) throw fieldError('invalid_request', fields[0], `is missing: ${remedy}`);
+    if (second) throw fieldError('invalid_request', second, `and ${first} were sent together: ${remedy}`);
+  };
+  requireOne(['leaves', 'tree_id', 'path'], 'send exactly one of leaves, tree_id (a stored tree) and path');
+  requireOne(
+    ['leaf_index', 'leaf_indices', 'items', 'path'],
+    body.path === undefined
+      ? 'send leaf_index for one leaf, or either leaf_indices or items for several'
+      : 'a path already selects its leaf, so send only the path',
+  );
+  if (body.version !== undefined && body.tree_id === undefined) {
+    throw fieldError('invalid_request', 'version', 'applies only to a stored tree: send tree_id, or omit version');
+  }
+  if (body.items !== undefined) requireOne(['items', 'external_hash'], 'set external_hash only in each item');
+}
+
+function readSelection(body: MerkleBody): SelectedLeaf[] {
+  if (body.items !== undefined) {
+    return body.items.map((item, i) => ({
+      leafIndex: item.leaf_index,
+      externalHash: parseElement(item.external_hash, `items[${i}].external_hash`, 'invalid_external_hash'),
+      field: `items[${i}].leaf_index`,
+    }));
+  }
+  const externalHash = parseElement(body.external_hash ?? '0', 'external_hash', 'invalid_external_hash');
+  if (body.path !== undefined) return [{ leafIndex: body.path.leaf_index, externalHash, field: 'path' }];
+  if (body.leaf_index !== undefined) return [{ leafIndex: body.leaf_index, externalHash, field: 'leaf_index' }];
+  return (body.leaf_indices ?? []).map((leafIndex, i) => ({ leafIndex, externalHash, field: `leaf_indices[${i}]` }));
+}
+
+const fieldError = (code: ErrorCode, field: string, problem: string): ZkraftError =>
+  new ZkraftError(code, `${field} ${problem}`, { field });

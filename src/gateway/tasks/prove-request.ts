@@ -1,0 +1,156 @@
+/**
+ * The body of `POST /tasks/prove`: its schema, its validation and its conversion to tasks for a registered circuit.
+ *
+ * The gateway never runs a witness calculator, so only a worker can detect a missing or unknown private input.
+ */
+import { createHash } from 'node:crypto';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import Type, { type Static } from 'typebox';
+import type { JsonLimits } from '../../common/http/index.ts';
+import { type ErrorCode, invariant, parseElement, ZkraftError } from '../../common/index.ts';
+import { PUBLIC_SIGNALS_MAX } from '../../prover/artifacts/types.ts';
+import { CIRCUIT_ID } from '../../prover/index.ts';
+import type { CircuitInput } from '../../prover/types.ts';
+import { BATCH_SIZE_MAX } from '../../store/types.ts';
+import { circuitTask, type ExpectedSignals, encodeSignals } from '../../tasks/index.ts';
+import type { Circuits } from '../circuits/cache.ts';
+import { closed, submitFields } from '../schemas.ts';
+import type { TaskRequest } from './submission.ts';
+
+/** Errors that are specific to requests for registered circuits. */
+export const PROVE_ERRORS: readonly ErrorCode[] = ['invalid_input', 'public_signals_mismatch'];
+
+/** Limits for a request body that contains circuit inputs. */
+export const INPUT_JSON_LIMITS: JsonLimits = { keysMax: 4_096, valuesMax: 200_000 };
+/** Assumed maximum ratio of an input's JSON size to its encoded size. A 32-byte value has up to 77 decimal digits. */
+export const JSON_EXPANSION = 3;
+/**
+ * Maximum total size of a batch's encoded signals. The encoding can be larger than the JSON body, because each encoded
+ * field of a circom bus repeats the name of the bus.
+ */
+const BATCH_BYTES_MAX = 16 * 1024 * 1024;
+/** Time after which the conversion of a batch yields to the event loop. */
+const TURN_MS = 5;
+
+const inputSchema = Type.Unsafe<CircuitInput>({
+  type: 'object',
+  additionalProperties: true,
+  'x-error-code': 'invalid_input',
+  description:
+    "circom's input JSON: an object that maps signal names to values; write an integer of 2^53 or more as a string",
+  examples: [{ a: '3', b: ['4', '5'] }],
+});
+
+export const proveBody = Type.Object(
+  {
+    circuit_id: Type.String({
+      pattern: CIRCUIT_ID.source,
+      description: 'the ID of one of your registered circuits; GET /api/v1/circuits lists them',
+    }),
+    input: Type.Optional(inputSchema),
+    inputs: Type.Optional(
+      Type.Array(inputSchema, {
+        minItems: 1,
+        maxItems: BATCH_SIZE_MAX,
+        description: `1 to ${BATCH_SIZE_MAX} inputs to prove as a batch, instead of input; results follow this order`,
+      }),
+    ),
+    expected_public_signals: Type.Optional(
+      Type.Array(Type.Unknown(), {
+        description:
+          'the required value of each public signal (outputs first) as a decimal or 0x-prefixed hexadecimal string, or null ' +
+          'for a free position; with inputs, one such list per input',
+      }),
+    ),
+    ...submitFields,
+  },
+  { ...closed, examples: [{ circuit_id: 'multiplier', input: { a: '3', b: '11' } }] },
+);
+
+type ProveBody = Static<typeof proveBody>;
+
+export interface ProveDependencies {
+  readonly circuits: Pick<Circuits, 'forTask'>;
+  readonly inputBytesMax: number;
+}
+
+/** Validates a body that matches `proveBody`. A list of inputs is a batch, even if its length is 1. */
+export async function parseProveRequest(body: ProveBody, owner: string, deps: ProveDependencies): Promise<TaskRequest> {
+  const isBatch = body.inputs !== undefined;
+  if (isBatch === (body.input !== undefined)) {
+    throw requestError('input', 'send exactly one of input (for one proof) and inputs (for a batch)');
+  }
+  const inputs = body.inputs ?? [body.input as CircuitInput];
+  const lists = isBatch ? body.expected_public_signals : [body.expected_public_signals];
+  if (lists !== undefined && lists.length !== inputs.length) {
+    const message = `expected_public_signals has ${lists.length} entries for ${inputs.length} inputs; send one list per input`;
+    throw requestError('expected_public_signals', message);
+  }
+  const hash = createHash('sha256').update(JSON.stringify(['circuit', body.circuit_id, body.circuit_version, isBatch]));
+  let bytes = 0;
+  const parsed = await mapItems(inputs, isBatch, async (input, i) => {
+    const signals = await encodeSignals(input, deps.inputBytesMax);
+    const expected = readExpected(lists?.[i]);
+    const encoded = Buffer.concat(signals.map(({ record }) => record));
+    bytes += encoded.length;
+    if (bytes > BATCH_BYTES_MAX) {
+      throw requestError('inputs', `the encoded inputs exceed ${BATCH_BYTES_MAX} bytes; split the batch`);
+    }
+    hash.update(JSON.stringify([encoded.length, expected?.map(String)])).update(encoded);
+    return { signals, expected };
+  });
+  return {
+    hash: hash.digest(),
+    resolve: async () => {
+      const circuit = await deps.circuits.forTask(owner, body.circuit_id, body.circuit_version);
+      const { manifest } = circuit;
+      if (manifest.publicInputs === undefined) {
+        const message = `${body.circuit_id} is not a registered circuit; use POST /api/v1/tasks/merkle or /api/v1/tasks/transition for a built-in circuit, or run zkraft circuits add`;
+        throw requestError('circuit_id', message);
+      }
+      const items = await mapItems(parsed, isBatch, ({ signals, expected }) =>
+        circuitTask(manifest, signals, expected),
+      );
+      const [first] = items;
+      invariant(first !== undefined, 'a request must have at least one input');
+      // The group is constant, because all tasks with the same owner and circuit can share proving work.
+      return { circuit, group: '', content: isBatch ? { items } : first };
+    },
+  };
+}
+
+/** Converts items in order, yielding to the event loop regularly. In a batch, an error names the failed item. */
+async function mapItems<From, To>(
+  items: readonly From[],
+  isBatch: boolean,
+  convert: (item: From, i: number) => To | Promise<To>,
+): Promise<To[]> {
+  const converted: To[] = [];
+  let turnStartMs = performance.now();
+  for (const [i, item] of items.entries()) {
+    try {
+      converted.push(await convert(item, i));
+    } catch (error) {
+      if (!isBatch || !(error instanceof ZkraftError)) throw error;
+      throw new ZkraftError(error.code, `inputs[${i}]: ${error.message}`, { field: `inputs[${i}]` });
+    }
+    if (performance.now() - turnStartMs < TURN_MS) continue;
+    await nextTurn();
+    turnStartMs = performance.now();
+  }
+  return converted;
+}
+
+function readExpected(list: unknown): ExpectedSignals | undefined {
+  const field = 'expected_public_signals';
+  if (list === undefined || list === null) return undefined;
+  if (!Array.isArray(list) || list.length > PUBLIC_SIGNALS_MAX) {
+    throw requestError(field, `${field} must have a list of at most ${PUBLIC_SIGNALS_MAX} values for each input`);
+  }
+  return list.map((value, i) =>
+    value === null ? null : parseElement(Number.isSafeInteger(value) ? String(value) : value, `${field}[${i}]`),
+  );
+}
+
+const requestError = (field: string, message: string): ZkraftError =>
+  new ZkraftError('invalid_request', message, { field });

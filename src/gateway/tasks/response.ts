@@ -1,0 +1,116 @@
+/** Converts task and batch rows to API responses. */
+import { invariant, unpackElements } from '../../common/index.ts';
+import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
+import { decodeProofUnchecked, transitionCalldata } from '../../prover/index.ts';
+import type { BatchRow, TaskRow, TaskSummary } from '../../store/types.ts';
+import { kindOf } from '../../tasks/index.ts';
+import { verificationKeyUrl } from '../circuits/cache.ts';
+import type { TaskResponse } from '../schemas.ts';
+
+/** Returns the response fields that identify the stored tree and the tree version that a task uses. */
+export const treeOf = ({ tree }: Pick<TaskRow, 'tree'>) =>
+  tree === undefined ? {} : { tree_id: tree.id, version: tree.version };
+
+/** Returns the response fields that describe what a task proves. */
+export const statementOf = (row: Pick<TaskRow, 'payload' | 'input' | 'tree' | 'circuitId' | 'circuitDigest'>) => ({
+  ...kindOf(row.payload).describe(row.payload, row.input),
+  circuit_id: row.circuitId,
+  circuit_version: row.circuitDigest,
+  ...treeOf(row),
+});
+
+/** Returns the response fields that describe why a task failed. */
+export const failureOf = (row: TaskSummary) => ({
+  ...(row.errorMessage === undefined ? {} : { error: row.errorMessage }),
+  ...(row.errorCode === undefined ? {} : { code: row.errorCode }),
+  ...(row.fault === undefined ? {} : { fault: row.fault }),
+});
+
+/** Returns the response fields for a task's attempt, worker and times. */
+export const progressOf = (row: TaskSummary) => ({
+  attempt: row.attempt,
+  ...(row.workerId === undefined ? {} : { worker_id: row.workerId }),
+  created_at: row.createdAt.toISOString(),
+  ...(row.startedAt === undefined ? {} : { started_at: row.startedAt.toISOString() }),
+  ...(row.completedAt === undefined ? {} : { completed_at: row.completedAt.toISOString() }),
+});
+
+/** Builds a task's status response. `circuit` is the version that the task pinned. */
+export function describeTask(row: TaskRow, circuit: PinnedCircuit | undefined, requestId: string): TaskResponse {
+  return {
+    success: true,
+    task_id: row.id,
+    status: row.status,
+    ...(row.status === 'completed' ? resultOf(row) : {}),
+    ...statementOf(row),
+    ...linkOf(row),
+    ...keysOf(circuit),
+    ...failureOf(row),
+    ...(row.waitingReason === undefined ? {} : { waiting_reason: row.waitingReason }),
+    ...progressOf(row),
+    ...(row.cancelRequestedAt === undefined ? {} : { cancel_requested_at: row.cancelRequestedAt.toISOString() }),
+    ...(row.resubmittedFrom === undefined ? {} : { resubmitted_from: row.resubmittedFrom }),
+    ...(row.batchItem === undefined ? {} : { batch_id: row.batchItem.batchId, position: row.batchItem.position }),
+    request_id: requestId,
+  };
+}
+
+/**
+ * Builds a batch's status response, which contains no proofs. Clients read the proofs from `GET /tasks/{id}/results`.
+ */
+export function describeBatch(row: BatchRow, circuit: PinnedCircuit | undefined, requestId: string): TaskResponse {
+  const { failure } = row;
+  const { external_hash: _firstItemOnly, ...shared } = statementOf(row);
+  return {
+    success: true,
+    task_id: row.id,
+    status: row.status,
+    ...shared,
+    // The links of a chain can have different keys.
+    ...(row.fromVersion === undefined ? keysOf(circuit) : { from_version: row.fromVersion }),
+    ...(failure === undefined
+      ? {}
+      : {
+          error: `no proof for the item at position ${failure.position}: ${failure.message}`,
+          code: failure.code,
+        }),
+    ...(row.fault === undefined ? {} : { fault: row.fault }),
+    ...(row.waitingReason === undefined ? {} : { waiting_reason: row.waitingReason }),
+    attempt: row.attempt,
+    created_at: row.createdAt.toISOString(),
+    ...(row.startedAt === undefined ? {} : { started_at: row.startedAt.toISOString() }),
+    ...(row.completedAt === undefined ? {} : { completed_at: row.completedAt.toISOString() }),
+    ...(row.cancelRequestedAt === undefined ? {} : { cancel_requested_at: row.cancelRequestedAt.toISOString() }),
+    size: row.size,
+    counts: { ...row.counts },
+    request_id: requestId,
+  };
+}
+
+function keysOf(
+  circuit: PinnedCircuit | undefined,
+): Pick<TaskResponse, 'trusted_setup' | 'verification_key_id' | 'verification_key_url'> {
+  if (circuit === undefined) return {};
+  const { trustedSetup, files } = circuit.manifest;
+  return {
+    trusted_setup: trustedSetup,
+    verification_key_id: files.vkey.digest,
+    verification_key_url: verificationKeyUrl(circuit),
+  };
+}
+
+/** Returns the published data of a link of a transition chain and, once the link is proved, its calldata. */
+export function linkOf({ link, proof }: TaskRow): Pick<TaskResponse, 'link' | 'calldata'> {
+  if (link === undefined) return {};
+  return { link, ...(proof && { calldata: transitionCalldata(link, decodeProofUnchecked(proof)) }) };
+}
+
+export function resultOf(row: TaskRow): Pick<TaskResponse, 'proof' | 'public_signals'> {
+  invariant(row.proof && row.publicSignals, 'a completed task must have a proof and public signals');
+  return {
+    // The coordinator has verified the proof, so decode it without the elliptic curve subgroup check, which would block
+    // this thread for milliseconds. The cast only drops `readonly` from the coordinate tuples.
+    proof: decodeProofUnchecked(row.proof) as unknown as NonNullable<TaskResponse['proof']>,
+    public_signals: unpackElements(row.publicSignals, 'public_signals').map(String),
+  };
+}

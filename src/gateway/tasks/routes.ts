@@ -1,0 +1,625 @@
+/** Routes under /api/v1/tasks: submit, status, batch results, list, cancel, resubmit and delete. */
+import type { FastifyReply, FastifyRequest } from 'fastify';
+import { errorResponse, type HttpServer } from '../../common/http/index.ts';
+import { type ErrorCode, parseDurationMs, ZkraftError } from '../../common/index.ts';
+import {
+  type BatchRow,
+  isTerminal,
+  type ResultsPage,
+  type SubmittedTask,
+  type TaskRow,
+  type TaskStore,
+  type TaskSummary,
+} from '../../store/types.ts';
+import * as schemas from '../schemas.ts';
+import { type LongPollDependencies, longPoll } from './long-polls.ts';
+import { MERKLE_ERRORS, type MerkleDependencies, MerkleRequests, merkleBody } from './merkle-request.ts';
+import { INPUT_JSON_LIMITS, JSON_EXPANSION, PROVE_ERRORS, parseProveRequest, proveBody } from './prove-request.ts';
+import {
+  describeBatch,
+  describeTask,
+  failureOf,
+  linkOf,
+  progressOf,
+  resultOf,
+  statementOf,
+  treeOf,
+} from './response.ts';
+import { type SubmissionDependencies, submit, type TaskRequest } from './submission.ts';
+import { TRANSITION_ERRORS, type Transitions, transitionBody } from './transitions.ts';
+
+export interface TaskRouteDependencies extends LongPollDependencies, SubmissionDependencies, MerkleDependencies {
+  readonly transitions: Transitions;
+  readonly leavesMax: number;
+  readonly inputBytesMax: number;
+  readonly bodyLimitBytes: number;
+  readonly longPollMaxMs: number;
+}
+
+const SUBMIT_ERRORS: readonly ErrorCode[] = [
+  'invalid_json',
+  'invalid_priority',
+  'invalid_idempotency_key',
+  'idempotency_conflict',
+  ...schemas.CIRCUIT_TASK_ERRORS,
+  'circuit_unavailable',
+  'backlog_full',
+  'proof_quota_exceeded',
+  'cancellation_pending',
+  'body_too_large',
+  'unsupported_media_type',
+  ...schemas.ENCRYPTION_ERRORS,
+];
+
+const SUBMIT_RESPONSES = {
+  202: { description: 'A new task was created.', ...schemas.submitResponse },
+  200: {
+    description: 'An identical task already exists and is returned instead of a new one. The X-Cache header is HIT.',
+    ...schemas.submitResponse,
+  },
+};
+
+export function addTaskRoutes(api: HttpServer, deps: TaskRouteDependencies): void {
+  addMerkleRoute(api, deps);
+  addProveRoute(api, deps);
+  addTransitionRoute(api, deps);
+  addStatusRoute(api, deps);
+  addResultsRoute(api, deps);
+  addListRoute(api, deps.tasks);
+  addControlRoutes(api, deps);
+  addDeleteRoute(api, deps);
+}
+
+function addMerkleRoute(api: HttpServer, deps: TaskRouteDependencies): void {
+  const requests = new MerkleRequests(deps);
+  api.post(
+    '/tasks/merkle',
+    {
+      config: { scope: 'submit' },
+      schema: {
+        operationId: 'submitMerkleTask',
+        summary: 'Submit a task to prove Merkle membership of one or more leaves',
+        description:
+          'Send one source (leaves, tree_id or path) and, except with path, one selection (leaf_index, leaf_indices or items). ' +
+          'Returns 202 once the task is stored. An identical request (same owner, circuit, Merkle paths, external hashes and stored ' +
+          'tree version) returns the existing task with 200, unless fresh is true or that task failed or was cancelled. With ' +
+          'leaf_indices or items, the task is a batch whose proofs are at /api/v1/tasks/{id}/results. Requires the submit scope.',
+        tags: ['tasks'],
+        querystring: schemas.noQuery,
+        headers: schemas.submitHeaders,
+        body: merkleBody(deps.leavesMax, deps.defaultDepth),
+        response: {
+          ...SUBMIT_RESPONSES,
+          ...schemas.errorResponses([...schemas.API_ERRORS, ...SUBMIT_ERRORS, ...MERKLE_ERRORS]),
+        },
+      },
+      ...submitHooks(deps),
+    },
+    async (request, reply) => await accept(requests.parse(request.body, request.owner), request, reply, deps),
+  );
+}
+
+function addProveRoute(api: HttpServer, deps: TaskRouteDependencies): void {
+  api.post(
+    '/tasks/prove',
+    {
+      config: { scope: 'submit', jsonLimits: INPUT_JSON_LIMITS },
+      bodyLimit: Math.max(deps.bodyLimitBytes, JSON_EXPANSION * deps.inputBytesMax),
+      schema: {
+        operationId: 'submitProofTask',
+        summary: 'Submit a task to prove one or more inputs of a registered circuit',
+        description:
+          'A proof is accepted only if it has the submitted public inputs and the values in expected_public_signals. The operator ' +
+          'and the workers can read the private inputs. Returns 202 once the task is stored. An identical request (same owner, ' +
+          'circuit version, input values and expected values) returns the existing task with 200, unless fresh is true or that task ' +
+          'failed or was cancelled. With inputs, the task is a batch whose proofs are at /api/v1/tasks/{id}/results. Requires the submit scope.',
+        tags: ['tasks'],
+        querystring: schemas.noQuery,
+        headers: schemas.submitHeaders,
+        body: proveBody,
+        response: {
+          ...SUBMIT_RESPONSES,
+          ...schemas.errorResponses([...schemas.API_ERRORS, ...SUBMIT_ERRORS, ...PROVE_ERRORS]),
+        },
+      },
+      ...submitHooks(deps),
+    },
+    async (request, reply) =>
+      await accept(await parseProveRequest(request.body, request.owner, deps), request, reply, deps),
+  );
+}
+
+function addTransitionRoute(api: HttpServer, deps: TaskRouteDependencies): void {
+  api.post(
+    '/tasks/transition',
+    {
+      config: { scope: 'submit' },
+      schema: {
+        operationId: 'submitTransitionTask',
+        summary: 'Submit a chain of proofs from one version of a stored tree to a later version',
+        description:
+          'The tree must be a fixed tree with the zero value 0 and public_leaves. The task is a batch whose items, the links, are proved in ' +
+          'parallel. /api/v1/tasks/{id}/results returns the links in order, each with its circuit, its leaves and its calldata. An identical ' +
+          'request returns the existing chain with 200, unless fresh is true or that chain failed or was cancelled. To retry one link, ' +
+          'resubmit its task_id. Requires the submit scope.',
+        tags: ['tasks'],
+        querystring: schemas.noQuery,
+        headers: schemas.submitHeaders,
+        body: transitionBody,
+        response: {
+          ...SUBMIT_RESPONSES,
+          ...schemas.errorResponses([...schemas.API_ERRORS, ...SUBMIT_ERRORS, ...TRANSITION_ERRORS]),
+        },
+      },
+      ...submitHooks(deps),
+    },
+    async (request, reply) =>
+      await accept(deps.transitions.parse(request.body, request.owner, request.raw.socket), request, reply, deps),
+  );
+}
+
+const submitHooks = (deps: TaskRouteDependencies) => ({
+  preValidation: async (request: FastifyRequest) => checkIdempotencyKey(request),
+  onResponse: async (request: FastifyRequest, reply: FastifyReply) => {
+    if (reply.statusCode === 202) deps.metrics.submissions.inc({ outcome: 'created' });
+    else if (reply.statusCode === 200) deps.metrics.submissions.inc({ outcome: 'repeated' });
+    else deps.metrics.submissions.inc({ outcome: reply.statusCode >= 500 ? 'failed' : 'refused' });
+    if (reply.statusCode >= 500) request.log.warn({ code: request.errorCode }, 'task submission failed');
+  },
+});
+
+/** Stores a submission, sets the status and headers of the response, and returns the response body. */
+async function accept(
+  parsed: TaskRequest,
+  request: FastifyRequest & { body: { priority?: number; fresh?: boolean }; headers: { 'idempotency-key'?: string } },
+  reply: FastifyReply,
+  deps: TaskRouteDependencies,
+) {
+  const key = request.headers['idempotency-key'];
+  const options = {
+    priority: request.body.priority ?? 0,
+    fresh: request.body.fresh ?? false,
+    owner: request.owner,
+    requestId: request.id,
+    ...(request.keyId === undefined ? {} : { keyId: request.keyId }),
+    ...(key === undefined ? {} : { idempotencyKey: key }),
+  };
+  const { row, created } = await submit(parsed, options, deps);
+  const fields = { task_id: row.id, circuit_id: row.circuitId, created, owner: row.owner };
+  request.log.info('size' in row ? { ...fields, items: row.size } : fields, 'task submitted');
+  reply.header('x-cache', created ? 'MISS' : 'HIT').header('location', `/api/v1/tasks/${row.id}`);
+  reply.code(created ? 202 : 200);
+  return {
+    success: true as const,
+    task_id: row.id,
+    status: row.status,
+    message: messageFor(row, created),
+    ...treeOf(row),
+    request_id: request.id,
+  };
+}
+
+function addStatusRoute(api: HttpServer, deps: TaskRouteDependencies): void {
+  api.get(
+    '/tasks/:id',
+    {
+      config: { scope: 'read' },
+      schema: {
+        operationId: 'getTask',
+        summary: 'Get the status of a task, and its proof if the task has completed',
+        description:
+          'For a batch, returns the number of items in each status instead of a proof. A batch finishes when all its items have finished. Requires the read scope.',
+        tags: ['tasks'],
+        params: schemas.taskParams,
+        querystring: schemas.waitQuery,
+        response: {
+          200: { description: 'The current state of the task or batch.', ...schemas.taskResponse },
+          ...schemas.errorResponses([...schemas.API_ERRORS, 'invalid_task_id', 'task_not_found']),
+        },
+      },
+    },
+    async (request) => {
+      const id = request.params.id.toLowerCase();
+      const waitMs = Math.min(parseDurationMs(request.query.wait ?? '0s', 'wait'), deps.longPollMaxMs);
+      const row = await findTask(request, id, waitMs, deps);
+      if (row) return describeTask(row, await deps.circuits.pinnedBy(row), request.id);
+      const batch = await findBatch(request, id, waitMs, deps);
+      if (batch) return describeBatch(batch, await deps.circuits.pinnedBy(batch), request.id);
+      throw notFound();
+    },
+  );
+}
+
+function messageFor(row: SubmittedTask | BatchRow, created: boolean): string {
+  if (!created) return `an identical task already exists and is ${row.status}`;
+  if (!('size' in row)) return 'the task is queued';
+  return `${row.size} ${row.size === 1 ? 'item is' : 'items are'} queued for proving; read the proofs at /api/v1/tasks/${row.id}/results`;
+}
+
+/**
+ * Rejects a request with several Idempotency-Key headers, because Node.js would join their values into a key that the
+ * client did not send.
+ */
+export function checkIdempotencyKey(request: FastifyRequest): void {
+  if ((request.raw.headersDistinct['idempotency-key']?.length ?? 0) <= 1) return;
+  throw new ZkraftError('invalid_idempotency_key', 'the Idempotency-Key header must be sent only once', {
+    field: 'Idempotency-Key',
+  });
+}
+
+/**
+ * Returns a task after waiting up to `waitMs` for it to finish. Returns early if the client disconnects or the server
+ * shuts down.
+ */
+async function findTask(
+  request: FastifyRequest,
+  id: string,
+  waitMs: number,
+  deps: TaskRouteDependencies,
+): Promise<TaskRow | undefined> {
+  const { tasks } = deps;
+  const current = await tasks.find(request.owner, id);
+  if (!current || waitMs === 0 || isTerminal(current.status)) return current;
+  const wait = (signal: AbortSignal) => tasks.waitTerminal(request.owner, id, waitMs, signal);
+  return await longPoll<TaskRow | undefined>(request, deps, current, wait, (row) => !!row && isTerminal(row.status));
+}
+
+/** Returns a batch after waiting up to `waitMs` for it to finish, like `findTask`. */
+async function findBatch(
+  request: FastifyRequest,
+  id: string,
+  waitMs: number,
+  deps: TaskRouteDependencies,
+): Promise<BatchRow | undefined> {
+  const { batches } = deps;
+  const current = await batches.findBatch(request.owner, id);
+  if (!current || waitMs === 0 || isTerminal(current.status)) return current;
+  const wait = (signal: AbortSignal) => batches.waitBatch(request.owner, id, waitMs, signal);
+  return await longPoll<BatchRow | undefined>(request, deps, current, wait, (row) => !!row && isTerminal(row.status));
+}
+
+const RESULTS_LIMIT_DEFAULT = 100;
+/** Number of published leaves at which a page of links ends. The limit keeps a response below about 3 MB. */
+const RESULTS_LEAVES_MAX = 16_384;
+
+/**
+ * Adds `GET /tasks/{id}/results`. A page stops at the first unfinished item, so a client that follows `next_after`
+ * receives every result exactly once.
+ */
+function addResultsRoute(api: HttpServer, deps: TaskRouteDependencies): void {
+  api.get(
+    '/tasks/:id/results',
+    {
+      config: { scope: 'read' },
+      schema: {
+        operationId: 'getBatchResults',
+        summary: 'Get the results of a batch in request order',
+        description:
+          'Applies to tasks submitted with leaf_indices, items or inputs, and to transition chains. A page stops before the first unfinished item. ' +
+          'To get the next page, pass next_after in the "after" query parameter. The last page has no next_after. Requires the read scope.',
+        tags: ['tasks'],
+        params: schemas.taskParams,
+        querystring: schemas.resultsQuery,
+        response: {
+          200: { description: 'A page of results, possibly empty.', ...schemas.resultsResponse },
+          ...schemas.errorResponses([...schemas.API_ERRORS, 'invalid_task_id', 'task_not_found']),
+        },
+      },
+    },
+    async (request) => {
+      const id = request.params.id.toLowerCase();
+      const after = request.query.after === undefined ? -1 : Number(request.query.after);
+      const limit = request.query.limit === undefined ? RESULTS_LIMIT_DEFAULT : Number(request.query.limit);
+      const waitMs = Math.min(parseDurationMs(request.query.wait ?? '0s', 'wait'), deps.longPollMaxMs);
+      const read = (ms: number, signal?: AbortSignal): Promise<ResultsPage | undefined> =>
+        deps.batches.batchResults(request.owner, id, { after, limit, waitMs: ms }, signal);
+      const isReady = (page: ResultsPage | undefined): boolean =>
+        page === undefined || page.items.length > 0 || after >= page.size - 1;
+      const current = await read(0);
+      const page =
+        waitMs === 0 || isReady(current)
+          ? current
+          : await longPoll(request, deps, current, (signal) => read(waitMs, signal), isReady);
+      if (page === undefined) throw batchNotFound();
+      let leaves = 0;
+      const items = page.items.filter(({ link }) => {
+        if (link?.type === 'append') leaves += link.leaves.length;
+        return leaves <= RESULTS_LEAVES_MAX;
+      });
+      const lastPosition = after + items.length;
+      return {
+        success: true as const,
+        task_id: id,
+        size: page.size,
+        results: items.map(describeBatchItem),
+        ...(lastPosition >= page.size - 1 ? {} : { next_after: lastPosition }),
+        request_id: request.id,
+      };
+    },
+  );
+}
+
+function describeBatchItem(row: TaskRow): schemas.BatchResultJson {
+  return {
+    position: row.batchItem?.position ?? 0,
+    ...statementOf(row),
+    task_id: row.id,
+    status: row.status,
+    ...(row.status === 'completed' ? resultOf(row) : {}),
+    ...linkOf(row),
+    ...failureOf(row),
+  };
+}
+
+const batchNotFound = (): ZkraftError =>
+  new ZkraftError(
+    'task_not_found',
+    'batch not found; use the task_id returned by a submission with leaf_indices, items or inputs, ' +
+      'or GET /api/v1/tasks/{id} for the proof of a single task',
+    { field: 'id' },
+  );
+
+const LIST_LIMIT_DEFAULT = 20;
+const CURSOR = /^(\d{1,15}) ([0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12})$/;
+
+/**
+ * Adds `GET /tasks`. Keyset pagination on (created_at, id) keeps pages stable while tasks are added. A forged cursor is
+ * harmless, because the query is always restricted to the caller's tasks.
+ */
+function addListRoute(api: HttpServer, tasks: TaskStore): void {
+  api.get(
+    '/tasks',
+    {
+      config: { scope: 'read' },
+      schema: {
+        operationId: 'listTasks',
+        summary: 'List your tasks, newest first',
+        description:
+          'Returns one page of tasks, without their proofs. Batch items are listed individually. If next_cursor is present, pass it ' +
+          'as cursor with the same filters to get the next page. Requires the read scope.',
+        tags: ['tasks'],
+        querystring: schemas.listQuery,
+        response: {
+          200: { description: 'A page of tasks.', ...schemas.tasksResponse },
+          ...schemas.errorResponses(schemas.API_ERRORS),
+        },
+      },
+    },
+    async (request) => {
+      const { cursor, limit: requested, status, batch_id: batchId } = request.query;
+      const limit = requested === undefined ? LIST_LIMIT_DEFAULT : Number(requested);
+      const rows = await tasks.list(request.owner, {
+        limit,
+        ...(status === undefined ? {} : { status }),
+        ...(batchId === undefined ? {} : { batchId }),
+        ...(cursor === undefined ? {} : { after: readCursor(cursor) }),
+      });
+      const last = rows.at(-1);
+      return {
+        success: true as const,
+        tasks: rows.map(summarize),
+        ...(last && rows.length === limit ? { next_cursor: writeCursor(last) } : {}),
+        request_id: request.id,
+      };
+    },
+  );
+}
+
+export function writeCursor({ createdAt, id }: { createdAt: Date; id: string }): string {
+  return Buffer.from(`${createdAt.getTime()} ${id}`).toString('base64url');
+}
+
+export function readCursor(cursor: string): { createdAt: Date; id: string } {
+  const match = CURSOR.exec(Buffer.from(cursor, 'base64url').toString('latin1'));
+  if (!match?.[1] || !match[2]) {
+    throw new ZkraftError(
+      'invalid_request',
+      'cursor is invalid; use a next_cursor value from this route, or omit the cursor',
+      {
+        field: 'cursor',
+      },
+    );
+  }
+  return { createdAt: new Date(Number(match[1])), id: match[2] };
+}
+
+export function summarize(row: TaskSummary): schemas.TaskSummaryJson {
+  return {
+    task_id: row.id,
+    status: row.status,
+    ...statementOf(row),
+    ...(row.batchItem === undefined ? {} : { batch_id: row.batchItem.batchId, position: row.batchItem.position }),
+    priority: row.priority,
+    ...failureOf(row),
+    ...progressOf(row),
+  };
+}
+
+const CONTROL_ERRORS: readonly ErrorCode[] = [...schemas.API_ERRORS, 'invalid_task_id', 'task_not_found'];
+
+/** Adds `POST /tasks/{id}/cancel` and `POST /tasks/{id}/resubmit`. */
+function addControlRoutes(api: HttpServer, { tasks, batches, backlog, circuits }: TaskRouteDependencies): void {
+  const cancelBatch = async (owner: string, id: string, requestId: string) => {
+    const found = await batches.cancelBatch(owner, id, requestId);
+    return found && { task: found.batch, outcome: found.outcome };
+  };
+
+  api.post(
+    '/tasks/:id/cancel',
+    {
+      config: { scope: 'cancel' },
+      schema: {
+        operationId: 'cancelTask',
+        summary: 'Cancel a pending or running task',
+        description:
+          'Responds once the cancellation is recorded. The task soon becomes cancelled, unless its proof is accepted ' +
+          'first; use GET /api/v1/tasks/{id}?wait=20s to get the outcome. Cancelling a batch cancels all its unfinished ' +
+          'items. To cancel one item, use the task_id of that item. Requires the cancel scope.',
+        tags: ['tasks'],
+        params: schemas.taskParams,
+        querystring: schemas.noQuery,
+        response: {
+          202: { description: 'The cancellation was recorded.', ...schemas.controlResponse },
+          200: { description: 'Cancellation had already been requested.', ...schemas.controlResponse },
+          ...schemas.errorResponses(CONTROL_ERRORS),
+          409: schemas.statusConflictResponse('task_ended'),
+        },
+      },
+    },
+    async (request, reply) => {
+      const id = request.params.id.toLowerCase();
+      const found =
+        (await tasks.requestCancel(request.owner, id, request.id)) ??
+        (await cancelBatch(request.owner, id, request.id));
+      if (found === undefined) throw notFound();
+      const { task, outcome } = found;
+      if (outcome === 'finished') {
+        const error = new ZkraftError('task_ended', `the task is already ${task.status} and cannot be cancelled`);
+        return sendStatusConflict(reply, error, task);
+      }
+      request.log.info(
+        { task_id: task.id, owner: task.owner, created: outcome === 'requested' },
+        'cancellation requested',
+      );
+      return reply.code(outcome === 'requested' ? 202 : 200).send({
+        success: true as const,
+        task_id: task.id,
+        status: task.status,
+        message: outcome === 'requested' ? 'the task is being cancelled' : 'the task is already being cancelled',
+        request_id: request.id,
+      });
+    },
+  );
+
+  api.post(
+    '/tasks/:id/resubmit',
+    {
+      config: { scope: 'submit' },
+      schema: {
+        operationId: 'resubmitTask',
+        summary: 'Resubmit a failed or cancelled task as a new task',
+        description:
+          'The new task has the same statement, circuit version and priority, even if its stored tree has changed, and gives the ID of the original task in ' +
+          'resubmitted_from. Repeating the request returns the same new task with status 200. A task can be resubmitted only until ' +
+          'its private input is erased (server.task_input_retention). A resubmitted link of a transition chain replaces the original in the ' +
+          'results of the chain, and the chain is unfinished until the new task finishes. Requires the submit scope.',
+        tags: ['tasks'],
+        params: schemas.taskParams,
+        querystring: schemas.noQuery,
+        response: {
+          202: { description: 'A new task was created.', ...schemas.controlResponse },
+          200: {
+            description:
+              'An existing task is returned, because the original was already resubmitted or an identical task exists. The X-Cache header is HIT.',
+            ...schemas.controlResponse,
+          },
+          ...schemas.errorResponses([
+            ...CONTROL_ERRORS,
+            ...schemas.ENCRYPTION_ERRORS,
+            'circuit_not_found',
+            'circuit_retired',
+            'task_input_erased',
+            'backlog_full',
+            'proof_quota_exceeded',
+            'cancellation_pending',
+          ]),
+          409: schemas.statusConflictResponse('task_not_failed', ['circuit_suspended', 'single_party_key']),
+        },
+      },
+    },
+    async (request, reply) => {
+      const id = request.params.id.toLowerCase();
+      const found = await tasks.resubmit(request.owner, id, request.id, {
+        keyId: request.keyId,
+        admit: async ({ owner, circuitId, circuitDigest }) => {
+          await circuits.forTask(owner, circuitId, circuitDigest);
+          await backlog.admit(owner, 1);
+        },
+      });
+      if (found === undefined)
+        throw (await batches.findBatch(request.owner, id)) ? batchNotResubmittable() : notFound();
+      const { task, outcome } = found;
+      if (outcome === 'rejected') {
+        const error = new ZkraftError(
+          'task_not_failed',
+          `the task is ${task.status}; only a failed or cancelled task can be resubmitted`,
+        );
+        return sendStatusConflict(reply, error, task);
+      }
+      const created = outcome === 'created';
+      request.log.info({ task_id: task.id, resubmitted_from: id, created, owner: task.owner }, 'task resubmitted');
+      reply.header('x-cache', created ? 'MISS' : 'HIT').header('location', `/api/v1/tasks/${task.id}`);
+      return reply.code(created ? 202 : 200).send({
+        success: true as const,
+        task_id: task.id,
+        status: task.status,
+        message: created
+          ? 'a new task is queued'
+          : `the task was already resubmitted or an identical task exists; the existing task is ${task.status}`,
+        resubmitted_from: id,
+        request_id: request.id,
+      });
+    },
+  );
+}
+
+function addDeleteRoute(api: HttpServer, { tasks, batches }: TaskRouteDependencies): void {
+  api.delete(
+    '/tasks/:id',
+    {
+      config: { scope: 'cancel' },
+      schema: {
+        operationId: 'deleteTask',
+        summary: 'Delete a finished task or batch',
+        description:
+          'Deletes the private inputs, proofs, event history and idempotency keys. Audit rows, resubmitted copies of the task and ' +
+          'earlier backups are not affected. A batch can be deleted only as a whole. Requires the cancel scope.',
+        tags: ['tasks'],
+        params: schemas.taskParams,
+        querystring: schemas.noQuery,
+        response: {
+          200: { description: 'The task or batch was deleted.', ...schemas.deleteResponse },
+          ...schemas.errorResponses(CONTROL_ERRORS),
+          409: schemas.statusConflictResponse('task_not_finished'),
+        },
+      },
+    },
+    async (request, reply) => {
+      const { owner } = request;
+      const id = request.params.id.toLowerCase();
+      const task = await tasks.find(owner, id);
+      if (task?.batchItem !== undefined) {
+        const message = `an item of a batch cannot be deleted separately; delete the whole batch, ${task.batchItem.batchId}`;
+        throw new ZkraftError('invalid_request', message, { field: 'id' });
+      }
+      const row = task ?? (await batches.findBatch(owner, id));
+      if (row === undefined) throw notFound();
+      if (!isTerminal(row.status)) {
+        const message = `the task is ${row.status}; cancel it or wait for it to finish, then delete it`;
+        return sendStatusConflict(reply, new ZkraftError('task_not_finished', message), row);
+      }
+      if (!(await tasks.deleteFinished(owner, id, request.id, request.keyId))) throw notFound();
+      request.log.info({ task_id: id, owner }, 'task deleted');
+      return reply.send({ success: true as const, task_id: id, request_id: request.id });
+    },
+  );
+}
+
+const notFound = (): ZkraftError =>
+  new ZkraftError('task_not_found', 'task not found; use the task_id returned by one of your submissions', {
+    field: 'id',
+  });
+
+const batchNotResubmittable = (): ZkraftError =>
+  new ZkraftError(
+    'invalid_request',
+    'a batch cannot be resubmitted; send the original request again, or resubmit individual items by their task_id',
+    { field: 'id' },
+  );
+
+/** Sends a 409 error response that includes the task's current status. */
+function sendStatusConflict(reply: FastifyReply, error: ZkraftError, task: TaskRow | BatchRow): FastifyReply {
+  const { request } = reply;
+  request.errorCode = error.code;
+  return reply.code(error.row.http).send({ ...errorResponse(error, request.id), status: task.status });
+}

@@ -1,0 +1,307 @@
+/**
+ * Plans transition chains, both for `POST /tasks/transition` and for the changes of a tree with `prove_transitions`.
+ * See "Transition chains" in docs/design/trees.md.
+ */
+import type { Socket } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
+import Type, { type Static } from 'typebox';
+import { ELEMENT_BYTES, type ErrorCode, invariant, sha256, ZkraftError } from '../../common/index.ts';
+import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
+import { builtInCircuit, checkProvableShape, planTransition, splitTransition } from '../../prover/index.ts';
+import {
+  CHAIN_LINKS_MAX,
+  type LeafChange,
+  type NewBatch,
+  type NewBatchItem,
+  type NewTree,
+  type TreeCaller,
+  type TreeHistory,
+  UPDATES_MAX,
+} from '../../store/types.ts';
+import { transitionTask } from '../../tasks/index.ts';
+import type { Circuits } from '../circuits/cache.ts';
+import type { GatewayOptions } from '../options.ts';
+import { CIRCUIT_TASK_ERRORS, closed, DIGEST, submitFields } from '../schemas.ts';
+import { params as treeParams } from '../tree-schemas.ts';
+import { ChangeLimiter } from '../trees/uploads.ts';
+import type { Backlog } from './backlog.ts';
+import { admitChain, type ChainOutline, type ResolvedRequest, submissionOf, type TaskRequest } from './submission.ts';
+
+/** Maximum number of appended leaves and updates in one chain. The limit equals the default append of an import. */
+const CHAIN_LEAVES_MAX = 2 ** 16;
+/** Approximate memory for one leaf of a planned chain: the packed leaf, the input and the published decimal value. */
+const PLANNED_LEAF_BYTES = 4 * ELEMENT_BYTES;
+/**
+ * Approximate further memory for each update, which loads two pages and has its own siblings, and for each version,
+ * which can add a link whose input is padded to the size of its circuit.
+ */
+const PLANNED_STEP_BYTES = 16 * 1024;
+/** Maximum time that a request waits for `provideKeys`. The limit is below the SDK's default request timeout. */
+const KEYS_WAIT_MS = 20_000;
+
+/** Errors that are specific to transition requests. */
+export const TRANSITION_ERRORS: readonly ErrorCode[] = [
+  'tree_not_found',
+  'tree_version_not_found',
+  'chain_too_long',
+  'circuit_preparing',
+  'prover_crashed',
+  'out_of_memory',
+];
+
+const version = (description: string) => Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER, description });
+
+export const transitionBody = Type.Object(
+  {
+    tree_id: treeParams.properties.id,
+    from_version: version('the retained version at whose root the chain starts'),
+    to_version: version('a later version, at whose root the chain ends'),
+    ...submitFields,
+    circuit_version: Type.Optional(
+      Type.String({
+        pattern: DIGEST,
+        description:
+          'a version of a merkle-append or merkle-update circuit to use for all links of that type; by default, each link uses the cheapest circuit that the tree allows',
+      }),
+    ),
+  },
+  { ...closed, examples: [{ tree_id: 'registry', from_version: 0, to_version: 1 }] },
+);
+
+export interface TransitionDependencies extends Pick<GatewayOptions, 'trees' | 'artifacts' | 'hasher' | 'provideKeys'> {
+  readonly circuits: Circuits;
+  readonly backlog: Backlog;
+}
+
+type ChangeType = LeafChange['type'];
+type ResolvedChain = Omit<ResolvedRequest, 'content'> & { readonly content: ChainOutline };
+
+interface ChainOptions {
+  readonly toVersion: number;
+  readonly remedy: Remedy;
+  /** The circuit version that the request names. */
+  readonly digest?: string | undefined;
+  /** The client's connection. Planning stops when it closes. */
+  readonly socket?: Socket;
+}
+
+export class Transitions {
+  readonly #deps: TransitionDependencies;
+  readonly #limiter = new ChangeLimiter();
+
+  constructor(deps: TransitionDependencies) {
+    this.#deps = deps;
+  }
+
+  /** Rejects the settings of a tree if they ask for transition proofs that the network cannot make. */
+  async checkSettings(tree: NewTree): Promise<void> {
+    if (!tree.provesTransitions && tree.circuitVersions === null) return;
+    const depth = provableDepth(tree, tree.provesTransitions ? 'prove_transitions' : 'circuit_versions');
+    for (const [i, digest] of tree.circuitVersions?.entries() ?? []) {
+      await this.#requested(digest, depth, `circuit_versions[${i}]`);
+    }
+    // A tree may be append-only, so the keys for updates are not required until the first update.
+    if (!tree.provesTransitions) return;
+    await this.#ensureKeys(tree, 'append');
+    await this.#usable(tree, depth, 'append');
+  }
+
+  /** Waits for the development keys that a change needs. Call this method before the change locks its tree. */
+  async prepareChange(owner: string, treeId: string, type: ChangeType): Promise<void> {
+    if (this.#deps.provideKeys === undefined) return;
+    const tree = await this.#deps.trees.get(owner, treeId);
+    if (tree.provesTransitions) await this.#ensureKeys(tree, type);
+  }
+
+  /** Validates a body that matches `transitionBody`. */
+  parse(body: Static<typeof transitionBody>, owner: string, socket: Socket): TaskRequest {
+    const { tree_id: reference, from_version: from, to_version: to, circuit_version: digest } = body;
+    if (to <= from) {
+      const remedy = to < from ? 'a chain leads only forwards, so swap the two' : 'there is no change to prove';
+      const message = `to_version (${to}) must be greater than from_version (${from}); ${remedy}`;
+      throw new ZkraftError('invalid_request', message, { field: 'to_version' });
+    }
+    const resolve = async (): Promise<ResolvedRequest> => {
+      const { trees } = this.#deps;
+      const current = await trees.get(owner, reference);
+      provableDepth(current, 'tree_id');
+      for (const [field, number] of Object.entries({ from_version: from, to_version: to })) {
+        if (number >= current.oldestVersion && number <= current.version) continue;
+        const problem =
+          number > current.version
+            ? 'does not exist yet; choose a retained version'
+            : 'has been pruned; choose a retained version, and in future prove versions sooner, raise trees.version_retention or use prove_transitions';
+        throw new ZkraftError(
+          'tree_version_not_found',
+          `${field} ${number} ${problem} (the retained versions are ${current.oldestVersion} to ${current.version})`,
+          { field },
+        );
+      }
+      const [first, last] = await Promise.all([trees.get(owner, current.id, from), trees.get(owner, current.id, to)]);
+      const leaves = last.sequence - first.sequence;
+      checkLimit(to - from, CHAIN_LINKS_MAX, 'versions', SHORTER_RANGE);
+      checkLimit(leaves, CHAIN_LEAVES_MAX, 'leaves', SHORTER_RANGE);
+      // The planner hashes one update at a time, so an update costs far more time and memory than an appended leaf.
+      const updates = leaves - (last.size - first.size);
+      checkLimit(updates, UPDATES_MAX, 'updates', SHORTER_RANGE);
+      const bytes = leaves * PLANNED_LEAF_BYTES + (updates + to - from) * PLANNED_STEP_BYTES;
+      if (leaves > updates) await this.#ensureKeys(current, 'append');
+      if (updates > 0) await this.#ensureKeys(current, 'update');
+      const limited = <T>(work: () => Promise<T>) => this.#limiter.runWithBytes(owner, bytes, work);
+      const options = { toVersion: to, remedy: SHORTER_RANGE, digest, socket };
+      const chain = await limited(async () => this.#outline(await trees.history(first, to), options));
+      return { ...chain, content: { ...chain.content, plan: () => limited(chain.content.plan) } };
+    };
+    return { hash: sha256(JSON.stringify(['transition', reference, from, to, digest])), resolve };
+  }
+
+  /** Admits and plans the chain of one change that is not yet committed. */
+  async chainOfChange(history: TreeHistory, { owner, requestId, keyId }: TreeCaller): Promise<NewBatch> {
+    const chain = await this.#outline(history, { toVersion: history.tree.version + 1, remedy: SMALLER_CHANGE });
+    const options = { owner, requestId, ...(keyId !== undefined && { keyId }), priority: 0, fresh: false };
+    return await admitChain(submissionOf(chain, options), chain.content, this.#deps.backlog);
+  }
+
+  /** Divides the changes into links and chooses their circuits, without hashing. */
+  async #outline(history: TreeHistory, { toVersion, remedy, digest, socket }: ChainOptions): Promise<ResolvedChain> {
+    const { tree, read, changes } = history;
+    const counts = changes.map((change) => ({
+      type: change.type,
+      count: change.type === 'append' ? change.leaves.length / ELEMENT_BYTES : change.updates.length,
+    }));
+    checkLimit(
+      counts.reduce((sum, { count }) => sum + count, 0),
+      CHAIN_LEAVES_MAX,
+      'leaves',
+      remedy,
+    );
+    const versions = await this.#choose(tree, new Set(changes.map(({ type }) => type)), digest);
+    const circuits = [...versions.keys()];
+    const links = splitTransition(tree, counts, circuits).map(
+      ({ circuitId }) => versions.get(circuitId) as PinnedCircuit,
+    );
+    checkLimit(links.length, CHAIN_LINKS_MAX, 'links', remedy);
+    const [first] = links;
+    invariant(first, 'a chain must have at least one link');
+    const plan = async (): Promise<NewBatchItem[]> => {
+      const options = { state: tree, sequence: tree.sequence, read, hasher: this.#deps.hasher, changes, circuits };
+      const items: NewBatchItem[] = [];
+      for await (const planned of planTransition(options)) {
+        if (socket?.destroyed)
+          throw new ZkraftError('cancelled', 'the client disconnected while the chain was planned');
+        const circuitDigest = (links[items.length] as PinnedCircuit).digest;
+        items.push({ ...(await transitionTask(planned)), link: planned.link, circuitDigest });
+      }
+      return items;
+    };
+    const content = { fromVersion: tree.version, circuitDigests: links.map((link) => link.digest), plan };
+    return { circuit: first, group: tree.id, tree: { id: tree.id, version: toVersion }, content };
+  }
+
+  /** Waits for `provideKeys`, if that option is set and the tree's depth has no keys for this type of change. */
+  async #ensureKeys(tree: NewTree, type: ChangeType): Promise<void> {
+    const { artifacts, provideKeys } = this.#deps;
+    if (provideKeys === undefined || tree.circuitVersions !== null) return;
+    const depth = provableDepth(tree, 'tree_id');
+    if ((await artifacts.circuits.list()).some((circuit) => fits(circuit, type, depth))) return;
+    await waitForKeys(provideKeys(type, depth));
+  }
+
+  /** Returns the version of each circuit that a chain may use, by circuit ID. */
+  async #choose(tree: NewTree, types: ReadonlySet<ChangeType>, digest?: string): Promise<Map<string, PinnedCircuit>> {
+    const depth = provableDepth(tree, 'tree_id');
+    const requested = digest === undefined ? undefined : await this.#requested(digest, depth, 'circuit_version');
+    if (requested && tree.circuitVersions?.includes(requested.digest) === false) {
+      const message = 'circuit_version is not among the circuit_versions of the tree; choose one of those, or omit it';
+      throw new ZkraftError('invalid_request', message, { field: 'circuit_version' });
+    }
+    const chosen = new Map<string, PinnedCircuit>();
+    for (const type of types) {
+      const circuits = requested && fits(requested, type, depth) ? [requested] : await this.#usable(tree, depth, type);
+      // Of several versions of one circuit, the first in the tree's list is used.
+      for (const circuit of circuits.toReversed()) chosen.set(circuit.circuitId, circuit);
+    }
+    return chosen;
+  }
+
+  /** Returns the version that a request field names. Rejects unless the version fits the tree and accepts tasks. */
+  async #requested(digest: string, depth: number, field: string): Promise<PinnedCircuit> {
+    const circuit = (await this.#deps.artifacts.circuits.byDigests([digest])).get(digest);
+    if (circuit && (fits(circuit, 'append', depth) || fits(circuit, 'update', depth))) {
+      return await this.#deps.circuits.forTask(undefined, circuit.circuitId, digest);
+    }
+    throw new ZkraftError(
+      'circuit_not_found',
+      `${field} is not a version of a merkle-append-${depth}-N or merkle-update-${depth}-N circuit; GET /api/v1/circuits lists the available circuits and their versions`,
+      { field },
+    );
+  }
+
+  /** Returns the allowed versions of one type that accept tasks. If there are none, rejects with the reason. */
+  async #usable(tree: NewTree, depth: number, type: ChangeType): Promise<PinnedCircuit[]> {
+    const { artifacts, circuits } = this.#deps;
+    const listed = tree.circuitVersions;
+    const known = listed && (await artifacts.circuits.byDigests(listed));
+    const all = known ? listed.flatMap((digest) => known.get(digest) ?? []) : await artifacts.circuits.list();
+    const allowed = all.filter((circuit) => fits(circuit, type, depth));
+    const usable: PinnedCircuit[] = [];
+    let firstError: unknown;
+    for (const { circuitId, digest } of allowed) {
+      try {
+        usable.push(await circuits.forTask(undefined, circuitId, digest));
+      } catch (error) {
+        if (!CIRCUIT_TASK_ERRORS.includes(ZkraftError.from(error).code)) throw error;
+        firstError ??= error;
+      }
+    }
+    if (usable.length > 0) return usable;
+    const example = `merkle-${type}-${depth}-${type === 'append' ? Math.min(256, 2 ** depth) : 4}`;
+    const message =
+      listed === null
+        ? `no keys are published for merkle-${type}-${depth}-N; choose a size and publish it, as in zkraft setup --circuit ${example} --publish`
+        : `the circuit_versions of the tree include no merkle-${type}-${depth}-N circuit; add one with zkraft trees set-circuits or PATCH /api/v1/trees/{id}`;
+    throw firstError ?? new ZkraftError('circuit_unavailable', message);
+  }
+}
+
+/** Returns the depth of a tree whose transitions can be proved. Otherwise throws `invalid_request`, naming `field`. */
+function provableDepth({ shape, publicLeaves }: NewTree, field: string): number {
+  checkProvableShape(shape, field);
+  if (publicLeaves) return shape.depth;
+  throw new ZkraftError(
+    'invalid_request',
+    `${field}: transition proofs publish their leaves, but the leaves of this tree are private; create a tree with public_leaves: true`,
+    { field },
+  );
+}
+
+function fits({ circuitId, manifest }: PinnedCircuit, type: ChangeType, depth: number): boolean {
+  const circuit = builtInCircuit(circuitId);
+  return manifest.owner === undefined && circuit?.type === `merkle-${type}` && circuit.depth === depth;
+}
+
+interface Remedy {
+  readonly text: string;
+  readonly field?: string;
+}
+
+const SHORTER_RANGE: Remedy = { text: 'prove the range in several parts', field: 'to_version' };
+const SMALLER_CHANGE: Remedy = { text: 'the tree is unchanged, so send the change in several parts' };
+
+function checkLimit(
+  count: number,
+  max: number,
+  unit: 'versions' | 'leaves' | 'updates' | 'links',
+  { text, ...where }: Remedy,
+): void {
+  if (count <= max) return;
+  const alternative = unit === 'links' ? ', or publish a larger circuit' : '';
+  const message = `the transition chain would have ${count} ${unit}, and the limit is ${max}; ${text}${alternative}`;
+  throw new ZkraftError('chain_too_long', message, where);
+}
+
+/** Waits a limited time for keys. Their generation continues after a rejection, so a retry finds them. */
+async function waitForKeys(published: Promise<void>): Promise<void> {
+  if (await Promise.race([published.then(() => true), sleep(KEYS_WAIT_MS, false, { ref: false })])) return;
+  throw new ZkraftError('circuit_preparing', 'the keys for this tree depth are still being generated; retry shortly');
+}

@@ -1,0 +1,519 @@
+/** Routes under /api/v1/trees: create, change and delete stored trees, and read their versions, leaves and paths. */
+import { Readable } from 'node:stream';
+import type { FastifyReply, FastifyRequest } from 'fastify';
+import type { Static } from 'typebox';
+import { extendReadTimeout, type HttpServer } from '../../common/http/index.ts';
+import { ELEMENT_BYTES, type ErrorCode, parseElement, unpackElements, ZkraftError } from '../../common/index.ts';
+import {
+  depthOf,
+  pathToJson,
+  type TreeHasher,
+  type TreePath,
+  type TreeShape,
+  treeShape,
+  zeroValueOf,
+} from '../../prover/index.ts';
+import {
+  APPEND_LEAVES_MAX,
+  type LeafChange,
+  type ListedTree,
+  type TreeCaller,
+  type TreePaths,
+  type TreeStore,
+  type TreeVersion,
+} from '../../store/types.ts';
+import type { GatewayMetrics } from '../metrics.ts';
+import type { TreeLimits } from '../options.ts';
+import {
+  API_ERRORS,
+  BODY_ERRORS,
+  CIRCUIT_TASK_ERRORS,
+  ENCRYPTION_ERRORS,
+  errorResponses,
+  noQuery,
+} from '../schemas.ts';
+import { checkIdempotencyKey, readCursor, writeCursor } from '../tasks/routes.ts';
+import type { Transitions } from '../tasks/transitions.ts';
+import * as schemas from '../tree-schemas.ts';
+import { ChangeLimiter, readLeafArray, readLeafLines } from './uploads.ts';
+
+export interface TreeRouteDependencies {
+  readonly trees: TreeStore;
+  readonly hasher: TreeHasher;
+  readonly treeLimits: TreeLimits;
+  readonly transitions: Transitions;
+  readonly metrics: GatewayMetrics;
+}
+
+const LIST_LIMIT_DEFAULT = 20;
+/** Number of leaves that an export reads and formats at a time. */
+const EXPORT_LEAVES = 4_096;
+const tags = ['trees'];
+
+const HASH_ERRORS: readonly ErrorCode[] = ['prover_crashed', 'out_of_memory'];
+const KEY_ERRORS: readonly ErrorCode[] = [...CIRCUIT_TASK_ERRORS, 'circuit_unavailable', 'circuit_preparing'];
+const WRITE_ERRORS: readonly ErrorCode[] = [
+  ...KEY_ERRORS,
+  ...BODY_ERRORS,
+  ...HASH_ERRORS,
+  'invalid_idempotency_key',
+  'idempotency_conflict',
+  'storage_quota_exceeded',
+];
+const CHANGE_ERRORS: readonly ErrorCode[] = [
+  ...WRITE_ERRORS,
+  'tree_not_found',
+  'invalid_leaf',
+  'tree_version_conflict',
+  'chain_too_long',
+  'backlog_full',
+  'proof_quota_exceeded',
+];
+const VERSION_ERRORS: readonly ErrorCode[] = ['tree_not_found', 'tree_version_not_found'];
+
+const errors = (...codes: ErrorCode[]) =>
+  errorResponses([...new Set<ErrorCode>([...API_ERRORS, ...ENCRYPTION_ERRORS, ...codes])]);
+
+export function addTreeRoutes(api: HttpServer, deps: TreeRouteDependencies): void {
+  addWriteRoutes(api, deps);
+  addMetadataRoutes(api, deps);
+  addLeafRoutes(api, deps);
+}
+
+function addWriteRoutes(
+  api: HttpServer,
+  { trees, hasher, treeLimits, transitions, metrics }: TreeRouteDependencies,
+): void {
+  const limiter = new ChangeLimiter();
+  const changed = schemas.treeResponse('The tree at the version that the request created.');
+
+  /** Applies the change that `read` returns. The tree is not locked until `read` has validated the complete body. */
+  const applyChange = (
+    request: FastifyRequest,
+    reply: FastifyReply,
+    reference: string,
+    read: () => Promise<LeafChange>,
+  ) =>
+    limiter.run(request, async () => {
+      const caller = callerOf(request);
+      const id = await trees.idOf(caller.owner, reference);
+      const change = await read();
+      await transitions.prepareChange(caller.owner, id, change.type);
+      const { tree, created } = await trees.change(caller, id, change, treeLimits, hasher, (history) =>
+        transitions.chainOfChange(history, caller),
+      );
+      if (created) {
+        const { type } = change;
+        const count = type === 'append' ? change.leaves.length / ELEMENT_BYTES : change.updates.length;
+        metrics.treeVersions.inc({ type });
+        metrics.treeLeaves.inc({ type }, count);
+        request.log.info(
+          {
+            tree_id: id,
+            owner: caller.owner,
+            tree_version: tree.version,
+            type,
+            count,
+            task_id: tree.transition?.taskId,
+          },
+          'tree changed',
+        );
+      }
+      reply.header('x-cache', created ? 'MISS' : 'HIT');
+      return envelope(request, describeTree(request, tree));
+    });
+
+  api.post(
+    '/trees',
+    {
+      config: { scope: 'trees' },
+      schema: {
+        operationId: 'createTree',
+        summary: 'Create an empty Merkle tree',
+        description:
+          'A tree holds up to 2^24 leaves and is hashed with Poseidon. With prove_transitions, each change submits its transition chain in the ' +
+          'same transaction, and a change whose chain cannot be submitted is rejected. Requires the trees scope.',
+        tags,
+        querystring: noQuery,
+        headers: schemas.writeHeaders,
+        body: schemas.createBody,
+        response: {
+          201: schemas.treeResponse('The empty tree at version 0.'),
+          200: schemas.treeResponse('An earlier request with the same Idempotency-Key created the tree.'),
+          ...errors(...WRITE_ERRORS, 'invalid_depth', 'tree_name_taken'),
+        },
+      },
+    },
+    async (request, reply) => {
+      const {
+        name = null,
+        kind = 'fixed',
+        zero_value: zero,
+        prove_transitions: provesTransitions = false,
+      } = request.body;
+      const { public_leaves: publicLeaves = provesTransitions, circuit_versions: circuitVersions = null } =
+        request.body;
+      const depth = request.body.depth ?? (kind === 'fixed' ? schemas.DEPTH_DEFAULT : undefined);
+      const shape = treeShape({
+        kind,
+        ...(depth !== undefined && { depth }),
+        ...(zero !== undefined && { zeroValue: parseElement(zero, 'zero_value', 'invalid_request') }),
+      });
+      const settings = { name, shape, publicLeaves, provesTransitions, circuitVersions };
+      await transitions.checkSettings(settings);
+      const { tree, created } = await trees.create(callerOf(request), settings, treeLimits, hasher);
+      if (created) request.log.info({ tree_id: tree.id, owner: request.owner }, 'tree created');
+      reply.header('x-cache', created ? 'MISS' : 'HIT').header('location', `/api/v1/trees/${tree.id}`);
+      return reply.code(created ? 201 : 200).send(envelope(request, describeTree(request, tree)));
+    },
+  );
+
+  api.patch(
+    '/trees/:id',
+    {
+      config: { scope: 'trees' },
+      schema: {
+        operationId: 'setTreeCircuits',
+        summary: 'Set the circuit versions that the transition proofs of a tree may use',
+        description:
+          'Use this route after a key rotation. It creates no version and does not affect chains that were already submitted. Requires the trees scope.',
+        tags,
+        params: schemas.params,
+        querystring: noQuery,
+        body: schemas.configureBody,
+        response: {
+          200: schemas.treeResponse('The tree at its current version.'),
+          ...errors(...BODY_ERRORS, ...KEY_ERRORS, 'tree_not_found'),
+        },
+      },
+    },
+    (request) =>
+      limiter.run(request, async () => {
+        const tree = await trees.get(request.owner, request.params.id);
+        const { circuit_versions: circuitVersions } = request.body;
+        await transitions.checkSettings({ ...tree, circuitVersions });
+        const changed = await trees.setCircuitVersions(callerOf(request), tree.id, circuitVersions);
+        return envelope(request, describeTree(request, changed));
+      }),
+  );
+
+  // Only the append route accepts text. The parser leaves the body unread, so that the handler can stream it.
+  api.register(async (scope) => {
+    scope.addContentTypeParser('text/plain', async () => '');
+    (scope as HttpServer).post(
+      '/trees/:id/leaves',
+      {
+        config: { scope: 'trees' },
+        schema: {
+          operationId: 'appendLeaves',
+          summary: 'Append leaves to a tree',
+          description:
+            `Accepts JSON, or a text/plain body with one leaf on each of up to ${APPEND_LEAVES_MAX} lines. ` +
+            'A request creates one version. An invalid or incomplete request changes nothing. Requires the trees scope.',
+          tags,
+          params: schemas.params,
+          querystring: schemas.appendQuery,
+          headers: schemas.writeHeaders,
+          body: schemas.appendBody,
+          response: { 200: changed, ...errors(...CHANGE_ERRORS, 'invalid_leaves', 'tree_full') },
+        },
+      },
+      (request, reply) =>
+        applyChange(request, reply, request.params.id, async () => {
+          const body = request.body as Static<typeof schemas.appendJson> | '' | undefined;
+          const inQuery = numberOf(request.query.expected_version);
+          if (!body) {
+            extendReadTimeout(request.raw, treeLimits.uploadTimeoutMs);
+            return { type: 'append', expectedVersion: inQuery, leaves: await readLeafLines(request.raw) };
+          }
+          const expectedVersion = body.expected_version ?? inQuery;
+          if (inQuery !== undefined && inQuery !== expectedVersion) {
+            throw new ZkraftError(
+              'invalid_request',
+              'expected_version differs between the query and the body; send only one of them',
+              { field: 'expected_version' },
+            );
+          }
+          return { type: 'append', expectedVersion, leaves: await readLeafArray(body.leaves) };
+        }),
+    );
+  });
+
+  api.patch(
+    '/trees/:id/leaves',
+    {
+      config: { scope: 'trees' },
+      schema: {
+        operationId: 'updateLeaves',
+        summary: 'Update or remove leaves of a tree',
+        description:
+          'A request creates one version. To remove a leaf, set it to the zero value of the tree; the other leaves keep their indices. Requires the trees scope.',
+        tags,
+        params: schemas.params,
+        querystring: noQuery,
+        headers: schemas.writeHeaders,
+        body: schemas.updateBody,
+        response: { 200: changed, ...errors(...CHANGE_ERRORS, 'invalid_leaf_index') },
+      },
+    },
+    (request, reply) =>
+      applyChange(request, reply, request.params.id, async () => ({
+        type: 'update',
+        expectedVersion: request.body.expected_version,
+        updates: request.body.updates.map((update, i) => ({
+          leafIndex: update.leaf_index,
+          leaf: parseElement(update.leaf, `updates[${i}].leaf`, 'invalid_leaf'),
+        })),
+      })),
+  );
+
+  api.delete(
+    '/trees/:id',
+    {
+      config: { scope: 'trees' },
+      schema: {
+        operationId: 'deleteTree',
+        summary: 'Delete a tree and all its versions',
+        description:
+          'Deletes the encryption key of the tree and erases the private inputs of its tasks. Proofs remain available, and earlier backups still contain the tree. Requires the trees scope.',
+        tags,
+        params: schemas.params,
+        querystring: noQuery,
+        response: { 200: schemas.deleteResponse, ...errors('tree_not_found', 'tree_in_use') },
+      },
+    },
+    (request) =>
+      limiter.run(request, async () => {
+        const id = await trees.idOf(request.owner, request.params.id);
+        await trees.delete(callerOf(request), id);
+        request.log.info({ tree_id: id, owner: request.owner }, 'tree deleted');
+        return envelope(request, { tree_id: id });
+      }),
+  );
+}
+
+function addMetadataRoutes(api: HttpServer, { trees }: TreeRouteDependencies): void {
+  api.get(
+    '/trees',
+    {
+      config: { scope: 'read' },
+      schema: {
+        operationId: 'listTrees',
+        summary: 'List your trees, newest first',
+        description: 'A tree whose stored root is damaged is listed with a null root. Requires the read scope.',
+        tags,
+        querystring: schemas.treesQuery,
+        response: { 200: schemas.treesResponse, ...errors() },
+      },
+    },
+    async (request) => {
+      const { cursor } = request.query;
+      const limit = numberOf(request.query.limit) ?? LIST_LIMIT_DEFAULT;
+      const rows = await trees.list(request.owner, limit + 1, cursor === undefined ? undefined : readCursor(cursor));
+      return envelope(request, {
+        trees: rows.slice(0, limit).map((tree) => describeTree(request, tree)),
+        ...(rows.length > limit && { next_cursor: writeCursor(rows[limit - 1] as ListedTree) }),
+      });
+    },
+  );
+
+  api.get(
+    '/trees/:id',
+    {
+      config: { scope: 'read' },
+      schema: {
+        operationId: 'getTree',
+        summary: 'Get the current version, size and root of a tree',
+        description: 'Requires the read scope.',
+        tags,
+        params: schemas.params,
+        querystring: noQuery,
+        response: { 200: schemas.treeResponse('The tree at its current version.'), ...errors('tree_not_found') },
+      },
+    },
+    async (request) => envelope(request, describeTree(request, await trees.get(request.owner, request.params.id))),
+  );
+
+  api.get(
+    '/trees/:id/versions',
+    {
+      config: { scope: 'read' },
+      schema: {
+        operationId: 'listTreeVersions',
+        summary: 'List the retained versions of a tree and their roots, newest first',
+        description: 'Requires the read scope.',
+        tags,
+        params: schemas.params,
+        querystring: schemas.versionsQuery,
+        response: { 200: schemas.versionsResponse, ...errors('tree_not_found') },
+      },
+    },
+    async (request) => {
+      const limit = numberOf(request.query.limit) ?? LIST_LIMIT_DEFAULT;
+      const rows = await trees.versions(request.owner, request.params.id, limit + 1, numberOf(request.query.cursor));
+      return envelope(request, {
+        versions: rows.slice(0, limit).map((version) => describeVersion(request, version)),
+        ...(rows.length > limit && { next_cursor: String(rows[limit - 1]?.version) }),
+      });
+    },
+  );
+}
+
+function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies): void {
+  api.get(
+    '/trees/:id/versions/:version',
+    {
+      config: { scope: 'leaves' },
+      schema: {
+        operationId: 'getTreeVersion',
+        summary: 'Get a version of a tree with its ordered updates',
+        description:
+          'For the leaves of an append, pass the version, start and count to GET /api/v1/trees/{id}/leaves. Requires the leaves scope.',
+        tags,
+        params: schemas.versionParams,
+        querystring: noQuery,
+        response: { 200: schemas.versionResponse, ...errors(...VERSION_ERRORS) },
+      },
+    },
+    async (request) => {
+      const version = await trees.version(request.owner, request.params.id, Number(request.params.version));
+      const updates = version.updates?.map(({ leafIndex, leaf }) => ({ leaf_index: leafIndex, leaf: String(leaf) }));
+      return envelope(request, { ...describeVersion(request, version), ...(updates && { updates }) });
+    },
+  );
+
+  api.get(
+    '/trees/:id/leaves',
+    {
+      config: { scope: 'leaves' },
+      schema: {
+        operationId: 'getLeaves',
+        summary: 'Download the leaves of a tree',
+        description:
+          'Streams the leaves of one version. A removed leaf appears as the zero value. If an error occurs after the response has started, the gateway aborts the connection. Requires the leaves scope.',
+        tags,
+        params: schemas.params,
+        querystring: schemas.leavesQuery,
+        response: { 200: schemas.leavesResponse, ...errors(...VERSION_ERRORS) },
+      },
+    },
+    async (request, reply) => {
+      const tree = await trees.get(request.owner, request.params.id, numberOf(request.query.version));
+      const start = numberOf(request.query.start) ?? 0;
+      // Fastify reads the response stream even for a HEAD request, so use an empty stream in that case.
+      const end =
+        request.method === 'HEAD' ? 0 : Math.min(tree.size, start + (numberOf(request.query.count) ?? Infinity));
+      async function* lines(): AsyncIterable<string> {
+        for (let from = start; from < end; from += EXPORT_LEAVES) {
+          const leaves = await trees.leaves(tree, from, Math.min(end, from + EXPORT_LEAVES));
+          yield `${unpackElements(leaves, 'leaves').join('\n')}\n`;
+        }
+      }
+      reply.type('text/plain; charset=utf-8').header('x-tree-version', tree.version).header('x-tree-size', tree.size);
+      return reply.send(Readable.from(lines(), { objectMode: false }) as never);
+    },
+  );
+
+  api.get(
+    '/trees/:id/path',
+    {
+      config: { scope: 'leaves' },
+      schema: {
+        operationId: 'getPath',
+        summary: 'Get the Merkle path of a leaf by its index',
+        description: 'A path reveals the leaf and its neighbouring leaf. Requires the leaves scope.',
+        tags,
+        params: schemas.params,
+        querystring: schemas.pathQuery,
+        response: { 200: schemas.pathResponse, ...errors(...VERSION_ERRORS, ...HASH_ERRORS, 'invalid_leaf_index') },
+      },
+    },
+    async (request) => {
+      const { owner, params, query } = request;
+      const selection = [{ leafIndex: Number(query.leaf_index), field: 'leaf_index' }];
+      const found = await trees.paths(owner, params.id, numberOf(query.version), selection, hasher);
+      return envelope(request, describePath(found));
+    },
+  );
+
+  api.post(
+    '/trees/:id/lookup',
+    {
+      config: { scope: 'leaves' },
+      schema: {
+        operationId: 'lookupLeaf',
+        summary: 'Get the Merkle path of a leaf by its value',
+        description:
+          'Returns the first match in the current version. The zero value never matches. The leaf is sent in the body to keep it out of access logs. Requires the leaves scope.',
+        tags,
+        params: schemas.params,
+        querystring: noQuery,
+        body: schemas.lookupBody,
+        response: {
+          200: schemas.pathResponse,
+          ...errors(...VERSION_ERRORS, ...BODY_ERRORS, ...HASH_ERRORS, 'invalid_leaf', 'leaf_not_found'),
+        },
+      },
+    },
+    async (request) => {
+      const leaf = parseElement(request.body.leaf, 'leaf', 'invalid_leaf');
+      return envelope(request, describePath(await trees.lookup(request.owner, request.params.id, leaf, hasher)));
+    },
+  );
+}
+
+function callerOf(request: FastifyRequest): TreeCaller {
+  checkIdempotencyKey(request);
+  const idempotencyKey = request.headers['idempotency-key'] as string | undefined;
+  return { owner: request.owner, requestId: request.id, keyId: request.keyId, idempotencyKey };
+}
+
+const numberOf = (digits: string | undefined): number | undefined =>
+  digits === undefined ? undefined : Number(digits);
+
+const envelope = <T extends object>(request: FastifyRequest, fields: T) => ({
+  success: true as const,
+  ...fields,
+  request_id: request.id,
+});
+
+const describeShape = (shape: TreeShape) => ({ kind: shape.kind, zero_value: String(zeroValueOf(shape)) });
+
+function describeState(request: FastifyRequest, state: ListedTree | TreeVersion) {
+  const { shape, size, version, root, sequence, transition } = state;
+  const isLeaf = shape.kind === 'lean' && size === 1;
+  return {
+    size,
+    version,
+    root: root === null || (isLeaf && !request.mayReadLeaves) ? null : String(root),
+    sequence,
+    ...(transition && { transition_task_id: transition.taskId, proved: transition.isProved }),
+  };
+}
+
+const describeTree = (request: FastifyRequest, tree: ListedTree) => ({
+  tree_id: tree.id,
+  name: tree.name,
+  ...describeShape(tree.shape),
+  depth: depthOf(tree),
+  public_leaves: tree.publicLeaves,
+  prove_transitions: tree.provesTransitions,
+  circuit_versions: tree.circuitVersions,
+  ...describeState(request, tree),
+  oldest_version: tree.oldestVersion,
+  storage_bytes: tree.storageBytes,
+  created_at: tree.createdAt.toISOString(),
+});
+
+const describeVersion = (request: FastifyRequest, version: TreeVersion) => ({
+  ...describeState(request, version),
+  created_at: version.createdAt.toISOString(),
+  change: version.change,
+});
+
+const describePath = ({ treeId, shape, version, paths }: TreePaths) => ({
+  tree_id: treeId,
+  version,
+  ...pathToJson(paths[0] as TreePath),
+  ...describeShape(shape),
+});

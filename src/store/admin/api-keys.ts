@@ -1,0 +1,162 @@
+/**
+ * API key storage. A key is shown once, when it is created; the database stores only the SHA-256 hash of the key.
+ *
+ * Keys have 256 random bits, so a slow password hash is unnecessary. Creating or revoking a key also writes an audit
+ * row, in the same SQL statement.
+ */
+import { randomBytes, randomUUID } from 'node:crypto';
+import { sha256, ZkraftError } from '../../common/index.ts';
+import type { Database, Row } from '../database.ts';
+import { optional } from '../tasks/rows.ts';
+import {
+  ANONYMOUS_OWNER,
+  type ApiKeyRow,
+  type ApiKeyStore,
+  type AuditContext,
+  type NewApiKey,
+  SCOPES,
+  type Scope,
+} from '../types.ts';
+
+const NAME = /^[A-Za-z0-9._-]{1,64}$/;
+const ID_PREFIX = /^[0-9a-f][0-9a-f-]{3,35}$/;
+const ROWS_MAX = 1_000;
+/** Longest key lifetime: about 100 years. */
+const EXPIRY_MS_MAX = 100 * 366 * 86_400_000;
+
+const COLUMNS = 'id, name, scopes, created_at, expires_at, revoked_at, last_used_at';
+
+/** Generates a key and its hash. The key is a secret and must never be logged. */
+export function newApiKey(random: (bytes: number) => Uint8Array = randomBytes): { key: string; hash: Uint8Array } {
+  const key = `zkr_${Buffer.from(random(32)).toString('base64url')}`;
+  return { key, hash: sha256(key) };
+}
+
+export class PgApiKeyStore implements ApiKeyStore {
+  readonly #database: Database;
+
+  constructor(database: Database) {
+    this.#database = database;
+  }
+
+  async create(key: NewApiKey, by: AuditContext): Promise<ApiKeyRow> {
+    check(key);
+    const [row] = await this.#database.query(
+      'creating an API key',
+      `WITH created AS (
+         INSERT INTO api_keys (id, name, hash, scopes, expires_at)
+         VALUES ($1, $2, $3, $4, now() + $5::float8 * interval '1 millisecond') RETURNING ${COLUMNS}
+       ), audited AS (
+         INSERT INTO audit (actor, action, target, request_id, detail)
+         SELECT $6, 'key.create', id::text, $7,
+                jsonb_build_object('name', name, 'scopes', scopes, 'expires_at', expires_at) FROM created
+       )
+       SELECT * FROM created`,
+      [randomUUID(), key.name, key.hash, distinct(key.scopes), key.expiresInMs ?? null, by.actor, by.requestId],
+    );
+    if (!row) throw new ZkraftError('internal', 'the database did not return the new API key');
+    return apiKeyRowOf(row);
+  }
+
+  async list(after: ApiKeyRow | undefined, limit: number): Promise<readonly ApiKeyRow[]> {
+    const rows = await this.#database.query(
+      'listing API keys',
+      `SELECT ${COLUMNS} FROM api_keys WHERE $1::timestamptz IS NULL OR (created_at, id) > ($1, $2::uuid)
+       ORDER BY created_at, id LIMIT $3`,
+      [after?.createdAt ?? null, after?.id ?? null, Math.min(ROWS_MAX, Math.max(1, limit))],
+    );
+    return rows.map(apiKeyRowOf);
+  }
+
+  async revoke(idOrPrefix: string, by: AuditContext): Promise<ApiKeyRow> {
+    const prefix = idOrPrefix.toLowerCase();
+    if (!ID_PREFIX.test(prefix)) {
+      throw new ZkraftError(
+        'invalid_request',
+        'specify a key by its ID or by at least the first 4 characters of the ID; list IDs with zkraft keys ls',
+        { field: 'id' },
+      );
+    }
+    const found = await this.#database.query(
+      'finding an API key',
+      `SELECT ${COLUMNS} FROM api_keys WHERE starts_with(id::text, $1) LIMIT 2`,
+      [prefix],
+    );
+    const [only, other] = found.map(apiKeyRowOf);
+    if (only === undefined) {
+      throw new ZkraftError('key_not_found', `no API key ID starts with ${prefix}; list IDs with zkraft keys ls`, {
+        field: 'id',
+      });
+    }
+    if (other !== undefined) {
+      throw new ZkraftError('invalid_request', `several API key IDs start with ${prefix}; use a longer prefix`, {
+        field: 'id',
+      });
+    }
+    const [row] = await this.#database.query(
+      'revoking an API key',
+      `WITH revoked AS (
+         UPDATE api_keys SET revoked_at = now() WHERE id = $1 AND revoked_at IS NULL RETURNING ${COLUMNS}
+       ), audited AS (
+         INSERT INTO audit (actor, action, target, request_id, detail)
+         SELECT $2, 'key.revoke', id::text, $3, jsonb_build_object('name', name) FROM revoked
+       )
+       SELECT * FROM revoked`,
+      [only.id, by.actor, by.requestId],
+    );
+    if (row) return apiKeyRowOf(row);
+    // The key is already revoked. If the first query preceded the revocation, query again to get the revocation time.
+    return only.revokedAt ? only : this.revoke(only.id, by);
+  }
+
+  async findLive(hash: Uint8Array): Promise<ApiKeyRow | undefined> {
+    const [row] = await this.#database.query(
+      'looking up an API key',
+      `SELECT ${COLUMNS} FROM api_keys
+       WHERE hash = $1 AND revoked_at IS NULL AND (expires_at IS NULL OR expires_at > now())`,
+      [hash],
+    );
+    return row && apiKeyRowOf(row);
+  }
+
+  async recordUse(id: string): Promise<void> {
+    await this.#database.query(
+      'recording the use of an API key',
+      `UPDATE api_keys SET last_used_at = now()
+       WHERE id = $1 AND (last_used_at IS NULL OR last_used_at <= now() - interval '1 minute')`,
+      [id],
+    );
+  }
+}
+
+const distinct = (scopes: readonly Scope[]): Scope[] => SCOPES.filter((scope) => scopes.includes(scope));
+
+function check({ name, hash, scopes, expiresInMs }: NewApiKey): void {
+  const reject = (field: string, message: string): never => {
+    throw new ZkraftError('invalid_request', message, { field });
+  };
+  if (!NAME.test(name)) reject('name', 'a key name must be 1 to 64 letters, digits, dots, underscores or hyphens');
+  if (name === ANONYMOUS_OWNER) {
+    reject('name', `the name ${name} owns everything submitted without authentication; choose another name`);
+  }
+  if (hash.length !== 32) reject('hash', `the key hash is ${hash.length} bytes; expected 32`);
+  const unknown = scopes.find((scope) => !SCOPES.includes(scope));
+  if (unknown !== undefined) reject('scopes', `unknown scope "${unknown}"; valid scopes are ${SCOPES.join(', ')}`);
+  if (scopes.length === 0) reject('scopes', `a key needs at least one of the scopes ${SCOPES.join(', ')}`);
+  if (expiresInMs !== undefined && !(expiresInMs >= 1 && expiresInMs <= EXPIRY_MS_MAX)) {
+    reject('expires', 'the key lifetime must be between 1 ms and 100 years; omit the lifetime for a permanent key');
+  }
+}
+
+function apiKeyRowOf(row: Row): ApiKeyRow {
+  const time = (value: unknown): Date => value as Date;
+  return {
+    id: row.id as string,
+    name: row.name as string,
+    scopes: row.scopes as Scope[],
+    createdAt: row.created_at as Date,
+    expiresAt: optional(row.expires_at, time),
+    revokedAt: optional(row.revoked_at, time),
+    lastUsedAt: optional(row.last_used_at, time),
+  };
+}

@@ -1,0 +1,223 @@
+/**
+ * Queries behind the console: statistics, the list of submissions, and the status and worker requests that the leader
+ * and the gateways exchange through the database.
+ *
+ * The cost of these queries does not grow with the number of finished tasks. The projection maintains the statistics as
+ * it writes outcomes (scheduling.ts), and the leader samples the queue.
+ */
+import type { Database, Row } from '../database.ts';
+import type { Keyring } from '../encryption.ts';
+import { SMALL_INPUT_COLUMN, withInputs } from '../tasks/inputs.ts';
+import { optional, SUMMARY_COLUMNS, taskSummaryOf } from '../tasks/rows.ts';
+import {
+  type AuditContext,
+  type MonitoringStore,
+  type PublishedStatus,
+  type StatisticsRow,
+  type StatusStore,
+  type StoredStatus,
+  type SubmissionQuery,
+  type SubmissionRow,
+  type TaskStatus,
+  TERMINAL,
+  type WorkerRequest,
+} from '../types.ts';
+
+/** The owner under which the statistics tables hold the totals of the network. No real owner has an empty name. */
+const NETWORK = '';
+const bucketOf = (time: string, seconds: string): string =>
+  `to_timestamp(floor(extract(epoch FROM ${time}) / ${seconds}) * ${seconds})`;
+const CURRENT_BUCKET = bucketOf('now()', '10');
+
+/**
+ * Returns a statement that adds outcomes to the statistics. The relation `changed` must have the columns `owner`,
+ * `status`, `created_at` and `completed_at`. The statement writes one row per owner, however many tasks finished.
+ */
+export const countOutcomes = (changed: string): string => `
+  INSERT INTO task_statistics AS total (owner, bucket, completed, failed, cancelled, latency_sum_ms, latency_max_ms)
+  SELECT coalesce(owner, '${NETWORK}'), ${CURRENT_BUCKET}, count(latency_ms), count(*) FILTER (WHERE status = 'failed'),
+         count(*) FILTER (WHERE status = 'cancelled'), coalesce(sum(latency_ms), 0), max(latency_ms)
+  FROM (
+    SELECT owner, status, CASE WHEN status = 'completed'
+      THEN greatest(0, date_part('epoch', completed_at - created_at) * 1000) END AS latency_ms
+    FROM ${changed} WHERE status IN ('completed', 'failed', 'cancelled')
+  ) AS outcomes
+  GROUP BY ROLLUP (owner) HAVING count(*) > 0
+  ON CONFLICT (owner, bucket) DO UPDATE SET
+    completed = total.completed + excluded.completed, failed = total.failed + excluded.failed,
+    cancelled = total.cancelled + excluded.cancelled, latency_sum_ms = total.latency_sum_ms + excluded.latency_sum_ms,
+    latency_max_ms = greatest(total.latency_max_ms, excluded.latency_max_ms)`;
+
+const expire = (table: string): string => `DELETE FROM ${table} WHERE ctid = ANY(ARRAY(
+  SELECT ctid FROM ${table} WHERE bucket < now() - interval '25 hours' LIMIT 5000))`;
+
+/**
+ * Samples the queue. The network's row is written even if the queue is empty, so a missing row of an owner means zero
+ * if the network has a row, and "not sampled" otherwise.
+ */
+const SAMPLE_QUEUE = `
+WITH old_statistics AS (${expire('task_statistics')}), old_samples AS (${expire('queue_samples')})
+INSERT INTO queue_samples AS sample (owner, bucket, sampled_at, pending, running, pending_max, running_max)
+SELECT owner, ${CURRENT_BUCKET}, now(), pending, running, pending, running FROM (
+  SELECT coalesce(owner, '${NETWORK}') AS owner, count(*) FILTER (WHERE is_pending) AS pending,
+         count(*) FILTER (WHERE NOT is_pending) AS running
+  FROM (SELECT owner, true AS is_pending FROM tasks WHERE status = 'pending'
+        UNION ALL SELECT owner, false FROM tasks WHERE status IN ('assigned', 'in_progress')) AS unfinished
+  GROUP BY ROLLUP (owner) ORDER BY 1
+) AS counts
+ON CONFLICT (owner, bucket) DO UPDATE SET
+  sampled_at = excluded.sampled_at, pending = excluded.pending, running = excluded.running,
+  pending_max = greatest(sample.pending_max, excluded.pending), running_max = greatest(sample.running_max, excluded.running)`;
+
+const STATISTICS = `
+SELECT at, outcomes.*, CASE WHEN is_sampled THEN pending END AS pending, CASE WHEN is_sampled THEN running END AS running
+FROM generate_series($3::int - 1, 0, -1) AS age,
+  LATERAL (SELECT ${bucketOf('now()', '$2::int')} - age * $2::int * interval '1 second' AS at) AS step,
+  LATERAL (SELECT at + $2::int * interval '1 second' AS until) AS next_step,
+  LATERAL (
+    SELECT coalesce(sum(completed), 0)::int AS completed, coalesce(sum(failed), 0)::int AS failed,
+           coalesce(sum(cancelled), 0)::int AS cancelled,
+           round(sum(latency_sum_ms) / nullif(sum(completed), 0)) AS latency_mean_ms,
+           round(max(latency_max_ms)) AS latency_max_ms
+    FROM task_statistics WHERE owner = $1 AND bucket >= at AND bucket < until) AS outcomes,
+  LATERAL (
+    SELECT coalesce(max(pending_max), 0) AS pending, coalesce(max(running_max), 0) AS running
+    FROM queue_samples WHERE owner = $1 AND bucket >= at AND bucket < until) AS queue,
+  LATERAL (
+    SELECT count(*) > 0 AS is_sampled FROM queue_samples WHERE owner = '${NETWORK}' AND bucket >= at AND bucket < until) AS sampled
+ORDER BY at`;
+
+const QUEUE = `
+SELECT coalesce(own.pending, 0) AS pending, coalesce(own.running, 0) AS running
+FROM (SELECT bucket, sampled_at FROM queue_samples WHERE owner = '${NETWORK}' AND bucket > now() - interval '1 minute'
+      ORDER BY bucket DESC LIMIT 1) AS latest
+LEFT JOIN queue_samples AS own ON (own.owner, own.bucket, own.sampled_at) = ($1, latest.bucket, latest.sampled_at)`;
+
+/**
+ * Reads the newest rows of `table` for each circuit and status, so that one index serves every combination of filters.
+ * The circuit is compared with `= ANY` and stays in the sort key, so that no other index provides the order. Otherwise
+ * the planner could scan the owner's tasks by time and discard the batch items.
+ */
+const newestOf = (table: string, condition: string, statuses: string): string => `
+  SELECT found.* FROM circuits, unnest(${statuses}::text[]) AS lane (status), LATERAL (
+    SELECT id, created_at, ${table === 'batches'} AS is_batch FROM ${table}
+    WHERE ${condition} AND circuit_id = ANY(ARRAY[circuits.circuit_id]) AND owner = $1 AND status = lane.status
+      AND (created_at, id) < ($5::timestamptz, $6::uuid)
+    ORDER BY circuit_id DESC, created_at DESC, id DESC LIMIT $7) AS found`;
+
+const SUBMISSIONS = `
+WITH circuits AS (
+  SELECT DISTINCT circuit_id COLLATE "default" AS circuit_id FROM circuit_versions
+  WHERE owner IN ($1, '') AND ($2::text IS NULL OR circuit_id = $2)
+), page AS (
+  ${newestOf('tasks', 'batch_id IS NULL', '$3')} UNION ALL ${newestOf('batches', 'true', '$4')}
+  ORDER BY created_at DESC, id DESC LIMIT $7
+)
+SELECT task.*, (SELECT to_jsonb(batches) FROM batches WHERE is_batch AND id = page.id) AS batch
+FROM page, LATERAL (
+  SELECT ${SUMMARY_COLUMNS}, ${SMALL_INPUT_COLUMN} FROM tasks
+  WHERE id = CASE WHEN is_batch
+    THEN (SELECT id FROM tasks WHERE batch_id = page.id ORDER BY position LIMIT 1) ELSE page.id END
+  OFFSET 0) AS task
+ORDER BY page.created_at DESC, page.id DESC`;
+
+const REQUESTS = `(SELECT coalesce(json_agg(json_build_object('id', id, 'workerId', worker_id, 'action', action)), '[]')
+  FROM worker_requests) AS requests`;
+
+const PUBLISH = `
+WITH published AS (
+  INSERT INTO cluster_status AS stored (epoch, term, status) SELECT epoch, $2, $3 FROM cluster WHERE cluster_id = $1
+  ON CONFLICT (singleton) DO UPDATE SET epoch = excluded.epoch, term = excluded.term, status = excluded.status, updated_at = now()
+  WHERE (stored.epoch, stored.term) <= (excluded.epoch, excluded.term)
+  RETURNING term
+)
+SELECT ${REQUESTS} FROM published`;
+
+const REQUEST_CHANGE = `
+WITH requested AS (
+  INSERT INTO worker_requests (worker_id, action) VALUES ($1, $2)
+  ON CONFLICT (worker_id) DO UPDATE SET id = excluded.id, action = excluded.action
+)
+INSERT INTO audit (actor, action, target, request_id) VALUES ($3, 'worker.' || $2, $1, $4)`;
+
+const UNFINISHED: readonly TaskStatus[] = ['pending', 'assigned', 'in_progress'];
+const LAST_ID = 'ffffffff-ffff-ffff-ffff-ffffffffffff';
+
+export class PgMonitoringStore implements MonitoringStore, StatusStore {
+  readonly #database: Database;
+  readonly #keyring: Keyring;
+
+  constructor(database: Database, keyring: Keyring) {
+    this.#database = database;
+    this.#keyring = keyring;
+  }
+
+  async publishStatus(clusterId: string, status: PublishedStatus): Promise<readonly WorkerRequest[]> {
+    const values = [clusterId, status.term, JSON.stringify(status)];
+    const [row] = await this.#database.query("storing the cluster's status", PUBLISH, values);
+    return row?.requests ?? [];
+  }
+
+  async finishWorkerRequests(ids: readonly number[]): Promise<void> {
+    await this.#database.query('deleting worker requests', 'DELETE FROM worker_requests WHERE id = ANY($1)', [ids]);
+  }
+
+  async sampleQueue(): Promise<void> {
+    await this.#database.query('sampling the queue', SAMPLE_QUEUE);
+  }
+
+  async statistics(owner: string | undefined, stepSeconds: number, steps: number): Promise<readonly StatisticsRow[]> {
+    const values = [owner ?? NETWORK, stepSeconds, steps];
+    return (await this.#database.query('reading statistics', STATISTICS, values)) as StatisticsRow[];
+  }
+
+  async queue(owner: string | undefined) {
+    const [row] = await this.#database.query('reading the length of the queue', QUEUE, [owner ?? NETWORK]);
+    return row && { pending: row.pending as number, running: row.running as number };
+  }
+
+  async submissions(owner: string, { status, circuitId, after, limit }: SubmissionQuery) {
+    const finished = TERMINAL.filter((name) => name === (status ?? name));
+    const withUnfinished = (status ?? 'unfinished') === 'unfinished';
+    const rows = await this.#database.query('listing submissions', SUBMISSIONS, [
+      owner,
+      circuitId ?? null,
+      withUnfinished ? [...finished, ...UNFINISHED] : finished,
+      withUnfinished ? [...finished, 'open'] : finished,
+      after?.createdAt ?? 'infinity',
+      after?.id ?? LAST_ID,
+      limit,
+    ]);
+    const inputs = rows.map((row) => (row.batch === null ? row : { ...row, ciphertext: null }));
+    return withInputs(this.#keyring, inputs, submissionOf);
+  }
+
+  async clusterStatus(): Promise<StoredStatus | undefined> {
+    const [row] = await this.#database.query(
+      "reading the cluster's status",
+      `SELECT status, updated_at, date_part('epoch', now() - updated_at) * 1000 AS age_ms, ${REQUESTS} FROM cluster_status`,
+    );
+    return row && { status: row.status, updatedAt: row.updated_at, ageMs: row.age_ms, requests: row.requests };
+  }
+
+  async requestWorkerChange(workerId: string, action: WorkerRequest['action'], by: AuditContext): Promise<void> {
+    await this.#database.query('storing a worker request', REQUEST_CHANGE, [workerId, action, by.actor, by.requestId]);
+  }
+}
+
+/** Converts a task's row, or the row of a batch's first item with the batch in its `batch` column. */
+function submissionOf(row: Row): SubmissionRow {
+  if (row.batch === null) return taskSummaryOf(row);
+  const { id, size, completed, failed, cancelled, status, created_at, ended_at } = row.batch;
+  // Items are scheduled in request order, so the first item shows whether the batch has started.
+  const hasStarted = row.attempt > 0 || completed + failed + cancelled > 0;
+  const itemFields = { batch_id: null, worker_id: null, error_code: null, error_message: null, failures: null };
+  return {
+    ...taskSummaryOf({ ...row, ...itemFields }),
+    id,
+    status: status === 'open' ? (hasStarted ? 'in_progress' : 'pending') : status,
+    createdAt: new Date(created_at),
+    completedAt: optional(ended_at, (time) => new Date(time as string)),
+    progress: { size, completed, failed, cancelled },
+  };
+}

@@ -1,0 +1,122 @@
+/**
+ * The weights, quotas and usage of owners. The projection (scheduling.ts) counts each finished task in `owner_usage`,
+ * in the statement that finishes the task.
+ */
+import { ownerFiles } from '../circuits/blobs/uploads.ts';
+import type { Database, Row } from '../database.ts';
+import type {
+  AuditContext,
+  DayRange,
+  OwnerChanges,
+  OwnerQuota,
+  OwnerSettings,
+  OwnerStore,
+  OwnerUsage,
+  UsageTotals,
+} from '../types.ts';
+
+/** Builds a query for the settings, storage and usage from day $1 to day $2 of the owners that `names` selects. */
+const usageQuery = (names: string): string => `
+SELECT names.owner, coalesce(weight, 1) AS weight, pending_proofs_max, daily_proofs_max, totals.*,
+  (SELECT sum(storage_bytes) FROM trees WHERE trees.owner = names.owner AND deleted_at IS NULL) AS tree_bytes,
+  (SELECT sum(bytes) FROM (${ownerFiles('names.owner')}) AS files) AS file_bytes
+FROM (${names}) AS names
+LEFT JOIN owners USING (owner)
+CROSS JOIN LATERAL (
+  SELECT sum(proofs) AS proofs, sum(failed) AS failed, sum(proving_ms) AS proving_ms FROM owner_usage
+  WHERE owner_usage.owner = names.owner AND day BETWEEN $1 AND $2
+) AS totals
+ORDER BY names.owner`;
+
+const USAGE = usageQuery('SELECT $3::text AS owner');
+
+const LIST = usageQuery(`
+  SELECT owner FROM (
+    SELECT owner FROM owners UNION SELECT name FROM api_keys UNION SELECT owner FROM trees WHERE deleted_at IS NULL
+    UNION SELECT owner FROM owner_usage WHERE day BETWEEN $1 AND $2
+    UNION SELECT owner FROM uploads UNION SELECT owner FROM circuit_versions
+  ) AS known WHERE owner > $3 ORDER BY owner LIMIT $4`);
+
+const DAILY = `
+SELECT to_char(day, 'YYYY-MM-DD') AS day, proofs, failed, proving_ms FROM owner_usage
+WHERE owner = $3 AND day BETWEEN $1 AND $2 ORDER BY 1`;
+
+/** Applies the changes in $2, a JSON object keyed by column name. A column that is absent from it keeps its value. */
+const UPDATE = `
+WITH changed AS (
+  INSERT INTO owners
+  SELECT * FROM jsonb_populate_record(NULL::owners, jsonb_build_object('owner', $1::text, 'weight', 1) || $2::jsonb)
+  ON CONFLICT (owner) DO UPDATE SET (weight, pending_proofs_max, daily_proofs_max) =
+    (SELECT weight, pending_proofs_max, daily_proofs_max FROM jsonb_populate_record(owners, $2::jsonb))
+  RETURNING *
+), audited AS (
+  INSERT INTO audit (actor, action, target, request_id, detail) VALUES ($3, 'owner.update', $1, $4, $2::jsonb)
+)
+SELECT * FROM changed`;
+
+/** Reads the finished and unfinished tasks in one snapshot, so that a task that is finishing counts exactly once. */
+const QUOTA = `
+SELECT pending_proofs_max, daily.max AS daily_proofs_max, CASE WHEN daily.max IS NOT NULL THEN
+  coalesce((SELECT proofs FROM owner_usage WHERE owner = $1 AND day = (now() AT TIME ZONE 'UTC')::date), 0) + (
+    SELECT count(*) FROM (
+      SELECT FROM tasks WHERE owner = $1 AND status IN ('pending', 'assigned', 'in_progress') LIMIT daily.max
+    ) AS unfinished)
+  END AS daily_proofs
+FROM (SELECT $1::text AS owner) AS given LEFT JOIN owners USING (owner)
+CROSS JOIN LATERAL (SELECT coalesce(daily_proofs_max, $2) AS max) AS daily`;
+
+export class PgOwnerStore implements OwnerStore {
+  readonly #database: Database;
+
+  constructor(database: Database) {
+    this.#database = database;
+  }
+
+  async usage(owner: string, { from, to }: DayRange): Promise<OwnerUsage> {
+    const [row] = await this.#database.query('reading usage', USAGE, [from, to, owner]);
+    return usageOf(row as Row);
+  }
+
+  async dailyUsage(owner: string, { from, to }: DayRange) {
+    const rows = await this.#database.query('reading daily usage', DAILY, [from, to, owner]);
+    return rows.map((row) => ({ day: row.day as string, ...totalsOf(row) }));
+  }
+
+  async list({ from, to }: DayRange, after: string | undefined, limit: number): Promise<readonly OwnerUsage[]> {
+    return (await this.#database.query('listing owners', LIST, [from, to, after ?? '', limit])).map(usageOf);
+  }
+
+  async update(owner: string, changes: OwnerChanges, by: AuditContext): Promise<OwnerSettings> {
+    const { weight, pendingProofsMax, dailyProofsMax } = changes;
+    const columns = JSON.stringify({ weight, pending_proofs_max: pendingProofsMax, daily_proofs_max: dailyProofsMax });
+    const [row] = await this.#database.query('updating an owner', UPDATE, [owner, columns, by.actor, by.requestId]);
+    return settingsOf(row as Row);
+  }
+
+  async quota(owner: string, defaultDailyMax: number | null): Promise<OwnerQuota> {
+    const [row] = await this.#database.query('reading a quota', QUOTA, [owner, defaultDailyMax]);
+    return { ...limitsOf(row as Row), dailyProofs: Number(row?.daily_proofs) };
+  }
+}
+
+const limitsOf = (row: Row) => ({
+  pendingProofsMax: row.pending_proofs_max as number | null,
+  dailyProofsMax: row.daily_proofs_max as number | null,
+});
+
+const settingsOf = (row: Row): OwnerSettings => ({ weight: row.weight as number, ...limitsOf(row) });
+
+/** Converts sums, which are NULL if there are no rows. */
+const totalsOf = (row: Row): UsageTotals => ({
+  proofs: Number(row.proofs),
+  failed: Number(row.failed),
+  provingMs: Number(row.proving_ms),
+});
+
+const usageOf = (row: Row): OwnerUsage => ({
+  owner: row.owner as string,
+  ...settingsOf(row),
+  ...totalsOf(row),
+  treeBytes: Number(row.tree_bytes),
+  fileBytes: Number(row.file_bytes),
+});

@@ -1,0 +1,106 @@
+/**
+ * Deletes old finished tasks and batches with their inputs, events and results, and old task audit rows.
+ *
+ * The work is split into small transactions, so that pruning barely delays the services and can be interrupted safely.
+ * Gateways run the steps in the background, and `zkraft tasks prune` runs them on demand.
+ */
+import { ZkraftError } from '../../common/index.ts';
+import type { DatabaseOptions } from '../connection.ts';
+import { withSession } from '../connection.ts';
+import type { Run } from '../database.ts';
+import { assertSchemaCompatible } from '../migrations/index.ts';
+
+export interface PruneOptions {
+  /** Cutoff time. Tasks and batches that finished earlier are deleted. */
+  readonly before: Date;
+  /** Actor to record in the audit log. */
+  readonly actor: string;
+  readonly requestId: string;
+  readonly signal: AbortSignal;
+  /** Called with the running totals after each transaction. */
+  readonly onProgress?: (done: Pruned) => void;
+}
+
+/** Numbers of deleted records. */
+export interface Pruned {
+  readonly tasks: number;
+  readonly batches: number;
+  readonly auditRows: number;
+}
+
+const NOTHING: Pruned = { tasks: 0, batches: 0, auditRows: 0 };
+
+/** Number of rows after which a step stops. A step that deletes batches can exceed it by less than one batch. */
+const STEP_ROWS = 500;
+/** Advisory lock key, released when the session ends. The value is arbitrary, but must be the same in all releases. */
+const LOCK_KEY = 7_218_804_151_204n;
+
+/**
+ * Deletes the oldest batches, until they have $2 items in total. A cascading foreign key deletes the items in the same statement,
+ * so clients never see a partly deleted batch.
+ */
+const BATCHES = `
+WITH old AS (
+  SELECT id, size FROM batches WHERE ended_at < $1 ORDER BY ended_at LIMIT 100 FOR UPDATE SKIP LOCKED
+), counted AS (
+  SELECT id, sum(size) OVER (ORDER BY size DESC, id) - size AS earlier FROM old
+)
+DELETE FROM batches WHERE id IN (SELECT id FROM counted WHERE earlier < $2) RETURNING size`;
+
+const TASKS = `
+DELETE FROM tasks WHERE id = ANY(ARRAY(
+  SELECT id FROM tasks
+  WHERE created_at < $1 AND batch_id IS NULL AND status IN ('completed', 'failed', 'cancelled')
+    AND coalesce(completed_at, created_at) < $1
+  ORDER BY created_at LIMIT $2 FOR UPDATE SKIP LOCKED))
+RETURNING 1`;
+
+/** Deletes the old rows among the first audit rows about tasks. IDs are assumed to increase with time. */
+const AUDIT = `
+DELETE FROM audit WHERE at < $1 AND id = ANY(ARRAY(SELECT id FROM audit WHERE action LIKE 'task.%' ORDER BY id LIMIT $2))
+RETURNING 1`;
+
+const RECORD_PRUNE = `INSERT INTO audit (actor, action, target, request_id, detail) VALUES ($1, 'task.prune', 'all', $2, $3)`;
+
+/**
+ * Deletes some of the records from before the cutoff time, in one transaction. Returns undefined if there are none.
+ * Several processes can run steps concurrently.
+ */
+export async function pruneStep(run: Run, before: Date): Promise<Pruned | undefined> {
+  const values = [before, STEP_ROWS];
+  // Delete batches first, so that the search for single tasks does not read past their items.
+  const batches = await run(BATCHES, values);
+  if (batches.length > 0)
+    return { ...NOTHING, batches: batches.length, tasks: batches.reduce((sum, { size }) => sum + size, 0) };
+  const { length: tasks } = await run(TASKS, values);
+  if (tasks > 0) return { ...NOTHING, tasks };
+  const { length: auditRows } = await run(AUDIT, values);
+  return auditRows > 0 ? { ...NOTHING, auditRows } : undefined;
+}
+
+/**
+ * Deletes old records and returns the counts. Rejects with `already_running` if another prune is running. Also rejects
+ * on a database error or when `signal` is aborted. Deletions made before a rejection remain committed.
+ */
+export function prune(target: DatabaseOptions, options: PruneOptions): Promise<Pruned> {
+  return withSession(target, 'pruning old tasks', async (client) => {
+    const { before, actor, requestId, signal, onProgress } = options;
+    await assertSchemaCompatible(client);
+    const { rows } = await client.query('SELECT pg_try_advisory_lock($1) AS acquired', [LOCK_KEY]);
+    if (!rows[0]?.acquired)
+      throw new ZkraftError('already_running', 'another prune is already running; wait for it to finish');
+    const run: Run = async (text, values = []) => (await client.query(text, [...values])).rows;
+    let done = NOTHING;
+    try {
+      for (let step = await pruneStep(run, before); step !== undefined; step = await pruneStep(run, before)) {
+        const { tasks, batches, auditRows } = done;
+        done = { tasks: tasks + step.tasks, batches: batches + step.batches, auditRows: auditRows + step.auditRows };
+        onProgress?.(done);
+        signal.throwIfAborted();
+      }
+    } finally {
+      await client.query(RECORD_PRUNE, [actor, requestId, { before, ...done }]);
+    }
+    return done;
+  });
+}

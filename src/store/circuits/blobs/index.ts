@@ -1,0 +1,96 @@
+/** The network's blob store, which maps digests to verified objects. See docs/design/artifact-storage.md. */
+import { randomUUID } from 'node:crypto';
+import { DIGEST_HEX, fromHex, slicedSha256Hex, ZkraftError } from '../../../common/index.ts';
+import {
+  type BlobStore,
+  type ByteChunks,
+  collectChunks,
+  type ManifestFile,
+  uniformChunks,
+  verifyChunks,
+} from '../../../prover/index.ts';
+import type { Database } from '../../database.ts';
+import type { Objects, StoredObject } from './objects.ts';
+
+export { Objects } from './objects.ts';
+export { S3Bucket, type S3Options } from './s3.ts';
+export { PgUploadStore } from './uploads.ts';
+
+/**
+ * Reads blobs from PostgreSQL or S3. `put` and `write` always store a blob permanently in PostgreSQL, even if an upload
+ * has placed the same content in S3, so that manifests and verification keys never depend on S3.
+ */
+export class PgBlobStore implements BlobStore {
+  readonly #database: Database;
+  readonly #objects: Objects;
+
+  constructor(database: Database, objects: Objects) {
+    this.#database = database;
+    this.#objects = objects;
+  }
+
+  async put(bytes: Uint8Array): Promise<string> {
+    const digest = await slicedSha256Hex(bytes);
+    await this.write({ digest, bytes: bytes.length }, uniformChunks([bytes]));
+    return digest;
+  }
+
+  async write(file: ManifestFile, chunks: ByteChunks): Promise<void> {
+    const id = randomUUID();
+    const digest = fromHex(file.digest);
+    const [created] = await this.#database.query(
+      'storing a blob',
+      `INSERT INTO blob_objects (id, bytes, keep_until) SELECT $1, $2, now() + interval '1 day'
+       WHERE NOT EXISTS (SELECT FROM blobs WHERE digest = $3 AND permanent) RETURNING id`,
+      [id, file.bytes, digest],
+    );
+    if (!created) return;
+    await this.#objects.writeChunks(id, 0, verifyChunks(file, chunks));
+    await this.#database.query(
+      'storing a blob',
+      `INSERT INTO blobs (digest, object_id, permanent) VALUES ($1, $2, true)
+       ON CONFLICT (digest) DO UPDATE SET object_id = $2, permanent = true WHERE NOT blobs.permanent`,
+      [digest, id],
+    );
+  }
+
+  async has(digest: string): Promise<boolean> {
+    return (await this.#find(digest)) !== undefined;
+  }
+
+  async size(digest: string): Promise<number> {
+    return (await this.#require(digest)).bytes;
+  }
+
+  async *read(digest: string, offset = 0): AsyncIterable<Uint8Array> {
+    const object = await this.#require(digest);
+    if (!Number.isSafeInteger(offset) || offset < 0 || offset > object.bytes) {
+      throw new ZkraftError(
+        'invalid_request',
+        `offset is ${offset}; it must be an integer from 0 to ${object.bytes}, the size of the blob in bytes`,
+        { field: 'offset' },
+      );
+    }
+    yield* this.#objects.read(object, offset);
+  }
+
+  async get(digest: string): Promise<Uint8Array> {
+    const object = await this.#require(digest);
+    return collectChunks({ digest, bytes: object.bytes }, this.#objects.read(object));
+  }
+
+  async downloadUrl(digest: string): Promise<string | undefined> {
+    const { s3Key } = await this.#require(digest);
+    return s3Key === null ? undefined : this.#objects.bucket.downloadUrl(s3Key);
+  }
+
+  async #find(digest: string): Promise<StoredObject | undefined> {
+    return DIGEST_HEX.test(digest) ? this.#objects.ofBlob(fromHex(digest)) : undefined;
+  }
+
+  async #require(digest: string): Promise<StoredObject> {
+    const object = await this.#find(digest);
+    if (!object) throw new ZkraftError('artifact_not_found', `blob ${digest} was not found in the database`);
+    return object;
+  }
+}

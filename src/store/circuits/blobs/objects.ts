@@ -1,0 +1,135 @@
+/**
+ * Stored objects: the bytes of a blob or upload, kept either as chunks in PostgreSQL or in S3.
+ *
+ * An object has a random ID, and its bytes never change once they are written. A verified upload can therefore become a
+ * blob without being copied, and deleting an object cannot affect a later upload of the same content.
+ */
+import { ZkraftError } from '../../../common/index.ts';
+import { type ByteChunks, CHUNK_BYTES, uniformChunks } from '../../../prover/index.ts';
+import type { Database, Row } from '../../database.ts';
+import type { S3Bucket } from './s3.ts';
+
+export interface StoredObject {
+  readonly id: string;
+  readonly bytes: number;
+  /** Null if the object is in PostgreSQL. */
+  readonly s3Key: string | null;
+  readonly s3UploadId: string | null;
+}
+
+export const objectOf = (row: Row): StoredObject => ({
+  id: row.id,
+  bytes: Number(row.bytes),
+  s3Key: row.s3_key,
+  s3UploadId: row.s3_upload_id,
+});
+
+const DELETE_CHUNKS_MAX = 64;
+
+export class Objects {
+  readonly #database: Database;
+  readonly #bucket: S3Bucket | undefined;
+
+  constructor(database: Database, bucket: S3Bucket | undefined) {
+    this.#database = database;
+    this.#bucket = bucket;
+  }
+
+  get bucket(): S3Bucket {
+    if (this.#bucket) return this.#bucket;
+    throw new ZkraftError(
+      'storage_unavailable',
+      'the file is stored in S3, but s3.bucket is not set; use the same s3 settings on every gateway and coordinator',
+      { field: 's3.bucket' },
+    );
+  }
+
+  /** Returns the S3 key for a new object, or null if S3 is not configured. */
+  s3KeyOf(id: string): string | null {
+    return this.#bucket?.keyOf(id) ?? null;
+  }
+
+  /** Returns the object that holds a blob. */
+  async ofBlob(digest: Uint8Array): Promise<StoredObject | undefined> {
+    const [row] = await this.#database.query(
+      'looking for a blob',
+      'SELECT o.* FROM blobs b JOIN blob_objects o ON o.id = b.object_id WHERE b.digest = $1',
+      [digest],
+    );
+    return row && objectOf(row);
+  }
+
+  /** Returns whether a completed object has disappeared from S3. */
+  async isLost({ s3Key }: StoredObject): Promise<boolean> {
+    return s3Key !== null && !(await this.bucket.has(s3Key));
+  }
+
+  /**
+   * Writes an object's content to PostgreSQL, with one statement per chunk. `offset` is the position of the first byte
+   * and must be a multiple of `CHUNK_BYTES`. Keeps existing chunks, and writes nothing if the object was deleted.
+   */
+  async writeChunks(id: string, offset: number, chunks: ByteChunks): Promise<void> {
+    let seq = offset / CHUNK_BYTES;
+    for await (const chunk of uniformChunks(chunks)) {
+      await this.#database.query(
+        'storing a blob',
+        `INSERT INTO blob_chunks (object_id, seq, content)
+         SELECT id, $2, $3 FROM blob_objects WHERE id = $1 FOR KEY SHARE ON CONFLICT DO NOTHING`,
+        [id, seq++, chunk],
+      );
+    }
+  }
+
+  async *read({ id, bytes, s3Key }: StoredObject, offset = 0): AsyncGenerator<Uint8Array> {
+    if (s3Key !== null && offset < bytes) return yield* uniformChunks(this.bucket.read(s3Key, offset));
+    for (let at = offset; at < bytes; ) {
+      const seq = Math.floor(at / CHUNK_BYTES);
+      const [row] = await this.#database.query(
+        'reading a blob',
+        'SELECT content FROM blob_chunks WHERE object_id = $1 AND seq = $2',
+        [id, seq],
+      );
+      const chunk = (row?.content as Buffer | undefined)?.subarray(at - seq * CHUNK_BYTES);
+      if (!chunk?.length) {
+        throw new ZkraftError(
+          'artifact_corrupt',
+          `chunk ${seq} of object ${id} is missing or truncated in the database`,
+        );
+      }
+      yield chunk;
+      at += chunk.length;
+    }
+  }
+
+  /** Deletes all or part of one object that no blob or upload uses. Returns whether there was such an object. */
+  async removeUnused(): Promise<boolean> {
+    const query = (text: string, ...values: unknown[]) => this.#database.query('deleting an unused file', text, values);
+    // Postpone the next attempt on an S3 object, so that an object that cannot be deleted does not block the others.
+    const [row] = await query(
+      `UPDATE blob_objects SET keep_until = CASE WHEN s3_key IS NULL THEN keep_until ELSE now() + interval '5 minutes' END
+       WHERE id = (
+         SELECT id FROM blob_objects o WHERE keep_until <= now() AND (s3_key IS NULL OR $1)
+           AND NOT EXISTS (SELECT FROM blobs WHERE object_id = o.id) AND NOT EXISTS (SELECT FROM uploads WHERE id = o.id)
+         ORDER BY keep_until LIMIT 1 FOR UPDATE SKIP LOCKED)
+       RETURNING *`,
+      this.#bucket !== undefined,
+    );
+    if (!row) return false;
+    const { id, s3Key, s3UploadId } = objectOf(row);
+    if (s3Key !== null && s3UploadId !== null) {
+      await this.bucket.abortUpload(s3Key, s3UploadId);
+      await this.bucket.remove(s3Key);
+    }
+    await query(
+      `DELETE FROM blob_chunks WHERE object_id = $1
+       AND seq IN (SELECT seq FROM blob_chunks WHERE object_id = $1 LIMIT $2 FOR UPDATE SKIP LOCKED)`,
+      id,
+      DELETE_CHUNKS_MAX,
+    );
+    await query(
+      'DELETE FROM blob_objects WHERE id = $1 AND NOT EXISTS (SELECT FROM blob_chunks WHERE object_id = $1)',
+      id,
+    );
+    return true;
+  }
+}

@@ -1,0 +1,239 @@
+/**
+ * Resumable uploads. Each upload writes to its own object, which becomes a blob only after its digest is verified. An
+ * owner therefore cannot alter, obtain or detect another owner's file by naming its digest.
+ */
+import { randomUUID } from 'node:crypto';
+import { fromHex, systemCodeOf, ZkraftError } from '../../../common/index.ts';
+import { type ByteChunks, type ManifestFile, saveBlob } from '../../../prover/index.ts';
+import type { Database, Run } from '../../database.ts';
+import { UPLOAD_PART_BYTES, type Upload, type UploadStore } from '../../types.ts';
+import { type Objects, objectOf, type StoredObject } from './objects.ts';
+
+const OWNER_UPLOADS_MAX = 1_000;
+const DELETE_ROWS_MAX = 100;
+
+/**
+ * Builds a query for the digest and size of each upload and non-permanent circuit file of an owner, given as an SQL
+ * expression. Identical files appear once.
+ */
+export const ownerFiles = (owner: string): string => `
+  SELECT digest, bytes FROM uploads JOIN blob_objects USING (id) WHERE uploads.owner = ${owner}
+  UNION SELECT b.digest, o.bytes FROM circuit_versions v
+    JOIN circuit_files f ON f.version_digest = v.digest
+    JOIN blobs b ON b.digest = f.blob_digest JOIN blob_objects o ON o.id = b.object_id
+    WHERE v.owner = ${owner} AND NOT b.permanent`;
+
+/** Returns the number of uploads of owner $1, and the size of its files with a new file of digest $2 and size $3. */
+const USAGE = `
+  SELECT (SELECT count(*) FROM uploads WHERE owner = $1)::integer AS uploads, sum(bytes) AS bytes FROM (
+    SELECT $2::bytea, $3::bigint AS bytes UNION ${ownerFiles('$1')}
+  ) files`;
+
+interface UploadObject extends StoredObject {
+  readonly isVerified: boolean;
+}
+
+export class PgUploadStore implements UploadStore {
+  readonly #database: Database;
+  readonly #objects: Objects;
+  readonly #run: Run = (text, values) => this.#database.query('accessing an upload', text, values);
+
+  constructor(database: Database, objects: Objects) {
+    this.#database = database;
+    this.#objects = objects;
+  }
+
+  async start(owner: string, file: ManifestFile, ownerBytesMax: number): Promise<Upload> {
+    const earlier = await touch(this.#run, owner, 'digest', fromHex(file.digest));
+    if (earlier?.isVerified && (await this.#objects.isLost(earlier))) await this.#discard(earlier.id);
+    const upload = await this.#database.transaction('starting an upload', (run) =>
+      this.#findOrCreate(run, owner, file, ownerBytesMax),
+    );
+    if (upload.bytes !== file.bytes) {
+      throw new ZkraftError(
+        'invalid_request',
+        `upload ${upload.id} has the same digest but ${upload.bytes} bytes; correct the size or delete that upload`,
+        { field: 'bytes' },
+      );
+    }
+    if (upload.s3Key !== null && upload.s3UploadId === null) {
+      const s3UploadId = await this.#objects.bucket.startUpload(upload.s3Key);
+      const [recorded] = await this.#run(
+        'UPDATE blob_objects SET s3_upload_id = $2 WHERE id = $1 AND s3_upload_id IS NULL RETURNING id',
+        [upload.id, s3UploadId],
+      );
+      if (!recorded) await this.#objects.bucket.abortUpload(upload.s3Key, s3UploadId);
+    }
+    return { id: upload.id, missingParts: (await this.#partsOf(upload)).missing };
+  }
+
+  async #findOrCreate(run: Run, owner: string, file: ManifestFile, ownerBytesMax: number): Promise<StoredObject> {
+    const digest = fromHex(file.digest);
+    await run(`SELECT pg_advisory_xact_lock(hashtext('zkraft upload quota'), hashtext($1))`, [owner]);
+    const existing = await touch(run, owner, 'digest', digest);
+    if (existing) return existing;
+    const [usage] = await run(USAGE, [owner, digest, file.bytes]);
+    if (usage?.uploads >= OWNER_UPLOADS_MAX) {
+      throw new ZkraftError(
+        'storage_quota_exceeded',
+        `the limit of ${OWNER_UPLOADS_MAX} uploads per owner is reached; delete an upload, or wait until one has been unused for 24 hours`,
+      );
+    }
+    if (Number(usage?.bytes) > ownerBytesMax) {
+      throw new ZkraftError(
+        'storage_quota_exceeded',
+        `your uploads and circuit files would take ${usage?.bytes} bytes, and the limit is ${ownerBytesMax} (uploads.owner_bytes_max); ` +
+          'remove circuits or uploads that you no longer need. An unused upload expires after 24 hours',
+        { field: 'bytes' },
+      );
+    }
+    const id = randomUUID();
+    const s3Key = this.#objects.s3KeyOf(id);
+    await run('INSERT INTO blob_objects (id, bytes, s3_key) VALUES ($1, $2, $3)', [id, file.bytes, s3Key]);
+    await run('INSERT INTO uploads (id, owner, digest) VALUES ($1, $2, $3)', [id, owner, digest]);
+    return { id, bytes: file.bytes, s3Key, s3UploadId: null };
+  }
+
+  async writePart(owner: string, id: string, part: number, bytes: number, chunks: ByteChunks): Promise<void> {
+    const upload = await touch(this.#run, owner, 'id', id);
+    if (!upload) throw notFound(id);
+    checkPart(upload, part, bytes);
+    const [stored] = await this.#run('SELECT FROM upload_parts WHERE upload_id = $1 AND part = $2', [id, part]);
+    if (stored) {
+      for await (const _ of chunks);
+      return;
+    }
+    const { s3Key, s3UploadId } = upload;
+    let etag: string | null = null;
+    if (s3Key === null) await this.#objects.writeChunks(id, part * UPLOAD_PART_BYTES, chunks);
+    else if (s3UploadId === null) throw notFound(id);
+    else {
+      etag = await this.#objects.bucket.writePart(s3Key, s3UploadId, part, bytes, chunks).catch(async (error) => {
+        if (systemCodeOf(error) !== 'artifact_not_found') throw error;
+        // S3 also reports a multipart upload as missing after a concurrent request has completed it, so discard the
+        // upload only if some parts were never stored.
+        if ((await this.#partsOf(upload)).missing.length > 0) await this.#discard(id);
+        return null;
+      });
+    }
+    const [found] = await this.#run(
+      `WITH upload AS (SELECT id FROM uploads WHERE id = $1 FOR KEY SHARE),
+       added AS (INSERT INTO upload_parts (upload_id, part, etag) SELECT id, $2, $3 FROM upload ON CONFLICT DO NOTHING)
+       SELECT id FROM upload`,
+      [id, part, etag],
+    );
+    if (!found) throw notFound(id);
+  }
+
+  async remove(owner: string, id: string): Promise<void> {
+    const [row] = await this.#run('DELETE FROM uploads WHERE owner = $1 AND id = $2 RETURNING id', [owner, id]);
+    if (!row) throw notFound(id);
+  }
+
+  async requireComplete(owner: string, digest: string, field?: string): Promise<ManifestFile> {
+    return { digest, bytes: (await this.#findComplete(owner, digest, field)).bytes };
+  }
+
+  async commit(owner: string, digest: string, toPath: string, signal?: AbortSignal): Promise<ManifestFile> {
+    const upload = await this.#findComplete(owner, digest);
+    const { id, bytes, s3Key, s3UploadId, etags } = upload;
+    try {
+      if (s3Key !== null && s3UploadId !== null) await this.#objects.bucket.completeUpload(s3Key, s3UploadId, etags);
+      await saveBlob({ read: () => this.#objects.read(upload) }, { digest, bytes }, toPath, signal);
+    } catch (error) {
+      const code = systemCodeOf(error);
+      if (code !== 'artifact_corrupt' && code !== 'artifact_not_found') throw error;
+      if (!(await this.#discard(id)) || code === 'artifact_not_found') throw notFound(digest);
+      throw new ZkraftError(
+        'upload_digest_mismatch',
+        `the uploaded content does not have the SHA-256 digest ${digest} and was discarded; upload the file again`,
+      );
+    }
+    // Keep the object of an existing blob, which may have readers, unless that object has disappeared from S3.
+    const existing = await this.#objects.ofBlob(fromHex(digest));
+    const lostId = existing && (await this.#objects.isLost(existing)) ? existing.id : null;
+    await this.#database.transaction('committing an upload', async (run) => {
+      if (!(await touch(run, owner, 'id', id))) throw notFound(digest);
+      await run(
+        `INSERT INTO blobs (digest, object_id) VALUES ($1, $2)
+         ON CONFLICT (digest) DO UPDATE SET object_id = $2 WHERE blobs.object_id = $3`,
+        [fromHex(digest), id, lostId],
+      );
+      await run('UPDATE uploads SET blob_digest = digest WHERE id = $1', [id]);
+    });
+    return { digest, bytes };
+  }
+
+  async removeUnused(): Promise<boolean> {
+    const uploads = await this.#run(
+      `DELETE FROM uploads WHERE id IN (
+         SELECT id FROM uploads WHERE used_at < now() - interval '24 hours' LIMIT $1 FOR UPDATE SKIP LOCKED) RETURNING 1`,
+      [DELETE_ROWS_MAX],
+    );
+    // If a reference is added concurrently, its foreign key makes this statement fail and the blob remains.
+    const blobs = await this.#run(
+      `DELETE FROM blobs WHERE digest IN (
+         SELECT digest FROM blobs b WHERE NOT permanent
+           AND NOT EXISTS (SELECT FROM circuit_files WHERE blob_digest = b.digest)
+           AND NOT EXISTS (SELECT FROM uploads WHERE blob_digest = b.digest)
+         LIMIT $1 FOR UPDATE SKIP LOCKED) RETURNING 1`,
+      [DELETE_ROWS_MAX],
+    );
+    return (await this.#objects.removeUnused()) || uploads.length + blobs.length > 0;
+  }
+
+  async #findComplete(owner: string, digest: string, field = 'digest'): Promise<StoredObject & { etags: string[] }> {
+    const upload = await touch(this.#run, owner, 'digest', fromHex(digest));
+    if (!upload) throw notFound(digest, field);
+    const { missing, etags } = await this.#partsOf(upload);
+    if (missing.length === 0) return { ...upload, etags };
+    throw new ZkraftError(
+      'upload_incomplete',
+      `upload ${digest} lacks ${missing.length} of ${partCountOf(upload)} parts; POST /api/v1/uploads lists the parts to send`,
+      { field },
+    );
+  }
+
+  async #partsOf(upload: StoredObject): Promise<{ missing: number[]; etags: string[] }> {
+    const rows = await this.#run('SELECT part, etag FROM upload_parts WHERE upload_id = $1 ORDER BY part', [upload.id]);
+    const stored = new Set(rows.map(({ part }) => part));
+    const missing = [...Array(partCountOf(upload)).keys()].filter((part) => !stored.has(part));
+    return { missing, etags: rows.map(({ etag }) => etag) };
+  }
+
+  /** Deletes an upload and returns whether it existed. */
+  async #discard(id: string): Promise<boolean> {
+    return (await this.#run('DELETE FROM uploads WHERE id = $1 RETURNING id', [id])).length > 0;
+  }
+}
+
+/** Finds one of an owner's uploads and postpones its expiry. */
+async function touch(run: Run, owner: string, by: 'id' | 'digest', value: unknown): Promise<UploadObject | undefined> {
+  const [row] = await run(
+    `UPDATE uploads u SET used_at = now() FROM blob_objects o
+     WHERE o.id = u.id AND u.owner = $1 AND u.${by} = $2 RETURNING o.*, u.blob_digest`,
+    [owner, value],
+  );
+  return row && { ...objectOf(row), isVerified: row.blob_digest !== null };
+}
+
+const partCountOf = ({ bytes }: StoredObject): number => Math.ceil(bytes / UPLOAD_PART_BYTES);
+
+function checkPart(upload: StoredObject, part: number, bytes: number): void {
+  if (part >= partCountOf(upload)) {
+    const message = `part is ${part}; it must be from 0 to ${partCountOf(upload) - 1}`;
+    throw new ZkraftError('invalid_request', message, { field: 'part' });
+  }
+  const expected = Math.min(UPLOAD_PART_BYTES, upload.bytes - part * UPLOAD_PART_BYTES);
+  if (bytes !== expected) {
+    const message = `part ${part} must be sent with a Content-Length of ${expected} bytes`;
+    throw new ZkraftError('invalid_request', message, { field: 'Content-Length' });
+  }
+}
+
+const notFound = (name: string, field?: string): ZkraftError =>
+  new ZkraftError(
+    'upload_not_found',
+    `upload ${name} does not exist or has expired; upload the file with POST /api/v1/uploads`,
+    field === undefined ? {} : { field },
+  );

@@ -1,0 +1,361 @@
+/**
+ * Batch storage. A batch, its items (one task each) and their inputs are inserted in one statement.
+ *
+ * Item IDs are derived from the batch ID and ascend with the position in the request. Pending tasks of equal priority
+ * are ordered by creation time and then ID, so items are scheduled in request order. A trigger counts finished items in
+ * the batch row; the full counts by status are computed on demand.
+ *
+ * A transition chain is a batch whose items (links) have their own circuits. A resubmitted link stays in the chain, so
+ * the queries below read only the current item at each position.
+ */
+import { randomUUID } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { fromHex, ZkraftError } from '../../common/index.ts';
+import type { Database, Row, Run } from '../database.ts';
+import type { DataKey, Keyring } from '../encryption.ts';
+import {
+  BATCH_SIZE_MAX,
+  type BatchCancelOutcome,
+  type BatchRow,
+  type BatchStatus,
+  type BatchStore,
+  CHAIN_LINKS_MAX,
+  isTerminal,
+  type NewBatch,
+  type ResultsPage,
+  type ResultsQuery,
+  TASK_STATUSES,
+  type TaskStatus,
+} from '../types.ts';
+import { type ControlRequest, cancellationPending } from './control.ts';
+import { claimKey, type KeyClaim, rebindKey } from './idempotency-keys.ts';
+import {
+  encryptInput,
+  groupKeyOf,
+  keyedContentHash,
+  keyedRequestHash,
+  SMALL_INPUT_COLUMN,
+  withInputs,
+} from './inputs.ts';
+import { IS_CURRENT_ITEM, isUuid, lastFaultOf, optional, TASK_COLUMNS, taskRowOf, treeReferenceOf } from './rows.ts';
+import type { TerminalWaiters } from './terminal-waiters.ts';
+import { waitingColumn, waitingReasonOf } from './waiting-reasons.ts';
+
+/**
+ * Maximum number of attempts to insert a batch. After a conflict with an identical batch, the store looks up that
+ * batch. If that batch has failed or been cancelled in the meantime, the store retries the insert.
+ */
+const TRIES_MAX = 8;
+/** Delay between attempts to record a cancellation request on items that another transaction has locked. */
+const LOCK_RETRY_MS = 5;
+/** Maximum retries for recording a cancellation request on items that another transaction has locked. */
+const MARK_RETRIES_MAX = 100;
+
+const INSERT = `
+WITH batch AS (
+  INSERT INTO batches (id, owner, content_hash, fresh, circuit_id, circuit_digest, priority, request_id, size,
+                       from_version)
+  VALUES ($1, $2, $3, $4, $5, $6, $7, $8, cardinality($9::uuid[]), $16)
+  ON CONFLICT (owner, content_hash) WHERE status NOT IN ('failed', 'cancelled') AND NOT fresh DO NOTHING
+  RETURNING *
+), items AS (
+  -- All items share the batch's content hash, so set fresh to exempt them from the check for duplicate tasks.
+  INSERT INTO tasks (id, batch_id, position, payload, owner, content_hash, fresh, circuit_id, circuit_digest, priority,
+                     request_id, group_key, tree_id, tree_version, link, input_bytes)
+  SELECT given.id, batch.id, given.number - 1, given.payload, owner, content_hash, true,
+         coalesce(given.circuit, circuit_id), coalesce(given.digest, circuit_digest),
+         priority, request_id, $12::bytea, $13::uuid, $14::bigint, given.link, octet_length(given.ciphertext)
+  FROM batch, unnest($9::uuid[], $10::jsonb[], $17::text[], $18::bytea[], $19::json[], $11::bytea[])
+    WITH ORDINALITY AS given (id, payload, circuit, digest, link, ciphertext, number)
+), inputs AS (
+  INSERT INTO task_inputs (task_id, ciphertext)
+  SELECT given.* FROM batch, unnest($9::uuid[], $11::bytea[]) AS given (id, ciphertext)
+), audited AS (
+  INSERT INTO audit (actor, action, target, request_id, detail)
+  SELECT owner, 'task.submit', id::text, request_id,
+         jsonb_strip_nulls(jsonb_build_object('circuit_id', circuit_id, 'members', size, 'key_id', $15::text))
+  FROM batch
+)
+SELECT id FROM batch`;
+
+const FIND_SAME = `SELECT id, cancel_requested_at IS NOT NULL AND status = 'open' AND EXISTS (
+  SELECT FROM tasks WHERE batch_id = batches.id AND cancel_requested_at IS NOT NULL AND status <> 'completed') AS is_cancelling FROM batches
+WHERE owner = $1 AND content_hash = $2 AND status NOT IN ('failed', 'cancelled') AND NOT fresh`;
+
+/** Reads a batch with its item counts by status and the failed item with the lowest position, if any. */
+const FIND = `
+SELECT batches.*, counts.*, first_item.*, failure.*, first_pending.*
+FROM batches
+CROSS JOIN LATERAL (
+  SELECT payload, tree_id, tree_version FROM tasks WHERE batch_id = batches.id AND position = 0 LIMIT 1
+) AS first_item
+CROSS JOIN LATERAL (
+  SELECT ${TASK_STATUSES.map((status) => `count(*) FILTER (WHERE status = '${status}')::int AS count_${status}`).join(', ')},
+         max(attempt) AS attempt, min(started_at) AS started_at
+  FROM tasks WHERE batch_id = batches.id AND ${IS_CURRENT_ITEM}
+) AS counts
+LEFT JOIN LATERAL (
+  SELECT ${waitingColumn('true')} FROM (
+    SELECT circuit_digest FROM tasks WHERE batch_id = batches.id AND status = 'pending' ORDER BY position LIMIT 1
+  ) AS item
+) AS first_pending ON true
+LEFT JOIN LATERAL (
+  SELECT position, error_code, error_message, failures FROM tasks
+  WHERE batch_id = batches.id AND status = 'failed' AND batches.failed > 0 AND ${IS_CURRENT_ITEM} ORDER BY position LIMIT 1
+) AS failure ON true
+WHERE id = $1 AND ($2::text IS NULL OR owner = $2)`;
+
+/**
+ * Marks a batch's unfinished items for cancellation. The statement skips locked items, because waiting for them could
+ * deadlock with the leader's task updates.
+ */
+const CANCEL_ITEMS = `
+WITH open AS (
+  SELECT id FROM tasks WHERE batch_id = $1 AND cancel_requested_at IS NULL AND status IN ('pending', 'assigned', 'in_progress')
+  FOR UPDATE SKIP LOCKED
+)
+UPDATE tasks SET cancel_requested_at = now(), cancel_requested_by = $2, cancel_request_id = $3
+FROM open WHERE tasks.id = open.id`;
+
+const COUNT_UNMARKED = `SELECT count(*)::int AS items FROM tasks
+WHERE batch_id = $1 AND cancel_requested_at IS NULL AND status IN ('pending', 'assigned', 'in_progress')`;
+
+export class PgBatchStore implements BatchStore {
+  readonly #database: Database;
+  readonly #keyring: Keyring;
+  readonly #waiters: TerminalWaiters;
+
+  constructor(database: Database, keyring: Keyring, waiters: TerminalWaiters) {
+    this.#database = database;
+    this.#keyring = keyring;
+    this.#waiters = waiters;
+  }
+
+  async insertBatch(batch: NewBatch): Promise<{ batch: BatchRow; created: boolean }> {
+    const { length } = batch.items;
+    const lengthMax = batch.fromVersion === undefined ? BATCH_SIZE_MAX : CHAIN_LINKS_MAX;
+    if (length < 1 || length > lengthMax) {
+      throw new ZkraftError('invalid_request', `the batch has ${length} items; it must have 1 to ${lengthMax}`);
+    }
+    const id = batchId();
+    const operation = 'inserting a batch';
+    const { owner, idempotencyKey: key } = batch;
+    const dataKey = await this.#keyring.tasks();
+    const run: Run = (text, values, name) => this.#database.query(operation, text, values, name);
+    const foundId =
+      key === undefined
+        ? await insertOnce(id, batch, dataKey, run)
+        : await this.#database.transaction(operation, async (runInTransaction) => {
+            const requestHash = keyedRequestHash(dataKey, owner, batch.requestHash ?? batch.contentHash);
+            const claim: KeyClaim = { owner, key, requestHash, id, column: 'batch_id' };
+            const earlierId = await claimKey(claim, runInTransaction);
+            if (earlierId !== undefined) return earlierId;
+            const storedId = await insertOnce(id, batch, dataKey, runInTransaction);
+            if (storedId !== id) await rebindKey(claim, storedId, runInTransaction);
+            return storedId;
+          });
+    const found = await this.findBatch(owner, foundId);
+    if (!found) throw new ZkraftError('database_unavailable', 'the batch was deleted concurrently; retry the request');
+    return { batch: found, created: foundId === id };
+  }
+
+  async findSameBatch(batch: NewBatch): Promise<BatchRow | undefined> {
+    const { owner, fresh } = batch;
+    if (fresh) return undefined;
+    const contentHash = keyedContentHash(await this.#keyring.tasks(), batch);
+    const [same] = await this.#database.query('looking for a duplicate batch', FIND_SAME, [owner, contentHash]);
+    return same && same.is_cancelling !== true ? this.findBatch(owner, same.id as string) : undefined;
+  }
+
+  findBatch(owner: string, id: string): Promise<BatchRow | undefined> {
+    return this.#find(owner, id);
+  }
+
+  /** Finds a batch. An undefined `owner` matches any owner. */
+  async #find(owner: string | undefined, id: string): Promise<BatchRow | undefined> {
+    if (!isUuid(id)) return undefined;
+    const [row] = await this.#database.query('finding a batch', FIND, [id, owner ?? null]);
+    return row && batchRowOf(row);
+  }
+
+  async waitBatch(owner: string, id: string, timeoutMs: number, signal?: AbortSignal): Promise<BatchRow | undefined> {
+    if (!isUuid(id)) return undefined;
+    // The wait also wakes when individual items finish, so read only the batch status on each wake-up. `findBatch` runs
+    // the more expensive count of items once, after the wait.
+    await this.#waiters.wait(
+      id.toLowerCase(),
+      timeoutMs,
+      () =>
+        this.#database.query('waiting for a batch', 'SELECT status FROM batches WHERE id = $1 AND owner = $2', [
+          id,
+          owner,
+        ]),
+      ([row]) => row?.status !== 'open',
+      signal,
+    );
+    return await this.findBatch(owner, id);
+  }
+
+  async batchResults(
+    owner: string,
+    id: string,
+    query: ResultsQuery,
+    signal?: AbortSignal,
+  ): Promise<ResultsPage | undefined> {
+    if (!isUuid(id)) return undefined;
+    const { after = -1, limit, waitMs } = query;
+    const operation = 'reading the results of a batch';
+    const [batch] = await this.#database.query(operation, 'SELECT size FROM batches WHERE id = $1 AND owner = $2', [
+      id,
+      owner,
+    ]);
+    if (!batch) return undefined;
+    const size = batch.size as number;
+    if (after >= size - 1) return { items: [], size };
+    if (waitMs > 0) {
+      await this.#waiters.wait(
+        id.toLowerCase(),
+        waitMs,
+        () =>
+          this.#database.query(
+            operation,
+            `SELECT status FROM tasks WHERE batch_id = $1 AND position = $2 AND ${IS_CURRENT_ITEM}`,
+            [id, after + 1],
+          ),
+        ([next]) => next === undefined || isTerminal(next.status as TaskStatus),
+        signal,
+      );
+    }
+    const rows = await this.#database.query(
+      operation,
+      `SELECT ${TASK_COLUMNS}, ${SMALL_INPUT_COLUMN} FROM tasks
+       WHERE batch_id = $1 AND position > $2 AND ${IS_CURRENT_ITEM} ORDER BY position LIMIT $3`,
+      [id, after, limit],
+    );
+    // An empty result means that the batch was deleted after its size was read.
+    if (rows.length === 0) return undefined;
+    const open = rows.findIndex((row) => !isTerminal(row.status as TaskStatus));
+    return { items: await withInputs(this.#keyring, open === -1 ? rows : rows.slice(0, open), taskRowOf), size };
+  }
+
+  cancelBatch(owner: string, id: string, requestId: string): Promise<BatchCancelOutcome | undefined> {
+    return this.requestCancel({ id, owner, by: owner, requestId });
+  }
+
+  async requestCancel({ id, owner, by, requestId }: ControlRequest): Promise<BatchCancelOutcome | undefined> {
+    const before = await this.#find(owner, id);
+    if (before === undefined) return undefined;
+    if (before.completedAt !== undefined) return { batch: before, outcome: 'finished' };
+    const operation = 'requesting cancellation of a batch';
+    const [requested] = await this.#database.query(
+      operation,
+      `UPDATE batches SET cancel_requested_at = now()
+       WHERE id = $1 AND cancel_requested_at IS NULL AND status = 'open' RETURNING id`,
+      [id],
+    );
+    // Mark the items even if cancellation was already requested, because that request may have been interrupted.
+    for (let retries = 0; ; retries += 1) {
+      await this.#database.query(operation, CANCEL_ITEMS, [id, by, requestId]);
+      const [unmarked] = await this.#database.query(operation, COUNT_UNMARKED, [id]);
+      if (unmarked?.items === 0) break;
+      if (retries >= MARK_RETRIES_MAX) {
+        throw new ZkraftError(
+          'database_unavailable',
+          'some batch items stayed locked by other transactions and could not be cancelled; retry the request',
+        );
+      }
+      await sleep(LOCK_RETRY_MS);
+    }
+    const batch = (await this.#find(owner, id)) ?? before;
+    if (requested) return { batch, outcome: 'requested' };
+    return { batch, outcome: batch.cancelRequestedAt === undefined ? 'finished' : 'already_requested' };
+  }
+}
+
+/** Inserts a batch as part of the caller's transaction, and returns its ID or that of an identical batch. */
+export const insertBatchWith = (run: Run, batch: NewBatch, taskKey: DataKey): Promise<string> =>
+  insertOnce(batchId(), batch, taskKey, run);
+
+/** Inserts the batch unless it is a duplicate. Returns `id`, or the ID of the existing batch. */
+async function insertOnce(id: string, batch: NewBatch, key: DataKey, run: Run): Promise<string> {
+  const values = valuesOf(id, batch, key);
+  for (let tries = 0; tries < TRIES_MAX; tries++) {
+    const [inserted] = await run(INSERT, values);
+    if (inserted) return id;
+    const [same] = await run(FIND_SAME, [batch.owner, keyedContentHash(key, batch)]);
+    if (same?.is_cancelling === true) throw cancellationPending('batch');
+    if (same) return same.id as string;
+  }
+  throw new ZkraftError(
+    'database_unavailable',
+    'could not store the batch because an identical batch was modified concurrently; retry the request',
+  );
+}
+
+function valuesOf(id: string, batch: NewBatch, key: DataKey): unknown[] {
+  const { items } = batch;
+  return [
+    id,
+    batch.owner,
+    keyedContentHash(key, batch),
+    batch.fresh,
+    batch.circuitId,
+    fromHex(batch.circuitDigest),
+    batch.priority,
+    batch.requestId,
+    items.map((_, position) => itemId(id, position)),
+    items.map(({ payload }) => JSON.stringify(payload)),
+    items.map(({ input }, position) => encryptInput(key, itemId(id, position), input)),
+    groupKeyOf(key, batch),
+    batch.tree?.id ?? null,
+    batch.tree?.version ?? null,
+    batch.keyId ?? null,
+    batch.fromVersion ?? null,
+    items.map(({ link }) => link?.circuit_id),
+    items.map(({ circuitDigest }) => circuitDigest && fromHex(circuitDigest)),
+    items.map(({ link }) => link && JSON.stringify(link)),
+  ];
+}
+
+/** Generates a batch ID: a UUID with 106 random bits. The last 16 bits of the UUID are reserved for item numbers. */
+const batchId = (): string => `${randomUUID().slice(0, -4)}0000`;
+
+const itemId = (id: string, index: number): string => id.slice(0, -4) + (index + 1).toString(16).padStart(4, '0');
+
+function batchRowOf(row: Row): BatchRow {
+  const counts = Object.fromEntries(
+    TASK_STATUSES.map((status) => [status, row[`count_${status}`] as number]),
+  ) as Record<TaskStatus, number>;
+  const size = row.size as number;
+  const started = counts.pending < size || (row.attempt as number) > 0;
+  const status = row.status === 'open' ? (started ? 'in_progress' : 'pending') : (row.status as BatchStatus);
+  const time = (value: unknown): Date | undefined => optional(value, (date) => date as Date);
+  return {
+    id: row.id as string,
+    owner: row.owner as string,
+    status,
+    size,
+    counts,
+    circuitId: row.circuit_id as string,
+    circuitDigest: (row.circuit_digest as Buffer).toString('hex'),
+    payload: row.payload,
+    ...treeReferenceOf(row),
+    ...(row.from_version !== null && { fromVersion: Number(row.from_version) }),
+    attempt: row.attempt as number,
+    ...lastFaultOf(row),
+    ...waitingReasonOf(row),
+    failure:
+      row.error_code === null
+        ? undefined
+        : {
+            position: row.position as number,
+            code: row.error_code as string,
+            message: (row.error_message as string | null) ?? '',
+          },
+    requestId: row.request_id as string,
+    createdAt: row.created_at as Date,
+    startedAt: time(row.started_at),
+    completedAt: time(row.ended_at),
+    cancelRequestedAt: time(row.cancel_requested_at),
+  };
+}

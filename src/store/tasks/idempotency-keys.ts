@@ -1,0 +1,69 @@
+/**
+ * Idempotency keys. An owner's key identifies one task or batch, and reusing the key with a different request is an
+ * error.
+ *
+ * The key is claimed first, in the transaction that inserts the task or batch. Concurrent requests with the same key
+ * are therefore serialized and cannot deadlock.
+ */
+import { ZkraftError } from '../../common/index.ts';
+import type { Run } from '../database.ts';
+
+export interface KeyClaim {
+  readonly owner: string;
+  readonly key: string;
+  /** Keyed hash of the request. A task and a batch never have the same hash. */
+  readonly requestHash: Uint8Array;
+  /** ID of the task or batch to bind the key to. */
+  readonly id: string;
+  readonly column: 'task_id' | 'batch_id';
+}
+
+const FIND = 'SELECT body_hash, coalesce(task_id, batch_id) AS id FROM idempotency_keys WHERE owner = $1 AND key = $2';
+
+/**
+ * Binds an unused idempotency key to `claim.id` and returns undefined. If an identical request already used the key,
+ * returns that request's task or batch ID. Rejects with `idempotency_conflict` if a different request used the key.
+ */
+export async function claimKey(claim: KeyClaim, run: Run): Promise<string | undefined> {
+  const { owner, key, requestHash, id, column } = claim;
+  const [inserted] = await run(
+    `INSERT INTO idempotency_keys (owner, key, body_hash, ${column}) VALUES ($1, $2, $3, $4)
+     ON CONFLICT (owner, key) DO NOTHING RETURNING key`,
+    [owner, key, requestHash, id],
+  );
+  if (inserted) return undefined;
+  const earlier = await findKey(claim, run);
+  if (earlier === undefined) {
+    throw new ZkraftError('database_unavailable', 'the idempotency key was deleted concurrently; retry the request');
+  }
+  return earlier;
+}
+
+/**
+ * Returns the task or batch ID bound to the key, if any. Rejects with `idempotency_conflict` if the key was used for a
+ * different request.
+ */
+export async function findKey(
+  { owner, key, requestHash }: Pick<KeyClaim, 'owner' | 'key' | 'requestHash'>,
+  run: Run,
+): Promise<string | undefined> {
+  const [earlier] = await run(FIND, [owner, key]);
+  if (!earlier) return undefined;
+  if (Buffer.compare(earlier.body_hash as Buffer, requestHash) === 0) return earlier.id as string;
+  throw new ZkraftError(
+    'idempotency_conflict',
+    'this Idempotency-Key was already used with a different request body; use a new key or resend the original body',
+    { field: 'Idempotency-Key' },
+  );
+}
+
+/** Binds a claimed key to `id`, the existing task or batch that the request turned out to duplicate. */
+export async function rebindKey({ owner, key, column }: KeyClaim, id: string, run: Run): Promise<void> {
+  const [bound] = await run(
+    `UPDATE idempotency_keys SET ${column} = $3 WHERE owner = $1 AND key = $2
+       AND EXISTS (SELECT FROM ${column === 'task_id' ? 'tasks' : 'batches'} WHERE id = $3 FOR KEY SHARE) RETURNING key`,
+    [owner, key, id],
+  );
+  if (bound) return;
+  throw new ZkraftError('database_unavailable', 'an identical task was deleted concurrently; retry the request');
+}

@@ -1,0 +1,104 @@
+/**
+ * Encrypts, reads and erases the private inputs of tasks. Also computes the keyed hashes of a submission. The hashes
+ * are keyed with the task key, because a reader of the database could use an unkeyed hash to test guesses of the input.
+ */
+import { type ErrorCode, ZkraftError } from '../../common/index.ts';
+import type { Database, Row } from '../database.ts';
+import type { DataKey, Keyring } from '../encryption.ts';
+import { GroupedReads } from '../grouped-reads.ts';
+import type { Submission } from '../types.ts';
+
+/** A column for a query on `tasks`: the encrypted input, or null if the input was erased. */
+export const INPUT_COLUMN = '(SELECT ciphertext FROM task_inputs WHERE task_id = tasks.id) AS ciphertext';
+/**
+ * Like `INPUT_COLUMN`, but also null if the encrypted input exceeds 2 KiB, which no Merkle path does. Status responses
+ * do not use such inputs, and reading those inputs for one page of tasks could take hundreds of megabytes.
+ */
+export const SMALL_INPUT_COLUMN =
+  '(SELECT ciphertext FROM task_inputs WHERE task_id = tasks.id AND octet_length(ciphertext) <= 2048) AS ciphertext';
+
+const READ = 'SELECT task_id AS id, ciphertext FROM task_inputs WHERE task_id = ANY($1::uuid[])';
+const READ_ROWS_MAX = 512;
+const ERASE_ROWS_MAX = 2_000;
+/** Erases expired inputs. Skips locked rows, so that several gateways can erase inputs at the same time. */
+const ERASE = `
+DELETE FROM task_inputs WHERE task_id = ANY(ARRAY(
+  SELECT task_id FROM task_inputs WHERE ended_at <= now() - $1 * interval '1 millisecond'
+  ORDER BY ended_at LIMIT ${ERASE_ROWS_MAX} FOR UPDATE SKIP LOCKED))
+RETURNING task_id`;
+
+const KEY_ERRORS: readonly ErrorCode[] = ['encryption_key_missing', 'encryption_key_wrong', 'data_corrupt'];
+
+const identityOf = (taskId: string): string => `task_inputs/${taskId}`;
+
+export const encryptInput = (key: DataKey, taskId: string, input: Uint8Array): Buffer =>
+  key.encrypt(identityOf(taskId), input);
+
+/** Decrypts `row.ciphertext` for the task `row.id`. Returns undefined if the input is erased or corrupt. */
+export function decryptInput(key: DataKey, row: Row): Uint8Array | undefined {
+  try {
+    return row.ciphertext === null ? undefined : new Uint8Array(key.decrypt(identityOf(row.id), row.ciphertext));
+  } catch {
+    return undefined;
+  }
+}
+
+export const keyedContentHash = (key: DataKey, { owner, contentHash }: Submission): Buffer =>
+  key.mac('task content', owner, contentHash);
+
+export const keyedRequestHash = (key: DataKey, owner: string, requestHash: Uint8Array): Buffer =>
+  key.mac('task request', owner, requestHash);
+
+export const groupKeyOf = (key: DataKey, { owner, circuitDigest, group }: Submission): Buffer =>
+  key.mac('task group', owner, circuitDigest, group);
+
+/**
+ * Converts rows that include an input column, and adds each input that can be decrypted. A missing or wrong master key,
+ * or a corrupt input, is not an error here, because statuses and proofs must stay readable.
+ */
+export async function withInputs<T>(
+  keyring: Keyring,
+  rows: readonly Row[],
+  convert: (row: Row) => T,
+): Promise<(T & { readonly input?: Uint8Array })[]> {
+  let key: DataKey | undefined;
+  try {
+    if (rows.some((row) => row.ciphertext !== null)) key = await keyring.tasks();
+  } catch (error) {
+    if (!KEY_ERRORS.includes(ZkraftError.from(error).code)) throw error;
+  }
+  return rows.map((row) => {
+    const input = key && decryptInput(key, row);
+    return { ...convert(row), ...(input && { input }) };
+  });
+}
+
+export class PgTaskInputs {
+  readonly #database: Database;
+  readonly #keyring: Keyring;
+  readonly #reads = new GroupedReads((ids) => this.#readGroup(ids), READ_ROWS_MAX);
+
+  constructor(database: Database, keyring: Keyring) {
+    this.#database = database;
+    this.#keyring = keyring;
+  }
+
+  async read(taskIds: readonly string[]): Promise<ReadonlyMap<string, Uint8Array>> {
+    const found = await Promise.all(taskIds.map(async (id) => ({ id, input: await this.#reads.get(id) })));
+    return new Map(found.flatMap(({ id, input }) => (input === undefined ? [] : [[id, input]])));
+  }
+
+  async erase(retentionMs: number): Promise<boolean> {
+    return (await this.#database.query('erasing task inputs', ERASE, [retentionMs])).length === ERASE_ROWS_MAX;
+  }
+
+  async #readGroup(ids: readonly string[]): Promise<ReadonlyMap<string, Uint8Array | undefined>> {
+    const rows = await this.#database.query('reading task inputs', READ, [ids]);
+    if (rows.length === 0) return new Map();
+    const key = await this.#keyring.tasks();
+    const inputs = new Map(rows.map((row) => [row.id as string, decryptInput(key, row)]));
+    // The leader fails a task whose input is corrupt, so first check that the cached key is still current.
+    if ([...inputs.values()].includes(undefined)) await this.#keyring.confirm(key);
+    return inputs;
+  }
+}

@@ -1,0 +1,184 @@
+/**
+ * Combines concurrent task inserts into one statement, to share the cost of planning, fsync and notification.
+ *
+ * When idle, the batcher writes a task without waiting for more tasks. Under load, the batcher starts at most one
+ * combined statement per `INTERVAL_MS`. If a statement with several tasks is rejected, each task is retried alone, so
+ * that one invalid task does not fail the others. If the database is unavailable, all tasks in the statement fail with
+ * a retryable error.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { ZkraftError } from '../../common/index.ts';
+import type { Database, Run } from '../database.ts';
+import type { NewTask } from '../types.ts';
+
+/** A task to insert, with its new ID, encrypted input and keyed hashes. The ID is unused if the task is a duplicate. */
+export interface EncryptedTask {
+  readonly id: string;
+  readonly task: Omit<NewTask, 'input' | 'contentHash' | 'requestHash' | 'group'>;
+  readonly ciphertext: Buffer;
+  readonly contentHash: Buffer;
+  readonly groupKey: Buffer;
+}
+
+const INTERVAL_MS = 8;
+const ROWS_MAX = 64;
+/** Maximum total size of the encrypted inputs in one statement. A task with a larger input is inserted alone. */
+const BYTES_MAX = 1024 * 1024;
+const WAITING_MAX = 1_000;
+/**
+ * Maximum time that a task may wait to be written. Without this limit, a task could stay queued while one statement
+ * after another times out on an unresponsive database.
+ */
+const WAIT_MS_MAX = 5_000;
+
+/**
+ * Name under which `INSERT` is prepared, so that each connection parses the statement only once. A cached plan is safe
+ * because the best plan does not depend on table sizes.
+ */
+const NAME = 'insert-tasks';
+
+/**
+ * Inserts tasks, their inputs and audit rows. Tasks are inserted in order of owner and content hash to avoid deadlocks
+ * between concurrent statements.
+ */
+const INSERT = `
+WITH given AS (
+  SELECT * FROM unnest($1::uuid[], $2::text[], $3::bytea[], $4::boolean[], $5::text[], $6::bytea[], $7::jsonb[],
+                       $8::bytea[], $9::uuid[], $10::bigint[], $11::smallint[], $12::text[], $13::text[], $14::bytea[])
+    AS row (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, tree_id, tree_version,
+            priority, request_id, key_id, ciphertext)
+), task AS (
+  INSERT INTO tasks (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, tree_id,
+                     tree_version, priority, request_id, input_bytes)
+  SELECT id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, tree_id, tree_version,
+         priority, request_id, octet_length(ciphertext)
+  FROM given ORDER BY owner, content_hash
+  ON CONFLICT (owner, content_hash) WHERE status NOT IN ('failed', 'cancelled') AND NOT fresh DO NOTHING
+  RETURNING id, owner, circuit_id, request_id
+), inputs AS (
+  INSERT INTO task_inputs (task_id, ciphertext) SELECT id, ciphertext FROM task JOIN given USING (id)
+), audited AS (
+  INSERT INTO audit (actor, action, target, request_id, detail)
+  SELECT task.owner, 'task.submit', task.id::text, task.request_id,
+         jsonb_strip_nulls(jsonb_build_object('circuit_id', task.circuit_id, 'key_id', given.key_id))
+  FROM task JOIN given USING (id)
+)
+SELECT id FROM task`;
+
+/** Inserts tasks in one statement and returns the IDs that were inserted. The other tasks are duplicates. */
+export async function insertTasks(tasks: readonly EncryptedTask[], run: Run): Promise<ReadonlySet<string>> {
+  const rows = await run(INSERT, columnsOf(tasks), NAME);
+  return new Set(rows.map((row) => row.id as string));
+}
+
+function columnsOf(tasks: readonly EncryptedTask[]): unknown[][] {
+  return [
+    tasks.map(({ id }) => id),
+    tasks.map(({ task }) => task.owner),
+    tasks.map(({ contentHash }) => contentHash),
+    tasks.map(({ task }) => task.fresh),
+    tasks.map(({ task }) => task.circuitId),
+    tasks.map(({ task }) => Buffer.from(task.circuitDigest, 'hex')),
+    tasks.map(({ task }) => JSON.stringify(task.payload)),
+    tasks.map(({ groupKey }) => groupKey),
+    tasks.map(({ task }) => task.tree?.id ?? null),
+    tasks.map(({ task }) => task.tree?.version ?? null),
+    tasks.map(({ task }) => task.priority),
+    tasks.map(({ task }) => task.requestId),
+    tasks.map(({ task }) => task.keyId ?? null),
+    tasks.map(({ ciphertext }) => ciphertext),
+  ];
+}
+
+interface Waiting extends EncryptedTask {
+  readonly sinceMs: number;
+  readonly settle: (isNew: boolean | Promise<boolean>) => void;
+}
+
+export class InsertBatcher {
+  readonly #database: Database;
+  #waiting: Waiting[] = [];
+  #running = false;
+
+  constructor(database: Database) {
+    this.#database = database;
+  }
+
+  /**
+   * Resolves with true if the task was inserted, or false if it is a duplicate. Throws `overloaded` if the queue is
+   * full. Rejects if the insert fails or the task stays queued for longer than `WAIT_MS_MAX`.
+   */
+  insert(task: EncryptedTask): Promise<boolean> {
+    if (this.#waiting.length >= WAITING_MAX) {
+      throw new ZkraftError(
+        'overloaded',
+        `${WAITING_MAX} tasks are already waiting to be written to the database; retry later`,
+      );
+    }
+    return new Promise((resolve) => {
+      this.#waiting.push({ ...task, settle: resolve, sinceMs: performance.now() });
+      if (!this.#running) void this.#run();
+    });
+  }
+
+  async #run(): Promise<void> {
+    this.#running = true;
+    // Yield to the event loop, so that all tasks submitted in the current iteration can share the first statement.
+    await new Promise(setImmediate);
+    while (this.#waiting.length > 0) {
+      const startMs = performance.now();
+      const batch = this.#take();
+      if (batch.length > 0) await this.#write(batch);
+      const delayMs = INTERVAL_MS - (performance.now() - startMs);
+      if (delayMs > 0) await sleep(delayMs);
+    }
+    this.#running = false;
+  }
+
+  #take(): Waiting[] {
+    this.#rejectExpired();
+    let bytes = 0;
+    const end = this.#waiting.findIndex(({ ciphertext }, i) => {
+      bytes += ciphertext.length;
+      return i === ROWS_MAX || (i > 0 && bytes > BYTES_MAX);
+    });
+    return this.#waiting.splice(0, end === -1 ? this.#waiting.length : end);
+  }
+
+  #rejectExpired(): void {
+    const beforeMs = performance.now() - WAIT_MS_MAX;
+    const inTime = this.#waiting.findIndex(({ sinceMs }) => sinceMs >= beforeMs);
+    for (const { settle } of this.#waiting.splice(0, inTime === -1 ? this.#waiting.length : inTime)) {
+      const seconds = WAIT_MS_MAX / 1_000;
+      settle(
+        Promise.reject(
+          new ZkraftError(
+            'database_unavailable',
+            `the task waited more than ${seconds} s to be written to PostgreSQL; retry later`,
+          ),
+        ),
+      );
+    }
+  }
+
+  /** Writes a group of tasks and settles each task's promise. Never rejects. */
+  async #write(batch: readonly Waiting[]): Promise<void> {
+    const run: Run = (text, values, name) => this.#database.query('inserting tasks', text, values, name);
+    try {
+      const created = await insertTasks(batch, run);
+      for (const { id, settle } of batch) settle(created.has(id));
+    } catch (error) {
+      const isUnavailable = ZkraftError.from(error).code === 'database_unavailable' && !isConflict(error);
+      for (const entry of batch) {
+        const skipRetry = batch.length === 1 || isUnavailable;
+        entry.settle(
+          skipRetry ? Promise.reject(error) : insertTasks([entry], run).then((created) => created.has(entry.id)),
+        );
+      }
+    }
+  }
+}
+
+/** Returns whether the error is a deadlock or serialization failure (SQLSTATE class 40) rather than an outage. */
+const isConflict = (error: unknown): boolean =>
+  error instanceof Error && error.cause instanceof Error && /^40/.test(error.cause.message);

@@ -1,0 +1,432 @@
+/**
+ * Queries with which the coordinator leader reads ready tasks, claims the database and writes task changes.
+ *
+ * `project` writes the changes in a single statement. The statement advances the cursor (the highest log index written)
+ * by compare-and-set, which also locks the cluster row. If the compare-and-set fails, no task is updated. The statement
+ * also skips any task that is finished or whose fence (the cluster epoch and log index of the task's last write) is not
+ * older than the change. Once a new leader has written, a deposed leader finds a different cursor, cluster ID or epoch,
+ * and changes nothing.
+ */
+import { fromHex, type Logger, toHex, ZkraftError } from '../../common/index.ts';
+import { countOutcomes } from '../admin/monitoring.ts';
+import type { Database, Row } from '../database.ts';
+import type { Listener } from '../listener.ts';
+import type {
+  CancelRequest,
+  ClusterRow,
+  LeasedTask,
+  ReadyFilter,
+  ReadyKey,
+  ReadyOwners,
+  ReadyTask,
+  SchedulingStore,
+  TaskEvent,
+  TaskProjection,
+} from '../types.ts';
+import { READY_COLUMNS, readyTaskOf } from './rows.ts';
+
+const INSERTED_CHANNEL = 'zkraft_task_inserted';
+const CANCEL_CHANNEL = 'zkraft_task_cancel';
+/**
+ * The `application_name` of the session in which a leader writes task changes. A new leader uses this name to find and
+ * terminate the previous leader's session.
+ */
+export const PROJECTION_SESSION = 'zkraft projection';
+/**
+ * Maximum number of task rows per `project` call. The same maximum applies separately to events. The limit keeps the
+ * call well within the statement timeout.
+ */
+export const PROJECTION_ROWS_MAX = 2_000;
+const PAGE_ROWS_MAX = 10_000;
+
+/**
+ * Reads ready tasks. For each owner and priority, the scan of `tasks_ready_idx` starts at a position given by the
+ * caller, which avoids rescanning the index entries of tasks that have left the queue. Retry backoff is always under
+ * two minutes, so a `not_before` more than two minutes ahead must come from a leader whose clock was ahead. Such a task
+ * is treated as ready.
+ *
+ * Table statistics describe a queue poorly, so the plan must not depend on them. Only `tasks_ready_idx` provides the
+ * requested order, and the session disables sorting. The owner is compared with `= ANY`, because a plain `=` would
+ * let the planner drop the owner from the sort key and scan `tasks_created_at_idx`, which includes finished tasks.
+ */
+const READY = `
+SELECT ready.* FROM unnest($3::smallint[], $4::timestamptz[], $5::uuid[], $8::text[]) AS lane (priority, created_at, id, owner)
+CROSS JOIN LATERAL (
+  SELECT ${READY_COLUMNS} FROM tasks
+  WHERE status = 'pending' AND cancel_requested_at IS NULL AND id <> ALL($6::uuid[]) AND circuit_digest <> ALL($7::bytea[])
+    AND (not_before IS NULL OR not_before <= $2 OR not_before > $2 + interval '2 minutes')
+    AND tasks.owner COLLATE "C" = ANY(ARRAY[lane.owner]) AND tasks.priority = lane.priority
+    AND (tasks.created_at, tasks.id) > (lane.created_at, lane.id)
+  ORDER BY tasks.owner COLLATE "C", tasks.created_at, tasks.id LIMIT $1
+) AS ready`;
+
+/** Returns the owners of pending tasks, with one index probe for each, and then the owners that have a weight. */
+const READY_OWNERS = `
+WITH RECURSIVE ready (owner) AS (
+  SELECT ''::text
+  UNION ALL
+  SELECT (SELECT owner FROM tasks WHERE status = 'pending' AND tasks.owner COLLATE "C" > ready.owner
+          ORDER BY tasks.owner COLLATE "C" LIMIT 1)
+  FROM ready WHERE ready.owner IS NOT NULL
+)
+SELECT owner, NULL::int AS weight FROM ready WHERE owner <> ''
+UNION ALL SELECT owner, weight FROM owners WHERE weight <> 1`;
+
+/**
+ * Transfers ownership of the database from cluster $2 to its successor, cluster $1. Incrementing the epoch makes the
+ * successor's writes count as newer than all earlier writes, even those with higher Raft log indices.
+ */
+const ADOPT = `UPDATE cluster SET cluster_id = $1, epoch = epoch + 1, cursor = 0 WHERE cluster_id = $2`;
+
+/** Terminates all other sessions with the given application name in the same database and role. */
+const TERMINATE_OTHER_SESSIONS = `
+SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+WHERE application_name = $1 AND pid <> pg_backend_pid() AND datname = current_database() AND usename = current_user`;
+
+const PROJECT = `
+WITH moved AS (
+  UPDATE cluster SET cursor = $4 WHERE cluster_id = $1 AND epoch = $2 AND cursor = $3 RETURNING epoch
+), decided AS (
+  SELECT * FROM unnest($5::uuid[], $6::bigint[], $7::text[], $8::int[], $9::text[], $10::bigint[],
+                       $11::timestamptz[], $12::timestamptz[], $13::timestamptz[], $14::bytea[], $15::bytea[],
+                       $16::text[], $17::text[], $18::jsonb[], $28::bigint[])
+    AS row (id, fence_index, status, attempt, worker_id, lease_epoch, not_before, started_at, completed_at, proof,
+            public_signals, error_code, error_message, failures, proving_ms)
+), written AS (
+  UPDATE tasks SET
+    status = decided.status, attempt = decided.attempt, worker_id = decided.worker_id,
+    lease_epoch = CASE WHEN decided.status IN ('assigned', 'in_progress') THEN decided.lease_epoch END,
+    not_before = decided.not_before, started_at = decided.started_at,
+    completed_at = decided.completed_at, proof = decided.proof, public_signals = decided.public_signals,
+    error_code = decided.error_code, error_message = decided.error_message,
+    failures = coalesce(decided.failures, tasks.failures),
+    fence_epoch = moved.epoch, fence_index = decided.fence_index
+  FROM moved, decided
+  WHERE tasks.id = decided.id
+    AND (tasks.fence_epoch, tasks.fence_index) < (moved.epoch, decided.fence_index)
+    AND tasks.status NOT IN ('completed', 'failed', 'cancelled')
+  RETURNING tasks.owner, tasks.status, tasks.created_at, tasks.completed_at, decided.proving_ms
+), statistics AS (${countOutcomes('written')}
+), counted AS (
+  -- A task becomes terminal only once, so a repeated write counts nothing.
+  INSERT INTO owner_usage AS usage (owner, day, proofs, failed, proving_ms)
+  SELECT owner, (now() AT TIME ZONE 'UTC')::date, count(*) FILTER (WHERE status = 'completed'),
+         count(*) FILTER (WHERE status = 'failed'), sum(proving_ms)
+  FROM written WHERE status IN ('completed', 'failed') GROUP BY owner
+  ON CONFLICT (owner, day) DO UPDATE SET proofs = usage.proofs + excluded.proofs,
+    failed = usage.failed + excluded.failed, proving_ms = usage.proving_ms + excluded.proving_ms
+), recorded AS (
+  INSERT INTO task_events (task_id, epoch, log_index, kind, at, attempt, worker_id, code, message, request_id)
+  SELECT events.task_id, moved.epoch, events.log_index, events.kind, events.at, events.attempt, events.worker_id, events.code,
+         events.message, events.request_id
+  FROM moved, unnest($19::uuid[], $20::bigint[], $21::text[], $22::timestamptz[], $23::int[], $24::text[],
+                     $25::text[], $26::text[], $27::text[])
+    AS events (task_id, log_index, kind, at, attempt, worker_id, code, message, request_id)
+  -- A finished task can be deleted at any time, which would violate the foreign key. Lock such a task, or skip its event
+  -- if the deletion has begun. Do not lock unfinished tasks: a locking read omits rows that this statement has updated.
+  WHERE (SELECT status NOT IN ('completed', 'failed', 'cancelled') FROM tasks WHERE tasks.id = events.task_id)
+    OR EXISTS (SELECT FROM tasks WHERE tasks.id = events.task_id FOR KEY SHARE SKIP LOCKED)
+  ON CONFLICT DO NOTHING
+)
+SELECT epoch FROM moved`;
+
+export interface SchedulingParts {
+  readonly database: Database;
+  /** A single-connection pool whose application name is `PROJECTION_SESSION`. */
+  readonly projection: Database;
+  /** A single-connection pool for the ready-task query, with `enable_sort` off. */
+  readonly queue: Database;
+  readonly listener: Listener;
+  readonly logger: Logger;
+}
+
+export class PgSchedulingStore
+  implements
+    Omit<SchedulingStore, 'checkEncryptionKey' | 'leaderStatus' | 'inputs' | 'circuitVersions' | 'suspendCircuit'>
+{
+  readonly #database: Database;
+  readonly #projection: Database;
+  readonly #queue: Database;
+  readonly #listener: Listener;
+  readonly #logger: Logger;
+
+  constructor({ database, projection, queue, listener, logger }: SchedulingParts) {
+    this.#database = database;
+    this.#projection = projection;
+    this.#queue = queue;
+    this.#listener = listener;
+    this.#logger = logger;
+  }
+
+  async readyTasks(
+    after: readonly ReadyKey[],
+    limit: number,
+    { nowMs = Date.now(), except = [], exceptCircuits = [] }: ReadyFilter = {},
+  ): Promise<readonly ReadyTask[]> {
+    checkLimit(limit);
+    const now = new Date(nowMs);
+    const rows = await this.#queue.query('reading ready tasks', READY, [
+      limit,
+      now,
+      plainArray(after.map(({ priority }) => priority)),
+      after.map(({ createdAt }) => createdAt),
+      plainArray(after.map(({ id }) => id)),
+      plainArray(except),
+      bytesArray(exceptCircuits.map(fromHex)),
+      after.map(({ owner }) => owner),
+    ]);
+    // The rows of each priority arrive in queue order, which the stable sort preserves.
+    return rows.map(readyTaskOf).sort((a, b) => b.priority - a.priority);
+  }
+
+  async readyOwners(): Promise<ReadyOwners> {
+    const rows = await this.#queue.query('finding the owners of pending tasks', READY_OWNERS);
+    return {
+      owners: rows.flatMap(({ owner, weight }) => (weight === null ? [owner as string] : [])),
+      weights: new Map(
+        rows.flatMap(({ owner, weight }) => (weight === null ? [] : [[owner as string, weight as number]])),
+      ),
+    };
+  }
+
+  async leasedTasks(afterId: string | undefined, limit: number): Promise<readonly LeasedTask[]> {
+    checkLimit(limit);
+    const rows = await this.#database.query(
+      'reading leased tasks',
+      `SELECT id, attempt, lease_epoch, request_id FROM tasks
+       WHERE status IN ('assigned', 'in_progress') AND ($1::uuid IS NULL OR id > $1) ORDER BY id LIMIT $2`,
+      [afterId ?? null, limit],
+    );
+    return rows.map((row) => ({
+      id: row.id as string,
+      attempt: row.attempt as number,
+      leaseEpoch: Number(row.lease_epoch),
+      requestId: row.request_id as string,
+    }));
+  }
+
+  async cancelRequests(afterId: string | undefined, limit: number): Promise<readonly CancelRequest[]> {
+    checkLimit(limit);
+    const rows = await this.#database.query(
+      'reading cancellation requests',
+      `SELECT id, request_id, attempt, cancel_requested_by, cancel_request_id FROM tasks
+       WHERE cancel_requested_at IS NOT NULL AND status IN ('pending', 'assigned', 'in_progress')
+         AND ($1::uuid IS NULL OR id > $1) ORDER BY id LIMIT $2`,
+      [afterId ?? null, limit],
+    );
+    return rows.map((row) => ({
+      taskId: row.id as string,
+      requestId: row.request_id as string,
+      attempt: row.attempt as number,
+      by: row.cancel_requested_by as string,
+      cancelRequestId: row.cancel_request_id as string,
+    }));
+  }
+
+  onInserted(listener: (owners: ReadonlySet<string> | undefined) => void): () => void {
+    return this.#on(INSERTED_CHANNEL, listener);
+  }
+
+  onCancelRequested(listener: () => void): () => void {
+    return this.#on(CANCEL_CHANNEL, listener);
+  }
+
+  /** Calls `listener` with the payloads of the notifications, or with undefined if some may have been lost. */
+  #on(channel: string, listener: (payloads: ReadonlySet<string> | undefined) => void): () => void {
+    let due: Set<string | undefined> | undefined;
+    // Coalesce the notifications of one event-loop iteration into one call.
+    const call = (payload?: string): void => {
+      if (due !== undefined) return void due.add(payload);
+      const payloads = new Set([payload]);
+      due = payloads;
+      setImmediate(() => {
+        due = undefined;
+        if (stopped) return;
+        try {
+          listener(payloads.has(undefined) ? undefined : (payloads as Set<string>));
+        } catch (error) {
+          this.#logger.error({ reason: (error as Error).message }, 'a database notification handler failed');
+        }
+      });
+    };
+    let stopped = false;
+    const unsubscribe = this.#listener.subscribe(channel, { notified: call, resync: call });
+    return () => {
+      stopped = true;
+      unsubscribe();
+    };
+  }
+
+  async claimCluster(clusterId: string, predecessors: readonly string[] = []): Promise<ClusterRow> {
+    const found = (await this.#cluster()) ?? (await this.#insertCluster(clusterId));
+    if (found === undefined || ![clusterId, ...predecessors].includes(found.clusterId)) {
+      throw foreignCluster(found, clusterId);
+    }
+    // Terminate the previous leader's session. Do this after the ownership check, to avoid disconnecting another
+    // cluster's leader, and before any write that could wait for that session's locks.
+    await this.#projection.query("terminating the previous leader's session", TERMINATE_OTHER_SESSIONS, [
+      PROJECTION_SESSION,
+    ]);
+    if (found.clusterId !== clusterId) {
+      await this.#projection.query('adopting the database of the predecessor cluster', ADOPT, [
+        clusterId,
+        found.clusterId,
+      ]);
+    }
+    const claimed = await this.#cluster();
+    if (claimed?.clusterId !== clusterId) throw foreignCluster(claimed, clusterId);
+    return claimed;
+  }
+
+  async project(
+    cluster: { readonly clusterId: string; readonly epoch: number },
+    expectedCursor: number,
+    cursor: number,
+    rows: readonly TaskProjection[],
+    events: readonly TaskEvent[] = [],
+  ): Promise<boolean> {
+    if (Math.max(rows.length, events.length) > PROJECTION_ROWS_MAX) {
+      throw new ZkraftError(
+        'internal',
+        `too many task changes for one database write: ${rows.length} rows and ${events.length} events; the limit for each is ${PROJECTION_ROWS_MAX}`,
+      );
+    }
+    if (cursor < expectedCursor)
+      throw new ZkraftError(
+        'internal',
+        `the Raft index stored in the database must not move back from ${expectedCursor} to ${cursor}`,
+      );
+    const newest = newestPerTask(rows);
+    const values = [
+      cluster.clusterId,
+      cluster.epoch,
+      expectedCursor,
+      cursor,
+      ...columnsOf(newest),
+      ...eventColumnsOf(events),
+      plainArray(newest.map((row) => row.provingMs ?? 0)),
+    ];
+    const moved = await this.#projection.query('writing task changes', PROJECT, values, 'project');
+    if (moved.length > 0) return true;
+    const found = await this.#cluster();
+    if (found?.clusterId !== cluster.clusterId || found.epoch !== cluster.epoch) {
+      throw foreignCluster(found, cluster.clusterId, cluster.epoch);
+    }
+    return false;
+  }
+
+  async publishCapacity(clusterId: string, capacity: Readonly<Record<string, number>>): Promise<void> {
+    await this.#projection.query(
+      'storing the capacity of the workers',
+      'UPDATE cluster SET capacity = $2 WHERE cluster_id = $1',
+      [clusterId, JSON.stringify(capacity)],
+    );
+  }
+
+  async countPendingByCircuit(): Promise<ReadonlyMap<string, number>> {
+    const rows = await this.#database.query(
+      'counting pending tasks',
+      "SELECT circuit_digest, count(*) AS tasks FROM tasks WHERE status = 'pending' GROUP BY circuit_digest",
+    );
+    return new Map(rows.map((row) => [toHex(row.circuit_digest as Buffer), Number(row.tasks)]));
+  }
+
+  /**
+   * Inserts the cluster row. Call this only if the row does not exist, because the insert would otherwise wait for any
+   * uncommitted update of the row.
+   */
+  async #insertCluster(clusterId: string): Promise<ClusterRow | undefined> {
+    await this.#projection.query(
+      'claiming the database',
+      'INSERT INTO cluster (cluster_id) VALUES ($1) ON CONFLICT (singleton) DO NOTHING',
+      [clusterId],
+    );
+    return await this.#cluster();
+  }
+
+  async #cluster(): Promise<ClusterRow | undefined> {
+    const [row] = await this.#database.query('reading the cluster ID', 'SELECT cluster_id, epoch, cursor FROM cluster');
+    return row && clusterRowOf(row);
+  }
+}
+
+function checkLimit(limit: number): void {
+  if (Number.isSafeInteger(limit) && limit >= 1 && limit <= PAGE_ROWS_MAX) return;
+  throw new ZkraftError('internal', `the row limit is ${limit}; it must be 1 to ${PAGE_ROWS_MAX}`);
+}
+
+function clusterRowOf(row: Row): ClusterRow {
+  return { clusterId: row.cluster_id as string, epoch: Number(row.epoch), cursor: Number(row.cursor) };
+}
+
+function foreignCluster(found: ClusterRow | undefined, clusterId: string, epoch?: number): ZkraftError {
+  const databaseOwner = found ? `cluster ${found.clusterId}, epoch ${found.epoch}` : 'no cluster';
+  const logOwner = epoch === undefined ? `cluster ${clusterId}` : `cluster ${clusterId}, epoch ${epoch}`;
+  return new ZkraftError(
+    'foreign_cluster',
+    `the database belongs to ${databaseOwner}, but the Raft log belongs to ${logOwner}; nothing was written. Configure the matching database or Raft directory, or start with an empty database and an empty Raft directory`,
+  );
+}
+
+/** Keeps only the newest state of each task, because one statement can update a row only once. */
+function newestPerTask(rows: readonly TaskProjection[]): readonly TaskProjection[] {
+  const newest = new Map<string, TaskProjection>();
+  for (const row of rows) {
+    const seen = newest.get(row.taskId);
+    if (!seen || seen.fenceIndex < row.fenceIndex) newest.set(row.taskId, row);
+  }
+  return [...newest.values()];
+}
+
+function columnsOf(rows: readonly TaskProjection[]): unknown[] {
+  return [
+    plainArray(rows.map((row) => row.taskId)),
+    plainArray(rows.map((row) => row.fenceIndex)),
+    plainArray(rows.map((row) => row.status)),
+    plainArray(rows.map((row) => row.attempt)),
+    rows.map((row) => row.workerId),
+    plainArray(rows.map((row) => row.leaseEpoch)),
+    timeArray(rows.map((row) => row.notBeforeMs)),
+    timeArray(rows.map((row) => row.startedAtMs)),
+    timeArray(rows.map((row) => row.completedAtMs)),
+    bytesArray(rows.map((row) => row.proof)),
+    bytesArray(rows.map((row) => row.publicSignals)),
+    rows.map((row) => row.errorCode),
+    rows.map((row) => row.errorMessage),
+    rows.map(({ failures }) => (failures === undefined ? null : JSON.stringify(failures))),
+  ];
+}
+
+function eventColumnsOf(events: readonly TaskEvent[]): unknown[] {
+  return [
+    plainArray(events.map((event) => event.taskId)),
+    plainArray(events.map((event) => event.logIndex)),
+    plainArray(events.map((event) => event.kind)),
+    timeArray(events.map((event) => event.atMs)),
+    plainArray(events.map((event) => event.attempt)),
+    events.map((event) => event.workerId),
+    events.map((event) => event.code),
+    events.map((event) => event.message),
+    events.map((event) => event.requestId),
+  ];
+}
+
+/**
+ * Formats a PostgreSQL array literal from already formatted elements. This is faster than passing an array to `pg`,
+ * which quotes every element and converts times to the local time zone.
+ */
+const arrayLiteral = (elements: readonly (string | number)[]): string => `{${elements.join(',')}}`;
+
+/**
+ * Formats a PostgreSQL array literal without quoting. Each element must be null, or non-empty and free of commas,
+ * spaces, quotes, braces and backslashes.
+ */
+const plainArray = (elements: readonly (string | number | null)[]): string =>
+  arrayLiteral(elements.map((element) => element ?? 'NULL'));
+
+/** Formats a PostgreSQL array literal of timestamps from times in milliseconds since the Unix epoch. */
+const timeArray = (times: readonly (number | null)[]): string =>
+  arrayLiteral(times.map((ms) => (ms === null ? 'NULL' : new Date(ms).toISOString())));
+
+const bytesArray = (elements: readonly (Uint8Array | null)[]): string =>
+  arrayLiteral(elements.map((bytes) => (bytes === null ? 'NULL' : `\\\\x${toHex(bytes)}`)));

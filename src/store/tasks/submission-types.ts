@@ -1,0 +1,52 @@
+/** New tasks and batches, as both the task store and the tree store accept them. */
+import type { TransitionLink } from '../../prover/index.ts';
+import type { TaskContent, TaskPayload } from '../../tasks/index.ts';
+
+/** The version of a stored tree from which a task's input was read. */
+export interface TreeReference {
+  readonly id: string;
+  readonly version: number;
+}
+
+/**
+ * The fields that a new task and a new batch share. The store writes `contentHash`, `requestHash` and `group` only as
+ * keyed hashes that also cover the owner.
+ */
+export interface Submission {
+  readonly owner: string;
+  /** Hash of the statements to prove. Submissions of one owner with equal hashes are duplicates. */
+  readonly contentHash: Uint8Array;
+  /** Hash of the request, used to detect reuse of an idempotency key for another request. Default: `contentHash`. */
+  readonly requestHash?: Uint8Array;
+  readonly idempotencyKey?: string;
+  readonly circuitId: string;
+  /** Hex digest of the circuit's manifest. */
+  readonly circuitDigest: string;
+  /** Tasks with the same owner, circuit and group can share proving work. */
+  readonly group: string;
+  readonly tree?: TreeReference;
+  readonly priority: number;
+  readonly requestId: string;
+  /** Whether to create a new task even if an identical one exists. */
+  readonly fresh: boolean;
+  /** ID of the caller's API key, for the audit log. */
+  readonly keyId?: string;
+}
+
+export interface NewTask extends Submission, TaskContent<TaskPayload> {}
+
+export interface NewBatchItem extends TaskContent<TaskPayload> {
+  /** The link that an item of a transition chain proves. The link names the item's circuit. */
+  readonly link?: TransitionLink;
+  /** Version of the link's circuit. */
+  readonly circuitDigest?: string;
+}
+
+export interface NewBatch extends Submission {
+  /** 1 to `BATCH_SIZE_MAX` items, in the order in which they are scheduled and returned. Duplicates are allowed. */
+  readonly items: readonly NewBatchItem[];
+  /**
+   * Set for a transition chain, which leads from this version to `tree.version` and has up to `CHAIN_LINKS_MAX` items.
+   */
+  readonly fromVersion?: number;
+}

@@ -1,0 +1,252 @@
+/**
+ * Task queries for the gateway: deduplicated inserts, lookups and waiting for results.
+ *
+ * One atomic statement inserts the task, its input and an audit row, and concurrent submissions are combined into the
+ * same statement (insert-batcher.ts). An identical request from the same owner returns the existing task, unless that
+ * task failed or was cancelled, or either request sets `fresh`. A request with an idempotency key uses its own
+ * transaction (idempotency-keys.ts).
+ */
+import { randomUUID } from 'node:crypto';
+import { ZkraftError } from '../../common/index.ts';
+import type { Database, Row, Run } from '../database.ts';
+import type { Keyring } from '../encryption.ts';
+import { GroupedReads } from '../grouped-reads.ts';
+import {
+  type CancelOutcome,
+  type InsertOutcome,
+  isTerminal,
+  type NewTask,
+  type ResubmitOptions,
+  type ResubmitOutcome,
+  type SubmittedTask,
+  type TaskListQuery,
+  type TaskRow,
+  type TaskStatus,
+  type TaskStore,
+  type TaskSummary,
+  TERMINAL,
+} from '../types.ts';
+import { cancellationPending, type PgTaskControl } from './control.ts';
+import { claimKey, findKey, type KeyClaim, rebindKey } from './idempotency-keys.ts';
+import {
+  encryptInput,
+  groupKeyOf,
+  keyedContentHash,
+  keyedRequestHash,
+  SMALL_INPUT_COLUMN,
+  withInputs,
+} from './inputs.ts';
+import { type EncryptedTask, InsertBatcher, insertTasks } from './insert-batcher.ts';
+import {
+  IS_CURRENT_ITEM,
+  isUuid,
+  SUMMARY_COLUMNS,
+  TASK_COLUMNS,
+  taskRowOf,
+  taskSummaryOf,
+  treeReferenceOf,
+} from './rows.ts';
+import type { TerminalWaiters } from './terminal-waiters.ts';
+import { waitingColumn } from './waiting-reasons.ts';
+
+/** Maximum page size for task lists. */
+const LIST_ROWS_MAX = 100;
+/**
+ * Maximum insert attempts. After a conflict with an identical task, the store looks up that task. If that task has
+ * failed or been cancelled in the meantime, the store retries the insert.
+ */
+const TRIES_MAX = 8;
+
+const READ = `SELECT ${TASK_COLUMNS}, ${SMALL_INPUT_COLUMN}, ${waitingColumn("status = 'pending'")}
+FROM tasks WHERE id = ANY($1::uuid[])`;
+/** Maximum rows per grouped read. A row with a proof and an input takes about 2 KB. */
+const READ_ROWS_MAX = 256;
+const OUTCOME_COLUMNS = 'id, owner, status, circuit_id, tree_id, tree_version';
+const FIND_SAME = `SELECT ${OUTCOME_COLUMNS}, cancel_requested_at IS NOT NULL AND status <> 'completed' AS is_cancelling FROM tasks
+WHERE owner = $1 AND content_hash = $2 AND status NOT IN ('failed', 'cancelled') AND NOT fresh`;
+
+const COUNT_PENDING = `SELECT count(*)::int AS waiting FROM (
+  SELECT FROM tasks WHERE owner = $1 AND status = 'pending' LIMIT $2) AS found`;
+
+const FIND = `SELECT ${OUTCOME_COLUMNS} FROM tasks WHERE id = $1`;
+
+export class PgTaskStore
+  implements Omit<TaskStore, 'deleteFinished' | 'eraseInputs' | 'taskHistory' | 'pruneFinished'>
+{
+  readonly #database: Database;
+  readonly #keyring: Keyring;
+  readonly #batcher: InsertBatcher;
+  readonly #reads: GroupedReads<Row>;
+  readonly #waiters: TerminalWaiters;
+  readonly #control: PgTaskControl;
+
+  constructor(database: Database, keyring: Keyring, waiters: TerminalWaiters, control: PgTaskControl) {
+    this.#database = database;
+    this.#keyring = keyring;
+    this.#batcher = new InsertBatcher(database);
+    const read = async (ids: readonly string[]): Promise<ReadonlyMap<string, Row>> => {
+      const rows = await database.query('finding a task', READ, [ids]);
+      return new Map(rows.map((row) => [row.id as string, row]));
+    };
+    this.#reads = new GroupedReads(read, READ_ROWS_MAX);
+    this.#waiters = waiters;
+    this.#control = control;
+  }
+
+  async insert(task: NewTask): Promise<InsertOutcome> {
+    const dataKey = await this.#keyring.tasks();
+    const id = randomUUID();
+    const encrypted: EncryptedTask = {
+      id,
+      task,
+      ciphertext: encryptInput(dataKey, id, task.input),
+      contentHash: keyedContentHash(dataKey, task),
+      groupKey: groupKeyOf(dataKey, task),
+    };
+    const { owner, idempotencyKey: key } = task;
+    const operation = 'inserting a task';
+    if (key === undefined) {
+      return insertOnce(
+        encrypted,
+        () => this.#batcher.insert(encrypted),
+        (text, values) => this.#database.query(operation, text, values),
+      );
+    }
+    const requestHash = keyedRequestHash(dataKey, owner, task.requestHash ?? task.contentHash);
+    const claim: KeyClaim = { owner, key, requestHash, id, column: 'task_id' };
+    return this.#database.transaction(operation, (run) => insertUnderKey(encrypted, claim, run));
+  }
+
+  async list(owner: string, { status, batchId, after, limit }: TaskListQuery): Promise<readonly TaskSummary[]> {
+    const values: unknown[] = [owner, Math.min(LIST_ROWS_MAX, Math.max(1, limit))];
+    let where = 'owner = $1';
+    if (status !== undefined) where += ` AND status = $${values.push(status)}`;
+    let source = 'tasks';
+    let order = 'created_at DESC, id DESC';
+    if (batchId !== undefined) {
+      // OFFSET 0 keeps the other conditions out of the subquery, so the planner must read the items by their batch.
+      source = `(SELECT * FROM tasks WHERE batch_id = $${values.push(batchId)} AND ${IS_CURRENT_ITEM} OFFSET 0) AS tasks`;
+      // A resubmitted link of a chain has the same position as the link that it replaces.
+      order = 'position, id';
+      if (after) where += ` AND (position, id) > (SELECT position, id FROM tasks WHERE id = $${values.push(after.id)})`;
+    } else if (after !== undefined) {
+      where += ` AND (created_at, id) < ($${values.push(after.createdAt)}, $${values.push(after.id)}::uuid)`;
+    }
+    const rows = await this.#database.query(
+      'listing tasks',
+      `SELECT ${SUMMARY_COLUMNS}, ${SMALL_INPUT_COLUMN} FROM ${source} WHERE ${where} ORDER BY ${order} LIMIT $2`,
+      values,
+    );
+    return withInputs(this.#keyring, rows, taskSummaryOf);
+  }
+
+  async findByIdempotencyKey(owner: string, key: string, hash: Uint8Array): Promise<string | undefined> {
+    const requestHash = keyedRequestHash(await this.#keyring.tasks(), owner, hash);
+    const run: Run = (text, values) => this.#database.query('looking up an idempotency key', text, values);
+    return findKey({ owner, key, requestHash }, run);
+  }
+
+  async findSameTask(task: NewTask): Promise<SubmittedTask | undefined> {
+    if (task.fresh) return undefined;
+    const contentHash = keyedContentHash(await this.#keyring.tasks(), task);
+    const [same] = await this.#database.query('looking for a duplicate task', FIND_SAME, [task.owner, contentHash]);
+    return same && same.is_cancelling !== true ? duplicateOutcome(same).task : undefined;
+  }
+
+  async countPendingOf(owner: string, atMost: number): Promise<number> {
+    const [row] = await this.#database.query('counting pending tasks', COUNT_PENDING, [owner, atMost]);
+    return row?.waiting as number;
+  }
+
+  async find(owner: string, id: string): Promise<TaskRow | undefined> {
+    if (!isUuid(id)) return undefined;
+    const row = await this.#reads.get(id.toLowerCase());
+    return row?.owner === owner ? (await withInputs(this.#keyring, [row], taskRowOf))[0] : undefined;
+  }
+
+  requestCancel(owner: string, id: string, requestId: string): Promise<CancelOutcome | undefined> {
+    return this.#control.requestCancel({ id, owner, by: owner, requestId });
+  }
+
+  resubmit(
+    owner: string,
+    id: string,
+    requestId: string,
+    options?: ResubmitOptions,
+  ): Promise<ResubmitOutcome | undefined> {
+    return this.#control.resubmit({ id, owner, by: owner, requestId }, options);
+  }
+
+  async waitTerminal(owner: string, id: string, timeoutMs: number, signal?: AbortSignal): Promise<TaskRow | undefined> {
+    if (!isUuid(id)) return undefined;
+    return this.#waiters.wait(
+      id.toLowerCase(),
+      timeoutMs,
+      () => this.find(owner, id),
+      (row) => row === undefined || isTerminal(row.status),
+      signal,
+    );
+  }
+}
+
+/**
+ * Returns the IDs among `ids` whose waiters should be woken: those of finished tasks and those of all batches. Even an
+ * unfinished batch may have new results.
+ */
+export async function idsToWake(database: Database, ids: readonly string[]): Promise<readonly string[]> {
+  const rows = await database.query(
+    'polling for finished tasks',
+    `SELECT id FROM tasks WHERE id = ANY($1::uuid[]) AND status = ANY($2)
+     UNION ALL SELECT id FROM batches WHERE id = ANY($1::uuid[])`,
+    [ids, TERMINAL],
+  );
+  return rows.map((row) => row.id as string);
+}
+
+/** Inserts the task or returns its existing duplicate. `insert` resolves with false if the task is a duplicate. */
+async function insertOnce(
+  { id, task, contentHash }: EncryptedTask,
+  insert: () => Promise<boolean>,
+  run: Run,
+): Promise<InsertOutcome> {
+  const { owner, circuitId, tree } = task;
+  for (let tries = 0; tries < TRIES_MAX; tries++) {
+    if (await insert())
+      return { task: { id, owner, circuitId, status: 'pending', ...(tree && { tree }) }, created: true };
+    const [same] = await run(FIND_SAME, [owner, contentHash]);
+    if (same?.is_cancelling === true) throw cancellationPending('task');
+    if (same) return duplicateOutcome(same);
+  }
+  throw new ZkraftError(
+    'database_unavailable',
+    'could not store the task because an identical task was modified concurrently; retry the request',
+  );
+}
+
+const duplicateOutcome = (row: Row): InsertOutcome => ({
+  task: {
+    id: row.id as string,
+    owner: row.owner as string,
+    status: row.status as TaskStatus,
+    circuitId: row.circuit_id as string,
+    ...treeReferenceOf(row),
+  },
+  created: false,
+});
+
+async function insertUnderKey(task: EncryptedTask, claim: KeyClaim, run: Run): Promise<InsertOutcome> {
+  const { id } = task;
+  const earlierId = await claimKey(claim, run);
+  if (earlierId !== undefined) {
+    const [row] = await run(FIND, [earlierId]);
+    if (!row)
+      throw new ZkraftError(
+        'database_unavailable',
+        'the task for this idempotency key was just deleted; retry the request',
+      );
+    return duplicateOutcome(row);
+  }
+  const outcome = await insertOnce(task, async () => (await insertTasks([task], run)).has(id), run);
+  if (outcome.task.id !== id) await rebindKey(claim, outcome.task.id, run);
+  return outcome;
+}

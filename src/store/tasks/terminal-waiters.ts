@@ -1,0 +1,156 @@
+/**
+ * Lets a limited number of callers wait for tasks or batches to finish, using one shared LISTEN connection.
+ *
+ * Each notification carries a task or batch ID. Notifications can be lost, so one periodic query also checks all
+ * awaited IDs.
+ */
+import { type Logger, ZkraftError } from '../../common/index.ts';
+import type { Listener } from '../listener.ts';
+
+const DONE_CHANNEL = 'zkraft_task_done';
+
+export interface WaiterOptions {
+  readonly listener: Listener;
+  /** Returns the subset of `ids` whose waiters should be woken. */
+  readonly idsToWake: (ids: readonly string[]) => Promise<readonly string[]>;
+  readonly pollMs: number;
+  readonly waitersMax: number;
+  readonly logger: Logger;
+}
+
+interface Waiter {
+  wake: () => void;
+  end: (error: ZkraftError) => void;
+}
+
+export class TerminalWaiters {
+  readonly #options: WaiterOptions;
+  readonly #byTask = new Map<string, Set<Waiter>>();
+  #count = 0;
+  #unsubscribe: (() => void) | undefined;
+  #timer: NodeJS.Timeout | undefined;
+  #polling = false;
+  #closed = false;
+
+  constructor(options: WaiterOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Calls `read` initially and after each wake-up, until its result satisfies `isFinal` or `timeoutMs` elapses, and
+   * returns the last result. The waiter registers before the first read, so that a notification during that read is not
+   * missed.
+   */
+  async wait<T>(
+    taskId: string,
+    timeoutMs: number,
+    read: () => Promise<T>,
+    isFinal: (value: T) => boolean,
+    signal?: AbortSignal,
+  ): Promise<T> {
+    const end = performance.now() + timeoutMs;
+    const waiter = this.#register(taskId);
+    const onAbort = (): void => waiter.end(new ZkraftError('cancelled', 'the wait for a result was cancelled'));
+    signal?.addEventListener('abort', onAbort, { once: true });
+    if (signal?.aborted) onAbort();
+    try {
+      for (;;) {
+        const woken = waiter.next();
+        const value = await Promise.race([read(), waiter.ended]);
+        const leftMs = end - performance.now();
+        if (isFinal(value) || leftMs <= 0) return value;
+        await Promise.race([woken, waiter.ended, waiter.timeout(leftMs)]);
+      }
+    } finally {
+      signal?.removeEventListener('abort', onAbort);
+      waiter.leave();
+    }
+  }
+
+  close(): void {
+    this.#closed = true;
+    clearTimeout(this.#timer);
+    this.#unsubscribe?.();
+    for (const waiters of this.#byTask.values()) {
+      for (const waiter of waiters) waiter.end(new ZkraftError('shutting_down', 'the database client is closing'));
+    }
+  }
+
+  #register(taskId: string) {
+    if (this.#closed) throw new ZkraftError('shutting_down', 'the database client is closed');
+    if (this.#count >= this.#options.waitersMax) {
+      throw new ZkraftError(
+        'overloaded',
+        `too many requests are waiting for task or batch results (limit ${this.#count}); retry later, or retry without waiting`,
+      );
+    }
+    this.#unsubscribe ??= this.#options.listener.subscribe(DONE_CHANNEL, {
+      notified: (id) => this.#wake(id),
+      resync: () => void this.#poll(),
+    });
+    let wakeNow = (): void => {};
+    let timer: NodeJS.Timeout | undefined;
+    let end = (_error: ZkraftError): void => {};
+    const ended = new Promise<never>((_, reject) => {
+      end = reject;
+    });
+    // Avoid an unhandled rejection if the wait is aborted while nothing awaits this promise.
+    ended.catch(() => {});
+    const waiter: Waiter = { wake: () => wakeNow(), end };
+    const waiters = this.#byTask.get(taskId) ?? new Set();
+    waiters.add(waiter);
+    this.#byTask.set(taskId, waiters);
+    this.#count += 1;
+    this.#pollLater();
+    return {
+      ended,
+      end,
+      next: () =>
+        new Promise<void>((resolve) => {
+          wakeNow = resolve;
+        }),
+      timeout: (ms: number) =>
+        new Promise<void>((resolve) => {
+          clearTimeout(timer);
+          timer = setTimeout(resolve, ms);
+        }),
+      leave: () => {
+        clearTimeout(timer);
+        waiters.delete(waiter);
+        if (waiters.size === 0 && this.#byTask.get(taskId) === waiters) this.#byTask.delete(taskId);
+        this.#count -= 1;
+        if (this.#count === 0) {
+          clearTimeout(this.#timer);
+          this.#timer = undefined;
+        }
+      },
+    };
+  }
+
+  #wake(taskId: string): void {
+    for (const waiter of this.#byTask.get(taskId) ?? []) waiter.wake();
+  }
+
+  #pollLater(): void {
+    if (this.#timer || this.#closed) return;
+    this.#timer = setTimeout(() => {
+      this.#timer = undefined;
+      void this.#poll().finally(() => {
+        if (this.#count > 0) this.#pollLater();
+      });
+    }, this.#options.pollMs);
+    this.#timer.unref();
+  }
+
+  async #poll(): Promise<void> {
+    if (this.#polling || this.#count === 0) return;
+    this.#polling = true;
+    try {
+      for (const id of await this.#options.idsToWake([...this.#byTask.keys()])) this.#wake(id);
+    } catch (error) {
+      this.#options.logger.debug({ reason: (error as Error).message }, 'polling for finished tasks failed');
+    } finally {
+      this.#polling = false;
+    }
+  }
+}

@@ -1,0 +1,35 @@
+/**
+ * Explains why no worker can run a pending task. The reason is derived on each read from the circuit version and the
+ * capacity that the leader publishes, so a waiting backlog causes no writes.
+ */
+import { estimateCost } from '../../prover/index.ts';
+import type { Row } from '../database.ts';
+import type { TaskRow } from '../types.ts';
+
+/**
+ * Returns the SQL for the `waiting` column, which `waitingReasonOf` reads. The query's rows must have `circuit_digest`
+ * and `payload`. The column is null unless the SQL condition `isPending` is true.
+ */
+export const waitingColumn = (isPending: string): string => `CASE WHEN ${isPending} THEN (
+  SELECT json_build_object('suspended', suspended_reason, 'cost', cost, 'capacity', (SELECT capacity FROM cluster),
+                           'manifest', CASE WHEN cost IS NULL THEN manifest END)
+  FROM circuit_versions WHERE digest = circuit_digest) END AS waiting`;
+
+const MIB = 1024 * 1024;
+
+export function waitingReasonOf({ waiting, payload }: Row): Pick<TaskRow, 'waitingReason'> {
+  if (!waiting) return {};
+  const { suspended, cost, capacity, manifest } = waiting;
+  if (suspended !== null) {
+    return { waitingReason: `the circuit is suspended: ${suspended}; run zkraft circuits resume or cancel the task` };
+  }
+  if (capacity === null) return {};
+  const offeredBytes = capacity[payload.kind];
+  if (offeredBytes === undefined)
+    return { waitingReason: 'no worker is available for this kind of task; start a worker' };
+  const { keyBytes, proofBytes } = cost ?? estimateCost(manifest);
+  if (keyBytes + proofBytes <= offeredBytes) return {};
+  return {
+    waitingReason: `the circuit needs ${Math.ceil((keyBytes + proofBytes) / MIB)} MiB of memory, but the largest worker offers ${Math.floor(offeredBytes / MIB)} MiB; add a larger worker or raise worker.memory_mb`,
+  };
+}
