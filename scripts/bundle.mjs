@@ -11,7 +11,7 @@ const INSTALLED_BUNDLES = {
   'client-node': 'src/client/node.js',
   'local-commands': 'src/cli/local-commands.js',
   prover: 'src/prover/index.js',
-  'proving-thread': 'src/prover/pool/proving-thread.js',
+  'proving-thread': 'src/prover/threads/proving-thread.js',
   snarkjs: 'src/prover/drop-in/index.js',
   verifier: 'src/prover/verifier/node.js',
 };
@@ -97,8 +97,8 @@ async function bundleWeb(root, outdir) {
 /** Inlines @noble/hashes into the module that imports it, because browsers load `zkraft/verifier` from `dist/src`. */
 async function inlineKeccak(root, dist) {
   await build({
-    entryPoints: [join(root, 'src/prover/transition/keccak.ts')],
-    outfile: join(dist, 'src/prover/transition/keccak.js'),
+    entryPoints: [join(root, 'src/prover/circuits/transition/keccak.ts')],
+    outfile: join(dist, 'src/prover/circuits/transition/keccak.js'),
     bundle: true,
     format: 'esm',
     banner: {

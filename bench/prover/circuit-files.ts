@@ -7,6 +7,7 @@
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { merkleInput } from '../../src/prover/circuits/merkle/index.ts';
 import {
   type CircuitInput,
   createProver,
@@ -20,7 +21,6 @@ import {
   setUpBuiltInCircuit,
   type VerificationKey,
 } from '../../src/prover/index.ts';
-import { merkleInput } from '../../src/prover/merkle/index.ts';
 
 /** Maximum number of leaves, and therefore of distinct inputs. */
 const LEAVES_MAX = 32;

@@ -1,6 +1,7 @@
 /** Instantiates the WASM kernels with their own memory, for the field, MSM and NTT benchmarks. */
 
 import { VERSION } from '../../src/common/index.ts';
+import { MemoryRegions } from '../../src/prover/backends/wasm/index.ts';
 import {
   createKernelMemory,
   instantiateKernels,
@@ -8,7 +9,6 @@ import {
   RESERVED_BYTES,
   selectKernels,
 } from '../../src/prover/kernels/index.ts';
-import { MemoryRegions } from '../../src/prover/wasm/index.ts';
 
 const BYTES_MAX = 3 * 1024 * 1024 * 1024;
 

@@ -14,12 +14,12 @@
  * computes only the state element that becomes the hash.
  */
 
-import { elementAddress } from '../../src/prover/kernels/layout-constants.ts';
 import {
   POSEIDON_FULL_ROUNDS,
   POSEIDON_PARTIAL_ROUNDS,
   POSEIDON_WIDTH as WIDTH,
-} from '../../src/prover/reference/poseidon.ts';
+} from '../../src/prover/bn254/poseidon.ts';
+import { elementAddress } from '../../src/prover/kernels/layout-constants.ts';
 import { get, plus, type Sizes, step } from './control.ts';
 import type { FieldOptions } from './field-kernels.ts';
 import { kernelFunction } from './wat.ts';

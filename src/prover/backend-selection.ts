@@ -1,6 +1,6 @@
 /** Detects the available proving backends and resolves the `auto` choice. */
 import { ZkraftError } from '../common/index.ts';
-import { GpuHost, type GpuHostOptions } from './gpu/host/index.ts';
+import { GpuHost, type GpuHostOptions } from './backends/webgpu/host/index.ts';
 import { type KernelChoice, type SelectedKernels, selectKernels } from './kernels/index.ts';
 import type { BackendChoice, BackendName } from './types.ts';
 

@@ -4,10 +4,11 @@
  * Each thread has its own backend instance and calls one method at a time. The task handler verifies every proof that a
  * backend returns.
  */
+
+import type { PreparedCircuit } from './backends/wasm/groth16/circuit.ts';
 import type { BadProof, UncheckedClaim } from './claims.ts';
 import type { BinaryFile, Groth16Proof, VerificationKey, Witness } from './formats/index.ts';
 import type { BackendName } from './types.ts';
-import type { PreparedCircuit } from './wasm/groth16/circuit.ts';
 
 export type { UncheckedClaim } from './claims.ts';
 

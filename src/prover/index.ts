@@ -6,17 +6,21 @@
 import { ZkraftError } from '../common/index.ts';
 import { allowedThreads, checkThreads } from './allowed-threads.ts';
 import { chooseBackend } from './backend-selection.ts';
+import { WasmHost } from './backends/wasm/index.ts';
 import { GpuPolicy } from './batch/gpu-policy.ts';
 import { GpuAccelerator } from './batch/gpu-proving.ts';
-import { createInlineExecutor, createThreads } from './pool/proving-executors.ts';
 import { PooledProver } from './pooled-prover.ts';
+import { createInlineExecutor, createThreads } from './threads/proving-executors.ts';
 import type { Prover, ProverConfig } from './types.ts';
-import { WasmHost } from './wasm/index.ts';
 
 export { allowedThreads } from './allowed-threads.ts';
 export * from './artifacts/index.ts';
 export { type BackendDescription, type BackendOptions, describeBackends } from './backend-selection.ts';
+export { poseidon2 } from './backends/snarkjs/index.ts';
+export type { MsmShape } from './backends/wasm/index.ts';
+export { checkGpu, type GpuSurvey, surveyGpus } from './backends/webgpu/host/index.ts';
 export { proveSequentially } from './batch/batch-run.ts';
+export { verifyGroth16Reference } from './bn254/index.ts';
 export {
   type BuiltInCircuit,
   type BuiltInType,
@@ -24,6 +28,20 @@ export {
   MERKLE_PUBLIC_SIGNALS,
   requireBuiltInCircuit,
 } from './built-in.ts';
+export {
+  checkLeafIndex,
+  DEFAULT_DEPTH,
+  depthFor,
+  type Hash2,
+  indexBits,
+  MERKLE_DEPTH_MAX,
+  MERKLE_LEAVES_MAX,
+  merkleCircuitDepth,
+  merkleCircuitId,
+  merkleInput,
+  STANDARD_DEPTHS,
+} from './circuits/merkle/index.ts';
+export * from './circuits/transition/index.ts';
 export { BATCH_SLICE } from './claims.ts';
 export {
   type BinaryFile,
@@ -43,55 +61,8 @@ export {
   type VerificationKey,
   verificationKeyFromZkey,
 } from './formats/index.ts';
-export { checkGpu, type GpuSurvey, surveyGpus } from './gpu/host/index.ts';
 export { KERNEL_CHOICES, type KernelChoice, selectKernels } from './kernels/index.ts';
-export {
-  checkLeafIndex,
-  DEFAULT_DEPTH,
-  depthFor,
-  type Hash2,
-  indexBits,
-  MERKLE_DEPTH_MAX,
-  MERKLE_LEAVES_MAX,
-  merkleCircuitDepth,
-  merkleCircuitId,
-  merkleInput,
-  STANDARD_DEPTHS,
-} from './merkle/index.ts';
-export { type Leaf, LeafFile, type LeafFileOptions, type Leaves } from './merkle/leaves.ts';
-export {
-  type BuildOptions,
-  type GrowOptions,
-  MerkleTree,
-  type TreeEdit,
-  type TreeProgress,
-} from './merkle/merkle-tree.ts';
-export {
-  appendLeaves,
-  emptyTree,
-  type LeafUpdate,
-  type PageReader,
-  readLeaves,
-  readPaths,
-  type TreeChange,
-  updateLeaves,
-} from './merkle/paged-tree.ts';
-export type { PageId } from './merkle/pages.ts';
-export { type PathJson, pathFromJson, pathToJson, type TreePath } from './merkle/path.ts';
-export {
-  capacityOf,
-  checkProvableShape,
-  depthOf,
-  TREE_LEAVES_MAX,
-  type TreeShape,
-  type TreeShapeOptions,
-  type TreeState,
-  treeShape,
-  zeroValueOf,
-} from './merkle/shape.ts';
-export { TreeHasher, type TreeHasherOptions } from './merkle/tree-hasher.ts';
 export { checkProvableLeaf } from './merkle-requests.ts';
-export { verifyGroth16Reference } from './reference/index.ts';
 export {
   builtInSource,
   type CircomSource,
@@ -113,11 +84,40 @@ export {
   setUpMerkleCircuit,
   singlePartySetup,
 } from './setup/index.ts';
-export { poseidon2 } from './snarkjs/index.ts';
-export * from './transition/index.ts';
+export { type Leaf, LeafFile, type LeafFileOptions, type Leaves } from './trees/leaves.ts';
+export {
+  type BuildOptions,
+  type GrowOptions,
+  MerkleTree,
+  type TreeEdit,
+  type TreeProgress,
+} from './trees/merkle-tree.ts';
+export {
+  appendLeaves,
+  emptyTree,
+  type LeafUpdate,
+  type PageReader,
+  readLeaves,
+  readPaths,
+  type TreeChange,
+  updateLeaves,
+} from './trees/paged-tree.ts';
+export type { PageId } from './trees/pages.ts';
+export { type PathJson, pathFromJson, pathToJson, type TreePath } from './trees/path.ts';
+export {
+  capacityOf,
+  checkProvableShape,
+  depthOf,
+  TREE_LEAVES_MAX,
+  type TreeShape,
+  type TreeShapeOptions,
+  type TreeState,
+  treeShape,
+  zeroValueOf,
+} from './trees/shape.ts';
+export { TreeHasher, type TreeHasherOptions } from './trees/tree-hasher.ts';
 export type * from './types.ts';
 export * from './validation/index.ts';
-export type { MsmShape } from './wasm/index.ts';
 export { flattenSignals, signalNameHash } from './witness/input.ts';
 
 /** Default limit on tasks waiting for a thread. */

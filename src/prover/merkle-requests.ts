@@ -3,10 +3,10 @@
  * The leaf, its index and its siblings are private, so no error message contains them.
  */
 import { ZkraftError } from '../common/index.ts';
-import { merkleCircuitDepth } from './merkle/index.ts';
-import type { MerkleTree } from './merkle/merkle-tree.ts';
-import type { TreePath } from './merkle/path.ts';
-import { checkProvableShape, ELEMENT_RANGE, isElement } from './merkle/shape.ts';
+import { merkleCircuitDepth } from './circuits/merkle/index.ts';
+import type { MerkleTree } from './trees/merkle-tree.ts';
+import type { TreePath } from './trees/path.ts';
+import { checkProvableShape, ELEMENT_RANGE, isElement } from './trees/shape.ts';
 import type { MerkleBatch, MerkleItem, MerkleLeaves, MerkleStatement, PathStatement } from './types.ts';
 
 /** A valid statement, or the reason why a batch item cannot be proved. */

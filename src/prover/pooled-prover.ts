@@ -6,18 +6,19 @@
  */
 import { setImmediate as immediately } from 'node:timers/promises';
 import { ZkraftError } from '../common/index.ts';
+import type { KeyUse, PrepareTask, Region, WasmHost } from './backends/wasm/index.ts';
 import { BatchRun, proveOne, proveSequentially } from './batch/batch-run.ts';
 import type { GpuPolicy } from './batch/gpu-policy.ts';
 import { type BatchSource, InputSource, PathSource } from './batch/sources.ts';
 import { BATCH_SLICE } from './claims.ts';
 import { type FileSource, isOnDisk, openFile, type VerificationKey } from './formats/index.ts';
 import type { KernelChoice } from './kernels/index.ts';
-import { MerkleTree } from './merkle/merkle-tree.ts';
 import { type BuildTree, type ResolvedItem, resolveBatch, resolveStatement } from './merkle-requests.ts';
-import type { RunTaskOptions, TaskExecutor } from './pool/executor.ts';
-import { allowManyListeners, throwIfAborted, unlessAborted } from './pool/executor.ts';
-import { ParallelProof } from './pool/parallel-proof.ts';
-import { SharedCircuits } from './pool/shared-circuits.ts';
+import { admitVerificationKey } from './setup/verification-key.ts';
+import type { RunTaskOptions, TaskExecutor } from './threads/executor.ts';
+import { allowManyListeners, throwIfAborted, unlessAborted } from './threads/executor.ts';
+import { ParallelProof } from './threads/parallel-proof.ts';
+import { SharedCircuits } from './threads/shared-circuits.ts';
 import type {
   ProofResult,
   ProofTask,
@@ -26,8 +27,8 @@ import type {
   StageEvent,
   VerifyBatchResult,
   WitnessSource,
-} from './pool/tasks.ts';
-import { admitVerificationKey } from './setup/verification-key.ts';
+} from './threads/tasks.ts';
+import { MerkleTree } from './trees/merkle-tree.ts';
 import type {
   BackendName,
   BadProof,
@@ -48,7 +49,6 @@ import type {
   VerifyOptions,
   WarmOptions,
 } from './types.ts';
-import type { KeyUse, PrepareTask, Region, WasmHost } from './wasm/index.ts';
 import { cloneableInput } from './witness/input.ts';
 
 /** Default proving timeout, after which a proof is assumed to be stuck. */

@@ -6,7 +6,7 @@ import type { Groth16Proof, VerificationKey, ZkraftError } from '../common/index
 import type { BadProof, ClaimLike, IntegerLike, KeyPolicy, ProofLike, VerificationKeyLike } from './claims.ts';
 import type { BinaryFile, FileSource } from './formats/index.ts';
 import type { KernelChoice } from './kernels/index.ts';
-import type { TreeShape } from './merkle/shape.ts';
+import type { TreeShape } from './trees/shape.ts';
 
 export type {
   BadProof,

@@ -17,8 +17,8 @@ import { makeReference } from '../../bench/prover/setup/reference.ts';
 import { makeBaseline as makeTree } from '../../bench/prover/tree/baseline.ts';
 import { leavesOf } from '../../bench/prover/tree/instance.ts';
 import { Q, R } from '../../src/common/index.ts';
+import { G1, poseidon2Reference, rootOfUnity } from '../../src/prover/bn254/index.ts';
 import { readG1Montgomery, readInteger, viewOf, writeInteger } from '../../src/prover/formats/index.ts';
-import { G1, poseidon2Reference, rootOfUnity } from '../../src/prover/reference/index.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'zkraft-baselines-'));
 const numbers = (bytes: Uint8Array): bigint[] =>

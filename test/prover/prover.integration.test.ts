@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { R } from '../../src/common/index.ts';
+import { type MerkleWitnessParts, merkleInput } from '../../src/prover/circuits/merkle/index.ts';
 import {
   type CircuitArtifacts,
   type CircuitInput,
@@ -13,7 +14,6 @@ import {
   type ProveStage,
   verifyGroth16Reference,
 } from '../../src/prover/index.ts';
-import { type MerkleWitnessParts, merkleInput } from '../../src/prover/merkle/index.ts';
 import { isCodedError } from '../support/coded-errors.ts';
 import { cachedCompile, cachedSetup } from '../support/compiled-circuits.ts';
 import {

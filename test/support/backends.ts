@@ -1,9 +1,9 @@
 /** Selects and loads proving backends for tests. snarkjs is selected only if the wasm backend is unavailable. */
 import type { ProverBackend } from '../../src/prover/backend.ts';
+import { WasmHost, WasmThread } from '../../src/prover/backends/wasm/index.ts';
 import { describeBackends } from '../../src/prover/index.ts';
 import { selectKernels } from '../../src/prover/kernels/index.ts';
 import type { BackendName } from '../../src/prover/types.ts';
-import { WasmHost, WasmThread } from '../../src/prover/wasm/index.ts';
 import { keyRequest, prepareTaskRunner } from './prepare-task-runner.ts';
 
 export async function backendsUnderTest(): Promise<readonly BackendName[]> {
@@ -15,7 +15,7 @@ export async function backendsUnderTest(): Promise<readonly BackendName[]> {
 
 /** Loads a backend on the calling thread, so that tests can bypass the validation in `Prover`. */
 export async function loadBackend(name: BackendName): Promise<ProverBackend> {
-  if (name === 'snarkjs') return (await import('../../src/prover/snarkjs/index.ts')).snarkjsBackend;
+  if (name === 'snarkjs') return (await import('../../src/prover/backends/snarkjs/index.ts')).snarkjsBackend;
   if (name !== 'wasm') throw new Error(`loadBackend does not support the backend ${name}`);
   return await preparingWasm();
 }

@@ -8,6 +8,8 @@
  *
  * One further wire is unconstrained, like an unused circom input, so its points in the proving key are at infinity.
  */
+
+import { Fr } from '../../src/prover/bn254/index.ts';
 import {
   type ContainerFormat,
   R1CS_FORMAT,
@@ -15,7 +17,6 @@ import {
   writeContainer,
   writeInteger,
 } from '../../src/prover/formats/index.ts';
-import { Fr } from '../../src/prover/reference/index.ts';
 
 export type Terms = readonly (readonly [wire: number, coefficient: bigint])[];
 export type Row = readonly [a: Terms, b: Terms, c: Terms];

@@ -1,14 +1,5 @@
 /** A fake GPU accelerator that computes the MSMs with the CPU kernels on the calling thread. */
 import { setTimeout as wait } from 'node:timers/promises';
-import { type GpuMode, GpuPolicy } from '../../src/prover/batch/gpu-policy.ts';
-import { MSM_RESULT_BYTES, type MsmAccelerator, type MsmBatchResult } from '../../src/prover/batch/gpu-proving.ts';
-import { g1ToMontgomery, g2ToMontgomery } from '../../src/prover/formats/index.ts';
-import { selectKernels } from '../../src/prover/kernels/index.ts';
-import { createInlineExecutor } from '../../src/prover/pool/proving-executors.ts';
-import type { SharedCircuit } from '../../src/prover/pool/tasks.ts';
-import { PooledProver } from '../../src/prover/pooled-prover.ts';
-import { G1 } from '../../src/prover/reference/index.ts';
-import type { Prover } from '../../src/prover/types.ts';
 import {
   computeMsm,
   computeQuotient,
@@ -20,7 +11,16 @@ import {
   type PreparedCircuit,
   scalarsOffset,
   WasmHost,
-} from '../../src/prover/wasm/index.ts';
+} from '../../src/prover/backends/wasm/index.ts';
+import { type GpuMode, GpuPolicy } from '../../src/prover/batch/gpu-policy.ts';
+import { MSM_RESULT_BYTES, type MsmAccelerator, type MsmBatchResult } from '../../src/prover/batch/gpu-proving.ts';
+import { G1 } from '../../src/prover/bn254/index.ts';
+import { g1ToMontgomery, g2ToMontgomery } from '../../src/prover/formats/index.ts';
+import { selectKernels } from '../../src/prover/kernels/index.ts';
+import { PooledProver } from '../../src/prover/pooled-prover.ts';
+import { createInlineExecutor } from '../../src/prover/threads/proving-executors.ts';
+import type { SharedCircuit } from '../../src/prover/threads/tasks.ts';
+import type { Prover } from '../../src/prover/types.ts';
 
 export class FakeAccelerator implements MsmAccelerator {
   readonly #host: WasmHost;

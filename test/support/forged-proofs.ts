@@ -1,7 +1,7 @@
 /** Forges proofs for an insecure key, such as one without a phase-2 contribution. */
 import assert from 'node:assert/strict';
+import { G1, g1ToJson, g2ToJson, readG1, readG2 } from '../../src/prover/bn254/index.ts';
 import type { Groth16Proof, VerificationKey } from '../../src/prover/formats/index.ts';
-import { G1, g1ToJson, g2ToJson, readG1, readG2 } from '../../src/prover/reference/index.ts';
 
 /** Forges a proof for arbitrary public signals. The key must satisfy delta = `sign` * gamma. */
 export function forge(key: VerificationKey, signals: readonly string[], sign: 1 | -1): Groth16Proof {

@@ -1,8 +1,8 @@
 /** Batch fixtures: leaf index sequences in typical and adversarial orders, and their witnesses. */
 
+import { poseidon2Reference } from '../../src/prover/bn254/index.ts';
+import { merkleInput } from '../../src/prover/circuits/merkle/index.ts';
 import { encodeWtns } from '../../src/prover/formats/index.ts';
-import { merkleInput } from '../../src/prover/merkle/index.ts';
-import { poseidon2Reference } from '../../src/prover/reference/index.ts';
 import { merkleSource } from '../../src/prover/setup/index.ts';
 import { WitnessCalculator } from '../../src/prover/witness/index.ts';
 import { cachedCompile, cachedSetup } from './compiled-circuits.ts';

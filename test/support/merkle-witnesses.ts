@@ -1,8 +1,6 @@
 /** Helpers that compare the built-in Merkle witness generator with circom's witness calculator. */
 import assert from 'node:assert/strict';
 import { R } from '../../src/common/index.ts';
-import { encodeWtns } from '../../src/prover/formats/index.ts';
-import type { Kernels } from '../../src/prover/kernels/index.ts';
 import {
   encodeWireNames,
   type Hash2,
@@ -12,7 +10,9 @@ import {
   mapMerkleWires,
   merkleInput,
   parseWireNames,
-} from '../../src/prover/merkle/index.ts';
+} from '../../src/prover/circuits/merkle/index.ts';
+import { encodeWtns } from '../../src/prover/formats/index.ts';
+import type { Kernels } from '../../src/prover/kernels/index.ts';
 import { merkleSource } from '../../src/prover/setup/index.ts';
 import type { MerkleWireMap } from '../../src/prover/types.ts';
 import { WitnessCalculator } from '../../src/prover/witness/index.ts';

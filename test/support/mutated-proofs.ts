@@ -1,12 +1,6 @@
 /** Modifies valid proofs and public signals. A verifier must reject a mutated proof but accept a rerandomized proof. */
 import type { ErrorCode } from '../../src/common/index.ts';
 import {
-  type Groth16Proof,
-  parseProof,
-  parsePublicSignals,
-  type VerificationKey,
-} from '../../src/prover/formats/index.ts';
-import {
   Fq,
   Fr,
   G1,
@@ -16,7 +10,13 @@ import {
   g1ToJson,
   g2ToJson,
   verifyGroth16Reference,
-} from '../../src/prover/reference/index.ts';
+} from '../../src/prover/bn254/index.ts';
+import {
+  type Groth16Proof,
+  parseProof,
+  parsePublicSignals,
+  type VerificationKey,
+} from '../../src/prover/formats/index.ts';
 import { thrownCode } from './coded-errors.ts';
 import type { SeededRandom } from './seeded-random.ts';
 import { twistPointOutsideG2 } from './twist-point.ts';

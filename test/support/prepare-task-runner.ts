@@ -1,6 +1,7 @@
 /** Helpers for loading a proving key into a `WasmHost` on the test thread. */
+
+import type { KeyRequest, PrepareRunner, WasmThread } from '../../src/prover/backends/wasm/index.ts';
 import { type BinaryFile, openZkey, verificationKeyFromZkey } from '../../src/prover/formats/index.ts';
-import type { KeyRequest, PrepareRunner, WasmThread } from '../../src/prover/wasm/index.ts';
 
 export const prepareTaskRunner = (thread: WasmThread): PrepareRunner => ({
   concurrency: 1,

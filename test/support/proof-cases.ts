@@ -1,8 +1,8 @@
 /** Cached proving keys with matching witnesses, for tests of complete proofs. */
 import { sha256Hex } from '../../src/common/index.ts';
+import { poseidon2Reference } from '../../src/prover/bn254/index.ts';
+import { merkleInput } from '../../src/prover/circuits/merkle/index.ts';
 import { encodeWtns, type VerificationKey, writeWtns } from '../../src/prover/formats/index.ts';
-import { merkleInput } from '../../src/prover/merkle/index.ts';
-import { poseidon2Reference } from '../../src/prover/reference/index.ts';
 import { merkleSource } from '../../src/prover/setup/index.ts';
 import { WitnessCalculator } from '../../src/prover/witness/index.ts';
 import { chainCircuit, writeR1cs } from './chain-circuit.ts';

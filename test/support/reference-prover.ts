@@ -21,6 +21,10 @@
 
 import type { Groth16Proof } from '../../src/common/index.ts';
 import { invariant, ZkraftError } from '../../src/common/index.ts';
+import { G1, type G1Point, G2, type G2Point, rootOfUnity } from '../../src/prover/bn254/bn254.ts';
+import { g1ToJson, g2ToJson } from '../../src/prover/bn254/decimal-points.ts';
+import { Fr } from '../../src/prover/bn254/prime-field.ts';
+import type { Affine, Curve, Jacobian } from '../../src/prover/bn254/weierstrass.ts';
 import { viewOf } from '../../src/prover/formats/container.ts';
 import {
   COEFFICIENT_BYTES,
@@ -34,10 +38,6 @@ import {
 } from '../../src/prover/formats/field-bytes.ts';
 import type { Witness } from '../../src/prover/formats/wtns.ts';
 import type { Zkey } from '../../src/prover/formats/zkey.ts';
-import { G1, type G1Point, G2, type G2Point, rootOfUnity } from '../../src/prover/reference/bn254.ts';
-import { g1ToJson, g2ToJson } from '../../src/prover/reference/decimal-points.ts';
-import { Fr } from '../../src/prover/reference/prime-field.ts';
-import type { Affine, Curve, Jacobian } from '../../src/prover/reference/weierstrass.ts';
 
 /** The blinding factors of a proof, as canonical Fr elements. The values r = 1 and s = 0 disable blinding. */
 export interface Blinding {

@@ -8,8 +8,9 @@
  * - The s_i are the public signals.
  * - The scalars alpha, beta, gamma, delta and IC_i are the discrete logarithms of the key's points.
  */
+
+import { Fr, G1, G2, g1ToJson, g2ToJson } from '../../src/prover/bn254/index.ts';
 import type { Groth16Proof, VerificationKey } from '../../src/prover/formats/index.ts';
-import { Fr, G1, G2, g1ToJson, g2ToJson } from '../../src/prover/reference/index.ts';
 import { finite } from './mutated-proofs.ts';
 import type { SeededRandom } from './seeded-random.ts';
 

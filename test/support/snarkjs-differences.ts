@@ -3,7 +3,7 @@
  * Keep this list consistent with docs/guides/snarkjs.md.
  */
 import type { ErrorCode } from '../../src/common/index.ts';
-import { Fq, Fr, G2, g2ToJson } from '../../src/prover/reference/index.ts';
+import { Fq, Fr, G2, g2ToJson } from '../../src/prover/bn254/index.ts';
 import { forge } from './forged-proofs.ts';
 import { finite, pointG2 } from './mutated-proofs.ts';
 import { SeededRandom } from './seeded-random.ts';

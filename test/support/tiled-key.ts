@@ -15,6 +15,7 @@ import assert from 'node:assert/strict';
 import { createCipheriv } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import { Q } from '../../src/common/index.ts';
+import { Fr } from '../../src/prover/bn254/index.ts';
 import {
   COEFFICIENT_BYTES,
   G1_BYTES,
@@ -24,7 +25,6 @@ import {
   viewOf,
   writeInteger,
 } from '../../src/prover/formats/index.ts';
-import { Fr } from '../../src/prover/reference/index.ts';
 
 export interface Tiling {
   /** Factor by which the evaluation domain grows. The factor must be a power of two. */

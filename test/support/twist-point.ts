@@ -1,5 +1,5 @@
 /** Finds a point that is on the BN254 twist but outside G2, for tests of subgroup checks. */
-import { Fq, Fq2, type Fq2Element, G2, type G2Point } from '../../src/prover/reference/index.ts';
+import { Fq, Fq2, type Fq2Element, G2, type G2Point } from '../../src/prover/bn254/index.ts';
 
 /**
  * Returns the twist point with x = k + u for the smallest possible k >= 1, where u is the imaginary unit of Fq2. The

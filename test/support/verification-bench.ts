@@ -1,7 +1,6 @@
 /** A test harness that runs the WebAssembly verifier directly, with one prepared key in a private memory. */
 import { randomBytes } from 'node:crypto';
 import type { ErrorCode } from '../../src/common/index.ts';
-import type { VerificationKey } from '../../src/prover/formats/index.ts';
 import {
   type BatchItem,
   batchWorkBytes,
@@ -11,7 +10,8 @@ import {
   verificationWorkBytes,
   verify,
   verifyBatch,
-} from '../../src/prover/wasm/index.ts';
+} from '../../src/prover/backends/wasm/index.ts';
+import type { VerificationKey } from '../../src/prover/formats/index.ts';
 import { thrownCode } from './coded-errors.ts';
 import { FREE_AT, laneKernels } from './kernels.ts';
 

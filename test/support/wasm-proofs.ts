@@ -1,15 +1,6 @@
 /** A harness that computes complete proofs on the test thread, with one kernel module and given blinding factors. */
 import assert from 'node:assert/strict';
 import {
-  type BinaryFile,
-  type Groth16Proof,
-  parseWtns,
-  viewOf,
-  type Witness,
-  writeInteger,
-} from '../../src/prover/formats/index.ts';
-import { loadKernelModule, selectKernels } from '../../src/prover/kernels/index.ts';
-import {
   type BlindingContext,
   blindMsms,
   type ChainedProof,
@@ -30,7 +21,16 @@ import {
   WasmHost,
   WasmThread,
   writeWitness,
-} from '../../src/prover/wasm/index.ts';
+} from '../../src/prover/backends/wasm/index.ts';
+import {
+  type BinaryFile,
+  type Groth16Proof,
+  parseWtns,
+  viewOf,
+  type Witness,
+  writeInteger,
+} from '../../src/prover/formats/index.ts';
+import { loadKernelModule, selectKernels } from '../../src/prover/kernels/index.ts';
 import type { KernelName } from './kernels.ts';
 import { keyRequest, prepareTaskRunner } from './prepare-task-runner.ts';
 import type { Blinding } from './reference-prover.ts';

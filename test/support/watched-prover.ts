@@ -3,12 +3,12 @@
  * group of batch items that a thread proves in one task.
  */
 
+import { WasmHost } from '../../src/prover/backends/wasm/index.ts';
 import { selectKernels } from '../../src/prover/kernels/index.ts';
-import { createInlineExecutor } from '../../src/prover/pool/proving-executors.ts';
-import type { ProvingTask } from '../../src/prover/pool/tasks.ts';
 import { PooledProver } from '../../src/prover/pooled-prover.ts';
+import { createInlineExecutor } from '../../src/prover/threads/proving-executors.ts';
+import type { ProvingTask } from '../../src/prover/threads/tasks.ts';
 import type { Prover } from '../../src/prover/types.ts';
-import { WasmHost } from '../../src/prover/wasm/index.ts';
 
 export type SliceTask = Extract<ProvingTask, { readonly kind: 'prove-slice' }>;
 

@@ -3,8 +3,8 @@
  * standard (non-Montgomery) form.
  */
 import { sha256Hex } from '../../../src/common/index.ts';
+import { type Affine, G1 } from '../../../src/prover/bn254/index.ts';
 import { SCALAR_BYTES, viewOf, writeInteger } from '../../../src/prover/formats/index.ts';
-import { type Affine, G1 } from '../../../src/prover/reference/index.ts';
 import { scalarBytes } from '../scalars.ts';
 
 /**

@@ -1,5 +1,5 @@
 /** Default flags for `bench gpu`. Software adapters, which emulate a GPU on the CPU, get a smaller workload. */
-import { GpuHost } from '../../../src/prover/gpu/index.ts';
+import { GpuHost } from '../../../src/prover/backends/webgpu/index.ts';
 import type { BenchFlags } from '../../options.ts';
 
 const SOFTWARE_DEFAULTS = { depth: '2', trees: '10,12', batch: '16', runs: '2', launches: '1' } as const;

@@ -1,7 +1,7 @@
 /** Opens the GPU directly in the contender process, so that the microbenchmarks exclude inter-process communication. */
 
 import { invariant } from '../../../src/common/index.ts';
-import { Gpu, type Tuning, tune } from '../../../src/prover/gpu/index.ts';
+import { Gpu, type Tuning, tune } from '../../../src/prover/backends/webgpu/index.ts';
 
 export interface BenchDevice extends Tuning {
   readonly gpu: Gpu;

@@ -1,7 +1,7 @@
 /** Measures MSMs over proving key points on the GPU. Each sample is a batch whose size depends on the GPU's speed. */
 
+import { GpuMsm } from '../../../src/prover/backends/webgpu/index.ts';
 import { readG1Montgomery, readG2Montgomery, SCALAR_BYTES, viewOf } from '../../../src/prover/formats/index.ts';
-import { GpuMsm } from '../../../src/prover/gpu/index.ts';
 import type { Contender, ContenderSpec } from '../../harness/contender.ts';
 import { pointText, readInstance } from '../msm/instance.ts';
 import { countFor, openDevice } from './device.ts';

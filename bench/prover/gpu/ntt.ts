@@ -1,7 +1,7 @@
 /** Measures batched NTTs on the GPU. Each vector undergoes an inverse NTT and then a forward NTT on a coset. */
 
+import { productsPerSubmission, runBounded, Transforms } from '../../../src/prover/backends/webgpu/index.ts';
 import { SCALAR_BYTES } from '../../../src/prover/formats/index.ts';
-import { productsPerSubmission, runBounded, Transforms } from '../../../src/prover/gpu/index.ts';
 import type { Contender, ContenderSpec } from '../../harness/contender.ts';
 import { readCoefficients } from '../ntt/instance.ts';
 import { countFor, openDevice } from './device.ts';

@@ -1,5 +1,5 @@
 /** Measures field multiplication on the GPU. Each GPU thread computes a chain of dependent multiplications. */
-import { productsShader, wordsOf } from '../../../src/prover/gpu/index.ts';
+import { productsShader, wordsOf } from '../../../src/prover/backends/webgpu/index.ts';
 import type { Contender } from '../../harness/contender.ts';
 import { countFor, openDevice } from './device.ts';
 

@@ -1,7 +1,7 @@
 /** Measures `MerkleTree.build` on the GPU and on the CPU. CPU time is not reported for the GPU side. */
 
 import { VERSION, ZkraftError } from '../../../src/common/index.ts';
-import { GpuHost } from '../../../src/prover/gpu/index.ts';
+import { GpuHost } from '../../../src/prover/backends/webgpu/index.ts';
 import { type BuildOptions, MerkleTree, selectKernels } from '../../../src/prover/index.ts';
 import type { Contender, ContenderSpec } from '../../harness/contender.ts';
 

@@ -14,7 +14,7 @@ import {
   readWorkBytes,
   TABLE_BYTES_MAX,
   tableBytes,
-} from '../../../src/prover/wasm/index.ts';
+} from '../../../src/prover/backends/wasm/index.ts';
 import type { Contender, ContenderSpec } from '../../harness/contender.ts';
 import { openKernels } from '../kernels.ts';
 import { pointText, readInstance } from './instance.ts';

@@ -3,7 +3,7 @@
  * and leaves its output in bit-reversed order. The prover uses the output in that order, so the reordering needed for
  * comparison with the baseline is done in `result`, which is not timed.
  */
-import { SCALAR_BYTES } from '../../../src/prover/formats/index.ts';
+
 import {
   arrayBytes,
   DOMAIN_WORK_PACKS,
@@ -13,7 +13,8 @@ import {
   nttWorkPacks,
   reversedBits,
   writeDomain,
-} from '../../../src/prover/wasm/index.ts';
+} from '../../../src/prover/backends/wasm/index.ts';
+import { SCALAR_BYTES } from '../../../src/prover/formats/index.ts';
 import type { Contender, ContenderSpec } from '../../harness/contender.ts';
 import { openKernels } from '../kernels.ts';
 import { readCoefficients, valuesText } from './instance.ts';

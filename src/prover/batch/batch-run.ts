@@ -10,10 +10,10 @@
  * times out or its thread crashes, the items of that slice are retried individually.
  */
 import { type ErrorJson, invariant, timerMs, ZkraftError } from '../../common/index.ts';
-import type { TaskExecutor } from '../pool/executor.ts';
-import type { ProvingTask, SharedCircuit, SliceResult } from '../pool/tasks.ts';
+import { chainBytes, type LoadedKey, type Region, type WasmHost } from '../backends/wasm/index.ts';
+import type { TaskExecutor } from '../threads/executor.ts';
+import type { ProvingTask, SharedCircuit, SliceResult } from '../threads/tasks.ts';
 import type { BackendName, BatchItem, BatchOptions, ProveOptions, ProveResult } from '../types.ts';
-import { chainBytes, type LoadedKey, type Region, type WasmHost } from '../wasm/index.ts';
 import type { GpuPolicy } from './gpu-policy.ts';
 import { type GpuProofs, proveWithGpu } from './gpu-proving.ts';
 import { type BatchSlice, type BatchSource, type BatchWindow, type LeafProof, WINDOW_ITEMS } from './sources.ts';

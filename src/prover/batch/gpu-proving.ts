@@ -5,6 +5,9 @@
  */
 
 import { invariant, ZkraftError } from '../../common/index.ts';
+import { type PlainPoint, publicSignalsOf, type WasmThread, type WitnessMsms } from '../backends/wasm/index.ts';
+import type { GpuHost, GpuJobs } from '../backends/webgpu/host/index.ts';
+import type { G1Point, G2Point } from '../bn254/index.ts';
 import {
   G1_BYTES,
   G2_BYTES,
@@ -14,11 +17,14 @@ import {
   viewOf,
   type Witness,
 } from '../formats/index.ts';
-import type { GpuHost, GpuJobs } from '../gpu/host/index.ts';
-import type { TaskExecutor } from '../pool/executor.ts';
-import type { BlindSliceResult, ProvingTask, SharedCircuit, WitnessItem, WitnessSliceResult } from '../pool/tasks.ts';
-import type { G1Point, G2Point } from '../reference/index.ts';
-import { type PlainPoint, publicSignalsOf, type WasmThread, type WitnessMsms } from '../wasm/index.ts';
+import type { TaskExecutor } from '../threads/executor.ts';
+import type {
+  BlindSliceResult,
+  ProvingTask,
+  SharedCircuit,
+  WitnessItem,
+  WitnessSliceResult,
+} from '../threads/tasks.ts';
 import type { WitnessProvider } from '../witness/provider.ts';
 import { witnessRequests } from './slice.ts';
 import type { BatchSlice } from './sources.ts';

@@ -8,9 +8,9 @@
 
 import { readFileSync } from 'node:fs';
 import { ZkraftError } from '../../common/index.ts';
+import { publicSignalsOf, type WasmThread } from '../backends/wasm/index.ts';
 import type { Witness } from '../formats/index.ts';
-import { type ProvedItem, type ProvingTask, type SliceResult, selfCheckError } from '../pool/tasks.ts';
-import { publicSignalsOf, type WasmThread } from '../wasm/index.ts';
+import { type ProvedItem, type ProvingTask, type SliceResult, selfCheckError } from '../threads/tasks.ts';
 import { inputRequest, merkleRequests, type WitnessProvider, type WitnessRequest } from '../witness/provider.ts';
 
 type SliceTask = Extract<ProvingTask, { readonly kind: 'prove-slice' }>;

@@ -11,8 +11,8 @@
  */
 
 import { Q, R } from '../../common/index.ts';
-import type { G1Point, G2Point } from '../reference/bn254.ts';
-import { Fq, Fr } from '../reference/prime-field.ts';
+import type { G1Point, G2Point } from '../bn254/bn254.ts';
+import { Fq, Fr } from '../bn254/prime-field.ts';
 import { viewOf } from './container.ts';
 
 export const SCALAR_BYTES = 32;

@@ -21,7 +21,7 @@ import {
   readG2Unchecked,
   readList,
   rejectField,
-} from '../reference/core.ts';
+} from '../bn254/core.ts';
 
 type JsonObject = Readonly<Record<string, unknown>>;
 

@@ -7,7 +7,7 @@
 
 import type { Groth16Proof } from '../../common/index.ts';
 import { ELEMENT_BYTES, fromBytesBE, packElements, toBytesBE, ZkraftError } from '../../common/index.ts';
-import { rejectField } from '../reference/index.ts';
+import { rejectField } from '../bn254/index.ts';
 import { parseProof, parsePublicSignals } from './groth16-json.ts';
 
 export const PROOF_BYTES = 8 * ELEMENT_BYTES;

@@ -30,7 +30,7 @@ import {
   pairingValueToJson,
   rejectField,
   TWO_ADICITY,
-} from '../reference/index.ts';
+} from '../bn254/index.ts';
 import { type BinaryFile, type ByteRange, readRange } from './binary-file.ts';
 import {
   type ContainerFormat,

@@ -25,7 +25,7 @@ import {
   POSEIDON_PARTIAL_ROUNDS,
   POSEIDON_WIDTH,
   poseidonParameters,
-} from '../reference/index.ts';
+} from '../bn254/index.ts';
 import type { Kernels } from './kernels.ts';
 import { writeWords } from './known-answers.ts';
 

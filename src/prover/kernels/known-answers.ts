@@ -6,7 +6,7 @@
  * that fails a test is not used.
  */
 import { Q, R, ZkraftError } from '../../common/core.ts';
-import { Fq, Fr, G1, type PrimeField } from '../reference/core.ts';
+import { Fq, Fr, G1, type PrimeField } from '../bn254/core.ts';
 import type { Kernels } from './kernels.ts';
 import { POINT_SCRATCH_PACKS, RESERVED_BYTES } from './layout-constants.ts';
 

@@ -18,7 +18,7 @@ import {
   POSEIDON_PARTIAL_ROUNDS,
   POSEIDON_WIDTH,
   poseidonParameters,
-} from '../reference/index.ts';
+} from '../bn254/index.ts';
 import { writePacks } from './hash-parameters.ts';
 import type { Kernels } from './kernels.ts';
 

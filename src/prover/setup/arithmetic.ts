@@ -5,15 +5,6 @@
 
 import { setImmediate } from 'node:timers/promises';
 import { invariant, ZkraftError } from '../../common/index.ts';
-import { parseZkey, SCALAR_BYTES, usedRows, type VerificationKey } from '../formats/index.ts';
-import {
-  createKernelMemory,
-  instantiateKernels,
-  type KernelModule,
-  type Kernels,
-  RESERVED_BYTES,
-} from '../kernels/index.ts';
-import { InlineExecutor, type RunTaskOptions, type TaskExecutor, ThreadPool } from '../pool/index.ts';
 import {
   type FixedBaseTable,
   fixedBaseBytes,
@@ -26,7 +17,16 @@ import {
   planFixedBase,
   SLICE_PRODUCTS_MAX,
   wipeMemory,
-} from '../wasm/index.ts';
+} from '../backends/wasm/index.ts';
+import { parseZkey, SCALAR_BYTES, usedRows, type VerificationKey } from '../formats/index.ts';
+import {
+  createKernelMemory,
+  instantiateKernels,
+  type KernelModule,
+  type Kernels,
+  RESERVED_BYTES,
+} from '../kernels/index.ts';
+import { InlineExecutor, type RunTaskOptions, type TaskExecutor, ThreadPool } from '../threads/index.ts';
 import {
   type Job,
   JobRunner,

@@ -19,9 +19,9 @@ import {
   type PinnedCircuit,
 } from '../artifacts/index.ts';
 import { type BuiltInCircuit, builtInCircuit, requireBuiltInCircuit } from '../built-in.ts';
+import { encodeWireNames, merkleCircuitId, wireNamesOf } from '../circuits/merkle/index.ts';
 import { parseR1cs, type VerificationKey } from '../formats/index.ts';
-import { encodeWireNames, merkleCircuitId, wireNamesOf } from '../merkle/index.ts';
-import { type JobContext, runInThread } from '../pool/one-shot.ts';
+import { type JobContext, runInThread } from '../threads/one-shot.ts';
 import { type CircomSource, compileCircuit } from './compile.ts';
 import { type Phase2Stage, phase2Setup } from './phase2.ts';
 import { chooseArithmetic, type SetupArithmetic, singlePartySetup } from './single-party.ts';

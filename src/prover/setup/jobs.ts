@@ -7,6 +7,15 @@
 
 import { invariant, ZkraftError } from '../../common/index.ts';
 import {
+  buildFixedBase,
+  computeKeyScalars,
+  type FixedBaseShape,
+  type FixedBaseTable,
+  keyCounts,
+  multiplyFixedBase,
+} from '../backends/wasm/index.ts';
+import { createFixedBase, type FixedBase, type Fq2Element, G1, G2, windowBitsFor } from '../bn254/index.ts';
+import {
   g1ToMontgomery,
   g2ToMontgomery,
   parseR1cs,
@@ -20,15 +29,6 @@ import {
   type ZkeyHeader,
 } from '../formats/index.ts';
 import { instantiateKernels, type KernelModule, type Kernels } from '../kernels/index.ts';
-import { createFixedBase, type FixedBase, type Fq2Element, G1, G2, windowBitsFor } from '../reference/index.ts';
-import {
-  buildFixedBase,
-  computeKeyScalars,
-  type FixedBaseShape,
-  type FixedBaseTable,
-  keyCounts,
-  multiplyFixedBase,
-} from '../wasm/index.ts';
 import { coefficientSection, domainSizeOf, qapScalars } from './qap.ts';
 import { readTrapdoor, TRAPDOOR_BYTES } from './trapdoor.ts';
 

@@ -7,6 +7,7 @@
  * belongs to a given circuit (that needs the r1cs and ptau files) or whether its trapdoor was destroyed.
  */
 import { ZkraftError } from '../../common/index.ts';
+import { G1, type G1Point, G2, type G2Point, pairingProductIsOne } from '../bn254/index.ts';
 import type { KeyPolicy } from '../claims.ts';
 import {
   checkHeaderPoints,
@@ -19,7 +20,6 @@ import {
   type Zkey,
   type ZkeyFile,
 } from '../formats/index.ts';
-import { G1, type G1Point, G2, type G2Point, pairingProductIsOne } from '../reference/index.ts';
 import { checkVerificationKey } from './verification-key.ts';
 
 function fail(field: string, reason: string): never {

@@ -6,6 +6,8 @@
  * additional rows make the public wires' polynomials linearly independent, so that a proof cannot be adapted to other
  * public signals. See ../formats/zkey.ts for the key's sections.
  */
+
+import { Fr, lagrangeAt } from '../bn254/index.ts';
 import {
   COEFFICIENT_BYTES,
   coefficientToStored,
@@ -15,7 +17,6 @@ import {
   visitTerms,
   writeInteger,
 } from '../formats/index.ts';
-import { Fr, lagrangeAt } from '../reference/index.ts';
 import type { Trapdoor } from './trapdoor.ts';
 
 /**

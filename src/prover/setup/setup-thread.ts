@@ -1,7 +1,7 @@
 /** Entry point of a setup thread. Adapts `JobRunner` to the `ThreadPool` protocol. */
 import { workerData } from 'node:worker_threads';
 import { ZkraftError } from '../../common/index.ts';
-import type { PoolRequest, PoolResponse } from '../pool/thread-pool.ts';
+import type { PoolRequest, PoolResponse } from '../threads/thread-pool.ts';
 import { type Job, JobRunner, type ThreadKernels } from './jobs.ts';
 
 let runner: Promise<JobRunner> | undefined;

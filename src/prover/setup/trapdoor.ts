@@ -10,9 +10,9 @@
  * of key.
  */
 import { invariant, R } from '../../common/index.ts';
+import { TRAPDOOR_FIELDS } from '../backends/wasm/index.ts';
+import { Fr, TWO_ADICITY } from '../bn254/index.ts';
 import { readInteger, SCALAR_BYTES, viewOf, writeInteger } from '../formats/index.ts';
-import { Fr, TWO_ADICITY } from '../reference/index.ts';
-import { TRAPDOOR_FIELDS } from '../wasm/index.ts';
 
 /** The trapdoor as BigInts, used only by the reference implementation. */
 export type Trapdoor = Readonly<Record<(typeof TRAPDOOR_FIELDS)[number], bigint>>;

@@ -4,6 +4,7 @@ import { sha256Hex, ZkraftError } from '../../common/index.ts';
 import { estimateCost } from '../artifacts/cost.ts';
 import { checkCircuitId, encodeManifest, parseManifest, publicInputPositions } from '../artifacts/manifest.ts';
 import { type CircuitCost, type CircuitManifest, type ManifestFile, PUBLIC_SIGNALS_MAX } from '../artifacts/types.ts';
+import { chainBytes, WasmHost, WasmThread } from '../backends/wasm/index.ts';
 import {
   openFile,
   openZkey,
@@ -14,12 +15,11 @@ import {
   type ZkeyFile,
 } from '../formats/index.ts';
 import { selectKernels } from '../kernels/index.ts';
-import { createInlineExecutor } from '../pool/proving-executors.ts';
 import { PooledProver } from '../pooled-prover.ts';
 import { verifyPhase2 } from '../setup/phase2.ts';
 import { checkKeyHeader } from '../setup/proving-key.ts';
+import { createInlineExecutor } from '../threads/proving-executors.ts';
 import type { CircuitInput, ProveResult, WitnessLimits } from '../types.ts';
-import { chainBytes, WasmHost, WasmThread } from '../wasm/index.ts';
 import { requireSameCircuit, WitnessCalculator } from '../witness/index.ts';
 import { readSignals, signalNameHash } from '../witness/input.ts';
 import { deriveBinding } from './binding.ts';

@@ -5,6 +5,7 @@
  * HTTP headers.
  */
 import { messageOf, ZkraftError } from '../../common/core.ts';
+import { Verifier } from '../backends/wasm/verifier.ts';
 import {
   compileKernelModule,
   createUnsharedMemory,
@@ -15,13 +16,13 @@ import {
   requireKnownAnswers,
   withoutSharing,
 } from '../kernels/core.ts';
-import { Verifier } from '../wasm/verifier.ts';
 import { type KernelFile, kernelFiles } from './kernel-files.ts';
 import { readKernelChoice, ThreadlessVerifier } from './proof-verifier.ts';
 import type { ProofVerifier, VerifierKernel, VerifierOptions, VerifierTier } from './types.ts';
 
 export type { Groth16Proof, VerificationKey } from '../../common/core.ts';
 export { type ErrorCode, ZkraftError } from '../../common/core.ts';
+export * from '../circuits/transition/core.ts';
 export type {
   BadProof,
   ClaimLike,
@@ -31,7 +32,6 @@ export type {
   ProofLike,
   VerificationKeyLike,
 } from '../claims.ts';
-export * from '../transition/core.ts';
 export type { ProofVerifier, VerifierKernel, VerifierOptions, VerifierTier } from './types.ts';
 
 /**

@@ -2,14 +2,16 @@
  * The Node entry point of `zkraft/verifier`. It selects kernels and reads them from disk as the prover does. If
  * `kernelUrl` or `load` is set, `createVerifier` delegates to the browser entry point.
  */
+
+import { Verifier } from '../backends/wasm/verifier.ts';
 import { selectKernels } from '../kernels/index.ts';
-import { Verifier } from '../wasm/verifier.ts';
 import { createVerifier as createPageVerifier } from './index.ts';
 import { readKernelChoice, ThreadlessVerifier } from './proof-verifier.ts';
 import type { ProofVerifier, VerifierOptions } from './types.ts';
 
 export type { Groth16Proof, VerificationKey } from '../../common/core.ts';
 export { type ErrorCode, ZkraftError } from '../../common/core.ts';
+export * from '../circuits/transition/core.ts';
 export type {
   BadProof,
   ClaimLike,
@@ -19,7 +21,6 @@ export type {
   ProofLike,
   VerificationKeyLike,
 } from '../claims.ts';
-export * from '../transition/core.ts';
 export type { ProofVerifier, VerifierKernel, VerifierOptions, VerifierTier } from './types.ts';
 
 /**

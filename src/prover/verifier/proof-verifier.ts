@@ -3,6 +3,8 @@
  * including the BigInt recheck of rejected proofs.
  */
 import { ZkraftError } from '../../common/core.ts';
+import type { Verifier } from '../backends/wasm/verifier.ts';
+import { verifyBatchWithRecheck, verifyWithRecheck } from '../backends/wasm/verifier.ts';
 import {
   BATCH_SLICE,
   type BadProof,
@@ -13,8 +15,6 @@ import {
   type VerificationKeyLike,
 } from '../claims.ts';
 import { admitVerificationKey } from '../setup/verification-key.ts';
-import type { Verifier } from '../wasm/verifier.ts';
-import { verifyBatchWithRecheck, verifyWithRecheck } from '../wasm/verifier.ts';
 import {
   type ProofVerifier,
   VERIFIER_KERNELS,

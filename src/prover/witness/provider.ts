@@ -5,8 +5,8 @@
 
 import { LRUCache } from 'lru-cache';
 import { invariant, R, ZkraftError } from '../../common/index.ts';
+import { requireWasmThread, type WasmThread } from '../backends/wasm/index.ts';
 import { type BuiltInCircuit, builtInCircuit } from '../built-in.ts';
-import { type Witness, witnessValue } from '../formats/index.ts';
 import {
   explainMerkleFailure,
   type Hash2,
@@ -16,10 +16,10 @@ import {
   merkleWires,
   nodesOnPath,
   readMerkleInputs,
-} from '../merkle/index.ts';
-import type { SharedCircuit } from '../pool/tasks.ts';
+} from '../circuits/merkle/index.ts';
+import { type Witness, witnessValue } from '../formats/index.ts';
+import type { SharedCircuit } from '../threads/tasks.ts';
 import type { BackendName, CircuitInput, MerklePath, MerkleWireMap, PathStatement } from '../types.ts';
-import { requireWasmThread, type WasmThread } from '../wasm/index.ts';
 import { type RunOptions, requireSameCircuit, WitnessCalculator } from './index.ts';
 
 /** Maximum number of witness calculators that one thread caches. */

@@ -7,6 +7,9 @@ import crypto from 'node:crypto';
 import { syncBuiltinESMExports } from 'node:module';
 import { after, before, describe, it } from 'node:test';
 import { R, ZkraftError } from '../../../src/common/index.ts';
+import { ChainArea, chainBytes } from '../../../src/prover/backends/wasm/index.ts';
+import { poseidon2Reference } from '../../../src/prover/bn254/index.ts';
+import { merkleInput } from '../../../src/prover/circuits/merkle/index.ts';
 import {
   type BatchItem,
   type BatchResult,
@@ -18,9 +21,6 @@ import {
   MerkleTree,
   type Prover,
 } from '../../../src/prover/index.ts';
-import { merkleInput } from '../../../src/prover/merkle/index.ts';
-import { poseidon2Reference } from '../../../src/prover/reference/index.ts';
-import { ChainArea, chainBytes } from '../../../src/prover/wasm/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { type MerkleKeys, makeMerkleKeys } from '../../support/merkle-circuits.ts';
 import { SmallMerkleTree } from '../../support/small-tree.ts';

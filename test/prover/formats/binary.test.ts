@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
 import type { ErrorCode } from '../../../src/common/index.ts';
+import { Fq, Fr } from '../../../src/prover/bn254/index.ts';
 import {
   parseR1cs,
   parseWtns,
@@ -18,7 +19,6 @@ import {
   ZKEY_FORMAT,
   ZKEY_SECTION_IDS,
 } from '../../../src/prover/formats/index.ts';
-import { Fq, Fr } from '../../../src/prover/reference/index.ts';
 import { chainCircuit, writeR1cs } from '../../support/chain-circuit.ts';
 import { isCodedError, thrownCode } from '../../support/coded-errors.ts';
 import { cachedSetup } from '../../support/compiled-circuits.ts';

@@ -4,9 +4,9 @@
  */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
+import { G1 } from '../../../src/prover/bn254/index.ts';
 import { foldedPointsOf, G1_BYTES, g1ToMontgomery, parseWtns, parseZkey } from '../../../src/prover/formats/index.ts';
 import { circuitFromFiles, createProver } from '../../../src/prover/index.ts';
-import { G1 } from '../../../src/prover/reference/index.ts';
 import { checkProvingKey } from '../../../src/prover/setup/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../../support/compiled-circuits.ts';

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
+import { Fq, Fr, G1, G2, g1ToJson, g2ToJson } from '../../../src/prover/bn254/index.ts';
 import {
   type Groth16Proof,
   PROOF_BYTES,
@@ -12,7 +13,6 @@ import {
   signalsToBytes,
   type VerificationKey,
 } from '../../../src/prover/formats/index.ts';
-import { Fq, Fr, G1, G2, g1ToJson, g2ToJson } from '../../../src/prover/reference/index.ts';
 import { chainCircuit } from '../../support/chain-circuit.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedSetup } from '../../support/compiled-circuits.ts';

@@ -3,15 +3,15 @@
  * verifies the proofs. If `kills` is set, this module kills the GPU process in the middle of a batch.
  */
 import { setTimeout as wait } from 'node:timers/promises';
+import { WasmHost } from '../../../src/prover/backends/wasm/index.ts';
+import { GpuHost } from '../../../src/prover/backends/webgpu/host/index.ts';
 import { GpuPolicy } from '../../../src/prover/batch/gpu-policy.ts';
 import type { MsmBatchResult } from '../../../src/prover/batch/gpu-proving.ts';
 import { GpuAccelerator } from '../../../src/prover/batch/gpu-proving.ts';
-import { GpuHost } from '../../../src/prover/gpu/host/index.ts';
 import { type BatchItem, type CircuitArtifacts, MerkleTree, type Prover } from '../../../src/prover/index.ts';
 import { selectKernels } from '../../../src/prover/kernels/index.ts';
-import { createThreads } from '../../../src/prover/pool/proving-executors.ts';
 import { PooledProver } from '../../../src/prover/pooled-prover.ts';
-import { WasmHost } from '../../../src/prover/wasm/index.ts';
+import { createThreads } from '../../../src/prover/threads/proving-executors.ts';
 import { makeMerkleKeys } from '../../support/merkle-circuits.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 

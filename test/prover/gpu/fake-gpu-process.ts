@@ -1,9 +1,9 @@
 /** A GPU process with a fake device. It simulates driver crashes and hangs on request. */
 import { setTimeout as wait } from 'node:timers/promises';
 import { ZkraftError } from '../../../src/common/index.ts';
-import type { AdapterReport, Gpu } from '../../../src/prover/gpu/device/index.ts';
-import type { GpuProcessOptions, JobHandlers } from '../../../src/prover/gpu/host/protocol.ts';
-import { serveJobs } from '../../../src/prover/gpu/host/serve.ts';
+import type { AdapterReport, Gpu } from '../../../src/prover/backends/webgpu/device/index.ts';
+import type { GpuProcessOptions, JobHandlers } from '../../../src/prover/backends/webgpu/host/protocol.ts';
+import { serveJobs } from '../../../src/prover/backends/webgpu/host/serve.ts';
 
 export interface FakeJobs {
   /** Returns its input. */

@@ -2,7 +2,7 @@
  * Starts a fake GPU process and prints that process's PID. With the argument `idle`, `work` or `block`, this script
  * then waits to be killed; otherwise it exits.
  */
-import { GpuHost } from '../../../src/prover/gpu/host/index.ts';
+import { GpuHost } from '../../../src/prover/backends/webgpu/host/index.ts';
 import type { FakeJobs } from './fake-gpu-process.ts';
 
 const host = new GpuHost<FakeJobs>({ file: new URL('./fake-gpu-process.js', import.meta.url) });

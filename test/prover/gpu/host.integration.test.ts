@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as wait } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { GpuHost, type GpuHostOptions } from '../../../src/prover/gpu/host/index.ts';
+import { GpuHost, type GpuHostOptions } from '../../../src/prover/backends/webgpu/host/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { scaled } from '../../support/scale.ts';
 import type { FakeJobs } from './fake-gpu-process.ts';

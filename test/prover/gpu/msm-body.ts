@@ -1,12 +1,12 @@
 /** Runs in the child process of an `onEachGpuAdapter` test. Computes point additions and MSMs on the GPU. */
-import { wordsOf } from '../../../src/prover/gpu/device/elements.ts';
-import { Gpu } from '../../../src/prover/gpu/device/index.ts';
-import { GpuMsm, pointsOf } from '../../../src/prover/gpu/msm/gpu-msm.ts';
-import { pointBytes } from '../../../src/prover/gpu/msm/plan.ts';
-import { type GroupName, partsOf } from '../../../src/prover/gpu/wgsl/curve.ts';
-import type { LimbBits } from '../../../src/prover/gpu/wgsl/index.ts';
-import { COMBINE, collectShader, combineShader } from '../../../src/prover/gpu/wgsl/msm.ts';
-import { enterShader } from '../../../src/prover/gpu/wgsl/multiples.ts';
+import { wordsOf } from '../../../src/prover/backends/webgpu/device/elements.ts';
+import { Gpu } from '../../../src/prover/backends/webgpu/device/index.ts';
+import { GpuMsm, pointsOf } from '../../../src/prover/backends/webgpu/msm/gpu-msm.ts';
+import { pointBytes } from '../../../src/prover/backends/webgpu/msm/plan.ts';
+import { type GroupName, partsOf } from '../../../src/prover/backends/webgpu/wgsl/curve.ts';
+import type { LimbBits } from '../../../src/prover/backends/webgpu/wgsl/index.ts';
+import { COMBINE, collectShader, combineShader } from '../../../src/prover/backends/webgpu/wgsl/msm.ts';
+import { enterShader } from '../../../src/prover/backends/webgpu/wgsl/multiples.ts';
 
 export interface MsmRequest {
   readonly sections: readonly Uint8Array[];

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { describe } from 'node:test';
 import { R } from '../../../src/common/index.ts';
+import type { GroupName } from '../../../src/prover/backends/webgpu/wgsl/curve.ts';
+import { type Affine, type Curve, Fq, G1, G2 } from '../../../src/prover/bn254/index.ts';
 import { g1ToMontgomery, g2ToMontgomery } from '../../../src/prover/formats/index.ts';
-import type { GroupName } from '../../../src/prover/gpu/wgsl/curve.ts';
-import { type Affine, type Curve, Fq, G1, G2 } from '../../../src/prover/reference/index.ts';
 import { onEachGpuAdapter } from '../../support/gpu-adapters.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import type { MsmRequest, Request } from './msm-body.ts';

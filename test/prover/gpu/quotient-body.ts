@@ -2,11 +2,12 @@
  * Runs in the child process of an `onEachGpuAdapter` test. Computes NTTs and quotient scalars on the GPU with 13-bit
  * and 32-bit limbs.
  */
+
+import { Gpu, runBounded } from '../../../src/prover/backends/webgpu/device/index.ts';
+import { GpuQuotient, type GpuQuotientOptions } from '../../../src/prover/backends/webgpu/quotient/gpu-quotient.ts';
+import { Transforms } from '../../../src/prover/backends/webgpu/quotient/transforms.ts';
+import { LIMB_FORMS, type LimbBits } from '../../../src/prover/backends/webgpu/wgsl/index.ts';
 import { parseZkey } from '../../../src/prover/formats/index.ts';
-import { Gpu, runBounded } from '../../../src/prover/gpu/device/index.ts';
-import { GpuQuotient, type GpuQuotientOptions } from '../../../src/prover/gpu/quotient/gpu-quotient.ts';
-import { Transforms } from '../../../src/prover/gpu/quotient/transforms.ts';
-import { LIMB_FORMS, type LimbBits } from '../../../src/prover/gpu/wgsl/index.ts';
 
 /**
  * Concatenated vectors, each holding the values of a polynomial on a domain of `size` points. The GPU evaluates each

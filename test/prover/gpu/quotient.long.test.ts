@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { before, describe } from 'node:test';
 import { R } from '../../../src/common/index.ts';
+import { integersOf, wordsOf } from '../../../src/prover/backends/webgpu/device/elements.ts';
+import { Fr } from '../../../src/prover/bn254/index.ts';
+import { merkleInput } from '../../../src/prover/circuits/merkle/index.ts';
 import { encodeWtns, foldedPointsOf, parseWtns, parseZkey } from '../../../src/prover/formats/index.ts';
-import { integersOf, wordsOf } from '../../../src/prover/gpu/device/elements.ts';
-import { merkleInput } from '../../../src/prover/merkle/index.ts';
-import { Fr } from '../../../src/prover/reference/index.ts';
 import { singlePartySetup } from '../../../src/prover/setup/index.ts';
 import { WitnessCalculator } from '../../../src/prover/witness/index.ts';
 import { chainCircuit } from '../../support/chain-circuit.ts';

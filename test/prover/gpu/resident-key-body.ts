@@ -2,9 +2,13 @@
  * Runs in the child process of an `onEachGpuAdapter` test. Loads proving keys one after another into a GPU key cache
  * with room for one key, and computes the MSMs of the witnesses with each key.
  */
-import { Gpu } from '../../../src/prover/gpu/device/index.ts';
-import { type KeyMsms, type KeysReport, ResidentKeys } from '../../../src/prover/gpu/groth16/resident-key.ts';
-import type { LimbBits } from '../../../src/prover/gpu/wgsl/index.ts';
+import { Gpu } from '../../../src/prover/backends/webgpu/device/index.ts';
+import {
+  type KeyMsms,
+  type KeysReport,
+  ResidentKeys,
+} from '../../../src/prover/backends/webgpu/groth16/resident-key.ts';
+import type { LimbBits } from '../../../src/prover/backends/webgpu/wgsl/index.ts';
 
 export interface Request {
   readonly limbBits: LimbBits;

@@ -2,19 +2,19 @@
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { Gpu, productsShader } from '../../../src/prover/gpu/device/index.ts';
-import { knownAnswerShader } from '../../../src/prover/gpu/device/known-answers.ts';
-import { digitsShader, scanShader } from '../../../src/prover/gpu/wgsl/digits.ts';
-import { hashesShader, type LimbBits, type Shader, shader } from '../../../src/prover/gpu/wgsl/index.ts';
-import { accumulateShader, collectShader, combineShader } from '../../../src/prover/gpu/wgsl/msm.ts';
+import { Gpu, productsShader } from '../../../src/prover/backends/webgpu/device/index.ts';
+import { knownAnswerShader } from '../../../src/prover/backends/webgpu/device/known-answers.ts';
+import { digitsShader, scanShader } from '../../../src/prover/backends/webgpu/wgsl/digits.ts';
+import { hashesShader, type LimbBits, type Shader, shader } from '../../../src/prover/backends/webgpu/wgsl/index.ts';
+import { accumulateShader, collectShader, combineShader } from '../../../src/prover/backends/webgpu/wgsl/msm.ts';
 import {
   affineShader,
   denominatorsShader,
   enterShader,
   inversesShader,
-} from '../../../src/prover/gpu/wgsl/multiples.ts';
-import { tableShader, transformShader } from '../../../src/prover/gpu/wgsl/ntt.ts';
-import { rowsShader, scalarsShader } from '../../../src/prover/gpu/wgsl/qap.ts';
+} from '../../../src/prover/backends/webgpu/wgsl/multiples.ts';
+import { tableShader, transformShader } from '../../../src/prover/backends/webgpu/wgsl/ntt.ts';
+import { rowsShader, scalarsShader } from '../../../src/prover/backends/webgpu/wgsl/qap.ts';
 
 interface NamedShader {
   readonly name: string;

@@ -2,7 +2,7 @@
  * Runs in the child process of an `onEachGpuAdapter` test. Builds and extends a `MerkleTree` on the GPU, and compares
  * every path with that of a tree built on the CPU.
  */
-import { GpuHost } from '../../../src/prover/gpu/host/index.ts';
+import { GpuHost } from '../../../src/prover/backends/webgpu/host/index.ts';
 import { MerkleTree } from '../../../src/prover/index.ts';
 
 export interface TreeResult {

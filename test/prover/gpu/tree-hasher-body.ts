@@ -1,7 +1,7 @@
 /** Runs in the child process of an `onEachGpuAdapter` test. Computes inner tree nodes with `GpuTreeHasher`. */
-import { Gpu } from '../../../src/prover/gpu/device/index.ts';
-import { GpuTreeHasher, type LevelsSpec } from '../../../src/prover/gpu/tree/tree-hasher.ts';
-import type { LimbBits } from '../../../src/prover/gpu/wgsl/index.ts';
+import { Gpu } from '../../../src/prover/backends/webgpu/device/index.ts';
+import { GpuTreeHasher, type LevelsSpec } from '../../../src/prover/backends/webgpu/tree/tree-hasher.ts';
+import type { LimbBits } from '../../../src/prover/backends/webgpu/wgsl/index.ts';
 
 export interface TreesRequest {
   readonly limbBits: LimbBits;

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
 import { R, type ZkraftError } from '../../../src/common/index.ts';
-import { integersOf, wordsOf } from '../../../src/prover/gpu/device/elements.ts';
+import { integersOf, wordsOf } from '../../../src/prover/backends/webgpu/device/elements.ts';
+import { poseidon2Reference } from '../../../src/prover/bn254/index.ts';
 import { MerkleTree } from '../../../src/prover/index.ts';
-import { poseidon2Reference } from '../../../src/prover/reference/index.ts';
 import { onEachGpuAdapter } from '../../support/gpu-adapters.ts';
 import { FULL_SIZE, scaled } from '../../support/scale.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';

@@ -8,8 +8,8 @@
  */
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
+import { Fr } from '../../../src/prover/bn254/index.ts';
 import { type Kernels, TWIDDLE_BYTES } from '../../../src/prover/kernels/index.ts';
-import { Fr } from '../../../src/prover/reference/index.ts';
 import { allKernels, TestMemory } from '../../support/kernels.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 

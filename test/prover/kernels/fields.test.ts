@@ -4,6 +4,7 @@ import { fmaRepresentation } from '../../../scripts/kernels/fma-arithmetic.ts';
 import { intRepresentation } from '../../../scripts/kernels/int-arithmetic.ts';
 import { InexactError, IrBuilder } from '../../../scripts/kernels/ir.ts';
 import { Q, R } from '../../../src/common/index.ts';
+import { Fq } from '../../../src/prover/bn254/index.ts';
 import {
   findFailingKernel,
   type Kernels,
@@ -12,7 +13,6 @@ import {
   selectKernels,
   writeWords,
 } from '../../../src/prover/kernels/index.ts';
-import { Fq } from '../../../src/prover/reference/index.ts';
 import { allKernels, IS_FUSED, KERNEL_NAMES, testKernels } from '../../support/kernels.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { FIELDS } from './field-cases.ts';

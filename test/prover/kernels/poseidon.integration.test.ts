@@ -5,6 +5,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { R } from '../../../src/common/index.ts';
+import { poseidon2 } from '../../../src/prover/backends/snarkjs/index.ts';
+import { createLaneHash, LaneHasher } from '../../../src/prover/backends/wasm/index.ts';
+import { applyMatrix, Fr, poseidon2Reference, poseidonParameters } from '../../../src/prover/bn254/index.ts';
 import {
   createKernelMemory,
   fullSboxPack,
@@ -17,9 +20,6 @@ import {
   sboxOutputPack,
   writePoseidonParameters,
 } from '../../../src/prover/kernels/index.ts';
-import { applyMatrix, Fr, poseidon2Reference, poseidonParameters } from '../../../src/prover/reference/index.ts';
-import { poseidon2 } from '../../../src/prover/snarkjs/index.ts';
-import { createLaneHash, LaneHasher } from '../../../src/prover/wasm/index.ts';
 import { allKernels, KERNEL_NAMES, TestMemory } from '../../support/kernels.ts';
 import { scaled } from '../../support/scale.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';

@@ -3,15 +3,15 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { before, describe, it } from 'node:test';
 import { PACKAGE_ROOT } from '../../../src/common/index.ts';
-import { parseR1cs, visitTerms } from '../../../src/prover/formats/index.ts';
+import { poseidon2Reference } from '../../../src/prover/bn254/index.ts';
 import {
   explainMerkleFailure,
   type Hash2,
   merkleInput,
   merkleWires,
   STANDARD_DEPTHS,
-} from '../../../src/prover/merkle/index.ts';
-import { poseidon2Reference } from '../../../src/prover/reference/index.ts';
+} from '../../../src/prover/circuits/merkle/index.ts';
+import { parseR1cs, visitTerms } from '../../../src/prover/formats/index.ts';
 import { type CompiledCircuit, compileCircuit, merkleSource } from '../../../src/prover/setup/index.ts';
 import type { CircuitInput } from '../../../src/prover/types.ts';
 import { WitnessCalculator } from '../../../src/prover/witness/index.ts';

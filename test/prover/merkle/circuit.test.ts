@@ -1,7 +1,12 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { depthFor, merkleCircuitDepth, merkleCircuitId, merkleInput } from '../../../src/prover/merkle/index.ts';
-import { poseidon2 } from '../../../src/prover/snarkjs/index.ts';
+import { poseidon2 } from '../../../src/prover/backends/snarkjs/index.ts';
+import {
+  depthFor,
+  merkleCircuitDepth,
+  merkleCircuitId,
+  merkleInput,
+} from '../../../src/prover/circuits/merkle/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 
 describe('poseidon2', () => {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { R } from '../../../src/common/index.ts';
-import { pathFromJson, pathToJson } from '../../../src/prover/merkle/path.ts';
+import { pathFromJson, pathToJson } from '../../../src/prover/trees/path.ts';
 
 const path = { root: 9n, leaf: 5n, leafIndex: 2, siblings: [0n, 7n] };
 const treePath = { ...path, pathIndices: [0, 1] };

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
 import { R, toBytesBE, ZkraftError } from '../../../src/common/index.ts';
-import { createKernelMemory, loadKernelModule, readWords } from '../../../src/prover/kernels/index.ts';
+import { poseidon2Reference } from '../../../src/prover/bn254/index.ts';
 import {
   encodeWireNames,
   type Hash2,
@@ -11,8 +11,8 @@ import {
   merkleInput,
   nodesOnPath,
   readMerkleInputs,
-} from '../../../src/prover/merkle/index.ts';
-import { poseidon2Reference } from '../../../src/prover/reference/index.ts';
+} from '../../../src/prover/circuits/merkle/index.ts';
+import { createKernelMemory, loadKernelModule, readWords } from '../../../src/prover/kernels/index.ts';
 import type { CircuitInput } from '../../../src/prover/types.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import {

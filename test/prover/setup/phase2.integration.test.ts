@@ -3,8 +3,8 @@ import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
+import { verifyGroth16Reference } from '../../../src/prover/bn254/index.ts';
 import { writeWtns } from '../../../src/prover/formats/index.ts';
-import { verifyGroth16Reference } from '../../../src/prover/reference/index.ts';
 import { checkProvingKey, phase2Setup } from '../../../src/prover/setup/index.ts';
 import { chainCircuit } from '../../support/chain-circuit.ts';
 import { isCodedError } from '../../support/coded-errors.ts';

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
+import { Fq, G1, G2, g2ToJson, verifyGroth16Reference } from '../../../src/prover/bn254/index.ts';
 import {
   type Groth16Proof,
   parseProof,
@@ -10,7 +11,6 @@ import {
   type Zkey,
   type ZkeyHeader,
 } from '../../../src/prover/formats/index.ts';
-import { Fq, G1, G2, g2ToJson, verifyGroth16Reference } from '../../../src/prover/reference/index.ts';
 import { checkProvingKey, checkVerificationKey } from '../../../src/prover/setup/index.ts';
 import { chainCircuit } from '../../support/chain-circuit.ts';
 import { isCodedError } from '../../support/coded-errors.ts';

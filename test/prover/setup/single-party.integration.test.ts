@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
+import { Fr, rootOfUnity, verifyGroth16Reference } from '../../../src/prover/bn254/index.ts';
 import { parseR1cs, parseZkey, viewOf, visitTerms, writeWtns } from '../../../src/prover/formats/index.ts';
 import { loadKernelModule, RESERVED_BYTES } from '../../../src/prover/kernels/index.ts';
-import { Fr, rootOfUnity, verifyGroth16Reference } from '../../../src/prover/reference/index.ts';
 import {
   checkProvingKey,
   merkleSource,

@@ -2,14 +2,17 @@
 import assert from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import { after } from 'node:test';
+import { parseWireNames } from '../../../src/prover/circuits/merkle/index.ts';
+import {
+  mapTransitionWires,
+  TransitionWitnessGenerator,
+} from '../../../src/prover/circuits/transition/witness-generator.ts';
 import {
   loadCircuit,
   openDirectoryArtifacts,
   requireBuiltInCircuit,
   selectKernels,
 } from '../../../src/prover/index.ts';
-import { parseWireNames } from '../../../src/prover/merkle/index.ts';
-import { mapTransitionWires, TransitionWitnessGenerator } from '../../../src/prover/transition/witness-generator.ts';
 import type { CircuitInput } from '../../../src/prover/types.ts';
 import { WitnessCalculator } from '../../../src/prover/witness/index.ts';
 import { temporaryDir } from '../../support/merkle-circuits.ts';

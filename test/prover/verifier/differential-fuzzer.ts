@@ -6,8 +6,9 @@
  * - a documented stricter check explains every claim that only zkraft rejects;
  * - batch verification identifies exactly the invalid items.
  */
+
+import { Fr } from '../../../src/prover/bn254/index.ts';
 import type { Groth16Proof } from '../../../src/prover/formats/index.ts';
-import { Fr } from '../../../src/prover/reference/index.ts';
 import { type Claim, MUTATIONS, rerandomised } from '../../support/mutated-proofs.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { simulatedKey } from '../../support/simulated-proofs.ts';

@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { after, describe, it } from 'node:test';
-import { Fr } from '../../../src/prover/reference/index.ts';
+import { Fr } from '../../../src/prover/bn254/index.ts';
 import { type Claim, MUTATIONS, referenceOutcome, rerandomised } from '../../support/mutated-proofs.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { simulatedKey } from '../../support/simulated-proofs.ts';

@@ -1,12 +1,28 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { verificationKeyFromZkey } from '../../../src/prover/formats/index.ts';
+import { LaneMemory } from '../../../src/prover/backends/wasm/verify/lane-memory.ts';
 import {
-  createKernelMemory,
-  instantiateKernels,
-  loadKernelModule,
-  pairingExports,
-} from '../../../src/prover/kernels/index.ts';
+  FIXED_LINE_PACKS,
+  isInSubgroup,
+  LINES,
+  MILLER_WORK_PACKS,
+  millerLoop,
+  preparePair,
+  TWIST_CONSTANT_PACKS,
+  VARIABLE_PAIR_PACKS,
+  variablePairAt,
+  writeFixedLines,
+  writeTwistConstants,
+} from '../../../src/prover/backends/wasm/verify/miller-loop.ts';
+import { putVariablePoint } from '../../../src/prover/backends/wasm/verify/proof-input.ts';
+import { nonAdjacentForm, windowForm } from '../../../src/prover/backends/wasm/verify/signed-digits.ts';
+import {
+  FinalExponentiation,
+  Fq12Lanes,
+  TOWER_CONSTANT_PACKS,
+  TOWER_WORK_PACKS,
+  writeTowerConstants,
+} from '../../../src/prover/backends/wasm/verify/tower.ts';
 import {
   BN_X,
   Fq,
@@ -23,30 +39,14 @@ import {
   type G2Point,
   pairing,
   pairingValueToJson,
-} from '../../../src/prover/reference/index.ts';
-import { LaneMemory } from '../../../src/prover/wasm/verify/lane-memory.ts';
+} from '../../../src/prover/bn254/index.ts';
+import { verificationKeyFromZkey } from '../../../src/prover/formats/index.ts';
 import {
-  FIXED_LINE_PACKS,
-  isInSubgroup,
-  LINES,
-  MILLER_WORK_PACKS,
-  millerLoop,
-  preparePair,
-  TWIST_CONSTANT_PACKS,
-  VARIABLE_PAIR_PACKS,
-  variablePairAt,
-  writeFixedLines,
-  writeTwistConstants,
-} from '../../../src/prover/wasm/verify/miller-loop.ts';
-import { putVariablePoint } from '../../../src/prover/wasm/verify/proof-input.ts';
-import { nonAdjacentForm, windowForm } from '../../../src/prover/wasm/verify/signed-digits.ts';
-import {
-  FinalExponentiation,
-  Fq12Lanes,
-  TOWER_CONSTANT_PACKS,
-  TOWER_WORK_PACKS,
-  writeTowerConstants,
-} from '../../../src/prover/wasm/verify/tower.ts';
+  createKernelMemory,
+  instantiateKernels,
+  loadKernelModule,
+  pairingExports,
+} from '../../../src/prover/kernels/index.ts';
 import { chainCircuit } from '../../support/chain-circuit.ts';
 import { cachedSetup } from '../../support/compiled-circuits.ts';
 import { FREE_AT, laneKernels } from '../../support/kernels.ts';

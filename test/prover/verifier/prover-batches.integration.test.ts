@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { ZkraftError } from '../../../src/common/index.ts';
+import { RECHECKS_MAX } from '../../../src/prover/backends/wasm/verifier.ts';
+import { Fr } from '../../../src/prover/bn254/index.ts';
 import { BATCH_SLICE, type BackendName, createProver, type Prover } from '../../../src/prover/index.ts';
-import type { TaskExecutor } from '../../../src/prover/pool/executor.ts';
-import type { ProvingTask } from '../../../src/prover/pool/tasks.ts';
 import { PooledProver } from '../../../src/prover/pooled-prover.ts';
-import { Fr } from '../../../src/prover/reference/index.ts';
-import { RECHECKS_MAX } from '../../../src/prover/wasm/verifier.ts';
+import type { TaskExecutor } from '../../../src/prover/threads/executor.ts';
+import type { ProvingTask } from '../../../src/prover/threads/tasks.ts';
 import { backendsUnderTest } from '../../support/backends.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { type Claim, MUTATIONS } from '../../support/mutated-proofs.ts';

@@ -5,6 +5,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { sha256Hex, ZkraftError } from '../../../src/common/index.ts';
+import { Fr, verifyGroth16Reference } from '../../../src/prover/bn254/index.ts';
 import {
   encodeWtns,
   foldedPointsOf,
@@ -17,7 +18,6 @@ import {
   witnessValue,
 } from '../../../src/prover/formats/index.ts';
 import { type CircuitArtifacts, createProver, type ProveResult, type Prover } from '../../../src/prover/index.ts';
-import { Fr, verifyGroth16Reference } from '../../../src/prover/reference/index.ts';
 import { WitnessCalculator } from '../../../src/prover/witness/index.ts';
 import { backendsUnderTest, loadBackend } from '../../support/backends.ts';
 import { cachedCompile, cachedSetup } from '../../support/compiled-circuits.ts';

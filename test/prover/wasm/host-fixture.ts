@@ -1,13 +1,14 @@
 /** A `WasmHost` whose key preparation tasks run on the test thread, where a test can record, delay or fail them. */
-import type { BinaryFile } from '../../../src/prover/formats/index.ts';
-import { selectKernels } from '../../../src/prover/kernels/index.ts';
+
 import {
   type HostOptions,
   type KeyUse,
   type PrepareTask,
   WasmHost,
   WasmThread,
-} from '../../../src/prover/wasm/index.ts';
+} from '../../../src/prover/backends/wasm/index.ts';
+import type { BinaryFile } from '../../../src/prover/formats/index.ts';
+import { selectKernels } from '../../../src/prover/kernels/index.ts';
 import { keyRequest } from '../../support/prepare-task-runner.ts';
 
 export interface HostFixture {

@@ -4,16 +4,6 @@ import { describe, it } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { R } from '../../../src/common/index.ts';
 import {
-  G1_BYTES,
-  g2ToMontgomery,
-  parseWtns,
-  parseZkey,
-  writeZkey,
-  type ZkeySections,
-} from '../../../src/prover/formats/index.ts';
-import { G1 } from '../../../src/prover/reference/index.ts';
-import { checkProvingKey } from '../../../src/prover/setup/index.ts';
-import {
   computeMsm,
   entireTable,
   type LoadedKey,
@@ -21,7 +11,17 @@ import {
   type PreparedCircuit,
   proveGroth16,
   tableBytes,
-} from '../../../src/prover/wasm/index.ts';
+} from '../../../src/prover/backends/wasm/index.ts';
+import { G1 } from '../../../src/prover/bn254/index.ts';
+import {
+  G1_BYTES,
+  g2ToMontgomery,
+  parseWtns,
+  parseZkey,
+  writeZkey,
+  type ZkeySections,
+} from '../../../src/prover/formats/index.ts';
+import { checkProvingKey } from '../../../src/prover/setup/index.ts';
 import { withoutFolded } from '../../support/folded-points.ts';
 import { chainCase } from '../../support/proof-cases.ts';
 import { twistPointOutsideG2 } from '../../support/twist-point.ts';

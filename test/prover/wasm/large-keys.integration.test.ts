@@ -9,6 +9,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import {
+  MSM_NAMES,
+  type PreparedCircuit,
+  proveGroth16,
+  type WasmHost,
+} from '../../../src/prover/backends/wasm/index.ts';
+import { verifyGroth16Reference } from '../../../src/prover/bn254/index.ts';
+import {
   G2_BYTES,
   g2ToMontgomery,
   openFile,
@@ -17,8 +24,6 @@ import {
   SCALAR_BYTES,
 } from '../../../src/prover/formats/index.ts';
 import { circuitFromFiles, createProver } from '../../../src/prover/index.ts';
-import { verifyGroth16Reference } from '../../../src/prover/reference/index.ts';
-import { MSM_NAMES, type PreparedCircuit, proveGroth16, type WasmHost } from '../../../src/prover/wasm/index.ts';
 import { chainCase } from '../../support/proof-cases.ts';
 import { proveGroth16Reference } from '../../support/reference-prover.ts';
 import { FULL_SIZE } from '../../support/scale.ts';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { MemoryRegions, type Region } from '../../../src/prover/backends/wasm/memory-regions.ts';
 import { createKernelMemory } from '../../../src/prover/kernels/index.ts';
-import { MemoryRegions, type Region } from '../../../src/prover/wasm/memory-regions.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 

@@ -1,9 +1,5 @@
 /** MSM fixtures: tables of points with known discrete logarithms, and the expected results of MSMs over them. */
 import { R } from '../../../src/common/index.ts';
-import { g1ToMontgomery, g2ToMontgomery } from '../../../src/prover/formats/field-bytes.ts';
-import type { Kernels } from '../../../src/prover/kernels/index.ts';
-import { RESERVED_BYTES } from '../../../src/prover/kernels/index.ts';
-import { G1, type G1Point, G2, type G2Point } from '../../../src/prover/reference/index.ts';
 import {
   countFinitePoints,
   GROUPS,
@@ -19,7 +15,11 @@ import {
   sliceTable,
   type TableShape,
   tableBytes,
-} from '../../../src/prover/wasm/index.ts';
+} from '../../../src/prover/backends/wasm/index.ts';
+import { G1, type G1Point, G2, type G2Point } from '../../../src/prover/bn254/index.ts';
+import { g1ToMontgomery, g2ToMontgomery } from '../../../src/prover/formats/field-bytes.ts';
+import type { Kernels } from '../../../src/prover/kernels/index.ts';
+import { RESERVED_BYTES } from '../../../src/prover/kernels/index.ts';
 
 /** Small positive and negative multiples of a generator, computed on demand by repeated addition. */
 class Multiples<P> {

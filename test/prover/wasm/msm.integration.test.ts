@@ -1,8 +1,6 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
 import { R } from '../../../src/common/index.ts';
-import { toWords } from '../../../src/prover/formats/index.ts';
-import type { Kernels } from '../../../src/prover/kernels/index.ts';
 import {
   BucketMsm,
   type GroupName,
@@ -14,8 +12,10 @@ import {
   planTable,
   sliceTable,
   widestShape,
-} from '../../../src/prover/wasm/index.ts';
-import { magnitudeBits } from '../../../src/prover/wasm/msm/recode.ts';
+} from '../../../src/prover/backends/wasm/index.ts';
+import { magnitudeBits } from '../../../src/prover/backends/wasm/msm/recode.ts';
+import { toWords } from '../../../src/prover/formats/index.ts';
+import type { Kernels } from '../../../src/prover/kernels/index.ts';
 import { KERNEL_NAMES, testKernels } from '../../support/kernels.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { Bump, expectedMsm, naiveMsm, tableOf, writeScalars } from './msm-fixtures.ts';

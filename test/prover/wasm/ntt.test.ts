@@ -1,8 +1,6 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
 import { R } from '../../../src/common/index.ts';
-import type { Kernels } from '../../../src/prover/kernels/index.ts';
-import { Fr, rootOfUnity } from '../../../src/prover/reference/index.ts';
 import {
   arrayBytes,
   DOMAIN_WORK_PACKS,
@@ -14,7 +12,9 @@ import {
   layOutDomain,
   reversedBits,
   writeDomain,
-} from '../../../src/prover/wasm/quotient/ntt.ts';
+} from '../../../src/prover/backends/wasm/quotient/ntt.ts';
+import { Fr, rootOfUnity } from '../../../src/prover/bn254/index.ts';
+import type { Kernels } from '../../../src/prover/kernels/index.ts';
 import { allKernels, TestMemory } from '../../support/kernels.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 

@@ -9,7 +9,7 @@ import {
   partitionMsms,
   plainShape,
   type ScheduledPart,
-} from '../../../src/prover/wasm/index.ts';
+} from '../../../src/prover/backends/wasm/index.ts';
 import { fc } from '../../support/fast-check.ts';
 import { TestMemory, testKernels } from '../../support/kernels.ts';
 

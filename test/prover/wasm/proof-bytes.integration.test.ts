@@ -5,8 +5,8 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { R } from '../../../src/common/index.ts';
+import { MSM_NAMES, type MsmPart } from '../../../src/prover/backends/wasm/index.ts';
 import { parseWtns, parseZkey } from '../../../src/prover/formats/index.ts';
-import { MSM_NAMES, type MsmPart } from '../../../src/prover/wasm/index.ts';
 import { withoutFolded } from '../../support/folded-points.ts';
 import { KERNEL_NAMES } from '../../support/kernels.ts';
 import { ceremonyCase, chainCase, merkleCase, noPublicSignalsCase, type ProofCase } from '../../support/proof-cases.ts';

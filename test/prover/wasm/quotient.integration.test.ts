@@ -3,6 +3,14 @@ import { before, describe, it } from 'node:test';
 import { R } from '../../../src/common/index.ts';
 import { THREADS_MAX } from '../../../src/prover/allowed-threads.ts';
 import {
+  computeHScalars,
+  planWorkBytes,
+  QUOTIENT_STAGES,
+  QuotientBuilder,
+  runQuotientStage,
+} from '../../../src/prover/backends/wasm/index.ts';
+import { Fr, lagrangeAt, rootOfUnity } from '../../../src/prover/bn254/index.ts';
+import {
   COEFFICIENT_BYTES,
   coefficientToStored,
   parseR1cs,
@@ -13,15 +21,7 @@ import {
   writeInteger,
 } from '../../../src/prover/formats/index.ts';
 import type { Kernels } from '../../../src/prover/kernels/index.ts';
-import { Fr, lagrangeAt, rootOfUnity } from '../../../src/prover/reference/index.ts';
 import { coefficientSection, domainSizeOf } from '../../../src/prover/setup/qap.ts';
-import {
-  computeHScalars,
-  planWorkBytes,
-  QUOTIENT_STAGES,
-  QuotientBuilder,
-  runQuotientStage,
-} from '../../../src/prover/wasm/index.ts';
 import { chainCircuit } from '../../support/chain-circuit.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { allKernels, TestMemory } from '../../support/kernels.ts';

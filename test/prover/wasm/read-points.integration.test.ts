@@ -3,15 +3,6 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Q, R } from '../../../src/common/index.ts';
 import {
-  g2ToMontgomery,
-  readG1Montgomery,
-  readG2Montgomery,
-  readInteger,
-  viewOf,
-  writeInteger,
-} from '../../../src/prover/formats/index.ts';
-import { Fq2, G1, G2, type G2Point } from '../../../src/prover/reference/index.ts';
-import {
   BucketMsm,
   GROUPS,
   type GroupName,
@@ -21,7 +12,16 @@ import {
   planMsm,
   readWorkBytes,
   subgroupWorkBytes,
-} from '../../../src/prover/wasm/index.ts';
+} from '../../../src/prover/backends/wasm/index.ts';
+import { Fq2, G1, G2, type G2Point } from '../../../src/prover/bn254/index.ts';
+import {
+  g2ToMontgomery,
+  readG1Montgomery,
+  readG2Montgomery,
+  readInteger,
+  viewOf,
+  writeInteger,
+} from '../../../src/prover/formats/index.ts';
 import { allKernels, TestMemory } from '../../support/kernels.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { twistPointOutsideG2 } from '../../support/twist-point.ts';

@@ -2,18 +2,6 @@ import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
 import { R } from '../../../src/common/index.ts';
 import {
-  g1ToMontgomery,
-  g2ToMontgomery,
-  parseR1cs,
-  readInteger,
-  SCALAR_BYTES,
-  viewOf,
-  writeInteger,
-} from '../../../src/prover/formats/index.ts';
-import { createKernelMemory, instantiateKernels, type Kernels } from '../../../src/prover/kernels/index.ts';
-import { Fr, G1, G2, lagrangeAt, rootOfUnity } from '../../../src/prover/reference/index.ts';
-import { coefficientSection, domainSizeOf, qapScalars } from '../../../src/prover/setup/qap.ts';
-import {
   buildFixedBase,
   computeKeyScalars,
   type FixedBaseShape,
@@ -25,8 +13,20 @@ import {
   ORDER_WORK_PACKS,
   planFixedBase,
   SLICE_PRODUCTS_MAX,
-} from '../../../src/prover/wasm/index.ts';
-import { LAGRANGE_WORK_PACKS, lagrangePacks, writeLagrange } from '../../../src/prover/wasm/setup/lagrange.ts';
+} from '../../../src/prover/backends/wasm/index.ts';
+import { LAGRANGE_WORK_PACKS, lagrangePacks, writeLagrange } from '../../../src/prover/backends/wasm/setup/lagrange.ts';
+import { Fr, G1, G2, lagrangeAt, rootOfUnity } from '../../../src/prover/bn254/index.ts';
+import {
+  g1ToMontgomery,
+  g2ToMontgomery,
+  parseR1cs,
+  readInteger,
+  SCALAR_BYTES,
+  viewOf,
+  writeInteger,
+} from '../../../src/prover/formats/index.ts';
+import { createKernelMemory, instantiateKernels, type Kernels } from '../../../src/prover/kernels/index.ts';
+import { coefficientSection, domainSizeOf, qapScalars } from '../../../src/prover/setup/qap.ts';
 import { chainCircuit, type Row, writeR1cs } from '../../support/chain-circuit.ts';
 import { allKernels, TestMemory } from '../../support/kernels.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';

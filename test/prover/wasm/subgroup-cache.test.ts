@@ -4,8 +4,11 @@ import { existsSync, mkdtempSync, readdirSync, rmSync, utimesSync, writeFileSync
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
+import {
+  hasPassedSubgroupCheck,
+  recordSubgroupCheck,
+} from '../../../src/prover/backends/wasm/groth16/subgroup-cache.ts';
 import { G2_BYTES, g2ToMontgomery, parseZkey } from '../../../src/prover/formats/index.ts';
-import { hasPassedSubgroupCheck, recordSubgroupCheck } from '../../../src/prover/wasm/groth16/subgroup-cache.ts';
 import { chainCase } from '../../support/proof-cases.ts';
 import { twistPointOutsideG2 } from '../../support/twist-point.ts';
 import { hostFixture } from './host-fixture.ts';

@@ -1,0 +1,143 @@
+/**
+ * The reference backend: Groth16 from snarkjs and Poseidon from circomlibjs. Both are GPL-3.0 and loaded on first use.
+ *
+ * By default, snarkjs starts one thread per core and never stops those threads, which prevents the process from
+ * exiting. To avoid this, the backend stores a single-threaded curve in `globalThis.curve_bn128`, which snarkjs then
+ * uses. Reusing the curve also saves 100 ms per proof. Loading any copy of ffjavascript (snarkjs's arithmetic library)
+ * resets that variable, so the backend sets the variable again before every call to snarkjs.
+ */
+
+import { createRequire } from 'node:module';
+import { pathToFileURL } from 'node:url';
+import { LRUCache } from 'lru-cache';
+import { allocationError, messageOf, ZkraftError } from '../../../common/index.ts';
+import type { ProverBackend, ProvingKey, UncheckedClaim } from '../../backend.ts';
+import type { Hash2 } from '../../circuits/merkle/index.ts';
+import {
+  encodeWtns,
+  type Groth16Proof,
+  isMalformedClaim,
+  parseProof,
+  parsePublicSignals,
+  parseVerificationKey,
+  readRange,
+  type Witness,
+} from '../../formats/index.ts';
+import { checkProvingKey } from '../../setup/proving-key.ts';
+import type { BadProof } from '../../types.ts';
+
+type Snarkjs = typeof import('snarkjs');
+
+let loading: Promise<{ snarkjs: Snarkjs; curve: object }> | undefined;
+
+async function load(): Promise<{ snarkjs: Snarkjs; curve: object }> {
+  const snarkjs = await loadInThread(() => import('snarkjs'));
+  return { snarkjs, curve: await snarkjs.curves.getCurveFromName('bn128', { singleThread: true }) };
+}
+
+async function readySnarkjs(): Promise<Snarkjs> {
+  loading ??= load();
+  const { snarkjs, curve } = await loading;
+  Object.assign(globalThis, { curve_bn128: curve });
+  return snarkjs;
+}
+
+/** Digests of the circuits whose proving keys this thread has validated. snarkjs itself does not check the points. */
+const checkedKeys = new LRUCache<string, true>({ max: 64 });
+
+export const snarkjsBackend: ProverBackend = {
+  name: 'snarkjs',
+
+  async warm(): Promise<void> {
+    await readySnarkjs();
+  },
+
+  async prove(key: ProvingKey, witness: Witness): Promise<{ proof: Groth16Proof; publicSignals: readonly string[] }> {
+    const snarkjs = await readySnarkjs();
+    const zkey = readRange(key.zkey);
+    // Skip the check for a missing phase 2 contribution. That check ran when the circuit was loaded, unless the caller
+    // disabled the check with `allowInsecureKey`.
+    if (!checkedKeys.get(key.digest)) checkProvingKey(zkey, { allowInsecureKey: true });
+    checkedKeys.set(key.digest, true);
+    let result: { proof: unknown; publicSignals: unknown };
+    try {
+      result = await snarkjs.groth16.prove(zkey, encodeWtns(witness));
+    } catch (cause) {
+      throw (
+        allocationError(cause) ??
+        new ZkraftError('zkey_invalid', `snarkjs cannot prove with this zkey: ${messageOf(cause)}`, {
+          field: 'zkey',
+          cause,
+        })
+      );
+    }
+    const publicSignals = parsePublicSignals(result.publicSignals);
+    return { proof: parseProof(result.proof), publicSignals };
+  },
+
+  async verify(verificationKey: unknown, proof: unknown, publicSignals: unknown): Promise<boolean> {
+    const key = parseVerificationKey(verificationKey);
+    const signals = parsePublicSignals(publicSignals, key.nPublic);
+    const parsed = parseProof(proof);
+    const snarkjs = await readySnarkjs();
+    return await snarkjs.groth16.verify(key, signals, parsed);
+  },
+
+  /** Verifies each item separately, because snarkjs has no batch verification. */
+  async verifyBatch(verificationKey: unknown, items: readonly UncheckedClaim[]): Promise<BadProof[]> {
+    const key = parseVerificationKey(verificationKey);
+    const bad: BadProof[] = [];
+    for (const [index, { proof, publicSignals }] of items.entries()) {
+      try {
+        if (!(await this.verify(key, proof, publicSignals))) bad.push({ index, confirmed: true });
+      } catch (thrown) {
+        const error = ZkraftError.from(thrown);
+        if (!isMalformedClaim(error)) throw thrown;
+        bad.push({ index, error, confirmed: true });
+      }
+    }
+    return bad;
+  },
+};
+
+let poseidonLoading: Promise<Hash2> | undefined;
+
+/**
+ * Returns circomlib's two-input Poseidon hash function, which runs on the calling thread. The first call loads
+ * circomlibjs (GPL-3.0). Every call returns the same function, so the function can serve as a cache key.
+ */
+export function poseidon2(): Promise<Hash2> {
+  poseidonLoading ??= loadPoseidon();
+  return poseidonLoading;
+}
+
+async function loadPoseidon(): Promise<Hash2> {
+  // Import only circomlibjs's internal Poseidon module. The package's entry point also loads blake-hash, a native addon
+  // that corrupts memory when two threads load it. The circomlibjs version is pinned so that the internal path stays
+  // valid.
+  const { href } = new URL(
+    '../src/poseidon_wasm.js',
+    pathToFileURL(createRequire(import.meta.url).resolve('circomlibjs')),
+  );
+  const { buildPoseidon } = await loadInThread((): Promise<typeof import('circomlibjs')> => import(href));
+  const poseidon = await buildPoseidon();
+  return (left, right) => poseidon.F.toObject(poseidon([left, right]));
+}
+
+/**
+ * Imports snarkjs or circomlibjs safely in a worker thread.
+ *
+ * Both load the `web-worker` package, which treats every non-main thread as one of its own workers. That package reads
+ * `workerData`, modifies the global object and listens on the parent port forever. To prevent this, `isMainThread` is
+ * overridden during the import. The override affects only `require`, and ES module imports still see the real value.
+ */
+async function loadInThread<Module>(load: () => Promise<Module>): Promise<Module> {
+  const threads = createRequire(import.meta.url)('node:worker_threads') as { isMainThread: boolean };
+  const { isMainThread } = threads;
+  threads.isMainThread = true;
+  try {
+    return await load();
+  } finally {
+    threads.isMainThread = isMainThread;
+  }
+}

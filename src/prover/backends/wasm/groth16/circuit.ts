@@ -1,0 +1,178 @@
+/**
+ * The memory layout of a loaded proving key and of one proof. The descriptors are plain data, so they can be posted to
+ * threads. See docs/design/key-loading.md.
+ *
+ * A proof needs one MSM over each of the key's point arrays A, B2, C and H (eprint 2016/260, with snarkjs's key
+ * format). The scalars of H come from the quotient polynomial, and the scalars of the other arrays are the wire values.
+ * If the key has folded points (see docs/design/kernels.md), those points replace C and H.
+ */
+import { ZkraftError } from '../../../../common/index.ts';
+import { type ByteRange, COEFFICIENT_BYTES, G1_BYTES, type ZkeyFile } from '../../../formats/index.ts';
+import type { Kernels } from '../../../kernels/index.ts';
+import { aligned } from '../memory-regions.ts';
+import {
+  GROUPS,
+  type GroupName,
+  msmWorkBytes,
+  type PointSource,
+  type PointTable,
+  plainShape,
+  readWorkBytes,
+  tableBytes,
+  widestShape,
+} from '../msm/index.ts';
+import { type QuotientPlan, quotientWorkBytes } from '../quotient/index.ts';
+
+export const WORDS_BYTES = 32;
+
+/** The MSMs of a proof. B2 is first because it is the most expensive, and H is last because it needs the quotient. */
+export const MSM_NAMES = ['b2', 'a', 'c', 'h'] as const;
+export type MsmName = (typeof MSM_NAMES)[number];
+/** The point sections of a key. No proof uses B1, but loading validates that section too, to report a corrupt file. */
+export const SECTION_NAMES = [...MSM_NAMES, 'b1'] as const;
+export type SectionName = (typeof SECTION_NAMES)[number];
+
+/**
+ * Values of `KeyPlan.partPoints`. The limit is lower for a key that is streamed from its file, because the MSM's
+ * scratch space must then also hold the points.
+ */
+const PART_POINTS = { resident: 2 ** 20, streamed: 2 ** 19 };
+
+/** The plan for a key's memory use. `planKey` derives the plan from the key's header before the key is loaded. */
+export interface KeyPlan {
+  readonly key: ZkeyFile;
+  readonly wires: number;
+  readonly publics: number;
+  readonly domainSize: number;
+  /** Whether each proof reads the points from the file. If so, memory holds only the scalar indices of the tables. */
+  readonly isStreamed: boolean;
+  /** Maximum number of points that an MSM processes at a time, which bounds the size of its scratch space. */
+  readonly partPoints: number;
+  readonly proof: ProofArea;
+}
+
+/** A key that has been loaded and validated. */
+export interface PreparedCircuit extends KeyPlan {
+  readonly tables: Readonly<Record<MsmName, PointTable>>;
+  readonly quotient: QuotientPlan;
+  /**
+   * Counters in shared memory, in the order of MSM_NAMES. Each counter estimates the point additions so far in all MSMs
+   * over the corresponding table. Threads add to the counters atomically, and the main thread uses the totals to decide
+   * when to precompute multiples.
+   */
+  readonly usage: BigUint64Array;
+}
+
+/**
+ * Byte offsets within a proof area, the working memory of one proof. The area starts with the wire values.
+ *
+ * - `quotient`: the scalars of the key's H points.
+ * - `work`: scratch space for a single-threaded proof. A proof on several threads allocates scratch space separately.
+ * - `bytes`: the size of the whole area.
+ */
+export interface ProofArea {
+  readonly quotient: number;
+  readonly work: number;
+  readonly bytes: number;
+}
+
+export interface MemoryLimits {
+  /** Budget in bytes for one key's points and their precomputed multiples. */
+  readonly tableBytesMax: number;
+  /** Limit in bytes on the total memory of all loaded keys and running proofs. */
+  readonly memoryBytesMax: number;
+}
+
+/** Returns the location in the zkey of a table's points. */
+export function pointSource({ file, header, ranges, isFolded }: ZkeyFile, table: SectionName): PointSource {
+  const group: GroupName = table === 'b2' ? 'g2' : 'g1';
+  const { fileBytes } = GROUPS[group];
+  const source = (name: string, { offset, length }: ByteRange, allowsInfinity: boolean): PointSource => ({
+    file,
+    offset,
+    from: 0,
+    to: length / fileBytes,
+    group,
+    name,
+    allowsInfinity,
+  });
+  if (isFolded && ranges.folded && (table === 'c' || table === 'h')) {
+    const c = { offset: ranges.folded.offset + G1_BYTES, length: header.wires * G1_BYTES };
+    const h = { offset: c.offset + c.length, length: ranges.folded.length - G1_BYTES - c.length };
+    return source(`folded ${table.toUpperCase()}`, table === 'c' ? c : h, true);
+  }
+  // Infinity is the correct point for a wire that does not occur in a matrix, but is never valid in H.
+  return source(table.toUpperCase(), ranges[table], table !== 'h');
+}
+
+/** Returns the byte offset, within a proof area, of the scalar that belongs to the first source point of an MSM. */
+export function scalarsOffset({ key, publics, proof }: KeyPlan, name: MsmName): number {
+  if (name === 'h') return proof.quotient;
+  // The standard C section has no points for the constant wire and the public wires.
+  return name === 'c' && !key.isFolded ? (publics + 1) * WORDS_BYTES : 0;
+}
+
+/**
+ * Returns the size in bytes of the scratch space that `computeMsm` needs for a part of `table`. `entries` is the number
+ * of entries in that part.
+ */
+export function partWorkBytes(
+  kernels: Kernels,
+  { isStreamed, partPoints }: Pick<KeyPlan, 'isStreamed' | 'partPoints'>,
+  table: Pick<PointTable, 'group' | 'points'>,
+  entries = table.points,
+): number {
+  const points = Math.min(entries, partPoints);
+  const bytes = msmWorkBytes(kernels, widestShape(table.group, table.points), points);
+  if (!isStreamed) return bytes;
+  return (
+    tableBytes(kernels, plainShape(table.group), points) + aligned(4 * points) + Math.max(bytes, readWorkBytes(kernels))
+  );
+}
+
+/**
+ * Decides whether a key's points stay in memory or are streamed from the file. Throws `circuit_too_large` if even a
+ * streamed proof is estimated to exceed `limits.memoryBytesMax`.
+ */
+export function planKey(kernels: Kernels, key: ZkeyFile, limits: MemoryLimits): KeyPlan {
+  const { wires, publics, domainSize } = key.header;
+  // The number of points at infinity is not known yet, so assume that there are none.
+  const tables = MSM_NAMES.map((name) => pointSource(key, name)).map(({ group, to }) => ({ group, points: to }));
+  const pointBytes = tables.reduce((sum, { group, points }) => sum + tableBytes(kernels, plainShape(group), points), 0);
+  const fixedBytes = tables.reduce((sum, { points }) => sum + 4 * points, estimateQuotientBytes(kernels, key));
+  const plan = (isStreamed: boolean): KeyPlan => {
+    const parts = { isStreamed, partPoints: isStreamed ? PART_POINTS.streamed : PART_POINTS.resident };
+    const quotient = aligned(wires * WORDS_BYTES);
+    const work = quotient + aligned(domainSize * WORDS_BYTES);
+    // The steps of a single-threaded proof run in sequence, so they share one scratch area.
+    const workBytes = Math.max(
+      quotientWorkBytes(kernels, key.header, key.isFolded),
+      ...tables.map((table) => partWorkBytes(kernels, parts, table)),
+    );
+    return { key, wires, publics, domainSize, ...parts, proof: { quotient, work, bytes: work + aligned(workBytes) } };
+  };
+  const resident = plan(false);
+  const residentBytes = fixedBytes + pointBytes + resident.proof.bytes;
+  if (pointBytes <= limits.tableBytesMax && residentBytes <= limits.memoryBytesMax) return resident;
+  const streamed = plan(true);
+  const streamedBytes = fixedBytes + streamed.proof.bytes;
+  if (streamedBytes <= limits.memoryBytesMax) return streamed;
+  throw new ZkraftError(
+    'circuit_too_large',
+    `the circuit (${wires} wires, domain size ${domainSize}) needs about ${Math.ceil(streamedBytes / 2 ** 20)} MiB of prover memory, ` +
+      `but the limit is ${Math.floor(limits.memoryBytesMax / 2 ** 20)} MiB; ` +
+      (streamedBytes < 2 ** 32
+        ? 'give the process more memory'
+        : 'WebAssembly cannot address more than 4096 MiB, so split the circuit or use a native prover'),
+    { field: 'zkey' },
+  );
+}
+
+/** Estimates the size in bytes of a key's quotient tables, assuming that the key has few distinct coefficients. */
+function estimateQuotientBytes({ packBytes, lanes }: Kernels, { header, ranges, isFolded }: ZkeyFile): number {
+  // The encoded matrices A and B (the row programs) take at most 8 bytes per term plus 8 bytes per row. The NTT tables
+  // stay below 4 MiB.
+  const programs = 8 * Math.ceil(ranges.coefficients.length / COEFFICIENT_BYTES) + 2 * 8 * header.domainSize;
+  const twiddles = Math.min(2 ** 22, 512 * header.domainSize);
+  return programs + twiddles + (isFolded ? (header.domainSize * packBytes) / lanes : 0);
+}

@@ -1,0 +1,194 @@
+/**
+ * Computes a Groth16 proof from a prepared circuit and a witness. One thread can run every step, or several threads
+ * can share the work of computing the quotient and the MSMs.
+ *
+ * The proof area and all scratch space contain secrets, so callers that run the steps individually must wipe that
+ * memory.
+ */
+import { invariant, ZkraftError } from '../../../../common/index.ts';
+import { Fr, G1, G2, g1ToJson, g2ToJson } from '../../../bn254/index.ts';
+import { type Groth16Proof, readInteger, viewOf, type Witness, witnessValue } from '../../../formats/index.ts';
+import type { Kernels } from '../../../kernels/index.ts';
+import { aligned, wipeMemory } from '../memory-regions.ts';
+import {
+  addPoints,
+  BucketMsm,
+  costOf,
+  countFullScalars,
+  g1Of,
+  g2Of,
+  type PlainPoint,
+  planMsm,
+  readPoints,
+  sliceTable,
+  tableBytes,
+} from '../msm/index.ts';
+import { computeHScalars } from '../quotient/index.ts';
+import { type RandomSource, sampleScalar } from '../scalars.ts';
+import type { Verifier } from '../verifier.ts';
+import {
+  type KeyPlan,
+  MSM_NAMES,
+  type MsmName,
+  type PreparedCircuit,
+  pointSource,
+  scalarsOffset,
+  WORDS_BYTES,
+} from './circuit.ts';
+
+/** A part of an MSM: the entries [from, to) of its table. */
+export interface MsmPart {
+  readonly name: MsmName;
+  readonly from: number;
+  readonly to: number;
+}
+
+export const entireTable = ({ tables }: PreparedCircuit, name: MsmName): MsmPart => ({
+  name,
+  from: 0,
+  to: tables[name].points,
+});
+
+/** Copies the witness to the start of the proof area at address `at`. */
+export function writeWitness(kernels: Kernels, { wires }: Pick<KeyPlan, 'wires'>, witness: Witness, at: number): void {
+  invariant(witness.values.length === wires * WORDS_BYTES, 'the witness must have one value per wire of the key');
+  new Uint8Array(kernels.memory.buffer).set(witness.values, at);
+}
+
+export function publicSignalsOf({ publics }: Pick<KeyPlan, 'publics'>, witness: Witness): string[] {
+  return Array.from({ length: publics }, (_, i) => witnessValue(witness, i + 1).toString());
+}
+
+/** Computes the H scalars from the witness, within the proof area at address `at`. */
+export function computeQuotient(kernels: Kernels, { proof, quotient }: PreparedCircuit, at: number): void {
+  computeHScalars(kernels, quotient, at, at + proof.quotient, at + proof.work);
+}
+
+/**
+ * Computes a part of an MSM. Returns the result (null for the point at infinity) and the number of point additions
+ * used. `scalarsAt` is the address of the MSM's scalar array, and `workAt` is the address of `partWorkBytes` bytes of
+ * scratch space.
+ */
+export function computeMsm(
+  kernels: Kernels,
+  circuit: PreparedCircuit,
+  { name, from, to }: MsmPart,
+  scalarsAt: number,
+  workAt: number,
+): { readonly point: PlainPoint | null; readonly additions: number } {
+  const table = circuit.tables[name];
+  const chunkPoints = Math.ceil((to - from) / Math.ceil((to - from) / circuit.partPoints));
+  let point: PlainPoint | null = null;
+  let additions = 0;
+  for (let first = from; first < to; first += chunkPoints) {
+    let chunk = sliceTable(kernels, table, first, Math.min(to, first + chunkPoints));
+    const scalars = countFullScalars(kernels, chunk, scalarsAt);
+    if (scalars === 0) continue;
+    let bucketsAt = workAt;
+    if (circuit.isStreamed) {
+      const indices = new Uint32Array(kernels.memory.buffer, chunk.indicesAt, chunk.points);
+      const source = {
+        ...pointSource(circuit.key, name),
+        from: indices[0] as number,
+        to: (indices.at(-1) as number) + 1,
+      };
+      chunk = { ...chunk, at: workAt, indicesAt: workAt + tableBytes(kernels, chunk, chunk.points) };
+      bucketsAt = chunk.indicesAt + aligned(4 * chunk.points);
+      readPoints(kernels, source, chunk, bucketsAt);
+    }
+    const shape = planMsm(table, scalars);
+    const msm = new BucketMsm(kernels, shape, chunk.points, bucketsAt);
+    msm.add(chunk, scalarsAt);
+    point = addPoints(point, msm.total());
+    additions += msm.additions;
+    Atomics.add(circuit.usage, MSM_NAMES.indexOf(name), BigInt(Math.ceil(costOf(shape, scalars))));
+  }
+  return { point, additions };
+}
+
+/**
+ * The MSM results of a witness before blinding, with null for the point at infinity. The field `c` is the sum of the
+ * MSMs over the key's C points and H points.
+ */
+export interface WitnessMsms {
+  readonly a: PlainPoint | null;
+  readonly b2: PlainPoint | null;
+  readonly c: PlainPoint | null;
+}
+
+export interface PartResult {
+  readonly name: MsmName;
+  readonly point: PlainPoint | null;
+}
+
+/** Adds up the results of all parts of a proof's MSMs. */
+export function sumParts(parts: readonly PartResult[]): WitnessMsms {
+  const sum = (...names: MsmName[]): PlainPoint | null =>
+    parts
+      .filter(({ name }) => names.includes(name))
+      .map(({ point }) => point)
+      .reduce(addPoints, null);
+  return { a: sum('a'), b2: sum('b2'), c: sum('c', 'h') };
+}
+
+/** The arithmetic and randomness for blinding a proof. */
+export interface BlindingContext {
+  readonly curve: Pick<Verifier, 'multiplyG1' | 'combineG2'>;
+  /** Source of the blinding factors, which are sampled in the order r, s. Only tests replace the system CSPRNG. */
+  readonly random?: RandomSource | undefined;
+}
+
+/**
+ * Builds a zero-knowledge proof by rerandomizing the unblinded proof (A0, B0, C0) with fresh factors r != 0 and s:
+ *
+ *   A0 = alpha + msms.a      B0 = beta + msms.b2        C0 = msms.c
+ *   A  = r A0                B  = (B0 + s delta) / r    C  = C0 + s A0
+ *
+ * Alpha, beta and delta are points of the key. The result has the distribution of a conventionally blinded proof
+ * (Baghery, Kohlweiss, Siim and Volkhov, eprint 2020/811), but needs no MSM over the key's B1 points. See
+ * docs/design/kernels.md.
+ */
+export function blindMsms({ key }: KeyPlan, msms: WitnessMsms, { curve, random }: BlindingContext): Groth16Proof {
+  const { alpha1, beta2, delta2 } = key.header;
+  const scalar = new Uint8Array(WORDS_BYTES);
+  const sample = (): bigint => {
+    sampleScalar(scalar, random);
+    return readInteger(viewOf(scalar), 0);
+  };
+  const [r, s] = [sample(), sample()];
+  scalar.fill(0);
+  invariant(r !== 0n, 'a working random source does not produce the blinding factor 0');
+  const inverse = Fr.inverse(r);
+  const unblindedA = G1.add(alpha1, g1Of(msms.a));
+  const a = curve.multiplyG1(unblindedA, r);
+  const b = curve.combineG2([G2.add(beta2, g2Of(msms.b2)), inverse], [delta2, Fr.mul(s, inverse)]);
+  const c = G1.add(g1Of(msms.c), curve.multiplyG1(unblindedA, s));
+  if (a === null || b === null || c === null) {
+    // With a valid key and random blinding factors, a point at infinity is extremely unlikely, so the key is probably
+    // invalid.
+    throw new ZkraftError('self_check_failed', 'the proof has a point at infinity; try again, or check the zkey');
+  }
+  return { pi_a: g1ToJson(a), pi_b: g2ToJson(b), pi_c: g1ToJson(c), protocol: 'groth16', curve: 'bn128' };
+}
+
+/** Computes a complete, unverified proof on the calling thread, then wipes the proof area at address `at`. */
+export function proveGroth16(
+  kernels: Kernels,
+  circuit: PreparedCircuit,
+  witness: Witness,
+  at: number,
+  blinding: BlindingContext,
+): Groth16Proof {
+  const workAt = at + circuit.proof.work;
+  try {
+    writeWitness(kernels, circuit, witness, at);
+    computeQuotient(kernels, circuit, at);
+    const parts = MSM_NAMES.map((name) => ({
+      name,
+      point: computeMsm(kernels, circuit, entireTable(circuit, name), at + scalarsOffset(circuit, name), workAt).point,
+    }));
+    return blindMsms(circuit, sumParts(parts), blinding);
+  } finally {
+    wipeMemory(kernels.memory, at, circuit.proof.bytes);
+  }
+}

@@ -1,0 +1,234 @@
+/**
+ * The main-thread side of the `wasm` backend. It manages the shared memory that holds the loaded keys and the working
+ * memory (area) of each task.
+ *
+ * A key is loaded on first use. The host evicts keys that no caller is using, least recently used first, when too many
+ * keys are loaded or when an allocation needs more memory.
+ */
+import { totalmem } from 'node:os';
+import { readCgroupLimits } from '../../../common/index.ts';
+import { fileVersionOf, type VerificationKey, type ZkeyFile } from '../../formats/index.ts';
+import {
+  createKernelMemory,
+  instantiateKernels,
+  type Kernels,
+  RESERVED_BYTES,
+  type SelectedKernels,
+} from '../../kernels/index.ts';
+import { type KeyPlan, type MemoryLimits, planKey } from './groth16/index.ts';
+import { type KeyEnvironment, LoadedKey, type PrepareRunner } from './loaded-key.ts';
+import { MemoryRegions, type Region } from './memory-regions.ts';
+import type { WasmThreadData } from './thread.ts';
+
+/** The part of WebAssembly's 4 GiB address space that can be allocated, in bytes. */
+const ADDRESS_SPACE_BYTES = 2 ** 32 - 2 * RESERVED_BYTES;
+/** Default of `MemoryLimits.tableBytesMax`. */
+export const TABLE_BYTES_MAX = 2 ** 30;
+
+export interface HostOptions {
+  readonly selected: SelectedKernels;
+  readonly circuitsMax: number;
+  readonly tableBytesMax?: number | undefined;
+  /**
+   * Memory limit in bytes. Defaults to the memory of the machine or container. The effective limit never exceeds 4 GiB.
+   */
+  readonly memoryBytesMax?: number | undefined;
+  readonly cacheDir?: string | undefined;
+  readonly onWarning?: ((message: string) => void) | undefined;
+}
+
+/** A proving key to load. Requests with equal digests must refer to the same key. */
+export interface KeyRequest {
+  readonly digest: string;
+  readonly key: ZkeyFile;
+  readonly verificationKey: VerificationKey;
+}
+
+/** A reference that keeps a key in memory until `release` is called. */
+export interface KeyUse {
+  readonly plan: KeyPlan;
+  /** Resolves when the key is loaded. Rejects if `LoadedKey.load` fails or the `onProgress` passed to `use` throws. */
+  readonly ready: Promise<LoadedKey>;
+  /** Releases this reference. If the key is still loading and has no other user, cancels the load. Idempotent. */
+  release(): void;
+}
+
+interface User {
+  readonly onProgress: ((fraction: number) => void) | undefined;
+  /** Rejects the `ready` promise of this user only. */
+  reject(error: unknown): void;
+}
+
+interface Entry extends Pick<KeyUse, 'plan' | 'ready'> {
+  readonly fileVersion: string;
+  readonly users: Set<User>;
+  readonly cancel: AbortController;
+  loaded?: LoadedKey;
+}
+
+export class WasmHost {
+  readonly kernels: Kernels;
+  readonly #options: HostOptions;
+  readonly #limits: MemoryLimits;
+  readonly #regions: MemoryRegions;
+  /** Loaded and loading keys by digest, from least to most recently used. */
+  readonly #keys = new Map<string, Entry>();
+
+  static async create(options: HostOptions): Promise<WasmHost> {
+    return new WasmHost(options, await instantiateKernels(options.selected.kernel, createKernelMemory()));
+  }
+
+  constructor(options: HostOptions, kernels: Kernels) {
+    const { tableBytesMax = TABLE_BYTES_MAX, memoryBytesMax = Math.min(totalmem(), readCgroupLimits().memoryBytes) } =
+      options;
+    this.kernels = kernels;
+    this.#options = options;
+    this.#limits = { tableBytesMax, memoryBytesMax: Math.min(memoryBytesMax, ADDRESS_SPACE_BYTES) };
+    this.#regions = new MemoryRegions(kernels.memory, RESERVED_BYTES, this.#limits.memoryBytesMax);
+  }
+
+  get threadData(): WasmThreadData {
+    const { selected } = this.#options;
+    return { kernel: selected.kernel, verifying: selected.verifying, memory: this.kernels.memory };
+  }
+
+  get loadedDigests(): string[] {
+    return [...this.#keys].flatMap(([digest, { loaded }]) => (loaded === undefined ? [] : [digest]));
+  }
+
+  /** Total size in bytes of the loaded keys and allocated areas. */
+  get usedBytes(): number {
+    return this.#regions.usedBytes;
+  }
+
+  /**
+   * Allocates working memory for a task. Evicts idle keys to make room, and throws `overloaded` if
+   * there is still not enough memory.
+   */
+  allocateArea(bytes: number): Region {
+    for (;;) {
+      try {
+        return this.#regions.allocate(bytes);
+      } catch (error) {
+        const idleBytes = this.#idleKeys().reduce((sum, [, { loaded }]) => sum + (loaded?.bytes ?? 0), 0);
+        if (idleBytes + this.#regions.freeBytes < bytes || !this.#evictOldest()) throw error;
+      }
+    }
+  }
+
+  /** Allocates optional working memory without evicting any key. Returns undefined if not enough memory is free. */
+  tryAllocateArea(bytes: number): Region | undefined {
+    try {
+      return this.#regions.allocate(bytes);
+    } catch {
+      return undefined;
+    }
+  }
+
+  /** Wipes and frees a task's working memory. Call this method only when no thread can still write to the region. */
+  freeArea(region: Region): void {
+    this.#regions.free(region, { wipe: true });
+  }
+
+  /**
+   * Starts loading a key if necessary, and keeps the key in memory until the caller releases the returned `KeyUse`.
+   * `onProgress` receives the completed fraction of the load. If the key cannot fit in the memory limit, throws
+   * `circuit_too_large` before loading starts.
+   */
+  use(request: KeyRequest, runner: PrepareRunner, onProgress?: (fraction: number) => void): KeyUse {
+    const { digest } = request;
+    this.#dropIfFileReplaced(request);
+    const entry = this.#keys.get(digest) ?? this.#startLoading(request, runner);
+    const user: User = { onProgress, reject: () => {} };
+    const ready = new Promise<LoadedKey>((resolve, reject) => {
+      user.reject = reject;
+      entry.ready.then(resolve, reject);
+    });
+    // Prevent an unhandled rejection if the caller releases the key without awaiting `ready`.
+    ready.catch(() => {});
+    entry.users.add(user);
+    this.#keys.delete(digest);
+    this.#keys.set(digest, entry);
+    const release = (): void => {
+      entry.users.delete(user);
+      if (entry.users.size === 0 && entry.loaded === undefined) this.#abandon(digest, entry);
+      while (this.#keys.size > this.#options.circuitsMax && this.#evictOldest());
+    };
+    return { plan: entry.plan, ready, release };
+  }
+
+  /** Frees an idle key that was loaded from another copy of its file, because that copy may no longer exist. */
+  #dropIfFileReplaced({ digest, key }: KeyRequest): void {
+    const entry = this.#keys.get(digest);
+    if (entry === undefined || entry.users.size > 0 || entry.fileVersion === fileVersionOf(key.file)) return;
+    this.#keys.delete(digest);
+    entry.loaded?.free();
+  }
+
+  #startLoading({ digest, key, verificationKey }: KeyRequest, runner: PrepareRunner): Entry {
+    const plan = planKey(this.kernels, key, this.#limits);
+    const [users, cancel] = [new Set<User>(), new AbortController()];
+    const onProgress = (fraction: number): void => {
+      for (const user of users) {
+        try {
+          user.onProgress?.(fraction);
+        } catch (error) {
+          user.reject(error);
+        }
+      }
+    };
+    const ready = LoadedKey.load(this.#environment(runner), plan, verificationKey, {
+      signal: cancel.signal,
+      onProgress,
+    });
+    const entry: Entry = { plan, ready, users, cancel, fileVersion: fileVersionOf(key.file) };
+    ready.then(
+      (loaded) => {
+        if (cancel.signal.aborted) loaded.free();
+        else entry.loaded = loaded;
+      },
+      () => this.#abandon(digest, entry),
+    );
+    return entry;
+  }
+
+  /**
+   * Cancels and removes a load that has failed or is no longer needed, so that the next use of the key starts a new
+   * load.
+   */
+  #abandon(digest: string, entry: Entry): void {
+    entry.cancel.abort();
+    if (this.#keys.get(digest) === entry) this.#keys.delete(digest);
+  }
+
+  #environment(runner: PrepareRunner): KeyEnvironment {
+    const { tableBytesMax, memoryBytesMax } = this.#limits;
+    return {
+      ...runner,
+      kernels: this.kernels,
+      tableBytesMax,
+      cacheDir: this.#options.cacheDir,
+      onWarning: this.#options.onWarning,
+      allocate: (bytes) => this.allocateArea(bytes),
+      // Leave half of the memory for proofs and for other keys.
+      allocateSpare: (bytes) =>
+        this.usedBytes + bytes <= memoryBytesMax / 2 ? this.tryAllocateArea(bytes) : undefined,
+      // A proving key is public, so its memory needs no wiping.
+      free: (region) => this.#regions.free(region, { wipe: false }),
+    };
+  }
+
+  #idleKeys(): [string, Entry][] {
+    return [...this.#keys].filter(([, { users }]) => users.size === 0);
+  }
+
+  /** Frees the least recently used idle key. Returns false if no key is idle. */
+  #evictOldest(): boolean {
+    const [oldest] = this.#idleKeys();
+    if (oldest === undefined) return false;
+    const [digest, { loaded }] = oldest;
+    this.#keys.delete(digest);
+    loaded?.free();
+    return true;
+  }
+}

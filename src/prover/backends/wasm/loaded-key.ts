@@ -1,0 +1,366 @@
+/**
+ * Loads one proving key into the prover's shared memory, and adds precomputed tables once the key has been used enough
+ * to justify the cost of building the tables. This code runs on the main thread and delegates the arithmetic to tasks
+ * (groth16/prepare.ts). See docs/design/key-loading.md.
+ */
+import { ZkraftError } from '../../../common/index.ts';
+import type { VerificationKey } from '../../formats/index.ts';
+import type { Kernels } from '../../kernels/index.ts';
+import {
+  type KeyPlan,
+  MSM_NAMES,
+  type MsmName,
+  type PreparedCircuit,
+  type PrepareTask,
+  pointSource,
+  SECTION_NAMES,
+} from './groth16/index.ts';
+import { aligned, type Region } from './memory-regions.ts';
+import {
+  costOf,
+  type MsmShape,
+  type PointSource,
+  type PointTable,
+  plainShape,
+  planMsm,
+  planTable,
+  precomputeWorkBytes,
+  readWorkBytes,
+  sliceTable,
+  subgroupWorkBytes,
+  tableBytes,
+} from './msm/index.ts';
+import { planWorkBytes, type QuotientPlan } from './quotient/index.ts';
+
+/** Number of source points per loading task. The subgroup cache has one entry for each such slice of B2. */
+const LOAD_SLICE_POINTS = 2 ** 16;
+/** Number of points per precomputation task. Each point takes up to 250 doublings. */
+const PRECOMPUTE_SLICE_POINTS = 1024;
+/** Multiples are not precomputed if they would save less than this fraction of an MSM's cost. */
+const SAVING_MIN = 0.05;
+
+/** The threads on which key preparation runs. */
+export interface PrepareRunner {
+  /** Maximum number of tasks that can run at the same time, at least 1. */
+  readonly concurrency: number;
+  /** Runs a task. The promise must not settle while the task can still write to memory. */
+  run(task: PrepareTask): Promise<unknown>;
+}
+
+export interface KeyEnvironment extends PrepareRunner {
+  readonly kernels: Kernels;
+  readonly tableBytesMax: number;
+  readonly cacheDir: string | undefined;
+  readonly onWarning: ((message: string) => void) | undefined;
+  /** Allocates memory that the key requires. Throws `overloaded` if not enough memory is available. */
+  allocate(bytes: number): Region;
+  /** Allocates memory for an optimization. Returns undefined if memory is scarce. */
+  allocateSpare(bytes: number): Region | undefined;
+  free(region: Region): void;
+}
+
+export interface PrepareOptions {
+  /** After an abort, no further tasks start, and the call rejects with `prover_aborted`. */
+  readonly signal?: AbortSignal | undefined;
+  /** Receives the completed fraction of the work, from 0 to 1. */
+  readonly onProgress?: ((fraction: number) => void) | undefined;
+}
+
+/**
+ * The plan for replacing a plain table, which stores only points, with a table that also stores multiples of the
+ * points.
+ */
+interface Upgrade {
+  readonly shape: MsmShape;
+  /** Number of point doublings needed to build one table entry. */
+  readonly entryCost: number;
+  /** Estimated fraction of an MSM's cost that the precomputed table saves. */
+  readonly saving: number;
+  /** The precomputed table, once its memory has been allocated. */
+  table?: PointTable;
+  /** Number of entries that have been built. */
+  built: number;
+}
+
+export class LoadedKey {
+  readonly #environment: KeyEnvironment;
+  readonly #regions: Region[];
+  readonly #upgrades = new Map<MsmName, Upgrade>();
+  #circuit: PreparedCircuit;
+  /** The sum of the counters in `PreparedCircuit.usage` at the last call to `precomputeIfDue`. */
+  #lastUsage = 0;
+  #building: Promise<void> | undefined;
+  #isFreed = false;
+
+  /**
+   * Reads and validates a key. Rejects with `zkey_invalid`, `key_refused`, `overloaded`, `prover_aborted` or an error
+   * of the runner, after freeing the key's memory.
+   */
+  static async load(
+    environment: KeyEnvironment,
+    plan: KeyPlan,
+    verificationKey: VerificationKey,
+    options: PrepareOptions,
+  ): Promise<LoadedKey> {
+    const regions: Region[] = [];
+    const allocate = (bytes: number): number => {
+      const region = environment.allocate(bytes);
+      regions.push(region);
+      return region.at;
+    };
+    // Yield once, so that the caller can queue its witness task ahead of the loading tasks.
+    await Promise.resolve();
+    try {
+      const usage = new BigUint64Array(new SharedArrayBuffer(8 * MSM_NAMES.length));
+      const loaded = await loadSections(environment, plan, verificationKey, allocate, options);
+      return new LoadedKey(environment, { ...plan, ...loaded, usage }, regions);
+    } catch (error) {
+      for (const region of regions) environment.free(region);
+      throw error;
+    }
+  }
+
+  private constructor(environment: KeyEnvironment, circuit: PreparedCircuit, regions: Region[]) {
+    this.#environment = environment;
+    this.#circuit = circuit;
+    this.#regions = regions;
+  }
+
+  /**
+   * The current descriptor of the key. Earlier descriptors remain valid after precomputation, because the original
+   * tables stay in memory.
+   */
+  get circuit(): PreparedCircuit {
+    return this.#circuit;
+  }
+
+  get bytes(): number {
+    return this.#regions.reduce((sum, { bytes }) => sum + bytes, 0);
+  }
+
+  /** Frees the key's memory, after any running precomputation has finished. No proof may still be using the key. */
+  free(): void {
+    const regions = this.#regions.splice(0);
+    const freeRegions = (): void => {
+      for (const region of regions) this.#environment.free(region);
+    };
+    this.#isFreed = true;
+    if (this.#building) this.#building.then(freeRegions, freeRegions);
+    else freeRegions();
+  }
+
+  /** Builds every precomputed table that fits in memory and saves at least SAVING_MIN of its MSM's cost. */
+  async precomputeAll(options: PrepareOptions = {}): Promise<void> {
+    while (this.#building) await this.#building.catch(() => {});
+    await this.#precompute(MSM_NAMES, Number.POSITIVE_INFINITY, options);
+  }
+
+  /**
+   * Builds further entries of the precomputed tables that are due. A table is due once the work that it would have
+   * saved in past proofs reaches the cost of building the table. The work of each call is limited to about the MSM work
+   * done since the previous call, so that no single proof waits long.
+   */
+  async precomputeIfDue(signal?: AbortSignal): Promise<void> {
+    if (this.#building) return;
+    const usage = MSM_NAMES.map((_, i) => Number(Atomics.load(this.#circuit.usage, i)));
+    const due = MSM_NAMES.filter((name, i) => {
+      if (usage[i] === 0) return false;
+      const { saving, entryCost } = this.#upgradeOf(name);
+      return (usage[i] as number) * saving >= entryCost * this.#circuit.tables[name].points;
+    });
+    const total = usage.reduce((sum, additions) => sum + additions);
+    const costMax = total - this.#lastUsage;
+    this.#lastUsage = total;
+    // Proofs do not need the precomputed tables, so ignore a failure. The next call repeats the unfinished work.
+    await this.#precompute(due, costMax, { signal }).catch(() => {});
+  }
+
+  #upgradeOf(name: MsmName): Upgrade {
+    let upgrade = this.#upgrades.get(name);
+    if (upgrade === undefined) {
+      const { kernels, tableBytesMax } = this.#environment;
+      const { tables, isStreamed } = this.#circuit;
+      const { group, points } = tables[name];
+      const plainBytes = (table: PointTable): number => tableBytes(kernels, plainShape(table.group), table.points);
+      const total = Object.values(tables).reduce((sum, table) => sum + plainBytes(table), 0);
+      // Subtract the plain tables from the memory budget. Divide the rest among the tables in proportion to size.
+      const budget = isStreamed ? 0 : ((tableBytesMax - total) * plainBytes(tables[name])) / total;
+      const shape = planTable(kernels, group, points, budget);
+      const saving = 1 - costOf(shape, points) / costOf(planMsm(tables[name], points), points);
+      upgrade = { shape, saving, entryCost: (shape.stored - 1) * shape.spacingBits, built: 0 };
+      this.#upgrades.set(name, upgrade);
+    }
+    return upgrade;
+  }
+
+  /** Builds further entries of the named tables until the work reaches `costMax` point doublings. */
+  async #precompute(names: readonly MsmName[], costMax: number, options: PrepareOptions): Promise<void> {
+    if (this.#isFreed) return;
+    const environment = this.#environment;
+    const { kernels } = environment;
+    const steps: Step[] = [];
+    const builtAfter = new Map<MsmName, number>();
+    let cost = 0;
+    for (const name of names) {
+      const [upgrade, source] = [this.#upgradeOf(name), this.#circuit.tables[name]];
+      if (upgrade.built === source.points || upgrade.saving < SAVING_MIN) continue;
+      const table = upgrade.table ?? this.#allocateTable(source, upgrade.shape);
+      if (table === undefined) continue;
+      upgrade.table = table;
+      for (let from = upgrade.built; from < table.points && cost < costMax; from += PRECOMPUTE_SLICE_POINTS) {
+        const to = Math.min(table.points, from + PRECOMPUTE_SLICE_POINTS);
+        const slices = { table: sliceTable(kernels, table, from, to), source: sliceTable(kernels, source, from, to) };
+        steps.push({
+          workBytes: precomputeWorkBytes(kernels, table.group),
+          run: (workAt) => environment.run({ kind: 'precompute', ...slices, workAt }),
+        });
+        cost += (to - from) * upgrade.entryCost;
+        builtAfter.set(name, to);
+      }
+    }
+    if (steps.length === 0) return;
+    this.#building = runSteps(environment, steps, options);
+    try {
+      await this.#building;
+    } finally {
+      this.#building = undefined;
+    }
+    for (const [name, built] of builtAfter) {
+      const upgrade = this.#upgradeOf(name);
+      upgrade.built = built;
+      if (built === upgrade.table?.points) {
+        this.#circuit = { ...this.#circuit, tables: { ...this.#circuit.tables, [name]: upgrade.table } };
+      }
+    }
+  }
+
+  #allocateTable(source: PointTable, shape: MsmShape): PointTable | undefined {
+    const region = this.#environment.allocateSpare(tableBytes(this.#environment.kernels, shape, source.points));
+    if (region === undefined) return undefined;
+    this.#regions.push(region);
+    return { ...source, spacingBits: shape.spacingBits, stored: shape.stored, at: region.at };
+  }
+}
+
+/** Validates a key's points and coefficients, and stores the resulting tables in memory obtained from `allocate`. */
+async function loadSections(
+  environment: KeyEnvironment,
+  { key, isStreamed }: KeyPlan,
+  verificationKey: VerificationKey,
+  allocate: (bytes: number) => number,
+  options: PrepareOptions,
+): Promise<Pick<PreparedCircuit, 'tables' | 'quotient'>> {
+  const { kernels, cacheDir } = environment;
+  const sections = SECTION_NAMES.map((name) => ({ name, sources: splitSource(pointSource(key, name)), counts: [0] }));
+  const counting = sections.map(
+    (section): Step => ({
+      workBytes: 0,
+      run: async () => {
+        section.counts = (await environment.run({ kind: 'count-points', sources: section.sources })) as number[];
+      },
+    }),
+  );
+  await runSteps(environment, counting, { signal: options.signal });
+
+  let quotient: unknown;
+  let warning: string | undefined;
+  // Loading the coefficients is the longest single step, so start it first.
+  const steps: Step[] = [
+    {
+      workBytes: planWorkBytes(kernels),
+      run: async (workAt) => {
+        const bytes = (await environment.run({ kind: 'measure-quotient', key })) as number;
+        quotient = await environment.run({ kind: 'write-quotient', key, at: allocate(bytes), workAt });
+      },
+    },
+    { workBytes: 0, run: () => environment.run({ kind: 'check-header', key, verificationKey }) },
+  ];
+  const tables = {} as Record<MsmName, PointTable>;
+  for (const { name, sources, counts } of sections) {
+    const shape = plainShape(pointSource(key, name).group);
+    const points = counts.reduce((sum, count) => sum + count, 0);
+    // The points of a streamed key, and the B1 points of any key, are validated in scratch space and then discarded.
+    const isDiscarded = isStreamed || name === 'b1';
+    const at = isDiscarded ? 0 : allocate(tableBytes(kernels, shape, points));
+    const section = { ...shape, points, at, indicesAt: allocate(4 * points) };
+    if (name !== 'b1') tables[name] = section;
+    const checksSubgroup = name === 'b2';
+    let entries = 0;
+    for (const [i, source] of sources.entries()) {
+      const slice = sliceTable(kernels, section, entries, entries + (counts[i] as number));
+      entries += slice.points;
+      const checkBytes = aligned(
+        Math.max(readWorkBytes(kernels), checksSubgroup ? subgroupWorkBytes(kernels, slice.points) : 0),
+      );
+      steps.push({
+        workBytes: checkBytes + (isDiscarded ? tableBytes(kernels, shape, slice.points) : 0),
+        run: async (workAt) => {
+          const table = isDiscarded ? { ...slice, at: workAt + checkBytes } : slice;
+          const result = await environment.run({
+            kind: 'read-points',
+            source,
+            table,
+            checksSubgroup,
+            cacheDir,
+            workAt,
+          });
+          warning ??= result as string | undefined;
+        },
+      });
+    }
+  }
+  await runSteps(environment, steps, options);
+  if (warning !== undefined) environment.onWarning?.(warning);
+  return { tables, quotient: quotient as QuotientPlan };
+}
+
+function splitSource(source: PointSource): PointSource[] {
+  return Array.from({ length: Math.ceil(source.to / LOAD_SLICE_POINTS) }, (_, i) => ({
+    ...source,
+    from: i * LOAD_SLICE_POINTS,
+    to: Math.min(source.to, (i + 1) * LOAD_SLICE_POINTS),
+  }));
+}
+
+/** A unit of work that needs `workBytes` bytes of scratch space. `run` receives the address of that space. */
+interface Step {
+  readonly workBytes: number;
+  run(workAt: number): Promise<unknown>;
+}
+
+/**
+ * Runs steps in order, one per thread at a time, so that other requests need not wait until the whole key is prepared.
+ * After a failure, starts no further step, waits for the running steps, and throws the first error. A step that cannot
+ * allocate memory is retried, and fails only if the allocation also fails while no other step is running.
+ */
+async function runSteps(
+  environment: KeyEnvironment,
+  steps: readonly Step[],
+  { signal, onProgress }: PrepareOptions,
+): Promise<void> {
+  const errors: unknown[] = [];
+  const pending = [...steps];
+  let finished = 0;
+  const loop = async (isAlone: boolean): Promise<void> => {
+    while (pending.length > 0 && errors.length === 0) {
+      if (signal?.aborted) throw new ZkraftError('prover_aborted', 'preparing the proving key was cancelled');
+      const step = pending.shift() as Step;
+      try {
+        const work = environment.allocate(step.workBytes);
+        await step.run(work.at).finally(() => environment.free(work));
+      } catch (error) {
+        if (isAlone || ZkraftError.from(error).code !== 'overloaded') throw error;
+        // Other steps may hold the missing memory, so continue with one thread fewer.
+        pending.unshift(step);
+        return;
+      }
+      finished += 1;
+      onProgress?.(finished / steps.length);
+    }
+  };
+  await Promise.all(
+    Array.from({ length: environment.concurrency }, () => loop(false).catch((error) => errors.push(error))),
+  );
+  if (errors.length > 0) throw errors[0];
+  await loop(true);
+}

@@ -1,0 +1,234 @@
+/**
+ * A thin wrapper around a WebGPU device: buffers, compiled kernels and dispatches.
+ *
+ * A driver fault can kill the process, so production code opens a device only in the child process (../host). Submitted
+ * work cannot be cancelled, so callers must keep each `run` below about 200 ms.
+ */
+import { ZkraftError } from '../../../../common/index.ts';
+import type { Shader } from '../wgsl/index.ts';
+import { type AdapterReport, driverAdvice, reportOf, startDawn } from './adapter.ts';
+
+/** WebGPU's limit on workgroups per dimension. Larger dispatches use a second dimension. */
+const WORKGROUPS_MAX = 65_535;
+const NUMBERS_BYTES = 64;
+
+export interface OpenOptions {
+  /**
+   * Dawn options, such as `backend=vulkan` or `adapter=<name>`. With `backend=null`, Dawn validates shaders without
+   * running them.
+   */
+  readonly dawn?: readonly string[];
+}
+
+export interface Dispatch {
+  readonly kernel: Kernel;
+  /** Storage buffers, in the order in which the shader declares them. */
+  readonly buffers: readonly (GPUBuffer | GPUBufferBinding)[];
+  readonly numbers?: readonly number[];
+  /**
+   * Number of shader invocations. The number is rounded up to whole workgroups, so the shader must do nothing in the
+   * extra invocations.
+   */
+  readonly threads: number;
+}
+
+export class Gpu {
+  readonly device: GPUDevice;
+  readonly report: AdapterReport;
+  /** Resolves with the reason when the device is lost or destroyed. */
+  readonly lost: Promise<string>;
+  readonly #kernels = new Map<string, Promise<Kernel>>();
+  #compiling = 0;
+  #uncapturedError: string | undefined;
+
+  /** Opens a device. Rejects with `backend_unavailable` if there is no adapter or the `webgpu` package is missing. */
+  static async open({ dawn = [] }: OpenOptions = {}): Promise<Gpu> {
+    const gpu = startDawn(dawn);
+    const adapter =
+      (await gpu.requestAdapter({ powerPreference: 'high-performance' })) ??
+      (await gpu.requestAdapter({ featureLevel: 'compatibility' }));
+    if (!adapter) {
+      throw new ZkraftError('backend_unavailable', `no GPU was found: ${driverAdvice()}`, {
+        field: 'backend',
+      });
+    }
+    const { maxStorageBufferBindingSize, maxBufferSize, maxStorageBuffersPerShaderStage } = adapter.limits;
+    const device = await adapter.requestDevice({
+      requiredLimits: { maxStorageBufferBindingSize, maxBufferSize, maxStorageBuffersPerShaderStage },
+    });
+    return new Gpu(device, reportOf(adapter));
+  }
+
+  private constructor(device: GPUDevice, report: AdapterReport) {
+    this.device = device;
+    this.report = report;
+    this.lost = device.lost.then(({ reason, message }) => `${reason}: ${message}`);
+    device.addEventListener('uncapturederror', (event) => {
+      this.#uncapturedError ??= (event as GPUUncapturedErrorEvent).error.message;
+    });
+  }
+
+  /** Compiles a shader entry point, or returns the cached kernel. */
+  kernel(shader: Shader, entryPoint = 'main'): Promise<Kernel> {
+    const name = `${entryPoint}\n${shader.source}`;
+    let kernel = this.#kernels.get(name);
+    if (kernel === undefined) {
+      this.#compiling += 1;
+      kernel = Kernel.compile(this.device, shader, entryPoint).finally(() => (this.#compiling -= 1));
+      this.#kernels.set(name, kernel);
+    }
+    return kernel;
+  }
+
+  /** True while the driver is compiling a shader, which can delay submitted work by seconds. */
+  get isCompiling(): boolean {
+    return this.#compiling > 0;
+  }
+
+  /**
+   * Creates a buffer that holds the given data, or a zeroed buffer of the given size in bytes (a multiple of 4). The
+   * caller must destroy the buffer.
+   */
+  buffer(content: number | Uint8Array): GPUBuffer {
+    const size = typeof content === 'number' ? content : content.byteLength;
+    const buffer = this.device.createBuffer({
+      size,
+      usage: GPUBufferUsage.STORAGE | GPUBufferUsage.COPY_SRC | GPUBufferUsage.COPY_DST,
+    });
+    if (typeof content !== 'number') this.write(buffer, content);
+    return buffer;
+  }
+
+  write(buffer: GPUBuffer, content: Uint8Array, at = 0): void {
+    this.device.queue.writeBuffer(buffer, at, content as Uint8Array<ArrayBuffer>);
+  }
+
+  /** Overwrites buffers with zeros. Call this before destroying any buffer that holds witness-dependent data. */
+  wipe(buffers: readonly GPUBuffer[]): void {
+    const encoder = this.device.createCommandEncoder();
+    for (const buffer of buffers) encoder.clearBuffer(buffer);
+    this.device.queue.submit([encoder.finish()]);
+  }
+
+  /** Runs dispatches in order as one submission, and resolves when the GPU has completed them. */
+  async run(dispatches: readonly Dispatch[]): Promise<void> {
+    const encoder = this.device.createCommandEncoder();
+    const pass = encoder.beginComputePass();
+    const uniforms: GPUBuffer[] = [];
+    for (const { kernel, buffers, numbers, threads } of dispatches) {
+      const bound: GPUBindingResource[] = buffers.map((b) => ('buffer' in b ? b : { buffer: b }));
+      if (numbers !== undefined) {
+        const uniform = this.#uniform(numbers);
+        uniforms.push(uniform);
+        bound.push({ buffer: uniform });
+      }
+      pass.setPipeline(kernel.pipeline);
+      pass.setBindGroup(0, kernel.bind(bound));
+      const groups = Math.ceil(threads / kernel.workgroupSize);
+      const rows = Math.ceil(groups / WORKGROUPS_MAX);
+      pass.dispatchWorkgroups(Math.ceil(groups / rows), rows);
+    }
+    pass.end();
+    this.device.queue.submit([encoder.finish()]);
+    await this.device.queue.onSubmittedWorkDone();
+    for (const uniform of uniforms) uniform.destroy();
+    this.#throwIfFailed();
+  }
+
+  async read(buffer: GPUBuffer, at = 0, bytes = buffer.size - at): Promise<Uint8Array> {
+    const copy = this.device.createBuffer({ size: bytes, usage: GPUBufferUsage.MAP_READ | GPUBufferUsage.COPY_DST });
+    const encoder = this.device.createCommandEncoder();
+    encoder.copyBufferToBuffer(buffer, at, copy, 0, bytes);
+    this.device.queue.submit([encoder.finish()]);
+    await copy.mapAsync(GPUMapMode.READ);
+    const content = new Uint8Array(copy.getMappedRange().slice(0));
+    copy.unmap();
+    copy.destroy();
+    this.#throwIfFailed();
+    return content;
+  }
+
+  /** Destroys the device. Work that was already submitted still runs to completion. */
+  async close(): Promise<void> {
+    this.device.destroy();
+    await this.lost;
+  }
+
+  #uniform(numbers: readonly number[]): GPUBuffer {
+    const uniform = this.device.createBuffer({
+      size: NUMBERS_BYTES,
+      usage: GPUBufferUsage.UNIFORM,
+      mappedAtCreation: true,
+    });
+    new Uint32Array(uniform.getMappedRange()).set(numbers);
+    uniform.unmap();
+    return uniform;
+  }
+
+  /**
+   * Throws the first WebGPU error since the previous check, if any. Dawn reports these errors as events instead of
+   * throwing them from the call that failed.
+   */
+  #throwIfFailed(): void {
+    if (this.#uncapturedError === undefined) return;
+    const text = this.#uncapturedError;
+    this.#uncapturedError = undefined;
+    throw new Error(`WebGPU error: ${text}`);
+  }
+}
+
+/** A shader entry point compiled for one device, with its bind group layout. */
+export class Kernel {
+  readonly pipeline: GPUComputePipeline;
+  readonly workgroupSize: number;
+  readonly #device: GPUDevice;
+  readonly #layout: GPUBindGroupLayout;
+
+  /** Compiles an entry point. Rejects with the compiler's first error message. */
+  static async compile(device: GPUDevice, shader: Shader, entryPoint: string): Promise<Kernel> {
+    const module = device.createShaderModule({ code: shader.source });
+    const { messages } = await module.getCompilationInfo();
+    const firstError = messages.find(({ type }) => type === 'error');
+    if (firstError) throw new Error(`shader compilation failed at line ${firstError.lineNum}: ${firstError.message}`);
+    const entries = [
+      ...shader.buffers.map(({ writable }): GPUBufferBindingLayout => {
+        return { type: writable ? 'storage' : 'read-only-storage' };
+      }),
+      ...(shader.numbers.length > 0 ? [{ type: 'uniform' } as const] : []),
+    ];
+    const layout = device.createBindGroupLayout({
+      entries: entries.map((buffer, binding) => ({ binding, visibility: GPUShaderStage.COMPUTE, buffer })),
+    });
+    const pipeline = await device.createComputePipelineAsync({
+      layout: device.createPipelineLayout({ bindGroupLayouts: [layout] }),
+      compute: { module, entryPoint },
+    });
+    return new Kernel(device, pipeline, layout, workgroupSizeOf(shader, entryPoint));
+  }
+
+  private constructor(
+    device: GPUDevice,
+    pipeline: GPUComputePipeline,
+    layout: GPUBindGroupLayout,
+    workgroupSize: number,
+  ) {
+    this.#device = device;
+    this.pipeline = pipeline;
+    this.#layout = layout;
+    this.workgroupSize = workgroupSize;
+  }
+
+  bind(resources: readonly GPUBindingResource[]): GPUBindGroup {
+    return this.#device.createBindGroup({
+      layout: this.#layout,
+      entries: resources.map((resource, binding) => ({ binding, resource })),
+    });
+  }
+}
+
+/** Extracts the workgroup size from a declaration such as `@workgroup_size(64) fn main(`. */
+function workgroupSizeOf({ source }: Shader, entryPoint: string): number {
+  const [, size] = new RegExp(`@workgroup_size\\((\\d+)\\)\\s*fn ${entryPoint}\\(`).exec(source) ?? [];
+  if (size === undefined) throw new Error(`the shader has no entry point ${entryPoint} with a literal @workgroup_size`);
+  return Number(size);
+}

@@ -1,0 +1,113 @@
+/**
+ * Known-answer tests for `zkraft gpu test`. They compare GPU arithmetic in both BN254 fields and both limb sizes with
+ * BigInt results, on boundary and random values.
+ */
+import { randomBytes } from 'node:crypto';
+import { Fq, Fr, type PrimeField } from '../../../bn254/index.ts';
+import { type FieldName, LIMB_FORMS, type LimbBits, type Shader, shader } from '../wgsl/index.ts';
+import { integersOf, wordsOf } from './elements.ts';
+import type { Gpu } from './gpu.ts';
+
+const FACTOR = 1n << 256n;
+
+/**
+ * The expected result of each operation on a and b in the field F. The shader's `operation` uniform selects an
+ * operation by its index in this table.
+ */
+const OPERATIONS: Readonly<Record<string, (F: PrimeField, a: bigint, b: bigint) => bigint>> = {
+  mul: (F, a, b) => F.mul(F.mul(a, b), F.inverse(FACTOR % F.modulus)),
+  add: (F, a, b) => F.add(a, b),
+  sub: (F, a, b) => F.sub(a, b),
+  /** The Montgomery product (a + b) * (a - b), which tests multiplication of partially reduced operands. */
+  chain: (F, a, b) => F.mul(F.mul(F.add(a, b), F.sub(a, b)), F.inverse(FACTOR % F.modulus)),
+  from_plain: (F, a) => F.mul(a, FACTOR % F.modulus),
+  to_plain: (F, a) => F.mul(a, F.inverse(FACTOR % F.modulus)),
+  is_zero: (F, a, b) => (F.sub(a, b) === 0n ? 1n : 0n),
+};
+
+export function knownAnswerShader(field: FieldName, limbBits: LimbBits): Shader {
+  const constant = (name: string): string => `${field.toUpperCase()}_${name}`;
+  return shader({
+    limbBits,
+    fields: [field],
+    buffers: [
+      { name: 'left', type: 'array<Words>' },
+      { name: 'right', type: 'array<Words>' },
+      { name: 'results', type: 'array<Words>', writable: true },
+    ],
+    numbers: ['count', 'operation'],
+    // The four steps (convert a, convert b, operate, convert back) run in a loop so that they share one call site of
+    // the field multiplication. Drivers inline each call site, which adds compile time.
+    body: `@compute @workgroup_size(64) fn main(@builtin(global_invocation_id) id: vec3u) {
+  let i = id.x;
+  if (i >= numbers.count) { return; }
+  let operation = numbers.operation;
+  var a = unpack(left[i]);
+  var b = unpack(right[i]);
+  for (var step = 0u; step < 4u; step++) {
+    var x = a;
+    var y = b;
+    switch (step) {
+      case 0u: { if (operation == 4u) { y = ${constant('FROM_PLAIN')}; } else { y = ${constant('ENTER')}; } }
+      case 1u: { x = b; y = ${constant('ENTER')}; }
+      case 2u: {
+        if (operation == 1u) { a = ${field}_add(a, b); }
+        if (operation == 2u) { a = ${field}_sub(a, b); }
+        if (operation == 3u) { x = ${field}_add(a, b); y = ${field}_sub(a, b); }
+        if (operation != 0u && operation != 3u) { continue; }
+      }
+      default: { if (operation == 5u) { y = ${constant('TO_PLAIN')}; } else { y = ${constant('LEAVE')}; } }
+    }
+    let product = ${field}_mul(x, y);
+    if (step == 1u) { b = product; } else { a = product; }
+  }
+  if (operation == 6u) {
+    let zero = ${field}_is_zero(${field}_sub(unpack(left[i]), unpack(right[i])));
+    results[i] = Words(u32(zero), 0u, 0u, 0u, 0u, 0u, 0u, 0u);
+  } else {
+    results[i] = pack(${field}_reduce(a));
+  }
+}`,
+  });
+}
+
+/** Returns all pairs of boundary values, followed by `random` pairs of random field elements. */
+function pairs({ modulus: p }: PrimeField, random: number): [bigint, bigint][] {
+  const edges = [0n, 1n, 2n, p - 1n, p - 2n, p >> 1n, (1n << 253n) - 1n, 0x1fffn, 0xffffffffn, 1n << 128n, FACTOR % p];
+  const randomElement = (): bigint => BigInt(`0x${randomBytes(40).toString('hex')}`) % p;
+  return [
+    ...edges.flatMap((a) => edges.map((b): [bigint, bigint] => [a, b])),
+    ...Array.from({ length: random }, (): [bigint, bigint] => [randomElement(), randomElement()]),
+  ];
+}
+
+export interface KnownAnswerReport {
+  readonly checked: number;
+  /** Descriptions of up to 12 incorrect results. Empty if all tests passed. */
+  readonly failures: readonly string[];
+}
+
+export async function checkFields(gpu: Gpu, random = 200): Promise<KnownAnswerReport> {
+  const failures: string[] = [];
+  let checked = 0;
+  for (const [field, F] of [['fr', Fr] as const, ['fq', Fq] as const]) {
+    const operands = pairs(F, random);
+    const [left, right] = [0, 1].map((side) => gpu.buffer(wordsOf(operands.map((pair) => pair[side] as bigint))));
+    const results = gpu.buffer(32 * operands.length);
+    for (const { bits } of Object.values(LIMB_FORMS)) {
+      const kernel = await gpu.kernel(knownAnswerShader(field, bits));
+      for (const [operation, [name, expected]] of Object.entries(OPERATIONS).entries()) {
+        const buffers = [left, right, results] as GPUBuffer[];
+        await gpu.run([{ kernel, buffers, threads: operands.length, numbers: [operands.length, operation] }]);
+        const found = integersOf(await gpu.read(results));
+        checked += operands.length;
+        for (const [i, [a, b]] of operands.entries()) {
+          if (found[i] === expected(F, a, b) || failures.length === 12) continue;
+          failures.push(`${field} with ${bits}-bit limbs: ${name}(${a}, ${b}) returned ${found[i]}`);
+        }
+      }
+    }
+    for (const buffer of [left, right, results]) buffer?.destroy();
+  }
+  return { checked, failures };
+}

@@ -1,0 +1,348 @@
+/**
+ * Runs GPU jobs, one at a time, in a supervised child process.
+ *
+ * Drivers can crash or hang, and only SIGKILL stops a hung dispatch. If the child dies, running and queued jobs reject
+ * with `prover_crashed`, so that callers can fall back to the CPU. New jobs are rejected during a backoff period, after
+ * which the next job starts a new child.
+ *
+ * The child starts with the first job and does not keep the parent alive while idle.
+ */
+import { setTimeout as wait } from 'node:timers/promises';
+import { type BackoffOptions, backoffMs, ZkraftError } from '../../../../common/index.ts';
+import type { AdapterReport } from '../device/index.ts';
+import type { FromGpuProcess, GpuJobs, JobShapes } from './protocol.ts';
+import { SupervisedProcess } from './supervised-process.ts';
+
+export interface GpuHostOptions {
+  /** Substring of the name of the adapter to use. By default, WebGPU is asked for a high-performance adapter. */
+  readonly adapter?: string;
+  /** Whether to accept a software adapter. Default true. */
+  readonly software?: boolean;
+  /** Options for Dawn, the WebGPU implementation, such as `backend=null`. */
+  readonly dawn?: readonly string[];
+  /** Maximum number of queued jobs, excluding the running job. Default 64. */
+  readonly queueMax?: number;
+  /** Time without a message after which a busy child process is killed. Default 30 s. */
+  readonly silenceMsMax?: number;
+  /** Time allowed for an aborted job to stop, or for a clean shutdown, before the child is killed. Default 2 s. */
+  readonly graceMs?: number;
+  /**
+   * Delay before the child process may restart after a failure. By default, the delay starts at 1 s and doubles with
+   * each consecutive failure, up to 60 s. If no GPU was found, the default is 10 minutes.
+   */
+  readonly backoff?: BackoffOptions;
+  /** Receives the child process's filtered standard error output and the reasons for its failures. */
+  readonly onWarning?: (message: string) => void;
+  /** Entry module of the child process. Tests override the default, `gpu-process.js`. */
+  readonly file?: URL;
+}
+
+export interface GpuJobOptions<Event = unknown> {
+  readonly signal?: AbortSignal | undefined;
+  /** Time limit, including time in the queue. Default 10 minutes. */
+  readonly timeoutMs?: number | undefined;
+  readonly onEvent?: ((event: Event) => void) | undefined;
+  /**
+   * The child process that must run the job, identified by an earlier value of `GpuHost.incarnation`. Set this option
+   * if the job needs state held by that process. If the process has been replaced, the job rejects with
+   * `prover_crashed`.
+   */
+  readonly incarnation?: number | undefined;
+}
+
+interface Entry {
+  readonly id: number;
+  readonly kind: string;
+  readonly job: unknown;
+  readonly options: GpuJobOptions<never>;
+  readonly settle: (end: { readonly ok: unknown } | { readonly error: ZkraftError }) => void;
+}
+
+const QUEUE_MAX = 64;
+const SILENCE_MS_MAX = 30_000;
+const GRACE_MS = 2_000;
+const CRASH_BACKOFF = { initialMs: 1_000, capMs: 60_000 };
+/**
+ * Retry delay when no GPU is found. The delay is long because each attempt starts a process and is unlikely to succeed.
+ */
+const NO_GPU_BACKOFF = { initialMs: 600_000, capMs: 600_000 };
+const JOB_TIMEOUT_MS = 600_000;
+/**
+ * Maximum wait for a killed child to exit before starting its replacement. If the wait times out, the queued jobs fail
+ * and no replacement starts.
+ */
+const EXIT_TIMEOUT_MS = 10_000;
+
+export class GpuHost<Jobs extends JobShapes<Jobs> = GpuJobs> implements AsyncDisposable {
+  readonly #options: GpuHostOptions;
+  readonly #waiting: Entry[] = [];
+  #running: Entry | undefined;
+  #process: SupervisedProcess | undefined;
+  /** Resolves when the most recent child has exited. */
+  #exited: Promise<void> = Promise.resolve();
+  #isStarting = false;
+  #incarnation = 0;
+  #nextId = 1;
+  #report: AdapterReport | undefined;
+  /** The last failure and the end of its backoff period. */
+  #backoff: { readonly reason: ZkraftError; readonly untilMs: number } | undefined;
+  /** Number of times that the child process has died or failed to start since the last successful job. */
+  #crashes = 0;
+  #closing: Promise<void> | undefined;
+
+  constructor(options: GpuHostOptions = {}) {
+    this.#options = options;
+  }
+
+  get waiting(): number {
+    return this.#waiting.length;
+  }
+
+  /** Number of child processes started so far. A change means that GPU state, such as uploaded keys, has been lost. */
+  get incarnation(): number {
+    return this.#incarnation;
+  }
+
+  /** Description of the most recently opened adapter, or undefined if none has been opened. */
+  get report(): AdapterReport | undefined {
+    return this.#report;
+  }
+
+  /** Human-readable name of the most recently opened adapter. */
+  get device(): string | undefined {
+    if (this.#report === undefined) return undefined;
+    const { device, description, software } = this.#report;
+    // Trim trailing hyphens, which appear because Dawn replaces non-alphanumeric characters in the name with hyphens.
+    const name = [device.replace(/-+$/, ''), description].filter(Boolean).join(', ');
+    return software ? `${name}, software` : name;
+  }
+
+  /** True if a child process is running and has opened its device. */
+  get isOpen(): boolean {
+    return this.#process?.isReady ?? false;
+  }
+
+  get pid(): number | undefined {
+    return this.#process?.pid;
+  }
+
+  /**
+   * Queues a job and returns its result. Rejects with the job's own error, or with `prover_aborted`, `prover_timeout`,
+   * `overloaded`, `prover_crashed`, `shutting_down` or `backend_unavailable`.
+   */
+  run<K extends keyof Jobs & string>(
+    kind: K,
+    job: Jobs[K]['job'],
+    options: GpuJobOptions<Jobs[K]['event']> = {},
+  ): Promise<Jobs[K]['result']> {
+    const { signal, timeoutMs = JOB_TIMEOUT_MS } = options;
+    const rejection = this.#rejection(signal);
+    if (rejection) return Promise.reject(rejection);
+    return new Promise((resolve, reject) => {
+      const onAbort = (): void => this.#cancel(entry, aborted());
+      const onTimeout = (): void =>
+        this.#cancel(entry, new ZkraftError('prover_timeout', `the GPU job ${kind} took longer than ${timeoutMs} ms`));
+      const timer = setTimeout(onTimeout, timeoutMs);
+      signal?.addEventListener('abort', onAbort, { once: true });
+      const entry: Entry = {
+        id: this.#nextId++,
+        kind,
+        job,
+        options,
+        settle: (end) => {
+          clearTimeout(timer);
+          signal?.removeEventListener('abort', onAbort);
+          if ('error' in end) reject(end.error);
+          else resolve(end.ok);
+        },
+      };
+      this.#waiting.push(entry);
+      this.#dispatch();
+    });
+  }
+
+  #rejection(signal: AbortSignal | undefined): ZkraftError | undefined {
+    if (this.#closing) return closed();
+    if (signal?.aborted) return aborted();
+    const delayMs = (this.#backoff?.untilMs ?? 0) - performance.now();
+    if (this.#backoff && delayMs > 0) {
+      const { code, message } = this.#backoff.reason;
+      return new ZkraftError(code, `${message}; the GPU can be retried in ${Math.ceil(delayMs / 1000)} s`);
+    }
+    if (this.#waiting.length < (this.#options.queueMax ?? QUEUE_MAX)) return undefined;
+    return new ZkraftError('overloaded', `the GPU queue is full (${this.#waiting.length} jobs); retry later`);
+  }
+
+  /** Rejects a job immediately. If the job is running, the child is killed unless the job stops within `graceMs`. */
+  #cancel(entry: Entry, error: ZkraftError): void {
+    entry.settle({ error });
+    const at = this.#waiting.indexOf(entry);
+    if (at >= 0) this.#waiting.splice(at, 1);
+    if (entry === this.#running) this.#stopRunning(entry);
+    this.#dispatch();
+  }
+
+  #stopRunning(entry: Entry): void {
+    const child = this.#process;
+    child?.send({ type: 'abort', id: entry.id });
+    const kill = (): void => {
+      if (this.#running !== entry || this.#process !== child) return;
+      // Killing the child to stop a job does not count as a crash: queued jobs continue on a new child without backoff.
+      this.#detachProcess();
+      child?.kill(aborted());
+      this.#dispatch();
+    };
+    // The timer can be unreferenced because the busy child keeps the event loop alive.
+    setTimeout(kill, this.#options.graceMs ?? GRACE_MS).unref();
+  }
+
+  /** Sends the next job to the child, starting the child if necessary. */
+  #dispatch(): void {
+    const isIdle = this.#running === undefined && this.#waiting.length === 0;
+    this.#process?.setBusy(!isIdle);
+    if (isIdle || this.#running || this.#closing) return;
+    if (this.#process === undefined) {
+      void this.#start();
+      return;
+    }
+    if (!this.#process.isReady) return;
+    const next = this.#waiting.shift() as Entry;
+    const { incarnation = this.#incarnation } = next.options;
+    try {
+      if (incarnation !== this.#incarnation) {
+        throw new ZkraftError(
+          'prover_crashed',
+          'the GPU job cannot run, because the GPU process that held its data was replaced',
+        );
+      }
+      this.#process.send({ type: 'job', id: next.id, kind: next.kind, job: next.job });
+      this.#running = next;
+    } catch (thrown) {
+      next.settle({ error: ZkraftError.from(thrown) });
+      this.#dispatch();
+    }
+  }
+
+  async #start(): Promise<void> {
+    if (this.#isStarting) return;
+    this.#isStarting = true;
+    const isFree = await Promise.race([this.#exited.then(() => true), wait(EXIT_TIMEOUT_MS, false, { ref: false })]);
+    this.#isStarting = false;
+    if (this.#closing) return;
+    if (!isFree) {
+      this.#fail(
+        new ZkraftError(
+          'prover_crashed',
+          'the previous GPU process was killed but has not exited; its driver may be hung',
+        ),
+      );
+      return;
+    }
+    try {
+      this.#launch();
+    } catch (thrown) {
+      // Forking can fail because of resource limits or permissions.
+      this.#fail(
+        new ZkraftError('prover_crashed', `cannot start the GPU process: ${ZkraftError.from(thrown).message}`),
+      );
+    }
+  }
+
+  #launch(): void {
+    const { adapter, software, dawn, silenceMsMax = SILENCE_MS_MAX, onWarning = () => undefined } = this.#options;
+    this.#incarnation += 1;
+    const started = new SupervisedProcess({
+      file: this.#options.file ?? new URL('./gpu-process.js', import.meta.url),
+      selection: {
+        ...(adapter === undefined ? {} : { adapter }),
+        ...(software === undefined ? {} : { software }),
+        ...(dawn === undefined ? {} : { dawn }),
+      },
+      silenceMsMax,
+      onMessage: (message) => this.#onMessage(message),
+      onEnd: (reason) => {
+        if (this.#process === started) this.#fail(reason);
+      },
+      onWarning,
+    });
+    this.#process = started;
+    this.#exited = started.exited;
+    this.#dispatch();
+  }
+
+  #onMessage(message: FromGpuProcess): void {
+    if (message.type === 'ready') this.#report = message.report;
+    const entry = this.#running;
+    if (entry !== undefined && 'id' in message && message.id === entry.id) {
+      if (message.type === 'event') {
+        this.#emitEvent(entry, message.event);
+        return;
+      }
+      this.#running = undefined;
+      if (message.type === 'done') {
+        this.#crashes = 0;
+        this.#backoff = undefined;
+        entry.settle({ ok: message.result });
+      } else if (message.type === 'failed') entry.settle({ error: ZkraftError.fromJSON(message.error) });
+    }
+    this.#dispatch();
+  }
+
+  #emitEvent(entry: Entry, event: unknown): void {
+    try {
+      // The cast is safe: the signature of `run` ensures that the listener accepts the events of this job kind.
+      entry.options.onEvent?.(event as never);
+    } catch (thrown) {
+      // An exception from the listener fails only the job that emitted the event.
+      this.#cancel(entry, ZkraftError.from(thrown));
+    }
+  }
+
+  #detachProcess(): void {
+    this.#process = undefined;
+    this.#running = undefined;
+  }
+
+  /** Rejects all jobs and starts the backoff period after the child has died or failed to start. */
+  #fail(reason: ZkraftError): void {
+    const defaultBackoff = reason.code === 'backend_unavailable' ? NO_GPU_BACKOFF : CRASH_BACKOFF;
+    const delayMs = backoffMs(this.#crashes, this.#options.backoff ?? defaultBackoff);
+    this.#crashes += 1;
+    // Warn only when the reason changes, so that a machine without a GPU logs one line.
+    if (this.#backoff?.reason.message !== reason.message) this.#options.onWarning?.(reason.message);
+    this.#backoff = { reason, untilMs: performance.now() + delayMs };
+    this.#rejectAll(reason);
+  }
+
+  #rejectAll(error: ZkraftError): void {
+    const inFlight = [...(this.#running ? [this.#running] : []), ...this.#waiting.splice(0)];
+    this.#detachProcess();
+    for (const entry of inFlight) entry.settle({ error });
+  }
+
+  /** Rejects all jobs with `shutting_down` and stops the child process. Idempotent. */
+  close(): Promise<void> {
+    this.#closing ??= this.#end();
+    return this.#closing;
+  }
+
+  async #end(): Promise<void> {
+    const child = this.#process;
+    this.#rejectAll(closed());
+    if (child === undefined) return;
+    child.setBusy(true);
+    if (child.isReady) child.send({ type: 'close' });
+    else child.kill(closed());
+    const timer = setTimeout(() => child.kill(closed()), this.#options.graceMs ?? GRACE_MS);
+    await child.exited;
+    clearTimeout(timer);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+}
+
+const aborted = (): ZkraftError => new ZkraftError('prover_aborted', 'the GPU job was cancelled');
+const closed = (): ZkraftError =>
+  new ZkraftError('shutting_down', 'the GPU job was rejected because the GPU backend has been closed');

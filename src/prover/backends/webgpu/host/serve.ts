@@ -1,0 +1,127 @@
+/**
+ * The job loop of the GPU process.
+ *
+ * During a job, the process sends periodic heartbeats, each only after the GPU has completed the work submitted so far.
+ * A timer alone would not reveal a hung dispatch, because the event loop stays responsive. While a shader is compiling,
+ * which can take many seconds, heartbeats do not wait for the GPU.
+ *
+ * After a fatal error the process kills itself with SIGKILL, because a normal exit would wait for the GPU.
+ */
+import { setTimeout as wait } from 'node:timers/promises';
+import { Worker } from 'node:worker_threads';
+import { ZkraftError } from '../../../../common/index.ts';
+import type { Gpu } from '../device/index.ts';
+import type { FromGpuProcess, JobHandler, JobHandlers, JobShape, JobShapes, ToGpuProcess } from './protocol.ts';
+
+const HEARTBEAT_INTERVAL_MS = 500;
+
+type JobMessage = Extract<ToGpuProcess, { readonly type: 'job' }>;
+/**
+ * `JobHandlers` without the job-specific types. Jobs arrive untyped over IPC; their types are checked where the parent
+ * calls `GpuHost.run`.
+ */
+type Loaders = Readonly<Record<string, (() => Promise<JobHandler<JobShape>>) | undefined>>;
+
+/** Opens the GPU and serves jobs until the parent sends `close` or exits. */
+export async function serveJobs<Jobs extends JobShapes<Jobs>>(
+  handlers: JobHandlers<Jobs>,
+  open: () => Promise<Gpu>,
+): Promise<void> {
+  exitWithParent();
+  // Keep the IPC channel referenced. Otherwise the event loop could become empty and the process could exit while the
+  // GPU is being opened.
+  process.channel?.ref();
+  const loaders = handlers as unknown as Loaders;
+  let gpu: Gpu;
+  try {
+    gpu = await open();
+  } catch (thrown) {
+    await send({ type: 'broken', error: ZkraftError.from(thrown).toJSON() });
+    killSelf();
+    return;
+  }
+  let closing = false;
+  gpu.lost.then(async (reason) => {
+    if (closing) return;
+    await send({ type: 'broken', error: new ZkraftError('prover_crashed', `the GPU was lost: ${reason}`).toJSON() });
+    killSelf();
+  });
+
+  let current: { readonly id: number; readonly stop: AbortController; readonly finished: Promise<void> } | undefined;
+  process.on('message', async (message: ToGpuProcess) => {
+    if (message.type === 'job') {
+      const stop = new AbortController();
+      current = { id: message.id, stop, finished: runJob(loaders, message, gpu, stop.signal) };
+    } else if (message.type === 'abort') {
+      if (current?.id === message.id) current.stop.abort();
+    } else {
+      closing = true;
+      current?.stop.abort();
+      await current?.finished;
+      await gpu.close();
+      process.exit(0);
+    }
+  });
+  await send({ type: 'ready', report: gpu.report });
+}
+
+async function runJob(handlers: Loaders, { id, kind, job }: JobMessage, gpu: Gpu, signal: AbortSignal): Promise<void> {
+  const finished = new AbortController();
+  void sendHeartbeats(gpu, finished.signal);
+  try {
+    const load = handlers[kind];
+    if (load === undefined) throw new ZkraftError('internal', `unknown GPU job kind: ${kind}`);
+    const handler = await load();
+    const result = await handler(job, { gpu, signal, emit: (event) => void send({ type: 'event', id, event }) });
+    await send({ type: 'done', id, result });
+  } catch (thrown) {
+    await send({ type: 'failed', id, error: ZkraftError.from(thrown).toJSON() });
+  } finally {
+    finished.abort();
+  }
+}
+
+async function sendHeartbeats(gpu: Gpu, finished: AbortSignal): Promise<void> {
+  while (!finished.aborted) {
+    // The wait rejects if the device is lost. Ignore the rejection, because the `gpu.lost` handler reports the loss.
+    if (!gpu.isCompiling) await gpu.device.queue.onSubmittedWorkDone().catch(() => undefined);
+    if (!finished.aborted) await send({ type: 'alive' });
+    await wait(HEARTBEAT_INTERVAL_MS, undefined, { signal: finished }).catch(() => undefined);
+  }
+}
+
+/**
+ * Sends a message to the parent. Resolves once the message has been written, so that this process can exit without
+ * losing it.
+ */
+const send = (message: FromGpuProcess): Promise<void> =>
+  new Promise((resolve) => {
+    if (process.send === undefined) resolve();
+    else process.send(message, undefined, {}, () => resolve());
+  });
+
+const killSelf = (): void => void process.kill(process.pid, 'SIGKILL');
+
+/**
+ * Source code of a thread that kills this process once the parent has exited. Unix changes an orphan's parent process
+ * ID but Windows does not, so the thread also probes the parent with signal 0. EPERM means that the parent exists but
+ * belongs to another user.
+ */
+const WATCH = `
+const { workerData: parent } = require('node:worker_threads');
+const isAlive = () => {
+  try { return process.kill(parent, 0); } catch (error) { return error.code === 'EPERM'; }
+};
+setInterval(() => {
+  if (process.ppid !== parent || !isAlive()) process.kill(process.pid, 'SIGKILL');
+}, 1000);
+`;
+
+/**
+ * Kills this process when its parent dies. A separate thread also watches the parent, because a driver can block the
+ * main thread.
+ */
+function exitWithParent(): void {
+  process.on('disconnect', () => process.kill(process.pid, 'SIGKILL'));
+  new Worker(WATCH, { eval: true, workerData: process.ppid, execArgv: [] }).unref();
+}

@@ -1,0 +1,185 @@
+/**
+ * Starts one GPU process, relays its messages and warnings, and kills it if its heartbeats stop.
+ *
+ * `onEnd` is called once, as soon as the process becomes unusable. `exited` resolves when the process has actually
+ * exited. A GPU driver can delay the exit even after SIGKILL.
+ */
+import { type ChildProcess, fork } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
+import { ZkraftError } from '../../../../common/index.ts';
+import type { FromGpuProcess, GpuProcessOptions, ToGpuProcess } from './protocol.ts';
+
+/** Startup timeout. Opening a device normally takes less than a second; the rest is a margin for loaded machines. */
+const START_MS_MAX = 60_000;
+
+export interface SupervisedOptions {
+  /** Entry module of the process. */
+  readonly file: URL;
+  readonly selection: GpuProcessOptions;
+  /** Time without a message after which a busy process is considered hung. */
+  readonly silenceMsMax: number;
+  readonly onMessage: (message: FromGpuProcess) => void;
+  readonly onEnd: (reason: ZkraftError) => void;
+  readonly onWarning: (message: string) => void;
+}
+
+export class SupervisedProcess {
+  readonly exited: Promise<void>;
+  readonly #child: ChildProcess;
+  readonly #options: SupervisedOptions;
+  readonly #stderr: StderrFilter;
+  #watchdog: NodeJS.Timeout | undefined;
+  /** The fatal error that the process reported, if any. */
+  #broken: ZkraftError | undefined;
+  #isReady = false;
+  #isBusy = false;
+  #hasEnded = false;
+
+  constructor(options: SupervisedOptions) {
+    const { file, selection } = options;
+    this.#options = options;
+    // Standard error lines are reported as warnings only once the process is ready. If startup fails, the last line
+    // that `StderrFilter` accepted is added to the error.
+    this.#stderr = new StderrFilter((line) => this.#isReady && options.onWarning(line));
+    this.#child = fork(fileURLToPath(file), [JSON.stringify(selection)], {
+      execArgv: [],
+      stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
+      serialization: 'advanced',
+    });
+    this.#child.stderr?.setEncoding('utf8').on('data', (text: string) => this.#stderr.write(text));
+    this.#child.on('message', (message: FromGpuProcess) => this.#onMessage(message));
+    // This event covers spawn and IPC failures. The 'close' event reports an exit.
+    this.#child.on('error', (cause) => this.#end(crashed(`spawn or IPC error: ${cause.message}`)));
+    // Wait for 'close' instead of 'exit', so that all output has been read and the error can include it.
+    this.exited = new Promise((resolve) => {
+      this.#child.on('close', (code, signal) => {
+        this.#stderr.end();
+        const reason = this.#broken ?? crashed(`it exited with ${signal ?? `code ${code}`}`);
+        const lastOutput = this.#stderr.last === undefined ? '' : `; last output: "${this.#stderr.last}"`;
+        this.#end(ZkraftError.fromJSON({ ...reason.toJSON(), message: reason.message + lastOutput }));
+        resolve();
+      });
+    });
+    this.#resetWatchdog();
+    this.setBusy(false);
+  }
+
+  get pid(): number | undefined {
+    return this.#child.pid;
+  }
+
+  get isReady(): boolean {
+    return this.#isReady;
+  }
+
+  /**
+   * Sends a message, or drops it if the process has ended or disconnected. Throws if the message cannot be serialized.
+   */
+  send(message: ToGpuProcess): void {
+    if (!this.#hasEnded && this.#child.connected) this.#child.send(message, () => undefined);
+  }
+
+  /** Marks the process as busy or idle. A busy process must send heartbeats and prevents the parent from exiting. */
+  setBusy(isBusy: boolean): void {
+    const { stderr, channel } = this.#child;
+    for (const handle of [this.#child, channel, stderr as Partial<NodeJS.RefCounted> | null]) {
+      if (isBusy) handle?.ref?.();
+      else handle?.unref?.();
+    }
+    if (isBusy === this.#isBusy) return;
+    this.#isBusy = isBusy;
+    this.#resetWatchdog();
+  }
+
+  /** Sends SIGKILL, and calls `onEnd` synchronously with `reason` unless `onEnd` has already been called. */
+  kill(reason: ZkraftError): void {
+    this.#child.kill('SIGKILL');
+    this.#end(reason);
+  }
+
+  #onMessage(message: FromGpuProcess): void {
+    if (this.#hasEnded) return;
+    if (message.type === 'broken') {
+      // Defer `onEnd` to the 'close' event, so that the error can include the driver's last output.
+      this.#broken = ZkraftError.fromJSON(message.error);
+      this.#child.kill('SIGKILL');
+      return;
+    }
+    if (message.type === 'ready') this.#isReady = true;
+    this.#resetWatchdog();
+    this.#options.onMessage(message);
+  }
+
+  /**
+   * Restarts the watchdog, which runs during startup and while the process is busy. The watchdog kills the process
+   * after four timer ticks, each a quarter of the timeout. A single timer would be unreliable: if the parent was
+   * blocked or suspended, the timer could fire before the parent had read the pending heartbeats.
+   */
+  #resetWatchdog(): void {
+    clearInterval(this.#watchdog);
+    if (this.#hasEnded || (this.#isReady && !this.#isBusy)) return;
+    const silenceMsMax = this.#isReady ? this.#options.silenceMsMax : START_MS_MAX;
+    let quarters = 0;
+    const check = (): void => {
+      quarters += 1;
+      if (quarters === 4) this.kill(crashed(`it was killed after ${silenceMsMax} ms without a heartbeat`));
+    };
+    this.#watchdog = setInterval(check, silenceMsMax / 4).unref();
+  }
+
+  #end(reason: ZkraftError): void {
+    if (this.#hasEnded) return;
+    this.#hasEnded = true;
+    clearInterval(this.#watchdog);
+    this.#options.onEnd(reason);
+  }
+}
+
+const crashed = (detail: string): ZkraftError => new ZkraftError('prover_crashed', `the GPU process died: ${detail}`);
+
+const LINES_MAX = 8;
+const LINE_CHARS_MAX = 300;
+/** Maximum number of characters buffered for a standard error line whose newline has not arrived yet. */
+const PART_CHARS_MAX = 4_096;
+
+/**
+ * Patterns of standard error lines to ignore because they also appear on healthy machines: blank lines, source
+ * locations, and Dawn's notices that it lowered a limit.
+ */
+const HARMLESS = [/artificially reduced/, /^\s*at .*:\d+\)?$/, /^\s*$/];
+
+/** Turns the repetitive standard error output of Dawn and drivers into a few short, distinct warnings. */
+class StderrFilter {
+  readonly #onWarning: (message: string) => void;
+  readonly #reported = new Set<string>();
+  #part = '';
+
+  constructor(onWarning: (message: string) => void) {
+    this.#onWarning = onWarning;
+  }
+
+  /** The most recent line that passed the filter, if any. At most `LINES_MAX` distinct lines pass. */
+  get last(): string | undefined {
+    return [...this.#reported].at(-1);
+  }
+
+  write(text: string): void {
+    const lines = (this.#part + text).split('\n');
+    this.#part = (lines.pop() ?? '').slice(-PART_CHARS_MAX);
+    for (const line of lines) this.#report(line);
+  }
+
+  /** Flushes a final line that has no terminator. */
+  end(): void {
+    this.#report(this.#part);
+    this.#part = '';
+  }
+
+  #report(line: string): void {
+    if (HARMLESS.some((pattern) => pattern.test(line))) return;
+    const short = line.trim().slice(0, LINE_CHARS_MAX);
+    if (this.#reported.has(short) || this.#reported.size === LINES_MAX) return;
+    this.#reported.add(short);
+    this.#onWarning(`GPU process: ${short}`);
+  }
+}

@@ -1,0 +1,99 @@
+/**
+ * Converts a proving key's constraint matrices A and B to the sparse layout of `rowsShader`. Rows are sorted by
+ * decreasing number of entries, so that adjacent threads do similar amounts of work.
+ */
+
+import { Fr } from '../../../bn254/index.ts';
+import { COEFFICIENT_BYTES, readInteger, viewOf } from '../../../formats/index.ts';
+import { wordsOf } from '../device/elements.ts';
+import { LIMB_FORMS, type LimbBits } from '../wgsl/index.ts';
+
+/** Maximum number of values tracked for deduplication, which bounds memory use. */
+const DISTINCT_MAX = 65_536;
+const LINE_WORDS = 4;
+
+export interface SparseRows {
+  /** Coefficient values multiplied by F * sqrt(F), where F is the Montgomery factor. ../wgsl/qap.ts explains why. */
+  readonly values: Uint8Array;
+  /** Two words per matrix entry: its wire index, and the index of its coefficient in `values`. */
+  readonly terms: Uint32Array;
+  /**
+   * Four words per constraint row, with the longest rows first:
+   * - the index of the row
+   * - the start of its entries of matrix A
+   * - the start of its entries of matrix B, which follow those of A
+   * - the end of its entries of matrix B
+   *
+   * The last three are positions in `terms`, counted in entries.
+   */
+  readonly lines: Uint32Array;
+  /** Index of the last non-empty row, plus one. */
+  readonly rowsEnd: number;
+}
+
+/**
+ * Converts zkey coefficients to sparse rows. `entries` is the coefficient section without its leading 4-byte count, and
+ * must have passed `checkCoefficients`.
+ */
+export function sparseRows(entries: Uint8Array, domainSize: number, limbBits: LimbBits): SparseRows {
+  const view = viewOf(entries);
+  const count = entries.length / COEFFICIENT_BYTES;
+  const position = (i: number): readonly [matrix: number, row: number, wire: number] => {
+    const at = i * COEFFICIENT_BYTES;
+    return [view.getUint32(at, true), view.getUint32(at + 4, true), view.getUint32(at + 8, true)];
+  };
+  const counts = [new Uint32Array(domainSize), new Uint32Array(domainSize)] as const;
+  for (let i = 0; i < count; i++) {
+    const [matrix, row] = position(i);
+    (counts[matrix as 0 | 1][row] as number) += 1;
+  }
+  const termsOf = (row: number): number => (counts[0][row] as number) + (counts[1][row] as number);
+  const order = Uint32Array.from({ length: domainSize }, (_, row) => row).sort((a, b) => termsOf(b) - termsOf(a));
+
+  const lines = new Uint32Array(LINE_WORDS * domainSize);
+  let next = 0;
+  let rowsEnd = 0;
+  for (const [i, row] of order.entries()) {
+    const startOfB = next + (counts[0][row] as number);
+    const end = next + termsOf(row);
+    lines.set([row, next, startOfB, end], LINE_WORDS * i);
+    if (end > next) rowsEnd = Math.max(rowsEnd, row + 1);
+    counts[0][row] = next;
+    counts[1][row] = startOfB;
+    next = end;
+  }
+
+  const pool = new ValuePool(limbBits);
+  const terms = new Uint32Array(2 * count);
+  for (let i = 0; i < count; i++) {
+    const [matrix, row, wire] = position(i);
+    const cursors = counts[matrix as 0 | 1];
+    const term = cursors[row] as number;
+    cursors[row] = term + 1;
+    terms[2 * term] = wire;
+    terms[2 * term + 1] = pool.indexOf(readInteger(view, i * COEFFICIENT_BYTES + 12));
+  }
+  return { values: wordsOf(pool.values), terms, lines, rowsEnd };
+}
+
+/** Coefficient values in the shader's representation. The first `DISTINCT_MAX` distinct values are deduplicated. */
+class ValuePool {
+  readonly values: bigint[] = [];
+  readonly #known = new Map<bigint, number>();
+  readonly #factor: bigint;
+
+  constructor(limbBits: LimbBits) {
+    const { factor, bits, count } = LIMB_FORMS[limbBits];
+    const root = 1n << BigInt((bits * count) / 2);
+    // Apply the shader's scale factor, and divide out the factor 2^512 with which a zkey stores each coefficient.
+    this.#factor = Fr.mul(Fr.create(factor * root), Fr.inverse(Fr.pow(2n, 512n)));
+  }
+
+  indexOf(stored: bigint): number {
+    const known = this.#known.get(stored);
+    if (known !== undefined) return known;
+    const index = this.values.push(Fr.mul(stored, this.#factor)) - 1;
+    if (this.#known.size < DISTINCT_MAX) this.#known.set(stored, index);
+    return index;
+  }
+}

@@ -1,0 +1,168 @@
+/**
+ * The interface of circuits/merkle/merkle-inclusion.circom: circuit IDs, depth selection, inputs and wire positions.
+ */
+import { ZkraftError } from '../../../common/index.ts';
+import { builtInCircuit } from '../../built-in.ts';
+import { checkDepth } from '../../trees/shape.ts';
+import type { CircuitInput, MerklePath } from '../../types.ts';
+import { readSignals } from '../../witness/input.ts';
+
+/** A pure hash of two field elements. zkraft always uses circomlib's Poseidon(2). */
+export interface Hash2 {
+  (left: bigint, right: bigint): bigint;
+  /** Optional vectorized form that hashes consecutive pairs from an even number of nodes. */
+  readonly pairs?: (nodes: readonly bigint[]) => bigint[];
+}
+
+/** Returns `merkle-<depth>`. Throws `invalid_depth` unless the depth is 1 to 32. */
+export function merkleCircuitId(depth: number): string {
+  checkDepth(depth);
+  return `merkle-${depth}`;
+}
+
+/** Returns the depth in `merkle-<depth>`, or undefined for any other ID. */
+export function merkleCircuitDepth(circuitId: string): number | undefined {
+  const circuit = builtInCircuit(circuitId);
+  return circuit?.type === 'merkle' ? circuit.depth : undefined;
+}
+
+export interface MerkleWitnessParts {
+  readonly leaf: bigint;
+  readonly leafIndex: number;
+  readonly externalHash: bigint;
+  readonly path: Pick<MerklePath, 'root' | 'siblings'>;
+}
+
+/** Returns the `depth` bits of a leaf index, least significant first. */
+export const indexBits = (leafIndex: number, depth: number): number[] =>
+  Array.from({ length: depth }, (_, level) => Math.floor(leafIndex / 2 ** level) % 2);
+
+/** Builds the input for the Merkle circuit of depth `path.siblings.length`. */
+export function merkleInput({ leaf, leafIndex, externalHash, path }: MerkleWitnessParts): CircuitInput {
+  return {
+    root: path.root.toString(),
+    externalHash: externalHash.toString(),
+    leaf: leaf.toString(),
+    siblings: path.siblings.map(String),
+    pathBits: indexBits(leafIndex, path.siblings.length).map(String),
+  };
+}
+
+export interface MerkleWires {
+  readonly root: number;
+  readonly externalHash: number;
+  readonly leaf: number;
+  readonly siblings: readonly number[];
+  readonly pathBits: readonly number[];
+}
+
+/**
+ * Returns the wire indices of the inputs. In circom's wire order, the constant 1 comes first, then the public inputs,
+ * then the private inputs.
+ */
+export function merkleWires(depth: number): MerkleWires {
+  checkDepth(depth);
+  const run = (first: number): number[] => Array.from({ length: depth }, (_, level) => first + level);
+  return { root: 1, externalHash: 2, leaf: 3, siblings: run(4), pathBits: run(4 + depth) };
+}
+
+/** Returns a `wrong_path` error if the failed constraint is the check of the Merkle root, otherwise undefined. */
+export function explainMerkleFailure(failed: { readonly template: string }): ZkraftError | undefined {
+  if (failed.template !== 'TopIsRoot') return undefined;
+  return new ZkraftError(
+    'wrong_path',
+    'the leaf and its path do not lead to the root; check that the leaves, the leaf index and the root belong to the same tree',
+    {
+      field: 'root',
+    },
+  );
+}
+
+/** Standard depths in ascending order. Choosing from this list limits the number of keys that a network needs. */
+export const STANDARD_DEPTHS: readonly number[] = [8, 16, 20, 32];
+export const DEFAULT_DEPTH = 8;
+
+/**
+ * Chooses a tree depth: `requested` if given, otherwise `defaultDepth` if the leaves fit, otherwise the smallest
+ * standard depth that holds all leaves. Throws `invalid_depth` if the depth is outside 1 to 32 or too small for
+ * `leafCount`.
+ */
+export function depthFor(leafCount: number, requested?: number, defaultDepth: number = DEFAULT_DEPTH): number {
+  const fits = (depth: number): boolean => leafCount <= 2 ** depth;
+  if (requested !== undefined) {
+    checkDepth(requested);
+    if (fits(requested)) return requested;
+    throw new ZkraftError(
+      'invalid_depth',
+      `a tree of depth ${requested} holds at most ${2 ** requested} leaves, but ${leafCount} were given; omit the depth or increase it`,
+      { field: 'depth' },
+    );
+  }
+  checkDepth(defaultDepth);
+  const depth = [defaultDepth, ...STANDARD_DEPTHS].find(fits);
+  if (depth === undefined) {
+    throw new ZkraftError(
+      'invalid_depth',
+      `${leafCount} leaves exceed the capacity of the deepest supported tree (depth 32)`,
+      {
+        field: 'depth',
+      },
+    );
+  }
+  return depth;
+}
+
+export interface MerkleInputs {
+  readonly root: bigint;
+  readonly externalHash: bigint;
+  readonly leaf: bigint;
+  /** Sibling nodes from the leaf level up. */
+  readonly siblings: readonly bigint[];
+  /** Bits of the leaf index, least significant first. */
+  readonly pathBits: readonly bigint[];
+}
+
+export interface MerklePathValues extends MerkleInputs {
+  /** The leaf and its ancestors, excluding the root. */
+  readonly nodes: readonly bigint[];
+}
+
+const INPUT_NAMES = ['root', 'externalHash', 'leaf', 'siblings', 'pathBits'] as const;
+
+/**
+ * Parses the Merkle circuit's input. The input must have exactly the signals in `INPUT_NAMES`, with canonical field
+ * elements as values, and `siblings` and `pathBits` must be flat arrays of length `depth`. Returns undefined for any
+ * other input, in which case the caller passes the input to circom's witness calculator instead.
+ */
+export function readMerkleInputs(input: CircuitInput, depth: number): MerkleInputs | undefined {
+  try {
+    const signals = readSignals(input);
+    if (signals.size !== INPUT_NAMES.length) return undefined;
+    const array = (name: string, length = depth): bigint[] => {
+      const values = signals.get(name);
+      if (values?.length !== length) throw new ZkraftError('invalid_input', name);
+      return values;
+    };
+    const scalar = (name: string): bigint => array(name, 1)[0] as bigint;
+    return {
+      root: scalar('root'),
+      externalHash: scalar('externalHash'),
+      leaf: scalar('leaf'),
+      siblings: array('siblings'),
+      pathBits: array('pathBits'),
+    };
+  } catch (error) {
+    if (error instanceof ZkraftError) return undefined;
+    throw error;
+  }
+}
+
+/** Computes the leaf and its ancestors, excluding the root. Any path bit other than 1 is treated as 0. */
+export function nodesOnPath(hash: Hash2, { leaf, siblings, pathBits }: MerkleInputs): bigint[] {
+  const nodes = [leaf];
+  siblings.slice(0, -1).forEach((sibling, level) => {
+    const node = nodes[level] as bigint;
+    nodes.push(pathBits[level] === 1n ? hash(sibling, node) : hash(node, sibling));
+  });
+  return nodes;
+}

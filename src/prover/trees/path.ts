@@ -1,0 +1,71 @@
+/** Merkle paths and their JSON form, which the CLI and the gateway both write and read. */
+import { parseElement, ZkraftError } from '../../common/index.ts';
+import { indexBits } from '../circuits/merkle/circuit.ts';
+import type { MerklePath } from '../types.ts';
+import { checkProvableShape, MERKLE_DEPTH_MAX } from './shape.ts';
+
+/** A path read from a tree. The path of a lean tree omits the levels at which there is no sibling. */
+export interface TreePath extends MerklePath {
+  /** For each sibling, 1 if the sibling is on the left, otherwise 0. */
+  readonly pathIndices: readonly number[];
+  /** Only for lean trees: the number whose bits are `pathIndices`, least significant first, as in LeanIMT. */
+  readonly index?: number;
+  /** Value of the tree's unused positions and removed leaves. Omitted if that value is 0. */
+  readonly zeroValue?: bigint;
+}
+
+/** A `TreePath` with field elements as decimal strings. */
+export type PathJson = {
+  root: string;
+  leaf: string;
+  leaf_index: number;
+  siblings: string[];
+  path_indices: number[];
+  index?: number;
+  zero_value?: string;
+};
+
+export const pathToJson = (path: TreePath): PathJson => ({
+  root: String(path.root),
+  leaf: String(path.leaf),
+  leaf_index: path.leafIndex,
+  siblings: path.siblings.map(String),
+  path_indices: [...path.pathIndices],
+  ...(path.index === undefined ? {} : { index: path.index }),
+  ...(path.zeroValue === undefined ? {} : { zero_value: String(path.zeroValue) }),
+});
+
+/**
+ * Parses a path for the built-in Merkle circuits, ignoring unknown properties. Throws `invalid_request`, `invalid_leaf`
+ * or `invalid_leaf_index`. Use `TreeHasher.rootOf` to check that the path leads to its root.
+ */
+export function pathFromJson(json: unknown): MerklePath {
+  const invalid = (field: string, rule: string, code: 'invalid_request' | 'invalid_leaf_index' = 'invalid_request') =>
+    new ZkraftError(code, `${field} must be ${rule}`, { field });
+  const element = (text: unknown, name: string): bigint => parseElement(text, `path.${name}`, 'invalid_request');
+  if (typeof json !== 'object' || json === null || Array.isArray(json)) {
+    throw invalid('path', 'a JSON object with root, leaf, leaf_index and siblings');
+  }
+  const path = json as Record<string, unknown>;
+  const { siblings, leaf_index: leafIndex, path_indices: bits } = path;
+  if (path.index !== undefined || path.kind === 'lean') checkProvableShape({ kind: 'lean' }, 'path');
+  if (!Array.isArray(siblings) || siblings.length < 1 || siblings.length > MERKLE_DEPTH_MAX) {
+    throw invalid('path.siblings', `an array of 1 to ${MERKLE_DEPTH_MAX} field elements`);
+  }
+  const depth = siblings.length;
+  checkProvableShape({ kind: 'fixed', depth, zeroValue: element(path.zero_value ?? '0', 'zero_value') }, 'path');
+  if (typeof leafIndex !== 'number' || !Number.isInteger(leafIndex) || leafIndex < 0 || leafIndex >= 2 ** depth) {
+    throw invalid('path.leaf_index', `an integer from 0 to ${2 ** depth - 1}`, 'invalid_leaf_index');
+  }
+  const hasBitsOfIndex =
+    Array.isArray(bits) && bits.length === depth && indexBits(leafIndex, depth).every((bit, i) => bit === bits[i]);
+  if (bits !== undefined && !hasBitsOfIndex) {
+    throw invalid('path.path_indices', `omitted or list the ${depth} bits of leaf_index, least significant first`);
+  }
+  return {
+    root: element(path.root, 'root'),
+    leaf: parseElement(path.leaf, 'path.leaf', 'invalid_leaf'),
+    leafIndex,
+    siblings: siblings.map((sibling, i) => element(sibling, `siblings[${i}]`)),
+  };
+}

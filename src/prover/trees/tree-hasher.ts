@@ -1,0 +1,116 @@
+/** Runs the hashing of any number of Merkle trees in one thread pool, or in short slices on the calling thread. */
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { ELEMENT_BYTES, ZkraftError } from '../../common/index.ts';
+import { allowedThreads, checkThreads } from '../allowed-threads.ts';
+import { LaneHasher } from '../backends/wasm/index.ts';
+import { type KernelChoice, type KernelModule, selectKernels } from '../kernels/index.ts';
+import { ThreadPool } from '../threads/index.ts';
+import type { MerklePath } from '../types.ts';
+import { type HashJob, type JobName, type JobOutput, runJob } from './hash-jobs.ts';
+import type { TreeShape } from './shape.ts';
+import type { TreeThreadData } from './tree-thread.ts';
+
+/** Timeout that detects stuck threads. A job normally takes well under a second. */
+const JOB_TIMEOUT_MS = 600_000;
+const QUEUE_MAX = 4096;
+/** Maximum number of zero values whose empty subtree roots are cached. */
+const ZERO_VALUES_MAX = 256;
+/** Number of bytes of hash output that the calling thread computes before it yields to the event loop. */
+const SLICE_BYTES = 128 * ELEMENT_BYTES;
+
+/**
+ * One `LaneHasher` per kernel module for the calling thread. All `TreeHasher` instances share this cache, because each
+ * `LaneHasher` allocates a WebAssembly memory.
+ */
+const laneHashers = new WeakMap<KernelModule, Promise<LaneHasher>>();
+const zeroRootsByValue = new Map<bigint, readonly bigint[]>();
+
+export interface TreeHasherOptions {
+  /**
+   * Maximum number of hashing threads, from 0 to 64. Threads start when they are needed. With 0, hashing runs on the
+   * calling thread. Default: the number of available CPUs, at most 64.
+   */
+  readonly threads?: number | undefined;
+  /** Kernel module for hashing. Default: `auto`. */
+  readonly kernel?: KernelChoice | undefined;
+}
+
+export class TreeHasher implements AsyncDisposable {
+  readonly threads: number;
+  readonly #kernel: KernelModule;
+  #pool: ThreadPool<HashJob> | undefined;
+  #bytesSinceYield = 0;
+  #closed = false;
+
+  /** Creates a hasher. Rejects with `config_invalid` or `backend_unavailable`. */
+  static async create({ threads = allowedThreads(), kernel }: TreeHasherOptions = {}): Promise<TreeHasher> {
+    checkThreads(threads);
+    return new TreeHasher(threads, (await selectKernels(kernel)).kernel);
+  }
+
+  private constructor(threads: number, kernel: KernelModule) {
+    this.threads = threads;
+    this.#kernel = kernel;
+  }
+
+  /** Returns the root that a path of a fixed tree leads to. The leaf and the siblings must be field elements. */
+  rootOf({ leaf, leafIndex, siblings }: MerklePath): Promise<bigint> {
+    return this.run({ name: 'pathRoot', input: { leaf, leafIndex, siblings } });
+  }
+
+  /** Returns the roots of empty subtrees by height. The list is empty for a lean tree, which has no padding. */
+  async zeroRoots(shape: TreeShape): Promise<readonly bigint[]> {
+    if (shape.kind === 'lean') return [];
+    let roots = zeroRootsByValue.get(shape.zeroValue);
+    if (roots === undefined) {
+      roots = await this.run({ name: 'zeroRoots', input: shape.zeroValue });
+      if (zeroRootsByValue.size >= ZERO_VALUES_MAX) zeroRootsByValue.clear();
+      zeroRootsByValue.set(shape.zeroValue, roots);
+    }
+    return roots;
+  }
+
+  /**
+   * Runs a hashing job. In the queue, all other jobs take priority over `block` jobs. Rejects with `overloaded`,
+   * `prover_crashed`, `prover_timeout` or `shutting_down`.
+   */
+  async run<Name extends JobName>(job: HashJob<Name>): Promise<JobOutput<Name>> {
+    if (this.#closed) throw new ZkraftError('shutting_down', 'the tree hasher was closed');
+    if (this.threads === 0) return await runJob(job, (pairs) => this.#hashInline(pairs));
+    this.#pool ??= new ThreadPool<HashJob>({
+      file: new URL('./tree-thread.js', import.meta.url),
+      threads: this.threads,
+      onDemand: true,
+      queueMax: QUEUE_MAX,
+      workerData: { kernel: this.#kernel } satisfies TreeThreadData,
+    });
+    const options = { timeoutMs: JOB_TIMEOUT_MS, isUrgent: job.name !== 'block' };
+    return (await this.#pool.run(job, options)) as JobOutput<Name>;
+  }
+
+  async #hashInline(pairs: Uint8Array): Promise<Uint8Array> {
+    const creating = laneHashers.get(this.#kernel) ?? LaneHasher.create(this.#kernel);
+    laneHashers.set(this.#kernel, creating);
+    const hasher = await creating;
+    const hashes = new Uint8Array(pairs.length / 2);
+    for (let at = 0; at < hashes.length; at += SLICE_BYTES) {
+      const slice = hashes.subarray(at, at + SLICE_BYTES);
+      hasher.hashWords(slice, pairs.subarray(2 * at, 2 * (at + SLICE_BYTES)));
+      this.#bytesSinceYield += slice.length;
+      if (this.#bytesSinceYield < SLICE_BYTES) continue;
+      await nextTurn();
+      this.#bytesSinceYield = 0;
+    }
+    return hashes;
+  }
+
+  /** Terminates the threads. Their unfinished jobs and all later jobs reject with `shutting_down`. Idempotent. */
+  async close(): Promise<void> {
+    this.#closed = true;
+    await this.#pool?.close();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}

@@ -1,0 +1,9 @@
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { SharedCircuits } from '../../../src/prover/threads/shared-circuits.ts';
+
+describe('SharedCircuits', () => {
+  it('the SharedCircuits constructor accepts Number.MAX_SAFE_INTEGER as the maximum number of cached circuits', () => {
+    assert.doesNotThrow(() => new SharedCircuits(Number.MAX_SAFE_INTEGER));
+  });
+});
