@@ -1,7 +1,7 @@
 /** `zkraft migrate`: manages the database schema. */
 import type { CommandModule } from 'yargs';
-import { JSON_OPTION, settingsFlags, settingsOf } from '../options.ts';
-import { run } from '../run.ts';
+import { JSON_OPTION, settingsFlags, settingsOf } from '../../options.ts';
+import { run } from '../../run.ts';
 
 interface Args {
   readonly json: boolean;
@@ -24,8 +24,8 @@ export const migrate: CommandModule<object, Args> = {
       .example('$0 migrate status --json', 'List applied and pending migrations'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const { databaseOptions, withDatabaseAddress } = await import('../../launch/database.ts');
-      const { migrate: runMigrations } = await import('../../store/index.ts');
+      const { databaseOptions, withDatabaseAddress } = await import('../../../launch/database.ts');
+      const { migrate: runMigrations } = await import('../../../store/index.ts');
       const config = settingsOf(argv as unknown as Record<string, unknown>);
       const { migrations } = await withDatabaseAddress(
         config,

@@ -1,10 +1,10 @@
 /** `zkraft encryption`: manages the master keys that protect leaves and private inputs in the database. */
 import type { CommandModule } from 'yargs';
-import { ZkraftError } from '../../common/index.ts';
-import type { Store } from '../../store/index.ts';
-import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../options.ts';
-import { run } from '../run.ts';
-import { type Terminal, table } from '../terminal.ts';
+import { ZkraftError } from '../../../common/index.ts';
+import type { Store } from '../../../store/index.ts';
+import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../../options.ts';
+import { run } from '../../run.ts';
+import { type Terminal, table } from '../../terminal.ts';
 
 interface Args {
   readonly json: boolean;
@@ -32,7 +32,7 @@ export const encryption: CommandModule<object, Args> = {
       if (argv.out !== undefined) {
         throw new ZkraftError('usage', '--out applies only to zkraft encryption generate', { field: 'out' });
       }
-      const { openConfiguredStore } = await import('../../launch/database.ts');
+      const { openConfiguredStore } = await import('../../../launch/database.ts');
       const store = await openConfiguredStore(settingsOf(argv as unknown as Record<string, unknown>));
       try {
         return await (argv.action === 'rotate' ? rotate(store, terminal, signal) : status(store, terminal));
@@ -43,8 +43,8 @@ export const encryption: CommandModule<object, Args> = {
 };
 
 async function generate(file: string | undefined, terminal: Terminal): Promise<number> {
-  const { createKeyFile } = await import('../../launch/encryption.ts');
-  const { generateMasterKey, masterKeyId } = await import('../../store/index.ts');
+  const { createKeyFile } = await import('../../../launch/encryption.ts');
+  const { generateMasterKey, masterKeyId } = await import('../../../store/index.ts');
   const key = generateMasterKey();
   const id = masterKeyId(Buffer.from(key, 'hex'));
   if (file === undefined) {

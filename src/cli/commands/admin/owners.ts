@@ -1,10 +1,10 @@
 /** `zkraft usage` and `zkraft owners`: the usage, weights and quotas of owners, through a gateway. */
 import type { Argv, CommandModule } from 'yargs';
-import type { OwnerSettings, OwnerUsage, UsageTotals } from '../../client/index.ts';
-import { ZkraftError } from '../../common/index.ts';
-import { gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
-import { JSON_OPTION, stringOption } from '../options.ts';
-import { table } from '../terminal.ts';
+import type { OwnerSettings, OwnerUsage, UsageTotals } from '../../../client/index.ts';
+import { ZkraftError } from '../../../common/index.ts';
+import { gatewayCommand, gatewayFlags, integerFlag } from '../../gateway-calls.ts';
+import { JSON_OPTION, stringOption } from '../../options.ts';
+import { table } from '../../terminal.ts';
 
 const PAGE_OWNERS = 100;
 

@@ -1,8 +1,8 @@
 /** `zkraft certs`: creates a development certificate authority (CA) and issues node certificates. */
 import type { Argv, CommandModule } from 'yargs';
-import { ZkraftError } from '../../common/index.ts';
-import { JSON_OPTION } from '../options.ts';
-import { run } from '../run.ts';
+import { ZkraftError } from '../../../common/index.ts';
+import { JSON_OPTION } from '../../options.ts';
+import { run } from '../../run.ts';
 
 interface Args {
   readonly dir: string;
@@ -38,7 +38,7 @@ const init: CommandModule<object, InitArgs> = {
       .example('$0 certs init --dir certs', 'Create the CA (once per cluster)'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const { writeCa } = await import('../../dev/certs/index.ts');
+      const { writeCa } = await import('../../../dev/certs/index.ts');
       const files = await writeCa(argv.name, writeOptions(argv));
       terminal.result({ success: true, name: argv.name, cert_file: files.certFile, key_file: files.keyFile }, [
         `${files.certFile} is the CA certificate. Copy it to every node.`,
@@ -63,7 +63,7 @@ const issue: CommandModule<object, IssueArgs> = {
       .example('$0 certs issue coordinator-1 --hosts c1.example.org,10.0.0.5', 'Issue a certificate for a coordinator'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const { caFiles, writeCertificate } = await import('../../dev/certs/index.ts');
+      const { caFiles, writeCertificate } = await import('../../../dev/certs/index.ts');
       const hosts = argv.hosts.split(',').map((host) => host.trim());
       const files = await writeCertificate(argv.name, hosts, writeOptions(argv));
       const caFile = caFiles(argv.dir).certFile;

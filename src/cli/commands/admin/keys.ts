@@ -1,10 +1,10 @@
 /** `zkraft keys`: manages the API keys that a gateway requires when `auth.mode` is `keys`. */
 import type { CommandModule } from 'yargs';
-import type { ApiKeyRow, Scope, Store } from '../../store/index.ts';
-import { JSON_OPTION, settingsFlags, settingsOf } from '../options.ts';
-import { auditIdentity } from '../process-info.ts';
-import { run } from '../run.ts';
-import type { Terminal } from '../terminal.ts';
+import type { ApiKeyRow, Scope, Store } from '../../../store/index.ts';
+import { JSON_OPTION, settingsFlags, settingsOf } from '../../options.ts';
+import { auditIdentity } from '../../process-info.ts';
+import { run } from '../../run.ts';
+import type { Terminal } from '../../terminal.ts';
 
 interface Args {
   readonly json: boolean;
@@ -47,7 +47,7 @@ export const keys: CommandModule<object, Args> = {
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const request = await requestOf(argv);
-      const { openConfiguredStore } = await import('../../launch/database.ts');
+      const { openConfiguredStore } = await import('../../../launch/database.ts');
       const store = await openConfiguredStore(settingsOf(argv as unknown as Record<string, unknown>));
       try {
         await request(store, terminal);
@@ -65,7 +65,7 @@ type Request = (store: Store, terminal: Terminal) => Promise<void>;
  * opened.
  */
 async function requestOf({ action, key, name, scopes, expires }: Args): Promise<Request> {
-  const { ZkraftError } = await import('../../common/index.ts');
+  const { ZkraftError } = await import('../../../common/index.ts');
   const missing = (flag: string, example: string): never => {
     throw new ZkraftError('usage', `zkraft keys ${action} requires ${flag}; example: zkraft keys ${example}`, {
       field: flag,
@@ -79,7 +79,7 @@ async function requestOf({ action, key, name, scopes, expires }: Args): Promise<
     const id = key ?? missing('a key ID', 'revoke ID');
     return (store, terminal) => revoke(store, terminal, id);
   }
-  const { parseDurationMs } = await import('../../common/index.ts');
+  const { parseDurationMs } = await import('../../../common/index.ts');
   const expiresInMs = expires === undefined ? undefined : (daysMs(expires) ?? parseDurationMs(expires, 'expires'));
   const newKey = {
     name: name ?? missing('--name', 'create --name acme'),
@@ -105,7 +105,7 @@ async function create(
   terminal: Terminal,
   newKey: { name: string; scopes: readonly Scope[]; expiresInMs?: number },
 ): Promise<void> {
-  const { newApiKey } = await import('../../store/index.ts');
+  const { newApiKey } = await import('../../../store/index.ts');
   const { key, hash } = newApiKey();
   const row = await store.keys.create({ ...newKey, hash }, auditIdentity());
   terminal.result({ success: true, key, ...keyJson(row) }, [

@@ -1,9 +1,9 @@
 /** `zkraft raft`: inspects Raft nodes, changes membership and leadership, and recovers from the loss of a quorum. */
 import type { Argv, CommandModule } from 'yargs';
-import type { raftAdmin } from '../../common/rpc/index.ts';
-import { JSON_OPTION, settingsOf, stringOption } from '../options.ts';
-import { run } from '../run.ts';
-import { table } from '../terminal.ts';
+import type { raftAdmin } from '../../../common/rpc/index.ts';
+import { JSON_OPTION, settingsOf, stringOption } from '../../options.ts';
+import { run } from '../../run.ts';
+import { table } from '../../terminal.ts';
 
 interface Args {
   readonly json: boolean;
@@ -42,8 +42,8 @@ const nodeOrDirectoryFlags = <T>(yargs: Argv<T>) =>
   );
 
 async function loadClient(argv: Args) {
-  const raft = await import('../raft-calls.ts');
-  const { raftSecurity } = await import('../../launch/raft.ts');
+  const raft = await import('../../raft-calls.ts');
+  const { raftSecurity } = await import('../../../launch/raft.ts');
   const flags = Object.fromEntries(
     (['cert-file', 'key-file', 'ca-file'] as const).flatMap((name) =>
       argv[name] === undefined ? [] : [[`coordinator-raft-${name}`, argv[name]]],
@@ -273,7 +273,7 @@ const recover: CommandModule<object, { readonly json: boolean; readonly dir: str
     }>,
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const { recoverDirectory } = await import('../../launch/raft.ts');
+      const { recoverDirectory } = await import('../../../launch/raft.ts');
       const consent = (argv as unknown as Record<string, unknown>)['force-new-cluster'] === true;
       const recovered = await recoverDirectory({ dir: argv.dir, consent });
       const { name, clusterId, oldClusterId, epoch, lastIndex, backup } = recovered;
@@ -376,7 +376,7 @@ const peerRow = (peer: raftAdmin.Peer): PeerRow => ({
 async function offlinePeers(
   dir: string,
 ): Promise<{ readonly peers: PeerRow[]; readonly last_term: number; readonly last_index: number }> {
-  const { inspectDirectory } = await import('../../launch/raft.ts');
+  const { inspectDirectory } = await import('../../../launch/raft.ts');
   const { peers, lastTerm, lastIndex } = await inspectDirectory(dir);
   const rows = peers.map((peer) => ({
     node: peer.name,
@@ -406,7 +406,7 @@ const snapshotRow = ({ index, term, voters, learners }: raftAdmin.Snapshot): Sna
 });
 
 async function offlineSnapshots(dir: string): Promise<SnapshotRow[]> {
-  const { inspectDirectory } = await import('../../launch/raft.ts');
+  const { inspectDirectory } = await import('../../../launch/raft.ts');
   return (await inspectDirectory(dir)).snapshots.map(({ index, term, confState, bytes, problem }) => ({
     index,
     term,

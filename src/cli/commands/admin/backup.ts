@@ -1,10 +1,10 @@
 /** `zkraft backup`: copies the database and a node's Raft directory to a backup directory. */
 import type { CommandModule } from 'yargs';
-import { ZkraftError } from '../../common/index.ts';
-import { checkPartFlags, type PartArgs, partFlags, raftDirOf, stageProgress } from '../backup-flags.ts';
-import { settingsOf } from '../options.ts';
-import { run } from '../run.ts';
-import { table } from '../terminal.ts';
+import { ZkraftError } from '../../../common/index.ts';
+import { checkPartFlags, type PartArgs, partFlags, raftDirOf, stageProgress } from '../../backup-flags.ts';
+import { settingsOf } from '../../options.ts';
+import { run } from '../../run.ts';
+import { table } from '../../terminal.ts';
 
 interface Args extends PartArgs {
   readonly to: string;
@@ -27,8 +27,8 @@ export const backup: CommandModule<object, Args> = {
   handler: (argv) =>
     run(argv.json, async ({ terminal, signal }) => {
       checkPartFlags(argv);
-      const { databaseOptions, withDatabaseAddress } = await import('../../launch/database.ts');
-      const { createBackup } = await import('../../ops/backup/index.ts');
+      const { databaseOptions, withDatabaseAddress } = await import('../../../launch/database.ts');
+      const { createBackup } = await import('../../../ops/backup/index.ts');
       const config = settingsOf(argv as unknown as Record<string, unknown>);
       const { only } = argv;
       const raftDir = only === 'database' ? undefined : raftDirOf(argv, config);

@@ -3,12 +3,12 @@ import { existsSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Argv, CommandModule } from 'yargs';
-import { diskFailure, parseDurationMs, systemCodeOf, ZkraftError } from '../../common/index.ts';
-import type { Invitation, WorkerInfo } from '../../common/rpc/index.ts';
-import { runWithClient } from '../gateway-calls.ts';
-import { CLUSTER_DIR, JSON_OPTION, settingsOf, stringOption } from '../options.ts';
-import { run } from '../run.ts';
-import { table } from '../terminal.ts';
+import { diskFailure, parseDurationMs, systemCodeOf, ZkraftError } from '../../../common/index.ts';
+import type { Invitation, WorkerInfo } from '../../../common/rpc/index.ts';
+import { runWithClient } from '../../gateway-calls.ts';
+import { CLUSTER_DIR, JSON_OPTION, settingsOf, stringOption } from '../../options.ts';
+import { run } from '../../run.ts';
+import { table } from '../../terminal.ts';
 
 interface Args {
   readonly json: boolean;
@@ -43,15 +43,15 @@ const targetFlags = <T>(yargs: Argv<T>) =>
     .option('json', JSON_OPTION);
 
 async function loadClient(argv: Args) {
-  const calls = await import('../admin-calls.ts');
+  const calls = await import('../../admin-calls.ts');
   const { coordinator, 'coordinator-admin-token': tokenFlag } = argv;
   const isLocal = coordinator === undefined && existsSync(join(CLUSTER_DIR, 'cluster.json'));
   const dir = argv.dir ?? (isLocal ? CLUSTER_DIR : undefined);
   if (dir !== undefined) {
-    const { localClusterAdmin } = await import('../../dev/cluster/admin.ts');
+    const { localClusterAdmin } = await import('../../../dev/cluster/admin.ts');
     return { ...calls, at: localClusterAdmin(dir) };
   }
-  const { coordinatorCredentials } = await import('../../launch/credentials.ts');
+  const { coordinatorCredentials } = await import('../../../launch/credentials.ts');
   const config = settingsOf(tokenFlag === undefined ? {} : { 'coordinator-admin-token': tokenFlag });
   const token = config.get('coordinator.admin_token');
   const credentials = coordinatorCredentials(config);

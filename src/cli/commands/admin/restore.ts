@@ -1,8 +1,8 @@
 /** `zkraft restore`: restores a database and a Raft directory from a backup. */
 import type { CommandModule } from 'yargs';
-import { checkPartFlags, type PartArgs, partFlags, raftDirOf, stageProgress } from '../backup-flags.ts';
-import { settingsOf } from '../options.ts';
-import { run } from '../run.ts';
+import { checkPartFlags, type PartArgs, partFlags, raftDirOf, stageProgress } from '../../backup-flags.ts';
+import { settingsOf } from '../../options.ts';
+import { run } from '../../run.ts';
 
 interface Args extends PartArgs {
   readonly from: string;
@@ -57,10 +57,10 @@ export const restore: CommandModule<object, Args> = {
   handler: (argv) =>
     run(argv.json, async ({ terminal, signal }) => {
       checkPartFlags(argv);
-      const { databaseOptions, withDatabaseAddress } = await import('../../launch/database.ts');
-      const { masterKeysOf } = await import('../../launch/encryption.ts');
-      const { s3OptionsOf } = await import('../../launch/s3.ts');
-      const { restoreBackup } = await import('../../ops/backup/index.ts');
+      const { databaseOptions, withDatabaseAddress } = await import('../../../launch/database.ts');
+      const { masterKeysOf } = await import('../../../launch/encryption.ts');
+      const { s3OptionsOf } = await import('../../../launch/s3.ts');
+      const { restoreBackup } = await import('../../../ops/backup/index.ts');
       const config = settingsOf(argv as unknown as Record<string, unknown>);
       const progress = stageProgress(terminal, 'Restoring');
       const work = restoreBackup({

@@ -3,13 +3,13 @@
  * `history` and `rm`, which call a gateway.
  */
 import type { Argv, CommandModule } from 'yargs';
-import { ZkraftError } from '../../common/index.ts';
-import type { BatchRow, OperatorStore, TaskEvent, TaskHistory, TaskRow, TaskStatus } from '../../store/types.ts';
-import { type GatewayArgs, gatewayCommand, gatewayFlags, runWithClient, snakeCase } from '../gateway-calls.ts';
-import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../options.ts';
-import { auditIdentity } from '../process-info.ts';
-import { run } from '../run.ts';
-import { table } from '../terminal.ts';
+import { ZkraftError } from '../../../common/index.ts';
+import type { BatchRow, OperatorStore, TaskEvent, TaskHistory, TaskRow, TaskStatus } from '../../../store/types.ts';
+import { type GatewayArgs, gatewayCommand, gatewayFlags, runWithClient, snakeCase } from '../../gateway-calls.ts';
+import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../../options.ts';
+import { auditIdentity } from '../../process-info.ts';
+import { run } from '../../run.ts';
+import { table } from '../../terminal.ts';
 
 interface Args {
   readonly json: boolean;
@@ -35,7 +35,7 @@ const withIdArgument = <T>(yargs: Argv<T>, describe = 'Task ID') =>
   common(yargs).positional('id', { type: 'string', demandOption: true, describe });
 
 async function withStore<T>(argv: object, work: (store: OperatorStore) => Promise<T>): Promise<T> {
-  const { openConfiguredStore } = await import('../../launch/database.ts');
+  const { openConfiguredStore } = await import('../../../launch/database.ts');
   const config = settingsOf(argv as Readonly<Record<string, unknown>>);
   const store = await openConfiguredStore(config);
   try {
@@ -357,8 +357,8 @@ const prune: CommandModule<object, PruneArgs> = {
       if (!(days >= 1 && days <= 36_500)) {
         throw new ZkraftError('usage', `--days must be from 1 to 36500, got ${days}`, { field: 'days' });
       }
-      const { databaseOptions, withDatabaseAddress } = await import('../../launch/database.ts');
-      const { prune: deleteOld } = await import('../../store/index.ts');
+      const { databaseOptions, withDatabaseAddress } = await import('../../../launch/database.ts');
+      const { prune: deleteOld } = await import('../../../store/index.ts');
       const config = settingsOf(argv as unknown as Record<string, unknown>);
       const before = new Date(Date.now() - days * DAY_MS);
       const progress = terminal.progress('Deleting');
