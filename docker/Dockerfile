@@ -76,7 +76,7 @@ HEALTHCHECK --interval=10s --timeout=5s --start-period=30s --retries=3 \
   CMD ["node", "docker/probe.mjs", "http://127.0.0.1:9464/livez"]
 CMD ["worker"]
 
-# Image for `zkraft backup` and `zkraft restore`, which need pg_dump and pg_restore at least as new as the server. Both
+# Image for `zkraft admin backup` and `zkraft admin restore`, which need pg_dump and pg_restore at least as new as the server. Both
 # base images use the same Debian release, so the copied Node binary finds its shared libraries.
 FROM ${POSTGRES_IMAGE} AS backup
 RUN install --directory --owner 10001 --group 10001 --mode 0750 /backups
@@ -86,4 +86,4 @@ COPY --from=runtime /opt/zkraft .
 USER 10001:10001
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["node", "dist/src/cli/main.js"]
-CMD ["backup", "--help"]
+CMD ["admin", "backup", "--help"]

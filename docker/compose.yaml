@@ -61,7 +61,7 @@ x-coordinator-settings: &coordinator-settings
   COORDINATOR_TLS_CLIENT_CA_FILE: /run/secrets/grpc-ca.crt
   COORDINATOR_WORKER_CA_CERT_FILE: /run/secrets/worker-ca-crt
   COORDINATOR_WORKER_CA_KEY_FILE: /run/secrets/worker-ca-key
-  # `zkraft workers` and `zkraft top` use the worker TLS settings when run in this container.
+  # `zkraft admin workers` and `zkraft top` use the worker TLS settings when run in this container.
   WORKER_TLS_CA_FILE: /run/secrets/grpc-ca.crt
   WORKER_TLS_CERT_FILE: /run/secrets/grpc.crt
   WORKER_TLS_KEY_FILE: /run/secrets/grpc.key
@@ -152,7 +152,7 @@ services:
     image: zkraft-coordinator:${ZKRAFT_VERSION:-0.1.0}
     build: *coordinator-build
     restart: on-failure:5
-    command: [migrate, up]
+    command: [admin, migrate, up]
     environment: *database
     secrets: [database-password]
     depends_on:

@@ -20,7 +20,7 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 const HERE = dirname(fileURLToPath(import.meta.url));
 const CERTS = resolve(HERE, '../dist/src/dev/certs/index.js');
 const SECRET_BYTES = 32;
-/** Validity periods, equal to the defaults of `zkraft certs`. */
+/** Validity periods, equal to the defaults of `zkraft admin certs`. */
 const CA_DAYS = 3_650;
 const CERTIFICATE_DAYS = 365;
 const LOCAL_HOSTS = ['localhost', '127.0.0.1', '::1'];
@@ -53,7 +53,7 @@ if (!existsSync(CERTS)) {
 const masterKeyFile = join(directory, MASTER_KEY);
 if (!existsSync(masterKeyFile) && SECRETS.some((name) => existsSync(join(directory, name)))) {
   process.stderr.write(
-    `${masterKeyFile} is missing, and a new key cannot decrypt an existing database; restore the file from your copy. For a new database, run zkraft encryption generate --out ${masterKeyFile}. Then run this script again\n`,
+    `${masterKeyFile} is missing, and a new key cannot decrypt an existing database; restore the file from your copy. For a new database, run zkraft admin encryption generate --out ${masterKeyFile}. Then run this script again\n`,
   );
   process.exit(1);
 }

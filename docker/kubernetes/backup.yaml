@@ -45,7 +45,7 @@ spec:
               command: [sh, -c]
               args:
                 - >-
-                  node dist/src/cli/main.js backup --only database --to "/backups/$(date -u +%Y-%m-%dT%H%M%S)" &&
+                  node dist/src/cli/main.js admin backup --only database --to "/backups/$(date -u +%Y-%m-%dT%H%M%S)" &&
                   find /backups -mindepth 1 -maxdepth 1 -mtime +30 -exec rm -rf {} +
               envFrom:
                 - configMapRef:

@@ -27,7 +27,7 @@ spec:
       containers:
         - name: migrate
           image: zkraft-coordinator
-          args: [migrate, up]
+          args: [admin, migrate, up]
           envFrom:
             - configMapRef:
                 name: database

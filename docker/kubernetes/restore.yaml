@@ -1,4 +1,4 @@
-# Optional pod that mounts the backup volume for `zkraft restore`; not included in kustomization.yaml. See
+# Optional pod that mounts the backup volume for `zkraft admin restore`; not included in kustomization.yaml. See
 # ../README.md.
 apiVersion: v1
 kind: Pod

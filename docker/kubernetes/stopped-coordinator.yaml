@@ -1,4 +1,4 @@
-# Optional pod that mounts a stopped coordinator's Raft volume for `zkraft raft recover`; not included in
+# Optional pod that mounts a stopped coordinator's Raft volume for `zkraft admin raft recover`; not included in
 # kustomization.yaml. See ../README.md.
 apiVersion: v1
 kind: Pod

@@ -9,7 +9,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: The cluster has no leader
-          description: Gateways still accept tasks, but no tasks are leased and no proofs are accepted. A majority of the coordinators must be running and connected. Check their links with `zkraft raft list-peers`.
+          description: Gateways still accept tasks, but no tasks are leased and no proofs are accepted. A majority of the coordinators must be running and connected. Check their links with `zkraft admin raft list-peers`.
       - alert: ZkraftCoordinatorDown
         expr: up{job="zkraft-coordinator"} == 0
         for: 1m
@@ -23,7 +23,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: 'Only {{ $value }} coordinators are up, fewer than the cluster has members'
-          description: A member is down or missing from the scrape targets. Start it, or remove it with `zkraft raft remove-peer`.
+          description: A member is down or missing from the scrape targets. Start it, or remove it with `zkraft admin raft remove-peer`.
       - alert: ZkraftLeaderChanges
         expr: max(increase(raft_leader_changes_total[15m])) > 3
         labels: { severity: ticket }
@@ -50,7 +50,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: '{{ $labels.instance }} is rejecting connections on its Raft port'
-          description: A peer is unknown or has an invalid or expired certificate. `zkraft raft status` shows the rejected peers and the reasons.
+          description: A peer is unknown or has an invalid or expired certificate. `zkraft admin raft status` shows the rejected peers and the reasons.
 
   - name: zkraft-tasks
     rules:
@@ -74,20 +74,20 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: 'The p95 queue wait time is {{ $value | humanizeDuration }}'
-          description: Add workers, or use `zkraft workers ls` to check why the existing workers receive no tasks.
+          description: Add workers, or use `zkraft admin workers ls` to check why the existing workers receive no tasks.
       - alert: ZkraftTasksFail
         expr: sum(rate(coordinator_tasks_total{outcome="failed"}[15m])) / sum(rate(coordinator_tasks_total[15m])) > 0.05
         for: 15m
         labels: { severity: page }
         annotations:
           summary: '{{ $value | humanizePercentage }} of tasks are failing'
-          description: List them with `zkraft tasks ls --status failed`, and find the cause with `zkraft tasks show`.
+          description: List them with `zkraft admin tasks ls --status failed`, and find the cause with `zkraft admin tasks show`.
       - alert: ZkraftBadProofs
         expr: sum(increase(coordinator_bad_proofs_total[10m])) > 0
         labels: { severity: ticket }
         annotations:
           summary: A worker submitted an invalid proof
-          description: The worker may be faulty or malicious. Identify it with `zkraft workers ls`. Three invalid proofs quarantine a worker.
+          description: The worker may be faulty or malicious. Identify it with `zkraft admin workers ls`. Three invalid proofs quarantine a worker.
       - alert: ZkraftNoDatabase
         expr: coordinator_database_ready == 0 and on (job, instance) raft_leader == 1
         for: 1m

@@ -1,4 +1,4 @@
-/** Options and progress reporting shared by `zkraft backup` and `zkraft restore`. */
+/** Options and progress reporting shared by `zkraft admin backup` and `zkraft admin restore`. */
 import type { Argv } from 'yargs';
 import { ZkraftError } from '../common/index.ts';
 import type { Config } from '../config/index.ts';

@@ -1,28 +1,22 @@
 /** The yargs definition of the CLI. docs/reference/commands.md is generated from the CLI's help output. */
 import type { Argv, CommandModule } from 'yargs';
-import { backup } from './commands/admin/backup.ts';
+import { admin } from './commands/admin/index.ts';
+import { usage } from './commands/admin/owners.ts';
 import { bench } from './commands/bench.ts';
 import { calldata } from './commands/calldata.ts';
-import { certs } from './commands/admin/certs.ts';
 import { circuits } from './commands/circuits.ts';
 import { cluster } from './commands/cluster.ts';
 import { coordinator } from './commands/coordinator.ts';
 import { dev } from './commands/dev.ts';
-import { encryption } from './commands/admin/encryption.ts';
 import { events } from './commands/events.ts';
 import { gateway } from './commands/gateway.ts';
 import { gpu } from './commands/gpu.ts';
 import { info } from './commands/info.ts';
-import { keys } from './commands/admin/keys.ts';
-import { migrate } from './commands/admin/migrate.ts';
-import { owners, usage } from './commands/admin/owners.ts';
 import { prove } from './commands/prove.ts';
-import { raft } from './commands/admin/raft.ts';
-import { restore } from './commands/admin/restore.ts';
 import { setup } from './commands/setup.ts';
 import { status } from './commands/status.ts';
 import { submit } from './commands/submit.ts';
-import { tasks } from './commands/admin/tasks.ts';
+import { tasks } from './commands/tasks.ts';
 import { top } from './commands/top.ts';
 import { transition } from './commands/transition.ts';
 import { tree } from './commands/tree.ts';
@@ -30,7 +24,6 @@ import { trees } from './commands/trees.ts';
 import { verify } from './commands/verify.ts';
 import { webhooks } from './commands/webhooks.ts';
 import { worker } from './commands/worker.ts';
-import { workers } from './commands/admin/workers.ts';
 import { createParser } from './parser.ts';
 
 /** All top-level commands. The cast is needed because each command has a different argument type. */
@@ -40,11 +33,8 @@ const COMMANDS = [
   gateway,
   coordinator,
   worker,
-  migrate,
-  keys,
-  owners,
+  admin,
   usage,
-  encryption,
   setup,
   prove,
   verify,
@@ -58,12 +48,7 @@ const COMMANDS = [
   tasks,
   events,
   webhooks,
-  workers,
-  raft,
   top,
-  backup,
-  restore,
-  certs,
   info,
   gpu,
   bench,

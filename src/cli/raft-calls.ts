@@ -105,14 +105,14 @@ function withHint(error: ZkraftError, address: string, deadlineMs: number): Zkra
     case 'not_leader':
       return new ZkraftError(
         'not_leader',
-        `${error.message}; run zkraft raft list-peers to see the members known to ${address}`,
+        `${error.message}; run zkraft admin raft list-peers to see the members known to ${address}`,
       );
     case 'request_timeout':
       return new ZkraftError(
         'request_timeout',
         `${address} did not respond within ${deadlineMs / 1_000} s; its process may be paused or its disk stalled` +
           (deadlineMs === CHANGE_TIMEOUT_MS
-            ? '; the change may still take effect, so run zkraft raft list-peers before retrying'
+            ? '; the change may still take effect, so run zkraft admin raft list-peers before retrying'
             : ''),
       );
     default:

@@ -101,7 +101,7 @@ export const ERROR_TABLE = {
   ),
   invalid_task_id: row(400, 'INVALID_ARGUMENT', false, 2, 'The task ID is not a UUID.'),
   task_not_found: row(404, 'NOT_FOUND', false, 2, 'The task does not exist or belongs to another owner.'),
-  key_not_found: row(404, 'NOT_FOUND', false, 2, 'No API key has this ID. Run zkraft keys ls to list the keys.'),
+  key_not_found: row(404, 'NOT_FOUND', false, 2, 'No API key has this ID. Run zkraft admin keys ls to list the keys.'),
   cancellation_pending: row(
     503,
     'ABORTED',
@@ -293,14 +293,14 @@ export const ERROR_TABLE = {
     'RESOURCE_EXHAUSTED',
     true,
     4,
-    "The submission would exceed the owner's limit on pending proofs (server.pending_tasks_max, or zkraft owners set). Retry later.",
+    "The submission would exceed the owner's limit on pending proofs (server.pending_tasks_max, or zkraft admin owners set). Retry later.",
   ),
   proof_quota_exceeded: row(
     429,
     'RESOURCE_EXHAUSTED',
     false,
     4,
-    "The submission would exceed the owner's limit on proofs per day (server.daily_proofs_max, or zkraft owners set). Retry after midnight UTC.",
+    "The submission would exceed the owner's limit on proofs per day (server.daily_proofs_max, or zkraft admin owners set). Retry after midnight UTC.",
   ),
   unauthenticated: row(
     401,
@@ -338,7 +338,7 @@ export const ERROR_TABLE = {
     'UNAVAILABLE',
     true,
     4,
-    'The database or backup requires a master key that is not in encryption.key. The operator must add that key; zkraft encryption status lists the key IDs.',
+    'The database or backup requires a master key that is not in encryption.key. The operator must add that key; zkraft admin encryption status lists the key IDs.',
   ),
   data_corrupt: row(
     500,
@@ -411,7 +411,7 @@ export const ERROR_TABLE = {
     'NOT_FOUND',
     false,
     2,
-    'No member of the Raft cluster has this name. Run zkraft raft list-peers to list the members.',
+    'No member of the Raft cluster has this name. Run zkraft admin raft list-peers to list the members.',
   ),
   membership_busy: row(
     409,
@@ -462,7 +462,7 @@ export const ERROR_TABLE = {
     'NOT_FOUND',
     false,
     2,
-    'No worker with this ID is registered. Run zkraft workers ls to list the workers.',
+    'No worker with this ID is registered. Run zkraft admin workers ls to list the workers.',
   ),
   worker_id_taken: row(
     409,
@@ -483,21 +483,21 @@ export const ERROR_TABLE = {
     'PERMISSION_DENIED',
     false,
     1,
-    'The worker is quarantined and receives no tasks. Run zkraft workers release to return it to service.',
+    'The worker is quarantined and receives no tasks. Run zkraft admin workers release to return it to service.',
   ),
   worker_revoked: row(
     403,
     'PERMISSION_DENIED',
     false,
     2,
-    "The worker's certificate was revoked or has expired. Join again with a new token from zkraft workers invite.",
+    "The worker's certificate was revoked or has expired. Join again with a new token from zkraft admin workers invite.",
   ),
   join_token_rejected: row(
     401,
     'UNAUTHENTICATED',
     false,
     2,
-    'The join token has expired, is used up, was cancelled or is unknown. Create another with zkraft workers invite.',
+    'The join token has expired, is used up, was cancelled or is unknown. Create another with zkraft admin workers invite.',
   ),
   join_ca_mismatch: row(
     401,
@@ -511,7 +511,7 @@ export const ERROR_TABLE = {
     'NOT_FOUND',
     false,
     2,
-    'No invitation has this ID. Run zkraft workers invitations to list the invitations.',
+    'No invitation has this ID. Run zkraft admin workers invitations to list the invitations.',
   ),
   stale_lease: row(
     409,
@@ -835,7 +835,7 @@ export const ERROR_TABLE = {
     'FAILED_PRECONDITION',
     true,
     4,
-    'The database schema is missing or incompatible with this release. Run zkraft migrate up, or upgrade zkraft if the schema is newer.',
+    'The database schema is missing or incompatible with this release. Run zkraft admin migrate up, or upgrade zkraft if the schema is newer.',
   ),
   migration_failed: row(
     500,

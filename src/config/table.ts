@@ -180,7 +180,7 @@ export const SETTINGS = {
   'coordinator.worker_ca_cert_file': setting(
     text(1024),
     '',
-    'PEM certificate of the CA that issues certificates to workers that join with a token (see zkraft workers invite). It must be a separate CA, and the same on all coordinators. If empty, workers cannot join with a token.',
+    'PEM certificate of the CA that issues certificates to workers that join with a token (see zkraft admin workers invite). It must be a separate CA, and the same on all coordinators. If empty, workers cannot join with a token.',
   ),
   'coordinator.worker_ca_key_file': setting(text(1024), '', 'PEM private key for coordinator.worker_ca_cert_file.'),
   'coordinator.worker_certificate_lifetime': setting(
@@ -191,7 +191,7 @@ export const SETTINGS = {
   'coordinator.admin_token': setting(
     text(512),
     '',
-    'Token that clients such as zkraft workers must present to administer workers. If empty, only loopback clients may administer workers.',
+    'Token that clients such as zkraft admin workers must present to administer workers. If empty, only loopback clients may administer workers.',
     { secret: true },
   ),
   'coordinator.min_worker_version': setting(
@@ -219,7 +219,7 @@ export const SETTINGS = {
   'coordinator.raft.raft_port': setting(
     port,
     7000,
-    'Port for Raft peers and zkraft raft commands; 0 disables the port, which is allowed only for a single coordinator.',
+    'Port for Raft peers and zkraft admin raft commands; 0 disables the port, which is allowed only for a single coordinator.',
     { env: ['COORDINATOR_RAFT_PORT', 'RAFT_PORT'] },
   ),
   'coordinator.raft.raft_dir': setting(text(1024), '/var/lib/zkp/raft', 'Directory for the Raft log and snapshots.', {
@@ -267,7 +267,7 @@ export const SETTINGS = {
   'coordinator.raft.cert_file': setting(
     text(1024),
     '',
-    'PEM certificate presented on Raft connections, including by zkraft raft commands. On a coordinator, the name in the certificate must match the node ID.',
+    'PEM certificate presented on Raft connections, including by zkraft admin raft commands. On a coordinator, the name in the certificate must match the node ID.',
   ),
   'coordinator.raft.key_file': setting(text(1024), '', 'PEM private key for coordinator.raft.cert_file.'),
   'coordinator.raft.ca_file': setting(text(1024), '', 'PEM CA certificate for verifying Raft peers.'),
@@ -345,12 +345,12 @@ export const SETTINGS = {
   'server.pending_tasks_max': setting(
     count(1_000, 100_000_000),
     1_000_000,
-    'Maximum number of pending proofs per owner (API key name); each item of a batch counts. Further submissions are rejected with backlog_full. zkraft owners set overrides the limit for one owner.',
+    'Maximum number of pending proofs per owner (API key name); each item of a batch counts. Further submissions are rejected with backlog_full. zkraft admin owners set overrides the limit for one owner.',
   ),
   'server.daily_proofs_max': setting(
     count(0, 1_000_000_000),
     0,
-    'Maximum number of proofs per owner and UTC day, including unfinished tasks; 0 means no limit. Further submissions are rejected with proof_quota_exceeded. zkraft owners set overrides the limit for one owner.',
+    'Maximum number of proofs per owner and UTC day, including unfinished tasks; 0 means no limit. Further submissions are rejected with proof_quota_exceeded. zkraft admin owners set overrides the limit for one owner.',
   ),
   'server.task_input_bytes_max': setting(
     count(1024, 2_000_000),
@@ -387,7 +387,7 @@ export const SETTINGS = {
   'encryption.key': setting(
     text(1024),
     '',
-    'Master keys that protect leaves and private inputs in PostgreSQL: 64 hexadecimal digits each, separated by commas or line breaks. Gateways and coordinators need the same keys; workers need none. A new database uses the first key, and zkraft encryption rotate switches an existing database to the first key.',
+    'Master keys that protect leaves and private inputs in PostgreSQL: 64 hexadecimal digits each, separated by commas or line breaks. Gateways and coordinators need the same keys; workers need none. A new database uses the first key, and zkraft admin encryption rotate switches an existing database to the first key.',
     { secret: true },
   ),
 
@@ -522,7 +522,7 @@ export const SETTINGS = {
   'auth.mode': setting(
     oneOf('none', 'keys'),
     'none',
-    'Gateway authentication: keys (clients need an API key; see zkraft keys create) or none (allowed only if server.host is a loopback address).',
+    'Gateway authentication: keys (clients need an API key; see zkraft admin keys create) or none (allowed only if server.host is a loopback address).',
   ),
   'auth.keys': setting(
     list(1000),
@@ -614,7 +614,7 @@ export const SETTINGS = {
   'worker.join_token': setting(
     text(8192),
     '',
-    'Token from zkraft workers invite. The worker uses it to obtain a certificate, which it keeps in data.dir and renews. Later starts need no token.',
+    'Token from zkraft admin workers invite. The worker uses it to obtain a certificate, which it keeps in data.dir and renews. Later starts need no token.',
     { secret: true },
   ),
   'worker.cache_bytes_max': setting(

@@ -106,7 +106,7 @@ function SignIn({ wasRejected, onKey }: { wasRejected: boolean; onKey(key: strin
         </button>
       </form>
       <p className="muted">
-        An operator creates keys with <code>zkraft keys create</code>.
+        An operator creates keys with <code>zkraft admin keys create</code>.
       </p>
     </main>
   );

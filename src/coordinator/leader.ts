@@ -335,7 +335,7 @@ export class Leader {
             event.workerId,
             new ZkraftError(
               'worker_quarantined',
-              `this worker is quarantined and receives no tasks; to release it, run zkraft workers release ${event.workerId}`,
+              `this worker is quarantined and receives no tasks; to release it, run zkraft admin workers release ${event.workerId}`,
             ),
           );
         }

@@ -159,7 +159,7 @@ function checkScope(scopes: readonly Scope[], needed: Scope | 'any' | undefined)
   if (needed === 'any' || hasScope(scopes, needed)) return;
   throw new ZkraftError(
     'forbidden',
-    `this API key lacks the scope ${needed}; use a key with that scope, or create one with zkraft keys create --scopes ${needed}`,
+    `this API key lacks the scope ${needed}; use a key with that scope, or create one with zkraft admin keys create --scopes ${needed}`,
   );
 }
 

@@ -197,7 +197,7 @@ export function checkBind(host: string, mode: AuthenticationOptions['mode']): vo
   throw new ZkraftError(
     'bind_unauthenticated',
     `server.host is ${host || 'empty'}, which is not a recognized loopback address, and auth.mode is none; ` +
-      'set auth.mode to keys and create API keys (zkraft keys create), or set server.host to 127.0.0.1',
+      'set auth.mode to keys and create API keys (zkraft admin keys create), or set server.host to 127.0.0.1',
     { field: 'server.host' },
   );
 }

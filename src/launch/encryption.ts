@@ -15,7 +15,7 @@ export function parseMasterKeys(text: string, source: string): Buffer[] {
     if (/^[0-9a-f]{64}$/i.test(key)) return Buffer.from(key, 'hex');
     throw new ZkraftError(
       'config_invalid',
-      `encryption.key: key ${i + 1} (from ${source}) must be 64 hexadecimal digits, as written by zkraft encryption generate`,
+      `encryption.key: key ${i + 1} (from ${source}) must be 64 hexadecimal digits, as written by zkraft admin encryption generate`,
       { field: 'encryption.key' },
     );
   });

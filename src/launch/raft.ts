@@ -129,7 +129,7 @@ const TIMEOUT_RATIO_MAX = 10;
 const TIMEOUT_MS_RECOMMENDED = 250;
 const PEERS = 'coordinator.raft.peers' satisfies SettingKey;
 const TLS_REMEDY =
-  'set coordinator.raft.tls_enabled to true, and set cert_file, key_file and ca_file under coordinator.raft (see zkraft certs), ' +
+  'set coordinator.raft.tls_enabled to true, and set cert_file, key_file and ca_file under coordinator.raft (see zkraft admin certs), ' +
   'or set coordinator.private_network to true if every host on the network is trusted';
 
 function listedPeers(config: Config, name: string): readonly ListedPeer[] {
@@ -234,7 +234,7 @@ function warnAboutShortTimeouts(config: Config, logger: Logger): void {
 const invalid = (field: SettingKey, problem: string): ZkraftError =>
   new ZkraftError('config_invalid', `${field}: ${problem}`, { field });
 
-// Re-exported for `zkraft raft`, because the CLI layer does not import src/raft.
+// Re-exported for `zkraft admin raft`, because the CLI layer does not import src/raft.
 export { inspectDirectory, operatorChannel, recoverDirectory } from '../raft/index.ts';
 
 /**

@@ -113,7 +113,7 @@ export function checkMasterKeys(subject: string, requiredIds: readonly string[],
 export const noMasterKey = (): ZkraftError =>
   new ZkraftError(
     'encryption_key_missing',
-    'encryption.key is not set; create a key with zkraft encryption generate --out FILE, and set ENCRYPTION_KEY_FILE to that file for every gateway and coordinator',
+    'encryption.key is not set; create a key with zkraft admin encryption generate --out FILE, and set ENCRYPTION_KEY_FILE to that file for every gateway and coordinator',
   );
 
 export interface MasterKeyStatus {

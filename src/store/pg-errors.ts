@@ -94,7 +94,7 @@ export function mapPgError(thrown: unknown, operation: string): ZkraftError {
     if (code === '42P01' || code === '42703' || code === '42883') {
       return new ZkraftError(
         'schema_outdated',
-        'a table, column or function is missing from the database: run zkraft migrate up',
+        'a table, column or function is missing from the database: run zkraft admin migrate up',
         {
           cause: sanitizedCause(code, names),
         },

@@ -110,7 +110,7 @@ export class JoinedIdentity {
       if (stored === undefined || Date.parse(new X509Certificate(stored.certificate).validTo) < Date.now()) {
         throw new ZkraftError(
           'config_invalid',
-          `the certificate in ${file} has expired; join again with a new token from zkraft workers invite`,
+          `the certificate in ${file} has expired; join again with a new token from zkraft admin workers invite`,
           { field: 'worker.join_token' },
         );
       }

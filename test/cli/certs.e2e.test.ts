@@ -9,13 +9,13 @@ import { zkraft } from '../support/cli.ts';
 const directory = mkdtempSync(join(tmpdir(), 'zkraft-cli-certs-'));
 after(() => rmSync(directory, { recursive: true, force: true }));
 
-describe('zkraft certs', () => {
+describe('zkraft admin certs', () => {
   const dir = join(directory, 'new', 'certs');
   const pathOf = (name: string): string => join(dir, name);
   const read = (name: string): X509Certificate => new X509Certificate(readFileSync(pathOf(name)));
 
-  it('zkraft certs creates a CA and a certificate signed by that CA, with key files that only their owner can read', async () => {
-    const created = await zkraft(['certs', 'init', '--dir', dir, '--json']);
+  it('zkraft admin certs creates a CA and a certificate signed by that CA, with key files that only their owner can read', async () => {
+    const created = await zkraft(['admin', 'certs', 'init', '--dir', dir, '--json']);
     assert.deepEqual([created.code, created.stderr], [0, '']);
     assert.deepEqual(created.json(), {
       success: true,
@@ -24,6 +24,7 @@ describe('zkraft certs', () => {
       key_file: pathOf('ca.key'),
     });
     const issued = await zkraft([
+      'admin',
       'certs',
       'issue',
       'node-1',
@@ -46,17 +47,17 @@ describe('zkraft certs', () => {
     for (const name of ['ca.key', 'node-1.key']) assert.equal(statSync(pathOf(name)).mode & 0o777, 0o600, name);
   });
 
-  it('zkraft certs overwrites existing files only with --force', async () => {
+  it('zkraft admin certs overwrites existing files only with --force', async () => {
     const before = readFileSync(pathOf('node-1.crt'), 'utf8');
     for (const args of [['init'], ['issue', 'node-1']]) {
-      const again = await zkraft(['certs', ...args, '--dir', dir, '--json']);
+      const again = await zkraft(['admin', 'certs', ...args, '--dir', dir, '--json']);
       assert.equal(again.code, 2);
       const { error } = again.json() as { error: { code: string; message: string } };
       assert.equal(error.code, 'file_exists');
       assert.match(error.message, /already exists; use --force/);
     }
     assert.equal(readFileSync(pathOf('node-1.crt'), 'utf8'), before);
-    const forced = await zkraft(['certs', 'issue', 'node-1', '--dir', dir, '--force']);
+    const forced = await zkraft(['admin', 'certs', 'issue', 'node-1', '--dir', dir, '--force']);
     assert.equal(forced.code, 0, forced.stderr);
     assert.notEqual(readFileSync(pathOf('node-1.crt'), 'utf8'), before);
     assert.equal(statSync(pathOf('node-1.key')).mode & 0o777, 0o600);
@@ -67,9 +68,9 @@ describe('zkraft certs', () => {
     );
   });
 
-  it('zkraft certs exits with code 2 and explains the problem if an argument is invalid', async () => {
+  it('zkraft admin certs exits with code 2 and explains the problem if an argument is invalid', async () => {
     const cases: [string[], RegExp][] = [
-      [['issue', 'node-2', '--dir', join(directory, 'none')], /cannot read the CA in .*zkraft certs init/],
+      [['issue', 'node-2', '--dir', join(directory, 'none')], /cannot read the CA in .*zkraft admin certs init/],
       [['issue', 'ca', '--dir', dir], /reserved for the CA/],
       [['issue', 'no de', '--dir', dir], /letters, digits, dots/],
       [['issue', 'node-2', '--dir', dir, '--hosts', 'a b'], /not a DNS name or an IP/],
@@ -77,7 +78,7 @@ describe('zkraft certs', () => {
       [[], /a subcommand is required|Not enough/],
     ];
     for (const [args, pattern] of cases) {
-      const { code, stderr } = await zkraft(['certs', ...args]);
+      const { code, stderr } = await zkraft(['admin', 'certs', ...args]);
       assert.equal(code, 2, stderr);
       assert.match(stderr, pattern);
     }

@@ -11,7 +11,7 @@ const SCREEN_LINES = 40;
 test('--help fits on one screen for every command and subcommand', async () => {
   const paths = await commandPaths();
   assert.ok(
-    paths.some((words) => words.join(' ') === 'certs issue'),
+    paths.some((words) => words.join(' ') === 'admin certs issue'),
     'subcommands must be discovered',
   );
   const tooLong: string[] = [];
@@ -39,7 +39,7 @@ test('every setting appears in the --help-all output of at least one service', a
 });
 
 test('--help-all without --help prints the help instead of running the command', async () => {
-  const { code, stdout, stderr } = await zkraft(['tasks', 'prune', '--help-all']);
+  const { code, stdout, stderr } = await zkraft(['admin', 'tasks', 'prune', '--help-all']);
   assert.equal(code, 0, stderr);
   assert.match(stdout, /--database-max-open-conns/);
 });

@@ -1,4 +1,4 @@
-/** Tests `zkraft keys` against a real database, and uses a created API key to call a gateway. */
+/** Tests `zkraft admin keys` against a real database, and uses a created API key to call a gateway. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { silentLogger } from '../../src/common/logging/index.ts';
@@ -9,7 +9,7 @@ import { zkraft } from '../support/cli.ts';
 import { encryptionKeys } from '../support/encryption.ts';
 import { auditRows, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 
-describe('zkraft keys', () => {
+describe('zkraft admin keys', () => {
   let postgres: TestPostgres;
   let env: { DATABASE_URL: string };
   let store: Store;
@@ -24,9 +24,9 @@ describe('zkraft keys', () => {
     await postgres?.stop();
   });
 
-  it('the gateway accepts a key from zkraft keys create until the key is revoked by a prefix of its ID', async (t) => {
+  it('the gateway accepts a key from zkraft admin keys create until the key is revoked by a prefix of its ID', async (t) => {
     const created = await zkraft(
-      ['keys', 'create', '--name', 'acme', '--scopes', 'read', '--expires', '90d', '--json'],
+      ['admin', 'keys', 'create', '--name', 'acme', '--scopes', 'read', '--expires', '90d', '--json'],
       env,
     );
     assert.equal(created.code, 0, created.stderr);
@@ -42,7 +42,7 @@ describe('zkraft keys', () => {
         fetch(`${gateway.addresses.http}/api/v1/circuits`, { headers: { authorization: `Bearer ${sent}` } });
       assert.equal((await request(key as string)).status, 200);
       assert.equal((await request(`${key}x`)).status, 401);
-      const revoked = await zkraft(['keys', 'revoke', (id as string).slice(0, 18), '--json'], env);
+      const revoked = await zkraft(['admin', 'keys', 'revoke', (id as string).slice(0, 18), '--json'], env);
       assert.equal(revoked.code, 0, revoked.stdout);
       assert.equal(revoked.json().id, id);
       // Advance the clock so that the gateway's cached copy of the key expires.
@@ -62,15 +62,15 @@ describe('zkraft keys', () => {
     );
   });
 
-  it('zkraft keys create prints the new key on its own line, and zkraft keys ls does not reveal the key', async () => {
-    const created = await zkraft(['keys', 'create', '--name', 'people'], env);
+  it('zkraft admin keys create prints the new key on its own line, and zkraft admin keys ls does not reveal the key', async () => {
+    const created = await zkraft(['admin', 'keys', 'create', '--name', 'people'], env);
     assert.equal(created.code, 0, created.stderr);
     const key = created.stdout.split('\n')[0] as string;
     assert.match(key, /^zkr_/);
     assert.match(created.stdout, /submit, read, cancel, trees, leaves, circuits, webhooks; does not expire/);
     for (const args of [
-      ['keys', 'ls'],
-      ['keys', 'ls', '--json'],
+      ['admin', 'keys', 'ls'],
+      ['admin', 'keys', 'ls', '--json'],
     ]) {
       const listed = await zkraft(args, env);
       assert.equal(listed.code, 0, listed.stderr);
@@ -79,14 +79,14 @@ describe('zkraft keys', () => {
     }
   });
 
-  it('zkraft keys rejects invalid arguments, and detects usage errors without a database connection', async () => {
+  it('zkraft admin keys rejects invalid arguments, and detects usage errors without a database connection', async () => {
     for (const [args, code, pattern] of [
       [['create'], 'usage', /requires --name/],
       [['revoke'], 'usage', /requires a key ID/],
       [['ls', 'abc'], 'usage', /does not take a key ID/],
       [['create', '--name', 'x', '--expires', 'soon'], 'invalid_request', /"soon" is not a duration/],
     ] as const) {
-      const run = await zkraft(['keys', ...args, '--json'], { DATABASE_URL: 'postgres://127.0.0.1:1/none' });
+      const run = await zkraft(['admin', 'keys', ...args, '--json'], { DATABASE_URL: 'postgres://127.0.0.1:1/none' });
       assert.equal(run.code, 2, run.stdout);
       const { error } = run.json() as { error: { code: string; message: string } };
       assert.equal(error.code, code);
@@ -97,7 +97,7 @@ describe('zkraft keys', () => {
       [['create', '--name', 'x', '--scopes', 'read,root'], 'invalid_request'],
       [['revoke', '00000000'], 'key_not_found'],
     ] as const) {
-      const run = await zkraft(['keys', ...args, '--json'], env);
+      const run = await zkraft(['admin', 'keys', ...args, '--json'], env);
       assert.equal(run.code, 2, run.stdout);
       assert.equal((run.json() as { error: { code: string } }).error.code, code);
     }

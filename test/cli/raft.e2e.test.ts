@@ -10,7 +10,7 @@ import { zkraft } from '../support/cli.ts';
 
 type Row = Readonly<Record<string, unknown>>;
 
-describe('zkraft raft', () => {
+describe('zkraft admin raft', () => {
   const fixture = new DiskCluster();
   const servers: Server[] = [];
   const addresses = new Map<string, string>();
@@ -35,7 +35,7 @@ describe('zkraft raft', () => {
   }
 
   const raft = (nodeName: string, ...args: string[]) =>
-    zkraft(['raft', ...args, '--address', addresses.get(nodeName) ?? '', '--json']);
+    zkraft(['admin', 'raft', ...args, '--address', addresses.get(nodeName) ?? '', '--json']);
   const peers = async (nodeName: string): Promise<string[]> => {
     const { peers: rows } = (await raft(nodeName, 'list-peers')).json() as { peers: Row[] };
     return rows.map(({ node, role, leader }) => `${node} ${role}${leader ? ' leads' : ''}`).sort();
@@ -52,7 +52,7 @@ describe('zkraft raft', () => {
     await fixture.close();
   });
 
-  it('zkraft raft adds and promotes peers through the leader or a follower', async () => {
+  it('zkraft admin raft adds and promotes peers through the leader or a follower', async () => {
     const added = await raft('a', 'add-peer', addresses.get('b') ?? '');
     assert.equal(added.code, 0, added.stdout + added.stderr);
     assert.deepEqual((added.json().peer as Row).role, 'learner');
@@ -66,17 +66,17 @@ describe('zkraft raft', () => {
     assert.deepEqual(await peers('c'), ['a voter leads', 'b voter', 'c voter']);
   });
 
-  it('zkraft raft shows the status, peers and snapshots of a node', async () => {
+  it('zkraft admin raft shows the status, peers and snapshots of a node', async () => {
     await fixture.nodes.get('a')?.node.propose(text('x'));
     const status = (await raft('a', 'status')).json();
     assert.deepEqual([status.node, status.state, status.leader, status.peers], ['a', 'Leader', 'a', 3]);
     assert.equal(status.epoch, 1);
-    const textOutput = await zkraft(['raft', 'list-peers', '--address', addresses.get('a') ?? '']);
+    const textOutput = await zkraft(['admin', 'raft', 'list-peers', '--address', addresses.get('a') ?? '']);
     assert.match(textOutput.stdout, /^NODE +ROLE +LEADER +RAFT/);
     assert.deepEqual((await raft('a', 'snapshot-info')).json().snapshots, []);
   });
 
-  it('zkraft raft can transfer leadership to a known peer and can make the leader step down', async () => {
+  it('zkraft admin raft can transfer leadership to a known peer and can make the leader step down', async () => {
     const moved = await raft('c', 'transfer-leadership', '--to', 'b');
     assert.deepEqual(moved.json(), { success: true, leader: 'b' });
     const unknown = await raft('a', 'transfer-leadership', '--to', 'unknown');
@@ -87,7 +87,7 @@ describe('zkraft raft', () => {
     await eventually(async () => (await fixture.leader()).node.status().term > term);
   });
 
-  it('zkraft raft removes a peer, and can list but not remove peers once the cluster has no leader', async () => {
+  it('zkraft admin raft removes a peer, and can list but not remove peers once the cluster has no leader', async () => {
     const leader = await fixture.leader();
     const victim = leader.name === 'c' ? 'b' : 'c';
     const removed = await raft(leader.name, 'remove-peer', victim);
@@ -102,22 +102,22 @@ describe('zkraft raft', () => {
     assert.equal((rejected.json().error as Row).code, 'not_leader');
   });
 
-  it("zkraft raft lists the peers in a stopped node's directory, and recovers that directory only with --force-new-cluster", async () => {
+  it("zkraft admin raft lists the peers in a stopped node's directory, and recovers that directory only with --force-new-cluster", async () => {
     for (const name of [...fixture.nodes.keys()]) await fixture.stop(name);
     const dir = join(fixture.root, 'a');
-    const listed = await zkraft(['raft', 'list-peers', '--dir', dir, '--json']);
+    const listed = await zkraft(['admin', 'raft', 'list-peers', '--dir', dir, '--json']);
     assert.ok(
       (listed.json().peers as Row[]).some(({ node }) => node === 'a'),
       listed.stdout,
     );
-    const unconfirmed = await zkraft(['raft', 'recover', '--dir', dir, '--json']);
+    const unconfirmed = await zkraft(['admin', 'raft', 'recover', '--dir', dir, '--json']);
     assert.equal(unconfirmed.code, 2);
     assert.match(String((unconfirmed.json().error as Row).message), /--force-new-cluster/);
-    const recovered = await zkraft(['raft', 'recover', '--dir', dir, '--force-new-cluster', '--json']);
+    const recovered = await zkraft(['admin', 'raft', 'recover', '--dir', dir, '--force-new-cluster', '--json']);
     assert.equal(recovered.code, 0, recovered.stdout);
     assert.notEqual(recovered.json().cluster_id, recovered.json().old_cluster_id);
     assert.equal(recovered.json().epoch, 2);
-    const after = await zkraft(['raft', 'list-peers', '--dir', dir, '--json']);
+    const after = await zkraft(['admin', 'raft', 'list-peers', '--dir', dir, '--json']);
     assert.deepEqual(
       (after.json().peers as Row[]).map(({ node, role }) => [node, role]),
       [['a', 'voter']],

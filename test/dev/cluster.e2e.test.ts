@@ -90,12 +90,12 @@ describe('zkraft cluster', () => {
     assert.equal((await waitForTask(taskId)).status, 'completed');
   });
 
-  it('a worker joins with the token from zkraft workers invite, and exits when it is revoked', async () => {
+  it('a worker joins with the token from zkraft admin workers invite, and exits when it is revoked', async () => {
     await cluster.healthy();
     const workers = async (...args: string[]) => {
       // Retry during an election. An earlier attempt at revocation may then have succeeded.
       for (;;) {
-        const result = await zkraft(['workers', ...args, '--dir', cluster.dir, '--json']);
+        const result = await zkraft(['admin', 'workers', ...args, '--dir', cluster.dir, '--json']);
         if (result.code === 0 || result.stdout.includes('worker_not_found')) return result.json();
         assert.match(result.stdout, /not_leader|outcome_unknown|request_timeout/);
       }
@@ -139,7 +139,7 @@ describe('zkraft cluster', () => {
       COORDINATOR_RAFT_KEY_FILE: `${cluster.dir}/certs/${name}.key`,
     });
     const listPeers = (env = {}) =>
-      zkraft(['raft', 'list-peers', '--address', `127.0.0.1:${cluster.firstPort + 30}`, '--json'], env);
+      zkraft(['admin', 'raft', 'list-peers', '--address', `127.0.0.1:${cluster.firstPort + 30}`, '--json'], env);
     const peers = await listPeers(certs('raft/coordinator-1'));
     assert.equal(peers.code, 0, peers.stdout);
     assert.equal((peers.json().peers as unknown[]).length, 3);
@@ -157,7 +157,10 @@ describe('zkraft cluster', () => {
       WORKER_TLS_CERT_FILE: at('worker-1.crt'),
       WORKER_TLS_KEY_FILE: at('worker-1.key'),
     };
-    const result = await zkraft(['workers', 'invite', '--coordinator', `127.0.0.1:${cluster.firstPort + 10}`], env);
+    const result = await zkraft(
+      ['admin', 'workers', 'invite', '--coordinator', `127.0.0.1:${cluster.firstPort + 10}`],
+      env,
+    );
     assert.match(result.stderr, /admin token is missing/);
   });
 

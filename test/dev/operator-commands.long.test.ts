@@ -1,4 +1,4 @@
-/** Tests `zkraft tasks` and `zkraft workers` against a running `zkraft dev` instance, while proofs are in progress. */
+/** Tests `zkraft admin tasks` and `zkraft admin workers` against a running `zkraft dev` instance, while proofs are in progress. */
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -53,12 +53,12 @@ describe('task and worker administration', () => {
   const submit = async (leafIndex: number): Promise<string> =>
     (await client.submitMerkleTask({ leaves, leafIndex, depth: DEPTH })).taskId;
   const tasks = async (...args: string[]) =>
-    zkraft(['tasks', ...args, '--json'], {
+    zkraft(['admin', 'tasks', ...args, '--json'], {
       DATABASE_URL: network.ready.database_url,
       ENCRYPTION_KEY_FILE: join(dataDir, 'encryption.key'),
     });
   const workers = async (...args: string[]) =>
-    zkraft(['workers', ...args, '--coordinator', network.ready.coordinator_grpc as string, '--json']);
+    zkraft(['admin', 'workers', ...args, '--coordinator', network.ready.coordinator_grpc as string, '--json']);
   const logged = (): Record<string, unknown>[] =>
     readFileSync(log, 'utf8')
       .split('\n')
@@ -113,7 +113,7 @@ describe('task and worker administration', () => {
     }
   });
 
-  it('zkraft tasks requeue resubmits a cancelled task as a new task', async () => {
+  it('zkraft admin tasks requeue resubmits a cancelled task as a new task', async () => {
     const listed = await tasks('ls', '--status', 'cancelled');
     const [cancelled] = (listed.json() as { tasks: { task_id: string; owner: string }[] }).tasks;
     assert.ok(cancelled);
@@ -130,12 +130,14 @@ describe('task and worker administration', () => {
     const late = await tasks('cancel', task.task_id);
     assert.equal(late.code, 1);
     assert.match(late.stdout, /task_ended/);
-    const humanReadable = await zkraft(['tasks', 'show', task.task_id], { DATABASE_URL: network.ready.database_url });
+    const humanReadable = await zkraft(['admin', 'tasks', 'show', task.task_id], {
+      DATABASE_URL: network.ready.database_url,
+    });
     assert.match(humanReadable.stdout, /submitted .*by anonymous, request cli-/);
     assert.match(humanReadable.stdout, /completed +1 +worker-1/);
   });
 
-  it('zkraft tasks prune rejects --days 0 and keeps recent tasks', async () => {
+  it('zkraft admin tasks prune rejects --days 0 and keeps recent tasks', async () => {
     const wrong = await tasks('prune', '--days', '0');
     assert.deepEqual([wrong.code, /--days must be from 1 to 36500, got 0/.test(wrong.stdout)], [2, true]);
     const pruned = await tasks('prune', '--days', '1');
@@ -143,7 +145,7 @@ describe('task and worker administration', () => {
     assert.equal(pruned.json().tasks, 0);
   });
 
-  it('zkraft tasks cancel accepts a batch ID and cancels the batch', async () => {
+  it('zkraft admin tasks cancel accepts a batch ID and cancels the batch', async () => {
     const leafIndices = Array.from({ length: 8 }, (_, i) => 4 + i);
     const { taskId } = await client.submitMerkleBatch({ leaves, leafIndices, depth: DEPTH });
     const cancelled = await tasks('cancel', taskId);

@@ -165,7 +165,7 @@ export function composeSuite(createRuntime: () => ContainerRuntime): void {
   });
 
   it('the cluster proves a task submitted with an API key and rejects a submission without a key', async () => {
-    const created = running.get('gateway')?.exec(['keys', 'create', '--name', 'acme', '--json']);
+    const created = running.get('gateway')?.exec(['admin', 'keys', 'create', '--name', 'acme', '--json']);
     assert.equal(created?.code, 0, created?.output);
     apiKey = (JSON.parse(created?.output ?? '') as { key: string }).key;
     const body = JSON.stringify({ leaves: ['11', '22', '33'], leaf_index: 1, depth: 4 });
@@ -203,7 +203,7 @@ export function composeSuite(createRuntime: () => ContainerRuntime): void {
     const flags = ['--coordinator', `127.0.0.1:${portOf('coordinator-1 grpc')}`, '--addresses', published.join()];
     let token = '';
     await until('an invitation is created', async () => {
-      const invited = running.get('coordinator-1')?.exec(['workers', 'invite', ...flags]);
+      const invited = running.get('coordinator-1')?.exec(['admin', 'workers', 'invite', ...flags]);
       token = /--join (\S+)/.exec(invited?.output ?? '')?.[1] ?? '';
       return token !== '';
     });

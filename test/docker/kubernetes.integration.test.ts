@@ -95,7 +95,7 @@ describe('Kubernetes pods', () => {
     }
     const jobs = pods.filter(({ owner }) => owner.kind === 'Job').map(({ container }) => container.args);
     assert.deepEqual(jobs, [
-      ['migrate', 'up'],
+      ['admin', 'migrate', 'up'],
       ['setup', '--depth', '8,16,20', '--publish'],
     ]);
   });

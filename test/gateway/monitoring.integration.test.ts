@@ -210,7 +210,7 @@ test('the CLI lists submissions, shows a history and the status, and drains a wo
   await store.leaderStatus.publishStatus(CLUSTER.clusterId, statusOf('c2', 2));
   assert.match(await run('tasks', 'mine', '--status', 'unfinished'), new RegExp(`${taskId} +pending +merkle-4`));
   assert.match(await run('tasks', 'history', taskId), /submitted/);
-  await run('workers', 'drain', 'w1');
+  await run('admin', 'workers', 'drain', 'w1');
   const { identity, cluster } = JSON.parse(await run('status', '--json'));
   assert.deepEqual([identity.is_admin, cluster.workers[0].requested], [true, 'drain']);
 });

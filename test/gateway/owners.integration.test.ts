@@ -125,7 +125,7 @@ test('only an administrator changes settings, omitted settings are kept, and the
   await assert.rejects(erin.usage({ from: '2026-02-02', to: '2026-02-01' }), { field: 'from' });
   await admin.updateOwner('erin', { pendingProofsMax: 7, dailyProofsMax: 8 });
 
-  const args = ['owners', 'set', 'erin', '--weight', '3', '--daily-proofs-max', 'default', '--json'];
+  const args = ['admin', 'owners', 'set', 'erin', '--weight', '3', '--daily-proofs-max', 'default', '--json'];
   const { stdout } = await zkraft([...args, '--url', gateway.url], { ZKRAFT_API_KEY: admin.key });
   const { weight, pending_proofs_max, daily_proofs_max } = JSON.parse(stdout);
   assert.deepEqual([weight, pending_proofs_max, daily_proofs_max], [3, 7, null]);

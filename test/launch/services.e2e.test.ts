@@ -112,8 +112,8 @@ describe('a task retried after its worker was killed', () => {
     );
   });
 
-  it('zkraft tasks show prints the submitter and each attempt with its worker, time and failure reason', async () => {
-    const result = await zkraft(['tasks', 'show', taskId], env());
+  it('zkraft admin tasks show prints the submitter and each attempt with its worker, time and failure reason', async () => {
+    const result = await zkraft(['admin', 'tasks', 'show', taskId], env());
     assert.equal(result.code, 0, result.stdout + result.stderr);
     const at = String.raw`\d{4}-\d\d-\d\dT[\d:.]+Z`;
     assert.match(result.stdout, new RegExp(`${at} +submitted .*by anonymous, request ${requestId}`));
@@ -123,8 +123,8 @@ describe('a task retried after its worker was killed', () => {
     assert.match(result.stdout, new RegExp(`${at} +completed +2 +second`));
   });
 
-  it('zkraft tasks show --json lists the events in chronological order', async () => {
-    const result = await zkraft(['tasks', 'show', taskId, '--json'], env());
+  it('zkraft admin tasks show --json lists the events in chronological order', async () => {
+    const result = await zkraft(['admin', 'tasks', 'show', taskId, '--json'], env());
     const { task, events } = result.json() as {
       task: Record<string, unknown>;
       events: {

@@ -191,8 +191,8 @@ describe('TLS', { skip: WITHOUT_OPENSSL }, () => {
       assert.doesNotMatch(stdout, /"event":"ready"/);
     });
 
-    it('zkraft workers ls succeeds with a client certificate and fails over plaintext', async () => {
-      const args = ['workers', 'ls', '--coordinator', network.ready.coordinator_grpc as string, '--json'];
+    it('zkraft admin workers ls succeeds with a client certificate and fails over plaintext', async () => {
+      const args = ['admin', 'workers', 'ls', '--coordinator', network.ready.coordinator_grpc as string, '--json'];
       const tls = {
         WORKER_TLS_CA_FILE: trustedCa.cert,
         WORKER_TLS_CERT_FILE: worker.cert,

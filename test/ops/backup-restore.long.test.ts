@@ -117,7 +117,7 @@ describe('backup and restore of a network', () => {
   const tablesOf = async (url: string): Promise<unknown> =>
     (await query(url, "SELECT count(*)::int AS n FROM pg_class WHERE relnamespace = 'public'::regnamespace"))[0]?.n;
 
-  /** Calls the implementation of `zkraft restore` directly, to avoid starting a process. */
+  /** Calls the implementation of `zkraft admin restore` directly, to avoid starting a process. */
   const restore = (overrides: Partial<RestoreBackupOptions>, url = databaseUrl): Promise<RestoredBackup> =>
     restoreBackup({
       ...{ from: at('full'), only: undefined, raftDir, forceNewCluster: false, env: process.env },
@@ -145,23 +145,23 @@ describe('backup and restore of a network', () => {
     rmSync(dir, { recursive: true, force: true });
   });
 
-  it('zkraft backup copies a live database, but refuses to copy the Raft directory of a running coordinator', async () => {
+  it('zkraft admin backup copies a live database, but refuses to copy the Raft directory of a running coordinator', async () => {
     old = await prove(1);
-    const rejected = await zkraft(['backup', '--to', at('refused'), '--raft-dir', raftDir, '--json'], env());
+    const rejected = await zkraft(['admin', 'backup', '--to', at('refused'), '--raft-dir', raftDir, '--json'], env());
     assert.equal(rejected.code, 4, rejected.stdout);
     assert.match(rejected.stdout, /already_running.*stop the coordinator during the backup/s);
     assert.ok(!existsSync(at('refused')), 'the partial backup must be removed');
-    const created = await zkraft(['backup', '--to', at('live'), '--json'], env());
+    const created = await zkraft(['admin', 'backup', '--to', at('live'), '--json'], env());
     assert.equal(created.code, 0, created.stdout + created.stderr);
     const { database, raft } = lastLine(created.stdout);
     assert.deepEqual(database?.tasks, { completed: 1 });
     assert.equal(raft, null);
   });
 
-  it('zkraft backup copies both the database and the Raft directory if the coordinator is stopped', async () => {
+  it('zkraft admin backup copies both the database and the Raft directory if the coordinator is stopped', async () => {
     await coordinator.stop();
     pending = await submit(0);
-    const created = await zkraft(['backup', '--to', at('full'), '--raft-dir', raftDir, '--json'], env());
+    const created = await zkraft(['admin', 'backup', '--to', at('full'), '--raft-dir', raftDir, '--json'], env());
     assert.equal(created.code, 0, created.stdout + created.stderr);
     lost = await submit(2);
     await stop();
@@ -173,7 +173,7 @@ describe('backup and restore of a network', () => {
     assert.equal(manifest.raft.last_index, lastIndex);
     assert.ok(manifest.database.applied_index > 0 && manifest.database.applied_index <= lastIndex);
     assert.ok(manifest.files.some(({ path }: { path: string }) => path === 'database.dump'));
-    const again = await zkraft(['backup', '--to', at('full'), '--json'], env());
+    const again = await zkraft(['admin', 'backup', '--to', at('full'), '--json'], env());
     assert.equal(again.code, 2, again.stdout);
     assert.match(again.stdout, /file_exists/);
   });
@@ -181,7 +181,7 @@ describe('backup and restore of a network', () => {
   it('after a full restore, the network has only the backed-up tasks and proofs, and can prove new tasks', async () => {
     rmSync(raftDir, { recursive: true });
     databaseUrl = await postgres.createDatabase({ migrated: false });
-    const restored = await zkraft(['restore', '--from', at('full'), '--raft-dir', raftDir, '--json'], env());
+    const restored = await zkraft(['admin', 'restore', '--from', at('full'), '--raft-dir', raftDir, '--json'], env());
     assert.equal(restored.code, 0, restored.stdout + restored.stderr);
     await start();
     await verifies(old);
@@ -241,7 +241,7 @@ describe('backup and restore of a network', () => {
     await restore({ only: 'raft', replaceRaftDir: raftDir });
     await assert.rejects(start(), /log_corrupt|older copy/);
     await stop('SIGKILL');
-    const args = ['restore', '--from', at('full'), '--only', 'raft', '--raft-dir', raftDir, '--json'];
+    const args = ['admin', 'restore', '--from', at('full'), '--only', 'raft', '--raft-dir', raftDir, '--json'];
     const recovered = await zkraft([...args, '--replace-raft-dir', raftDir, '--force-new-cluster'], env());
     assert.equal(recovered.code, 0, recovered.stdout);
     assert.equal(lastLine(recovered.stdout).new_cluster, true);
@@ -327,7 +327,18 @@ describe('backup and restore of a network', () => {
         writeFileSync(join(slow, name), `#!/bin/sh\n${text}`, { mode: 0o755 });
     });
     async function startBackup(to: string): Promise<{ child: ChildProcess; code: Promise<number | null> }> {
-      const args = ['dist/src/cli/main.js', 'backup', '--to', to, '--raft-dir', raftDir, '--pg-bin', slow, '--json'];
+      const args = [
+        'dist/src/cli/main.js',
+        'admin',
+        'backup',
+        '--to',
+        to,
+        '--raft-dir',
+        raftDir,
+        '--pg-bin',
+        slow,
+        '--json',
+      ];
       const child = spawn(process.execPath, args, {
         cwd: PACKAGE_ROOT,
         stdio: 'ignore',
@@ -347,11 +358,11 @@ describe('backup and restore of a network', () => {
       await code;
       assert.deepEqual(readdirSync(at('killed')), ['database.dump']);
       const empty = await postgres.createDatabase({ migrated: false });
-      const rejected = await zkraft(['restore', '--from', at('killed'), '--json'], env(empty));
+      const rejected = await zkraft(['admin', 'restore', '--from', at('killed'), '--json'], env(empty));
       assert.equal(rejected.code, 1, rejected.stdout);
       assert.match(rejected.stdout, /backup_invalid.*was interrupted/s);
       assert.equal(await tablesOf(empty), 0);
-      const again = await zkraft(['backup', '--to', at('killed'), '--json'], env());
+      const again = await zkraft(['admin', 'backup', '--to', at('killed'), '--json'], env());
       assert.equal(again.code, 2, again.stdout);
       assert.match(again.stdout, /file_exists/);
     });

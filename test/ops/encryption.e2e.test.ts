@@ -150,8 +150,8 @@ describe('a network with encrypted private data', () => {
     rmSync(dir, { recursive: true, force: true });
   });
 
-  it('zkraft encryption generate writes a private file and does not replace an existing file', async () => {
-    const generate = ['encryption', 'generate', '--out', at('new.key')];
+  it('zkraft admin encryption generate writes a private file and does not replace an existing file', async () => {
+    const generate = ['admin', 'encryption', 'generate', '--out', at('new.key')];
     newKeyId = JSON.parse(await command('none', generate)).key_id;
     assert.match(await command('none', generate, 2), /file_exists/);
     assert.equal(statSync(at('new.key')).mode & 0o777, 0o600);
@@ -162,12 +162,12 @@ describe('a network with encrypted private data', () => {
   });
 
   it('without a key, a gateway exits, and a coordinator on an empty database warns and leaves tasks pending', async () => {
-    await assert.rejects(start('gateway', 'none'), /exited with 4.*zkraft encryption generate/s);
+    await assert.rejects(start('gateway', 'none'), /exited with 4.*zkraft admin encryption generate/s);
     await Promise.all([start('coordinator', 'none'), start('gateway', 'old')]);
     await eventually(() => assert.match(readFileSync(at('logs', 'coordinator'), 'utf8'), /cannot assign tasks/));
     await submit(inline('submitted without a coordinator key'));
     await reports('coordinator', 'encryption_key_missing');
-    assert.match(await command('none', ['tasks', 'ls', '--status', 'pending']), new RegExp(`${taskIds[0]}`));
+    assert.match(await command('none', ['admin', 'tasks', 'ls', '--status', 'pending']), new RegExp(`${taskIds[0]}`));
   });
 
   it("a service exits if it lacks the database's master key, and the pending task completes once that key is configured", async () => {
@@ -215,8 +215,8 @@ describe('a network with encrypted private data', () => {
   });
 
   it('after a rotation, services that have only the old key report 503, and a task waits until the leader has the new key', async () => {
-    assert.equal(JSON.parse(await command('both', ['encryption', 'rotate'])).rewrapped, 5);
-    const { master_keys } = JSON.parse(await command('old', ['encryption', 'status'], 1));
+    assert.equal(JSON.parse(await command('both', ['admin', 'encryption', 'rotate'])).rewrapped, 5);
+    const { master_keys } = JSON.parse(await command('old', ['admin', 'encryption', 'status'], 1));
     assert.deepEqual(master_keys[1], { key_id: newKeyId, configured: false, active: true, data_keys: 5 });
     await reports('gateway', 'encryption_key_wrong');
     await api(503, 'POST /tasks/merkle', inline('submitted to a gateway with a wrong key'));
@@ -236,7 +236,7 @@ describe('a network with encrypted private data', () => {
     await services.get('worker')?.stop();
     await stopAll();
     assert.match(
-      await command('none', ['backup', '--to', at('backup'), '--raft-dir', at('raft')]),
+      await command('none', ['admin', 'backup', '--to', at('backup'), '--raft-dir', at('raft')]),
       new RegExp(newKeyId),
     );
     // A clean shutdown writes all table pages to disk.
@@ -275,7 +275,7 @@ describe('a network with encrypted private data', () => {
 
   it('restore rejects a missing or wrong key, and preserves the roots, history and paths of all trees', async () => {
     postgres = await startPrivatePostgres({ dir: at('restored'), durable: false });
-    const restore = ['restore', '--from', at('backup'), '--only', 'database'];
+    const restore = ['admin', 'restore', '--from', at('backup'), '--only', 'database'];
     for (const [key, code] of [
       ['none', 'encryption_key_missing'],
       ['old', 'encryption_key_wrong'],

@@ -30,14 +30,14 @@ describe('a worker from the tarball', () => {
     app.remove();
   });
 
-  it('the command that zkraft workers invite prints joins a worker, which proves a task and exits when it is revoked', async () => {
+  it('the command that zkraft admin workers invite prints joins a worker, which proves a task and exits when it is revoked', async () => {
     const home = app.path('home');
     mkdirSync(home);
     chmodSync(app.directory, 0o755);
     if (isRoot) chownSync(home, NOBODY, NOBODY);
     // Copy Node, because the unprivileged user may have no access to its directory.
     copyFileSync(process.execPath, app.path('node_modules/.bin/node'));
-    const command = await app.node('node_modules/.bin/zkraft', 'workers', 'invite', '--dir', cluster.dir);
+    const command = await app.node('node_modules/.bin/zkraft', 'admin', 'workers', 'invite', '--dir', cluster.dir);
     assert.match(command, /^zkraft worker --join \S+$/);
     const child = spawn('/bin/sh', ['-c', `exec ${command}`], {
       cwd: home,
@@ -55,7 +55,7 @@ describe('a worker from the tarball', () => {
     assert.equal(task?.status, 'completed', output);
     assert.notEqual(statSync(join(home, '.zkraft/worker/identity.json')).uid, 0);
 
-    const revoked = await zkraft(['workers', 'revoke', task?.workerId ?? '', '--dir', cluster.dir]);
+    const revoked = await zkraft(['admin', 'workers', 'revoke', task?.workerId ?? '', '--dir', cluster.dir]);
     assert.equal(revoked.code, 0, revoked.stderr);
     assert.equal((await exited)[0], 2, output);
     assert.match(output, /\[worker_revoked\]/);

@@ -255,7 +255,7 @@ export class Harness {
     return lines.reduce((sum, line) => sum + Number(line.slice(line.lastIndexOf(' ') + 1)), 0);
   }
 
-  /** Transfers leadership, like `zkraft raft transfer-leadership`, and waits for the new leader. */
+  /** Transfers leadership, like `zkraft admin raft transfer-leadership`, and waits for the new leader. */
   async transferLeadership(to: CoordinatorName): Promise<void> {
     await transferLeadership(this.raftTarget(await this.leader()), to);
     await this.until(`${to} leads`, async () => (await this.health(to))?.raft.is_leader);

@@ -41,7 +41,7 @@ async function checkBootstrap(harness: Harness, network: Network): Promise<void>
     assert.deepEqual([response.status, ready, problems[0]?.code], [503, false, 'no_leader'], name);
     assert.match(
       problems[0]?.message ?? '',
-      /has not joined a cluster.*coordinator\.raft\.bootstrap.*zkraft raft add-peer/,
+      /has not joined a cluster.*coordinator\.raft\.bootstrap.*zkraft admin raft add-peer/,
     );
     assert.equal((await fetch(`${network.coordinatorUrl(name)}/livez`)).status, 200, 'the liveness probe must succeed');
   }

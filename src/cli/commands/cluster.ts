@@ -228,7 +228,7 @@ function banner({ gatewayUrl, processes, dir, databaseUrl }: RunningCluster): st
     '',
     `  zkraft submit --url ${gatewayUrl} --leaves examples/leaves.json --index 1`,
     '',
-    `To add a worker, run:  zkraft workers invite --dir ${dir}`,
+    `To add a worker, run:  zkraft admin workers invite --dir ${dir}`,
     'To watch a failover, kill the leader process. To see the leader and its PID, run:  zkraft cluster status',
     'The circuit keys come from a single-party setup and are not for production. Press Ctrl-C to stop.',
     '',

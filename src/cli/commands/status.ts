@@ -67,6 +67,6 @@ function clusterLines({ isStale, updatedAt, members, workers, workerCount }: Clu
         worker.unschedulableReason ?? '',
       ]),
     ),
-    ...(workerCount > workers.length ? [`${workerCount - workers.length} more; run zkraft workers ls.`] : []),
+    ...(workerCount > workers.length ? [`${workerCount - workers.length} more; run zkraft admin workers ls.`] : []),
   ];
 }

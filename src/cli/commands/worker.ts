@@ -18,7 +18,10 @@ export const worker = serviceCommand({
   sections: ['worker', 'zkp'],
   flags: (yargs) =>
     yargs
-      .option('join', stringOption('Join a cluster with a token from zkraft workers invite [env: WORKER_JOIN_TOKEN]'))
+      .option(
+        'join',
+        stringOption('Join a cluster with a token from zkraft admin workers invite [env: WORKER_JOIN_TOKEN]'),
+      )
       .option('join-file', stringOption('Read the join token from a file [env: WORKER_JOIN_TOKEN_FILE]'))
       .conflicts('join', 'join-file'),
   settingsFrom: ({ join, 'join-file': file }) => {

@@ -53,7 +53,7 @@ export function parseJoinToken(text: string): JoinToken {
   }
   throw new ZkraftError(
     'config_invalid',
-    'the join token is malformed or incomplete; copy the whole token, starting with zkj1, from the output of zkraft workers invite',
+    'the join token is malformed or incomplete; copy the whole token, starting with zkj1, from the output of zkraft admin workers invite',
     { field: 'worker.join_token' },
   );
 }

@@ -178,11 +178,11 @@ function importCaKey({ cert, key }: CertificatePair, now: Date): Promise<webcryp
     throw invalid('the CA key does not match the CA certificate; restore the matching key or create a new CA');
   if (!certificate.ca)
     throw invalid(
-      'the issuer certificate is not a CA certificate, so it cannot sign node certificates; create a CA with zkraft certs init',
+      'the issuer certificate is not a CA certificate, so it cannot sign node certificates; create a CA with zkraft admin certs init',
     );
   if (Date.parse(certificate.validTo) <= now.getTime()) {
     throw invalid(
-      `the CA expired on ${certificate.validTo}; run zkraft certs init --force, then reissue all certificates`,
+      `the CA expired on ${certificate.validTo}; run zkraft admin certs init --force, then reissue all certificates`,
     );
   }
   const pkcs8 = privateKey.export({ type: 'pkcs8', format: 'der' });

@@ -91,7 +91,7 @@ export function createAdminService(options: AdminServiceOptions): AdminServiceSe
       ) {
         throw new ZkraftError(
           'overloaded',
-          `the cluster already tracks ${STANDINGS_MAX} workers that are quarantined, are drained or have sent invalid proofs, and cannot track more; first remove some of these records with zkraft workers release`,
+          `the cluster already tracks ${STANDINGS_MAX} workers that are quarantined, are drained or have sent invalid proofs, and cannot track more; first remove some of these records with zkraft admin workers release`,
         );
       }
       const before = state.workers.has(workerId) || to === 'quarantined' ? undefined : describe(leader, workerId);
@@ -106,7 +106,7 @@ export function createAdminService(options: AdminServiceOptions): AdminServiceSe
     if (info !== undefined) return info;
     throw new ZkraftError(
       'worker_not_found',
-      `worker ${workerId} is not registered; list the workers with zkraft workers ls`,
+      `worker ${workerId} is not registered; list the workers with zkraft admin workers ls`,
       {
         field: 'worker_id',
       },
@@ -142,7 +142,7 @@ export function createAdminService(options: AdminServiceOptions): AdminServiceSe
       if (secretHash === undefined) {
         throw new ZkraftError(
           'worker_not_found',
-          `worker ${workerId} did not join with a token, or is already revoked; to block another worker, use zkraft workers quarantine`,
+          `worker ${workerId} did not join with a token, or is already revoked; to block another worker, use zkraft admin workers quarantine`,
           { field: 'worker_id' },
         );
       }
@@ -173,7 +173,7 @@ export function createAdminService(options: AdminServiceOptions): AdminServiceSe
       if (secretHash === undefined) {
         throw new ZkraftError(
           'invitation_not_found',
-          'no invitation has this ID; list the invitations with zkraft workers invitations',
+          'no invitation has this ID; list the invitations with zkraft admin workers invitations',
           { field: 'id' },
         );
       }

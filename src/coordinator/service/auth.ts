@@ -97,7 +97,7 @@ export interface Caller {
 export const revokedError = (): ZkraftError =>
   new ZkraftError(
     'worker_revoked',
-    "this worker's certificate was revoked or has expired; join again with a new token from zkraft workers invite",
+    "this worker's certificate was revoked or has expired; join again with a new token from zkraft admin workers invite",
   );
 
 /**

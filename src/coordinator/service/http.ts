@@ -109,7 +109,7 @@ const NO_LEADER =
 const NO_CLUSTER =
   'this coordinator has not joined a cluster; to create one, set coordinator.raft.bootstrap on the first node in ' +
   'coordinator.raft.peers and start a majority of the peers; to join an existing cluster, list this node in the ' +
-  "leader's coordinator.raft.peers or run zkraft raft add-peer";
+  "leader's coordinator.raft.peers or run zkraft admin raft add-peer";
 
 interface Problem {
   readonly code: string;
@@ -148,7 +148,7 @@ function createPing(store: StoreHealth): () => Promise<Problem | undefined> {
         ? {
             code,
             message:
-              'the database schema does not match this release; run zkraft migrate up if the schema is older, or upgrade zkraft if the schema is newer',
+              'the database schema does not match this release; run zkraft admin migrate up if the schema is older, or upgrade zkraft if the schema is newer',
           }
         : { code: 'database_unavailable', message: 'PostgreSQL is unreachable or read-only' };
     }

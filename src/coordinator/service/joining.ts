@@ -142,7 +142,7 @@ export class Joining {
     if (events.length === 0) {
       throw new ZkraftError(
         'overloaded',
-        `the limit of ${INVITATIONS_MAX} unexpired invitations is reached; remove some with zkraft workers uninvite`,
+        `the limit of ${INVITATIONS_MAX} unexpired invitations is reached; remove some with zkraft admin workers uninvite`,
       );
     }
     const caFingerprint = this.#options.ca.coordinatorCaFingerprint;
@@ -305,7 +305,7 @@ const invalid = (field: string, problem: string): ZkraftError =>
 const noCertificateError = (): ZkraftError =>
   new ZkraftError(
     'unauthenticated',
-    'the client certificate is missing, has expired or is not from a trusted CA; check worker.tls_cert_file, or join with a token from zkraft workers invite',
+    'the client certificate is missing, has expired or is not from a trusted CA; check worker.tls_cert_file, or join with a token from zkraft admin workers invite',
   );
 
 function rejectionError(reason: JoinRejection): ZkraftError {
@@ -315,7 +315,7 @@ function rejectionError(reason: JoinRejection): ZkraftError {
   if (reason === 'full') {
     return new ZkraftError(
       'forbidden',
-      `the limit of ${JOINED_WORKERS_MAX} joined workers is reached; remove retired workers with zkraft workers revoke`,
+      `the limit of ${JOINED_WORKERS_MAX} joined workers is reached; remove retired workers with zkraft admin workers revoke`,
     );
   }
   const problem = {
@@ -325,7 +325,7 @@ function rejectionError(reason: JoinRejection): ZkraftError {
   }[reason];
   return new ZkraftError(
     'join_token_rejected',
-    `the join token ${problem}; create another with zkraft workers invite`,
+    `the join token ${problem}; create another with zkraft admin workers invite`,
     {
       field: 'worker.join_token',
     },

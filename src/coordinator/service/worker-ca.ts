@@ -53,7 +53,7 @@ export class WorkerCa {
     if (isShared || !isRoot(certificate) || !isP256) {
       throw invalid(
         FIELD,
-        'must be a self-signed ECDSA P-256 CA that is used for nothing else; create one with zkraft certs init --dir worker-ca --name "zkraft worker CA"',
+        'must be a self-signed ECDSA P-256 CA that is used for nothing else; create one with zkraft admin certs init --dir worker-ca --name "zkraft worker CA"',
       );
     }
     const last = chain.at(-1);

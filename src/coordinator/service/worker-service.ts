@@ -134,7 +134,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     if (!isQuarantined(replica.state, workerId)) return;
     throw new ZkraftError(
       'worker_quarantined',
-      `worker ${workerId} is quarantined; an operator must release it with zkraft workers release ${workerId}`,
+      `worker ${workerId} is quarantined; an operator must release it with zkraft admin workers release ${workerId}`,
     );
   }
 

@@ -53,7 +53,7 @@ export const upgradePendingError = (kind: CommandKind, since: number, version: n
   new ZkraftError(
     'upgrade_pending',
     `the command ${kind} requires state version ${since}, but the cluster is at version ${version}; upgrade the remaining ` +
-      'coordinators (zkraft raft list-peers --json shows the state_version of each)',
+      'coordinators (zkraft admin raft list-peers --json shows the state_version of each)',
   );
 
 /**

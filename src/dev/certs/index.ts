@@ -77,7 +77,7 @@ async function readCa(dir: string): Promise<CertificatePair> {
     readFile(file, 'utf8').catch((error: Error) => {
       throw new ZkraftError(
         'config_invalid',
-        `cannot read the CA in ${dir} (${error.message}); create one with zkraft certs init --dir ${dir}`,
+        `cannot read the CA in ${dir} (${error.message}); create one with zkraft admin certs init --dir ${dir}`,
         { field: 'dir', cause: error },
       );
     });

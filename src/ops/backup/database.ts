@@ -62,7 +62,7 @@ function requireSchema({ name, schemaVersion }: DatabaseSummary): void {
   if (schemaVersion > 0) return;
   throw new ZkraftError(
     'schema_outdated',
-    `database ${name} has no zkraft schema; check DATABASE_URL or database.database, or run zkraft migrate up`,
+    `database ${name} has no zkraft schema; check DATABASE_URL or database.database, or run zkraft admin migrate up`,
     { field: 'database' },
   );
 }

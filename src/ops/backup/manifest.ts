@@ -153,9 +153,9 @@ export async function readManifest(dir: string): Promise<Manifest> {
     const names = await readdir(dir).catch(() => undefined);
     const reason =
       names === undefined
-        ? 'cannot be read; specify a directory created by zkraft backup'
+        ? 'cannot be read; specify a directory created by zkraft admin backup'
         : names.length === 0
-          ? 'is empty; specify a directory created by zkraft backup'
+          ? 'is empty; specify a directory created by zkraft admin backup'
           : `has no readable ${MANIFEST_FILE}, so it is probably not a backup or the backup was interrupted; use another backup`;
     throw new ZkraftError('backup_invalid', `${dir} ${reason}`, { field: 'from', cause });
   }

@@ -38,7 +38,7 @@ export function checkMember(peer: PeerIdentity, { id, lead, members, confState }
   if (ids.includes(peer.nodeId) || !ids.includes(id)) return;
   throw peerRefused(
     `"${peer.name}" is not a member of this cluster: it was removed or has not been added yet. Stop that node, or add it to the cluster ` +
-      `(zkraft raft add-peer ${peer.raftAddress})`,
+      `(zkraft admin raft add-peer ${peer.raftAddress})`,
   );
 }
 

@@ -73,7 +73,7 @@ export class MembershipChanges<Result> {
       if (before !== undefined && before.nodeId !== member.nodeId) {
         throw membershipRefused(
           `"${member.name}" is already a member with another node ID (${before.nodeId}, not ${member.nodeId}): ` +
-            'if the node lost its disk, remove the old member first (zkraft raft remove-peer), then add the node again',
+            'if the node lost its disk, remove the old member first (zkraft admin raft remove-peer), then add the node again',
         );
       }
       const isKnown = roleOf(state.confState, member.nodeId) !== undefined;
@@ -135,7 +135,7 @@ export class MembershipChanges<Result> {
         if (voters.length === 1) throw membershipRefused(`"${name}" is the only voter and cannot be removed`);
         if (nodeId === status.id && !force) {
           throw membershipRefused(
-            `"${name}" is the leader; transfer leadership first (zkraft raft transfer-leadership), or use --force`,
+            `"${name}" is the leader; transfer leadership first (zkraft admin raft transfer-leadership), or use --force`,
           );
         }
         this.#requireActiveQuorum(

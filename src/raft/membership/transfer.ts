@@ -65,7 +65,9 @@ function chooseTransferee<Result>(
   }
   const [best] = voters.filter(([id]) => driver.activity.isActive(id, nowMs)).sort(([, a], [, b]) => b.match - a.match);
   if (best === undefined)
-    throw transferRefused('no other voter is responding to the leader; check the members with zkraft raft list-peers');
+    throw transferRefused(
+      'no other voter is responding to the leader; check the members with zkraft admin raft list-peers',
+    );
   return best[0];
 }
 

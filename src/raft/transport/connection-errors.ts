@@ -31,14 +31,14 @@ export interface ClientWording {
 const NODE: ClientWording = {
   caFile: "this node's ca_file",
   certificate: "this node's certificate",
-  remedy: 'issue a new certificate (zkraft certs issue NAME --force) and restart this node',
+  remedy: 'issue a new certificate (zkraft admin certs issue NAME --force) and restart this node',
   plainRemedy: 'set cert_file, key_file and ca_file on this node',
 };
 
 export const OPERATOR: ClientWording = {
   caFile: '--ca-file',
   certificate: 'the certificate in --cert-file',
-  remedy: 'issue a new certificate (zkraft certs issue NAME --force)',
+  remedy: 'issue a new certificate (zkraft admin certs issue NAME --force)',
   plainRemedy: 'pass --cert-file, --key-file and --ca-file',
 };
 
@@ -64,18 +64,18 @@ export const tlsFailureIn = (text: string): TlsFailure | undefined =>
 export function describeTlsFailure(failure: TlsFailure, peer: string, { caFile }: ClientWording = NODE): string {
   switch (failure) {
     case 'expired':
-      return `the certificate of ${peer} has expired; issue a new one (zkraft certs issue NAME --force) and restart that process`;
+      return `the certificate of ${peer} has expired; issue a new one (zkraft admin certs issue NAME --force) and restart that process`;
     case 'not-yet-valid':
       return `the certificate of ${peer} is not valid yet; check the clocks of both machines`;
     case 'untrusted-ca':
       return (
         `the certificate of ${peer} is not signed by the CA in ${caFile}; issue one from this cluster's ` +
-        'CA (zkraft certs issue NAME), or use the same ca.crt on both sides'
+        'CA (zkraft admin certs issue NAME), or use the same ca.crt on both sides'
       );
     case 'host-mismatch':
       return (
         `the certificate of ${peer} is not valid for that host; connect to a host listed in the certificate, or issue a new certificate ` +
-        '(zkraft certs issue NAME --hosts HOST,ADDRESS --force)'
+        '(zkraft admin certs issue NAME --hosts HOST,ADDRESS --force)'
       );
     case 'no-certificate':
       return `${peer} presented no certificate; configure its cert_file, key_file and ca_file`;
@@ -156,7 +156,7 @@ const unreachableMessage = (address: string, text: string): string =>
 const closedMessage = (address: string, { mode }: TransportSecurity, { plainRemedy }: ClientWording): string =>
   mode === 'insecure'
     ? `${address} closed the plaintext connection; if that node requires TLS, ${plainRemedy}`
-    : `${address} closed the connection during the handshake; check that node's log and run zkraft raft status against that node. The node may have rejected the ` +
+    : `${address} closed the connection during the handshake; check that node's log and run zkraft admin raft status against that node. The node may have rejected the ` +
       'client certificate: both sides need certificates from the same CA';
 
 /** Strips gRPC's boilerplate and timestamp from an error, so that repeated failures have identical messages. */

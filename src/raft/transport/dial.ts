@@ -1,5 +1,5 @@
 /**
- * Opens connections to a Raft port, for peers and for the `zkraft raft` commands.
+ * Opens connections to a Raft port, for peers and for the `zkraft admin raft` commands.
  *
  * Each peer stream or call gets a new channel. The host name is therefore resolved every time, no stale connection
  * state is reused, and snapshots do not share a socket with heartbeats.

@@ -81,7 +81,7 @@ export function checkHello(hello: raftPeer.Hello, presented: AuthenticatedName, 
   if (hello.toName !== '' && hello.toName !== self.name) {
     throw peerRejected(
       `"${from.name}" expected "${hello.toName}" but reached "${self.name}": the member list of "${from.name}" has the wrong address. ` +
-        `Correct the Raft address of "${hello.toName}" (see zkraft raft list-peers)`,
+        `Correct the Raft address of "${hello.toName}" (see zkraft admin raft list-peers)`,
     );
   }
   if (hello.toNodeId !== BigInt(self.nodeId)) {
@@ -122,7 +122,7 @@ export function checkName(name: string, presented: AuthenticatedName): void {
   if (presented.kind === 'none' || presented.name === name) return;
   throw peerRejected(
     `node name "${name}" does not match the certificate common name "${presented.name}"; ` +
-      'issue a matching certificate (zkraft certs issue) or change the node name',
+      'issue a matching certificate (zkraft admin certs issue) or change the node name',
   );
 }
 

@@ -1,5 +1,5 @@
 /**
- * Records recently rejected peers for `zkraft raft status` and the log.
+ * Records recently rejected peers for `zkraft admin raft status` and the log.
  *
  * Rejected peers retry indefinitely and can claim any name, so the list is bounded. While a rejection remains in the
  * list, its repetitions are logged at most once a minute.

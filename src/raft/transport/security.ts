@@ -51,7 +51,7 @@ export function checkSecurity(security: TransportSecurity, name: string): void {
   throw invalid(
     'cert_file',
     `this node is "${name}", but its certificate was issued to "${presented ?? ''}"; issue one with the common name "${name}" ` +
-      `(zkraft certs issue ${name})`,
+      `(zkraft admin certs issue ${name})`,
   );
 }
 
@@ -89,7 +89,7 @@ export function authenticatedName(security: TransportSecurity, context: AuthCont
   const name = commonName(context.sslPeerCertificate?.subject);
   if (name !== undefined) return { kind: 'certificate', name };
   throw peerRejected(
-    'the certificate must have exactly one common name, the node name; issue a new certificate (zkraft certs issue)',
+    'the certificate must have exactly one common name, the node name; issue a new certificate (zkraft admin certs issue)',
   );
 }
 

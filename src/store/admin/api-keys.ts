@@ -73,7 +73,7 @@ export class PgApiKeyStore implements ApiKeyStore {
     if (!ID_PREFIX.test(prefix)) {
       throw new ZkraftError(
         'invalid_request',
-        'specify a key by its ID or by at least the first 4 characters of the ID; list IDs with zkraft keys ls',
+        'specify a key by its ID or by at least the first 4 characters of the ID; list IDs with zkraft admin keys ls',
         { field: 'id' },
       );
     }
@@ -84,9 +84,13 @@ export class PgApiKeyStore implements ApiKeyStore {
     );
     const [only, other] = found.map(apiKeyRowOf);
     if (only === undefined) {
-      throw new ZkraftError('key_not_found', `no API key ID starts with ${prefix}; list IDs with zkraft keys ls`, {
-        field: 'id',
-      });
+      throw new ZkraftError(
+        'key_not_found',
+        `no API key ID starts with ${prefix}; list IDs with zkraft admin keys ls`,
+        {
+          field: 'id',
+        },
+      );
     }
     if (other !== undefined) {
       throw new ZkraftError('invalid_request', `several API key IDs start with ${prefix}; use a longer prefix`, {

@@ -2,7 +2,7 @@
  * Deletes old finished tasks and batches with their inputs, events and results, and old task audit rows.
  *
  * The work is split into small transactions, so that pruning barely delays the services and can be interrupted safely.
- * Gateways run the steps in the background, and `zkraft tasks prune` runs them on demand.
+ * Gateways run the steps in the background, and `zkraft admin tasks prune` runs them on demand.
  */
 import { ZkraftError } from '../../common/index.ts';
 import type { DatabaseOptions } from '../connection.ts';

@@ -112,7 +112,7 @@ export async function migrate(
         if (options.to === undefined && applied.length === 1) {
           throw new ZkraftError(
             'usage',
-            'reverting the first migration drops all zkraft tables and their data; to confirm, run zkraft migrate down --to 0',
+            'reverting the first migration drops all zkraft tables and their data; to confirm, run zkraft admin migrate down --to 0',
             { field: 'to' },
           );
         }
@@ -144,7 +144,7 @@ export async function assertSchemaCompatible(client: Queryable): Promise<void> {
   if (applied.length < migrations.length) {
     throw new ZkraftError(
       'schema_outdated',
-      `the database schema is version ${applied.length}, but version ${migrations.length} is required: run zkraft migrate up`,
+      `the database schema is version ${applied.length}, but version ${migrations.length} is required: run zkraft admin migrate up`,
     );
   }
   for (const [i, migration] of migrations.entries()) {
@@ -264,7 +264,7 @@ async function readApplied(client: Queryable): Promise<readonly AppliedRow[]> {
     if (rows[0]?.name !== PRERELEASE_MIGRATION) return rows;
     throw new ZkraftError(
       'schema_outdated',
-      'the database was created by a pre-release version of zkraft and cannot be upgraded; it was not modified. Create an empty database and run zkraft migrate up. For zkraft dev and zkraft cluster, use a new data directory (data.dir) instead',
+      'the database was created by a pre-release version of zkraft and cannot be upgraded; it was not modified. Create an empty database and run zkraft admin migrate up. For zkraft dev and zkraft cluster, use a new data directory (data.dir) instead',
     );
   } catch (error) {
     throw mapPgError(error, 'reading the schema version');

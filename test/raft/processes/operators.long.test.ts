@@ -8,7 +8,7 @@ import { type ChildNode, eventually, ProcessCluster, retried } from '../../suppo
 
 type Row = Readonly<Record<string, unknown>>;
 
-describe('zkraft raft over mutual TLS', { skip: WITHOUT_OPENSSL }, () => {
+describe('zkraft admin raft over mutual TLS', { skip: WITHOUT_OPENSSL }, () => {
   let fixture: ProcessCluster;
   before(async () => {
     fixture = new ProcessCluster({ timeoutMs: 2_000 });
@@ -23,16 +23,16 @@ describe('zkraft raft over mutual TLS', { skip: WITHOUT_OPENSSL }, () => {
     ...['--ca-file', files.ca],
   ];
 
-  it('zkraft raft list-peers succeeds with a client certificate from the cluster CA and fails without a certificate', async () => {
+  it('zkraft admin raft list-peers succeeds with a client certificate from the cluster CA and fails without a certificate', async () => {
     const [a] = fixture.running();
     assert.ok(a);
-    const listed = await zkraft(['raft', 'list-peers', ...at(a), ...certificates(a)]);
+    const listed = await zkraft(['admin', 'raft', 'list-peers', ...at(a), ...certificates(a)]);
     assert.equal(listed.code, 0, listed.stdout + listed.stderr);
     const peers = listed.json().peers as Row[];
     assert.deepEqual(peers.map(({ node, role }) => `${node} ${role}`).sort(), ['a voter', 'b voter', 'c voter']);
-    const anonymous = await zkraft(['raft', 'list-peers', ...at(a)]);
+    const anonymous = await zkraft(['admin', 'raft', 'list-peers', ...at(a)]);
     assert.equal(anonymous.code, 4, anonymous.stdout);
-    const half = await zkraft(['raft', 'list-peers', ...at(a), '--ca-file', a.options.files.ca]);
+    const half = await zkraft(['admin', 'raft', 'list-peers', ...at(a), '--ca-file', a.options.files.ca]);
     assert.equal(half.code, 2, half.stdout);
   });
 
@@ -41,6 +41,7 @@ describe('zkraft raft over mutual TLS', { skip: WITHOUT_OPENSSL }, () => {
     const other = fixture.running().find((node) => node !== leader);
     assert.ok(other);
     const moved = await zkraft([
+      'admin',
       'raft',
       'transfer-leadership',
       '--to',
@@ -52,9 +53,9 @@ describe('zkraft raft over mutual TLS', { skip: WITHOUT_OPENSSL }, () => {
     assert.equal((await fixture.leader()).name, other.name);
   });
 
-  it('zkraft raft adds, promotes and removes a node, and refuses to add a member of another cluster', async () => {
+  it('zkraft admin raft adds, promotes and removes a node, and refuses to add a member of another cluster', async () => {
     const leader = await fixture.leader();
-    const raft = (...args: string[]) => zkraft(['raft', ...args, ...at(leader), ...certificates(leader)]);
+    const raft = (...args: string[]) => zkraft(['admin', 'raft', ...args, ...at(leader), ...certificates(leader)]);
     const fresh = await fixture.start('d');
     assert.equal((await raft('add-peer', fresh.options.raftAddress)).code, 0);
     await eventually(async () => (await fresh.status()).state === 'Learner');
@@ -70,7 +71,7 @@ describe('zkraft raft over mutual TLS', { skip: WITHOUT_OPENSSL }, () => {
   });
 });
 
-describe('zkraft raft error reporting', { skip: WITHOUT_OPENSSL }, () => {
+describe('zkraft admin raft error reporting', { skip: WITHOUT_OPENSSL }, () => {
   let fixture: ProcessCluster;
   let waiting: ChildNode;
   before(async () => {
@@ -86,7 +87,7 @@ describe('zkraft raft error reporting', { skip: WITHOUT_OPENSSL }, () => {
     ...['--ca-file', files.ca],
   ];
   const raft = (at: ChildNode, ...args: string[]) =>
-    zkraft(['raft', ...args, '--address', at.options.raftAddress, ...tlsFlags(at), '--json']);
+    zkraft(['admin', 'raft', ...args, '--address', at.options.raftAddress, ...tlsFlags(at), '--json']);
 
   /** Asserts the exit code, error code and error message of a failed command. */
   async function assertFails(finished: Promise<Finished>, code: string, exit: number, expected: RegExp): Promise<void> {
@@ -98,7 +99,7 @@ describe('zkraft raft error reporting', { skip: WITHOUT_OPENSSL }, () => {
     assert.equal(stderr, '', 'standard error must be empty');
   }
 
-  it('zkraft raft rejects unknown or empty node names, removal of the leader and a transfer to the current leader', async () => {
+  it('zkraft admin raft rejects unknown or empty node names, removal of the leader and a transfer to the current leader', async () => {
     const leader = await fixture.leader();
     for (const action of ['promote', 'remove-peer']) {
       await assertFails(
@@ -122,7 +123,7 @@ describe('zkraft raft error reporting', { skip: WITHOUT_OPENSSL }, () => {
     await assertFails(raft(other, 'promote', ''), 'invalid_request', 2, /a node name must have 1 to 255 characters/);
   });
 
-  it('zkraft raft rejects malformed addresses, and reports peer_unreachable for closed ports and unresolvable hosts', async () => {
+  it('zkraft admin raft rejects malformed addresses, and reports peer_unreachable for closed ports and unresolvable hosts', async () => {
     const leader = await fixture.leader();
     await assertFails(
       raft(leader, 'add-peer', 'nonsense'),
@@ -136,7 +137,8 @@ describe('zkraft raft error reporting', { skip: WITHOUT_OPENSSL }, () => {
       4,
       /cannot connect to 127\.0\.0\.1:1 /,
     );
-    const status = (address: string) => zkraft(['raft', 'status', '--address', address, '--json', ...tlsFlags(leader)]);
+    const status = (address: string) =>
+      zkraft(['admin', 'raft', 'status', '--address', address, '--json', ...tlsFlags(leader)]);
     await assertFails(status('nonsense'), 'usage', 2, /--address must be host:port, got nonsense/);
     await assertFails(
       status('127.0.0.1:1'),
@@ -147,13 +149,14 @@ describe('zkraft raft error reporting', { skip: WITHOUT_OPENSSL }, () => {
     await assertFails(status('unknown.invalid:7000'), 'peer_unreachable', 4, /cannot connect to unknown\.invalid:7000/);
   });
 
-  it('zkraft raft status reports which certificate or TLS option is wrong', async () => {
+  it('zkraft admin raft status reports which certificate or TLS option is wrong', async () => {
     const leader = await fixture.leader();
     const { raftAddress, files } = leader.options;
     const dir = join(fixture.root, 'foreign-certs');
-    assert.equal((await zkraft(['certs', 'init', '--dir', dir])).code, 0);
-    assert.equal((await zkraft(['certs', 'issue', 'operator', '--dir', dir])).code, 0);
-    const status = (...more: string[]) => zkraft(['raft', 'status', '--address', raftAddress, '--json', ...more]);
+    assert.equal((await zkraft(['admin', 'certs', 'init', '--dir', dir])).code, 0);
+    assert.equal((await zkraft(['admin', 'certs', 'issue', 'operator', '--dir', dir])).code, 0);
+    const status = (...more: string[]) =>
+      zkraft(['admin', 'raft', 'status', '--address', raftAddress, '--json', ...more]);
     const foreignCertificate = ['--cert-file', join(dir, 'operator.crt'), '--key-file', join(dir, 'operator.key')];
     await assertFails(
       status(...foreignCertificate, '--ca-file', files.ca),
@@ -187,20 +190,20 @@ describe('zkraft raft error reporting', { skip: WITHOUT_OPENSSL }, () => {
       refusals.some(({ peer, reason }) => peer === '127.0.0.1' && /uses plaintext/.test(String(reason))),
       shown.stdout,
     );
-    const textOutput = await zkraft(['raft', 'status', '--address', raftAddress, ...tlsFlags(leader)]);
+    const textOutput = await zkraft(['admin', 'raft', 'status', '--address', raftAddress, ...tlsFlags(leader)]);
     assert.match(
       textOutput.stdout,
       /^this node rejected peer 127\.0\.0\.1 \d+ times, most recently \d+ s ago: .*not signed by the CA/m,
     );
   });
 
-  it('zkraft raft reports that a node is still waiting to join a cluster', async () => {
+  it('zkraft admin raft reports that a node is still waiting to join a cluster', async () => {
     const status = (await raft(waiting, 'status')).json();
     assert.deepEqual([status.waiting, status.cluster_id, status.peers], [true, '', 0]);
     assert.deepEqual((await raft(waiting, 'list-peers')).json().peers, []);
     const address = ['--address', waiting.options.raftAddress, ...tlsFlags(waiting)];
-    const textOutput = await zkraft(['raft', 'list-peers', ...address]);
-    assert.match(textOutput.stdout, /not a member of a cluster yet; add it with zkraft raft add-peer/);
+    const textOutput = await zkraft(['admin', 'raft', 'list-peers', ...address]);
+    assert.match(textOutput.stdout, /not a member of a cluster yet; add it with zkraft admin raft add-peer/);
     await assertFails(
       raft(waiting, 'promote', 'a'),
       'not_leader',
@@ -209,11 +212,11 @@ describe('zkraft raft error reporting', { skip: WITHOUT_OPENSSL }, () => {
     );
   });
 
-  it('zkraft raft explains why a directory cannot be inspected or recovered', async () => {
-    const inspect = (dir: string) => zkraft(['raft', 'list-peers', '--dir', dir, '--json']);
+  it('zkraft admin raft explains why a directory cannot be inspected or recovered', async () => {
+    const inspect = (dir: string) => zkraft(['admin', 'raft', 'list-peers', '--dir', dir, '--json']);
     const inUse = fixture.dir((await fixture.leader()).name);
     await assertFails(inspect(inUse), 'already_running', 4, /is in use by another process; stop that process/);
-    const recover = ['raft', 'recover', '--dir', inUse, '--force-new-cluster', '--json'];
+    const recover = ['admin', 'raft', 'recover', '--dir', inUse, '--force-new-cluster', '--json'];
     await assertFails(zkraft(recover), 'already_running', 4, /is in use by another process; stop that process/);
     await assertFails(
       zkraft(recover.filter((arg) => !arg.startsWith('--force'))),
@@ -233,7 +236,7 @@ describe('zkraft raft error reporting', { skip: WITHOUT_OPENSSL }, () => {
     writeFileSync(join(single, 'log', 'CURRENT'), '');
     writeFileSync(join(single, 'identity.json'), JSON.stringify({ version: 1, clusterId: 'c', nodeId: 'a' }));
     await assertFails(inspect(single), 'config_invalid', 2, /uses an older format \(1\)/);
-    const info = ['raft', 'snapshot-info', '--dir', fixture.dir('w'), '--json'];
+    const info = ['admin', 'raft', 'snapshot-info', '--dir', fixture.dir('w'), '--json'];
     await assertFails(zkraft(info), 'config_invalid', 2, /waiting to join a cluster and has no log yet/);
   });
 
@@ -273,13 +276,20 @@ describe('zkraft raft error reporting', { skip: WITHOUT_OPENSSL }, () => {
         /no leader is currently known.*raft list-peers to see the members/,
       );
     }
-    const offline = await zkraft(['raft', 'list-peers', '--dir', fixture.dir(others[0]?.name ?? ''), '--json']);
+    const offline = await zkraft([
+      'admin',
+      'raft',
+      'list-peers',
+      '--dir',
+      fixture.dir(others[0]?.name ?? ''),
+      '--json',
+    ]);
     assert.equal((offline.json().peers as Row[]).length, 3, offline.stdout);
     const killed = others[0] as ChildNode;
     await assertFails(raft(killed, 'status'), 'peer_unreachable', 4, /cannot connect to/);
   });
 
-  it("zkraft raft status times out when the node's process is suspended", async () => {
+  it("zkraft admin raft status times out when the node's process is suspended", async () => {
     const stopped = fixture.running().find((node) => node !== waiting);
     assert.ok(stopped);
     stopped.signal('SIGSTOP');

@@ -136,7 +136,7 @@ describe('Raft peer certificates', () => {
     await eventually('a rejection', () => a.transport.link?.(2)?.state === 'refused');
     assert.match(
       a.transport.link?.(2)?.problem ?? '',
-      /node name "b" does not match the certificate common name "mallory"; issue a matching certificate \(zkraft certs/,
+      /node name "b" does not match the certificate common name "mallory"; issue a matching certificate \(zkraft admin certs/,
     );
     assert.deepEqual([b.received, b.rejections, a.connects], [[], [], []]);
   });
@@ -167,7 +167,7 @@ describe('Raft peer certificates', () => {
     const start = (security: TransportSecurity) => Peer.start(t, { name: 'd', nodeId: 4, security });
     await assert.rejects(start(await issue(clusterCa, 'b')), {
       code: 'config_invalid',
-      message: /this node is "d", but its certificate was issued to "b".*\(zkraft certs issue d\)/,
+      message: /this node is "d", but its certificate was issued to "b".*\(zkraft admin certs issue d\)/,
     });
     const { cert, ca } = (await issue(clusterCa, 'd')) as { cert: string; ca: string };
     const { key } = (await issue(clusterCa, 'd')) as { key: string };
@@ -264,7 +264,7 @@ describe('Raft handshake and stream validation', () => {
     assert.equal(error.code, 'peer_refused');
     assert.match(
       error.message,
-      /node name "a" does not match the certificate common name "mallory".*zkraft certs issue/,
+      /node name "a" does not match the certificate common name "mallory".*zkraft admin certs issue/,
     );
   });
 

@@ -1,4 +1,4 @@
-/** `zkraft backup`: copies the database and a node's Raft directory to a backup directory. */
+/** `zkraft admin backup`: copies the database and a node's Raft directory to a backup directory. */
 import type { CommandModule } from 'yargs';
 import { ZkraftError } from '../../../common/index.ts';
 import { checkPartFlags, type PartArgs, partFlags, raftDirOf, stageProgress } from '../../backup-flags.ts';
@@ -21,9 +21,15 @@ export const backup: CommandModule<object, Args> = {
         demandOption: true,
         describe: 'Backup directory (must be new or empty)',
       })
-      .example('$0 backup --to /backups/monday', 'Back up the database while it is in use')
-      .example('$0 backup --to /backups/monday --raft-dir /var/lib/zkp/raft', 'Also back up a stopped coordinator')
-      .example('$0 backup --to /backups/c1 --only raft --config c1.yaml', 'Back up only the configured Raft directory'),
+      .example('$0 admin backup --to /backups/monday', 'Back up the database while it is in use')
+      .example(
+        '$0 admin backup --to /backups/monday --raft-dir /var/lib/zkp/raft',
+        'Also back up a stopped coordinator',
+      )
+      .example(
+        '$0 admin backup --to /backups/c1 --only raft --config c1.yaml',
+        'Back up only the configured Raft directory',
+      ),
   handler: (argv) =>
     run(argv.json, async ({ terminal, signal }) => {
       checkPartFlags(argv);

@@ -1,4 +1,4 @@
-/** `zkraft certs`: creates a development certificate authority (CA) and issues node certificates. */
+/** `zkraft admin certs`: creates a development certificate authority (CA) and issues node certificates. */
 import type { Argv, CommandModule } from 'yargs';
 import { ZkraftError } from '../../../common/index.ts';
 import { JSON_OPTION } from '../../options.ts';
@@ -35,7 +35,7 @@ const init: CommandModule<object, InitArgs> = {
   builder: (yargs) =>
     common(yargs, '3650')
       .option('name', text('Common name of the CA certificate', 'zkraft development authority'))
-      .example('$0 certs init --dir certs', 'Create the CA (once per cluster)'),
+      .example('$0 admin certs init --dir certs', 'Create the CA (once per cluster)'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const { writeCa } = await import('../../../dev/certs/index.ts');
@@ -43,7 +43,7 @@ const init: CommandModule<object, InitArgs> = {
       terminal.result({ success: true, name: argv.name, cert_file: files.certFile, key_file: files.keyFile }, [
         `${files.certFile} is the CA certificate. Copy it to every node.`,
         `${files.keyFile} is the CA private key. Keep it secret: it can issue certificates for any node.`,
-        `Next: zkraft certs issue NODE --dir ${argv.dir}`,
+        `Next: zkraft admin certs issue NODE --dir ${argv.dir}`,
       ]);
       return 0;
     }),
@@ -60,7 +60,10 @@ const issue: CommandModule<object, IssueArgs> = {
         describe: 'Name to put in the certificate, such as the Raft node ID or worker ID',
       })
       .option('hosts', text('Comma-separated host names and IP addresses of the node', 'localhost,127.0.0.1,::1'))
-      .example('$0 certs issue coordinator-1 --hosts c1.example.org,10.0.0.5', 'Issue a certificate for a coordinator'),
+      .example(
+        '$0 admin certs issue coordinator-1 --hosts c1.example.org,10.0.0.5',
+        'Issue a certificate for a coordinator',
+      ),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const { caFiles, writeCertificate } = await import('../../../dev/certs/index.ts');
@@ -85,7 +88,7 @@ export const certs: CommandModule = {
       .command(issue)
       .demandCommand(1, 'a subcommand is required')
       .option('json', JSON_OPTION)
-      .example('$0 certs issue coordinator-1', 'Issue a certificate (after zkraft certs init)'),
+      .example('$0 admin certs issue coordinator-1', 'Issue a certificate (after zkraft admin certs init)'),
   handler: () => {},
 };
 

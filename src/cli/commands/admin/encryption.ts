@@ -1,4 +1,4 @@
-/** `zkraft encryption`: manages the master keys that protect leaves and private inputs in the database. */
+/** `zkraft admin encryption`: manages the master keys that protect leaves and private inputs in the database. */
 import type { CommandModule } from 'yargs';
 import { ZkraftError } from '../../../common/index.ts';
 import type { Store } from '../../../store/index.ts';
@@ -20,17 +20,20 @@ export const encryption: CommandModule<object, Args> = {
       .positional('action', { choices: ['generate', 'status', 'rotate'] as const, demandOption: true })
       .option('out', stringOption('For generate: new file for the key [default: standard output]'))
       .option('json', JSON_OPTION)
-      .example('$0 encryption generate --out encryption.key', 'Create a key file that only its owner can read')
-      .example('ENCRYPTION_KEY_FILE=encryption.key $0 encryption status', 'Check that the file has every required key')
+      .example('$0 admin encryption generate --out encryption.key', 'Create a key file that only its owner can read')
       .example(
-        'ENCRYPTION_KEY_FILE=encryption.key $0 encryption rotate',
+        'ENCRYPTION_KEY_FILE=encryption.key $0 admin encryption status',
+        'Check that the file has every required key',
+      )
+      .example(
+        'ENCRYPTION_KEY_FILE=encryption.key $0 admin encryption rotate',
         'Switch the database to the first key in the file. Every gateway and coordinator must already have that key',
       ),
   handler: (argv) =>
     run(argv.json, async ({ terminal, signal }) => {
       if (argv.action === 'generate') return generate(argv.out, terminal);
       if (argv.out !== undefined) {
-        throw new ZkraftError('usage', '--out applies only to zkraft encryption generate', { field: 'out' });
+        throw new ZkraftError('usage', '--out applies only to zkraft admin encryption generate', { field: 'out' });
       }
       const { openConfiguredStore } = await import('../../../launch/database.ts');
       const store = await openConfiguredStore(settingsOf(argv as unknown as Record<string, unknown>));

@@ -1,4 +1,4 @@
-/** `zkraft keys`: manages the API keys that a gateway requires when `auth.mode` is `keys`. */
+/** `zkraft admin keys`: manages the API keys that a gateway requires when `auth.mode` is `keys`. */
 import type { CommandModule } from 'yargs';
 import type { ApiKeyRow, Scope, Store } from '../../../store/index.ts';
 import { JSON_OPTION, settingsFlags, settingsOf } from '../../options.ts';
@@ -41,9 +41,9 @@ export const keys: CommandModule<object, Args> = {
         describe: 'For create: lifetime of the key, such as 90d or 12h [default: no expiry]',
       })
       .option('json', JSON_OPTION)
-      .example('$0 keys create --name acme --expires 90d', 'Create a key; its secret is shown only once')
-      .example('$0 keys ls', 'List all keys, without their secrets')
-      .example('$0 keys revoke 1f0c7a52', 'Revoke a key (effective within seconds)'),
+      .example('$0 admin keys create --name acme --expires 90d', 'Create a key; its secret is shown only once')
+      .example('$0 admin keys ls', 'List all keys, without their secrets')
+      .example('$0 admin keys revoke 1f0c7a52', 'Revoke a key (effective within seconds)'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const request = await requestOf(argv);
@@ -67,12 +67,18 @@ type Request = (store: Store, terminal: Terminal) => Promise<void>;
 async function requestOf({ action, key, name, scopes, expires }: Args): Promise<Request> {
   const { ZkraftError } = await import('../../../common/index.ts');
   const missing = (flag: string, example: string): never => {
-    throw new ZkraftError('usage', `zkraft keys ${action} requires ${flag}; example: zkraft keys ${example}`, {
-      field: flag,
-    });
+    throw new ZkraftError(
+      'usage',
+      `zkraft admin keys ${action} requires ${flag}; example: zkraft admin keys ${example}`,
+      {
+        field: flag,
+      },
+    );
   };
   if (action !== 'revoke' && key !== undefined) {
-    throw new ZkraftError('usage', `zkraft keys ${action} does not take a key ID; only revoke does`, { field: 'key' });
+    throw new ZkraftError('usage', `zkraft admin keys ${action} does not take a key ID; only revoke does`, {
+      field: 'key',
+    });
   }
   if (action === 'ls') return list;
   if (action === 'revoke') {
@@ -133,7 +139,7 @@ async function list(store: Store, terminal: Terminal): Promise<void> {
   );
   terminal.result(
     { success: true, keys: rows.map(keyJson) },
-    lines.length > 0 ? lines : ['There are no keys. Create one with: zkraft keys create --name NAME'],
+    lines.length > 0 ? lines : ['There are no keys. Create one with: zkraft admin keys create --name NAME'],
   );
 }
 

@@ -1,4 +1,4 @@
-/** `zkraft migrate`: manages the database schema. */
+/** `zkraft admin migrate`: manages the database schema. */
 import type { CommandModule } from 'yargs';
 import { JSON_OPTION, settingsFlags, settingsOf } from '../../options.ts';
 import { run } from '../../run.ts';
@@ -20,8 +20,8 @@ export const migrate: CommandModule<object, Args> = {
         describe: 'Number of the last migration to apply (up) or to keep (down); down --to 0 reverts all migrations',
       })
       .option('json', JSON_OPTION)
-      .example('DATABASE_URL=postgres://... $0 migrate up', 'Create or update the schema')
-      .example('$0 migrate status --json', 'List applied and pending migrations'),
+      .example('DATABASE_URL=postgres://... $0 admin migrate up', 'Create or update the schema')
+      .example('$0 admin migrate status --json', 'List applied and pending migrations'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const { databaseOptions, withDatabaseAddress } = await import('../../../launch/database.ts');

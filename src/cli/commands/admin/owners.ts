@@ -1,4 +1,4 @@
-/** `zkraft usage` and `zkraft owners`: the usage, weights and quotas of owners, through a gateway. */
+/** `zkraft usage` and `zkraft admin owners`: the usage, weights and quotas of owners, through a gateway. */
 import type { Argv, CommandModule } from 'yargs';
 import type { OwnerSettings, OwnerUsage, UsageTotals } from '../../../client/index.ts';
 import { ZkraftError } from '../../../common/index.ts';
@@ -82,7 +82,10 @@ const set = gatewayCommand(
       .option('weight', stringOption('Share of proving time relative to other owners, 1 to 1000'))
       .option('pending-proofs-max', stringOption('Limit on pending proofs, or "default" for server.pending_tasks_max'))
       .option('daily-proofs-max', stringOption('Limit on proofs per UTC day, or "default" for server.daily_proofs_max'))
-      .example('$0 owners set acme --weight 3', 'Give acme three times the proving time of an owner with weight 1'),
+      .example(
+        '$0 admin owners set acme --weight 3',
+        'Give acme three times the proving time of an owner with weight 1',
+      ),
   async (argv, { client, terminal, signal }) => {
     const limitFlag = (flag: 'pending-proofs-max' | 'daily-proofs-max') =>
       argv[flag] === 'default' ? null : integerFlag(argv, flag);
@@ -107,6 +110,6 @@ export const owners: CommandModule = {
       .command(set)
       .option('json', JSON_OPTION)
       .demandCommand(1, 'a subcommand is required')
-      .example('$0 owners ls', 'Show what each owner has used this month'),
+      .example('$0 admin owners ls', 'Show what each owner has used this month'),
   handler: () => {},
 };

@@ -1,4 +1,4 @@
-/** `zkraft raft`: inspects Raft nodes, changes membership and leadership, and recovers from the loss of a quorum. */
+/** `zkraft admin raft`: inspects Raft nodes, changes membership and leadership, and recovers from the loss of a quorum. */
 import type { Argv, CommandModule } from 'yargs';
 import type { raftAdmin } from '../../../common/rpc/index.ts';
 import { JSON_OPTION, settingsOf, stringOption } from '../../options.ts';
@@ -55,7 +55,7 @@ async function loadClient(argv: Args) {
 const status: CommandModule<object, Args> = {
   command: 'status',
   describe: "Show a node's state, leader and log indexes",
-  builder: (yargs) => targetFlags(yargs).example('$0 raft status --address 10.0.0.5:7000', 'Query a remote node'),
+  builder: (yargs) => targetFlags(yargs).example('$0 admin raft status --address 10.0.0.5:7000', 'Query a remote node'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const { raft, at: endpoint } = await loadClient(argv);
@@ -81,7 +81,9 @@ const status: CommandModule<object, Args> = {
           undefined,
           Object.entries(json).map(([key, value]) => [key.replaceAll('_', ' '), value === '' ? '-' : String(value)]),
         ),
-        ...(s.waiting ? ['this node has no log and is waiting to be added to a cluster (zkraft raft add-peer)'] : []),
+        ...(s.waiting
+          ? ['this node has no log and is waiting to be added to a cluster (zkraft admin raft add-peer)']
+          : []),
         ...refusals.map(
           ({ peer, reason, count, ago_ms }) =>
             `this node rejected peer ${peer} ${count} times, most recently ${Math.round(ago_ms / 1_000)} s ago: ${reason}`,
@@ -96,8 +98,8 @@ const list: CommandModule<object, NodeOrDirectoryArgs> = {
   describe: 'List the cluster members (works without a leader)',
   builder: (yargs) =>
     nodeOrDirectoryFlags(yargs)
-      .example('$0 raft list-peers', 'Query the local node')
-      .example('$0 raft list-peers --dir /var/lib/zkp/raft', 'Read the directory of a stopped node'),
+      .example('$0 admin raft list-peers', 'Query the local node')
+      .example('$0 admin raft list-peers --dir /var/lib/zkp/raft', 'Read the directory of a stopped node'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const offline = argv.dir === undefined ? undefined : await offlinePeers(argv.dir);
@@ -117,7 +119,7 @@ const list: CommandModule<object, NodeOrDirectoryArgs> = {
       terminal.result(
         { success: true, peers, ...offline },
         peers.length === 0
-          ? ['this node is not a member of a cluster yet; add it with zkraft raft add-peer']
+          ? ['this node is not a member of a cluster yet; add it with zkraft admin raft add-peer']
           : [
               ...table(columns, rows),
               ...peers.flatMap(({ node, link_problem }) => (link_problem ? [`${node}: ${link_problem}`] : [])),
@@ -133,7 +135,7 @@ const list: CommandModule<object, NodeOrDirectoryArgs> = {
 const snapshots: CommandModule<object, NodeOrDirectoryArgs> = {
   command: 'snapshot-info',
   describe: "List a node's snapshots; with --dir, also verify them",
-  builder: (yargs) => nodeOrDirectoryFlags(yargs).example('$0 raft snapshot-info', 'Query the local node'),
+  builder: (yargs) => nodeOrDirectoryFlags(yargs).example('$0 admin raft snapshot-info', 'Query the local node'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const found = argv.dir === undefined ? await onlineSnapshots(argv) : await offlineSnapshots(argv.dir);
@@ -163,7 +165,7 @@ const add: CommandModule<object, Args & { readonly peer: string }> = {
   builder: (yargs) =>
     targetFlags(yargs)
       .positional('peer', { type: 'string', demandOption: true, describe: 'Raft address (host:port) of the new node' })
-      .example('$0 raft add-peer 10.0.0.8:7000', 'Add the node at this address as a learner'),
+      .example('$0 admin raft add-peer 10.0.0.8:7000', 'Add the node at this address as a learner'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const { raft, at: endpoint } = await loadClient(argv);
@@ -172,7 +174,7 @@ const add: CommandModule<object, Args & { readonly peer: string }> = {
       terminal.result({ success: true, peer: row }, [
         `${row?.node ?? argv.peer} is a ${row?.role ?? 'learner'}`,
         ...(row?.role === 'learner'
-          ? [`When the learner has caught up with the leader, run: zkraft raft promote ${row.node}`]
+          ? [`When the learner has caught up with the leader, run: zkraft admin raft promote ${row.node}`]
           : []),
       ]);
       return 0;
@@ -191,7 +193,7 @@ const promote: CommandModule<object, NameArgs> = {
     named<NameArgs>(
       yargs,
       'Promote even if the learner lags behind or has not been in contact with the leader long enough',
-    ).example('$0 raft promote c3', ''),
+    ).example('$0 admin raft promote c3', ''),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const { raft, at: endpoint } = await loadClient(argv);
@@ -206,7 +208,7 @@ const remove: CommandModule<object, NameArgs> = {
   describe: 'Remove a member from the cluster',
   builder: (yargs) =>
     named<NameArgs>(yargs, 'Remove even if the remaining voters would lack a reachable majority').example(
-      '$0 raft remove-peer c3',
+      '$0 admin raft remove-peer c3',
       '',
     ),
   handler: (argv) =>
@@ -226,7 +228,7 @@ const transfer: CommandModule<object, Args & { readonly to?: string }> = {
   builder: (yargs) =>
     targetFlags(yargs)
       .option('to', stringOption('Name of the new leader [default: the most up-to-date voter]'))
-      .example('$0 raft transfer-leadership --to c2', 'Make c2 the leader before maintenance on c1'),
+      .example('$0 admin raft transfer-leadership --to c2', 'Make c2 the leader before maintenance on c1'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const { raft, at: endpoint } = await loadClient(argv);
@@ -240,7 +242,10 @@ const down: CommandModule<object, Args> = {
   command: 'step-down',
   describe: 'Force the Raft leader to step down, even if no other node can take over',
   builder: (yargs) =>
-    targetFlags(yargs).example('$0 raft step-down', 'Find the leader through the local node and make it step down'),
+    targetFlags(yargs).example(
+      '$0 admin raft step-down',
+      'Find the leader through the local node and make it step down',
+    ),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const { raft, at: endpoint } = await loadClient(argv);
@@ -264,7 +269,7 @@ const recover: CommandModule<object, { readonly json: boolean; readonly dir: str
       })
       .option('json', JSON_OPTION)
       .example(
-        '$0 raft recover --dir /var/lib/zkp/raft --force-new-cluster',
+        '$0 admin raft recover --dir /var/lib/zkp/raft --force-new-cluster',
         'As a last resort, make this node the only member of a new cluster',
       ) as unknown as Argv<{
       json: boolean;
@@ -290,7 +295,7 @@ const recover: CommandModule<object, { readonly json: boolean; readonly dir: str
         [
           `${name} is now the only member of the new cluster ${clusterId}, with its log up to index ${lastIndex}`,
           `the old Raft files are in ${backup}`,
-          'start this node, then wipe the Raft directories of the other nodes and add them with zkraft raft add-peer',
+          'start this node, then wipe the Raft directories of the other nodes and add them with zkraft admin raft add-peer',
         ],
       );
       return 0;
@@ -313,7 +318,7 @@ export const raft: CommandModule = {
       .command(recover)
       .option('json', JSON_OPTION)
       .demandCommand(1, 'a subcommand is required')
-      .example('$0 raft list-peers', 'List the members known to the local node'),
+      .example('$0 admin raft list-peers', 'List the members known to the local node'),
   handler: () => {},
 };
 

@@ -1,4 +1,4 @@
-/** `zkraft restore`: restores a database and a Raft directory from a backup. */
+/** `zkraft admin restore`: restores a database and a Raft directory from a backup. */
 import type { CommandModule } from 'yargs';
 import { checkPartFlags, type PartArgs, partFlags, raftDirOf, stageProgress } from '../../backup-flags.ts';
 import { settingsOf } from '../../options.ts';
@@ -47,11 +47,11 @@ export const restore: CommandModule<object, Args> = {
         describe: 'Restore even if s3.bucket (S3_BUCKET) lacks circuit files to which the backup refers',
       })
       .example(
-        '$0 restore --from /backups/monday --raft-dir /var/lib/zkp/raft',
+        '$0 admin restore --from /backups/monday --raft-dir /var/lib/zkp/raft',
         'Restore into an empty database and directory',
       )
       .example(
-        '$0 restore --from /backups/monday --only database --replace-database zkp_network',
+        '$0 admin restore --from /backups/monday --only database --replace-database zkp_network',
         'Replace an existing database',
       ),
   handler: (argv) =>
@@ -106,7 +106,7 @@ export const restore: CommandModule<object, Args> = {
           ...(recovered === undefined
             ? []
             : [
-                `this node now forms the new cluster ${recovered.clusterId}; start this node, then wipe the Raft directories of the other nodes and add them with zkraft raft add-peer`,
+                `this node now forms the new cluster ${recovered.clusterId}; start this node, then wipe the Raft directories of the other nodes and add them with zkraft admin raft add-peer`,
               ]),
           ...(database !== undefined && raft === undefined
             ? [

@@ -1,12 +1,8 @@
-/**
- * `zkraft tasks`: administers the tasks of all owners through a direct database connection. The exceptions are `mine`,
- * `history` and `rm`, which call a gateway.
- */
+/** `zkraft admin tasks`: administers the tasks of all owners through a direct database connection. */
 import type { Argv, CommandModule } from 'yargs';
 import { ZkraftError } from '../../../common/index.ts';
 import type { BatchRow, OperatorStore, TaskEvent, TaskHistory, TaskRow, TaskStatus } from '../../../store/types.ts';
-import { type GatewayArgs, gatewayCommand, gatewayFlags, runWithClient, snakeCase } from '../../gateway-calls.ts';
-import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../../options.ts';
+import { JSON_OPTION, settingsFlags, settingsOf } from '../../options.ts';
 import { auditIdentity } from '../../process-info.ts';
 import { run } from '../../run.ts';
 import { table } from '../../terminal.ts';
@@ -63,7 +59,7 @@ const ls: CommandModule<object, ListArgs> = {
         requiresArg: true,
         describe: 'List only tasks submitted before the task with this ID',
       })
-      .example('DATABASE_URL=postgres://... $0 tasks ls --status failed', 'List the most recent failed tasks'),
+      .example('DATABASE_URL=postgres://... $0 admin tasks ls --status failed', 'List the most recent failed tasks'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const { status, owner, request, limit, before } = argv;
@@ -101,7 +97,7 @@ const show: CommandModule<object, IdArgs> = {
   command: 'show <id>',
   describe: 'Show a task and its event history',
   builder: (yargs) =>
-    withIdArgument(yargs).example('$0 tasks show TASK_ID --json', 'Print the task and its events as JSON'),
+    withIdArgument(yargs).example('$0 admin tasks show TASK_ID --json', 'Print the task and its events as JSON'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const history = requireTask(await withStore(argv, (store) => store.taskHistory(argv.id)), argv.id);
@@ -115,7 +111,7 @@ const cancel: CommandModule<object, IdArgs> = {
   describe: 'Cancel a task or batch, regardless of its owner',
   builder: (yargs) =>
     withIdArgument(yargs, 'Task or batch ID').example(
-      '$0 tasks cancel TASK_ID',
+      '$0 admin tasks cancel TASK_ID',
       'Cancel the task, even if it is being proved',
     ),
   handler: (argv) =>
@@ -142,7 +138,7 @@ const requeue: CommandModule<object, IdArgs> = {
   command: 'requeue <id>',
   describe: 'Resubmit a failed or cancelled task as a new task for the same owner (requires the encryption key)',
   builder: (yargs) =>
-    withIdArgument(yargs).example('$0 tasks requeue TASK_ID', 'Resubmit the task and print the new ID'),
+    withIdArgument(yargs).example('$0 admin tasks requeue TASK_ID', 'Resubmit the task and print the new ID'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const { actor, requestId } = auditIdentity();
@@ -159,73 +155,9 @@ const requeue: CommandModule<object, IdArgs> = {
     }),
 };
 
-const mine = gatewayCommand(
-  'mine',
-  'List your tasks and batches through a gateway, newest first',
-  (yargs) =>
-    gatewayFlags(yargs)
-      .option('status', {
-        choices: ['unfinished', 'completed', 'failed', 'cancelled'] as const,
-        describe: 'Filter by status',
-      })
-      .option('circuit', stringOption('Filter by circuit ID'))
-      .option('limit', { type: 'number', default: 20, describe: 'Maximum number of entries to list, up to 100' })
-      .option('cursor', stringOption('Cursor that the previous page printed'))
-      .example('$0 tasks mine --status unfinished', 'Show the progress of your batches'),
-  async ({ status, circuit, limit, cursor }, { client, terminal, signal }) => {
-    const page = await client.submissions({ status, circuitId: circuit, limit, cursor, signal });
-    const rows = page.submissions.map(({ progress, ...task }) => [
-      task.taskId,
-      task.status,
-      task.circuitId,
-      progress === undefined ? '' : `${progress.completed}/${progress.size}`,
-      task.createdAt,
-      task.code ?? '',
-    ]);
-    terminal.result({ success: true, ...snakeCase(page) }, [
-      ...table(['TASK', 'STATUS', 'CIRCUIT', 'PROOFS', 'SUBMITTED', 'ERROR'], rows),
-      ...(page.nextCursor === undefined ? [] : [`Next page: --cursor ${page.nextCursor}`]),
-    ]);
-  },
-);
-
-const history = gatewayCommand(
-  'history <id>',
-  'Show the event history of one of your tasks through a gateway',
-  (yargs) =>
-    gatewayFlags(yargs)
-      .positional('id', { type: 'string', demandOption: true, describe: 'ID of a single task or a batch item' })
-      .example('$0 tasks history TASK_ID', 'Show the worker and the error of each attempt'),
-  async ({ id }, { client, terminal, signal }) => {
-    const found = await client.taskHistory(id, { signal });
-    terminal.result(
-      { success: true, ...snakeCase(found) },
-      table(
-        ['TIME', 'EVENT', 'ATTEMPT', 'WORKER', 'ERROR'],
-        found.events.map((e) => [e.at, e.kind, String(e.attempt), e.workerId ?? '', e.error ?? '']),
-      ),
-    );
-  },
-);
-
-const rm: CommandModule<object, IdArgs & GatewayArgs> = {
-  command: 'rm <id>',
-  describe: 'Erase one of your finished tasks or batches through a gateway',
-  builder: (yargs) =>
-    gatewayFlags(yargs)
-      .positional('id', { type: 'string', demandOption: true, describe: 'Task or batch ID' })
-      .example('$0 tasks rm TASK_ID', "Erase the task's private input and proof"),
-  handler: (argv) =>
-    runWithClient(argv, async ({ client, terminal, signal }) => {
-      await client.deleteTask(argv.id, { signal });
-      terminal.result({ success: true, task_id: argv.id }, [`Deleted task ${argv.id}.`]);
-      return 0;
-    }),
-};
-
 export const tasks: CommandModule = {
   command: 'tasks',
-  describe: 'Manage tasks (all but mine, history and rm need database access)',
+  describe: 'Inspect, cancel, requeue and prune the tasks of all owners',
   builder: (yargs) =>
     yargs
       .command(ls)
@@ -233,18 +165,17 @@ export const tasks: CommandModule = {
       .command(cancel)
       .command(requeue)
       .command(prune)
-      .command(mine)
-      .command(history)
-      .command(rm)
       .option('json', JSON_OPTION)
       .demandCommand(1, 'a subcommand is required')
-      .example('DATABASE_URL=postgres://... $0 tasks ls', 'List the most recent tasks'),
+      .example('DATABASE_URL=postgres://... $0 admin tasks ls', 'List the most recent tasks'),
   handler: () => {},
 };
 
 function requireTask<T>(value: T | undefined, id: string): T {
   if (value !== undefined) return value;
-  throw new ZkraftError('task_not_found', `task ${id} not found; run zkraft tasks ls to list tasks`, { field: 'id' });
+  throw new ZkraftError('task_not_found', `task ${id} not found; run zkraft admin tasks ls to list tasks`, {
+    field: 'id',
+  });
 }
 
 const statusOf = (task: TaskRow): string =>
@@ -350,7 +281,7 @@ const prune: CommandModule<object, PruneArgs> = {
         describe: 'Delete tasks that finished more than this many days ago (at least 1)',
       })
       .option('json', JSON_OPTION)
-      .example('$0 tasks prune --days 90', 'Keep 90 days of history (safe on a running cluster)'),
+      .example('$0 admin tasks prune --days 90', 'Keep 90 days of history (safe on a running cluster)'),
   handler: (argv) =>
     run(argv.json, async ({ terminal, signal }) => {
       const { days } = argv;

@@ -1,4 +1,4 @@
-/** `zkraft workers`: inspects and manages workers through the coordinator's admin service. */
+/** `zkraft admin workers`: inspects and manages workers through the coordinator's admin service. */
 import { existsSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -72,8 +72,11 @@ const invite: CommandModule<object, Args & { uses: number; ttl: string; addresse
         ),
       )
       .option('out', stringOption('Write the token to a new file that only you can read, instead of printing it'))
-      .example('$0 workers invite', 'Invite one worker for one hour')
-      .example('$0 workers invite --uses 20 --ttl 24h --out join-token', 'Write a token for 20 workers to a file'),
+      .example('$0 admin workers invite', 'Invite one worker for one hour')
+      .example(
+        '$0 admin workers invite --uses 20 --ttl 24h --out join-token',
+        'Write a token for 20 workers to a file',
+      ),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const { uses, out } = argv;
@@ -107,7 +110,7 @@ const invite: CommandModule<object, Args & { uses: number; ttl: string; addresse
 const invitations: CommandModule<object, Args> = {
   command: 'invitations',
   describe: 'List the invitations that have not expired',
-  builder: (yargs) => targetFlags(yargs).example('$0 workers invitations', 'Show which tokens can still be used'),
+  builder: (yargs) => targetFlags(yargs).example('$0 admin workers invitations', 'Show which tokens can still be used'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const { listInvitations, at } = await loadClient(argv);
@@ -124,7 +127,7 @@ const uninvite: CommandModule<object, IdArgs> = {
   builder: (yargs) =>
     targetFlags(yargs)
       .positional('id', { type: 'string', demandOption: true, describe: 'Invitation ID' })
-      .example('$0 workers uninvite 3f9a1c07b2de', 'Invalidate a token that has leaked'),
+      .example('$0 admin workers uninvite 3f9a1c07b2de', 'Invalidate a token that has leaked'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const { cancelInvitation, at } = await loadClient(argv);
@@ -140,7 +143,7 @@ const revoke: CommandModule<object, IdArgs> = {
   builder: (yargs) =>
     targetFlags(yargs)
       .positional('id', { type: 'string', demandOption: true, describe: 'Worker ID' })
-      .example('$0 workers revoke gpu-1-5be0c41d9a27', 'Disconnect the worker and invalidate its certificate'),
+      .example('$0 admin workers revoke gpu-1-5be0c41d9a27', 'Disconnect the worker and invalidate its certificate'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const { revokeWorker, at } = await loadClient(argv);
@@ -156,7 +159,10 @@ const ls: CommandModule<object, Args> = {
   command: 'ls',
   describe: 'List workers with their state, load and version',
   builder: (yargs) =>
-    targetFlags(yargs).example('$0 workers ls --coordinator 10.0.0.5:9090', 'List the workers of a remote cluster'),
+    targetFlags(yargs).example(
+      '$0 admin workers ls --coordinator 10.0.0.5:9090',
+      'List the workers of a remote cluster',
+    ),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const { listWorkers, at: endpoint } = await loadClient(argv);
@@ -186,7 +192,7 @@ const show: CommandModule<object, IdArgs> = {
   builder: (yargs) =>
     targetFlags(yargs)
       .positional('id', { type: 'string', demandOption: true, describe: 'Worker ID' })
-      .example('$0 workers show worker-1 --json', 'Print the details of worker-1 as JSON'),
+      .example('$0 admin workers show worker-1 --json', 'Print the details of worker-1 as JSON'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const { getWorker, at: endpoint } = await loadClient(argv);
@@ -208,7 +214,7 @@ const change = (
   builder: (yargs) =>
     (action === 'quarantine' ? targetFlags(yargs) : targetFlags(yargs).option('url', URL_OPTION))
       .positional('id', { type: 'string', demandOption: true, describe: 'Worker ID' })
-      .example(`$0 workers ${action} worker-1`, example),
+      .example(`$0 admin workers ${action} worker-1`, example),
   handler: (argv) => {
     const { json, url, id } = argv;
     if (url !== undefined && action !== 'quarantine') {
@@ -259,7 +265,7 @@ export const workers: CommandModule = {
       .command(revoke)
       .option('json', JSON_OPTION)
       .demandCommand(1, 'a subcommand is required')
-      .example('$0 workers ls', 'List the workers of the local coordinator'),
+      .example('$0 admin workers ls', 'List the workers of the local coordinator'),
   handler: () => {},
 };
 
