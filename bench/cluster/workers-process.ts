@@ -37,7 +37,7 @@ async function addWorker(n: number): Promise<void> {
       prover,
       concurrency: config.slots,
       artifacts: await openDirectoryArtifacts(join(config.dir, 'artifacts')),
-      spoolDir: join(dir, 'spool'),
+      keyDir: dir,
       access: () => ({
         credentials: ChannelCredentials.createSsl(readFileSync(caFile), readFileSync(keyFile), readFileSync(certFile)),
       }),

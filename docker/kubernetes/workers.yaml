@@ -78,7 +78,7 @@ spec:
             - { name: grpc-certs, mountPath: /etc/zkraft/grpc/tls.crt, subPath: worker.crt, readOnly: true }
             - { name: grpc-certs, mountPath: /etc/zkraft/grpc/tls.key, subPath: worker.key, readOnly: true }
       volumes:
-        # Cached circuits, key check results and spooled proofs survive a container restart, but not pod deletion. A
+        # Cached circuits, key check results and the worker key survive a container restart, but not pod deletion. A
         # task whose proof is lost is reassigned.
         - name: data
           emptyDir: { sizeLimit: 4Gi }

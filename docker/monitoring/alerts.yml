@@ -130,12 +130,12 @@ groups:
           summary: 'Worker {{ $labels.instance }} is not connected to a coordinator'
           description: Check the worker's log for an invalid token, certificate or address.
       - alert: ZkraftProofsUnacknowledged
-        expr: worker_spooled_proofs > 0
+        expr: worker_reports_pending > 0 unless on (instance) increase(worker_tasks_total[5m]) > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
           summary: 'Worker {{ $labels.instance }} has {{ $value }} unacknowledged proofs'
-          description: The worker has spooled the proofs to disk and keeps resending them. Check the leader's `/health`.
+          description: The worker keeps resending the proofs, and loses them if it restarts. Check the leader's `/health`.
       - alert: ZkraftBlockedProcess
         expr: nodejs_eventloop_lag_p99_seconds{job=~"zkraft-.*"} > 0.5
         for: 10m

@@ -71,7 +71,7 @@ export const SETTINGS = {
   'data.dir': setting(
     text(),
     './.zkraft',
-    'Directory for circuit keys, results of key checks, proofs that a worker has not yet delivered, and the database of zkraft dev.',
+    "Directory for circuit keys, results of key checks, a worker's identity, and the database of zkraft dev.",
     {
       env: ['ZKRAFT_DATA_DIR'],
     },

@@ -58,7 +58,7 @@ export async function launchWorker(
     artifacts: await openDirectoryArtifacts(join(dir, 'artifacts')),
     cacheBytesMax: config.get('worker.cache_bytes_max'),
     preloadCircuits: config.get('worker.preload_circuits'),
-    spoolDir: join(dir, 'spool'),
+    keyDir: dir,
     heartbeatIntervalMs: config.ms('worker.heartbeat_interval'),
     registerRetries: config.get('worker.register_retries'),
     taskTimeoutMs: config.ms('worker.task_timeout'),

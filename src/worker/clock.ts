@@ -1,7 +1,4 @@
-/**
- * An injectable clock, so that tests can control the worker's timers. RPC deadlines and the spool's flush timer use
- * real time.
- */
+/** An injectable clock, so that tests can control the worker's timers. RPC deadlines use real time. */
 import { performance } from 'node:perf_hooks';
 
 export interface Clock {
@@ -30,18 +27,6 @@ export function sleep(clock: Clock, ms: number, signal: AbortSignal): Promise<vo
     };
     const cancel = clock.after(ms, finish);
     signal.addEventListener('abort', finish, { once: true });
-  });
-}
-
-/** Resolves with true if `work` settles within `ms`, and with false otherwise. Never rejects. */
-export function settledWithin(clock: Clock, ms: number, work: Promise<unknown>): Promise<boolean> {
-  return new Promise((resolve) => {
-    const cancel = clock.after(ms, () => resolve(false));
-    const settled = (): void => {
-      cancel();
-      resolve(true);
-    };
-    work.then(settled, settled);
   });
 }
 

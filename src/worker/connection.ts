@@ -338,12 +338,3 @@ export function isPermanentRejection(thrown: unknown): boolean {
     (thrown.code === 'stale_lease' || !thrown.retryable)
   );
 }
-
-/**
- * Returns whether a rejection is permanent for a proof recovered from another worker's spool. Unlike
- * `isPermanentRejection`, this function makes no exception for credential errors, quarantine or `cancelled`, because
- * this worker may never be authorized to report for the other worker.
- */
-export function isPermanentForOtherWorker(thrown: unknown): boolean {
-  return thrown instanceof RemoteError && thrown.isTyped && !isOutcomeUnknown(thrown) && !thrown.retryable;
-}

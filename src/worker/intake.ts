@@ -42,10 +42,8 @@ export class AssignmentIntake {
 
   /** Lists this worker's leases that are queued, running or waiting for a report to be acknowledged. */
   heldLeases(): Lease[] {
-    const { workerId, tasks, reporter } = this.#options;
-    // Exclude the leases of reports that were recovered from another worker's spool.
-    const reporting = reporter.outbox.leases().filter((lease) => lease.workerId === workerId);
-    return [...tasks.leases(), ...reporting].slice(0, HELD_LEASES_MAX);
+    const { tasks, reporter } = this.#options;
+    return [...tasks.leases(), ...reporter.outbox.leases()].slice(0, HELD_LEASES_MAX);
   }
 
   /** Stops the task of a revoked lease. A proof that is already waiting to be reported is still sent. */

@@ -64,12 +64,6 @@ export const WORKER_METRICS = {
     labels: [],
     help: 'Proof and failure reports that the coordinator has not yet acknowledged.',
   },
-  spooled: {
-    name: 'worker_spooled_proofs',
-    type: 'gauge',
-    labels: [],
-    help: 'Proofs saved on disk that the coordinator has not yet acknowledged.',
-  },
   connected: {
     name: 'worker_connected',
     type: 'gauge',
@@ -108,7 +102,6 @@ export interface GaugeSource {
   queued(): number;
   slots(): number;
   reportsPending(): number;
-  spooled(): number;
   connected(): boolean;
 }
 
@@ -153,7 +146,6 @@ export class WorkerMetrics {
     gauge(WORKER_METRICS.queued, () => source.queued());
     gauge(WORKER_METRICS.slots, () => source.slots());
     gauge(WORKER_METRICS.reportsPending, () => source.reportsPending());
-    gauge(WORKER_METRICS.spooled, () => source.spooled());
     gauge(WORKER_METRICS.connected, () => (source.connected() ? 1 : 0));
   }
 

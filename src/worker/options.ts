@@ -41,8 +41,8 @@ export interface WorkerOptions {
   readonly concurrency?: number;
   /** Memory that the worker offers for proving keys and proofs in progress. Default: `provingMemoryBytes()`. */
   readonly memoryBytes?: number;
-  /** Directory for unacknowledged proofs and the worker key. If no directory is set, both are kept only in memory. */
-  readonly spoolDir?: string;
+  /** Directory for the worker key. Default: each process generates a key and keeps it in memory. */
+  readonly keyDir?: string;
   /** Heartbeat interval, used if the coordinator does not specify one. Default 5 s. */
   readonly heartbeatIntervalMs?: number;
   /** Number of consecutive failed registrations after which the worker stops. Default 0 (unlimited). */

@@ -2,38 +2,29 @@
  * Delivers proof and failure reports to the coordinator.
  *
  * The outbox resends a report, across connections and leaders and without a time limit, until the coordinator
- * acknowledges it or rejects it permanently (see `isPermanentRejection`). The outbox also writes a proof to the on-disk
- * spool if the proof is not acknowledged within `SPOOL_AFTER_MS`.
+ * acknowledges it or rejects it permanently (see `isPermanentRejection`). Reports wait only in memory: if the
+ * worker exits first, their leases expire and the tasks are assigned again.
  */
 import { setMaxListeners } from 'node:events';
 import { type BackoffOptions, backoffMs, type Logger } from '../common/index.ts';
 import { type Lease, RemoteError } from '../common/rpc/index.ts';
 import { type Clock, sleep } from './clock.ts';
 import type { Connection } from './connection.ts';
-import { isPermanentForOtherWorker, isPermanentRejection } from './connection.ts';
+import { isPermanentRejection } from './connection.ts';
 import type { CompletionReport, Report } from './report.ts';
 import { leaseKey, taskLogFields } from './report.ts';
-import type { Spool } from './spool.ts';
 
 /**
  * Maximum reports in flight. The limit is high enough for the leader to verify proofs in batches, and low enough that
- * resending many saved proofs does not flood a new leader.
+ * resending many waiting proofs does not flood a new leader.
  */
 const SENDING_MAX = 32;
-/**
- * Delay before an unacknowledged proof is written to the spool. Nearly all proofs are acknowledged sooner and need no
- * disk write. If the worker is killed during the delay, a proof that has not reached the leader is lost and its task is
- * assigned again.
- */
-const SPOOL_AFTER_MS = 1_000;
 
 export type Settlement = 'acknowledged' | 'stale' | 'refused';
 
 export interface OutboxOptions {
-  readonly workerId: string;
   /** Waits for a registered connection; rejects once `signal` is aborted. */
   readonly connected: (signal: AbortSignal) => Promise<Connection>;
-  readonly spool: Spool | undefined;
   readonly backoff: BackoffOptions;
   readonly clock: Clock;
   readonly random: () => number;
@@ -45,8 +36,6 @@ export interface OutboxOptions {
 export class Outbox {
   readonly #options: OutboxOptions;
   readonly #pending = new Map<string, Report>();
-  /** Proofs not yet spooled, each with a function that cancels its scheduled write. */
-  readonly #unwritten = new Map<CompletionReport, () => void>();
   readonly #stop = new AbortController();
   readonly #sendQueue: (() => void)[] = [];
   #sending = 0;
@@ -71,12 +60,12 @@ export class Outbox {
     return [...this.#pending.values()].map(({ lease }) => lease);
   }
 
-  /** Starts delivering a report. `spooled` is true if the report is already saved on disk. */
-  add(report: Report, spooled = false): void {
+  /** Starts delivering a report. */
+  add(report: Report): void {
     const key = leaseKey(report.lease);
     if (this.#pending.has(key)) return;
     this.#pending.set(key, report);
-    void this.#deliver(key, report, spooled);
+    void this.#deliver(key, report);
   }
 
   /** Resolves when every report has been acknowledged or permanently rejected, or when `signal` is aborted. */
@@ -89,20 +78,17 @@ export class Outbox {
     }
   }
 
-  /** Stops sending. If there is a spool, starts writing the remaining proofs to it, to be reported after a restart. */
+  /** Stops sending. */
   close(): void {
     this.#stop.abort();
-    for (const report of [...this.#unwritten.keys()]) this.#write(report);
     for (const resume of this.#sendQueue.splice(0)) resume();
   }
 
-  async #deliver(key: string, report: Report, spooled: boolean): Promise<void> {
+  async #deliver(key: string, report: Report): Promise<void> {
     const { clock, onSettled } = this.#options;
     const startMs = clock.nowMs();
-    if (report.kind === 'completion' && !spooled) this.#writeLater(report);
     const settlement = await this.#send(report);
     if (settlement === undefined) return;
-    if (report.kind === 'completion') this.#forget(report);
     this.#pending.delete(key);
     onSettled(report, settlement, clock.nowMs() - startMs);
     if (this.#pending.size === 0) for (const resolve of this.#drainWaiters.splice(0)) resolve();
@@ -123,8 +109,7 @@ export class Outbox {
         if (signal.aborted) return undefined;
         const code = thrown instanceof RemoteError ? thrown.code : 'internal';
         const fields = { ...taskLogFields(report), report: report.kind };
-        const foreign = report.lease.workerId !== this.#options.workerId;
-        if (isPermanentRejection(thrown) || (foreign && isPermanentForOtherWorker(thrown))) {
+        if (isPermanentRejection(thrown)) {
           logger.warn(
             { ...fields, code },
             'the coordinator permanently rejected the task result; discarding the result',
@@ -151,34 +136,6 @@ export class Outbox {
       if (next === undefined) this.#sending -= 1;
       else next();
     };
-  }
-
-  #writeLater(report: CompletionReport): void {
-    const { spool, clock } = this.#options;
-    if (spool === undefined) return;
-    if (this.#stop.signal.aborted) {
-      this.#write(report);
-      return;
-    }
-    this.#unwritten.set(
-      report,
-      clock.after(SPOOL_AFTER_MS, () => this.#write(report)),
-    );
-  }
-
-  /** Saves a proof to the on-disk spool in the background, so that a stalled disk does not delay reports. */
-  #write(report: CompletionReport): void {
-    this.#unwritten.get(report)?.();
-    this.#unwritten.delete(report);
-    this.#options.spool?.put(report).catch((error) => {
-      const fields = { ...taskLogFields(report), err: error };
-      this.#options.logger.error(fields, 'could not save the proof to disk; keeping it in memory until acknowledged');
-    });
-  }
-
-  #forget(report: CompletionReport): void {
-    this.#unwritten.get(report)?.();
-    if (!this.#unwritten.delete(report)) this.#options.spool?.remove(report);
   }
 }
 

@@ -1,9 +1,8 @@
 /**
  * Creates and stores the secret key with which a worker proves its identity to the coordinators.
  *
- * The key is stored in the spool directory, because a process needs the key to report proofs that it recovers from the
- * spool. If the key cannot be stored, each process generates a new one. A worker that restarts with the same ID may
- * then have to wait for its previous registration to expire.
+ * The key is stored on disk, so that a worker that restarts with the same ID can replace its previous registration. If
+ * the key cannot be stored, each process generates a new one, and may have to wait for that registration to expire.
  */
 import { randomBytes } from 'node:crypto';
 import { link, mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
@@ -11,7 +10,7 @@ import { join } from 'node:path';
 import { type Logger, syncDirectory } from '../common/index.ts';
 import { WORKER_KEY } from '../common/rpc/index.ts';
 
-const FILE = 'key';
+const FILE = 'worker.key';
 
 /**
  * Returns the worker key (64 hex digits) stored in `dir`, creating the key if necessary. Returns a temporary key if
@@ -30,7 +29,7 @@ export async function openWorkerKey(dir: string | undefined, logger: Logger): Pr
   } catch (error) {
     logger.warn(
       { err: error },
-      'could not read or store the worker key; using a temporary key for this process. Check that the spool directory is readable and writable',
+      'could not read or store the worker key; using a temporary key for this process. Check that data.dir is readable and writable',
     );
     return fresh;
   }

@@ -2,12 +2,12 @@
 import { hostname } from 'node:os';
 import type { Registry } from 'prom-client';
 import { type HttpServer, type Listening, listenHttp } from '../common/http/index.ts';
-import { diskFailure, fromHex, isLoopback, type Logger, ZkraftError } from '../common/index.ts';
+import { fromHex, isLoopback, type Logger, ZkraftError } from '../common/index.ts';
 import { createRegistry, recordCertificateExpiry } from '../common/metrics/index.ts';
 import { loadCircuit } from '../prover/index.ts';
 import { provingMemoryBytes, readBudget } from './budget.ts';
 import { Circuits } from './circuits.ts';
-import { type Clock, settledWithin, sleep, systemClock } from './clock.ts';
+import { type Clock, sleep, systemClock } from './clock.ts';
 import type { Connection } from './connection.ts';
 import { createWorkerHttp, type WorkerState } from './http.ts';
 import { AssignmentIntake } from './intake.ts';
@@ -15,17 +15,14 @@ import { Link } from './link.ts';
 import { WorkerMetrics } from './metrics.ts';
 import { checkOptions, DEFAULTS, type WorkerAccess, type WorkerOptions } from './options.ts';
 import { preloadKeys } from './preload.ts';
-import { type Report, taskLogFields } from './report.ts';
+import { taskLogFields } from './report.ts';
 import { Reporter } from './reporter.ts';
-import { type OpenedSpool, Spool } from './spool.ts';
 import { TaskRunner } from './task-runner.ts';
 import { openWorkerKey } from './worker-key.ts';
 
 /** Maximum number of loaded circuits that coordinators accept in a heartbeat. */
 const LOADED_CIRCUITS_MAX = 256;
 const HOST_NAME_CHARS_MAX = 128;
-/** Maximum time that `close` waits for the spool, so that a stalled disk cannot block shutdown. */
-const SPOOL_CLOSE_MS = 2_000;
 /** Time after which the worker reports ready even if it has not finished preloading keys. */
 const PRELOAD_MS_MAX = 120_000;
 
@@ -53,7 +50,7 @@ export interface Worker extends AsyncDisposable {
   /**
    * Drains and stops the worker. The worker returns queued tasks to the coordinator, waits up to `drainMs` for running
    * tasks, and aborts and returns any that remain. It then waits up to `flushMs` for its reports to be acknowledged.
-   * Unacknowledged proofs remain in the spool, if there is one.
+   * The tasks of reports that remain unacknowledged are assigned again.
    */
   close(options?: CloseOptions): Promise<void>;
   /** Stops without waiting for running tasks or acknowledgements, even if a drain is in progress. */
@@ -63,36 +60,9 @@ export interface Worker extends AsyncDisposable {
 /** Starts a worker, without waiting for it to register. Rejects if an option is invalid or the HTTP port is in use. */
 export async function startWorker(options: WorkerOptions): Promise<Worker> {
   checkOptions(options);
-  const opened = await openSpool(options);
-  const workerKey = await openWorkerKey(options.spoolDir, options.logger);
-  const worker = new RunningWorker(options, opened?.spool, workerKey);
-  await worker.start(opened?.recovered ?? []);
+  const worker = new RunningWorker(options, await openWorkerKey(options.keyDir, options.logger));
+  await worker.start();
   return worker;
-}
-
-/**
- * Opens the spool. Returns undefined if none is configured or it cannot be opened, in which case the worker keeps
- * proofs only in memory.
- */
-async function openSpool({ spoolDir, id, logger }: WorkerOptions): Promise<OpenedSpool | undefined> {
-  if (spoolDir === undefined) return undefined;
-  try {
-    const opened = await Spool.open(spoolDir, id);
-    if (opened.corruptRecords > 0) {
-      logger.error(
-        { records: opened.corruptRecords },
-        'skipped corrupt records of saved proofs in the spool directory; the files with these records were renamed to *.broken',
-      );
-    }
-    for (const file of opened.unrecognized) {
-      logger.warn({ file }, 'ignored an unrecognized file in the spool directory; delete it if it is not needed');
-    }
-    return opened;
-  } catch (error) {
-    const { message } = diskFailure(error, spoolDir, 'internal');
-    logger.error({ err: error }, `could not open the spool directory; proofs will be kept only in memory: ${message}`);
-    return undefined;
-  }
 }
 
 class RunningWorker implements Worker {
@@ -107,7 +77,6 @@ class RunningWorker implements Worker {
   readonly #tasks: TaskRunner;
   readonly #intake: AssignmentIntake;
   readonly #reporter: Reporter;
-  readonly #spool: Spool | undefined;
   readonly #metrics: WorkerMetrics;
   readonly #abort = new AbortController();
   readonly #stopPreloading = new AbortController();
@@ -121,11 +90,10 @@ class RunningWorker implements Worker {
   #resolveDone: () => void = () => undefined;
   #rejectDone: (error: unknown) => void = () => undefined;
 
-  constructor(options: WorkerOptions, spool: Spool | undefined, workerKey: string) {
+  constructor(options: WorkerOptions, workerKey: string) {
     const { id, logger, prover } = options;
     this.id = id;
     this.#options = options;
-    this.#spool = spool;
     this.#clock = options.clock ?? systemClock;
     this.#logger = logger;
     this.#slots = options.concurrency ?? Math.min(prover.threads, readBudget().concurrency);
@@ -147,7 +115,6 @@ class RunningWorker implements Worker {
       queued: () => this.#tasks.queued,
       slots: () => this.#slots,
       reportsPending: () => this.#reporter.outbox.size,
-      spooled: () => spool?.size ?? 0,
       connected: () => this.#link.current !== undefined,
     });
     this.#link = new Link(
@@ -198,9 +165,7 @@ class RunningWorker implements Worker {
     });
     this.#reporter = new Reporter({
       ...shared,
-      workerId: id,
       connected,
-      spool,
       prover,
       metrics: this.#metrics,
       currentConnection: () => this.#link.current,
@@ -252,7 +217,7 @@ class RunningWorker implements Worker {
     return this.#listening?.url;
   }
 
-  async start(recovered: readonly Report[]): Promise<void> {
+  async start(): Promise<void> {
     const { httpHost = '127.0.0.1', httpPort, coordinatorAddresses } = this.#options;
     if (this.#http !== undefined && httpPort !== undefined) {
       this.#listening = await listenHttp(this.#http, {
@@ -262,13 +227,11 @@ class RunningWorker implements Worker {
       });
     }
     await this.#circuits.scanCache();
-    for (const report of recovered) this.#reporter.outbox.add(report, true);
     this.#logger.info(
       {
         coordinators: coordinatorAddresses,
         slots: this.#slots,
         backend: this.#options.prover.backend,
-        replay: recovered.length,
       },
       'worker started',
     );
@@ -344,7 +307,6 @@ class RunningWorker implements Worker {
     this.#reporter.outbox.close();
     this.#circuits.close();
     this.#link.close();
-    await settledWithin(this.#clock, SPOOL_CLOSE_MS, this.#spool?.close() ?? Promise.resolve());
     await this.#http?.close();
     this.#logger.info({ unreported: this.#reporter.outbox.size }, 'worker stopped');
     this.#resolveDone();

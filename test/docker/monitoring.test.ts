@@ -41,7 +41,6 @@ function knownSeries(): Map<string, readonly string[]> {
     queued: none,
     slots: none,
     reportsPending: none,
-    spooled: none,
     connected: () => true,
   });
   const gateway = createRegistry('gateway');

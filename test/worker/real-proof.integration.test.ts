@@ -38,7 +38,7 @@ it('a worker downloads the keys and proves a chunk, reporting wrong_path only fo
     coordinatorAddresses: [leader.address],
     prover,
     artifacts: await openDirectoryArtifacts(join(dir, 'cache')),
-    spoolDir: join(dir, 'spool'),
+    keyDir: dir,
     softwareVersion: '0.0.0',
     logger: silentLogger,
   });

@@ -1,15 +1,11 @@
-/** Tests that a finished proof survives outages, leader changes, transport errors, restarts and SIGKILL. */
+/** Tests that a finished proof survives outages, leader changes and transport errors. */
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
-import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { after, afterEach, beforeEach, describe, it } from 'node:test';
+import { afterEach, beforeEach, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { ZkraftError } from '../../src/common/index.ts';
 import type { RegisterWorkerRequest } from '../../src/common/rpc/index.ts';
 import type { Worker } from '../../src/worker/index.ts';
-import { readSpoolLine, spoolKey } from '../../src/worker/spool.ts';
 import { FakeClock } from '../support/fake-clock.ts';
 import { FakeCoordinator, notLeader } from '../support/fake-coordinator.ts';
 import {
@@ -24,14 +20,10 @@ import {
 const circuit = fakeCircuit();
 const workers: Worker[] = [];
 const children: ChildProcess[] = [];
-const dirs: string[] = [];
 let leader: FakeCoordinator;
-let dir = '';
 
 beforeEach(async () => {
   leader = await coordinator();
-  dir = await mkdtemp(join(tmpdir(), 'zkraft-worker-'));
-  dirs.push(dir);
 });
 const coordinators: FakeCoordinator[] = [];
 afterEach(async () => {
@@ -39,7 +31,6 @@ afterEach(async () => {
   await Promise.all(workers.splice(0).map((worker) => worker.abort()));
   for (const each of coordinators.splice(0)) each.stop();
 });
-after(() => Promise.all(dirs.map((each) => rm(each, { recursive: true, force: true }))));
 
 async function coordinator(): Promise<FakeCoordinator> {
   const started = await FakeCoordinator.start();
@@ -53,27 +44,6 @@ async function worker(overrides: Partial<StartOverrides> = {}): Promise<Worker> 
   workers.push(started);
   await leader.until(() => leader.streams === 1, 'the worker is registered');
   return started;
-}
-
-/** Spawns a worker process with the ID w9 and this test's coordinator and spool. */
-function run(): ChildProcess {
-  const script = fileURLToPath(new URL('../support/worker-child.js', import.meta.url));
-  const child = spawn(process.execPath, [script, 'w9', leader.address, dir], { stdio: 'inherit' });
-  children.push(child);
-  return child;
-}
-
-/** Counts the pending proofs in a worker's spool files. */
-async function spooled(id = 'w1'): Promise<number> {
-  const directory = join(dir, `worker-${id}`);
-  const read = async (name: string): Promise<string> => await readFile(join(directory, name), 'utf8').catch(() => '');
-  const texts = await Promise.all((await readdir(directory)).map(read));
-  const pending = new Set<string>();
-  for (const line of texts.flatMap((text) => text.split('\n').map(readSpoolLine))) {
-    if (line?.pending !== undefined) pending.add(spoolKey(line.pending));
-    if (line?.removed !== undefined) pending.delete(line.removed);
-  }
-  return pending.size;
 }
 
 async function eventually(condition: () => Promise<boolean>, description: string): Promise<void> {
@@ -165,14 +135,13 @@ describe('proof reports', () => {
   for (const code of ['stale_lease', 'proof_invalid', 'task_cancelled'] as const) {
     it(`a proof rejected with ${code} is discarded and not resent`, async () => {
       leader.injectFault = (name) => (name === 'reportCompletion' ? new ZkraftError(code, 'no') : undefined);
-      const started = await worker({ spoolDir: dir });
+      const started = await worker();
       leader.assign(assignmentFor('w1', circuit));
       await leader.until(() => leader.completions.length === 1, 'the proof is reported');
       await leader.until(() => started.state().reportsPending === 0, 'the report is discarded');
       const before = leader.heartbeats.length;
       await leader.until(() => leader.heartbeats.length > before + 2, 'more heartbeats arrive');
       assert.equal(leader.completions.length, 1);
-      await eventually(async () => (await spooled()) === 0, 'the spool is empty');
       assert.deepEqual(leader.heartbeats.at(-1)?.heldLeases, []);
     });
   }
@@ -235,82 +204,16 @@ describe('failure reports', () => {
   });
 });
 
-describe('spooling and recovery', () => {
-  it('a proof stays in the spool until it is acknowledged', async () => {
-    leader.injectFault = (name) => (name === 'reportCompletion' ? new ZkraftError('overloaded', 'busy') : undefined);
-    const started = await worker({ spoolDir: dir });
-    leader.assign(assignmentFor('w1', circuit));
-    await leader.until(() => leader.completions.length > 0, 'the proof is reported');
-    await eventually(async () => (await spooled()) === 1, 'the proof is spooled');
-    // The spool buffers removals for up to one second. Wait longer, so that a premature removal of the proof would be
-    // visible on disk.
-    await new Promise((resolve) => setTimeout(resolve, 1_200));
-    assert.equal(await spooled(), 1);
-    leader.injectFault = () => undefined;
-    await leader.until(() => started.state().reportsPending === 0, 'the report is acknowledged');
-    await eventually(async () => (await spooled()) === 0, 'the spool is empty');
-  });
-
-  it('a worker restarted after SIGKILL reports its spooled proofs under their original leases', async () => {
-    leader.injectFault = (name) => (name === 'reportCompletion' ? new ZkraftError('overloaded', 'busy') : undefined);
-    const child = run();
-    await leader.until(() => leader.streams === 1, 'the child was registered');
-    const assignments = [assignmentFor('w9', circuit), assignmentFor('w9', circuit), assignmentFor('w9', circuit)];
-    for (const assignment of assignments) leader.assign(assignment);
-    await eventually(async () => (await spooled('w9')) === 3, 'three proofs were on disk');
-    const died = new Promise((resolve) => child.once('exit', resolve));
-    child.kill('SIGKILL');
-    await died;
-    // Use a new coordinator, because the old one may still receive messages from the killed worker.
-    leader = await coordinator();
-    run();
-    await leader.until(() => leader.completions.length === 3, 'all three were reported');
-    const ids = (leases: readonly ({ taskId: string } | undefined)[]): unknown[] =>
-      leases.map((lease) => lease?.taskId).sort();
-    const expected = ids(assignments.map(({ lease }) => lease));
-    assert.deepEqual(ids(leader.completions.map(({ lease }) => lease)), expected);
-    assert.deepEqual(ids(leader.of<RegisterWorkerRequest>('registerWorker')[0]?.heldLeases ?? []), expected);
-    await eventually(async () => (await spooled('w9')) === 0, 'the spool was empty');
-  });
-
-  it('a worker reports proofs spooled under another worker ID without claiming their leases', async () => {
-    leader.injectFault = (name) => (name === 'reportCompletion' ? new ZkraftError('overloaded', 'busy') : undefined);
-    const first = await worker({ id: 'old', spoolDir: dir });
-    const assignment = assignmentFor('old', circuit);
-    leader.assign(assignment);
-    await leader.until(() => first.state().reportsPending === 1, 'a report was pending');
-    await eventually(async () => (await spooled('old')) === 1, 'the proof was on disk');
-    await first.abort();
-    // Use a new coordinator, because the old one may still receive messages from the stopped worker.
-    leader = await coordinator();
-    const second = await startTestWorker({ id: 'new', coordinatorAddresses: [leader.address], spoolDir: dir });
-    workers.push(second);
-    await leader.until(() => leader.completions.length === 1, 'the proof is reported');
-    assert.deepEqual(leader.completions[0]?.lease, assignment.lease);
-    assert.deepEqual(leader.of<RegisterWorkerRequest>('registerWorker')[0]?.heldLeases, []);
-    await eventually(async () => (await spooled('old')) === 0, 'the spool was empty');
-  });
-
+describe('shutdown', () => {
   it('a closed worker leaves no handle that keeps its process alive', async () => {
-    const child = run();
+    const script = fileURLToPath(new URL('../support/worker-child.js', import.meta.url));
+    const child = spawn(process.execPath, [script, 'w9', leader.address], { stdio: 'inherit' });
+    children.push(child);
     await leader.until(() => leader.streams === 1, 'the child was registered');
     leader.assign(assignmentFor('w9', circuit));
     await leader.until(() => leader.completions.length === 1, 'the proof is reported');
     const ended = new Promise((resolve) => child.once('exit', (code, signal) => resolve({ code, signal })));
     child.kill('SIGTERM');
     assert.deepEqual(await ended, { code: 0, signal: null });
-  });
-
-  it('a worker delivers a pending proof even if its spool directory is not writable', async () => {
-    const started = await worker({ spoolDir: dir });
-    await rm(join(dir, 'worker-w1'), { recursive: true });
-    await writeFile(join(dir, 'worker-w1'), 'not a directory');
-    leader.injectFault = (name) => (name === 'reportCompletion' ? new ZkraftError('overloaded', 'busy') : undefined);
-    leader.assign(assignmentFor('w1', circuit));
-    await leader.until(() => started.state().reportsPending === 1, 'the proof is finished');
-    // Wait for the failing spool write, which the worker attempts once a proof has been pending for one second.
-    await new Promise((resolve) => setTimeout(resolve, 1_500));
-    leader.injectFault = () => undefined;
-    await leader.until(() => started.state().reportsPending === 0, 'the report is acknowledged');
   });
 });

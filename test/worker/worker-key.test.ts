@@ -15,9 +15,9 @@ test('workers that share a directory get the same worker key, whether they start
 });
 
 test('an empty worker key file is replaced with a new persistent key', async () => {
-  await writeFile(join(dir, 'key'), '');
+  await writeFile(join(dir, 'worker.key'), '');
   const key = await openWorkerKey(dir, silentLogger);
   assert.match(key, /^[0-9a-f]{64}$/);
-  assert.equal(await readFile(join(dir, 'key'), 'utf8'), key);
+  assert.equal(await readFile(join(dir, 'worker.key'), 'utf8'), key);
   assert.equal(await openWorkerKey(dir, silentLogger), key);
 });
