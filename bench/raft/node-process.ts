@@ -6,7 +6,7 @@ import { readConfig, serveRequests } from '../harness/ipc-process.ts';
 import { latencies } from '../harness/latencies.ts';
 import type { CommitTimes, NodeConfig, NodeRequest } from './cluster.ts';
 import { COMMAND_BYTES } from './index.ts';
-import { encodeKvCommand, KvMachine } from './kv/index.ts';
+import { encodeKvCommand, KvMachine } from '../../test/raft/kv/index.ts';
 import type { LoadFigures } from './report.ts';
 
 const config = readConfig<NodeConfig>();

@@ -11,7 +11,7 @@ import { describeMachine, type Machine } from '../harness/machine.ts';
 import { table } from '../harness/report-text.ts';
 import { significant, spreadOf } from '../harness/statistics.ts';
 import { parseRuns } from '../options.ts';
-import { Simulation } from './simulation.ts';
+import { Simulation } from '../../test/coordinator/scheduler-simulation.ts';
 
 const SIZES = [
   { workers: 100, owners: 10 },

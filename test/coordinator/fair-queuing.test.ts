@@ -1,7 +1,7 @@
 /** Tests fair queuing and the worker index. The scheduler runs on a virtual clock, so every result is deterministic. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { type SimulatedOwner, Simulation, WORKER_BYTES } from '../../bench/scheduler/simulation.ts';
+import { type SimulatedOwner, Simulation, WORKER_BYTES } from './scheduler-simulation.ts';
 import { Heap } from '../../src/coordinator/scheduler/heap.ts';
 import {
   CREDIT_MS_MAX,

@@ -9,7 +9,7 @@ import {
   KvMachine,
   type KvReplica,
   kvResultCodec,
-} from '../../bench/raft/kv/index.ts';
+} from './kv/index.ts';
 import { ZkraftError } from '../../src/common/index.ts';
 import { fc } from '../support/fast-check.ts';
 import { MemoryCluster } from './node/memory-cluster.ts';

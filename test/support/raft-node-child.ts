@@ -3,7 +3,7 @@
  * IPC. On SIGTERM, the node transfers leadership if it is the leader, and the process exits.
  */
 import { readFileSync } from 'node:fs';
-import { encodeKvCommand, KvMachine, kvResultCodec } from '../../bench/raft/kv/index.ts';
+import { encodeKvCommand, KvMachine, kvResultCodec } from '../raft/kv/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { raftAdmin } from '../../src/common/rpc/index.ts';
 import { createRaftAdminService, grpcTransport, openRaftNode, type RaftNode } from '../../src/raft/index.ts';

@@ -45,9 +45,9 @@ async function factoryOf(side: Side, { params }: ContenderSpec): Promise<Contend
     case 'tree':
       return isGpu ? (await import('./trees.ts')).makeGpuTree : (await import('./trees.ts')).makeWasmTree;
     case 'ntt':
-      return isGpu ? (await import('./ntt.ts')).makeNtt : (await import('../ntt/ours.ts')).makeOurs;
+      return isGpu ? (await import('./ntt.ts')).makeNtt : (await import('./ntt-wasm.ts')).makeOurs;
     case 'msm':
-      return isGpu ? (await import('./msm.ts')).makeMsm : (await import('../msm/ours.ts')).makeOurs;
+      return isGpu ? (await import('./msm.ts')).makeMsm : (await import('./msm-wasm.ts')).makeOurs;
     case 'proofs': {
       const { makeNeighbours } = await import('../batch/ours.ts');
       return async (spec) =>

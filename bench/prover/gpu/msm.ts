@@ -3,7 +3,7 @@
 import { GpuMsm } from '../../../src/prover/backends/webgpu/index.ts';
 import { readG1Montgomery, readG2Montgomery, SCALAR_BYTES, viewOf } from '../../../src/prover/formats/index.ts';
 import type { Contender, ContenderSpec } from '../../harness/contender.ts';
-import { pointText, readInstance } from '../msm/instance.ts';
+import { pointText, readInstance } from './msm-instance.ts';
 import { countFor, openDevice } from './device.ts';
 
 const PROOFS_MAX = 128;

@@ -1,7 +1,7 @@
 /** The baseline of `bench msm`: `multiExpAffine` from ffjavascript, which snarkjs uses. */
 import type { Contender, ContenderSpec } from '../../harness/contender.ts';
 import { loadSnarkjs } from '../snarkjs-curve.ts';
-import { pointText, readInstance } from './instance.ts';
+import { pointText, readInstance } from '../gpu/msm-instance.ts';
 
 export async function makeFfjavascript(spec: ContenderSpec): Promise<Contender> {
   const { group, bases, scalars } = await readInstance(spec);

@@ -15,5 +15,5 @@ export const msmBench: Bench = {
     { group: 'G2', depth, threads },
   ],
   contender: async (side) =>
-    side === 'ours' ? (await import('./ours.ts')).makeOurs : (await import('./ffjavascript.ts')).makeFfjavascript,
+    side === 'ours' ? (await import('../gpu/msm-wasm.ts')).makeOurs : (await import('./ffjavascript.ts')).makeFfjavascript,
 };

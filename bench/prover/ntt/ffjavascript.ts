@@ -1,7 +1,7 @@
 /** The baseline of `bench ntt`: `Fr.fft` from ffjavascript, which snarkjs uses. */
 import type { Contender, ContenderSpec } from '../../harness/contender.ts';
 import { loadSnarkjs } from '../snarkjs-curve.ts';
-import { readCoefficients, valuesText } from './instance.ts';
+import { readCoefficients, valuesText } from '../gpu/ntt-instance.ts';
 
 export async function makeFfjavascript(spec: ContenderSpec): Promise<Contender> {
   const coefficients = await readCoefficients(spec);

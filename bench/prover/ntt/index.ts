@@ -10,5 +10,5 @@ export const nttBench: Bench = {
   needsCircuit: true,
   cases: ({ depth, threads }) => [{ depth, threads }],
   contender: async (side) =>
-    side === 'ours' ? (await import('./ours.ts')).makeOurs : (await import('./ffjavascript.ts')).makeFfjavascript,
+    side === 'ours' ? (await import('../gpu/ntt-wasm.ts')).makeOurs : (await import('./ffjavascript.ts')).makeFfjavascript,
 };

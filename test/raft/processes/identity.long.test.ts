@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { afterEach, describe, it } from 'node:test';
-import { encodeKvCommand } from '../../../bench/raft/kv/index.ts';
+import { encodeKvCommand } from '../kv/index.ts';
 import { WITHOUT_OPENSSL } from '../../support/certificates.ts';
 import { type ChildNode, eventually, ProcessCluster, retried } from '../../support/raft-processes.ts';
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { afterEach, describe, it } from 'node:test';
-import { encodeKvCommand, KvClient } from '../../../bench/raft/kv/index.ts';
+import { encodeKvCommand, KvClient } from '../kv/index.ts';
 import { WITHOUT_OPENSSL } from '../../support/certificates.ts';
 import { type ChildNode, eventually, ProcessCluster, retried } from '../../support/raft-processes.ts';
 import { Clients, describeViolation } from './clients.ts';

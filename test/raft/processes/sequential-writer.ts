@@ -3,7 +3,7 @@
  * each acknowledgement to standard output.
  */
 import { writeSync } from 'node:fs';
-import { KvClient } from '../../../bench/raft/kv/index.ts';
+import { KvClient } from '../kv/index.ts';
 import { ProcessCluster } from '../../support/raft-processes.ts';
 
 const count = Number(process.argv[2] ?? 1);

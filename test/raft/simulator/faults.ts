@@ -1,5 +1,5 @@
 /** Injects random faults according to the profile's weights, and repairs the faults after a random delay. */
-import { encodeKvCommand } from '../../../bench/raft/kv/index.ts';
+import { encodeKvCommand } from '../kv/index.ts';
 import type { Host } from './host.ts';
 import { FAULTS, type Fault } from './profile.ts';
 import type { World } from './world.ts';

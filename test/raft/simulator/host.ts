@@ -6,7 +6,7 @@
  * arrive during a pause are queued and delivered in order when the process resumes.
  */
 
-import { kvResultCodec } from '../../../bench/raft/kv/index.ts';
+import { kvResultCodec } from '../kv/index.ts';
 import type { ZkraftError } from '../../../src/common/index.ts';
 import { silentLogger } from '../../../src/common/logging/index.ts';
 import { PROPOSAL_LIMITS, RaftNode, type Runtime } from '../../../src/raft/node/index.ts';

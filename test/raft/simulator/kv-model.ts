@@ -1,5 +1,5 @@
 /** The sequential specification of the key-value store, for the linearizability checker. */
-import { type KvCommand, valueAfter } from '../../../bench/raft/kv/index.ts';
+import { type KvCommand, valueAfter } from '../kv/index.ts';
 import type { Model, Operation } from './linearizability.ts';
 
 /** A client request: a write command or a read. */

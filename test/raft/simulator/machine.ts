@@ -3,7 +3,7 @@
  * digest of all entries so far. Snapshots include the digest, so the digests of different nodes stay comparable after a
  * restore.
  */
-import { KvMachine } from '../../../bench/raft/kv/index.ts';
+import { KvMachine } from '../kv/index.ts';
 import type { LogEntry, StateMachine } from '../../../src/raft/replicated-log.ts';
 
 export interface MachineWatcher {

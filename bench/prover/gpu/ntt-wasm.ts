@@ -17,7 +17,7 @@ import {
 import { SCALAR_BYTES } from '../../../src/prover/formats/index.ts';
 import type { Contender, ContenderSpec } from '../../harness/contender.ts';
 import { openKernels } from '../kernels.ts';
-import { readCoefficients, valuesText } from './instance.ts';
+import { readCoefficients, valuesText } from './ntt-instance.ts';
 
 export async function makeOurs(spec: ContenderSpec): Promise<Contender> {
   const coefficients = await readCoefficients(spec);

@@ -17,7 +17,7 @@ import {
 } from '../../../src/prover/backends/wasm/index.ts';
 import type { Contender, ContenderSpec } from '../../harness/contender.ts';
 import { openKernels } from '../kernels.ts';
-import { pointText, readInstance } from './instance.ts';
+import { pointText, readInstance } from './msm-instance.ts';
 
 export async function makeOurs(spec: ContenderSpec): Promise<Contender> {
   const { group, bases, scalars } = await readInstance(spec);
