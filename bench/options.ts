@@ -77,7 +77,7 @@ function namesOf(name: string): readonly BenchName[] {
   if (found) return [found];
   throw new ZkraftError(
     'usage',
-    `unknown benchmark ${name}; choose one of ${all.join(', ')}, all, circuits, raft, cluster, network or trees`,
+    `unknown benchmark ${name}; choose one of ${all.join(', ')}, all, circuits, cluster or trees`,
     {
       field: 'name',
     },

@@ -5,47 +5,22 @@
 import { ZkraftError } from '../src/common/index.ts';
 import type { Bench } from './bench.ts';
 import { appendBench } from './prover/append/index.ts';
-import { batchBench, batchRandomBench } from './prover/batch/index.ts';
+import { batchBench } from './prover/batch/index.ts';
 import { fieldBench } from './prover/field/index.ts';
 import { gpuBench } from './prover/gpu/index.ts';
 import { hashBench } from './prover/hash/index.ts';
-import { msmBench } from './prover/msm/index.ts';
-import { nttBench } from './prover/ntt/index.ts';
 import { proveBench } from './prover/prove/index.ts';
-import { setupBench } from './prover/setup/index.ts';
-import { throughputBench } from './prover/throughput/index.ts';
-import { treeBench } from './prover/tree/index.ts';
 import { verifyBench } from './prover/verify/index.ts';
 import { verifyBatchBench } from './prover/verify-batch/index.ts';
 
-export type BenchName =
-  | 'prove'
-  | 'prove-throughput'
-  | 'batch'
-  | 'batch-random'
-  | 'setup'
-  | 'verify'
-  | 'verify-batch'
-  | 'hash'
-  | 'tree'
-  | 'msm'
-  | 'ntt'
-  | 'field'
-  | 'append'
-  | 'gpu';
+export type BenchName = 'prove' | 'batch' | 'verify' | 'verify-batch' | 'hash' | 'field' | 'append' | 'gpu';
 
 export const BENCHES: Readonly<Record<BenchName, Bench>> = {
   prove: proveBench,
-  'prove-throughput': throughputBench,
   batch: batchBench,
-  'batch-random': batchRandomBench,
-  setup: setupBench,
   verify: verifyBench,
   'verify-batch': verifyBatchBench,
   hash: hashBench,
-  tree: treeBench,
-  msm: msmBench,
-  ntt: nttBench,
   field: fieldBench,
   append: appendBench,
   gpu: gpuBench,

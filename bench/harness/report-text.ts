@@ -1,7 +1,7 @@
 /** Formats a benchmark report as human-readable text, with one block per result. */
 import type { BenchReport, BenchResult, Figures } from './report.ts';
 
-const WARM_PROVING = ['prove', 'prove-throughput', 'batch', 'batch-random', 'append'];
+const WARM_PROVING = ['prove', 'batch', 'append'];
 const WARM_PROVING_NOTE = [
   'These times exclude startup and key loading. The keys come from zkraft setup, and zkraft proves faster with them than',
   'with standard keys. zkraft bench circuits measures whole commands with standard keys.',

@@ -26,7 +26,6 @@ import {
 const LEAVES_MAX = 32;
 
 const ZKEY = 'circuit.zkey';
-const R1CS = 'circuit.r1cs';
 const WASM = 'circuit.wasm';
 const METADATA = 'circuit.json';
 const PROOFS_FILE = 'proofs.json';
@@ -82,8 +81,6 @@ export async function prepareCircuitFiles(depth: number, options: PrepareCircuit
   };
   const directory = await mkdtemp(join(tmpdir(), 'zkraft-bench-'));
   await writeFile(zkeyPath(directory), await artifacts.blobs.get(pinned.manifest.files.zkey.digest));
-  const { r1cs } = pinned.manifest.files;
-  if (r1cs) await writeFile(join(directory, R1CS), await artifacts.blobs.get(r1cs.digest));
   await writeFile(join(directory, WASM), circuit.wasm);
   await writeFile(join(directory, METADATA), JSON.stringify(metadata));
   return { directory, remove: () => rm(directory, { recursive: true, force: true }) };
@@ -142,10 +139,6 @@ const zkeyPath = (directory: string): string => join(directory, ZKEY);
 
 export async function readZkey(directory: string): Promise<Uint8Array> {
   return new Uint8Array(await readFile(zkeyPath(directory)));
-}
-
-export async function readR1cs(directory: string): Promise<Uint8Array> {
-  return new Uint8Array(await readFile(join(directory, R1CS)));
 }
 
 export interface BenchCircuit {

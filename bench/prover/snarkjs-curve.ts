@@ -10,18 +10,7 @@ import { createRequire } from 'node:module';
 import os from 'node:os';
 import { dirname, join } from 'node:path';
 
-/** An ffjavascript curve group. Points are little-endian byte arrays in Montgomery form. */
-export interface SnarkjsGroup {
-  multiExpAffine(bases: Uint8Array, scalars: Uint8Array): Promise<Uint8Array>;
-  /** Returns the coordinates x, y and z as bigints, or as pairs of bigints in G2. */
-  toObject(point: Uint8Array): readonly unknown[];
-  toAffine(point: Uint8Array): Uint8Array;
-}
-
 export interface SnarkjsCurve {
-  readonly G1: SnarkjsGroup;
-  readonly G2: SnarkjsGroup;
-  readonly Fr: { fft(values: Uint8Array): Promise<Uint8Array> };
   terminate(): Promise<void>;
 }
 

@@ -161,20 +161,7 @@ describe('parseBenchOptions', () => {
 
   it('parseBenchOptions parses explicit flags and expands "all" to the CPU benchmarks', () => {
     const options = parseBenchOptions('all', { depth: '4', threads: '3', runs: '7', launches: '1', node: 'a, b' });
-    assert.deepEqual(options.names, [
-      'prove',
-      'prove-throughput',
-      'batch',
-      'batch-random',
-      'setup',
-      'verify',
-      'verify-batch',
-      'hash',
-      'tree',
-      'msm',
-      'ntt',
-      'field',
-    ]);
+    assert.deepEqual(options.names, ['prove', 'batch', 'verify', 'verify-batch', 'hash', 'field']);
     assert.deepEqual([options.depth, options.threads, options.runs, options.launches], [4, 3, 7, 1]);
     assert.deepEqual(options.nodes, ['a', 'b']);
   });
@@ -212,7 +199,7 @@ describe('parseBenchOptions', () => {
   }
 
   it('parseBenchOptions rejects an unknown benchmark name with an error that lists valid names', () => {
-    assert.throws(() => parseBenchOptions('speed', {}), { code: 'usage', field: 'name', message: /prove-throughput/ });
+    assert.throws(() => parseBenchOptions('speed', {}), { code: 'usage', field: 'name', message: /append/ });
     assert.throws(() => parseBenchOptions('toString', {}), { code: 'usage' });
   });
 });

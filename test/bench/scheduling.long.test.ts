@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { type FairnessReport, fairnessReportLines } from '../../bench/fairness/index.ts';
-import { type SchedulerReport, schedulerReportLines } from '../../bench/scheduler/index.ts';
 import { zkraft } from '../support/cli.ts';
 
 async function bench<Report>(...args: string[]): Promise<Report> {
@@ -10,19 +9,6 @@ async function bench<Report>(...args: string[]): Promise<Report> {
   assert.equal(run.code, 0, run.stdout + run.stderr);
   return JSON.parse(run.stdout);
 }
-
-it('zkraft bench scheduler times a decision for each load and network size', async (t) => {
-  const report = await bench<SchedulerReport>('scheduler');
-  for (const line of schedulerReportLines(report)) t.diagnostic(line);
-  assert.deepEqual(
-    report.loads.map(({ load }) => load),
-    ['saturated', 'half idle'],
-  );
-  for (const { sizes, ratio } of report.loads) {
-    const [small = 0, large = 0] = sizes.map(({ decision_us }) => decision_us);
-    assert.ok(small > 0 && Math.abs((ratio * small) / large - 1) < 0.02, `${small}, ${large}: ${ratio}`);
-  }
-});
 
 it('zkraft bench fairness gives the larger share to the owner with the larger weight', async (t) => {
   const report = await bench<FairnessReport>('fairness', '--tasks', '10000', '--seconds', '20', '--threads', '1');

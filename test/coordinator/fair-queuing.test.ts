@@ -1,7 +1,6 @@
 /** Tests fair queuing and the worker index. The scheduler runs on a virtual clock, so every result is deterministic. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { type SimulatedOwner, Simulation, WORKER_BYTES } from './scheduler-simulation.ts';
 import { Heap } from '../../src/coordinator/scheduler/heap.ts';
 import {
   CREDIT_MS_MAX,
@@ -13,6 +12,7 @@ import {
 } from '../../src/coordinator/scheduler/index.ts';
 import { WorkerIndex } from '../../src/coordinator/scheduler/worker-index.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
+import { type SimulatedOwner, Simulation, WORKER_BYTES } from './scheduler-simulation.ts';
 
 const ENDLESS = 1e9;
 

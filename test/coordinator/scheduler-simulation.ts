@@ -55,8 +55,6 @@ const PAYLOAD = { kind: 'merkle', root: '0', externalHash: '0' } as const;
 
 export class Simulation {
   nowMs = 0;
-  /** Real time spent in the simulated database and in the state machine. */
-  outsideMs = 0;
   /** Number of queries for ready tasks. */
   queries = 0;
   readonly #state = createState();
@@ -104,9 +102,7 @@ export class Simulation {
       store: {
         readyTasks: async (after, limit, { exceptCircuits = [] } = {}) => {
           this.queries += 1;
-          return this.#outside(() =>
-            after.flatMap((key) => (exceptCircuits.includes(key.owner) ? [] : this.#page(key, limit))),
-          );
+          return after.flatMap((key) => (exceptCircuits.includes(key.owner) ? [] : this.#page(key, limit)));
         },
         readyOwners: async () => ({ owners: [], weights: new Map(owners.map(({ name, weight }) => [name, weight])) }),
       },
@@ -195,24 +191,15 @@ export class Simulation {
     queue.leased += leases.length;
     this.#speeds.leased(leases[0], this.nowMs);
     const endsMs = this.nowMs + leases.length * queue.proofMs;
-    this.#outside(() => this.#running.set({ queue, leases, startedMs: this.nowMs, endsMs }, endsMs));
+    this.#running.set({ queue, leases, startedMs: this.nowMs, endsMs }, endsMs);
     return { index: this.#state.index, events };
   }
 
   /** Applies a command, and then marks its changes as written to the database. */
   #apply(command: CommandBody) {
-    return this.#outside(() => {
-      const [state, { nowMs }] = [this.#state, this];
-      const events = apply(state, { ...command, nowMs }, state.index + 1);
-      apply(state, { kind: 'projected', upto: state.index, nowMs }, state.index + 1);
-      return events;
-    });
-  }
-
-  #outside<Result>(work: () => Result): Result {
-    const startedMs = performance.now();
-    const result = work();
-    this.outsideMs += performance.now() - startedMs;
-    return result;
+    const [state, { nowMs }] = [this.#state, this];
+    const events = apply(state, { ...command, nowMs }, state.index + 1);
+    apply(state, { kind: 'projected', upto: state.index, nowMs }, state.index + 1);
+    return events;
   }
 }

@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
+import { ZkraftError } from '../../src/common/index.ts';
+import { fc } from '../support/fast-check.ts';
 import {
   decodeKvCommand,
   encodeKvCommand,
@@ -10,8 +12,6 @@ import {
   type KvReplica,
   kvResultCodec,
 } from './kv/index.ts';
-import { ZkraftError } from '../../src/common/index.ts';
-import { fc } from '../support/fast-check.ts';
 import { MemoryCluster } from './node/memory-cluster.ts';
 import { eventually, virtualRuntime } from './node/virtual-time.ts';
 

@@ -27,10 +27,7 @@ const ENTRY_POINTS = new Set([
   'bench/circuits/index.ts',
   'bench/cluster/index.ts',
   'bench/fairness/index.ts',
-  'bench/network/index.ts',
-  'bench/scheduler/index.ts',
   'bench/trees/index.ts',
-  'bench/raft/index.ts',
   'bench/failover/index.ts',
   'src/client/node.ts',
   'src/common/logging/index.ts',
@@ -111,8 +108,6 @@ describe('imports', () => {
         .filter((target) => !/^src\/(launch|dev|ops)\//.test(target))
         // The benchmarks measure prover internals, so they may import the index.ts of a prover subdirectory.
         .filter((target) => !(file.path.startsWith('bench/') && /^src\/prover\/[a-z]+\/index\.ts$/.test(target)))
-        // The scheduler benchmark assembles the coordinator's components without a network.
-        .filter((target) => !(file.path.startsWith('bench/scheduler/') && target.startsWith('src/coordinator/')))
         .map((target) => `${file.path} -> ${target}`),
     );
     assert.deepEqual(offenders, []);

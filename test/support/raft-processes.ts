@@ -4,9 +4,9 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import type { KvReplica } from '../raft/kv/index.ts';
 import { freePort } from '../../src/common/index.ts';
 import type { Applied, CommandOptions, Member, NodeStatus, PeerStatus } from '../../src/raft/index.ts';
+import type { KvReplica } from '../raft/kv/index.ts';
 import { eventually, retried } from '../raft/node/cluster-fixture.ts';
 import { createTestCa, type TestCa } from './certificates.ts';
 

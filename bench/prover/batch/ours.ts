@@ -12,7 +12,7 @@ import type { Contender, ContenderSpec } from '../../harness/contender.ts';
 import { readCircuitFiles } from '../circuit-files.ts';
 import { describeOurs } from '../ours.ts';
 import { circuitDirOf } from '../scalars.ts';
-import { batchOf, externalHashOf, neighbours, scatteredIndices, scatteredTree } from './leaves.ts';
+import { batchOf, externalHashOf, neighbours } from './leaves.ts';
 
 type BackendConfig = Pick<ProverConfig, 'backend' | 'gpuShare'>;
 type Prove = (prover: Prover, circuit: CircuitArtifacts, sample: number) => AsyncIterable<BatchItem>;
@@ -59,12 +59,4 @@ export async function makeNeighbours(spec: ContenderSpec, by?: BackendConfig): P
   const prove: Prove = (prover, circuit, sample) =>
     prover.proveMerkleBatch(circuit, { leaves, depth, items: itemsOf(leafIndices, sample) });
   return await makeBatch(spec, count, prove, by);
-}
-
-export async function makeScattered(spec: ContenderSpec): Promise<Contender> {
-  const { depth, count } = batchOf(spec);
-  const tree = await scatteredTree(depth);
-  return await makeBatch(spec, count, (prover, circuit, sample) =>
-    prover.proveMerkleBatch(circuit, { tree, items: itemsOf(scatteredIndices(tree, sample, count), sample) }),
-  );
 }

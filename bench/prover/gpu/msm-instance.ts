@@ -1,4 +1,4 @@
-/** Inputs of `bench msm`, and the encoding in which its outputs are compared. */
+/** Inputs of the MSM measurement, and the encoding in which its outputs are compared. */
 import { G1_BYTES, G2_BYTES, parseZkey } from '../../../src/prover/formats/index.ts';
 import type { ContenderSpec } from '../../harness/contender.ts';
 import { readZkey } from '../circuit-files.ts';

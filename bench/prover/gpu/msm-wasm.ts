@@ -1,4 +1,4 @@
-/** The zkraft side of `bench msm`: a single-threaded MSM that uses precomputed multiples of the points. */
+/** The baseline of the GPU's MSM: a single-threaded MSM that uses precomputed multiples of the points. */
 
 import {
   BucketMsm,

@@ -3,8 +3,8 @@
 import { GpuMsm } from '../../../src/prover/backends/webgpu/index.ts';
 import { readG1Montgomery, readG2Montgomery, SCALAR_BYTES, viewOf } from '../../../src/prover/formats/index.ts';
 import type { Contender, ContenderSpec } from '../../harness/contender.ts';
-import { pointText, readInstance } from './msm-instance.ts';
 import { countFor, openDevice } from './device.ts';
+import { pointText, readInstance } from './msm-instance.ts';
 
 const PROOFS_MAX = 128;
 /** Approximate number of field multiplications per MSM point, used only to size the sample. */

@@ -3,8 +3,8 @@
 import { productsPerSubmission, runBounded, Transforms } from '../../../src/prover/backends/webgpu/index.ts';
 import { SCALAR_BYTES } from '../../../src/prover/formats/index.ts';
 import type { Contender, ContenderSpec } from '../../harness/contender.ts';
-import { readCoefficients } from './ntt-instance.ts';
 import { countFor, openDevice } from './device.ts';
+import { readCoefficients } from './ntt-instance.ts';
 
 /** Maximum total size, in bytes, of the vectors that one sample transforms. */
 const BYTES_MAX = 2 ** 26;

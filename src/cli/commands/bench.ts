@@ -41,7 +41,7 @@ interface Args {
  * Benchmark names for the help text. The names are repeated here so that printing help does not load the benchmarks.
  */
 const NAMES =
-  'prove, prove-throughput, batch, batch-random, setup, verify, verify-batch, hash, tree, msm, ntt, field, all (all of the above), append, circuits, gpu, raft, cluster, failover, fairness, scheduler, network, or trees';
+  'prove, batch, verify, verify-batch, hash, field, all (all of the above), append, circuits, gpu, cluster, failover, fairness, or trees';
 
 /** Declares an option that `--help-all` shows and `--help` omits. */
 const advancedOption = (describe: string) => ({ ...stringOption(describe), hidden: true });
@@ -110,7 +110,6 @@ export const bench: CommandModule<object, Args> = {
       .option('json', JSON_OPTION)
       .example('$0 bench circuits', 'Compare CLI and in-process proving with snarkjs')
       .example('$0 bench batch --batch 256', 'Compare batch proving with snarkjs')
-      .example('$0 bench raft', 'Measure Raft commit rate and failover time')
       .example('$0 bench cluster', 'Measure end-to-end task throughput'),
   handler: (argv) =>
     run(argv.json, async ({ terminal, signal }) => {
@@ -119,12 +118,9 @@ export const bench: CommandModule<object, Args> = {
         if (argv[flag] !== undefined) await writeOut(argv[flag], (path) => access(dirname(path), constants.W_OK), flag);
       }
       if (argv.name === 'circuits') return await runCircuits(argv, terminal, signal);
-      if (argv.name === 'raft') return await runRaft(argv, terminal, signal);
       if (argv.name === 'cluster') return await runCluster(argv, terminal, signal);
       if (argv.name === 'failover') return await runFailover(argv, terminal, signal);
       if (argv.name === 'fairness') return await runFairness(argv, terminal, signal);
-      if (argv.name === 'scheduler') return await runScheduler(argv, terminal, signal);
-      if (argv.name === 'network') return await runNetwork(argv, terminal, signal);
       if (argv.name === 'trees') return await runTrees(argv, terminal, signal);
       const { gpuBenchFlags, parseBenchOptions, reportLines, runBenches } = await import('../../../bench/index.ts');
       const options = parseBenchOptions(argv.name, argv.name === 'gpu' ? await gpuBenchFlags(argv) : argv);
@@ -189,15 +185,6 @@ async function runCircuits(argv: Args, terminal: Terminal, signal: AbortSignal):
   }
 }
 
-/** Benchmarks a three-process Raft cluster. `--runs` sets the number of failovers and leadership transfers to time. */
-async function runRaft(argv: Args, terminal: Terminal, signal: AbortSignal): Promise<number> {
-  const { parseRounds, raftReportLines, runRaftBench } = await import('../../../bench/raft/index.ts');
-  const rounds = parseRounds(argv.runs);
-  return await runAndReport(argv, terminal, raftReportLines, (onProgress) =>
-    runRaftBench({ rounds, signal, onProgress }),
-  );
-}
-
 async function runCluster(argv: Args, terminal: Terminal, signal: AbortSignal): Promise<number> {
   const { clusterReportLines, parseClusterBenchOptions, runClusterBench } = await import(
     '../../../bench/cluster/index.ts'
@@ -220,21 +207,6 @@ async function runFairness(argv: Args, terminal: Terminal, signal: AbortSignal):
   const { fairnessReportLines, runFairnessBench } = await import('../../../bench/fairness/index.ts');
   return await runAndReport(argv, terminal, fairnessReportLines, (onProgress) =>
     runFairnessBench(argv, { main: cliCommand(), signal, onProgress }),
-  );
-}
-
-async function runScheduler(argv: Args, terminal: Terminal, signal: AbortSignal): Promise<number> {
-  const { runSchedulerBench, schedulerReportLines } = await import('../../../bench/scheduler/index.ts');
-  return await runAndReport(argv, terminal, schedulerReportLines, (onProgress) =>
-    runSchedulerBench(argv, { signal, onProgress }),
-  );
-}
-
-async function runNetwork(argv: Args, terminal: Terminal, signal: AbortSignal): Promise<number> {
-  const { networkReportLines, parseNetworkOptions, runNetworkBench } = await import('../../../bench/network/index.ts');
-  const options = parseNetworkOptions(argv);
-  return await runAndReport(argv, terminal, networkReportLines, (onProgress) =>
-    runNetworkBench(options, { main: cliCommand(), cacheDir: cacheDirOf(argv), signal, onProgress }),
   );
 }
 

@@ -4,8 +4,9 @@
  * Half of the clients retry a write for up to a minute. The others time out quickly, which produces writes with an
  * unknown outcome. All clients switch to new keys periodically, to keep each key's history short.
  */
-import { KvClient } from '../kv/index.ts';
+
 import { type ProcessCluster, pause } from '../../support/raft-processes.ts';
+import { KvClient } from '../kv/index.ts';
 import { type KvInput, type KvOperation, kvModel } from '../simulator/kv-model.ts';
 import { checkHistory, type HistoryVerdict } from '../simulator/linearizability.ts';
 

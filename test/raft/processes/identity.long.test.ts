@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { afterEach, describe, it } from 'node:test';
-import { encodeKvCommand } from '../kv/index.ts';
 import { WITHOUT_OPENSSL } from '../../support/certificates.ts';
 import { type ChildNode, eventually, ProcessCluster, retried } from '../../support/raft-processes.ts';
+import { encodeKvCommand } from '../kv/index.ts';
 
 /** Election timeout, long enough that leadership stays stable on a busy machine. */
 const TIMEOUT_MS = 3_000;

@@ -7,8 +7,8 @@
  * never. Reads go to any node that claims to be the leader, or to a random node if no node claims leadership.
  */
 
-import { encodeKvCommand, type KvCommand } from '../kv/index.ts';
 import { ZkraftError } from '../../../src/common/index.ts';
+import { encodeKvCommand, type KvCommand } from '../kv/index.ts';
 import type { Host } from './host.ts';
 import type { KvInput } from './kv-model.ts';
 import type { World } from './world.ts';

@@ -6,11 +6,11 @@
  * arrive during a pause are queued and delivered in order when the process resumes.
  */
 
-import { kvResultCodec } from '../kv/index.ts';
 import type { ZkraftError } from '../../../src/common/index.ts';
 import { silentLogger } from '../../../src/common/logging/index.ts';
 import { PROPOSAL_LIMITS, RaftNode, type Runtime } from '../../../src/raft/node/index.ts';
 import { DiskStallWatch } from '../../../src/raft/storage/index.ts';
+import { kvResultCodec } from '../kv/index.ts';
 import type { Coverage } from './coverage.ts';
 import { WatchedMachine } from './machine.ts';
 import type { Network } from './network.ts';

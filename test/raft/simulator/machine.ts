@@ -3,8 +3,9 @@
  * digest of all entries so far. Snapshots include the digest, so the digests of different nodes stay comparable after a
  * restore.
  */
-import { KvMachine } from '../kv/index.ts';
+
 import type { LogEntry, StateMachine } from '../../../src/raft/replicated-log.ts';
+import { KvMachine } from '../kv/index.ts';
 
 export interface MachineWatcher {
   applies(entry: LogEntry, chain: number): void;
