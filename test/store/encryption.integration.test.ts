@@ -19,7 +19,7 @@ describe('DataKey', () => {
     const { subtle } = webcrypto;
     const record = new Uint8Array(key.encrypt('row', PLAINTEXT));
     const encryptionKey = await subtle.deriveKey(
-      { name: 'HKDF', hash: 'SHA-256', salt: new Uint8Array(), info: Buffer.from('zkraft admin encryption') },
+      { name: 'HKDF', hash: 'SHA-256', salt: new Uint8Array(), info: Buffer.from('zkraft encryption') },
       await subtle.importKey('raw', OLD, 'HKDF', false, ['deriveKey']),
       { name: 'HMAC', hash: 'SHA-256', length: 256 },
       false,
