@@ -4,11 +4,12 @@ import { performance } from 'node:perf_hooks';
 import swagger from '@fastify/swagger';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import Type from 'typebox';
+import { errorResponses, serviceErrorResponses } from '../api/common.ts';
+import * as schemas from '../api/service.ts';
 import { errorResponse, type HttpServer } from '../common/http/index.ts';
 import { VERSION, withTimeout, ZkraftError } from '../common/index.ts';
 import type { StoreHealth } from '../store/types.ts';
 import type { Circuits } from './circuits/cache.ts';
-import * as schemas from './schemas.ts';
 import { sendConsole } from './web.ts';
 
 const SERVICE = 'zkraft gateway';
@@ -22,7 +23,7 @@ export const liveSchema = {
   security: [],
   response: {
     200: { description: 'The process is alive.', ...schemas.liveResponse },
-    ...schemas.serviceErrorResponses,
+    ...serviceErrorResponses,
   },
 };
 
@@ -34,8 +35,8 @@ export const metricsSchema = {
   tags: ['service'],
   response: {
     200: { description: 'Metrics in Prometheus text format.', content: { 'text/plain': { schema: Type.String() } } },
-    ...schemas.serviceErrorResponses,
-    ...schemas.errorResponses(['unauthenticated', 'forbidden', 'rate_limited']),
+    ...serviceErrorResponses,
+    ...errorResponses(['unauthenticated', 'forbidden', 'rate_limited']),
   },
 };
 
@@ -55,7 +56,7 @@ export function addServiceRoutes(app: HttpServer, checks: HealthChecks, byKey: b
       .send({ ...errorResponse(error, request.id), ...body });
   };
   const unavailable = {
-    ...schemas.serviceErrorResponses,
+    ...serviceErrorResponses,
     503: {
       ...schemas.unavailableResponse,
       description:
@@ -101,7 +102,7 @@ export function addServiceRoutes(app: HttpServer, checks: HealthChecks, byKey: b
         description: 'The service name, its version and its main routes.',
         content: { 'application/json': { schema: schemas.frontResponse }, 'text/html': { schema: Type.String() } },
       },
-      ...schemas.serviceErrorResponses,
+      ...serviceErrorResponses,
     },
   };
   app.get('/', { schema: frontSchema }, async (request, reply) => {
@@ -289,7 +290,7 @@ export async function addOpenApiRoute(app: HttpServer, withKeys: boolean): Promi
     security: [],
     response: {
       200: { description: 'The OpenAPI 3.1 document.', content: { 'application/json': { schema: Type.Unknown() } } },
-      ...schemas.serviceErrorResponses,
+      ...serviceErrorResponses,
     },
   };
   app.get('/openapi.json', { schema }, async (_request, reply) => {

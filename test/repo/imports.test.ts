@@ -13,7 +13,8 @@ const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
   tasks: ['prover', 'common'],
   store: ['tasks', 'prover', 'common'],
   worker: ['tasks', 'prover', 'common'],
-  gateway: ['store', 'tasks', 'prover', 'common'],
+  api: ['store', 'tasks', 'prover', 'common'],
+  gateway: ['api', 'store', 'tasks', 'prover', 'common'],
   coordinator: ['store', 'raft', 'tasks', 'prover', 'common'],
   launch: ['gateway', 'worker', 'coordinator', 'store', 'raft', 'prover', 'config', 'common'],
   dev: ['launch', 'store', 'raft', 'prover', 'config', 'common'],
@@ -106,6 +107,8 @@ describe('imports', () => {
         // Any module in src/launch, src/dev or src/ops may be imported directly, so that a CLI command loads only what
         // it needs and starts faster.
         .filter((target) => !/^src\/(launch|dev|ops)\//.test(target))
+        // The schemas of each feature are a module of their own.
+        .filter((target) => !target.startsWith('src/api/'))
         // The benchmarks measure prover internals, so they may import the index.ts of a prover subdirectory.
         .filter((target) => !(file.path.startsWith('bench/') && /^src\/prover\/[a-z]+\/index\.ts$/.test(target)))
         .map((target) => `${file.path} -> ${target}`),

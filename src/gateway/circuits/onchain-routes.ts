@@ -1,28 +1,14 @@
 /** Routes for on-chain use: the Solidity verifier of a circuit and the calldata of a proof. */
-import Type from 'typebox';
+
+import { circuitParams, verifierResponse, versionQuery } from '../../api/circuits.ts';
+import { API_ERRORS, errorResponses, noQuery } from '../../api/common.ts';
+import { calldataResponse, taskParams } from '../../api/tasks.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { formatCalldata, invariant, toCalldata, ZkraftError } from '../../common/index.ts';
 import type { BatchStore, TaskStore } from '../../store/types.ts';
-import { versionQuery } from '../circuit-schemas.ts';
-import { API_ERRORS, circuitParams, errorResponses, noQuery, requestId, taskParams } from '../schemas.ts';
 import { resultOf } from '../tasks/response.ts';
 import type { Circuits } from './cache.ts';
 import { solidityVerifier } from './solidity-verifier.ts';
-
-const calldataResponse = Type.Object(
-  {
-    success: Type.Literal(true),
-    task_id: Type.String({ format: 'uuid' }),
-    circuit_id: Type.String(),
-    circuit_version: Type.String({ description: 'the version whose verifier accepts the proof' }),
-    arguments: Type.Array(Type.Unknown(), {
-      description: 'the arguments of verifyProof, [a, b, c, publicSignals], as nested arrays of 0x strings',
-    }),
-    calldata: Type.String({ description: 'the same arguments as snarkjs zkey export soliditycalldata prints them' }),
-    request_id: requestId,
-  },
-  { description: 'The proof and its public signals in the order that the verifier contract expects.' },
-);
 
 export function addOnChainRoutes(
   api: HttpServer,
@@ -42,7 +28,7 @@ export function addOnChainRoutes(
         params: circuitParams,
         querystring: versionQuery,
         response: {
-          200: { description: 'The source of the contract.', content: { 'text/plain': { schema: Type.String() } } },
+          200: verifierResponse,
           ...errorResponses([...API_ERRORS, 'circuit_not_found']),
         },
       },

@@ -1,12 +1,12 @@
 /** Routes that register a circuit or a replacement key, and that report and cancel the resulting validation. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { FastifyReply, FastifyRequest } from 'fastify';
+import * as schemas from '../../api/circuits.ts';
+import { API_ERRORS, BODY_ERRORS, errorResponses, noQuery } from '../../api/common.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { type ErrorCode, parseDurationMs, ZkraftError } from '../../common/index.ts';
 import type { NewRegistration, Registration, UploadStore } from '../../store/types.ts';
-import * as schemas from '../circuit-schemas.ts';
 import type { CircuitLimits } from '../options.ts';
-import { API_ERRORS, BODY_ERRORS, circuitParams, errorResponses, noQuery } from '../schemas.ts';
 import { type LongPollDependencies, longPoll } from '../tasks/long-polls.ts';
 import { INPUT_JSON_LIMITS } from '../tasks/prove-request.ts';
 import { actorOf, type CircuitRouteDependencies, checkMayChange, REQUIRED_SCOPE } from './routes.ts';
@@ -138,7 +138,7 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
           "The key is verified against the default version's r1cs file and the powers-of-tau file. Earlier versions accept " +
           `tasks until they are retired. ${REGISTER_STEPS} ${REQUIRED_SCOPE}`,
         tags,
-        params: circuitParams,
+        params: schemas.circuitParams,
         querystring: noQuery,
         body: schemas.keyBody,
         response: { 202: schemas.registrationResponse, ...errorResponses([...REGISTER_ERRORS, 'circuit_not_found']) },

@@ -3,12 +3,12 @@ import { once } from 'node:events';
 import { Readable } from 'node:stream';
 import type { FastifyRequest } from 'fastify';
 import Type from 'typebox';
+import * as schemas from '../../api/circuits.ts';
+import { API_ERRORS, BODY_ERRORS, errorResponses, noQuery } from '../../api/common.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { type ErrorCode, ZkraftError } from '../../common/index.ts';
 import { publicInputPositions } from '../../prover/index.ts';
 import type { CircuitActor, CircuitName, CircuitVersion, NetworkArtifacts, VersionSummary } from '../../store/types.ts';
-import * as schemas from '../circuit-schemas.ts';
-import { API_ERRORS, BODY_ERRORS, circuitParams, errorResponses, noQuery, verificationKey } from '../schemas.ts';
 import { type Circuits, requireArtifacts, verificationKeyUrl } from './cache.ts';
 
 export interface CircuitRouteDependencies {
@@ -63,7 +63,7 @@ function addReadRoutes(api: HttpServer, deps: CircuitRouteDependencies): void {
         operationId: 'getCircuit',
         summary: 'Get the metadata and versions of a circuit',
         tags,
-        params: circuitParams,
+        params: schemas.circuitParams,
         querystring: schemas.versionQuery,
         response: { 200: schemas.circuitResponse, ...errors() },
       },
@@ -85,10 +85,10 @@ function addDownloadRoutes(api: HttpServer, { circuits, artifacts }: CircuitRout
           'The X-Trusted-Setup header states how the key was generated: single-party, ceremony or unknown. ' +
           'With version, the key remains available after the version is retired or the circuit is removed.',
         tags,
-        params: circuitParams,
+        params: schemas.circuitParams,
         querystring: schemas.versionQuery,
         response: {
-          200: { ...verificationKey, description: 'The verification key.' },
+          200: { ...schemas.verificationKey, description: 'The verification key.' },
           304: Type.Null({ description: 'The ETag of the verification key matches the If-None-Match header.' }),
           ...errors(),
         },
@@ -178,7 +178,7 @@ function addStatusRoutes(api: HttpServer, deps: CircuitRouteDependencies): void 
         summary: 'Suspend all existing versions of a circuit',
         description: `New tasks are rejected, and pending tasks wait until the circuit is resumed. The body is optional. ${REQUIRED_SCOPE}`,
         tags,
-        params: circuitParams,
+        params: schemas.circuitParams,
         querystring: noQuery,
         body: schemas.suspendBody,
         response: { 200: schemas.circuitResponse, ...errors(...BODY_ERRORS) },
@@ -200,7 +200,7 @@ function addStatusRoutes(api: HttpServer, deps: CircuitRouteDependencies): void 
         summary: 'Resume all suspended versions of a circuit',
         description: `To let the pending tasks of a removed circuit finish, pass any of its versions. ${REQUIRED_SCOPE}`,
         tags,
-        params: circuitParams,
+        params: schemas.circuitParams,
         querystring: schemas.versionQuery,
         response: { 200: schemas.circuitResponse, ...errors() },
       },
@@ -252,7 +252,7 @@ function addStatusRoutes(api: HttpServer, deps: CircuitRouteDependencies): void 
         description:
           'Retires all versions and cancels unfinished registrations. Accepted tasks still finish, unless the circuit is suspended. Verification keys remain available by version. Requires the circuits scope.',
         tags,
-        params: circuitParams,
+        params: schemas.circuitParams,
         querystring: noQuery,
         response: { 200: schemas.removeResponse, ...errors('circuit_in_use') },
       },

@@ -1,12 +1,11 @@
 /** Routes under /api/v1/uploads. Parts are streamed to the store, so any gateway can receive any part. */
 import type { IncomingMessage } from 'node:http';
-import Type, { type TProperties } from 'typebox';
+import { apiErrorResponses, BODY_ERRORS, noQuery, successResponse } from '../../api/common.ts';
+import * as schemas from '../../api/uploads.ts';
 import { extendReadTimeout, type HttpServer } from '../../common/http/index.ts';
-import { type ErrorCode, ZkraftError } from '../../common/index.ts';
-import { BLOB_BYTES_MAX } from '../../prover/index.ts';
+import { ZkraftError } from '../../common/index.ts';
 import { UPLOAD_PART_BYTES, type UploadStore } from '../../store/types.ts';
 import type { UploadLimits } from '../options.ts';
-import { apiErrorResponses, BODY_ERRORS, closed, DIGEST, noQuery, successResponse, UUID } from '../schemas.ts';
 
 /** Maximum parts in progress on one gateway. Each part uses at most one pooled database connection at a time. */
 const PARTS_MAX = 16;
@@ -14,11 +13,6 @@ const OWNER_PARTS_MAX = 4;
 
 const config = { scope: 'circuits' } as const;
 const common = { tags: ['circuits'], querystring: noQuery };
-const id = Type.String({ pattern: UUID, description: 'the upload_id (a UUID) returned by POST /api/v1/uploads' });
-const responses = <T extends TProperties>(description: string, properties: T, codes: ErrorCode[]) => ({
-  200: successResponse(description, properties),
-  ...apiErrorResponses(...codes),
-});
 
 export function addUploadRoutes(api: HttpServer, uploads: UploadStore, limits: UploadLimits): void {
   api.post(
@@ -32,25 +26,11 @@ export function addUploadRoutes(api: HttpServer, uploads: UploadStore, limits: U
         description:
           'Repeating the request returns the same upload and the parts that are still missing. The digest is verified when a circuit ' +
           'is registered with the file. An upload expires 24 hours after its last use. Requires the circuits scope.',
-        body: Type.Object(
-          {
-            digest: Type.String({
-              pattern: DIGEST,
-              description: 'the SHA-256 digest of the file, as 64 lower-case hexadecimal digits',
-            }),
-            bytes: Type.Integer({ minimum: 1, maximum: BLOB_BYTES_MAX, description: 'the file size, at most 64 GiB' }),
-          },
-          closed,
-        ),
-        response: responses(
-          'The new or existing upload.',
-          {
-            upload_id: Type.String(),
-            part_bytes: Type.Integer({ description: 'the size of every part except the last' }),
-            missing_parts: Type.Array(Type.Integer(), { description: 'the parts to send, numbered from 0' }),
-          },
-          [...BODY_ERRORS, 'storage_quota_exceeded', 'storage_unavailable'],
-        ),
+        body: schemas.startBody,
+        response: {
+          200: schemas.startResponse,
+          ...apiErrorResponses(...BODY_ERRORS, 'storage_quota_exceeded', 'storage_unavailable'),
+        },
       },
     },
     async (request) => {
@@ -81,22 +61,12 @@ export function addUploadRoutes(api: HttpServer, uploads: UploadStore, limits: U
           description:
             `Parts can be sent in any order and to any gateway, up to ${OWNER_PARTS_MAX} at a time. Content-Length is required. ` +
             'Sending a stored part again has no effect. Requires the circuits scope.',
-          params: Type.Object({
-            id,
-            part: Type.String({ pattern: '^(0|[1-9][0-9]{0,3})$', description: 'a part number from missing_parts' }),
-          }),
-          body: {
-            content: {
-              'application/octet-stream': {
-                schema: Type.String({ description: 'the bytes of the file from offset part * part_bytes' }),
-              },
-            },
+          params: schemas.partParams,
+          body: schemas.partBody,
+          response: {
+            200: successResponse('The part is stored.', {}),
+            ...apiErrorResponses('unsupported_media_type', 'upload_not_found', 'storage_unavailable'),
           },
-          response: responses('The part is stored.', {}, [
-            'unsupported_media_type',
-            'upload_not_found',
-            'storage_unavailable',
-          ]),
         },
       },
       async (request) => {
@@ -139,8 +109,8 @@ export function addUploadRoutes(api: HttpServer, uploads: UploadStore, limits: U
         operationId: 'deleteUpload',
         summary: 'Delete an upload',
         description: 'A circuit that is already registered keeps its files. Requires the circuits scope.',
-        params: Type.Object({ id }),
-        response: responses('The upload is deleted.', {}, ['upload_not_found']),
+        params: schemas.params,
+        response: { 200: successResponse('The upload is deleted.', {}), ...apiErrorResponses('upload_not_found') },
       },
     },
     async (request) => {

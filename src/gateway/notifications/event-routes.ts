@@ -7,13 +7,13 @@
 import { PassThrough } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import type { FastifyRequest } from 'fastify';
-import Type from 'typebox';
+import { API_ERRORS, errorResponses } from '../../api/common.ts';
+import * as schemas from '../../api/events.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { ZkraftError } from '../../common/index.ts';
-import { EVENT_TYPES, type EventStore, type OwnerEvent, POSITION_PATTERN } from '../../store/types.ts';
+import { EVENT_TYPES, type EventStore, type OwnerEvent } from '../../store/types.ts';
 import type { Authenticator } from '../authentication.ts';
 import type { GatewayMetrics } from '../metrics.ts';
-import { API_ERRORS, closed, errorResponses } from '../schemas.ts';
 import { LongPolls } from '../tasks/long-polls.ts';
 import { Wakeup } from '../wakeup.ts';
 
@@ -24,9 +24,6 @@ const HEARTBEAT_MS = 10_000;
 /** Maximum streams per client on one gateway. Each stream of an owner queries the database for the same events. */
 const CLIENT_STREAMS_MAX = 64;
 
-const TYPE = `(${EVENT_TYPES.join('|').replaceAll('.', '\\.')})`;
-const position = (description: string) => Type.Optional(Type.String({ pattern: POSITION_PATTERN, description }));
-
 const schema = {
   operationId: 'streamEvents',
   tags: ['notifications'],
@@ -36,21 +33,10 @@ const schema = {
     'circuit_id, batch_id?, position?, code?}}. An event named heartbeat opens the stream and follows at least every 10 seconds; its ID is ' +
     'the current position. To resume on any gateway without a gap, send the last ID that you received. Without an ID, the stream starts ' +
     'with the next event. Requires the read scope.',
-  headers: Type.Object({ 'last-event-id': position('the ID of the last event received; overrides after') }),
-  querystring: Type.Object(
-    {
-      after: position('the ID of the last event received'),
-      types: Type.Optional(
-        Type.String({
-          pattern: `^${TYPE}(,${TYPE}){0,8}$`,
-          description: `comma-separated event types from ${EVENT_TYPES.join(', ')}; if omitted, all types`,
-        }),
-      ),
-    },
-    closed,
-  ),
+  headers: schemas.streamHeaders,
+  querystring: schemas.streamQuery,
   response: {
-    200: { description: 'The event stream.', content: { 'text/event-stream': { schema: Type.Unknown() } } },
+    200: schemas.streamResponse,
     ...errorResponses([...API_ERRORS, 'events_expired']),
   },
 };

@@ -1,88 +1,22 @@
 /** Routes under /api/v1/webhooks: endpoints and their delivery logs. */
 import { randomBytes } from 'node:crypto';
 import type { FastifyRequest } from 'fastify';
-import Type, { type Static } from 'typebox';
+import { apiErrorResponses, BODY_ERRORS, ENCRYPTION_ERRORS, noQuery, successResponse } from '../../api/common.ts';
+import * as schemas from '../../api/webhooks.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { ZkraftError } from '../../common/index.ts';
 import {
-  DELIVERY_STATUSES,
   type DeliveryRow,
   EVENT_TYPES,
   type WebhookRow,
   type WebhookSettings,
   type WebhookStore,
 } from '../../store/types.ts';
-import {
-  apiErrorResponses,
-  BODY_ERRORS,
-  closed,
-  ENCRYPTION_ERRORS,
-  noQuery,
-  successResponse,
-  time,
-  UUID,
-} from '../schemas.ts';
 
 const DEFAULT_EVENT_TYPES = EVENT_TYPES.filter((type) => !type.startsWith('item.'));
 const SECRET_BYTES = { min: 24, generated: 32, max: 64 };
 
-const settings = Type.Object(
-  {
-    url: Type.String({
-      maxLength: 2_048,
-      description: 'the endpoint: an http:// or https:// URL of at most 2048 characters, without credentials',
-      examples: ['https://example.com/hooks/zkraft'],
-    }),
-    event_types: Type.Optional(
-      Type.Array(Type.Enum(EVENT_TYPES, { description: `one of ${EVENT_TYPES.join(', ')}` }), {
-        minItems: 1,
-        maxItems: EVENT_TYPES.length,
-        description: 'the event types to deliver; by default, all task.* and batch.* types',
-      }),
-    ),
-    description: Type.Optional(
-      Type.String({ pattern: '^\\P{C}{0,256}$', description: 'a note of at most 256 printable characters' }),
-    ),
-    enabled: Type.Optional(Type.Boolean({ description: 'if false, events are not delivered, now or later' })),
-    secret: Type.Optional(
-      Type.String({ maxLength: 128, description: 'the signing secret: whsec_ followed by 24 to 64 bytes in base64' }),
-    ),
-  },
-  { ...closed, examples: [{ url: 'https://example.com/hooks/zkraft' }] },
-);
-
-const webhookFields = {
-  webhook_id: Type.String({ format: 'uuid' }),
-  url: Type.String(),
-  event_types: Type.Array(Type.String()),
-  description: Type.String(),
-  enabled: Type.Boolean(),
-  previous_secret_expires_at: Type.Optional(time('time until which the previous secret also signs requests')),
-  created_at: time('creation time'),
-};
-
-const deliveryFields = {
-  delivery_id: Type.String({ format: 'uuid', description: 'the value of the webhook-id header' }),
-  webhook_id: Type.String({ format: 'uuid' }),
-  status: Type.Enum([...DELIVERY_STATUSES]),
-  event: Type.Object({ type: Type.String() }, { additionalProperties: true, description: 'the request body' }),
-  attempt_count: Type.Integer(),
-  attempts: Type.Array(
-    Type.Object({
-      at: time('start of the attempt'),
-      duration_ms: Type.Integer(),
-      http_status: Type.Optional(Type.Integer()),
-      error: Type.Optional(Type.String({ description: 'the reason for a failure' })),
-    }),
-    { description: 'the latest 40 attempts, oldest first' },
-  ),
-  next_attempt_at: Type.Optional(time('earliest time of the next attempt')),
-  created_at: time('creation time'),
-};
-
 const config = { scope: 'webhooks' } as const;
-const id = Type.String({ pattern: UUID, description: 'a webhook_id (a UUID) from GET /api/v1/webhooks' });
-const params = Type.Object({ id });
 const operation = (operationId: string, summary: string, description = '') => ({
   operationId,
   summary,
@@ -113,19 +47,10 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
           'The gateways send each later event to the URL at least once, signed according to the Standard Webhooks specification. ' +
             'If the request has no secret, the gateway generates one. Only this response contains the secret.',
         ),
-        headers: Type.Object({
-          'idempotency-key': Type.Optional(
-            Type.String({
-              pattern: '^[\\x20-\\x7e]{1,128}$',
-              'x-error-code': 'invalid_idempotency_key',
-              description:
-                '1 to 128 printable ASCII characters; repeating a request with the same key returns the original webhook',
-            }),
-          ),
-        }),
-        body: settings,
+        headers: schemas.createHeaders,
+        body: schemas.createBody,
         response: {
-          201: successResponse('The webhook and its secret.', { ...webhookFields, secret: Type.String() }),
+          201: schemas.createResponse,
           ...apiErrorResponses(
             ...BODY_ERRORS,
             ...ENCRYPTION_ERRORS,
@@ -162,9 +87,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
       schema: {
         ...operation('listWebhooks', 'List your webhooks'),
         response: {
-          200: successResponse('All your webhooks, oldest first.', {
-            webhooks: Type.Array(Type.Object(webhookFields)),
-          }),
+          200: schemas.listResponse,
           ...apiErrorResponses(...ENCRYPTION_ERRORS),
         },
       },
@@ -178,9 +101,9 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
       config,
       schema: {
         ...operation('getWebhook', 'Get a webhook'),
-        params,
+        params: schemas.params,
         response: {
-          200: successResponse('The webhook.', webhookFields),
+          200: schemas.webhookResponse('The webhook.'),
           ...apiErrorResponses(...ENCRYPTION_ERRORS, 'webhook_not_found'),
         },
       },
@@ -198,10 +121,10 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
           'Change a webhook or rotate its secret',
           'Omitted fields are unchanged. For 24 hours after the secret changes, requests carry signatures for both secrets.',
         ),
-        params,
-        body: Type.Partial(settings, { ...closed, examples: [{ enabled: false }] }),
+        params: schemas.params,
+        body: schemas.updateBody,
         response: {
-          200: successResponse('The changed webhook.', webhookFields),
+          200: schemas.webhookResponse('The changed webhook.'),
           ...apiErrorResponses(...BODY_ERRORS, ...ENCRYPTION_ERRORS, 'webhook_not_found'),
         },
       },
@@ -218,7 +141,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
       config,
       schema: {
         ...operation('deleteWebhook', 'Delete a webhook', 'Pending deliveries are not sent.'),
-        params,
+        params: schemas.params,
         response: { 200: successResponse('The webhook is deleted.', {}), ...apiErrorResponses('webhook_not_found') },
       },
     },
@@ -234,9 +157,9 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
       config,
       schema: {
         ...operation('testWebhook', 'Send a test message', 'Queues a message of type webhook.test.'),
-        params,
+        params: schemas.params,
         response: {
-          202: successResponse('The queued delivery.', deliveryFields),
+          202: schemas.deliveryResponse,
           ...apiErrorResponses('webhook_not_found', 'webhook_disabled', 'storage_quota_exceeded'),
         },
       },
@@ -253,34 +176,10 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
       config,
       schema: {
         ...operation('listDeliveries', 'Read the delivery log of a webhook'),
-        params,
-        querystring: Type.Object(
-          {
-            limit: Type.Optional(
-              Type.String({
-                pattern: '^([1-9][0-9]?|100)$',
-                description: 'maximum number of deliveries per page, 1 to 100 (default 20)',
-              }),
-            ),
-            cursor: Type.Optional(
-              Type.String({
-                pattern: UUID,
-                description: 'the next_cursor value of the previous page; omit for the first page',
-              }),
-            ),
-            status: Type.Optional(
-              Type.Enum([...DELIVERY_STATUSES], {
-                description: `filter by status, one of ${DELIVERY_STATUSES.join(', ')}`,
-              }),
-            ),
-          },
-          closed,
-        ),
+        params: schemas.params,
+        querystring: schemas.deliveriesQuery,
         response: {
-          200: successResponse('A page of deliveries, newest first.', {
-            deliveries: Type.Array(Type.Object(deliveryFields)),
-            next_cursor: Type.Optional(Type.String({ description: 'present if there are more deliveries' })),
-          }),
+          200: schemas.deliveriesResponse,
           ...apiErrorResponses('webhook_not_found'),
         },
       },
@@ -308,12 +207,9 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
           'Send a delivery again',
           'Queues an immediate attempt with the same webhook-id, whatever the status of the delivery, and restarts the retry period.',
         ),
-        params: Type.Object({
-          id,
-          delivery: Type.String({ pattern: UUID, description: 'a delivery_id (a UUID) from the delivery log' }),
-        }),
+        params: schemas.deliveryParams,
         response: {
-          202: successResponse('The queued delivery.', deliveryFields),
+          202: schemas.deliveryResponse,
           ...apiErrorResponses('webhook_not_found', 'delivery_not_found', 'webhook_disabled', 'storage_quota_exceeded'),
         },
       },
@@ -326,7 +222,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
 }
 
 /** Validates the fields that a request sets. Errors quote neither the URL nor the secret. */
-function parseSettings(body: Partial<Static<typeof settings>>): Partial<WebhookSettings> {
+function parseSettings(body: schemas.UpdateBody): Partial<WebhookSettings> {
   const { event_types: types, ...others } = body;
   if (body.url !== undefined) {
     const url = URL.canParse(body.url) ? new URL(body.url) : undefined;

@@ -1,12 +1,12 @@
 /**
- * The body of `POST /tasks/merkle`: its schema, its validation and its resolution to one Merkle path per task.
+ * The body of `POST /tasks/merkle`: its validation and its resolution to one Merkle path per task.
  *
  * A request has one source (`leaves`, `tree_id` or `path`) and one selection (`leaf_index`, `leaf_indices` or `items`).
  * A request with `path` has no selection field, because the path identifies the leaf. Leaves and leaf indices are
  * private, so errors name the field but never its value.
  */
 import { LRUCache } from 'lru-cache';
-import Type, { type Static } from 'typebox';
+import type { MerkleBody } from '../../api/submissions.ts';
 import {
   type ErrorCode,
   invariant,
@@ -20,10 +20,9 @@ import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import { checkProvableShape, depthFor, MerkleTree, pathFromJson, type TreeHasher } from '../../prover/index.ts';
 import type { MerklePath } from '../../prover/types.ts';
 import type { TreeStore } from '../../store/index.ts';
-import { BATCH_SIZE_MAX, type TreeReference } from '../../store/types.ts';
+import type { TreeReference } from '../../store/types.ts';
 import { merkleTask } from '../../tasks/index.ts';
 import type { Circuits } from '../circuits/cache.ts';
-import { closed, ELEMENT, submitFields } from '../schemas.ts';
 import type { TaskRequest } from './submission.ts';
 
 /** Errors that are specific to Merkle requests. */
@@ -39,113 +38,6 @@ export const MERKLE_ERRORS: readonly ErrorCode[] = [
   'prover_crashed',
   'out_of_memory',
 ];
-
-const leafSchema = Type.String({
-  pattern: ELEMENT,
-  'x-error-code': 'invalid_leaf',
-  description:
-    'a leaf must be a field element written as a decimal or 0x-prefixed hexadecimal string, such as "7" or "0x1f"',
-});
-const nodeSchema = Type.String({
-  pattern: ELEMENT,
-  description: 'a field element as a decimal or 0x-prefixed hexadecimal string',
-});
-const leafIndexSchema = Type.Integer({
-  minimum: 0,
-  maximum: 2 ** 32 - 1,
-  'x-error-code': 'invalid_leaf_index',
-  description: 'zero-based index of the leaf to prove, less than the number of leaves',
-  examples: [1],
-});
-const externalHashSchema = Type.String({
-  pattern: ELEMENT,
-  'x-error-code': 'invalid_external_hash',
-  description:
-    'a field element as a decimal or 0x-prefixed hexadecimal string, below r (the order of the BN254 scalar field); ' +
-    'the value, such as a message hash, becomes a public signal, so the proof is valid only for this value ' +
-    '(required in items; otherwise the default is 0)',
-});
-
-export const merkleBody = (leavesMax: number, defaultDepth: number) =>
-  Type.Object(
-    {
-      leaves: Type.Optional(
-        Type.Array(leafSchema, {
-          minItems: 1,
-          maxItems: leavesMax,
-          'x-error-code': 'invalid_leaves',
-          description:
-            `the leaves of the tree in order, as an array of 1 to ${leavesMax} strings; ` +
-            'for a larger tree, create a stored tree (POST /api/v1/trees) and send its tree_id',
-          examples: [['1', '2', '0x2a']],
-        }),
-      ),
-      tree_id: Type.Optional(
-        Type.String({
-          pattern: '^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$',
-          description: 'the ID or name of a stored fixed-depth tree whose zero value is 0, instead of leaves',
-        }),
-      ),
-      version: Type.Optional(
-        Type.Integer({
-          minimum: 0,
-          maximum: Number.MAX_SAFE_INTEGER,
-          description: 'the version of the stored tree; defaults to the current version at the time of submission',
-        }),
-      ),
-      path: Type.Optional(
-        Type.Object(
-          {
-            root: nodeSchema,
-            leaf: leafSchema,
-            leaf_index: leafIndexSchema,
-            siblings: Type.Array(nodeSchema, { maxItems: 32, description: 'sibling nodes from the leaf upwards' }),
-          },
-          {
-            additionalProperties: true,
-            description:
-              'a Merkle path to prove, instead of leaves and leaf_index; the output of zkraft tree path and of ' +
-              'GET /api/v1/trees/{id}/path is accepted unchanged',
-          },
-        ),
-      ),
-      leaf_index: Type.Optional(leafIndexSchema),
-      leaf_indices: Type.Optional(
-        Type.Array(leafIndexSchema, {
-          minItems: 1,
-          maxItems: BATCH_SIZE_MAX,
-          'x-error-code': 'invalid_leaf_index',
-          description:
-            `1 to ${BATCH_SIZE_MAX} leaf indices to prove as a batch with one external hash, instead of leaf_index; ` +
-            'results follow this order, duplicates are allowed, and ascending order is proved fastest',
-          examples: [[0, 1, 2]],
-        }),
-      ),
-      items: Type.Optional(
-        Type.Array(Type.Object({ leaf_index: leafIndexSchema, external_hash: externalHashSchema }, closed), {
-          minItems: 1,
-          maxItems: BATCH_SIZE_MAX,
-          description: `1 to ${BATCH_SIZE_MAX} leaves to prove as a batch, each with its own external hash, instead of leaf_indices`,
-        }),
-      ),
-      depth: Type.Optional(
-        Type.Integer({
-          minimum: 1,
-          maximum: 32,
-          'x-error-code': 'invalid_depth',
-          description:
-            `tree depth, 1 to 32; defaults to ${defaultDepth} if the leaves fit, otherwise to the smallest of the depths ` +
-            '8, 16, 20 and 32 at which the leaves fit; a stored tree or a path determines its own depth',
-          examples: [8],
-        }),
-      ),
-      external_hash: Type.Optional(externalHashSchema),
-      ...submitFields,
-    },
-    { ...closed, examples: [{ leaves: ['11', '22', '33'], leaf_index: 1 }] },
-  );
-
-type MerkleBody = Static<ReturnType<typeof merkleBody>>;
 
 export interface MerkleDependencies {
   readonly circuits: Circuits;

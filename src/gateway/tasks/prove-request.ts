@@ -1,20 +1,17 @@
 /**
- * The body of `POST /tasks/prove`: its schema, its validation and its conversion to tasks for a registered circuit.
+ * The body of `POST /tasks/prove`: its validation and its conversion to tasks for a registered circuit.
  *
  * The gateway never runs a witness calculator, so only a worker can detect a missing or unknown private input.
  */
 import { createHash } from 'node:crypto';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import Type, { type Static } from 'typebox';
+import type { ProveBody } from '../../api/submissions.ts';
 import type { JsonLimits } from '../../common/http/index.ts';
 import { type ErrorCode, invariant, parseElement, ZkraftError } from '../../common/index.ts';
 import { PUBLIC_SIGNALS_MAX } from '../../prover/artifacts/types.ts';
-import { CIRCUIT_ID } from '../../prover/index.ts';
 import type { CircuitInput } from '../../prover/types.ts';
-import { BATCH_SIZE_MAX } from '../../store/types.ts';
 import { circuitTask, type ExpectedSignals, encodeSignals } from '../../tasks/index.ts';
 import type { Circuits } from '../circuits/cache.ts';
-import { closed, submitFields } from '../schemas.ts';
 import type { TaskRequest } from './submission.ts';
 
 /** Errors that are specific to requests for registered circuits. */
@@ -31,43 +28,6 @@ export const JSON_EXPANSION = 3;
 const BATCH_BYTES_MAX = 16 * 1024 * 1024;
 /** Time after which the conversion of a batch yields to the event loop. */
 const TURN_MS = 5;
-
-const inputSchema = Type.Unsafe<CircuitInput>({
-  type: 'object',
-  additionalProperties: true,
-  'x-error-code': 'invalid_input',
-  description:
-    "circom's input JSON: an object that maps signal names to values; write an integer of 2^53 or more as a string",
-  examples: [{ a: '3', b: ['4', '5'] }],
-});
-
-export const proveBody = Type.Object(
-  {
-    circuit_id: Type.String({
-      pattern: CIRCUIT_ID.source,
-      description: 'the ID of one of your registered circuits; GET /api/v1/circuits lists them',
-    }),
-    input: Type.Optional(inputSchema),
-    inputs: Type.Optional(
-      Type.Array(inputSchema, {
-        minItems: 1,
-        maxItems: BATCH_SIZE_MAX,
-        description: `1 to ${BATCH_SIZE_MAX} inputs to prove as a batch, instead of input; results follow this order`,
-      }),
-    ),
-    expected_public_signals: Type.Optional(
-      Type.Array(Type.Unknown(), {
-        description:
-          'the required value of each public signal (outputs first) as a decimal or 0x-prefixed hexadecimal string, or null ' +
-          'for a free position; with inputs, one such list per input',
-      }),
-    ),
-    ...submitFields,
-  },
-  { ...closed, examples: [{ circuit_id: 'multiplier', input: { a: '3', b: '11' } }] },
-);
-
-type ProveBody = Static<typeof proveBody>;
 
 export interface ProveDependencies {
   readonly circuits: Pick<Circuits, 'forTask'>;

@@ -1,11 +1,12 @@
 /** Converts task and batch rows to API responses. */
+
+import type { TaskResponse } from '../../api/tasks.ts';
 import { invariant, unpackElements } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import { decodeProofUnchecked, transitionCalldata } from '../../prover/index.ts';
 import type { BatchRow, TaskRow, TaskSummary } from '../../store/types.ts';
 import { kindOf } from '../../tasks/index.ts';
 import { verificationKeyUrl } from '../circuits/cache.ts';
-import type { TaskResponse } from '../schemas.ts';
 
 /** Returns the response fields that identify the stored tree and the tree version that a task uses. */
 export const treeOf = ({ tree }: Pick<TaskRow, 'tree'>) =>

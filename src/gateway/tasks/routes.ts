@@ -1,5 +1,8 @@
 /** Routes under /api/v1/tasks: submit, status, batch results, list, cancel, resubmit and delete. */
 import type { FastifyReply, FastifyRequest } from 'fastify';
+import { API_ERRORS, CIRCUIT_TASK_ERRORS, ENCRYPTION_ERRORS, errorResponses, noQuery } from '../../api/common.ts';
+import { merkleBody, proveBody, transitionBody } from '../../api/submissions.ts';
+import * as schemas from '../../api/tasks.ts';
 import { errorResponse, type HttpServer } from '../../common/http/index.ts';
 import { type ErrorCode, parseDurationMs, ZkraftError } from '../../common/index.ts';
 import {
@@ -11,10 +14,9 @@ import {
   type TaskStore,
   type TaskSummary,
 } from '../../store/types.ts';
-import * as schemas from '../schemas.ts';
 import { type LongPollDependencies, longPoll } from './long-polls.ts';
-import { MERKLE_ERRORS, type MerkleDependencies, MerkleRequests, merkleBody } from './merkle-request.ts';
-import { INPUT_JSON_LIMITS, JSON_EXPANSION, PROVE_ERRORS, parseProveRequest, proveBody } from './prove-request.ts';
+import { MERKLE_ERRORS, type MerkleDependencies, MerkleRequests } from './merkle-request.ts';
+import { INPUT_JSON_LIMITS, JSON_EXPANSION, PROVE_ERRORS, parseProveRequest } from './prove-request.ts';
 import {
   describeBatch,
   describeTask,
@@ -26,7 +28,7 @@ import {
   treeOf,
 } from './response.ts';
 import { type SubmissionDependencies, submit, type TaskRequest } from './submission.ts';
-import { TRANSITION_ERRORS, type Transitions, transitionBody } from './transitions.ts';
+import { TRANSITION_ERRORS, type Transitions } from './transitions.ts';
 
 export interface TaskRouteDependencies extends LongPollDependencies, SubmissionDependencies, MerkleDependencies {
   readonly transitions: Transitions;
@@ -41,14 +43,14 @@ const SUBMIT_ERRORS: readonly ErrorCode[] = [
   'invalid_priority',
   'invalid_idempotency_key',
   'idempotency_conflict',
-  ...schemas.CIRCUIT_TASK_ERRORS,
+  ...CIRCUIT_TASK_ERRORS,
   'circuit_unavailable',
   'backlog_full',
   'proof_quota_exceeded',
   'cancellation_pending',
   'body_too_large',
   'unsupported_media_type',
-  ...schemas.ENCRYPTION_ERRORS,
+  ...ENCRYPTION_ERRORS,
 ];
 
 const SUBMIT_RESPONSES = {
@@ -85,12 +87,12 @@ function addMerkleRoute(api: HttpServer, deps: TaskRouteDependencies): void {
           'tree version) returns the existing task with 200, unless fresh is true or that task failed or was cancelled. With ' +
           'leaf_indices or items, the task is a batch whose proofs are at /api/v1/tasks/{id}/results. Requires the submit scope.',
         tags: ['tasks'],
-        querystring: schemas.noQuery,
+        querystring: noQuery,
         headers: schemas.submitHeaders,
         body: merkleBody(deps.leavesMax, deps.defaultDepth),
         response: {
           ...SUBMIT_RESPONSES,
-          ...schemas.errorResponses([...schemas.API_ERRORS, ...SUBMIT_ERRORS, ...MERKLE_ERRORS]),
+          ...errorResponses([...API_ERRORS, ...SUBMIT_ERRORS, ...MERKLE_ERRORS]),
         },
       },
       ...submitHooks(deps),
@@ -114,12 +116,12 @@ function addProveRoute(api: HttpServer, deps: TaskRouteDependencies): void {
           'circuit version, input values and expected values) returns the existing task with 200, unless fresh is true or that task ' +
           'failed or was cancelled. With inputs, the task is a batch whose proofs are at /api/v1/tasks/{id}/results. Requires the submit scope.',
         tags: ['tasks'],
-        querystring: schemas.noQuery,
+        querystring: noQuery,
         headers: schemas.submitHeaders,
         body: proveBody,
         response: {
           ...SUBMIT_RESPONSES,
-          ...schemas.errorResponses([...schemas.API_ERRORS, ...SUBMIT_ERRORS, ...PROVE_ERRORS]),
+          ...errorResponses([...API_ERRORS, ...SUBMIT_ERRORS, ...PROVE_ERRORS]),
         },
       },
       ...submitHooks(deps),
@@ -143,12 +145,12 @@ function addTransitionRoute(api: HttpServer, deps: TaskRouteDependencies): void 
           'request returns the existing chain with 200, unless fresh is true or that chain failed or was cancelled. To retry one link, ' +
           'resubmit its task_id. Requires the submit scope.',
         tags: ['tasks'],
-        querystring: schemas.noQuery,
+        querystring: noQuery,
         headers: schemas.submitHeaders,
         body: transitionBody,
         response: {
           ...SUBMIT_RESPONSES,
-          ...schemas.errorResponses([...schemas.API_ERRORS, ...SUBMIT_ERRORS, ...TRANSITION_ERRORS]),
+          ...errorResponses([...API_ERRORS, ...SUBMIT_ERRORS, ...TRANSITION_ERRORS]),
         },
       },
       ...submitHooks(deps),
@@ -214,7 +216,7 @@ function addStatusRoute(api: HttpServer, deps: TaskRouteDependencies): void {
         querystring: schemas.waitQuery,
         response: {
           200: { description: 'The current state of the task or batch.', ...schemas.taskResponse },
-          ...schemas.errorResponses([...schemas.API_ERRORS, 'invalid_task_id', 'task_not_found']),
+          ...errorResponses([...API_ERRORS, 'invalid_task_id', 'task_not_found']),
         },
       },
     },
@@ -302,7 +304,7 @@ function addResultsRoute(api: HttpServer, deps: TaskRouteDependencies): void {
         querystring: schemas.resultsQuery,
         response: {
           200: { description: 'A page of results, possibly empty.', ...schemas.resultsResponse },
-          ...schemas.errorResponses([...schemas.API_ERRORS, 'invalid_task_id', 'task_not_found']),
+          ...errorResponses([...API_ERRORS, 'invalid_task_id', 'task_not_found']),
         },
       },
     },
@@ -381,7 +383,7 @@ function addListRoute(api: HttpServer, tasks: TaskStore): void {
         querystring: schemas.listQuery,
         response: {
           200: { description: 'A page of tasks.', ...schemas.tasksResponse },
-          ...schemas.errorResponses(schemas.API_ERRORS),
+          ...errorResponses(API_ERRORS),
         },
       },
     },
@@ -435,7 +437,7 @@ export function summarize(row: TaskSummary): schemas.TaskSummaryJson {
   };
 }
 
-const CONTROL_ERRORS: readonly ErrorCode[] = [...schemas.API_ERRORS, 'invalid_task_id', 'task_not_found'];
+const CONTROL_ERRORS: readonly ErrorCode[] = [...API_ERRORS, 'invalid_task_id', 'task_not_found'];
 
 /** Adds `POST /tasks/{id}/cancel` and `POST /tasks/{id}/resubmit`. */
 function addControlRoutes(api: HttpServer, { tasks, batches, backlog, circuits }: TaskRouteDependencies): void {
@@ -457,11 +459,11 @@ function addControlRoutes(api: HttpServer, { tasks, batches, backlog, circuits }
           'items. To cancel one item, use the task_id of that item. Requires the cancel scope.',
         tags: ['tasks'],
         params: schemas.taskParams,
-        querystring: schemas.noQuery,
+        querystring: noQuery,
         response: {
           202: { description: 'The cancellation was recorded.', ...schemas.controlResponse },
           200: { description: 'Cancellation had already been requested.', ...schemas.controlResponse },
-          ...schemas.errorResponses(CONTROL_ERRORS),
+          ...errorResponses(CONTROL_ERRORS),
           409: schemas.statusConflictResponse('task_ended'),
         },
       },
@@ -505,7 +507,7 @@ function addControlRoutes(api: HttpServer, { tasks, batches, backlog, circuits }
           'results of the chain, and the chain is unfinished until the new task finishes. Requires the submit scope.',
         tags: ['tasks'],
         params: schemas.taskParams,
-        querystring: schemas.noQuery,
+        querystring: noQuery,
         response: {
           202: { description: 'A new task was created.', ...schemas.controlResponse },
           200: {
@@ -513,9 +515,9 @@ function addControlRoutes(api: HttpServer, { tasks, batches, backlog, circuits }
               'An existing task is returned, because the original was already resubmitted or an identical task exists. The X-Cache header is HIT.',
             ...schemas.controlResponse,
           },
-          ...schemas.errorResponses([
+          ...errorResponses([
             ...CONTROL_ERRORS,
-            ...schemas.ENCRYPTION_ERRORS,
+            ...ENCRYPTION_ERRORS,
             'circuit_not_found',
             'circuit_retired',
             'task_input_erased',
@@ -576,10 +578,10 @@ function addDeleteRoute(api: HttpServer, { tasks, batches }: TaskRouteDependenci
           'earlier backups are not affected. A batch can be deleted only as a whole. Requires the cancel scope.',
         tags: ['tasks'],
         params: schemas.taskParams,
-        querystring: schemas.noQuery,
+        querystring: noQuery,
         response: {
           200: { description: 'The task or batch was deleted.', ...schemas.deleteResponse },
-          ...schemas.errorResponses(CONTROL_ERRORS),
+          ...errorResponses(CONTROL_ERRORS),
           409: schemas.statusConflictResponse('task_not_finished'),
         },
       },

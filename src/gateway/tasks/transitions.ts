@@ -4,7 +4,8 @@
  */
 import type { Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import Type, { type Static } from 'typebox';
+import { CIRCUIT_TASK_ERRORS } from '../../api/common.ts';
+import type { TransitionBody } from '../../api/submissions.ts';
 import { ELEMENT_BYTES, type ErrorCode, invariant, sha256, ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import { builtInCircuit, checkProvableShape, planTransition, splitTransition } from '../../prover/index.ts';
@@ -21,8 +22,6 @@ import {
 import { transitionTask } from '../../tasks/index.ts';
 import type { Circuits } from '../circuits/cache.ts';
 import type { GatewayOptions } from '../options.ts';
-import { CIRCUIT_TASK_ERRORS, closed, DIGEST, submitFields } from '../schemas.ts';
-import { params as treeParams } from '../tree-schemas.ts';
 import { ChangeLimiter } from '../trees/uploads.ts';
 import type { Backlog } from './backlog.ts';
 import { admitChain, type ChainOutline, type ResolvedRequest, submissionOf, type TaskRequest } from './submission.ts';
@@ -48,25 +47,6 @@ export const TRANSITION_ERRORS: readonly ErrorCode[] = [
   'prover_crashed',
   'out_of_memory',
 ];
-
-const version = (description: string) => Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER, description });
-
-export const transitionBody = Type.Object(
-  {
-    tree_id: treeParams.properties.id,
-    from_version: version('the retained version at whose root the chain starts'),
-    to_version: version('a later version, at whose root the chain ends'),
-    ...submitFields,
-    circuit_version: Type.Optional(
-      Type.String({
-        pattern: DIGEST,
-        description:
-          'a version of a merkle-append or merkle-update circuit to use for all links of that type; by default, each link uses the cheapest circuit that the tree allows',
-      }),
-    ),
-  },
-  { ...closed, examples: [{ tree_id: 'registry', from_version: 0, to_version: 1 }] },
-);
 
 export interface TransitionDependencies extends Pick<GatewayOptions, 'trees' | 'artifacts' | 'hasher' | 'provideKeys'> {
   readonly circuits: Circuits;
@@ -114,7 +94,7 @@ export class Transitions {
   }
 
   /** Validates a body that matches `transitionBody`. */
-  parse(body: Static<typeof transitionBody>, owner: string, socket: Socket): TaskRequest {
+  parse(body: TransitionBody, owner: string, socket: Socket): TaskRequest {
     const { tree_id: reference, from_version: from, to_version: to, circuit_version: digest } = body;
     if (to <= from) {
       const remedy = to < from ? 'a chain leads only forwards, so swap the two' : 'there is no change to prove';

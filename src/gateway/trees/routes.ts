@@ -2,6 +2,15 @@
 import { Readable } from 'node:stream';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { Static } from 'typebox';
+import {
+  API_ERRORS,
+  BODY_ERRORS,
+  CIRCUIT_TASK_ERRORS,
+  ENCRYPTION_ERRORS,
+  errorResponses,
+  noQuery,
+} from '../../api/common.ts';
+import * as schemas from '../../api/trees.ts';
 import { extendReadTimeout, type HttpServer } from '../../common/http/index.ts';
 import { ELEMENT_BYTES, type ErrorCode, parseElement, unpackElements, ZkraftError } from '../../common/index.ts';
 import {
@@ -24,17 +33,8 @@ import {
 } from '../../store/types.ts';
 import type { GatewayMetrics } from '../metrics.ts';
 import type { TreeLimits } from '../options.ts';
-import {
-  API_ERRORS,
-  BODY_ERRORS,
-  CIRCUIT_TASK_ERRORS,
-  ENCRYPTION_ERRORS,
-  errorResponses,
-  noQuery,
-} from '../schemas.ts';
 import { checkIdempotencyKey, readCursor, writeCursor } from '../tasks/routes.ts';
 import type { Transitions } from '../tasks/transitions.ts';
-import * as schemas from '../tree-schemas.ts';
 import { ChangeLimiter, readLeafArray, readLeafLines } from './uploads.ts';
 
 export interface TreeRouteDependencies {

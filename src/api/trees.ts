@@ -1,7 +1,8 @@
-/** Request and response schemas of the routes under /api/v1/trees. schemas.ts describes the conventions. */
+/** Request and response schemas of the routes under /api/v1/trees. */
 import Type from 'typebox';
 import { APPEND_LEAVES_MAX, UPDATES_MAX } from '../store/types.ts';
-import { closed, DIGEST, decimal, ELEMENT, listQuery, successResponse, time } from './schemas.ts';
+import { closed, DIGEST, decimal, ELEMENT, successResponse, time } from './common.ts';
+import { listQuery } from './tasks.ts';
 
 export const DEPTH_DEFAULT = 20;
 /**

@@ -1,47 +1,10 @@
-/**
- * Request and response schemas, used for validation, serialization and /openapi.json.
- *
- * A request that violates a schema is rejected with that schema's `x-error-code` (default `invalid_request`), and the
- * schema's description is appended to the error message. The routes perform the checks that a schema cannot
- * express.
- */
-import Type, { type Static, type TObject, type TProperties } from 'typebox';
+/** Request and response schemas of the routes under /api/v1/tasks. submissions.ts has the bodies of submissions. */
+import Type, { type Static } from 'typebox';
 import { ERROR_TABLE, type ErrorCode } from '../common/index.ts';
 import type { TransitionLink } from '../prover/index.ts';
 import { TASK_STATUSES } from '../store/types.ts';
 import { FAULTS } from '../tasks/index.ts';
-
-/**
- * Pattern of a field element: a decimal or 0x hexadecimal integer. The range check against the BN254 scalar field is in
- * `parseElement`.
- */
-export const ELEMENT = '^(0|[1-9][0-9]{0,77}|0x[0-9a-fA-F]{1,64})$';
-const DECIMAL = '^(0|[1-9][0-9]*)$';
-export const UUID = '^[0-9a-fA-F]{8}-[0-9a-fA-F]{4}-[0-9a-fA-F]{4}-[0-9a-fA-F]{4}-[0-9a-fA-F]{12}$';
-
-export const DIGEST = '^[0-9a-f]{64}$';
-
-export const closed = { additionalProperties: false };
-
-/** Body fields that a submission of any task kind accepts. */
-export const submitFields = {
-  circuit_version: Type.Optional(
-    Type.String({
-      pattern: DIGEST,
-      description:
-        'the required version of the circuit and its keys: a circuit_version from GET /api/v1/circuits; if omitted, the default version',
-    }),
-  ),
-  priority: Type.Optional(
-    Type.Integer({
-      minimum: 0,
-      maximum: 9,
-      'x-error-code': 'invalid_priority',
-      description: 'an integer from 0 (default) to 9; among your own tasks, higher priorities are scheduled first',
-    }),
-  ),
-  fresh: Type.Optional(Type.Boolean({ description: 'if true, create a new task even if an identical task exists' })),
-};
+import { closed, DECIMAL, decimal, g1, g2, requestId, time, trustedSetup, UUID } from './common.ts';
 
 export const submitHeaders = Type.Object({
   'idempotency-key': Type.Optional(
@@ -129,26 +92,7 @@ export const listQuery = Type.Object(
   closed,
 );
 
-export const noQuery = Type.Object({}, closed);
-
-export const circuitParams = Type.Object({
-  id: Type.String({
-    pattern: '^[A-Za-z0-9._-]{1,64}$',
-    'x-error-code': 'circuit_not_found',
-    description: 'a circuit id, such as merkle-8; GET /api/v1/circuits lists the available circuits',
-  }),
-});
-
-export const requestId = Type.String({ description: 'request ID, also in the X-Request-ID header and the server log' });
-export const time = (description: string) => Type.String({ format: 'date-time', description: `${description} (UTC)` });
 const status = Type.Enum([...TASK_STATUSES], { description: 'task status; completed, failed and cancelled are final' });
-export const trustedSetup = Type.Enum(['single-party', 'ceremony', 'unknown'], {
-  description:
-    'origin of the circuit keys; with single-party, the party that generated the keys could have retained the secrets needed to forge proofs',
-});
-export const decimal = Type.String({ pattern: DECIMAL });
-const g1 = Type.Array(decimal, { minItems: 3, maxItems: 3 });
-const g2 = Type.Array(Type.Array(decimal, { minItems: 2, maxItems: 2 }), { minItems: 3, maxItems: 3 });
 
 const treeFields = {
   tree_id: Type.Optional(Type.String({ format: 'uuid', description: 'ID of the stored tree, if the task uses one' })),
@@ -373,129 +317,17 @@ export const tasksResponse = Type.Object({
 
 export type TaskResponse = Static<typeof taskResponse>;
 
-/** Schema of the verification key, used only in the OpenAPI document. The route sends the published bytes unchanged. */
-export const verificationKey = Type.Object(
+export const calldataResponse = Type.Object(
   {
-    protocol: Type.Literal('groth16'),
-    curve: Type.Literal('bn128'),
-    nPublic: Type.Integer(),
-    vk_alpha_1: g1,
-    vk_beta_2: g2,
-    vk_gamma_2: g2,
-    vk_delta_2: g2,
-    IC: Type.Array(g1),
+    success: Type.Literal(true),
+    task_id: Type.String({ format: 'uuid' }),
+    circuit_id: Type.String(),
+    circuit_version: Type.String({ description: 'the version whose verifier accepts the proof' }),
+    arguments: Type.Array(Type.Unknown(), {
+      description: 'the arguments of verifyProof, [a, b, c, publicSignals], as nested arrays of 0x strings',
+    }),
+    calldata: Type.String({ description: 'the same arguments as snarkjs zkey export soliditycalldata prints them' }),
+    request_id: requestId,
   },
-  { description: 'the verification key, in snarkjs verification_key.json format', additionalProperties: true },
+  { description: 'The proof and its public signals in the order that the verifier contract expects.' },
 );
-
-export const checksResponse = Type.Object({
-  status: Type.String(),
-  service: Type.String(),
-  version: Type.String(),
-  checks: Type.Record(Type.String(), Type.String()),
-});
-
-export const unavailableResponse = Type.Object({
-  success: Type.Literal(false),
-  error: Type.String(),
-  code: Type.Enum([
-    'database_unavailable',
-    'schema_outdated',
-    'overloaded',
-    'encryption_key_missing',
-    'encryption_key_wrong',
-    'data_corrupt',
-    'circuit_unavailable',
-    'shutting_down',
-  ]),
-  request_id: requestId,
-  // These fields are absent during shutdown, when no checks run.
-  ...Type.Partial(checksResponse).properties,
-});
-
-export const liveResponse = Type.Object({
-  status: Type.Literal('ok'),
-  service: Type.String(),
-  version: Type.String(),
-  uptime_s: Type.Integer(),
-});
-
-export const frontResponse = Type.Object({
-  service: Type.String(),
-  version: Type.String(),
-  openapi: Type.String(),
-  routes: Type.Array(Type.String()),
-});
-
-/** Errors that any route can return. */
-const COMMON_ERRORS: readonly ErrorCode[] = [
-  'invalid_request',
-  'request_timeout',
-  'host_not_allowed',
-  'header_too_large',
-  'shutting_down',
-  'internal',
-];
-
-/** Errors that any route under /api/v1 can return. */
-export const API_ERRORS: readonly ErrorCode[] = [
-  ...COMMON_ERRORS,
-  'unauthenticated',
-  'forbidden',
-  'rate_limited',
-  'database_unavailable',
-  'schema_outdated',
-  'overloaded',
-  'artifact_corrupt',
-];
-
-/** Errors of a route that takes a JSON body. */
-export const BODY_ERRORS: readonly ErrorCode[] = ['invalid_json', 'body_too_large', 'unsupported_media_type'];
-
-/** Errors of a route that reads or writes encrypted data. */
-export const ENCRYPTION_ERRORS: readonly ErrorCode[] = [
-  'encryption_key_missing',
-  'encryption_key_wrong',
-  'data_corrupt',
-];
-
-/** Errors for a circuit version that accepts no tasks. */
-export const CIRCUIT_TASK_ERRORS: readonly ErrorCode[] = [
-  'circuit_not_found',
-  'circuit_suspended',
-  'circuit_retired',
-  'single_party_key',
-];
-
-/** Builds the schema of a successful response with the given fields. */
-export const successResponse = <T extends TProperties>(description: string, properties: T) =>
-  Type.Object({ success: Type.Literal(true), ...properties, request_id: requestId }, { description });
-
-/** Builds the error response schemas of a route under /api/v1 that can also return `codes`. */
-export const apiErrorResponses = (...codes: ErrorCode[]) => errorResponses([...API_ERRORS, ...codes]);
-
-/** Builds the response schemas for a list of error codes, grouped by HTTP status. */
-export function errorResponses(codes: readonly ErrorCode[]): Record<number, TObject> {
-  const byStatus: Record<number, ErrorCode[]> = {};
-  for (const code of codes) {
-    const { http } = ERROR_TABLE[code];
-    byStatus[http] = [...(byStatus[http] ?? []), code];
-  }
-  return Object.fromEntries(
-    Object.entries(byStatus).map(([http, list]) => [
-      http,
-      Type.Object(
-        {
-          success: Type.Literal(false),
-          error: Type.String({ description: 'human-readable description of the error' }),
-          code: Type.Enum(list, { description: 'machine-readable error code' }),
-          field: Type.Optional(Type.String({ description: 'the part of the request that caused the error' })),
-          request_id: requestId,
-        },
-        { description: list.map((code) => `${code}: ${ERROR_TABLE[code].text}`).join(' ') },
-      ),
-    ]),
-  );
-}
-
-export const serviceErrorResponses = errorResponses(COMMON_ERRORS);

@@ -2,12 +2,20 @@
 import Type, { type Static } from 'typebox';
 import { CIRCUIT_ID, PUBLIC_SIGNALS_MAX } from '../prover/index.ts';
 import { CIRCUIT_STATUSES, REGISTRATION_STATUSES } from '../store/types.ts';
-import { circuitParams, closed, DIGEST, requestId, time, trustedSetup } from './schemas.ts';
+import { closed, DIGEST, g1, g2, requestId, time, trustedSetup } from './common.ts';
 
 const digest = (description: string) => Type.String({ pattern: DIGEST, description });
 const duration = (description: string) => Type.String({ pattern: '^\\d{1,9}(ms|s|m|h)$', description });
 const upload = (file: string) => digest(`the SHA-256 of the uploaded ${file}, as 64 lower-case hexadecimal digits`);
 const success = { success: Type.Literal(true), request_id: requestId };
+
+export const circuitParams = Type.Object({
+  id: Type.String({
+    pattern: '^[A-Za-z0-9._-]{1,64}$',
+    'x-error-code': 'circuit_not_found',
+    description: 'a circuit id, such as merkle-8; GET /api/v1/circuits lists the available circuits',
+  }),
+});
 
 export const versionQuery = Type.Object(
   { version: Type.Optional(digest('a circuit_version of 64 hexadecimal digits; if omitted, the default version')) },
@@ -123,6 +131,26 @@ export const removeResponse = Type.Object(
   { ...success, circuit_id: Type.String() },
   { description: 'The circuit was removed.' },
 );
+
+/** Schema of the verification key, used only in the OpenAPI document. The route sends the published bytes unchanged. */
+export const verificationKey = Type.Object(
+  {
+    protocol: Type.Literal('groth16'),
+    curve: Type.Literal('bn128'),
+    nPublic: Type.Integer(),
+    vk_alpha_1: g1,
+    vk_beta_2: g2,
+    vk_gamma_2: g2,
+    vk_delta_2: g2,
+    IC: Type.Array(g1),
+  },
+  { description: 'the verification key, in snarkjs verification_key.json format', additionalProperties: true },
+);
+
+export const verifierResponse = {
+  description: 'The source of the contract.',
+  content: { 'text/plain': { schema: Type.String() } },
+};
 
 export const fileResponse = {
   description: 'The file. The ETag is its SHA-256.',

@@ -1,0 +1,106 @@
+/**
+ * Building blocks of the request and response schemas, which serve validation, serialization and /openapi.json.
+ *
+ * A request that violates a schema is rejected with that schema's `x-error-code` (default `invalid_request`), and the
+ * schema's description is appended to the error message. The routes perform the checks that a schema cannot
+ * express.
+ */
+import Type, { type TObject, type TProperties } from 'typebox';
+import { ERROR_TABLE, type ErrorCode } from '../common/index.ts';
+
+/**
+ * Pattern of a field element: a decimal or 0x hexadecimal integer. The range check against the BN254 scalar field is in
+ * `parseElement`.
+ */
+export const ELEMENT = '^(0|[1-9][0-9]{0,77}|0x[0-9a-fA-F]{1,64})$';
+export const DECIMAL = '^(0|[1-9][0-9]*)$';
+export const UUID = '^[0-9a-fA-F]{8}-[0-9a-fA-F]{4}-[0-9a-fA-F]{4}-[0-9a-fA-F]{4}-[0-9a-fA-F]{12}$';
+
+export const DIGEST = '^[0-9a-f]{64}$';
+
+export const closed = { additionalProperties: false };
+
+export const noQuery = Type.Object({}, closed);
+
+export const requestId = Type.String({ description: 'request ID, also in the X-Request-ID header and the server log' });
+export const time = (description: string) => Type.String({ format: 'date-time', description: `${description} (UTC)` });
+export const trustedSetup = Type.Enum(['single-party', 'ceremony', 'unknown'], {
+  description:
+    'origin of the circuit keys; with single-party, the party that generated the keys could have retained the secrets needed to forge proofs',
+});
+export const decimal = Type.String({ pattern: DECIMAL });
+export const g1 = Type.Array(decimal, { minItems: 3, maxItems: 3 });
+export const g2 = Type.Array(Type.Array(decimal, { minItems: 2, maxItems: 2 }), { minItems: 3, maxItems: 3 });
+
+/** Errors that any route can return. */
+const COMMON_ERRORS: readonly ErrorCode[] = [
+  'invalid_request',
+  'request_timeout',
+  'host_not_allowed',
+  'header_too_large',
+  'shutting_down',
+  'internal',
+];
+
+/** Errors that any route under /api/v1 can return. */
+export const API_ERRORS: readonly ErrorCode[] = [
+  ...COMMON_ERRORS,
+  'unauthenticated',
+  'forbidden',
+  'rate_limited',
+  'database_unavailable',
+  'schema_outdated',
+  'overloaded',
+  'artifact_corrupt',
+];
+
+/** Errors of a route that takes a JSON body. */
+export const BODY_ERRORS: readonly ErrorCode[] = ['invalid_json', 'body_too_large', 'unsupported_media_type'];
+
+/** Errors of a route that reads or writes encrypted data. */
+export const ENCRYPTION_ERRORS: readonly ErrorCode[] = [
+  'encryption_key_missing',
+  'encryption_key_wrong',
+  'data_corrupt',
+];
+
+/** Errors for a circuit version that accepts no tasks. */
+export const CIRCUIT_TASK_ERRORS: readonly ErrorCode[] = [
+  'circuit_not_found',
+  'circuit_suspended',
+  'circuit_retired',
+  'single_party_key',
+];
+
+/** Builds the schema of a successful response with the given fields. */
+export const successResponse = <T extends TProperties>(description: string, properties: T) =>
+  Type.Object({ success: Type.Literal(true), ...properties, request_id: requestId }, { description });
+
+/** Builds the error response schemas of a route under /api/v1 that can also return `codes`. */
+export const apiErrorResponses = (...codes: ErrorCode[]) => errorResponses([...API_ERRORS, ...codes]);
+
+/** Builds the response schemas for a list of error codes, grouped by HTTP status. */
+export function errorResponses(codes: readonly ErrorCode[]): Record<number, TObject> {
+  const byStatus: Record<number, ErrorCode[]> = {};
+  for (const code of codes) {
+    const { http } = ERROR_TABLE[code];
+    byStatus[http] = [...(byStatus[http] ?? []), code];
+  }
+  return Object.fromEntries(
+    Object.entries(byStatus).map(([http, list]) => [
+      http,
+      Type.Object(
+        {
+          success: Type.Literal(false),
+          error: Type.String({ description: 'human-readable description of the error' }),
+          code: Type.Enum(list, { description: 'machine-readable error code' }),
+          field: Type.Optional(Type.String({ description: 'the part of the request that caused the error' })),
+          request_id: requestId,
+        },
+        { description: list.map((code) => `${code}: ${ERROR_TABLE[code].text}`).join(' ') },
+      ),
+    ]),
+  );
+}
+
+export const serviceErrorResponses = errorResponses(COMMON_ERRORS);

@@ -1,0 +1,192 @@
+/** Request bodies of the three submission routes: POST /api/v1/tasks/merkle, /prove and /transition. */
+import Type, { type Static } from 'typebox';
+import { CIRCUIT_ID } from '../prover/index.ts';
+import type { CircuitInput } from '../prover/types.ts';
+import { BATCH_SIZE_MAX } from '../store/types.ts';
+import { closed, DIGEST, ELEMENT } from './common.ts';
+import { params as treeParams } from './trees.ts';
+
+/** Body fields that a submission of any task kind accepts. */
+const submitFields = {
+  circuit_version: Type.Optional(
+    Type.String({
+      pattern: DIGEST,
+      description:
+        'the required version of the circuit and its keys: a circuit_version from GET /api/v1/circuits; if omitted, the default version',
+    }),
+  ),
+  priority: Type.Optional(
+    Type.Integer({
+      minimum: 0,
+      maximum: 9,
+      'x-error-code': 'invalid_priority',
+      description: 'an integer from 0 (default) to 9; among your own tasks, higher priorities are scheduled first',
+    }),
+  ),
+  fresh: Type.Optional(Type.Boolean({ description: 'if true, create a new task even if an identical task exists' })),
+};
+
+const leafSchema = Type.String({
+  pattern: ELEMENT,
+  'x-error-code': 'invalid_leaf',
+  description:
+    'a leaf must be a field element written as a decimal or 0x-prefixed hexadecimal string, such as "7" or "0x1f"',
+});
+const nodeSchema = Type.String({
+  pattern: ELEMENT,
+  description: 'a field element as a decimal or 0x-prefixed hexadecimal string',
+});
+const leafIndexSchema = Type.Integer({
+  minimum: 0,
+  maximum: 2 ** 32 - 1,
+  'x-error-code': 'invalid_leaf_index',
+  description: 'zero-based index of the leaf to prove, less than the number of leaves',
+  examples: [1],
+});
+const externalHashSchema = Type.String({
+  pattern: ELEMENT,
+  'x-error-code': 'invalid_external_hash',
+  description:
+    'a field element as a decimal or 0x-prefixed hexadecimal string, below r (the order of the BN254 scalar field); ' +
+    'the value, such as a message hash, becomes a public signal, so the proof is valid only for this value ' +
+    '(required in items; otherwise the default is 0)',
+});
+
+export const merkleBody = (leavesMax: number, defaultDepth: number) =>
+  Type.Object(
+    {
+      leaves: Type.Optional(
+        Type.Array(leafSchema, {
+          minItems: 1,
+          maxItems: leavesMax,
+          'x-error-code': 'invalid_leaves',
+          description:
+            `the leaves of the tree in order, as an array of 1 to ${leavesMax} strings; ` +
+            'for a larger tree, create a stored tree (POST /api/v1/trees) and send its tree_id',
+          examples: [['1', '2', '0x2a']],
+        }),
+      ),
+      tree_id: Type.Optional(
+        Type.String({
+          pattern: '^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$',
+          description: 'the ID or name of a stored fixed-depth tree whose zero value is 0, instead of leaves',
+        }),
+      ),
+      version: Type.Optional(
+        Type.Integer({
+          minimum: 0,
+          maximum: Number.MAX_SAFE_INTEGER,
+          description: 'the version of the stored tree; defaults to the current version at the time of submission',
+        }),
+      ),
+      path: Type.Optional(
+        Type.Object(
+          {
+            root: nodeSchema,
+            leaf: leafSchema,
+            leaf_index: leafIndexSchema,
+            siblings: Type.Array(nodeSchema, { maxItems: 32, description: 'sibling nodes from the leaf upwards' }),
+          },
+          {
+            additionalProperties: true,
+            description:
+              'a Merkle path to prove, instead of leaves and leaf_index; the output of zkraft tree path and of ' +
+              'GET /api/v1/trees/{id}/path is accepted unchanged',
+          },
+        ),
+      ),
+      leaf_index: Type.Optional(leafIndexSchema),
+      leaf_indices: Type.Optional(
+        Type.Array(leafIndexSchema, {
+          minItems: 1,
+          maxItems: BATCH_SIZE_MAX,
+          'x-error-code': 'invalid_leaf_index',
+          description:
+            `1 to ${BATCH_SIZE_MAX} leaf indices to prove as a batch with one external hash, instead of leaf_index; ` +
+            'results follow this order, duplicates are allowed, and ascending order is proved fastest',
+          examples: [[0, 1, 2]],
+        }),
+      ),
+      items: Type.Optional(
+        Type.Array(Type.Object({ leaf_index: leafIndexSchema, external_hash: externalHashSchema }, closed), {
+          minItems: 1,
+          maxItems: BATCH_SIZE_MAX,
+          description: `1 to ${BATCH_SIZE_MAX} leaves to prove as a batch, each with its own external hash, instead of leaf_indices`,
+        }),
+      ),
+      depth: Type.Optional(
+        Type.Integer({
+          minimum: 1,
+          maximum: 32,
+          'x-error-code': 'invalid_depth',
+          description:
+            `tree depth, 1 to 32; defaults to ${defaultDepth} if the leaves fit, otherwise to the smallest of the depths ` +
+            '8, 16, 20 and 32 at which the leaves fit; a stored tree or a path determines its own depth',
+          examples: [8],
+        }),
+      ),
+      external_hash: Type.Optional(externalHashSchema),
+      ...submitFields,
+    },
+    { ...closed, examples: [{ leaves: ['11', '22', '33'], leaf_index: 1 }] },
+  );
+
+export type MerkleBody = Static<ReturnType<typeof merkleBody>>;
+
+const inputSchema = Type.Unsafe<CircuitInput>({
+  type: 'object',
+  additionalProperties: true,
+  'x-error-code': 'invalid_input',
+  description:
+    "circom's input JSON: an object that maps signal names to values; write an integer of 2^53 or more as a string",
+  examples: [{ a: '3', b: ['4', '5'] }],
+});
+
+export const proveBody = Type.Object(
+  {
+    circuit_id: Type.String({
+      pattern: CIRCUIT_ID.source,
+      description: 'the ID of one of your registered circuits; GET /api/v1/circuits lists them',
+    }),
+    input: Type.Optional(inputSchema),
+    inputs: Type.Optional(
+      Type.Array(inputSchema, {
+        minItems: 1,
+        maxItems: BATCH_SIZE_MAX,
+        description: `1 to ${BATCH_SIZE_MAX} inputs to prove as a batch, instead of input; results follow this order`,
+      }),
+    ),
+    expected_public_signals: Type.Optional(
+      Type.Array(Type.Unknown(), {
+        description:
+          'the required value of each public signal (outputs first) as a decimal or 0x-prefixed hexadecimal string, or null ' +
+          'for a free position; with inputs, one such list per input',
+      }),
+    ),
+    ...submitFields,
+  },
+  { ...closed, examples: [{ circuit_id: 'multiplier', input: { a: '3', b: '11' } }] },
+);
+
+export type ProveBody = Static<typeof proveBody>;
+
+const version = (description: string) => Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER, description });
+
+export const transitionBody = Type.Object(
+  {
+    tree_id: treeParams.properties.id,
+    from_version: version('the retained version at whose root the chain starts'),
+    to_version: version('a later version, at whose root the chain ends'),
+    ...submitFields,
+    circuit_version: Type.Optional(
+      Type.String({
+        pattern: DIGEST,
+        description:
+          'a version of a merkle-append or merkle-update circuit to use for all links of that type; by default, each link uses the cheapest circuit that the tree allows',
+      }),
+    ),
+  },
+  { ...closed, examples: [{ tree_id: 'registry', from_version: 0, to_version: 1 }] },
+);
+
+export type TransitionBody = Static<typeof transitionBody>;
