@@ -1,7 +1,7 @@
 /** Request and response schemas of the routes under /api/v1/circuits and /api/v1/registrations. */
 import Type, { type Static } from 'typebox';
 import { CIRCUIT_ID, PUBLIC_SIGNALS_MAX } from '../prover/index.ts';
-import { CIRCUIT_STATUSES, REGISTRATION_STATUSES } from '../store/types.ts';
+import { CIRCUIT_STATUSES, REGISTRATION_STATUSES } from '../store/index.ts';
 import { closed, DIGEST, g1, g2, requestId, time, trustedSetup } from './common.ts';
 
 const digest = (description: string) => Type.String({ pattern: DIGEST, description });

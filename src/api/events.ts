@@ -1,6 +1,6 @@
 /** Request and response schemas of GET /api/v1/events. */
 import Type from 'typebox';
-import { EVENT_TYPES, POSITION_PATTERN } from '../store/types.ts';
+import { EVENT_TYPES, POSITION_PATTERN } from '../store/index.ts';
 import { closed } from './common.ts';
 
 const TYPE = `(${EVENT_TYPES.join('|').replaceAll('.', '\\.')})`;

@@ -1,6 +1,6 @@
 /** Request and response schemas for monitoring: identity, statistics, submissions, task histories and the cluster. */
 import Type, { type TSchema } from 'typebox';
-import { SCOPES } from '../store/types.ts';
+import { SCOPES } from '../store/index.ts';
 import { closed, successResponse, time } from './common.ts';
 import { listQuery, taskSummary, tasksResponse } from './tasks.ts';
 

@@ -2,7 +2,7 @@
 import Type, { type Static } from 'typebox';
 import { CIRCUIT_ID } from '../prover/index.ts';
 import type { CircuitInput } from '../prover/types.ts';
-import { BATCH_SIZE_MAX } from '../store/types.ts';
+import { BATCH_SIZE_MAX } from '../store/index.ts';
 import { closed, DIGEST, ELEMENT } from './common.ts';
 import { params as treeParams } from './trees.ts';
 

@@ -2,7 +2,7 @@
 import Type, { type Static } from 'typebox';
 import { ERROR_TABLE, type ErrorCode } from '../common/index.ts';
 import type { TransitionLink } from '../prover/index.ts';
-import { TASK_STATUSES } from '../store/types.ts';
+import { TASK_STATUSES } from '../store/index.ts';
 import { FAULTS } from '../tasks/index.ts';
 import { closed, DECIMAL, decimal, g1, g2, requestId, time, trustedSetup, UUID } from './common.ts';
 

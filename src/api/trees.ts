@@ -1,6 +1,6 @@
 /** Request and response schemas of the routes under /api/v1/trees. */
 import Type from 'typebox';
-import { APPEND_LEAVES_MAX, UPDATES_MAX } from '../store/types.ts';
+import { APPEND_LEAVES_MAX, UPDATES_MAX } from '../store/index.ts';
 import { closed, DIGEST, decimal, ELEMENT, successResponse, time } from './common.ts';
 import { listQuery } from './tasks.ts';
 

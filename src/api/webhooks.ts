@@ -1,6 +1,6 @@
 /** Request and response schemas of the routes under /api/v1/webhooks. */
 import Type, { type Static } from 'typebox';
-import { DELIVERY_STATUSES, EVENT_TYPES } from '../store/types.ts';
+import { DELIVERY_STATUSES, EVENT_TYPES } from '../store/index.ts';
 import { closed, successResponse, time, UUID } from './common.ts';
 
 export const createBody = Type.Object(

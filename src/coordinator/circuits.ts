@@ -9,7 +9,7 @@ import { LRUCache } from 'lru-cache';
 import { type VerificationKey, ZkraftError } from '../common/index.ts';
 import type { BlobStore } from '../prover/artifacts/types.ts';
 import { parseVerificationKey } from '../prover/index.ts';
-import type { ScheduledVersion, SchedulingStore } from '../store/types.ts';
+import type { ScheduledVersion, SchedulingStore } from '../store/index.ts';
 
 export interface VerifyingCircuit {
   readonly verificationKey: VerificationKey;

@@ -6,7 +6,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isErrorCode, type Logger, ZkraftError } from '../common/index.ts';
-import type { ScheduledVersion, SchedulingStore } from '../store/types.ts';
+import type { ScheduledVersion, SchedulingStore } from '../store/index.ts';
 import { TASK_KINDS } from '../tasks/index.ts';
 import type { CircuitCatalog } from './circuits.ts';
 import type { CoordinatorMetrics, LeaderGauges } from './metrics.ts';

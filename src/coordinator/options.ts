@@ -4,7 +4,7 @@ import type { Logger, ZkraftError } from '../common/index.ts';
 import type { ArtifactStore } from '../prover/artifacts/types.ts';
 import type { Prover } from '../prover/types.ts';
 import type { ReplicatedLog } from '../raft/index.ts';
-import type { SchedulingStore, StoreHealth } from '../store/types.ts';
+import type { SchedulingStore } from '../store/index.ts';
 import type { GrpcTls, WorkerCaOptions } from './service/index.ts';
 import type { RetryRule, StateEvent, StateVersions } from './state/index.ts';
 
@@ -25,7 +25,7 @@ export interface LogHost {
 
 export interface CoordinatorOptions {
   readonly id: string;
-  readonly store: SchedulingStore & StoreHealth;
+  readonly store: SchedulingStore;
   readonly artifacts: ArtifactStore;
   readonly verifier: Prover;
   /** Maximum time that verification of a proof is delayed in order to fill a batch. Default 25 ms. */

@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from '../common/index.ts';
-import type { PublishedStatus, StatusStore, WorkerStatus } from '../store/types.ts';
+import type { PublishedStatus, StatusStore, WorkerStatus } from '../store/index.ts';
 import type { CircuitCatalog } from './circuits.ts';
 import type { WorkerSpeeds } from './scheduler/index.ts';
 import { type AdminContext, knownWorkerIds, workerInfo } from './service/index.ts';

@@ -12,7 +12,7 @@ import { performance } from 'node:perf_hooks';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { HttpServer } from '../common/http/index.ts';
 import { addressKey, invariant, sha256, ZkraftError } from '../common/index.ts';
-import type { Scope } from '../store/types.ts';
+import type { Scope } from '../store/index.ts';
 import type { Authenticator, Identity } from './authentication.ts';
 import type { GatewayMetrics } from './metrics.ts';
 import type { RateLimitOptions } from './options.ts';

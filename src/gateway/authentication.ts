@@ -11,7 +11,7 @@
 import { timingSafeEqual } from 'node:crypto';
 import { LRUCache } from 'lru-cache';
 import { DIGEST_HEX, fromHex, type Logger, sha256, toHex, ZkraftError } from '../common/index.ts';
-import { ANONYMOUS_OWNER, type ApiKeyStore, KEY_PATTERN, type Scope } from '../store/types.ts';
+import { ANONYMOUS_OWNER, type ApiKeyStore, KEY_PATTERN, type Scope } from '../store/index.ts';
 
 export type AuthenticationOptions =
   | { readonly mode: 'none' }

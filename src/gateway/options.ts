@@ -16,7 +16,7 @@ import type {
   TreeRetention,
   TreeStore,
   UploadStore,
-} from '../store/types.ts';
+} from '../store/index.ts';
 import type { AuthenticationOptions } from './authentication.ts';
 
 export interface GatewayOptions {

@@ -8,7 +8,7 @@ import { errorResponses, serviceErrorResponses } from '../api/common.ts';
 import * as schemas from '../api/service.ts';
 import { errorResponse, type HttpServer } from '../common/http/index.ts';
 import { VERSION, withTimeout, ZkraftError } from '../common/index.ts';
-import type { StoreHealth } from '../store/types.ts';
+import type { StoreHealth } from '../store/index.ts';
 import type { Circuits } from './circuits/cache.ts';
 import { sendConsole } from './web.ts';
 

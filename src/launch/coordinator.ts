@@ -25,7 +25,7 @@ export async function launchCoordinator(
   const { promise: done, reject: fail } = withRejection();
   const coordinator = await startCoordinator({
     id: config.get('coordinator.id'),
-    store: dependencies.store,
+    store: dependencies.store.scheduling,
     artifacts: dependencies.store.artifacts,
     verifier: dependencies.verifier,
     verifyWaitMs: config.ms('coordinator.verify_wait'),

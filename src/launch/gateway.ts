@@ -6,7 +6,7 @@ import type { Config } from '../config/index.ts';
 import { addressMatcher, checkBind, type GatewayOptions, startGateway } from '../gateway/index.ts';
 import { allowedThreads, TreeHasher } from '../prover/index.ts';
 import type { Store } from '../store/index.ts';
-import { ANONYMOUS_OWNER } from '../store/types.ts';
+import { ANONYMOUS_OWNER } from '../store/index.ts';
 import type { RunningService } from './lifecycle.ts';
 import { readTlsIdentity } from './tls.ts';
 
@@ -24,8 +24,8 @@ export async function launchGateway(
     host: config.get('server.host'),
     port: config.get('server.port'),
     ...(tls ? { tls } : {}),
-    tasks: dependencies.store,
-    batches: dependencies.store,
+    tasks: dependencies.store.tasks,
+    batches: dependencies.store.batches,
     health: dependencies.store,
     monitoring: dependencies.store.monitoring,
     artifacts: dependencies.store.artifacts,

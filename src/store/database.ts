@@ -127,6 +127,16 @@ export class Database {
   }
 
   /** Closes all connections. Running statements can finish; new ones reject with `shutting_down`. */
+  /** Rejects with `database_unavailable` if the database is unreachable or read-only. */
+  async ping(): Promise<void> {
+    const [row] = await this.query(
+      'checking database health',
+      `SELECT current_setting('transaction_read_only') AS read_only`,
+    );
+    if (row?.read_only !== 'on') return;
+    throw new ZkraftError('database_unavailable', 'PostgreSQL is read-only: it may be a replica or low on disk space');
+  }
+
   async close(): Promise<void> {
     if (!this.#pool.ending) await this.#pool.end();
   }

@@ -1,11 +1,101 @@
 /** PostgreSQL storage for tasks, batches, artifacts, API keys and the audit log. See README.md. */
-export { newApiKey } from './admin/api-keys.ts';
+export {
+  ANONYMOUS_OWNER,
+  type ApiKeyRow,
+  type ApiKeyStore,
+  KEY_PATTERN,
+  newApiKey,
+  SCOPES,
+  type Scope,
+} from './admin/api-keys.ts';
+export type { MonitoringStore, PublishedStatus, StatusStore, SubmissionRow, WorkerStatus } from './admin/monitoring.ts';
+export type { DayRange, OwnerQuota, OwnerSettings, OwnerStore, OwnerUsage, UsageTotals } from './admin/owners.ts';
 export { type Pruned, prune } from './admin/prune.ts';
 export { S3Bucket, type S3Options } from './circuits/blobs/index.ts';
-export { statusError } from './circuits/versions.ts';
+export { UPLOAD_PART_BYTES, type UploadStore } from './circuits/blobs/uploads.ts';
+export {
+  type NewRegistration,
+  REGISTRATION_STATUSES,
+  type Registration,
+  type RegistrationLease,
+  type RegistrationStore,
+} from './circuits/registrations.ts';
+export {
+  CIRCUIT_STATUSES,
+  type CircuitActor,
+  type CircuitName,
+  type CircuitQuota,
+  type CircuitStore,
+  type CircuitVersion,
+  type ScheduledVersion,
+  statusError,
+  type VersionSummary,
+} from './circuits/versions.ts';
 export { clientConfig, type DatabaseOptions, DUMP_SESSION, withSession } from './connection.ts';
 export { checkMasterKeys, generateMasterKey, masterKeyId, noMasterKey } from './encryption.ts';
 export { migrate, readSchemaVersion } from './migrations/index.ts';
-export { openStore, type Store, type StoreOptions } from './store.ts';
-export { PROJECTION_ROWS_MAX, PROJECTION_SESSION } from './tasks/scheduling.ts';
-export * from './types.ts';
+export { EVENT_TYPES, type EventStore, type OwnerEvent, POSITION_PATTERN } from './notifications/events.ts';
+export type { DeliveryJob } from './notifications/queue.ts';
+export {
+  DELIVERY_STATUSES,
+  type DeliveryRow,
+  type WebhookRow,
+  type WebhookSettings,
+  type WebhookStore,
+} from './notifications/webhooks.ts';
+export {
+  type NetworkArtifacts,
+  type NotificationStore,
+  openStore,
+  type Store,
+  type StoreHealth,
+  type StoreOptions,
+} from './store.ts';
+export {
+  BATCH_SIZE_MAX,
+  type BatchCancelOutcome,
+  type BatchRow,
+  type BatchStore,
+  CHAIN_LINKS_MAX,
+  type ResultsPage,
+  type ResultsQuery,
+} from './tasks/batches.ts';
+export type { CancelOutcome, ResubmitOptions, ResubmitOutcome, TaskControl, TaskHistory } from './tasks/control.ts';
+export {
+  isTerminal,
+  type ReadyTask,
+  TASK_STATUSES,
+  type TaskEvent,
+  type TaskRow,
+  type TaskStatus,
+  type TaskSummary,
+} from './tasks/rows.ts';
+export {
+  type CancelRequest,
+  type ClusterRow,
+  type LeasedTask,
+  PROJECTION_ROWS_MAX,
+  PROJECTION_SESSION,
+  type ReadyFilter,
+  type ReadyKey,
+  type ReadyOwners,
+  readyFromStart,
+  type SchedulingStore,
+  type TaskProjection,
+} from './tasks/scheduling.ts';
+export type { NewBatch, NewBatchItem, NewTask, Submission, TreeReference } from './tasks/submission-types.ts';
+export type { InsertOutcome, SubmittedTask, TaskListQuery, TaskStore } from './tasks/tasks.ts';
+export type { TreeStore } from './trees/index.ts';
+export {
+  APPEND_LEAVES_MAX,
+  type LeafChange,
+  type ListedTree,
+  type NewTree,
+  type TreeCaller,
+  type TreeHistory,
+  type TreePaths,
+  type TreeQuota,
+  type TreeRetention,
+  type TreeVersion,
+  UPDATES_MAX,
+} from './trees/types.ts';

@@ -2,41 +2,26 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Logger, ZkraftError } from '../common/index.ts';
 import { silentLogger } from '../common/logging/index.ts';
-import { PgApiKeyStore } from './admin/api-keys.ts';
-import { PgMonitoringStore } from './admin/monitoring.ts';
-import { PgOwnerStore } from './admin/owners.ts';
-import { pruneStep } from './admin/prune.ts';
-import { Objects, PgBlobStore, PgUploadStore, S3Bucket, type S3Options } from './circuits/blobs/index.ts';
-import { PgRegistrationStore } from './circuits/registrations.ts';
-import { PgCircuitStore } from './circuits/versions.ts';
+import type { ArtifactStore } from '../prover/index.ts';
+import { ApiKeyStore } from './admin/api-keys.ts';
+import { MonitoringStore } from './admin/monitoring.ts';
+import { OwnerStore } from './admin/owners.ts';
+import { Objects, PgBlobStore, S3Bucket, type S3Options, UploadStore } from './circuits/blobs/index.ts';
+import { RegistrationStore } from './circuits/registrations.ts';
+import { CircuitStore } from './circuits/versions.ts';
 import type { DatabaseOptions } from './connection.ts';
-import { Database, type PoolLimits, type Run } from './database.ts';
+import { Database, type PoolLimits } from './database.ts';
 import { Keyring } from './encryption.ts';
 import { Listener } from './listener.ts';
-import { PgEventStore } from './notifications/events.ts';
+import { EventStore } from './notifications/events.ts';
 import { DeliveryQueue } from './notifications/queue.ts';
-import { PgWebhookStore } from './notifications/webhooks.ts';
-import { PgBatchStore } from './tasks/batches.ts';
-import { PgTaskControl, PgTaskHistory } from './tasks/control.ts';
-import { PgTaskInputs } from './tasks/inputs.ts';
-import { PgSchedulingStore, PROJECTION_SESSION } from './tasks/scheduling.ts';
-import { idsToWake, PgTaskStore } from './tasks/tasks.ts';
+import { WebhookStore } from './notifications/webhooks.ts';
+import { BatchStore } from './tasks/batches.ts';
+import { TaskControl } from './tasks/control.ts';
+import { PgSchedulingStore, PROJECTION_SESSION, type SchedulingStore } from './tasks/scheduling.ts';
+import { idsToWake, TaskStore } from './tasks/tasks.ts';
 import { TerminalWaiters } from './tasks/terminal-waiters.ts';
-import { PgTreeStore, TREE_POOL_LIMITS } from './trees/index.ts';
-import type {
-  ApiKeyStore,
-  BatchStore,
-  MonitoringStore,
-  NetworkArtifacts,
-  NotificationStore,
-  OperatorStore,
-  OwnerStore,
-  SchedulingStore,
-  StoreHealth,
-  TaskStore,
-  TreeStore,
-  UploadStore,
-} from './types.ts';
+import { TREE_POOL_LIMITS, TreeStore } from './trees/index.ts';
 
 export interface StoreOptions extends DatabaseOptions {
   readonly logger?: Logger;
@@ -74,7 +59,23 @@ export interface StoreOptions extends DatabaseOptions {
   readonly startsWithoutDatabase?: boolean;
 }
 
-export interface Store extends TaskStore, BatchStore, SchedulingStore, OperatorStore, StoreHealth {
+/** The artifact store of a network. Extends `ArtifactStore` with circuit owners, versions and registrations. */
+export interface NetworkArtifacts extends ArtifactStore {
+  readonly circuits: CircuitStore;
+  readonly registrations: RegistrationStore;
+}
+
+export interface NotificationStore {
+  readonly events: EventStore;
+  readonly webhooks: WebhookStore;
+}
+
+export interface Store {
+  readonly tasks: TaskStore;
+  readonly batches: BatchStore;
+  /** Operations on the tasks of any owner. */
+  readonly control: TaskControl;
+  readonly scheduling: SchedulingStore;
   readonly artifacts: NetworkArtifacts;
   readonly trees: TreeStore;
   readonly keys: ApiKeyStore;
@@ -83,12 +84,20 @@ export interface Store extends TaskStore, BatchStore, SchedulingStore, OperatorS
   readonly notifications: NotificationStore;
   readonly monitoring: MonitoringStore;
   readonly encryption: Pick<Keyring, 'status' | 'rotate'>;
+  /** Rejects with `database_unavailable` if the database is unreachable or read-only. */
+  ping(): Promise<void>;
+  /**
+   * Rejects with `encryption_key_missing` or `encryption_key_wrong` if the database uses a master key that this process
+   * does not have. A successful result is cached for up to 2 s.
+   */
+  checkEncryptionKey(): Promise<void>;
   /** Rejects pending waits with `shutting_down` and closes all connections. Idempotent. */
   close(): Promise<void>;
 }
 
+export type StoreHealth = Pick<Store, 'ping' | 'checkEncryptionKey'>;
+
 const CONNECT_RETRY_MS = 250;
-const PING = `SELECT current_setting('transaction_read_only')::boolean AS is_read_only`;
 
 /**
  * Opens the store. Rejects with `schema_outdated` if the schema is incompatible with this build, `config_invalid` if
@@ -126,12 +135,8 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     waitersMax: options.waitersMax ?? 10_000,
     logger,
   });
-  const control = new PgTaskControl(database, keyring);
-  const tasks = new PgTaskStore(database, keyring, waiters, control);
-  const batches = new PgBatchStore(database, keyring, waiters);
-  const inputs = new PgTaskInputs(database, keyring);
-  const history = new PgTaskHistory(database);
-  const monitoring = new PgMonitoringStore(database, keyring);
+  const control = new TaskControl(database, keyring);
+  const monitoring = new MonitoringStore(database, keyring);
   const singleSession = { ...limits, maxConnections: 1, idleConnections: 0, queueMax: 16 };
   // A leader writes task changes in a dedicated session, which opens on first use. The next leader can find that
   // session by name and terminate it.
@@ -147,76 +152,31 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     logger,
   );
   const queue = new Database(options, { ...singleSession, plannerSettings: { enable_sort: 'off' } }, logger);
-  const scheduling = new PgSchedulingStore({ database, projection, queue, listener, logger });
   const bucket = options.s3 && new S3Bucket(options.s3);
   const objects = new Objects(database, bucket);
   const blobs = new PgBlobStore(database, objects);
   const treeWriter = new Database(options, { ...limits, ...TREE_POOL_LIMITS }, logger);
-  const circuits = new PgCircuitStore(database, blobs);
+  const circuits = new CircuitStore(database, blobs);
   const deliveryQueue = new DeliveryQueue(database, options, logger);
   let closing: Promise<void> | undefined;
   return {
-    insert: (task) => tasks.insert(task),
-    list: (owner, query) => tasks.list(owner, query),
-    countPendingOf: (owner, atMost) => tasks.countPendingOf(owner, atMost),
-    find: (owner, id) => tasks.find(owner, id),
-    waitTerminal: (owner, id, timeoutMs, signal) => tasks.waitTerminal(owner, id, timeoutMs, signal),
-    requestCancel: (owner, id, requestId) => tasks.requestCancel(owner, id, requestId),
-    resubmit: (owner, id, requestId, options) => tasks.resubmit(owner, id, requestId, options),
-    deleteFinished: (owner, id, requestId, keyId) => control.deleteFinished(owner, id, requestId, keyId),
-    eraseInputs: (retentionMs) => inputs.erase(retentionMs),
-    pruneFinished: async (retentionMs) => {
-      const run: Run = (text, values) => database.query('pruning old tasks', text, values);
-      return (await pruneStep(run, new Date(Date.now() - retentionMs))) !== undefined;
-    },
-    findByIdempotencyKey: (owner, key, requestHash) => tasks.findByIdempotencyKey(owner, key, requestHash),
-    findSameTask: (task) => tasks.findSameTask(task),
-    findSameBatch: (batch) => batches.findSameBatch(batch),
-    insertBatch: (batch) => batches.insertBatch(batch),
-    findBatch: (owner, id) => batches.findBatch(owner, id),
-    waitBatch: (owner, id, timeoutMs, signal) => batches.waitBatch(owner, id, timeoutMs, signal),
-    batchResults: (owner, id, query, signal) => batches.batchResults(owner, id, query, signal),
-    cancelBatch: (owner, id, requestId) => batches.cancelBatch(owner, id, requestId),
-    listTasks: (filter) => history.listTasks(filter),
-    taskHistory: (id) => history.taskHistory(id),
-    cancelAny: (id, by, requestId) => control.requestCancel({ id, owner: undefined, by, requestId }),
-    cancelAnyBatch: (id, by, requestId) => batches.requestCancel({ id, owner: undefined, by, requestId }),
-    resubmitAny: (id, by, requestId) => control.resubmit({ id, owner: undefined, by, requestId }),
-    readyTasks: (after, limit, options) => scheduling.readyTasks(after, limit, options),
-    readyOwners: () => scheduling.readyOwners(),
-    leasedTasks: (afterId, limit) => scheduling.leasedTasks(afterId, limit),
-    inputs: (taskIds) => inputs.read(taskIds),
-    onInserted: (callback) => scheduling.onInserted(callback),
-    cancelRequests: (afterId, limit) => scheduling.cancelRequests(afterId, limit),
-    onCancelRequested: (callback) => scheduling.onCancelRequested(callback),
-    claimCluster: (clusterId, predecessors) => scheduling.claimCluster(clusterId, predecessors),
-    project: (cluster, expectedCursor, cursor, rows, events) =>
-      scheduling.project(cluster, expectedCursor, cursor, rows, events),
-    circuitVersions: (digests) => circuits.byDigests(digests),
-    suspendCircuit: (digest, reason) => circuits.suspendVersion(digest, reason),
-    publishCapacity: (clusterId, capacity) => scheduling.publishCapacity(clusterId, capacity),
-    countPendingByCircuit: () => scheduling.countPendingByCircuit(),
+    tasks: new TaskStore(database, keyring, waiters, control),
+    batches: new BatchStore(database, keyring, waiters),
+    control,
+    scheduling: new PgSchedulingStore({ database, projection, queue, keyring, circuits, monitoring, listener, logger }),
     checkEncryptionKey: () => keyring.check(),
     encryption: keyring,
-    ping: async () => {
-      const [row] = await database.query('checking database health', PING);
-      if (row?.is_read_only !== true) return;
-      throw new ZkraftError(
-        'database_unavailable',
-        'PostgreSQL is read-only: it may be a replica or low on disk space',
-      );
-    },
-    artifacts: { blobs, circuits, registrations: new PgRegistrationStore(database, keyring) },
-    trees: new PgTreeStore(database, treeWriter, keyring),
-    keys: new PgApiKeyStore(database),
-    owners: new PgOwnerStore(database),
-    uploads: new PgUploadStore(database, objects),
+    ping: () => database.ping(),
+    artifacts: { blobs, circuits, registrations: new RegistrationStore(database, keyring) },
+    trees: new TreeStore(database, treeWriter, keyring),
+    keys: new ApiKeyStore(database),
+    owners: new OwnerStore(database),
+    uploads: new UploadStore(database, objects),
     notifications: {
-      events: new PgEventStore(database, listener),
-      webhooks: new PgWebhookStore(database, keyring, deliveryQueue),
+      events: new EventStore(database, listener),
+      webhooks: new WebhookStore(database, keyring, deliveryQueue),
     },
     monitoring,
-    leaderStatus: monitoring,
     close: () => {
       closing ??= (async () => {
         waiters.close();

@@ -9,7 +9,7 @@ import {
   type WorkerView,
   workersWanted,
 } from '../../src/coordinator/scheduler/index.ts';
-import type { ReadyTask } from '../../src/store/types.ts';
+import type { ReadyTask } from '../../src/store/index.ts';
 
 const worker: WorkerView = {
   id: 'w1',

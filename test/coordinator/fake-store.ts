@@ -17,11 +17,10 @@ import type {
   ReadyTask,
   ScheduledVersion,
   SchedulingStore,
-  StoreHealth,
   TaskEvent,
   TaskProjection,
   TaskStatus,
-} from '../../src/store/types.ts';
+} from '../../src/store/index.ts';
 
 export interface FakeRow extends ReadyTask {
   /** The private input. Undefined simulates a missing or corrupt input. */
@@ -45,7 +44,7 @@ export interface FakeRow extends ReadyTask {
 
 const ENDED: readonly TaskStatus[] = ['completed', 'failed', 'cancelled'];
 
-export class FakeStore implements SchedulingStore, StoreHealth {
+export class FakeStore implements SchedulingStore {
   readonly rows = new Map<string, FakeRow>();
   readonly leaderStatus = {
     publishStatus: async () => [],

@@ -9,7 +9,7 @@ import { RESULT_BYTES_MAX } from '../../src/coordinator/scheduler/index.ts';
 import { describeClaim, evaluateClaim } from '../../src/coordinator/service/faults.ts';
 import { EXCUSED_ATTEMPTS_MAX } from '../../src/coordinator/state/index.ts';
 import type { CircuitCost } from '../../src/prover/index.ts';
-import type { ScheduledVersion } from '../../src/store/types.ts';
+import type { ScheduledVersion } from '../../src/store/index.ts';
 import type { Fault } from '../../src/tasks/index.ts';
 import type { FakeRow } from './fake-store.ts';
 import type { CoordinatorFixture } from './fixture.ts';

@@ -13,7 +13,7 @@ import {
   WorkerSpeeds,
 } from '../../src/coordinator/scheduler/index.ts';
 import { apply, type CommandBody, createState, type LeaseRef } from '../../src/coordinator/state/index.ts';
-import type { ReadyKey, ReadyTask, ScheduledVersion } from '../../src/store/types.ts';
+import type { ReadyKey, ReadyTask, ScheduledVersion } from '../../src/store/index.ts';
 
 export interface SimulatedOwner {
   readonly name: string;

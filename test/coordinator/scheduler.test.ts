@@ -19,7 +19,7 @@ import {
 import { MARK_LAG_MS, ReadyMarks } from '../../src/coordinator/scheduler/ready-scan.ts';
 import { Reputation } from '../../src/coordinator/scheduler/reputation.ts';
 import type { LeaseRef } from '../../src/coordinator/state/index.ts';
-import { type LeasedTask, type ReadyKey, type ReadyTask, readyFromStart } from '../../src/store/types.ts';
+import { type LeasedTask, type ReadyKey, type ReadyTask, readyFromStart } from '../../src/store/index.ts';
 import { fc } from '../support/fast-check.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { type FakeRow, FakeStore } from './fake-store.ts';

@@ -74,7 +74,7 @@ before(async () => {
       let raft: Member['raft'] | undefined;
       const coordinator = await startCoordinator({
         id: name,
-        store: nodeStore,
+        store: nodeStore.scheduling,
         artifacts: nodeStore.artifacts,
         verifier: prover,
         grpcHost: HOST,
@@ -108,8 +108,8 @@ before(async () => {
     await startGateway({
       host: HOST,
       port: 0,
-      tasks: store,
-      batches: store,
+      tasks: store.tasks,
+      batches: store.batches,
       health: store,
       monitoring: store.monitoring,
       artifacts: store.artifacts,

@@ -18,7 +18,7 @@ it('a new data directory gets an owner-only master key file, and a lost, wrong o
   const options = { connectionString: await postgres.createDatabase(), statementTimeoutMs: HOUR_MS };
   const insert = async (): Promise<string> => {
     const store = await openStoreWithKeyFile(dir, options);
-    return (await store.insert(sampleTask('task')).finally(() => store.close())).task.id;
+    return (await store.tasks.insert(sampleTask('task')).finally(() => store.close())).task.id;
   };
   const id = await insert();
   const file = encryptionKeyFile(dir);

@@ -32,8 +32,8 @@ describe('database API keys', () => {
     gateway = await startGateway({
       host: '127.0.0.1',
       port: 0,
-      tasks: store,
-      batches: store,
+      tasks: store.tasks,
+      batches: store.batches,
       health: store,
       monitoring: store.monitoring,
       artifacts: memoryArtifacts(),
@@ -114,7 +114,7 @@ describe('database API keys', () => {
     assert.equal((await circuits(reader.headers)).status, 200);
     assert.equal((await submit(gateway.url, body(), admin.headers)).status, 202);
     assert.equal((await circuits(admin.headers)).status, 200);
-    const owned = await store.list('scoped', { limit: 100 });
+    const owned = await store.tasks.list('scoped', { limit: 100 });
     assert.equal(owned.length, 2);
   });
 

@@ -4,14 +4,13 @@ import { toHex } from '../../src/common/index.ts';
 import {
   type BatchCancelOutcome,
   type BatchRow,
-  type BatchStore,
   type NewBatch,
   type ResultsPage,
   type ResultsQuery,
   TASK_STATUSES,
   type TaskRow,
   type TaskStatus,
-} from '../../src/store/types.ts';
+} from '../../src/store/index.ts';
 
 const FINAL_STATUSES: readonly string[] = ['completed', 'failed', 'cancelled'];
 
@@ -22,7 +21,7 @@ interface StoredBatch {
   cancelRequestedAt: Date | undefined;
 }
 
-export class MemoryBatches implements BatchStore {
+export class MemoryBatches {
   readonly stored = new Map<string, StoredBatch>();
   readonly #waiting = new Set<() => void>();
 

@@ -4,8 +4,8 @@ import { after, before, test } from 'node:test';
 import { Client as Pg, Pool } from 'pg';
 import { type Client, createClient, type Submission, type SubmissionsOptions } from '../../src/client/index.ts';
 import { publishCircuit } from '../../src/prover/index.ts';
+import type { TaskEvent, TaskProjection } from '../../src/store/index.ts';
 import { newApiKey, type PublishedStatus, SCOPES, type Scope, type Store } from '../../src/store/index.ts';
-import type { TaskEvent, TaskProjection } from '../../src/store/types.ts';
 import { openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
 import { makeMerkleKeys } from '../support/merkle-circuits.ts';
@@ -29,10 +29,10 @@ before(async () => {
   pg = new Pg({ connectionString });
   await pg.connect();
   await publishCircuit(keys.store, store.artifacts, 'merkle-4');
-  await store.claimCluster(CLUSTER.clusterId);
+  await store.scheduling.claimCluster(CLUSTER.clusterId);
   const { gateway } = await testGateway({
-    tasks: store,
-    batches: store,
+    tasks: store.tasks,
+    batches: store.batches,
     monitoring: store.monitoring,
     authentication: { mode: 'keys', keys: [], lookup: store.keys },
   });
@@ -54,9 +54,9 @@ const clientOf = async (name: string, scopes: readonly Scope[] = ['read']): Prom
   createClient({ url, apiKey: await keyOf(name, scopes) });
 
 const project = (rows: TaskProjection[], events: TaskEvent[] = []) =>
-  store.project(CLUSTER, cursor, ++cursor, rows, events);
+  store.scheduling.project(CLUSTER, cursor, ++cursor, rows, events);
 const insert = async (owner: string, seed: string) =>
-  (await store.insert(sampleTask(seed, { owner, circuitId: 'merkle-4' }))).task.id;
+  (await store.tasks.insert(sampleTask(seed, { owner, circuitId: 'merkle-4' }))).task.id;
 
 const statusOf = (leader: string, term: number): PublishedStatus => ({
   leader,
@@ -95,13 +95,13 @@ test('statistics count each outcome once, for its owner and for the network', as
     string,
   ];
   const own = await insert('ben', 'a');
-  await store.leaderStatus.sampleQueue();
+  await store.scheduling.leaderStatus.sampleQueue();
   const completedAfter = async (owner: string, id: string, ms: number) =>
-    completed(id, 5, { completedAtMs: ((await store.find(owner, id))?.createdAt.getTime() ?? 0) + ms });
+    completed(id, 5, { completedAtMs: ((await store.tasks.find(owner, id))?.createdAt.getTime() ?? 0) + ms });
   const first = await completedAfter('ann', a, 1_000);
   await project([first, failed(c, 5), assigned(d, 5), await completedAfter('ben', own, 9_000)]);
   await project([{ ...first, fenceIndex: 6 }, await completedAfter('ann', b, 3_000)]);
-  await store.leaderStatus.sampleQueue();
+  await store.scheduling.leaderStatus.sampleQueue();
 
   const totals = async (client: Client, network = false) => {
     const { points, queue } = await client.statistics({ window: '24h', network });
@@ -122,14 +122,16 @@ test('statistics count each outcome once, for its owner and for the network', as
   assert.deepEqual([proofs, slowestMs, peak], [3, 9_000, 6]);
 
   await pg.query("UPDATE task_statistics SET bucket = bucket - interval '26 hours'");
-  await store.leaderStatus.sampleQueue();
+  await store.scheduling.leaderStatus.sampleQueue();
   assert.equal((await pg.query('SELECT FROM task_statistics')).rowCount, 0);
 });
 
 test('submissions show a batch as one entry, can be filtered and paged, and are private', async () => {
   const [cat, dan] = await Promise.all([clientOf('cat'), clientOf('dan', ['admin'])]);
   const single = await insert('cat', 'single');
-  const { batch } = await store.insertBatch(sampleBatch('batch', [0, 1, 2], { owner: 'cat', circuitId: 'merkle-4' }));
+  const { batch } = await store.batches.insertBatch(
+    sampleBatch('batch', [0, 1, 2], { owner: 'cat', circuitId: 'merkle-4' }),
+  );
   const ids = async (options: SubmissionsOptions) => (await cat.submissions(options)).submissions.map((s) => s.taskId);
   const entry = async () => (await cat.submissions()).submissions.find(({ progress }) => progress) as Submission;
   assert.equal((await entry()).status, 'pending');
@@ -181,7 +183,7 @@ test("a task's history gives the worker and error of each attempt, only to its o
 
 test('a deposed leader cannot replace the status, and a worker request survives until that request is applied', async () => {
   const admin = await clientOf('root', ['admin']);
-  const { leaderStatus } = store;
+  const { leaderStatus } = store.scheduling;
   assert.equal((await admin.clusterStatus()).leader, null);
   await leaderStatus.publishStatus(CLUSTER.clusterId, statusOf('c2', 2));
   await assert.rejects(admin.drainWorker('w2'), { code: 'worker_not_found' });
@@ -207,7 +209,7 @@ test('the CLI lists submissions, shows a history and the status, and drains a wo
   const env = { ZKRAFT_API_KEY: await keyOf('fay', ['admin']) };
   const run = async (...args: string[]) => (await zkraft([...args, '--url', url], env)).stdout;
   const taskId = await insert('fay', 'cli');
-  await store.leaderStatus.publishStatus(CLUSTER.clusterId, statusOf('c2', 2));
+  await store.scheduling.leaderStatus.publishStatus(CLUSTER.clusterId, statusOf('c2', 2));
   assert.match(await run('tasks', 'mine', '--status', 'unfinished'), new RegExp(`${taskId} +pending +merkle-4`));
   assert.match(await run('tasks', 'history', taskId), /submitted/);
   await run('admin', 'workers', 'drain', 'w1');
@@ -279,7 +281,7 @@ test(`with ${HISTORY} finished tasks, no query of the console or the leader's st
   const taskId = items.tasks[0]?.taskId ?? '';
   await Promise.all([big.getTask(batchId), big.getTask(taskId), big.taskHistory(taskId), big.clusterStatus()]);
   await Promise.all([big.statistics(), big.statistics({ network: true, window: '24h' })]);
-  await store.leaderStatus.sampleQueue();
+  await store.scheduling.leaderStatus.sampleQueue();
   const statements = query.mock.calls.map(
     (call) => call.arguments[0] as unknown as { text: string; values: unknown[] },
   );

@@ -44,15 +44,15 @@ async function setUp(t: TestContext, existingDatabase?: string) {
   const pg = new PgClient({ connectionString }).on('error', () => {});
   await pg.connect();
   cleanups.push(() => pg.end());
-  const cluster = await store.claimCluster('cluster');
+  const cluster = await store.scheduling.claimCluster('cluster');
   let { cursor } = cluster;
   const project = async (...rows: ((index: number) => TaskProjection)[]): Promise<void> => {
     const projections = rows.map((row, i) => row(cursor + 1 + i));
-    assert.ok(await store.project(cluster, cursor, cursor + rows.length, projections));
+    assert.ok(await store.scheduling.project(cluster, cursor, cursor + rows.length, projections));
     cursor += rows.length;
   };
   const submit = async (owner = 'alice'): Promise<string> =>
-    (await store.insert(sampleTask(randomUUID(), { owner }))).task.id;
+    (await store.tasks.insert(sampleTask(randomUUID(), { owner }))).task.id;
   return {
     connectionString,
     store,
@@ -124,7 +124,7 @@ describe('the event stream', () => {
     const all = await collect(t, alice);
     const failures = await collect(t, alice, { types: ['item.failed', 'batch.failed'] });
     const [task, other] = [await db.submit(), await db.submit('bob')];
-    const batchId = (await db.store.insertBatch(sampleBatch('batch', [1, 2]))).batch.id;
+    const batchId = (await db.store.batches.insertBatch(sampleBatch('batch', [1, 2]))).batch.id;
     const items = await db.sql('SELECT id FROM tasks WHERE batch_id = $1 ORDER BY position', [batchId]);
     const [first, second] = items.map(({ id }) => id);
     await db.project((index) => assigned(task, index));
@@ -186,7 +186,7 @@ describe('the event stream', () => {
     port = 1;
     await first.close();
     const batchId = (
-      await db.store.insertBatch(
+      await db.store.batches.insertBatch(
         sampleBatch(
           'batch',
           [...new Array(450).keys()].map((i) => i % 256),

@@ -33,17 +33,19 @@ const submit = (client: Client, proofs: number) =>
     { retriesMax: 0 },
   );
 
-const pendingIds = async (owner: string) => (await store.readyTasks(readyFromStart(owner), 100)).map(({ id }) => id);
+const pendingIds = async (owner: string) =>
+  (await store.scheduling.readyTasks(readyFromStart(owner), 100)).map(({ id }) => id);
 
-const project = (rows: Parameters<Store['project']>[3]) => store.project(CLUSTER, cursor, ++cursor, rows);
+const project = (rows: Parameters<Store['scheduling']['project']>[3]) =>
+  store.scheduling.project(CLUSTER, cursor, ++cursor, rows);
 
 before(async () => {
   postgres = await startTestPostgres();
   connectionString = await postgres.createDatabase();
   store = await openTestStore({ connectionString });
-  await store.claimCluster(CLUSTER.clusterId);
+  await store.scheduling.claimCluster(CLUSTER.clusterId);
   ({ gateway } = await testGateway({
-    ...{ tasks: store, batches: store, trees: store.trees, owners: store.owners },
+    ...{ tasks: store.tasks, batches: store.batches, trees: store.trees, owners: store.owners },
     authentication: { mode: 'keys', keys: [], lookup: store.keys },
     dailyProofsMax: 100,
     taskRetentionMs: HOUR_MS,
@@ -70,10 +72,12 @@ test('usage counts each finished task once, and survives the automatic deletion 
   ];
   await project(rows(1));
   await project(rows(2));
-  await until(async () => (await store.findBatch('alice', batch.taskId)) === undefined);
-  assert.equal(await store.pruneFinished(HOUR_MS), false);
+  await until(async () => (await store.batches.findBatch('alice', batch.taskId)) === undefined);
+  assert.equal(await store.tasks.pruneFinished(HOUR_MS), false);
   assert.equal((await alice.tasks()).tasks.length, 3, 'the tasks that were created recently are kept');
-  await until(async () => !(await store.pruneFinished(0)) && (await store.find('alice', recent)) === undefined);
+  await until(
+    async () => !(await store.tasks.pruneFinished(0)) && (await store.tasks.find('alice', recent)) === undefined,
+  );
   assert.deepEqual(
     (await alice.tasks()).tasks.map(({ taskId }) => taskId),
     [waiting],
@@ -132,6 +136,6 @@ test('only an administrator changes settings, omitted settings are kept, and the
   assert.equal((await auditRows(connectionString, { target: 'erin' })).length, 2);
 
   await submit(erin, 2);
-  const { owners, weights } = await store.readyOwners();
+  const { owners, weights } = await store.scheduling.readyOwners();
   assert.deepEqual([owners.filter((name) => name >= 'erin'), [...weights]], [['erin'], [['erin', 3]]]);
 });

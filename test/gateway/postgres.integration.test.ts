@@ -25,8 +25,8 @@ describe('gateway with PostgreSQL', () => {
     gateway = await startGateway({
       host: '127.0.0.1',
       port: 0,
-      tasks: store,
-      batches: store,
+      tasks: store.tasks,
+      batches: store.batches,
       health: store,
       monitoring: store.monitoring,
       artifacts: memoryArtifacts(),
@@ -84,9 +84,9 @@ describe('gateway with PostgreSQL', () => {
     const { json } = await submit(gateway.url, body());
     const waiting = get(gateway.url, `/api/v1/tasks/${json.task_id}?wait=20s`);
     await sleep(150);
-    const cluster = await store.claimCluster('11111111-1111-4111-8111-111111111111');
+    const cluster = await store.scheduling.claimCluster('11111111-1111-4111-8111-111111111111');
     const nowMs = Date.now();
-    await store.project(cluster, cluster.cursor, cluster.cursor + 1, [
+    await store.scheduling.project(cluster, cluster.cursor, cluster.cursor + 1, [
       {
         taskId: json.task_id,
         fenceIndex: cluster.cursor + 1,

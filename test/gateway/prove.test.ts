@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { after, describe, it } from 'node:test';
 import { R, toHex } from '../../src/common/index.ts';
 import { parseProveRequest } from '../../src/gateway/tasks/prove-request.ts';
-import type { CircuitVersion } from '../../src/store/types.ts';
+import type { CircuitVersion } from '../../src/store/index.ts';
 import { PRODUCT_MANIFEST } from '../support/hostile-calculators.ts';
 import { get, type JsonResponse, memoryArtifacts, testGateway } from './support.ts';
 

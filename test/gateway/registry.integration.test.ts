@@ -88,8 +88,8 @@ const gateways: Gateway[] = [];
 
 async function start(options: Partial<GatewayOptions> = {}): Promise<Gateway> {
   const { gateway } = await testGateway({
-    tasks: store,
-    batches: store,
+    tasks: store.tasks,
+    batches: store.batches,
     health: store,
     artifacts: store.artifacts,
     uploads: store.uploads,
@@ -272,7 +272,7 @@ describe('validation jobs', () => {
 
     const { json } = await alice.register('c', {}, { ...options, timeout: '7m' });
     assert.deepEqual([json.status, json.circuit_version], ['ready', version]);
-    assert.equal((await store.circuitVersions([version])).get(version)?.timeoutMs, 420_000);
+    assert.equal((await store.scheduling.circuitVersions([version])).get(version)?.timeoutMs, 420_000);
     assert.equal((await alice.register('c', {}, { sample_input: { secret: '2' } })).json.status, 'pending');
   });
 
@@ -518,8 +518,8 @@ describe('circuits and versions', () => {
     const { task_id: id } = await alice.task(await alice.prove('c'));
     await failTask(id);
     const current = await alice.version(await alice.setKey('c', 'new'));
-    await store.suspendCircuit(old, 'the calculator loops');
-    const versions = await store.circuitVersions([old, current]);
+    await store.scheduling.suspendCircuit(old, 'the calculator loops');
+    const versions = await store.scheduling.circuitVersions([old, current]);
     assert.deepEqual(
       [versions.get(old)?.isSuspended, versions.get(current)?.isSuspended, versions.get(current)?.timeoutMs],
       [true, false, 60_000],
@@ -527,7 +527,9 @@ describe('circuits and versions', () => {
     for (const route of [`POST /tasks/${id}/resubmit`, `POST /circuits/c/versions/${old}/activate`]) {
       assertError(await alice.call(route), 409, 'circuit_suspended', /the calculator loops/);
     }
-    await assert.rejects(store.resubmitAny(id, 'operator', 'test'), { code: 'circuit_suspended' });
+    await assert.rejects(store.control.resubmit({ id, owner: undefined, by: 'operator', requestId: 'test' }), {
+      code: 'circuit_suspended',
+    });
 
     await alice.task(await alice.prove('c'));
     await alice.ok('POST /circuits/c/suspend', { reason: 'under review' });

@@ -49,7 +49,7 @@ describe('health', () => {
       queries += 1;
       return false;
     };
-    const counted = { ...artifacts, circuits: { ...artifacts.circuits, hasAny } };
+    const counted = { ...artifacts, circuits: Object.assign(artifacts.circuits, { hasAny }) };
     return withGateway({ artifacts: counted }, async ({ gateway }) => {
       await Promise.all(Array.from({ length: 50 }, () => get(gateway.url, '/ready')));
       assert.equal(queries, 1);

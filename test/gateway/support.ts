@@ -9,7 +9,6 @@ import { type Gateway, type GatewayOptions, startGateway } from '../../src/gatew
 import type { CircuitManifest } from '../../src/prover/artifacts/types.ts';
 import { estimateCost, TreeHasher } from '../../src/prover/index.ts';
 import type { MerklePath } from '../../src/prover/types.ts';
-import type { TreeStore } from '../../src/store/index.ts';
 import type {
   CancelOutcome,
   CircuitStore,
@@ -20,19 +19,19 @@ import type {
   RegistrationStore,
   ResubmitOptions,
   ResubmitOutcome,
-  StoreHealth,
   TaskListQuery,
   TaskRow,
   TaskStore,
   TaskSummary,
-} from '../../src/store/types.ts';
+  TreeStore,
+} from '../../src/store/index.ts';
 import { MemoryBatches } from './memory-batches.ts';
 
 /** A timeout that never fires during a test. */
 export const HOUR_MS = 3_600_000;
 
 /** An in-memory TaskStore with owner isolation, deduplication by content hash and idempotency key conflicts. */
-class MemoryTasks implements TaskStore, StoreHealth {
+class MemoryTasks {
   readonly rows = new Map<string, TaskRow>();
   readonly submitted: NewTask[] = [];
   readonly waiting = new Set<() => void>();
@@ -307,8 +306,8 @@ export async function testGateway(options: Partial<GatewayOptions> = {}): Promis
   const gateway = await startGateway({
     host: '127.0.0.1',
     port: 0,
-    tasks,
-    batches,
+    tasks: tasks as unknown as TaskStore,
+    batches: batches as unknown as GatewayOptions['batches'],
     health: tasks,
     monitoring: partialStore({}),
     artifacts: memoryArtifacts(),

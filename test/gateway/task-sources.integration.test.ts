@@ -19,7 +19,7 @@ describe('task sources and deletion', () => {
   let postgres: TestPostgres;
   let store: Store;
   let gateway: Gateway;
-  const stores = () => ({ tasks: store, batches: store, trees: store.trees });
+  const stores = () => ({ tasks: store.tasks, batches: store.batches, trees: store.trees });
 
   before(async () => {
     postgres = await startTestPostgres();
@@ -61,14 +61,14 @@ describe('task sources and deletion', () => {
   const setLeaf = async (id: string, leaf_index: number, leaf: string) =>
     assert.equal((await call('PATCH', `/trees/${id}/leaves`, { updates: [{ leaf_index, leaf }] })).status, 200);
   const storedPath = async (id: string) => {
-    const row = await store.find('alice', id);
+    const row = await store.tasks.find('alice', id);
     assert.ok(row?.input && row.payload.kind === 'merkle');
     return readMerkleTask({ payload: row.payload, input: row.input }).path;
   };
   const failPendingTasks = async () => {
-    const cluster = await store.claimCluster('cluster');
-    const rows = (await store.listTasks({ status: 'pending', limit: 100 })).map(({ id }) => failed(id, 1));
-    await store.project(cluster, cluster.cursor, cluster.cursor + 1, rows);
+    const cluster = await store.scheduling.claimCluster('cluster');
+    const rows = (await store.control.listTasks({ status: 'pending', limit: 100 })).map(({ id }) => failed(id, 1));
+    await store.scheduling.project(cluster, cluster.cursor, cluster.cursor + 1, rows);
   };
 
   test('the gateway stores the same Merkle path whether a request specifies leaves, a stored tree or a path', async () => {

@@ -37,8 +37,15 @@ describe('transition chains', () => {
   const digests: Record<string, string> = {};
 
   const startGateway = async (options: Partial<GatewayOptions> = {}) =>
-    (await testGateway({ tasks: store, batches: store, trees: store.trees, artifacts: store.artifacts, ...options }))
-      .gateway;
+    (
+      await testGateway({
+        tasks: store.tasks,
+        batches: store.batches,
+        trees: store.trees,
+        artifacts: store.artifacts,
+        ...options,
+      })
+    ).gateway;
   const clientOf = ({ url }: Gateway, apiKey = ''): Client =>
     createClient({ url, ...(apiKey && { apiKey }), retry: { retriesMax: 0 } });
 
@@ -94,8 +101,8 @@ describe('transition chains', () => {
   async function finish(chainId: string | undefined, failing: readonly number[] = []): Promise<BatchResult[]> {
     const links = await sql(`SELECT id, position FROM tasks WHERE batch_id = $1 AND status = 'pending'`, [chainId]);
     const rows = links.map(({ id, position }) => (failing.includes(position) ? failed : completed)(id, 1));
-    const cluster = await store.claimCluster('cluster');
-    await store.project(cluster, cluster.cursor, cluster.cursor + 1, rows);
+    const cluster = await store.scheduling.claimCluster('cluster');
+    await store.scheduling.project(cluster, cluster.cursor, cluster.cursor + 1, rows);
     const results: BatchResult[] = [];
     for await (const result of client.batchResults(chainId as string)) results.push(result);
     return results;
@@ -157,7 +164,7 @@ describe('transition chains', () => {
 
     // The coordinator accepts exactly the signals that follow from the published link.
     for (const { taskId: id, link } of results) {
-      const { payload } = (await store.find('alice', id)) ?? assert.fail();
+      const { payload } = (await store.tasks.find('alice', id)) ?? assert.fail();
       const signals = linkPublicSignals(link ?? assert.fail()).map(BigInt);
       const matches = (values: bigint[]) => kindOf(payload).matchesSignals(payload, values, values.map(String));
       assert.deepEqual(
@@ -167,7 +174,7 @@ describe('transition chains', () => {
       assert.equal(kindOf(payload).faultOf('unsatisfied_constraint'), 'worker');
     }
 
-    await store.eraseInputs(0);
+    await store.tasks.eraseInputs(0);
     await client.deleteTree(treeId);
     assert.deepEqual(await finish(taskId), results, 'links and calldata outlive the inputs and the tree');
   });
@@ -189,7 +196,7 @@ describe('transition chains', () => {
       ['in_progress', 0, 1, undefined],
     );
     assert.equal(
-      (await store.batchResults('alice', taskId, { after: undefined, limit: 9, waitMs: 0 }))?.items.length,
+      (await store.batches.batchResults('alice', taskId, { after: undefined, limit: 9, waitMs: 0 }))?.items.length,
       1,
     );
     assert.equal((await finish(taskId, [1]))[1]?.taskId, retries[0]?.taskId);
@@ -330,7 +337,10 @@ describe('transition chains', () => {
       return await history(...args);
     });
     // A submission ends with an insertion or, after a failure, with a search for a duplicate.
-    const [insert, search] = [t.mock.method(store, 'insertBatch'), t.mock.method(store, 'findSameBatch')];
+    const [insert, search] = [
+      t.mock.method(store.batches, 'insertBatch'),
+      t.mock.method(store.batches, 'findSameBatch'),
+    ];
     const request = client.submitTransition({ treeId, fromVersion: 0, toVersion: 1 }, { signal: stop.signal });
     await assert.rejects(request, { code: 'cancelled' });
     await until(() => insert.mock.callCount() + search.mock.callCount() > 0);

@@ -50,8 +50,8 @@ describe('stored trees', () => {
     startGateway({
       host: '127.0.0.1',
       port: 0,
-      tasks: on,
-      batches: on,
+      tasks: on.tasks,
+      batches: on.batches,
       health: on,
       monitoring: on.monitoring,
       artifacts: on.artifacts,
@@ -146,7 +146,7 @@ describe('stored trees', () => {
     while (await store.trees.prune({ versionsKept, versionRetentionMs }));
   }
   async function pinTask(id: string, version: number) {
-    const { task } = await store.insert(sampleTask(randomUUID(), { owner, tree: { id, version } }));
+    const { task } = await store.tasks.insert(sampleTask(randomUUID(), { owner, tree: { id, version } }));
     return {
       id: task.id,
       finish: () => sql(`UPDATE tasks SET status = 'cancelled', completed_at = now() WHERE id = $1`, task.id),

@@ -98,7 +98,7 @@ export async function startCoordinatorFixture(
     return created;
   };
   const row = async ({ id }: SubmittedTask): Promise<TaskRow> => {
-    const found = await store.find(OWNER, id);
+    const found = await store.tasks.find(OWNER, id);
     if (found === undefined) throw new Error(`task ${id} was not found`);
     return found;
   };
@@ -111,7 +111,7 @@ export async function startCoordinatorFixture(
     worker,
     row,
     submit: async (purpose = 'login') => {
-      const { task } = await store.insert({
+      const { task } = await store.tasks.insert({
         owner: OWNER,
         contentHash: randomBytes(32),
         circuitId: `merkle-${DEPTH}`,
@@ -130,7 +130,7 @@ export async function startCoordinatorFixture(
       return honest.join(slots);
     },
     ended: async (task, limitMs = 60_000) => {
-      const found = await store.waitTerminal(OWNER, task.id, limitMs);
+      const found = await store.tasks.waitTerminal(OWNER, task.id, limitMs);
       if (found?.completedAt === undefined)
         throw new Error(`timed out waiting for task ${task.id}; its status is ${found?.status}`);
       return found;

@@ -47,9 +47,9 @@ export async function startGatewayFixture(gateway: TargetOptions['gateway'] = {}
       return `Bearer ${key}`;
     },
     cancelTask: async (taskId) => {
-      const fixture = await store.claimCluster('test-cluster');
+      const fixture = await store.scheduling.claimCluster('test-cluster');
       const fenceIndex = fixture.cursor + 1;
-      await store.project(fixture, fixture.cursor, fenceIndex, [
+      await store.scheduling.project(fixture, fixture.cursor, fenceIndex, [
         {
           taskId,
           fenceIndex,

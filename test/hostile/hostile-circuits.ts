@@ -64,14 +64,23 @@ async function startNetwork(): Promise<void> {
   const timings = { ...TEST_TIMINGS, pollIntervalMs: 500, heartbeatIntervalMs: 5_000, cleanupIntervalMs: 60_000 };
   const openLog = new MemoryLog().open(`${HOST}:1`);
   coordinator = closeLater(
-    await startCoordinator({ id: 'c1', store, artifacts, verifier, openLog, logger, ...ports, ...timings }),
+    await startCoordinator({
+      id: 'c1',
+      store: store.scheduling,
+      artifacts,
+      verifier,
+      openLog,
+      logger,
+      ...ports,
+      ...timings,
+    }),
   );
   const gateway = closeLater(
     await startGateway({
       host: HOST,
       port: 0,
-      tasks: store,
-      batches: store,
+      tasks: store.tasks,
+      batches: store.batches,
       health: store,
       monitoring: store.monitoring,
       artifacts,

@@ -42,7 +42,7 @@ async function everyReport(worker: FakeWorker, lease: Lease, code: string): Prom
 }
 
 const eventsOf = async ({ id }: SubmittedTask) => {
-  const history = await fixture.store.taskHistory(id);
+  const history = await fixture.store.tasks.taskHistory(id);
   return (history?.events ?? []).map(({ kind, attempt, workerId, code }) => [kind, attempt, workerId, code]);
 };
 
@@ -305,7 +305,7 @@ describe('task sabotage by a hostile worker', () => {
     const { task, lease } = await hostileFirst('talks', 1);
     await hostile.fail(lease, `; DROP TABLE tasks\u001b[2J\u0000\ud800${'x'.repeat(100_000)}`);
     await fixture.ended(task);
-    const history = await fixture.store.taskHistory(task.id);
+    const history = await fixture.store.tasks.taskHistory(task.id);
     const observed = history?.events.find(({ kind }) => kind === 'retry_scheduled');
     assert.equal(observed?.code, 'internal');
     assert.doesNotMatch(observed?.message ?? '', /DROP|xxx/);

@@ -27,8 +27,8 @@ async function startService(): Promise<{ ports: Record<string, number>; close():
     const hasher = await TreeHasher.create({ threads: 1 });
     const given: GatewayOptions = {
       ...local,
-      tasks: store,
-      batches: store,
+      tasks: store.tasks,
+      batches: store.batches,
       health: store,
       monitoring: store.monitoring,
       artifacts: store.artifacts,
@@ -43,7 +43,7 @@ async function startService(): Promise<{ ports: Record<string, number>; close():
   }
   const given: CoordinatorOptions = {
     id: 'c1',
-    store,
+    store: store.scheduling,
     artifacts,
     verifier: prover,
     openLog: diskLog(options.logDir ?? ''),

@@ -42,7 +42,6 @@ const ENTRY_POINTS = new Set([
   'src/prover/verifier/node.ts',
   'src/prover/artifacts/types.ts',
   'src/raft/replicated-log.ts',
-  'src/store/types.ts',
 ]);
 
 /** Returns the subsystem of a path: `prover` for `src/prover/x.ts`, `bench` for `bench/x.ts`. */

@@ -90,10 +90,10 @@ async function makeForeign(dir: string, data: string): Promise<void> {
   try {
     await migrate(server.connectionString, 'up');
     const store = await openStore({ encryptionKeys, connectionString: server.connectionString });
-    const cluster = await store.claimCluster(randomUUID());
-    await store.insert(sampleTask('waiting'));
-    const { task } = await store.insert(sampleTask('leased'));
-    await store.project(cluster, 0, 7, [assigned(task.id, 7)]);
+    const cluster = await store.scheduling.claimCluster(randomUUID());
+    await store.tasks.insert(sampleTask('waiting'));
+    const { task } = await store.tasks.insert(sampleTask('leased'));
+    await store.scheduling.project(cluster, 0, 7, [assigned(task.id, 7)]);
     await store.close();
   } finally {
     await server.stop();

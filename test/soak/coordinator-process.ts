@@ -27,8 +27,8 @@ const emit = (message: FromCoordinator): void => void process.send?.(message);
 const logger = createLogger({ level: 'warn', format: 'json', output: 'stderr' });
 const store = await openStore({ encryptionKeys, connectionString, logger, applicationName: 'soak-coordinator' });
 let readyScans = 0;
-const readyTasks = store.readyTasks.bind(store);
-store.readyTasks = (positions, ...rest) => {
+const readyTasks = store.scheduling.readyTasks.bind(store.scheduling);
+store.scheduling.readyTasks = (positions, ...rest) => {
   readyScans += positions.length;
   return readyTasks(positions, ...rest);
 };
@@ -36,7 +36,7 @@ const prover = await createProver({ backend: 'wasm', threads: 1 });
 const watched = watchSnapshots();
 const coordinator = await startCoordinator({
   id: 'soak',
-  store,
+  store: store.scheduling,
   artifacts: store.artifacts,
   verifier: prover,
   openLog: async (host) => watched.watch(await diskLog(logDir)(host)),

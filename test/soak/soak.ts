@@ -67,7 +67,7 @@ export async function soak(options: SoakOptions): Promise<SoakResult> {
     cleanUps.push(() => rm(logDir, { recursive: true, force: true }));
     const coordinator = await startCoordinatorProcess({ connectionString, logDir }, options.nodeFlags);
     cleanUps.push(() => coordinator.stop());
-    const load = new Load({ store, statements, tasks: options.tasks });
+    const load = new Load({ store: store.tasks, statements, tasks: options.tasks });
     const interrupt = (): void => load.fail(new Error('the soak was interrupted'));
     options.signal?.addEventListener('abort', interrupt, { once: true });
     if (options.signal?.aborted) interrupt();

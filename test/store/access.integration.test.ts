@@ -178,9 +178,9 @@ describe('store access control', () => {
 
     test('a new task gets one audit row, and a duplicate submission gets none', async () => {
       const task = sampleTask('audited', { requestId: 'submit-1', keyId: 'key-7' });
-      const { task: row } = await store.insert(task);
-      await store.insert({ ...task, requestId: 'submit-2' });
-      await store.insert({ ...sampleTask('audited too'), idempotencyKey: 'k', requestId: 'submit-3' });
+      const { task: row } = await store.tasks.insert(task);
+      await store.tasks.insert({ ...task, requestId: 'submit-2' });
+      await store.tasks.insert({ ...sampleTask('audited too'), idempotencyKey: 'k', requestId: 'submit-3' });
       const [entry, ...more] = await auditRows(url, { target: row.id });
       assert.deepEqual(more, []);
       assert.deepEqual(
@@ -196,36 +196,36 @@ describe('store access control', () => {
     test("a task list returns each of the owner's tasks once for any page size, ordering equal creation times by descending ID", async () => {
       const ids: string[] = [];
       for (let i = 0; i < 7; i++) {
-        const { task } = await store.insert(sampleTask(`listed ${i}`, { owner: 'lister' }));
+        const { task } = await store.tasks.insert(sampleTask(`listed ${i}`, { owner: 'lister' }));
         ids.push(task.id);
-        await store.insert(sampleTask(`listed ${i}`, { owner: 'other' }));
+        await store.tasks.insert(sampleTask(`listed ${i}`, { owner: 'other' }));
       }
       // With equal creation times, the ID determines the order.
       await client.query(`UPDATE tasks SET created_at = '2026-01-01' WHERE owner = 'lister'`);
       for (const limit of [1, 3, 7, 100]) {
         const seen: string[] = [];
         for (let last: { createdAt: Date; id: string } | undefined; ; ) {
-          const page = await store.list('lister', { limit, ...(last ? { after: last } : {}) });
+          const page = await store.tasks.list('lister', { limit, ...(last ? { after: last } : {}) });
           seen.push(...page.map(({ id }) => id));
           last = page.at(-1);
           if (page.length < limit) break;
         }
         assert.deepEqual(seen, [...ids].sort().reverse());
       }
-      const [first] = await store.list('lister', { limit: 1 });
+      const [first] = await store.tasks.list('lister', { limit: 1 });
       assert.ok(first && !('proof' in first));
     });
 
     test('a task list can be filtered by status', async () => {
-      await store.claimCluster(CLUSTER);
-      const { task } = await store.insert(sampleTask('will fail', { owner: 'lister' }));
-      await store.project({ clusterId: CLUSTER, epoch: 1 }, 0, 1, [failed(task.id, 1)]);
-      const list = await store.list('lister', { status: 'failed', limit: 100 });
+      await store.scheduling.claimCluster(CLUSTER);
+      const { task } = await store.tasks.insert(sampleTask('will fail', { owner: 'lister' }));
+      await store.scheduling.project({ clusterId: CLUSTER, epoch: 1 }, 0, 1, [failed(task.id, 1)]);
+      const list = await store.tasks.list('lister', { status: 'failed', limit: 100 });
       assert.deepEqual(
         list.map(({ id, errorCode }) => [id, errorCode]),
         [[task.id, 'attempts_exhausted']],
       );
-      assert.equal((await store.list('lister', { status: 'pending', limit: 100 })).length, 7);
+      assert.equal((await store.tasks.list('lister', { status: 'pending', limit: 100 })).length, 7);
     });
   });
 });

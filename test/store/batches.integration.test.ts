@@ -34,17 +34,17 @@ describe('batches', () => {
     store = await openTestStore({ connectionString: url, waitPollMs: 100 });
     client = new Client({ connectionString: url });
     await client.connect();
-    await store.claimCluster(CLUSTER.clusterId);
+    await store.scheduling.claimCluster(CLUSTER.clusterId);
     cursor = 0;
   });
 
   const project = async (...rows: readonly TaskProjection[]) => {
     cursor += 1;
     const fenced = rows.map((row) => ({ ...row, fenceIndex: cursor }));
-    assert.equal(await store.project(CLUSTER, cursor - 1, cursor, fenced), true);
+    assert.equal(await store.scheduling.project(CLUSTER, cursor - 1, cursor, fenced), true);
   };
   const insert = async (seed: string, leafIndices: readonly number[], overrides: Partial<NewBatch> = {}) =>
-    (await store.insertBatch(sampleBatch(seed, leafIndices, overrides))).batch.id;
+    (await store.batches.insertBatch(sampleBatch(seed, leafIndices, overrides))).batch.id;
   /** Returns the IDs of a batch's items in request order. */
   const itemsOf = async (id: string): Promise<string[]> =>
     (await client.query('SELECT id FROM tasks WHERE batch_id = $1 ORDER BY position', [id])).rows.map((row) => row.id);
@@ -54,15 +54,15 @@ describe('batches', () => {
     return id;
   };
   const page = (id: string, after: number | undefined, limit = 100, waitMs = 0) =>
-    store.batchResults('alice', id, { after, limit, waitMs });
+    store.batches.batchResults('alice', id, { after, limit, waitMs });
 
   test('readyTasks reports the input size of batch items, single tasks and resubmitted tasks', async () => {
     await insert('sized', [1, 2]);
-    await store.insert(sampleTask('single'));
-    const { id } = (await store.insert(sampleTask('resubmitted'))).task;
+    await store.tasks.insert(sampleTask('single'));
+    const { id } = (await store.tasks.insert(sampleTask('resubmitted'))).task;
     await project(failed(id, 0));
-    await store.resubmit('alice', id, 'r');
-    const ready = await store.readyTasks(readyFromStart('alice'), 10);
+    await store.tasks.resubmit('alice', id, 'r');
+    const ready = await store.scheduling.readyTasks(readyFromStart('alice'), 10);
     const { rows } = await client.query(
       'SELECT task_id, octet_length(ciphertext) AS bytes FROM task_inputs WHERE task_id <> $1',
       [id],
@@ -75,15 +75,15 @@ describe('batches', () => {
   });
 
   test('readyTasks returns the items of a new batch in request order, whatever their leaf indices', async () => {
-    const { batch, created } = await store.insertBatch(sampleBatch('new', [7, 3, 3, 199, 0]));
+    const { batch, created } = await store.batches.insertBatch(sampleBatch('new', [7, 3, 3, 199, 0]));
     assert.equal(created, true);
     assert.deepEqual([batch.status, batch.size, batch.counts.pending, batch.attempt], ['pending', 5, 5, 0]);
-    const ready = await store.readyTasks(readyFromStart('alice'), 10);
+    const ready = await store.scheduling.readyTasks(readyFromStart('alice'), 10);
     assert.deepEqual(
       ready.map(({ batchItem }) => batchItem),
       [0, 1, 2, 3, 4].map((position) => ({ batchId: batch.id, position })),
     );
-    assert.equal(await store.findBatch('bob', batch.id), undefined);
+    assert.equal(await store.batches.findBatch('bob', batch.id), undefined);
   });
 
   test('a batch can have 1,000 items', async () => {
@@ -96,7 +96,7 @@ describe('batches', () => {
 
   test('concurrent identical requests create one batch, and the same request creates a new batch after the first batch fails', async () => {
     const outcomes = await Promise.all(
-      Array.from({ length: 20 }, () => store.insertBatch(sampleBatch('same', [1, 2]))),
+      Array.from({ length: 20 }, () => store.batches.insertBatch(sampleBatch('same', [1, 2]))),
     );
     assert.equal(new Set(outcomes.map(({ batch }) => batch.id)).size, 1);
     assert.equal(outcomes.filter(({ created }) => created).length, 1);
@@ -113,17 +113,17 @@ describe('batches', () => {
     await assert.rejects(insert('another', [1], { ...key, contentHash: sha256('another') }), {
       code: 'idempotency_conflict',
     });
-    await assert.rejects(store.insert(sampleTask('a task', key)), { code: 'idempotency_conflict' });
+    await assert.rejects(store.tasks.insert(sampleTask('a task', key)), { code: 'idempotency_conflict' });
   });
 
   test('a batch completes when its last item completes, and waitBatch then returns', async () => {
     const id = await insert('whole', [5, 6]);
     const ids = await itemsOf(id);
-    const waiting = store.waitBatch('alice', id, HOUR_MS);
+    const waiting = store.batches.waitBatch('alice', id, HOUR_MS);
     await project(assigned(item(ids, 0), 1));
-    assert.equal((await store.findBatch('alice', id))?.status, 'in_progress');
+    assert.equal((await store.batches.findBatch('alice', id))?.status, 'in_progress');
     await project(completed(item(ids, 0), 1));
-    assert.equal((await store.findBatch('alice', id))?.completedAt, undefined);
+    assert.equal((await store.batches.findBatch('alice', id))?.completedAt, undefined);
     await project(completed(item(ids, 1), 1));
     const batch = await waiting;
     assert.deepEqual([batch?.status, batch?.counts.completed], ['completed', 2]);
@@ -134,10 +134,10 @@ describe('batches', () => {
     const id = await insert('one bad', [5, 6, 7]);
     const ids = await itemsOf(id);
     await project(failed(item(ids, 1), 1), completed(item(ids, 2), 1));
-    const meanwhile = await store.findBatch('alice', id);
+    const meanwhile = await store.batches.findBatch('alice', id);
     assert.deepEqual([meanwhile?.status, meanwhile?.failure?.position], ['in_progress', 1]);
     await project(completed(item(ids, 0), 1));
-    const batch = await store.findBatch('alice', id);
+    const batch = await store.batches.findBatch('alice', id);
     assert.deepEqual(
       [batch?.status, batch?.failure?.position, batch?.failure?.code],
       ['failed', 1, 'attempts_exhausted'],
@@ -166,7 +166,7 @@ describe('batches', () => {
       ['failed', 'completed'],
     );
     assert.deepEqual(await page(id, 3, 100, HOUR_MS), { items: [], size: 4 });
-    assert.equal(await store.batchResults('bob', id, { after: undefined, limit: 1, waitMs: 0 }), undefined);
+    assert.equal(await store.batches.batchResults('bob', id, { after: undefined, limit: 1, waitMs: 0 }), undefined);
   });
 
   test('cancelBatch requests cancellation of every unfinished item, even while other items are being completed', async () => {
@@ -176,38 +176,41 @@ describe('batches', () => {
     );
     const ids = await itemsOf(id);
     const [requested] = await Promise.all([
-      store.cancelBatch('alice', id, 'r'),
+      store.batches.cancelBatch('alice', id, 'r'),
       project(...ids.slice(0, 50).map((itemId) => completed(itemId, 1))),
     ]);
     assert.equal(requested?.outcome, 'requested');
-    assert.equal((await store.cancelBatch('alice', id, 'r'))?.outcome, 'already_requested');
+    assert.equal((await store.batches.cancelBatch('alice', id, 'r'))?.outcome, 'already_requested');
     const { rows } = await client.query(
       `SELECT count(*)::int AS open FROM tasks WHERE status = 'pending' AND cancel_requested_at IS NULL`,
     );
     assert.equal(rows[0].open, 0);
-    assert.equal((await store.cancelRequests(undefined, 200)).length, 50);
+    assert.equal((await store.scheduling.cancelRequests(undefined, 200)).length, 50);
     const cancelled = (itemId: string): TaskProjection => ({ ...failed(itemId, 1), status: 'cancelled' });
     await project(...ids.slice(50).map(cancelled));
-    const late = await store.cancelBatch('alice', id, 'r');
+    const late = await store.batches.cancelBatch('alice', id, 'r');
     assert.deepEqual([late?.outcome, late?.batch.status, late?.batch.counts.completed], ['finished', 'cancelled', 50]);
-    assert.equal(await store.cancelBatch('bob', id, 'r'), undefined);
+    assert.equal(await store.batches.cancelBatch('bob', id, 'r'), undefined);
   });
 
   test("an operator can cancel any owner's batch, and each item records who requested the cancellation", async () => {
     const id = await insert('by an operator', [1, 2]);
-    const requested = await store.cancelAnyBatch(id, 'operator ann', 'r');
+    const requested = await store.batches.requestCancel({ id, owner: undefined, by: 'operator ann', requestId: 'r' });
     assert.deepEqual([requested?.outcome, requested?.batch.owner], ['requested', 'alice']);
     for (const itemId of await itemsOf(id)) {
-      assert.equal((await store.taskHistory(itemId))?.task.cancelRequestedBy, 'operator ann');
+      assert.equal((await store.tasks.taskHistory(itemId))?.task.cancelRequestedBy, 'operator ann');
     }
-    assert.equal(await store.cancelAnyBatch(randomUUID(), 'operator ann', 'r'), undefined);
+    assert.equal(
+      await store.batches.requestCancel({ id: randomUUID(), owner: undefined, by: 'operator ann', requestId: 'r' }),
+      undefined,
+    );
   });
 
   test('a failed batch item is resubmitted as a standalone task', async () => {
     const id = await insert('again', [1]);
     const ids = await itemsOf(id);
     await project(failed(item(ids, 0), 1));
-    const again = await store.resubmit('alice', item(ids, 0), 'r');
+    const again = await store.tasks.resubmit('alice', item(ids, 0), 'r');
     assert.deepEqual([again?.outcome, again?.task.batchItem], ['created', undefined]);
   });
 
@@ -221,6 +224,6 @@ describe('batches', () => {
     ] as const) {
       await assert.rejects(client.query(change), { constraint }, change);
     }
-    assert.equal((await store.findBatch('alice', id))?.status, 'pending');
+    assert.equal((await store.batches.findBatch('alice', id))?.status, 'pending');
   });
 });

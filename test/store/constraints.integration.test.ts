@@ -74,7 +74,7 @@ describe('schema constraints', () => {
   });
   beforeEach(async () => {
     seed += 1;
-    id = (await store.insert(sampleTask(`schema-${seed}`))).task.id;
+    id = (await store.tasks.insert(sampleTask(`schema-${seed}`))).task.id;
   });
 
   const change = (set: string) => client.query(`UPDATE tasks SET ${set} WHERE id = '${id}'`);

@@ -156,16 +156,16 @@ describe('Keyring', () => {
     // Stop the clock, so that the cached keys do not expire.
     const nowMs = performance.now();
     const clock = t.mock.method(performance, 'now', () => nowMs);
-    await reader.inputs([(await writer.insert(sampleTask('before'))).task.id]);
+    await reader.scheduling.inputs([(await writer.tasks.insert(sampleTask('before'))).task.id]);
     await database.query('testing', 'TRUNCATE tasks, data_keys CASCADE');
     const unavailable = { code: 'database_unavailable' };
-    await assert.rejects(writer.insert(sampleTask('no task key')), unavailable);
-    const { task } = await fresh.insert(sampleTask('after'));
-    await assert.rejects(writer.insert(sampleTask('another task key')), unavailable);
-    await assert.rejects(reader.inputs([task.id]), unavailable);
+    await assert.rejects(writer.tasks.insert(sampleTask('no task key')), unavailable);
+    const { task } = await fresh.tasks.insert(sampleTask('after'));
+    await assert.rejects(writer.tasks.insert(sampleTask('another task key')), unavailable);
+    await assert.rejects(reader.scheduling.inputs([task.id]), unavailable);
     clock.mock.restore();
     const ids = [task.id];
-    await eventually(async () => ids.push((await writer.insert(sampleTask('retried'))).task.id));
-    assert.equal((await reader.inputs(ids)).size, 2);
+    await eventually(async () => ids.push((await writer.tasks.insert(sampleTask('retried'))).task.id));
+    assert.equal((await reader.scheduling.inputs(ids)).size, 2);
   });
 });

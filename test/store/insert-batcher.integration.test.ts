@@ -39,7 +39,7 @@ describe('concurrent task inserts', () => {
     const tasks = Array.from({ length: 100 }, (_, i) =>
       sampleTask(`many ${i}`, { priority: i % 10, keyId: `key ${i}` }),
     );
-    const outcomes = await Promise.all(tasks.map((task) => a().insert(task)));
+    const outcomes = await Promise.all(tasks.map((task) => a().tasks.insert(task)));
     assert.ok(outcomes.every(({ created }) => created));
     const ids = outcomes.map(({ task }) => task.id);
     const { rows } = await client.query(
@@ -48,7 +48,7 @@ describe('concurrent task inserts', () => {
       [ids],
     );
     assert.equal(rows.length, 100);
-    const inputs = await a().inputs(ids);
+    const inputs = await a().scheduling.inputs(ids);
     for (const row of rows) {
       const i = ids.indexOf(row.id);
       const { payload, input, requestId } = tasks[i] as (typeof tasks)[number];
@@ -61,11 +61,11 @@ describe('concurrent task inserts', () => {
   });
 
   it('concurrent identical inserts create one task, unless the fresh option disables deduplication', async () => {
-    const outcomes = await Promise.all(Array.from({ length: 20 }, () => a().insert(sampleTask('the same'))));
+    const outcomes = await Promise.all(Array.from({ length: 20 }, () => a().tasks.insert(sampleTask('the same'))));
     assert.equal(outcomes.filter(({ created }) => created).length, 1);
     assert.equal(new Set(outcomes.map(({ task }) => task.id)).size, 1);
     const fresh = await Promise.all(
-      Array.from({ length: 20 }, () => a().insert(sampleTask('the same', { fresh: true }))),
+      Array.from({ length: 20 }, () => a().tasks.insert(sampleTask('the same', { fresh: true }))),
     );
     assert.equal(new Set(fresh.map(({ task }) => task.id)).size, 20, 'each fresh insert should create a task');
   });
@@ -93,7 +93,7 @@ describe('concurrent task inserts', () => {
     const tasks = Array.from({ length: 9 }, (_, i) =>
       sampleTask(`beside a bad one ${i}`, { priority: i === 4 ? 99 : 5 }),
     );
-    const outcomes = await Promise.allSettled(tasks.map((task) => a().insert(task)));
+    const outcomes = await Promise.allSettled(tasks.map((task) => a().tasks.insert(task)));
     assert.deepEqual(
       outcomes.map(({ status }) => status),
       tasks.map(({ priority }) => (priority === 99 ? 'rejected' : 'fulfilled')),
@@ -104,8 +104,8 @@ describe('concurrent task inserts', () => {
     for (let round = 0; round < scaled(8, 30); round += 1) {
       const tasks = Array.from({ length: 64 }, (_, i) => sampleTask(`crossing ${round} ${i}`));
       const outcomes = await Promise.all([
-        ...tasks.map((task) => a().insert(task)),
-        ...tasks.toReversed().map((task) => b().insert(task)),
+        ...tasks.map((task) => a().tasks.insert(task)),
+        ...tasks.toReversed().map((task) => b().tasks.insert(task)),
       ]);
       assert.equal(outcomes.filter(({ created }) => created).length, 64);
     }

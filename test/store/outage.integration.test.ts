@@ -22,7 +22,7 @@ describe('database outages', () => {
     postgres = await startDedicatedPostgres();
     url = await postgres.createDatabase();
     store = await openTestStore({ connectionString: url, waitPollMs: 200 });
-    await store.claimCluster(CLUSTER.clusterId);
+    await store.scheduling.claimCluster(CLUSTER.clusterId);
   });
   after(async () => {
     await store?.close();
@@ -30,36 +30,36 @@ describe('database outages', () => {
   });
 
   test('store calls fail while PostgreSQL is down, but tasks, open waitTerminal calls and subscriptions survive the PostgreSQL restart', async () => {
-    const { task } = await store.insert(sampleTask('survivor'));
+    const { task } = await store.tasks.insert(sampleTask('survivor'));
     let notifications = 0;
-    const stop = store.onInserted(() => {
+    const stop = store.scheduling.onInserted(() => {
       notifications += 1;
     });
-    const waiting = store.waitTerminal('alice', task.id, HOUR_MS);
+    const waiting = store.tasks.waitTerminal('alice', task.id, HOUR_MS);
     // Make sure that the first read of `waitTerminal` finishes before the outage. The store serves that read and this
     // `find` call with one query.
-    await store.find('alice', task.id);
+    await store.tasks.find('alice', task.id);
 
     await postgres.kill();
     await assert.rejects(store.ping(), unavailable);
-    await assert.rejects(store.find('alice', task.id), unavailable);
-    await assert.rejects(store.insert(sampleTask('lost')), unavailable);
-    await assert.rejects(store.insert(sampleTask('lost', { idempotencyKey: 'k' })), unavailable);
-    await assert.rejects(store.project(CLUSTER, 0, 1, []), unavailable);
-    await assert.rejects(store.waitTerminal('alice', task.id, 5_000), unavailable);
+    await assert.rejects(store.tasks.find('alice', task.id), unavailable);
+    await assert.rejects(store.tasks.insert(sampleTask('lost')), unavailable);
+    await assert.rejects(store.tasks.insert(sampleTask('lost', { idempotencyKey: 'k' })), unavailable);
+    await assert.rejects(store.scheduling.project(CLUSTER, 0, 1, []), unavailable);
+    await assert.rejects(store.tasks.waitTerminal('alice', task.id, 5_000), unavailable);
     await assert.rejects(store.artifacts.blobs.has('00'.repeat(32)), unavailable);
     await assert.rejects(migrate(url, 'status'), unavailable);
     const beforeRestart = notifications;
 
     await postgres.restart();
     await eventually(() => store.ping());
-    assert.equal((await store.find('alice', task.id))?.status, 'pending');
-    assert.equal(await store.project(CLUSTER, 0, 1, [completed(task.id, 1)]), true);
+    assert.equal((await store.tasks.find('alice', task.id))?.status, 'pending');
+    assert.equal(await store.scheduling.project(CLUSTER, 0, 1, [completed(task.id, 1)]), true);
     assert.equal((await waiting)?.status, 'completed');
     // When its LISTEN connection reopens, the store calls each subscriber once.
     await eventually(async () => assert.ok(notifications > beforeRestart));
     const afterRestart = notifications;
-    await store.insert(sampleTask('after'));
+    await store.tasks.insert(sampleTask('after'));
     await eventually(async () => assert.ok(notifications > afterRestart));
     stop();
   });
@@ -117,7 +117,7 @@ describe('database outages', () => {
     const readOnly = await freshStore();
     await assert.rejects(readOnly.ping(), { ...unavailable, message: /is read-only/ });
     for (const more of [{}, { idempotencyKey: 'read-only' }]) {
-      await assert.rejects(readOnly.insert(sampleTask('nowhere', more)), {
+      await assert.rejects(readOnly.tasks.insert(sampleTask('nowhere', more)), {
         ...unavailable,
         message: /is read-only/,
       });
@@ -131,15 +131,17 @@ describe('database outages', () => {
   test('store.project times out while another session locks the cluster row, and succeeds once the lock is released', async (t) => {
     const limited = await openTestStore({ connectionString: url, statementTimeoutMs: 500 });
     t.after(() => limited.close());
-    const { task } = await store.insert(sampleTask('locked'));
+    const { task } = await store.tasks.insert(sampleTask('locked'));
     const client = new Client({ connectionString: url });
     await client.connect();
     await client.query('BEGIN');
     await client.query('SELECT 1 FROM cluster FOR UPDATE');
-    await assert.rejects(limited.project(CLUSTER, 1, 2, [completed(task.id, 2)]), unavailable);
+    await assert.rejects(limited.scheduling.project(CLUSTER, 1, 2, [completed(task.id, 2)]), unavailable);
     await client.query('ROLLBACK');
     await client.end();
-    await eventually(async () => assert.equal(await limited.project(CLUSTER, 1, 2, [completed(task.id, 2)]), true));
+    await eventually(async () =>
+      assert.equal(await limited.scheduling.project(CLUSTER, 1, 2, [completed(task.id, 2)]), true),
+    );
   });
 
   test('queries beyond the connection queue limit are rejected as overloaded', async () => {

@@ -31,7 +31,7 @@ describe('prune', () => {
     store = await openTestStore({ connectionString: url });
     client = new Client({ connectionString: url });
     await client.connect();
-    await store.claimCluster(CLUSTER.clusterId);
+    await store.scheduling.claimCluster(CLUSTER.clusterId);
   });
 
   const pruneAfter = (days: number, signal = new AbortController().signal): Promise<Pruned> =>
@@ -41,11 +41,11 @@ describe('prune', () => {
     );
   const count = async (table: string): Promise<number> =>
     (await client.query(`SELECT count(*)::int AS rows FROM ${table}`)).rows[0].rows;
-  const insert = async (seed: string) => (await store.insert(sampleTask(seed))).task.id;
+  const insert = async (seed: string) => (await store.tasks.insert(sampleTask(seed))).task.id;
   const endAt = (cursor: number, ids: readonly string[], days: number) => {
     const completedAtMs = Date.now() - days * DAY_MS;
     const rows = ids.map((id) => completed(id, cursor, { startedAtMs: completedAtMs - 1, completedAtMs }));
-    return store.project(CLUSTER, cursor - 1, cursor, rows);
+    return store.scheduling.project(CLUSTER, cursor - 1, cursor, rows);
   };
   /** Moves the creation time of all tasks and batches back by 100 days. */
   const age = async () => {
@@ -59,7 +59,7 @@ describe('prune', () => {
     const old = await insert('old');
     const pending = await insert('pending');
     const recent = await insert('ended lately');
-    const { batch: storedBatch } = await store.insertBatch(sampleBatch('batch', [0, 1]));
+    const { batch: storedBatch } = await store.batches.insertBatch(sampleBatch('batch', [0, 1]));
     const items = (await client.query('SELECT id FROM tasks WHERE batch_id = $1', [storedBatch.id])).rows.map(
       ({ id }) => id,
     );
@@ -92,7 +92,7 @@ describe('prune', () => {
 
   test('rows deleted before a prune is aborted stay deleted, and the next prune finishes the work', async () => {
     await insert('task');
-    await store.insertBatch(sampleBatch('batch', [0, 1]));
+    await store.batches.insertBatch(sampleBatch('batch', [0, 1]));
     const ids = (await client.query('SELECT id FROM tasks')).rows.map(({ id }) => id);
     await endAt(1, ids, 95);
     await age();

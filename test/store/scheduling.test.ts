@@ -37,29 +37,35 @@ describe('SchedulingStore', () => {
     await client.connect();
   });
 
-  const insert = async (seed: string, priority = 5) => (await store.insert(sampleTask(seed, { priority }))).task.id;
-  const find = (id: string) => store.find('alice', id);
+  const insert = async (seed: string, priority = 5) =>
+    (await store.tasks.insert(sampleTask(seed, { priority }))).task.id;
+  const find = (id: string) => store.tasks.find('alice', id);
 
   test('the first cluster to claim a database owns it, and other clusters are rejected', async () => {
-    const claims = await Promise.all(Array.from({ length: 5 }, () => store.claimCluster(CLUSTER.clusterId)));
+    const claims = await Promise.all(Array.from({ length: 5 }, () => store.scheduling.claimCluster(CLUSTER.clusterId)));
     for (const claim of claims) assert.deepEqual(claim, { ...CLUSTER, cursor: 0 });
-    await assert.rejects(store.claimCluster('another'), { code: 'foreign_cluster', message: /nothing was written/ });
+    await assert.rejects(store.scheduling.claimCluster('another'), {
+      code: 'foreign_cluster',
+      message: /nothing was written/,
+    });
   });
 
   test("a recovered cluster takes over its predecessor's database, after which the predecessor's writes are rejected", async () => {
-    const lost = await store.claimCluster(CLUSTER.clusterId);
+    const lost = await store.scheduling.claimCluster(CLUSTER.clusterId);
     const [before, after] = [await insert('before'), await insert('after')];
-    assert.equal(await store.project(lost, 0, 900, [assigned(before, 900), assigned(after, 899)]), true);
+    assert.equal(await store.scheduling.project(lost, 0, 900, [assigned(before, 900), assigned(after, 899)]), true);
     const successor = 'b0a9c1de-0000-4000-8000-000000000002';
-    const adopted = await store.claimCluster(successor, ['some other', CLUSTER.clusterId]);
+    const adopted = await store.scheduling.claimCluster(successor, ['some other', CLUSTER.clusterId]);
     assert.deepEqual(adopted, { clusterId: successor, epoch: 2, cursor: 0 });
-    await assert.rejects(store.project(lost, 900, 901, [completed(before, 901)]), { code: 'foreign_cluster' });
-    await assert.rejects(store.claimCluster(CLUSTER.clusterId), { code: 'foreign_cluster' });
+    await assert.rejects(store.scheduling.project(lost, 900, 901, [completed(before, 901)]), {
+      code: 'foreign_cluster',
+    });
+    await assert.rejects(store.scheduling.claimCluster(CLUSTER.clusterId), { code: 'foreign_cluster' });
     // The recovered cluster writes at a lower Raft log index. The write still applies, because the store compares
     // cluster epochs before log indexes.
-    assert.equal(await store.project(adopted, 0, 12, [completed(before, 12)]), true);
+    assert.equal(await store.scheduling.project(adopted, 0, 12, [completed(before, 12)]), true);
     assert.equal((await find(before))?.status, 'completed');
-    assert.deepEqual(await store.claimCluster(successor, [CLUSTER.clusterId]), {
+    assert.deepEqual(await store.scheduling.claimCluster(successor, [CLUSTER.clusterId]), {
       clusterId: successor,
       epoch: 2,
       cursor: 12,
@@ -67,7 +73,7 @@ describe('SchedulingStore', () => {
   });
 
   test('claimCluster terminates the database session in which the previous leader was writing, and other clients keep working', async () => {
-    await store.claimCluster(CLUSTER.clusterId);
+    await store.scheduling.claimCluster(CLUSTER.clusterId);
     const task = await insert('held');
     // Simulate a leader that was paused mid-statement while holding the lock on the cluster row.
     const paused = new Client({ connectionString: url, application_name: PROJECTION_SESSION });
@@ -78,10 +84,10 @@ describe('SchedulingStore', () => {
     await paused.query('UPDATE cluster SET cursor = 7');
     const next = await openTestStore({ connectionString: url });
     try {
-      const claim = await next.claimCluster(CLUSTER.clusterId);
-      assert.equal(await next.project(claim, 0, 1, [assigned(task, 1)]), true);
+      const claim = await next.scheduling.claimCluster(CLUSTER.clusterId);
+      assert.equal(await next.scheduling.project(claim, 0, 1, [assigned(task, 1)]), true);
       await ended;
-      assert.equal((await next.claimCluster(CLUSTER.clusterId)).cursor, 1);
+      assert.equal((await next.scheduling.claimCluster(CLUSTER.clusterId)).cursor, 1);
       await store.ping();
     } finally {
       await next.close();
@@ -101,7 +107,7 @@ describe('SchedulingStore', () => {
     // With equal creation times, the ID determines the order.
     await client.query('UPDATE tasks SET created_at = now()');
     const ready = async (except: readonly string[]) =>
-      (await store.readyTasks(readyFromStart('alice'), 1, { except })).map(({ id }) => id);
+      (await store.scheduling.readyTasks(readyFromStart('alice'), 1, { except })).map(({ id }) => id);
     assert.deepEqual(await ready([]), [first]);
     assert.deepEqual(await ready([first, second]), [third]);
   });
@@ -112,7 +118,7 @@ describe('SchedulingStore', () => {
     await client.query(`UPDATE tasks SET created_at = to_timestamp(1700000000.123) WHERE priority < 2`);
     const seen: ReadyTask[] = [];
     for (let after = readyFromStart('alice'); after.length > 0; ) {
-      const page = await store.readyTasks(after, 7);
+      const page = await store.scheduling.readyTasks(after, 7);
       assert.deepEqual(page.map(key), page.map(key).toSorted(), 'each page should be sorted');
       assert.ok(seen.push(...page) <= 40);
       after = [3, 2, 1, 0].flatMap((priority) => page.findLast((row) => row.priority === priority) ?? []);
@@ -144,7 +150,7 @@ describe('SchedulingStore', () => {
            5, 'r', created_at + n * interval '1 ms' FROM tasks, generate_series(1, 3000) AS n`,
       );
       for (const statement of statements) await client.query(statement);
-      assert.equal((await store.readyTasks(readyFromStart('alice'), 4)).length, 4);
+      assert.equal((await store.scheduling.readyTasks(readyFromStart('alice'), 4)).length, 4);
       // Close the store first, because PostgreSQL may not publish a session's index statistics until the session ends.
       await store.close();
       await eventually(async () => {
@@ -176,38 +182,38 @@ describe('SchedulingStore', () => {
   });
 
   test("a task awaiting retry becomes ready when the leader's clock reaches the task's not_before time", async () => {
-    await store.claimCluster(CLUSTER.clusterId);
+    await store.scheduling.claimCluster(CLUSTER.clusterId);
     const id = await insert('back-off');
     const until = Date.now() + 60_000;
-    await store.project(CLUSTER, 0, 1, [
+    await store.scheduling.project(CLUSTER, 0, 1, [
       pending(id, 1, { attempt: 1, notBeforeMs: until, errorCode: 'lease_expired' }),
     ]);
-    assert.deepEqual(await store.readyTasks(readyFromStart('alice'), 10), []);
-    assert.deepEqual(await store.readyTasks(readyFromStart('alice'), 10, { nowMs: until - 1 }), []);
-    const [ready] = await store.readyTasks(readyFromStart('alice'), 10, { nowMs: until });
+    assert.deepEqual(await store.scheduling.readyTasks(readyFromStart('alice'), 10), []);
+    assert.deepEqual(await store.scheduling.readyTasks(readyFromStart('alice'), 10, { nowMs: until - 1 }), []);
+    const [ready] = await store.scheduling.readyTasks(readyFromStart('alice'), 10, { nowMs: until });
     assert.deepEqual([ready?.id, ready?.attempt], [id, 1]);
   });
 
   test('a not_before time one day in the future is treated as clock skew, and the task is ready immediately', async () => {
-    await store.claimCluster(CLUSTER.clusterId);
+    await store.scheduling.claimCluster(CLUSTER.clusterId);
     const id = await insert('clock ahead');
-    await store.project(CLUSTER, 0, 1, [
+    await store.scheduling.project(CLUSTER, 0, 1, [
       pending(id, 1, { attempt: 1, notBeforeMs: Date.now() + 86_400_000, errorCode: 'lease_expired' }),
     ]);
-    const [ready] = await store.readyTasks(readyFromStart('alice'), 10);
+    const [ready] = await store.scheduling.readyTasks(readyFromStart('alice'), 10);
     assert.equal(ready?.id, id);
   });
 
   test('leasedTasks pages through assigned and in-progress tasks in ID order', async () => {
-    await store.claimCluster(CLUSTER.clusterId);
+    await store.scheduling.claimCluster(CLUSTER.clusterId);
     const ids = (await Promise.all(Array.from({ length: 9 }, (_, i) => insert(`leased-${i}`)))).toSorted();
     const startedAtMs = Date.now();
-    await store.project(CLUSTER, 0, 1, [
+    await store.scheduling.project(CLUSTER, 0, 1, [
       ...ids.slice(0, 5).map((id) => assigned(id, 7)),
       ...ids.slice(5, 8).map((id) => assigned(id, 7, { status: 'in_progress', startedAtMs })),
     ]);
-    const first = await store.leasedTasks(undefined, 5);
-    const second = await store.leasedTasks(first.at(-1)?.id, 5);
+    const first = await store.scheduling.leasedTasks(undefined, 5);
+    const second = await store.scheduling.leasedTasks(first.at(-1)?.id, 5);
     assert.deepEqual(
       [...first, ...second].map(({ id }) => id),
       ids.slice(0, 8),
@@ -221,10 +227,10 @@ describe('SchedulingStore', () => {
   });
 
   test('store.project writes task statuses, timestamps, proofs and errors unchanged', async () => {
-    await store.claimCluster(CLUSTER.clusterId);
+    await store.scheduling.claimCluster(CLUSTER.clusterId);
     const [a, b, c] = [await insert('a'), await insert('b'), await insert('c')];
     const rows = [completed(a, 3), failed(b, 4), assigned(c, 5, { workerId: 'gpu-7', attempt: 2 })];
-    assert.equal(await store.project(CLUSTER, 0, 5, rows), true);
+    assert.equal(await store.scheduling.project(CLUSTER, 0, 5, rows), true);
     const done = await find(a);
     assert.deepEqual(
       [done?.status, done?.workerId, done?.startedAt?.getTime(), done?.completedAt?.getTime()],
@@ -239,57 +245,57 @@ describe('SchedulingStore', () => {
     );
     const leased = await find(c);
     assert.deepEqual([leased?.status, leased?.workerId, leased?.attempt], ['assigned', 'gpu-7', 2]);
-    assert.equal((await store.claimCluster(CLUSTER.clusterId)).cursor, 5);
-    assert.equal((await store.countPendingByCircuit()).size, 0);
+    assert.equal((await store.scheduling.claimCluster(CLUSTER.clusterId)).cursor, 5);
+    assert.equal((await store.scheduling.countPendingByCircuit()).size, 0);
     await insert('d');
-    assert.deepEqual([...(await store.countPendingByCircuit())], [['ab'.repeat(32), 1]]);
+    assert.deepEqual([...(await store.scheduling.countPendingByCircuit())], [['ab'.repeat(32), 1]]);
   });
 
   test('store.project preserves text that contains SQL and array syntax', async () => {
-    await store.claimCluster(CLUSTER.clusterId);
+    await store.scheduling.claimCluster(CLUSTER.clusterId);
     const id = await insert('quotes');
     const errorMessage = `"NULL", {a,b}, 'x'; \\ \n -- $1 %s ü`;
-    await store.project(CLUSTER, 0, 1, [failed(id, 1, { errorMessage, workerId: 'NULL' })]);
+    await store.scheduling.project(CLUSTER, 0, 1, [failed(id, 1, { errorMessage, workerId: 'NULL' })]);
     assert.deepEqual([(await find(id))?.errorMessage, (await find(id))?.workerId], [errorMessage, 'NULL']);
   });
 
   test('store.project skips a task update unless its log index is higher than that of the last update stored for the task', async () => {
-    await store.claimCluster(CLUSTER.clusterId);
+    await store.scheduling.claimCluster(CLUSTER.clusterId);
     const id = await insert('fenced');
-    assert.equal(await store.project(CLUSTER, 0, 10, [assigned(id, 10, { workerId: 'new' })]), true);
+    assert.equal(await store.scheduling.project(CLUSTER, 0, 10, [assigned(id, 10, { workerId: 'new' })]), true);
     for (const index of [9, 10]) {
       const rows = [assigned(id, index, { workerId: 'old' })];
-      assert.equal(await store.project(CLUSTER, 10, 10, rows), true);
+      assert.equal(await store.scheduling.project(CLUSTER, 10, 10, rows), true);
       assert.equal((await find(id))?.workerId, 'new');
     }
-    assert.equal(await store.project(CLUSTER, 10, 11, [assigned(id, 11, { workerId: 'newer' })]), true);
+    assert.equal(await store.scheduling.project(CLUSTER, 10, 11, [assigned(id, 11, { workerId: 'newer' })]), true);
     assert.equal((await find(id))?.workerId, 'newer');
   });
 
   test('given several updates for one task, store.project writes the update with the highest log index', async () => {
-    await store.claimCluster(CLUSTER.clusterId);
+    await store.scheduling.claimCluster(CLUSTER.clusterId);
     const id = await insert('merged');
     const rows = [assigned(id, 3, { workerId: 'third' }), assigned(id, 5, { workerId: 'fifth' }), assigned(id, 4)];
-    await store.project(CLUSTER, 0, 5, rows);
+    await store.scheduling.project(CLUSTER, 0, 5, rows);
     assert.equal((await find(id))?.workerId, 'fifth');
   });
 
   test("store.project returns false and writes nothing if the caller's cursor (last written log index) is out of date", async () => {
-    await store.claimCluster(CLUSTER.clusterId);
+    await store.scheduling.claimCluster(CLUSTER.clusterId);
     const id = await insert('cursor');
-    assert.equal(await store.project(CLUSTER, 0, 4, []), true);
-    assert.equal(await store.project(CLUSTER, 0, 9, [assigned(id, 9)]), false);
+    assert.equal(await store.scheduling.project(CLUSTER, 0, 4, []), true);
+    assert.equal(await store.scheduling.project(CLUSTER, 0, 9, [assigned(id, 9)]), false);
     assert.equal((await find(id))?.status, 'pending');
-    assert.equal((await store.claimCluster(CLUSTER.clusterId)).cursor, 4);
-    await assert.rejects(store.project(CLUSTER, 4, 3, []), { code: 'internal' });
+    assert.equal((await store.scheduling.claimCluster(CLUSTER.clusterId)).cursor, 4);
+    await assert.rejects(store.scheduling.project(CLUSTER, 4, 3, []), { code: 'internal' });
   });
 
   test('exactly one of several concurrent store.project calls that start from the same log index succeeds', async () => {
-    await store.claimCluster(CLUSTER.clusterId);
+    await store.scheduling.claimCluster(CLUSTER.clusterId);
     const id = await insert('two leaders');
     const outcomes = await Promise.all(
       Array.from({ length: 12 }, (_, i) =>
-        store.project(CLUSTER, 0, 1, [assigned(id, 1, { workerId: `leader-${i}` })]),
+        store.scheduling.project(CLUSTER, 0, 1, [assigned(id, 1, { workerId: `leader-${i}` })]),
       ),
     );
     assert.equal(outcomes.filter(Boolean).length, 1);
@@ -299,45 +305,60 @@ describe('SchedulingStore', () => {
   test('store.project fails with foreign_cluster and writes nothing if the cluster ID or epoch is not that of the database', async () => {
     const id = await insert('foreign');
     const rows = [assigned(id, 1)];
-    await assert.rejects(store.project(CLUSTER, 0, 1, rows), { code: 'foreign_cluster' });
-    await store.claimCluster(CLUSTER.clusterId);
-    await assert.rejects(store.project({ ...CLUSTER, clusterId: 'other' }, 0, 1, rows), { code: 'foreign_cluster' });
+    await assert.rejects(store.scheduling.project(CLUSTER, 0, 1, rows), { code: 'foreign_cluster' });
+    await store.scheduling.claimCluster(CLUSTER.clusterId);
+    await assert.rejects(store.scheduling.project({ ...CLUSTER, clusterId: 'other' }, 0, 1, rows), {
+      code: 'foreign_cluster',
+    });
     await client.query('UPDATE cluster SET epoch = 2');
-    await assert.rejects(store.project(CLUSTER, 0, 1, rows), { code: 'foreign_cluster', message: /epoch 2/ });
+    await assert.rejects(store.scheduling.project(CLUSTER, 0, 1, rows), {
+      code: 'foreign_cluster',
+      message: /epoch 2/,
+    });
     assert.equal((await find(id))?.status, 'pending');
     // A writer with the current epoch succeeds.
-    assert.equal(await store.project({ ...CLUSTER, epoch: 2 }, 0, 1, rows), true);
+    assert.equal(await store.scheduling.project({ ...CLUSTER, epoch: 2 }, 0, 1, rows), true);
     assert.equal((await find(id))?.status, 'assigned');
   });
 
   test('store.project does not change a completed, failed or cancelled task [mutant:row-fence-ignored]', async () => {
-    await store.claimCluster(CLUSTER.clusterId);
+    await store.scheduling.claimCluster(CLUSTER.clusterId);
     const ended = await Promise.all(['x', 'y', 'z'].map((seed) => insert(seed)));
     const [x = '', y = '', z = ''] = ended;
-    await store.project(CLUSTER, 0, 3, [completed(x, 1), failed(y, 2), failed(z, 3, { status: 'cancelled' })]);
+    await store.scheduling.project(CLUSTER, 0, 3, [
+      completed(x, 1),
+      failed(y, 2),
+      failed(z, 3, { status: 'cancelled' }),
+    ]);
     const before = await Promise.all(ended.map(find));
     for (const [i, row] of [pending(x, 50), completed(y, 51), assigned(z, 52)].entries()) {
-      assert.equal(await store.project(CLUSTER, 3 + i, 4 + i, [row]), true);
+      assert.equal(await store.scheduling.project(CLUSTER, 3 + i, 4 + i, [row]), true);
     }
     assert.deepEqual(await Promise.all(ended.map(find)), before);
   });
 
   test('one invalid row makes store.project roll back all rows and leave the last written log index unchanged', async () => {
-    await store.claimCluster(CLUSTER.clusterId);
+    await store.scheduling.claimCluster(CLUSTER.clusterId);
     const [good, bad] = [await insert('good'), await insert('bad')];
     const rows = [completed(good, 1), completed(bad, 2, { proof: new Uint8Array(255) })];
-    await assert.rejects(store.project(CLUSTER, 0, 2, rows), { code: 'internal', message: /tasks_proof_check/ });
+    await assert.rejects(store.scheduling.project(CLUSTER, 0, 2, rows), {
+      code: 'internal',
+      message: /tasks_proof_check/,
+    });
     assert.equal((await find(good))?.status, 'pending');
-    assert.equal((await store.claimCluster(CLUSTER.clusterId)).cursor, 0);
+    assert.equal((await store.scheduling.claimCluster(CLUSTER.clusterId)).cursor, 0);
   });
 
   test('store.project succeeds even if an updated task is not in the database', async () => {
-    await store.claimCluster(CLUSTER.clusterId);
-    assert.equal(await store.project(CLUSTER, 0, 1, [completed('00000000-0000-4000-8000-000000000000', 1)]), true);
+    await store.scheduling.claimCluster(CLUSTER.clusterId);
+    assert.equal(
+      await store.scheduling.project(CLUSTER, 0, 1, [completed('00000000-0000-4000-8000-000000000000', 1)]),
+      true,
+    );
   });
 
   test('store.project accepts PROJECTION_ROWS_MAX rows and rejects more', async () => {
-    await store.claimCluster(CLUSTER.clusterId);
+    await store.scheduling.claimCluster(CLUSTER.clusterId);
     await insert('model');
     await client.query(
       `INSERT INTO tasks (id, owner, content_hash, circuit_id, circuit_digest, payload, group_key,
@@ -346,23 +367,23 @@ describe('SchedulingStore', () => {
          5, 'r' FROM tasks, generate_series(1, $1) AS n`,
       [PROJECTION_ROWS_MAX - 1],
     );
-    const ready = await store.readyTasks(readyFromStart('alice'), PROJECTION_ROWS_MAX);
+    const ready = await store.scheduling.readyTasks(readyFromStart('alice'), PROJECTION_ROWS_MAX);
     assert.equal(ready.length, PROJECTION_ROWS_MAX);
     const rows = ready.map(({ id }) => completed(id, 1));
-    assert.equal(await store.project(CLUSTER, 0, 1, rows), true);
-    assert.equal((await store.countPendingByCircuit()).size, 0);
-    await assert.rejects(store.project(CLUSTER, 1, 2, [...rows, pending('x', 2)]), { code: 'internal' });
+    assert.equal(await store.scheduling.project(CLUSTER, 0, 1, rows), true);
+    assert.equal((await store.scheduling.countPendingByCircuit()).size, 0);
+    await assert.rejects(store.scheduling.project(CLUSTER, 1, 2, [...rows, pending('x', 2)]), { code: 'internal' });
   });
 
   test('an onInserted callback gets coalesced notifications, and is not called for a duplicate task or after unsubscribing', async () => {
     let calls = 0;
-    const stop = store.onInserted(() => {
+    const stop = store.scheduling.onInserted(() => {
       calls += 1;
     });
     // Notifications arrive in commit order. `flush` sends a notification on the cancellation channel. The arrival of
     // that notification proves that all earlier insert notifications have been delivered.
     let markers = 0;
-    store.onCancelRequested(() => {
+    store.scheduling.onCancelRequested(() => {
       markers += 1;
     });
     const flush = async (): Promise<void> => {

@@ -24,68 +24,68 @@ describe('task cancellation, resubmission and history', () => {
     await store?.close();
     connectionString = await postgres.createDatabase();
     store = await openTestStore({ connectionString });
-    await store.claimCluster(CLUSTER.clusterId);
+    await store.scheduling.claimCluster(CLUSTER.clusterId);
     cursor = 0;
   });
 
-  const insert = async (seed: string, fresh = false) => (await store.insert(sampleTask(seed, { fresh }))).task.id;
+  const insert = async (seed: string, fresh = false) => (await store.tasks.insert(sampleTask(seed, { fresh }))).task.id;
   const project = async (row: ReturnType<typeof failed>, history: readonly TaskEvent[] = []) => {
-    assert.equal(await store.project(CLUSTER, cursor, row.fenceIndex, [row], history), true);
+    assert.equal(await store.scheduling.project(CLUSTER, cursor, row.fenceIndex, [row], history), true);
     cursor = row.fenceIndex;
   };
 
   test('concurrent cancellations of a task store one request, send one notification and remove the task from the ready queue', async () => {
     const id = await insert('cancel');
     let notifications = 0;
-    const stop = store.onCancelRequested(() => {
+    const stop = store.scheduling.onCancelRequested(() => {
       notifications += 1;
     });
     // Wait for the initial call that the store makes to each subscriber when the store's LISTEN connection opens.
     await eventually(() => assert.equal(notifications, 1));
     const before = notifications;
     const requested = await Promise.all(
-      Array.from({ length: 12 }, (_, i) => store.requestCancel('alice', id, `r-${i}`)),
+      Array.from({ length: 12 }, (_, i) => store.tasks.requestCancel('alice', id, `r-${i}`)),
     );
     assert.equal(requested.filter((result) => result?.outcome === 'requested').length, 1);
     assert.equal(requested.filter((result) => result?.outcome === 'already_requested').length, 11);
     await eventually(() => assert.equal(notifications, before + 1));
     stop();
-    const [request] = await store.cancelRequests(undefined, 10);
+    const [request] = await store.scheduling.cancelRequests(undefined, 10);
     assert.deepEqual([request?.taskId, request?.by, request?.attempt], [id, 'alice', 0]);
     assert.match(request?.cancelRequestId ?? '', /^r-\d+$/);
-    assert.deepEqual(await store.readyTasks(readyFromStart('alice'), 10), []);
+    assert.deepEqual(await store.scheduling.readyTasks(readyFromStart('alice'), 10), []);
   });
 
   test('cancelRequests pages by task ID and omits finished tasks', async () => {
     const ids = [];
     for (let i = 0; i < 7; i++) ids.push(await insert(`page-${i}`));
-    for (const id of ids) await store.requestCancel('alice', id, 'r');
+    for (const id of ids) await store.tasks.requestCancel('alice', id, 'r');
     const seen: string[] = [];
     for (let after: string | undefined; ; after = seen.at(-1)) {
-      const page = await store.cancelRequests(after, 3);
+      const page = await store.scheduling.cancelRequests(after, 3);
       seen.push(...page.map(({ taskId }) => taskId));
       if (page.length < 3) break;
     }
     assert.deepEqual(seen, ids.toSorted());
     await project({ ...failed(ids[0] as string, 1), status: 'cancelled' });
-    assert.equal((await store.cancelRequests(undefined, 10)).length, 6);
+    assert.equal((await store.scheduling.cancelRequests(undefined, 10)).length, 6);
   });
 
   test("requestCancel has no effect on a finished task or on another owner's task", async () => {
     const id = await insert('ended');
-    assert.equal(await store.requestCancel('mallory', id, 'r'), undefined);
-    assert.equal(await store.requestCancel('alice', 'no uuid', 'r'), undefined);
+    assert.equal(await store.tasks.requestCancel('mallory', id, 'r'), undefined);
+    assert.equal(await store.tasks.requestCancel('alice', 'no uuid', 'r'), undefined);
     await project(completed(id, 1));
-    const late = await store.requestCancel('alice', id, 'r');
+    const late = await store.tasks.requestCancel('alice', id, 'r');
     assert.deepEqual([late?.outcome, late?.task.status], ['finished', 'completed']);
-    assert.equal((await store.find('alice', id))?.cancelRequestedAt, undefined);
+    assert.equal((await store.tasks.find('alice', id))?.cancelRequestedAt, undefined);
   });
 
   test('when requestCancel races with completion, it returns "requested" if it stored the request and "finished" otherwise', async () => {
     for (let i = 1; i <= 20; i++) {
       const id = await insert(`race-${i}`);
-      const [result] = await Promise.all([store.requestCancel('alice', id, 'r'), project(completed(id, i))]);
-      const row = await store.find('alice', id);
+      const [result] = await Promise.all([store.tasks.requestCancel('alice', id, 'r'), project(completed(id, i))]);
+      const row = await store.tasks.find('alice', id);
       assert.equal(row?.status, 'completed');
       assert.equal(result?.outcome, row?.cancelRequestedAt === undefined ? 'finished' : 'requested');
     }
@@ -94,82 +94,84 @@ describe('task cancellation, resubmission and history', () => {
   test('concurrent resubmissions of a failed task create one new task with the same payload and input', async () => {
     for (const fresh of [false, true]) {
       const id = await insert(`again-${fresh}`, fresh);
-      assert.equal((await store.resubmit('alice', id, 'r'))?.outcome, 'rejected');
+      assert.equal((await store.tasks.resubmit('alice', id, 'r'))?.outcome, 'rejected');
       await project(failed(id, cursor + 1));
-      const results = await Promise.all(Array.from({ length: 10 }, (_, i) => store.resubmit('alice', id, `r-${i}`)));
+      const results = await Promise.all(
+        Array.from({ length: 10 }, (_, i) => store.tasks.resubmit('alice', id, `r-${i}`)),
+      );
       const created = results.filter((result) => result?.outcome === 'created');
       assert.equal(created.length, 1);
       const again = created[0]?.task;
       assert.ok(again);
       for (const result of results) assert.equal(result?.task.id, again.id);
-      const earlier = await store.find('alice', id);
-      const copy = await store.find('alice', again.id);
+      const earlier = await store.tasks.find('alice', id);
+      const copy = await store.tasks.find('alice', again.id);
       for (const field of ['payload', 'input', 'circuitDigest', 'priority'] as const) {
         assert.deepEqual(copy?.[field], earlier?.[field]);
       }
       assert.deepEqual([again.status, again.attempt, again.resubmittedFrom], ['pending', 0, id]);
       assert.equal(earlier?.status, 'failed');
-      assert.deepEqual((await store.taskHistory(id))?.resubmittedAs, [again.id]);
+      assert.deepEqual((await store.tasks.taskHistory(id))?.resubmittedAs, [again.id]);
       // If the replacement also fails, the original task can be resubmitted again.
       await project(failed(again.id, cursor + 1));
-      assert.equal((await store.resubmit('alice', id, 'r'))?.outcome, 'created');
+      assert.equal((await store.tasks.resubmit('alice', id, 'r'))?.outcome, 'created');
     }
   });
 
   test('a failed admission check prevents a resubmission, but does not affect requests that would create no task', async () => {
     const id = await insert('admission');
     const full = { admit: () => Promise.reject(new Error('the queue is full')) };
-    assert.equal((await store.resubmit('alice', id, 'r', full))?.outcome, 'rejected');
+    assert.equal((await store.tasks.resubmit('alice', id, 'r', full))?.outcome, 'rejected');
     await project(failed(id, cursor + 1));
-    assert.equal(await store.resubmit('bob', id, 'r', full), undefined);
-    await assert.rejects(store.resubmit('alice', id, 'r', full), /the queue is full/);
-    assert.equal((await store.resubmit('alice', id, 'r'))?.outcome, 'created');
-    assert.equal((await store.resubmit('alice', id, 'r', full))?.outcome, 'duplicate');
+    assert.equal(await store.tasks.resubmit('bob', id, 'r', full), undefined);
+    await assert.rejects(store.tasks.resubmit('alice', id, 'r', full), /the queue is full/);
+    assert.equal((await store.tasks.resubmit('alice', id, 'r'))?.outcome, 'created');
+    assert.equal((await store.tasks.resubmit('alice', id, 'r', full))?.outcome, 'duplicate');
   });
 
   test("countPendingOf counts one owner's pending tasks up to the given limit", async () => {
     const ids = await Promise.all(['a', 'b', 'c', 'd'].map((seed) => insert(`count-${seed}`)));
-    await store.insert(sampleTask('count-other', { owner: 'bob' }));
+    await store.tasks.insert(sampleTask('count-other', { owner: 'bob' }));
     await project(completed(ids[0] as string, 1));
-    assert.equal(await store.countPendingOf('alice', 10), 3);
-    assert.equal(await store.countPendingOf('alice', 2), 2);
-    assert.equal(await store.countPendingOf('nobody', 10), 0);
+    assert.equal(await store.tasks.countPendingOf('alice', 10), 3);
+    assert.equal(await store.tasks.countPendingOf('alice', 2), 2);
+    assert.equal(await store.tasks.countPendingOf('nobody', 10), 0);
   });
 
   test('a submission identical to a task that is being cancelled is rejected, and the idempotency key of that submission can be used later', async () => {
     const first = await insert('regret');
-    await store.requestCancel('alice', first, 'r');
+    await store.tasks.requestCancel('alice', first, 'r');
     const pending = { code: 'cancellation_pending', retryable: true };
-    await assert.rejects(store.insert(sampleTask('regret')), pending);
-    await assert.rejects(store.insert(sampleTask('regret', { idempotencyKey: 'new key' })), pending);
+    await assert.rejects(store.tasks.insert(sampleTask('regret')), pending);
+    await assert.rejects(store.tasks.insert(sampleTask('regret', { idempotencyKey: 'new key' })), pending);
     await project({ ...failed(first, 1), status: 'cancelled' });
-    const second = await store.insert(sampleTask('regret', { idempotencyKey: 'new key' }));
+    const second = await store.tasks.insert(sampleTask('regret', { idempotencyKey: 'new key' }));
     assert.deepEqual([second.created, second.task.status], [true, 'pending']);
   });
 
   test('a duplicate submission returns the existing task if that task completed despite a cancellation request', async () => {
     const id = await insert('too late');
-    await store.requestCancel('alice', id, 'r');
+    await store.tasks.requestCancel('alice', id, 'r');
     await project(completed(id, 1));
-    const again = await store.insert(sampleTask('too late'));
+    const again = await store.tasks.insert(sampleTask('too late'));
     assert.deepEqual([again.created, again.task.id, again.task.status], [false, id, 'completed']);
   });
 
   test('findSameTask finds a task by content hash, unless the request is fresh or the task is being cancelled', async () => {
     const keyed = sampleTask('same', { idempotencyKey: 'same key' });
-    assert.equal(await store.findSameTask(keyed), undefined);
-    const { task } = await store.insert(keyed);
+    assert.equal(await store.tasks.findSameTask(keyed), undefined);
+    const { task } = await store.tasks.insert(keyed);
     for (const requested of [keyed, sampleTask('same')])
-      assert.equal((await store.findSameTask(requested))?.id, task.id);
-    assert.equal(await store.findSameTask(sampleTask('same', { fresh: true })), undefined);
-    await store.requestCancel('alice', task.id, 'r');
-    assert.equal(await store.findSameTask(sampleTask('same')), undefined);
+      assert.equal((await store.tasks.findSameTask(requested))?.id, task.id);
+    assert.equal(await store.tasks.findSameTask(sampleTask('same', { fresh: true })), undefined);
+    await store.tasks.requestCancel('alice', task.id, 'r');
+    assert.equal(await store.tasks.findSameTask(sampleTask('same')), undefined);
   });
 
   test('a resubmission is audited as task.submit with the original task ID', async () => {
     const id = await insert('noted');
     await project(failed(id, 1));
-    const again = await store.resubmit('alice', id, 'request-7', { keyId: 'key-1' });
+    const again = await store.tasks.resubmit('alice', id, 'request-7', { keyId: 'key-1' });
     const [row] = await auditRows(connectionString, { target: again?.task.id ?? '' });
     assert.deepEqual([row?.actor, row?.action, row?.requestId], ['alice', 'task.submit', 'request-7']);
     assert.deepEqual([row?.detail.resubmitted_from, row?.detail.key_id], [id, 'key-1']);
@@ -178,24 +180,24 @@ describe('task cancellation, resubmission and history', () => {
   test('resubmit returns the existing task if an identical one has been submitted since the original ended', async () => {
     const id = await insert('equal');
     await project({ ...failed(id, 1), status: 'cancelled' });
-    const second = await store.insert(sampleTask('equal'));
+    const second = await store.tasks.insert(sampleTask('equal'));
     assert.equal(second.created, true);
-    const result = await store.resubmit('alice', id, 'r');
+    const result = await store.tasks.resubmit('alice', id, 'r');
     assert.deepEqual([result?.outcome, result?.task.id], ['duplicate', second.task.id]);
   });
 
   test('repeating the submission of a failed or cancelled task creates a new task, unless the request reuses the idempotency key', async () => {
     for (const status of ['failed', 'cancelled'] as const) {
       const seed = `second-${status}`;
-      const first = (await store.insert(sampleTask(seed, { idempotencyKey: seed }))).task.id;
+      const first = (await store.tasks.insert(sampleTask(seed, { idempotencyKey: seed }))).task.id;
       await project({ ...failed(first, cursor + 1), status });
-      const keyed = await store.insert(sampleTask(seed, { idempotencyKey: seed }));
+      const keyed = await store.tasks.insert(sampleTask(seed, { idempotencyKey: seed }));
       assert.deepEqual([keyed.created, keyed.task.id, keyed.task.status], [false, first, status]);
-      const second = await store.insert(sampleTask(seed));
+      const second = await store.tasks.insert(sampleTask(seed));
       assert.equal(second.created, true);
-      const row = await store.find('alice', second.task.id);
+      const row = await store.tasks.find('alice', second.task.id);
       assert.deepEqual([row?.status, row?.resubmittedFrom], ['pending', undefined]);
-      assert.equal((await store.insert(sampleTask(seed))).task.id, second.task.id);
+      assert.equal((await store.tasks.insert(sampleTask(seed))).task.id, second.task.id);
     }
   });
 
@@ -213,45 +215,54 @@ describe('task cancellation, resubmission and history', () => {
       requestId: 'request-history',
     });
     await project(assigned(id, 3), [event(3, 'assigned')]);
-    assert.equal(await store.project(CLUSTER, 2, 9, [], [event(9, 'failed')]), false);
+    assert.equal(await store.scheduling.project(CLUSTER, 2, 9, [], [event(9, 'failed')]), false);
     const absent = { ...event(4, 'assigned'), taskId: '00000000-0000-4000-8000-000000000000' };
     await project(failed(id, 5), [event(3, 'assigned'), event(4, 'started'), event(5, 'failed'), absent]);
-    const history = await store.taskHistory(id);
+    const history = await store.tasks.taskHistory(id);
     assert.deepEqual(history?.events, [event(3, 'assigned'), event(4, 'started'), event(5, 'failed')]);
     assert.equal(history?.task.owner, 'alice');
-    assert.equal(await store.taskHistory('00000000-0000-4000-8000-000000000000'), undefined);
+    assert.equal(await store.tasks.taskHistory('00000000-0000-4000-8000-000000000000'), undefined);
   });
 
   test('an operator can list, filter, cancel and resubmit the tasks of all owners', async () => {
     const ids = [];
     for (let i = 0; i < 5; i++) ids.push(await insert(`list-${i}`));
-    const others = (await store.insert(sampleTask('list-0', { owner: 'bob' }))).task.id;
-    const all = (await store.listTasks({ limit: 10 })).map((task) => task.id);
+    const others = (await store.tasks.insert(sampleTask('list-0', { owner: 'bob' }))).task.id;
+    const all = (await store.control.listTasks({ limit: 10 })).map((task) => task.id);
     assert.deepEqual(all.toSorted(), [...ids, others].toSorted());
-    const first = await store.listTasks({ limit: 4 });
+    const first = await store.control.listTasks({ limit: 4 });
     const last = first.at(-1);
     assert.ok(last);
-    const rest = await store.listTasks({ limit: 4, before: last });
+    const rest = await store.control.listTasks({ limit: 4, before: last });
     assert.deepEqual(
       [...first, ...rest].map((task) => task.id),
       all,
     );
     assert.deepEqual(
-      (await store.listTasks({ limit: 9, owner: 'bob' })).map((task) => task.id),
+      (await store.control.listTasks({ limit: 9, owner: 'bob' })).map((task) => task.id),
       [others],
     );
     assert.deepEqual(
-      (await store.listTasks({ limit: 9, requestId: 'request-list-3' })).map((task) => task.id),
+      (await store.control.listTasks({ limit: 9, requestId: 'request-list-3' })).map((task) => task.id),
       [ids[3]],
     );
     await project(failed(ids[2] as string, 1));
     assert.deepEqual(
-      (await store.listTasks({ limit: 9, status: 'failed' })).map((task) => task.id),
+      (await store.control.listTasks({ limit: 9, status: 'failed' })).map((task) => task.id),
       [ids[2]],
     );
-    await assert.rejects(store.listTasks({ limit: 0 }), { code: 'invalid_request' });
-    const requested = await store.cancelAny(others, 'operator ann', 'r');
+    await assert.rejects(store.control.listTasks({ limit: 0 }), { code: 'invalid_request' });
+    const requested = await store.control.requestCancel({
+      id: others,
+      owner: undefined,
+      by: 'operator ann',
+      requestId: 'r',
+    });
     assert.deepEqual([requested?.outcome, requested?.task.cancelRequestedBy], ['requested', 'operator ann']);
-    assert.equal((await store.resubmitAny(ids[2] as string, 'operator ann', 'r'))?.outcome, 'created');
+    assert.equal(
+      (await store.control.resubmit({ id: ids[2] as string, owner: undefined, by: 'operator ann', requestId: 'r' }))
+        ?.outcome,
+      'created',
+    );
   });
 });

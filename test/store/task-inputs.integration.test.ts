@@ -37,11 +37,11 @@ describe('task inputs and deletion', () => {
   });
 
   const insert = async (seed: string, more: Partial<NewTask> = {}) =>
-    (await store.insert(sampleTask(seed, more))).task.id;
+    (await store.tasks.insert(sampleTask(seed, more))).task.id;
   const column = async (query: string) => (await client.query({ text: query, rowMode: 'array' })).rows.flat();
   /** Writes the task projections to the store, with one task event for each row. */
   const project = async (...rows: TaskProjection[]) => {
-    const cluster = await store.claimCluster('cluster');
+    const cluster = await store.scheduling.claimCluster('cluster');
     const events = rows.map(
       ({ taskId, fenceIndex, status }): TaskEvent => ({
         taskId,
@@ -55,7 +55,7 @@ describe('task inputs and deletion', () => {
         requestId: 'r',
       }),
     );
-    assert.equal(await store.project(cluster, cluster.cursor, cluster.cursor + 1, rows, events), true);
+    assert.equal(await store.scheduling.project(cluster, cluster.cursor, cluster.cursor + 1, rows, events), true);
   };
 
   test('identical requests of two owners have no stored hash in common, and no hash is stored unkeyed', async () => {
@@ -69,7 +69,7 @@ describe('task inputs and deletion', () => {
   test('tasks share a group key only if their owner, circuit and group are equal [mutant:group-crosses-owners]', async () => {
     const variants = [{}, {}, { owner: 'bob' }, { circuitDigest: 'cd'.repeat(32) }, { group: 'other' }];
     const ids = await Promise.all(variants.map((more, i) => insert(`task ${i}`, { group: 'shared', ...more })));
-    const ready = await store.readyTasks(['alice', 'bob'].flatMap(readyFromStart), 10);
+    const ready = await store.scheduling.readyTasks(['alice', 'bob'].flatMap(readyFromStart), 10);
     const keys = ids.map((id) => (ready.find((task) => task.id === id) ?? assert.fail(id)).groupKey);
     assert.deepEqual(
       keys.map((key) => keys.indexOf(key)),
@@ -83,13 +83,13 @@ describe('task inputs and deletion', () => {
       intact,
     ]);
     assert.deepEqual(
-      [...(await store.inputs([intact, damaged, randomUUID()]))],
+      [...(await store.scheduling.inputs([intact, damaged, randomUUID()]))],
       [[intact, sampleTask('intact').input]],
     );
     await project(failed(damaged, 1));
-    const row = await store.find('alice', damaged);
+    const row = await store.tasks.find('alice', damaged);
     assert.deepEqual([row?.status, row?.input], ['failed', undefined]);
-    await assert.rejects(store.resubmit('alice', damaged, 'r'), { code: 'data_corrupt' });
+    await assert.rejects(store.tasks.resubmit('alice', damaged, 'r'), { code: 'data_corrupt' });
   });
 
   test('without the right master key, proofs stay readable, and operations that need an input fail with an encryption key error', async () => {
@@ -101,13 +101,15 @@ describe('task inputs and deletion', () => {
     ] as const) {
       const other = await openTestStore({ connectionString, encryptionKeys });
       try {
-        const row = await other.find('alice', done);
+        const row = await other.tasks.find('alice', done);
         assert.deepEqual([row?.proof, row?.input], [completed(done, 1).proof, undefined]);
-        assert.equal((await other.list('alice', { limit: 5 })).length, 2);
-        assert.equal((await other.taskHistory(lost))?.task.status, 'failed');
-        await assert.rejects(other.inputs([lost]), { code });
-        await assert.rejects(other.resubmitAny(lost, 'operator', 'r'), { code });
-        await assert.rejects(other.insert(sampleTask('new')), { code });
+        assert.equal((await other.tasks.list('alice', { limit: 5 })).length, 2);
+        assert.equal((await other.tasks.taskHistory(lost))?.task.status, 'failed');
+        await assert.rejects(other.scheduling.inputs([lost]), { code });
+        await assert.rejects(other.control.resubmit({ id: lost, owner: undefined, by: 'operator', requestId: 'r' }), {
+          code,
+        });
+        await assert.rejects(other.tasks.insert(sampleTask('new')), { code });
       } finally {
         await other.close();
       }
@@ -119,21 +121,21 @@ describe('task inputs and deletion', () => {
     await project(failed(old, 1), assigned(running, 1));
     await client.query(`UPDATE task_inputs SET ended_at = ended_at - interval '2 hours'`);
     await project(failed(recent, 2));
-    assert.equal(await store.eraseInputs(HOUR_MS), false);
-    assert.deepEqual([...(await store.inputs([old, recent, running])).keys()], [recent, running]);
-    await assert.rejects(store.resubmit('alice', old, 'r'), { code: 'task_input_erased' });
+    assert.equal(await store.tasks.eraseInputs(HOUR_MS), false);
+    assert.deepEqual([...(await store.scheduling.inputs([old, recent, running])).keys()], [recent, running]);
+    await assert.rejects(store.tasks.resubmit('alice', old, 'r'), { code: 'task_input_erased' });
   });
 
   test("deleteFinished deletes all records of a finished task or batch, but ignores a single batch item and another owner's task", async () => {
-    const { batch } = await store.insertBatch(sampleBatch('batch', [0, 1], { idempotencyKey: 'batch' }));
+    const { batch } = await store.batches.insertBatch(sampleBatch('batch', [0, 1], { idempotencyKey: 'batch' }));
     const [first, second] = await column('SELECT id FROM tasks');
     const task = await insert('task', { idempotencyKey: 'task' });
     await project(completed(first, 1));
-    for (const id of [task, batch.id, first]) assert.equal(await store.deleteFinished('alice', id, 'r'), false);
+    for (const id of [task, batch.id, first]) assert.equal(await store.tasks.deleteFinished('alice', id, 'r'), false);
     await project(completed(task, 2), failed(second, 2));
     for (const id of [task, batch.id]) {
-      assert.equal(await store.deleteFinished('bob', id, 'r'), false);
-      assert.equal(await store.deleteFinished('alice', id, 'r', 'key-1'), true);
+      assert.equal(await store.tasks.deleteFinished('bob', id, 'r'), false);
+      assert.equal(await store.tasks.deleteFinished('alice', id, 'r', 'key-1'), true);
     }
     for (const table of ['tasks', 'batches', 'task_inputs', 'task_events', 'idempotency_keys']) {
       assert.deepEqual(await column(`SELECT 1 FROM ${table}`), [], table);

@@ -7,7 +7,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { backoffMs, type Logger, ZkraftError } from '../../common/index.ts';
-import type { SchedulingStore } from '../../store/types.ts';
+import type { SchedulingStore } from '../../store/index.ts';
 import type { Replica } from '../replica.ts';
 import type { EvictedTasks } from '../scheduler/index.ts';
 import type { RetryRule } from '../state/index.ts';

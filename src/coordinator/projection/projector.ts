@@ -11,7 +11,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { backoffMs, type Logger, ZkraftError } from '../../common/index.ts';
-import type { ClusterRow, SchedulingStore, TaskEvent, TaskProjection } from '../../store/types.ts';
+import type { ClusterRow, SchedulingStore, TaskEvent, TaskProjection } from '../../store/index.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
 import type { Replica } from '../replica.ts';
 import type { HistoryRecord, Task } from '../state/index.ts';

@@ -7,7 +7,7 @@
  * Requests that one pass cannot process are found again by the next pass.
  */
 import { type Logger, ZkraftError } from '../../common/index.ts';
-import type { CancelRequest, SchedulingStore } from '../../store/types.ts';
+import type { CancelRequest, SchedulingStore } from '../../store/index.ts';
 import type { Replica } from '../replica.ts';
 import { isLive } from '../state/index.ts';
 import type { EvictedTasks } from './evicted-tasks.ts';

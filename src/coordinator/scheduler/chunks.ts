@@ -9,7 +9,7 @@
  */
 
 import { LRUCache } from 'lru-cache';
-import type { ReadyTask, ScheduledVersion } from '../../store/types.ts';
+import type { ReadyTask, ScheduledVersion } from '../../store/index.ts';
 import type { LeaseRef } from '../state/index.ts';
 import { WORKER_CIRCUITS_MAX } from './fleet.ts';
 import { Heap } from './heap.ts';

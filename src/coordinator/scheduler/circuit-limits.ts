@@ -1,5 +1,5 @@
 /** Derives the deadlines and witness calculator limits of an assignment from its circuit's cost. */
-import type { ScheduledVersion } from '../../store/types.ts';
+import type { ScheduledVersion } from '../../store/index.ts';
 
 export interface Deadlines {
   /**

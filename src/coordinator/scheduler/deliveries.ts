@@ -7,7 +7,7 @@
 import type { Logger } from '../../common/index.ts';
 import { fromHex, ZkraftError } from '../../common/index.ts';
 import type { AssignmentItem, ReceiveTasksResponse } from '../../common/rpc/index.ts';
-import type { SchedulingStore } from '../../store/types.ts';
+import type { SchedulingStore } from '../../store/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { Replica } from '../replica.ts';
 import { type LeaseRef, liveLease, tasksSharingEpoch } from '../state/index.ts';

@@ -1,6 +1,6 @@
 /** Detects a missing or wrong encryption key. The leader needs the correct key to read private task inputs. */
 import { type Logger, ZkraftError } from '../../common/index.ts';
-import type { SchedulingStore } from '../../store/types.ts';
+import type { SchedulingStore } from '../../store/index.ts';
 
 const LOG_INTERVAL_MS = 60_000;
 

@@ -6,7 +6,7 @@
  * priority, for several owners in one query. Later pages are read per priority and grow in size, because a scan that
  * needs them is probably working through a long backlog.
  */
-import { type ReadyKey, type ReadyTask, readyFromStart, type SchedulingStore } from '../../store/types.ts';
+import { type ReadyKey, type ReadyTask, readyFromStart, type SchedulingStore } from '../../store/index.ts';
 import type { SchedulingPolicy } from './policy.ts';
 
 export const PAGE_ROWS_MAX = 256;

@@ -15,7 +15,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { LRUCache } from 'lru-cache';
 import type { Logger } from '../../common/index.ts';
 import { ZkraftError } from '../../common/index.ts';
-import type { ReadyTask, ScheduledVersion, SchedulingStore } from '../../store/types.ts';
+import type { ReadyTask, ScheduledVersion, SchedulingStore } from '../../store/index.ts';
 import { isTaskPayload } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';

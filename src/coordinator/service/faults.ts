@@ -6,7 +6,7 @@
  */
 import { LRUCache } from 'lru-cache';
 import { ERROR_TABLE, type ErrorCode, type Logger } from '../../common/index.ts';
-import type { ScheduledVersion } from '../../store/types.ts';
+import type { ScheduledVersion } from '../../store/index.ts';
 import type { Failure, FaultLocation } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import { claimsUnprovable } from '../state/index.ts';

@@ -9,7 +9,7 @@ import type { Registry } from 'prom-client';
 import { createHttpServer, type HttpServer } from '../../common/http/index.ts';
 import { type Logger, VERSION, withTimeout, ZkraftError } from '../../common/index.ts';
 import type { LogStatus } from '../../raft/index.ts';
-import type { StoreHealth } from '../../store/types.ts';
+import type { StoreHealth } from '../../store/index.ts';
 import { isEncryptionKeyError } from '../scheduler/index.ts';
 
 export interface WorkerCounts {

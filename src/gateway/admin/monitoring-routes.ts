@@ -5,7 +5,7 @@ import * as schemas from '../../api/monitoring.ts';
 import { taskParams } from '../../api/tasks.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { VERSION, ZkraftError } from '../../common/index.ts';
-import type { MonitoringStore, SubmissionRow, TaskStore } from '../../store/types.ts';
+import type { MonitoringStore, SubmissionRow, TaskStore } from '../../store/index.ts';
 import { readCursor, summarize, writeCursor } from '../tasks/routes.ts';
 
 export interface MonitoringDependencies {

@@ -4,7 +4,7 @@ import { API_ERRORS, BODY_ERRORS, errorResponses, noQuery } from '../../api/comm
 import * as schemas from '../../api/owners.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { ZkraftError } from '../../common/index.ts';
-import type { DayRange, OwnerSettings, OwnerStore, OwnerUsage, UsageTotals } from '../../store/types.ts';
+import type { DayRange, OwnerSettings, OwnerStore, OwnerUsage, UsageTotals } from '../../store/index.ts';
 
 export interface OwnerRouteDependencies {
   readonly owners: OwnerStore;

@@ -5,7 +5,7 @@ import { API_ERRORS, errorResponses, noQuery } from '../../api/common.ts';
 import { calldataResponse, taskParams } from '../../api/tasks.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { formatCalldata, invariant, toCalldata, ZkraftError } from '../../common/index.ts';
-import type { BatchStore, TaskStore } from '../../store/types.ts';
+import type { BatchStore, TaskStore } from '../../store/index.ts';
 import { resultOf } from '../tasks/response.ts';
 import type { Circuits } from './cache.ts';
 import { solidityVerifier } from './solidity-verifier.ts';

@@ -5,7 +5,7 @@ import * as schemas from '../../api/circuits.ts';
 import { API_ERRORS, BODY_ERRORS, errorResponses, noQuery } from '../../api/common.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { type ErrorCode, parseDurationMs, ZkraftError } from '../../common/index.ts';
-import type { NewRegistration, Registration, UploadStore } from '../../store/types.ts';
+import type { NewRegistration, Registration, UploadStore } from '../../store/index.ts';
 import type { CircuitLimits } from '../options.ts';
 import { type LongPollDependencies, longPoll } from '../tasks/long-polls.ts';
 import { INPUT_JSON_LIMITS } from '../tasks/prove-request.ts';

@@ -8,7 +8,7 @@ import { API_ERRORS, BODY_ERRORS, errorResponses, noQuery } from '../../api/comm
 import type { HttpServer } from '../../common/http/index.ts';
 import { type ErrorCode, ZkraftError } from '../../common/index.ts';
 import { publicInputPositions } from '../../prover/index.ts';
-import type { CircuitActor, CircuitName, CircuitVersion, NetworkArtifacts, VersionSummary } from '../../store/types.ts';
+import type { CircuitActor, CircuitName, CircuitVersion, NetworkArtifacts, VersionSummary } from '../../store/index.ts';
 import { type Circuits, requireArtifacts, verificationKeyUrl } from './cache.ts';
 
 export interface CircuitRouteDependencies {

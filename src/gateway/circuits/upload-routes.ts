@@ -4,7 +4,7 @@ import { apiErrorResponses, BODY_ERRORS, noQuery, successResponse } from '../../
 import * as schemas from '../../api/uploads.ts';
 import { extendReadTimeout, type HttpServer } from '../../common/http/index.ts';
 import { ZkraftError } from '../../common/index.ts';
-import { UPLOAD_PART_BYTES, type UploadStore } from '../../store/types.ts';
+import { UPLOAD_PART_BYTES, type UploadStore } from '../../store/index.ts';
 import type { UploadLimits } from '../options.ts';
 
 /** Maximum parts in progress on one gateway. Each part uses at most one pooled database connection at a time. */

@@ -11,7 +11,7 @@ import { API_ERRORS, errorResponses } from '../../api/common.ts';
 import * as schemas from '../../api/events.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { ZkraftError } from '../../common/index.ts';
-import { EVENT_TYPES, type EventStore, type OwnerEvent } from '../../store/types.ts';
+import { EVENT_TYPES, type EventStore, type OwnerEvent } from '../../store/index.ts';
 import type { Authenticator } from '../authentication.ts';
 import type { GatewayMetrics } from '../metrics.ts';
 import { LongPolls } from '../tasks/long-polls.ts';

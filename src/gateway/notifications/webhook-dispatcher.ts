@@ -1,7 +1,7 @@
 /** Turns events into webhook deliveries, sends them and schedules their retries. Every gateway runs a dispatcher. */
 import { setMaxListeners } from 'node:events';
 import { backoffMs, type Logger, ZkraftError } from '../../common/index.ts';
-import type { DeliveryJob, NotificationStore } from '../../store/types.ts';
+import type { DeliveryJob, NotificationStore } from '../../store/index.ts';
 import type { GatewayMetrics } from '../metrics.ts';
 import type { NotificationLimits } from '../options.ts';
 import { addressMatcher } from '../rate-limit.ts';

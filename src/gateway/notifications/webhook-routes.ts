@@ -11,7 +11,7 @@ import {
   type WebhookRow,
   type WebhookSettings,
   type WebhookStore,
-} from '../../store/types.ts';
+} from '../../store/index.ts';
 
 const DEFAULT_EVENT_TYPES = EVENT_TYPES.filter((type) => !type.startsWith('item.'));
 const SECRET_BYTES = { min: 24, generated: 32, max: 64 };

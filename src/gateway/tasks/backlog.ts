@@ -10,7 +10,7 @@
 import { performance } from 'node:perf_hooks';
 import { LRUCache } from 'lru-cache';
 import { ZkraftError } from '../../common/index.ts';
-import type { OwnerQuota } from '../../store/types.ts';
+import type { OwnerQuota } from '../../store/index.ts';
 
 export interface BacklogOptions {
   /** Maximum pending tasks of an owner that has no limit of its own. */

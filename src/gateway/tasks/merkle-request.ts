@@ -19,8 +19,7 @@ import {
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import { checkProvableShape, depthFor, MerkleTree, pathFromJson, type TreeHasher } from '../../prover/index.ts';
 import type { MerklePath } from '../../prover/types.ts';
-import type { TreeStore } from '../../store/index.ts';
-import type { TreeReference } from '../../store/types.ts';
+import type { TreeReference, TreeStore } from '../../store/index.ts';
 import { merkleTask } from '../../tasks/index.ts';
 import type { Circuits } from '../circuits/cache.ts';
 import type { TaskRequest } from './submission.ts';

@@ -4,7 +4,7 @@ import type { TaskResponse } from '../../api/tasks.ts';
 import { invariant, unpackElements } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import { decodeProofUnchecked, transitionCalldata } from '../../prover/index.ts';
-import type { BatchRow, TaskRow, TaskSummary } from '../../store/types.ts';
+import type { BatchRow, TaskRow, TaskSummary } from '../../store/index.ts';
 import { kindOf } from '../../tasks/index.ts';
 import { verificationKeyUrl } from '../circuits/cache.ts';
 

@@ -13,7 +13,7 @@ import {
   type TaskRow,
   type TaskStore,
   type TaskSummary,
-} from '../../store/types.ts';
+} from '../../store/index.ts';
 import { type LongPollDependencies, longPoll } from './long-polls.ts';
 import { MERKLE_ERRORS, type MerkleDependencies, MerkleRequests } from './merkle-request.ts';
 import { INPUT_JSON_LIMITS, JSON_EXPANSION, PROVE_ERRORS, parseProveRequest } from './prove-request.ts';

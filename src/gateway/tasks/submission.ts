@@ -11,7 +11,7 @@ import type {
   Submission,
   SubmittedTask,
   TaskStore,
-} from '../../store/types.ts';
+} from '../../store/index.ts';
 import type { TaskContent, TaskPayload } from '../../tasks/index.ts';
 import type { Backlog } from './backlog.ts';
 

@@ -18,7 +18,7 @@ import {
   type TreeCaller,
   type TreeHistory,
   UPDATES_MAX,
-} from '../../store/types.ts';
+} from '../../store/index.ts';
 import { transitionTask } from '../../tasks/index.ts';
 import type { Circuits } from '../circuits/cache.ts';
 import type { GatewayOptions } from '../options.ts';

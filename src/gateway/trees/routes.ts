@@ -30,7 +30,7 @@ import {
   type TreePaths,
   type TreeStore,
   type TreeVersion,
-} from '../../store/types.ts';
+} from '../../store/index.ts';
 import type { GatewayMetrics } from '../metrics.ts';
 import type { TreeLimits } from '../options.ts';
 import { checkIdempotencyKey, readCursor, writeCursor } from '../tasks/routes.ts';

@@ -2,7 +2,7 @@
 import type { IncomingMessage } from 'node:http';
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { ELEMENT_BYTES, packElements, parseElement, ZkraftError } from '../../common/index.ts';
-import { APPEND_LEAVES_MAX } from '../../store/types.ts';
+import { APPEND_LEAVES_MAX } from '../../store/index.ts';
 
 const APPEND_BYTES_MAX = APPEND_LEAVES_MAX * ELEMENT_BYTES;
 const TOTAL_BYTES_MAX = 12 * APPEND_BYTES_MAX;

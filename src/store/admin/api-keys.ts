@@ -8,15 +8,50 @@ import { randomBytes, randomUUID } from 'node:crypto';
 import { sha256, ZkraftError } from '../../common/index.ts';
 import type { Database, Row } from '../database.ts';
 import { optional } from '../tasks/rows.ts';
-import {
-  ANONYMOUS_OWNER,
-  type ApiKeyRow,
-  type ApiKeyStore,
-  type AuditContext,
-  type NewApiKey,
-  SCOPES,
-  type Scope,
-} from '../types.ts';
+
+/**
+ * API key format: `zkr_` followed by 32 bytes in base64url. The fixed format makes leaked keys recognizable and
+ * malformed ones cheap to reject.
+ */
+export const KEY_PATTERN = /^zkr_[A-Za-z0-9_-]{43}$/;
+
+/**
+ * API key permissions. `admin` implies all other scopes. No scope grants access to another owner's tasks, trees or
+ * circuits.
+ */
+export const SCOPES = ['submit', 'read', 'cancel', 'trees', 'leaves', 'circuits', 'webhooks', 'admin'] as const;
+export type Scope = (typeof SCOPES)[number];
+
+/** Owner of everything that is submitted while authentication is disabled. No API key can have this name. */
+export const ANONYMOUS_OWNER = 'anonymous';
+
+/** Metadata of an API key. The key itself and its hash are not included. */
+export interface ApiKeyRow {
+  readonly id: string;
+  /** Key name, which is also the owner of the tasks submitted with the key. */
+  readonly name: string;
+  readonly scopes: readonly Scope[];
+  readonly createdAt: Date;
+  readonly expiresAt: Date | undefined;
+  readonly revokedAt: Date | undefined;
+  /** Approximate time of last use, updated at most once a minute. */
+  readonly lastUsedAt: Date | undefined;
+}
+
+export interface NewApiKey {
+  /** Key name: 1 to 64 characters from [A-Za-z0-9._-]. */
+  readonly name: string;
+  /** SHA-256 of the key, 32 bytes. */
+  readonly hash: Uint8Array;
+  readonly scopes: readonly Scope[];
+  readonly expiresInMs?: number;
+}
+
+/** The actor and request to record in an audit row. */
+export interface AuditContext {
+  readonly actor: string;
+  readonly requestId: string;
+}
 
 const NAME = /^[A-Za-z0-9._-]{1,64}$/;
 const ID_PREFIX = /^[0-9a-f][0-9a-f-]{3,35}$/;
@@ -32,13 +67,15 @@ export function newApiKey(random: (bytes: number) => Uint8Array = randomBytes): 
   return { key, hash: sha256(key) };
 }
 
-export class PgApiKeyStore implements ApiKeyStore {
+/** Storage for the gateway's API keys. All times come from the database's clock. */
+export class ApiKeyStore {
   readonly #database: Database;
 
   constructor(database: Database) {
     this.#database = database;
   }
 
+  /** Stores a key. Rejects with `invalid_request` if the name, scopes or expiry are invalid. */
   async create(key: NewApiKey, by: AuditContext): Promise<ApiKeyRow> {
     check(key);
     const [row] = await this.#database.query(
@@ -58,6 +95,7 @@ export class PgApiKeyStore implements ApiKeyStore {
     return apiKeyRowOf(row);
   }
 
+  /** Lists the keys that follow `after`, oldest first, including revoked keys. */
   async list(after: ApiKeyRow | undefined, limit: number): Promise<readonly ApiKeyRow[]> {
     const rows = await this.#database.query(
       'listing API keys',
@@ -68,6 +106,10 @@ export class PgApiKeyStore implements ApiKeyStore {
     return rows.map(apiKeyRowOf);
   }
 
+  /**
+   * Revokes a key by its ID or an ID prefix of at least 4 characters. Idempotent. Rejects with `key_not_found`, or with
+   * `invalid_request` if the prefix is malformed or ambiguous.
+   */
   async revoke(idOrPrefix: string, by: AuditContext): Promise<ApiKeyRow> {
     const prefix = idOrPrefix.toLowerCase();
     if (!ID_PREFIX.test(prefix)) {
@@ -113,6 +155,7 @@ export class PgApiKeyStore implements ApiKeyStore {
     return only.revokedAt ? only : this.revoke(only.id, by);
   }
 
+  /** Returns the key with this hash, or undefined if the key is unknown, expired or revoked. */
   async findLive(hash: Uint8Array): Promise<ApiKeyRow | undefined> {
     const [row] = await this.#database.query(
       'looking up an API key',
@@ -123,6 +166,7 @@ export class PgApiKeyStore implements ApiKeyStore {
     return row && apiKeyRowOf(row);
   }
 
+  /** Updates the key's `lastUsedAt`, at most once a minute. */
   async recordUse(id: string): Promise<void> {
     await this.#database.query(
       'recording the use of an API key',

@@ -8,20 +8,89 @@
 import type { Database, Row } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import { SMALL_INPUT_COLUMN, withInputs } from '../tasks/inputs.ts';
-import { optional, SUMMARY_COLUMNS, taskSummaryOf } from '../tasks/rows.ts';
 import {
-  type AuditContext,
-  type MonitoringStore,
-  type PublishedStatus,
-  type StatisticsRow,
-  type StatusStore,
-  type StoredStatus,
-  type SubmissionQuery,
-  type SubmissionRow,
+  optional,
+  SUMMARY_COLUMNS,
   type TaskStatus,
+  type TaskSummary,
   TERMINAL,
-  type WorkerRequest,
-} from '../types.ts';
+  taskSummaryOf,
+} from '../tasks/rows.ts';
+import type { AuditContext } from './api-keys.ts';
+
+/** A Raft member, as the API describes it. */
+export interface MemberStatus {
+  readonly name: string;
+  readonly role: 'voter' | 'learner';
+  readonly is_leader: boolean;
+  readonly is_active: boolean;
+  readonly lag_entries: number;
+  readonly raft_address: string;
+}
+
+/** A worker, as the API describes it. */
+export interface WorkerStatus {
+  readonly worker_id: string;
+  readonly liveness: string;
+  readonly host: string;
+  readonly software_version: string;
+  readonly backends: string[];
+  readonly slots: number;
+  readonly used: number;
+  readonly proofs_last_minute: number;
+  readonly speed: { readonly circuit_id: string; readonly ms_per_proof: number } | null;
+  readonly drained: boolean;
+  readonly quarantined: boolean;
+  readonly unschedulable_reason: string | null;
+}
+
+/** The leader's description of the cluster. The database stores it as JSON, and gateways pass it on. */
+export interface PublishedStatus {
+  readonly leader: string;
+  readonly term: number;
+  readonly members: MemberStatus[];
+  readonly workers: WorkerStatus[];
+  readonly worker_count: number;
+}
+
+export interface WorkerRequest {
+  /** A number that changes when a later request for the same worker replaces this one. */
+  readonly id: number;
+  readonly workerId: string;
+  readonly action: 'drain' | 'release';
+}
+
+export interface StoredStatus {
+  readonly status: PublishedStatus;
+  readonly updatedAt: Date;
+  /** Age by the database's clock. */
+  readonly ageMs: number;
+  readonly requests: readonly WorkerRequest[];
+}
+
+export interface StatisticsRow {
+  readonly at: Date;
+  readonly completed: number;
+  readonly failed: number;
+  readonly cancelled: number;
+  readonly latency_mean_ms: number | null;
+  readonly latency_max_ms: number | null;
+  readonly pending: number | null;
+  readonly running: number | null;
+}
+
+export interface SubmissionQuery {
+  readonly status?: 'unfinished' | 'completed' | 'failed' | 'cancelled' | undefined;
+  readonly circuitId?: string | undefined;
+  /** The last submission of the previous page. */
+  readonly after?: { readonly createdAt: Date; readonly id: string } | undefined;
+  readonly limit: number;
+}
+
+/** A single task, or a batch. A batch has `progress`, and the payload and tree of its first item. */
+export interface SubmissionRow extends TaskSummary {
+  readonly progress?: Readonly<Record<'size' | 'completed' | 'failed' | 'cancelled', number>>;
+}
 
 /** The owner under which the statistics tables hold the totals of the network. No real owner has an empty name. */
 const NETWORK = '';
@@ -143,7 +212,8 @@ INSERT INTO audit (actor, action, target, request_id) VALUES ($3, 'worker.' || $
 const UNFINISHED: readonly TaskStatus[] = ['pending', 'assigned', 'in_progress'];
 const LAST_ID = 'ffffffff-ffff-ffff-ffff-ffffffffffff';
 
-export class PgMonitoringStore implements MonitoringStore, StatusStore {
+/** Monitoring queries. An undefined `owner` selects the whole network. */
+export class MonitoringStore {
   readonly #database: Database;
   readonly #keyring: Keyring;
 
@@ -152,30 +222,39 @@ export class PgMonitoringStore implements MonitoringStore, StatusStore {
     this.#keyring = keyring;
   }
 
+  /**
+   * Stores the status, unless another cluster owns the database or a leader of a later term has stored one. Returns
+   * the worker requests to apply.
+   */
   async publishStatus(clusterId: string, status: PublishedStatus): Promise<readonly WorkerRequest[]> {
     const values = [clusterId, status.term, JSON.stringify(status)];
     const [row] = await this.#database.query("storing the cluster's status", PUBLISH, values);
     return row?.requests ?? [];
   }
 
+  /** Deletes worker requests that the leader has applied. */
   async finishWorkerRequests(ids: readonly number[]): Promise<void> {
     await this.#database.query('deleting worker requests', 'DELETE FROM worker_requests WHERE id = ANY($1)', [ids]);
   }
 
+  /** Records the number of unfinished tasks of each owner, and deletes expired statistics. */
   async sampleQueue(): Promise<void> {
     await this.#database.query('sampling the queue', SAMPLE_QUEUE);
   }
 
+  /** Returns `steps` rows, oldest first. The last row covers the present. `stepSeconds` must be a multiple of 10. */
   async statistics(owner: string | undefined, stepSeconds: number, steps: number): Promise<readonly StatisticsRow[]> {
     const values = [owner ?? NETWORK, stepSeconds, steps];
     return (await this.#database.query('reading statistics', STATISTICS, values)) as StatisticsRow[];
   }
 
+  /** Returns the latest sample of the queue, or undefined if it is more than about a minute old. */
   async queue(owner: string | undefined) {
     const [row] = await this.#database.query('reading the length of the queue', QUEUE, [owner ?? NETWORK]);
     return row && { pending: row.pending as number, running: row.running as number };
   }
 
+  /** Lists the owner's single tasks and batches, newest first. */
   async submissions(owner: string, { status, circuitId, after, limit }: SubmissionQuery) {
     const finished = TERMINAL.filter((name) => name === (status ?? name));
     const withUnfinished = (status ?? 'unfinished') === 'unfinished';
@@ -200,10 +279,14 @@ export class PgMonitoringStore implements MonitoringStore, StatusStore {
     return row && { status: row.status, updatedAt: row.updated_at, ageMs: row.age_ms, requests: row.requests };
   }
 
+  /** Stores a request for the leader, which replaces any earlier request for the worker, and writes an audit row. */
   async requestWorkerChange(workerId: string, action: WorkerRequest['action'], by: AuditContext): Promise<void> {
     await this.#database.query('storing a worker request', REQUEST_CHANGE, [workerId, action, by.actor, by.requestId]);
   }
 }
+
+/** The leader's side of monitoring. */
+export type StatusStore = Pick<MonitoringStore, 'publishStatus' | 'finishWorkerRequests' | 'sampleQueue'>;
 
 /** Converts a task's row, or the row of a batch's first item with the batch in its `batch` column. */
 function submissionOf(row: Row): SubmissionRow {

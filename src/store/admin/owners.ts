@@ -4,16 +4,47 @@
  */
 import { ownerFiles } from '../circuits/blobs/uploads.ts';
 import type { Database, Row } from '../database.ts';
-import type {
-  AuditContext,
-  DayRange,
-  OwnerChanges,
-  OwnerQuota,
-  OwnerSettings,
-  OwnerStore,
-  OwnerUsage,
-  UsageTotals,
-} from '../types.ts';
+import type { AuditContext } from './api-keys.ts';
+
+/** The operator's settings for one owner. A limit of null means that the gateway's default applies. */
+export interface OwnerSettings {
+  /** The owner's share of proving time relative to other owners, from 1 to 1,000. */
+  readonly weight: number;
+  readonly pendingProofsMax: number | null;
+  readonly dailyProofsMax: number | null;
+}
+
+/** Settings to change. A setting that is absent or undefined keeps its value. */
+export type OwnerChanges = { readonly [Name in keyof OwnerSettings]?: OwnerSettings[Name] | undefined };
+
+export interface UsageTotals {
+  /** Number of accepted proofs. */
+  readonly proofs: number;
+  /** Number of failed tasks. */
+  readonly failed: number;
+  /** Time that workers spent on the accepted proofs. */
+  readonly provingMs: number;
+}
+
+/** An inclusive range of UTC days, each in the form YYYY-MM-DD. */
+export interface DayRange {
+  readonly from: string;
+  readonly to: string;
+}
+
+/** An owner's settings, its usage in a range of days, and its current storage. */
+export interface OwnerUsage extends OwnerSettings, UsageTotals {
+  readonly owner: string;
+  readonly treeBytes: number;
+  /** Size of the owner's uploads and circuit files. */
+  readonly fileBytes: number;
+}
+
+/** The limits that apply to an owner's submissions. */
+export interface OwnerQuota extends Omit<OwnerSettings, 'weight'> {
+  /** The proofs accepted today (UTC) plus the unfinished tasks. 0 if `dailyProofsMax` is null. */
+  readonly dailyProofs: number;
+}
 
 /** Builds a query for the settings, storage and usage from day $1 to day $2 of the owners that `names` selects. */
 const usageQuery = (names: string): string => `
@@ -65,7 +96,8 @@ SELECT pending_proofs_max, daily.max AS daily_proofs_max, CASE WHEN daily.max IS
 FROM (SELECT $1::text AS owner) AS given LEFT JOIN owners USING (owner)
 CROSS JOIN LATERAL (SELECT coalesce(daily_proofs_max, $2) AS max) AS daily`;
 
-export class PgOwnerStore implements OwnerStore {
+/** Settings and usage of owners. Any name is an owner, whether or not it has an API key or tasks. */
+export class OwnerStore {
   readonly #database: Database;
 
   constructor(database: Database) {
@@ -77,15 +109,18 @@ export class PgOwnerStore implements OwnerStore {
     return usageOf(row as Row);
   }
 
+  /** Returns the totals of each day on which a task of the owner completed or failed, oldest first. */
   async dailyUsage(owner: string, { from, to }: DayRange) {
     const rows = await this.#database.query('reading daily usage', DAILY, [from, to, owner]);
     return rows.map((row) => ({ day: row.day as string, ...totalsOf(row) }));
   }
 
+  /** Lists the owners that follow `after` by name and have an API key, settings, usage, trees or files. */
   async list({ from, to }: DayRange, after: string | undefined, limit: number): Promise<readonly OwnerUsage[]> {
     return (await this.#database.query('listing owners', LIST, [from, to, after ?? '', limit])).map(usageOf);
   }
 
+  /** Changes the given settings and writes an audit row. */
   async update(owner: string, changes: OwnerChanges, by: AuditContext): Promise<OwnerSettings> {
     const { weight, pendingProofsMax, dailyProofsMax } = changes;
     const columns = JSON.stringify({ weight, pending_proofs_max: pendingProofsMax, daily_proofs_max: dailyProofsMax });
@@ -93,6 +128,7 @@ export class PgOwnerStore implements OwnerStore {
     return settingsOf(row as Row);
   }
 
+  /** Returns the owner's limits. `defaultDailyMax` applies if the owner has no daily limit of its own. */
   async quota(owner: string, defaultDailyMax: number | null): Promise<OwnerQuota> {
     const [row] = await this.#database.query('reading a quota', QUOTA, [owner, defaultDailyMax]);
     return { ...limitsOf(row as Row), dailyProofs: Number(row?.daily_proofs) };

@@ -8,17 +8,11 @@ import type { CircuitCost, PinnedCircuit } from '../../prover/artifacts/types.ts
 import type { Database, Row, Run } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import { isUuid } from '../tasks/rows.ts';
-import type {
-  CircuitActor,
-  CircuitName,
-  CircuitQuota,
-  NewRegistration,
-  Registration,
-  RegistrationLease,
-  RegistrationStore,
-} from './types.ts';
 import {
   audit,
+  type CircuitActor,
+  type CircuitName,
+  type CircuitQuota,
   FINISH_REGISTRATION,
   hasDefault,
   insertVersion,
@@ -27,6 +21,53 @@ import {
   setDefault,
   storableText,
 } from './versions.ts';
+
+/** The public part of a request to add a version. */
+export interface RegistrationRequest {
+  readonly circuit: CircuitName;
+  /** Digests of the actor's uploads. */
+  readonly files: { readonly zkey: string; readonly wasm?: string; readonly r1cs?: string; readonly ptau?: string };
+  /** When only the proving key is replaced, the digest of the version on which the new version is based. */
+  readonly baseDigest?: string;
+  readonly publicInputNames?: readonly string[];
+  /** Whether to keep the current default version. Ignored if the circuit has no default version. */
+  readonly isStaged: boolean;
+  readonly timeoutMs?: number;
+}
+
+export interface NewRegistration {
+  readonly request: RegistrationRequest;
+  /** Private JSON text. The store encrypts it, and erases it when the registration finishes. */
+  readonly sampleInput?: string;
+  /** Text that identifies all inputs of the validation, except the circuit's name and the sample input. */
+  readonly identity: string;
+  readonly by: CircuitActor;
+}
+
+export const REGISTRATION_STATUSES = ['pending', 'validating', 'ready', 'failed', 'cancelled'] as const;
+
+export interface Registration {
+  readonly id: string;
+  readonly circuitId: string;
+  readonly status: (typeof REGISTRATION_STATUSES)[number];
+  readonly stage: string;
+  /** Completed fraction of the stage, from 0 to 1. */
+  readonly progress: number;
+  readonly error?: { readonly code: string; readonly message: string };
+  /** Digest of the resulting version, once the status is `ready`. */
+  readonly digest?: string;
+}
+
+/** A registration that one validator holds. Every write checks `leaseId`, so a previous holder changes nothing. */
+export interface RegistrationLease {
+  readonly id: string;
+  readonly leaseId: string;
+  /** Number of this attempt, from 1. */
+  readonly attempt: number;
+  readonly request: RegistrationRequest;
+  readonly by: CircuitActor;
+  readSampleInput(): Promise<string | undefined>;
+}
 
 const COLUMNS = 'id, circuit_id, status, stage, progress, error_code, error_message, version_digest';
 const PRUNE_ROWS_MAX = 500;
@@ -65,7 +106,8 @@ SELECT FROM old`;
 
 const sampleIdentity = (id: string): string => `circuit_registrations/${id}`;
 
-export class PgRegistrationStore implements RegistrationStore {
+/** The queue of validation jobs. All times come from the database's clock. */
+export class RegistrationStore {
   readonly #database: Database;
   readonly #keyring: Keyring;
 
@@ -74,6 +116,12 @@ export class PgRegistrationStore implements RegistrationStore {
     this.#keyring = keyring;
   }
 
+  /**
+   * Queues a registration, or returns an identical unfinished one. If an identical validation has already produced a
+   * version that is not retired, and none of the version's files has been uploaded again, applies the request to that
+   * version and returns a ready registration. `admit` runs only if a new validation is needed. Can reject with
+   * `circuit_limit_exceeded`.
+   */
   async submit(registration: NewRegistration, quota: CircuitQuota, admit: () => Promise<unknown>) {
     const { request, sampleInput, identity, by } = registration;
     const { circuit } = request;
@@ -130,6 +178,7 @@ export class PgRegistrationStore implements RegistrationStore {
     return row && registrationOf(row);
   }
 
+  /** Cancels the actor's registration unless it has finished, and returns its current state. */
   async cancel(id: string, by: CircuitActor): Promise<Registration | undefined> {
     if (!isUuid(id)) return undefined;
     await this.#database.transaction('cancelling a registration', async (run) => {
@@ -143,6 +192,7 @@ export class PgRegistrationStore implements RegistrationStore {
     return this.find(by.actor, id);
   }
 
+  /** Leases a registration that is pending or whose lease has expired. */
   async lease(leaseMs: number): Promise<RegistrationLease | undefined> {
     // A gateway that cannot decrypt sample inputs must not use up the attempts of a registration.
     await this.#keyring.check();
@@ -161,6 +211,7 @@ export class PgRegistrationStore implements RegistrationStore {
     };
   }
 
+  /** Extends a lease and records progress. Returns false if the lease was lost or the registration was cancelled. */
   async renew({ id, leaseId }: RegistrationLease, leaseMs: number, stage: string, progress: number): Promise<boolean> {
     const rows = await this.#database.query(
       'renewing the lease of a registration',
@@ -172,6 +223,7 @@ export class PgRegistrationStore implements RegistrationStore {
     return rows.length > 0;
   }
 
+  /** Returns a registration to the queue without counting the attempt. */
   async release({ id, leaseId }: RegistrationLease): Promise<void> {
     await this.#database.query(
       'releasing a registration',
@@ -182,6 +234,10 @@ export class PgRegistrationStore implements RegistrationStore {
     );
   }
 
+  /**
+   * Atomically adds the version and finishes the registration. The version's blobs must already be stored. Returns
+   * false if the lease was lost.
+   */
   complete(lease: RegistrationLease, version: PinnedCircuit, cost: CircuitCost): Promise<boolean> {
     const { circuit } = lease.request;
     return this.#database.transaction('adding a circuit version', async (run) => {
@@ -214,6 +270,10 @@ export class PgRegistrationStore implements RegistrationStore {
     });
   }
 
+  /**
+   * Fails registrations that are still unfinished `retentionMs` after submission, and deletes registrations that
+   * finished at least `retentionMs` ago. Processes a bounded number of rows, and returns true if more may remain.
+   */
   async prune(retentionMs: number): Promise<boolean> {
     const message =
       'the registration expired before a gateway validated it; set circuits.validators to 1 or more on a gateway, and register the files again';

@@ -4,9 +4,62 @@
  */
 import { randomUUID } from 'node:crypto';
 import { fromHex, invariant, toHex, ZkraftError } from '../../common/index.ts';
-import { type BlobStore, checkCircuitId, estimateCost, type PinnedCircuit, parseManifest } from '../../prover/index.ts';
+import {
+  type BlobStore,
+  type CircuitCost,
+  type CircuitRegistry,
+  checkCircuitId,
+  estimateCost,
+  type PinnedCircuit,
+  parseManifest,
+} from '../../prover/index.ts';
 import type { Database, Row, Run } from '../database.ts';
-import type { CircuitActor, CircuitName, CircuitStore, CircuitVersion, VersionSummary } from './types.ts';
+
+/** A circuit's identity. A built-in circuit has no owner. */
+export interface CircuitName {
+  readonly owner?: string;
+  readonly circuitId: string;
+}
+
+/** The properties of a version that the scheduler needs. */
+export interface ScheduledVersion extends PinnedCircuit, CircuitName {
+  readonly cost: CircuitCost;
+  /** Time limit for one proving attempt, if the owner set one. */
+  readonly timeoutMs?: number;
+  readonly isSuspended: boolean;
+}
+
+export const CIRCUIT_STATUSES = ['ready', 'suspended', 'retired'] as const;
+
+/** A circuit version: an immutable manifest and the version's current state. */
+export interface CircuitVersion extends ScheduledVersion {
+  /** A version that is both retired and suspended has the status `retired`. */
+  readonly status: (typeof CIRCUIT_STATUSES)[number];
+  readonly suspendedReason?: string;
+  readonly isDefault: boolean;
+  readonly createdAt: Date;
+}
+
+export interface VersionSummary
+  extends Pick<CircuitVersion, 'owner' | 'circuitId' | 'digest' | 'status' | 'isDefault' | 'createdAt'> {
+  readonly trustedSetup: PinnedCircuit['manifest']['trustedSetup'];
+  readonly verificationKeyId: string;
+}
+
+/** The author of a change, for the audit log. */
+export interface CircuitActor {
+  readonly actor: string;
+  readonly requestId: string;
+  readonly keyId?: string | undefined;
+}
+
+/** Limits for each owner. The built-in circuits together count as one owner. */
+export interface CircuitQuota {
+  readonly ownerCircuitsMax: number;
+  /** Includes retired versions, because their manifests and verification keys are never removed. */
+  readonly ownerVersionsMax: number;
+  readonly ownerRegistrationsMax: number;
+}
 
 /** Value of the `owner` column for built-in circuits. No API key has an empty name. */
 const BUILT_IN = '';
@@ -37,7 +90,11 @@ SELECT FROM released`;
 /** Assignments that every statement makes when it finishes a registration. */
 export const FINISH_REGISTRATION = 'finished_at = now(), sample_input = NULL, lease_id = NULL, lease_expires_at = NULL';
 
-export class PgCircuitStore implements CircuitStore {
+/**
+ * Versions of built-in and registered circuits. The methods of `CircuitRegistry` see only the default versions of built-in
+ * circuits. Changes are idempotent, and the caller must check that the actor may make them.
+ */
+export class CircuitStore implements CircuitRegistry {
   readonly #database: Database;
   readonly #blobs: BlobStore;
 
@@ -82,6 +139,10 @@ export class PgCircuitStore implements CircuitStore {
     return (await this.#select(`owner = '' AND is_default ORDER BY circuit_id`, [])).map(pinnedOf);
   }
 
+  /**
+   * Returns a version of a built-in circuit or of one of the owner's circuits. If `digest` is omitted, returns the
+   * default version.
+   */
   async findVersion(owner: string | undefined, circuitId: string, digest?: string) {
     const [version] = await this.#select(
       `owner IN ($1, '') AND circuit_id = $2 AND ${digest === undefined ? 'is_default' : 'digest = $3'} ORDER BY owner DESC`,
@@ -90,11 +151,13 @@ export class PgCircuitStore implements CircuitStore {
     return version;
   }
 
+  /** Lists the default versions of the built-in circuits and the owner's circuits, in ID order. */
   listDefaults(owner: string, afterId: string | undefined, limit: number): Promise<readonly CircuitVersion[]> {
     const condition = `owner IN ($1, '') AND is_default AND circuit_id > $2 ORDER BY circuit_id LIMIT $3`;
     return this.#select(condition, [owner, afterId ?? '', limit]);
   }
 
+  /** Lists all versions of these circuits, newest first. */
   async listVersions(circuits: readonly CircuitName[]): Promise<readonly VersionSummary[]> {
     const rows = await this.#database.query(
       'listing circuit versions',
@@ -106,10 +169,12 @@ export class PgCircuitStore implements CircuitStore {
     return rows.map((row) => ({ ...stateOf(row), trustedSetup: row.setup, verificationKeyId: row.vkey }));
   }
 
+  /** Returns whether any built-in or registered circuit exists. */
   async hasAny(): Promise<boolean> {
     return (await this.#select('is_default LIMIT 1', [])).length > 0;
   }
 
+  /** Returns versions of any owner and status by digest. Unknown digests are omitted. */
   async byDigests(digests: readonly string[]): Promise<ReadonlyMap<string, CircuitVersion>> {
     const versions = await this.#select('digest = ANY($1::bytea[])', [digests.map((digest) => fromHex(digest))]);
     return new Map(versions.map((version) => [version.digest, version]));
@@ -121,6 +186,7 @@ export class PgCircuitStore implements CircuitStore {
     if (version) await this.suspend(version, reason, { actor: 'coordinator', requestId: randomUUID() }, digest);
   }
 
+  /** Suspends every existing version of the circuit. */
   suspend(circuit: CircuitName, reason: string, by: CircuitActor, onlyDigest?: string): Promise<void> {
     return this.#change(circuit, 'suspend', by, (run) =>
       run(
@@ -141,6 +207,7 @@ export class PgCircuitStore implements CircuitStore {
     );
   }
 
+  /** Makes a version the default. Rejects with `circuit_suspended` or `circuit_retired` unless the version is ready. */
   activate(version: CircuitVersion, by: CircuitActor): Promise<void> {
     return this.#change(version, 'activate', by, async (run) => {
       await requireReady(run, version.digest);
@@ -148,6 +215,7 @@ export class PgCircuitStore implements CircuitStore {
     });
   }
 
+  /** Closes a version to new tasks. Rejects with `circuit_in_use` if the version is the default. */
   retire(version: CircuitVersion, by: CircuitActor): Promise<void> {
     const values = [fromHex(version.digest)];
     return this.#change(version, 'retire', by, async (run) => {
@@ -164,6 +232,7 @@ export class PgCircuitStore implements CircuitStore {
     });
   }
 
+  /** Retires every version and cancels the circuit's unfinished registrations. */
   remove(circuit: CircuitName, by: CircuitActor): Promise<void> {
     return this.#change(circuit, 'remove', by, (run) =>
       run(
@@ -178,6 +247,10 @@ export class PgCircuitStore implements CircuitStore {
     );
   }
 
+  /**
+   * Allows the removal of the proving files of one version that was retired at least `graceMs` ago and that no
+   * unfinished task or registration uses. Returns false if there is no such version.
+   */
   async releaseFiles(graceMs: number): Promise<boolean> {
     return (await this.#database.query('releasing the files of retired circuits', RELEASE_FILES, [graceMs])).length > 0;
   }

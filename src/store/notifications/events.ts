@@ -7,7 +7,32 @@
 import { ZkraftError } from '../../common/index.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { Listener } from '../listener.ts';
-import { type EventStore, type OwnerEvent, STREAM_START } from './types.ts';
+
+const SUBJECTS = ['task', 'batch', 'item'] as const;
+const OUTCOMES = ['completed', 'failed', 'cancelled'] as const;
+
+/** The subject is a single task, a whole batch or one item of a batch. */
+export type EventType = `${(typeof SUBJECTS)[number]}.${(typeof OUTCOMES)[number]}`;
+export const EVENT_TYPES = SUBJECTS.flatMap((subject) => OUTCOMES.map((outcome): EventType => `${subject}.${outcome}`));
+
+/** The position before an owner's first event. Every other position is the ID of the preceding event. */
+export const STREAM_START = '0';
+export const POSITION_PATTERN = '^(0|[1-9][0-9]{0,14}-[0-9]{1,18})$';
+
+/** An event in the form that clients receive, both on the event stream and in a webhook's request body. */
+export interface OwnerEvent {
+  readonly id: string;
+  readonly type: EventType;
+  readonly timestamp: string;
+  readonly data: {
+    readonly task_id: string;
+    readonly status: string;
+    readonly circuit_id: string;
+    readonly batch_id?: string;
+    readonly position?: number;
+    readonly code?: string;
+  };
+}
 
 const CHANNEL = 'zkraft_event';
 const PRUNE_ROWS_MAX = 2_000;
@@ -30,7 +55,7 @@ DELETE FROM events USING (SELECT owner, max(seq) AS seq FROM expired GROUP BY ow
 WHERE events.owner = newest.owner AND events.seq <= newest.seq
 RETURNING 1`;
 
-export class PgEventStore implements EventStore {
+export class EventStore {
   readonly #run: Run;
   readonly #listener: Listener;
 
@@ -39,11 +64,16 @@ export class PgEventStore implements EventStore {
     this.#listener = listener;
   }
 
+  /** Returns the position after the owner's newest event. */
   async head(owner: string): Promise<string> {
     const [row] = await this.#run(`SELECT ${ID} FROM events WHERE owner = $1 ORDER BY seq DESC LIMIT 1`, [owner]);
     return row?.id ?? STREAM_START;
   }
 
+  /**
+   * Returns up to `limit` events that directly follow `position`. Rejects with `events_expired` if the position has
+   * been pruned or is not part of this database's history.
+   */
   async read(owner: string, position: string, limit: number): Promise<OwnerEvent[]> {
     const events = await readEvents(this.#run, owner, seqOf(position), limit + 1);
     const [first] = events;
@@ -56,6 +86,10 @@ export class PgEventStore implements EventStore {
     );
   }
 
+  /**
+   * Calls `wake` when `owner` may have new events, or any owner if `owner` is undefined. A call can be lost, so callers
+   * must also poll. Returns a function that unsubscribes.
+   */
   watch(owner: string | undefined, wake: () => void): () => void {
     const notified = (payload: string): void => {
       if (owner === undefined || payload === owner) wake();
@@ -63,6 +97,7 @@ export class PgEventStore implements EventStore {
     return this.#listener.subscribe(CHANNEL, { notified, resync: wake });
   }
 
+  /** Deletes a bounded number of old events, and returns whether more may remain. */
   async prune(retentionMs: number): Promise<boolean> {
     return (await this.#run(PRUNE, [retentionMs])).length >= PRUNE_ROWS_MAX;
   }

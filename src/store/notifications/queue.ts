@@ -14,7 +14,23 @@ import { type Logger, ZkraftError } from '../../common/index.ts';
 import { clientConfig, type DatabaseOptions } from '../connection.ts';
 import type { Database, Run } from '../database.ts';
 import { mapPgError } from '../pg-errors.ts';
-import type { DeliveryJob, QueueOptions } from './types.ts';
+
+/** A queued attempt. The job is obsolete once the delivery's attempt count differs from `attemptCount`. */
+export interface DeliveryJob {
+  readonly owner: string;
+  readonly deliveryId: string;
+  readonly attemptCount: number;
+}
+
+export interface QueueOptions {
+  /** Maximum number of jobs that this process runs at a time, in total and for one owner. */
+  readonly concurrency: number;
+  readonly ownerConcurrency: number;
+  /** Time after which a job that a process has taken but not finished is run again. */
+  readonly abandonedAfterMs: number;
+  /** Runs a job. If it rejects, the job is run again later. */
+  readonly handle: (job: DeliveryJob) => Promise<void>;
+}
 
 /** A schema name other than the library's default, so that another application's queue can share the database. */
 const SCHEMA = 'zkraft_queue';

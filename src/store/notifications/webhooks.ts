@@ -8,19 +8,65 @@ import { randomUUID } from 'node:crypto';
 import { sha256, toHex, ZkraftError } from '../../common/index.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
-import { readEvents, seqOf } from './events.ts';
-import { addJobs, type DeliveryQueue } from './queue.ts';
-import type {
-  DeliveryAttempt,
-  DeliveryJob,
-  DeliveryRow,
-  DueDelivery,
-  QueueOptions,
-  WebhookCaller,
-  WebhookRow,
-  WebhookSettings,
-  WebhookStore,
-} from './types.ts';
+import { type EventType, readEvents, seqOf } from './events.ts';
+import { addJobs, type DeliveryJob, type DeliveryQueue, type QueueOptions } from './queue.ts';
+
+/** The fields of a webhook that its owner sets. */
+export interface WebhookSettings {
+  readonly url: string;
+  /** Signing secret: `whsec_` followed by base64. */
+  readonly secret: string;
+  readonly eventTypes: readonly EventType[];
+  readonly description: string;
+  readonly enabled: boolean;
+}
+
+export interface WebhookRow extends WebhookSettings {
+  readonly id: string;
+  /** The secret before the last rotation, while it still signs requests. */
+  readonly previousSecret: { readonly secret: string; readonly expiresAtMs: number } | undefined;
+  readonly createdAt: Date;
+}
+
+/** The author of a change, for the audit log. */
+export interface WebhookCaller {
+  readonly owner: string;
+  readonly requestId: string;
+}
+
+export const DELIVERY_STATUSES = ['pending', 'succeeded', 'failed'] as const;
+export type DeliveryStatus = (typeof DELIVERY_STATUSES)[number];
+
+/** An entry of the delivery log, in the form that clients receive. An attempt without `error` succeeded. */
+export interface DeliveryAttempt {
+  readonly at: string;
+  readonly duration_ms: number;
+  readonly http_status?: number;
+  readonly error?: string;
+}
+
+/** One event for one webhook. */
+export interface DeliveryRow {
+  /** The value of the `webhook-id` header. */
+  readonly id: string;
+  readonly webhookId: string;
+  readonly status: DeliveryStatus;
+  /** The request body: JSON text. */
+  readonly body: string;
+  readonly attemptCount: number;
+  /** The latest attempts, oldest first. */
+  readonly attempts: readonly DeliveryAttempt[];
+  readonly nextAttemptAt: Date | undefined;
+  readonly createdAt: Date;
+}
+
+export interface DueDelivery {
+  readonly body: string;
+  /** Time since the event occurred, or since the delivery was manually retried. */
+  readonly ageMs: number;
+  /** The webhook, or undefined if it has been deleted. */
+  readonly webhook: WebhookRow | undefined;
+}
 
 const PREVIOUS_SECRET_MS = 86_400_000;
 /** Maximum pending deliveries of one webhook. At the limit, the webhook's position stops advancing. */
@@ -76,7 +122,8 @@ DELETE FROM webhook_deliveries WHERE id IN (
   LIMIT ${PRUNE_ROWS_MAX} FOR UPDATE SKIP LOCKED)
 RETURNING 1`;
 
-export class PgWebhookStore implements WebhookStore {
+/** Methods that take an owner and a webhook ID reject with `webhook_not_found` unless that owner has the webhook. */
+export class WebhookStore {
   readonly #database: Database;
   readonly #keyring: Keyring;
   readonly #queue: DeliveryQueue;
@@ -87,10 +134,14 @@ export class PgWebhookStore implements WebhookStore {
     this.#queue = queue;
   }
 
+  /**
+   * Creates a webhook that receives the events from now on. Repeating `idempotencyKey` returns the same webhook.
+   * Rejects with `storage_quota_exceeded` if the owner already has `webhooksMax` webhooks.
+   */
   async create(
     caller: WebhookCaller,
     settings: WebhookSettings,
-    { webhooksMax, idempotencyKey }: Parameters<WebhookStore['create']>[2],
+    { webhooksMax, idempotencyKey }: { readonly webhooksMax: number; readonly idempotencyKey?: string | undefined },
   ): Promise<WebhookRow> {
     const { owner } = caller;
     const key = await this.#confirmedKey();
@@ -128,6 +179,7 @@ export class PgWebhookStore implements WebhookStore {
     return await this.#decrypt(found(await this.#run(SELECT, [owner, id]), id));
   }
 
+  /** Changes the given fields. A replaced secret continues to sign requests for 24 hours. */
   async update({ owner, requestId }: WebhookCaller, id: string, changes: Partial<WebhookSettings>) {
     const key = await this.#confirmedKey();
     return await this.#database.transaction('updating a webhook', async (run) => {
@@ -148,24 +200,40 @@ export class PgWebhookStore implements WebhookStore {
     });
   }
 
-  async deliveries(owner: string, id: string, { status, before, limit }: Parameters<WebhookStore['deliveries']>[2]) {
+  /** Lists deliveries, newest first. `before` is the ID of the last delivery of the previous page. */
+  async deliveries(
+    owner: string,
+    id: string,
+    {
+      status,
+      before,
+      limit,
+    }: { readonly status?: DeliveryStatus; readonly before?: string | undefined; readonly limit: number },
+  ) {
     found(await this.#run(SELECT, [owner, id]), id);
     return (await this.#run(LIST_DELIVERIES, [id, status, before, limit])).map(deliveryOf);
   }
 
+  /** Queues a `webhook.test` message. Rejects with `storage_quota_exceeded` at the limit on pending deliveries. */
   test(owner: string, id: string): Promise<DeliveryRow> {
     const body = JSON.stringify({ type: 'webhook.test', timestamp: new Date(), data: { webhook_id: id } });
     return this.#queueOne(owner, id, INSERT_DELIVERIES, [[randomUUID()], [body], [null]]);
   }
 
+  /** Queues an immediate attempt and restarts the retry period. Rejects like `test`, or with `delivery_not_found`. */
   retry(owner: string, id: string, deliveryId: string): Promise<DeliveryRow> {
     return this.#queueOne(owner, id, RETRY, [deliveryId]);
   }
 
+  /** Returns whether any webhook or pending delivery exists. */
   async isInUse(): Promise<boolean> {
     return (await this.#run(IS_IN_USE))[0]?.is_in_use;
   }
 
+  /**
+   * Starts running queued jobs in this process, until `stopQueue`. Call this method periodically: it also restarts the
+   * queue after a database failure and releases abandoned jobs.
+   */
   runQueue(options: QueueOptions): Promise<void> {
     return this.#queue.run(options);
   }
@@ -174,6 +242,7 @@ export class PgWebhookStore implements WebhookStore {
     return this.#queue.stop();
   }
 
+  /** Creates deliveries for a bounded number of new events, and returns whether more may remain. */
   async fanOut(): Promise<boolean> {
     const behind = await this.#run(BEHIND);
     let hasMore = false;
@@ -201,6 +270,7 @@ export class PgWebhookStore implements WebhookStore {
     return hasMore;
   }
 
+  /** Returns the job's delivery, or undefined if the job is obsolete. */
   async due({ deliveryId, attemptCount }: DeliveryJob): Promise<DueDelivery | undefined> {
     const [row] = await this.#run(DUE, [deliveryId, attemptCount]);
     return (
@@ -208,6 +278,7 @@ export class PgWebhookStore implements WebhookStore {
     );
   }
 
+  /** Logs an attempt. With `retryInMs`, queues the next attempt; otherwise the delivery ends. */
   async record(job: DeliveryJob, attempt: DeliveryAttempt, retryInMs?: number): Promise<void> {
     const values = (status: string) => [job.deliveryId, job.attemptCount, status, attempt, retryInMs];
     if (retryInMs === undefined) {
@@ -220,6 +291,7 @@ export class PgWebhookStore implements WebhookStore {
     });
   }
 
+  /** Deletes a bounded number of old finished deliveries, and returns whether more may remain. */
   async prune(retentionMs: number): Promise<boolean> {
     return (await this.#run(PRUNE, [retentionMs])).length === PRUNE_ROWS_MAX;
   }

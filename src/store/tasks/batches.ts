@@ -11,23 +11,10 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fromHex, ZkraftError } from '../../common/index.ts';
+import type { TaskPayload } from '../../tasks/index.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
-import {
-  BATCH_SIZE_MAX,
-  type BatchCancelOutcome,
-  type BatchRow,
-  type BatchStatus,
-  type BatchStore,
-  CHAIN_LINKS_MAX,
-  isTerminal,
-  type NewBatch,
-  type ResultsPage,
-  type ResultsQuery,
-  TASK_STATUSES,
-  type TaskStatus,
-} from '../types.ts';
-import { type ControlRequest, cancellationPending } from './control.ts';
+import { type CancelOutcome, type ControlRequest, cancellationPending } from './control.ts';
 import { claimKey, type KeyClaim, rebindKey } from './idempotency-keys.ts';
 import {
   encryptInput,
@@ -37,9 +24,85 @@ import {
   SMALL_INPUT_COLUMN,
   withInputs,
 } from './inputs.ts';
-import { IS_CURRENT_ITEM, isUuid, lastFaultOf, optional, TASK_COLUMNS, taskRowOf, treeReferenceOf } from './rows.ts';
+import {
+  IS_CURRENT_ITEM,
+  isTerminal,
+  isUuid,
+  lastFaultOf,
+  optional,
+  TASK_COLUMNS,
+  TASK_STATUSES,
+  type TaskRow,
+  type TaskStatus,
+  taskRowOf,
+  treeReferenceOf,
+} from './rows.ts';
+import type { NewBatch } from './submission-types.ts';
 import type { TerminalWaiters } from './terminal-waiters.ts';
 import { waitingColumn, waitingReasonOf } from './waiting-reasons.ts';
+
+/** Maximum number of items in a batch. */
+export const BATCH_SIZE_MAX = 1_000;
+/** Maximum number of links in a transition chain. Any one update of a tree fits, whatever the size of the circuit. */
+export const CHAIN_LINKS_MAX = 5_000;
+
+export type BatchStatus = 'pending' | 'in_progress' | 'completed' | 'failed' | 'cancelled';
+
+/**
+ * A batch: one request for several proofs. Each item is an independent task.
+ *
+ * A batch finishes when all of its items have finished. The final status is `completed` if every item completed,
+ * `failed` if any item failed, and `cancelled` otherwise.
+ */
+export interface BatchRow
+  extends Pick<
+    TaskRow,
+    | 'id'
+    | 'owner'
+    | 'circuitId'
+    | 'circuitDigest'
+    | 'tree'
+    | 'requestId'
+    | 'createdAt'
+    | 'startedAt'
+    | 'completedAt'
+    | 'fault'
+    | 'waitingReason'
+  > {
+  /** Payload of the first item. */
+  readonly payload: TaskPayload;
+  /** The tree version at which a transition chain starts. */
+  readonly fromVersion?: number;
+  readonly status: BatchStatus;
+  readonly size: number;
+  /** Number of items in each status. The counts add up to `size`. */
+  readonly counts: Readonly<Record<TaskStatus, number>>;
+  /** Highest attempt number of any item. */
+  readonly attempt: number;
+  /** The first failed item in request order. */
+  readonly failure: { readonly position: number; readonly code: string; readonly message: string } | undefined;
+  readonly cancelRequestedAt: Date | undefined;
+}
+
+export interface BatchCancelOutcome {
+  readonly batch: BatchRow;
+  readonly outcome: CancelOutcome['outcome'];
+}
+
+export interface ResultsQuery {
+  /** Position of the last item of the previous page, or undefined for the first page. */
+  readonly after: number | undefined;
+  /** Page size, from 1 to `BATCH_SIZE_MAX`. */
+  readonly limit: number;
+  /** Maximum time to wait for the first result before returning an empty page. */
+  readonly waitMs: number;
+}
+
+export interface ResultsPage {
+  /** Finished items in request order, stopping before the first unfinished one. */
+  readonly items: readonly TaskRow[];
+  readonly size: number;
+}
 
 /**
  * Maximum number of attempts to insert a batch. After a conflict with an identical batch, the store looks up that
@@ -120,7 +183,11 @@ FROM open WHERE tasks.id = open.id`;
 const COUNT_UNMARKED = `SELECT count(*)::int AS items FROM tasks
 WHERE batch_id = $1 AND cancel_requested_at IS NULL AND status IN ('pending', 'assigned', 'in_progress')`;
 
-export class PgBatchStore implements BatchStore {
+/**
+ * Batch operations for the gateway. Methods that take a batch ID return undefined if the owner has no such batch. All
+ * methods can reject with `database_unavailable` or `overloaded`.
+ */
+export class BatchStore {
   readonly #database: Database;
   readonly #keyring: Keyring;
   readonly #waiters: TerminalWaiters;
@@ -131,6 +198,7 @@ export class PgBatchStore implements BatchStore {
     this.#waiters = waiters;
   }
 
+  /** Inserts a batch and its items atomically, or returns the existing batch for a duplicate request. */
   async insertBatch(batch: NewBatch): Promise<{ batch: BatchRow; created: boolean }> {
     const { length } = batch.items;
     const lengthMax = batch.fromVersion === undefined ? BATCH_SIZE_MAX : CHAIN_LINKS_MAX;
@@ -159,6 +227,7 @@ export class PgBatchStore implements BatchStore {
     return { batch: found, created: foundId === id };
   }
 
+  /** Returns the existing batch that `batch` duplicates by content, unless that batch is being cancelled. */
   async findSameBatch(batch: NewBatch): Promise<BatchRow | undefined> {
     const { owner, fresh } = batch;
     if (fresh) return undefined;
@@ -178,6 +247,7 @@ export class PgBatchStore implements BatchStore {
     return row && batchRowOf(row);
   }
 
+  /** Waits until the batch finishes or `timeoutMs` elapses, and returns its current state. */
   async waitBatch(owner: string, id: string, timeoutMs: number, signal?: AbortSignal): Promise<BatchRow | undefined> {
     if (!isUuid(id)) return undefined;
     // The wait also wakes when individual items finish, so read only the batch status on each wake-up. `findBatch` runs
@@ -238,6 +308,7 @@ export class PgBatchStore implements BatchStore {
     return { items: await withInputs(this.#keyring, open === -1 ? rows : rows.slice(0, open), taskRowOf), size };
   }
 
+  /** Requests cancellation of all unfinished items. */
   cancelBatch(owner: string, id: string, requestId: string): Promise<BatchCancelOutcome | undefined> {
     return this.requestCancel({ id, owner, by: owner, requestId });
   }

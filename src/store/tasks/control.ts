@@ -11,18 +11,59 @@ import { ZkraftError } from '../../common/index.ts';
 import { requireReady } from '../circuits/versions.ts';
 import type { Database, Row } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
-import {
-  type CancelOutcome,
-  isTerminal,
-  type ResubmitOptions,
-  type ResubmitOutcome,
-  type TaskEvent,
-  type TaskFilter,
-  type TaskHistory,
-  type TaskRow,
-} from '../types.ts';
 import { decryptInput, encryptInput, INPUT_COLUMN } from './inputs.ts';
-import { IS_CURRENT_ITEM, isUuid, TASK_COLUMNS, taskRowOf } from './rows.ts';
+import {
+  IS_CURRENT_ITEM,
+  isTerminal,
+  isUuid,
+  TASK_COLUMNS,
+  type TaskEvent,
+  type TaskRow,
+  type TaskStatus,
+  taskRowOf,
+} from './rows.ts';
+
+/** Result of a cancellation request. `finished` means that the task was already in a terminal state. */
+export interface CancelOutcome {
+  readonly task: TaskRow;
+  readonly outcome: 'requested' | 'already_requested' | 'finished';
+}
+
+export interface ResubmitOptions {
+  /** ID of the caller's API key, for the audit log. */
+  readonly keyId?: string | undefined;
+  /** An admission check that runs only if a new task is needed. If the check rejects, the store creates no task. */
+  readonly admit?: (original: TaskRow) => Promise<void>;
+}
+
+/**
+ * Result of a resubmission. `duplicate` means that an unfinished or completed replacement already exists. `rejected`
+ * means that the task has neither failed nor been cancelled.
+ */
+export interface ResubmitOutcome {
+  /** The new or existing replacement, or the original task if the request was rejected. */
+  readonly task: TaskRow;
+  readonly outcome: 'created' | 'duplicate' | 'rejected';
+}
+
+/** Filter for an operator's task listing, which covers all owners and is ordered newest first. */
+export interface TaskFilter {
+  readonly status?: TaskStatus;
+  readonly owner?: string;
+  readonly requestId?: string;
+  /** The last task of the previous page. Only earlier tasks are listed. */
+  readonly before?: { readonly createdAt: Date; readonly id: string };
+  readonly limit: number;
+}
+
+export interface TaskHistory {
+  readonly task: TaskRow;
+  readonly cancelRequestId: string | undefined;
+  /** Events in log order. */
+  readonly events: readonly TaskEvent[];
+  /** IDs of the tasks resubmitted from `task`, oldest first. */
+  readonly resubmittedAs: readonly string[];
+}
 
 /** Maximum attempts to cancel or resubmit a task whose row is being changed concurrently. */
 const TRIES_MAX = 8;
@@ -95,16 +136,26 @@ WHERE status NOT IN ('failed', 'cancelled') AND (
   OR (NOT fresh AND (owner, content_hash) = (SELECT owner, content_hash FROM tasks WHERE id = $1 AND NOT fresh)))
 ORDER BY created_at LIMIT 1`;
 
+const LIST_MAX = 1_000;
+/** Safety limit on the events returned for a task. Attempts are limited, so histories are short and need no paging. */
+const EVENTS_MAX = 1_000;
+
+const LIST = `SELECT ${TASK_COLUMNS} FROM tasks
+WHERE ($2::text IS NULL OR status = $2) AND ($3::text IS NULL OR owner = $3) AND ($4::text IS NULL OR request_id = $4)
+  AND ($5::timestamptz IS NULL OR (created_at, id) < ($5, $6::uuid))
+ORDER BY created_at DESC, id DESC LIMIT $1`;
+
 /** A request to cancel a task or batch, or to resubmit a task. */
 export interface ControlRequest {
   readonly id: string;
   /** Required owner of the task or batch, or undefined for any owner. */
   readonly owner: string | undefined;
+  /** The name recorded as the requester. */
   readonly by: string;
   readonly requestId: string;
 }
 
-export class PgTaskControl {
+export class TaskControl {
   readonly #database: Database;
   readonly #keyring: Keyring;
 
@@ -162,49 +213,6 @@ export class PgTaskControl {
     return (await this.#database.query('deleting a task', DELETE, [id, owner, requestId, keyId ?? null])).length > 0;
   }
 
-  /** Encrypts the input in `row` for the task `newId`, because a ciphertext is valid for only one task ID. */
-  async #copyInput(row: Row, newId: string): Promise<Buffer> {
-    const remedy = 'so the task cannot be resubmitted; submit the original request again';
-    if (row.ciphertext === null) {
-      throw new ZkraftError(
-        'task_input_erased',
-        `the task's private input was erased after its retention time (server.task_input_retention) or with its stored tree, ${remedy}`,
-      );
-    }
-    const key = await this.#keyring.tasks();
-    const input = decryptInput(key, row);
-    if (input !== undefined) return encryptInput(key, newId, input);
-    await this.#keyring.confirm(key);
-    throw new ZkraftError('data_corrupt', `the task's private input is damaged in the database, ${remedy}`);
-  }
-}
-
-/**
- * Creates the error for a submission that duplicates a task or batch whose cancellation is pending. A duplicate
- * submission normally returns the existing task or batch, which in this case would probably produce no proof.
- */
-export const cancellationPending = (kind: 'task' | 'batch'): ZkraftError =>
-  new ZkraftError('cancellation_pending', `an identical ${kind} is being cancelled; retry shortly`);
-
-const concurrentChangeError = (): ZkraftError =>
-  new ZkraftError('database_unavailable', 'the task was repeatedly modified during the request; retry the request');
-
-const LIST_MAX = 1_000;
-/** Safety limit on the events returned for a task. Attempts are limited, so histories are short and need no paging. */
-const EVENTS_MAX = 1_000;
-
-const LIST = `SELECT ${TASK_COLUMNS} FROM tasks
-WHERE ($2::text IS NULL OR status = $2) AND ($3::text IS NULL OR owner = $3) AND ($4::text IS NULL OR request_id = $4)
-  AND ($5::timestamptz IS NULL OR (created_at, id) < ($5, $6::uuid))
-ORDER BY created_at DESC, id DESC LIMIT $1`;
-
-export class PgTaskHistory {
-  readonly #database: Database;
-
-  constructor(database: Database) {
-    this.#database = database;
-  }
-
   async listTasks(filter: TaskFilter): Promise<readonly TaskRow[]> {
     const { status, owner, requestId, before, limit } = filter;
     if (!Number.isSafeInteger(limit) || limit < 1 || limit > LIST_MAX) {
@@ -248,7 +256,33 @@ export class PgTaskHistory {
       resubmittedAs: resubmissions.map(({ id: other }) => other as string),
     };
   }
+
+  /** Encrypts the input in `row` for the task `newId`, because a ciphertext is valid for only one task ID. */
+  async #copyInput(row: Row, newId: string): Promise<Buffer> {
+    const remedy = 'so the task cannot be resubmitted; submit the original request again';
+    if (row.ciphertext === null) {
+      throw new ZkraftError(
+        'task_input_erased',
+        `the task's private input was erased after its retention time (server.task_input_retention) or with its stored tree, ${remedy}`,
+      );
+    }
+    const key = await this.#keyring.tasks();
+    const input = decryptInput(key, row);
+    if (input !== undefined) return encryptInput(key, newId, input);
+    await this.#keyring.confirm(key);
+    throw new ZkraftError('data_corrupt', `the task's private input is damaged in the database, ${remedy}`);
+  }
 }
+
+/**
+ * Creates the error for a submission that duplicates a task or batch whose cancellation is pending. A duplicate
+ * submission normally returns the existing task or batch, which in this case would probably produce no proof.
+ */
+export const cancellationPending = (kind: 'task' | 'batch'): ZkraftError =>
+  new ZkraftError('cancellation_pending', `an identical ${kind} is being cancelled; retry shortly`);
+
+const concurrentChangeError = (): ZkraftError =>
+  new ZkraftError('database_unavailable', 'the task was repeatedly modified during the request; retry the request');
 
 const eventOf = (row: Row): TaskEvent => ({
   taskId: row.task_id as string,

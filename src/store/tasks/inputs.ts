@@ -6,7 +6,7 @@ import { type ErrorCode, ZkraftError } from '../../common/index.ts';
 import type { Database, Row } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
 import { GroupedReads } from '../grouped-reads.ts';
-import type { Submission } from '../types.ts';
+import type { Submission } from './submission-types.ts';
 
 /** A column for a query on `tasks`: the encrypted input, or null if the input was erased. */
 export const INPUT_COLUMN = '(SELECT ciphertext FROM task_inputs WHERE task_id = tasks.id) AS ciphertext';
@@ -73,7 +73,10 @@ export async function withInputs<T>(
   });
 }
 
-export class PgTaskInputs {
+export const eraseInputs = async (database: Database, retentionMs: number): Promise<boolean> =>
+  (await database.query('erasing task inputs', ERASE, [retentionMs])).length === ERASE_ROWS_MAX;
+
+export class TaskInputs {
   readonly #database: Database;
   readonly #keyring: Keyring;
   readonly #reads = new GroupedReads((ids) => this.#readGroup(ids), READ_ROWS_MAX);
@@ -86,10 +89,6 @@ export class PgTaskInputs {
   async read(taskIds: readonly string[]): Promise<ReadonlyMap<string, Uint8Array>> {
     const found = await Promise.all(taskIds.map(async (id) => ({ id, input: await this.#reads.get(id) })));
     return new Map(found.flatMap(({ id, input }) => (input === undefined ? [] : [[id, input]])));
-  }
-
-  async erase(retentionMs: number): Promise<boolean> {
-    return (await this.#database.query('erasing task inputs', ERASE, [retentionMs])).length === ERASE_ROWS_MAX;
   }
 
   async #readGroup(ids: readonly string[]): Promise<ReadonlyMap<string, Uint8Array | undefined>> {

@@ -9,7 +9,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ZkraftError } from '../../common/index.ts';
 import type { Database, Run } from '../database.ts';
-import type { NewTask } from '../types.ts';
+import type { NewTask } from './submission-types.ts';
 
 /** A task to insert, with its new ID, encrypted input and keyed hashes. The ID is unused if the task is a duplicate. */
 export interface EncryptedTask {

@@ -3,9 +3,104 @@
  * `Uint8Array`s, and bigint columns become numbers.
  */
 import { toHex } from '../../common/index.ts';
+import type { TransitionLink } from '../../prover/index.ts';
+import type { FailureHistory, Fault, TaskPayload } from '../../tasks/index.ts';
 import type { Row } from '../database.ts';
-import type { ReadyTask, TaskRow, TaskStatus, TaskSummary } from '../types.ts';
+import type { TreeReference } from './submission-types.ts';
 import { waitingReasonOf } from './waiting-reasons.ts';
+
+export const TASK_STATUSES = ['pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled'] as const;
+export type TaskStatus = (typeof TASK_STATUSES)[number];
+export const TERMINAL: readonly TaskStatus[] = ['completed', 'failed', 'cancelled'];
+export const isTerminal = (status: TaskStatus): boolean => TERMINAL.includes(status);
+
+export interface BatchPosition {
+  readonly batchId: string;
+  /** Zero-based position of the item in the request. */
+  readonly position: number;
+}
+
+export interface TaskRow {
+  readonly id: string;
+  readonly owner: string;
+  readonly status: TaskStatus;
+  readonly circuitId: string;
+  readonly circuitDigest: string;
+  readonly payload: TaskPayload;
+  /**
+   * The private input. Only `find`, `waitTerminal`, `list` and `batchResults` return it, and they omit an input that is
+   * erased, cannot be decrypted or exceeds about 2 KB.
+   */
+  readonly input?: Uint8Array;
+  readonly tree?: TreeReference;
+  readonly priority: number;
+  readonly attempt: number;
+  readonly workerId: string | undefined;
+  /** Groth16 proof of a completed task, in the 256-byte encoding of worker.proto. */
+  readonly proof: Uint8Array | undefined;
+  /** Concatenated public signals of a completed task, 32 bytes each. */
+  readonly publicSignals: Uint8Array | undefined;
+  /** The roots and leaves that a link of a transition chain publishes. */
+  readonly link?: TransitionLink;
+  readonly errorCode: string | undefined;
+  readonly errorMessage: string | undefined;
+  /** Cause of the last attempt's failure, for a failed task. */
+  readonly fault?: Fault;
+  /** Reason why no worker can run a pending task. Only `find` and `waitTerminal` set this field. */
+  readonly waitingReason?: string;
+  readonly requestId: string;
+  readonly createdAt: Date;
+  readonly startedAt: Date | undefined;
+  readonly completedAt: Date | undefined;
+  /**
+   * Time of the first cancellation request. The task can still complete or fail until the leader commits the
+   * cancellation to the Raft log.
+   */
+  readonly cancelRequestedAt: Date | undefined;
+  readonly cancelRequestedBy: string | undefined;
+  /** ID of the failed or cancelled task from which this task was resubmitted. */
+  readonly resubmittedFrom: string | undefined;
+  readonly batchItem?: BatchPosition;
+}
+
+/** A task without its proof and public signals, for listings. */
+export type TaskSummary = Omit<TaskRow, 'proof' | 'publicSignals' | 'link'>;
+
+/**
+ * The fields that the scheduler needs to lease a task. The input is read later, when the task is sent to a worker.
+ */
+export interface ReadyTask {
+  readonly id: string;
+  readonly owner: string;
+  readonly circuitId: string;
+  readonly circuitDigest: string;
+  readonly payload: TaskPayload;
+  /** Keyed hash of the owner, circuit and group, in hexadecimal. Tasks with equal keys can share proving work. */
+  readonly groupKey: string;
+  /** Size of the encrypted input. */
+  readonly inputBytes: number;
+  readonly failures?: FailureHistory | undefined;
+  readonly priority: number;
+  readonly attempt: number;
+  readonly requestId: string;
+  readonly createdAt: Date;
+  /** The task's batch and position within that batch. Absent for a task outside a batch. */
+  readonly batchItem?: BatchPosition;
+}
+
+/** An entry in a task's event history. `logIndex` is the index of the Raft log entry that produced the event. */
+export interface TaskEvent {
+  readonly taskId: string;
+  readonly logIndex: number;
+  readonly kind: string;
+  readonly atMs: number;
+  readonly attempt: number;
+  readonly workerId: string | null;
+  readonly code: string | null;
+  readonly message: string | null;
+  /** Request ID of the task's submission. */
+  readonly requestId: string;
+}
 
 const COMMON_COLUMNS =
   'id, owner, circuit_id, circuit_digest, payload, priority, attempt, request_id, created_at, batch_id, position, failures';

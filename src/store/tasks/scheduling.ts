@@ -8,22 +8,99 @@
  * and changes nothing.
  */
 import { fromHex, type Logger, toHex, ZkraftError } from '../../common/index.ts';
-import { countOutcomes } from '../admin/monitoring.ts';
+import type { FailureHistory } from '../../tasks/index.ts';
+import { countOutcomes, type MonitoringStore, type StatusStore } from '../admin/monitoring.ts';
+import type { CircuitStore, ScheduledVersion } from '../circuits/versions.ts';
 import type { Database, Row } from '../database.ts';
+import type { Keyring } from '../encryption.ts';
 import type { Listener } from '../listener.ts';
-import type {
-  CancelRequest,
-  ClusterRow,
-  LeasedTask,
-  ReadyFilter,
-  ReadyKey,
-  ReadyOwners,
-  ReadyTask,
-  SchedulingStore,
-  TaskEvent,
-  TaskProjection,
-} from '../types.ts';
-import { READY_COLUMNS, readyTaskOf } from './rows.ts';
+import { TaskInputs } from './inputs.ts';
+import { READY_COLUMNS, type ReadyTask, readyTaskOf, type TaskEvent, type TaskStatus } from './rows.ts';
+
+/** A position in the ready queue of one owner and priority, which is ordered by `created_at` and then `id`. */
+export type ReadyKey = Pick<ReadyTask, 'owner' | 'priority' | 'createdAt' | 'id'>;
+
+/**
+ * Returns the `after` argument that makes `readyTasks` read all queues of an owner from the start. The list has one
+ * position for each priority, highest priority first.
+ */
+export const readyFromStart = (owner: string): readonly ReadyKey[] =>
+  [9, 8, 7, 6, 5, 4, 3, 2, 1, 0].map((priority) => ({
+    owner,
+    priority,
+    createdAt: new Date(0),
+    id: '00000000-0000-0000-0000-000000000000',
+  }));
+
+export interface ReadyFilter {
+  readonly nowMs?: number;
+  readonly except?: readonly string[];
+  readonly exceptCircuits?: readonly string[];
+}
+
+export interface ReadyOwners {
+  /** The owners that have pending tasks. */
+  readonly owners: readonly string[];
+  /** The weights other than 1, by owner. */
+  readonly weights: ReadonlyMap<string, number>;
+}
+
+/** A task that is assigned or in progress according to the database. */
+export interface LeasedTask {
+  readonly id: string;
+  readonly attempt: number;
+  /** Log index of the entry that granted the lease. */
+  readonly leaseEpoch: number;
+  readonly requestId: string;
+}
+
+/** A cancellation request for an unfinished task. */
+export interface CancelRequest {
+  readonly taskId: string;
+  /** Request ID of the task's submission. */
+  readonly requestId: string;
+  readonly attempt: number;
+  readonly by: string;
+  /** Request ID of the cancellation. */
+  readonly cancelRequestId: string;
+}
+
+/** A task's state as of log index `fenceIndex`. These values overwrite the matching columns of the task's row. */
+export interface TaskProjection {
+  readonly taskId: string;
+  readonly fenceIndex: number;
+  readonly status: TaskStatus;
+  readonly attempt: number;
+  /**
+   * ID of the worker that holds the lease, or that held the lease when the task completed or failed. Null if the task
+   * is pending or cancelled.
+   */
+  readonly workerId: string | null;
+  /** Index of the Raft log entry that granted the lease. Stored as null unless the task is assigned or in progress. */
+  readonly leaseEpoch: number | null;
+  /** End of the retry backoff, in Unix milliseconds on the leader's clock. */
+  readonly notBeforeMs: number | null;
+  readonly startedAtMs: number | null;
+  /** Time at which the task finished. Null for an unfinished task, and never null for a completed task. */
+  readonly completedAtMs: number | null;
+  /** The proof. This field and `publicSignals` are non-null if and only if the task is completed. */
+  readonly proof: Uint8Array | null;
+  readonly publicSignals: Uint8Array | null;
+  /** Proving time of a completed task, which is added to the owner's usage. Default 0. */
+  readonly provingMs?: number | undefined;
+  /** Error code. Required for a failed task, and null for a completed one. */
+  readonly errorCode: string | null;
+  readonly errorMessage: string | null;
+  /** If absent, the stored history is kept. */
+  readonly failures?: FailureHistory | undefined;
+}
+
+export interface ClusterRow {
+  readonly clusterId: string;
+  readonly epoch: number;
+  /** Highest log index whose effects are in the database. */
+  readonly cursor: number;
+}
 
 const INSERTED_CHANNEL = 'zkraft_task_inserted';
 const CANCEL_CHANNEL = 'zkraft_task_cancel';
@@ -136,28 +213,58 @@ export interface SchedulingParts {
   readonly projection: Database;
   /** A single-connection pool for the ready-task query, with `enable_sort` off. */
   readonly queue: Database;
+  readonly keyring: Keyring;
+  readonly circuits: CircuitStore;
+  readonly monitoring: MonitoringStore;
   readonly listener: Listener;
   readonly logger: Logger;
 }
 
-export class PgSchedulingStore
-  implements
-    Omit<SchedulingStore, 'checkEncryptionKey' | 'leaderStatus' | 'inputs' | 'circuitVersions' | 'suspendCircuit'>
-{
+/** Operations for the coordinator leader. */
+export class PgSchedulingStore {
+  readonly leaderStatus: StatusStore;
   readonly #database: Database;
   readonly #projection: Database;
   readonly #queue: Database;
+  readonly #keyring: Keyring;
+  readonly #inputs: TaskInputs;
+  readonly #circuits: CircuitStore;
   readonly #listener: Listener;
   readonly #logger: Logger;
 
-  constructor({ database, projection, queue, listener, logger }: SchedulingParts) {
+  constructor({ database, projection, queue, keyring, circuits, monitoring, listener, logger }: SchedulingParts) {
+    this.leaderStatus = monitoring;
     this.#database = database;
     this.#projection = projection;
     this.#queue = queue;
+    this.#keyring = keyring;
+    this.#inputs = new TaskInputs(database, keyring);
+    this.#circuits = circuits;
     this.#listener = listener;
     this.#logger = logger;
   }
 
+  /** See `Store.ping`. */
+  ping(): Promise<void> {
+    return this.#database.ping();
+  }
+
+  /** See `Store.checkEncryptionKey`. */
+  checkEncryptionKey(): Promise<void> {
+    return this.#keyring.check();
+  }
+
+  /**
+   * Returns ready tasks in queue order.
+   *
+   * - `after`: one position for each owner and priority to read. Only tasks that follow the position are returned.
+   * - `limit`: maximum number of tasks per position.
+   * - `options.nowMs`: tasks whose retry backoff has not ended by this time are omitted. Default: the current time.
+   * - `options.except`: IDs of tasks to omit.
+   * - `options.exceptCircuits`: digests of the circuits whose tasks are omitted.
+   *
+   * Tasks with a cancellation request are always omitted.
+   */
   async readyTasks(
     after: readonly ReadyKey[],
     limit: number,
@@ -179,6 +286,7 @@ export class PgSchedulingStore
     return rows.map(readyTaskOf).sort((a, b) => b.priority - a.priority);
   }
 
+  /** Finds the owners with pending tasks. The cost grows with the number of those owners, not with their backlogs. */
   async readyOwners(): Promise<ReadyOwners> {
     const rows = await this.#queue.query('finding the owners of pending tasks', READY_OWNERS);
     return {
@@ -189,6 +297,10 @@ export class PgSchedulingStore
     };
   }
 
+  /**
+   * Lists assigned and in-progress tasks in ID order, so that the leader can find tasks that are leased in the database
+   * but have no lease in the Raft state.
+   */
   async leasedTasks(afterId: string | undefined, limit: number): Promise<readonly LeasedTask[]> {
     checkLimit(limit);
     const rows = await this.#database.query(
@@ -205,6 +317,15 @@ export class PgSchedulingStore
     }));
   }
 
+  /**
+   * Returns decrypted inputs by task ID, omitting erased and corrupt inputs. Concurrent calls share a query. Can reject
+   * with `encryption_key_missing` or `encryption_key_wrong`.
+   */
+  inputs(taskIds: readonly string[]): Promise<ReadonlyMap<string, Uint8Array>> {
+    return this.#inputs.read(taskIds);
+  }
+
+  /** Lists unfinished tasks that have a cancellation request, in ID order. */
   async cancelRequests(afterId: string | undefined, limit: number): Promise<readonly CancelRequest[]> {
     checkLimit(limit);
     const rows = await this.#database.query(
@@ -223,10 +344,16 @@ export class PgSchedulingStore
     }));
   }
 
+  /**
+   * Calls `listener` with the owners of newly inserted tasks. Several inserts may result in one call. Each time the
+   * notification connection is established, the owners are undefined, because notifications may have been lost. Returns
+   * a function that unsubscribes.
+   */
   onInserted(listener: (owners: ReadonlySet<string> | undefined) => void): () => void {
     return this.#on(INSERTED_CHANNEL, listener);
   }
 
+  /** Subscribes to cancellation requests, in the same way as `onInserted`. */
   onCancelRequested(listener: () => void): () => void {
     return this.#on(CANCEL_CHANNEL, listener);
   }
@@ -257,6 +384,10 @@ export class PgSchedulingStore
     };
   }
 
+  /**
+   * Claims the database for this cluster and terminates any session in which a previous leader writes task changes.
+   * Rejects with `foreign_cluster` if the database belongs to another cluster that is not listed in `predecessors`.
+   */
   async claimCluster(clusterId: string, predecessors: readonly string[] = []): Promise<ClusterRow> {
     const found = (await this.#cluster()) ?? (await this.#insertCluster(clusterId));
     if (found === undefined || ![clusterId, ...predecessors].includes(found.clusterId)) {
@@ -278,6 +409,12 @@ export class PgSchedulingStore
     return claimed;
   }
 
+  /**
+   * Atomically writes task rows and their events, and advances `ClusterRow.cursor` from `expectedCursor` to `cursor`. A
+   * row is skipped if the stored task is terminal or was written in the same epoch with an equal or higher
+   * `fenceIndex`. Returns false, writing nothing, if the stored cursor is not `expectedCursor`. Rejects with
+   * `foreign_cluster` if the stored cluster ID or epoch differs from `cluster`.
+   */
   async project(
     cluster: { readonly clusterId: string; readonly epoch: number },
     expectedCursor: number,
@@ -315,6 +452,20 @@ export class PgSchedulingStore
     return false;
   }
 
+  /** Returns circuit versions of any owner and status by digest. Unknown digests are omitted. */
+  circuitVersions(digests: readonly string[]): Promise<ReadonlyMap<string, ScheduledVersion>> {
+    return this.#circuits.byDigests(digests);
+  }
+
+  /** Suspends one circuit version and writes an audit row. Does nothing if the version is already suspended. */
+  suspendCircuit(digest: string, reason: string): Promise<void> {
+    return this.#circuits.suspendVersion(digest, reason);
+  }
+
+  /**
+   * Stores, for each task kind, the most memory in bytes that any one worker offers. Does nothing if another cluster
+   * owns the database.
+   */
   async publishCapacity(clusterId: string, capacity: Readonly<Record<string, number>>): Promise<void> {
     await this.#projection.query(
       'storing the capacity of the workers',
@@ -323,6 +474,7 @@ export class PgSchedulingStore
     );
   }
 
+  /** Counts pending tasks by circuit digest. The cost does not grow with the number of finished tasks. */
   async countPendingByCircuit(): Promise<ReadonlyMap<string, number>> {
     const rows = await this.#database.query(
       'counting pending tasks',
@@ -349,6 +501,9 @@ export class PgSchedulingStore
     return row && clusterRowOf(row);
   }
 }
+
+/** The public members of `PgSchedulingStore`, so that tests can substitute a store that injects faults. */
+export type SchedulingStore = Pick<PgSchedulingStore, keyof PgSchedulingStore>;
 
 function checkLimit(limit: number): void {
   if (Number.isSafeInteger(limit) && limit >= 1 && limit <= PAGE_ROWS_MAX) return;

@@ -8,28 +8,22 @@
  */
 import { randomUUID } from 'node:crypto';
 import { ZkraftError } from '../../common/index.ts';
+import { pruneStep } from '../admin/prune.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import { GroupedReads } from '../grouped-reads.ts';
 import {
   type CancelOutcome,
-  type InsertOutcome,
-  isTerminal,
-  type NewTask,
+  cancellationPending,
   type ResubmitOptions,
   type ResubmitOutcome,
-  type SubmittedTask,
-  type TaskListQuery,
-  type TaskRow,
-  type TaskStatus,
-  type TaskStore,
-  type TaskSummary,
-  TERMINAL,
-} from '../types.ts';
-import { cancellationPending, type PgTaskControl } from './control.ts';
+  type TaskControl,
+  type TaskHistory,
+} from './control.ts';
 import { claimKey, findKey, type KeyClaim, rebindKey } from './idempotency-keys.ts';
 import {
   encryptInput,
+  eraseInputs,
   groupKeyOf,
   keyedContentHash,
   keyedRequestHash,
@@ -39,15 +33,40 @@ import {
 import { type EncryptedTask, InsertBatcher, insertTasks } from './insert-batcher.ts';
 import {
   IS_CURRENT_ITEM,
+  isTerminal,
   isUuid,
   SUMMARY_COLUMNS,
   TASK_COLUMNS,
+  type TaskRow,
+  type TaskStatus,
+  type TaskSummary,
+  TERMINAL,
   taskRowOf,
   taskSummaryOf,
   treeReferenceOf,
 } from './rows.ts';
+import type { NewTask } from './submission-types.ts';
 import type { TerminalWaiters } from './terminal-waiters.ts';
 import { waitingColumn } from './waiting-reasons.ts';
+
+export interface TaskListQuery {
+  readonly status?: TaskStatus;
+  /** If set, the list contains only the items of this batch, in request order. */
+  readonly batchId?: string;
+  /** The last task of the previous page. */
+  readonly after?: { readonly createdAt: Date; readonly id: string };
+  /** Page size, from 1 to 100. */
+  readonly limit: number;
+}
+
+/** The task fields returned on submission. */
+export type SubmittedTask = Pick<TaskRow, 'id' | 'owner' | 'status' | 'circuitId' | 'tree'>;
+
+export interface InsertOutcome {
+  readonly task: SubmittedTask;
+  /** False if the request duplicated an existing task. */
+  readonly created: boolean;
+}
 
 /** Maximum page size for task lists. */
 const LIST_ROWS_MAX = 100;
@@ -70,17 +89,16 @@ const COUNT_PENDING = `SELECT count(*)::int AS waiting FROM (
 
 const FIND = `SELECT ${OUTCOME_COLUMNS} FROM tasks WHERE id = $1`;
 
-export class PgTaskStore
-  implements Omit<TaskStore, 'deleteFinished' | 'eraseInputs' | 'taskHistory' | 'pruneFinished'>
-{
+/** Task operations for the gateway. Methods can reject with `database_unavailable` or `overloaded`. */
+export class TaskStore {
   readonly #database: Database;
   readonly #keyring: Keyring;
   readonly #batcher: InsertBatcher;
   readonly #reads: GroupedReads<Row>;
   readonly #waiters: TerminalWaiters;
-  readonly #control: PgTaskControl;
+  readonly #control: TaskControl;
 
-  constructor(database: Database, keyring: Keyring, waiters: TerminalWaiters, control: PgTaskControl) {
+  constructor(database: Database, keyring: Keyring, waiters: TerminalWaiters, control: TaskControl) {
     this.#database = database;
     this.#keyring = keyring;
     this.#batcher = new InsertBatcher(database);
@@ -93,6 +111,10 @@ export class PgTaskStore
     this.#control = control;
   }
 
+  /**
+   * Inserts a task, or returns its existing duplicate. Can reject with `idempotency_conflict` or
+   * `cancellation_pending`.
+   */
   async insert(task: NewTask): Promise<InsertOutcome> {
     const dataKey = await this.#keyring.tasks();
     const id = randomUUID();
@@ -117,6 +139,7 @@ export class PgTaskStore
     return this.#database.transaction(operation, (run) => insertUnderKey(encrypted, claim, run));
   }
 
+  /** Lists the owner's tasks, newest first, with keyset pagination on (created_at, id). */
   async list(owner: string, { status, batchId, after, limit }: TaskListQuery): Promise<readonly TaskSummary[]> {
     const values: unknown[] = [owner, Math.min(LIST_ROWS_MAX, Math.max(1, limit))];
     let where = 'owner = $1';
@@ -140,12 +163,17 @@ export class PgTaskStore
     return withInputs(this.#keyring, rows, taskSummaryOf);
   }
 
+  /**
+   * Returns the ID of the task or batch that an idempotency key is bound to, if any. Rejects with
+   * `idempotency_conflict` if the key was used for a different request.
+   */
   async findByIdempotencyKey(owner: string, key: string, hash: Uint8Array): Promise<string | undefined> {
     const requestHash = keyedRequestHash(await this.#keyring.tasks(), owner, hash);
     const run: Run = (text, values) => this.#database.query('looking up an idempotency key', text, values);
     return findKey({ owner, key, requestHash }, run);
   }
 
+  /** Returns the existing task that `task` duplicates by content, unless that task is being cancelled. */
   async findSameTask(task: NewTask): Promise<SubmittedTask | undefined> {
     if (task.fresh) return undefined;
     const contentHash = keyedContentHash(await this.#keyring.tasks(), task);
@@ -153,21 +181,30 @@ export class PgTaskStore
     return same && same.is_cancelling !== true ? duplicateOutcome(same).task : undefined;
   }
 
+  /** Counts the owner's pending tasks, stopping at `atMost`. */
   async countPendingOf(owner: string, atMost: number): Promise<number> {
     const [row] = await this.#database.query('counting pending tasks', COUNT_PENDING, [owner, atMost]);
     return row?.waiting as number;
   }
 
+  /** Returns the task, or undefined if it does not exist or belongs to another owner. */
   async find(owner: string, id: string): Promise<TaskRow | undefined> {
     if (!isUuid(id)) return undefined;
     const row = await this.#reads.get(id.toLowerCase());
     return row?.owner === owner ? (await withInputs(this.#keyring, [row], taskRowOf))[0] : undefined;
   }
 
+  /** Records a cancellation request for the leader to process. Returns undefined if the owner has no such task. */
   requestCancel(owner: string, id: string, requestId: string): Promise<CancelOutcome | undefined> {
     return this.#control.requestCancel({ id, owner, by: owner, requestId });
   }
 
+  /**
+   * Creates a copy of a failed or cancelled task. The copy of a link takes that link's position in its chain, and
+   * reopens the chain if it had finished. Returns undefined if the owner has no such task. Rejects with
+   * `task_input_erased` or `data_corrupt` if the input is no longer available, and with `circuit_suspended` or
+   * `circuit_retired` unless the task's circuit version is ready.
+   */
   resubmit(
     owner: string,
     id: string,
@@ -177,6 +214,36 @@ export class PgTaskStore
     return this.#control.resubmit({ id, owner, by: owner, requestId }, options);
   }
 
+  /**
+   * Deletes a finished task or batch with its inputs, proofs, events and idempotency keys, and writes an audit row.
+   * Returns false, deleting nothing, for an unknown ID, an unfinished task or batch, or an item of a batch.
+   */
+  deleteFinished(owner: string, id: string, requestId: string, keyId?: string): Promise<boolean> {
+    return this.#control.deleteFinished(owner, id, requestId, keyId);
+  }
+
+  taskHistory(id: string): Promise<TaskHistory | undefined> {
+    return this.#control.taskHistory(id);
+  }
+
+  /**
+   * Erases a bounded number of inputs whose tasks finished at least `retentionMs` ago by the database's clock. Returns
+   * true if more such inputs may remain.
+   */
+  eraseInputs(retentionMs: number): Promise<boolean> {
+    return eraseInputs(this.#database, retentionMs);
+  }
+
+  /**
+   * Deletes a bounded number of tasks and batches that finished at least `retentionMs` ago, and of audit rows about
+   * tasks that are as old. Returns true if more may remain.
+   */
+  async pruneFinished(retentionMs: number): Promise<boolean> {
+    const run: Run = (text, values) => this.#database.query('pruning old tasks', text, values);
+    return (await pruneStep(run, new Date(Date.now() - retentionMs))) !== undefined;
+  }
+
+  /** Waits until the task is terminal or `timeoutMs` elapses, and returns its current row. */
   async waitTerminal(owner: string, id: string, timeoutMs: number, signal?: AbortSignal): Promise<TaskRow | undefined> {
     if (!isUuid(id)) return undefined;
     return this.#waiters.wait(

@@ -4,7 +4,6 @@
  */
 import { estimateCost } from '../../prover/index.ts';
 import type { Row } from '../database.ts';
-import type { TaskRow } from '../types.ts';
 
 /**
  * Returns the SQL for the `waiting` column, which `waitingReasonOf` reads. The query's rows must have `circuit_digest`
@@ -17,7 +16,7 @@ export const waitingColumn = (isPending: string): string => `CASE WHEN ${isPendi
 
 const MIB = 1024 * 1024;
 
-export function waitingReasonOf({ waiting, payload }: Row): Pick<TaskRow, 'waitingReason'> {
+export function waitingReasonOf({ waiting, payload }: Row): { readonly waitingReason?: string } {
   if (!waiting) return {};
   const { suspended, cost, capacity, manifest } = waiting;
   if (suspended !== null) {

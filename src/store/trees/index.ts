@@ -43,7 +43,6 @@ import type {
   TreePaths,
   TreeQuota,
   TreeRetention,
-  TreeStore,
   TreeVersion,
   TreeWrite,
   VersionState,
@@ -98,7 +97,12 @@ const SELECT_CHANGES = `
 SELECT version, size, change_type, updates FROM tree_versions
 WHERE tree_id = $1 AND version > $2 AND version <= $3 AND pruned_at IS NULL ORDER BY version`;
 
-export class PgTreeStore implements TreeStore {
+/**
+ * Versioned Merkle trees. A `reference` is a tree's ID or name, and an undefined `version` selects the current version.
+ * Methods reject with `tree_not_found` for another owner's tree, and with `tree_version_not_found` for a version that
+ * is not retained.
+ */
+export class TreeStore {
   readonly #database: Database;
   readonly #writer: Database;
   readonly #keyring: Keyring;
@@ -112,6 +116,7 @@ export class PgTreeStore implements TreeStore {
     this.#keyring = keyring;
   }
 
+  /** Creates an empty tree. Can reject with `tree_name_taken`, `storage_quota_exceeded` or `idempotency_conflict`. */
   async create(
     caller: TreeCaller,
     { name, shape, publicLeaves, provesTransitions, circuitVersions }: NewTree,
@@ -174,6 +179,12 @@ export class PgTreeStore implements TreeStore {
     });
   }
 
+  /**
+   * Adds one version atomically. Changes wait in memory for their turn, so the caller must limit concurrent calls. Can
+   * reject with `tree_version_conflict`, `tree_full`, `invalid_leaf_index`, `storage_quota_exceeded` or
+   * `idempotency_conflict`. If the tree proves its transitions, `planChain` is required, and the store inserts that
+   * chain in the same transaction.
+   */
   change(
     caller: TreeCaller,
     id: string,
@@ -240,6 +251,7 @@ export class PgTreeStore implements TreeStore {
     return this.#queue.run(id, () => this.#writer.transaction('changing a tree', write));
   }
 
+  /** Replaces the list of circuit versions that later chains may use. */
   setCircuitVersions(caller: TreeCaller, id: string, digests: readonly string[] | null): Promise<StoredTree> {
     const write = async (run: Run): Promise<StoredTree> => {
       await lockTree(run, caller.owner, id);
@@ -250,6 +262,10 @@ export class PgTreeStore implements TreeStore {
     return this.#queue.run(id, () => this.#writer.transaction('configuring a tree', write));
   }
 
+  /**
+   * Deletes a tree and its key. `purge` removes the remaining rows of a large tree. Rejects with `tree_in_use` if the
+   * tree has unfinished tasks.
+   */
   delete(caller: TreeCaller, id: string): Promise<void> {
     return this.#queue.run(id, async () => {
       await this.#writer.transaction('deleting a tree', async (run) => {
@@ -271,6 +287,7 @@ export class PgTreeStore implements TreeStore {
     });
   }
 
+  /** Returns a tree's ID without decrypting anything, so that a damaged tree can still be deleted. */
   async idOf(owner: string, reference: string): Promise<string> {
     return (await findTree(this.#read, owner, reference)).id;
   }
@@ -279,6 +296,7 @@ export class PgTreeStore implements TreeStore {
     return (await this.#open(this.#read, owner, reference, version)).tree;
   }
 
+  /** Lists trees, newest first. */
   list(owner: string, limit: number, after?: Pick<StoredTree, 'createdAt' | 'id'>): Promise<ListedTree[]> {
     return this.#inSnapshot(async (run) => {
       const rows = await run(
@@ -299,6 +317,7 @@ export class PgTreeStore implements TreeStore {
     });
   }
 
+  /** Lists retained versions below `before`, newest first. */
   async versions(owner: string, reference: string, limit: number, before = Infinity): Promise<TreeVersion[]> {
     const { tree, key, row } = await this.#open(this.#read, owner, reference);
     const end = Math.min(before, tree.version + 1);
@@ -310,6 +329,7 @@ export class PgTreeStore implements TreeStore {
     return rows.map((version) => versionOf({ ...row, ...version }, key));
   }
 
+  /** Returns one version. If an update created the version, `updates` lists the updates in request order. */
   version(owner: string, reference: string, version: number): Promise<TreeVersion & { updates?: LeafUpdate[] }> {
     return this.#inSnapshot(async (run) => {
       const { key, row } = await this.#open(run, owner, reference, version);
@@ -325,10 +345,12 @@ export class PgTreeStore implements TreeStore {
     });
   }
 
+  /** Returns the packed leaves in [from, to) of a version that `get` returned. */
   async leaves(tree: StoredTree, from: number, to: number): Promise<Uint8Array> {
     return readLeaves(tree, from, to, new VersionPages(this.#read, await this.#keyring.get(tree.id), tree).read);
   }
 
+  /** Reads the changes from a version that `get` returned up to `toVersion`. The caller must limit their size. */
   async history(tree: StoredTree, toVersion: number): Promise<TreeHistory> {
     const key = await this.#keyring.get(tree.id);
     const rows = await this.#read(SELECT_CHANGES, [tree.id, tree.version, toVersion]);
@@ -354,6 +376,7 @@ export class PgTreeStore implements TreeStore {
     return { tree, read: new VersionPages(this.#read, key, tree).read, changes };
   }
 
+  /** Returns paths in the order of `selection`. Rejects with `invalid_leaf_index` if an index is out of range. */
   paths(
     owner: string,
     reference: string,
@@ -367,6 +390,10 @@ export class PgTreeStore implements TreeStore {
     }));
   }
 
+  /**
+   * Returns the path of the first leaf that equals `leaf` in the current version. Rejects with `leaf_not_found` if
+   * there is no such leaf, or if `leaf` is the tree's zero value.
+   */
   lookup(owner: string, reference: string, leaf: bigint, hasher: TreeHasher): Promise<TreePaths> {
     // The lookup index describes only the current version, so read the version and the index in one database snapshot.
     const select = async (run: Run) => {
@@ -383,10 +410,12 @@ export class PgTreeStore implements TreeStore {
     return this.#readPaths(hasher, () => this.#inSnapshot(select));
   }
 
+  /** Removes a bounded number of expired versions. Returns whether more work may remain. */
   prune(retention: TreeRetention): Promise<boolean> {
     return pruneVersions(this.#writer, retention);
   }
 
+  /** Removes a bounded number of rows of deleted trees. Returns whether more work may remain. */
   purge(): Promise<boolean> {
     return purgeDeleted(this.#writer);
   }

@@ -1,5 +1,5 @@
-/** The interface and limits of the tree store. */
-import type { LeafUpdate, PageReader, TreeHasher, TreePath, TreeShape, TreeState } from '../../prover/index.ts';
+/** The row types and limits of the tree store. */
+import type { LeafUpdate, PageReader, TreePath, TreeShape, TreeState } from '../../prover/index.ts';
 import type { NewBatch } from '../tasks/submission-types.ts';
 
 /** Maximum number of leaves in one append. */
@@ -104,65 +104,4 @@ export interface TreeWrite {
    * created.
    */
   readonly created: boolean;
-}
-
-/**
- * Versioned Merkle trees. A `reference` is a tree's ID or name, and an undefined `version` selects the current version.
- * Methods reject with `tree_not_found` for another owner's tree, and with `tree_version_not_found` for a version that
- * is not retained.
- */
-export interface TreeStore {
-  /** Creates an empty tree. Can reject with `tree_name_taken`, `storage_quota_exceeded` or `idempotency_conflict`. */
-  create(caller: TreeCaller, tree: NewTree, quota: TreeQuota, hasher: TreeHasher): Promise<TreeWrite>;
-  /**
-   * Adds one version atomically. Changes wait in memory for their turn, so the caller must limit concurrent calls. Can
-   * reject with `tree_version_conflict`, `tree_full`, `invalid_leaf_index`, `storage_quota_exceeded` or
-   * `idempotency_conflict`. If the tree proves its transitions, `planChain` is required, and the store inserts that
-   * chain in the same transaction.
-   */
-  change(
-    caller: TreeCaller,
-    id: string,
-    change: LeafChange,
-    quota: TreeQuota,
-    hasher: TreeHasher,
-    planChain?: ChainPlanner,
-  ): Promise<TreeWrite>;
-  /** Replaces the list of circuit versions that later chains may use. */
-  setCircuitVersions(caller: TreeCaller, id: string, digests: readonly string[] | null): Promise<StoredTree>;
-  /**
-   * Deletes a tree and its key. `purge` removes the remaining rows of a large tree. Rejects with `tree_in_use` if the
-   * tree has unfinished tasks.
-   */
-  delete(caller: TreeCaller, id: string): Promise<void>;
-  /** Returns a tree's ID without decrypting anything, so that a damaged tree can still be deleted. */
-  idOf(owner: string, reference: string): Promise<string>;
-  get(owner: string, reference: string, version?: number): Promise<StoredTree>;
-  /** Lists trees, newest first. */
-  list(owner: string, limit: number, after?: Pick<StoredTree, 'createdAt' | 'id'>): Promise<ListedTree[]>;
-  /** Lists retained versions below `before`, newest first. */
-  versions(owner: string, reference: string, limit: number, before?: number): Promise<TreeVersion[]>;
-  /** Returns one version. If an update created the version, `updates` lists the updates in request order. */
-  version(owner: string, reference: string, version: number): Promise<TreeVersion & { updates?: LeafUpdate[] }>;
-  /** Returns the packed leaves in [from, to) of a version that `get` returned. */
-  leaves(tree: StoredTree, from: number, to: number): Promise<Uint8Array>;
-  /** Reads the changes from a version that `get` returned up to `toVersion`. The caller must limit their size. */
-  history(from: StoredTree, toVersion: number): Promise<TreeHistory>;
-  /** Returns paths in the order of `selection`. Rejects with `invalid_leaf_index` if an index is out of range. */
-  paths(
-    owner: string,
-    reference: string,
-    version: number | undefined,
-    selection: readonly PathRequest[],
-    hasher: TreeHasher,
-  ): Promise<TreePaths>;
-  /**
-   * Returns the path of the first leaf that equals `leaf` in the current version. Rejects with `leaf_not_found` if
-   * there is no such leaf, or if `leaf` is the tree's zero value.
-   */
-  lookup(owner: string, reference: string, leaf: bigint, hasher: TreeHasher): Promise<TreePaths>;
-  /** Removes a bounded number of expired versions. Returns whether more work may remain. */
-  prune(retention: TreeRetention): Promise<boolean>;
-  /** Removes a bounded number of rows of deleted trees. Returns whether more work may remain. */
-  purge(): Promise<boolean>;
 }

@@ -1,7 +1,7 @@
 /** `zkraft admin tasks`: administers the tasks of all owners through a direct database connection. */
 import type { Argv, CommandModule } from 'yargs';
 import { ZkraftError } from '../../../common/index.ts';
-import type { BatchRow, OperatorStore, TaskEvent, TaskHistory, TaskRow, TaskStatus } from '../../../store/types.ts';
+import type { BatchRow, Store, TaskEvent, TaskHistory, TaskRow, TaskStatus } from '../../../store/index.ts';
 import { JSON_OPTION, settingsFlags, settingsOf } from '../../options.ts';
 import { auditIdentity } from '../../process-info.ts';
 import { run } from '../../run.ts';
@@ -30,7 +30,7 @@ const common = <T>(yargs: Argv<T>) => settingsFlags(yargs, ['database']).option(
 const withIdArgument = <T>(yargs: Argv<T>, describe = 'Task ID') =>
   common(yargs).positional('id', { type: 'string', demandOption: true, describe });
 
-async function withStore<T>(argv: object, work: (store: OperatorStore) => Promise<T>): Promise<T> {
+async function withStore<T>(argv: object, work: (store: Store) => Promise<T>): Promise<T> {
   const { openConfiguredStore } = await import('../../../launch/database.ts');
   const config = settingsOf(argv as Readonly<Record<string, unknown>>);
   const store = await openConfiguredStore(config);
@@ -64,8 +64,9 @@ const ls: CommandModule<object, ListArgs> = {
     run(argv.json, async ({ terminal }) => {
       const { status, owner, request, limit, before } = argv;
       const tasks = await withStore(argv, async (store) => {
-        const last = before === undefined ? undefined : requireTask(await store.taskHistory(before), before).task;
-        return store.listTasks({
+        const last =
+          before === undefined ? undefined : requireTask(await store.control.taskHistory(before), before).task;
+        return store.control.listTasks({
           limit,
           ...(status === undefined ? {} : { status }),
           ...(owner === undefined ? {} : { owner }),
@@ -100,7 +101,7 @@ const show: CommandModule<object, IdArgs> = {
     withIdArgument(yargs).example('$0 admin tasks show TASK_ID --json', 'Print the task and its events as JSON'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const history = requireTask(await withStore(argv, (store) => store.taskHistory(argv.id)), argv.id);
+      const history = requireTask(await withStore(argv, (store) => store.control.taskHistory(argv.id)), argv.id);
       terminal.result({ success: true, ...historyJson(history) }, historyLines(history));
       return 0;
     }),
@@ -118,8 +119,8 @@ const cancel: CommandModule<object, IdArgs> = {
     run(argv.json, async ({ terminal }) => {
       const { actor, requestId } = auditIdentity();
       const cancellation = await withStore(argv, async (store) => {
-        const task = await store.cancelAny(argv.id, actor, requestId);
-        return task ?? (await store.cancelAnyBatch(argv.id, actor, requestId));
+        const task = await store.control.requestCancel({ id: argv.id, owner: undefined, by: actor, requestId });
+        return task ?? (await store.batches.requestCancel({ id: argv.id, owner: undefined, by: actor, requestId }));
       });
       const { outcome, ...subject } = requireTask(cancellation, argv.id);
       const kind = 'batch' in subject ? 'batch' : 'task';
@@ -142,7 +143,9 @@ const requeue: CommandModule<object, IdArgs> = {
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const { actor, requestId } = auditIdentity();
-      const resubmission = await withStore(argv, (store) => store.resubmitAny(argv.id, actor, requestId));
+      const resubmission = await withStore(argv, (store) =>
+        store.control.resubmit({ id: argv.id, owner: undefined, by: actor, requestId }),
+      );
       const { task, outcome } = requireTask(resubmission, argv.id);
       if (outcome === 'rejected') {
         const message = `task ${task.id} is ${task.status}; only a failed or cancelled task can be requeued`;

@@ -14,7 +14,7 @@ import type { Objects, StoredObject } from './objects.ts';
 
 export { Objects } from './objects.ts';
 export { S3Bucket, type S3Options } from './s3.ts';
-export { PgUploadStore } from './uploads.ts';
+export { UploadStore } from './uploads.ts';
 
 /**
  * Reads blobs from PostgreSQL or S3. `put` and `write` always store a blob permanently in PostgreSQL, even if an upload

@@ -6,8 +6,16 @@ import { randomUUID } from 'node:crypto';
 import { fromHex, systemCodeOf, ZkraftError } from '../../../common/index.ts';
 import { type ByteChunks, type ManifestFile, saveBlob } from '../../../prover/index.ts';
 import type { Database, Run } from '../../database.ts';
-import { UPLOAD_PART_BYTES, type Upload, type UploadStore } from '../../types.ts';
 import { type Objects, objectOf, type StoredObject } from './objects.ts';
+
+/** Size of every part of an upload except the last. S3 requires at least 5 MiB per part and at most 10,000 parts. */
+export const UPLOAD_PART_BYTES = 8 * 2 ** 20;
+
+export interface Upload {
+  readonly id: string;
+  /** The parts that are not yet stored, numbered from 0. */
+  readonly missingParts: number[];
+}
 
 const OWNER_UPLOADS_MAX = 1_000;
 const DELETE_ROWS_MAX = 100;
@@ -33,7 +41,11 @@ interface UploadObject extends StoredObject {
   readonly isVerified: boolean;
 }
 
-export class PgUploadStore implements UploadStore {
+/**
+ * Resumable uploads of circuit files. An upload expires 24 hours after its last use. Methods reject with
+ * `upload_not_found` if the owner has no such upload, and with `storage_unavailable` if S3 fails.
+ */
+export class UploadStore {
   readonly #database: Database;
   readonly #objects: Objects;
   readonly #run: Run = (text, values) => this.#database.query('accessing an upload', text, values);
@@ -43,6 +55,9 @@ export class PgUploadStore implements UploadStore {
     this.#objects = objects;
   }
 
+  /**
+   * Creates an upload, or returns the owner's upload with the same digest. Can reject with `storage_quota_exceeded`.
+   */
   async start(owner: string, file: ManifestFile, ownerBytesMax: number): Promise<Upload> {
     const earlier = await touch(this.#run, owner, 'digest', fromHex(file.digest));
     if (earlier?.isVerified && (await this.#objects.isLost(earlier))) await this.#discard(earlier.id);
@@ -94,6 +109,7 @@ export class PgUploadStore implements UploadStore {
     return { id, bytes: file.bytes, s3Key, s3UploadId: null };
   }
 
+  /** Stores a part, unless it is already stored. `chunks` must yield exactly `bytes` bytes, or throw. */
   async writePart(owner: string, id: string, part: number, bytes: number, chunks: ByteChunks): Promise<void> {
     const upload = await touch(this.#run, owner, 'id', id);
     if (!upload) throw notFound(id);
@@ -130,10 +146,19 @@ export class PgUploadStore implements UploadStore {
     if (!row) throw notFound(id);
   }
 
+  /**
+   * Returns an upload's digest and size. Rejects with `upload_incomplete` if a part is missing. `field` is the request
+   * field to report in an error.
+   */
   async requireComplete(owner: string, digest: string, field?: string): Promise<ManifestFile> {
     return { digest, bytes: (await this.#findComplete(owner, digest, field)).bytes };
   }
 
+  /**
+   * Streams an upload to a local file, verifies the digest and then makes the upload a blob. This method is idempotent.
+   * The blob exists as long as the upload or a row of `circuit_files` refers to the blob. If the digest is wrong,
+   * discards the upload and rejects with `upload_digest_mismatch`.
+   */
   async commit(owner: string, digest: string, toPath: string, signal?: AbortSignal): Promise<ManifestFile> {
     const upload = await this.#findComplete(owner, digest);
     const { id, bytes, s3Key, s3UploadId, etags } = upload;
@@ -164,6 +189,7 @@ export class PgUploadStore implements UploadStore {
     return { digest, bytes };
   }
 
+  /** Deletes some expired uploads and unreferenced blobs. Returns whether more may remain. */
   async removeUnused(): Promise<boolean> {
     const uploads = await this.#run(
       `DELETE FROM uploads WHERE id IN (
