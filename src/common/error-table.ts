@@ -397,13 +397,6 @@ export const ERROR_TABLE = {
     4,
     'Leadership changed or the node stopped during the operation. The operation may still commit, so check its outcome before retrying.',
   ),
-  session_expired: row(
-    409,
-    'FAILED_PRECONDITION',
-    false,
-    1,
-    'The Raft client session has expired or has already processed a later request. Open a new session.',
-  ),
 
   // Cluster membership.
   peer_not_found: row(

@@ -10,7 +10,7 @@ import {
   type KvCommand,
   KvMachine,
   type KvReplica,
-  kvResultCodec,
+  withWriteId,
 } from './kv/index.ts';
 import { MemoryCluster } from './node/memory-cluster.ts';
 import { eventually, virtualRuntime } from './node/virtual-time.ts';
@@ -71,6 +71,20 @@ describe('KvMachine', () => {
     ]);
     assert.deepEqual(before, ['', 'a', 'ab', '', 'c', '']);
     assert.deepEqual([machine.get('k'), machine.get('other'), machine.size], ['', 'x', 1]);
+  });
+
+  it('KvMachine applies a write with an ID at most once, also after a snapshot is restored', () => {
+    const append = (machine: KvMachine, client: number, sequence: number, value: string): string => {
+      const data = withWriteId({ client, sequence }, encodeKvCommand({ kind: 'append', key: 'k', value }));
+      return machine.apply({ index: 1, term: 1, data });
+    };
+    const [machine, copy] = [new KvMachine(), new KvMachine()];
+    assert.deepEqual([append(machine, 1, 1, 'a'), append(machine, 1, 3, 'b')], ['', 'a']);
+    copy.restore(machine.snapshot());
+    assert.equal(append(copy, 1, 3, 'b'), 'a', 'a repeated write returns its first result');
+    append(copy, 1, 2, 'overtaken');
+    append(copy, 2, 3, 'c');
+    assert.equal(copy.get('k'), 'abc');
   });
 
   it('KvMachine ignores empty and malformed entries', () => {
@@ -138,13 +152,6 @@ describe('KvMachine', () => {
   });
 });
 
-describe('kvResultCodec', () => {
-  it('kvResultCodec preserves empty strings, non-ASCII strings and strings that start with a byte order mark', () => {
-    for (const result of ['', 'value', 'Größe', '\ufeffmark'])
-      assert.equal(kvResultCodec.decode(kvResultCodec.encode(result)), result);
-  });
-});
-
 const createClient = (options: KvClientOptions) => new KvClient({ runtime: virtualRuntime, ...options });
 
 describe('KvClient on a three-node cluster', () => {
@@ -205,31 +212,25 @@ describe('KvClient on a three-node cluster', () => {
  * Creates a stub replica. Each proposal takes the next item of `script`. If the item is an error, the proposal fails
  * with that error. If the item is `'apply'`, the replica applies the proposal.
  */
-function scripted(script: (ZkraftError | 'apply')[]): KvReplica & { readonly machine: KvMachine; sessions: number } {
+function scripted(script: (ZkraftError | 'apply')[]): KvReplica & { readonly machine: KvMachine } {
   const machine = new KvMachine();
   let index = 0;
-  const replica = {
+  return {
     machine,
-    sessions: 0,
     node: {
-      openSession: async () => {
-        replica.sessions += 1;
-        return replica.sessions;
-      },
       readIndex: async () => index,
       propose: async (data: Uint8Array) => {
         const next = script.shift();
         if (next instanceof ZkraftError) throw next;
-        assert.ok(next === 'apply' && decodeKvCommand(data) !== undefined);
+        assert.ok(next === 'apply');
         index += 1;
         return { index, term: 1, result: machine.apply({ index, term: 1, data }) };
       },
     },
   };
-  return replica;
 }
 
-const failed = (code: 'not_leader' | 'outcome_unknown' | 'session_expired' | 'invalid_request'): ZkraftError =>
+const failed = (code: 'not_leader' | 'outcome_unknown' | 'invalid_request'): ZkraftError =>
   new ZkraftError(code, `scripted ${code}`);
 
 describe('KvClient error handling', () => {
@@ -240,22 +241,6 @@ describe('KvClient error handling', () => {
     });
     const uncertain = scripted([failed('outcome_unknown'), ...Array.from({ length: 100 }, () => failed('not_leader'))]);
     await assert.rejects(createClient({ replicas: () => [uncertain], timeoutMs: 30, retryMs: 5 }).put('k', 'v'), {
-      code: 'outcome_unknown',
-    });
-  });
-
-  it('KvClient opens a new session after its session expires', async () => {
-    const replica = scripted([failed('session_expired'), 'apply', 'apply']);
-    const client = createClient({ replicas: () => [replica] });
-    await assert.rejects(client.put('k', 'v'), { code: 'session_expired' });
-    assert.equal(await client.put('k', 'v'), '');
-    assert.equal(await client.put('k', 'w'), 'v');
-    assert.equal(replica.sessions, 2);
-  });
-
-  it('KvClient reports outcome_unknown if the session expires after an attempt that may have been applied', async () => {
-    const replica = scripted([failed('outcome_unknown'), failed('session_expired')]);
-    await assert.rejects(createClient({ replicas: () => [replica], retryMs: 1 }).put('k', 'v'), {
       code: 'outcome_unknown',
     });
   });

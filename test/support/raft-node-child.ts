@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { raftAdmin } from '../../src/common/rpc/index.ts';
 import { createRaftAdminService, grpcTransport, openRaftNode, type RaftNode } from '../../src/raft/index.ts';
-import { encodeKvCommand, KvMachine, kvResultCodec } from '../raft/kv/index.ts';
+import { encodeKvCommand, KvMachine } from '../raft/kv/index.ts';
 import type { ChildOptions, ChildRequest, ChildResponse } from './raft-processes.ts';
 
 const options = JSON.parse(process.argv[2] ?? '{}') as ChildOptions;
@@ -27,7 +27,6 @@ const node: RaftNode<string> = await openRaftNode<string>({
     addServices: (server) =>
       server.addService(raftAdmin.RaftAdminServiceService, createRaftAdminService(node, silentLogger)),
   }),
-  codec: kvResultCodec,
   freeBytesMin: 0,
   logger: silentLogger,
   onFatal: (error) => {
@@ -37,21 +36,14 @@ const node: RaftNode<string> = await openRaftNode<string>({
 });
 await node.start(machine);
 
-/** Runs concurrent proposers for `durationMs` and returns the latency of each commit. */
-async function load(proposers: number, durationMs: number): Promise<unknown> {
-  const latenciesMs: number[] = [];
+/** Runs concurrent proposers for `durationMs`. */
+async function load(proposers: number, durationMs: number): Promise<void> {
   const endMs = performance.now() + durationMs;
   const propose = async (proposer: number): Promise<void> => {
     const data = encodeKvCommand({ kind: 'put', key: `load ${proposer}`, value: '.'.repeat(240) });
-    while (performance.now() < endMs) {
-      const startMs = performance.now();
-      await node.propose(data);
-      latenciesMs.push(performance.now() - startMs);
-    }
+    while (performance.now() < endMs) await node.propose(data);
   };
-  const startMs = performance.now();
   await Promise.all(Array.from({ length: proposers }, (_, i) => propose(i)));
-  return { latenciesMs, elapsedMs: performance.now() - startMs };
 }
 
 async function handle(request: ChildRequest): Promise<unknown> {
@@ -61,9 +53,7 @@ async function handle(request: ChildRequest): Promise<unknown> {
     case 'peers':
       return await node.peers();
     case 'propose':
-      return await node.propose(request.data, request.options);
-    case 'open-session':
-      return await node.openSession();
+      return await node.propose(request.data);
     case 'read-index':
       return await node.readIndex();
     case 'get':

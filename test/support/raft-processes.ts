@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { freePort } from '../../src/common/index.ts';
-import type { Applied, CommandOptions, Member, NodeStatus, PeerStatus } from '../../src/raft/index.ts';
+import type { Applied, Member, NodeStatus, PeerStatus } from '../../src/raft/index.ts';
 import type { KvReplica } from '../raft/kv/index.ts';
 import { eventually, retried } from '../raft/node/cluster-fixture.ts';
 import { createTestCa, type TestCa } from './certificates.ts';
@@ -25,8 +25,8 @@ export interface ChildOptions {
 }
 
 export type ChildRequest =
-  | { readonly kind: 'status' | 'peers' | 'open-session' | 'read-index' | 'hash' }
-  | { readonly kind: 'propose'; readonly data: Uint8Array; readonly options?: CommandOptions }
+  | { readonly kind: 'status' | 'peers' | 'read-index' | 'hash' }
+  | { readonly kind: 'propose'; readonly data: Uint8Array }
   /** A local read, which may be stale. */
   | { readonly kind: 'get'; readonly key: string }
   | { readonly kind: 'add'; readonly address: string }
@@ -114,8 +114,7 @@ export class ChildNode {
   get replica(): KvReplica {
     return {
       node: {
-        propose: (data, options = {}) => this.request<Applied<string>>({ kind: 'propose', data, options }),
-        openSession: () => this.request<number>({ kind: 'open-session' }),
+        propose: (data) => this.request<Applied<string>>({ kind: 'propose', data }),
         readIndex: () => this.request<number>({ kind: 'read-index' }),
       },
       machine: { get: (key) => this.request<string>({ kind: 'get', key }) },

@@ -28,7 +28,7 @@ function withMetrics(
   });
 }
 
-export function diskLog(dir: string, overrides: Partial<OpenNodeOptions<Result>> = {}): OpenLog {
+export function diskLog(dir: string, overrides: Partial<OpenNodeOptions> = {}): OpenLog {
   return (host) =>
     withMetrics(host, (metrics) =>
       openRaftNode<Result>({

@@ -98,10 +98,7 @@ export async function openOffline(dir: string): Promise<OpenStorage> {
 /** Replays the committed log with a no-op state machine, to obtain the members and the configuration. */
 async function replayMembers({ log, store }: OpenStorage): Promise<ReplicatedState<undefined>> {
   const machine = { apply: () => undefined, snapshot: () => new Uint8Array(0), restore: () => {} };
-  const state = new ReplicatedState<undefined>(machine, {
-    encode: () => new Uint8Array(0),
-    decode: () => undefined,
-  });
+  const state = new ReplicatedState<undefined>(machine);
   await state.load({ log, store }, () => {});
   const core = new RawNode({
     id: log.identity.nodeId,

@@ -157,11 +157,11 @@ async function copySnapshot(
   member: Member,
   successorOf: (lineage: Lineage) => Lineage,
 ): Promise<Lineage> {
-  const { members: before, sessions, state } = decodeImage(await readImage(old.store, from));
+  const { members: before, state } = decodeImage(await readImage(old.store, from));
   const lineage = successorOf(Members.decode(before));
   const members = Members.NONE.changed(encodeMembers([member], lineage), to.confState).encode();
   const writer = await storage.store.create(to);
-  await writer.write(imageHeader({ members, sessions }));
+  await writer.write(imageHeader(members));
   for (let at = 0; at < state.length; at += PAGE_BYTES) await writer.write(state.subarray(at, at + PAGE_BYTES));
   await writer.finish();
   return lineage;

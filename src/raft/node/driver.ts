@@ -440,10 +440,8 @@ export class Driver<Result> implements PeerEvents {
     const count = this.#applies.run(
       (entry) => {
         const members = state.members;
-        const effect = state.apply(entry, (change) => this.#core.applyConfChange(change, entry.index));
-        const proposal = this.#proposals.applied(entry.index, entry.term);
-        if (effect.kind === 'rejected') proposal?.reject(effect.error);
-        else proposal?.resolve({ index: effect.index, term: effect.term, result: effect.result });
+        const applied = state.apply(entry, (change) => this.#core.applyConfChange(change, entry.index));
+        this.#proposals.applied(entry.index, entry.term)?.resolve(applied);
         if (entry.type !== 'normal' || state.members !== members) this.#membersChanged();
       },
       (response) => this.#core.step(response),

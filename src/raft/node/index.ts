@@ -10,6 +10,5 @@ export { type OpenNodeOptions, openRaftNode } from './open-node.ts';
 export type { ConnectTransport, NodeObserver, NodeTransport, PeerIdentity, Runtime, TransportHost } from './ports.ts';
 export { singleNodeTransport, systemRuntime } from './ports.ts';
 export { PROPOSAL_LIMITS } from './proposals.ts';
-export { type CommandOptions, RaftNode } from './raft-node.ts';
-export type { ResultCodec } from './replicated-state.ts';
+export { RaftNode } from './raft-node.ts';
 export type { NodeStatus, PeerStatus } from './status.ts';

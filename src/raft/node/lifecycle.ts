@@ -25,10 +25,10 @@ import { FullDiskHandover } from './health.ts';
 import type { Incarnation, NodeStorage, OpenStorage } from './node-storage.ts';
 import type { ConnectTransport, NodeObserver, NodeTransport, PeerIdentity, Runtime, TransportHost } from './ports.ts';
 import type { ProposalLimits } from './proposals.ts';
-import { ReplicatedState, type ResultCodec } from './replicated-state.ts';
+import { ReplicatedState } from './replicated-state.ts';
 
 /** Fully resolved node options. `OpenNodeOptions` documents the tuning values and their defaults. */
-export interface RaftNodeOptions<Result> {
+export interface RaftNodeOptions {
   readonly name: string;
   /** Address to which peers connect, as host:port. */
   readonly raftAddress: string;
@@ -50,7 +50,6 @@ export interface RaftNodeOptions<Result> {
   readonly commitTimeoutMs: number;
   readonly stall: DiskStallWatch;
   readonly freeSpace: FreeSpaceGuard | undefined;
-  readonly codec: ResultCodec<Result> | undefined;
   readonly runtime: Runtime;
   readonly observer: NodeObserver;
   readonly logger: Logger;
@@ -59,7 +58,7 @@ export interface RaftNodeOptions<Result> {
 }
 
 export class NodeLifecycle<Result> implements TransportHost {
-  readonly #options: RaftNodeOptions<Result>;
+  readonly #options: RaftNodeOptions;
   readonly #onStatusChange: () => void;
   #incarnation: Incarnation = { nodeId: NO_NODE, incarnationId: '' };
   #storage: OpenStorage | undefined;
@@ -71,7 +70,7 @@ export class NodeLifecycle<Result> implements TransportHost {
   /** Cached result of `identity`, which the transport calls for every message. */
   #identity: PeerIdentity | undefined;
 
-  constructor(options: RaftNodeOptions<Result>, onStatusChange: () => void) {
+  constructor(options: RaftNodeOptions, onStatusChange: () => void) {
     this.#options = options;
     this.#onStatusChange = onStatusChange;
   }
@@ -274,12 +273,12 @@ interface NodeParts<Result> {
  * Rejects with `log_corrupt` if the state cannot be restored.
  */
 async function assemble<Result>(
-  options: RaftNodeOptions<Result>,
+  options: RaftNodeOptions,
   { open, machine, transport, self, changed }: NodeParts<Result>,
 ): Promise<RunningNode<Result>> {
   const { log, store } = open;
   const { logger, runtime, membership: rules, heartbeatTimeoutMs: retryMs } = options;
-  const state = new ReplicatedState<Result>(machine, options.codec);
+  const state = new ReplicatedState<Result>(machine);
   const isRestored = await state.load(open, (error) => logger.error({ err: error }, 'skipped a damaged snapshot'));
   if (isRestored) transport.setMembers(state.members.all());
   let failure: ZkraftError | undefined;

@@ -64,10 +64,6 @@ export const RAFT_METRICS = {
     type: 'gauge',
     help: 'Commands proposed on this node that are waiting to be committed to the Raft log and applied.',
   },
-  raft_sessions: {
-    type: 'gauge',
-    help: 'Open Raft client sessions, which prevent a retried command from being applied twice.',
-  },
   raft_messages_dropped: {
     type: 'gauge',
     help: 'Incoming Raft messages dropped since startup because the receive queue of this node was full.',
@@ -172,7 +168,6 @@ export function createRaftMetrics(registry: Registry): RaftMetrics {
     set('raft_num_peers', sample.peers);
     set('raft_leader', sample.isLeader ? 1 : 0);
     set('raft_proposals_in_flight', sample.proposalsInFlight);
-    set('raft_sessions', sample.sessions);
     set('raft_messages_dropped', sample.messagesDropped);
     const lags = gauges.get('raft_peer_lag_entries');
     // Clear all lag series, so that former members disappear and a former leader reports no lag values.

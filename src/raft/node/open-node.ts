@@ -10,9 +10,8 @@ import type { ConnectTransport, NodeObserver, Runtime } from './ports.ts';
 import { systemRuntime } from './ports.ts';
 import { PROPOSAL_LIMITS } from './proposals.ts';
 import { RaftNode } from './raft-node.ts';
-import type { ResultCodec } from './replicated-state.ts';
 
-export interface OpenNodeOptions<Result> {
+export interface OpenNodeOptions {
   readonly dir: string;
   /** Node name, which must match the node's certificate. */
   readonly name: string;
@@ -47,8 +46,6 @@ export interface OpenNodeOptions<Result> {
   readonly snapshotIntervalMs?: number;
   readonly snapshotThreshold?: number;
   readonly trailingEntries?: number;
-  /** Codec for the cached results of session commands. It must be the same on every node. */
-  readonly codec?: ResultCodec<Result>;
   /** Read protocol. `lease` is rejected, because its safety depends on clocks. */
   readonly readMode?: 'read-index' | 'lease';
   /** Time for which a learner must keep responding to the leader to qualify for promotion. Default: 10,000 ms. */
@@ -77,14 +74,14 @@ const COMMIT_TIMEOUT_MS = 50;
  * Opens a node, which the caller must then `start`. Rejects with `config_invalid` for an invalid option, or with an
  * error from `openLog`.
  */
-export async function openRaftNode<Result>(options: OpenNodeOptions<Result>): Promise<RaftNode<Result>> {
-  const node = new RaftNode(resolveNodeOptions(options));
+export async function openRaftNode<Result>(options: OpenNodeOptions): Promise<RaftNode<Result>> {
+  const node = new RaftNode<Result>(resolveNodeOptions(options));
   await node.open();
   return node;
 }
 
 /** Applies the defaults without performing any I/O. Throws `config_invalid` for an invalid option. */
-export function resolveNodeOptions<Result>(options: OpenNodeOptions<Result>): RaftNodeOptions<Result> {
+export function resolveNodeOptions(options: OpenNodeOptions): RaftNodeOptions {
   check(options);
   const { dir, name, logger, runtime = systemRuntime, electionTimeoutMs = TIMEOUT_MS } = options;
   const { heartbeatTimeoutMs = TIMEOUT_MS } = options;
@@ -125,7 +122,6 @@ export function resolveNodeOptions<Result>(options: OpenNodeOptions<Result>): Ra
     commitTimeoutMs: options.commitTimeoutMs ?? COMMIT_TIMEOUT_MS,
     stall,
     freeSpace,
-    codec: options.codec,
     runtime,
     observer: options.observer ?? {},
     logger,
@@ -133,7 +129,7 @@ export function resolveNodeOptions<Result>(options: OpenNodeOptions<Result>): Ra
   };
 }
 
-function check<Result>(options: OpenNodeOptions<Result>): void {
+function check(options: OpenNodeOptions): void {
   const { readMode, heartbeatTimeoutMs, electionTimeoutMs, commitTimeoutMs = 0, maxAppendEntries = 1 } = options;
   if (readMode === 'lease') {
     throw new ZkraftError(

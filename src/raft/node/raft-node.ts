@@ -1,5 +1,5 @@
 /**
- * The public API of a Raft node: `ReplicatedLog` plus client sessions, membership changes and leadership transfer.
+ * The public API of a Raft node: `ReplicatedLog` plus membership changes and leadership transfer.
  * Startup, bootstrap and join are in `lifecycle.ts`.
  */
 import { ZkraftError } from '../../common/index.ts';
@@ -7,7 +7,6 @@ import { idsOf, type Member, placeholderMember, roleOf } from '../membership/mem
 import { transferLeadership } from '../membership/transfer.ts';
 import type { Applied, ProposalOptions, RaftState, ReplicatedLog, StateMachine } from '../replicated-log.ts';
 import { type ConfState, NO_NODE } from '../types.ts';
-import { encodeCommand } from './command.ts';
 import type { Driver } from './driver.ts';
 import { NotLeaderError, shuttingDown } from './errors.ts';
 import type { RunningNode } from './lifecycle.ts';
@@ -15,22 +14,14 @@ import { NodeLifecycle, type RaftNodeOptions } from './lifecycle.ts';
 import type { Refusal, TransportHost } from './ports.ts';
 import { MemberSummaryCache, type NodeGauges, type NodeStatus, type PeerStatus, type SnapshotInfo } from './status.ts';
 
-export interface CommandOptions extends ProposalOptions {
-  /**
-   * Session ID and sequence number, which ensure that a retried command is applied at most once. The caller must keep
-   * at most one command in flight per session.
-   */
-  readonly session?: { readonly id: number; readonly sequence: number };
-}
-
 export class RaftNode<Result> implements ReplicatedLog<Result> {
-  readonly #options: RaftNodeOptions<Result>;
+  readonly #options: RaftNodeOptions;
   readonly #lifecycle: NodeLifecycle<Result>;
   readonly #listeners = new Set<(status: NodeStatus) => void>();
   readonly #memberSummary = new MemberSummaryCache();
   #lastNotified = '';
 
-  constructor(options: RaftNodeOptions<Result>) {
+  constructor(options: RaftNodeOptions) {
     this.#options = options;
     this.#lifecycle = new NodeLifecycle(options, () => this.#notifyListeners());
   }
@@ -51,31 +42,8 @@ export class RaftNode<Result> implements ReplicatedLog<Result> {
 
   // Commands and reads.
 
-  propose(data: Uint8Array, options: CommandOptions = {}): Promise<Applied<Result>> {
-    const { session, deferrable } = options;
-    if (session === undefined)
-      return this.#withDriver((driver) => driver.propose(encodeCommand({ kind: 'plain', data }), deferrable));
-    if (this.#options.codec === undefined) {
-      return Promise.reject(
-        new ZkraftError(
-          'internal',
-          'cannot propose a command in a client session: the Raft node was opened without the codec option',
-        ),
-      );
-    }
-    const { id, sequence } = session;
-    return this.#withDriver((driver) =>
-      driver.propose(encodeCommand({ kind: 'session', session: id, sequence, data }), deferrable),
-    );
-  }
-
-  /** Opens a session and returns its ID for `CommandOptions.session`. Sequence numbers start at 1. */
-  async openSession(): Promise<number> {
-    return (await this.#withDriver((driver) => driver.propose(encodeCommand({ kind: 'open-session' })))).index;
-  }
-
-  async closeSession(session: number): Promise<void> {
-    await this.#withDriver((driver) => driver.propose(encodeCommand({ kind: 'close-session', session })));
+  propose(data: Uint8Array, options: ProposalOptions = {}): Promise<Applied<Result>> {
+    return this.#withDriver((driver) => driver.propose(data, options.deferrable));
   }
 
   readIndex(): Promise<number> {
@@ -191,7 +159,6 @@ export class RaftNode<Result> implements ReplicatedLog<Result> {
       isLeader: state === 'Leader',
       proposalsInFlight: this.#running?.driver.proposalsInFlight ?? 0,
       messagesDropped: this.#running?.driver.messagesDropped ?? 0,
-      sessions: this.#running?.state.sessions ?? 0,
       peerLagEntries: new Map(lags),
     };
   }

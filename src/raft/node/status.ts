@@ -49,7 +49,6 @@ export interface NodeGauges {
   readonly isLeader: boolean;
   readonly proposalsInFlight: number;
   readonly messagesDropped: number;
-  readonly sessions: number;
   /** Replication lag by peer name. Empty unless this node is the leader. */
   readonly peerLagEntries: ReadonlyMap<string, number>;
 }

@@ -3,9 +3,7 @@
  *
  * - format version (u8)
  * - length of the members section in bytes (u32, big-endian)
- * - length of the sessions section in bytes (u32, big-endian)
  * - members section
- * - sessions section
  * - application state
  *
  * The snapshot store adds the checksum, cluster configuration, index and term.
@@ -15,21 +13,15 @@ import type { SnapshotStore } from '../storage/index.ts';
 import type { SnapshotMetadata } from '../types.ts';
 
 const FORMAT = 1;
-const PREFIX_BYTES = 9;
+const PREFIX_BYTES = 5;
 
-interface Sections {
-  readonly members: Uint8Array;
-  readonly sessions: Uint8Array;
-}
-
-export function imageHeader({ members, sessions }: Sections): Uint8Array {
-  const bytes = new Uint8Array(PREFIX_BYTES + members.length + sessions.length);
+/** Returns the part of the payload that precedes the application state. */
+export function imageHeader(members: Uint8Array): Uint8Array {
+  const bytes = new Uint8Array(PREFIX_BYTES + members.length);
   const view = new DataView(bytes.buffer);
   view.setUint8(0, FORMAT);
   view.setUint32(1, members.length);
-  view.setUint32(5, sessions.length);
   bytes.set(members, PREFIX_BYTES);
-  bytes.set(sessions, PREFIX_BYTES + members.length);
   return bytes;
 }
 
@@ -41,7 +33,7 @@ export async function readImage(store: SnapshotStore, metadata: SnapshotMetadata
 }
 
 /** Splits a snapshot payload into its sections. Throws `log_corrupt` for a truncated payload or an unknown format. */
-export function decodeImage(bytes: Uint8Array): Sections & { readonly state: Uint8Array } {
+export function decodeImage(bytes: Uint8Array): { readonly members: Uint8Array; readonly state: Uint8Array } {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const format = bytes.length < PREFIX_BYTES ? undefined : view.getUint8(0);
   if (format !== FORMAT) {
@@ -50,13 +42,8 @@ export function decodeImage(bytes: Uint8Array): Sections & { readonly state: Uin
       `the snapshot has format ${format ?? 'none'}; this version of zkraft reads only format ${FORMAT}. Use the version that wrote the snapshot`,
     );
   }
-  const sessionsFrom = PREFIX_BYTES + view.getUint32(1);
-  const stateFrom = sessionsFrom + view.getUint32(5);
+  const stateFrom = PREFIX_BYTES + view.getUint32(1);
   if (stateFrom > bytes.length)
     throw new ZkraftError('log_corrupt', 'the Raft snapshot is damaged: it is shorter than its header declares');
-  return {
-    members: bytes.subarray(PREFIX_BYTES, sessionsFrom),
-    sessions: bytes.subarray(sessionsFrom, stateFrom),
-    state: bytes.subarray(stateFrom),
-  };
+  return { members: bytes.subarray(PREFIX_BYTES, stateFrom), state: bytes.subarray(stateFrom) };
 }

@@ -1,16 +1,16 @@
 /**
- * Client of the key-value store, with exactly-once writes (through a session) and linearizable reads.
+ * Client of the key-value store, with exactly-once writes (through write IDs) and linearizable reads.
  *
  * The client uses the replica that last succeeded and moves to the next one after an error. The client runs operations
- * one at a time in call order, as sessions and the linearizability checker require.
+ * one at a time in call order, as write IDs and the linearizability checker require.
  */
 import { ZkraftError } from '../../../src/common/index.ts';
 import { outcomeUnknown, type RaftNode, type Runtime, systemRuntime } from '../../../src/raft/index.ts';
-import { encodeKvCommand, type KvCommand } from './command.ts';
+import { encodeKvCommand, type KvCommand, withWriteId } from './command.ts';
 
 /** A node and its state machine, or proxies for them if they run in another process. */
 export interface KvReplica {
-  readonly node: Pick<RaftNode<string>, 'propose' | 'openSession' | 'readIndex'>;
+  readonly node: Pick<RaftNode<string>, 'propose' | 'readIndex'>;
   readonly machine: { get(key: string): string | Promise<string> };
 }
 
@@ -25,22 +25,16 @@ export interface KvClientOptions {
 }
 
 /** Error codes which guarantee that the attempt was not applied and never will be. */
-const DROPPED: ReadonlySet<string> = new Set([
-  'not_leader',
-  'overloaded',
-  'disk_full',
-  'invalid_request',
-  'session_expired',
-]);
-/** Error codes after which the client does not retry, because a retry would fail in the same way. */
-const FINAL: ReadonlySet<string> = new Set(['invalid_request', 'session_expired']);
+const DROPPED: ReadonlySet<string> = new Set(['not_leader', 'overloaded', 'disk_full', 'invalid_request']);
+
+let clients = 0;
 
 export class KvClient {
   readonly #replicas: () => readonly KvReplica[];
   readonly #timeoutMs: number;
   readonly #retryMs: number;
   readonly #runtime: Pick<Runtime, 'now' | 'after'>;
-  #session: number | undefined;
+  readonly #id = ++clients;
   #sequence = 0;
   #replicaIndex = 0;
   /** Promise that resolves when the previous operation has succeeded or failed. */
@@ -84,25 +78,19 @@ export class KvClient {
     );
   }
 
-  async #write(data: Uint8Array): Promise<string> {
-    const session = this.#session ?? (await this.#withRetries(({ node }) => node.openSession()));
-    if (this.#session === undefined) this.#sequence = 0;
-    this.#session = session;
-    this.#sequence += 1;
-    const options = { session: { id: session, sequence: this.#sequence } };
+  async #write(command: Uint8Array): Promise<string> {
+    const data = withWriteId({ client: this.#id, sequence: ++this.#sequence }, command);
     let mayBeApplied = false;
     try {
       return await this.#withRetries(async ({ node }) => {
         try {
-          return (await node.propose(data, options)).result;
+          return (await node.propose(data)).result;
         } catch (error) {
           mayBeApplied ||= !DROPPED.has(ZkraftError.from(error).code);
           throw error;
         }
       });
     } catch (error) {
-      // If the session has expired, discard it so that the next write opens a new session.
-      if (ZkraftError.from(error).code === 'session_expired') this.#session = undefined;
       throw mayBeApplied ? outcomeUnknown('the write was sent but not acknowledged', error) : error;
     }
   }
@@ -116,7 +104,8 @@ export class KvClient {
         if (replica === undefined) throw new ZkraftError('not_leader', 'no replica is available; try again');
         return await work(replica);
       } catch (error) {
-        if (FINAL.has(ZkraftError.from(error).code) || this.#runtime.now() >= endMs) throw error;
+        // A retry of an invalid command would fail in the same way.
+        if (ZkraftError.from(error).code === 'invalid_request' || this.#runtime.now() >= endMs) throw error;
         this.#replicaIndex += 1;
         await new Promise<void>((resolve) => this.#runtime.after(this.#retryMs, resolve));
       }

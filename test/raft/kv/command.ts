@@ -5,6 +5,8 @@
  * - the key, in UTF-8;
  * - the value, in UTF-8, except in a delete command.
  *
+ * A command that a client may retry has a prefix: the byte 4, and the client and sequence numbers (u32 each).
+ *
  * Keys and values may be any well-formed Unicode string, including the empty string. The Raft node limits the size of a
  * command.
  */
@@ -15,6 +17,14 @@ export type KvCommand =
   | { readonly kind: 'append'; readonly key: string; readonly value: string }
   | { readonly kind: 'delete'; readonly key: string };
 
+/** Identifies a write, so that it is applied at most once. A client numbers its writes in ascending order. */
+export interface WriteId {
+  readonly client: number;
+  readonly sequence: number;
+}
+
+const WRITE_ID_TAG = 4;
+const WRITE_ID_BYTES = 9;
 const KINDS = ['put', 'append', 'delete'] as const;
 const PREFIX_BYTES = 5;
 const LONE_SURROGATE = /\p{Surrogate}/u;
@@ -37,6 +47,21 @@ export function encodeKvCommand(command: KvCommand): Uint8Array {
   bytes.set(keyBytes, PREFIX_BYTES);
   bytes.set(valueBytes, PREFIX_BYTES + keyBytes.length);
   return bytes;
+}
+
+/** Prefixes an encoded command with the ID of its write. */
+export function withWriteId({ client, sequence }: WriteId, command: Uint8Array): Uint8Array {
+  const prefix = Buffer.alloc(WRITE_ID_BYTES, WRITE_ID_TAG);
+  prefix.writeUInt32BE(client, 1);
+  prefix.writeUInt32BE(sequence, 5);
+  return Buffer.concat([prefix, command]);
+}
+
+/** Splits an entry into the ID of its write, if it has one, and the encoded command. */
+export function splitWriteId(bytes: Uint8Array): { readonly id?: WriteId; readonly command: Uint8Array } {
+  if (bytes[0] !== WRITE_ID_TAG || bytes.length < WRITE_ID_BYTES) return { command: bytes };
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  return { id: { client: view.getUint32(1), sequence: view.getUint32(5) }, command: bytes.subarray(WRITE_ID_BYTES) };
 }
 
 /** Decodes a command. Returns `undefined` for malformed input and never throws. */

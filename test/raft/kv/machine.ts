@@ -2,6 +2,9 @@
  * A string-to-string map as a replicated state machine. Each command returns the key's previous value, or '' if the key
  * was missing.
  *
+ * A write with an ID is applied at most once (Ongaro's thesis, section 6.3). The map keeps the sequence number and the
+ * result of each client's last write under a reserved key, so snapshots include them.
+ *
  * A snapshot consists of these fields, with big-endian integers:
  * - the format version (u8);
  * - the number of key-value pairs (u32);
@@ -10,8 +13,8 @@
  * Keys are sorted by UTF-16 code units, so equal states have identical snapshots.
  */
 import { sha256Hex, ZkraftError } from '../../../src/common/index.ts';
-import type { LogEntry, ResultCodec, StateMachine } from '../../../src/raft/index.ts';
-import { decodeKvCommand, type KvCommand } from './command.ts';
+import type { LogEntry, StateMachine } from '../../../src/raft/index.ts';
+import { decodeKvCommand, type KvCommand, splitWriteId } from './command.ts';
 
 const FORMAT = 1;
 const HEADER_BYTES = 5;
@@ -31,9 +34,24 @@ export class KvMachine implements StateMachine<string> {
     return this.#values.get(key) ?? '';
   }
 
-  /** Applies a command. An empty or malformed entry changes nothing and returns ''. */
+  /**
+   * Applies a command. A repeated write returns its first result. An empty or malformed entry, or a write that a later
+   * one of the same client has overtaken, changes nothing and returns ''.
+   */
   apply(entry: LogEntry): string {
-    const command = decodeKvCommand(entry.data);
+    const { id, command } = splitWriteId(entry.data);
+    if (id === undefined) return this.#execute(command);
+    const key = `\0client ${id.client}`;
+    const [sequence, result]: [number, string] = JSON.parse(this.get(key) || '[0, ""]');
+    if (id.sequence <= sequence) return id.sequence === sequence ? result : '';
+    const before = this.#execute(command);
+    this.#values.set(key, JSON.stringify([id.sequence, before]));
+    this.#hash = undefined;
+    return before;
+  }
+
+  #execute(bytes: Uint8Array): string {
+    const command = decodeKvCommand(bytes);
     if (command === undefined) return '';
     const before = this.get(command.key);
     this.#hash = undefined;
@@ -90,12 +108,6 @@ export function valueAfter(before: string, command: KvCommand): string {
   if (command.kind === 'delete') return '';
   return command.kind === 'put' ? command.value : before + command.value;
 }
-
-/** Encodes command results as UTF-8, so that a Raft client session can cache them for retried writes. */
-export const kvResultCodec: ResultCodec<string> = {
-  encode: (result) => new TextEncoder().encode(result),
-  decode: (bytes) => new TextDecoder('utf-8', { ignoreBOM: true }).decode(bytes),
-};
 
 const corrupt = (problem: string): ZkraftError =>
   new ZkraftError('log_corrupt', `the key-value snapshot ${problem}; restore the node from its peers`);

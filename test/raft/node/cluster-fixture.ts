@@ -25,7 +25,7 @@ export interface ClusterNode<Machine = ListMachine> {
   readonly fatal: Error[];
 }
 
-type NodeOverrides = Partial<OpenNodeOptions<string>>;
+type NodeOverrides = Partial<OpenNodeOptions>;
 
 export abstract class ClusterFixture<Machine extends StateMachine<string>> {
   readonly network: LocalNetwork;
@@ -42,7 +42,7 @@ export abstract class ClusterFixture<Machine extends StateMachine<string>> {
   /** Deletes all data of a stopped node. */
   abstract wipe(name: string): void;
 
-  protected abstract open(options: Omit<OpenNodeOptions<string>, 'dir'>): Promise<RaftNode<string>>;
+  protected abstract open(options: Omit<OpenNodeOptions, 'dir'>): Promise<RaftNode<string>>;
 
   async start(name: string, overrides: NodeOverrides = {}): Promise<ClusterNode<Machine>> {
     const machine = this.#createMachine();
@@ -53,7 +53,6 @@ export abstract class ClusterFixture<Machine extends StateMachine<string>> {
       clientAddress: `${name}:clients`,
       connect: this.network.connector(name),
       promoteAfterActiveMs: 100,
-      codec: { encode: (text) => new TextEncoder().encode(text), decode: (bytes) => new TextDecoder().decode(bytes) },
       freeBytesMin: 0,
       logger: silentLogger,
       onFatal: (error) => fatal.push(error),
@@ -123,7 +122,7 @@ export class DiskCluster extends ClusterFixture<ListMachine> {
     rmSync(this.root, { recursive: true, force: true });
   }
 
-  protected open(options: Omit<OpenNodeOptions<string>, 'dir'>): Promise<RaftNode<string>> {
+  protected open(options: Omit<OpenNodeOptions, 'dir'>): Promise<RaftNode<string>> {
     // A leader steps down when an fsync takes more than two election timeouts, so use a timeout that is long enough for
     // a busy machine.
     return openRaftNode({ dir: join(this.root, options.name), electionTimeoutMs: 3_000, ...options });

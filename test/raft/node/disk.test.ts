@@ -213,7 +213,7 @@ describe('a node on a simulated disk', () => {
     a.storage.disk.autoSync = false;
     const large = Array.from({ length: 11 }, () => a.node.propose(new Uint8Array(950)).catch((error) => error.code));
     assert.equal(await large[10], 'overloaded');
-    assert.equal(await a.node.propose(new Uint8Array(1_000)).catch((error) => error.code), 'invalid_request');
+    assert.equal(await a.node.propose(new Uint8Array(1_001)).catch((error) => error.code), 'invalid_request');
     a.storage.disk.autoSync = true;
     a.storage.disk.sync();
     await Promise.all(large);

@@ -27,7 +27,7 @@ export class MemoryCluster<Machine extends StateMachine<string>> extends Cluster
     this.#storageByName.delete(name);
   }
 
-  protected async open(options: Omit<OpenNodeOptions<string>, 'dir'>): Promise<RaftNode<string>> {
+  protected async open(options: Omit<OpenNodeOptions, 'dir'>): Promise<RaftNode<string>> {
     const { name, freeBytesMin = 0 } = options;
     const storage = this.#storageByName.get(name) ?? new MemoryNodeStorage(name, this.#stall);
     this.#storageByName.set(name, storage);

@@ -26,10 +26,10 @@ const TIMEOUT_MS = 1_000;
 
 /** Creates an unopened node with production defaults. `overrides` replaces resolved options, including the storage. */
 export function createTestNode<Result>(
-  options: Partial<OpenNodeOptions<Result>> & { readonly name: string },
-  overrides: Partial<RaftNodeOptions<Result>> & { readonly storage: RaftNodeOptions<Result>['storage'] },
+  options: Partial<OpenNodeOptions> & { readonly name: string },
+  overrides: Partial<RaftNodeOptions> & { readonly storage: RaftNodeOptions['storage'] },
 ): RaftNode<Result> {
-  const resolved = resolveNodeOptions<Result>({
+  const resolved = resolveNodeOptions({
     dir: 'unused',
     raftAddress: options.name,
     clientAddress: `${options.name}:clients`,
@@ -51,7 +51,7 @@ export class MemoryNodeFixture {
     return this.#storage.disk;
   }
 
-  async open<Result>(overrides: Partial<RaftNodeOptions<Result>> = {}): Promise<RaftNode<Result>> {
+  async open<Result>(overrides: Partial<RaftNodeOptions> = {}): Promise<RaftNode<Result>> {
     const node = createTestNode<Result>(
       { name: NAME, raftAddress: '', clientAddress: '127.0.0.1:9090', bootstrap: true },
       { storage: this.#storage, stall: this.#stall, ...overrides },

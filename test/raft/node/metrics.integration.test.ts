@@ -71,7 +71,7 @@ describe('Raft metrics', () => {
       await retried(() => a.node.addPeer(raftAddress));
       await retried(() => a.node.promote(name));
     }
-    await a.node.openSession();
+    await a.node.propose(text('60'));
     await eventually(() => others.every((item) => appliedTexts(item).includes('59')));
     await eventually(async () => (await scrape(a.url)).get('raft_peer_lag_entries{peer="b"}') === 0);
     await eventually(async () => ((await scrape(a.url)).get('raft_event_loop_lag_seconds_count') ?? 0) >= 1);
@@ -84,7 +84,7 @@ describe('Raft metrics', () => {
     assert.equal(at('raft_term'), status.term);
     assert.ok(at('raft_applied_index') >= 61 && at('raft_applied_index') <= status.appliedIndex);
     assert.ok(at('raft_commit_index') >= 61);
-    assert.equal(at('raft_commit_seconds_count'), 61, '60 commands and one session registration');
+    assert.equal(at('raft_commit_seconds_count'), 61);
     assert.ok(at('raft_apply_entries_total') >= 61);
     for (const name of [
       'raft_append_fsync_seconds',
@@ -94,7 +94,6 @@ describe('Raft metrics', () => {
     ])
       assert.ok(at(`${name}_count`) >= 1, name);
     assert.ok(at('raft_snapshot_bytes') > 0);
-    assert.equal(at('raft_sessions'), 1);
     assert.equal(at('raft_leader_changes_total'), 1);
     for (const peer of ['b', 'c']) {
       for (const what of ['sent_messages', 'sent_bytes', 'received_messages', 'received_bytes', 'connects'])

@@ -10,7 +10,6 @@ import { encodeMembers, type Member, Members } from '../../../src/raft/membershi
 import { Driver } from '../../../src/raft/node/driver.ts';
 import { PROPOSAL_LIMITS } from '../../../src/raft/node/index.ts';
 import { ReplicatedState } from '../../../src/raft/node/replicated-state.ts';
-import { SessionTable } from '../../../src/raft/node/sessions.ts';
 import { imageHeader } from '../../../src/raft/snapshot/image.ts';
 import { createLog } from '../../../src/raft/storage/index.ts';
 import { type ConfState, EMPTY_CONF_STATE, type Entry, type SnapshotMetadata } from '../../../src/raft/types.ts';
@@ -67,19 +66,16 @@ class Follower {
       await follower.gates.get(`read ${metadata.index}`);
       yield* read.call(follower.store, metadata);
     };
-    const state = new ReplicatedState<number>(
-      {
-        apply: ({ index }) => {
-          follower.applied.push(index);
-          follower.#ms += 1;
-          follower.onApply(index);
-          return index;
-        },
-        snapshot: () => new Uint8Array(8),
-        restore: (_bytes, index) => follower.restored.push(index),
+    const state = new ReplicatedState<number>({
+      apply: ({ index }) => {
+        follower.applied.push(index);
+        follower.#ms += 1;
+        follower.onApply(index);
+        return index;
       },
-      undefined,
-    );
+      snapshot: () => new Uint8Array(8),
+      restore: (_bytes, index) => follower.restored.push(index),
+    });
     follower.driver = new Driver<number>({
       id: SELF,
       self: memberOf(SELF),
@@ -122,7 +118,7 @@ class Follower {
       const index = first + i;
       if (index <= 3) return { index, term: 1, ...added(index) };
       if (index === change?.index) return { index, term: 1, ...change.entry };
-      return { index, term: 1, type: 'normal', data: Uint8Array.of(0, 1) };
+      return { index, term: 1, type: 'normal', data: Uint8Array.of(1) };
     });
     this.driver.receive({
       type: 'append',
@@ -140,7 +136,7 @@ class Follower {
     const metadata: SnapshotMetadata = { index, term: 1, confState: ALL };
     const members = Members.NONE.changed(encodeMembers([LEADER, SELF, THIRD].map(memberOf)), ALL).encode();
     const writer = await this.store.create(metadata);
-    await writer.write(imageHeader({ members, sessions: new SessionTable().encode() }));
+    await writer.write(imageHeader(members));
     await writer.write(new Uint8Array(8));
     await writer.finish();
     this.created.length = 0;

@@ -2,13 +2,13 @@
  * Simulated clients. Each runs one operation at a time and records its results in the history that is checked for
  * linearizability.
  *
- * A client retries a write within a session with the same sequence number, so that the write is applied at most once. A
+ * A client retries a write under the same write ID, so that the state machine applies it at most once. A
  * write whose outcome stays unknown is recorded as an operation that may take effect at any time after its call, or
  * never. Reads go to any node that claims to be the leader, or to a random node if no node claims leadership.
  */
 
 import { ZkraftError } from '../../../src/common/index.ts';
-import { encodeKvCommand, type KvCommand } from '../kv/index.ts';
+import { encodeKvCommand, type KvCommand, withWriteId } from '../kv/index.ts';
 import type { Host } from './host.ts';
 import type { KvInput } from './kv-model.ts';
 import type { World } from './world.ts';
@@ -23,12 +23,11 @@ const OPERATIONS_PER_GENERATION = 60;
 const KEYS_PER_GENERATION = 3;
 
 /** The outcome of one attempt. */
-type Outcome = { readonly result: string } | 'rejected' | 'unknown' | 'no-session';
+type Outcome = { readonly result: string } | 'rejected' | 'unknown';
 
 export class Client {
   readonly #id: number;
   readonly #world: World;
-  #session: number | undefined;
   #sequence = 0;
   #tokens = 0;
   #lastHost: Host | undefined;
@@ -62,7 +61,7 @@ export class Client {
     if (host !== undefined) await readFrom(this.#world, this.#id, host, key);
   }
 
-  /** Writes without a session, and therefore without retries. */
+  /** Writes without a write ID, and therefore without retries. */
   async #writeOnce(command: KvCommand): Promise<void> {
     const call = this.#world.nowMs;
     const outcome = await this.#try((host) => host.node?.propose(encodeKvCommand(command)));
@@ -73,41 +72,19 @@ export class Client {
   async #write(command: KvCommand): Promise<void> {
     const call = this.#world.nowMs;
     const endMs = call + OPERATION_LIMIT_MS;
-    const id = this.#session ?? (await this.#openSession(endMs));
-    if (id === undefined) return;
-    this.#sequence += 1;
-    const session = { id, sequence: this.#sequence };
+    const data = withWriteId({ client: this.#id, sequence: ++this.#sequence }, encodeKvCommand(command));
     let isUncertain = false;
     while (this.#world.nowMs < endMs) {
-      const outcome = await this.#try((host) => host.node?.propose(encodeKvCommand(command), { session }));
+      const outcome = await this.#try((host) => host.node?.propose(data));
       if (typeof outcome === 'object') {
         if (isUncertain) this.#world.coverage.add('commandsRepeated');
         this.#record(command, outcome.result, call);
         return;
       }
-      if (outcome === 'no-session') break;
       if (outcome === 'unknown') isUncertain = true;
       await this.#world.pause(PAUSE_BETWEEN_TRIES_MS);
     }
-    // Discard the session: either it has expired, or the write timed out and may still be applied later.
-    this.#session = undefined;
     if (isUncertain) this.#recordUnknown(command, call);
-  }
-
-  async #openSession(endMs: number): Promise<number | undefined> {
-    while (this.#world.nowMs < endMs) {
-      const outcome = await this.#try(async (host) => {
-        const id = await host.node?.openSession();
-        return id === undefined ? undefined : { result: String(id) };
-      });
-      if (typeof outcome === 'object') {
-        this.#session = Number(outcome.result);
-        this.#sequence = 0;
-        return this.#session;
-      }
-      await this.#world.pause(PAUSE_BETWEEN_TRIES_MS);
-    }
-    return undefined;
   }
 
   async #try(request: Request): Promise<Outcome> {
@@ -193,7 +170,7 @@ export class StaleReadProbe {
     const input = { kind: 'append', key, value: `${this.#id}.${this.#tokens};` } as const;
     const call = this.#world.nowMs;
     const outcome = await tryAt(this.#world, host, ({ node }) => node?.propose(encodeKvCommand(input)));
-    if (outcome === 'rejected' || outcome === 'no-session') return;
+    if (outcome === 'rejected') return;
     const isKnown = outcome !== 'unknown';
     this.#world.history.push({
       client: this.#id,
@@ -225,7 +202,6 @@ async function tryAt(world: World, host: Host, request: Request): Promise<Outcom
     return response === undefined ? 'unknown' : { result: response.result };
   } catch (error) {
     const { code } = ZkraftError.from(error);
-    if (code === 'session_expired') return 'no-session';
     if (code !== 'outcome_unknown' && code !== 'internal') return 'rejected';
     world.coverage.add('proposalsUnknown');
     return 'unknown';

@@ -10,7 +10,6 @@ import type { ZkraftError } from '../../../src/common/index.ts';
 import { silentLogger } from '../../../src/common/logging/index.ts';
 import { PROPOSAL_LIMITS, RaftNode, type Runtime } from '../../../src/raft/node/index.ts';
 import { DiskStallWatch } from '../../../src/raft/storage/index.ts';
-import { kvResultCodec } from '../kv/index.ts';
 import type { Coverage } from './coverage.ts';
 import { WatchedMachine } from './machine.ts';
 import type { Network } from './network.ts';
@@ -274,7 +273,6 @@ export class Host {
       commitTimeoutMs: profile.commitTimeoutMs,
       stall,
       freeSpace: undefined,
-      codec: kvResultCodec,
       runtime,
       observer: {},
       logger: silentLogger,
