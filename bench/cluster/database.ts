@@ -146,14 +146,14 @@ export class BenchDatabase {
         `WITH model AS (SELECT * FROM tasks WHERE status = 'completed' ORDER BY created_at LIMIT 1), old AS (
            INSERT INTO tasks (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key,
              priority, request_id, created_at, status, attempt, worker_id, started_at, completed_at, proof,
-             public_signals, fence_epoch, fence_index)
+             public_signals, fence_generation, fence_index)
            SELECT gen_random_uuid(), owner, content_hash, true, circuit_id, circuit_digest, payload, group_key,
              priority, request_id, created_at - n * interval '1 second', status, attempt,
              worker_id, started_at - n * interval '1 second', completed_at - n * interval '1 second', proof,
-             public_signals, fence_epoch, fence_index
+             public_signals, fence_generation, fence_index
            FROM model, generate_series($1::int, $2::int) AS n RETURNING id, completed_at, worker_id, request_id
          )
-         INSERT INTO task_events (task_id, epoch, log_index, kind, at, attempt, worker_id, request_id)
+         INSERT INTO task_events (task_id, generation, log_index, kind, at, attempt, worker_id, request_id)
          SELECT id, 1, 1, kind, completed_at, 1, worker_id, request_id
          FROM old, unnest(ARRAY['assigned', 'started', 'completed']) AS kind`,
         [done + 1, done + count],

@@ -130,7 +130,7 @@ class CoordinatorNode implements Coordinator {
    * Incremented whenever the Raft log reports a state other than `Leader`, so that a running `#takeOver` can detect
    * that leadership was lost.
    */
-  #generation = 0;
+  #leaderChanges = 0;
   #isClosed = false;
   #redirectTimer: NodeJS.Timeout | undefined;
   #warmUpTimer: NodeJS.Timeout | undefined;
@@ -258,7 +258,7 @@ class CoordinatorNode implements Coordinator {
     }
     const leader = this.#leader;
     this.#leading = undefined;
-    this.#generation += 1;
+    this.#leaderChanges += 1;
     this.#leader = undefined;
     this.#leaderContext = undefined;
     this.#grpc?.setServing(false);
@@ -311,13 +311,13 @@ class CoordinatorNode implements Coordinator {
   }
 
   #lead(): Promise<void> {
-    this.#leading ??= this.#takeOver(this.#generation);
+    this.#leading ??= this.#takeOver(this.#leaderChanges);
     return this.#leading;
   }
 
-  async #takeOver(generation: number): Promise<void> {
+  async #takeOver(leaderChanges: number): Promise<void> {
     const replica = this.#replica;
-    if (replica === undefined || !(await this.#isUpToDate(replica, generation))) return;
+    if (replica === undefined || !(await this.#isUpToDate(replica, leaderChanges))) return;
     const now = () => performance.now();
     const leader = new Leader({
       replica,
@@ -329,7 +329,7 @@ class CoordinatorNode implements Coordinator {
       metrics: this.#metrics,
       logger: this.#logger,
       now,
-      epochNow: Date.now,
+      wallNow: Date.now,
       random: Math.random,
     });
     this.#leader = leader;
@@ -399,11 +399,11 @@ class CoordinatorNode implements Coordinator {
    * Waits until this node has applied an entry of its own term, and therefore all entries of earlier leaders. Returns
    * false if this node loses leadership or shuts down first.
    */
-  async #isUpToDate(replica: Replica, generation: number): Promise<boolean> {
-    while (!this.#isClosed && this.#generation === generation) {
+  async #isUpToDate(replica: Replica, leaderChanges: number): Promise<boolean> {
+    while (!this.#isClosed && this.#leaderChanges === leaderChanges) {
       try {
         await replica.log.readIndex();
-        return this.#generation === generation && !this.#isClosed;
+        return this.#leaderChanges === leaderChanges && !this.#isClosed;
       } catch (error) {
         this.#logger.debug({ err: error }, 'leadership is not confirmed yet; retrying');
         await sleep(READ_INDEX_RETRY_MS);

@@ -52,7 +52,7 @@ export interface LeaderOptions {
   readonly logger: Logger;
   /** Monotonic clock, in milliseconds. */
   readonly now: () => number;
-  readonly epochNow: () => number;
+  readonly wallNow: () => number;
   readonly random: () => number;
 }
 
@@ -88,7 +88,7 @@ export class Leader {
   #publishedCapacity: string | undefined;
 
   constructor(options: LeaderOptions) {
-    const { replica, store, streams, catalog, limits, metrics, logger, now, epochNow } = options;
+    const { replica, store, streams, catalog, limits, metrics, logger, now, wallNow } = options;
     this.#options = options;
     this.suspender = new CircuitSuspender(catalog, logger);
     this.heartbeats = new HeartbeatTable(limits.heartbeatTimeoutMs);
@@ -154,7 +154,7 @@ export class Leader {
       outboxMax: limits.outboxMax,
       ownsDatabase,
       now,
-      epochNow,
+      wallNow,
       metrics,
       logger,
     });

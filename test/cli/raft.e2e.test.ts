@@ -70,7 +70,7 @@ describe('zkraft admin raft', () => {
     await fixture.nodes.get('a')?.node.propose(text('x'));
     const status = (await raft('a', 'status')).json();
     assert.deepEqual([status.node, status.state, status.leader, status.peers], ['a', 'Leader', 'a', 3]);
-    assert.equal(status.epoch, 1);
+    assert.equal(status.generation, 1);
     const textOutput = await zkraft(['admin', 'raft', 'list-peers', '--address', addresses.get('a') ?? '']);
     assert.match(textOutput.stdout, /^NODE +ROLE +LEADER +RAFT/);
     assert.deepEqual((await raft('a', 'snapshot-info')).json().snapshots, []);
@@ -116,7 +116,7 @@ describe('zkraft admin raft', () => {
     const recovered = await zkraft(['admin', 'raft', 'recover', '--dir', dir, '--force-new-cluster', '--json']);
     assert.equal(recovered.code, 0, recovered.stdout);
     assert.notEqual(recovered.json().cluster_id, recovered.json().old_cluster_id);
-    assert.equal(recovered.json().epoch, 2);
+    assert.equal(recovered.json().generation, 2);
     const after = await zkraft(['admin', 'raft', 'list-peers', '--dir', dir, '--json']);
     assert.deepEqual(
       (after.json().peers as Row[]).map(({ node, role }) => [node, role]),

@@ -44,7 +44,7 @@ describe('a leader that stalls between the Raft commit and the database write', 
 });
 
 describe('a leader whose database belongs to another cluster', { concurrency: true }, () => {
-  const foreign = { clusterId: 'other-cluster', epoch: 1, cursor: 3 };
+  const foreign = { clusterId: 'other-cluster', generation: 1, cursor: 3 };
 
   withCluster(
     "a leader writes nothing to another cluster's database, and rejects proofs with a retryable error while connected to that database",

@@ -237,7 +237,7 @@ describe('a cluster of coordinators', { concurrency: 4 }, () => {
       assert.deepEqual(keep, [lease]);
       await reconnected.complete(lease, proofs.proof, proofs.signals);
       await eventually(() => row.status === 'completed');
-      assert.deepEqual([fixture.store.cluster?.clusterId, fixture.store.cluster?.epoch], [recovered.clusterId, 2]);
+      assert.deepEqual([fixture.store.cluster?.clusterId, fixture.store.cluster?.generation], [recovered.clusterId, 2]);
       assert.equal(recovered.oldClusterId, lost);
     },
   );

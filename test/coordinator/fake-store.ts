@@ -266,9 +266,9 @@ export class FakeStore implements SchedulingStore {
       await this.#claims;
     }
     await this.#roundTrip();
-    this.cluster ??= { clusterId, epoch: 1, cursor: 0 };
+    this.cluster ??= { clusterId, generation: 1, cursor: 0 };
     if (succeeds.includes(this.cluster.clusterId)) {
-      this.cluster = { clusterId, epoch: this.cluster.epoch + 1, cursor: 0 };
+      this.cluster = { clusterId, generation: this.cluster.generation + 1, cursor: 0 };
     }
     if (this.cluster.clusterId !== clusterId) {
       throw new ZkraftError('foreign_cluster', `the database belongs to ${this.cluster.clusterId}; adopt it`);
@@ -277,7 +277,7 @@ export class FakeStore implements SchedulingStore {
   }
 
   async project(
-    cluster: { readonly clusterId: string; readonly epoch: number },
+    cluster: { readonly clusterId: string; readonly generation: number },
     expectedCursor: number,
     cursor: number,
     rows: readonly TaskProjection[],

@@ -250,9 +250,9 @@ describe('database faults', () => {
 
   test('coordinator start-up fails with foreign_cluster and writes nothing if the database belongs to another cluster', async () => {
     const fixture = new CoordinatorFixture(proofs, {});
-    fixture.store.cluster = { clusterId: 'other-cluster', epoch: 1, cursor: 5 };
+    fixture.store.cluster = { clusterId: 'other-cluster', generation: 1, cursor: 5 };
     await assert.rejects(fixture.startCoordinator(), hasCode('foreign_cluster'));
-    assert.deepEqual(fixture.store.cluster, { clusterId: 'other-cluster', epoch: 1, cursor: 5 });
+    assert.deepEqual(fixture.store.cluster, { clusterId: 'other-cluster', generation: 1, cursor: 5 });
     fixture.store.cluster = undefined;
     await fixture.startCoordinator();
     await fixture.close();

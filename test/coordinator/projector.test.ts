@@ -18,7 +18,7 @@ test("a projector that finds another cluster's database stays paused, even if a 
       claimCluster: async () => {
         claims += 1;
         if (claims === 2) throw new ZkraftError('foreign_cluster', 'injected failure');
-        return { clusterId: 'own', epoch: 1, cursor: 0 };
+        return { clusterId: 'own', generation: 1, cursor: 0 };
       },
     },
     metrics: { add: () => {} },

@@ -114,7 +114,7 @@ export class Simulation {
       pollIntervalMs: 0,
       outboxMax: Number.POSITIVE_INFINITY,
       ownsDatabase: () => true,
-      epochNow: now,
+      wallNow: now,
       metrics: createMetrics(),
       logger: silentLogger,
     });

@@ -14,7 +14,7 @@ import { scaled } from '../support/scale.ts';
 import { assigned, completed, failed, sampleBatch, sampleTask } from '../support/store-samples.ts';
 import { testGateway, withGateway } from './support.ts';
 
-const CLUSTER = { clusterId: 'cluster-1', epoch: 1 };
+const CLUSTER = { clusterId: 'cluster-1', generation: 1 };
 const cleanUps: (() => Promise<unknown>)[] = [];
 let connectionString: string;
 let store: Store;

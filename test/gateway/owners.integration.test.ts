@@ -11,7 +11,7 @@ import { auditRows, startTestPostgres, type TestPostgres } from '../support/post
 import { completed, failed } from '../support/store-samples.ts';
 import { HOUR_MS, testGateway, until } from './support.ts';
 
-const CLUSTER = { clusterId: 'owners', epoch: 1 };
+const CLUSTER = { clusterId: 'owners', generation: 1 };
 const LEAVES = Array.from({ length: 8 }, (_, i) => BigInt(i + 1));
 
 let postgres: TestPostgres;

@@ -383,9 +383,9 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/store/tasks/scheduling.ts',
-        find: 'AND (tasks.fence_epoch, tasks.fence_index) < (moved.epoch, decided.fence_index)',
+        find: 'AND (tasks.fence_generation, tasks.fence_index) < (moved.generation, decided.fence_index)',
         replace:
-          'AND (tasks.fence_epoch, tasks.fence_index) < (moved.epoch, decided.fence_index) OR tasks.id = decided.id',
+          'AND (tasks.fence_generation, tasks.fence_index) < (moved.generation, decided.fence_index) OR tasks.id = decided.id',
       },
     ],
   },
@@ -486,9 +486,9 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/store/tasks/scheduling.ts',
-        find: 'UPDATE cluster SET cursor = $4 WHERE cluster_id = $1 AND epoch = $2 AND cursor = $3 RETURNING epoch',
+        find: 'UPDATE cluster SET cursor = $4 WHERE cluster_id = $1 AND generation = $2 AND cursor = $3 RETURNING generation',
         replace:
-          'UPDATE cluster SET cursor = $4 WHERE cluster_id = $1 AND epoch = $2 AND $3::bigint >= 0 RETURNING epoch',
+          'UPDATE cluster SET cursor = $4 WHERE cluster_id = $1 AND generation = $2 AND $3::bigint >= 0 RETURNING generation',
       },
       { file: 'src/store/tasks/scheduling.ts', find: 'TERMINATE_OTHER_SESSIONS, [', replace: "'SELECT $1::text', [" },
     ],

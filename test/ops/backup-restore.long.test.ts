@@ -250,9 +250,9 @@ describe('backup and restore of a network', () => {
     await verifies(old);
     await verifies(await prove(0));
     await stop();
-    const [row] = await query(databaseUrl, 'SELECT cluster_id, epoch::int AS epoch FROM cluster');
+    const [row] = await query(databaseUrl, 'SELECT cluster_id, generation::int AS generation FROM cluster');
     assert.equal(row?.cluster_id, (await inspectDirectory(raftDir)).identity.clusterId);
-    assert.equal(row?.epoch, 2);
+    assert.equal(row?.generation, 2);
   });
 
   it('a new cluster can use an existing database after an operator writes the new cluster ID to the "cluster" table', async () => {
@@ -260,7 +260,7 @@ describe('backup and restore of a network', () => {
     await assert.rejects(start(), /foreign_cluster/);
     await stop('SIGKILL');
     const { clusterId } = (await inspectDirectory(raftDir)).identity;
-    await query(databaseUrl, `UPDATE cluster SET cluster_id = '${clusterId}', epoch = epoch + 1, cursor = 0`);
+    await query(databaseUrl, `UPDATE cluster SET cluster_id = '${clusterId}', generation = generation + 1, cursor = 0`);
     await start();
     await verifies(old);
     await verifies(await prove(2));

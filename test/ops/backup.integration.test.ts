@@ -147,7 +147,7 @@ describe('Raft directory backup and restore', () => {
     assert.deepEqual(readdirSync(at('restored')).sort(), ['end.mark', 'identity.json', 'log', 'snapshots'].sort());
     const report = await inspectDirectory(at('restored'));
     assert.notEqual(report.identity.clusterId, clusterId);
-    assert.deepEqual([report.epoch, report.predecessors], [2, [clusterId]]);
+    assert.deepEqual([report.generation, report.predecessors], [2, [clusterId]]);
   });
 
   it('restoreBackup moves an existing corrupt Raft directory aside only if the caller confirms the replacement', async () => {

@@ -79,7 +79,7 @@ export async function auditDatabase(
 async function readRecord(network: Network) {
   const tasks = await network.query<TaskRecord>('SELECT id, status, attempt, error_code FROM tasks');
   const events = await network.query<EventRecord>(
-    'SELECT task_id, kind, attempt, code FROM task_events ORDER BY epoch, log_index, kind',
+    'SELECT task_id, kind, attempt, code FROM task_events ORDER BY generation, log_index, kind',
   );
   return { tasks, events };
 }

@@ -32,7 +32,7 @@ SELECT worker_id AS worker, count(*)::int AS tasks,
          SELECT FROM task_events later
          WHERE later.task_id = task_events.task_id AND later.kind = 'assigned' AND later.attempt > task_events.attempt
        ))::int AS retried
-FROM task_events WHERE kind = 'assigned' GROUP BY epoch, log_index, worker_id ORDER BY epoch, log_index`;
+FROM task_events WHERE kind = 'assigned' GROUP BY generation, log_index, worker_id ORDER BY generation, log_index`;
 
 describe('batch during worker and leader failures', () => {
   it('when a worker and then the leader are killed, every batch item completes exactly once and at most one chunk is retried', async (t) => {

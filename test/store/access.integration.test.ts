@@ -219,7 +219,7 @@ describe('store access control', () => {
     test('a task list can be filtered by status', async () => {
       await store.scheduling.claimCluster(CLUSTER);
       const { task } = await store.tasks.insert(sampleTask('will fail', { owner: 'lister' }));
-      await store.scheduling.project({ clusterId: CLUSTER, epoch: 1 }, 0, 1, [failed(task.id, 1)]);
+      await store.scheduling.project({ clusterId: CLUSTER, generation: 1 }, 0, 1, [failed(task.id, 1)]);
       const list = await store.tasks.list('lister', { status: 'failed', limit: 100 });
       assert.deepEqual(
         list.map(({ id, errorCode }) => [id, errorCode]),

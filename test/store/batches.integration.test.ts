@@ -10,7 +10,7 @@ import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { assigned, completed, failed, sampleBatch, sampleContent, sampleTask } from '../support/store-samples.ts';
 import { HOUR_MS, openTestStore } from './support.ts';
 
-const CLUSTER = { clusterId: 'b0a9c1de-0000-4000-8000-000000000001', epoch: 1 };
+const CLUSTER = { clusterId: 'b0a9c1de-0000-4000-8000-000000000001', generation: 1 };
 
 describe('batches', () => {
   let postgres: TestPostgres;

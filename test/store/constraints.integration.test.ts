@@ -104,20 +104,20 @@ describe('schema constraints', () => {
     });
   }
 
-  test("the schema rejects an update that lowers a task's (fence_epoch, fence_index) pair", async () => {
-    await change('fence_epoch = 2, fence_index = 10');
+  test("the schema rejects an update that lowers a task's (fence_generation, fence_index) pair", async () => {
+    await change('fence_generation = 2, fence_index = 10');
     await assert.rejects(change('fence_index = 9'), { constraint: 'tasks_fence_check' });
-    await assert.rejects(change('fence_epoch = 1, fence_index = 99'), { constraint: 'tasks_fence_check' });
-    await change('fence_epoch = 3, fence_index = 0');
+    await assert.rejects(change('fence_generation = 1, fence_index = 99'), { constraint: 'tasks_fence_check' });
+    await change('fence_generation = 3, fence_index = 0');
   });
 
-  test('the cluster table allows one row, with a positive epoch and a non-negative cursor', async () => {
+  test('the cluster table allows one row, with a positive generation and a non-negative cursor', async () => {
     await client.query(`INSERT INTO cluster (cluster_id) VALUES ('one')`);
     await assert.rejects(client.query(`INSERT INTO cluster (cluster_id) VALUES ('two')`), { code: '23505' });
     await assert.rejects(client.query(`INSERT INTO cluster (singleton, cluster_id) VALUES (false, 'two')`), {
       constraint: 'cluster_singleton_check',
     });
-    await assert.rejects(client.query('UPDATE cluster SET epoch = 0'), { constraint: 'cluster_epoch_check' });
+    await assert.rejects(client.query('UPDATE cluster SET generation = 0'), { constraint: 'cluster_generation_check' });
     await assert.rejects(client.query('UPDATE cluster SET cursor = -1'), { constraint: 'cluster_cursor_check' });
     await client.query('DELETE FROM cluster');
   });

@@ -10,7 +10,7 @@ import { type DedicatedPostgres, startDedicatedPostgres } from '../support/postg
 import { completed, sampleTask } from '../support/store-samples.ts';
 import { eventually, HOUR_MS, openTestStore } from './support.ts';
 
-const CLUSTER = { clusterId: 'outage', epoch: 1 };
+const CLUSTER = { clusterId: 'outage', generation: 1 };
 const unavailable = { code: 'database_unavailable' };
 
 describe('database outages', () => {

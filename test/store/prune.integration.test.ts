@@ -7,7 +7,7 @@ import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { completed, sampleBatch, sampleTask } from '../support/store-samples.ts';
 import { openTestStore } from './support.ts';
 
-const CLUSTER = { clusterId: 'b0a9c1de-0000-4000-8000-000000000002', epoch: 1 };
+const CLUSTER = { clusterId: 'b0a9c1de-0000-4000-8000-000000000002', generation: 1 };
 const DAY_MS = 86_400_000;
 
 describe('prune', () => {

@@ -12,7 +12,7 @@ import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { assigned, completed, failed, pending, sampleTask } from '../support/store-samples.ts';
 import { eventually, openTestStore } from './support.ts';
 
-const CLUSTER = { clusterId: 'b0a9c1de-0000-4000-8000-000000000001', epoch: 1 };
+const CLUSTER = { clusterId: 'b0a9c1de-0000-4000-8000-000000000001', generation: 1 };
 
 describe('SchedulingStore', () => {
   let postgres: TestPostgres;
@@ -56,18 +56,18 @@ describe('SchedulingStore', () => {
     assert.equal(await store.scheduling.project(lost, 0, 900, [assigned(before, 900), assigned(after, 899)]), true);
     const successor = 'b0a9c1de-0000-4000-8000-000000000002';
     const adopted = await store.scheduling.claimCluster(successor, ['some other', CLUSTER.clusterId]);
-    assert.deepEqual(adopted, { clusterId: successor, epoch: 2, cursor: 0 });
+    assert.deepEqual(adopted, { clusterId: successor, generation: 2, cursor: 0 });
     await assert.rejects(store.scheduling.project(lost, 900, 901, [completed(before, 901)]), {
       code: 'foreign_cluster',
     });
     await assert.rejects(store.scheduling.claimCluster(CLUSTER.clusterId), { code: 'foreign_cluster' });
     // The recovered cluster writes at a lower Raft log index. The write still applies, because the store compares
-    // cluster epochs before log indexes.
+    // cluster generations before log indexes.
     assert.equal(await store.scheduling.project(adopted, 0, 12, [completed(before, 12)]), true);
     assert.equal((await find(before))?.status, 'completed');
     assert.deepEqual(await store.scheduling.claimCluster(successor, [CLUSTER.clusterId]), {
       clusterId: successor,
-      epoch: 2,
+      generation: 2,
       cursor: 12,
     });
   });
@@ -302,7 +302,7 @@ describe('SchedulingStore', () => {
     assert.equal((await find(id))?.workerId, `leader-${outcomes.indexOf(true)}`);
   });
 
-  test('store.project fails with foreign_cluster and writes nothing if the cluster ID or epoch is not that of the database', async () => {
+  test('store.project fails with foreign_cluster and writes nothing if the cluster ID or generation is not that of the database', async () => {
     const id = await insert('foreign');
     const rows = [assigned(id, 1)];
     await assert.rejects(store.scheduling.project(CLUSTER, 0, 1, rows), { code: 'foreign_cluster' });
@@ -310,14 +310,14 @@ describe('SchedulingStore', () => {
     await assert.rejects(store.scheduling.project({ ...CLUSTER, clusterId: 'other' }, 0, 1, rows), {
       code: 'foreign_cluster',
     });
-    await client.query('UPDATE cluster SET epoch = 2');
+    await client.query('UPDATE cluster SET generation = 2');
     await assert.rejects(store.scheduling.project(CLUSTER, 0, 1, rows), {
       code: 'foreign_cluster',
-      message: /epoch 2/,
+      message: /generation 2/,
     });
     assert.equal((await find(id))?.status, 'pending');
-    // A writer with the current epoch succeeds.
-    assert.equal(await store.scheduling.project({ ...CLUSTER, epoch: 2 }, 0, 1, rows), true);
+    // A writer with the current generation succeeds.
+    assert.equal(await store.scheduling.project({ ...CLUSTER, generation: 2 }, 0, 1, rows), true);
     assert.equal((await find(id))?.status, 'assigned');
   });
 

@@ -5,7 +5,7 @@ import { auditRows, startTestPostgres, type TestPostgres } from '../support/post
 import { assigned, completed, failed, sampleTask } from '../support/store-samples.ts';
 import { eventually, openTestStore } from './support.ts';
 
-const CLUSTER = { clusterId: 'b0a9c1de-0000-4000-8000-000000000001', epoch: 1 };
+const CLUSTER = { clusterId: 'b0a9c1de-0000-4000-8000-000000000001', generation: 1 };
 
 describe('task cancellation, resubmission and history', () => {
   let postgres: TestPostgres;

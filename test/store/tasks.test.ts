@@ -26,7 +26,7 @@ describe('TaskStore', () => {
   });
 
   const project = async (...rows: Parameters<Store['scheduling']['project']>[3]) => {
-    assert.equal(await store.scheduling.project({ clusterId: CLUSTER, epoch: 1 }, cursor, cursor + 1, rows), true);
+    assert.equal(await store.scheduling.project({ clusterId: CLUSTER, generation: 1 }, cursor, cursor + 1, rows), true);
     cursor += 1;
   };
 

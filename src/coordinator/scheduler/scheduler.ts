@@ -50,7 +50,7 @@ export interface SchedulerOptions {
   readonly ownsDatabase: () => boolean;
   /** Monotonic clock, in milliseconds. */
   readonly now: () => number;
-  readonly epochNow: () => number;
+  readonly wallNow: () => number;
   readonly metrics: CoordinatorMetrics;
   readonly logger: Logger;
 }
@@ -366,7 +366,7 @@ export class Scheduler {
 
   /** Reads the first pages of the owners that the pass has not yet scanned, in one query. */
   async #openScans(owners: readonly Account[], pass: Pass): Promise<void> {
-    const { store, policy, fleet, epochNow } = this.#options;
+    const { store, policy, fleet, wallNow } = this.#options;
     const accounts = owners.filter((account) => !pass.scans.has(account));
     if (accounts.length === 0) return;
     // Read more rows than there are free slots, because some tasks may have no eligible worker.
@@ -381,7 +381,7 @@ export class Scheduler {
     const except = this.#unprojectedTasks();
     const positions = starts.flatMap(({ from }) => from);
     const page = await store.readyTasks(positions, pageRows, { except, exceptCircuits: [...exceptCircuits] });
-    const common = { store, rank: policy.rank, nowMs: epochNow(), pageRows, except, exceptCircuits };
+    const common = { store, rank: policy.rank, nowMs: wallNow(), pageRows, except, exceptCircuits };
     for (const { account, activation, from } of starts) {
       account.chunkRows = 0;
       const firstPage = page.filter(({ owner }) => owner === account.owner);
@@ -601,7 +601,7 @@ export class Scheduler {
    * were granted.
    */
   async #lease({ rows: chosen, worker }: Chunk, pass: Pass): Promise<boolean> {
-    const { replica, retry, speeds, metrics, logger, epochNow } = this.#options;
+    const { replica, retry, speeds, metrics, logger, wallNow } = this.#options;
     const rows = chosen.filter(({ id }) => !pass.window.has(id) && !replica.state.tasks.has(id));
     const [first] = rows;
     if (first === undefined) return false;
@@ -643,7 +643,7 @@ export class Scheduler {
       this.counts.tasksAssigned += rows.length;
       metrics.add('coordinator_assignments_total');
       for (const [i, row] of rows.entries()) {
-        if (row.attempt === 0) metrics.time('coordinator_queue_wait_seconds', epochNow() - row.createdAt.getTime());
+        if (row.attempt === 0) metrics.time('coordinator_queue_wait_seconds', wallNow() - row.createdAt.getTime());
         // Consecutive tasks of one request share a log line.
         if (row.requestId === rows[i - 1]?.requestId) continue;
         logger.info({ ...fieldsOf(row), attempt: row.attempt + 1, circuit: row.circuitId }, 'task leased');

@@ -19,7 +19,7 @@ export interface DatabaseSummary {
   readonly cluster:
     | {
         readonly clusterId: string;
-        readonly epoch: number;
+        readonly generation: number;
         /** Index of the last Raft log entry whose changes have been written to the database. */
         readonly cursor: number;
       }
@@ -46,13 +46,13 @@ async function readSummary(client: Client): Promise<DatabaseSummary> {
     `SELECT to_regclass('tasks') IS NOT NULL AND to_regclass('cluster') IS NOT NULL AS is`,
   );
   if (tables.rows[0]?.is !== true) return { ...base, schemaVersion, cluster: undefined, tasks: {} };
-  const cluster = await client.query('SELECT cluster_id, epoch, cursor FROM cluster');
+  const cluster = await client.query('SELECT cluster_id, generation, cursor FROM cluster');
   const tasks = await client.query('SELECT status, count(*) AS tasks FROM tasks GROUP BY status ORDER BY status');
   const row = cluster.rows[0];
   return {
     ...base,
     schemaVersion,
-    cluster: row && { clusterId: row.cluster_id, epoch: Number(row.epoch), cursor: Number(row.cursor) },
+    cluster: row && { clusterId: row.cluster_id, generation: Number(row.generation), cursor: Number(row.cursor) },
     tasks: Object.fromEntries(tasks.rows.map(({ status, tasks: count }) => [status, Number(count)])),
   };
 }

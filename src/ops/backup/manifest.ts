@@ -33,7 +33,7 @@ export interface DatabasePart {
   readonly schema_version: number;
   /** ID of the cluster that owns the database, or null if no leader has claimed the database yet. */
   readonly cluster_id: string | null;
-  readonly epoch: number | null;
+  readonly generation: number | null;
   /** Index of the last Raft log entry whose changes have been written to the database. */
   readonly applied_index: number | null;
   /** Task counts by status. */
@@ -48,7 +48,7 @@ export interface RaftPart {
   readonly node: string;
   readonly incarnation: number;
   readonly cluster_id: string;
-  readonly epoch: number;
+  readonly generation: number;
   /** IDs of the clusters from which this cluster was recovered. */
   readonly succeeds: readonly string[];
   readonly term: number;

@@ -55,7 +55,7 @@ export interface RestoreBackupOptions {
   readonly replaceRaftDir?: string | undefined;
   /** Number of entries in `coordinator.raft.peers`. Both 0 and 1 mean a single-node cluster. */
   readonly peersListed?: number;
-  /** Whether to restore the node as a new single-node cluster with a higher epoch. */
+  /** Whether to restore the node as a new single-node cluster with a higher generation. */
   readonly forceNewCluster: boolean;
   /** Directory that contains pg_restore. By default, the directories from `binDirectories` are searched. */
   readonly binDir?: string | undefined;

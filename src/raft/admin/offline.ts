@@ -23,7 +23,7 @@ export interface DirectoryReport {
   readonly identity: LogIdentity;
   readonly hardState: HardState;
   /** Generation of the cluster: 1 for a new cluster, incremented by each forced recovery. */
-  readonly epoch: number;
+  readonly generation: number;
   /** IDs of the clusters that this cluster was recovered from, oldest first. */
   readonly predecessors: readonly string[];
   readonly firstIndex: number;
@@ -68,7 +68,7 @@ async function buildReport(storage: OpenStorage): Promise<DirectoryReport> {
   return {
     identity: log.identity,
     hardState: log.initialState().hardState,
-    epoch: state.members.epoch,
+    generation: state.members.generation,
     predecessors: state.members.predecessors,
     firstIndex: log.firstIndex(),
     lastIndex: log.lastIndex(),

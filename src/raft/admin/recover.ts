@@ -3,8 +3,8 @@
  *
  * Recovery needs the operator's consent. Committed entries that this node lacks are lost, and all entries in this
  * node's log are treated as committed. The new cluster ID keeps the old members from connecting (safety rule 7 in
- * ../README.md). Those members must be wiped and added again. The epoch (a counter of recoveries) increases, so that
- * the new cluster's writes to external systems, such as PostgreSQL, supersede those of the old cluster.
+ * ../README.md). Those members must be wiped and added again. The generation (a counter of recoveries) increases, so
+ * that the new cluster's writes to external systems, such as PostgreSQL, supersede those of the old cluster.
  *
  * The snapshot and entries are copied to a new log. In the copy, the current term is higher, this node is the only
  * member, and membership changes after entry 1 are replaced by empty entries. The copy replaces the old files only
@@ -34,8 +34,10 @@ export interface RecoveryResult {
   readonly name: string;
   readonly clusterId: string;
   readonly oldClusterId: string;
-  /** Generation number of the recovered cluster, one higher than that of the old cluster. See `NodeStatus.epoch`. */
-  readonly epoch: number;
+  /**
+   * Generation number of the recovered cluster, one higher than that of the old cluster. See `NodeStatus.generation`.
+   */
+  readonly generation: number;
   readonly lastIndex: number;
   /** Directory that holds the old files. */
   readonly backup: string;
@@ -65,18 +67,18 @@ export async function recoverDirectory({ dir, consent }: RecoverOptions): Promis
   const stagingDir = join(dir, 'recover-new');
   await rm(stagingDir, { recursive: true, force: true });
   const old = await openOffline(dir);
-  let epoch: number;
+  let generation: number;
   try {
-    epoch = await copy(old, stagingDir, clusterId, member, oldClusterId);
+    generation = await copy(old, stagingDir, clusterId, member, oldClusterId);
   } finally {
     await old.log.close();
   }
   const backup = join(dir, `before-recover-${new Date().toISOString().replace(/[:.]/g, '-')}`);
   await swapDirectory(dir, stagingDir, backup);
-  return { name: nodeName, clusterId, oldClusterId, epoch, lastIndex: report.lastIndex, backup };
+  return { name: nodeName, clusterId, oldClusterId, generation, lastIndex: report.lastIndex, backup };
 }
 
-/** Writes the recovered log and snapshot to a new directory. Returns the new epoch. */
+/** Writes the recovered log and snapshot to a new directory. Returns the new generation. */
 async function copy(
   old: OpenStorage,
   stagingDir: string,
@@ -97,8 +99,8 @@ async function copy(
     const hardState = { term: term + 1, vote: NO_NODE, commit: 0 };
     const snapshot = await chooseSnapshot(old.log, old.store, () => {});
     let next = 1;
-    const successorOf = ({ epoch, predecessors }: Lineage): Lineage => ({
-      epoch: epoch + 1,
+    const successorOf = ({ generation, predecessors }: Lineage): Lineage => ({
+      generation: generation + 1,
       predecessors: [...predecessors, oldClusterId],
     });
     let lineage = successorOf(INITIAL_LINEAGE);
@@ -124,15 +126,15 @@ async function copy(
       next += page.length;
     }
     await log.append({ hardState: { ...hardState, commit: last } });
-    return lineage.epoch;
+    return lineage.generation;
   } finally {
     await log.close();
   }
 }
 
 /**
- * Reads the cluster's epoch and predecessor cluster IDs from entry 1. These values are valid even if this node has not
- * recorded entry 1 as committed.
+ * Reads the cluster's generation and predecessor cluster IDs from entry 1. These values are valid even if this node has
+ * not recorded entry 1 as committed.
  */
 function lineageOf(first: Entry | undefined): Lineage {
   const change = first === undefined ? undefined : decodeConfChange(first);

@@ -6,9 +6,9 @@
  * the old ID is removed (safety rule 8 in ../README.md).
  *
  * The record also holds the history of forced recoveries (`Lineage`). A recovered log can be shorter than the lost one,
- * so log indexes can repeat. An external system must therefore compare `(epoch, index)`, not the index alone, to reject
- * outdated writes. The list of predecessor clusters lets a recovered cluster take over the external resources of the
- * lost cluster.
+ * so log indexes can repeat. An external system must therefore compare `(generation, index)`, not the index alone, to
+ * reject outdated writes. The list of predecessor clusters lets a recovered cluster take over the external resources of
+ * the lost cluster.
  *
  * The encoding is JSON, because the record is small and JSON is easy to inspect. Decoding is deterministic and never
  * throws: every node ignores malformed input in the same way.
@@ -43,7 +43,7 @@ export const placeholderMember = (nodeId: NodeId): Member => ({
 
 export type MemberRole = 'voter' | 'learner';
 
-const FIRST_EPOCH = 1;
+const FIRST_GENERATION = 1;
 const TEXT_MAX = 255;
 /** Maximum number of predecessor clusters in the record. */
 const PREDECESSORS_MAX = 16;
@@ -51,12 +51,12 @@ const PREDECESSORS_MAX = 16;
 /** The recovery history of a cluster. */
 export interface Lineage {
   /** Generation of the cluster: 1 for a new cluster, incremented by each forced recovery. */
-  readonly epoch: number;
+  readonly generation: number;
   /** IDs of the clusters from which this cluster was recovered, oldest first. */
   readonly predecessors: readonly string[];
 }
 
-export const INITIAL_LINEAGE: Lineage = { epoch: FIRST_EPOCH, predecessors: [] };
+export const INITIAL_LINEAGE: Lineage = { generation: FIRST_GENERATION, predecessors: [] };
 
 function isMember(value: unknown): value is Member {
   if (typeof value !== 'object' || value === null) return false;
@@ -80,11 +80,11 @@ const canonical = ({ nodeId, name, incarnationId, raftAddress, clientAddress, ho
 
 /**
  * Encodes a membership record as JSON: an array of members or, after a forced recovery, an object that also holds the
- * epoch and the predecessor cluster IDs.
+ * generation and the predecessor cluster IDs.
  */
-const encode = (members: readonly Member[], { epoch, predecessors }: Lineage): Uint8Array => {
+const encode = (members: readonly Member[], { generation, predecessors }: Lineage): Uint8Array => {
   const list = members.map(canonical);
-  const record = epoch === FIRST_EPOCH ? list : { epoch, succeeds: predecessors, members: list };
+  const record = generation === FIRST_GENERATION ? list : { generation, succeeds: predecessors, members: list };
   return new TextEncoder().encode(JSON.stringify(record));
 };
 
@@ -107,9 +107,12 @@ function decode(bytes: Uint8Array): MembershipRecord {
     parsed = [];
   }
   const record = (Array.isArray(parsed) ? { members: parsed } : (parsed ?? {})) as Record<string, unknown>;
-  const { epoch, succeeds: predecessors, members } = record;
+  const { generation, succeeds: predecessors, members } = record;
   return {
-    epoch: Number.isSafeInteger(epoch) && (epoch as number) > FIRST_EPOCH ? (epoch as number) : FIRST_EPOCH,
+    generation:
+      Number.isSafeInteger(generation) && (generation as number) > FIRST_GENERATION
+        ? (generation as number)
+        : FIRST_GENERATION,
     predecessors: Array.isArray(predecessors)
       ? predecessors.filter((id) => typeof id === 'string').slice(-PREDECESSORS_MAX)
       : [],
@@ -138,12 +141,12 @@ export const commonHostVersion = (members: readonly (Member | undefined)[]): num
 /** An immutable membership record. */
 export class Members {
   static readonly NONE = new Members({ ...INITIAL_LINEAGE, members: [] });
-  readonly epoch: number;
+  readonly generation: number;
   readonly predecessors: readonly string[];
   readonly #byId: ReadonlyMap<NodeId, Member>;
 
-  private constructor({ epoch, predecessors, members }: MembershipRecord) {
-    this.epoch = epoch;
+  private constructor({ generation, predecessors, members }: MembershipRecord) {
+    this.generation = generation;
     this.predecessors = predecessors;
     this.#byId = new Map(members.map((member) => [member.nodeId, member]));
   }
@@ -176,7 +179,7 @@ export class Members {
     const record = decode(context);
     const unchanged = this.all().filter((member) => !record.members.some(({ nodeId }) => nodeId === member.nodeId));
     const members = [...unchanged, ...record.members].filter(({ nodeId }) => ids.has(nodeId));
-    const { epoch, predecessors } = record.epoch > this.epoch ? record : this;
-    return new Members({ epoch, predecessors, members });
+    const { generation, predecessors } = record.generation > this.generation ? record : this;
+    return new Members({ generation, predecessors, members });
   }
 }

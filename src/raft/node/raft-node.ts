@@ -61,7 +61,7 @@ export class RaftNode<Result> implements ReplicatedLog<Result> {
       ...this.briefStatus(),
       nodeId: name,
       clusterId: clusterId ?? '',
-      epoch: running?.state.members.epoch ?? 0,
+      generation: running?.state.members.generation ?? 0,
       predecessors: running?.state.members.predecessors ?? [],
       leaderId: leader?.name,
       leaderAddress: leader?.clientAddress,

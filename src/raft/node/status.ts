@@ -8,9 +8,9 @@ import type { PeerLink } from './ports.ts';
 export interface NodeStatus extends Required<LogStatus> {
   /**
    * Generation of the cluster: 1 for a new cluster, incremented by each forced recovery. The value is 0 while the node
-   * is waiting to join. An external store can compare `(epoch, log index)` pairs to reject outdated writes.
+   * is waiting to join. An external store can compare `(generation, log index)` pairs to reject outdated writes.
    */
-  readonly epoch: number;
+  readonly generation: number;
   /** Numeric Raft ID of this node. A node that loses its data directory gets a new ID. */
   readonly incarnation: NodeId;
 }

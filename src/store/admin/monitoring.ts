@@ -195,9 +195,9 @@ const REQUESTS = `(SELECT coalesce(json_agg(json_build_object('id', id, 'workerI
 
 const PUBLISH = `
 WITH published AS (
-  INSERT INTO cluster_status AS stored (epoch, term, status) SELECT epoch, $2, $3 FROM cluster WHERE cluster_id = $1
-  ON CONFLICT (singleton) DO UPDATE SET epoch = excluded.epoch, term = excluded.term, status = excluded.status, updated_at = now()
-  WHERE (stored.epoch, stored.term) <= (excluded.epoch, excluded.term)
+  INSERT INTO cluster_status AS stored (generation, term, status) SELECT generation, $2, $3 FROM cluster WHERE cluster_id = $1
+  ON CONFLICT (singleton) DO UPDATE SET generation = excluded.generation, term = excluded.term, status = excluded.status, updated_at = now()
+  WHERE (stored.generation, stored.term) <= (excluded.generation, excluded.term)
   RETURNING term
 )
 SELECT ${REQUESTS} FROM published`;

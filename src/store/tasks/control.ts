@@ -241,7 +241,7 @@ export class TaskControl {
     const events = await this.#database.query(
       operation,
       `SELECT task_id, log_index, kind, at, attempt, worker_id, code, message, request_id FROM task_events
-       WHERE task_id = $1 ORDER BY epoch, log_index, kind LIMIT ${EVENTS_MAX}`,
+       WHERE task_id = $1 ORDER BY generation, log_index, kind LIMIT ${EVENTS_MAX}`,
       [id],
     );
     const resubmissions = await this.#database.query(

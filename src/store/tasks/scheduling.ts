@@ -3,9 +3,9 @@
  *
  * `project` writes the changes in a single statement. The statement advances the cursor (the highest log index written)
  * by compare-and-set, which also locks the cluster row. If the compare-and-set fails, no task is updated. The statement
- * also skips any task that is finished or whose fence (the cluster epoch and log index of the task's last write) is not
- * older than the change. Once a new leader has written, a deposed leader finds a different cursor, cluster ID or epoch,
- * and changes nothing.
+ * also skips any task that is finished or whose fence (the cluster generation and log index of the task's last write)
+ * is not older than the change. Once a new leader has written, a deposed leader finds a different cursor, cluster ID or
+ * generation, and changes nothing.
  */
 import { fromHex, type Logger, toHex, ZkraftError } from '../../common/index.ts';
 import type { FailureHistory } from '../../tasks/index.ts';
@@ -97,7 +97,7 @@ export interface TaskProjection {
 
 export interface ClusterRow {
   readonly clusterId: string;
-  readonly epoch: number;
+  readonly generation: number;
   /** Highest log index whose effects are in the database. */
   readonly cursor: number;
 }
@@ -150,10 +150,10 @@ SELECT owner, NULL::int AS weight FROM ready WHERE owner <> ''
 UNION ALL SELECT owner, weight FROM owners WHERE weight <> 1`;
 
 /**
- * Transfers ownership of the database from cluster $2 to its successor, cluster $1. Incrementing the epoch makes the
- * successor's writes count as newer than all earlier writes, even those with higher Raft log indices.
+ * Transfers ownership of the database from cluster $2 to its successor, cluster $1. Incrementing the generation makes
+ * the successor's writes count as newer than all earlier writes, even those with higher Raft log indices.
  */
-const ADOPT = `UPDATE cluster SET cluster_id = $1, epoch = epoch + 1, cursor = 0 WHERE cluster_id = $2`;
+const ADOPT = `UPDATE cluster SET cluster_id = $1, generation = generation + 1, cursor = 0 WHERE cluster_id = $2`;
 
 /** Terminates all other sessions with the given application name in the same database and role. */
 const TERMINATE_OTHER_SESSIONS = `
@@ -162,7 +162,7 @@ WHERE application_name = $1 AND pid <> pg_backend_pid() AND datname = current_da
 
 const PROJECT = `
 WITH moved AS (
-  UPDATE cluster SET cursor = $4 WHERE cluster_id = $1 AND epoch = $2 AND cursor = $3 RETURNING epoch
+  UPDATE cluster SET cursor = $4 WHERE cluster_id = $1 AND generation = $2 AND cursor = $3 RETURNING generation
 ), decided AS (
   SELECT * FROM unnest($5::uuid[], $6::bigint[], $7::text[], $8::int[], $9::text[], $10::bigint[],
                        $11::timestamptz[], $12::timestamptz[], $13::timestamptz[], $14::bytea[], $15::bytea[],
@@ -177,10 +177,10 @@ WITH moved AS (
     completed_at = decided.completed_at, proof = decided.proof, public_signals = decided.public_signals,
     error_code = decided.error_code, error_message = decided.error_message,
     failures = coalesce(decided.failures, tasks.failures),
-    fence_epoch = moved.epoch, fence_index = decided.fence_index
+    fence_generation = moved.generation, fence_index = decided.fence_index
   FROM moved, decided
   WHERE tasks.id = decided.id
-    AND (tasks.fence_epoch, tasks.fence_index) < (moved.epoch, decided.fence_index)
+    AND (tasks.fence_generation, tasks.fence_index) < (moved.generation, decided.fence_index)
     AND tasks.status NOT IN ('completed', 'failed', 'cancelled')
   RETURNING tasks.owner, tasks.status, tasks.created_at, tasks.completed_at, decided.proving_ms
 ), statistics AS (${countOutcomes('written')}
@@ -193,8 +193,8 @@ WITH moved AS (
   ON CONFLICT (owner, day) DO UPDATE SET proofs = usage.proofs + excluded.proofs,
     failed = usage.failed + excluded.failed, proving_ms = usage.proving_ms + excluded.proving_ms
 ), recorded AS (
-  INSERT INTO task_events (task_id, epoch, log_index, kind, at, attempt, worker_id, code, message, request_id)
-  SELECT events.task_id, moved.epoch, events.log_index, events.kind, events.at, events.attempt, events.worker_id, events.code,
+  INSERT INTO task_events (task_id, generation, log_index, kind, at, attempt, worker_id, code, message, request_id)
+  SELECT events.task_id, moved.generation, events.log_index, events.kind, events.at, events.attempt, events.worker_id, events.code,
          events.message, events.request_id
   FROM moved, unnest($19::uuid[], $20::bigint[], $21::text[], $22::timestamptz[], $23::int[], $24::text[],
                      $25::text[], $26::text[], $27::text[])
@@ -205,7 +205,7 @@ WITH moved AS (
     OR EXISTS (SELECT FROM tasks WHERE tasks.id = events.task_id FOR KEY SHARE SKIP LOCKED)
   ON CONFLICT DO NOTHING
 )
-SELECT epoch FROM moved`;
+SELECT generation FROM moved`;
 
 export interface SchedulingParts {
   readonly database: Database;
@@ -411,12 +411,12 @@ export class PgSchedulingStore {
 
   /**
    * Atomically writes task rows and their events, and advances `ClusterRow.cursor` from `expectedCursor` to `cursor`. A
-   * row is skipped if the stored task is terminal or was written in the same epoch with an equal or higher
+   * row is skipped if the stored task is terminal or was written in the same generation with an equal or higher
    * `fenceIndex`. Returns false, writing nothing, if the stored cursor is not `expectedCursor`. Rejects with
-   * `foreign_cluster` if the stored cluster ID or epoch differs from `cluster`.
+   * `foreign_cluster` if the stored cluster ID or generation differs from `cluster`.
    */
   async project(
-    cluster: { readonly clusterId: string; readonly epoch: number },
+    cluster: { readonly clusterId: string; readonly generation: number },
     expectedCursor: number,
     cursor: number,
     rows: readonly TaskProjection[],
@@ -436,7 +436,7 @@ export class PgSchedulingStore {
     const newest = newestPerTask(rows);
     const values = [
       cluster.clusterId,
-      cluster.epoch,
+      cluster.generation,
       expectedCursor,
       cursor,
       ...columnsOf(newest),
@@ -446,8 +446,8 @@ export class PgSchedulingStore {
     const moved = await this.#projection.query('writing task changes', PROJECT, values, 'project');
     if (moved.length > 0) return true;
     const found = await this.#cluster();
-    if (found?.clusterId !== cluster.clusterId || found.epoch !== cluster.epoch) {
-      throw foreignCluster(found, cluster.clusterId, cluster.epoch);
+    if (found?.clusterId !== cluster.clusterId || found.generation !== cluster.generation) {
+      throw foreignCluster(found, cluster.clusterId, cluster.generation);
     }
     return false;
   }
@@ -497,7 +497,10 @@ export class PgSchedulingStore {
   }
 
   async #cluster(): Promise<ClusterRow | undefined> {
-    const [row] = await this.#database.query('reading the cluster ID', 'SELECT cluster_id, epoch, cursor FROM cluster');
+    const [row] = await this.#database.query(
+      'reading the cluster ID',
+      'SELECT cluster_id, generation, cursor FROM cluster',
+    );
     return row && clusterRowOf(row);
   }
 }
@@ -511,12 +514,12 @@ function checkLimit(limit: number): void {
 }
 
 function clusterRowOf(row: Row): ClusterRow {
-  return { clusterId: row.cluster_id as string, epoch: Number(row.epoch), cursor: Number(row.cursor) };
+  return { clusterId: row.cluster_id as string, generation: Number(row.generation), cursor: Number(row.cursor) };
 }
 
-function foreignCluster(found: ClusterRow | undefined, clusterId: string, epoch?: number): ZkraftError {
-  const databaseOwner = found ? `cluster ${found.clusterId}, epoch ${found.epoch}` : 'no cluster';
-  const logOwner = epoch === undefined ? `cluster ${clusterId}` : `cluster ${clusterId}, epoch ${epoch}`;
+function foreignCluster(found: ClusterRow | undefined, clusterId: string, generation?: number): ZkraftError {
+  const databaseOwner = found ? `cluster ${found.clusterId}, generation ${found.generation}` : 'no cluster';
+  const logOwner = generation === undefined ? `cluster ${clusterId}` : `cluster ${clusterId}, generation ${generation}`;
   return new ZkraftError(
     'foreign_cluster',
     `the database belongs to ${databaseOwner}, but the Raft log belongs to ${logOwner}; nothing was written. Configure the matching database or Raft directory, or start with an empty database and an empty Raft directory`,

@@ -55,7 +55,7 @@ describe('offline administration', () => {
       await assert.rejects(recoverDirectory({ dir: dirOf('a'), consent: false }), { code: 'usage' });
       const recovered = await recoverDirectory({ dir: dirOf('a'), consent: true });
       assert.equal(recovered.oldClusterId, clusterId);
-      assert.equal(recovered.epoch, 2);
+      assert.equal(recovered.generation, 2);
       assert.ok(readdirSync(recovered.backup).includes('identity.json'));
 
       const again = await fixture.start('a', snapshotOptions);
@@ -65,7 +65,7 @@ describe('offline administration', () => {
       assert.deepEqual(appliedTexts(again), before);
       assert.equal((await again.node.propose(text('recovered'))).result, 'applied recovered');
       assert.equal(again.node.status().peers, 1);
-      assert.equal(again.node.status().epoch, 2);
+      assert.equal(again.node.status().generation, 2);
       assert.deepEqual(again.node.status().predecessors, [clusterId]);
 
       // A member of the old cluster can be added only after that member's Raft directory is deleted.
@@ -81,7 +81,7 @@ describe('offline administration', () => {
       assert.deepEqual(appliedTexts(fresh), appliedTexts(again));
     });
 
-    it(`each recovery from ${from} increments the cluster epoch, and members that join later report the new epoch`, async () => {
+    it(`each recovery from ${from} increments the cluster generation, and members that join later report the new generation`, async () => {
       const [a] = await fixture.cluster(['a', 'b'], snapshotOptions);
       assert.ok(a);
       const write = async (node: ClusterNode, word: string) => {
@@ -92,32 +92,32 @@ describe('offline administration', () => {
       assert.ok(b);
       await eventually(() => appliedTexts(b).includes('before 29'));
       assert.deepEqual(
-        [a, b].map(({ node }) => node.status().epoch),
+        [a, b].map(({ node }) => node.status().generation),
         [1, 1],
       );
       for (const name of ['a', 'b']) await fixture.stop(name);
-      assert.equal((await inspectDirectory(dirOf('a'))).epoch, 1);
-      assert.equal((await recoverDirectory({ dir: dirOf('a'), consent: true })).epoch, 2);
-      assert.equal((await inspectDirectory(dirOf('a'))).epoch, 2);
+      assert.equal((await inspectDirectory(dirOf('a'))).generation, 1);
+      assert.equal((await recoverDirectory({ dir: dirOf('a'), consent: true })).generation, 2);
+      assert.equal((await inspectDirectory(dirOf('a'))).generation, 2);
 
-      // A member that joins later learns the cluster's epoch, which each forced recovery increments. The epoch also
-      // survives snapshots and restarts.
+      // A member that joins later learns the cluster's generation, which each forced recovery increments. The
+      // generation also survives snapshots and restarts.
       const again = await fixture.start('a', snapshotOptions);
       await eventually(() => again.node.status().state === 'Leader');
       fixture.wipe('b');
       const fresh = await fixture.start('b', snapshotOptions);
-      assert.equal(fresh.node.status().epoch, 0, 'a waiting node has no epoch');
+      assert.equal(fresh.node.status().generation, 0, 'a waiting node has no generation');
       await fixture.join(again, 'b');
       await write(again, 'after');
       await eventually(() => appliedTexts(fresh).includes('after 29'));
-      assert.equal(fresh.node.status().epoch, 2);
+      assert.equal(fresh.node.status().generation, 2);
       for (const name of ['a', 'b']) await fixture.stop(name);
 
       // Recover again, this time from the other node.
-      assert.equal((await recoverDirectory({ dir: dirOf('b'), consent: true })).epoch, 3);
+      assert.equal((await recoverDirectory({ dir: dirOf('b'), consent: true })).generation, 3);
       const last = await fixture.start('b', snapshotOptions);
       await eventually(() => last.node.status().state === 'Leader');
-      assert.equal(last.node.status().epoch, 3);
+      assert.equal(last.node.status().generation, 3);
       assert.equal(last.node.status().predecessors.length, 2, 'both predecessor clusters are recorded');
       assert.deepEqual(appliedTexts(last), appliedTexts(fresh));
     });

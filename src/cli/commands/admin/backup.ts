@@ -65,7 +65,7 @@ export const backup: CommandModule<object, Args> = {
               ]),
           ...(raft === null
             ? []
-            : [['Raft directory', `${raft.node}, epoch ${raft.epoch}, up to log entry ${raft.last_index}`]]),
+            : [['Raft directory', `${raft.node}, generation ${raft.generation}, up to log entry ${raft.last_index}`]]),
         ]),
         ...(database !== null && raft === null
           ? ['The backup does not include a Raft directory; see docs/guides/operate.md']

@@ -66,7 +66,7 @@ const status: CommandModule<object, Args> = {
         node: s.node,
         incarnation: Number(s.incarnation),
         cluster_id: s.clusterId,
-        epoch: Number(s.epoch),
+        generation: Number(s.generation),
         leader: s.leader,
         leader_client_address: s.leaderClientAddress,
         term: Number(s.term),
@@ -281,14 +281,14 @@ const recover: CommandModule<object, { readonly json: boolean; readonly dir: str
       const { recoverDirectory } = await import('../../../launch/raft.ts');
       const consent = (argv as unknown as Record<string, unknown>)['force-new-cluster'] === true;
       const recovered = await recoverDirectory({ dir: argv.dir, consent });
-      const { name, clusterId, oldClusterId, epoch, lastIndex, backup } = recovered;
+      const { name, clusterId, oldClusterId, generation, lastIndex, backup } = recovered;
       terminal.result(
         {
           success: true,
           node: name,
           cluster_id: clusterId,
           old_cluster_id: oldClusterId,
-          epoch,
+          generation,
           last_index: lastIndex,
           backup,
         },

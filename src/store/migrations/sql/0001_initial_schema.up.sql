@@ -225,8 +225,8 @@ CREATE TABLE tasks (
   error_message text CHECK (char_length(error_message) <= 4096),
   -- The workers that recently failed the task, with the class of each fault.
   failures jsonb,
-  -- The cluster epoch and log index that this row reflects. The projection only writes newer ones.
-  fence_epoch bigint NOT NULL DEFAULT 0 CHECK (fence_epoch >= 0),
+  -- The cluster generation and log index that this row reflects. The projection only writes newer ones.
+  fence_generation bigint NOT NULL DEFAULT 0 CHECK (fence_generation >= 0),
   fence_index bigint NOT NULL DEFAULT 0 CHECK (fence_index >= 0),
 
   -- The first cancellation request. The leader proposes it to the Raft log, where it can lose to a result.
@@ -316,8 +316,8 @@ CREATE TRIGGER task_inputs_check_key AFTER INSERT ON task_inputs REFERENCING NEW
 -- The event history of each task, written in the same statement as the task's row.
 CREATE TABLE task_events (
   task_id uuid NOT NULL REFERENCES tasks (id) ON DELETE CASCADE,
-  -- The cluster epoch. Log indexes can repeat after a cluster is recovered.
-  epoch bigint NOT NULL CHECK (epoch >= 1),
+  -- The cluster generation. Log indexes can repeat after a cluster is recovered.
+  generation bigint NOT NULL CHECK (generation >= 1),
   log_index bigint NOT NULL CHECK (log_index >= 1),
   kind text NOT NULL CHECK (char_length(kind) BETWEEN 1 AND 64),
   at timestamptz(3) NOT NULL,
@@ -326,7 +326,7 @@ CREATE TABLE task_events (
   code text CHECK (char_length(code) BETWEEN 1 AND 64),
   message text CHECK (char_length(message) <= 4096),
   request_id text NOT NULL CHECK (char_length(request_id) BETWEEN 1 AND 256),
-  PRIMARY KEY (task_id, epoch, log_index, kind)
+  PRIMARY KEY (task_id, generation, log_index, kind)
 );
 
 -- An owner's idempotency key identifies one task or batch. body_hash detects reuse with a different request.
@@ -347,7 +347,7 @@ CREATE INDEX idempotency_keys_batch_id_idx ON idempotency_keys (batch_id) WHERE 
 CREATE TABLE cluster (
   singleton boolean PRIMARY KEY DEFAULT true CHECK (singleton),
   cluster_id text NOT NULL CHECK (char_length(cluster_id) BETWEEN 1 AND 128),
-  epoch bigint NOT NULL DEFAULT 1 CHECK (epoch >= 1),
+  generation bigint NOT NULL DEFAULT 1 CHECK (generation >= 1),
   cursor bigint NOT NULL DEFAULT 0 CHECK (cursor >= 0),
   -- For each task kind, the memory in bytes of the largest eligible worker. NULL until a leader has written it.
   capacity jsonb,
@@ -358,7 +358,7 @@ CREATE TABLE cluster (
 -- rejects some strings that a worker can send.
 CREATE TABLE cluster_status (
   singleton boolean PRIMARY KEY DEFAULT true CHECK (singleton),
-  epoch bigint NOT NULL,
+  generation bigint NOT NULL,
   term bigint NOT NULL,
   status json NOT NULL,
   updated_at timestamptz(3) NOT NULL DEFAULT now()
@@ -405,7 +405,7 @@ BEGIN
     RAISE EXCEPTION 'task % is % and cannot change', OLD.id, OLD.status
       USING ERRCODE = 'check_violation', CONSTRAINT = 'tasks_terminal_check';
   END IF;
-  IF (NEW.fence_epoch, NEW.fence_index) < (OLD.fence_epoch, OLD.fence_index) THEN
+  IF (NEW.fence_generation, NEW.fence_index) < (OLD.fence_generation, OLD.fence_index) THEN
     RAISE EXCEPTION 'the fence of task % cannot decrease', OLD.id
       USING ERRCODE = 'check_violation', CONSTRAINT = 'tasks_fence_check';
   END IF;

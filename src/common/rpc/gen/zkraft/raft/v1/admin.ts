@@ -53,8 +53,8 @@ export interface StatusResponse {
   waiting: boolean;
   /** most recent first, at most 16 */
   refusals: Refusal[];
-  /** cluster generation: starts at 1 and increases with each forced recovery; 0 if `waiting` */
-  epoch: bigint;
+  /** starts at 1 and increases with each forced recovery; 0 if `waiting` */
+  generation: bigint;
 }
 
 /** A peer that this node rejected or disconnected. */
@@ -224,7 +224,7 @@ function createBaseStatusResponse(): StatusResponse {
     peers: 0,
     waiting: false,
     refusals: [],
-    epoch: 0n,
+    generation: 0n,
   };
 }
 
@@ -284,11 +284,11 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     for (const v of message.refusals) {
       Refusal.encode(v!, writer.uint32(106).fork()).join();
     }
-    if (message.epoch !== 0n) {
-      if (BigInt.asUintN(64, message.epoch) !== message.epoch) {
-        throw new globalThis.Error("value provided for field message.epoch of type uint64 too large");
+    if (message.generation !== 0n) {
+      if (BigInt.asUintN(64, message.generation) !== message.generation) {
+        throw new globalThis.Error("value provided for field message.generation of type uint64 too large");
       }
-      writer.uint32(112).uint64(message.epoch);
+      writer.uint32(112).uint64(message.generation);
     }
     return writer;
   },
@@ -415,7 +415,7 @@ export const StatusResponse: MessageFns<StatusResponse> = {
               break;
             }
 
-            message.epoch = reader.uint64() as bigint;
+            message.generation = reader.uint64() as bigint;
             continue;
           }
         }
@@ -456,7 +456,9 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     message.peers = object.peers ?? 0;
     message.waiting = object.waiting ?? false;
     message.refusals = object.refusals?.map((e) => Refusal.fromPartial(e)) || [];
-    message.epoch = (object.epoch !== undefined && object.epoch !== null) ? BigInt(object.epoch) : 0n;
+    message.generation = (object.generation !== undefined && object.generation !== null)
+      ? BigInt(object.generation)
+      : 0n;
     return message;
   },
 };
