@@ -2,12 +2,12 @@
 import type { ArgumentsCamelCase, Argv, CommandModule } from 'yargs';
 import type { Client } from '../client/index.ts';
 import { ZkraftError } from '../common/index.ts';
-import { JSON_OPTION, stringOption } from './options.ts';
+import { findGateway, type NetworkArgs, networkFlags } from './network.ts';
+import { JSON_OPTION } from './options.ts';
 import { type CommandContext, run } from './run.ts';
 
-export interface GatewayArgs {
+export interface GatewayArgs extends NetworkArgs {
   readonly json: boolean;
-  readonly url: string;
 }
 
 export interface GatewayContext extends CommandContext {
@@ -15,24 +15,22 @@ export interface GatewayContext extends CommandContext {
 }
 
 export const gatewayFlags = <T>(yargs: Argv<T>) =>
-  yargs
-    .option('url', {
-      ...stringOption('Gateway URL [env: ZKRAFT_URL]'),
-      default: process.env.ZKRAFT_URL ?? 'http://127.0.0.1:8080',
-    })
+  networkFlags(yargs)
     .option('json', JSON_OPTION)
-    .epilogue('Set ZKRAFT_API_KEY if the gateway requires an API key.');
+    .epilogue('If the gateway requires an API key, use zkraft login or set ZKRAFT_API_KEY.');
 
-/** Runs a command handler with a client for `--url`. */
+/** Creates a client for the gateway that `findGateway` selects. */
+export async function connect(argv: NetworkArgs): Promise<Client> {
+  const { url, apiKey } = findGateway(argv);
+  const { createClient } = await import('../client/node.ts');
+  return createClient({ url, ...(apiKey ? { apiKey } : {}) });
+}
+
+/** Runs a command handler with a client. */
 export const runWithClient = (
-  { json, url }: GatewayArgs,
+  argv: GatewayArgs,
   body: (context: GatewayContext) => Promise<number | undefined>,
-): Promise<void> =>
-  run(json, async (context) => {
-    const apiKey = process.env.ZKRAFT_API_KEY;
-    const { createClient } = await import('../client/node.ts');
-    return await body({ ...context, client: createClient({ url, ...(apiKey ? { apiKey } : {}) }) });
-  });
+): Promise<void> => run(argv.json, async (context) => await body({ ...context, client: await connect(argv) }));
 
 /** Defines a command that runs with a client and exits with 0 unless `body` throws. */
 export function gatewayCommand<Args>(

@@ -12,6 +12,7 @@ import { events } from './commands/events.ts';
 import { gateway } from './commands/gateway.ts';
 import { gpu } from './commands/gpu.ts';
 import { info } from './commands/info.ts';
+import { login } from './commands/login.ts';
 import { prove } from './commands/prove.ts';
 import { setup } from './commands/setup.ts';
 import { status } from './commands/status.ts';
@@ -29,6 +30,7 @@ import { createParser } from './parser.ts';
 /** All top-level commands. The cast is needed because each command has a different argument type. */
 const COMMANDS = [
   dev,
+  login,
   cluster,
   gateway,
   coordinator,

@@ -292,15 +292,12 @@ function parseBaseUrl(text: string): URL {
   } catch {
     // `url` stays undefined, and the check below throws.
   }
-  if (url === undefined || (url.protocol !== 'http:' && url.protocol !== 'https:') || url.username || url.password) {
-    throw new ZkraftError(
-      'invalid_request',
-      'url must be an http:// or https:// URL without credentials; pass the API key as apiKey',
-      {
-        field: 'url',
-      },
-    );
+  const invalid = (problem: string): ZkraftError => new ZkraftError('invalid_request', problem, { field: 'url' });
+  if (url === undefined || (url.protocol !== 'http:' && url.protocol !== 'https:')) {
+    const example = /^[\w.-]+(:\d+)?\/?$/.test(text) ? text : '127.0.0.1:8080';
+    throw invalid(`url must start with http:// or https://, as in http://${example}`);
   }
+  if (url.username || url.password) throw invalid('url must not contain credentials; pass the API key separately');
   url.search = '';
   url.hash = '';
   if (!url.pathname.endsWith('/')) url.pathname += '/';

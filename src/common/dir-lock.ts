@@ -58,6 +58,12 @@ export async function lockDir(dir: string, options: DirLockOptions): Promise<Dir
   );
 }
 
+/** Returns the PID of the live process that holds the lock `file` in `dir`, if there is one. */
+export function lockHolder(dir: string, file: string): number | undefined {
+  const holder = parseHolder(tryReadFile(join(dir, file)) ?? '');
+  return holder && isAlive(holder) ? holder.pid : undefined;
+}
+
 function createExclusively(path: string, text: string, options: DirLockOptions): boolean {
   try {
     const fd = openSync(path, 'wx', 0o600);

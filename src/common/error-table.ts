@@ -822,7 +822,13 @@ export const ERROR_TABLE = {
     1,
     'A process of the local cluster failed to start or could not be stopped, or the coordinators did not form a cluster. See the logs in the cluster directory.',
   ),
-  cluster_not_running: row(500, 'FAILED_PRECONDITION', false, 4, 'No local cluster is running in this directory.'),
+  network_not_found: row(
+    500,
+    'FAILED_PRECONDITION',
+    false,
+    4,
+    'The command found no running network. Start one with zkraft dev or zkraft cluster up, or name one with --url, --dir or zkraft login.',
+  ),
   schema_outdated: row(
     503,
     'FAILED_PRECONDITION',

@@ -7,6 +7,7 @@ import { createKeyFile, parseMasterKeys } from '../launch/encryption.ts';
 import { openDirectoryArtifacts, publishCircuit, setUpMerkleCircuit } from '../prover/index.ts';
 import { decodeIdentity, IDENTITY_FILE } from '../raft/index.ts';
 import { generateMasterKey, openStore, type Store, type StoreOptions } from '../store/index.ts';
+import { encryptionKeyFile } from './local-network.ts';
 
 /**
  * Throws `config_invalid` if the Raft data at `raftPath`, relative to `dir`, has an obsolete format. Call this function
@@ -26,8 +27,6 @@ export function checkDataFormat(dir: string, raftPath: string, flag: 'data-dir' 
     );
   }
 }
-
-export const encryptionKeyFile = (dir: string): string => join(dir, 'encryption.key');
 
 /**
  * Opens the store with the master keys in the directory's key file. If the key file is missing, creates it, but only if

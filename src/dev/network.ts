@@ -4,9 +4,18 @@
  * The services run the same code as in production and communicate over real SQL, gRPC and HTTP connections. Data is
  * stored under `data.dir`.
  */
+import { rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { type Logger, makeDirectory, sha256Hex, ZkraftError } from '../common/index.ts';
-import type { Config } from '../config/index.ts';
+import {
+  freePort,
+  isPortFree,
+  type Logger,
+  makeDirectory,
+  replaceFile,
+  sha256Hex,
+  ZkraftError,
+} from '../common/index.ts';
+import { type Config, flagOf } from '../config/index.ts';
 import { launchCoordinator } from '../launch/coordinator.ts';
 import { launchGateway } from '../launch/gateway.ts';
 import { ServiceGroup, waitForWorkers } from '../launch/lifecycle.ts';
@@ -15,6 +24,7 @@ import { s3OptionsOf } from '../launch/s3.ts';
 import { createWorkerProver, launchWorker } from '../launch/worker.ts';
 import { migrate } from '../store/index.ts';
 import { checkDataFormat, openStoreWithKeyFile, publishKeys } from './data-directory.ts';
+import { devRaftDir, type NetworkRecord, RECORD_FILES, readLocalNetwork } from './local-network.ts';
 import { startPrivatePostgres } from './postgres/index.ts';
 import { TransitionKeys } from './transition-keys.ts';
 
@@ -40,9 +50,36 @@ export interface DevNetwork {
   readonly workerUrl: string;
   readonly dataDir: string;
   readonly databaseUrl: string;
+  /** Directory of PostgreSQL's files. It is outside `dataDir` if the server's account cannot reach `dataDir`. */
+  readonly databaseDir: string;
   /** A promise that rejects when the coordinator or the worker fails, or PostgreSQL cannot be restarted. */
   readonly done: Promise<void>;
   close(): Promise<void>;
+}
+
+const PORT_KEYS = ['server.port', 'coordinator.grpc_port', 'coordinator.http_port', 'metrics.port'] as const;
+
+/**
+ * Checks the directory and the ports before any slow step. Returns flags that select a free port for each internal
+ * listener whose default port is in use. Rejects with `already_running`, or with `port_in_use` for the gateway's port or
+ * a port that the user chose.
+ */
+export async function choosePorts(config: Config): Promise<Record<string, number>> {
+  const network = readLocalNetwork(config.get('data.dir'));
+  if (network?.running) {
+    const message = `${network.dir} is in use by process ${network.running.pid}: stop that process, or choose another directory with --data-dir`;
+    throw new ZkraftError('already_running', message, { field: 'data.dir' });
+  }
+  const flags: Record<string, number> = {};
+  for (const key of PORT_KEYS) {
+    if (await isPortFree(config.get(key))) continue;
+    if (key === 'server.port' || config.sourceOf(key) !== 'default') {
+      const message = `port ${config.get(key)} is in use; free it, or choose another port with --${flagOf(key)}`;
+      throw new ZkraftError('port_in_use', message, { field: key });
+    }
+    flags[flagOf(key)] = 0;
+  }
+  return flags;
 }
 
 export async function launchDev(options: DevOptions): Promise<DevNetwork> {
@@ -99,12 +136,13 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
     group.addClosable('prover', () => prover.close());
 
     step(0.9, 'starting the coordinator');
+    const raftPort = await freePort();
     const coordinator = group.add(
       await launchCoordinator(config, {
         store,
         verifier: light,
         logger,
-        log: { dir: join(dataDir, 'raft'), raftPort: 0 },
+        log: { dir: devRaftDir(dataDir), raftPort },
       }),
     );
     step(0.94, 'starting the gateway');
@@ -125,14 +163,25 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
     );
     step(0.98, 'loading the proving keys');
     await waitForWorkers(Promise.race([worker.ready, worker.done]), logger, signal);
+    const gatewayUrl = gateway.addresses.http as string;
+    const record: NetworkRecord = {
+      pid: process.pid,
+      gatewayUrl: gatewayUrl.replace(/\/\/(0\.0\.0\.0|\[?::\]?):/, '//127.0.0.1:'),
+      databaseUrl: postgres.connectionString,
+      raftPort,
+    };
+    const recordFile = join(dataDir, RECORD_FILES.dev);
+    await replaceFile(recordFile, `${JSON.stringify(record, null, 2)}\n`);
+    group.addClosable('record', () => rm(recordFile, { force: true }));
     step(1, 'ready');
     return {
-      gatewayUrl: gateway.addresses.http as string,
+      gatewayUrl,
       coordinatorUrl: coordinator.addresses.http as string,
       coordinatorGrpc: grpc,
       workerUrl: worker.addresses.http as string,
       dataDir,
       databaseUrl: postgres.connectionString,
+      databaseDir: postgres.serverDir,
       done: Promise.race([coordinator.done, worker.done, postgresExited].filter((done) => done !== undefined)),
       close: () => group.close(),
     };

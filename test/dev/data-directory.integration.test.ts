@@ -4,7 +4,8 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import { encryptionKeyFile, openStoreWithKeyFile } from '../../src/dev/data-directory.ts';
+import { openStoreWithKeyFile } from '../../src/dev/data-directory.ts';
+import { encryptionKeyFile } from '../../src/dev/local-network.ts';
 import { generateMasterKey } from '../../src/store/index.ts';
 import { HOUR_MS } from '../store/support.ts';
 import { startTestPostgres } from '../support/postgres.ts';

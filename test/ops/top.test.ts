@@ -173,7 +173,7 @@ describe('top targets', () => {
     rejected({ gateways: ['ftp://g'] }, 'gateway');
     rejected({ workers: ['http://me:secret@w'] }, 'worker');
     rejected({ workers: ['w'], dir: '.' }, 'dir');
-    assert.throws(() => topTargets({ ...none, dir: './nowhere' }, config), { code: 'cluster_not_running' });
+    assert.throws(() => topTargets({ ...none, dir: './nowhere' }, config), { code: 'network_not_found' });
   });
 });
 

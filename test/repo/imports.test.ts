@@ -109,7 +109,7 @@ describe('imports', () => {
         // The schemas of each feature are a module of their own.
         .filter((target) => !target.startsWith('src/api/'))
         // The benchmarks measure prover internals, so they may import the index.ts of a prover subdirectory.
-        .filter((target) => !(file.path.startsWith('bench/') && /^src\/prover\/[a-z]+\/index\.ts$/.test(target)))
+        .filter((target) => !(file.path.startsWith('bench/') && /^src\/prover\/[a-z0-9/]+\/index\.ts$/.test(target)))
         .map((target) => `${file.path} -> ${target}`),
     );
     assert.deepEqual(offenders, []);

@@ -19,17 +19,23 @@ export interface Finished {
 }
 
 /** Starts the CLI with the tests' master key, unless `env` sets ENCRYPTION_KEY or ENCRYPTION_KEY_FILE. */
-export function start(args: readonly string[], env: NodeJS.ProcessEnv): ChildProcess {
+export function start(args: readonly string[], env: NodeJS.ProcessEnv, cwd = PACKAGE_ROOT): ChildProcess {
   if (!existsSync(MAIN)) throw new Error('dist/ is missing; run npm run build');
   return spawn(process.execPath, [MAIN, ...args], {
-    cwd: PACKAGE_ROOT,
+    cwd,
     stdio: ['ignore', 'pipe', 'pipe'],
-    env: { ...process.env, ...(env.ENCRYPTION_KEY_FILE === undefined && { ENCRYPTION_KEY }), ...env },
+    // Keep the user's saved login out of the tests.
+    env: {
+      ...process.env,
+      XDG_CONFIG_HOME: '/nonexistent',
+      ...(env.ENCRYPTION_KEY_FILE === undefined && { ENCRYPTION_KEY }),
+      ...env,
+    },
   });
 }
 
-export async function zkraft(args: readonly string[], env: NodeJS.ProcessEnv = {}): Promise<Finished> {
-  const child = start(args, env);
+export async function zkraft(args: readonly string[], env: NodeJS.ProcessEnv = {}, cwd?: string): Promise<Finished> {
+  const child = start(args, env, cwd);
   const out: Buffer[] = [];
   const err: Buffer[] = [];
   child.stdout?.on('data', (chunk: Buffer) => out.push(chunk));

@@ -1,9 +1,11 @@
 /** `zkraft cluster`: runs and inspects a multi-process cluster on this machine. */
 import { availableParallelism } from 'node:os';
+import { resolve } from 'node:path';
 import type { Argv, CommandModule } from 'yargs';
 import { ZkraftError } from '../../common/index.ts';
 import type { ProcessStatus, RunningCluster } from '../../dev/cluster/index.ts';
 import { parseDepths } from '../inputs.ts';
+import { outsideDataNote, ROOT_DATABASE_NOTE } from '../local-data.ts';
 import { CLUSTER_DIR, JSON_OPTION } from '../options.ts';
 import { cliCommand } from '../process-info.ts';
 import { run, stopped } from '../run.ts';
@@ -77,7 +79,8 @@ const up: CommandModule<object, UpArgs> = {
         describe: 'Raft heartbeat timeout and election timeout, such as 500ms or 1s',
       })
       .example('$0 cluster up', 'Start three coordinators and two workers')
-      .example('$0 cluster up --coordinators 5 --first-port 20000', 'Start five coordinators on non-default ports'),
+      .example('$0 cluster up --coordinators 5 --first-port 20000', 'Start five coordinators on non-default ports')
+      .epilogue(ROOT_DATABASE_NOTE),
   handler: (argv) =>
     run(argv.json, async ({ terminal, signal }) => {
       if (!Number.isInteger(argv.workers) || argv.workers < 0 || argv.workers > WORKERS_MAX) {
@@ -215,7 +218,8 @@ const rowOf = ({ name, kind, pid, url, health, activity, problems, logFile }: Pr
   log_file: logFile,
 });
 
-function banner({ gatewayUrl, processes, dir, databaseUrl }: RunningCluster): string[] {
+function banner({ processes, dir, databaseUrl, databaseDir }: RunningCluster): string[] {
+  const flag = dir === resolve(CLUSTER_DIR) ? '' : ` --dir ${dir}`;
   return [
     '',
     'The cluster is ready.',
@@ -223,13 +227,15 @@ function banner({ gatewayUrl, processes, dir, databaseUrl }: RunningCluster): st
     ...processes.map(({ name, url }) => `  ${name.padEnd(15)} ${url}${name === 'gateway' ? '' : '/health'}`),
     `  ${'database'.padEnd(15)} psql '${databaseUrl}'`,
     `  ${'settings, logs'.padEnd(15)} ${dir}`,
+    ...outsideDataNote(dir, databaseDir),
     '',
     'Prove that the secret leaf at index 1 is in a tree:',
     '',
-    `  zkraft submit --url ${gatewayUrl} --leaves examples/leaves.json --index 1`,
+    `  echo '["11","22","33"]' > leaves.json`,
+    `  zkraft submit${flag} --leaves leaves.json --index 1`,
     '',
-    `To add a worker, run:  zkraft admin workers invite --dir ${dir}`,
-    'To watch a failover, kill the leader process. To see the leader and its PID, run:  zkraft cluster status',
+    `To add a worker, run:  zkraft admin workers invite${flag}`,
+    `To watch a failover, kill the leader process. To see the leader and its PID, run:  zkraft cluster status${flag}`,
     'The circuit keys come from a single-party setup and are not for production. Press Ctrl-C to stop.',
     '',
   ];

@@ -1,7 +1,10 @@
 /** `zkraft dev`: runs all services in one foreground process, with a private PostgreSQL server. */
+import { resolve } from 'node:path';
 import type { CommandModule } from 'yargs';
+import { SETTINGS } from '../../config/index.ts';
 import type { DevNetwork } from '../../dev/network.ts';
 import { parseDepths } from '../inputs.ts';
+import { outsideDataNote, ROOT_DATABASE_NOTE } from '../local-data.ts';
 import { printConfig, printConfigFlag, settingsFlags, settingsOf } from '../options.ts';
 import { run, stopped } from '../run.ts';
 
@@ -46,12 +49,14 @@ export const dev: CommandModule<object, Args> = {
         describe: 'Report startup steps, readiness and shutdown as JSON lines',
       })
       .example('$0 dev', 'Serve on 127.0.0.1:8080 with data in ./.zkraft')
-      .example('$0 dev --depths 8,20 --server-port 9000', 'Use port 9000 and tree depths 8 and 20'),
+      .example('$0 dev --depths 8,20 --server-port 9000', 'Use port 9000 and tree depths 8 and 20')
+      .epilogue(ROOT_DATABASE_NOTE),
   handler: (argv) =>
     run(argv.json, async ({ terminal, signal }) => {
-      const config = settingsOf(argv as unknown as Record<string, unknown>);
-      if (argv['print-config'] === true) return await printConfig('dev', config, terminal);
-      const { launchDev } = await import('../../dev/network.ts');
+      const given = settingsOf({ ...argv });
+      if (argv['print-config'] === true) return await printConfig('dev', given, terminal);
+      const { choosePorts, launchDev } = await import('../../dev/network.ts');
+      const config = settingsOf({ ...argv, ...(await choosePorts(given)) });
       const { createLogger } = await import('../../common/logging/index.ts');
       const logger = createLogger({
         level: config.sourceOf('logging.level') === 'default' ? 'warn' : config.get('logging.level'),
@@ -102,6 +107,7 @@ function banner(network: DevNetwork): string[] {
     ...(network.workerUrl ? [`  worker        ${network.workerUrl}/health`] : []),
     `  data          ${network.dataDir}`,
     `  database      psql '${network.databaseUrl}'`,
+    ...outsideDataNote(network.dataDir, network.databaseDir),
     '',
     'Prove that the secret leaf at index 1 is in a tree:',
     '',
@@ -110,6 +116,7 @@ function banner(network: DevNetwork): string[] {
     '',
     `  curl -s '${network.gatewayUrl}/api/v1/tasks/TASK_ID?wait=20s'`,
     '',
+    `To see the network's status, run:  zkraft status${network.dataDir === resolve(SETTINGS['data.dir'].default) ? '' : ` --dir ${network.dataDir}`}`,
     'The circuit keys come from a single-party setup and are not for production. Press Ctrl-C to stop.',
     '',
   ];

@@ -3,7 +3,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Argv, CommandModule } from 'yargs';
 import type { Delivery, Webhook } from '../../client/index.ts';
 import { ZkraftError } from '../../common/index.ts';
-import { type GatewayContext, gatewayCommand, gatewayFlags, runWithClient } from '../gateway-calls.ts';
+import {
+  type GatewayArgs,
+  type GatewayContext,
+  gatewayCommand,
+  gatewayFlags,
+  runWithClient,
+} from '../gateway-calls.ts';
 import { JSON_OPTION, stringOption } from '../options.ts';
 import { type Terminal, table } from '../terminal.ts';
 import { eventTypesOf } from './events.ts';
@@ -80,7 +86,7 @@ const rotate = gatewayCommand(
     printWebhook(terminal, await client.rotateWebhookSecret(webhook, { signal })),
 );
 
-const test: CommandModule<object, { webhook: string; url: string; json: boolean }> = {
+const test: CommandModule<object, GatewayArgs & { webhook: string }> = {
   command: 'test <webhook>',
   describe: 'Send a test message and show the first attempt',
   builder: (yargs) => webhookArgument(yargs).example('$0 webhooks test ID', 'Exit with 1 if the attempt fails'),

@@ -17,11 +17,11 @@ export interface LocalClusterAdmin {
   readonly credentials: ChannelCredentials | undefined;
 }
 
-/** Throws `cluster_not_running` if `dir` has no record of a cluster. */
+/** Throws `network_not_found` if `dir` has no record of a cluster. */
 export function localClusterAdmin(dir: string): LocalClusterAdmin {
   const record = readClusterRecord(dir);
   if (record === undefined) {
-    throw new ZkraftError('cluster_not_running', `no cluster is running in ${dir}; start one with zkraft cluster up`, {
+    throw new ZkraftError('network_not_found', `no cluster is running in ${dir}; start one with zkraft cluster up`, {
       field: 'dir',
     });
   }

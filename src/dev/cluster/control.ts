@@ -6,6 +6,7 @@ import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isProcessAlive, tryReadFile, ZkraftError } from '../../common/index.ts';
+import { RECORD_FILES } from '../local-network.ts';
 import type { ProcessKind } from './plan.ts';
 
 export interface ClusterRecord {
@@ -28,7 +29,7 @@ export interface RecordedProcess {
   readonly pid?: number;
 }
 
-const recordPath = (dir: string): string => join(dir, 'cluster.json');
+const recordPath = (dir: string): string => join(dir, RECORD_FILES.cluster);
 
 /** Replaces cluster.json atomically. The file has mode 0600 because it contains secrets. */
 export function writeRecord(dir: string, record: ClusterRecord): void {
@@ -122,12 +123,12 @@ export async function raftStates(urls: readonly string[]): Promise<(string | und
 }
 
 /**
- * Queries /health of every process in the cluster. Rejects with `cluster_not_running` if the supervisor is not running.
+ * Queries /health of every process in the cluster. Rejects with `network_not_found` if the supervisor is not running.
  */
 export async function clusterStatus(dir: string): Promise<ClusterStatus> {
   const record = readClusterRecord(dir);
   if (record === undefined || !isSupervisorRunning(record)) {
-    throw new ZkraftError('cluster_not_running', `no cluster is running in ${dir}; start one with zkraft cluster up`, {
+    throw new ZkraftError('network_not_found', `no cluster is running in ${dir}; start one with zkraft cluster up`, {
       field: 'dir',
     });
   }
@@ -179,7 +180,7 @@ const POLL_INTERVAL_MS = 50;
 
 /**
  * Stops a cluster, even if its supervisor was killed, and returns the number of services stopped. Rejects with
- * `cluster_not_running` or `request_timeout`.
+ * `network_not_found` or `request_timeout`.
  */
 export async function stopCluster(dir: string): Promise<number> {
   const record = readClusterRecord(dir);
@@ -194,7 +195,7 @@ export async function stopCluster(dir: string): Promise<number> {
   const orphans = last === undefined ? [] : orphansOf(last);
   await stopAll(orphans, deadlineMs);
   if (count + orphans.length === 0) {
-    throw new ZkraftError('cluster_not_running', `no cluster is running in ${dir}`, { field: 'dir' });
+    throw new ZkraftError('network_not_found', `no cluster is running in ${dir}`, { field: 'dir' });
   }
   removeRecord(dir);
   return Math.max(count, orphans.length);

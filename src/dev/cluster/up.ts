@@ -15,7 +15,8 @@ import { isPortFree, type Logger, makeDirectory, ZkraftError } from '../../commo
 import { envOf, SETTING_KEYS } from '../../config/index.ts';
 import { ServiceGroup, waitForWorkers } from '../../launch/lifecycle.ts';
 import { migrate } from '../../store/index.ts';
-import { checkDataFormat, encryptionKeyFile, openStoreWithKeyFile, publishKeys } from '../data-directory.ts';
+import { checkDataFormat, openStoreWithKeyFile, publishKeys } from '../data-directory.ts';
+import { encryptionKeyFile, settingsFile } from '../local-network.ts';
 import { startPrivatePostgres } from '../postgres/index.ts';
 import { ensureCertificates } from './certificates.ts';
 import {
@@ -48,6 +49,8 @@ export interface RunningCluster {
   readonly dir: string;
   readonly gatewayUrl: string;
   readonly databaseUrl: string;
+  /** Directory of PostgreSQL's files. It is outside `dir` if the server's account cannot reach `dir`. */
+  readonly databaseDir: string;
   readonly processes: readonly PlannedProcess[];
   /** Returns the PID of the named process, or undefined while the process is not running. */
   readonly pidOf: (name: string) => number | undefined;
@@ -183,6 +186,7 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
       dir,
       gatewayUrl,
       databaseUrl: postgres.connectionString,
+      databaseDir: postgres.serverDir,
       processes: plan,
       pidOf: (name) => processes.find((_, i) => plan[i]?.name === name)?.pid,
       kill: (name) => processes.find((_, i) => plan[i]?.name === name)?.kill(),
@@ -240,7 +244,6 @@ const memoryTuning = (): NodeJS.ProcessEnv => ({
   NODE_OPTIONS: `--max-semi-space-size=4 --v8-pool-size=1 ${process.env.NODE_OPTIONS ?? ''}`.trim(),
 });
 
-const settingsFile = (dir: string, name: string): string => join(dir, 'config', `${name}.yaml`);
 const logFile = (dir: string, name: string): string => join(dir, 'logs', `${name}.log`);
 
 /** Rejects with `already_running` if a supervisor uses `dir`. Kills any services that a killed supervisor left. */

@@ -11,6 +11,7 @@ import {
   chooseLayout,
   closeSocketDir,
   dataMajor,
+  LOCK_FILE,
   openSocketDir,
   readLayoutRecord,
   writeLayoutRecord,
@@ -26,7 +27,7 @@ import {
 
 export { binDirectories, downloadPath } from './binaries.ts';
 
-const LOCK = { file: 'postgres.lock', field: 'data_dir', code: 'postgres_failed' } as const;
+const LOCK = { file: LOCK_FILE, field: 'data_dir', code: 'postgres_failed' } as const;
 
 export interface PrivatePostgresOptions {
   /** Directory for the server's files, its log and the lock file. The directory is created if necessary. */

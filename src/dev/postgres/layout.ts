@@ -27,7 +27,9 @@ import { ZkraftError } from '../../common/index.ts';
 import { type Account, canEnter, USE_EXTERNAL_SERVER } from './account.ts';
 import { serverProcesses } from './orphans.ts';
 
-const RECORD_FILE = 'postgres.json';
+export const RECORD_FILE = 'postgres.json';
+/** Locked by the zkraft process that runs the server. */
+export const LOCK_FILE = 'postgres.lock';
 /**
  * System-wide directory for the server's data or binaries, used if the server's account cannot reach their usual
  * location.

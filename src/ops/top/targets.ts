@@ -30,7 +30,7 @@ export interface TargetFlags {
 
 const TARGETS_MAX = 200;
 
-/** Returns the URLs to poll and the credentials to use. Throws `usage`, `cluster_not_running` or `config_invalid`. */
+/** Returns the URLs to poll and the credentials to use. Throws `usage`, `network_not_found` or `config_invalid`. */
 export function topTargets(flags: TargetFlags, config: Config): TopTargets {
   const addresses = [...flags.coordinators, ...flags.gateways, ...flags.workers];
   if (addresses.length > TARGETS_MAX)

@@ -1,0 +1,223 @@
+/**
+ * The one rule by which commands find a network:
+ *
+ * 1. `--url` or `--dir`.
+ * 2. ZKRAFT_URL.
+ * 3. The `zkraft dev` or `zkraft cluster up` network of the working directory.
+ * 4. The login that `zkraft login` saved.
+ *
+ * Most commands need only the gateway. The few that use the database or a coordinator directly take their settings from
+ * a local network, unless the user gives database settings. No command uses both a gateway and a database.
+ */
+import { resolve } from 'node:path';
+import type { Argv } from 'yargs';
+import { tryReadFile, ZkraftError } from '../common/index.ts';
+import { type Config, flagOf, SETTINGS, type SettingKey } from '../config/index.ts';
+import {
+  coordinatorSettings,
+  encryptionKeyFile,
+  type LocalNetwork,
+  postgresDir,
+  readLocalNetwork,
+} from '../dev/local-network.ts';
+import { CLUSTER_DIR, settingsOf, stringOption } from './options.ts';
+import { readLogin } from './saved-login.ts';
+import type { Terminal } from './terminal.ts';
+
+export interface NetworkArgs {
+  readonly url?: string | undefined;
+  readonly dir?: string | undefined;
+}
+
+export interface GatewayAddress {
+  readonly url: string;
+  readonly apiKey: string | undefined;
+}
+
+/** Adds `--dir`, for a command that uses the database or a coordinator directly. */
+export const dirFlag = <T>(yargs: Argv<T>) =>
+  yargs.option('dir', stringOption('Directory of a local network [default: the one in the working directory]'));
+
+/** Adds `--url` and `--dir`, for a command that uses the gateway. */
+export const networkFlags = <T>(yargs: Argv<T>) =>
+  dirFlag(yargs.option('url', { ...stringOption('Gateway URL [env: ZKRAFT_URL]'), conflicts: 'dir' }));
+
+/**
+ * Finds the gateway, and names it on standard error unless a flag selected it. ZKRAFT_API_KEY takes precedence over a
+ * saved key. Throws `network_not_found`, `usage` or `config_invalid`.
+ */
+export function findGateway(argv: NetworkArgs): GatewayAddress {
+  const url = findGatewayUrl(argv);
+  if (process.env.ZKRAFT_API_KEY) return { url, apiKey: process.env.ZKRAFT_API_KEY };
+  const login = readLogin();
+  return { url, apiKey: login !== undefined && isSameUrl(login.url, url) ? login.api_key : undefined };
+}
+
+function findGatewayUrl({ url, dir }: NetworkArgs): string {
+  if (url !== undefined) return url;
+  if (dir !== undefined) return addressesOf(networkAt(dir)).gatewayUrl;
+  const { ZKRAFT_URL } = process.env;
+  // Leave an invalid URL to the client's error message, and do not print credentials.
+  if (ZKRAFT_URL) return announce(ZKRAFT_URL, URL.canParse(ZKRAFT_URL) && `${new URL(ZKRAFT_URL).host} (ZKRAFT_URL)`);
+  const locals = discoverNetworks();
+  const local = onlyOne(locals.filter(({ running }) => running));
+  if (local?.running) return announce(local.running.gatewayUrl, `${describe(local)} (${local.running.gatewayUrl})`);
+  const login = readLogin();
+  if (login !== undefined) return announce(login.url, `${login.url} (zkraft login)`);
+  if (locals[0] !== undefined) throw notRunning(locals[0]);
+  throw new ZkraftError(
+    'network_not_found',
+    'no network was found; start one in this directory with zkraft dev, or name one with --url or zkraft login URL',
+    { field: 'url' },
+  );
+}
+
+const DATABASE_KEYS = ['url', 'host', 'port', 'database', 'user', 'password'].map(
+  (name) => `database.${name}` as SettingKey,
+);
+
+/**
+ * Returns whether the user selected a database through a flag, the environment or a settings file. `--url` and `--dir`
+ * override the environment and the file. Throws `usage` if they are combined with a database flag.
+ */
+export function hasDatabaseSettings(argv: NetworkArgs): boolean {
+  const config = settingsOf({ ...argv });
+  const given = DATABASE_KEYS.filter((key) => config.sourceOf(key) !== 'default');
+  const named = (['url', 'dir'] as const).find((flag) => argv[flag] !== undefined);
+  if (named === undefined) return given.length > 0;
+  const conflict = given.find((key) => config.sourceOf(key).startsWith('flag'));
+  if (conflict === undefined) return false;
+  throw new ZkraftError('usage', `--${named} and --${flagOf(conflict)} each name a network; remove one of them`, {
+    field: named,
+  });
+}
+
+/**
+ * Finds the local network for a command that uses the database or a coordinator directly. The network may be stopped.
+ * Returns undefined if the command should use its own settings. Throws `usage` if the rule selects a remote gateway,
+ * because the default settings would then reach a different network.
+ */
+export function findLocalNetwork(argv: NetworkArgs): LocalNetwork | undefined {
+  if (hasDatabaseSettings(argv)) return undefined;
+  if (argv.dir !== undefined) return networkAt(argv.dir);
+  const { ZKRAFT_URL } = process.env;
+  const locals = discoverNetworks();
+  const running = locals.filter((local) => local.running);
+  const local = ZKRAFT_URL
+    ? running.find((local) => isSameUrl(addressesOf(local).gatewayUrl, ZKRAFT_URL))
+    : onlyOne(running.length > 0 ? running : locals);
+  if (local !== undefined) return announce(local, describe(local));
+  if (!ZKRAFT_URL && readLogin() === undefined) return undefined;
+  throw new ZkraftError(
+    'usage',
+    `this command cannot use the gateway of ${ZKRAFT_URL ? 'ZKRAFT_URL' : 'zkraft login'}; give it that network's settings (DATABASE_URL or --config; --address for a Raft command), or name a local network with --dir`,
+    { field: 'dir' },
+  );
+}
+
+/**
+ * Returns the settings for a command that calls a coordinator's Raft port: the user's own, or those of the local
+ * network, whose address is 127.0.0.1 and `coordinator.raft.raft_port`. Throws `network_not_found` if that network is
+ * stopped.
+ */
+export function directSettings(argv: NetworkArgs): Config {
+  const local = findLocalNetwork(argv);
+  return local === undefined ? settingsOf({ ...argv }) : localSettings(argv, local, addressesOf(local).databaseUrl);
+}
+
+/**
+ * Runs `body` with the settings for a command that uses the database: the user's own, or those of the local network. If
+ * that network is stopped, its PostgreSQL server runs until `body` settles.
+ */
+export async function withDatabaseSettings<T>(
+  argv: NetworkArgs,
+  terminal: Terminal,
+  body: (config: Config, local: LocalNetwork | undefined) => Promise<T>,
+): Promise<T> {
+  const local = findLocalNetwork(argv);
+  if (local === undefined) return await body(settingsOf({ ...argv }), undefined);
+  if (local.running) return await body(localSettings(argv, local, local.running.databaseUrl), local);
+  terminal.note('The network is stopped; starting only its database.');
+  const { startPrivatePostgres } = await import('../dev/postgres/index.ts');
+  const postgres = await startPrivatePostgres({ dir: postgresDir(local.dir) });
+  try {
+    return await body(localSettings(argv, local, postgres.connectionString), local);
+  } finally {
+    await postgres.stop();
+  }
+}
+
+const RAFT_KEYS = [
+  'coordinator.raft.raft_port',
+  'coordinator.raft.cert_file',
+  'coordinator.raft.key_file',
+  'coordinator.raft.ca_file',
+] as const;
+
+/** Returns the settings of a local network. They override the environment, which may describe another network. */
+function localSettings(argv: NetworkArgs, local: LocalNetwork, databaseUrl: string): Config {
+  const coordinator = coordinatorSettings(local);
+  const settings = {
+    'database.url': databaseUrl,
+    'encryption.key': tryReadFile(encryptionKeyFile(local.dir)) ?? '',
+    ...Object.fromEntries(RAFT_KEYS.map((key) => [key, coordinator.get(key)])),
+  };
+  const flags = Object.entries(settings).map(([key, value]) => [flagOf(key as SettingKey), value]);
+  return settingsOf({ ...argv, ...Object.fromEntries(flags) });
+}
+
+/** Returns the directories in which a network that was started in `dir` keeps its data, and `dir` itself. */
+const candidatesIn = (dir: string, dataDir: string = SETTINGS['data.dir'].default): string[] => [
+  ...new Set(['.', dataDir, CLUSTER_DIR].map((path) => resolve(dir, path))),
+];
+
+/** Returns the networks of the working directory. Warns about any that cannot be trusted, and omits them. */
+function discoverNetworks(): LocalNetwork[] {
+  return candidatesIn('.', process.env.ZKRAFT_DATA_DIR || undefined).flatMap((dir) => {
+    try {
+      return readLocalNetwork(dir) ?? [];
+    } catch (error) {
+      process.stderr.write(`Warning: ${(error as Error).message}\n`);
+      return [];
+    }
+  });
+}
+
+/** Returns the network that `--dir` names. */
+function networkAt(dir: string): LocalNetwork {
+  const network = onlyOne(candidatesIn(dir).flatMap((candidate) => readLocalNetwork(candidate) ?? []));
+  if (network !== undefined) return network;
+  throw new ZkraftError('network_not_found', `--dir ${dir} is not the directory of a zkraft dev or cluster network`, {
+    field: 'dir',
+  });
+}
+
+function onlyOne(networks: readonly LocalNetwork[]): LocalNetwork | undefined {
+  if (networks.length < 2) return networks[0];
+  const choices = networks.map(({ dir }) => `--dir ${dir}`).join(' or ');
+  throw new ZkraftError('usage', `there are several local networks; choose one with ${choices}`, { field: 'dir' });
+}
+
+function addressesOf(network: LocalNetwork): NonNullable<LocalNetwork['running']> {
+  if (network.running === undefined) throw notRunning(network);
+  return network.running;
+}
+
+function notRunning(network: LocalNetwork): ZkraftError {
+  const start = network.kind === 'dev' ? 'zkraft dev --data-dir' : 'zkraft cluster up --dir';
+  const message = `${describe(network)} is not running; start it with ${start} ${network.dir}`;
+  return new ZkraftError('network_not_found', message, { field: 'dir' });
+}
+
+const describe = ({ kind, dir }: LocalNetwork): string => `the ${kind === 'dev' ? 'dev network' : 'cluster'} in ${dir}`;
+
+/** Names a choice that the command line does not show, even with `--json`, and returns the choice. */
+function announce<T>(choice: T, name: string | false): T {
+  if (name) process.stderr.write(`Using ${name}\n`);
+  return choice;
+}
+
+function isSameUrl(a: string, b: string): boolean {
+  const normalize = (url: string): string => (URL.canParse(url) ? new URL(url).href.replace(/\/$/, '') : url);
+  return normalize(a) === normalize(b);
+}

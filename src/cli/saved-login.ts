@@ -1,0 +1,39 @@
+/** The file in which `zkraft login` saves a gateway's URL and API key. Only its user can read it. */
+import { rm } from 'node:fs/promises';
+import { homedir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { diskFailure, makeDirectory, replaceFile, tryReadFile, ZkraftError } from '../common/index.ts';
+
+export interface Login {
+  readonly url: string;
+  /** The API key, which is sent only to `url`. It is absent if the gateway requires none. */
+  readonly api_key?: string | undefined;
+}
+
+export const loginFile = (): string =>
+  join(process.env.XDG_CONFIG_HOME || join(homedir(), '.config'), 'zkraft', 'login.json');
+
+/** Returns the saved login, if there is one. Throws `config_invalid` if its file is damaged. */
+export function readLogin(): Login | undefined {
+  const text = tryReadFile(loginFile());
+  if (text === undefined) return undefined;
+  try {
+    const login = JSON.parse(text) as Login;
+    if (URL.canParse(login.url)) return login;
+  } catch {
+    // Do not report the parser's message, because it can quote the key.
+  }
+  throw new ZkraftError('config_invalid', `${loginFile()} is damaged; remove it with zkraft login --forget`);
+}
+
+export async function saveLogin(login: Login): Promise<void> {
+  const file = loginFile();
+  try {
+    await makeDirectory(dirname(file), 0o700);
+    await replaceFile(file, `${JSON.stringify(login, null, 2)}\n`);
+  } catch (error) {
+    throw diskFailure(error, file, 'file_invalid');
+  }
+}
+
+export const forgetLogin = (): Promise<void> => rm(loginFile(), { force: true });

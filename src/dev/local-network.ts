@@ -1,0 +1,86 @@
+/**
+ * Recognises the directory of a `zkraft dev` or `zkraft cluster up` network, and reads how to reach that network.
+ *
+ * Every command that uses a network imports this module, so it loads no service.
+ */
+import { existsSync, statSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { isLoopback, lockHolder, tryReadFile, ZkraftError } from '../common/index.ts';
+import { type Config, loadConfig } from '../config/index.ts';
+import { LOCK_FILE, RECORD_FILE } from './postgres/layout.ts';
+
+/** The files in which `zkraft dev` and `zkraft cluster up` record their addresses while they run. */
+export const RECORD_FILES = { dev: 'dev.json', cluster: 'cluster.json' } as const;
+
+/** The contents of dev.json. cluster.json has further fields; see cluster/control.ts. */
+export interface NetworkRecord {
+  /** PID of `zkraft dev` or `zkraft cluster up`. */
+  readonly pid: number;
+  readonly gatewayUrl: string;
+  readonly databaseUrl: string;
+  /** Raft port of `zkraft dev`, which differs between runs. */
+  readonly raftPort?: number;
+}
+
+export interface LocalNetwork {
+  readonly kind: keyof typeof RECORD_FILES;
+  /** Absolute path of the network's directory. */
+  readonly dir: string;
+  /** The addresses of the network, or undefined if it is not running. */
+  readonly running: NetworkRecord | undefined;
+}
+
+export const encryptionKeyFile = (dir: string): string => join(dir, 'encryption.key');
+export const devRaftDir = (dir: string): string => join(dir, 'raft');
+export const postgresDir = (dir: string): string => join(dir, 'postgres');
+
+export const settingsFile = (dir: string, name: string): string => join(dir, 'config', `${name}.yaml`);
+
+/** Reads the settings of the first coordinator: its Raft directory, port and certificates. */
+export function coordinatorSettings({ kind, dir, running }: LocalNetwork): Config {
+  if (kind === 'cluster') return loadConfig({ file: settingsFile(dir, 'coordinator-1') });
+  const flags = { 'coordinator-raft-raft-dir': devRaftDir(dir), 'coordinator-raft-raft-port': running?.raftPort };
+  return loadConfig({ flags });
+}
+
+/**
+ * Returns the network whose data is in `path`, or undefined if there is none.
+ *
+ * The files in the directory decide where commands send private inputs and keys. This function therefore throws
+ * `config_invalid` if another user owns the directory, or if the record names an address that is not on this machine.
+ */
+export function readLocalNetwork(path: string): LocalNetwork | undefined {
+  const dir = resolve(path);
+  if (!existsSync(join(postgresDir(dir), RECORD_FILE))) return undefined;
+  const kind = existsSync(settingsFile(dir, 'gateway')) ? 'cluster' : 'dev';
+  const file = join(dir, RECORD_FILES[kind]);
+  const user = process.getuid?.();
+  if ([dir, file].some((owned) => (statSync(owned, { throwIfNoEntry: false })?.uid ?? user) !== user)) {
+    throw untrusted(dir, 'it belongs to another user');
+  }
+  const record = parseRecord(tryReadFile(file) ?? '');
+  // A killed network leaves its record behind. The record is current only while its writer holds the database's lock.
+  if (record === undefined || record.pid !== lockHolder(postgresDir(dir), LOCK_FILE)) {
+    return { kind, dir, running: undefined };
+  }
+  const isLocal =
+    URL.canParse(record.gatewayUrl) &&
+    isLoopback(new URL(record.gatewayUrl).hostname) &&
+    /^postgresql:\/\/\w+@\/\w+\?host=%2F[^&]*&port=\d+$/.test(record.databaseUrl);
+  if (!isLocal) throw untrusted(dir, `${RECORD_FILES[kind]} names an address that is not a loopback address`);
+  return { kind, dir, running: record };
+}
+
+function parseRecord(text: string): NetworkRecord | undefined {
+  try {
+    const record = JSON.parse(text) as NetworkRecord;
+    return typeof record.pid === 'number' ? record : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+const untrusted = (dir: string, reason: string): ZkraftError =>
+  new ZkraftError('config_invalid', `cannot use the network in ${dir}: ${reason}; name a gateway with --url`, {
+    field: 'dir',
+  });
