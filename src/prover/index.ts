@@ -27,7 +27,7 @@ export {
   builtInCircuit,
   MERKLE_PUBLIC_SIGNALS,
   requireBuiltInCircuit,
-} from './built-in.ts';
+} from './circuits/built-in.ts';
 export {
   checkLeafIndex,
   DEFAULT_DEPTH,
@@ -62,7 +62,7 @@ export {
   verificationKeyFromZkey,
 } from './formats/index.ts';
 export { KERNEL_CHOICES, type KernelChoice, selectKernels } from './kernels/index.ts';
-export { checkProvableLeaf } from './merkle-requests.ts';
+export { checkProvableLeaf } from './circuits/merkle/statements.ts';
 export {
   builtInSource,
   type CircomSource,

@@ -1,12 +1,12 @@
 /** Checks that the files of a stored circuit belong together. The work runs in a separate thread. */
 import { ZkraftError } from '../../common/index.ts';
 import { WasmHost, WasmThread } from '../backends/wasm/index.ts';
-import type { BuiltInCircuit } from '../built-in.ts';
+import type { BuiltInCircuit } from '../circuits/built-in.ts';
 import { mapMerkleWires, matchesCalculator, parseWireNames } from '../circuits/merkle/index.ts';
 import { mapTransitionWires, TransitionWitnessGenerator } from '../circuits/transition/witness-generator.ts';
 import { type BinaryFile, openZkey, parseVerificationKey, readRange, type VerificationKey } from '../formats/index.ts';
 import { loadKernelModule, selectKernels } from '../kernels/index.ts';
-import { checkKeyHeader, checkProvingKey } from '../setup/proving-key.ts';
+import { checkKeyHeader, checkProvingKey } from '../formats/proving-key.ts';
 import { runInThread } from '../threads/one-shot.ts';
 import type { MerkleWireMap } from '../types.ts';
 import { requireSameCircuit, WitnessCalculator } from '../witness/index.ts';

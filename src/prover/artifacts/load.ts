@@ -5,7 +5,7 @@
  * proving key. A prover validates the key's points and coefficients when it first uses the key.
  */
 import { DIGEST_HEX, sha256Hex, slicedSha256Hex, ZkraftError } from '../../common/index.ts';
-import { builtInCircuit } from '../built-in.ts';
+import { builtInCircuit } from '../circuits/built-in.ts';
 import type { KeyPolicy } from '../claims.ts';
 import {
   type BinaryFile,
@@ -16,7 +16,7 @@ import {
   parseVerificationKey,
   readRange,
 } from '../formats/index.ts';
-import { checkKeyHeader } from '../setup/proving-key.ts';
+import { checkKeyHeader } from '../formats/proving-key.ts';
 import type { CircuitArtifacts } from '../types.ts';
 import { type CheckedFiles, checkCircuitFiles, parseVkeyJson } from './check.ts';
 import { checkCircuitId, parseManifest } from './manifest.ts';

@@ -5,7 +5,7 @@
  * parser rejects missing, unknown and out-of-range fields, and any non-canonical encoding.
  */
 import { DIGEST_HEX, ZkraftError } from '../../common/index.ts';
-import { BUILT_IN_TYPES, builtInCircuit } from '../built-in.ts';
+import { BUILT_IN_TYPES, builtInCircuit } from '../circuits/built-in.ts';
 import type { CircuitManifest, ManifestFile, PublicInput } from './types.ts';
 import { BLOB_BYTES_MAX, PUBLIC_SIGNALS_MAX } from './types.ts';
 

@@ -5,7 +5,7 @@
  * circuit in leases. `BlobStore` holds the blobs, and `CircuitRegistry` permanently maps each circuit ID to one
  * manifest.
  */
-import type { BuiltInType } from '../built-in.ts';
+import type { BuiltInType } from '../circuits/built-in.ts';
 
 /**
  * How a proving key was generated:

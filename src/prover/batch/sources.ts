@@ -1,6 +1,6 @@
 /** Sources of batch items: Merkle paths, or inputs for any circuit. */
 import { ZkraftError } from '../../common/index.ts';
-import type { ResolvedItem } from '../merkle-requests.ts';
+import type { ResolvedItem } from '../circuits/merkle/statements.ts';
 import type { ProofResult, ProvedItem, SliceItems } from '../threads/tasks.ts';
 import type { BatchItem, CircuitInput, PathStatement } from '../types.ts';
 import { cloneableInput } from '../witness/input.ts';

@@ -18,7 +18,7 @@ import {
   type ManifestFile,
   type PinnedCircuit,
 } from '../artifacts/index.ts';
-import { type BuiltInCircuit, builtInCircuit, requireBuiltInCircuit } from '../built-in.ts';
+import { type BuiltInCircuit, builtInCircuit, requireBuiltInCircuit } from '../circuits/built-in.ts';
 import { encodeWireNames, merkleCircuitId, wireNamesOf } from '../circuits/merkle/index.ts';
 import { parseR1cs, type VerificationKey } from '../formats/index.ts';
 import { type JobContext, runInThread } from '../threads/one-shot.ts';

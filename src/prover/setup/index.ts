@@ -16,7 +16,7 @@ export {
 } from './circuit-setup.ts';
 export { type CircomSource, type CompiledCircuit, type CompileOptions, compileCircuit } from './compile.ts';
 export { phase2Setup } from './phase2.ts';
-export { checkProvingKey } from './proving-key.ts';
+export { checkProvingKey } from '../formats/proving-key.ts';
 export {
   chooseArithmetic,
   type SetupArithmetic,
@@ -24,4 +24,4 @@ export {
   type SetupResult,
   singlePartySetup,
 } from './single-party.ts';
-export { checkVerificationKey } from './verification-key.ts';
+export { checkVerificationKey } from '../formats/verification-key.ts';

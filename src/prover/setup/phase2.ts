@@ -15,7 +15,7 @@ import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { type ErrorJson, messageOf, Q, ZkraftError } from '../../common/index.ts';
 import { G1_BYTES, G2_BYTES, parseR1cs, readInteger, type VerificationKey, viewOf } from '../formats/index.ts';
-import { checkProvingKey } from './proving-key.ts';
+import { checkProvingKey } from '../formats/proving-key.ts';
 import { domainSizeOf } from './qap.ts';
 import type { SetupResult } from './single-party.ts';
 

@@ -14,7 +14,7 @@ import {
   type ProofLike,
   type VerificationKeyLike,
 } from '../claims.ts';
-import { admitVerificationKey } from '../setup/verification-key.ts';
+import { admitVerificationKey } from '../formats/verification-key.ts';
 import {
   type ProofVerifier,
   VERIFIER_KERNELS,

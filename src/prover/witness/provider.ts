@@ -6,7 +6,7 @@
 import { LRUCache } from 'lru-cache';
 import { invariant, R, ZkraftError } from '../../common/index.ts';
 import { requireWasmThread, type WasmThread } from '../backends/wasm/index.ts';
-import { type BuiltInCircuit, builtInCircuit } from '../built-in.ts';
+import { type BuiltInCircuit, builtInCircuit } from '../circuits/built-in.ts';
 import {
   explainMerkleFailure,
   type Hash2,

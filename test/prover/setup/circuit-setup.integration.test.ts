@@ -6,7 +6,7 @@ import { after, before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { sha256Hex } from '../../../src/common/index.ts';
 import { runFileCheck } from '../../../src/prover/artifacts/check.ts';
-import { requireBuiltInCircuit } from '../../../src/prover/built-in.ts';
+import { requireBuiltInCircuit } from '../../../src/prover/circuits/built-in.ts';
 import {
   type ArtifactStore,
   type CircuitArtifacts,

@@ -23,7 +23,7 @@ import {
   readRange,
   type Witness,
 } from '../../formats/index.ts';
-import { checkProvingKey } from '../../setup/proving-key.ts';
+import { checkProvingKey } from '../../formats/proving-key.ts';
 import type { BadProof } from '../../types.ts';
 
 type Snarkjs = typeof import('snarkjs');

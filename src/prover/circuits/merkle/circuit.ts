@@ -2,7 +2,7 @@
  * The interface of circuits/merkle/merkle-inclusion.circom: circuit IDs, depth selection, inputs and wire positions.
  */
 import { ZkraftError } from '../../../common/index.ts';
-import { builtInCircuit } from '../../built-in.ts';
+import { builtInCircuit } from '../built-in.ts';
 import { checkDepth } from '../../trees/shape.ts';
 import type { CircuitInput, MerklePath } from '../../types.ts';
 import { readSignals } from '../../witness/input.ts';

@@ -3,7 +3,7 @@
  * links and derives their public signals and calldata. It is browser-safe. See docs/design/transitions.md.
  */
 import { parseElement, R, toCalldata, ZkraftError } from '../../../common/core.ts';
-import { type BuiltInCircuit, builtInCircuit } from '../../built-in.ts';
+import { type BuiltInCircuit, builtInCircuit } from '../built-in.ts';
 import type { ProofLike } from '../../claims.ts';
 import { keccakOfHex, selectorOf } from './keccak.ts';
 

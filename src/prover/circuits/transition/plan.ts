@@ -1,6 +1,6 @@
 /** Turns changes of a tree into a chain of links, each with the input of its circuit. */
 import { ELEMENT_BYTES, invariant, unpackElements, ZkraftError } from '../../../common/index.ts';
-import { type BuiltInCircuit, builtInCircuit } from '../../built-in.ts';
+import { type BuiltInCircuit, builtInCircuit } from '../built-in.ts';
 import {
   appendLeaves,
   type LeafUpdate,

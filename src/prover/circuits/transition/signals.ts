@@ -5,7 +5,7 @@
  * wire map that is valid for the values of every later pass. See witness-generator.ts.
  */
 import { R } from '../../../common/index.ts';
-import type { BuiltInCircuit } from '../../built-in.ts';
+import type { BuiltInCircuit } from '../built-in.ts';
 
 export interface HashInput {
   /** Name of the Poseidon component, without `main.`. */

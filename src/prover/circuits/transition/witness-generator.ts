@@ -5,7 +5,7 @@
  * filled in the order of signals.ts: a signal takes one entry, and a Poseidon component takes `HASH_VALUES` entries.
  */
 import { R, sha256Hex, ZkraftError } from '../../../common/index.ts';
-import type { BuiltInCircuit } from '../../built-in.ts';
+import type { BuiltInCircuit } from '../built-in.ts';
 import { readInteger, type Witness } from '../../formats/index.ts';
 import {
   createKernelMemory,

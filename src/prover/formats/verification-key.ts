@@ -6,7 +6,7 @@
 import type { VerificationKey } from '../../common/core.ts';
 import { ZkraftError } from '../../common/core.ts';
 import type { KeyPolicy } from '../claims.ts';
-import { normalizeVerificationKey } from '../formats/core.ts';
+import { normalizeVerificationKey } from './core.ts';
 
 /**
  * Validates a verification key and returns a canonical copy. Throws `vkey_invalid` if the key is malformed. Throws

@@ -19,7 +19,7 @@ import {
   verificationKeyOf,
   type Zkey,
   type ZkeyFile,
-} from '../formats/index.ts';
+} from './index.ts';
 import { checkVerificationKey } from './verification-key.ts';
 
 function fail(field: string, reason: string): never {

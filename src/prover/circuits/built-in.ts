@@ -1,6 +1,6 @@
 /** The IDs of the built-in circuits, and what each ID determines. This module is browser-safe. */
-import { ZkraftError } from '../common/core.ts';
-import { MERKLE_DEPTH_MAX } from './trees/shape.ts';
+import { ZkraftError } from '../../common/core.ts';
+import { MERKLE_DEPTH_MAX } from '../trees/shape.ts';
 
 export const BUILT_IN_TYPES = ['merkle', 'merkle-append', 'merkle-update'] as const;
 export type BuiltInType = (typeof BUILT_IN_TYPES)[number];

@@ -2,12 +2,12 @@
  * Converts every form of Merkle proof request to validated paths, which are the only form that proving threads receive.
  * The leaf, its index and its siblings are private, so no error message contains them.
  */
-import { ZkraftError } from '../common/index.ts';
-import { merkleCircuitDepth } from './circuits/merkle/index.ts';
-import type { MerkleTree } from './trees/merkle-tree.ts';
-import type { TreePath } from './trees/path.ts';
-import { checkProvableShape, ELEMENT_RANGE, isElement } from './trees/shape.ts';
-import type { MerkleBatch, MerkleItem, MerkleLeaves, MerkleStatement, PathStatement } from './types.ts';
+import { ZkraftError } from '../../../common/index.ts';
+import { merkleCircuitDepth } from './index.ts';
+import type { MerkleTree } from '../../trees/merkle-tree.ts';
+import type { TreePath } from '../../trees/path.ts';
+import { checkProvableShape, ELEMENT_RANGE, isElement } from '../../trees/shape.ts';
+import type { MerkleBatch, MerkleItem, MerkleLeaves, MerkleStatement, PathStatement } from '../../types.ts';
 
 /** A valid statement, or the reason why a batch item cannot be proved. */
 export type ResolvedItem = PathStatement | ZkraftError;
