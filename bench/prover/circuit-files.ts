@@ -13,13 +13,13 @@ import {
   createProver,
   loadCircuit,
   MerkleTree,
-  type MerkleWireMap,
   merkleCircuitId,
   openDirectoryArtifacts,
   type ProofClaim,
   type StoredCircuit,
   setUpBuiltInCircuit,
   type VerificationKey,
+  type WireMap,
 } from '../../src/prover/index.ts';
 
 /** Maximum number of leaves, and therefore of distinct inputs. */
@@ -35,9 +35,9 @@ interface CircuitMetadata {
   readonly circuitId: string;
   readonly verificationKey: VerificationKey;
   /**
-   * The circuit's `MerkleWireMap`, with its typed arrays converted to plain arrays so that it can be stored as JSON.
+   * The circuit's `WireMap`, with its typed arrays converted to plain arrays so that it can be stored as JSON.
    */
-  readonly merkleWires?: {
+  readonly wireMap?: {
     readonly depth: number;
     readonly sources: readonly number[];
     readonly packs: readonly number[];
@@ -76,7 +76,7 @@ export async function prepareCircuitFiles(depth: number, options: PrepareCircuit
     digest: circuit.digest,
     circuitId: circuit.circuitId,
     verificationKey: circuit.verificationKey,
-    ...(circuit.merkleWires ? { merkleWires: asLists(circuit.merkleWires) } : {}),
+    ...(circuit.wireMap ? { wireMap: asLists(circuit.wireMap) } : {}),
     inputs: await inputsOf(depth),
   };
   const directory = await mkdtemp(join(tmpdir(), 'zkraft-bench-'));
@@ -86,13 +86,13 @@ export async function prepareCircuitFiles(depth: number, options: PrepareCircuit
   return { directory, remove: () => rm(directory, { recursive: true, force: true }) };
 }
 
-const asLists = ({ depth, sources, packs }: MerkleWireMap): NonNullable<CircuitMetadata['merkleWires']> => ({
+const asLists = ({ depth, sources, packs }: WireMap): NonNullable<CircuitMetadata['wireMap']> => ({
   depth,
   sources: [...sources],
   packs: [...packs],
 });
 
-const fromLists = ({ depth, sources, packs }: NonNullable<CircuitMetadata['merkleWires']>): MerkleWireMap => ({
+const fromLists = ({ depth, sources, packs }: NonNullable<CircuitMetadata['wireMap']>): WireMap => ({
   depth,
   sources: Uint32Array.from(sources),
   packs: Uint32Array.from(packs),
@@ -149,7 +149,7 @@ export interface BenchCircuit {
 
 /** Reads a directory written by `prepareCircuitFiles`. */
 export async function readCircuitFiles(directory: string): Promise<BenchCircuit> {
-  const { inputs, merkleWires, ...metadata } = JSON.parse(
+  const { inputs, wireMap, ...metadata } = JSON.parse(
     await readFile(join(directory, METADATA), 'utf8'),
   ) as CircuitMetadata;
   const wasm = new Uint8Array(await readFile(join(directory, WASM)));
@@ -158,7 +158,7 @@ export async function readCircuitFiles(directory: string): Promise<BenchCircuit>
       ...metadata,
       zkey: await readZkey(directory),
       wasm,
-      ...(merkleWires ? { merkleWires: fromLists(merkleWires) } : {}),
+      ...(wireMap ? { wireMap: fromLists(wireMap) } : {}),
     },
     inputFor: (run) => inputs[run % inputs.length] as CircuitInput,
   };

@@ -20,27 +20,26 @@ export { poseidon2 } from './backends/snarkjs/index.ts';
 export type { MsmShape } from './backends/wasm/index.ts';
 export { checkGpu, type GpuSurvey, surveyGpus } from './backends/webgpu/host/index.ts';
 export { proveSequentially } from './batch/batch-run.ts';
-export { verifyGroth16Reference } from './bn254/index.ts';
+export { type Hash2, verifyGroth16Reference } from './bn254/index.ts';
 export {
   type BuiltInCircuit,
-  type BuiltInType,
   builtInCircuit,
-  MERKLE_PUBLIC_SIGNALS,
   requireBuiltInCircuit,
 } from './circuits/built-in.ts';
 export {
   checkLeafIndex,
   DEFAULT_DEPTH,
   depthFor,
-  type Hash2,
   indexBits,
   MERKLE_DEPTH_MAX,
   MERKLE_LEAVES_MAX,
+  MERKLE_PUBLIC_SIGNALS,
   merkleCircuitDepth,
   merkleCircuitId,
   merkleInput,
   STANDARD_DEPTHS,
 } from './circuits/merkle/index.ts';
+export { checkProvableLeaf } from './circuits/merkle/statements.ts';
 export * from './circuits/transition/index.ts';
 export { BATCH_SLICE } from './claims.ts';
 export {
@@ -62,7 +61,6 @@ export {
   verificationKeyFromZkey,
 } from './formats/index.ts';
 export { KERNEL_CHOICES, type KernelChoice, selectKernels } from './kernels/index.ts';
-export { checkProvableLeaf } from './circuits/merkle/statements.ts';
 export {
   builtInSource,
   type CircomSource,

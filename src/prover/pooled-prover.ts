@@ -10,11 +10,11 @@ import type { KeyUse, PrepareTask, Region, WasmHost } from './backends/wasm/inde
 import { BatchRun, proveOne, proveSequentially } from './batch/batch-run.ts';
 import type { GpuPolicy } from './batch/gpu-policy.ts';
 import { type BatchSource, InputSource, PathSource } from './batch/sources.ts';
+import { type BuildTree, type ResolvedItem, resolveBatch, resolveStatement } from './circuits/merkle/statements.ts';
 import { BATCH_SLICE } from './claims.ts';
 import { type FileSource, isOnDisk, openFile, type VerificationKey } from './formats/index.ts';
-import type { KernelChoice } from './kernels/index.ts';
-import { type BuildTree, type ResolvedItem, resolveBatch, resolveStatement } from './circuits/merkle/statements.ts';
 import { admitVerificationKey } from './formats/verification-key.ts';
+import type { KernelChoice } from './kernels/index.ts';
 import type { RunTaskOptions, TaskExecutor } from './threads/executor.ts';
 import { allowManyListeners, throwIfAborted, unlessAborted } from './threads/executor.ts';
 import { ParallelProof } from './threads/parallel-proof.ts';

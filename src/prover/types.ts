@@ -33,7 +33,7 @@ export type CircuitInput = Readonly<Record<string, SignalValue>>;
  * The mapping from wires of a built-in circuit to values of its built-in witness generator. Callers must treat the
  * mapping as opaque.
  */
-export interface MerkleWireMap {
+export interface WireMap {
   readonly depth: number;
   /** For each wire, the index of its value in the witness generator's value table. */
   readonly sources: Uint32Array;
@@ -55,7 +55,7 @@ export interface CircuitArtifacts {
    * Wire map that lets the `wasm` backend use the built-in witness generator. `loadCircuit` sets this field for
    * built-in circuits.
    */
-  readonly merkleWires?: MerkleWireMap;
+  readonly wireMap?: WireMap;
 }
 
 export type ProveStage = 'witness' | 'prove' | 'verify';

@@ -236,6 +236,7 @@ function checkItem(item: BatchItem, bound: readonly BoundSignal[]): BatchItem {
 const FAULTS: Readonly<Partial<Record<ErrorCode, Fault>>> = {
   invalid_input: 'input',
   unsatisfied_constraint: 'input',
+  wrong_path: 'input',
   public_signals_mismatch: 'input',
   circuit_wasm_invalid: 'circuit',
   witness_timeout: 'circuit',

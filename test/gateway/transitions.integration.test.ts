@@ -50,7 +50,7 @@ describe('transition chains', () => {
     createClient({ url, ...(apiKey && { apiKey }), retry: { retriesMax: 0 } });
 
   async function publish(circuitId: string): Promise<void> {
-    const { type, depth, publicSignals } = builtInCircuit(circuitId) ?? assert.fail(circuitId);
+    const { type, depth = 0, publicSignals } = builtInCircuit(circuitId) ?? assert.fail(circuitId);
     const { blobs, circuits } = store.artifacts;
     const file = { digest: await blobs.put(Buffer.from('key')), bytes: 3 };
     const manifest = encodeManifest({

@@ -171,7 +171,7 @@ describe('proveMerkle', () => {
     const zero = merkleInput({ leaf: 0n, leafIndex: 3, externalHash: 0n, path });
     await assert.rejects(prover.prove(small, zero), isCodedError('unsatisfied_constraint', /NonZero/));
     const other = merkleInput({ leaf: 8n, leafIndex: 1, externalHash: 0n, path: tree.path(1) });
-    await assert.rejects(prover.prove(small, other), isCodedError('unsatisfied_constraint', /TopIsRoot/));
+    await assert.rejects(prover.prove(small, other), isCodedError('wrong_path'));
   });
 
   it('proveMerkle rejects a witness that does not match the requested statement', async () => {
@@ -226,8 +226,8 @@ describe('Merkle witness generation', () => {
   });
 
   it('the prover uses the witness calculator if the circuit has no wire map or the backend is snarkjs', async () => {
-    const { merkleWires, ...withoutMap } = small;
-    assert.ok(merkleWires);
+    const { wireMap, ...withoutMap } = small;
+    assert.ok(wireMap);
     const { publicSignals } = await prover.proveMerkle(withoutMap, statement);
     assert.equal(publicSignals[1], '9');
     const bare = { ...withoutMap, digest: 'neither', wasm: INVALID_WASM };
@@ -241,7 +241,7 @@ describe('Merkle witness generation', () => {
   });
 
   it('invalid Merkle inputs give the same errors whether or not the built-in witness generator is available', async () => {
-    const { merkleWires: _, ...withoutMap } = small;
+    const { wireMap: _, ...withoutMap } = small;
     const good = await inputFor();
     const siblings = good.siblings as readonly string[];
     const inputs: Record<string, CircuitInput> = {
@@ -271,11 +271,11 @@ describe('Merkle witness generation', () => {
   });
 
   it("proveMerkle fails with self_check_failed if two entries of the circuit's wire map are swapped", async () => {
-    const { merkleWires } = small;
-    assert.ok(merkleWires);
-    const sources = Uint32Array.from(merkleWires.sources);
+    const { wireMap } = small;
+    assert.ok(wireMap);
+    const sources = Uint32Array.from(wireMap.sources);
     [sources[100], sources[101]] = [sources[101] as number, sources[100] as number];
-    const wrong = { ...small, digest: 'wrong map', merkleWires: { ...merkleWires, sources } };
+    const wrong = { ...small, digest: 'wrong map', wireMap: { ...wireMap, sources } };
     await assert.rejects(prover.proveMerkle(wrong, statement), isCodedError('self_check_failed'));
   });
 });

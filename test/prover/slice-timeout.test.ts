@@ -8,7 +8,11 @@ test('proveSlice continues after an unsatisfiable input, but stops at the first 
   const codes: ErrorCode[] = ['unsatisfied_constraint', 'witness_timeout', 'witness_timeout'];
   const task = { circuit: { prepared: {} }, items: { kind: 'inputs', inputs: codes.map(() => ({})) } };
   const create = () => Promise.reject(new ZkraftError(codes.shift() ?? 'internal', 'no witness'));
-  const results = await proveSlice({ chain: () => ({}) } as never, { create, wipe: async () => {} }, task as never);
+  const results = await proveSlice(
+    { chain: () => ({}) } as never,
+    { createEach: () => codes.map(() => create), wipe: () => {} },
+    task as never,
+  );
   assert.deepEqual(
     results.map((result) => 'error' in result && result.error.code),
     ['unsatisfied_constraint', 'witness_timeout'],

@@ -6,7 +6,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import type { Hash2 } from '../../src/prover/circuits/merkle/index.ts';
+import type { Hash2 } from '../../src/prover/bn254/index.ts';
 import { oraclePoseidon } from '../support/merkle-circuits.ts';
 import { FULL_SIZE } from '../support/scale.ts';
 import { SmallMerkleTree } from '../support/small-tree.ts';

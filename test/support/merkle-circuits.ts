@@ -32,15 +32,15 @@ async function loadCached(store: ArtifactStore, digest: string): Promise<MerkleC
   const {
     zkey,
     wasm,
-    merkleWires: map,
+    wireMap: map,
     ...rest
-  } = await cachedFixture(['load', digest], () => loadCircuit(store, digest));
+  } = await cachedFixture(['loadCircuit', digest], () => loadCircuit(store, digest));
   // Copy the cached arrays. They are views of one large buffer, and sending a view to a thread clones the whole buffer.
   return {
     ...rest,
     zkey: (zkey as Uint8Array).slice(),
     wasm: wasm.slice(),
-    ...(map ? { merkleWires: { ...map, sources: map.sources.slice(), packs: map.packs.slice() } } : {}),
+    ...(map ? { wireMap: { ...map, sources: map.sources.slice(), packs: map.packs.slice() } } : {}),
   };
 }
 

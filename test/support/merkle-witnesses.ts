@@ -1,9 +1,9 @@
 /** Helpers that compare the built-in Merkle witness generator with circom's witness calculator. */
 import assert from 'node:assert/strict';
 import { R } from '../../src/common/index.ts';
+import type { Hash2 } from '../../src/prover/bn254/index.ts';
 import {
   encodeWireNames,
-  type Hash2,
   indexBits,
   type MerklePathValues,
   MerkleWitnessGenerator,
@@ -14,7 +14,7 @@ import {
 import { encodeWtns } from '../../src/prover/formats/index.ts';
 import type { Kernels } from '../../src/prover/kernels/index.ts';
 import { merkleSource } from '../../src/prover/setup/index.ts';
-import type { MerkleWireMap } from '../../src/prover/types.ts';
+import type { WireMap } from '../../src/prover/types.ts';
 import { WitnessCalculator } from '../../src/prover/witness/index.ts';
 import { cachedCompile } from './compiled-circuits.ts';
 import { allKernels } from './kernels.ts';
@@ -25,7 +25,7 @@ export interface CompiledDepth {
   readonly depth: number;
   readonly calculator: WitnessCalculator;
   readonly names: readonly string[];
-  readonly map: MerkleWireMap;
+  readonly map: WireMap;
 }
 
 export async function compileDepth(depth: number): Promise<CompiledDepth> {

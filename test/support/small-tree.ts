@@ -1,7 +1,9 @@
 /**
  * A synchronous, fixed-depth Merkle tree for any hash function, for fixtures that must not use the prover's kernels.
  */
-import { checkLeafIndex, type Hash2 } from '../../src/prover/circuits/merkle/index.ts';
+
+import type { Hash2 } from '../../src/prover/bn254/index.ts';
+import { checkLeafIndex } from '../../src/prover/circuits/merkle/index.ts';
 import type { MerklePath } from '../../src/prover/types.ts';
 
 const zeroRootsOf = new WeakMap<Hash2, bigint[]>();

@@ -8,7 +8,7 @@ import { CIRCUIT_TASK_ERRORS } from '../../api/common.ts';
 import type { TransitionBody } from '../../api/submissions.ts';
 import { ELEMENT_BYTES, type ErrorCode, invariant, sha256, ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
-import { builtInCircuit, checkProvableShape, planTransition, splitTransition } from '../../prover/index.ts';
+import { checkProvableShape, planTransition, splitTransition, transitionCircuit } from '../../prover/index.ts';
 import {
   CHAIN_LINKS_MAX,
   type LeafChange,
@@ -256,8 +256,8 @@ function provableDepth({ shape, publicLeaves }: NewTree, field: string): number 
 }
 
 function fits({ circuitId, manifest }: PinnedCircuit, type: ChangeType, depth: number): boolean {
-  const circuit = builtInCircuit(circuitId);
-  return manifest.owner === undefined && circuit?.type === `merkle-${type}` && circuit.depth === depth;
+  const circuit = transitionCircuit(circuitId);
+  return manifest.owner === undefined && circuit?.type === type && circuit.depth === depth;
 }
 
 interface Remedy {

@@ -1,14 +1,13 @@
 /** Checks that the files of a stored circuit belong together. The work runs in a separate thread. */
 import { ZkraftError } from '../../common/index.ts';
 import { WasmHost, WasmThread } from '../backends/wasm/index.ts';
-import type { BuiltInCircuit } from '../circuits/built-in.ts';
-import { mapMerkleWires, matchesCalculator, parseWireNames } from '../circuits/merkle/index.ts';
-import { mapTransitionWires, TransitionWitnessGenerator } from '../circuits/transition/witness-generator.ts';
+import { builtInCircuit } from '../circuits/built-in.ts';
+import { parseWireNames } from '../circuits/merkle/index.ts';
 import { type BinaryFile, openZkey, parseVerificationKey, readRange, type VerificationKey } from '../formats/index.ts';
-import { loadKernelModule, selectKernels } from '../kernels/index.ts';
 import { checkKeyHeader, checkProvingKey } from '../formats/proving-key.ts';
+import { loadKernelModule, selectKernels } from '../kernels/index.ts';
 import { runInThread } from '../threads/one-shot.ts';
-import type { MerkleWireMap } from '../types.ts';
+import type { WireMap } from '../types.ts';
 import { requireSameCircuit, WitnessCalculator } from '../witness/index.ts';
 
 export interface CircuitFiles {
@@ -19,7 +18,7 @@ export interface CircuitFiles {
   /**
    * The built-in circuit and the file that lists its wire names. If given, the names must match the witness calculator.
    */
-  readonly wireNames?: { readonly circuit: BuiltInCircuit; readonly names: Uint8Array };
+  readonly wireNames?: { readonly circuitId: string; readonly names: Uint8Array };
   /**
    * Whether to validate all points and coefficients of the key now. By default, they are validated when a prover first
    * loads the key.
@@ -34,7 +33,7 @@ export interface CheckedFiles {
    * Wire map for the built-in witness generator. Absent if `wireNames` was not given, if a wire name is not recognized,
    * or if the JavaScript engine lacks WebAssembly SIMD.
    */
-  readonly merkleWires?: MerkleWireMap;
+  readonly wireMap?: WireMap;
 }
 
 /** A minimal WebAssembly module that validates only on engines with SIMD support. */
@@ -66,10 +65,10 @@ export async function runFileCheck({ zkey, wasm, vkey, wireNames, checksPoints }
   const key = openZkey(zkey);
   const calculator = new WitnessCalculator(wasm);
   requireSameCircuit(calculator, key.header);
-  const merkleWires = wireNames && (await buildCheckedWireMap(wireNames, calculator));
+  const wireMap = wireNames && (await buildCheckedWireMap(wireNames, calculator));
   const verificationKey = checkKeyHeader(key, { verificationKey: vkey && parseVerificationKey(parseVkeyJson(vkey)) });
   if (checksPoints) await checkPoints(zkey, verificationKey);
-  return { verificationKey, wires: key.header.wires, ...(merkleWires ? { merkleWires } : {}) };
+  return { verificationKey, wires: key.header.wires, ...(wireMap ? { wireMap } : {}) };
 }
 
 /**
@@ -78,9 +77,9 @@ export async function runFileCheck({ zkey, wasm, vkey, wireNames, checksPoints }
  * happen with another circom version. The prover then uses the witness calculator.
  */
 async function buildCheckedWireMap(
-  { circuit, names }: NonNullable<CircuitFiles['wireNames']>,
+  { circuitId, names }: NonNullable<CircuitFiles['wireNames']>,
   calculator: WitnessCalculator,
-): Promise<MerkleWireMap | undefined> {
+): Promise<WireMap | undefined> {
   const parsed = parseWireNames(names);
   const fail = (reason: string): never => {
     throw new ZkraftError('artifact_corrupt', `the wire names do not match the witness calculator: ${reason}`, {
@@ -88,15 +87,12 @@ async function buildCheckedWireMap(
     });
   };
   if (parsed.length !== calculator.wires) fail(`found ${parsed.length} names for ${calculator.wires} wires`);
-  const isInclusion = circuit.type === 'merkle';
-  const map = isInclusion ? mapMerkleWires(parsed, circuit.depth) : mapTransitionWires(parsed, circuit);
-  if (map === undefined || !WebAssembly.validate(SIMD_PROBE)) return undefined;
+  const generator = builtInCircuit(circuitId)?.witnesses?.generator;
+  const map = generator?.mapWires(parsed);
+  if (generator === undefined || map === undefined || !WebAssembly.validate(SIMD_PROBE)) return undefined;
   // Use the integer kernels, because they need no V8 flag.
-  const module = await loadKernelModule('int2');
-  const matches = isInclusion
-    ? await matchesCalculator(map, calculator, module)
-    : (await TransitionWitnessGenerator.create(module)).matchesCalculator(circuit, map, calculator);
-  if (!matches) fail('the witnesses differ');
+  if (!(await generator.matchesCalculator(map, calculator, await loadKernelModule('int2'))))
+    fail('the witnesses differ');
   return map;
 }
 

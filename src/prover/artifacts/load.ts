@@ -52,9 +52,9 @@ export async function loadCircuit(
     zkey: await (wireNames && circuit?.type === 'merkle' ? fetchFile : openKey)(store, zkey),
     wasm: await fetchFile(store, wasm),
     vkey: await fetchFile(store, vkey),
-    ...(wireNames && circuit ? { wireNames: { circuit, names: await fetchFile(store, wireNames) } } : {}),
+    ...(wireNames ? { wireNames: { circuitId: manifest.circuitId, names: await fetchFile(store, wireNames) } } : {}),
   };
-  const { verificationKey, wires, merkleWires } = files.wireNames
+  const { verificationKey, wires, wireMap } = files.wireNames
     ? await checkCircuitFiles(files, options.signal)
     : checkKeys(files.zkey, files.vkey);
   if (wires !== manifest.wires || verificationKey.nPublic !== manifest.publicSignals.length) {
@@ -71,7 +71,7 @@ export async function loadCircuit(
     zkey: files.zkey,
     wasm: files.wasm,
     verificationKey,
-    ...(merkleWires ? { merkleWires } : {}),
+    ...(wireMap ? { wireMap } : {}),
   };
 }
 

@@ -5,7 +5,7 @@
  * parser rejects missing, unknown and out-of-range fields, and any non-canonical encoding.
  */
 import { DIGEST_HEX, ZkraftError } from '../../common/index.ts';
-import { BUILT_IN_TYPES, builtInCircuit } from '../circuits/built-in.ts';
+import { builtInCircuit } from '../circuits/built-in.ts';
 import type { CircuitManifest, ManifestFile, PublicInput } from './types.ts';
 import { BLOB_BYTES_MAX, PUBLIC_SIGNALS_MAX } from './types.ts';
 
@@ -156,7 +156,7 @@ function validateManifest(json: unknown): CircuitManifest {
   const manifest: CircuitManifest = {
     version: oneOf(object.version, 'version', [1]),
     circuitId: text(object.circuitId, 'circuitId', CIRCUIT_ID),
-    circuitType: oneOf(object.circuitType, 'circuitType', [...BUILT_IN_TYPES, 'custom']),
+    circuitType: text(object.circuitType, 'circuitType', CIRCUIT_ID),
     ...(object.depth === undefined ? {} : { depth: count(object.depth, 'depth', 32) }),
     proofSystem: oneOf(object.proofSystem, 'proofSystem', ['groth16']),
     curve: oneOf(object.curve, 'curve', ['bn254']),

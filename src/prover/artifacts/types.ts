@@ -5,7 +5,6 @@
  * circuit in leases. `BlobStore` holds the blobs, and `CircuitRegistry` permanently maps each circuit ID to one
  * manifest.
  */
-import type { BuiltInType } from '../circuits/built-in.ts';
 
 /**
  * How a proving key was generated:
@@ -57,8 +56,9 @@ export interface CircuitManifest {
   readonly circuitId: string;
   /** Owner of a registered circuit. */
   readonly owner?: string;
-  readonly circuitType: BuiltInType | 'custom';
-  /** Tree depth. Present only for built-in circuits. */
+  /** The family of a built-in circuit, such as `merkle`, or `custom` for any other circuit. */
+  readonly circuitType: string;
+  /** Tree depth. Present only for the built-in circuits that have one. */
   readonly depth?: number;
   readonly proofSystem: 'groth16';
   readonly curve: 'bn254';

@@ -62,12 +62,12 @@ type BlindTask = Extract<ProvingTask, { readonly kind: 'blind-slice' }>;
  * gets an error entry and adds no witness bytes.
  */
 export async function generateSliceWitnesses(
-  witnesses: Pick<WitnessProvider, 'create' | 'wipe'>,
+  witnesses: Pick<WitnessProvider, 'createEach' | 'wipe'>,
   { circuit, items, target }: WitnessTask,
 ): Promise<WitnessSliceResult> {
-  const { prepared, circuitId } = circuit;
+  const { prepared } = circuit;
   invariant(prepared !== undefined, 'the circuit must be prepared before proving');
-  const requests = witnessRequests(circuitId, items);
+  const requests = witnessRequests(witnesses, circuit, items);
   const witnessBytes = prepared.wires * 32;
   let count = 0;
   const generated: WitnessSliceResult['items'][number][] = [];
@@ -75,7 +75,7 @@ export async function generateSliceWitnesses(
     const startedAtMs = performance.now();
     let witness: Witness | undefined;
     try {
-      witness = await witnesses.create('wasm', circuit, request, true);
+      witness = await request.create();
       target.set(witness.values, count * witnessBytes);
       const publicSignals = publicSignalsOf(prepared, witness);
       count += 1;
@@ -92,7 +92,7 @@ export async function generateSliceWitnesses(
       witness?.values.fill(0);
     }
   }
-  await witnesses.wipe();
+  witnesses.wipe();
   return { items: generated };
 }
 

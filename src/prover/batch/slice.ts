@@ -9,17 +9,18 @@
 import { readFileSync } from 'node:fs';
 import { ZkraftError } from '../../common/index.ts';
 import { publicSignalsOf, type WasmThread } from '../backends/wasm/index.ts';
+import { statementInput } from '../circuits/merkle/statements.ts';
 import type { Witness } from '../formats/index.ts';
 import { type ProvedItem, type ProvingTask, type SliceResult, selfCheckError } from '../threads/tasks.ts';
-import { inputRequest, merkleRequests, type WitnessProvider, type WitnessRequest } from '../witness/provider.ts';
+import type { WitnessProvider } from '../witness/provider.ts';
 
 type SliceTask = Extract<ProvingTask, { readonly kind: 'prove-slice' }>;
 type SliceThread = Pick<WasmThread, 'chain' | 'verifyBatch'>;
 
 export async function proveSlice(
   thread: SliceThread,
-  witnesses: Pick<WitnessProvider, 'create' | 'wipe'>,
-  { backend, circuit, chainAt, isNew, items }: SliceTask,
+  witnesses: Pick<WitnessProvider, 'createEach' | 'wipe'>,
+  { circuit, chainAt, isNew, items }: SliceTask,
 ): Promise<SliceResult> {
   const { prepared, verificationKey, circuitId } = circuit;
   if (prepared === undefined) throw new ZkraftError('internal', 'the circuit must be prepared before proving');
@@ -28,7 +29,7 @@ export async function proveSlice(
 
   const prove = async (request: WitnessRequest): Promise<ProvedItem> => {
     const [startedAtMs, cpuBeforeMs] = [performance.now(), threadCpuMs()];
-    const witness: Witness = await witnesses.create(backend, circuit, request, true);
+    const witness: Witness = await request.create();
     try {
       const witnessDoneAtMs = performance.now();
       const publicSignals = publicSignalsOf(prepared, witness);
@@ -47,7 +48,7 @@ export async function proveSlice(
     }
   };
 
-  const requests = witnessRequests(circuitId, items);
+  const requests = witnessRequests(witnesses, circuit, items);
   const results = new Map<number, ProvedItem | ZkraftError>();
   const proveAll = async (indices: readonly number[]): Promise<number[]> => {
     const proved: number[] = [];
@@ -61,7 +62,7 @@ export async function proveSlice(
         if (ZkraftError.from(error).code === 'witness_timeout' && results.size === i + 1) break;
       }
     }
-    await witnesses.wipe();
+    witnesses.wipe();
     const [startedAtMs, cpuBeforeMs] = [performance.now(), threadCpuMs()];
     const claims = proved.map((i) => results.get(i) as ProvedItem);
     const bad = claims.length === 0 ? [] : await thread.verifyBatch(verificationKey, claims);
@@ -88,8 +89,20 @@ export async function proveSlice(
   });
 }
 
-export function witnessRequests(circuitId: string, items: SliceTask['items']): WitnessRequest[] {
-  return items.kind === 'inputs' ? items.inputs.map(inputRequest) : merkleRequests(circuitId, items.statements);
+interface WitnessRequest {
+  readonly create: () => Promise<Witness>;
+  readonly leafIndex: number | undefined;
+}
+
+export function witnessRequests(
+  witnesses: Pick<WitnessProvider, 'createEach'>,
+  circuit: SliceTask['circuit'],
+  items: SliceTask['items'],
+): WitnessRequest[] {
+  const statements = items.kind === 'merkle' ? items.statements : [];
+  return witnesses
+    .createEach(circuit, items.kind === 'inputs' ? items.inputs : statements.map(statementInput))
+    .map((create, i) => ({ create, leafIndex: statements[i]?.path.leafIndex }));
 }
 
 type ThreadUsage = () => { readonly user: number; readonly system: number };

@@ -7,6 +7,7 @@ export * from './lagrange.ts';
 export * from './pairing.ts';
 export {
   applyMatrix,
+  type Hash2,
   POSEIDON_FULL_ROUNDS,
   POSEIDON_PARTIAL_ROUNDS,
   POSEIDON_WIDTH,

@@ -7,6 +7,13 @@
 import { R } from '../../common/core.ts';
 import { Fr } from './prime-field.ts';
 
+/** A pure hash of two field elements. zkraft always uses circomlib's Poseidon(2). */
+export interface Hash2 {
+  (left: bigint, right: bigint): bigint;
+  /** Optional vectorized form that hashes consecutive pairs from an even number of nodes. */
+  readonly pairs?: (nodes: readonly bigint[]) => bigint[];
+}
+
 export const POSEIDON_WIDTH = 3;
 export const POSEIDON_FULL_ROUNDS = 8;
 export const POSEIDON_PARTIAL_ROUNDS = 57;

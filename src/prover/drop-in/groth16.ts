@@ -12,8 +12,8 @@ import {
   openFile,
   type VerificationKey,
 } from '../formats/index.ts';
-import { createProver } from '../index.ts';
 import { checkVerificationKey } from '../formats/verification-key.ts';
+import { createProver } from '../index.ts';
 import type { CircuitInput, IntegerLike, ProofLike, ProveResult, VerificationKeyLike } from '../types.ts';
 import { createVerifier } from '../verifier/node.ts';
 import { cloneableInput } from '../witness/input.ts';

@@ -6,7 +6,7 @@
  * off the calling thread. An aborted setup pins nothing, but may leave unreferenced files in the artifact store.
  */
 
-import { join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { PACKAGE_ROOT, ZkraftError } from '../../common/index.ts';
 import { allowedThreads, checkThreads } from '../allowed-threads.ts';
 import {
@@ -113,8 +113,8 @@ async function setUp(options: SetUpCircuitOptions, builtIn?: BuiltInCircuit): Pr
   const key = await generateKey(compiled.r1cs, options, (fraction) => report('key', fraction));
   step('check');
   const vkey = new TextEncoder().encode(`${JSON.stringify(key.verificationKey, null, 1)}\n`);
-  const names = builtIn && compiled.wireNames?.(key.wires);
-  const wireNames = names && builtIn ? { circuit: builtIn, names } : undefined;
+  const names = builtIn?.witnesses?.generator && compiled.wireNames?.(key.wires);
+  const wireNames = names && { circuitId, names };
   await checkCircuitFiles(
     { zkey: key.zkey, wasm: compiled.wasm, vkey, checksPoints: true, ...(wireNames ? { wireNames } : {}) },
     signal,
@@ -128,7 +128,7 @@ async function setUp(options: SetUpCircuitOptions, builtIn?: BuiltInCircuit): Pr
     version: 1,
     circuitId,
     circuitType: builtIn?.type ?? 'custom',
-    ...(builtIn ? { depth: builtIn.depth } : {}),
+    ...(builtIn?.depth === undefined ? {} : { depth: builtIn.depth }),
     proofSystem: 'groth16',
     curve: 'bn254',
     // A key generated from a .ptau file is also marked single-party, because phase 2 has only one contribution. The
@@ -259,22 +259,13 @@ async function checkFilesExist({ blobs }: ArtifactStore, { circuitId, manifest }
 
 /** Returns the circom source of a built-in circuit. Throws `invalid_request` for any other ID. */
 export function builtInSource(circuitId: string): CircomSource {
-  const { type, depth, capacity, publicSignals } = requireBuiltInCircuit(circuitId, 'circuitId');
-  const [directory, file, main] = {
-    merkle: ['merkle', 'merkle-inclusion', `MerkleInclusion(${depth})`] as const,
-    'merkle-append': ['transition', 'merkle-append', `MerkleAppend(${depth}, ${Math.log2(capacity)})`] as const,
-    'merkle-update': ['transition', 'merkle-update', `MerkleUpdate(${depth}, ${capacity})`] as const,
-  }[type];
-  const publicInputs = new Set(publicSignals.map((name) => name.replace(/\[\d+\]$/, '')));
+  const { file, main, poseidonInputs, publicInputs = [] } = requireBuiltInCircuit(circuitId, 'circuitId');
+  const names = [...new Set(publicInputs.map((name) => name.replace(/\[.*/, '')))];
+  const visibility = names.length > 0 ? ` {public [${names.join(', ')}]}` : '';
   return {
-    text: [
-      'pragma circom 2.1.6;',
-      `include "${file}.circom";`,
-      `component main {public [${[...publicInputs].join(', ')}]} = ${main};`,
-      '',
-    ].join('\n'),
-    includePaths: [join(PACKAGE_ROOT, 'circuits', directory)],
-    poseidonInputs: 2,
+    text: `pragma circom 2.1.6;\ninclude "${basename(file)}";\ncomponent main${visibility} = ${main};\n`,
+    includePaths: [join(PACKAGE_ROOT, 'circuits', dirname(file))],
+    ...(poseidonInputs === undefined ? {} : { poseidonInputs }),
     simplification: 2,
   };
 }

@@ -1,5 +1,7 @@
 /** Circuit compilation, key generation and key validation. */
 
+export { checkProvingKey } from '../formats/proving-key.ts';
+export { checkVerificationKey } from '../formats/verification-key.ts';
 export {
   builtInSource,
   type CircuitSource,
@@ -16,7 +18,6 @@ export {
 } from './circuit-setup.ts';
 export { type CircomSource, type CompiledCircuit, type CompileOptions, compileCircuit } from './compile.ts';
 export { phase2Setup } from './phase2.ts';
-export { checkProvingKey } from '../formats/proving-key.ts';
 export {
   chooseArithmetic,
   type SetupArithmetic,
@@ -24,4 +25,3 @@ export {
   type SetupResult,
   singlePartySetup,
 } from './single-party.ts';
-export { checkVerificationKey } from '../formats/verification-key.ts';

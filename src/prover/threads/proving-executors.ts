@@ -1,6 +1,7 @@
 /** Creates executors that run proving tasks in worker threads or on the calling thread. */
 import { ZkraftError } from '../../common/index.ts';
 import { WasmThread, type WasmThreadData } from '../backends/wasm/index.ts';
+import { builtInWitnesses } from '../circuits/witnesses.ts';
 import type { TaskExecutor } from './executor.ts';
 import { InlineExecutor } from './executor.ts';
 import type { ProvingThreadData } from './proving-thread.ts';
@@ -25,7 +26,7 @@ export async function createInlineExecutor(
   queueMax: number,
   wasm: WasmThreadData | undefined,
 ): Promise<TaskExecutor<ProvingTask>> {
-  const handler = new TaskHandler(wasm && (await WasmThread.create(wasm)));
+  const handler = new TaskHandler(wasm && (await WasmThread.create(wasm)), builtInWitnesses(wasm?.kernel));
   return new InlineExecutor<ProvingTask>({
     queueMax,
     handle: async (task, onEvent) => {

@@ -2,6 +2,7 @@
 import { parentPort, workerData } from 'node:worker_threads';
 import { ZkraftError } from '../../common/index.ts';
 import { WasmThread, type WasmThreadData } from '../backends/wasm/index.ts';
+import { builtInWitnesses } from '../circuits/witnesses.ts';
 import { TaskHandler } from './task-handler.ts';
 import type { ProvingTask } from './tasks.ts';
 import type { PoolEvent, PoolRequest, PoolResponse } from './thread-pool.ts';
@@ -14,7 +15,7 @@ let handler: Promise<TaskHandler> | undefined;
 
 async function createHandler(): Promise<TaskHandler> {
   const { wasm } = (workerData ?? {}) as ProvingThreadData;
-  return new TaskHandler(wasm && (await WasmThread.create(wasm)));
+  return new TaskHandler(wasm && (await WasmThread.create(wasm)), builtInWitnesses(wasm?.kernel));
 }
 
 export default async function handle(request: PoolRequest<ProvingTask>): Promise<PoolResponse> {

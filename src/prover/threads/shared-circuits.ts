@@ -41,12 +41,12 @@ export class SharedCircuits {
 }
 
 async function share(circuit: CircuitArtifacts): Promise<SharedCircuit> {
-  const { digest, circuitId, verificationKey, merkleWires, zkey, wasm } = circuit;
+  const { digest, circuitId, verificationKey, wireMap, zkey, wasm } = circuit;
   return {
     digest,
     circuitId,
     verificationKey,
-    ...(merkleWires ? { merkleWires } : {}),
+    ...(wireMap ? { wireMap } : {}),
     key: openZkey(isOnDisk(zkey) ? zkey : new Uint8Array(await shareBytes(zkey))),
     ...(wasm ? { wasm: await shareBytes(wasm) } : {}),
   };

@@ -5,9 +5,11 @@ import { snarkjsBackend } from '../backends/snarkjs/index.ts';
 import { requireWasmThread, sumParts, type WasmThread } from '../backends/wasm/index.ts';
 import { blindSlice, generateSliceWitnesses } from '../batch/gpu-proving.ts';
 import { proveSlice } from '../batch/slice.ts';
+import { statementInput } from '../circuits/merkle/statements.ts';
 import { type BinaryFile, type Groth16Proof, parseWtns, readRange, type Witness } from '../formats/index.ts';
 import type { BackendName, ProveStage } from '../types.ts';
-import { inputRequest, merkleRequests, WitnessProvider, type WitnessRequest } from '../witness/provider.ts';
+import type { BuiltInWitnesses } from '../witness/generator.ts';
+import { WitnessProvider } from '../witness/provider.ts';
 import type {
   BlindSliceResult,
   ProofResult,
@@ -28,16 +30,16 @@ export class TaskHandler {
   readonly #wasm: WasmThread | undefined;
 
   /** Creates a handler. If `wasm` is undefined, tasks for the `wasm` backend fail. */
-  constructor(wasm: WasmThread | undefined) {
+  constructor(wasm: WasmThread | undefined, builtIns: BuiltInWitnesses) {
     this.#wasm = wasm;
-    this.#witnesses = new WitnessProvider(wasm);
+    this.#witnesses = new WitnessProvider(builtIns);
   }
 
   async handle(task: ProvingTask, onStage: OnStage): Promise<unknown> {
     switch (task.kind) {
       case 'warm':
         await this.#backend(task.backend).warm(task.verificationKey ?? task.circuit?.verificationKey);
-        if (task.circuit) await this.#witnesses.warm(task.backend, task.circuit);
+        if (task.circuit) await this.#witnesses.warm(task.circuit);
         return undefined;
       case 'prove':
       case 'prove-merkle':
@@ -104,7 +106,10 @@ export class TaskHandler {
     const witness =
       task.kind === 'prove-witness'
         ? readWitness(task.wtns, task.circuit)
-        : await this.#witnesses.create(task.backend, task.circuit, witnessRequest(task));
+        : await this.#witnesses.create(
+            task.circuit,
+            task.kind === 'prove' ? task.input : statementInput(task.statement),
+          );
     return { witness, witnessMs: performance.now() - startedAtMs };
   }
 
@@ -155,11 +160,6 @@ export class TaskHandler {
 interface UnverifiedProof {
   readonly proof: Groth16Proof;
   readonly publicSignals: readonly string[];
-}
-
-function witnessRequest(task: Exclude<ProofTask, { kind: 'prove-witness' }>): WitnessRequest {
-  if (task.kind === 'prove') return inputRequest(task.input);
-  return merkleRequests(task.circuit.circuitId, [task.statement])[0] as WitnessRequest;
 }
 
 /** Parses a .wtns file. If the file is rejected, wipes the bytes that were read. */

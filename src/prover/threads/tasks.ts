@@ -10,10 +10,10 @@ import type { BinaryFile, Groth16Proof, VerificationKey, ZkeyFile } from '../for
 import type {
   BackendName,
   CircuitInput,
-  MerkleWireMap,
   PathStatement,
   ProveStage,
   Sharing,
+  WireMap,
   WitnessLimits,
 } from '../types.ts';
 
@@ -24,7 +24,7 @@ export interface SharedCircuit {
   readonly wasm?: SharedArrayBuffer;
   readonly witnessLimits?: WitnessLimits | undefined;
   readonly verificationKey: VerificationKey;
-  readonly merkleWires?: MerkleWireMap;
+  readonly wireMap?: WireMap;
   /** Layout of the prepared proving key in shared WebAssembly memory, for the `wasm` backend. */
   readonly prepared?: PreparedCircuit;
 }

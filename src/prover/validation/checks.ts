@@ -14,10 +14,10 @@ import {
   type VerificationKey,
   type ZkeyFile,
 } from '../formats/index.ts';
+import { checkKeyHeader } from '../formats/proving-key.ts';
 import { selectKernels } from '../kernels/index.ts';
 import { PooledProver } from '../pooled-prover.ts';
 import { verifyPhase2 } from '../setup/phase2.ts';
-import { checkKeyHeader } from '../formats/proving-key.ts';
 import { createInlineExecutor } from '../threads/proving-executors.ts';
 import type { CircuitInput, ProveResult, WitnessLimits } from '../types.ts';
 import { requireSameCircuit, WitnessCalculator } from '../witness/index.ts';

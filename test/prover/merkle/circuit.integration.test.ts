@@ -3,10 +3,10 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { before, describe, it } from 'node:test';
 import { PACKAGE_ROOT } from '../../../src/common/index.ts';
+import type { Hash2 } from '../../../src/prover/bn254/index.ts';
 import { poseidon2Reference } from '../../../src/prover/bn254/index.ts';
 import {
   explainMerkleFailure,
-  type Hash2,
   merkleInput,
   merkleWires,
   STANDARD_DEPTHS,

@@ -1,15 +1,15 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
 import { R, toBytesBE, ZkraftError } from '../../../src/common/index.ts';
+import type { Hash2 } from '../../../src/prover/bn254/index.ts';
 import { poseidon2Reference } from '../../../src/prover/bn254/index.ts';
 import {
   encodeWireNames,
-  type Hash2,
   MerkleWitnessGenerator,
   mapMerkleWires,
   matchesCalculator,
   merkleInput,
-  nodesOnPath,
+  nodesOnPaths,
   readMerkleInputs,
 } from '../../../src/prover/circuits/merkle/index.ts';
 import { createKernelMemory, loadKernelModule, readWords } from '../../../src/prover/kernels/index.ts';
@@ -93,7 +93,7 @@ describe('MerkleWitnessGenerator', () => {
       // The generator rejects a zero leaf even if the path is recomputed for that leaf. The generator also rejects a
       // non-binary path bit.
       const zero = { ...path, leaf: 0n };
-      const nodes = nodesOnPath(hash, zero);
+      const nodes = nodesOnPaths(hash, [zero])[0] as bigint[];
       assert.equal(generate({ ...zero, nodes, root: hash(nodes[2] as bigint, path.siblings[2] as bigint) }), undefined);
       assert.equal(generate({ pathBits: path.pathBits.with(0, 2n) }), undefined);
     }
@@ -195,7 +195,7 @@ describe('readMerkleInputs', () => {
     const input = merkleInput({ ...path, leafIndex: sample.leafIndex, path });
     const { nodes, ...inputs } = path;
     assert.deepEqual(readMerkleInputs(input, 3), inputs);
-    assert.deepEqual(nodesOnPath(hash, inputs), nodes);
+    assert.deepEqual(nodesOnPaths(hash, [inputs])[0] as bigint[], nodes);
     const hex = { ...input, leaf: `0x${path.leaf.toString(16)}` };
     assert.deepEqual(readMerkleInputs(hex, 3), inputs);
     assert.deepEqual(readMerkleInputs({ ...input, leaf: [path.leaf - R] }, 3), inputs);

@@ -1,7 +1,8 @@
 /** Compares the built-in witness generator with circom's calculator at every depth and with every kernel module. */
 import { before, describe, it } from 'node:test';
 import { poseidon2 } from '../../../src/prover/backends/snarkjs/index.ts';
-import { type Hash2, MERKLE_DEPTH_MAX } from '../../../src/prover/circuits/merkle/index.ts';
+import type { Hash2 } from '../../../src/prover/bn254/index.ts';
+import { MERKLE_DEPTH_MAX } from '../../../src/prover/circuits/merkle/index.ts';
 import {
   allGenerators,
   assertMatchesCalculator,

@@ -6,7 +6,6 @@ import { after, before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { sha256Hex } from '../../../src/common/index.ts';
 import { runFileCheck } from '../../../src/prover/artifacts/check.ts';
-import { requireBuiltInCircuit } from '../../../src/prover/circuits/built-in.ts';
 import {
   type ArtifactStore,
   type CircuitArtifacts,
@@ -97,7 +96,7 @@ describe('circuit setup', () => {
     for (const circuit of circuits) {
       assert.equal(circuit.digest, pinned.digest);
       assert.equal(circuit.circuitId, 'merkle-2');
-      assert.equal(circuit.merkleWires?.depth, 2);
+      assert.equal(circuit.wireMap?.depth, 2);
       assert.equal(circuit.verificationKey.nPublic, 2);
     }
     await assert.rejects(loadCircuit(store, 'merkle-3'), isCodedError('circuit_not_found', /zkraft setup/));
@@ -144,9 +143,9 @@ describe('circuit setup', () => {
       const bytes = text(changed);
       return load({ ...rest, wireNames: { digest: await other.blobs.put(bytes), bytes: bytes.length } });
     };
-    assert.equal((await load(rest)).merkleWires, undefined, 'a circuit without wire names has no wire map');
+    assert.equal((await load(rest)).wireMap, undefined, 'a circuit without wire names has no wire map');
     // An unrecognized wire name is not an error, because another circom version may optimize away different signals.
-    assert.equal((await renamed(names.replace('.left\n', '.middle\n'))).merkleWires, undefined);
+    assert.equal((await renamed(names.replace('.left\n', '.middle\n'))).wireMap, undefined);
     const lines = names.split('\n');
     const swapped = lines.with(20, lines[21] as string).with(21, lines[20] as string);
     await assert.rejects(renamed(swapped.join('\n')), { code: 'artifact_corrupt', message: /the witnesses differ/ });
@@ -163,7 +162,7 @@ describe('circuit setup', () => {
         runFileCheck({
           zkey,
           wasm,
-          wireNames: { circuit: requireBuiltInCircuit('merkle-2', 'id'), names: text(changed) },
+          wireNames: { circuitId: 'merkle-2', names: text(changed) },
         }),
         isCodedError('artifact_corrupt', message),
       );

@@ -5,6 +5,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { R } from '../../../src/common/index.ts';
 import { type GpuProvingContext, proveWithGpu } from '../../../src/prover/batch/gpu-proving.ts';
 import { InputSource } from '../../../src/prover/batch/sources.ts';
+import { builtInWitnesses } from '../../../src/prover/circuits/witnesses.ts';
 import { writeWtns } from '../../../src/prover/formats/index.ts';
 import { TaskHandler } from '../../../src/prover/threads/task-handler.ts';
 import type { SharedCircuit } from '../../../src/prover/threads/tasks.ts';
@@ -16,7 +17,7 @@ it('a proving thread wipes a witness file that fails to parse', async () => {
   const wtns = writeWtns([1n, 7n, R]);
   const task = { kind: 'prove-witness', backend: 'wasm', circuit, wtns } as const;
   await assert.rejects(
-    new TaskHandler(undefined).handle(task, () => {}),
+    new TaskHandler(undefined, builtInWitnesses(undefined)).handle(task, () => {}),
     { code: 'wtns_invalid' },
   );
   assert.ok(isWiped(wtns));

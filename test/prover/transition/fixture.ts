@@ -10,7 +10,7 @@ import {
 import {
   loadCircuit,
   openDirectoryArtifacts,
-  requireBuiltInCircuit,
+  transitionCircuit as parseId,
   selectKernels,
 } from '../../../src/prover/index.ts';
 import type { CircuitInput } from '../../../src/prover/types.ts';
@@ -38,7 +38,7 @@ export async function transitionCircuit(circuitId: string) {
     load: () => loadCircuit(store, pinned),
     /** Returns functions that compute a witness with circom's calculator and with the built-in generator. */
     async witnessSources() {
-      const circuit = requireBuiltInCircuit(circuitId, 'circuitId');
+      const circuit = parseId(circuitId) ?? assert.fail(circuitId);
       const map = mapTransitionWires(names, circuit);
       assert.ok(map, `the generator must recognize all wires of ${circuitId}`);
       const calculator = new WitnessCalculator(await store.blobs.get(wasm.digest));

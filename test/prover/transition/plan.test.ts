@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { packElements, R } from '../../../src/common/index.ts';
+import { transitionCircuit } from '../../../src/prover/circuits/transition/ids.ts';
 import {
   appendLeaves,
   builtInCircuit,
@@ -30,7 +31,9 @@ describe('built-in circuit IDs', () => {
   it('builtInCircuit accepts only canonical IDs with supported depths and sizes', () => {
     const valid = ['merkle-32', 'merkle-append-32-512', 'merkle-append-1-2', 'merkle-update-1-16', 'merkle-update-8-3'];
     assert.deepEqual(
-      valid.map((id) => builtInCircuit(id)).map((c) => [c?.type, c?.depth, c?.capacity, c?.publicSignals.length]),
+      valid
+        .map((id) => builtInCircuit(id))
+        .map((c) => [c?.type, c?.depth, transitionCircuit(c?.circuitId ?? '')?.capacity ?? 1, c?.publicSignals.length]),
       [
         ['merkle', 32, 1, 2],
         ['merkle-append', 32, 512, 6],

@@ -25,7 +25,7 @@ const randomLeaves = (length: number): bigint[] =>
 
 /** Proves changes of an empty tree, checks them with both verifiers, and returns the gas of each link. */
 async function proveOnChain(circuitIds: string[], edits: TreeEdit[], leaves: bigint[]): Promise<bigint[]> {
-  const { depth } = requireBuiltInCircuit(circuitIds[0] as string, 'circuitId');
+  const depth = requireBuiltInCircuit(circuitIds[0] as string, 'circuitId').depth as number;
   const tree = await MerkleTree.build({ depth, leaves: [], threads: 0 });
   const planned = await tree.applyChanges(edits, { circuits: circuitIds });
   const [circuits, keys, sources] = [new Map(), {}, {}];

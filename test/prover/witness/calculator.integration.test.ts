@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { R } from '../../../src/common/index.ts';
+import type { Hash2 } from '../../../src/prover/bn254/index.ts';
 import { poseidon2Reference } from '../../../src/prover/bn254/index.ts';
-import { type Hash2, merkleInput } from '../../../src/prover/circuits/merkle/index.ts';
+import { merkleInput } from '../../../src/prover/circuits/merkle/index.ts';
 import { encodeWtns, parseWtns, witnessValue } from '../../../src/prover/formats/index.ts';
 import { merkleSource } from '../../../src/prover/setup/index.ts';
 import type { CircuitInput } from '../../../src/prover/types.ts';

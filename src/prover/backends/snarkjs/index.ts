@@ -12,7 +12,7 @@ import { pathToFileURL } from 'node:url';
 import { LRUCache } from 'lru-cache';
 import { allocationError, messageOf, ZkraftError } from '../../../common/index.ts';
 import type { ProverBackend, ProvingKey, UncheckedClaim } from '../../backend.ts';
-import type { Hash2 } from '../../circuits/merkle/index.ts';
+import type { Hash2 } from '../../bn254/index.ts';
 import {
   encodeWtns,
   type Groth16Proof,

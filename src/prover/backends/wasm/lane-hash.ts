@@ -5,8 +5,8 @@
  * single hash costs as much as one hash in every lane.
  */
 import { invariant, R, ZkraftError } from '../../../common/index.ts';
+import type { Hash2 } from '../../bn254/index.ts';
 import { poseidon2Reference } from '../../bn254/index.ts';
-import type { Hash2 } from '../../circuits/merkle/index.ts';
 import {
   createKernelMemory,
   HASH_WORK_PACKS,

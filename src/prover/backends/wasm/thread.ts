@@ -1,14 +1,11 @@
 /**
  * The worker-thread side of the `wasm` backend. Each thread runs key preparation and proving steps on the shared
- * memory, and has its own verifier and hasher. Each task includes the memory addresses of its data, so the thread keeps
+ * memory, and has its own verifier. Each task includes the memory addresses of its data, so the thread keeps
  * no state for proving keys.
  */
 
 import { invariant, ZkraftError } from '../../../common/index.ts';
 import type { ProverBackend, ProvingKey, UncheckedClaim } from '../../backend.ts';
-import type { Hash2 } from '../../circuits/merkle/index.ts';
-import { MerkleWitnessGenerator } from '../../circuits/merkle/index.ts';
-import { TransitionWitnessGenerator } from '../../circuits/transition/witness-generator.ts';
 import type { Groth16Proof, VerificationKey, Witness } from '../../formats/index.ts';
 import { instantiateKernels, type KernelModule, type Kernels } from '../../kernels/index.ts';
 import type { BadProof } from '../../types.ts';
@@ -27,7 +24,6 @@ import {
   type WitnessMsms,
   writeWitness,
 } from './groth16/index.ts';
-import { createLaneHash } from './lane-hash.ts';
 import { type ChainedProof, ProofChain } from './proof-chain.ts';
 import { type QuotientStage, runQuotientStage, type Share } from './quotient/index.ts';
 import { Verifier, verifyBatchWithRecheck, verifyWithRecheck } from './verifier.ts';
@@ -61,24 +57,18 @@ export class WasmThread implements ProverBackend {
   readonly name = 'wasm';
   readonly #kernels: Kernels;
   readonly #verifier: Verifier;
-  readonly #module: KernelModule;
-  #hash: Promise<Hash2> | undefined;
-  #transitionGenerator: Promise<TransitionWitnessGenerator> | undefined;
-  #witnessGenerator: Promise<MerkleWitnessGenerator> | undefined;
 
   static async create(data: WasmThreadData): Promise<WasmThread> {
     const kernels = await instantiateKernels(data.kernel, data.memory);
-    return new WasmThread(kernels, await Verifier.create(data.verifying), data);
+    return new WasmThread(kernels, await Verifier.create(data.verifying));
   }
 
-  constructor(kernels: Kernels, verifier: Verifier, data: WasmThreadData) {
+  constructor(kernels: Kernels, verifier: Verifier) {
     this.#kernels = kernels;
     this.#verifier = verifier;
-    this.#module = data.kernel;
   }
 
   async warm(verificationKey?: VerificationKey): Promise<void> {
-    await this.hash2();
     if (verificationKey) this.#verifier.prepare(verificationKey);
   }
 
@@ -136,22 +126,6 @@ export class WasmThread implements ProverBackend {
 
   async verifyBatch(verificationKey: unknown, items: readonly UncheckedClaim[]): Promise<BadProof[]> {
     return verifyBatchWithRecheck((...claims) => this.#verifier.verifyBatch(...claims), verificationKey, items);
-  }
-
-  hash2(): Promise<Hash2> {
-    this.#hash ??= createLaneHash(this.#module);
-    return this.#hash;
-  }
-
-  /** Returns this thread's built-in Merkle witness generator, creating it on first use. */
-  merkleWitnessGenerator(): Promise<MerkleWitnessGenerator> {
-    this.#witnessGenerator ??= MerkleWitnessGenerator.create(this.#module);
-    return this.#witnessGenerator;
-  }
-
-  transitionWitnessGenerator(): Promise<TransitionWitnessGenerator> {
-    this.#transitionGenerator ??= TransitionWitnessGenerator.create(this.#module);
-    return this.#transitionGenerator;
   }
 
   prepare(task: PrepareTask): Promise<unknown> {

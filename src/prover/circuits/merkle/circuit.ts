@@ -2,17 +2,21 @@
  * The interface of circuits/merkle/merkle-inclusion.circom: circuit IDs, depth selection, inputs and wire positions.
  */
 import { ZkraftError } from '../../../common/index.ts';
-import { builtInCircuit } from '../built-in.ts';
-import { checkDepth } from '../../trees/shape.ts';
+import type { Hash2 } from '../../bn254/index.ts';
+import { checkDepth, MERKLE_DEPTH_MAX } from '../../trees/shape.ts';
 import type { CircuitInput, MerklePath } from '../../types.ts';
 import { readSignals } from '../../witness/input.ts';
+import { type CircuitIds, parseCircuitId } from '../ids.ts';
 
-/** A pure hash of two field elements. zkraft always uses circomlib's Poseidon(2). */
-export interface Hash2 {
-  (left: bigint, right: bigint): bigint;
-  /** Optional vectorized form that hashes consecutive pairs from an even number of nodes. */
-  readonly pairs?: (nodes: readonly bigint[]) => bigint[];
-}
+export const MERKLE_IDS: CircuitIds<'depth'> = {
+  type: 'merkle',
+  parameters: ['depth'],
+  limits: `DEPTH from 1 to ${MERKLE_DEPTH_MAX}`,
+  accepts: ({ depth }) => depth <= MERKLE_DEPTH_MAX,
+};
+
+/** Names of the public signals of the inclusion circuit, in circuit order. */
+export const MERKLE_PUBLIC_SIGNALS: readonly string[] = ['root', 'externalHash'];
 
 /** Returns `merkle-<depth>`. Throws `invalid_depth` unless the depth is 1 to 32. */
 export function merkleCircuitId(depth: number): string {
@@ -22,8 +26,7 @@ export function merkleCircuitId(depth: number): string {
 
 /** Returns the depth in `merkle-<depth>`, or undefined for any other ID. */
 export function merkleCircuitDepth(circuitId: string): number | undefined {
-  const circuit = builtInCircuit(circuitId);
-  return circuit?.type === 'merkle' ? circuit.depth : undefined;
+  return parseCircuitId(MERKLE_IDS, circuitId)?.depth;
 }
 
 export interface MerkleWitnessParts {
@@ -157,12 +160,25 @@ export function readMerkleInputs(input: CircuitInput, depth: number): MerkleInpu
   }
 }
 
-/** Computes the leaf and its ancestors, excluding the root. Any path bit other than 1 is treated as 0. */
-export function nodesOnPath(hash: Hash2, { leaf, siblings, pathBits }: MerkleInputs): bigint[] {
-  const nodes = [leaf];
-  siblings.slice(0, -1).forEach((sibling, level) => {
-    const node = nodes[level] as bigint;
-    nodes.push(pathBits[level] === 1n ? hash(sibling, node) : hash(node, sibling));
-  });
+/**
+ * Returns the leaf and its ancestors, excluding the root, for each path. The paths must have the same depth. The nodes
+ * of one level are hashed together to fill the SIMD lanes, and consecutive paths share the hashes of their common
+ * ancestors. Any path bit other than 1 is treated as 0.
+ */
+export function nodesOnPaths(hash: Hash2, paths: readonly MerkleInputs[]): bigint[][] {
+  const nodes = paths.map(({ leaf }) => [leaf]);
+  const depth = paths[0]?.siblings.length ?? 0;
+  for (let level = 0; level < depth - 1; level++) {
+    const pairs: [bigint, bigint][] = [];
+    const pairOfPath = paths.map(({ pathBits, siblings }, i) => {
+      const [node, sibling] = [nodes[i]?.[level] as bigint, siblings[level] as bigint];
+      const [left, right] = pathBits[level] === 1n ? [sibling, node] : [node, sibling];
+      const last = pairs.at(-1);
+      if (last?.[0] !== left || last[1] !== right) pairs.push([left, right]);
+      return pairs.length - 1;
+    });
+    const parents = hash.pairs?.(pairs.flat()) ?? pairs.map((pair) => hash(...pair));
+    for (const [i, pair] of pairOfPath.entries()) nodes[i]?.push(parents[pair] as bigint);
+  }
   return nodes;
 }

@@ -3,16 +3,27 @@
  * The leaf, its index and its siblings are private, so no error message contains them.
  */
 import { ZkraftError } from '../../../common/index.ts';
-import { merkleCircuitDepth } from './index.ts';
 import type { MerkleTree } from '../../trees/merkle-tree.ts';
 import type { TreePath } from '../../trees/path.ts';
 import { checkProvableShape, ELEMENT_RANGE, isElement } from '../../trees/shape.ts';
-import type { MerkleBatch, MerkleItem, MerkleLeaves, MerkleStatement, PathStatement } from '../../types.ts';
+import type {
+  CircuitInput,
+  MerkleBatch,
+  MerkleItem,
+  MerkleLeaves,
+  MerkleStatement,
+  PathStatement,
+} from '../../types.ts';
+import { merkleCircuitDepth, merkleInput } from './circuit.ts';
 
 /** A valid statement, or the reason why a batch item cannot be proved. */
 export type ResolvedItem = PathStatement | ZkraftError;
 
 export type BuildTree = (source: MerkleLeaves) => Promise<MerkleTree>;
+
+/** Returns the circuit input of a validated statement. */
+export const statementInput = ({ path, externalHash }: PathStatement): CircuitInput =>
+  merkleInput({ ...path, externalHash, path });
 
 /** Converts a statement to a validated `PathStatement`. Rejects if the statement is invalid for the circuit. */
 export async function resolveStatement(

@@ -10,7 +10,7 @@ import { ZkraftError } from '../../../common/index.ts';
 import { POSEIDON_FULL_ROUNDS, POSEIDON_PARTIAL_ROUNDS, POSEIDON_WIDTH } from '../../bn254/index.ts';
 import { fullSboxPack, POSEIDON_TRACE_PACKS, partialSboxPack, sboxOutputPack } from '../../kernels/index.ts';
 import { MERKLE_DEPTH_MAX } from '../../trees/shape.ts';
-import type { MerkleWireMap } from '../../types.ts';
+import type { WireMap } from '../../types.ts';
 import { merkleWires } from './circuit.ts';
 
 export const VALUES = { one: 0, root: 1, externalHash: 2, leaf: 3, leafInverse: 4, externalHashSquared: 5 } as const;
@@ -34,7 +34,7 @@ export const WIRES_MAX = VALUES_MAX;
  * Maps each wire, given its signal name in `names`, to an index in the value table. The map is in shared memory.
  * Returns undefined if a name is unrecognized or an input is on the wrong wire.
  */
-export function mapMerkleWires(names: readonly string[], depth: number): MerkleWireMap | undefined {
+export function mapMerkleWires(names: readonly string[], depth: number): WireMap | undefined {
   const known = namedValues(depth);
   const sources: number[] = [];
   for (const name of names) {

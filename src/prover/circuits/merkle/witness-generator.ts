@@ -7,6 +7,7 @@
  * copied to the wires according to the wire map (see wire-map.ts).
  */
 import { invariant, R, sha256Hex, ZkraftError } from '../../../common/index.ts';
+import { createLaneHash } from '../../backends/wasm/lane-hash.ts';
 import { poseidon2Reference } from '../../bn254/index.ts';
 import { readInteger, type Witness } from '../../formats/index.ts';
 import {
@@ -20,9 +21,10 @@ import {
   writePoseidonParameters,
   writeWords,
 } from '../../kernels/index.ts';
-import type { MerkleWireMap } from '../../types.ts';
+import type { WireMap } from '../../types.ts';
+import type { WitnessGenerator } from '../../witness/generator.ts';
 import type { WitnessCalculator } from '../../witness/index.ts';
-import { type MerklePathValues, nodesOnPath } from './circuit.ts';
+import { type MerklePathValues, nodesOnPaths, readMerkleInputs } from './circuit.ts';
 import { LEVEL_VALUES, levelValue, VALUES, VALUES_MAX, VALUES_PER_LEVEL, WIRES_MAX } from './wire-map.ts';
 
 const WORDS_BYTES = 32;
@@ -35,6 +37,23 @@ const LEVEL_BYTES = VALUES_PER_LEVEL * WORDS_BYTES;
  */
 const PACKS = 3 + 6 + 17;
 
+/** Combines a `MerkleWitnessGenerator` with a hasher that computes the nodes on the paths. */
+export async function createMerkleGenerator(module: KernelModule): Promise<WitnessGenerator> {
+  const [hash, generator] = [await createLaneHash(module), await MerkleWitnessGenerator.create(module)];
+  return {
+    prepare(_circuitId, map, inputs) {
+      const paths = inputs.map((input) => readMerkleInputs(input, map.depth));
+      const wellFormed = paths.filter((path) => path !== undefined);
+      let nodes: bigint[][] | undefined;
+      return paths.map((path) => () => {
+        nodes ??= nodesOnPaths(hash, wellFormed);
+        return path && generator.generateNext(map, { ...path, nodes: nodes[wellFormed.indexOf(path)] as bigint[] });
+      });
+    },
+    wipe: () => generator.wipe(),
+  };
+}
+
 export class MerkleWitnessGenerator {
   readonly #kernels: Kernels;
   readonly #packsAt: number;
@@ -42,7 +61,7 @@ export class MerkleWitnessGenerator {
   readonly #sourcesAt: number;
   readonly #witnessAt: number;
   /** Wire map of the path that is currently in the value table. */
-  #currentMap: MerkleWireMap | undefined;
+  #currentMap: WireMap | undefined;
 
   /** Creates a generator that has exclusive use of `memory` and grows it to about 1 MB. */
   static async create(module: KernelModule, memory = createKernelMemory()): Promise<MerkleWitnessGenerator> {
@@ -69,7 +88,7 @@ export class MerkleWitnessGenerator {
    *
    * Returns undefined if the path does not satisfy the circuit. Run the witness calculator to obtain the error.
    */
-  generate(map: MerkleWireMap, path: MerklePathValues): Witness | undefined {
+  generate(map: WireMap, path: MerklePathValues): Witness | undefined {
     this.wipe();
     try {
       return this.generateNext(map, path);
@@ -82,7 +101,7 @@ export class MerkleWitnessGenerator {
    * Generates a witness like `generate`, but reuses the hashes of levels that are unchanged from the previous path.
    * Intermediate values remain in memory until `wipe` is called.
    */
-  generateNext(map: MerkleWireMap, path: MerklePathValues): Witness | undefined {
+  generateNext(map: WireMap, path: MerklePathValues): Witness | undefined {
     const { depth, sources, packs } = map;
     invariant(
       [path.siblings, path.pathBits, path.nodes].every(({ length }) => length === depth),
@@ -227,7 +246,7 @@ export class MerkleWitnessGenerator {
  * valid path, or `circuit_wasm_invalid` if the calculator malfunctions.
  */
 export async function matchesCalculator(
-  map: MerkleWireMap,
+  map: WireMap,
   calculator: Pick<WitnessCalculator, 'run'>,
   module: KernelModule,
 ): Promise<boolean> {
@@ -267,7 +286,7 @@ function samplePath(depth: number, variant: number): MerklePathValues {
     siblings: levels.map((level) => element(`sibling ${level}`)),
     pathBits: levels.map((level) => BigInt((level + variant) % 2)),
   };
-  const nodes = nodesOnPath(poseidon2Reference, inputs);
+  const nodes = nodesOnPaths(poseidon2Reference, [inputs])[0] as bigint[];
   const last = [nodes.at(-1) as bigint, inputs.siblings.at(-1) as bigint] as const;
   const root = inputs.pathBits.at(-1) === 1n ? poseidon2Reference(last[1], last[0]) : poseidon2Reference(...last);
   return { ...inputs, root, nodes };

@@ -1,5 +1,6 @@
 /** Tree transition proofs: planning, proving and verifying a chain of links. See docs/design/transitions.md. */
 export * from './core.ts';
+export { type TransitionCircuit, transitionCircuit, transitionCircuitId } from './ids.ts';
 export {
   type LeafChanges,
   type LinkExtent,

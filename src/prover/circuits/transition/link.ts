@@ -3,8 +3,8 @@
  * links and derives their public signals and calldata. It is browser-safe. See docs/design/transitions.md.
  */
 import { parseElement, R, toCalldata, ZkraftError } from '../../../common/core.ts';
-import { type BuiltInCircuit, builtInCircuit } from '../built-in.ts';
 import type { ProofLike } from '../../claims.ts';
+import { type TransitionCircuit, transitionCircuit } from './ids.ts';
 import { keccakOfHex, selectorOf } from './keccak.ts';
 
 /** A link as JSON. Field elements are decimal or `0x` strings. */
@@ -31,7 +31,7 @@ export type TransitionLink = {
 
 /** A validated link. An update sets position `indices[i]` to `leaves[i]`. */
 export type ParsedLink = {
-  readonly circuit: BuiltInCircuit;
+  readonly circuit: TransitionCircuit;
   readonly sequence: number;
   readonly oldRoot: bigint;
   readonly newRoot: bigint;
@@ -56,8 +56,8 @@ export function parseLink(link: TransitionLink, field = 'link'): ParsedLink {
   };
 
   if (link?.type !== 'append' && link?.type !== 'update') throw invalid('type', '"append" or "update"');
-  const circuit = typeof link.circuit_id === 'string' ? builtInCircuit(link.circuit_id) : undefined;
-  if (circuit?.type !== `merkle-${link.type}`) throw invalid('circuit_id', `a merkle-${link.type}-DEPTH-N circuit`);
+  const circuit = typeof link.circuit_id === 'string' ? transitionCircuit(link.circuit_id) : undefined;
+  if (circuit?.type !== link.type) throw invalid('circuit_id', `a merkle-${link.type}-DEPTH-N circuit`);
   const { depth, capacity } = circuit;
   const common = {
     circuit,

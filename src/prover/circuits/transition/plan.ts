@@ -1,6 +1,5 @@
 /** Turns changes of a tree into a chain of links, each with the input of its circuit. */
 import { ELEMENT_BYTES, invariant, unpackElements, ZkraftError } from '../../../common/index.ts';
-import { type BuiltInCircuit, builtInCircuit } from '../built-in.ts';
 import {
   appendLeaves,
   type LeafUpdate,
@@ -14,6 +13,7 @@ import { type PageId, pagesOnPaths } from '../../trees/pages.ts';
 import type { TreePath } from '../../trees/path.ts';
 import { capacityOf, checkLeaf, checkLeafIndex, checkProvableShape, type TreeState } from '../../trees/shape.ts';
 import type { TreeHasher } from '../../trees/tree-hasher.ts';
+import { APPEND_PUBLIC_SIGNALS, type TransitionCircuit, transitionCircuit, transitionCircuitId } from './ids.ts';
 import { linkPublicSignals, padWithLast, type TransitionLink } from './link.ts';
 
 /** One change of a tree. Appended leaves are 32 bytes each, big-endian. Updates apply in order. */
@@ -68,15 +68,15 @@ export function splitTransition(
     if (last?.type === type) last.count += count;
     else if (count > 0) runs.push({ type, count });
   }
-  const available = circuits.flatMap((id) => builtInCircuit(id) ?? []).sort((a, b) => a.capacity - b.capacity);
+  const available = circuits.flatMap((id) => transitionCircuit(id) ?? []).sort((a, b) => a.capacity - b.capacity);
   const links: LinkExtent[] = [];
   let end = size;
   for (const run of runs) {
     const { type } = run;
-    const candidates = available.filter((each) => each.type === `merkle-${type}` && each.depth === shape.depth);
+    const candidates = available.filter((each) => each.type === type && each.depth === shape.depth);
     const largest = candidates.at(-1);
     if (largest === undefined) {
-      const example = `merkle-${type}-${shape.depth}-${type === 'append' ? Math.min(16, 2 ** shape.depth) : 1}`;
+      const example = transitionCircuitId(type, shape.depth, type === 'append' ? Math.min(16, 2 ** shape.depth) : 1);
       const message = `no merkle-${type} circuit is available for depth ${shape.depth}; generate keys with zkraft setup --circuit ${example}`;
       throw new ZkraftError('circuit_not_found', message, { field: 'circuits' });
     }
@@ -85,7 +85,7 @@ export function splitTransition(
       throw new ZkraftError('tree_full', message, { field: 'leaves' });
     }
     // An append must stay inside one aligned subtree.
-    const roomIn = ({ capacity }: BuiltInCircuit): number => capacity - (type === 'append' ? end % capacity : 0);
+    const roomIn = ({ capacity }: TransitionCircuit): number => capacity - (type === 'append' ? end % capacity : 0);
     for (let remaining = run.count; remaining > 0; ) {
       const count = Math.min(remaining, roomIn(largest));
       const { circuitId } = candidates.find((each) => roomIn(each) >= count) ?? largest;
@@ -118,7 +118,7 @@ export async function* planTransition(options: PlanOptions): AsyncGenerator<Plan
   let [appended, updated] = [0, 0];
   for (const { type, circuitId, count } of extents) {
     if (signal?.aborted) throw new ZkraftError('cancelled', 'the planning of the transition was cancelled');
-    const circuit = builtInCircuit(circuitId) as BuiltInCircuit;
+    const circuit = transitionCircuit(circuitId) as TransitionCircuit;
     const sequence = options.sequence + appended + updated;
     if (type === 'append') {
       const bytes = leaves.subarray(appended * ELEMENT_BYTES, (appended + count) * ELEMENT_BYTES);
@@ -165,8 +165,8 @@ class Replay {
     this.#hasher = hasher;
   }
 
-  async append(circuit: BuiltInCircuit, sequence: number, bytes: Uint8Array): Promise<PlannedLink> {
-    const { circuitId, capacity, publicSignals } = circuit;
+  async append(circuit: TransitionCircuit, sequence: number, bytes: Uint8Array): Promise<PlannedLink> {
+    const { circuitId, capacity } = circuit;
     const { root: oldRoot, size: start } = this.state;
     this.#apply(await appendLeaves(this.state, bytes, this.#read, this.#hasher));
     const offset = start % capacity;
@@ -180,14 +180,18 @@ class Replay {
     };
     const signals = linkPublicSignals(link);
     const input = {
-      ...Object.fromEntries(publicSignals.map((name, i) => [name, signals[i] as string])),
+      ...Object.fromEntries(APPEND_PUBLIC_SIGNALS.map((name, i) => [name, signals[i] as string])),
       leaves: Array.from({ length: capacity }, (_, i) => leaves[i] ?? '0'),
       siblings: (await this.#path(start)).siblings.slice(Math.log2(capacity)).map(String),
     };
     return { link, input };
   }
 
-  async update({ circuitId, capacity }: BuiltInCircuit, sequence: number, updates: LeafUpdate[]): Promise<PlannedLink> {
+  async update(
+    { circuitId, capacity }: TransitionCircuit,
+    sequence: number,
+    updates: LeafUpdate[],
+  ): Promise<PlannedLink> {
     const { root: oldRoot, shape, size } = this.state;
     const indices = updates.map(({ leafIndex }) => leafIndex);
     // Load the pages of all updates with one read.

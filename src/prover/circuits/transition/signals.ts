@@ -5,7 +5,7 @@
  * wire map that is valid for the values of every later pass. See witness-generator.ts.
  */
 import { R } from '../../../common/index.ts';
-import type { BuiltInCircuit } from '../built-in.ts';
+import { APPEND_PUBLIC_SIGNALS, type TransitionCircuit } from './ids.ts';
 
 export interface HashInput {
   /** Name of the Poseidon component, without `main.`. */
@@ -32,24 +32,24 @@ export interface Evaluation {
 }
 
 /** Returns the number of values of each input signal. */
-export function inputLengths({ type, depth, capacity: n }: BuiltInCircuit): Record<string, number> {
+export function inputLengths({ type, depth, capacity: n }: TransitionCircuit): Record<string, number> {
   const roots = { oldRoot: 1, newRoot: 1 };
-  if (type === 'merkle-update') return { ...roots, indices: n, newLeaves: n, oldLeaves: n, siblings: n * depth };
+  if (type === 'update') return { ...roots, indices: n, newLeaves: n, oldLeaves: n, siblings: n * depth };
   return { ...roots, start: 1, count: 1, challenge: 1, evaluation: 1, leaves: n, siblings: depth - Math.log2(n) };
 }
 
 /** Passes all signals to `sink`. `inputs` must be field elements, with the lengths that `inputLengths` returns. */
-export function evaluate(circuit: BuiltInCircuit, inputs: Inputs, sink: SignalSink): Evaluation {
+export function evaluate(circuit: TransitionCircuit, inputs: Inputs, sink: SignalSink): Evaluation {
   const input = (name: string, i = 0): bigint => inputs.get(name)?.[i] ?? 0n;
-  return (circuit.type === 'merkle-update' ? evaluateUpdate : evaluateAppend)(circuit, input, sink);
+  return (circuit.type === 'update' ? evaluateUpdate : evaluateAppend)(circuit, input, sink);
 }
 
 type Input = (name: string, i?: number) => bigint;
 const times = <T>(length: number, create: (i: number) => T): T[] => Array.from({ length }, (_, i) => create(i));
 
-function evaluateAppend({ depth, capacity: n, publicSignals }: BuiltInCircuit, input: Input, sink: SignalSink) {
+function evaluateAppend({ depth, capacity: n }: TransitionCircuit, input: Input, sink: SignalSink) {
   const height = Math.log2(n);
-  for (const name of publicSignals) sink.signal(input(name), name);
+  for (const name of APPEND_PUBLIC_SIGNALS) sink.signal(input(name), name);
   const [start, count, challenge] = [input('start'), input('count'), input('challenge')];
   const startBits = bits('startBits', start, depth, sink);
   bits('countBits', (count + R - 1n) % R, height, sink);
@@ -76,7 +76,7 @@ function evaluateAppend({ depth, capacity: n, publicSignals }: BuiltInCircuit, i
   return { derived: { oldRoot, newRoot, evaluation: sum }, isSatisfied };
 }
 
-function evaluateUpdate({ depth, capacity }: BuiltInCircuit, input: Input, sink: SignalSink) {
+function evaluateUpdate({ depth, capacity }: TransitionCircuit, input: Input, sink: SignalSink) {
   for (const name of ['oldRoot', 'newRoot']) sink.signal(input(name), name);
   let isSatisfied = true;
   const derived: Record<string, bigint> = {};

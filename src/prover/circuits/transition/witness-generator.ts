@@ -5,7 +5,6 @@
  * filled in the order of signals.ts: a signal takes one entry, and a Poseidon component takes `HASH_VALUES` entries.
  */
 import { R, sha256Hex, ZkraftError } from '../../../common/index.ts';
-import type { BuiltInCircuit } from '../built-in.ts';
 import { readInteger, type Witness } from '../../formats/index.ts';
 import {
   createKernelMemory,
@@ -18,10 +17,12 @@ import {
   writePoseidonParameters,
   writeWords,
 } from '../../kernels/index.ts';
-import type { CircuitInput, MerkleWireMap } from '../../types.ts';
+import type { CircuitInput, WireMap } from '../../types.ts';
+import type { WitnessGenerator } from '../../witness/generator.ts';
 import type { WitnessCalculator } from '../../witness/index.ts';
 import { readSignals } from '../../witness/input.ts';
 import { poseidonTraceNames, sharedWords } from '../merkle/wire-map.ts';
+import { type TransitionCircuit, transitionCircuit } from './ids.ts';
 import { type Evaluation, evaluate, type HashInput, type Inputs, inputLengths } from './signals.ts';
 
 const VALUE_BYTES = 32;
@@ -32,7 +33,7 @@ const HASH_VALUES = HASH.trace + POSEIDON_TRACE_PACKS;
 const PACKS = 3 + 6;
 
 /** Maps each wire, given its name, to an entry of the value table. Returns undefined if a name is not recognized. */
-export function mapTransitionWires(names: readonly string[], circuit: BuiltInCircuit): MerkleWireMap | undefined {
+export function mapTransitionWires(names: readonly string[], circuit: TransitionCircuit): WireMap | undefined {
   const signals = new Map([['one', 0]]);
   const hashes = new Map<string, number>();
   let next = 1;
@@ -68,7 +69,7 @@ export function mapTransitionWires(names: readonly string[], circuit: BuiltInCir
   return { depth: circuit.depth, sources: sharedWords(sources), packs: sharedWords(ascending) };
 }
 
-export class TransitionWitnessGenerator {
+export class TransitionWitnessGenerator implements WitnessGenerator {
   readonly #kernels: Kernels;
   readonly #packsAt: number;
   readonly #valuesAt: number;
@@ -90,11 +91,19 @@ export class TransitionWitnessGenerator {
     writePoseidonParameters(kernels, RESERVED_BYTES);
   }
 
+  prepare(circuitId: string, map: WireMap, inputs: readonly CircuitInput[]): (() => Witness | undefined)[] {
+    const circuit = transitionCircuit(circuitId);
+    return inputs.map((input) => () => circuit && this.generate(circuit, map, input));
+  }
+
+  /** Does nothing, because `generate` keeps no values. */
+  wipe(): void {}
+
   /**
    * Generates a witness and wipes the intermediate values. Returns undefined if the input is malformed or does not
    * satisfy the circuit. Run the witness calculator to obtain the error.
    */
-  generate(circuit: BuiltInCircuit, map: MerkleWireMap, input: CircuitInput): Witness | undefined {
+  generate(circuit: TransitionCircuit, map: WireMap, input: CircuitInput): Witness | undefined {
     const inputs = readInputs(circuit, input);
     if (inputs === undefined) return undefined;
     try {
@@ -111,7 +120,7 @@ export class TransitionWitnessGenerator {
    * Tests a wire map by comparing this generator with circom's calculator on a sample input, whose path turns both
    * ways. Returns false if the witnesses differ or the calculator rejects the sample.
    */
-  matchesCalculator(circuit: BuiltInCircuit, map: MerkleWireMap, calculator: Pick<WitnessCalculator, 'run'>): boolean {
+  matchesCalculator(circuit: TransitionCircuit, map: WireMap, calculator: Pick<WitnessCalculator, 'run'>): boolean {
     const sample = sampleInput(circuit);
     const input = { ...sample, ...this.#fill(circuit, readSignals(sample), map.packs).derived };
     const generated = this.generate(circuit, map, input);
@@ -123,7 +132,7 @@ export class TransitionWitnessGenerator {
     }
   }
 
-  #fill(circuit: BuiltInCircuit, inputs: Inputs, packs: Uint32Array): Evaluation {
+  #fill(circuit: TransitionCircuit, inputs: Inputs, packs: Uint32Array): Evaluation {
     this.#nextAt = this.#valuesAt;
     const signal = (value: bigint): bigint => {
       writeWords(this.#reserve(this.#nextAt + VALUE_BYTES), this.#nextAt, value);
@@ -177,7 +186,7 @@ export class TransitionWitnessGenerator {
 }
 
 /** Returns the values of the input, or undefined unless it has exactly the signals of the circuit. */
-function readInputs(circuit: BuiltInCircuit, input: CircuitInput): Inputs | undefined {
+function readInputs(circuit: TransitionCircuit, input: CircuitInput): Inputs | undefined {
   const lengths = Object.entries(inputLengths(circuit));
   try {
     const inputs = readSignals(input);
@@ -190,13 +199,13 @@ function readInputs(circuit: BuiltInCircuit, input: CircuitInput): Inputs | unde
 }
 
 /** Returns an input that is valid except for the public inputs that `evaluate` derives. */
-function sampleInput(circuit: BuiltInCircuit): CircuitInput {
+function sampleInput(circuit: TransitionCircuit): CircuitInput {
   const { type, depth, capacity: n } = circuit;
   const elements = (name: string, length: number): bigint[] =>
     Array.from({ length }, (_, i) => BigInt(`0x${sha256Hex(`zkraft trial ${name} ${i}`)}`) % R);
   const position = 0x5555_5555 % 2 ** depth;
   const leaves = elements('leaf', n + 1);
-  if (type === 'merkle-update') {
+  if (type === 'update') {
     // All updates replace the same leaf, so they have the same siblings.
     const [indices, siblings] = [Array(n).fill(position), Array(n).fill(elements('sibling', depth))];
     return { indices, siblings, oldLeaves: leaves.slice(0, n), newLeaves: leaves.slice(1) };
