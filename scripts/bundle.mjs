@@ -1,6 +1,6 @@
 /**
  * Bundles the compiled entry points in `dist/src`, and the sources of the console, into `dist/bundles`. See
- * docs/design/packaging.md.
+ * docs/design/build.md.
  */
 import { cpSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';

@@ -2,7 +2,7 @@
 pragma solidity ^0.8.20;
 
 /// A Poseidon Merkle tree of which only the root is stored. Every change comes with a Groth16 proof and publishes its
-/// leaves in calldata. This is a reference implementation of the verifier's duties in docs/design/transitions.md. It has
+/// leaves in calldata. This is a reference implementation of the verifier's duties in docs/design/trees.md. It has
 /// not been audited.
 ///
 /// `transitionCalldata` in zkraft/verifier encodes the calls of `append` and `update`.

@@ -21,7 +21,7 @@ include "components.circom";
 // - Check that `oldRoot` is its current root and `start` is its current size. A removed leaf is zero, like an unused
 //   position, so the circuit alone prevents neither a gap nor the reuse of a removed position.
 //
-// docs/design/transitions.md gives the soundness argument. This circuit has not been audited.
+// docs/design/trees.md gives the soundness argument. This circuit has not been audited.
 
 // Sets mask[i] to 1 if i < length and to 0 otherwise, and so enforces 0 <= length <= n.
 template PrefixMask(n) {

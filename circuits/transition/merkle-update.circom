@@ -21,7 +21,7 @@ include "components.circom";
 // - Check the sequence number of the link. A later update can restore an earlier root, and an old proof is then valid
 //   again.
 //
-// docs/design/transitions.md gives the soundness argument. This circuit has not been audited.
+// docs/design/trees.md gives the soundness argument. This circuit has not been audited.
 template MerkleUpdate(depth, n) {
     assert(depth >= 1);
     assert(depth <= 32);

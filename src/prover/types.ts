@@ -71,7 +71,7 @@ export type ProveMode = 'auto' | 'throughput' | 'latency';
 /** Long-running work of the `wasm` backend: loading a key, precomputing its tables, or proving on several threads. */
 export type ProgressPhase = 'load' | 'precompute' | 'prove';
 
-/** Limits on each run of a witness calculator that is not trusted. See docs/design/circuit-tasks.md. */
+/** Limits on each run of a witness calculator that is not trusted. See docs/design/circuits.md. */
 export interface WitnessLimits {
   /** Maximum WebAssembly memory. A calculator that needs more fails with `witness_memory_exceeded`. */
   readonly memoryBytes: number;

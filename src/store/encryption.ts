@@ -1,7 +1,7 @@
 /**
  * Encryption of private data at rest. Data keys encrypt the records: one key for all tasks (the task key), and one key
  * for each tree. The table `data_keys` holds each data key wrapped (encrypted) with a master key, which is never in the
- * database. See docs/design/encryption.md.
+ * database. See docs/design/store.md.
  */
 import { createCipheriv, createDecipheriv, createHmac, hkdfSync, randomBytes } from 'node:crypto';
 import { LRUCache } from 'lru-cache';

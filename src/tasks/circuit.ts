@@ -1,5 +1,5 @@
 /**
- * The `circuit` task kind: a proof for any registered circuit. See docs/design/circuit-tasks.md.
+ * The `circuit` task kind: a proof for any registered circuit. See docs/design/circuits.md.
  *
  * A public signal is bound if the task fixes its value, either as a public input or as an expected output.
  *

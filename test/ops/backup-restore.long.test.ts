@@ -1,5 +1,5 @@
 /**
- * Tests the recovery procedures in docs/guides/operate.md with real service processes, pg_dump and pg_restore. The
+ * Tests the recovery procedures in docs/guides/recover.md with real service processes, pg_dump and pg_restore. The
  * tests run in order and share their backups.
  */
 

@@ -1,5 +1,5 @@
 /**
- * Tests docs/guides/encryption.md with real processes: missing and wrong keys, rotation, the absence of leaves from all
+ * Tests docs/guides/storage.md with real processes: missing and wrong keys, rotation, the absence of leaves from all
  * stored data, and restore. The tests run in order on one network.
  */
 import assert from 'node:assert/strict';

@@ -1,6 +1,6 @@
 /**
  * Unusual inputs that snarkjs 0.7.6 accepts, with zkraft's result for each. Every input satisfies the pairing equation.
- * Keep this list consistent with docs/guides/snarkjs.md.
+ * Keep this list consistent with docs/guides/prove-locally.md.
  */
 import type { ErrorCode } from '../../src/common/index.ts';
 import { Fq, Fr, G2, g2ToJson } from '../../src/prover/bn254/index.ts';

@@ -1,7 +1,7 @@
 /**
  * Groth16 functions with the signatures and results of snarkjs 0.7. All calls share one prover and one verifier, which
  * start on first use. Settings come from the environment, because snarkjs's signatures have no parameter for these
- * settings. See docs/guides/migrating-from-snarkjs.md.
+ * settings. See docs/guides/prove-locally.md.
  */
 import { formatCalldata, toCalldata, ZkraftError } from '../../common/index.ts';
 import { THREADS_MAX } from '../allowed-threads.ts';

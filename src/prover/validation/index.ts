@@ -1,5 +1,5 @@
 /**
- * Validates the files of an untrusted circuit in a child process. See docs/design/circuit-tasks.md.
+ * Validates the files of an untrusted circuit in a child process. See docs/design/circuits.md.
  *
  * The child has an empty environment. The private sample input reaches the child only through the IPC channel, and the
  * child's standard output, standard error and core dumps are disabled.

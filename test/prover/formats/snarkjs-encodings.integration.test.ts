@@ -1,4 +1,4 @@
-/** Checks which unusual encodings zkraft accepts, among those that snarkjs accepts. See docs/guides/snarkjs.md. */
+/** Checks which unusual encodings zkraft accepts, among those that snarkjs accepts. See docs/guides/prove-locally.md. */
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';

@@ -15,7 +15,7 @@ import { type Claim, MUTATIONS } from '../../support/mutated-proofs.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { type PackageServer, servePackage } from './package-server.ts';
 
-const GUIDE = 'docs/guides/verify-in-a-browser.md';
+const GUIDE = 'docs/guides/verify.md';
 const DEPTH = 4;
 const BATCH = 8;
 const BAD = [2, 5] as const;

@@ -18,7 +18,7 @@ const TYPES: readonly (readonly [RegExp, string])[] = [
   [/\.wasm$/, 'application/wasm'],
 ];
 /**
- * A Content-Security-Policy that allows only what docs/guides/verify-in-a-browser.md requires, plus the inline scripts
+ * A Content-Security-Policy that allows only what docs/guides/verify.md requires, plus the inline scripts
  * and workers of the test pages.
  */
 const POLICY =

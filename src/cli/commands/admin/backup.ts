@@ -68,7 +68,7 @@ export const backup: CommandModule<object, Args> = {
             : [['Raft directory', `${raft.node}, generation ${raft.generation}, up to log entry ${raft.last_index}`]]),
         ]),
         ...(database !== null && raft === null
-          ? ['The backup does not include a Raft directory; see docs/guides/operate.md']
+          ? ['The backup does not include a Raft directory; see docs/guides/recover.md']
           : []),
         ...(database?.s3_keys.length
           ? [

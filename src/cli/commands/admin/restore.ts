@@ -110,7 +110,7 @@ export const restore: CommandModule<object, Args> = {
               ]),
           ...(database !== undefined && raft === undefined
             ? [
-                'coordinators that still have their Raft directories will write their task state to the restored database; see docs/guides/operate.md',
+                'coordinators that still have their Raft directories will write their task state to the restored database; see docs/guides/recover.md',
               ]
             : []),
         ],

@@ -1,7 +1,7 @@
 /**
  * Loads one proving key into the prover's shared memory, and adds precomputed tables once the key has been used enough
  * to justify the cost of building the tables. This code runs on the main thread and delegates the arithmetic to tasks
- * (groth16/prepare.ts). See docs/design/key-loading.md.
+ * (groth16/prepare.ts). See docs/design/kernels.md.
  */
 import { ZkraftError } from '../../../common/index.ts';
 import type { VerificationKey } from '../../formats/index.ts';

@@ -1,4 +1,4 @@
-/** Tree transition proofs: planning, proving and verifying a chain of links. See docs/design/transitions.md. */
+/** Tree transition proofs: planning, proving and verifying a chain of links. See docs/design/trees.md. */
 export * from './core.ts';
 export { type TransitionCircuit, transitionCircuit, transitionCircuitId } from './ids.ts';
 export {

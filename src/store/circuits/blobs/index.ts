@@ -1,4 +1,4 @@
-/** The network's blob store, which maps digests to verified objects. See docs/design/artifact-storage.md. */
+/** The network's blob store, which maps digests to verified objects. See docs/design/circuits.md. */
 import { randomUUID } from 'node:crypto';
 import { DIGEST_HEX, fromHex, slicedSha256Hex, ZkraftError } from '../../../common/index.ts';
 import {

@@ -1,6 +1,6 @@
 /**
  * The memory layout of a loaded proving key and of one proof. The descriptors are plain data, so they can be posted to
- * threads. See docs/design/key-loading.md.
+ * threads. See docs/design/kernels.md.
  *
  * A proof needs one MSM over each of the key's point arrays A, B2, C and H (eprint 2016/260, with snarkjs's key
  * format). The scalars of H come from the quotient polynomial, and the scalars of the other arrays are the wire values.
