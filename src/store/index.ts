@@ -35,7 +35,7 @@ export { clientConfig, type DatabaseOptions, DUMP_SESSION, withSession } from '.
 export { checkMasterKeys, generateMasterKey, masterKeyId, noMasterKey } from './encryption.ts';
 export { migrate, readSchemaVersion } from './migrations/index.ts';
 export { EVENT_TYPES, type EventStore, type OwnerEvent, POSITION_PATTERN } from './notifications/events.ts';
-export type { DeliveryJob } from './notifications/queue.ts';
+export type { DeliveryLease } from './notifications/queue.ts';
 export {
   DELIVERY_STATUSES,
   type DeliveryRow,

@@ -32,7 +32,7 @@ export interface StoreOptions extends DatabaseOptions {
   /**
    * Maximum connections in the pool. Default 25. Outside the pool, the store uses one connection for notifications. A
    * leader uses two more connections: one for reading ready tasks and one for writing task changes. A gateway uses up
-   * to five more connections for changing trees, and up to four for the webhook queue.
+   * to five more connections for changing trees.
    */
   readonly maxConnections?: number;
   /** Number of connections kept open when idle. Default 5. */
@@ -68,6 +68,7 @@ export interface NetworkArtifacts extends ArtifactStore {
 export interface NotificationStore {
   readonly events: EventStore;
   readonly webhooks: WebhookStore;
+  readonly queue: DeliveryQueue;
 }
 
 export interface Store {
@@ -157,7 +158,6 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   const blobs = new PgBlobStore(database, objects);
   const treeWriter = new Database(options, { ...limits, ...TREE_POOL_LIMITS }, logger);
   const circuits = new CircuitStore(database, blobs);
-  const deliveryQueue = new DeliveryQueue(database, options, logger);
   let closing: Promise<void> | undefined;
   return {
     tasks: new TaskStore(database, keyring, waiters, control),
@@ -174,7 +174,8 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     uploads: new UploadStore(database, objects),
     notifications: {
       events: new EventStore(database, listener),
-      webhooks: new WebhookStore(database, keyring, deliveryQueue),
+      webhooks: new WebhookStore(database, keyring),
+      queue: new DeliveryQueue(database, listener),
     },
     monitoring,
     close: () => {
@@ -182,7 +183,6 @@ export async function openStore(options: StoreOptions): Promise<Store> {
         waiters.close();
         bucket?.close();
         await listener.close();
-        await deliveryQueue.close();
         await treeWriter.close();
         await queue.close();
         await projection.close();

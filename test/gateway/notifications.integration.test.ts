@@ -13,7 +13,7 @@ import { type Client, createClient, type Delivery, type EventOptions, type TaskE
 import { sha256Hex } from '../../src/common/index.ts';
 import type { GatewayOptions } from '../../src/gateway/index.ts';
 import { dumpDatabase, restoreDatabase } from '../../src/ops/backup/database.ts';
-import { migrate, newApiKey, type Store, type TaskProjection } from '../../src/store/index.ts';
+import { newApiKey, type Store, type TaskProjection } from '../../src/store/index.ts';
 import { eventually, HOUR_MS, openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
 import { startDedicatedPostgres, startTestPostgres } from '../support/postgres.ts';
@@ -149,8 +149,6 @@ describe('the event stream', () => {
       ],
     );
     assert.deepEqual(failures.events, [all.events[0], all.events[3]]);
-    // Without webhooks, the queue is not installed.
-    assert.deepEqual(await db.sql(`SELECT FROM pg_namespace WHERE nspname = 'zkraft_queue'`), []);
   });
 
   test('a standard EventSource resumes on another gateway, even if it had received no event', async (t) => {
@@ -443,17 +441,18 @@ describe('webhooks', () => {
     assert.deepEqual((await alice.webhookDeliveries(webhookId)).deliveries, []);
   });
 
-  test('events wait while a webhook has 10,000 pending deliveries, and a manual retry adds no second job', async (t) => {
+  test('events wait while a webhook has 10,000 pending deliveries, and a manual retry is still accepted', async (t) => {
     const db = await setUp(t);
     // No gateway runs, so the deliveries stay pending.
-    const { webhooks } = db.store.notifications;
+    const { webhooks, queue } = db.store.notifications;
     const { id } = await webhooks.create(
       { owner: 'alice', requestId: 'test' },
       { url: 'https://hooks.invalid/', secret: '', eventTypes: ['task.completed'], description: '', enabled: true },
       { webhooksMax: 1 },
     );
     await db.sql(
-      `INSERT INTO webhook_deliveries (id, webhook_id, body) SELECT gen_random_uuid(), $1, '' FROM generate_series(1, 9999)`,
+      `INSERT INTO webhook_deliveries (id, webhook_id, owner, body, next_attempt_at)
+       SELECT gen_random_uuid(), $1, 'alice', '', 'infinity' FROM generate_series(1, 9999)`,
       [id],
     );
     const tasks = [await db.finish(), await db.finish(), await db.finish()];
@@ -466,11 +465,15 @@ describe('webhooks', () => {
     };
     const [first, ...others] = await fanOut();
     assert.deepEqual([first.task, others, (await fanOut()).length], [tasks[0], [], 1]);
-    const due = await webhooks.due({ owner: 'alice', deliveryId: first.id, attemptCount: 0 });
+    const lease = () => queue.lease([], { heldMax: 2, ownerHeldMax: 2, leaseMs: HOUR_MS });
+    const [due] = await lease();
     assert.ok(Number(due?.ageMs) > HOUR_MS - 1, 'the retry period starts at the time of the event');
     await assert.rejects(webhooks.test('alice', id), { code: 'storage_quota_exceeded' });
     await webhooks.retry('alice', id, first.id);
-    assert.equal((await db.sql('SELECT FROM zkraft_queue.jobs')).length, 1);
+    assert.deepEqual(
+      (await lease()).map(({ id }) => id),
+      [first.id],
+    );
 
     await db.sql(`DELETE FROM webhook_deliveries WHERE body = ''`);
     assert.deepEqual(
@@ -530,6 +533,18 @@ describe('webhooks', () => {
     assert.equal(silent.requests.length, 2);
   });
 
+  test('another gateway repeats an attempt that a shutdown interrupted, without waiting for its lease', async (t) => {
+    const db = await setUp(t);
+    const first = await db.gateway();
+    const receiver = await db.receiver((response, _, index) => index > 0 && response.end());
+    const { webhookId } = await first.alice.createWebhook({ url: receiver.url });
+    await first.alice.testWebhook(webhookId);
+    await until(() => receiver.requests.length === 1);
+    await first.close();
+    const [delivery] = await settled((await db.gateway()).alice, webhookId);
+    assert.deepEqual([delivery?.status, delivery?.attemptCount, receiver.requests.length], ['succeeded', 1, 2]);
+  });
+
   test('a request that exceeds the timeout is logged as failed', async (t) => {
     const db = await setUp(t);
     const { alice } = await db.gateway({ timeoutMs: 50, retryDelayMs: HOUR_MS, retryPeriodMs: HOUR_MS / 4 });
@@ -552,28 +567,24 @@ describe('webhooks', () => {
     const database = { connectionString: await postgres.createDatabase() };
     await restoreDatabase({ ...files, database, replace: true, pgDumpMajor: Number.parseInt(dump.pgDumpVersion, 10) });
 
-    // The restored job is locked by a process that does not serve this database, as after a crash.
+    // The restored delivery is leased by a process that does not serve this database, as after a crash.
     const db = await setUp(t, database.connectionString);
-    await db.sql(`UPDATE zkraft_queue._private_jobs SET locked_at = locked_at - interval '2 hours'`);
+    await db.sql(`UPDATE webhook_deliveries SET lease_expires_at = lease_expires_at - interval '2 hours'`);
     const second = await db.gateway();
     await settled(second.alice, webhookId);
     assert.deepEqual(receiver.requests[1]?.headers['webhook-id'], receiver.requests[0]?.headers['webhook-id']);
 
     await db.sql(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity
-                  WHERE datname = current_database() AND application_name IN ('zkraft-webhooks', 'zkraft-listen')`);
+                  WHERE datname = current_database() AND application_name = 'zkraft-listen'`);
     const task = await db.finish();
     await until(() => receiver.requests.some(({ body }) => body.includes(task)));
     assert.ok(receiver.requests.every((request) => isSignedWith(secret, request)));
-
-    await second.close();
-    await migrate(database, 'down', { to: 0 });
-    assert.deepEqual(await db.sql(`SELECT FROM pg_namespace WHERE nspname = 'zkraft_queue'`), []);
   });
 
   test('an open stream and a delivery in flight survive a crash of PostgreSQL', async (t) => {
     const server = await startDedicatedPostgres({ durable: true });
     const db = await setUp(t, await server.createDatabase()).finally(() => t.after(() => server.stop()));
-    // The timeout also determines when the interrupted job is released.
+    // The timeout also determines when the lease of the interrupted attempt expires.
     const { alice } = await db.gateway({ timeoutMs: 5_000 });
     const held: ServerResponse[] = [];
     const receiver = await db.receiver((response, _, index) => (index === 0 ? held.push(response) : response.end()));
@@ -582,7 +593,7 @@ describe('webhooks', () => {
     const tasks = [await db.finish()];
     await until(() => held.length > 0);
     await server.kill();
-    // The gateway can neither log this attempt nor finish its job.
+    // The gateway cannot log this attempt.
     held[0]?.end();
     await server.restart();
     await eventually(async () => tasks.push(await db.submit()));

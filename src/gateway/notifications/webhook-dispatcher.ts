@@ -1,7 +1,7 @@
 /** Turns events into webhook deliveries, sends them and schedules their retries. Every gateway runs a dispatcher. */
 import { setMaxListeners } from 'node:events';
 import { backoffMs, type Logger, ZkraftError } from '../../common/index.ts';
-import type { DeliveryJob, NotificationStore } from '../../store/index.ts';
+import type { DeliveryLease, NotificationStore } from '../../store/index.ts';
 import type { GatewayMetrics } from '../metrics.ts';
 import type { NotificationLimits } from '../options.ts';
 import { addressMatcher } from '../rate-limit.ts';
@@ -9,11 +9,13 @@ import { Wakeup } from '../wakeup.ts';
 import type { WebhookOutcome } from './webhook-request.ts';
 
 const POLL_MS = 2_000;
-/** Minimum interval between two rounds, so that events share a transaction under load. */
+/** Interval between searches for retries that have become due and for leases that have expired. */
+const QUEUE_POLL_MS = 1_000;
+/** Minimum interval between two reads of new events, so that events share a transaction under load. */
 const ROUND_INTERVAL_MS = 100;
 const RETRY_DELAY_MS_MAX = 6 * 3_600_000;
 /** Time allowed for an attempt's database queries, in addition to its request. */
-const ABANDONED_MARGIN_MS = 15_000;
+const LEASE_MARGIN_MS = 15_000;
 /** One owner may use this fraction of the concurrency, so that slow endpoints do not delay other owners. */
 const OWNER_SHARE = 1 / 4;
 const GONE = 410;
@@ -25,7 +27,10 @@ export class WebhookDispatcher {
   readonly #metrics: GatewayMetrics;
   readonly #isAllowed: (address: string) => boolean;
   readonly #stop = new AbortController();
-  readonly #wakeup = new Wakeup(this.#stop.signal);
+  readonly #eventsWakeup = new Wakeup(this.#stop.signal);
+  readonly #queueWakeup = new Wakeup(this.#stop.signal);
+  /** The attempts in progress. The promises never reject. */
+  readonly #attempts = new Map<DeliveryLease, Promise<void>>();
   #running: Promise<void> | undefined;
 
   /** Throws `config_invalid` if an allowed address is malformed. */
@@ -44,7 +49,7 @@ export class WebhookDispatcher {
 
   /** Looks for work now instead of at the next poll. */
   wake(): void {
-    this.#wakeup.wake();
+    this.#eventsWakeup.wake();
   }
 
   /** Aborts the requests in flight. Their attempts are repeated, by any gateway. */
@@ -54,46 +59,76 @@ export class WebhookDispatcher {
   }
 
   async #run(): Promise<void> {
-    const { events, webhooks } = this.#store;
-    const { signal } = this.#stop;
-    const { concurrency, timeoutMs } = this.#limits;
-    const queue = {
-      concurrency,
-      ownerConcurrency: Math.ceil(concurrency * OWNER_SHARE),
-      abandonedAfterMs: timeoutMs + ABANDONED_MARGIN_MS,
-      handle: (job: DeliveryJob) => this.#attempt(job),
-    };
-    let unwatch: (() => void) | undefined;
-    let isFailing = false;
-    for (;;) {
-      await this.#wakeup.wait(ROUND_INTERVAL_MS, POLL_MS);
-      if (signal.aborted) break;
-      try {
-        if (unwatch === undefined && !(await webhooks.isInUse())) continue;
-        unwatch ??= events.watch(undefined, this.#wakeup.wake);
-        await webhooks.runQueue(queue);
+    const { events, webhooks, queue } = this.#store;
+    // Until a webhook exists, the dispatcher needs no notification connection, and a failed check delays nothing.
+    do {
+      await this.#eventsWakeup.wait(ROUND_INTERVAL_MS, POLL_MS);
+      if (this.#stop.signal.aborted) return;
+    } while (!(await webhooks.isInUse().catch(() => false)));
+    if (this.#stop.signal.aborted) return;
+
+    const subscriptions = [events.watch(undefined, this.#eventsWakeup.wake), queue.watch(this.#queueWakeup.wake)];
+    await Promise.all([
+      this.#repeat(this.#eventsWakeup, ROUND_INTERVAL_MS, POLL_MS, async () => {
         if (await webhooks.fanOut()) this.wake();
+      }),
+      this.#repeat(this.#queueWakeup, 0, QUEUE_POLL_MS, () => this.#startAttempts()),
+    ]);
+    for (const unsubscribe of subscriptions) unsubscribe();
+    await Promise.all(this.#attempts.values());
+  }
+
+  /** Alternates `step` and `wakeup.wait` until the dispatcher closes. Logs only the first of consecutive failures. */
+  async #repeat(wakeup: Wakeup, intervalMs: number, pollMs: number, step: () => Promise<void>): Promise<void> {
+    let isFailing = false;
+    while (!this.#stop.signal.aborted) {
+      try {
+        await step();
         isFailing = false;
       } catch (thrown) {
-        // Without webhooks, the failure of the check delays nothing.
-        if (unwatch === undefined || signal.aborted) continue;
+        if (this.#stop.signal.aborted) return;
         this.#metrics.maintenanceFailures.inc({ operation: 'dispatch_webhooks' });
         const reason = ZkraftError.from(thrown).message;
         if (!isFailing) this.#logger.warn({ reason }, 'webhook deliveries are delayed; retrying');
         isFailing = true;
       }
+      await wakeup.wait(intervalMs, pollMs);
     }
-    if (unwatch === undefined) return;
-    unwatch();
-    await webhooks.stopQueue();
   }
 
-  async #attempt(job: DeliveryJob): Promise<void> {
-    const { webhooks } = this.#store;
+  async #startAttempts(): Promise<void> {
+    const { concurrency, timeoutMs } = this.#limits;
+    const leases = await this.#store.queue.lease([...this.#attempts.keys()], {
+      heldMax: concurrency,
+      ownerHeldMax: Math.ceil(concurrency * OWNER_SHARE),
+      leaseMs: timeoutMs + LEASE_MARGIN_MS,
+    });
+    for (const lease of leases) {
+      const attempt = this.#attempt(lease)
+        .catch((thrown) => this.#abandon(lease, thrown))
+        .finally(() => {
+          this.#attempts.delete(lease);
+          this.#queueWakeup.wake();
+        });
+      this.#attempts.set(lease, attempt);
+    }
+  }
+
+  /**
+   * Handles an attempt that was not logged. During shutdown, another gateway can repeat the attempt at once. Otherwise
+   * the lease is left to expire, so that a lasting fault does not cause a tight loop.
+   */
+  async #abandon(lease: DeliveryLease, thrown: unknown): Promise<void> {
+    if (this.#stop.signal.aborted) return await this.#store.queue.release(lease).catch(() => {});
+    this.#metrics.maintenanceFailures.inc({ operation: 'dispatch_webhooks' });
+    const reason = ZkraftError.from(thrown).message;
+    this.#logger.debug({ delivery_id: lease.id, reason }, 'a webhook attempt was not logged and will be repeated');
+  }
+
+  async #attempt(lease: DeliveryLease): Promise<void> {
+    const { webhooks, queue } = this.#store;
     const { timeoutMs, retryDelayMs, retryPeriodMs } = this.#limits;
-    const delivery = await webhooks.due(job);
-    if (delivery === undefined) return;
-    const { webhook, body, ageMs } = delivery;
+    const { id, owner, webhookId, body, attemptCount, ageMs } = lease;
     const startedAt = new Date();
     const startedMs = performance.now();
     const record = async ({ httpStatus, error }: WebhookOutcome, retryInMs?: number): Promise<void> => {
@@ -103,18 +138,19 @@ export class WebhookDispatcher {
         ...(httpStatus !== undefined && { http_status: httpStatus }),
         ...(error !== undefined && { error }),
       };
-      await webhooks.record(job, attempt, retryInMs);
+      await queue.record(lease, attempt, retryInMs);
       const outcome = error === undefined ? 'succeeded' : retryInMs === undefined ? 'failed' : 'retried';
       this.#metrics.webhookAttempts.inc({ outcome });
     };
-    if (!webhook?.enabled) return await record({ error: 'not sent, because the webhook is disabled' });
     // This check bounds the backlog of an endpoint that is slower than its events.
     if (ageMs > retryPeriodMs) return await record({ error: 'not sent, because webhooks.retry_period has passed' });
+    const webhook = await webhooks.find(owner, webhookId);
+    if (!webhook?.enabled) return await record({ error: 'not sent, because the webhook is disabled' });
 
     const { sendWebhook } = await import('./webhook-request.ts');
     const outcome = await sendWebhook({
       url: webhook.url,
-      id: job.deliveryId,
+      id,
       body,
       secrets: [webhook.secret, ...(webhook.previousSecret ? [webhook.previousSecret.secret] : [])],
       isAllowed: this.#isAllowed,
@@ -122,10 +158,10 @@ export class WebhookDispatcher {
       signal: this.#stop.signal,
     });
     if (outcome.httpStatus === GONE) {
-      await webhooks.update({ owner: job.owner, requestId: job.deliveryId }, webhook.id, { enabled: false });
+      await webhooks.update({ owner, requestId: id }, webhook.id, { enabled: false });
       return await record({ ...outcome, error: `${outcome.error}, which disables the webhook` });
     }
-    const backoff = backoffMs(job.attemptCount, { initialMs: retryDelayMs, capMs: RETRY_DELAY_MS_MAX }, Math.random());
+    const backoff = backoffMs(attemptCount, { initialMs: retryDelayMs, capMs: RETRY_DELAY_MS_MAX }, Math.random());
     const retryInMs = Math.max(backoff, Math.min(RETRY_DELAY_MS_MAX, outcome.retryAfterMs ?? 0));
     const isRetried = outcome.error !== undefined && ageMs + retryInMs < retryPeriodMs;
     await record(outcome, isRetried ? retryInMs : undefined);

@@ -1,198 +1,125 @@
 /**
- * The queue of webhook delivery attempts, run by graphile-worker.
+ * The queue of webhook deliveries, which consists of the pending rows of `webhook_deliveries`.
  *
- * The library is loaded, and its schema is installed, when the first webhook exists. A deployment without webhooks
- * therefore has no additional connections, polling or start-up time.
+ * A gateway leases a delivery for one attempt. If the gateway crashes or cannot log the attempt, the lease expires and
+ * any gateway repeats the attempt. All times come from the database's clock.
  */
-import { EventEmitter } from 'node:events';
-import { createRequire } from 'node:module';
-import { parse } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
-import type { WorkerEvents, WorkerPool } from 'graphile-worker';
-import { Pool } from 'pg';
-import { type Logger, ZkraftError } from '../../common/index.ts';
-import { clientConfig, type DatabaseOptions } from '../connection.ts';
 import type { Database, Run } from '../database.ts';
-import { mapPgError } from '../pg-errors.ts';
+import type { Listener } from '../listener.ts';
 
-/** A queued attempt. The job is obsolete once the delivery's attempt count differs from `attemptCount`. */
-export interface DeliveryJob {
+/** An entry of the delivery log, in the form that clients receive. An attempt without `error` succeeded. */
+export interface DeliveryAttempt {
+  readonly at: string;
+  readonly duration_ms: number;
+  readonly http_status?: number;
+  readonly error?: string;
+}
+
+/** A delivery that one gateway holds. The lease has no effect once the delivery has more than `attemptCount` attempts. */
+export interface DeliveryLease {
+  readonly id: string;
   readonly owner: string;
-  readonly deliveryId: string;
+  readonly webhookId: string;
+  readonly body: string;
   readonly attemptCount: number;
+  /** Time since the event occurred, or since the delivery was manually retried. */
+  readonly ageMs: number;
 }
 
-export interface QueueOptions {
-  /** Maximum number of jobs that this process runs at a time, in total and for one owner. */
-  readonly concurrency: number;
-  readonly ownerConcurrency: number;
-  /** Time after which a job that a process has taken but not finished is run again. */
-  readonly abandonedAfterMs: number;
-  /** Runs a job. If it rejects, the job is run again later. */
-  readonly handle: (job: DeliveryJob) => Promise<void>;
+export interface LeaseLimits {
+  /** Maximum number of deliveries that the caller holds at a time, in total and for one owner. */
+  readonly heldMax: number;
+  readonly ownerHeldMax: number;
+  readonly leaseMs: number;
 }
 
-/** A schema name other than the library's default, so that another application's queue can share the database. */
-const SCHEMA = 'zkraft_queue';
-const TASK = 'deliver';
-/** One connection listens for new jobs, and the others take and finish jobs. */
-const CONNECTIONS = 4;
-const STATEMENT_TIMEOUT_MS = 30_000;
-const POLL_MS = 2_000;
-const RELEASE_INTERVAL_MS = 5_000;
-const CLOSE_TIMEOUT_MS = 2_000;
-const INSUFFICIENT_PRIVILEGE = '42501';
+const CHANNEL = 'zkraft_delivery';
+const ATTEMPTS_LOGGED_MAX = 40;
+
+const IS_DUE = `status = 'pending' AND next_attempt_at <= now() AND (lease_expires_at IS NULL OR lease_expires_at <= now())`;
 
 /**
- * Adds jobs, each with its owner as a flag. A job fails only if the database does, so the attempt limit is high. The job
- * key makes a manual retry replace the queued job of the same attempt.
+ * Leases up to $3 deliveries for $4 ms. $1 has the owner of each delivery that the caller already holds, and $2 is the
+ * limit for one owner. The statement probes `webhook_deliveries_queue_idx` separately for each owner, so that one owner's
+ * backlog does not slow the search for the deliveries of other owners.
  */
-const ADD_JOBS = `
-SELECT count(*) FROM ${SCHEMA}.add_jobs(ARRAY(
-  SELECT ('${TASK}', job, NULL, now() + $2::float8 * interval '1 millisecond', 1000,
-          concat(job ->> 'deliveryId', '/', job ->> 'attemptCount'), NULL, ARRAY[job ->> 'owner'])::${SCHEMA}.job_spec
-  FROM json_array_elements($1::json) AS job))`;
-/** Releases the jobs of processes that crashed or lost the database. The library would wait for four hours. */
-const RELEASE_ABANDONED = `
-SELECT ${SCHEMA}.force_unlock_workers(array_agg(DISTINCT locked_by)) FROM ${SCHEMA}.jobs
-WHERE locked_at < now() - $1::float8 * interval '1 millisecond' HAVING count(*) > 0`;
-/** Every call of `add_jobs` uses up a value of this 32-bit sequence, although the table has only one row. */
-const REWIND_TASK_IDS = `
-SELECT setval(pg_get_serial_sequence('${SCHEMA}._private_tasks', 'id'), max(id)) FROM ${SCHEMA}._private_tasks`;
+const LEASE = `
+WITH RECURSIVE waiting (owner) AS (
+  SELECT ''::text
+  UNION ALL
+  SELECT (SELECT owner FROM webhook_deliveries WHERE status = 'pending' AND owner > waiting.owner ORDER BY owner LIMIT 1)
+  FROM waiting WHERE waiting.owner IS NOT NULL
+), chosen AS (
+  SELECT id FROM waiting, cardinality(array_positions($1::text[], waiting.owner)) AS held, LATERAL (
+    SELECT id, next_attempt_at FROM webhook_deliveries WHERE owner = waiting.owner AND ${IS_DUE}
+    ORDER BY next_attempt_at, seq LIMIT greatest(0, $2 - held)) AS due
+  ORDER BY held + row_number() OVER (PARTITION BY waiting.owner ORDER BY next_attempt_at), next_attempt_at LIMIT $3
+), locked AS (
+  SELECT free.id FROM chosen, LATERAL (
+    SELECT id FROM webhook_deliveries WHERE id = chosen.id AND ${IS_DUE} FOR UPDATE SKIP LOCKED) AS free
+)
+UPDATE webhook_deliveries SET lease_expires_at = now() + $4::float8 * interval '1 millisecond'
+WHERE id = ANY(ARRAY(SELECT id FROM locked))
+RETURNING id, owner, webhook_id, body, attempt_count, extract(epoch FROM now() - queued_at)::float8 * 1000 AS age_ms`;
 
-/** Queues jobs in the transaction of `run`. The schema must be installed. */
-export async function addJobs(run: Run, jobs: readonly DeliveryJob[], delayMs = 0): Promise<void> {
-  if (jobs.length > 0) await run(ADD_JOBS, [JSON.stringify(jobs), delayMs]);
+const IS_HELD = `id = $1 AND attempt_count = $2`;
+
+const RECORD = `
+UPDATE webhook_deliveries SET status = $3, attempt_count = attempt_count + 1, lease_expires_at = NULL,
+  attempts = CASE WHEN jsonb_array_length(attempts) < ${ATTEMPTS_LOGGED_MAX} THEN attempts ELSE attempts - 0 END || $4::jsonb,
+  next_attempt_at = now() + $5::float8 * interval '1 millisecond', finished_at = CASE WHEN $3 <> 'pending' THEN now() END
+WHERE ${IS_HELD}`;
+
+/** Tells all gateways that deliveries are due, once the transaction of `run` commits. */
+export async function announceDeliveries(run: Run): Promise<void> {
+  await run(`NOTIFY ${CHANNEL}`);
 }
 
 export class DeliveryQueue {
   readonly #run: Run;
-  readonly #pool: Pool;
-  readonly #logger: Logger;
-  /** The jobs that this process is running. */
-  readonly #running = new Set<DeliveryJob>();
-  #workers: { readonly pool: WorkerPool; needsRestart: boolean } | undefined;
-  #releaseAtMs = 0;
+  readonly #listener: Listener;
 
-  constructor(database: Database, options: DatabaseOptions, logger: Logger) {
+  constructor(database: Database, listener: Listener) {
     this.#run = (text, values) => database.query('accessing the webhook queue', text, values);
-    this.#logger = logger;
-    this.#pool = new Pool({
-      ...clientConfig(options, 'zkraft-webhooks'),
-      max: CONNECTIONS,
-      statement_timeout: STATEMENT_TIMEOUT_MS,
-      query_timeout: STATEMENT_TIMEOUT_MS + 1_000,
-    });
-    // Ignore error events, which would crash the process without a listener. The affected query reports the failure.
-    this.#pool.on('error', () => {}).on('connect', (client) => client.on('error', () => {}));
+    this.#listener = listener;
   }
 
-  /** Creates or upgrades the queue's schema if necessary. */
-  async install(): Promise<void> {
-    const { library, options } = this.#load();
-    try {
-      await library.runMigrations({ ...options, pgPool: this.#pool });
-    } catch (error) {
-      if ((error as { code?: string }).code !== INSUFFICIENT_PRIVILEGE) {
-        throw mapPgError(error, 'installing the webhook queue');
-      }
-      throw new ZkraftError(
-        'database_unavailable',
-        `webhooks need the schema ${SCHEMA}, which the gateway's database user must create and own; grant that user the CREATE privilege on the database`,
-        { field: 'database.user' },
-      );
-    }
+  /**
+   * Calls `wake` when deliveries are created or manually retried. A call can be lost, and none is made when a retry
+   * becomes due or a lease expires, so callers must also poll. Returns a function that unsubscribes.
+   */
+  watch(wake: () => void): () => void {
+    return this.#listener.subscribe(CHANNEL, { notified: wake, resync: wake });
   }
 
-  /** See `WebhookStore.runQueue`. Calls must not overlap. */
-  async run(options: QueueOptions): Promise<void> {
-    if (this.#workers?.needsRestart !== false) {
-      await this.install();
-      await this.#run(REWIND_TASK_IDS);
-      void this.stop();
-      this.#start(options);
-    }
-    if (performance.now() < this.#releaseAtMs) return;
-    this.#releaseAtMs = performance.now() + Math.min(RELEASE_INTERVAL_MS, options.abandonedAfterMs);
-    await this.#run(RELEASE_ABANDONED, [options.abandonedAfterMs]);
+  /**
+   * Leases as many due deliveries as the limits allow in addition to `held`. Owners for which the caller holds the fewest
+   * deliveries come first, and then the deliveries that have been due longest.
+   */
+  async lease(
+    held: readonly DeliveryLease[],
+    { heldMax, ownerHeldMax, leaseMs }: LeaseLimits,
+  ): Promise<DeliveryLease[]> {
+    if (held.length >= heldMax) return [];
+    const rows = await this.#run(LEASE, [held.map(({ owner }) => owner), ownerHeldMax, heldMax - held.length, leaseMs]);
+    return rows.map((row) => ({
+      id: row.id,
+      owner: row.owner,
+      webhookId: row.webhook_id,
+      body: row.body,
+      attemptCount: row.attempt_count,
+      ageMs: row.age_ms,
+    }));
   }
 
-  /** Stops taking jobs, and waits briefly for the running ones. */
-  async stop(): Promise<void> {
-    const pool = this.#workers?.pool;
-    this.#workers = undefined;
-    if (pool !== undefined) await briefly(Promise.resolve(pool.gracefulShutdown()));
+  /** Logs an attempt and ends the lease. With `retryInMs`, schedules the next attempt; otherwise the delivery ends. */
+  async record({ id, attemptCount }: DeliveryLease, attempt: DeliveryAttempt, retryInMs?: number): Promise<void> {
+    const finalStatus = attempt.error === undefined ? 'succeeded' : 'failed';
+    await this.#run(RECORD, [id, attemptCount, retryInMs === undefined ? finalStatus : 'pending', attempt, retryInMs]);
   }
 
-  async close(): Promise<void> {
-    await this.stop();
-    await briefly(this.#pool.end());
-  }
-
-  #start({ concurrency, ownerConcurrency, handle }: QueueOptions): void {
-    const { library, options } = this.#load();
-    const isBusy = (owner: string): boolean =>
-      [...this.#running].filter((job) => job.owner === owner).length >= ownerConcurrency;
-    const deliver = async (payload: unknown): Promise<void> => {
-      const job = payload as DeliveryJob;
-      // Several workers can take jobs of one owner before `forbiddenFlags` reports that owner. Put the excess back.
-      if (isBusy(job.owner)) return await addJobs(this.#run, [job]);
-      this.#running.add(job);
-      await handle(job).finally(() => this.#running.delete(job));
-    };
-    const events = new EventEmitter() as WorkerEvents;
-    const pool = library.runTaskList(
-      {
-        ...options,
-        events,
-        concurrency,
-        pollInterval: POLL_MS,
-        noHandleSignals: true,
-        forbiddenFlags: () => [...this.#running].map(({ owner }) => owner).filter(isBusy),
-        // Only the batching code handles a database error while it finishes a job. Without batching, such an error is
-        // an unhandled rejection.
-        preset: { worker: { completeJobBatchDelay: 20, failJobBatchDelay: 20 } },
-      },
-      { [TASK]: deliver },
-      this.#pool,
-    );
-    // The library caches its first query even if that query fails, and the database may have been replaced when it
-    // returns. Restart the workers after any failure.
-    const workers = { pool, needsRestart: false };
-    const onFailure = (): void => {
-      workers.needsRestart = true;
-    };
-    events.on('worker:getJob:error', onFailure).on('pool:listen:error', onFailure);
-    pool.promise.then(onFailure, onFailure);
-    this.#workers = workers;
-  }
-
-  #load() {
-    const library = loadLibrary();
-    // Omit the metadata, which holds driver errors. Callers report failures themselves.
-    const logger = new library.Logger(() => (level, message) => {
-      if (String(level) === 'error') this.#logger.debug({ reason: message }, 'the webhook queue reported an error');
-    });
-    return { library, options: { schema: SCHEMA, logger } };
+  /** Returns a delivery to the queue without counting the attempt. */
+  async release({ id, attemptCount }: DeliveryLease): Promise<void> {
+    await this.#run(`UPDATE webhook_deliveries SET lease_expires_at = NULL WHERE ${IS_HELD}`, [id, attemptCount]);
   }
 }
-
-/**
- * Loads graphile-worker. While it loads, the library searches the working directory and its parents for a configuration
- * file and executes it, so any user who can write to a directory such as /tmp could run code in the gateway. No option
- * disables the search. Report the root as the working directory instead; loading is synchronous, so no other code is
- * affected.
- */
-function loadLibrary(): typeof import('graphile-worker') {
-  const { cwd } = process;
-  process.cwd = () => parse(process.execPath).root;
-  try {
-    return createRequire(import.meta.url)('graphile-worker');
-  } finally {
-    process.cwd = cwd;
-  }
-}
-
-/** Waits for `work` for a limited time, because an unresponsive database would block it. Ignores a failure. */
-const briefly = (work: Promise<unknown>): Promise<unknown> =>
-  Promise.race([work.catch(() => {}), sleep(CLOSE_TIMEOUT_MS, undefined, { ref: false })]);

@@ -1,15 +1,15 @@
 /**
  * Webhooks and their deliveries. A webhook's URL and secrets are one record, encrypted with the task key.
  *
- * Each webhook has a position in its owner's events. One transaction advances that position, creates the deliveries and
- * queues their first attempts, so each event becomes exactly one delivery.
+ * Each webhook has a position in its owner's events. One transaction advances that position and creates the deliveries,
+ * so each event becomes exactly one delivery. Gateways take the pending deliveries from the queue (queue.ts).
  */
 import { randomUUID } from 'node:crypto';
 import { sha256, toHex, ZkraftError } from '../../common/index.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
 import { type EventType, readEvents, seqOf } from './events.ts';
-import { addJobs, type DeliveryJob, type DeliveryQueue, type QueueOptions } from './queue.ts';
+import { announceDeliveries, type DeliveryAttempt } from './queue.ts';
 
 /** The fields of a webhook that its owner sets. */
 export interface WebhookSettings {
@@ -37,14 +37,6 @@ export interface WebhookCaller {
 export const DELIVERY_STATUSES = ['pending', 'succeeded', 'failed'] as const;
 export type DeliveryStatus = (typeof DELIVERY_STATUSES)[number];
 
-/** An entry of the delivery log, in the form that clients receive. An attempt without `error` succeeded. */
-export interface DeliveryAttempt {
-  readonly at: string;
-  readonly duration_ms: number;
-  readonly http_status?: number;
-  readonly error?: string;
-}
-
 /** One event for one webhook. */
 export interface DeliveryRow {
   /** The value of the `webhook-id` header. */
@@ -60,12 +52,11 @@ export interface DeliveryRow {
   readonly createdAt: Date;
 }
 
-export interface DueDelivery {
-  readonly body: string;
-  /** Time since the event occurred, or since the delivery was manually retried. */
-  readonly ageMs: number;
-  /** The webhook, or undefined if it has been deleted. */
-  readonly webhook: WebhookRow | undefined;
+interface DeliveryQuery {
+  readonly status?: DeliveryStatus;
+  /** ID of the last delivery of the previous page. */
+  readonly before?: string | undefined;
+  readonly limit: number;
 }
 
 const PREVIOUS_SECRET_MS = 86_400_000;
@@ -73,7 +64,6 @@ const PREVIOUS_SECRET_MS = 86_400_000;
 const PENDING_DELIVERIES_MAX = 10_000;
 const FAN_OUT_EVENTS_MAX = 500;
 const FAN_OUT_WEBHOOKS_MAX = 100;
-const ATTEMPTS_LOGGED_MAX = 40;
 const PRUNE_ROWS_MAX = 2_000;
 /** First half of the advisory lock key for an owner's webhooks. The value is arbitrary. */
 const OWNER_LOCK = 721_880_415;
@@ -97,41 +87,32 @@ const FREE_CAPACITY = `
 SELECT ${PENDING_DELIVERIES_MAX} - count(*)::int AS capacity FROM webhook_deliveries WHERE status = 'pending' AND webhook_id = $1`;
 /** Creates deliveries. $4 holds the time at which each delivery's retry period starts; null means now. */
 const INSERT_DELIVERIES = `
-INSERT INTO webhook_deliveries (webhook_id, id, body, queued_at)
-SELECT $1, id, body, coalesce(at, now()) FROM unnest($2::uuid[], $3::text[], $4::timestamptz[]) AS given (id, body, at)
+INSERT INTO webhook_deliveries (webhook_id, owner, id, body, queued_at)
+SELECT $1, (SELECT owner FROM webhooks WHERE id = $1), id, body, coalesce(at, now())
+FROM unnest($2::uuid[], $3::text[], $4::timestamptz[]) AS given (id, body, at)
 RETURNING *`;
 const LIST_DELIVERIES = `
 SELECT * FROM webhook_deliveries WHERE webhook_id = $1 AND ($2::text IS NULL OR status = $2)
   AND ($3::uuid IS NULL OR seq < (SELECT seq FROM webhook_deliveries WHERE id = $3 AND webhook_id = $1))
 ORDER BY seq DESC LIMIT $4`;
 const RETRY = `
-UPDATE webhook_deliveries SET status = 'pending', queued_at = now(), next_attempt_at = now(), finished_at = NULL
+UPDATE webhook_deliveries SET status = 'pending', queued_at = now(), next_attempt_at = now(), finished_at = NULL,
+  lease_expires_at = NULL
 WHERE webhook_id = $1 AND id = $2 RETURNING *`;
-const DUE = `
-SELECT w.*, d.body, extract(epoch FROM now() - d.queued_at)::float8 * 1000 AS age_ms
-FROM webhook_deliveries d LEFT JOIN webhooks w ON w.id = d.webhook_id
-WHERE d.id = $1 AND d.attempt_count = $2 AND d.status = 'pending'`;
-const RECORD = `
-UPDATE webhook_deliveries SET status = $3, attempt_count = attempt_count + 1,
-  attempts = CASE WHEN jsonb_array_length(attempts) < ${ATTEMPTS_LOGGED_MAX} THEN attempts ELSE attempts - 0 END || $4::jsonb,
-  next_attempt_at = now() + $5::float8 * interval '1 millisecond', finished_at = CASE WHEN $3 <> 'pending' THEN now() END
-WHERE id = $1 AND attempt_count = $2 AND status = 'pending' RETURNING id`;
 const PRUNE = `
 DELETE FROM webhook_deliveries WHERE id IN (
   SELECT id FROM webhook_deliveries WHERE finished_at < now() - $1::float8 * interval '1 millisecond'
   LIMIT ${PRUNE_ROWS_MAX} FOR UPDATE SKIP LOCKED)
 RETURNING 1`;
 
-/** Methods that take an owner and a webhook ID reject with `webhook_not_found` unless that owner has the webhook. */
+/** Methods other than `find` reject with `webhook_not_found` if the owner has no webhook with the given ID. */
 export class WebhookStore {
   readonly #database: Database;
   readonly #keyring: Keyring;
-  readonly #queue: DeliveryQueue;
 
-  constructor(database: Database, keyring: Keyring, queue: DeliveryQueue) {
+  constructor(database: Database, keyring: Keyring) {
     this.#database = database;
     this.#keyring = keyring;
-    this.#queue = queue;
   }
 
   /**
@@ -145,8 +126,6 @@ export class WebhookStore {
   ): Promise<WebhookRow> {
     const { owner } = caller;
     const key = await this.#confirmedKey();
-    // Install the queue now, so that the caller learns of a failure.
-    await this.#queue.install();
     // Do not derive the ID from the idempotency key. A new webhook with a reused key would then receive the pending
     // deliveries of a deleted webhook.
     const id = randomUUID();
@@ -179,6 +158,12 @@ export class WebhookStore {
     return await this.#decrypt(found(await this.#run(SELECT, [owner, id]), id));
   }
 
+  /** Like `get`, but returns undefined if the webhook has been deleted. */
+  async find(owner: string, id: string): Promise<WebhookRow | undefined> {
+    const [row] = await this.#run(SELECT, [owner, id]);
+    return row && (await this.#decrypt(row));
+  }
+
   /** Changes the given fields. A replaced secret continues to sign requests for 24 hours. */
   async update({ owner, requestId }: WebhookCaller, id: string, changes: Partial<WebhookSettings>) {
     const key = await this.#confirmedKey();
@@ -200,16 +185,8 @@ export class WebhookStore {
     });
   }
 
-  /** Lists deliveries, newest first. `before` is the ID of the last delivery of the previous page. */
-  async deliveries(
-    owner: string,
-    id: string,
-    {
-      status,
-      before,
-      limit,
-    }: { readonly status?: DeliveryStatus; readonly before?: string | undefined; readonly limit: number },
-  ) {
+  /** Lists deliveries, newest first. */
+  async deliveries(owner: string, id: string, { status, before, limit }: DeliveryQuery): Promise<DeliveryRow[]> {
     found(await this.#run(SELECT, [owner, id]), id);
     return (await this.#run(LIST_DELIVERIES, [id, status, before, limit])).map(deliveryOf);
   }
@@ -228,18 +205,6 @@ export class WebhookStore {
   /** Returns whether any webhook or pending delivery exists. */
   async isInUse(): Promise<boolean> {
     return (await this.#run(IS_IN_USE))[0]?.is_in_use;
-  }
-
-  /**
-   * Starts running queued jobs in this process, until `stopQueue`. Call this method periodically: it also restarts the
-   * queue after a database failure and releases abandoned jobs.
-   */
-  runQueue(options: QueueOptions): Promise<void> {
-    return this.#queue.run(options);
-  }
-
-  stopQueue(): Promise<void> {
-    return this.#queue.stop();
   }
 
   /** Creates deliveries for a bounded number of new events, and returns whether more may remain. */
@@ -261,34 +226,13 @@ export class WebhookStore {
         // Derive the IDs, so that a receiver can recognize an event that a restored database delivers again.
         const ids = wanted.map((event) => uuidOf(sha256(`${id} ${event.id}`)));
         const bodies = wanted.map((event) => JSON.stringify(event));
-        const rows = await run(INSERT_DELIVERIES, [id, ids, bodies, wanted.map(({ timestamp }) => timestamp)]);
-        await addJobs(run, jobsOf(webhook.owner, rows));
+        await run(INSERT_DELIVERIES, [id, ids, bodies, wanted.map(({ timestamp }) => timestamp)]);
+        if (wanted.length > 0) await announceDeliveries(run);
         const seq = firstDeferred === undefined ? seqOf(last.id) : seqOf(firstDeferred.id) - 1;
         await run('UPDATE webhooks SET event_seq = $2 WHERE id = $1', [id, seq]);
       });
     }
     return hasMore;
-  }
-
-  /** Returns the job's delivery, or undefined if the job is obsolete. */
-  async due({ deliveryId, attemptCount }: DeliveryJob): Promise<DueDelivery | undefined> {
-    const [row] = await this.#run(DUE, [deliveryId, attemptCount]);
-    return (
-      row && { body: row.body, ageMs: row.age_ms, webhook: row.id === null ? undefined : await this.#decrypt(row) }
-    );
-  }
-
-  /** Logs an attempt. With `retryInMs`, queues the next attempt; otherwise the delivery ends. */
-  async record(job: DeliveryJob, attempt: DeliveryAttempt, retryInMs?: number): Promise<void> {
-    const values = (status: string) => [job.deliveryId, job.attemptCount, status, attempt, retryInMs];
-    if (retryInMs === undefined) {
-      await this.#run(RECORD, values(attempt.error === undefined ? 'succeeded' : 'failed'));
-      return;
-    }
-    await this.#database.transaction('scheduling a webhook delivery', async (run) => {
-      const [row] = await run(RECORD, values('pending'));
-      if (row !== undefined) await addJobs(run, [{ ...job, attemptCount: job.attemptCount + 1 }], retryInMs);
-    });
   }
 
   /** Deletes a bounded number of old finished deliveries, and returns whether more may remain. */
@@ -298,7 +242,7 @@ export class WebhookStore {
 
   readonly #run: Run = (text, values) => this.#database.query('accessing webhooks', text, values);
 
-  /** Runs a statement that takes the webhook's ID and `values` and returns a pending delivery, and queues an attempt. */
+  /** Runs a statement that takes the webhook's ID and `values` and returns a delivery that is due now. */
   #queueOne(owner: string, id: string, statement: string, values: unknown[]): Promise<DeliveryRow> {
     return this.#database.transaction('queueing a webhook delivery', async (run) => {
       if (!found(await run(`${SELECT} FOR UPDATE`, [owner, id]), id).enabled) {
@@ -312,7 +256,7 @@ export class WebhookStore {
         const message = `webhook ${id} has reached the limit of ${PENDING_DELIVERIES_MAX} pending deliveries; retry a pending delivery, or wait until some have finished`;
         throw new ZkraftError('storage_quota_exceeded', message);
       }
-      await addJobs(run, jobsOf(owner, [row]));
+      await announceDeliveries(run);
       return deliveryOf(row);
     });
   }
@@ -379,9 +323,6 @@ const deliveryOf = (row: Row): DeliveryRow => ({
   nextAttemptAt: row.next_attempt_at ?? undefined,
   createdAt: row.created_at,
 });
-
-const jobsOf = (owner: string, deliveries: readonly Row[]): DeliveryJob[] =>
-  deliveries.map((row) => ({ owner, deliveryId: row.id, attemptCount: row.attempt_count }));
 
 /** Formats a hash as a version 8 UUID (RFC 9562). */
 const uuidOf = (hash: Uint8Array): string =>

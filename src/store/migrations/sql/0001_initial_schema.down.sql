@@ -8,7 +8,6 @@ DROP TABLE queue_samples;
 DROP TABLE task_statistics;
 DROP TABLE worker_requests;
 DROP TABLE cluster_status;
-DROP SCHEMA IF EXISTS zkraft_queue CASCADE;
 DROP TABLE webhook_deliveries;
 DROP TABLE webhooks;
 DROP TABLE events;

@@ -458,8 +458,7 @@ CREATE TRIGGER tasks_item_done AFTER UPDATE OF status ON tasks FOR EACH ROW
   WHEN (NEW.batch_id IS NOT NULL AND NEW.status IN ('completed', 'failed', 'cancelled') AND OLD.status <> NEW.status)
   EXECUTE FUNCTION zkraft_count_finished_item();
 
--- Notifications: each owner's events, and the webhooks that receive them. The delivery queue has its own schema,
--- zkraft_queue, which a gateway installs with the first webhook.
+-- Notifications: each owner's events, and the webhooks that receive them.
 
 CREATE TABLE events (
   owner text NOT NULL,
@@ -534,6 +533,7 @@ CREATE TABLE webhook_deliveries (
   seq bigint GENERATED ALWAYS AS IDENTITY,
   -- Not a foreign key, so that deleting a webhook is fast. Its deliveries expire like all others.
   webhook_id uuid NOT NULL,
+  owner text NOT NULL,
   body text NOT NULL,
   status text NOT NULL DEFAULT 'pending' CHECK (status IN ('pending', 'succeeded', 'failed')),
   attempt_count integer NOT NULL DEFAULT 0,
@@ -541,12 +541,17 @@ CREATE TABLE webhook_deliveries (
   created_at timestamptz(3) NOT NULL DEFAULT now(),
   -- The start of the retry period.
   queued_at timestamptz(3) NOT NULL DEFAULT now(),
-  next_attempt_at timestamptz(3) DEFAULT now(),
+  -- Not rounded to milliseconds, which could put a new delivery in the future for a gateway that is notified at once.
+  next_attempt_at timestamptz DEFAULT now(),
+  -- Set while a gateway makes an attempt.
+  lease_expires_at timestamptz(3),
   finished_at timestamptz(3)
 );
 CREATE INDEX webhook_deliveries_webhook_idx ON webhook_deliveries (webhook_id, seq);
 CREATE INDEX webhook_deliveries_unsuccessful_idx ON webhook_deliveries (status, webhook_id, seq) WHERE status <> 'succeeded';
+CREATE INDEX webhook_deliveries_queue_idx ON webhook_deliveries (owner, next_attempt_at, seq) WHERE status = 'pending';
 CREATE INDEX webhook_deliveries_finished_at_idx ON webhook_deliveries (finished_at) WHERE finished_at IS NOT NULL;
+
 -- The operator's settings for an owner. An owner without a row has weight 1, and a NULL limit is the gateway's default.
 CREATE TABLE owners (
   owner text PRIMARY KEY CHECK (char_length(owner) BETWEEN 1 AND 256),
