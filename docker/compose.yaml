@@ -61,7 +61,7 @@ x-coordinator-settings: &coordinator-settings
   COORDINATOR_TLS_CLIENT_CA_FILE: /run/secrets/grpc-ca.crt
   COORDINATOR_WORKER_CA_CERT_FILE: /run/secrets/worker-ca-crt
   COORDINATOR_WORKER_CA_KEY_FILE: /run/secrets/worker-ca-key
-  # `zkraft admin workers` and `zkraft top` use the worker TLS settings when run in this container.
+  # `zkraft admin workers` uses the worker TLS settings when run in this container.
   WORKER_TLS_CA_FILE: /run/secrets/grpc-ca.crt
   WORKER_TLS_CERT_FILE: /run/secrets/grpc.crt
   WORKER_TLS_KEY_FILE: /run/secrets/grpc.key

@@ -1,7 +1,7 @@
 /**
  * Builds a Merkle tree from a file, prints a path, then appends and removes a leaf: `npx tsx examples/tree.ts`.
  *
- * `zkraft tree path --leaves examples/leaves.json --depth 20 --index 3` computes the same path.
+ * `zkraft trees path --leaves examples/leaves.json --depth 20 --index 3` computes the same path.
  */
 import { fileURLToPath } from 'node:url';
 import { LeafFile, MerkleTree } from 'zkraft/prover';

@@ -118,7 +118,7 @@ class TreesBench {
       const { size, root } = await this.#client.getTree(treeId);
       if (size !== leaves) throw failure(`the imported tree has ${size} leaves instead of ${leaves}`);
       if (!measures.includes('local')) continue;
-      const sample = await zkraft('tree', 'root', '--depth', String(depth));
+      const sample = await zkraft('trees', 'root', '--depth', String(depth));
       if (BigInt(JSON.parse(sample.stdout).root) !== BigInt(root ?? 0))
         throw failure(`the stored and local trees of ${leaves} leaves have different roots`);
       locals.push(sample);

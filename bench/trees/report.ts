@@ -72,7 +72,7 @@ export function treesReportLines({ machine, node, depth, threads, sizes, queue, 
     '',
     ...table([
       ...row('leaves', (size) => size.leaves),
-      ...timingRows('zkraft tree root', 'local'),
+      ...timingRows('zkraft trees root', 'local'),
       ...timingRows('zkraft trees import', 'import'),
       ...timingRows('path read', 'path'),
       ...timingRows('single update', 'update'),

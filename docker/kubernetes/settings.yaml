@@ -29,7 +29,7 @@ data:
   COORDINATOR_TLS_CLIENT_CA_FILE: /etc/zkraft/grpc/ca.crt
   COORDINATOR_WORKER_CA_CERT_FILE: /etc/zkraft/grpc/worker-ca.crt
   COORDINATOR_WORKER_CA_KEY_FILE: /etc/zkraft/grpc/worker-ca.key
-  # `zkraft admin workers` and `zkraft top` use the worker TLS settings when run in a coordinator pod.
+  # `zkraft admin workers` uses the worker TLS settings when run in a coordinator pod.
   WORKER_TLS_CA_FILE: /etc/zkraft/grpc/ca.crt
   WORKER_TLS_CERT_FILE: /etc/zkraft/grpc/tls.crt
   WORKER_TLS_KEY_FILE: /etc/zkraft/grpc/tls.key

@@ -1,5 +1,6 @@
 /** Generates the command reference from the CLI's help output. */
-import { program } from '../../src/cli/program.ts';
+import { commandName, standardArguments } from '../../src/cli/parser.ts';
+import { COMMAND_GROUPS, program } from '../../src/cli/program.ts';
 import { page } from './page.ts';
 
 export async function commandsPage(): Promise<string> {
@@ -21,25 +22,28 @@ export async function commandsPage(): Promise<string> {
 }
 
 /**
- * Lists a command and all its subcommands, depth first, each as an array of words such as `['raft', 'status']`. The
+ * Lists a command and all its subcommands, depth first, each as an array of words such as `['admin', 'raft', 'status']`. The
  * empty array stands for `zkraft` itself.
  */
 export async function commandPaths(words: string[] = []): Promise<string[][]> {
-  const block = (await helpText(words)).split('\n\n').find((text) => text.startsWith('Commands:')) ?? '';
   const paths = [words];
-  for (const [, name = ''] of block.matchAll(/^ {2}zkraft(?: ([a-z-]+))+/gm)) {
-    paths.push(...(await commandPaths([...words, name])));
-  }
+  for (const name of await subcommandsOf(words)) paths.push(...(await commandPaths([...words, name])));
   return paths;
 }
 
-/** Returns the output of `zkraft WORDS --help` on a terminal that is 100 columns wide. */
-export async function helpText(words: readonly string[]): Promise<string> {
-  const args = [...words, '--help'];
+async function subcommandsOf(words: readonly string[]): Promise<string[]> {
+  if (words.length === 0) return Object.values(COMMAND_GROUPS).flatMap((commands) => commands.map(commandName));
+  const block = (await helpText(words)).split('\n\n').find((text) => text.startsWith('Commands:')) ?? '';
+  return [...block.matchAll(/^ {2}zkraft(?: ([a-z-]+))+/gm)].map(([, name = '']) => name);
+}
+
+/** Returns the output of `zkraft WORDS --help` on a terminal that is `columns` wide. */
+export async function helpText(words: readonly string[], columns = 100): Promise<string> {
+  const args = standardArguments([...words, '--help']);
   // Unset ZKRAFT_URL, because it would change the default that the help shows for --url.
   delete process.env.ZKRAFT_URL;
   const printed = await new Promise<string>((resolve, reject) => {
-    void program(args, 100).parse(args, {}, (error, _, output) => (error ? reject(error) : resolve(output)));
+    void program(args, columns).parse(args, {}, (error, _, output) => (error ? reject(error) : resolve(output)));
   });
   return printed.trimEnd().replaceAll(/[ \t]+$/gm, '');
 }

@@ -90,7 +90,7 @@ export const merkleBody = (leavesMax: number, defaultDepth: number) =>
           {
             additionalProperties: true,
             description:
-              'a Merkle path to prove, instead of leaves and leaf_index; the output of zkraft tree path and of ' +
+              'a Merkle path to prove, instead of leaves and leaf_index; the output of zkraft trees path and of ' +
               'GET /api/v1/trees/{id}/path is accepted unchanged',
           },
         ),

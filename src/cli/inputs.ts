@@ -46,6 +46,13 @@ export function parseDepth(text: string, flag: string): number {
   throw new ZkraftError('invalid_depth', `--${flag} must be an integer from 1 to 32, got ${text}`, { field: flag });
 }
 
+/** Parses `--threads`, if it is present. */
+export function parseThreads(text: string | number | undefined): number | undefined {
+  if (text === undefined) return undefined;
+  if (/^\d{1,3}$/.test(String(text))) return Number(text);
+  throw new ZkraftError('usage', `--threads must be an integer from 0 to 64, got ${text}`, { field: 'threads' });
+}
+
 /** Parses a list such as `8,16` into distinct depths from 1 to 32. */
 export function parseDepths(text: string, flag: string): number[] {
   return [...new Set(text.split(',').map((part) => parseDepth(part.trim(), flag)))];

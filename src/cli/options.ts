@@ -1,4 +1,5 @@
 /** Options shared by commands, including the flags derived from the settings table. */
+import { resolve } from 'node:path';
 import type { Argv } from 'yargs';
 import {
   type Config,
@@ -11,6 +12,7 @@ import {
   sectionOf,
 } from '../config/index.ts';
 import type { ServiceCommand } from '../launch/check-settings.ts';
+import type { ArtifactStore } from '../prover/index.ts';
 import type { Terminal } from './terminal.ts';
 
 export const JSON_OPTION = { type: 'boolean', default: false, describe: 'Print the result as JSON' } as const;
@@ -61,6 +63,12 @@ export function printConfigFlag<T>(yargs: Argv<T>): Argv<T & { 'print-config'?: 
 export function settingsOf(argv: Readonly<Record<string, unknown>>, env: NodeJS.ProcessEnv = process.env): Config {
   const file = typeof argv.config === 'string' ? argv.config : env.ZKRAFT_CONFIG;
   return loadConfig({ flags: argv, env, file: file === '' ? undefined : file });
+}
+
+/** Opens the store of keys in the data directory. */
+export async function localArtifacts(argv: object): Promise<ArtifactStore> {
+  const { openDirectoryArtifacts } = await import('../prover/index.ts');
+  return await openDirectoryArtifacts(resolve(settingsOf({ ...argv }).get('data.dir'), 'artifacts'));
 }
 
 /** Implements `--print-config` and returns the exit code. Rejects if start-up would reject the settings. */

@@ -1,4 +1,4 @@
-/** Configures yargs: the options that all commands share, and the reporting of usage errors. */
+/** Configures yargs: the layout of the help, the options that all commands share, and the reporting of usage errors. */
 import type { Argv, CommandModule } from 'yargs';
 // `yargs/yargs` loads the CommonJS build of yargs. The ES module build wraps help text in the middle of words.
 import yargs from 'yargs/yargs';
@@ -7,37 +7,111 @@ import { flagOf, SETTING_KEYS, SETTINGS } from '../config/index.ts';
 import { report } from './run.ts';
 import { Terminal } from './terminal.ts';
 
+/** Top-level commands by the title of their group in `zkraft --help`. */
+export type CommandGroups = Readonly<Record<string, readonly CommandModule[]>>;
+
+const COLUMNS_MAX = 120;
+/** The space that yargs leaves free around an example: two columns on each side. */
+const EXAMPLE_MARGIN = 4;
+
+/** Flags that may be repeated, in addition to the settings whose values are lists. */
+const LIST_FLAGS = ['l', 'include'];
+
+export const commandName = ({ command }: CommandModule): string => String(command).split(' ')[0] as string;
+
 /**
- * Builds the parser for one invocation. `argv` excludes the program name, and `columns` is the width of the help text.
+ * Builds the parser for one invocation. `args` excludes the program name, and `columns` is the width of the help text.
  */
 export function createParser(
-  commands: CommandModule[],
-  argv: readonly string[],
-  columns = process.stdout.columns ?? 100,
+  groups: CommandGroups,
+  args: readonly string[],
+  columns = process.stdout.columns || 100,
 ): Argv {
-  const wantsJson = argv.includes('--json');
-  // In yargs, --help-all unhides options but does not print the help text, so append --help.
-  return yargs(argv.includes('--help-all') ? [...argv, '--help'] : [...argv])
+  const argv = standardArguments(args);
+  const width = Math.min(COLUMNS_MAX, columns);
+  const commands = Object.values(groups).flat();
+  const parser = yargs(argv)
     .scriptName('zkraft')
-    .usage('$0 <command>\nA zero-knowledge proving network: submit tasks, run workers, prove and verify.')
     .parserConfiguration({ 'camel-case-expansion': false, 'greedy-arrays': false, 'duplicate-arguments-array': true })
-    .command(commands)
     .middleware((parsed) => rejectRepeatedFlags(parsed, argv), true)
-    .demandCommand(1, 'a command is required; see zkraft --help')
     .recommendCommands()
     .strict()
-    .wrap(Math.min(120, columns))
+    .wrap(width)
     .version(VERSION)
+    .hide('version')
     .help()
     .fail((message, error) => {
-      process.exit(report(new Terminal(wantsJson), ZkraftError.from(error ?? usage(message, commands, argv))));
+      const terminal = new Terminal(argv.includes('--json'));
+      process.exit(report(terminal, ZkraftError.from(error ?? usage(message, commands, argv))));
     });
+  if (commands.some((command) => argv.includes(commandName(command)))) {
+    return withCopyableExamples(parser, width)
+      .command(commands)
+      .demandCommand(1, 'a command is required; see zkraft --help');
+  }
+  // yargs cannot group commands, so the overview is plain text. This parser accepts no command.
+  return parser
+    .usage('$0 COMMAND\nA zero-knowledge proving network: submit tasks, run workers, prove and verify.')
+    .hide('help')
+    .epilogue(overview(groups))
+    .demandCommand(1, 0, 'a command is required; see zkraft --help');
+}
+
+/** Replaces `-h` and `help COMMAND` with `--help`, and the subcommand `list` with `ls`. */
+export function standardArguments(args: readonly string[]): string[] {
+  const argv = args.map((word) => (word === '-h' ? '--help' : word));
+  if (argv[0] === 'help') return standardArguments([...argv.slice(1), '--help']);
+  const subcommand = argv[0] === 'admin' ? 2 : 1;
+  if (argv[subcommand] === 'list') argv[subcommand] = 'ls';
+  // In yargs, --help-all unhides options but does not print the help text.
+  return argv.includes('--help-all') ? [...argv, '--help'] : argv;
+}
+
+function overview(groups: CommandGroups): string {
+  const width = Math.max(...Object.values(groups).flatMap((group) => group.map((c) => commandName(c).length)));
+  return [
+    ...Object.entries(groups).flatMap(([title, commands]) => [
+      `${title}:`,
+      ...commands.map((command) => `  ${commandName(command).padEnd(width)}  ${command.describe}`),
+      '',
+    ]),
+    'Run zkraft COMMAND --help for its options, or zkraft --version for the version.',
+  ].join('\n');
+}
+
+/**
+ * Makes `example` print the description as a shell comment above the command. By default, yargs puts the two side by
+ * side and wraps both, so the command cannot be copied.
+ */
+function withCopyableExamples(parser: Argv, width: number): Argv {
+  const addLine = parser.example.bind(parser);
+  const example = (command: string, description: string): Argv => {
+    const columns = width - EXAMPLE_MARGIN;
+    for (const line of description === '' ? [] : fill(description.split(' '), columns - 2)) addLine(`# ${line}`, '');
+    // A command that is wider than the terminal continues after a backslash.
+    const parts = command.replace('$0', 'zkraft').split(/ (?=--|zkraft )/);
+    const lines = parts.join(' ').length <= columns ? [parts.join(' ')] : fill(parts, columns - 2);
+    for (const [i, line] of lines.entries()) addLine(i < lines.length - 1 ? `${line} \\` : line, '');
+    return parser;
+  };
+  return Object.assign(parser, { example });
+}
+
+/** Joins `parts` with spaces into lines of at most `columns` characters, without splitting a part. */
+function fill(parts: readonly string[], columns: number): string[] {
+  const lines: string[] = [];
+  for (const part of parts) {
+    const last = lines.at(-1);
+    if (last !== undefined && last.length + 1 + part.length <= columns) lines[lines.length - 1] = `${last} ${part}`;
+    else lines.push(part);
+  }
+  return lines;
 }
 
 /** Builds a usage error. If the arguments start with a command name, the message refers to the relevant `--help`. */
 function usage(message: string, commands: readonly CommandModule[], [name]: readonly string[]): ZkraftError {
   if (name === undefined || name.startsWith('-')) return new ZkraftError('usage', message);
-  if (!commands.some(({ command }) => String(command).split(' ')[0] === name)) {
+  if (!commands.some((command) => commandName(command) === name)) {
     return new ZkraftError('usage', `unknown command ${name}; see zkraft --help`);
   }
   return new ZkraftError('usage', `${message} (see zkraft ${name} --help)`);
@@ -48,8 +122,7 @@ function usage(message: string, commands: readonly CommandModule[], [name]: read
  * array.
  */
 function rejectRepeatedFlags(parsed: Record<string, unknown>, argv: readonly string[]): void {
-  const settings = SETTING_KEYS.filter((key) => Array.isArray(SETTINGS[key].default)).map(flagOf);
-  const lists = argv[0] === 'top' ? [...settings, 'coordinator', 'gateway', 'worker'] : settings;
+  const lists = [...LIST_FLAGS, ...SETTING_KEYS.filter((key) => Array.isArray(SETTINGS[key].default)).map(flagOf)];
   for (const [flag, value] of Object.entries(parsed)) {
     if (!Array.isArray(value) || flag === '_' || lists.includes(flag)) continue;
     const error = new ZkraftError('usage', `--${flag} was specified ${value.length} times but is allowed only once`, {

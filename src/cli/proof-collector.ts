@@ -5,7 +5,7 @@
 import { writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import type { BatchResult, ExpectedSignals, SubmittedTask, Task, VerificationKey } from '../client/index.ts';
-import { makeDirectory, ZkraftError } from '../common/index.ts';
+import { makeDirectory, plural, ZkraftError } from '../common/index.ts';
 import type { ProofVerifier } from '../prover/verifier/node.ts';
 import type { GatewayContext } from './gateway-calls.ts';
 import { writeJson, writeOut } from './inputs.ts';
@@ -52,8 +52,9 @@ export class ProofCollector {
       terminal.result({ success: true, tasks }, lines);
       return 0;
     }
-    const progress = terminal.progress('Proofs');
+    const progress = terminal.progress('Proving');
     let done = 0;
+    progress.count(done, submitted.length, 'proofs');
     const tasks = await Promise.all(
       submitted.map(async ({ taskId }, i) => {
         const task = await client.waitForTask(taskId, { signal, timeoutMs, onUpdate: this.#noteWaiting });
@@ -63,7 +64,7 @@ export class ProofCollector {
           await this.#save(taskId, { proof: task.proof, public: task.publicSignals, verification_key: key });
         }
         done += 1;
-        progress.update(done / submitted.length, `${done} of ${submitted.length}`);
+        progress.count(done, submitted.length, 'proofs');
         return task;
       }),
     ).finally(progress.stop);
@@ -86,7 +87,7 @@ export class ProofCollector {
     const size = requested.length;
     const identity = { task_id: taskId, tree_id: treeId, version, size };
     if (!wait) {
-      terminal.result({ success: true, ...identity, status }, [`${size} items  ${taskId}  ${status}`]);
+      terminal.result({ success: true, ...identity, status }, [`${plural(size, 'item')}  ${taskId}  ${status}`]);
       return 0;
     }
     const batch = await client.getTask(taskId, { signal });
@@ -139,7 +140,7 @@ export class ProofCollector {
     }
     if (!this.#options.wait) {
       const { status } = await client.getTask(taskId, { signal });
-      terminal.result({ success: true, ...identity, status }, [`${size} links  ${taskId}  ${status}`]);
+      terminal.result({ success: true, ...identity, status }, [`${plural(size, 'link')}  ${taskId}  ${status}`]);
       return 0;
     }
     const { linkPublicSignals } = await import('../prover/verifier/node.ts');
@@ -158,7 +159,7 @@ export class ProofCollector {
     const unproved = results.filter((result) => result.status !== 'completed');
     const lines = [
       ...unproved.map((result) => outcomeLine(`link ${result.position}`, result)),
-      `${size - unproved.length} of ${size} links from version ${fromVersion} to ${version} proved and verified, as task ${taskId}.`,
+      `${size - unproved.length} of ${plural(size, 'link')} from version ${fromVersion} to ${version} proved and verified, as task ${taskId}.`,
     ];
     if (unproved.length > 0) lines.push(`To retry the other links, run zkraft trees prove ${treeId} --task ${taskId}`);
     else if (this.#options.out !== undefined) {
@@ -172,7 +173,8 @@ export class ProofCollector {
   /** Passes each result of a batch to `onResult`, shows the progress and returns all results. */
   async #readBatch(taskId: string, size: number, onResult: (result: BatchResult) => Promise<void>) {
     const { client, terminal, signal } = this.#context;
-    const progress = terminal.progress('Proofs');
+    const progress = terminal.progress('Proving');
+    progress.count(0, size, 'proofs');
     const checkWaiting = () => client.getTask(taskId, { signal, retriesMax: 0 }).then(this.#noteWaiting, () => {});
     const timer = setInterval(checkWaiting, WAITING_CHECK_MS);
     const results: BatchResult[] = [];
@@ -180,7 +182,7 @@ export class ProofCollector {
       for await (const result of client.batchResults(taskId, { signal, timeoutMs: this.#options.timeoutMs })) {
         timer.refresh();
         results.push(result);
-        progress.update(results.length / size, `${results.length} of ${size}`);
+        progress.count(results.length, size, 'proofs');
         await onResult(result);
       }
     } finally {

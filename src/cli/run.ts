@@ -65,6 +65,7 @@ export async function run(
   } catch (thrown) {
     process.exitCode = report(terminal, ZkraftError.from(thrown));
   } finally {
+    terminal.stopProgress();
     process.off('SIGINT', onSignal);
     process.off('SIGTERM', onSignal);
     setTimeout(exitOnceWritten, EXIT_GRACE_MS).unref();
@@ -82,8 +83,9 @@ function exitOnceWritten(): void {
 
 /** Prints an error and returns its exit code. */
 export function report(terminal: Terminal, error: ZkraftError): number {
-  if (terminal.json) process.stdout.write(`${JSON.stringify({ success: false, error: error.toJSON() }, null, 2)}\n`);
-  else process.stderr.write(`zkraft: ${error.message} [${error.code}]\n`);
+  terminal.stopProgress();
+  if (terminal.json) terminal.result({ success: false, error: error.toJSON() }, []);
+  else terminal.note(`zkraft: ${error.message} [${error.code}]`);
   // An internal error indicates a bug, so print the stack trace of its cause.
   if (error.code === 'internal' && error.cause instanceof Error) process.stderr.write(`${error.cause.stack}\n`);
   return error.row.exit;

@@ -3,12 +3,13 @@
  * termination signal arrives or the service stops by itself. The command then closes the service's resources.
  */
 import type { Argv, CommandModule } from 'yargs';
-import type { Logger } from '../common/index.ts';
+import { type Logger, ZkraftError } from '../common/index.ts';
 import type { Config, SettingKey } from '../config/index.ts';
 import type { ServiceCommand } from '../launch/check-settings.ts';
 import type { RunningService, ServiceGroup } from '../launch/lifecycle.ts';
 import { printConfig, printConfigFlag, settingsFlags, settingsOf } from './options.ts';
 import { run, stopped } from './run.ts';
+import { Terminal } from './terminal.ts';
 
 export interface ServiceArgs {
   readonly json: boolean;
@@ -50,28 +51,37 @@ export function serviceCommand(definition: {
         const flags = argv as unknown as Record<string, unknown>;
         const config = settingsOf({ ...flags, ...definition.settingsFrom?.(flags) });
         if (argv['print-config'] === true) return await printConfig(definition.name, config, terminal);
-        const { createLogger } = await import('../common/logging/index.ts');
-        const logger = createLogger({
+        const { createLogger, logFormatOf } = await import('../common/logging/index.ts');
+        const logging = {
           level: config.get('logging.level'),
           format: config.get('logging.format'),
           output: config.get('logging.output'),
-        });
+        };
+        const logger = createLogger(logging);
+        // Log collectors merge standard output and standard error, so neither may contain plain text beside JSON logs.
+        const hasJsonLogs = logFormatOf(logging) === 'json' && ['stdout', 'stderr'].includes(logging.output);
+        const events = hasJsonLogs ? new Terminal(true) : terminal;
         const { ServiceGroup } = await import('../launch/lifecycle.ts');
         const group = new ServiceGroup(logger);
         try {
           const service = group.add(await definition.start(config, group, logger, signal));
           const addresses = Object.entries(service.addresses).map(([role, address]) => `${role} ${address}`);
           const announce = (event: string, text: string): void =>
-            terminal.event({ event, service: service.name, ...service.addresses }, [
+            events.event({ event, service: service.name, ...service.addresses }, [
               `${service.name} ${text}: ${addresses.join(', ')}`,
             ]);
           if (service.ready !== undefined) announce('started', 'has started and is not ready yet');
           void Promise.resolve(service.ready).then(() => announce('ready', 'is ready'));
           await Promise.race([stopped(signal), service.done ?? stopped(signal)]);
+        } catch (thrown) {
+          if (!hasJsonLogs || argv.json || !logger.isLevelEnabled('fatal')) throw thrown;
+          const error = ZkraftError.from(thrown);
+          logger.fatal({ code: error.code, ...(error.code === 'internal' && { err: error.cause }) }, error.message);
+          return error.row.exit;
         } finally {
           await group.close();
         }
-        terminal.event({ event: 'stopped', service: definition.name }, [`${definition.name} stopped.`]);
+        events.event({ event: 'stopped', service: definition.name }, [`${definition.name} stopped.`]);
         return 0;
       }),
   };

@@ -7,51 +7,130 @@
 import { createRequire } from 'node:module';
 
 export interface Progress {
-  /** Sets the completed `fraction` (0 to 1) and a short `stage` label. */
+  /** Sets the completed `fraction` (0 to 1) and a short `stage` label. The bar adds the time remaining. */
   update(fraction: number, stage: string): void;
+  /** Sets the progress as a count of `unit`, such as `proofs`. The bar adds the rate and the time remaining. */
+  count(done: number, total: number, unit: string): void;
+  /** Erases the bar. Idempotent. */
   stop(): void;
 }
 
+type Streams = Pick<NodeJS.Process, 'stdout' | 'stderr'>;
+
+/** Moves the cursor to the start of the line and erases the line. */
+const ERASE_LINE = '\r\u001b[K';
+const BAR_COLUMNS = 16;
+/** A speed that was measured over a shorter time is too erratic to show. */
+const MEASURE_MS_MIN = 1_000;
+
 export class Terminal {
   readonly json: boolean;
+  readonly #streams: Streams;
+  readonly #bars = new Set<Progress>();
 
-  constructor(json: boolean) {
+  constructor(json: boolean, streams: Streams = process) {
     this.json = json;
+    this.#streams = streams;
   }
 
   /** Prints the command's result: `value` as JSON if `--json` is set, and `lines` otherwise. */
   result(value: unknown, lines: readonly string[]): void {
-    process.stdout.write(this.json ? `${JSON.stringify(value, null, 2)}\n` : `${lines.join('\n')}\n`);
+    this.stopProgress();
+    this.#write('stdout', this.json ? JSON.stringify(value, null, 2) : lines.join('\n'));
   }
 
   /** Prints an event of a long-running command: `value` as a JSON line if `--json` is set, and `lines` otherwise. */
-  event(value: Readonly<Record<string, unknown>>, lines: readonly string[]): void {
-    process.stdout.write(this.json ? `${JSON.stringify(value)}\n` : `${lines.join('\n')}\n`);
+  event(value: object, lines: readonly string[]): void {
+    this.#write('stdout', this.json ? JSON.stringify(value) : lines.join('\n'));
   }
 
   /** Prints a message to standard error, unless `--json` is set. */
   note(line: string): void {
-    if (!this.json) process.stderr.write(`${line}\n`);
+    if (!this.json) this.#write('stderr', line);
   }
 
+  /** Prints a warning to standard error, even if `--json` is set. */
+  warn(message: string): void {
+    this.#write('stderr', `Warning: ${message}`);
+  }
+
+  /** Shows a progress bar until it is stopped, or until the command prints its result or ends. */
   progress(title: string): Progress {
-    if (this.json || process.stderr.isTTY !== true) return { update: () => {}, stop: () => {} };
-    const { Presets, SingleBar } = createRequire(import.meta.url)('cli-progress') as typeof import('cli-progress');
-    const bar = new SingleBar(
+    const stream = this.#streams.stderr;
+    if (this.json || stream.isTTY !== true) return { update: () => {}, count: () => {}, stop: () => {} };
+    const { MultiBar, Presets } = createRequire(import.meta.url)('cli-progress') as typeof import('cli-progress');
+    // Unlike a SingleBar, a MultiBar draws on the cursor's current line, so it continues below other output.
+    const bars = new MultiBar(
       {
-        format: `${title} [{bar}] {percentage}% {stage}`,
-        stream: process.stderr,
+        format: `${title} [{bar}] {percentage}% {text}`.trimStart(),
+        barsize: BAR_COLUMNS,
+        stream,
         clearOnComplete: true,
-        hideCursor: true,
+        forceRedraw: true,
+        // This option makes the library truncate the bar, instead of turning off the terminal's line wrapping.
+        linewrap: true,
       },
       Presets.rect,
     );
-    bar.start(100, 0, { stage: '' });
-    return {
-      update: (fraction, stage) => bar.update(Math.min(100, Math.floor(fraction * 100)), { stage }),
-      stop: () => bar.stop(),
+    const bar = bars.create(100, 0, { text: '' });
+    const meter = new ProgressMeter();
+    const show = (fraction: number, text: string): void =>
+      bar.update(Math.min(100, Math.floor(fraction * 100) || 0), { text });
+    const progress: Progress = {
+      update: (fraction, stage) => show(fraction, meter.describeStage(fraction, stage, performance.now())),
+      count: (done, total, unit) => show(done / total, meter.describeCount(done, total, unit, performance.now())),
+      stop: () => {
+        if (this.#bars.delete(progress)) bars.stop();
+      },
     };
+    this.#bars.add(progress);
+    return progress;
   }
+
+  /** Erases all progress bars. */
+  stopProgress(): void {
+    for (const bar of this.#bars) bar.stop();
+  }
+
+  #write(stream: keyof Streams, text: string): void {
+    if (this.#bars.size > 0) this.#streams.stderr.write(ERASE_LINE);
+    this.#streams[stream].write(`${text}\n`);
+  }
+}
+
+/**
+ * Computes the text beside a progress bar from the mean speed since the first report. Work that was already done at
+ * that time, as in a resumed job, does not count. A report that is lower than the previous one starts a new measurement.
+ */
+export class ProgressMeter {
+  #first: { readonly done: number; readonly atMs: number } | undefined;
+  #done = 0;
+
+  describeStage(fraction: number, stage: string, nowMs: number): string {
+    const speed = this.#speed(fraction, nowMs);
+    return speed === undefined ? stage : `${stage}, ${timeLeft((1 - fraction) / speed)}`;
+  }
+
+  describeCount(done: number, total: number, unit: string, nowMs: number): string {
+    const speed = this.#speed(done, nowMs);
+    const count = `${done}/${total} ${unit}`;
+    if (speed === undefined) return count;
+    return `${count}, ${Number(speed.toPrecision(3))}/s, ${timeLeft((total - done) / speed)}`;
+  }
+
+  /** Records a report, and returns the work per second if it is known. */
+  #speed(done: number, nowMs: number): number | undefined {
+    if (this.#first === undefined || done < this.#done) this.#first = { done, atMs: nowMs };
+    this.#done = done;
+    const elapsedMs = nowMs - this.#first.atMs;
+    if (elapsedMs < MEASURE_MS_MIN || done === this.#first.done) return undefined;
+    return ((done - this.#first.done) * 1_000) / elapsedMs;
+  }
+}
+
+function timeLeft(seconds: number): string {
+  if (seconds < 120) return `${Math.max(0, Math.ceil(seconds))} s left`;
+  return seconds < 7_200 ? `${Math.round(seconds / 60)} min left` : `${(seconds / 3_600).toFixed(1)} h left`;
 }
 
 /** Formats rows as left-aligned columns, each as wide as its widest cell. */

@@ -9,4 +9,5 @@ export * from './error-table.ts';
 export * from './errors.ts';
 export * from './field.ts';
 export * from './leaf-text.ts';
+export * from './plural.ts';
 export type * from './snarkjs-json.ts';

@@ -16,5 +16,6 @@ export * from './leaf-text.ts';
 export type { Logger } from './logging/index.ts';
 export * from './network.ts';
 export * from './package.ts';
+export * from './plural.ts';
 export type * from './snarkjs-json.ts';
 export * from './worker-id.ts';

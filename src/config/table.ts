@@ -644,7 +644,7 @@ export const SETTINGS = {
   'zkp.gpu_adapter': setting(
     text(256),
     '',
-    'Substring of the name of the GPU to use (see zkraft gpu info). If empty, zkraft requests the high-performance WebGPU adapter.',
+    'Substring of the name of the GPU to use (see zkraft info --gpu-test). If empty, zkraft requests the high-performance WebGPU adapter.',
   ),
   'zkp.kernel': setting(
     oneOf('auto', 'fma2', 'fma4', 'int2'),
@@ -680,9 +680,9 @@ export const SETTINGS = {
     { env: ['LOG_LEVEL'] },
   ),
   'logging.format': setting(
-    oneOf('json', 'console'),
-    'json',
-    'Log format: json (one object per line) or console (human-readable).',
+    oneOf('auto', 'json', 'console'),
+    'auto',
+    'Log format: json (one object per line), console (readable text), or auto (console on a terminal, otherwise json).',
     {
       env: ['LOG_FORMAT'],
     },

@@ -4,16 +4,14 @@ import { zkraft } from '../support/cli.ts';
 
 const UNKNOWN_ADAPTER = ['--zkp-gpu-adapter', 'missing-gpu'];
 
-describe('zkraft gpu', () => {
-  it('zkraft gpu reports backend_unavailable and exits with code 4 if the requested GPU does not exist', async () => {
-    for (const command of ['info', 'test']) {
-      const { code, stderr, stdout } = await zkraft(['gpu', command, ...UNKNOWN_ADAPTER]);
-      assert.equal(code, 4, stderr);
-      assert.equal(stdout, '');
-      // A machine without any GPU reports "no GPU was found" instead of saying that no GPU has the requested name.
-      assert.match(stderr, /no GPU (was found: |has "missing-gpu" in its name; ).*\[backend_unavailable\]/);
-    }
-    const { code, json } = await zkraft(['gpu', 'info', '--json', ...UNKNOWN_ADAPTER]);
+describe('zkraft info', () => {
+  it('zkraft info --gpu-test reports backend_unavailable and exits with code 4 if the requested GPU does not exist', async () => {
+    const text = await zkraft(['info', '--gpu-test', ...UNKNOWN_ADAPTER]);
+    assert.equal(text.code, 4, text.stderr);
+    assert.equal(text.stdout, '');
+    // A machine without any GPU reports "no GPU was found" instead of saying that no GPU has the requested name.
+    assert.match(text.stderr, /no GPU (was found: |has "missing-gpu" in its name; ).*\[backend_unavailable\]/);
+    const { code, json } = await zkraft(['info', '--gpu-test', '--json', ...UNKNOWN_ADAPTER]);
     assert.equal(code, 4);
     assert.equal((json().error as { code: string }).code, 'backend_unavailable');
   });

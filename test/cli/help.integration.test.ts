@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { commandPaths, helpText } from '../../scripts/docs/commands.ts';
+import { standardArguments } from '../../src/cli/parser.ts';
 import { flagOf, SETTING_KEYS } from '../../src/config/index.ts';
 import { zkraft } from '../support/cli.ts';
 
@@ -20,6 +21,45 @@ test('--help fits on one screen for every command and subcommand', async () => {
     if (lines > SCREEN_LINES) tooLong.push(`zkraft ${words.join(' ')}: ${lines} lines`);
   }
   assert.deepEqual(tooLong, []);
+});
+
+test('zkraft --help lists the commands in four groups', async () => {
+  const groups = [...(await helpText([])).matchAll(/^(\w.*):\n((?: {2}\w.*\n)+)/gm)].map(
+    ([, title, lines = '']) => `${title}: ${lines.match(/(?<=^ {2})\w+/gm)?.join(' ')}`,
+  );
+  assert.deepEqual(groups, [
+    'Start: dev login status',
+    'Use a network: submit tasks circuits trees webhooks',
+    'Work locally: setup prove verify calldata bench info',
+    'Run a network: gateway coordinator worker cluster admin',
+  ]);
+});
+
+test('-h and help COMMAND print the help, and list means ls', async () => {
+  for (const [args, expected] of [
+    [['-h'], /^Use a network:/m],
+    [['help', 'prove'], /^zkraft prove/],
+    [['trees', 'root', '--leaves', 'x', '-h'], /^With a tree name:/m],
+    [['trees', 'list', '-h'], /^zkraft trees ls/],
+  ] as const) {
+    const { code, stdout, stderr } = await zkraft(args);
+    assert.equal(code, 0, stderr);
+    assert.match(stdout, expected);
+  }
+  assert.deepEqual(standardArguments(['admin', 'keys', 'list']), ['admin', 'keys', 'ls']);
+  assert.deepEqual(standardArguments(['trees', 'create', 'list']), ['trees', 'create', 'list']);
+});
+
+test('every example can be pasted into a shell from a terminal of 80 columns', async () => {
+  for (const words of (await commandPaths()).slice(1)) {
+    const block = (await helpText(words, 80)).split('\n\n').find((text) => text.startsWith('Examples:')) ?? '';
+    for (const line of block
+      .replaceAll(/\\\n +/g, '')
+      .split('\n')
+      .slice(1)) {
+      assert.match(line, /^ {2}(# |(\w+=\S+ )*zkraft )/, `zkraft ${words.join(' ')}: ${line}`);
+    }
+  }
 });
 
 test('zkraft gateway --help shows only the main settings and points to --help-all', async () => {

@@ -86,7 +86,7 @@ export class ProofFiles {
     this.file('c.zkey', this.zkey);
     this.file('c.wasm', this.wasm);
     const { leaf, siblings, path_indices, root } = (
-      await zkraft(['tree', 'path', ...leafArgs, '--threads', '0'])
+      await zkraft(['trees', 'path', ...leafArgs, '--threads', '0'])
     ).json();
     this.input = { leaf, siblings, pathBits: (path_indices as number[]).map(String), externalHash: '0', root };
     this.json('input.json', this.input);

@@ -189,7 +189,7 @@ describe('zkraft prove --path and --index', () => {
     assert.deepEqual([proved, failed], [2, 0]);
   });
 
-  it('zkraft prove accepts, with --path or --input, the output of zkraft tree path', async () => {
+  it('zkraft prove accepts, with --path or --input, the output of zkraft trees path', async () => {
     const path = await zkraft([
       'tree',
       'path',

@@ -32,16 +32,16 @@ const vkeyIn = (directory: string): string[] => ['--vkey', `${CIRCUIT}=${at(dire
 it('a chain that is proved in two runs verifies with the published key, but only in order', async () => {
   writeFileSync(at('first.txt'), '5\n');
   writeFileSync(at('second.txt'), '6\n');
-  const first = ['transition', 'prove', '--depth', '1', '--append', at('first.txt'), '--out', at('first.jsonl')];
+  const first = ['trees', 'prove', '--depth', '1', '--append', at('first.txt'), '--out', at('first.jsonl')];
   assert.match(await run(2, ...first), /zkraft setup --circuit merkle-append-1-/);
   assert.match(await run(2, 'setup', '--circuit', 'merkle-append-1-3'), /a power of two/);
   await run(0, 'setup', '--circuit', CIRCUIT, '--publish');
   await run(0, 'circuits', 'export', CIRCUIT, '--out', at('old'));
   await run(0, ...first);
   const second = ['--leaves', at('first.txt'), '--append', at('second.txt'), '--out', at('second.jsonl')];
-  await run(0, 'transition', 'prove', '--depth', '1', ...second);
+  await run(0, 'trees', 'prove', '--depth', '1', ...second);
 
-  const verify = ['transition', 'verify', ...vkeyIn('old'), '--chain'];
+  const verify = ['trees', 'verify', ...vkeyIn('old'), '--chain'];
   assert.match(await run(3, ...verify, at('second.jsonl'), '--depth', '1'), /sequence is 1 instead of 0/);
   await run(0, ...verify, at('first.jsonl'), '--depth', '1', '--out', at('state.json'));
   assert.match(
@@ -75,7 +75,7 @@ it('set-key installs a ceremony key, which accepts new proofs and rejects those 
     writeFileSync(at('rotated.jsonl'), JSON.stringify(proved));
   }
   await prover.close();
-  const verify = ['transition', 'verify', ...vkeyIn('new'), '--depth', '1', '--chain'];
+  const verify = ['trees', 'verify', ...vkeyIn('new'), '--depth', '1', '--chain'];
   await run(0, ...verify, at('rotated.jsonl'));
   assert.match(await run(3, ...verify, at('first.jsonl')), /does not verify/);
 });

@@ -20,14 +20,14 @@ const file = (name: string, content: string): string => {
 const EXAMPLE = join(PACKAGE_ROOT, 'examples/leaves.json');
 const leaves = (JSON.parse(readFileSync(EXAMPLE, 'utf8')) as string[]).map(BigInt);
 
-describe('zkraft tree', () => {
+describe('zkraft trees with a file of leaves', () => {
   after(() => rmSync(directory, { recursive: true, force: true }));
 
-  it('zkraft tree computes the same root as circomlibjs and writes the result to --out', async () => {
+  it('zkraft trees computes the same root as circomlibjs and writes the result to --out', async () => {
     const expected = await ReferenceTree.create(treeShape({ depth: 20 }), leaves);
     const built = await zkraft([
-      'tree',
-      'build',
+      'trees',
+      'root',
       '--leaves',
       EXAMPLE,
       '--depth',
@@ -43,11 +43,11 @@ describe('zkraft tree', () => {
     assert.ok((seconds as number) > 0);
     assert.deepEqual(JSON.parse(readFileSync(pathOf('t.json'), 'utf8')), built.json());
 
-    const root = await zkraft(['tree', 'root', '--leaves', EXAMPLE, '--depth', '20', '--threads', '0']);
+    const root = await zkraft(['trees', 'root', '--leaves', EXAMPLE, '--depth', '20', '--threads', '0']);
     assert.deepEqual([root.code, root.stdout, root.stderr], [0, `${expected.root}\n`, '']);
   });
 
-  it('zkraft tree path prints JSON that pathFromJson accepts, with and without --json and worker threads', async () => {
+  it('zkraft trees path prints JSON that pathFromJson accepts, with and without --json and worker threads', async () => {
     const many = Array.from({ length: 5000 }, (_, i) => BigInt(i + 1));
     const reference = await ReferenceTree.create(treeShape({ depth: 16 }), many);
     const csv = file('many.txt', `name,leaf\n${many.map((leaf) => `member,${leaf}\n`).join('')}`);
@@ -55,7 +55,7 @@ describe('zkraft tree', () => {
       ['4999', '--threads', '2', '--column', 'leaf', '--json'],
       ['4095', '--threads', '0', '--column', '2', '--format', 'csv'],
     ] as const) {
-      const run = await zkraft(['tree', 'path', '--leaves', csv, '--index', index, ...flags]);
+      const run = await zkraft(['trees', 'path', '--leaves', csv, '--index', index, ...flags]);
       assert.equal(run.code, 0, run.stderr + run.stdout);
       const json = JSON.parse(run.stdout);
       assert.deepEqual({ ...pathFromJson(json), pathIndices: json.path_indices }, reference.path(Number(index)));
@@ -63,18 +63,18 @@ describe('zkraft tree', () => {
   });
 
   // The roots in the next two tests come from @zk-kit/imt, fixed-merkle-tree and @zk-kit/lean-imt.
-  it('zkraft tree root accepts removed leaves and an empty file', async () => {
+  it('zkraft trees root accepts removed leaves and an empty file', async () => {
     for (const [content, root] of [
       ['11\n0\n33\n', 18709758754360298180998458380912875353122471784259043458330859260811039210388n],
       ['', 21551820661461729022865262380882070649935529853313286572328683688269863701601n],
     ] as const) {
-      const run = await zkraft(['tree', 'root', '--leaves', file('few.txt', content), '--depth', '8']);
+      const run = await zkraft(['trees', 'root', '--leaves', file('few.txt', content), '--depth', '8']);
       assert.equal(run.stdout, `${root}\n`, run.stderr);
     }
   });
 
-  it('zkraft tree path prints the path of a lean tree, and includes a custom zero value in the output', async () => {
-    const path = ['tree', 'path', '--leaves', file('three.txt', '11\n22\n33\n'), '--index', '2', '--json'];
+  it('zkraft trees path prints the path of a lean tree, and includes a custom zero value in the output', async () => {
+    const path = ['trees', 'path', '--leaves', file('three.txt', '11\n22\n33\n'), '--index', '2', '--json'];
     const lean = (await zkraft([...path, '--kind', 'lean'])).json();
     assert.equal(lean.root, '16127060048284825593061728854900944353039729664315771964025865858524127961853');
     assert.deepEqual([lean.depth, lean.leaf_index, lean.index, lean.path_indices], [2, 2, 1, [1]]);
@@ -83,14 +83,14 @@ describe('zkraft tree', () => {
     assert.equal(padded.zero_value, '7');
   });
 
-  it('zkraft tree exits with code 2 and names the offending field if its input is invalid', async () => {
+  it('zkraft trees exits with code 2 and names the offending field if its input is invalid', async () => {
     const assertRejected = async (
       args: readonly string[],
       code: string,
       field: string,
       text: RegExp,
     ): Promise<void> => {
-      const run = await zkraft(['tree', ...args, '--json']);
+      const run = await zkraft(['trees', ...args, '--json']);
       assert.equal(run.code, 2, run.stdout);
       const { error } = run.json() as { error: { code: string; field?: string; message: string } };
       assert.deepEqual([error.code, error.field], [code, field]);
@@ -132,18 +132,18 @@ describe('zkraft tree', () => {
       'out',
       /--out/,
     );
-    assert.equal((await zkraft(['tree'])).code, 2);
-    assert.equal((await zkraft(['tree', 'root'])).code, 2);
+    assert.equal((await zkraft(['trees'])).code, 2);
+    assert.equal((await zkraft(['trees', 'root'])).code, 2);
   });
 
-  it('zkraft tree path --out creates a file that only its owner can read', async () => {
-    await zkraft(['tree', 'path', '--leaves', EXAMPLE, '--index', '3', '--out', pathOf('private.json')]);
+  it('zkraft trees path --out creates a file that only its owner can read', async () => {
+    await zkraft(['trees', 'path', '--leaves', EXAMPLE, '--index', '3', '--out', pathOf('private.json')]);
     assert.equal(statSync(pathOf('private.json')).mode & 0o777, 0o600);
   });
 
-  it('zkraft tree exits with code 130 on SIGINT', { skip: process.platform === 'win32' }, async () => {
+  it('zkraft trees exits with code 130 on SIGINT', { skip: process.platform === 'win32' }, async () => {
     const many = file('long.txt', Array.from({ length: 2 ** 19 }, (_, i) => i + 1).join('\n'));
-    const args = [join(PACKAGE_ROOT, 'dist/src/cli/main.js'), 'tree', 'root', '--leaves', many, '--threads', '1'];
+    const args = [join(PACKAGE_ROOT, 'dist/src/cli/main.js'), 'trees', 'root', '--leaves', many, '--threads', '1'];
     // The process sends itself SIGINT when it starts its hashing thread.
     const interrupt = "data:text/javascript,process.once('worker', () => process.kill(process.pid, 'SIGINT'))";
     const [code] = await once(spawn(process.execPath, ['--import', interrupt, ...args], { stdio: 'ignore' }), 'close');

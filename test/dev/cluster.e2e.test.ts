@@ -6,7 +6,6 @@ import { getPriority } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { createClient, type Task } from '../../src/client/index.ts';
-import type { Frame } from '../../src/ops/top/index.ts';
 import { start, zkraft } from '../support/cli.ts';
 import { ClusterUnderTest } from '../support/cluster.ts';
 import { killPostgres } from '../support/postgres.ts';
@@ -50,21 +49,6 @@ describe('zkraft cluster', () => {
     assert.equal(humanReadable.code, 0, humanReadable.stdout);
     assert.match(humanReadable.stdout, /^PROCESS +PID +HEALTH +ADDRESS +ACTIVITY/m);
     assert.match(humanReadable.stdout, /^coordinator-\d +\d+ +ok .*Leader, term \d+, applied \d+, 2 workers/m);
-  });
-
-  it('zkraft top --dir finds all processes and lists the workers over mutual TLS', async () => {
-    const result = await zkraft(['top', '--dir', cluster.dir, '--once', '--json', '--interval', '300ms']);
-    assert.equal(result.code, 0, result.stdout + result.stderr);
-    const { leader, coordinators, gateways, peers, workers } = result.json() as unknown as Frame;
-    assert.match(leader ?? '', /^coordinator-[123]$/);
-    assert.deepEqual([coordinators.length, peers.length, gateways.map(({ health }) => health)], [3, 2, ['ok']]);
-    assert.deepEqual(
-      workers.list.map(({ id, state, health }) => [id, state, health]),
-      [
-        ['worker-1', 'active', 'ok'],
-        ['worker-2', 'active', 'ok'],
-      ],
-    );
   });
 
   it('the local cluster proves a submitted task', async () => {

@@ -622,7 +622,7 @@ describe('webhooks', () => {
     assert.equal(tested.code, 0, tested.stderr);
     assert.match(tested.stdout, /webhook\.test +succeeded +1 +HTTP 200/);
     assert.ok(receiver.requests[0] && isSignedWith(String(created.secret), receiver.requests[0]));
-    const printed = await cli('events', '--after', '0', '--count', '1');
+    const printed = await cli('tasks', 'watch', '--after', '0', '--count', '1');
     assert.match(printed.stdout, new RegExp(`^\\S+  1-\\d+  task.completed +${task}  merkle-8\\n$`));
   });
 });

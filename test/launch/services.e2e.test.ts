@@ -1,17 +1,15 @@
 /**
  * Runs a gateway, a coordinator and workers as separate processes, and tests their observability: task event history,
- * request IDs in logs, `zkraft top` and the health routes.
+ * request IDs in logs and the health routes.
  */
 
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { freePort, PACKAGE_ROOT } from '../../src/common/index.ts';
-import type { Frame } from '../../src/ops/top/index.ts';
 import { type ServiceProcess, startService, zkraft } from '../support/cli.ts';
 import { type DedicatedPostgres, startDedicatedPostgres } from '../support/postgres.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
@@ -189,112 +187,6 @@ describe('a task retried after its worker was killed', () => {
     );
     const again = logged('coordinator', requestId).find(({ msg }) => msg === 'task retry scheduled');
     assert.equal(again?.code, 'lease_expired');
-  });
-});
-
-describe('zkraft top', () => {
-  const targets = (): string[] => [
-    ...['--coordinator', coordinator.ready.http as string, '--gateway', gateway.ready.http as string],
-    ...['--worker', workers.get('second')?.ready.http as string],
-  ];
-  /** Runs `zkraft top` until its output satisfies `isDone`, then sends SIGINT and returns the output. */
-  async function topUntil(
-    args: readonly string[],
-    isDone: (output: string) => boolean,
-    description: string,
-  ): Promise<string> {
-    const command = [join(PACKAGE_ROOT, 'dist/src/cli/main.js'), 'top', ...args];
-    const child = spawn(process.execPath, command, { stdio: ['ignore', 'pipe', 'inherit'] });
-    let output = '';
-    child.stdout.on('data', (chunk: Buffer) => {
-      output += chunk.toString();
-    });
-    const code = new Promise<number | null>((done) => child.once('exit', (ended) => done(ended)));
-    try {
-      await until(() => isDone(output), description);
-    } finally {
-      child.kill('SIGINT');
-    }
-    assert.equal(await code, 0);
-    return output;
-  }
-  const submit = async (): Promise<void> => {
-    const response = await fetch(`${gateway.ready.http}/api/v1/tasks/merkle`, {
-      method: 'POST',
-      headers: { 'content-type': 'application/json' },
-      body: JSON.stringify({
-        leaves: JSON.parse(readFileSync(join(PACKAGE_ROOT, 'examples/leaves.json'), 'utf8')),
-        leaf_index: 1,
-        depth: Number(DEPTH),
-        fresh: true,
-      }),
-    });
-    assert.equal(response.status, 202);
-  };
-
-  it('zkraft top --once reports the leader, the database status and the workers', async () => {
-    const result = await zkraft(['top', ...targets(), '--interval', '300ms', '--once', '--json']);
-    assert.equal(result.code, 0, result.stdout + result.stderr);
-    const frame = result.json() as unknown as Frame;
-    assert.equal(frame.leader, 'coordinator-1');
-    assert.equal(frame.database, 'ok');
-    assert.deepEqual(
-      frame.coordinators.map(({ state, health, lag_entries, workers: count }) => [state, health, lag_entries, count]),
-      [['Leader', 'ok', 0, 1]],
-    );
-    assert.ok((frame.interval_s ?? 0) >= 0.25);
-    assert.deepEqual(
-      frame.workers.list.map(({ id, state, slots, health }) => [id, state, slots, health]),
-      [['second', 'active', 1, 'ok']],
-    );
-    assert.equal(frame.workers.problem, null);
-  });
-
-  it('zkraft top reports submission, lease, completion and per-worker rates', async () => {
-    const framesOf = (output: string): Frame[] =>
-      output
-        .split('\n')
-        .filter((line) => line.endsWith('}'))
-        .map((line) => JSON.parse(line) as Frame);
-    let isSubmitted = false;
-    const output = await topUntil(
-      [...targets(), '--interval', '500ms', '--json'],
-      (text) => {
-        const frames = framesOf(text);
-        if (frames.length > 0 && !isSubmitted) {
-          isSubmitted = true;
-          void submit();
-        }
-        // A frame is one refresh of `zkraft top`. The services are scraped separately, so they can report the task in
-        // different frames.
-        return (
-          frames.some(({ workers: { list } }) => (list[0]?.tasks_per_s ?? 0) > 0) &&
-          frames.some(({ throughput }) => (throughput.submitted_per_s ?? 0) > 0) &&
-          frames.some(({ throughput }) => (throughput.completed_per_s ?? 0) > 0)
-        );
-      },
-      'the frames show a completed task',
-    );
-    const frames = framesOf(output);
-    assert.equal(frames[0]?.throughput.completed_per_s, null, 'the first frame cannot have rates');
-    for (const name of ['submitted_per_s', 'leased_per_s', 'completed_per_s', 'task_s'] as const) {
-      assert.ok(
-        frames.some(({ throughput }) => (throughput[name] ?? 0) > 0),
-        name,
-      );
-    }
-    assert.ok(frames.some(({ queue }) => (queue.wait_s ?? 0) > 0));
-  });
-
-  it('zkraft top tolerates an unavailable process, writes plain text to a pipe and exits with 0 on SIGINT', async () => {
-    const output = await topUntil(
-      ['--coordinator', 'http://127.0.0.1:1', ...targets().slice(2), '--interval', '200ms'],
-      (text) => (text.match(/^zkraft {2}/gm) ?? []).length >= 3,
-      'three frames are printed',
-    );
-    assert.match(output, /unavailable +http:\/\/127\.0\.0\.1:1$/m);
-    assert.match(output, /leader none {2}database ok/);
-    assert.ok(!output.includes('\u001b'), 'piped output must not contain escape sequences');
   });
 });
 

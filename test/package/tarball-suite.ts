@@ -150,7 +150,7 @@ export function tarballSuite(install: (application: Application) => Promise<unkn
   });
 
   it('the sample file that the help cites is found from the directory of an application', async () => {
-    const args = ['tree', 'root', '--leaves', 'examples/leaves.json', '--depth', '4'];
+    const args = ['trees', 'root', '--leaves', 'examples/leaves.json', '--depth', '4'];
     assert.match(await app.node('node_modules/zkraft/dist/src/cli/main.js', ...args), /^\d+$/);
   });
 

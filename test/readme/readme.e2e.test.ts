@@ -35,7 +35,7 @@ const dataDir = mkdtempSync(join(tmpdir(), 'zkraft-readme-'));
 /** README commands that this test does not run. The test checks only that package.json defines their scripts. */
 const TOP_LEVEL = ['npm run demo', 'npm test', 'npm start'];
 /** README commands that are left to the cluster tests, because `cluster up` runs until it is stopped. */
-const CLUSTER = /^npm run -s zkraft -- (cluster up|workers invite|worker --join-file)\b/;
+const CLUSTER = /^npm run -s zkraft -- (cluster up|admin workers invite|worker --join-file)\b/;
 const COMMAND_MS = 240_000;
 
 describe('the README', () => {

@@ -1,4 +1,4 @@
-/** `zkraft events`: prints the caller's event stream. */
+/** `zkraft tasks watch`: prints the caller's event stream. */
 import type { EventType } from '../../client/index.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
 import { stringOption } from '../options.ts';
@@ -7,14 +7,14 @@ import { stringOption } from '../options.ts';
 export const eventTypesOf = (flag: string | undefined) => flag?.split(',').map((type) => type.trim() as EventType);
 
 export const events = gatewayCommand(
-  'events',
+  'watch',
   'Print an event for each task or batch that finishes',
   (yargs) =>
     gatewayFlags(yargs)
       .option('after', stringOption('Resume after the event with this ID [default: only new events]'))
       .option('types', stringOption('Comma-separated event types, such as task.failed,batch.completed [default: all]'))
       .option('count', stringOption('Exit after this many events [default: run until interrupted]'))
-      .example('$0 events --json', 'Print one line of JSON for each event'),
+      .example('$0 tasks watch --json', 'Print one line of JSON for each event'),
   async (argv, { client, terminal, signal }) => {
     let remaining = integerFlag(argv, 'count') ?? Number.POSITIVE_INFINITY;
     if (remaining === 0) return;

@@ -6,7 +6,7 @@ import { join, resolve } from 'node:path';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import type { Argv, CommandModule } from 'yargs';
-import { makeDirectory, parseDurationMs, parseElement, timerMs, ZkraftError } from '../../common/index.ts';
+import { makeDirectory, parseDurationMs, parseElement, plural, timerMs, ZkraftError } from '../../common/index.ts';
 import type {
   BackendChoice,
   BatchItem,
@@ -21,12 +21,14 @@ import type {
   ProverConfig,
   ProveTimings,
 } from '../../prover/index.ts';
-import { parseDepth, parseIndex, parseRanges, type Range, readJson, writeJson, writeOut } from '../inputs.ts';
-import { type LeafArgs, leafFileOf, leafFlags } from '../leaf-flags.ts';
+import { parseIndex, parseRanges, type Range, readJson, writeJson, writeOut } from '../inputs.ts';
+import { type LeafArgs, leafFlags } from '../leaf-flags.ts';
+import { buildTree } from '../local-trees.ts';
 import {
   ALLOW_INSECURE_KEY_OPTION,
   INSECURE_KEY_WARNING,
   JSON_OPTION,
+  localArtifacts,
   settingsFlags,
   settingsOf,
   stringOption,
@@ -68,7 +70,7 @@ export const prove: CommandModule<object, Args> = {
       .option('index', stringOption('Zero-based index of the leaf to prove'))
       .option('indices', stringOption('Leaf indices to prove as a batch, such as "0..255", "3,7,9" or "all"'))
       .option('items', stringOption('JSON or CSV file of leaf_index and external_hash pairs. Run again to resume'))
-      .option('path', stringOption('Output of "zkraft tree path --json", instead of --leaves and --index'))
+      .option('path', stringOption('Output of "zkraft trees path --json", instead of --leaves and --index'))
       .option('bundle', {
         type: 'boolean',
         default: false,
@@ -221,26 +223,15 @@ async function pathOf(argv: Args, context: CommandContext): Promise<MerklePath> 
     throw new ZkraftError('usage', message, { field: argv.leaves === undefined ? 'leaves' : 'index' });
   }
   const leafIndex = parseIndex(argv.index, 'index');
-  return (await buildTree(argv, context)).path(leafIndex);
+  return (await nonEmptyTree(argv, context)).path(leafIndex);
 }
 
-async function buildTree(argv: Args, { terminal, signal }: CommandContext): Promise<MerkleTree> {
-  const { MerkleTree } = await import('../../prover/index.ts');
-  const depth = argv.depth === undefined ? undefined : parseDepth(argv.depth, 'depth');
-  const { threads, kernel } = proverConfig(argv);
-  const progress = terminal.progress('Tree');
-  try {
-    const leaves = await leafFileOf({ ...argv, leaves: argv.leaves as string }, (bytesRead, bytesTotal) =>
-      progress.update(bytesTotal ? bytesRead / bytesTotal : 0, 'hashing the leaves'),
-    );
-    const tree = await MerkleTree.build({ leaves, depth, threads, kernel, signal });
-    if (tree.leafCount > 0) return tree;
-    throw new ZkraftError('invalid_leaves', `--leaves ${argv.leaves} must contain at least one leaf`, {
-      field: 'leaves',
-    });
-  } finally {
-    progress.stop();
-  }
+async function nonEmptyTree(argv: Args, context: CommandContext): Promise<MerkleTree> {
+  const tree = await buildTree(argv, context, proverConfig(argv).kernel);
+  if (tree.leafCount > 0) return tree;
+  throw new ZkraftError('invalid_leaves', `--leaves ${argv.leaves} must contain at least one leaf`, {
+    field: 'leaves',
+  });
 }
 
 /** Loads the Merkle circuit from the data directory, and generates its keys first if necessary. */
@@ -249,10 +240,8 @@ async function merkleCircuit(
   depth: number,
   { terminal, signal }: CommandContext,
 ): Promise<CircuitArtifacts> {
-  const { loadCircuit, openDirectoryArtifacts, setUpMerkleCircuit } = await import('../../prover/index.ts');
-  const artifacts = await openDirectoryArtifacts(
-    resolve(settingsOf(argv as unknown as Record<string, unknown>).get('data.dir'), 'artifacts'),
-  );
+  const { loadCircuit, setUpMerkleCircuit } = await import('../../prover/index.ts');
+  const artifacts = await localArtifacts(argv);
   const progress = terminal.progress(`Keys for depth ${depth}`);
   try {
     const pinned = await setUpMerkleCircuit({
@@ -271,7 +260,7 @@ async function customCircuitJob(argv: Args): Promise<Job> {
   const { zkey, wasm, wtns, 'allow-insecure-key': allowInsecureKey } = argv;
   for (const flag of wtns === undefined ? (['zkey', 'wasm', 'input'] as const) : (['zkey'] as const)) {
     if (argv[flag] !== undefined) continue;
-    const message = `--${flag} is missing; a custom circuit needs --zkey with either --wasm and --input or --wtns, and the output of zkraft tree path needs only --path`;
+    const message = `--${flag} is missing; a custom circuit needs --zkey with either --wasm and --input or --wtns, and the output of zkraft trees path needs only --path`;
     throw new ZkraftError('usage', message, { field: flag });
   }
   if (allowInsecureKey) process.stderr.write(INSECURE_KEY_WARNING);
@@ -284,7 +273,7 @@ async function customCircuitJob(argv: Args): Promise<Job> {
       field: 'input',
     });
   }
-  // The output of `zkraft tree path` stands for the signals of the Merkle circuit, as exported by `circuits export`.
+  // The output of `zkraft trees path` stands for the signals of the Merkle circuit, as exported by `circuits export`.
   const isPath = ['success', 'leaf_index', 'siblings', 'path_indices'].every((name) => name in input);
   const path = isPath ? pathFromJson(input) : undefined;
   const signals = path ? merkleInput({ ...path, externalHash: 0n, path }) : (input as CircuitInput);
@@ -312,7 +301,7 @@ async function proveItems(argv: Args, file: string, context: CommandContext): Pr
   const { checkLeafIndex, checkProvableLeaf, createProver } = await import('../../prover/index.ts');
   const { JobDirectory, readItems } = await import('../../client/node.ts');
   const items = await readItems(file);
-  const tree = await buildTree(argv, context);
+  const tree = await nonEmptyTree(argv, context);
   items.forEach(({ leafIndex }, position) => {
     const field = `items[${position}].leaf_index`;
     checkLeafIndex(leafIndex, tree.leafCount, field);
@@ -325,17 +314,18 @@ async function proveItems(argv: Args, file: string, context: CommandContext): Pr
   const [out, root] = [resolve(argv.out), String(tree.root)];
   const job = await JobDirectory.open(out, items, { root, key: circuit.digest });
   const resumed = job.proved;
-  if (resumed > 0) terminal.note(`Resuming: ${resumed} of ${items.length} items already have a proof.`);
+  if (resumed > 0) terminal.note(`Resuming: an earlier run proved ${resumed} of ${plural(items.length, 'item')}.`);
   const startedMs = performance.now();
   const progress = terminal.progress('Proving');
   try {
     await job.writeJson('verification_key.json', circuit.verificationKey);
     await using prover = await createProver(proverConfig(argv));
+    progress.count(resumed, items.length, 'proofs');
     await job.run(async ({ positions, done, append }) => {
       const batch = { tree, items: itemsAt(positions.slice(done)) };
       for await (const item of prover.proveMerkleBatch(circuit, batch, { signal })) {
         append('error' in item ? { code: item.error.code, error: item.error.message } : item.result);
-        progress.update(job.proved / items.length, `${job.proved} of ${items.length}`);
+        progress.count(job.proved, items.length, 'proofs');
       }
     });
   } finally {
@@ -357,7 +347,7 @@ async function proveItems(argv: Args, file: string, context: CommandContext): Pr
       seconds: Number(seconds.toFixed(3)),
     },
     [
-      `Proved and verified ${job.proved} of ${items.length} items (${circuit.circuitId}). This run took ${seconds.toFixed(1)} s.`,
+      `Proved and verified ${job.proved} of ${plural(items.length, 'item')} (${circuit.circuitId}). This run took ${seconds.toFixed(1)} s.`,
       `Written to ${out}: results.jsonl, verification_key.json`,
       ...(failed === 0 ? [] : ['Run the command again to retry the failed items.']),
     ],
@@ -381,7 +371,7 @@ async function proveIndices(argv: Args, selection: string, context: CommandConte
   const { checkProvableLeaf, createProver } = await import('../../prover/index.ts');
   const externalHash = externalHashOf(argv);
   const ranges = selection === 'all' ? undefined : parseRanges(selection, 'indices');
-  const tree = await buildTree(argv, context);
+  const tree = await nonEmptyTree(argv, context);
   let count = 0;
   for (const { leafIndex } of selectedItems(tree, ranges, externalHash)) {
     checkProvableLeaf(tree.leaf(leafIndex), `indices[${count++}]`);
@@ -390,6 +380,7 @@ async function proveIndices(argv: Args, selection: string, context: CommandConte
   const progress = terminal.progress('Proving');
   try {
     await using prover = await createProver(proverConfig(argv));
+    progress.count(0, count, 'proofs');
     const startedMs = performance.now();
     const counts: Counts = { proved: 0, failed: 0, additions: 0, additionsAlone: 0 };
     const items = prover.proveMerkleBatch(
@@ -402,7 +393,7 @@ async function proveIndices(argv: Args, selection: string, context: CommandConte
       for await (const item of items) {
         const { leafIndex } = selected.next().value as MerkleItem;
         tally(counts, item);
-        progress.update((counts.proved + counts.failed) / count, `${counts.proved} of ${count}`);
+        progress.count(counts.proved + counts.failed, count, 'proofs');
         yield JSON.stringify(lineOf(leafIndex, item));
       }
     }
@@ -435,7 +426,7 @@ async function proveIndices(argv: Args, selection: string, context: CommandConte
         additions_alone: counts.additionsAlone,
       },
       [
-        `Proved and verified ${counts.proved} of ${count} leaves (${circuit.circuitId}) in ${seconds.toFixed(1)} s.`,
+        `Proved and verified ${counts.proved} of ${plural(count, 'leaf', 'leaves')} (${circuit.circuitId}) in ${seconds.toFixed(1)} s.`,
         `Written to ${written}: ${file}, verification_key.json`,
       ],
     );

@@ -14,6 +14,7 @@ interface Args {
   readonly depth?: string;
   readonly circuit?: string;
   readonly circom?: string;
+  readonly include?: readonly string[];
   readonly out?: string;
   readonly ptau?: string;
   readonly publish: boolean;
@@ -44,6 +45,12 @@ export const setup: CommandModule<object, Args> = {
         describe: 'Also store the keys in the database for gateways, coordinators and workers',
       })
       .option('circom', stringOption('Compile this circom file and generate development keys for it'))
+      .option('include', {
+        ...stringOption('Directory in which --circom looks for included files (repeatable)'),
+        alias: 'l',
+        array: true,
+        implies: 'circom',
+      })
       .option('out', stringOption('Directory for the files that --circom generates'))
       .option('json', JSON_OPTION)
       .example('$0 setup --depth 20', 'Generate keys without a ceremony and store them in ./.zkraft/artifacts')
@@ -133,7 +140,7 @@ const usageError = (): ZkraftError =>
 /** Compiles a circom file, runs a single-party setup and writes the results to `--out`. */
 async function setUpSource(
   file: string,
-  { out, depth, circuit, ptau, publish }: Args,
+  { out, include = [], depth, circuit, ptau, publish }: Args,
   { terminal, signal }: CommandContext,
 ): Promise<number> {
   if (out === undefined || (depth ?? circuit ?? ptau) !== undefined || publish) throw usageError();
@@ -151,7 +158,7 @@ async function setUpSource(
   const progress = terminal.progress('Keys');
   try {
     progress.update(0, 'compile');
-    const { r1cs, wasm } = await compileCircuit({ file, includePaths: ['node_modules'] }, { signal });
+    const { r1cs, wasm } = await compileCircuit({ file, includePaths: [...include, 'node_modules'] }, { signal });
     const { zkey, verificationKey } = await singlePartySetup(r1cs, {
       signal,
       onProgress: ({ stage, done, total }) => progress.update(total && done / total, stage),

@@ -42,7 +42,7 @@ export const submit: CommandModule<object, Args> = {
       .option('depth', stringOption('Tree depth for --leaves [default: chosen by the gateway]'))
       .option('tree', stringOption('ID or name of a stored tree'))
       .option('tree-version', stringOption('Version of the stored tree [default: the current version]'))
-      .option('path', stringOption('File with the path of one leaf, from zkraft tree path or trees path'))
+      .option('path', stringOption('File with the path of one leaf, from zkraft trees path'))
       .option('index', stringOption('Leaf indices to prove as separate tasks, such as 3 or 0,3,5..9'))
       .option('indices', stringOption('Up to 1000 leaf indices to prove as one batch (faster per proof)'))
       .option('items', stringOption('File of leaf_index,external_hash pairs to prove as a resumable job'))
@@ -149,7 +149,7 @@ async function sourceOf(argv: Args): Promise<TreeSource> {
     if (leaves.length + batch.length > INLINE_LEAVES_MAX) {
       throw new ZkraftError(
         'invalid_leaves',
-        `--leaves ${argv.leaves} has more than ${INLINE_LEAVES_MAX} leaves; store them with zkraft trees import and use --tree, or compute a path with zkraft tree path and use --path`,
+        `--leaves ${argv.leaves} has more than ${INLINE_LEAVES_MAX} leaves; store them with zkraft trees import and use --tree, or compute a path with zkraft trees path and use --path`,
         { field: 'leaves' },
       );
     }
@@ -179,10 +179,10 @@ async function submitJob(context: GatewayContext, request: JobRequest, timeoutMs
   const { proveItems } = await import('../../client/node.ts');
   const deadline = timeoutMs === undefined ? undefined : AbortSignal.timeout(timerMs(timeoutMs));
   const signal = deadline === undefined ? context.signal : AbortSignal.any([context.signal, deadline]);
-  const progress = terminal.progress('Proofs');
+  const progress = terminal.progress('Proving');
   const { total, proved, failed, root, treeId, version, resultsPath } = await proveItems(client, request, {
     signal,
-    onProgress: (job) => progress.update(job.proved / job.total, `${job.proved} of ${job.total}`),
+    onProgress: (job) => progress.count(job.proved, job.total, 'proofs'),
   })
     .catch((cause: unknown) => {
       if (!signal.aborted) throw cause;

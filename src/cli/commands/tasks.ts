@@ -3,6 +3,7 @@ import type { CommandModule } from 'yargs';
 import { type GatewayArgs, gatewayCommand, gatewayFlags, runWithClient, snakeCase } from '../gateway-calls.ts';
 import { JSON_OPTION, stringOption } from '../options.ts';
 import { table } from '../terminal.ts';
+import { events } from './events.ts';
 
 const mine = gatewayCommand(
   'mine',
@@ -76,6 +77,7 @@ export const tasks: CommandModule = {
       .command(mine)
       .command(history)
       .command(rm)
+      .command(events)
       .option('json', JSON_OPTION)
       .demandCommand(1, 'a subcommand is required')
       .example('$0 tasks mine', 'List your most recent tasks'),

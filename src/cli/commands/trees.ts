@@ -1,20 +1,37 @@
-/** `zkraft trees`: manages the Merkle trees that a network stores. `zkraft tree` works on local files instead. */
+/** `zkraft trees`: manages the Merkle trees that a network stores. Without a tree name, some commands work on files. */
 import { rename, rm, stat, writeFile } from 'node:fs/promises';
 import { pipeline } from 'node:stream/promises';
 import type { Argv, CommandModule } from 'yargs';
-import type { LeafUpdate, Tree, TreePath, TreeVersion } from '../../client/index.ts';
-import { parseDurationMs, parseElement, systemCodeOf, ZkraftError } from '../../common/index.ts';
+import type { LeafUpdate, Tree, TreeVersion } from '../../client/index.ts';
+import { parseDurationMs, parseElement, plural, systemCodeOf, ZkraftError } from '../../common/index.ts';
 import { type GatewayArgs, gatewayCommand, gatewayFlags, integerFlag, runWithClient } from '../gateway-calls.ts';
 import { parseDepth, parseIndex, parseIndices, readJson, writeOut } from '../inputs.ts';
 import { leafFileOf, leafFlags } from '../leaf-flags.ts';
+import {
+  LOCAL_CHAIN_FLAGS,
+  type LocalChainArgs,
+  localChainFlags,
+  proveLocalChain,
+  verifyChain,
+} from '../local-chains.ts';
+import {
+  INDEX_OPTION,
+  LOCAL_TREE_FLAGS,
+  type LocalTreeArgs,
+  localTreeFlags,
+  PRIVATE_FILE,
+  printLocalPath,
+  printLocalRoot,
+  printPath,
+  printRoot,
+} from '../local-trees.ts';
 import { JSON_OPTION, stringOption } from '../options.ts';
 import { ProofCollector } from '../proof-collector.ts';
+import { run } from '../run.ts';
 import { type Terminal, table } from '../terminal.ts';
 
 const UPDATES_MAX = 4096;
 const STDIN_CHARS_MAX = 4096;
-/** Files that contain leaves are readable only by their owner. */
-const PRIVATE_FILE = { mode: 0o600 };
 
 const VERSION_OPTION = stringOption('A retained version of the tree [default: the current version]');
 const LEAF_OPTION = stringOption('Leaf value. Omit it to read standard input, which other users cannot see');
@@ -31,6 +48,34 @@ const PAGE_OPTIONS = {
 
 const treeArgument = (yargs: Argv<object>) =>
   gatewayFlags(yargs).positional('tree', { type: 'string', demandOption: true, describe: 'Tree ID or name' });
+
+/**
+ * Adds the optional tree name of a command that also works locally. The `stored` flags apply only with the name, and the
+ * `local` flags only without it.
+ */
+const optionalTreeArgument = <T>(yargs: Argv<T>, stored: string[], local: string[]) =>
+  gatewayFlags(yargs)
+    .positional('tree', { type: 'string', describe: 'ID or name of a stored tree; omit it to work on local files' })
+    .group(stored, 'With a tree name:')
+    .group(local, 'Without a tree name:')
+    .check((argv) => {
+      const misplaced = (argv.tree === undefined ? stored : local).find((flag) => argv[flag] !== undefined);
+      if (misplaced === undefined) return true;
+      const rule = argv.tree === undefined ? 'requires the name of a stored tree' : 'cannot be used with a tree name';
+      throw new ZkraftError('usage', `--${misplaced} ${rule}`, { field: misplaced });
+    });
+
+/** Adds the flags of `root` and `path`, which take either a tree name or a file of leaves. */
+const storedOrLocalTree = (yargs: Argv<object>) =>
+  optionalTreeArgument(localTreeFlags(yargs), ['tree-version'], LOCAL_TREE_FLAGS)
+    .option('tree-version', VERSION_OPTION)
+    .showHidden('help-all', 'Show help including advanced options')
+    .hide('format')
+    .hide('threads')
+    .check(({ tree, leaves }) => {
+      if ((tree ?? leaves) !== undefined) return true;
+      throw new ZkraftError('usage', 'specify the name of a stored tree, or a file with --leaves', { field: 'leaves' });
+    });
 
 const create = gatewayCommand(
   'create [name]',
@@ -113,7 +158,9 @@ const importFile = gatewayCommand(
     let progress = terminal.progress('Validating');
     try {
       let count = 0;
-      const file = await leafFileOf(argv, (bytes, total) => progress.update(bytes / total, `${count} leaves`));
+      const file = await leafFileOf(argv, (bytes, total) =>
+        progress.update(bytes / total, plural(count, 'leaf', 'leaves')),
+      );
       for await (const batch of file.values()) {
         signal.throwIfAborted();
         count += batch.length;
@@ -123,7 +170,7 @@ const importFile = gatewayCommand(
       const { tree, appended, skipped } = await client.importLeaves(argv.tree, validatedLeaves(), {
         ...options,
         count,
-        onProgress: ({ imported }) => progress.update(imported / count, `${imported} of ${count} leaves`),
+        onProgress: ({ imported }) => progress.count(imported, count, 'leaves'),
       });
       progress.stop();
       const later = tree.size - (options.start ?? 0) - count;
@@ -213,23 +260,24 @@ const versions = gatewayCommand(
   },
 );
 
-interface ProveArgs extends GatewayArgs {
-  readonly tree: string;
+interface ProveArgs extends GatewayArgs, LocalChainArgs {
+  readonly tree?: string;
   readonly from?: string;
   readonly to?: string;
   readonly task?: string;
   readonly 'circuit-version'?: string;
   readonly priority?: number;
-  readonly wait: boolean;
+  readonly wait?: boolean;
   readonly timeout?: string;
-  readonly out?: string;
 }
 
+const STORED_CHAIN_FLAGS = ['from', 'to', 'task', 'circuit-version', 'priority', 'wait', 'timeout'];
+
 const prove: CommandModule<object, ProveArgs> = {
-  command: 'prove <tree>',
-  describe: 'Prove the transition between two versions, as a chain of proofs',
+  command: 'prove [tree]',
+  describe: 'Prove the changes of a tree, as a chain of proofs',
   builder: (yargs) =>
-    treeArgument(yargs)
+    optionalTreeArgument(localChainFlags(yargs), STORED_CHAIN_FLAGS, LOCAL_CHAIN_FLAGS)
       .option('from', stringOption('Version at which the chain starts [default: the version before --to]'))
       .option('to', stringOption('Version at which the chain ends [default: the current version]'))
       .option('task', {
@@ -238,22 +286,34 @@ const prove: CommandModule<object, ProveArgs> = {
       })
       .option('circuit-version', stringOption('Digest of a circuit version to use for the links of its type'))
       .option('priority', { type: 'number', describe: 'Scheduling priority, 0 (lowest) to 9 (highest)' })
-      .option('wait', {
-        type: 'boolean',
-        default: true,
-        describe: 'Wait for the proofs; --no-wait exits after submitting',
-      })
+      .option('wait', { type: 'boolean', describe: 'Wait for the proofs (default); --no-wait exits after submitting' })
       .option('timeout', stringOption('Maximum time to wait [default: 1h]'))
       .option('out', stringOption('Write the links, proofs and calldata to this file'))
-      .example('$0 trees prove members --from 0 --out chain.jsonl', 'Prove all changes since the empty tree'),
-  handler: (argv) =>
-    runWithClient(argv, async (context) => {
+      .hide('format')
+      .hide('column')
+      .hide('sequence')
+      .hide('circuits')
+      .hide('threads')
+      .hide('config')
+      .hide('circuit-version')
+      .hide('priority')
+      .hide('wait')
+      .hide('timeout')
+      .example('$0 trees prove members --from 0 --out chain.jsonl', 'Prove all changes of a stored tree')
+      .example(
+        '$0 trees prove --depth 20 --append examples/leaves.json --out chain.jsonl',
+        'Prove a first append locally',
+      ),
+  handler: (argv) => {
+    const { tree } = argv;
+    if (tree === undefined) return run(argv.json, (context) => proveLocalChain(argv, context));
+    return runWithClient(argv, async (context) => {
       const { client, signal } = context;
-      const { wait, out, priority, 'circuit-version': circuitVersion } = argv;
+      const { wait = true, out, priority, 'circuit-version': circuitVersion } = argv;
       const [from, to] = [integerFlag(argv, 'from'), integerFlag(argv, 'to')];
       const timeoutMs = parseDurationMs(argv.timeout ?? '1h', 'timeout');
       const collector = new ProofCollector(context, { wait, timeoutMs, out });
-      const { treeId, version } = await client.getTree(argv.tree, { signal });
+      const { treeId, version } = await client.getTree(tree, { signal });
       if (argv.task === undefined) {
         if (from !== undefined && from > version) {
           const message = `--from ${from} is beyond the current version of the tree, which is ${version}; see zkraft trees versions`;
@@ -273,9 +333,10 @@ const prove: CommandModule<object, ProveArgs> = {
       const chain = await client.getTask(argv.task, { signal });
       if (chain.fromVersion !== undefined && chain.treeId === treeId)
         return await collector.collectChain(chain, { retries: true });
-      const message = `--task is not a transition chain of ${argv.tree}; use an ID from zkraft trees prove or zkraft trees versions`;
+      const message = `--task is not a transition chain of ${tree}; use an ID from zkraft trees prove or zkraft trees versions`;
       throw new ZkraftError('usage', message, { field: 'task' });
-    }),
+    });
+  },
 };
 
 const setCircuits = gatewayCommand(
@@ -300,20 +361,57 @@ const setCircuits = gatewayCommand(
     ),
 );
 
-const path = gatewayCommand(
-  'path <tree>',
-  'Print the Merkle path of a leaf as JSON',
-  (yargs) =>
-    treeArgument(yargs)
-      .option('index', { ...stringOption('Index of the leaf'), demandOption: true })
-      .option('tree-version', VERSION_OPTION)
-      .option('out', PATH_OUT_OPTION)
-      .example('$0 trees path members --index 3 --out path.json', 'Save the path of leaf 3'),
-  async (argv, { client, terminal, signal }) => {
-    const options = { version: integerFlag(argv, 'tree-version'), signal };
-    await printPath(terminal, await client.treePath(argv.tree, parseIndex(argv.index, 'index'), options), argv.out);
+interface LocationArgs extends GatewayArgs, LocalTreeArgs {
+  readonly tree?: string;
+  readonly 'tree-version'?: string;
+  readonly out?: string;
+}
+
+const root: CommandModule<object, LocationArgs> = {
+  command: 'root [tree]',
+  describe: 'Print the root of a stored tree or a file of leaves',
+  builder: (yargs) =>
+    storedOrLocalTree(yargs)
+      .option('out', stringOption('Also write the JSON result to this file'))
+      .example('$0 trees root members', 'Print the current root of a stored tree')
+      .example(
+        '$0 trees root --leaves examples/leaves.json --depth 20 --json',
+        'Add the leaf count and the build time',
+      ),
+  handler: (argv) => {
+    const { tree } = argv;
+    if (tree === undefined) return run(argv.json, (context) => printLocalRoot(argv, context));
+    return runWithClient(argv, async (context) => {
+      const { client, signal } = context;
+      const version = integerFlag(argv, 'tree-version');
+      const found =
+        version === undefined
+          ? await client.getTree(tree, { signal })
+          : await client.treeVersion(tree, version, { signal });
+      await printRoot({ ...found.raw, root: found.root }, argv.out, context);
+    });
   },
-);
+};
+
+const path: CommandModule<object, LocationArgs & { readonly index: string }> = {
+  command: 'path [tree]',
+  describe: 'Print the Merkle path of a leaf as JSON',
+  builder: (yargs) =>
+    storedOrLocalTree(yargs)
+      .option('index', INDEX_OPTION)
+      .option('out', PATH_OUT_OPTION)
+      .example('$0 trees path members --index 3 --out path.json', 'Save the path of leaf 3 of a stored tree')
+      .example('$0 trees path --leaves examples/leaves.json --index 3', 'Compute a path locally'),
+  handler: (argv) => {
+    const { tree } = argv;
+    if (tree === undefined) return run(argv.json, (context) => printLocalPath(argv, context));
+    return runWithClient(argv, async (context) => {
+      const options = { version: integerFlag(argv, 'tree-version'), signal: context.signal };
+      const found = await context.client.treePath(tree, parseIndex(argv.index, 'index'), options);
+      await printPath(found.raw, argv.out, context);
+    });
+  },
+};
 
 const lookup = gatewayCommand(
   'lookup <tree>',
@@ -323,8 +421,11 @@ const lookup = gatewayCommand(
       .option('leaf', LEAF_OPTION)
       .option('out', PATH_OUT_OPTION)
       .example('$0 trees lookup members < leaf.txt', 'Find the first leaf with this value'),
-  async ({ tree, leaf, out }, { client, terminal, signal }) =>
-    await printPath(terminal, await client.lookupLeaf(tree, await readLeaf(leaf, terminal, signal), { signal }), out),
+  async ({ tree, leaf, out }, context) => {
+    const { client, terminal, signal } = context;
+    const found = await client.lookupLeaf(tree, await readLeaf(leaf, terminal, signal), { signal });
+    await printPath(found.raw, out, context);
+  },
 );
 
 const exportLeaves = gatewayCommand(
@@ -365,7 +466,9 @@ const exportLeaves = gatewayCommand(
         await rm(partial, { force: true });
       }
     });
-    terminal.result({ success: true, version, size, out }, [`Wrote ${size} leaves of version ${version} to ${out}.`]);
+    terminal.result({ success: true, version, size, out }, [
+      `Wrote ${plural(size, 'leaf', 'leaves')} of version ${version} to ${out}.`,
+    ]);
   },
 );
 
@@ -381,7 +484,7 @@ const deleteTree = gatewayCommand(
 
 export const trees: CommandModule = {
   command: 'trees',
-  describe: 'Manage the Merkle trees that a network stores',
+  describe: 'Store Merkle trees, and compute roots, paths and transitions',
   builder: (yargs) =>
     yargs
       .command(create)
@@ -393,7 +496,9 @@ export const trees: CommandModule = {
       .command(remove)
       .command(versions)
       .command(prove)
+      .command(verifyChain)
       .command(setCircuits)
+      .command(root)
       .command(path)
       .command(lookup)
       .command(exportLeaves)
@@ -465,10 +570,3 @@ const versionLines = (list: readonly TreeVersion[]): string[] =>
       ...(list.some(transitionText) ? [transitionText(list[i] as TreeVersion)] : []),
     ]),
   );
-
-async function printPath(terminal: Terminal, { raw, version }: TreePath, out: string | undefined): Promise<void> {
-  const json = JSON.stringify(raw, null, 2);
-  if (out === undefined) return terminal.result(raw, [json]);
-  const file = await writeOut(out, (target) => writeFile(target, `${json}\n`, PRIVATE_FILE));
-  terminal.result({ success: true, version, out: file }, [`Wrote the path at version ${version} to ${file}.`]);
-}

@@ -13,7 +13,8 @@ export type { Logger };
 
 export interface LoggingOptions {
   readonly level: 'trace' | 'debug' | 'info' | 'warn' | 'error' | 'fatal' | 'silent';
-  readonly format: 'json' | 'console';
+  /** `auto` means `console` if the destination is a terminal, and `json` otherwise. */
+  readonly format: 'auto' | 'json' | 'console';
   /** Destination: `stdout`, `stderr` or a file path. */
   readonly output: string;
 }
@@ -63,6 +64,13 @@ function withoutSecrets(object: unknown): unknown {
   return Object.fromEntries(Object.entries(object).map(([name, value]) => [name, SECRET.has(name) ? CENSOR : value]));
 }
 
+const isTerminal = (output: string): boolean =>
+  (output === 'stdout' || output === 'stderr') && process[output].isTTY === true;
+
+/** Returns the format that a logger with these options writes. */
+export const logFormatOf = ({ format, output }: LoggingOptions): 'json' | 'console' =>
+  format !== 'auto' ? format : isTerminal(output) ? 'console' : 'json';
+
 export function createLogger(options: LoggingOptions, bindings: Record<string, unknown> = {}): Logger {
   const config: LoggerOptions = {
     level: options.level,
@@ -74,17 +82,19 @@ export function createLogger(options: LoggingOptions, bindings: Record<string, u
   };
   const fd = options.output === 'stdout' ? 1 : options.output === 'stderr' ? 2 : options.output;
   const destination = new LineWriter(fd);
-  if (options.format === 'console') {
+  if (logFormatOf(options) === 'console') {
+    // On a terminal, erase the current line first, because it may hold a progress bar.
+    const prefix = isTerminal(options.output) ? '\r\u001b[K' : '';
     // Import the formatter on demand, because the import delays start-up.
     const pretty = createRequire(import.meta.url)('pino-pretty') as typeof import('pino-pretty');
     const stream = pretty({
       destination: new Writable({
         write: (chunk: Buffer, _encoding, done) => {
-          destination.write(chunk.toString());
+          destination.write(prefix + chunk.toString());
           done();
         },
       }),
-      colorize: typeof fd === 'number' && (fd === 1 ? process.stdout : process.stderr).isTTY === true,
+      colorize: isTerminal(options.output),
       translateTime: 'SYS:HH:MM:ss.l',
       ignore: 'pid,hostname',
     });

@@ -193,10 +193,10 @@ describe('an honest chain', () => {
     await writeFile(file('changes.json'), JSON.stringify(changes));
     const common = ['--depth', '4', '--data-dir', dataDir, '--json'];
     const proveFlags = ['--changes', file('changes.json'), '--threads', '0', '--out', file('chain.jsonl')];
-    const proved = await zkraft(['transition', 'prove', ...common, ...proveFlags]);
+    const proved = await zkraft(['trees', 'prove', ...common, ...proveFlags]);
     const state = { depth: 4, root: String(imtRoot([0n, 2n, 3n, 4n, 5n, 16n, 0n, 8n, 9n])), size: 9, sequence: 12 };
     assert.deepEqual([proved.code, proved.json().links, proved.json().state], [0, 6, state], proved.stdout);
-    const verified = await zkraft(['transition', 'verify', ...common, '--chain', file('chain.jsonl')]);
+    const verified = await zkraft(['trees', 'verify', ...common, '--chain', file('chain.jsonl')]);
     assert.deepEqual([verified.code, verified.json().state], [0, state], verified.stdout);
 
     const contract = await deployTransitionTree(evm, sources);

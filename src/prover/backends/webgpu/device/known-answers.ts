@@ -1,5 +1,5 @@
 /**
- * Known-answer tests for `zkraft gpu test`. They compare GPU arithmetic in both BN254 fields and both limb sizes with
+ * Known-answer tests for `zkraft info --gpu-test`. They compare GPU arithmetic in both BN254 fields and both limb sizes with
  * BigInt results, on boundary and random values.
  */
 import { randomBytes } from 'node:crypto';

@@ -1,4 +1,4 @@
-/** GPU diagnostics for `zkraft gpu info` and `zkraft gpu test`. */
+/** GPU diagnostics for `zkraft info --gpu-test`. */
 import { ZkraftError } from '../../../../common/index.ts';
 import type { FoundAdapter } from '../device/adapter.ts';
 // Import from adapter.ts directly, because device/index.ts would also load the shader generators.

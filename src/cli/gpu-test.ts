@@ -1,0 +1,60 @@
+/** `zkraft info --gpu-test`: lists this machine's GPUs, and tests the arithmetic of the selected one. */
+import { ZkraftError } from '../common/index.ts';
+import type { GpuSurvey } from '../prover/index.ts';
+import type { CommandContext } from './run.ts';
+
+/**
+ * Measures the GPU whose name contains `adapter`, and runs known-answer tests on it. Returns the report as JSON and as
+ * text. Rejects with `backend_unavailable` if there is no such GPU, and with `self_check_failed` if a result is wrong.
+ */
+export async function testGpu(adapter: string, { terminal, signal }: CommandContext) {
+  const { checkGpu, surveyGpus } = await import('../prover/index.ts');
+  // Print driver warnings, because they can explain a failure to find a GPU.
+  const options = { signal, onWarning: (line: string) => terminal.note(line), ...(adapter === '' ? {} : { adapter }) };
+  const survey = await surveyGpus(options);
+  const { device, checked, failures } = await checkGpu(options);
+  if (failures.length > 0) {
+    const text = `${device} computed incorrect results; update its driver or use the wasm backend. ${failures.join('\n')}`;
+    throw new ZkraftError('self_check_failed', text);
+  }
+  return {
+    json: { ...jsonOf(survey), answers: checked },
+    lines: [...linesOf(survey), `  all ${checked} results are correct`],
+  };
+}
+
+const jsonOf = ({ adapters, chosen, chosenBecause, tuning }: GpuSurvey) => ({
+  adapters,
+  chosen: {
+    vendor: chosen.vendor,
+    architecture: chosen.architecture,
+    device: chosen.device,
+    description: chosen.description,
+    software: chosen.software,
+    because: chosenBecause,
+    limits: {
+      binding_bytes: chosen.limits.bindingBytesMax,
+      buffer_bytes: chosen.limits.bufferBytesMax,
+      buffers: chosen.limits.buffersMax,
+    },
+    features: chosen.features,
+    limb_bits: tuning.limbBits,
+    products_per_second: tuning.productsPerSecond,
+  },
+});
+
+const mebibytes = (bytes: number): string => `${Math.floor(bytes / 2 ** 20)} MiB`;
+
+function linesOf({ adapters, chosen, chosenBecause, tuning }: GpuSurvey): string[] {
+  const { device, description, software, limits, features } = chosen;
+  return [
+    ...adapters.map(({ name, backend }) => `GPU ${name} (${backend})`),
+    `selected: ${device}, ${description}; ${chosenBecause}`,
+    ...(software
+      ? ['  this adapter is emulated in software; use it only for testing, because the wasm backend is faster']
+      : []),
+    `  ${Math.round(tuning.productsPerSecond / 1e6)} million field multiplications per second with ${tuning.limbBits}-bit limbs`,
+    `  limits: ${mebibytes(limits.bufferBytesMax)} per buffer, ${mebibytes(limits.bindingBytesMax)} per binding, ${limits.buffersMax} buffers per shader`,
+    `  features: ${features.join(', ')}`,
+  ];
+}

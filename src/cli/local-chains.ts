@@ -1,0 +1,195 @@
+/** `zkraft trees prove` without a tree name, and `zkraft trees verify`: transition chains without a network. */
+import { appendFile, writeFile } from 'node:fs/promises';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import type { Argv, CommandModule } from 'yargs';
+import { describeJsonError, plural, ZkraftError } from '../common/index.ts';
+import type { LinkClaim, TransitionState, TreeEdit, VerificationKeyLike } from '../prover/index.ts';
+import { integerFlag } from './gateway-calls.ts';
+import { parseDepth, parseThreads, readBytes, readJson, writeJson, writeOut } from './inputs.ts';
+import { leafFlags, leafPathOf } from './leaf-flags.ts';
+import { buildTree, type LocalTreeArgs } from './local-trees.ts';
+import { JSON_OPTION, localArtifacts, settingsFlags, stringOption } from './options.ts';
+import { type CommandContext, run } from './run.ts';
+
+/** Size limit of `--chain`, which is enough for more than a million leaves. */
+const CHAIN_BYTES_MAX = 256 * 1024 * 1024;
+
+export interface LocalChainArgs extends LocalTreeArgs {
+  readonly append?: string | undefined;
+  readonly changes?: string | undefined;
+  readonly sequence?: string | undefined;
+  readonly circuits?: string | undefined;
+  readonly out?: string | undefined;
+}
+
+interface VerifyArgs {
+  readonly chain: string;
+  readonly depth?: string;
+  readonly state?: string;
+  readonly vkey?: string;
+  readonly out?: string;
+  readonly json: boolean;
+}
+
+/** The flags that `localChainFlags` adds. */
+export const LOCAL_CHAIN_FLAGS = [
+  'depth',
+  'append',
+  'changes',
+  'leaves',
+  'format',
+  'column',
+  'sequence',
+  'circuits',
+  'threads',
+  'data-dir',
+];
+
+export const localChainFlags = <T>(yargs: Argv<T>) =>
+  leafFlags(settingsFlags(yargs, ['data'], []))
+    .describe('leaves', 'File with the leaves before the changes [default: an empty tree]')
+    .option('depth', stringOption('Depth of the tree, 1 to 32'))
+    .option('append', { ...stringOption('File of leaves to append'), conflicts: 'changes' })
+    .option(
+      'changes',
+      stringOption('JSON array of {"type":"append","leaves"} and {"type":"update","updates":[{"leaf_index","leaf"}]}'),
+    )
+    .option('sequence', stringOption('Number of leaves plus all earlier updates [default: the number of leaves]'))
+    .option('circuits', stringOption('Comma-separated IDs of the circuits to use [default: all that have keys]'))
+    .option('threads', stringOption('Number of threads, 0 to 64 [default: all cores]'));
+
+export const verifyChain: CommandModule<object, VerifyArgs> = {
+  command: 'verify',
+  describe: 'Verify a transition chain locally (exit code 3: invalid)',
+  builder: (yargs) =>
+    (settingsFlags(yargs, ['data']) as Argv<object>)
+      .option('chain', {
+        ...stringOption('JSON Lines file with one {"link","proof"} per line, in order'),
+        demandOption: true,
+      })
+      .option('depth', { ...stringOption('Start from the empty tree of this depth'), conflicts: 'state' })
+      .option('state', stringOption('Start from this state file, which an earlier --out wrote'))
+      .option('vkey', stringOption('Comma-separated CIRCUIT_ID=FILE [default: the keys in the data directory]'))
+      .option('out', stringOption('Write the resulting state to this JSON file'))
+      .option('json', JSON_OPTION)
+      .example('$0 trees verify --chain chain.jsonl --depth 20 --out state.json', 'Verify a first chain'),
+  handler: (argv) => run(argv.json, (context) => runVerify(argv, context)),
+};
+
+/** Applies the changes to a local tree, and proves them with the keys in the data directory. */
+export async function proveLocalChain(argv: LocalChainArgs, context: CommandContext): Promise<number> {
+  const { terminal, signal } = context;
+  if (argv.depth === undefined || argv.out === undefined) {
+    const message = 'without a tree name, --depth and --out are required (see zkraft trees prove --help)';
+    throw new ZkraftError('usage', message, { field: argv.depth === undefined ? 'depth' : 'out' });
+  }
+  const [sequence, threads] = [integerFlag(argv, 'sequence'), parseThreads(argv.threads)];
+  const edits = await readEdits(argv);
+  const { createProver, loadCircuit, proveTransition, requireBuiltInCircuit } = await import('../prover/index.ts');
+  const artifacts = await localArtifacts(argv);
+  const circuits =
+    argv.circuits?.split(',').map((id) => requireBuiltInCircuit(id.trim(), 'circuits').circuitId) ??
+    (await artifacts.circuits.list()).map(({ circuitId }) => circuitId);
+  await using prover = await createProver(threads === undefined ? {} : { threads });
+  const tree = await buildTree(argv, context);
+  const planned = await tree.applyChanges(edits, { circuits, sequence, signal });
+  const circuitOf = (circuitId: string) => loadCircuit(artifacts, circuitId, { signal });
+  const out = await writeOut(argv.out, (path) => writeFile(path, ''));
+  const progress = terminal.progress('Proving');
+  let position = 0;
+  progress.count(0, planned.length, 'links');
+  const proved = proveTransition(prover, planned, circuitOf, { signal });
+  for await (const { link, proof, publicSignals, calldata } of proved) {
+    const line = JSON.stringify({ position: position++, link, proof, public_signals: publicSignals, calldata });
+    await writeOut(out, (path) => appendFile(path, `${line}\n`));
+    progress.count(position, planned.length, 'links');
+  }
+  const state = { depth: tree.depth, root: String(tree.root), size: tree.leafCount, sequence: tree.sequence };
+  terminal.result({ success: true, links: position, state, out }, [
+    `Proved ${plural(position, 'link')} and wrote ${out}`,
+    describeState(state),
+  ]);
+  return 0;
+}
+
+async function runVerify(argv: VerifyArgs, { terminal, signal }: CommandContext): Promise<number> {
+  const { createVerifier, emptyTransitionState, verifyTransition } = await import('../prover/verifier/node.ts');
+  if ((argv.depth ?? argv.state) === undefined) {
+    throw new ZkraftError('usage', 'specify the state to start from: --depth for an empty tree, or --state');
+  }
+  // The casts are safe, because verifyTransition validates the state, the links and the keys.
+  const initial =
+    argv.depth === undefined
+      ? ((await readJson(argv.state as string, 'state')) as TransitionState)
+      : emptyTransitionState(parseDepth(argv.depth, 'depth'));
+  const keys = await readKeys(argv);
+  const lines = Buffer.from(await readBytes(argv.chain, 'chain', CHAIN_BYTES_MAX))
+    .toString()
+    .trimEnd()
+    .split('\n');
+  const progress = terminal.progress('Verifying');
+  async function* claims(): AsyncGenerator<LinkClaim> {
+    for (const [i, line] of lines.entries()) {
+      // Yield to the event loop, so that the process can handle signals.
+      await nextTurn();
+      signal.throwIfAborted();
+      progress.count(i, lines.length, 'links');
+      yield parseLine(line, `line ${i + 1} of --chain ${argv.chain}`);
+    }
+  }
+  const verifier = await createVerifier();
+  const state = await verifyTransition(verifier, keys, initial, claims()).finally(() => verifier.close());
+  if (argv.out !== undefined) await writeOut(argv.out, (path) => writeJson(path, state));
+  terminal.result({ success: true, links: lines.length, state }, [
+    `Verified ${plural(lines.length, 'link')}.`,
+    describeState(state),
+  ]);
+  return 0;
+}
+
+function parseLine(line: string, location: string): LinkClaim {
+  try {
+    return JSON.parse(line);
+  } catch (thrown) {
+    const message = `${location} is not JSON: ${describeJsonError(thrown)}; write one {"link","proof"} object per line`;
+    throw new ZkraftError('file_invalid', message, { field: 'chain' });
+  }
+}
+
+const describeState = ({ size, sequence, root }: TransitionState): string =>
+  `Size ${size}, next sequence number ${sequence}, root ${root}`;
+
+/** Reads `--append` or `--changes`. `MerkleTree.applyChanges` validates the result. */
+async function readEdits({ append, changes }: LocalChainArgs): Promise<TreeEdit[]> {
+  const { LeafFile } = await import('../prover/index.ts');
+  if (append !== undefined) {
+    return [{ type: 'append', leaves: new LeafFile(leafPathOf(append), { name: `--append ${append}` }) }];
+  }
+  if (changes === undefined) throw new ZkraftError('usage', 'specify the changes with --append or --changes');
+  const json = await readJson(changes, 'changes');
+  if (!Array.isArray(json)) {
+    throw new ZkraftError('file_invalid', `--changes ${changes} must contain a JSON array`, { field: 'changes' });
+  }
+  const rename = (update?: { leaf_index?: unknown }) => ({ ...update, leafIndex: update?.leaf_index });
+  return json.map((change) =>
+    Array.isArray(change?.updates) ? { ...change, updates: change.updates.map(rename) } : change,
+  );
+}
+
+async function readKeys(argv: VerifyArgs): Promise<Record<string, VerificationKeyLike>> {
+  const keys: Record<string, VerificationKeyLike> = {};
+  if (argv.vkey === undefined) {
+    const { blobs, circuits } = await localArtifacts(argv);
+    for (const { circuitId, manifest } of await circuits.list()) {
+      keys[circuitId] = JSON.parse(new TextDecoder().decode(await blobs.get(manifest.files.vkey.digest)));
+    }
+  }
+  for (const entry of argv.vkey?.split(',') ?? []) {
+    const [, circuitId, path] = /^([\w.-]+)=(.+)$/.exec(entry.trim()) ?? [];
+    if (circuitId === undefined || path === undefined) {
+      throw new ZkraftError('usage', `--vkey must be a list of CIRCUIT_ID=FILE, got ${entry}`, { field: 'vkey' });
+    }
+    keys[circuitId] = (await readJson(path, 'vkey')) as VerificationKeyLike;
+  }
+  return keys;
+}

@@ -1,0 +1,117 @@
+/** Builds a Merkle tree from a file of leaves, for `zkraft prove` and the `zkraft trees` commands that need no network. */
+import { writeFile } from 'node:fs/promises';
+import type { Argv } from 'yargs';
+import { parseElement, ZkraftError } from '../common/index.ts';
+import type { MerkleTree, ProverConfig } from '../prover/index.ts';
+import { parseDepth, parseIndex, parseThreads, writeOut } from './inputs.ts';
+import { type LeafArgs, leafFileOf, leafFlags } from './leaf-flags.ts';
+import { stringOption } from './options.ts';
+import type { CommandContext } from './run.ts';
+
+export interface LocalTreeArgs extends LeafArgs {
+  readonly kind?: 'fixed' | 'lean' | undefined;
+  readonly 'zero-value'?: string | undefined;
+  readonly depth?: string | undefined;
+  readonly threads?: string | number | undefined;
+}
+
+interface OutputArgs extends LocalTreeArgs {
+  readonly out?: string | undefined;
+}
+
+/** Files that contain leaves are readable only by their owner. */
+export const PRIVATE_FILE = { mode: 0o600 };
+
+export const INDEX_OPTION = { ...stringOption('Zero-based index of the leaf'), demandOption: true } as const;
+
+/** The flags that `localTreeFlags` adds. */
+export const LOCAL_TREE_FLAGS = ['leaves', 'format', 'column', 'kind', 'depth', 'zero-value', 'threads'];
+
+export const localTreeFlags = <T>(yargs: Argv<T>) =>
+  leafFlags(yargs)
+    .option('kind', {
+      ...stringOption('Fixed depth (default), or LeanIMT as in Semaphore v4'),
+      choices: ['fixed', 'lean'] as const,
+    })
+    .option('depth', stringOption('Depth of a fixed tree [default: the smallest of 8, 16, 20, 32 that fits]'))
+    .option('zero-value', stringOption('Value of the unused positions of a fixed tree [default: 0]'))
+    .option('threads', stringOption('Hashing threads; 0 uses the main thread [default: all cores]'));
+
+/** Builds the tree that the flags describe, and shows the progress. Without `--leaves`, the tree is empty. */
+export async function buildTree(
+  argv: LocalTreeArgs,
+  { terminal, signal }: CommandContext,
+  kernel?: ProverConfig['kernel'],
+): Promise<MerkleTree> {
+  const depth = argv.depth === undefined ? undefined : parseDepth(argv.depth, 'depth');
+  const threads = parseThreads(argv.threads);
+  const zeroValue = parseElement(argv['zero-value'] ?? '0', 'zero-value', 'usage');
+  const { MerkleTree } = await import('../prover/index.ts');
+  let fractionRead = 0;
+  const onRead = (bytes: number, bytesTotal: number): void => {
+    fractionRead = bytes / bytesTotal;
+  };
+  const leaves = argv.leaves === undefined ? [] : await leafFileOf({ ...argv, leaves: argv.leaves }, onRead);
+  const progress = terminal.progress('Tree');
+  return await MerkleTree.build({
+    leaves,
+    kind: argv.kind,
+    depth,
+    zeroValue,
+    threads,
+    kernel,
+    signal,
+    // The number of leaves is not known until the end of the file, so extrapolate from the part that has been read.
+    onProgress: ({ leavesRead, leavesHashed }) =>
+      progress.count(leavesHashed, Math.round(leavesRead / (fractionRead || 1)), 'leaves'),
+  }).finally(progress.stop);
+}
+
+/** Implements `zkraft trees root --leaves`. Only the root goes to standard output, so that a script can capture it. */
+export async function printLocalRoot(argv: OutputArgs, context: CommandContext): Promise<undefined> {
+  const startedMs = performance.now();
+  const tree = await buildTree(argv, context);
+  const seconds = Number(((performance.now() - startedMs) / 1000).toFixed(3));
+  await printRoot({ success: true, ...summaryOf(tree), seconds }, argv.out, context);
+}
+
+/** Implements `zkraft trees path --leaves`. */
+export async function printLocalPath(
+  argv: OutputArgs & { readonly index: string },
+  context: CommandContext,
+): Promise<undefined> {
+  const index = parseIndex(argv.index, 'index');
+  const tree = await buildTree(argv, context);
+  const { pathToJson } = await import('../prover/index.ts');
+  await printPath({ success: true, ...summaryOf(tree), ...pathToJson(tree.path(index)) }, argv.out, context);
+}
+
+/** Prints the root of a local or stored tree, and writes the whole `result` to the file `out`. */
+export async function printRoot<Result extends { readonly root: string | null }>(
+  result: Result,
+  out: string | undefined,
+  { terminal }: CommandContext,
+): Promise<void> {
+  if (result.root === null) throw new ZkraftError('forbidden', 'the root of this tree requires the leaves scope');
+  if (out !== undefined) await writeOut(out, (file) => writeFile(file, `${JSON.stringify(result, null, 2)}\n`));
+  terminal.result(result, [result.root]);
+}
+
+/** Prints the JSON of a Merkle path, or writes it to the file `out` instead, because it contains a private leaf. */
+export async function printPath(path: object, out: string | undefined, { terminal }: CommandContext): Promise<void> {
+  const json = JSON.stringify(path, null, 2);
+  if (out === undefined) return terminal.result(path, [json]);
+  const file = await writeOut(out, (target) => writeFile(target, `${json}\n`, PRIVATE_FILE));
+  const version = 'version' in path ? path.version : undefined;
+  terminal.result({ success: true, version, out: file }, [
+    `Wrote the path${version === undefined ? '' : ` at version ${version}`} to ${file}.`,
+  ]);
+}
+
+const summaryOf = ({ shape, depth, leafCount, root }: MerkleTree) => ({
+  kind: shape.kind,
+  depth,
+  ...(shape.kind === 'fixed' && shape.zeroValue !== 0n ? { zero_value: shape.zeroValue.toString() } : {}),
+  leaf_count: leafCount,
+  root: root.toString(),
+});

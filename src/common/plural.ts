@@ -1,0 +1,5 @@
+/** Formats counts in messages. */
+
+/** Formats a count with its noun, as in `1 leaf` and `1,024 leaves`. */
+export const plural = (count: number, one: string, many = `${one}s`): string =>
+  `${count.toLocaleString('en')} ${count === 1 ? one : many}`;
