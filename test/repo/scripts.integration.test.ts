@@ -34,11 +34,14 @@ describe('test runner', () => {
       "describe('suite', () => { it('a', () => {}); it('b', () => { throw new Error('expected failure'); }); });",
     'hook.integration': "describe('suite', () => { after(() => { throw new Error('hook'); }); it('a', () => {}); });",
     'syntax.e2e': 'not JavaScript',
+    'tool.long': "it('a', () => {}); it('b', { skip: 'no buildah' }, () => {});",
+    'platform.long': "it('a', () => {}); it('b', { skip: 1 > 0 }, () => {});",
     'hanging.long': 'setInterval(() => {}, 1000);',
   })) {
     write(join(root, `test/${name}.test.ts`), '');
     write(join(root, `dist/test/${name}.test.js`), `import { after, describe, it } from 'node:test';\n${body}`);
   }
+  write(join(root, 'test/runner/long-durations.json'), '{ "test/hanging.long.test.ts": 100 }');
   const run = (...args: string[]) =>
     spawnSync(process.execPath, [join(PACKAGE_ROOT, 'dist/test/runner/main.js'), ...args], {
       cwd: root,
@@ -64,6 +67,21 @@ describe('test runner', () => {
   it('the test runner fails if no file or no test matches the filter', () => {
     assert.equal(run('hanging').status, 2);
     assert.equal(run('passing', '--grep', 'nothing').status, 1);
+  });
+
+  it('a long test that is selected by name fails if its tool is missing, but not if it is for another platform', () => {
+    const { status, stdout } = run('--tier', 'long', 'tool', 'platform');
+    assert.equal(status, 1);
+    assert.match(stdout, /cannot run: no buildah.*\n2 passed, 1 failed, 1 skipped\n$/s);
+    assert.equal(run('--tier', 'long', 'tool', '--skip').status, 0);
+  });
+
+  it('the list of the long tier shows the recorded duration of each file that passed in full', () => {
+    run('--tier', 'long', 'tool', 'platform', '--record');
+    assert.match(
+      run('--tier', 'long', '--list').stdout,
+      /^ +100 s +test.hanging.*\n +\d+ s +test.platform.*\nunknown +test.tool.*\n3 files, about \d+ min\n$/,
+    );
   });
 
   it('the test runner kills the process of a test file that exceeds its timeout, and reports a failure', async () => {

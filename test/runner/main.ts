@@ -1,9 +1,10 @@
 /** The test runner behind `npm test`, `npm run test:integration` and `npm run test:long`. See test/README.md. */
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import yargs from 'yargs';
 import { ensurePostgres } from '../../scripts/setup/postgres.ts';
 import { startDedicatedPostgres } from '../support/postgres.ts';
+import { NO_REASON } from './reporter.ts';
 import { exitOnSignals, type FileResult, listTestFiles, runFile } from './run-file.ts';
 
 /** The test tiers, slowest first. Test files are queued in this order, so that the slowest ones start early. */
@@ -11,6 +12,8 @@ const TIERS = ['long', 'e2e', 'integration', 'fast'];
 const FILE_TIMEOUT_MS = 10 * 60_000;
 const LONG_FILE_TIMEOUT_MS = 120 * 60_000;
 const SLOWEST_FILES_SHOWN = 10;
+/** The seconds that each file of the long tier took when it last passed with `--record`. */
+const DURATIONS_FILE = 'test/runner/long-durations.json';
 
 const options = await yargs(process.argv.slice(2))
   .scriptName('npm test --')
@@ -22,7 +25,13 @@ const options = await yargs(process.argv.slice(2))
   })
   .option('grep', { type: 'string', describe: 'Run only the tests whose title matches this regular expression' })
   .option('jobs', { type: 'number', describe: 'Number of files to run concurrently' })
-  .option('list', { type: 'boolean', describe: 'List the selected files without running them' })
+  .option('list', { type: 'boolean', describe: 'List the selected files without running them; long ones with durations' })
+  .option('record', { type: 'boolean', describe: 'Save the durations of the long files that pass, for --list' })
+  .option('skip', {
+    type: 'boolean',
+    describe: 'Skip a test whose tool is missing. With --no-skip, such a test fails',
+    defaultDescription: 'true, except for long tests that a WORD selects',
+  })
   .option('verbose', { type: 'boolean', describe: 'Print every test with its duration, and all output' })
   .parserConfiguration({ 'duplicate-arguments-array': false })
   .version(false)
@@ -35,7 +44,9 @@ const isLong = tiers.includes('long');
 // By default, the number of concurrent files is the number of cores plus one, up to 8, because many tests spend time
 // waiting. Long tests default to one file at a time, because a single file can use every core.
 const jobs = options.jobs ?? (isLong ? 1 : Math.min(availableParallelism() + 1, 8));
+const maySkip = options.skip ?? !(isLong && words.length > 0);
 if (!tiers.every((tier) => TIERS.includes(tier))) usageError(`--tier must be a list of ${TIERS.join(', ')}.`);
+if (options.record && (!isLong || options.grep)) usageError('--record requires whole files of the long tier.');
 if (!Number.isInteger(jobs) || jobs < 1) usageError('--jobs must be a positive integer.');
 
 const tierOf = (path: string): string => TIERS.find((tier) => path.endsWith(`.${tier}.test.ts`)) ?? 'fast';
@@ -55,12 +66,43 @@ if (files.length === 0 || unmatched.length > 0) {
     `No test file matches "${unmatched.join(' ')}" in these tiers: ${tiers.join(', ')}. For long tests, use npm run test:long.`,
   );
 }
-if (options.list) console.log(files.join('\n'));
+if (options.list) console.log((isLong ? withDurations(files) : files).join('\n'));
 else summarize(await runAll());
 
 function usageError(message: string): never {
   console.error(message);
   process.exit(2);
+}
+
+function readDurations(): Record<string, number> {
+  return JSON.parse(readFileSync(DURATIONS_FILE, 'utf8'));
+}
+
+function withDurations(paths: readonly string[]): string[] {
+  const durations = readDurations();
+  const total = paths.reduce((sum, path) => sum + (durations[path] ?? 0), 0);
+  return [
+    ...paths.map((path) => `${(path in durations ? `${durations[path]} s` : 'unknown').padStart(7)}  ${path}`),
+    `${paths.length} files, about ${Math.ceil(total / 60)} min`,
+  ];
+}
+
+/** Saves the duration of a file that passed in full, and forgets the files that no longer exist. */
+function recordDuration({ path, durationMs, tests }: FileResult): void {
+  if (tests.some(({ status, detail }) => status === 'failed' || (status === 'skipped' && detail !== NO_REASON))) return;
+  const durations = { ...readDurations(), [path]: Math.ceil(durationMs / 1000) };
+  const entries = listTestFiles('.').flatMap((file) => (file in durations ? [[file, durations[file]]] : []));
+  writeFileSync(DURATIONS_FILE, `${JSON.stringify(Object.fromEntries(entries), null, 2)}\n`);
+}
+
+/** Turns skipped tests into failures. A test that is skipped without a reason is for another platform, and stays so. */
+function failSkipped(result: FileResult): FileResult {
+  const tests = result.tests.map((test) =>
+    test.status === 'skipped' && test.detail !== NO_REASON
+      ? { ...test, status: 'failed' as const, detail: `The test was requested, but cannot run: ${test.detail}` }
+      : test,
+  );
+  return { ...result, tests };
 }
 
 async function runAll(): Promise<FileResult[]> {
@@ -85,7 +127,9 @@ async function runAll(): Promise<FileResult[]> {
       const path = (job % 2 === 0 ? queue.shift() : queue.pop()) as string;
       // Node parses the extra CA certificates whenever a process starts, and the tests start hundreds of processes.
       const env = mayDownload(path) ? run.env : { ...run.env, NODE_EXTRA_CA_CERTS: undefined };
-      const result = await runFile(path, { ...run, env });
+      const outcome = await runFile(path, { ...run, env });
+      const result = maySkip ? outcome : failSkipped(outcome);
+      if (options.record) recordDuration(result);
       results.push(result);
       report(result, results.length);
     }

@@ -5,6 +5,9 @@ import { inspect } from 'node:util';
 /** Line prefix that distinguishes test results from other output of the test process. */
 export const RESULT_PREFIX = '\u001eresult ';
 
+/** The `detail` of a test that was skipped without a reason. */
+export const NO_REASON = 'not for this platform or tier';
+
 export interface TestResult {
   readonly title: string;
   readonly status: 'passed' | 'failed' | 'skipped';
@@ -27,7 +30,7 @@ export default async function* reporter(events: AsyncIterable<TestEvent>): Async
       if (failureType === 'subtestsFailed') continue;
       yield line({ ...test, status: 'failed', failureType, detail: inspect(cause ?? message, { depth: 1 }) });
     } else if (data.skip !== undefined) {
-      yield line({ ...test, status: 'skipped', detail: data.skip === true ? 'no reason given' : String(data.skip) });
+      yield line({ ...test, status: 'skipped', detail: data.skip === true ? NO_REASON : String(data.skip) });
     } else if (data.details.type !== 'suite') {
       yield line({ ...test, status: 'passed' });
     }
