@@ -2,12 +2,14 @@
 import type { Argv } from 'yargs';
 import { ZkraftError } from '../common/index.ts';
 import type { Config } from '../config/index.ts';
-import { settingsFlags } from './options.ts';
+import type { LocalNetwork } from '../dev/local-network.ts';
+import { dirFlag, type NetworkArgs, withDatabaseSettings } from './network.ts';
+import { settingsFlags, settingsOf } from './options.ts';
 import type { Terminal } from './terminal.ts';
 
 export type BackupPart = 'database' | 'raft';
 
-export interface PartArgs {
+export interface PartArgs extends NetworkArgs {
   readonly json: boolean;
   readonly only?: BackupPart;
   readonly 'raft-dir'?: string;
@@ -15,7 +17,7 @@ export interface PartArgs {
 }
 
 export const partFlags = <T>(yargs: Argv<T>, executable: string) =>
-  settingsFlags(yargs, ['database'])
+  dirFlag(settingsFlags(yargs, ['database']))
     .option('raft-dir', {
       type: 'string',
       requiresArg: true,
@@ -33,19 +35,33 @@ export const partFlags = <T>(yargs: Argv<T>, executable: string) =>
     })
     .option('json', { type: 'boolean', default: false, describe: 'Print progress and the result as JSON lines' });
 
-/** Returns `--raft-dir`, or else `coordinator.raft.raft_dir` if that setting was given explicitly. */
-export function raftDirOf(argv: PartArgs, config: Config): string | undefined {
-  if (argv['raft-dir'] !== undefined) return argv['raft-dir'];
-  const key = 'coordinator.raft.raft_dir';
-  return config.sourceOf(key) === 'default' ? undefined : config.get(key);
+export interface BackupTarget {
+  readonly config: Config;
+  readonly local: LocalNetwork | undefined;
+  /** `--raft-dir`, or else `coordinator.raft.raft_dir` if that setting was given for a network that is not local. */
+  readonly raftDir: string | undefined;
 }
 
-/** Throws a `usage` error if `--only database` is combined with `--raft-dir`. */
-export function checkPartFlags({ only, ...argv }: PartArgs): void {
-  if (only !== 'database' || argv['raft-dir'] === undefined) return;
-  throw new ZkraftError('usage', '--only database cannot be combined with --raft-dir; remove one of them', {
-    field: 'only',
-  });
+/** Runs `body` with the network to back up or restore. `--only raft` needs no database, so it looks for no network. */
+export async function withTarget<T>(
+  argv: PartArgs,
+  terminal: Terminal,
+  body: (target: BackupTarget) => Promise<T>,
+): Promise<T> {
+  const { only, 'raft-dir': flag } = argv;
+  if (only === 'database' && flag !== undefined) {
+    throw new ZkraftError('usage', '--only database cannot be combined with --raft-dir; remove one of them', {
+      field: 'only',
+    });
+  }
+  const { withDatabaseAddress } = await import('../launch/database.ts');
+  const runBody = (config: Config, local?: LocalNetwork): Promise<T> => {
+    const key = 'coordinator.raft.raft_dir';
+    const setting = local || config.sourceOf(key) === 'default' ? undefined : config.get(key);
+    const raftDir = only === 'database' ? undefined : (flag ?? setting);
+    return withDatabaseAddress(config, body({ config, local, raftDir }));
+  };
+  return await (only === 'raft' ? runBody(settingsOf({ ...argv })) : withDatabaseSettings(argv, terminal, runBody));
 }
 
 /**

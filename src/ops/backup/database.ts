@@ -250,3 +250,13 @@ export async function restoreDatabase(options: RestoreOptions): Promise<Database
     return await readSummary(client);
   });
 }
+
+/**
+ * Gives the database to the cluster `clusterId`, whatever its Raft log contains. The higher generation makes that
+ * cluster's writes supersede the restored rows. Does nothing if no cluster has claimed the database.
+ */
+export async function assignDatabase(database: DatabaseOptions, clusterId: string): Promise<void> {
+  await withSession(database, 'assigning the database to the cluster', (client) =>
+    client.query('UPDATE cluster SET cluster_id = $1, generation = generation + 1, cursor = 0', [clusterId]),
+  );
+}

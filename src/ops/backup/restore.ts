@@ -11,6 +11,7 @@
  * that the member stored after the backup was created. If the member rejoined its old cluster, that cluster could lose
  * committed entries.
  */
+import { existsSync } from 'node:fs';
 import { copyFile, mkdir, readdir, rm, rmdir } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { diskFailure, makeDirectory, ZkraftError } from '../../common/index.ts';
@@ -23,7 +24,7 @@ import {
 } from '../../raft/index.ts';
 import { checkMasterKeys, type DatabaseOptions, masterKeyId, type S3Options } from '../../store/index.ts';
 import type { DatabaseSummary } from './database.ts';
-import { findPgRestore, inspectTarget, restoreDatabase } from './database.ts';
+import { assignDatabase, findPgRestore, inspectTarget, restoreDatabase } from './database.ts';
 import {
   type DatabasePart,
   DUMP_FILE,
@@ -49,6 +50,11 @@ export interface RestoreBackupOptions {
   readonly skipS3Check?: boolean;
   /** Destination of the Raft data. */
   readonly raftDir: string | undefined;
+  /**
+   * Raft directory of a stopped coordinator whose cluster takes over the restored database, even if the backup is from
+   * another cluster. It is ignored if the directory does not exist.
+   */
+  readonly assignTo?: string | undefined;
   /** Name of the target database, as confirmation that its contents may be replaced. */
   readonly replaceDatabase?: string | undefined;
   /** Path of the target Raft directory, as confirmation that its contents may be moved aside. */
@@ -104,18 +110,21 @@ export async function restoreBackup(options: RestoreBackupOptions): Promise<Rest
   const parts = selectParts(manifest, options);
   if (parts.database !== undefined) await checkDatabase(parts.database, options);
   if (!options.skipS3Check) await checkS3Objects(parts.database?.s3_keys ?? [], options.s3, signal);
+  const { assignTo } = options;
+  const owner = assignTo !== undefined && existsSync(assignTo) ? await inspectDirectory(assignTo) : undefined;
   const target = parts.raft && (await checkRaftDir(options));
   const recovered = target && (await stage(from, manifest, target, options));
   let database: DatabaseSummary | undefined;
   try {
     signal?.throwIfAborted();
-    onProgress?.(0.5, 'restoring the database');
+    if (parts.database) onProgress?.(0.5, 'restoring the database');
     database = parts.database && (await restoreAndVerifyDatabase(from, parts.database, options));
+    if (database && owner) await assignDatabase(options.database, owner.identity.clusterId);
   } catch (error) {
     if (target !== undefined) await unstage(target);
     throw error;
   }
-  onProgress?.(0.95, 'installing the Raft directory');
+  if (target) onProgress?.(0.95, 'installing the Raft directory');
   const previousDataDir = target && (await installRaftDir(target, database !== undefined));
   onProgress?.(1, 'done');
   return { manifest, database, raft: target && { dir: target.dir, previousDataDir, recovered } };

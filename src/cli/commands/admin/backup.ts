@@ -1,8 +1,8 @@
 /** `zkraft admin backup`: copies the database and a node's Raft directory to a backup directory. */
 import type { CommandModule } from 'yargs';
 import { ZkraftError } from '../../../common/index.ts';
-import { checkPartFlags, type PartArgs, partFlags, raftDirOf, stageProgress } from '../../backup-flags.ts';
-import { settingsOf } from '../../options.ts';
+import { encryptionKeyFile } from '../../../dev/local-network.ts';
+import { type PartArgs, partFlags, stageProgress, withTarget } from '../../backup-flags.ts';
 import { run } from '../../run.ts';
 import { table } from '../../terminal.ts';
 
@@ -32,28 +32,28 @@ export const backup: CommandModule<object, Args> = {
       ),
   handler: (argv) =>
     run(argv.json, async ({ terminal, signal }) => {
-      checkPartFlags(argv);
-      const { databaseOptions, withDatabaseAddress } = await import('../../../launch/database.ts');
+      const { databaseOptions } = await import('../../../launch/database.ts');
       const { createBackup } = await import('../../../ops/backup/index.ts');
-      const config = settingsOf(argv as unknown as Record<string, unknown>);
-      const { only } = argv;
-      const raftDir = only === 'database' ? undefined : raftDirOf(argv, config);
-      if (only === 'raft' && raftDir === undefined) {
-        throw new ZkraftError('usage', '--only raft requires --raft-dir or the coordinator.raft.raft_dir setting', {
-          field: 'raft-dir',
-        });
-      }
-      const progress = stageProgress(terminal, 'Backing up');
-      const work = createBackup({
-        to: argv.to,
-        database: only === 'raft' ? undefined : databaseOptions(config),
-        raftDir,
-        binDir: argv['pg-bin'],
-        env: process.env,
-        signal,
-        onProgress: progress.update,
+      const { dir, manifest, bytes, local } = await withTarget(argv, terminal, async ({ config, local, raftDir }) => {
+        const isRaftOnly = argv.only === 'raft';
+        if (isRaftOnly && raftDir === undefined) {
+          throw new ZkraftError('usage', '--only raft requires --raft-dir or the coordinator.raft.raft_dir setting', {
+            field: 'raft-dir',
+          });
+        }
+        const progress = stageProgress(terminal, 'Backing up');
+        const created = await createBackup({
+          to: argv.to,
+          database: isRaftOnly ? undefined : databaseOptions(config),
+          raftDir,
+          binDir: argv['pg-bin'],
+          env: process.env,
+          signal,
+          onProgress: progress.update,
+        }).finally(progress.stop);
+        return { ...created, local };
       });
-      const { dir, manifest, bytes } = await withDatabaseAddress(config, work).finally(progress.stop);
+      const keyLocation = local ? `Keep a copy of ${encryptionKeyFile(local.dir)}.` : 'Store that key separately.';
       const { database, raft, files } = manifest;
       terminal.event({ event: 'backup', success: true, dir, bytes, files: files.length, database, raft }, [
         `Backup complete: ${dir}, ${files.length} files, ${(bytes / 1e6).toFixed(1)} MB`,
@@ -67,7 +67,7 @@ export const backup: CommandModule<object, Args> = {
             ? []
             : [['Raft directory', `${raft.node}, generation ${raft.generation}, up to log entry ${raft.last_index}`]]),
         ]),
-        ...(database !== null && raft === null
+        ...(database !== null && raft === null && !local
           ? ['The backup does not include a Raft directory; see docs/guides/recover.md']
           : []),
         ...(database?.s3_keys.length
@@ -77,7 +77,7 @@ export const backup: CommandModule<object, Args> = {
           : []),
         ...(database?.master_key_ids ?? []).map(
           (id) =>
-            `The backup requires the master key with ID ${id}, which it does not contain. Store that key separately.`,
+            `The backup requires the master key with ID ${id}, which it does not contain. ${keyLocation}`,
         ),
       ]);
       return 0;

@@ -1,7 +1,8 @@
 /** `zkraft admin restore`: restores a database and a Raft directory from a backup. */
 import type { CommandModule } from 'yargs';
-import { checkPartFlags, type PartArgs, partFlags, raftDirOf, stageProgress } from '../../backup-flags.ts';
-import { settingsOf } from '../../options.ts';
+import { ZkraftError } from '../../../common/index.ts';
+import { coordinatorSettings, type LocalNetwork } from '../../../dev/local-network.ts';
+import { type PartArgs, partFlags, stageProgress, withTarget } from '../../backup-flags.ts';
 import { run } from '../../run.ts';
 
 interface Args extends PartArgs {
@@ -46,6 +47,7 @@ export const restore: CommandModule<object, Args> = {
         default: false,
         describe: 'Restore even if s3.bucket (S3_BUCKET) lacks circuit files to which the backup refers',
       })
+      .example('$0 admin restore --from monday --replace-database zkraft', 'Restore a stopped local network in place')
       .example(
         '$0 admin restore --from /backups/monday --raft-dir /var/lib/zkp/raft',
         'Restore into an empty database and directory',
@@ -56,31 +58,36 @@ export const restore: CommandModule<object, Args> = {
       ),
   handler: (argv) =>
     run(argv.json, async ({ terminal, signal }) => {
-      checkPartFlags(argv);
-      const { databaseOptions, withDatabaseAddress } = await import('../../../launch/database.ts');
+      const { databaseOptions } = await import('../../../launch/database.ts');
       const { masterKeysOf } = await import('../../../launch/encryption.ts');
       const { s3OptionsOf } = await import('../../../launch/s3.ts');
       const { restoreBackup } = await import('../../../ops/backup/index.ts');
-      const config = settingsOf(argv as unknown as Record<string, unknown>);
-      const progress = stageProgress(terminal, 'Restoring');
-      const work = restoreBackup({
-        from: argv.from,
-        only: argv.only,
-        database: databaseOptions(config),
-        encryptionKeys: argv['skip-key-check'] ? undefined : masterKeysOf(config),
-        s3: s3OptionsOf(config),
-        skipS3Check: argv['skip-s3-check'],
-        raftDir: raftDirOf(argv, config),
-        replaceDatabase: argv['replace-database'],
-        replaceRaftDir: argv['replace-raft-dir'],
-        forceNewCluster: argv['force-new-cluster'],
-        peersListed: config.get('coordinator.raft.peers').length,
-        binDir: argv['pg-bin'],
-        env: process.env,
-        signal,
-        onProgress: progress.update,
+      const { manifest, database, raft, local } = await withTarget(argv, terminal, async (target) => {
+        const { config, local, raftDir } = target;
+        checkStopped(local);
+        // A local network keeps its coordinators, which take over the restored database.
+        const keepsRaft = local !== undefined && raftDir === undefined;
+        const progress = stageProgress(terminal, 'Restoring');
+        const restored = await restoreBackup({
+          from: argv.from,
+          only: keepsRaft ? 'database' : argv.only,
+          database: databaseOptions(config),
+          encryptionKeys: argv['skip-key-check'] ? undefined : masterKeysOf(config),
+          s3: s3OptionsOf(config),
+          skipS3Check: argv['skip-s3-check'],
+          raftDir,
+          assignTo: keepsRaft ? coordinatorSettings(local).get('coordinator.raft.raft_dir') : undefined,
+          replaceDatabase: argv['replace-database'],
+          replaceRaftDir: argv['replace-raft-dir'],
+          forceNewCluster: argv['force-new-cluster'],
+          peersListed: config.get('coordinator.raft.peers').length,
+          binDir: argv['pg-bin'],
+          env: process.env,
+          signal,
+          onProgress: progress.update,
+        }).finally(progress.stop);
+        return { ...restored, local };
       });
-      const { manifest, database, raft } = await withDatabaseAddress(config, work).finally(progress.stop);
       const recovered = raft?.recovered;
       terminal.event(
         {
@@ -108,7 +115,7 @@ export const restore: CommandModule<object, Args> = {
             : [
                 `this node now forms the new cluster ${recovered.clusterId}; start this node, then wipe the Raft directories of the other nodes and add them with zkraft admin raft add-peer`,
               ]),
-          ...(database !== undefined && raft === undefined
+          ...(database !== undefined && raft === undefined && !local
             ? [
                 'coordinators that still have their Raft directories will write their task state to the restored database; see docs/guides/recover.md',
               ]
@@ -118,3 +125,9 @@ export const restore: CommandModule<object, Args> = {
       return 0;
     }),
 };
+
+function checkStopped(local: LocalNetwork | undefined): void {
+  if (local?.running === undefined) return;
+  const stop = local.kind === 'dev' ? 'Ctrl-C in its terminal' : `zkraft cluster down --dir ${local.dir}`;
+  throw new ZkraftError('already_running', `the network must be stopped during a restore; stop it with ${stop}`);
+}
