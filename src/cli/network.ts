@@ -118,10 +118,16 @@ export function findLocalNetwork(argv: NetworkArgs): LocalNetwork | undefined {
 /**
  * Returns the settings for a command that calls a coordinator's Raft port: the user's own, or those of the local
  * network, whose address is 127.0.0.1 and `coordinator.raft.raft_port`. Throws `network_not_found` if that network is
- * stopped.
+ * stopped, and `usage` if it is a dev network.
  */
 export function directSettings(argv: NetworkArgs): Config {
   const local = findLocalNetwork(argv);
+  if (local?.kind === 'dev') {
+    throw new ZkraftError(
+      'usage',
+      'zkraft dev has one coordinator and no Raft port; see its state with zkraft status, or start several coordinators with zkraft cluster up',
+    );
+  }
   return local === undefined ? settingsOf({ ...argv }) : localSettings(argv, local, addressesOf(local).databaseUrl);
 }
 

@@ -18,8 +18,6 @@ export interface NetworkRecord {
   readonly pid: number;
   readonly gatewayUrl: string;
   readonly databaseUrl: string;
-  /** Raft port of `zkraft dev`, which differs between runs. */
-  readonly raftPort?: number;
 }
 
 export interface LocalNetwork {
@@ -37,10 +35,9 @@ export const postgresDir = (dir: string): string => join(dir, 'postgres');
 export const settingsFile = (dir: string, name: string): string => join(dir, 'config', `${name}.yaml`);
 
 /** Reads the settings of the first coordinator: its Raft directory, port and certificates. */
-export function coordinatorSettings({ kind, dir, running }: LocalNetwork): Config {
+export function coordinatorSettings({ kind, dir }: LocalNetwork): Config {
   if (kind === 'cluster') return loadConfig({ file: settingsFile(dir, 'coordinator-1') });
-  const flags = { 'coordinator-raft-raft-dir': devRaftDir(dir), 'coordinator-raft-raft-port': running?.raftPort };
-  return loadConfig({ flags });
+  return loadConfig({ flags: { 'coordinator-raft-raft-dir': devRaftDir(dir) } });
 }
 
 /**

@@ -6,15 +6,7 @@
  */
 import { rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import {
-  freePort,
-  isPortFree,
-  type Logger,
-  makeDirectory,
-  replaceFile,
-  sha256Hex,
-  ZkraftError,
-} from '../common/index.ts';
+import { isPortFree, type Logger, makeDirectory, replaceFile, sha256Hex, ZkraftError } from '../common/index.ts';
 import { type Config, flagOf } from '../config/index.ts';
 import { launchCoordinator } from '../launch/coordinator.ts';
 import { launchGateway } from '../launch/gateway.ts';
@@ -136,13 +128,12 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
     group.addClosable('prover', () => prover.close());
 
     step(0.9, 'starting the coordinator');
-    const raftPort = await freePort();
     const coordinator = group.add(
       await launchCoordinator(config, {
         store,
         verifier: light,
         logger,
-        log: { dir: devRaftDir(dataDir), raftPort },
+        log: { dir: devRaftDir(dataDir), raftPort: 0 },
       }),
     );
     step(0.94, 'starting the gateway');
@@ -168,7 +159,6 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
       pid: process.pid,
       gatewayUrl: gatewayUrl.replace(/\/\/(0\.0\.0\.0|\[?::\]?):/, '//127.0.0.1:'),
       databaseUrl: postgres.connectionString,
-      raftPort,
     };
     const recordFile = join(dataDir, RECORD_FILES.dev);
     await replaceFile(recordFile, `${JSON.stringify(record, null, 2)}\n`);

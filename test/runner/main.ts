@@ -25,7 +25,10 @@ const options = await yargs(process.argv.slice(2))
   })
   .option('grep', { type: 'string', describe: 'Run only the tests whose title matches this regular expression' })
   .option('jobs', { type: 'number', describe: 'Number of files to run concurrently' })
-  .option('list', { type: 'boolean', describe: 'List the selected files without running them; long ones with durations' })
+  .option('list', {
+    type: 'boolean',
+    describe: 'List the selected files without running them; long ones with durations',
+  })
   .option('record', { type: 'boolean', describe: 'Save the durations of the long files that pass, for --list' })
   .option('skip', {
     type: 'boolean',

@@ -76,8 +76,7 @@ export const backup: CommandModule<object, Args> = {
             ]
           : []),
         ...(database?.master_key_ids ?? []).map(
-          (id) =>
-            `The backup requires the master key with ID ${id}, which it does not contain. ${keyLocation}`,
+          (id) => `The backup requires the master key with ID ${id}, which it does not contain. ${keyLocation}`,
         ),
       ]);
       return 0;
