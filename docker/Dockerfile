@@ -42,7 +42,7 @@ COPY circuits circuits
 COPY proto proto
 COPY docker/probe.mjs docker/make-secrets.mjs docker/
 COPY package.json LICENSE NOTICE ./
-ENV DATA_DIR=/var/lib/zkp/data
+ENV ZKRAFT_DATA_DIR=/var/lib/zkp/data
 # Limit malloc arenas. One arena per I/O thread would use about 40 MB more memory.
 ENV MALLOC_ARENA_MAX=2
 LABEL org.opencontainers.image.title="zkraft" \

@@ -26,7 +26,7 @@ x-process: &process
 
 x-database: &database
   DATABASE_HOST: postgres
-  DATABASE_NAME: zkp_network
+  DATABASE_DATABASE: zkp_network
   DATABASE_USER: zkp_user
   DATABASE_PASSWORD_FILE: /run/secrets/database-password
 
@@ -51,21 +51,16 @@ x-coordinator: &coordinator
 
 x-coordinator-settings: &coordinator-settings
   <<: *database
-  ENCRYPTION_KEY_FILE: /run/secrets/encryption-key
-  COORDINATOR_GRPC_HOST: 0.0.0.0
-  COORDINATOR_HTTP_HOST: 0.0.0.0
-  COORDINATOR_WORKER_TOKEN_FILE: /run/secrets/worker-token
-  COORDINATOR_ADMIN_TOKEN_FILE: /run/secrets/admin-token
-  COORDINATOR_TLS_CERT_FILE: /run/secrets/grpc.crt
-  COORDINATOR_TLS_KEY_FILE: /run/secrets/grpc.key
-  COORDINATOR_TLS_CLIENT_CA_FILE: /run/secrets/grpc-ca.crt
-  COORDINATOR_WORKER_CA_CERT_FILE: /run/secrets/worker-ca-crt
-  COORDINATOR_WORKER_CA_KEY_FILE: /run/secrets/worker-ca-key
-  # `zkraft admin workers` uses the worker TLS settings when run in this container.
-  WORKER_TLS_CA_FILE: /run/secrets/grpc-ca.crt
-  WORKER_TLS_CERT_FILE: /run/secrets/grpc.crt
-  WORKER_TLS_KEY_FILE: /run/secrets/grpc.key
-  COORDINATOR_RAFT_RAFT_HOST: 0.0.0.0
+  ZKRAFT_ENCRYPTION_KEY_FILE: /run/secrets/encryption-key
+  ZKRAFT_COORDINATOR_GRPC_HOST: 0.0.0.0
+  ZKRAFT_METRICS_HOST: 0.0.0.0
+  ZKRAFT_WORKER_TOKEN_FILE: /run/secrets/worker-token
+  ZKRAFT_COORDINATOR_ADMIN_TOKEN_FILE: /run/secrets/admin-token
+  ZKRAFT_TLS_CERT_FILE: /run/secrets/grpc.crt
+  ZKRAFT_TLS_KEY_FILE: /run/secrets/grpc.key
+  ZKRAFT_TLS_CA_FILE: /run/secrets/grpc-ca.crt
+  # The CA's private key is in the same directory, with the ending `key`.
+  ZKRAFT_COORDINATOR_WORKER_CA_CERT_FILE: /run/secrets/worker-ca-crt
   COORDINATOR_RAFT_PORT: '7000'
   COORDINATOR_RAFT_DIR: /var/lib/zkp/raft
   COORDINATOR_RAFT_PEERS: coordinator-1=coordinator-1:7000,coordinator-2=coordinator-2:7000,coordinator-3=coordinator-3:7000
@@ -102,11 +97,11 @@ x-worker: &worker
 
 x-worker-settings: &worker-settings
   WORKER_COORDINATOR_ADDRESS: coordinator-1:9090,coordinator-2:9090,coordinator-3:9090
-  WORKER_TOKEN_FILE: /run/secrets/worker-token
-  WORKER_TLS_CA_FILE: /run/secrets/grpc-ca.crt
-  WORKER_TLS_CERT_FILE: /run/secrets/grpc.crt
-  WORKER_TLS_KEY_FILE: /run/secrets/grpc.key
-  WORKER_HTTP_HOST: 0.0.0.0
+  ZKRAFT_WORKER_TOKEN_FILE: /run/secrets/worker-token
+  ZKRAFT_TLS_CA_FILE: /run/secrets/grpc-ca.crt
+  ZKRAFT_TLS_CERT_FILE: /run/secrets/grpc.crt
+  ZKRAFT_TLS_KEY_FILE: /run/secrets/grpc.key
+  ZKRAFT_METRICS_HOST: 0.0.0.0
 
 services:
   postgres:
@@ -197,7 +192,7 @@ services:
     environment:
       <<: *coordinator-settings
       COORDINATOR_ID: coordinator-1
-      COORDINATOR_ADVERTISE_ADDRESS: coordinator-1:9090
+      ZKRAFT_COORDINATOR_ADVERTISE_ADDRESS: coordinator-1:9090
     secrets:
       - database-password
       - encryption-key
@@ -222,7 +217,7 @@ services:
     environment:
       <<: *coordinator-settings
       COORDINATOR_ID: coordinator-2
-      COORDINATOR_ADVERTISE_ADDRESS: coordinator-2:9090
+      ZKRAFT_COORDINATOR_ADVERTISE_ADDRESS: coordinator-2:9090
     secrets:
       - database-password
       - encryption-key
@@ -247,7 +242,7 @@ services:
     environment:
       <<: *coordinator-settings
       COORDINATOR_ID: coordinator-3
-      COORDINATOR_ADVERTISE_ADDRESS: coordinator-3:9090
+      ZKRAFT_COORDINATOR_ADVERTISE_ADDRESS: coordinator-3:9090
     secrets:
       - database-password
       - encryption-key
@@ -277,13 +272,13 @@ services:
     environment:
       <<: *database
       SERVER_HOST: 0.0.0.0
-      AUTH_MODE: keys
+      ZKRAFT_AUTH_MODE: keys
       # The setup job generates single-party keys. Set to false after installing ceremony keys; see README.md.
-      CIRCUITS_ALLOW_SINGLE_PARTY_KEYS: '${ZKRAFT_ALLOW_SINGLE_PARTY_KEYS:-true}'
+      ZKRAFT_CIRCUITS_ALLOW_SINGLE_PARTY_KEYS: '${ZKRAFT_ALLOW_SINGLE_PARTY_KEYS:-true}'
       # Circuit validation copies the uploaded files here, because /tmp is small and counts as memory.
       TMPDIR: /var/lib/zkp/data
-      ENCRYPTION_KEY_FILE: /run/secrets/encryption-key
-      METRICS_TOKEN_FILE: /run/secrets/metrics-token
+      ZKRAFT_ENCRYPTION_KEY_FILE: /run/secrets/encryption-key
+      ZKRAFT_METRICS_TOKEN_FILE: /run/secrets/metrics-token
     secrets: [database-password, encryption-key, metrics-token]
     volumes:
       - validation:/var/lib/zkp/data
@@ -339,7 +334,7 @@ services:
     restart: on-failure:1
     environment:
       <<: *database
-      ENCRYPTION_KEY_FILE: /run/secrets/encryption-key
+      ZKRAFT_ENCRYPTION_KEY_FILE: /run/secrets/encryption-key
     secrets: [database-password, encryption-key]
     depends_on:
       postgres:

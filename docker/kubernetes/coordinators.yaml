@@ -96,7 +96,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
-            - name: COORDINATOR_ADVERTISE_ADDRESS
+            - name: ZKRAFT_COORDINATOR_ADVERTISE_ADDRESS
               value: $(COORDINATOR_ID).coordinators:9090
           ports:
             - { name: grpc, containerPort: 9090 }

@@ -108,7 +108,7 @@ spec:
             - { name: tokens, mountPath: /etc/zkraft/tokens, readOnly: true }
             - { name: tmp, mountPath: /tmp }
       volumes:
-        # Holds the files of one circuit during validation. The size must exceed uploads.owner_bytes_max.
+        # Holds the files of one circuit during validation. The size must exceed server.storage_bytes_max.
         - name: tmp
           emptyDir: { sizeLimit: 20Gi }
         - name: database

@@ -24,7 +24,7 @@ spec:
       command: [sleep]
       args: [infinity]
       env:
-        - { name: ENCRYPTION_KEY_FILE, value: /etc/zkraft/encryption/key }
+        - { name: ZKRAFT_ENCRYPTION_KEY_FILE, value: /etc/zkraft/encryption/key }
       envFrom:
         - configMapRef:
             name: database

@@ -7,7 +7,7 @@ metadata:
 data:
   DATABASE_HOST: postgres.database.svc
   DATABASE_PORT: '5432'
-  DATABASE_NAME: zkp_network
+  DATABASE_DATABASE: zkp_network
   DATABASE_USER: zkp_user
   # To use a private CA, mount its certificate and set NODE_EXTRA_CA_CERTS.
   DATABASE_SSL_MODE: verify-full
@@ -19,21 +19,16 @@ metadata:
   name: coordinator
   namespace: zkraft
 data:
-  ENCRYPTION_KEY_FILE: /etc/zkraft/encryption/key
-  COORDINATOR_GRPC_HOST: 0.0.0.0
-  COORDINATOR_HTTP_HOST: 0.0.0.0
-  COORDINATOR_WORKER_TOKEN_FILE: /etc/zkraft/tokens/worker-token
-  COORDINATOR_ADMIN_TOKEN_FILE: /etc/zkraft/tokens/admin-token
-  COORDINATOR_TLS_CERT_FILE: /etc/zkraft/grpc/tls.crt
-  COORDINATOR_TLS_KEY_FILE: /etc/zkraft/grpc/tls.key
-  COORDINATOR_TLS_CLIENT_CA_FILE: /etc/zkraft/grpc/ca.crt
-  COORDINATOR_WORKER_CA_CERT_FILE: /etc/zkraft/grpc/worker-ca.crt
-  COORDINATOR_WORKER_CA_KEY_FILE: /etc/zkraft/grpc/worker-ca.key
-  # `zkraft admin workers` uses the worker TLS settings when run in a coordinator pod.
-  WORKER_TLS_CA_FILE: /etc/zkraft/grpc/ca.crt
-  WORKER_TLS_CERT_FILE: /etc/zkraft/grpc/tls.crt
-  WORKER_TLS_KEY_FILE: /etc/zkraft/grpc/tls.key
-  COORDINATOR_RAFT_RAFT_HOST: 0.0.0.0
+  ZKRAFT_ENCRYPTION_KEY_FILE: /etc/zkraft/encryption/key
+  ZKRAFT_COORDINATOR_GRPC_HOST: 0.0.0.0
+  ZKRAFT_METRICS_HOST: 0.0.0.0
+  ZKRAFT_WORKER_TOKEN_FILE: /etc/zkraft/tokens/worker-token
+  ZKRAFT_COORDINATOR_ADMIN_TOKEN_FILE: /etc/zkraft/tokens/admin-token
+  ZKRAFT_TLS_CERT_FILE: /etc/zkraft/grpc/tls.crt
+  ZKRAFT_TLS_KEY_FILE: /etc/zkraft/grpc/tls.key
+  ZKRAFT_TLS_CA_FILE: /etc/zkraft/grpc/ca.crt
+  # The CA's private key is in the same directory, with the ending `key`.
+  ZKRAFT_COORDINATOR_WORKER_CA_CERT_FILE: /etc/zkraft/grpc/worker-ca.crt
   COORDINATOR_RAFT_PORT: '7000'
   COORDINATOR_RAFT_DIR: /var/lib/zkp/raft
   # All coordinators, by pod name. The first one bootstraps the cluster.
@@ -51,13 +46,13 @@ metadata:
   name: gateway
   namespace: zkraft
 data:
-  ENCRYPTION_KEY_FILE: /etc/zkraft/encryption/key
-  METRICS_TOKEN_FILE: /etc/zkraft/tokens/metrics-token
+  ZKRAFT_ENCRYPTION_KEY_FILE: /etc/zkraft/encryption/key
+  ZKRAFT_METRICS_TOKEN_FILE: /etc/zkraft/tokens/metrics-token
   SERVER_HOST: 0.0.0.0
-  AUTH_MODE: keys
+  ZKRAFT_AUTH_MODE: keys
   # The setup job generates single-party keys. The gateway rejects tasks for those keys until ceremony keys replace them
   # or this setting is true. See docker/README.md.
-  CIRCUITS_ALLOW_SINGLE_PARTY_KEYS: 'false'
+  ZKRAFT_CIRCUITS_ALLOW_SINGLE_PARTY_KEYS: 'false'
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -66,8 +61,8 @@ metadata:
   namespace: zkraft
 data:
   WORKER_COORDINATOR_ADDRESS: coordinator-1.coordinators:9090,coordinator-2.coordinators:9090,coordinator-3.coordinators:9090
-  WORKER_TOKEN_FILE: /etc/zkraft/tokens/worker-token
-  WORKER_TLS_CA_FILE: /etc/zkraft/grpc/ca.crt
-  WORKER_TLS_CERT_FILE: /etc/zkraft/grpc/tls.crt
-  WORKER_TLS_KEY_FILE: /etc/zkraft/grpc/tls.key
-  WORKER_HTTP_HOST: 0.0.0.0
+  ZKRAFT_WORKER_TOKEN_FILE: /etc/zkraft/tokens/worker-token
+  ZKRAFT_TLS_CA_FILE: /etc/zkraft/grpc/ca.crt
+  ZKRAFT_TLS_CERT_FILE: /etc/zkraft/grpc/tls.crt
+  ZKRAFT_TLS_KEY_FILE: /etc/zkraft/grpc/tls.key
+  ZKRAFT_METRICS_HOST: 0.0.0.0

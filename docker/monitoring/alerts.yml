@@ -118,7 +118,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: A gateway has reached its limit of concurrent long polls
-          description: Raise server.long_polls_max, or start another gateway.
+          description: Start another gateway.
 
   - name: zkraft-workers
     rules:

@@ -38,8 +38,7 @@ export async function httpPage(): Promise<string> {
 async function openApi(): Promise<{ paths: Record<string, Record<string, Operation>> }> {
   const absent = {} as never;
   const options: GatewayOptions = {
-    host: '127.0.0.1',
-    port: 0,
+    'server.port': 0,
     tasks: absent,
     batches: absent,
     health: absent,

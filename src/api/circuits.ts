@@ -193,9 +193,7 @@ export const addBody = Type.Object(
     ),
     stage,
     timeout: Type.Optional(
-      duration(
-        "the time limit for one proving attempt, from 1s to circuits.proof_timeout_max; by default derived from the circuit's cost",
-      ),
+      duration("the time limit for one proving attempt, from 1s to 10m; by default derived from the circuit's cost"),
     ),
   },
   { ...closed, examples: [{ circuit_id: 'multiplier', files: { zkey: 'a'.repeat(64), wasm: 'b'.repeat(64) } }] },
@@ -207,9 +205,7 @@ export const registrationParams = Type.Object({ id: Type.String({ description: '
 
 export const registrationQuery = Type.Object(
   {
-    wait: Type.Optional(
-      duration('maximum time to wait for the registration to finish, such as 20s; capped at server.long_poll_max'),
-    ),
+    wait: Type.Optional(duration('maximum time to wait for the registration to finish, such as 20s; capped at 30s')),
   },
   closed,
 );

@@ -30,8 +30,7 @@ export const waitQuery = Type.Object(
     wait: Type.Optional(
       Type.String({
         pattern: '^\\d{1,9}(ms|s|m|h)$',
-        description:
-          'maximum time to wait for the task to finish, as a duration such as 20s; capped at server.long_poll_max',
+        description: 'maximum time to wait for the task to finish, as a duration such as 20s; capped at 30s',
         examples: ['20s'],
       }),
     ),
@@ -58,8 +57,7 @@ export const resultsQuery = Type.Object(
     wait: Type.Optional(
       Type.String({
         pattern: '^\\d{1,9}(ms|s|m|h)$',
-        description:
-          'maximum time to wait for the next result, as a duration such as 20s; capped at server.long_poll_max',
+        description: 'maximum time to wait for the next result, as a duration such as 20s; capped at 30s',
         examples: ['20s'],
       }),
     ),

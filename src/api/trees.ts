@@ -203,7 +203,7 @@ const tree = {
   circuit_versions: circuitVersions,
   ...state,
   oldest_version: Type.Integer({ description: 'the oldest retained version' }),
-  storage_bytes: Type.Integer({ description: 'bytes that the tree counts against trees.owner_bytes_max' }),
+  storage_bytes: Type.Integer({ description: 'bytes that the tree counts against server.storage_bytes_max' }),
   created_at: time('time at which the tree was created'),
 };
 const version = {

@@ -23,8 +23,8 @@ export const CLUSTER_DIR = './.zkraft-cluster';
 export const stringOption = (describe: string) => ({ type: 'string', requiresArg: true, describe }) as const;
 
 /**
- * Adds `--config` and a flag for every setting in `sections`. `--help` shows only the settings that are also in
- * `mainSettings`; `--help-all` adds the others, grouped by section.
+ * Adds `--config` and a flag for every setting in `sections`, which can also list single keys. `--help` shows only the
+ * settings that are also in `mainSettings`; `--help-all` adds the others, grouped by section.
  */
 export function settingsFlags<T>(
   yargs: Argv<T>,
@@ -33,7 +33,7 @@ export function settingsFlags<T>(
 ): Argv<T & { config?: string }> {
   yargs.showHidden('help-all', 'Show help including all settings');
   for (const key of SETTING_KEYS) {
-    if (!sections.includes(sectionOf(key))) continue;
+    if (!sections.includes(sectionOf(key)) && !sections.includes(key)) continue;
     const row = SETTINGS[key] as Setting;
     const isList = Array.isArray(row.default);
     yargs.option(flagOf(key), {

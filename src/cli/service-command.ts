@@ -20,7 +20,8 @@ export function serviceCommand(definition: {
   readonly name: ServiceCommand;
   readonly describe: string;
   /**
-   * Sections of the settings table that the command accepts as flags, in addition to `data`, `logging` and `metrics`.
+   * Sections and single keys of the settings table that the command accepts as flags, in addition to `data`, `logging`
+   * and `metrics`.
    */
   readonly sections: readonly string[];
   /** Settings whose flags `--help` lists. `--help-all` also lists the others. */
@@ -29,7 +30,7 @@ export function serviceCommand(definition: {
   /** Adds flags that are not derived from the settings table. */
   readonly flags?: (yargs: Argv) => void;
   /** Converts those flags to settings flags. */
-  readonly settingsFrom?: (argv: Readonly<Record<string, unknown>>) => Record<string, unknown>;
+  readonly settingsFrom?: (argv: Readonly<Record<string, unknown>>) => Promise<Record<string, unknown>>;
   /** Starts the service. Adds each opened resource to `group`, which closes the resources on shutdown. */
   readonly start: (config: Config, group: ServiceGroup, logger: Logger, signal: AbortSignal) => Promise<RunningService>;
 }): CommandModule<object, ServiceArgs> {
@@ -49,7 +50,7 @@ export function serviceCommand(definition: {
     handler: (argv) =>
       run(argv.json, async ({ terminal, signal }) => {
         const flags = argv as unknown as Record<string, unknown>;
-        const config = settingsOf({ ...flags, ...definition.settingsFrom?.(flags) });
+        const config = settingsOf({ ...flags, ...(await definition.settingsFrom?.(flags)) });
         if (argv['print-config'] === true) return await printConfig(definition.name, config, terminal);
         const { createLogger, logFormatOf } = await import('../common/logging/index.ts');
         const logging = {

@@ -195,7 +195,7 @@ export const ERROR_TABLE = {
     'FAILED_PRECONDITION',
     false,
     2,
-    'The event stream cannot resume at this ID, because the event is older than events.retention or the database was restored. Open a new stream, then read the status of your unfinished tasks.',
+    'The event stream cannot resume at this ID, because the event is older than 24 hours or the database was restored. Open a new stream, then read the status of your unfinished tasks.',
   ),
   webhook_not_found: row(404, 'NOT_FOUND', false, 2, 'The webhook does not exist or belongs to another owner.'),
   webhook_disabled: row(409, 'FAILED_PRECONDITION', false, 2, 'The webhook is disabled. Enable it first.'),
@@ -206,7 +206,7 @@ export const ERROR_TABLE = {
     'NOT_FOUND',
     false,
     2,
-    'The tree version does not exist yet or is no longer retained (trees.versions_kept, trees.version_retention).',
+    'The tree version does not exist yet or is no longer retained (see trees.version_retention).',
   ),
   tree_version_conflict: row(
     409,
@@ -243,7 +243,7 @@ export const ERROR_TABLE = {
     'RESOURCE_EXHAUSTED',
     false,
     2,
-    'The request would exceed a per-owner limit on stored trees, uploads, circuits or webhooks (such as trees.owner_bytes_max, trees.owner_trees_max or uploads.owner_bytes_max).',
+    'The request would exceed a per-owner limit on stored trees, uploads, circuits or webhooks (such as server.storage_bytes_max).',
   ),
   route_not_found: row(
     404,
@@ -331,7 +331,7 @@ export const ERROR_TABLE = {
     'UNAVAILABLE',
     true,
     4,
-    'The process has no master key for private data. The operator must set encryption.key (ENCRYPTION_KEY_FILE) on every gateway and coordinator.',
+    'The process has no master key for private data. The operator must set encryption.key (ZKRAFT_ENCRYPTION_KEY_FILE) on every gateway and coordinator.',
   ),
   encryption_key_wrong: row(
     503,
@@ -541,13 +541,7 @@ export const ERROR_TABLE = {
     1,
     'The worker returned the task because another task of the same assignment timed out.',
   ),
-  attempts_exhausted: row(
-    500,
-    'ABORTED',
-    false,
-    1,
-    'The task failed on every allowed attempt (coordinator.max_attempts).',
-  ),
+  attempts_exhausted: row(500, 'ABORTED', false, 1, 'The task failed on every allowed attempt.'),
   task_cancelled: row(409, 'CANCELLED', false, 1, 'The task was cancelled.'),
 
   // Proving.

@@ -1,14 +1,24 @@
 /**
  * Loads the configuration. Precedence, highest first: flag, environment, file, default.
  *
- * The loader throws `config_invalid` for an unknown key in the file or for an invalid value. For an invalid value, the
- * message names the key, the source of the value and the allowed values.
+ * The loader throws `config_invalid` for an unknown key in the file, an invalid value or an invalid combination of
+ * values. The message names the keys, the source of the value and the allowed values.
  */
 import { readFileSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { isLoopback, isWildcard, parseDurationMs, ZkraftError } from '../common/index.ts';
+import { isWildcard, parseDurationMs, ZkraftError } from '../common/index.ts';
+import { checkCombinations } from './combinations.ts';
+import { envOf, isServiceLink } from './environment.ts';
 import { findViolation } from './schema.ts';
-import { envOf, flagOf, SETTING_KEYS, SETTINGS, type Setting, type SettingKey, type SettingValue } from './table.ts';
+import {
+  flagOf,
+  SETTING_KEYS,
+  SETTINGS,
+  type Setting,
+  type SettingKey,
+  type Settings,
+  type SettingValue,
+} from './table.ts';
 
 const FILE_BYTES_MAX = 1024 * 1024;
 
@@ -24,14 +34,16 @@ export interface ConfigSources {
 }
 
 export interface Config {
+  /** All values, in the form that services take. */
+  readonly settings: Settings;
   get<K extends SettingKey>(key: K): SettingValue<K>;
   /**
    * Returns a setting's value, as `get` does. If the setting is a secret that was loaded through a `_FILE` environment
    * variable, reads the file again. Falls back to the startup value if the file is now unreadable or invalid.
    */
   latest<K extends SettingKey>(key: K): SettingValue<K>;
-  /** Returns a duration setting in milliseconds. */
-  ms(key: SettingKey): number;
+  /** Returns a copy in which `keys` have their default values. */
+  without(keys: readonly SettingKey[]): Config;
   /** Returns the source of a setting's value: `flag --NAME`, `environment NAME`, `file PATH` or `default`. */
   sourceOf(key: SettingKey): string;
   /** Renders all settings for `--print-config`, with non-empty secrets replaced by `[set]`. */
@@ -57,8 +69,9 @@ export function loadConfig(sources: ConfigSources = {}): Config {
       return values.get(key);
     }
   };
+  for (const [key, value] of derivedDefaults(makeConfig(values, origins, latest))) values.set(key, value);
   const config = makeConfig(values, origins, latest);
-  for (const [key, value] of derivedDefaults(config)) values.set(key, value);
+  checkCombinations(config);
   return config;
 }
 
@@ -71,7 +84,8 @@ function findValue(
   if (flag !== undefined) return { raw: flag, origin: `flag --${flagOf(key)}` };
   for (const name of envOf(key)) {
     const value = sources.env?.[name];
-    if (value !== undefined && value !== '') return { raw: value, origin: `environment ${name}` };
+    if (value !== undefined && value !== '' && !isServiceLink(name, value))
+      return { raw: value, origin: `environment ${name}` };
     const path = sources.env?.[`${name}_FILE`];
     if ((SETTINGS[key] as Setting).secret && path)
       return { raw: readSecret(path, name), origin: `environment ${name}_FILE` };
@@ -105,15 +119,9 @@ function validateValue(key: SettingKey, raw: unknown, origin: string): unknown {
   const violation = findViolation(schema, value);
   if (violation === undefined) return value;
   const shown = secret ? 'the value' : JSON.stringify(raw);
-  throw new ZkraftError('config_invalid', `${key}: ${shown} (from ${origin}) ${describe(schema, violation)}`, {
+  throw new ZkraftError('config_invalid', `${key}: ${shown} (from ${origin}) ${violation}`, {
     field: key,
   });
-}
-
-function describe(schema: object, violation: string): string {
-  if ('pattern' in schema && String(schema.pattern).includes('ms|s|m|h'))
-    return 'is not a duration such as 50ms, 1s, 5m or 2h';
-  return violation;
 }
 
 function fromText(
@@ -219,17 +227,25 @@ function makeConfig(
     }
     return out;
   };
+  const settings = SETTING_KEYS.map((key) => {
+    const value = values.get(key);
+    return [key, SETTINGS[key].schema.type === 'duration' ? parseDurationMs(String(value)) : value];
+  });
   return {
+    settings: Object.fromEntries(settings) as Settings,
     get: <K extends SettingKey>(key: K) => values.get(key) as SettingValue<K>,
     latest: <K extends SettingKey>(key: K) => latest(key) as SettingValue<K>,
-    ms: (key) => parseDurationMs(String(values.get(key)), key),
+    without: (keys) =>
+      makeConfig(
+        new Map([...values, ...keys.map((key) => [key, SETTINGS[key].default] as const)]),
+        new Map([...origins].filter(([key]) => !keys.includes(key))),
+        latest,
+      ),
     sourceOf: (key) => origins.get(key) ?? 'default',
     toYaml: () => yaml().stringify(nested()),
     toJSON: nested,
   };
 }
-
-const ALL_INTERFACES = '0.0.0.0';
 
 /** Returns the values that replace the defaults of the settings table. Explicit settings take precedence over them. */
 function derivedDefaults(config: Config): Map<SettingKey, string> {
@@ -237,20 +253,20 @@ function derivedDefaults(config: Config): Map<SettingKey, string> {
   const derive = (key: SettingKey, value: string): void => {
     if (config.sourceOf(key) === 'default') derived.set(key, value);
   };
-  const isPrivate = config.get('coordinator.private_network');
-  if (isPrivate) {
-    derive('coordinator.grpc_host', ALL_INTERFACES);
-    derive('coordinator.http_host', ALL_INTERFACES);
+  if (config.get('coordinator.private_network')) {
+    derive('coordinator.grpc_host', '0.0.0.0');
+    derive('metrics.host', '0.0.0.0');
   }
   const name = config.get('coordinator.raft.node_id') || config.get('coordinator.id');
   const peer = config.get('coordinator.raft.peers').find(({ id }) => id === name);
   if (peer === undefined) return derived;
   const host = peer.address.replace(/:\d+$/, '');
-  if (isPrivate || (config.get('coordinator.raft.tls_enabled') && !isLoopback(host)))
-    derive('coordinator.raft.raft_host', ALL_INTERFACES);
   const grpcPort = config.get('coordinator.grpc_port');
   if (grpcPort !== 0 && isWildcard(derived.get('coordinator.grpc_host') ?? config.get('coordinator.grpc_host'))) {
     derive('coordinator.advertise_address', `${host}:${grpcPort}`);
   }
   return derived;
 }
+
+/** The default of every setting. A service uses these values for the settings that its caller omits. */
+export const DEFAULT_SETTINGS: Settings = loadConfig().settings;

@@ -1,12 +1,18 @@
 /**
- * Validates values against the subset of JSON Schema that the settings table uses. Every command validates settings,
- * and loading a general validator would add substantially to the run time of a short command.
+ * Validates values against the subset of JSON Schema that the settings table uses, extended with a type for durations.
+ * Every command validates settings, and loading a general validator would add substantially to the run time of a short
+ * command.
  */
+import { parseDurationMs } from '../common/index.ts';
+
+/** A duration such as 50ms, 1s or 5m. */
+export type Duration = `${number}${'ms' | 's' | 'm' | 'h'}`;
 
 export type JsonSchema = Readonly<
   | { type: 'boolean' }
   | { type: 'integer' | 'number'; minimum: number; maximum: number }
   | { type: 'string'; maxLength?: number; pattern?: string; enum?: readonly string[] }
+  | { type: 'duration'; minimum: Duration; maximum: Duration }
   | { type: 'array'; items: JsonSchema; maxItems: number }
   | { type: 'object'; properties: Record<string, JsonSchema>; required: readonly string[]; additionalProperties: false }
 >;
@@ -31,6 +37,13 @@ export function findViolation(schema: JsonSchema, value: unknown): string | unde
       if (typeof value !== 'string') return 'must be a string';
       if ([...value].length > maxLength) return `must have at most ${maxLength} characters`;
       return new RegExp(pattern, 'u').test(value) ? undefined : `must match the pattern ${pattern}`;
+    }
+    case 'duration': {
+      if (typeof value !== 'string' || !/^\d{1,9}(ms|s|m|h)$/.test(value))
+        return 'is not a duration such as 50ms, 1s, 5m or 2h';
+      const ms = parseDurationMs(value);
+      if (ms >= parseDurationMs(schema.minimum) && ms <= parseDurationMs(schema.maximum)) return undefined;
+      return `must be from ${schema.minimum} to ${schema.maximum}`;
     }
     case 'array':
       if (!Array.isArray(value) || value.length > schema.maxItems)

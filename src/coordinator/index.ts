@@ -10,11 +10,12 @@ import { type HttpServer, listenHttp } from '../common/http/index.ts';
 import { isLoopback, type Logger, VERSION, ZkraftError } from '../common/index.ts';
 import { recordCertificateExpiry } from '../common/metrics/index.ts';
 import { RemoteError } from '../common/rpc/index.ts';
+import type { Settings } from '../config/index.ts';
 import type { LogStatus, ReplicatedLog } from '../raft/index.ts';
 import { CircuitCatalog } from './circuits.ts';
 import { Leader } from './leader.ts';
 import { type CoordinatorMetrics, createMetrics, LEADER_GAUGES } from './metrics.ts';
-import { type CoordinatorOptions, type LeaderLimits, limitsOf } from './options.ts';
+import { type CoordinatorOptions, withDefaults } from './options.ts';
 import { Replica } from './replica.ts';
 import {
   ArtifactSender,
@@ -88,32 +89,19 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
 }
 
 /** Throws `config_invalid` if a token is set but too short. */
-export function checkTokens({
-  workerToken = '',
-  adminToken = '',
-}: Pick<CoordinatorOptions, 'workerToken' | 'adminToken'>): void {
-  for (const [name, token] of [
-    ['worker', workerToken],
-    ['admin', adminToken],
-  ] as const) {
-    if (token === '' || token.length >= TOKEN_CHARS_MIN) continue;
-    throw new ZkraftError(
-      'config_invalid',
-      `coordinator.${name}_token must have at least ${TOKEN_CHARS_MIN} characters`,
-      {
-        field: `coordinator.${name}_token`,
-      },
-    );
+export function checkTokens(settings: Settings): void {
+  for (const field of ['worker.token', 'coordinator.admin_token'] as const) {
+    if (settings[field] === '' || settings[field].length >= TOKEN_CHARS_MIN) continue;
+    throw new ZkraftError('config_invalid', `${field} must have at least ${TOKEN_CHARS_MIN} characters`, { field });
   }
 }
 
 class CoordinatorNode implements Coordinator {
-  readonly #options: CoordinatorOptions;
+  readonly #options: ReturnType<typeof withDefaults>;
   readonly #logger: Logger;
   readonly #metrics: CoordinatorMetrics = createMetrics();
   readonly #streams = new TaskStreams();
   readonly #catalog: CircuitCatalog;
-  readonly #limits: LeaderLimits;
   #log: ReplicatedLog<readonly StateEvent[]> | undefined;
   #replica: Replica | undefined;
   #leader: Leader | undefined;
@@ -139,10 +127,9 @@ class CoordinatorNode implements Coordinator {
   #closing: Promise<void> | undefined;
 
   constructor(options: CoordinatorOptions) {
-    this.#options = options;
-    this.#logger = options.logger.child({ coordinator_id: options.id });
+    this.#options = withDefaults(options);
+    this.#logger = options.logger.child({ coordinator_id: this.#options['coordinator.id'] });
     this.#catalog = new CircuitCatalog(options.store, options.artifacts.blobs);
-    this.#limits = limitsOf(options);
   }
 
   get grpcPort(): number {
@@ -154,7 +141,7 @@ class CoordinatorNode implements Coordinator {
   }
 
   async start(): Promise<void> {
-    const { id } = this.#options;
+    const { 'coordinator.id': id, 'coordinator.grpc_host': grpcHost } = this.#options;
     checkTokens(this.#options);
     // Bind the ports first, so that a duplicate coordinator on this machine fails before it opens the log.
     this.#grpc = await this.#bindGrpc();
@@ -163,7 +150,7 @@ class CoordinatorNode implements Coordinator {
     const { versions = STATE_VERSIONS, grpcTls } = this.#options;
     if (grpcTls !== undefined) recordCertificateExpiry(this.#metrics.registry, 'grpc', grpcTls.cert);
     this.#log = await this.#options.openLog({
-      clientAddress: this.#options.advertisedGrpcAddress ?? `${this.#options.grpcHost}:${this.grpcPort}`,
+      clientAddress: this.#options['coordinator.advertise_address'] || `${grpcHost}:${this.grpcPort}`,
       stateVersion: versions.supported,
       registry: this.#metrics.registry,
       logger,
@@ -207,7 +194,7 @@ class CoordinatorNode implements Coordinator {
       if (this.#leader !== undefined) workers[this.#leader.heartbeats.liveness(worker.id, performance.now())] += 1;
     }
     return {
-      coordinatorId: this.#options.id,
+      coordinatorId: this.#options['coordinator.id'],
       raft: replica?.status() ?? this.#notStarted(),
       workers,
       capacity: { total: slots, used: state === undefined ? 0 : slotsUsed(state) },
@@ -324,7 +311,7 @@ class CoordinatorNode implements Coordinator {
       store: this.#options.store,
       catalog: this.#catalog,
       streams: this.#streams,
-      limits: this.#limits,
+      limits: this.#options,
       softwareVersion: VERSION,
       metrics: this.#metrics,
       logger: this.#logger,
@@ -336,12 +323,11 @@ class CoordinatorNode implements Coordinator {
     await leader.start();
     if (this.#leader !== leader) return;
     const { heartbeats, leases, deliveries, scheduler, fleet, policy } = leader;
-    const { verifier, verifyWaitMs } = this.#options;
+    const { verifier } = this.#options;
     const validator = new ProofValidator({
       verifier,
       catalog: this.#catalog,
       metrics: this.#metrics,
-      ...(verifyWaitMs === undefined ? {} : { waitMs: verifyWaitMs }),
     });
     const reports = new Reports({
       replica,
@@ -413,8 +399,8 @@ class CoordinatorNode implements Coordinator {
   }
 
   #bindGrpc(): Promise<GrpcServer> {
-    const { grpcHost: host, grpcPort: port, workerToken, heartbeatIntervalMs, artifacts } = this.#options;
-    const { workerCa, grpcTls } = this.#options;
+    const { 'coordinator.grpc_host': host, 'coordinator.grpc_port': port, 'worker.token': workerToken } = this.#options;
+    const { workerCa, grpcTls, heartbeatIntervalMs, artifacts } = this.#options;
     const ca = workerCa && new WorkerCa(workerCa, grpcTls);
     const authenticate = createWorkerAuth(workerToken === '' ? undefined : workerToken);
     const joining =
@@ -439,14 +425,15 @@ class CoordinatorNode implements Coordinator {
       nextLeader: (clusterId, term, signal) => this.#nextLeader(clusterId, term, signal),
       authenticate,
       joinedIdOf: (authContext) => ca?.identify(authContext)?.workerId,
-      heartbeatIntervalMs: heartbeatIntervalMs ?? 5_000,
+      heartbeatIntervalMs,
       metrics: this.#metrics,
       logger: this.#logger,
       now: () => performance.now(),
       isClosing: () => this.#isClosed,
     });
-    const { reflection = false, messageBytesMax: receiveBytesMax = 1024 * 1024 } = this.#options;
-    const { adminToken } = this.#options;
+    const reflection = this.#options['coordinator.grpc_reflection'];
+    const receiveBytesMax = this.#options['zkp.max_proof_size_mb'] * 2 ** 20;
+    const { 'coordinator.admin_token': adminToken } = this.#options;
     const admin = createAdminService({
       replica: () => this.#replica,
       leader: () => (this.#leaderContext?.blockedBy === undefined && !this.#isClosed ? this.#leaderContext : undefined),
@@ -460,14 +447,14 @@ class CoordinatorNode implements Coordinator {
   }
 
   async #bindHttp(): Promise<void> {
-    const { httpHost, httpPort, store, metrics } = this.#options;
+    const { 'metrics.host': httpHost, 'coordinator.http_port': httpPort, store } = this.#options;
     this.#http = createStatusHttp({
       isLocal: isLoopback(httpHost),
       store,
       status: () => this.status(),
       logger: this.#logger,
-      ...(metrics?.enabled === false ? {} : { registry: this.#metrics.registry }),
-      ...(metrics === undefined ? {} : { metricsPath: metrics.path }),
+      ...(this.#options['metrics.enabled'] && { registry: this.#metrics.registry }),
+      metricsPath: this.#options['metrics.path'],
     });
     const { port } = await listenHttp(this.#http, {
       host: httpHost,
@@ -490,7 +477,7 @@ class CoordinatorNode implements Coordinator {
   #notStarted(): CoordinatorStatus['raft'] {
     return {
       state: 'Follower',
-      nodeId: this.#options.id,
+      nodeId: this.#options['coordinator.id'],
       clusterId: '',
       predecessors: [],
       leaderId: undefined,

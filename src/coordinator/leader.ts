@@ -91,10 +91,10 @@ export class Leader {
     const { replica, store, streams, catalog, limits, metrics, logger, now, wallNow } = options;
     this.#options = options;
     this.suspender = new CircuitSuspender(catalog, logger);
-    this.heartbeats = new HeartbeatTable(limits.heartbeatTimeoutMs);
-    const deadlines = { staleMs: limits.staleTaskTimeoutMs, timeoutMs: limits.taskTimeoutMs };
+    this.heartbeats = new HeartbeatTable(limits['coordinator.heartbeat_timeout']);
+    const deadlines = { staleMs: limits['coordinator.stale_task_timeout'], timeoutMs: limits.taskTimeoutMs };
     this.leases = new LeaseTable({
-      leaseMs: limits.heartbeatTimeoutMs,
+      leaseMs: limits['coordinator.heartbeat_timeout'],
       deliveryMs: limits.deliveryTimeoutMs,
       sendsMax: 3,
       ...deadlines,
@@ -113,20 +113,21 @@ export class Leader {
       ownsDatabase,
       channel: streams,
       leases: this.leases,
-      leaseMs: limits.heartbeatTimeoutMs,
+      leaseMs: limits['coordinator.heartbeat_timeout'],
       catalog,
       deadlines,
       now,
       logger,
     });
     const { softwareVersion } = options;
-    const { ageingMs, minWorkerVersion } = limits;
+    const { ageingMs, 'coordinator.min_worker_version': minWorkerVersion, backoffBaseMs, backoffCapMs } = limits;
+    const retry = { attemptsMax: limits.maxAttempts, backoffBaseMs, backoffCapMs };
     this.policy = createPolicy({ ageingMs, softwareVersion, minWorkerVersion });
     this.#cancellations = new Cancellations({
       replica,
       store,
       evicted: this.#evicted,
-      pollIntervalMs: limits.pollIntervalMs,
+      pollIntervalMs: limits['coordinator.poll_interval'],
       outboxMax: limits.outboxMax,
       ownsDatabase,
       logger,
@@ -137,7 +138,7 @@ export class Leader {
       catalog,
       channel: streams,
       heartbeats: this.heartbeats,
-      reconnectMs: limits.heartbeatTimeoutMs,
+      reconnectMs: limits['coordinator.heartbeat_timeout'],
       now,
     });
     this.scheduler = new Scheduler({
@@ -149,8 +150,8 @@ export class Leader {
       fleet: this.fleet,
       evicted: this.#evicted,
       speeds: this.speeds,
-      retry: limits.retry,
-      pollIntervalMs: limits.pollIntervalMs,
+      retry,
+      pollIntervalMs: limits['coordinator.poll_interval'],
       outboxMax: limits.outboxMax,
       ownsDatabase,
       now,
@@ -162,7 +163,7 @@ export class Leader {
       replica,
       store,
       evicted: this.#evicted,
-      retry: limits.retry,
+      retry,
       metrics,
       logger,
       random: options.random,
@@ -189,7 +190,7 @@ export class Leader {
       leases: this.leases,
       deliveries: this.deliveries,
       channel: streams,
-      heartbeatTimeoutMs: limits.heartbeatTimeoutMs,
+      heartbeatTimeoutMs: limits['coordinator.heartbeat_timeout'],
       deliveryTimeoutMs: limits.deliveryTimeoutMs,
       reassignTimeoutMs: limits.reassignTimeoutMs,
       ableToRun: ({ spec: { circuitDigest, payload } }) => {
@@ -231,8 +232,8 @@ export class Leader {
     this.#cancellations.start();
     this.#status.start();
     this.#every(this.#monitor.intervalMs, () => this.#tick());
-    this.#every(limits.cleanupIntervalMs, () => void this.#cleanUp());
-    this.#every(Math.min(QUEUE_COUNT_MS, limits.cleanupIntervalMs), () => void this.#countQueue());
+    this.#every(limits['coordinator.cleanup_interval'], () => void this.#cleanUp());
+    this.#every(Math.min(QUEUE_COUNT_MS, limits['coordinator.cleanup_interval']), () => void this.#countQueue());
     void this.#countQueue();
   }
 

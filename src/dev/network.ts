@@ -13,6 +13,7 @@ import { launchGateway } from '../launch/gateway.ts';
 import { ServiceGroup, waitForWorkers } from '../launch/lifecycle.ts';
 import { createLightProver } from '../launch/light-prover.ts';
 import { s3OptionsOf } from '../launch/s3.ts';
+import { devClusterConfig } from '../launch/tls.ts';
 import { createWorkerProver, launchWorker } from '../launch/worker.ts';
 import { migrate } from '../store/index.ts';
 import { checkDataFormat, openStoreWithKeyFile, publishKeys } from './data-directory.ts';
@@ -129,7 +130,7 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
 
     step(0.9, 'starting the coordinator');
     const coordinator = group.add(
-      await launchCoordinator(config, {
+      await launchCoordinator(devClusterConfig(config), {
         store,
         verifier: light,
         logger,
@@ -143,7 +144,7 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
     step(0.97, 'starting the worker');
     const grpc = coordinator.addresses.grpc as string;
     const worker = group.add(
-      await launchWorker(config, {
+      await launchWorker(devClusterConfig(config), {
         prover,
         logger,
         coordinatorAddresses: [grpc],

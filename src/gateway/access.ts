@@ -12,10 +12,10 @@ import { performance } from 'node:perf_hooks';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { HttpServer } from '../common/http/index.ts';
 import { addressKey, invariant, sha256, ZkraftError } from '../common/index.ts';
+import type { Settings } from '../config/index.ts';
 import type { Scope } from '../store/index.ts';
 import type { Authenticator, Identity } from './authentication.ts';
 import type { GatewayMetrics } from './metrics.ts';
-import type { RateLimitOptions } from './options.ts';
 import { addressMatcher, TokenBuckets } from './rate-limit.ts';
 
 declare module 'fastify' {
@@ -42,7 +42,7 @@ declare module 'fastify' {
 const CLIENTS_MAX = 20_000;
 /**
  * Number of API key lookups in the database that one IP address may cause in a burst, as a multiple of
- * `rateLimit.burst`. The factor is above 1 because many clients with different keys can share one address.
+ * `rate_limit.burst`. The factor is above 1 because many clients with different keys can share one address.
  */
 const LOOKUP_BURST_FACTOR = 5;
 
@@ -52,7 +52,7 @@ export interface AccessOptions {
   readonly byKey: boolean;
   /** Whether the gateway listens only on loopback and trusts no proxy. */
   readonly isLocal: boolean;
-  readonly rateLimit: RateLimitOptions;
+  readonly settings: Settings;
   readonly metrics: GatewayMetrics;
   /** A bearer token that grants access to every route of the scope, without an owner or a rate limit. */
   readonly token?: string | undefined;
@@ -60,9 +60,13 @@ export interface AccessOptions {
 
 /** Adds authentication, rate limiting and the scope check to every route of `api`. */
 export function addAccessControl(api: HttpServer, options: AccessOptions): void {
-  const { authenticator, rateLimit, metrics } = options;
+  const { authenticator, settings, metrics } = options;
+  const rateLimit = {
+    requestsPerSecond: settings['rate_limit.requests_per_second'],
+    burst: settings['rate_limit.burst'],
+  };
   const buckets = new TokenBuckets({ ...rateLimit, clientsMax: CLIENTS_MAX });
-  const exempt = addressMatcher(rateLimit.whitelist, 'rate_limit.whitelist');
+  const exempt = addressMatcher(settings['rate_limit.whitelist'], 'rate_limit.whitelist');
   /** Per-address limit on API key lookups, so that a burst of guessed keys cannot flood the database. */
   const lookups = new TokenBuckets({
     ...rateLimit,
@@ -75,7 +79,7 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
     by: 'key' | 'address',
     wait: () => number,
   ): void => {
-    if (!rateLimit.enabled || exempt(request.ip)) return;
+    if (!settings['rate_limit.enabled'] || exempt(request.ip)) return;
     const waitMs = wait();
     if (waitMs === 0) return;
     const seconds = Math.max(1, Math.ceil(waitMs / 1_000));

@@ -7,6 +7,7 @@
 import cors from '@fastify/cors';
 import { addLiveRoute, addMetricsRoute, createHttpServer, type HttpServer, listenHttp } from '../common/http/index.ts';
 import { createRegistry, recordCertificateExpiry } from '../common/metrics/index.ts';
+import type { Settings } from '../config/index.ts';
 import { addAccessControl } from './access.ts';
 import { addMonitoringRoutes } from './admin/monitoring-routes.ts';
 import { addOwnerRoutes } from './admin/owner-routes.ts';
@@ -22,7 +23,7 @@ import { createGatewayMetrics, type GatewayMetrics, methodLabel } from './metric
 import { addEventRoutes } from './notifications/event-routes.ts';
 import { WebhookDispatcher } from './notifications/webhook-dispatcher.ts';
 import { addWebhookRoutes } from './notifications/webhook-routes.ts';
-import { type CorsOptions, checkBind, DEFAULTS, type GatewayOptions, isPlainLoopback } from './options.ts';
+import { checkBind, type GatewayOptions, isPlainLoopback, withDefaults } from './options.ts';
 import { addOpenApiRoute, addServiceRoutes, HealthChecks, liveSchema, metricsSchema } from './service-routes.ts';
 import { Backlog } from './tasks/backlog.ts';
 import { LongPolls } from './tasks/long-polls.ts';
@@ -55,18 +56,10 @@ const REGISTRATION_RETENTION_MS = 86_400_000;
  * Starts a gateway. On failure, leaves no port open and rejects with `bind_unauthenticated`, `port_in_use` or
  * `config_invalid`.
  */
-export async function startGateway(overrides: GatewayOptions): Promise<Gateway> {
-  checkBind(overrides.host, overrides.authentication.mode);
-  const options = {
-    ...DEFAULTS,
-    ...overrides,
-    rateLimit: { ...DEFAULTS.rateLimit, ...overrides.rateLimit },
-    treeLimits: { ...DEFAULTS.treeLimits, ...overrides.treeLimits },
-    circuitLimits: { ...DEFAULTS.circuitLimits, ...overrides.circuitLimits },
-    notificationLimits: { ...DEFAULTS.notificationLimits, ...overrides.notificationLimits },
-    cors: { ...DEFAULTS.cors, ...overrides.cors },
-    metrics: { ...DEFAULTS.metrics, ...overrides.metrics },
-  };
+export async function startGateway(given: GatewayOptions): Promise<Gateway> {
+  const options = withDefaults(given);
+  const { 'server.host': host, 'server.trust_proxy': trustProxy } = options;
+  checkBind(host, options.authentication.mode);
   const byKey = options.authentication.mode === 'keys';
   const registry = createRegistry('gateway');
   if (options.tls) recordCertificateExpiry(registry, 'gateway', options.tls.cert);
@@ -74,33 +67,35 @@ export async function startGateway(overrides: GatewayOptions): Promise<Gateway> 
     logger: options.logger,
     service: 'gateway',
     processRoutes: false,
-    isLocal: !byKey && !options.trustProxy?.length,
-    ...(options.trustProxy ? { trustProxy: options.trustProxy } : {}),
+    isLocal: !byKey && trustProxy.length === 0,
+    trustProxy,
     ...(options.tls ? { tls: options.tls } : {}),
-    bodyLimitBytes: options.bodyLimitBytes,
-    requestTimeoutMs: options.readTimeoutMs,
-    writeTimeoutMs: options.writeTimeoutMs,
-    keepAliveTimeoutMs: options.idleTimeoutMs,
+    bodyLimitBytes: options['server.body_limit_bytes'],
+    requestTimeoutMs: options['server.read_timeout'],
+    writeTimeoutMs: options['server.write_timeout'],
+    keepAliveTimeoutMs: options['server.idle_timeout'],
     connectionsMax: options.longPollsMax + RESERVED_CONNECTIONS,
   });
   const { longPollsMax, longPollsPerClientMax = Math.ceil(longPollsMax / 2) } = options;
   const longPolls = new LongPolls({ max: longPollsMax, perClientMax: longPollsPerClientMax });
   const metrics = createGatewayMetrics(registry, () => longPolls.open);
-  const isLocal = isPlainLoopback(options.host) && !options.trustProxy?.length;
-  const circuits = new Circuits(options.artifacts, { allowsSingleParty: isLocal || options.allowSinglePartyKeys });
+  const isLocal = isPlainLoopback(host) && trustProxy.length === 0;
+  const circuits = new Circuits(options.artifacts, {
+    allowsSingleParty: isLocal || options['circuits.allow_single_party_keys'],
+  });
   const validators = new Validators({ ...options, metrics });
   const { notifications, notificationLimits } = options;
   const dispatcher = notifications && new WebhookDispatcher(notifications, notificationLimits, options.logger, metrics);
   const authenticator = createAuthenticator(options.authentication, options.logger);
 
   addRequestMetrics(app, metrics);
-  if (options.cors.enabled) await allowOrigins(app, options.cors);
+  if (options['cors.enabled']) await allowOrigins(app, options);
   await addOpenApiRoute(app, byKey);
   addLiveRoute(app, 'gateway', liveSchema);
-  if (options.metrics.enabled) {
+  if (options['metrics.enabled']) {
     await app.register(async (scope) => {
-      const { path, token } = options.metrics;
-      const access = { authenticator, byKey, isLocal, rateLimit: options.rateLimit, metrics, token };
+      const { 'metrics.path': path, 'metrics.token': token } = options;
+      const access = { authenticator, byKey, isLocal, settings: options, metrics, token };
       if (byKey) addAccessControl(scope as HttpServer, access);
       addMetricsRoute(scope as HttpServer, registry, path, { schema: metricsSchema, config: { scope: 'admin' } });
     });
@@ -111,16 +106,16 @@ export async function startGateway(overrides: GatewayOptions): Promise<Gateway> 
   await app.register(
     async (scope) => {
       const api = scope as HttpServer;
-      addAccessControl(api, { authenticator, byKey, isLocal, rateLimit: options.rateLimit, metrics });
+      addAccessControl(api, { authenticator, byKey, isLocal, settings: options, metrics });
       const backlog = new Backlog({
-        max: options.pendingTasksMax,
+        max: options['server.pending_tasks_max'],
         count: (owner, atMost) => options.tasks.countPendingOf(owner, atMost),
-        quota: async (owner) => await options.owners?.quota(owner, options.dailyProofsMax),
+        quota: async (owner) => await options.owners?.quota(owner, options['server.daily_proofs_max'] || null),
       });
       if (options.owners) addOwnerRoutes(api, { ...options, owners: options.owners });
       const transitions = new Transitions({ ...options, circuits, backlog });
       addTaskRoutes(api, { ...options, circuits, longPolls, metrics, backlog, transitions });
-      addUploadRoutes(api, options.uploads, { ...DEFAULTS.uploadLimits, ...options.uploadLimits });
+      addUploadRoutes(api, options.uploads, options);
       addTreeRoutes(api, { ...options, metrics, transitions });
       addOnChainRoutes(api, { ...options, circuits });
       addMonitoringRoutes(api, options);
@@ -139,15 +134,15 @@ export async function startGateway(overrides: GatewayOptions): Promise<Gateway> 
     return closed;
   };
   try {
-    const { port, url } = await listenHttp(app, { host: options.host, port: options.port, portSetting: 'server.port' });
+    const { port, url } = await listenHttp(app, { host, port: options['server.port'], portSetting: 'server.port' });
     options.logger.info({ url }, 'gateway listening');
     validators.start();
     dispatcher?.start();
     void runMaintenance(
       {
-        erase_inputs: () => options.tasks.eraseInputs(options.inputRetentionMs),
+        erase_inputs: () => options.tasks.eraseInputs(options['server.task_input_retention']),
         prune_tasks: async () =>
-          options.taskRetentionMs > 0 && (await options.tasks.pruneFinished(options.taskRetentionMs)),
+          options['server.task_retention'] > 0 && (await options.tasks.pruneFinished(options['server.task_retention'])),
         remove_files: () => options.uploads.removeUnused(),
         prune_versions: () => options.trees.prune(options.treeLimits),
         release_circuit_files: () => options.artifacts.circuits.releaseFiles(RETIRED_FILES_GRACE_MS),
@@ -167,12 +162,12 @@ export async function startGateway(overrides: GatewayOptions): Promise<Gateway> 
   }
 }
 
-async function allowOrigins(app: HttpServer, options: CorsOptions): Promise<void> {
-  const all = options.allowedOrigins.includes('*');
+async function allowOrigins(app: HttpServer, options: Settings): Promise<void> {
+  const all = options['cors.allowed_origins'].includes('*');
   await app.register(cors, {
-    origin: all ? '*' : [...options.allowedOrigins],
-    methods: [...options.allowedMethods],
-    allowedHeaders: [...options.allowedHeaders],
+    origin: all ? '*' : [...options['cors.allowed_origins']],
+    methods: [...options['cors.allowed_methods']],
+    allowedHeaders: [...options['cors.allowed_headers']],
     exposedHeaders: [
       'X-Request-ID',
       'X-Cache',

@@ -8,21 +8,21 @@ import { checkCoordinatorSettings } from './coordinator.ts';
 import { databaseOptions } from './database.ts';
 import { masterKeysOf } from './encryption.ts';
 import { checkGatewaySettings } from './gateway.ts';
-import { s3OptionsOf } from './s3.ts';
+import { devClusterConfig } from './tls.ts';
 import { checkWorkerSettings } from './worker.ts';
 
 export type ServiceCommand = 'gateway' | 'coordinator' | 'worker' | 'dev';
 
 /** Throws the error with which `zkraft COMMAND` would reject the settings. */
 export function checkSettings(command: ServiceCommand, config: Config): void {
-  if (command !== 'worker') s3OptionsOf(config);
   if (command === 'dev') {
-    checkCoordinatorSettings(config, { dir: '', raftPort: 0 });
+    checkCoordinatorSettings(devClusterConfig(config), { dir: '', raftPort: 0 });
+    checkWorkerSettings(devClusterConfig(config));
   } else if (command !== 'worker') {
     clientConfig(databaseOptions(config));
     if (masterKeysOf(config).length === 0 && command === 'gateway') throw noMasterKey();
   }
   if (command === 'coordinator') checkCoordinatorSettings(config);
   if (command === 'gateway' || command === 'dev') checkGatewaySettings(config);
-  if (command === 'worker' || command === 'dev') checkWorkerSettings(config);
+  if (command === 'worker') checkWorkerSettings(config);
 }

@@ -7,50 +7,31 @@ import type { Prover } from '../prover/index.ts';
 import type { Store } from '../store/index.ts';
 import type { RunningService } from './lifecycle.ts';
 import { configureRaftNode, type RaftNodeLocation } from './raft.ts';
-import { readCertificates, readTlsIdentity } from './tls.ts';
+import { readCertificates, readKeyPair, readTlsIdentity } from './tls.ts';
+
+/** Validity of a joined worker's certificate. Workers renew after a third of it, so they can be offline for 60 days. */
+const WORKER_CERTIFICATE_MS = 90 * 86_400_000;
 
 export async function launchCoordinator(
   config: Config,
   dependencies: { store: Store; verifier: Prover; logger: Logger; log?: RaftNodeLocation },
 ): Promise<RunningService> {
-  const token = config.get('coordinator.worker_token');
   checkListeners(config);
   if (config.get('coordinator.private_network')) {
     dependencies.logger.warn(
       'coordinator.private_network is set: every host that can reach this coordinator is trusted',
     );
   }
-  const advertised = config.get('coordinator.advertise_address');
   const grpcTls = grpcTlsOf(config);
   const { promise: done, reject: fail } = withRejection();
   const coordinator = await startCoordinator({
-    id: config.get('coordinator.id'),
+    ...config.settings,
     store: dependencies.store.scheduling,
     artifacts: dependencies.store.artifacts,
     verifier: dependencies.verifier,
-    verifyWaitMs: config.ms('coordinator.verify_wait'),
     openLog: configureRaftNode(config, dependencies.log ?? { dir: config.get('coordinator.raft.raft_dir') }, fail),
-    grpcHost: config.get('coordinator.grpc_host'),
-    grpcPort: config.get('coordinator.grpc_port'),
-    ...(advertised === '' ? {} : { advertisedGrpcAddress: advertised }),
     ...(grpcTls ? { grpcTls } : {}),
     workerCa: workerCaOf(config),
-    httpHost: config.get('coordinator.http_host'),
-    httpPort: config.get('coordinator.http_port'),
-    pollIntervalMs: config.ms('coordinator.poll_interval'),
-    heartbeatIntervalMs: config.ms('coordinator.heartbeat_interval'),
-    heartbeatTimeoutMs: config.ms('coordinator.heartbeat_timeout'),
-    reassignTimeoutMs: config.ms('coordinator.reassign_timeout'),
-    staleTaskTimeoutMs: config.ms('coordinator.stale_task_timeout'),
-    cleanupIntervalMs: config.ms('coordinator.cleanup_interval'),
-    taskTimeoutMs: config.ms('coordinator.task_timeout'),
-    maxAttempts: config.get('coordinator.max_attempts'),
-    ...(token === '' ? {} : { workerToken: token }),
-    adminToken: config.get('coordinator.admin_token'),
-    minWorkerVersion: config.get('coordinator.min_worker_version'),
-    reflection: config.get('coordinator.grpc_reflection'),
-    metrics: { enabled: config.get('metrics.enabled'), path: config.get('metrics.path') },
-    messageBytesMax: config.get('zkp.max_proof_size_mb') * 1024 * 1024,
     onFatal: fail,
     logger: dependencies.logger.child({ service: 'coordinator' }),
   });
@@ -59,7 +40,7 @@ export async function launchCoordinator(
     name: 'coordinator',
     addresses: {
       grpc: `${config.get('coordinator.grpc_host')}:${grpcPort}`,
-      http: `http://${config.get('coordinator.http_host')}:${httpPort}`,
+      http: `http://${config.get('metrics.host')}:${httpPort}`,
     },
     done,
     close: () => coordinator.close(),
@@ -72,17 +53,13 @@ export function checkCoordinatorSettings(config: Config, log: RaftNodeLocation =
   const [tls, workerCa] = [grpcTlsOf(config), workerCaOf(config)];
   if (workerCa !== undefined) new WorkerCa(workerCa, tls);
   configureRaftNode(config, log, () => {});
-  checkTokens({
-    workerToken: config.get('coordinator.worker_token'),
-    adminToken: config.get('coordinator.admin_token'),
-  });
+  checkTokens(config.settings);
 }
 
 function checkListeners(config: Config): void {
-  const isAllowed = config.get('coordinator.worker_token') !== '' || config.get('coordinator.private_network');
-  const remedy =
-    'set coordinator.worker_token, or set coordinator.private_network if every host on the network is trusted';
-  for (const key of ['coordinator.grpc_host', 'coordinator.http_host'] as const) {
+  const isAllowed = config.get('worker.token') !== '' || config.get('coordinator.private_network');
+  const remedy = 'set worker.token, or set coordinator.private_network if every host on the network is trusted';
+  for (const key of ['coordinator.grpc_host', 'metrics.host'] as const) {
     checkBindAddress(config.get(key), key, isAllowed, remedy);
   }
 }
@@ -98,22 +75,22 @@ function withRejection(): { promise: Promise<void>; reject: (error: Error) => vo
   return { promise, reject };
 }
 
-function workerCaOf(config: Config): CoordinatorOptions['workerCa'] {
-  const pair = readTlsIdentity(config, 'coordinator.worker_ca_cert_file', 'coordinator.worker_ca_key_file');
-  if (pair === undefined) return undefined;
-  const lifetimeMs = Math.max(60_000, config.ms('coordinator.worker_certificate_lifetime'));
-  return { ...pair, lifetimeMs, raftCa: readCertificates(config, 'coordinator.raft.ca_file') };
+/** Reads the CA for workers that join with a token. Returns undefined if none is configured. */
+export function workerCaOf(config: Config): CoordinatorOptions['workerCa'] {
+  const setting = 'coordinator.worker_ca_cert_file';
+  const file = config.get(setting);
+  if (file === '') return undefined;
+  const pair = readKeyPair({ setting, file }, { setting, file: file.replace(/crt$/, 'key') });
+  return { ...pair, lifetimeMs: WORKER_CERTIFICATE_MS, raftCa: readCertificates(config, 'coordinator.raft.ca_file') };
 }
 
 function grpcTlsOf(config: Config): (TlsIdentity & { clientCa?: string }) | undefined {
-  const identity = readTlsIdentity(config, 'coordinator.tls_cert_file', 'coordinator.tls_key_file');
-  const clientCa = readCertificates(config, 'coordinator.tls_client_ca_file');
+  const identity = readTlsIdentity(config);
+  const clientCa = readCertificates(config, 'tls.ca_file');
   if (identity === undefined && clientCa !== undefined) {
-    throw new ZkraftError(
-      'config_invalid',
-      'coordinator.tls_client_ca_file requires TLS; also set coordinator.tls_cert_file and coordinator.tls_key_file',
-      { field: 'coordinator.tls_cert_file' },
-    );
+    throw new ZkraftError('config_invalid', 'tls.ca_file requires TLS; also set tls.cert_file and tls.key_file', {
+      field: 'tls.cert_file',
+    });
   }
   return identity && { ...identity, ...(clientCa === undefined ? {} : { clientCa }) };
 }

@@ -5,20 +5,20 @@ import { ZkraftError } from '../common/index.ts';
 import type { Config } from '../config/index.ts';
 import { readCertificates, readTlsIdentity } from './tls.ts';
 
-/** Builds credentials from the `worker.tls_*` settings. Returns undefined for a plaintext connection. */
+/** Builds credentials from the `tls` settings. Returns undefined for a plaintext connection. */
 export function coordinatorCredentials(config: Config): ChannelCredentials | undefined {
-  return credentialsOf(config, readTlsIdentity(config, 'worker.tls_cert_file', 'worker.tls_key_file'));
+  return credentialsOf(config, readTlsIdentity(config));
 }
 
-/** Builds credentials that trust `worker.tls_ca_file` and present `identity`. Returns undefined if neither is set. */
+/** Builds credentials that trust `tls.ca_file` and present `identity`. Returns undefined if neither is set. */
 export function credentialsOf(config: Config, identity: TlsIdentity | undefined): ChannelCredentials | undefined {
-  const ca = readCertificates(config, 'worker.tls_ca_file');
+  const ca = readCertificates(config, 'tls.ca_file');
   if (ca === undefined) {
     if (identity === undefined) return undefined;
     throw new ZkraftError(
       'config_invalid',
-      "worker.tls_cert_file requires worker.tls_ca_file; set worker.tls_ca_file to the certificate of the CA that signed the coordinator's certificate, or unset worker.tls_cert_file and worker.tls_key_file to connect without TLS",
-      { field: 'worker.tls_ca_file' },
+      "tls.cert_file requires tls.ca_file; set tls.ca_file to the certificate of the CA that signed the coordinator's certificate, or unset tls.cert_file and tls.key_file to connect without TLS",
+      { field: 'tls.ca_file' },
     );
   }
   const pem = (text: string | undefined): Buffer | null => (text === undefined ? null : Buffer.from(text));

@@ -6,14 +6,12 @@ import { openStore, type Store } from '../store/index.ts';
 import { masterKeysOf } from './encryption.ts';
 import { s3OptionsOf } from './s3.ts';
 
-const WAITERS_MIN = 10_000;
-
 export function databaseOptions(config: Config) {
   const url = config.get('database.url');
   const pool = {
     maxConnections: config.get('database.max_open_conns'),
     idleConnections: config.get('database.max_idle_conns'),
-    connectionLifetimeMs: config.ms('database.conn_max_lifetime'),
+    connectionLifetimeMs: config.settings['database.conn_max_lifetime'],
   };
   if (url !== '') return { connectionString: url, ...pool };
   return {
@@ -59,14 +57,12 @@ export function openConfiguredStore(config: Config, logger: Logger = silentLogge
 /** Opens the store for a long-running service, which must be able to start while the database is unavailable. */
 export function openServiceStore(config: Config, logger: Logger): Promise<Store> {
   const storeLogger = logger.child({ database: describeAddress(config) });
-  const waitersMax = Math.max(WAITERS_MIN, config.get('server.long_polls_max'));
   const options = {
     ...databaseOptions(config),
     encryptionKeys: masterKeysOf(config),
     s3: s3OptionsOf(config),
     logger: storeLogger,
     startsWithoutDatabase: true,
-    waitersMax,
   };
   return withDatabaseAddress(config, openStore(options));
 }

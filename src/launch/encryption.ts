@@ -57,6 +57,6 @@ export async function checkKeyAtStartup(
   if (masterKeysOf(config).length > 0) return;
   if (service === 'gateway') throw noMasterKey();
   logger.warn(
-    "encryption.key is not set, so this coordinator cannot assign tasks; set ENCRYPTION_KEY_FILE to the gateways' key file and restart the coordinator",
+    "encryption.key is not set, so this coordinator cannot assign tasks; set ZKRAFT_ENCRYPTION_KEY_FILE to the gateways' key file and restart the coordinator",
   );
 }

@@ -1,8 +1,13 @@
 /** Creates the prover with which a coordinator verifies proofs. */
 import type { Config } from '../config/index.ts';
-import { createProver, type Prover } from '../prover/index.ts';
+import { allowedThreads, createProver, type Prover } from '../prover/index.ts';
 
-export function createLightProver(config: Config, threads = 1): Promise<Prover> {
+/** Verification gets a thread for every two CPUs, so that it does not starve Raft and the scheduler. */
+const CPUS_PER_THREAD = 2;
+const THREADS_MAX = 4;
+
+export function createLightProver(config: Config): Promise<Prover> {
+  const threads = Math.min(THREADS_MAX, Math.ceil(allowedThreads() / CPUS_PER_THREAD));
   const backend = config.get('zkp.backend');
   // Replace `webgpu` with `wasm`, because verification does not use the GPU.
   return createProver({ backend: backend === 'webgpu' ? 'wasm' : backend, kernel: config.get('zkp.kernel'), threads });

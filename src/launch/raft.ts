@@ -5,7 +5,7 @@
  * listed node may bootstrap the cluster, and only if no peer reports an existing cluster. The leader then adds the
  * other nodes.
  */
-import { checkBindAddress, isLoopback, isWildcard, type Logger, ZkraftError } from '../common/index.ts';
+import { isLoopback, isWildcard, type Logger, ZkraftError } from '../common/index.ts';
 import { recordCertificateExpiry } from '../common/metrics/index.ts';
 import { raftAdmin } from '../common/rpc/index.ts';
 import type { Config, SettingKey } from '../config/index.ts';
@@ -45,19 +45,12 @@ export function configureRaftNode(
   if (name === '') throw invalid('coordinator.id', 'must not be empty');
   const peers = listedPeers(config, name);
   const port = location.raftPort ?? config.get('coordinator.raft.raft_port');
-  const host = config.get('coordinator.raft.raft_host');
   const security = securityOf(config);
   if (port !== 0) checkSecurity(security, name);
   const mayLeaveLoopback = security.mode === 'mutual-tls' || config.get('coordinator.private_network');
-  checkBindAddress(host, 'coordinator.raft.raft_host', mayLeaveLoopback, TLS_REMEDY);
   if (peers.length > 1) checkMultiNodeSettings(peers, port, mayLeaveLoopback);
   const listedAddress = peers.find((peer) => peer.name === name)?.raftAddress;
-  if (listedAddress === undefined && port !== 0 && isWildcard(host)) {
-    throw invalid(
-      PEERS,
-      `peers cannot connect to the wildcard address ${host} in coordinator.raft.raft_host; list the coordinators, including this node, with reachable addresses`,
-    );
-  }
+  const host = listenHost(config);
   if (
     peers.length > 1 &&
     isWildcard(config.get('coordinator.grpc_host')) &&
@@ -68,8 +61,6 @@ export function configureRaftNode(
       'required in a multi-node cluster when coordinator.grpc_host is a wildcard address; specify the host:port to which other coordinators should redirect workers',
     );
   }
-  checkTimeouts(config);
-  checkTimeoutRatio(config);
   const raftAddress = listedAddress ?? `${host}:${port}`;
   const isFirst = peers.length === 0 || peers[0]?.name === name;
 
@@ -96,14 +87,14 @@ export function configureRaftNode(
               addServices: (server) =>
                 server.addService(raftAdmin.RaftAdminServiceService, createRaftAdminService(node, logger)),
             }),
-      heartbeatTimeoutMs: config.ms('coordinator.raft.heartbeat_timeout'),
+      heartbeatTimeoutMs: config.settings['coordinator.raft.heartbeat_timeout'],
       // Promote learners to voters after two heartbeat timeouts of uninterrupted contact, instead of the default 10 s,
       // so that the peers listed in the settings form a cluster quickly.
-      ...(peers.length > 1 && { promoteAfterActiveMs: 2 * config.ms('coordinator.raft.heartbeat_timeout') }),
-      electionTimeoutMs: config.ms('coordinator.raft.election_timeout'),
-      commitTimeoutMs: config.ms('coordinator.raft.commit_timeout'),
+      ...(peers.length > 1 && { promoteAfterActiveMs: 2 * config.settings['coordinator.raft.heartbeat_timeout'] }),
+      electionTimeoutMs: config.settings['coordinator.raft.election_timeout'],
+      commitTimeoutMs: config.settings['coordinator.raft.commit_timeout'],
       maxAppendEntries: config.get('coordinator.raft.max_append_entries'),
-      snapshotIntervalMs: config.ms('coordinator.raft.snapshot_interval'),
+      snapshotIntervalMs: config.settings['coordinator.raft.snapshot_interval'],
       snapshotThreshold: config.get('coordinator.raft.snapshot_threshold'),
       observer: metrics.node,
       logger,
@@ -116,13 +107,6 @@ export function configureRaftNode(
 
 const TIMEOUTS = ['coordinator.raft.heartbeat_timeout', 'coordinator.raft.election_timeout'] as const;
 /**
- * Minimum heartbeat or election timeout. The Raft clock ticks ten times per heartbeat timeout, so a smaller value would
- * need ticks of less than 5 ms, which timers cannot deliver accurately.
- */
-const TIMEOUT_MS_MIN = 50;
-const TIMEOUT_MS_MAX = 60_000;
-const TIMEOUT_RATIO_MAX = 10;
-/**
  * Recommended minimum for the heartbeat and election timeouts. With shorter timeouts, a busy event loop or a slow fsync
  * can trigger an election.
  */
@@ -131,6 +115,23 @@ const PEERS = 'coordinator.raft.peers' satisfies SettingKey;
 const TLS_REMEDY =
   'set coordinator.raft.tls_enabled to true, and set cert_file, key_file and ca_file under coordinator.raft (see zkraft admin certs), ' +
   'or set coordinator.private_network to true if every host on the network is trusted';
+
+/**
+ * Returns the listen address of the Raft port. The port stays on loopback unless this node is listed among the peers
+ * and they may connect from other hosts.
+ */
+export function listenHost(config: Config): string {
+  const name = config.get('coordinator.raft.node_id') || config.get('coordinator.id');
+  const listedHost =
+    config
+      .get(PEERS)
+      .find(({ id }) => id === name)
+      ?.address.replace(/:\d+$/, '') ?? 'localhost';
+  if (listedHost !== 'localhost' && isLoopback(listedHost)) return listedHost;
+  const isProtected = config.get('coordinator.raft.tls_enabled') || config.get('coordinator.private_network');
+  if (listedHost === 'localhost' || !isProtected) return '127.0.0.1';
+  return config.sourceOf('coordinator.grpc_host') === 'default' ? '0.0.0.0' : config.get('coordinator.grpc_host');
+}
 
 function listedPeers(config: Config, name: string): readonly ListedPeer[] {
   const peers = config.get(PEERS).map(({ id, address }) => ({ name: id, raftAddress: address }));
@@ -193,36 +194,9 @@ function checkMultiNodeSettings(peers: readonly ListedPeer[], port: number, mayL
   );
 }
 
-function checkTimeouts(config: Config): void {
-  if (config.ms('coordinator.raft.commit_timeout') > TIMEOUT_MS_MAX) {
-    throw invalid('coordinator.raft.commit_timeout', `must be at most ${TIMEOUT_MS_MAX / 1_000}s; 50ms is recommended`);
-  }
-  for (const field of TIMEOUTS) {
-    const ms = config.ms(field);
-    if (ms >= TIMEOUT_MS_MIN && ms <= TIMEOUT_MS_MAX) continue;
-    throw invalid(
-      field,
-      `${ms}ms is outside the range ${TIMEOUT_MS_MIN}ms to ${TIMEOUT_MS_MAX / 1_000}s; 1s is recommended`,
-    );
-  }
-}
-
-/**
- * Rejects a heartbeat timeout of more than `TIMEOUT_RATIO_MAX` times the election timeout. One tick of the Raft clock
- * is a tenth of the heartbeat timeout, so a larger ratio would make the election timeout shorter than one tick.
- */
-function checkTimeoutRatio(config: Config): void {
-  const [heartbeat, election] = TIMEOUTS.map((field) => config.ms(field)) as [number, number];
-  if (heartbeat <= TIMEOUT_RATIO_MAX * election) return;
-  throw invalid(
-    TIMEOUTS[0],
-    `${heartbeat}ms is more than ${TIMEOUT_RATIO_MAX} times ${TIMEOUTS[1]} (${election}ms); lower the heartbeat timeout or raise the election timeout (equal values are recommended)`,
-  );
-}
-
 function warnAboutShortTimeouts(config: Config, logger: Logger): void {
   for (const field of TIMEOUTS) {
-    const ms = config.ms(field);
+    const ms = config.settings[field];
     if (ms >= TIMEOUT_MS_RECOMMENDED) continue;
     logger.warn(
       { setting: field, ms },

@@ -14,7 +14,11 @@ const FILE_BYTES_MAX = 1024 * 1024;
  * Reads a PEM certificate chain and its private key. `certKey` and `keyKey` name the settings that hold the two paths.
  * Returns undefined if both settings are empty.
  */
-export function readTlsIdentity(config: Config, certKey: SettingKey, keyKey: SettingKey): TlsIdentity | undefined {
+export function readTlsIdentity(
+  config: Config,
+  certKey: SettingKey = 'tls.cert_file',
+  keyKey: SettingKey = 'tls.key_file',
+): TlsIdentity | undefined {
   const certFile = String(config.get(certKey));
   const keyFile = String(config.get(keyKey));
   if (certFile === '' && keyFile === '') return undefined;
@@ -24,6 +28,20 @@ export function readTlsIdentity(config: Config, certKey: SettingKey, keyKey: Set
   ] as const) {
     if (value === '') throw invalid(missing, `required when ${given} is set; set both or neither`);
   }
+  return readKeyPair({ setting: certKey, file: certFile }, { setting: keyKey, file: keyFile });
+}
+
+/** A file, and the setting that errors about the file name. */
+interface NamedFile {
+  readonly setting: SettingKey;
+  readonly file: string;
+}
+
+/** Reads a PEM certificate chain and a private key, and checks that they belong together. */
+export function readKeyPair(
+  { setting: certKey, file: certFile }: NamedFile,
+  { setting: keyKey, file: keyFile }: NamedFile,
+): TlsIdentity {
   const cert = readPem(certKey, certFile);
   const key = readPem(keyKey, keyFile);
   const certificate = parseCertificate(certKey, certFile, cert);
@@ -81,3 +99,10 @@ function invalid(setting: SettingKey, problem: string, cause?: unknown): ZkraftE
   const extra = cause === undefined ? {} : { cause };
   return new ZkraftError('config_invalid', `${setting}: ${problem}`, { field: setting, ...extra });
 }
+
+/**
+ * Returns the settings for the coordinator and worker of `zkraft dev`, which share the process's certificate with the
+ * gateway. Without a CA, the worker could not verify the coordinator, so their connection is then plaintext.
+ */
+export const devClusterConfig = (config: Config): Config =>
+  config.get('tls.ca_file') === '' ? config.without(['tls.cert_file', 'tls.key_file']) : config;

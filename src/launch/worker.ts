@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
 import { checkBindAddress, isPortFree, type Logger, VERSION, workerIdPrefix, ZkraftError } from '../common/index.ts';
-import { parseJoinToken } from '../common/rpc/index.ts';
+import { isJoinToken, parseJoinToken } from '../common/rpc/index.ts';
 import type { Config } from '../config/index.ts';
 import { createProver, openDirectoryArtifacts, type Prover } from '../prover/index.ts';
 import {
@@ -23,6 +23,8 @@ import { commonNameOf, readTlsIdentity } from './tls.ts';
  * results.
  */
 const CLOSE_MS_MAX = 35_000;
+/** Circuits whose keys a worker loads before it is ready: enough for the usual ones, without delaying start-up much. */
+const PRELOAD_CIRCUITS = 3;
 
 export async function launchWorker(
   config: Config,
@@ -39,7 +41,7 @@ export async function launchWorker(
   },
 ): Promise<RunningService> {
   const { joined } = dependencies;
-  const identity = readTlsIdentity(config, 'worker.tls_cert_file', 'worker.tls_key_file');
+  const identity = readTlsIdentity(config);
   const id =
     joined?.workerId ||
     config.get('worker.id') ||
@@ -48,6 +50,7 @@ export async function launchWorker(
   const access = joined === undefined ? accessLoader(config) : () => joined.access();
   const dir = join(config.get('data.dir'), 'worker');
   const worker = await startWorker({
+    ...config.settings,
     id,
     coordinatorAddresses: [
       ...(dependencies.coordinatorAddresses ?? joined?.addresses ?? config.get('worker.coordinator_address')),
@@ -56,16 +59,10 @@ export async function launchWorker(
     memoryBytes: memoryBytesOf(config),
     prover: dependencies.prover,
     artifacts: await openDirectoryArtifacts(join(dir, 'artifacts')),
-    cacheBytesMax: config.get('worker.cache_bytes_max'),
-    preloadCircuits: config.get('worker.preload_circuits'),
+    preloadCircuits: PRELOAD_CIRCUITS,
     keyDir: dir,
-    heartbeatIntervalMs: config.ms('worker.heartbeat_interval'),
-    registerRetries: config.get('worker.register_retries'),
-    taskTimeoutMs: config.ms('worker.task_timeout'),
     access,
-    httpHost: config.get('worker.http_host'),
     httpPort: joined === undefined ? config.get('metrics.port') : await joinedHttpPort(config),
-    metrics: { enabled: config.get('metrics.enabled'), path: config.get('metrics.path') },
     ...dependencies.limits,
     softwareVersion: VERSION,
     logger: dependencies.logger.child({ service: 'worker', worker_id: id }),
@@ -82,7 +79,7 @@ export async function launchWorker(
 }
 
 /**
- * Joins the cluster if `worker.join_token` is a new token, and returns the identity from this or an earlier join.
+ * Joins the cluster if `worker.token` is a new join token, and returns the identity from this or an earlier join.
  * Returns undefined if the worker has never joined, or if it has a certificate from another CA in its settings.
  */
 export async function openJoinedIdentity(
@@ -91,7 +88,7 @@ export async function openJoinedIdentity(
   signal: AbortSignal,
 ): Promise<JoinedIdentity | undefined> {
   const token = joinTokenOf(config);
-  if (config.get('worker.tls_cert_file') !== '') return undefined;
+  if (config.get('tls.cert_file') !== '') return undefined;
   const hasAddresses = config.sourceOf('worker.coordinator_address') !== 'default';
   return await JoinedIdentity.open({
     dir: join(config.get('data.dir'), 'worker'),
@@ -103,13 +100,15 @@ export async function openJoinedIdentity(
   });
 }
 
+/** Returns `worker.token` if it is a join token, and otherwise the empty string. */
 function joinTokenOf(config: Config): string {
-  const token = config.get('worker.join_token');
-  if (token === '' || config.get('worker.tls_cert_file') === '') return token;
+  const token = config.get('worker.token');
+  if (!isJoinToken(token)) return '';
+  if (config.get('tls.cert_file') === '') return token;
   throw new ZkraftError(
     'config_invalid',
-    'a worker that joins with a token gets its certificate from the coordinator; unset worker.tls_cert_file or omit the token',
-    { field: 'worker.tls_cert_file' },
+    'a worker that joins with a token gets its certificate from the coordinator; unset tls.cert_file or omit the token',
+    { field: 'tls.cert_file' },
   );
 }
 
@@ -123,8 +122,7 @@ async function joinedHttpPort(config: Config): Promise<number> {
 export function checkWorkerSettings(config: Config): void {
   const token = joinTokenOf(config);
   if (token !== '') parseJoinToken(token);
-  const hasJoined =
-    config.get('worker.tls_cert_file') === '' && JoinedIdentity.exists(join(config.get('data.dir'), 'worker'));
+  const hasJoined = config.get('tls.cert_file') === '' && JoinedIdentity.exists(join(config.get('data.dir'), 'worker'));
   const isJoined = token !== '' || hasJoined;
   checkListener(config, isJoined);
   if (!isJoined) accessLoader(config);
@@ -136,8 +134,8 @@ export function checkWorkerSettings(config: Config): void {
 
 function checkListener(config: Config, isJoined: boolean): void {
   checkBindAddress(
-    config.get('worker.http_host'),
-    'worker.http_host',
+    config.get('metrics.host'),
+    'metrics.host',
     config.get('worker.token') !== '' || isJoined,
     'set worker.token',
   );
@@ -148,7 +146,7 @@ const memoryBytesOf = (config: Config): number => config.get('worker.memory_mb')
 /** Returns a function that reloads the worker's TLS files and token, so that they can be rotated without a restart. */
 function accessLoader(config: Config): () => WorkerAccess {
   const read = (): WorkerAccess => {
-    const identity = readTlsIdentity(config, 'worker.tls_cert_file', 'worker.tls_key_file');
+    const identity = readTlsIdentity(config);
     return { credentials: credentialsOf(config, identity), certificate: identity?.cert };
   };
   let lastValid = read();
@@ -175,7 +173,6 @@ export function createWorkerProver(config: Config, logger: Logger): Promise<Prov
     circuitsMax: config.get('zkp.compile_cache_size'),
     threads: concurrency > 0 ? concurrency : readBudget().concurrency,
     memoryBytesMax: memoryBytesOf(config),
-    tableBytesMax: config.get('zkp.table_memory_mb') * 2 ** 20,
     cacheDir: join(config.get('data.dir'), 'key-checks'),
     onWarning: (message) => logger.warn(message),
   });

@@ -102,18 +102,18 @@ export function checkMasterKeys(subject: string, requiredIds: readonly string[],
   throw configuredIds.length === 0
     ? new ZkraftError(
         'encryption_key_missing',
-        `${requirement}, but encryption.key is not set; set ENCRYPTION_KEY_FILE to the path of the existing key file`,
+        `${requirement}, but encryption.key is not set; set ZKRAFT_ENCRYPTION_KEY_FILE to the path of the existing key file`,
       )
     : new ZkraftError(
         'encryption_key_wrong',
-        `${requirement}, but encryption.key contains only ${configuredIds.join(', ')}; add the required key to encryption.key (ENCRYPTION_KEY_FILE)`,
+        `${requirement}, but encryption.key contains only ${configuredIds.join(', ')}; add the required key to encryption.key (ZKRAFT_ENCRYPTION_KEY_FILE)`,
       );
 }
 
 export const noMasterKey = (): ZkraftError =>
   new ZkraftError(
     'encryption_key_missing',
-    'encryption.key is not set; create a key with zkraft admin encryption generate --out FILE, and set ENCRYPTION_KEY_FILE to that file for every gateway and coordinator',
+    'encryption.key is not set; create a key with zkraft admin encryption generate --out FILE, and set ZKRAFT_ENCRYPTION_KEY_FILE to that file for every gateway and coordinator',
   );
 
 export interface MasterKeyStatus {

@@ -80,7 +80,7 @@ export async function encodeSignals(input: CircuitInput, bytesMax = SIGNALS_BYTE
     bytes += valuesAt + length * ELEMENT_BYTES;
     if (bytes > limit) {
       throw invalidInput(
-        `the signals need more than ${limit} bytes, at ${ELEMENT_BYTES} bytes per value; send fewer values, or raise server.task_input_bytes_max`,
+        `the signals need more than ${limit} bytes, at ${ELEMENT_BYTES} bytes per value; send fewer values, or raise server.body_limit_bytes`,
       );
     }
     const record = Buffer.alloc(valuesAt + length * ELEMENT_BYTES);

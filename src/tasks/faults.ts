@@ -13,7 +13,7 @@ export interface Failure {
 /** A task's failed attempts. The history is stored with the task, so it survives a change of leader. */
 export interface FailureHistory {
   /**
-   * Number of attempts that do not count towards `coordinator.max_attempts`, because no worker was at fault. The count
+   * Number of attempts that do not count towards the attempt limit, because no worker was at fault. The count
    * stops increasing at `EXCUSED_ATTEMPTS_MAX`.
    */
   readonly excused: number;

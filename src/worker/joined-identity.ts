@@ -111,7 +111,7 @@ export class JoinedIdentity {
         throw new ZkraftError(
           'config_invalid',
           `the certificate in ${file} has expired; join again with a new token from zkraft admin workers invite`,
-          { field: 'worker.join_token' },
+          { field: 'worker.token' },
         );
       }
       return new JoinedIdentity(options, lock, stored);

@@ -420,7 +420,7 @@ function withTlsHint(error: RemoteError, usesTls: boolean): RemoteError {
   if (error.isTyped || error.code !== 'coordinator_unavailable' || UNREACHABLE.test(error.message)) return error;
   const hint = usesTls
     ? "this worker uses TLS: check that the coordinator does too, and that each side trusts the other's certificate"
-    : 'this worker does not use TLS: if the coordinator requires it, set worker.tls_ca_file';
+    : 'this worker does not use TLS: if the coordinator requires it, set tls.ca_file';
   return new RemoteError(error.code, `${error.message.trim()} (${hint})`, { cause: error });
 }
 

@@ -1,7 +1,8 @@
-/** Worker options, their defaults and their validation. */
+/** Worker options, the limits that are not settings, and validation. */
 import type { ChannelCredentials } from '@grpc/grpc-js';
 import { type BackoffOptions, type Logger, ZkraftError } from '../common/index.ts';
 import { COORDINATOR_ADDRESS } from '../common/rpc/index.ts';
+import type { Settings } from '../config/index.ts';
 import type { ArtifactStore, LocalArtifactStore, PinnedCircuit } from '../prover/artifacts/types.ts';
 import type { CircuitArtifacts, Prover } from '../prover/types.ts';
 import type { Clock } from './clock.ts';
@@ -17,7 +18,8 @@ export interface WorkerAccess {
   readonly certificate?: string | undefined;
 }
 
-export interface WorkerOptions {
+/** The worker's dependencies and settings. Omitted settings and limits have their defaults. */
+export interface WorkerOptions extends Partial<Settings>, Partial<typeof LIMITS> {
   /** Worker ID: 1 to 128 characters from [A-Za-z0-9._-]. Only one process may use an ID at a time. */
   readonly id: string;
   /**
@@ -29,8 +31,6 @@ export interface WorkerOptions {
   readonly prover: Prover;
   /** The local cache of circuits. */
   readonly artifacts: LocalArtifactStore;
-  /** Size limit of `artifacts`. To make room, the worker removes the least recently used files. Default 20 GiB. */
-  readonly cacheBytesMax?: number;
   /** Maximum number of circuits whose keys the worker loads before it is ready; see preload.ts. Default 0. */
   readonly preloadCircuits?: number;
   /** Loads a fully cached circuit and checks its keys. Default: `loadCircuit` from src/prover. */
@@ -43,54 +43,32 @@ export interface WorkerOptions {
   readonly memoryBytes?: number;
   /** Directory for the worker key. Default: each process generates a key and keeps it in memory. */
   readonly keyDir?: string;
-  /** Heartbeat interval, used if the coordinator does not specify one. Default 5 s. */
-  readonly heartbeatIntervalMs?: number;
-  /** Number of consecutive failed registrations after which the worker stops. Default 0 (unlimited). */
-  readonly registerRetries?: number;
-  /**
-   * Time limit for proving one assignment. The worker uses the lower of this value and the coordinator's limit. Default
-   * 24 h.
-   */
-  readonly taskTimeoutMs?: number;
   /**
    * Returns the worker's credentials. Called for each new connection, so that a rotated token or certificate takes
    * effect without a restart. Default: no TLS and no token.
    */
   readonly access?: () => WorkerAccess;
-  /**
-   * Bind address for the health and metrics endpoints, which are served only if `httpPort` is set. Default 127.0.0.1.
-   */
-  readonly httpHost?: string;
+  /** Port of the health and metrics endpoints. Default: they are not served. */
   readonly httpPort?: number;
-  /** Settings of the metrics endpoint. Default: enabled, at /metrics. */
-  readonly metrics?: { readonly enabled: boolean; readonly path: string };
   /** Host name shown to operators. Default: `os.hostname()`. */
   readonly hostName?: string;
-  /** Time that `close` allows for running proofs to finish. Default 20 s. */
-  readonly drainMs?: number;
-  /** Time that `close` allows for reports to be acknowledged, after it has waited for running proofs. Default 5 s. */
-  readonly flushMs?: number;
-  /** Maximum assignments waiting for a slot. Default 64. */
-  readonly queueMax?: number;
-  /** Maximum number of a batch's tasks in one assignment. With 1, every task is assigned separately. Default 128. */
-  readonly chunkMax?: number;
-  readonly backoff?: BackoffOptions;
   readonly clock?: Clock;
   /** Source of backoff jitter, in [0, 1). */
   readonly random?: () => number;
 }
 
-export const DEFAULTS = {
-  heartbeatIntervalMs: 5_000,
-  cacheBytesMax: 20 * 2 ** 30,
-  taskTimeoutMs: 24 * 3_600_000,
+export const LIMITS = {
+  /** Time that `close` allows for running proofs. With `flushMs`, it fits the usual grace period of 30 s. */
   drainMs: 20_000,
+  /** Time that `close` then allows for reports to be acknowledged. */
   flushMs: 5_000,
+  /** Maximum assignments waiting for a slot. */
   queueMax: 64,
+  /** Maximum number of a batch's tasks in one assignment. With 1, every task is assigned separately. */
   chunkMax: 128,
   /** Retry delays. The cap is low so that workers reconnect soon after a leader failover. */
-  backoff: { initialMs: 100, capMs: 5_000 },
-} as const;
+  backoff: { initialMs: 100, capMs: 5_000 } as BackoffOptions,
+};
 
 const WORKER_ID = /^[A-Za-z0-9._-]{1,128}$/;
 

@@ -4,6 +4,7 @@ import type { Registry } from 'prom-client';
 import { type HttpServer, type Listening, listenHttp } from '../common/http/index.ts';
 import { fromHex, isLoopback, type Logger, ZkraftError } from '../common/index.ts';
 import { createRegistry, recordCertificateExpiry } from '../common/metrics/index.ts';
+import { DEFAULT_SETTINGS, type Settings } from '../config/index.ts';
 import { loadCircuit } from '../prover/index.ts';
 import { provingMemoryBytes, readBudget } from './budget.ts';
 import { Circuits } from './circuits.ts';
@@ -13,7 +14,7 @@ import { createWorkerHttp, type WorkerState } from './http.ts';
 import { AssignmentIntake } from './intake.ts';
 import { Link } from './link.ts';
 import { WorkerMetrics } from './metrics.ts';
-import { checkOptions, DEFAULTS, type WorkerAccess, type WorkerOptions } from './options.ts';
+import { checkOptions, LIMITS, type WorkerAccess, type WorkerOptions } from './options.ts';
 import { preloadKeys } from './preload.ts';
 import { taskLogFields } from './report.ts';
 import { Reporter } from './reporter.ts';
@@ -37,7 +38,7 @@ export interface Worker extends AsyncDisposable {
   /** Base URL of the health and metrics endpoints, if they are enabled. */
   readonly httpUrl: string | undefined;
   /**
-   * Resolves when the worker has stopped. Rejects if `registerRetries` is exhausted, if another process keeps using the
+   * Resolves when the worker has stopped. Rejects if `worker.register_retries` is exhausted, if another process keeps using the
    * worker's ID, if the worker is revoked, or if a coordinator refuses the ID or credentials before the worker has ever
    * registered.
    */
@@ -60,16 +61,19 @@ export interface Worker extends AsyncDisposable {
 /** Starts a worker, without waiting for it to register. Rejects if an option is invalid or the HTTP port is in use. */
 export async function startWorker(options: WorkerOptions): Promise<Worker> {
   checkOptions(options);
-  const worker = new RunningWorker(options, await openWorkerKey(options.keyDir, options.logger));
+  const workerKey = await openWorkerKey(options.keyDir, options.logger);
+  const worker = new RunningWorker({ ...DEFAULT_SETTINGS, ...LIMITS, ...options }, workerKey);
   await worker.start();
   return worker;
 }
+
+type CompleteOptions = WorkerOptions & Settings & typeof LIMITS;
 
 class RunningWorker implements Worker {
   readonly id: string;
   readonly done: Promise<void>;
   readonly ready: Promise<void>;
-  readonly #options: WorkerOptions;
+  readonly #options: CompleteOptions;
   readonly #clock: Clock;
   readonly #logger: Logger;
   readonly #link: Link;
@@ -90,7 +94,7 @@ class RunningWorker implements Worker {
   #resolveDone: () => void = () => undefined;
   #rejectDone: (error: unknown) => void = () => undefined;
 
-  constructor(options: WorkerOptions, workerKey: string) {
+  constructor(options: CompleteOptions, workerKey: string) {
     const { id, logger, prover } = options;
     this.id = id;
     this.#options = options;
@@ -107,7 +111,7 @@ class RunningWorker implements Worker {
     });
     const clock = this.#clock;
     const random = options.random ?? Math.random;
-    const backoff = options.backoff ?? DEFAULTS.backoff;
+    const backoff = options.backoff;
     const shared = { clock, random, backoff, logger };
     const registry = this.#registry;
     this.#metrics = new WorkerMetrics(registry, {
@@ -124,7 +128,7 @@ class RunningWorker implements Worker {
         addresses: options.coordinatorAddresses,
         slots: this.#slots,
         memoryBytes: options.memoryBytes ?? provingMemoryBytes(),
-        chunkMax: options.chunkMax ?? DEFAULTS.chunkMax,
+        chunkMax: options.chunkMax,
         // Use a getter, so that each registration lists the backends that are available at that time. The list can
         // change, because the prover opens the GPU on first use and the GPU can fail later.
         get backends() {
@@ -133,8 +137,8 @@ class RunningWorker implements Worker {
         },
         softwareVersion: options.softwareVersion,
         hostName: (options.hostName ?? hostname()).slice(0, HOST_NAME_CHARS_MAX),
-        heartbeatIntervalMs: options.heartbeatIntervalMs ?? DEFAULTS.heartbeatIntervalMs,
-        registerRetries: options.registerRetries ?? 0,
+        heartbeatIntervalMs: options['worker.heartbeat_interval'],
+        registerRetries: options['worker.register_retries'],
         workerKey,
         access: () => this.#access(),
       },
@@ -158,7 +162,7 @@ class RunningWorker implements Worker {
     this.#circuits = new Circuits({
       ...shared,
       artifacts: options.artifacts,
-      cacheBytesMax: options.cacheBytesMax ?? DEFAULTS.cacheBytesMax,
+      cacheBytesMax: options['worker.cache_bytes_max'],
       loadCircuit: options.loadCircuit ?? loadCircuit,
       connected,
       onFetched: (bytes) => this.#metrics.fetched(bytes),
@@ -173,7 +177,7 @@ class RunningWorker implements Worker {
     });
     this.#tasks = new TaskRunner({
       concurrency: this.#slots,
-      queueMax: options.queueMax ?? DEFAULTS.queueMax,
+      queueMax: options.queueMax,
       prover,
       circuit: (name, signal) => this.#circuits.get(name, signal),
       clock,
@@ -185,7 +189,7 @@ class RunningWorker implements Worker {
     });
     this.#intake = new AssignmentIntake({
       workerId: id,
-      taskTimeoutMs: options.taskTimeoutMs ?? DEFAULTS.taskTimeoutMs,
+      taskTimeoutMs: options['worker.task_timeout'],
       tasks: this.#tasks,
       reporter: this.#reporter,
       clock,
@@ -195,10 +199,10 @@ class RunningWorker implements Worker {
       options.httpPort === undefined
         ? undefined
         : createWorkerHttp({
-            isLocal: isLoopback(options.httpHost ?? '127.0.0.1'),
+            isLocal: isLoopback(options['metrics.host']),
             logger,
-            registry: options.metrics?.enabled === false ? undefined : registry,
-            metricsPath: options.metrics?.path,
+            registry: options['metrics.enabled'] ? registry : undefined,
+            metricsPath: options['metrics.path'],
             state: () => this.state(),
           });
   }
@@ -218,7 +222,7 @@ class RunningWorker implements Worker {
   }
 
   async start(): Promise<void> {
-    const { httpHost = '127.0.0.1', httpPort, coordinatorAddresses } = this.#options;
+    const { 'metrics.host': httpHost, httpPort, coordinatorAddresses } = this.#options;
     if (this.#http !== undefined && httpPort !== undefined) {
       this.#listening = await listenHttp(this.#http, {
         host: httpHost,
@@ -295,12 +299,10 @@ class RunningWorker implements Worker {
     );
     this.#stopPreloading.abort();
     this.#link.drain();
-    await this.#withTimeout(drainMs ?? this.#options.drainMs ?? DEFAULTS.drainMs, (signal) =>
-      this.#tasks.drain(signal),
-    );
+    await this.#withTimeout(drainMs ?? this.#options.drainMs, (signal) => this.#tasks.drain(signal));
     this.#tasks.releaseAll();
     // Aborted tasks queue their reports asynchronously, so wait for the tasks before waiting for the outbox.
-    await this.#withTimeout(flushMs ?? this.#options.flushMs ?? DEFAULTS.flushMs, async (signal) => {
+    await this.#withTimeout(flushMs ?? this.#options.flushMs, async (signal) => {
       await this.#tasks.drain(signal);
       await this.#reporter.outbox.drained(signal);
     });

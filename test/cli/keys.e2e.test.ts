@@ -35,7 +35,7 @@ describe('zkraft admin keys', () => {
     assert.deepEqual([name, scopes], ['acme', ['read']]);
     assert.equal(Date.parse(expires_at as string) - Date.parse(created_at as string), 90 * 86_400_000);
 
-    const config = loadConfig({ env: { AUTH_MODE: 'keys', SERVER_PORT: '0', RATE_LIMIT_ENABLED: 'false' } });
+    const config = loadConfig({ env: { ZKRAFT_AUTH_MODE: 'keys', SERVER_PORT: '0', RATE_LIMIT_ENABLED: 'false' } });
     const gateway = await launchGateway(config, { store, logger: silentLogger });
     try {
       const request = (sent: string) =>

@@ -22,7 +22,7 @@ after(async () => {
 
 /** Runs a command, checks its exit code and returns its output. */
 async function run(code: number, ...args: string[]): Promise<string> {
-  const env = { ZKRAFT_URL: network.gatewayUrl, DATABASE_URL: network.ready.database_url, DATA_DIR: at('data') };
+  const env = { ZKRAFT_URL: network.gatewayUrl, DATABASE_URL: network.ready.database_url, ZKRAFT_DATA_DIR: at('data') };
   const finished = await zkraft(args, env);
   assert.equal(finished.code, code, finished.stdout + finished.stderr);
   return finished.stdout + finished.stderr;

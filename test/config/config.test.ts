@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { isErrorCode, ZkraftError } from '../../src/common/index.ts';
-import { envOf, loadConfig, SETTING_KEYS, SETTINGS, type Setting } from '../../src/config/index.ts';
+import { DEFAULT_SETTINGS, envOf, loadConfig, SETTING_KEYS, SETTINGS, type Setting } from '../../src/config/index.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'zkraft-config-'));
 let files = 0;
@@ -30,7 +30,7 @@ describe('loadConfig', () => {
     const all = loadConfig({ file, env, flags: { 'server-port': 3333 } });
     assert.equal(all.get('server.port'), 3333);
     assert.equal(all.get('server.host'), '127.0.0.2');
-    assert.equal(all.ms('server.idle_timeout'), 9000);
+    assert.equal(all.settings['server.idle_timeout'], 9000);
     assert.equal(all.sourceOf('server.port'), 'flag --server-port');
     assert.equal(all.sourceOf('server.idle_timeout'), 'environment SERVER_IDLE_TIMEOUT');
   });
@@ -69,8 +69,37 @@ describe('loadConfig', () => {
     );
   });
 
+  it('a ZKRAFT_ variable sets any setting and overrides the unprefixed one, which exists only for the listed settings', () => {
+    assert.equal(loadConfig({ env: { SERVER_PORT: '1', ZKRAFT_SERVER_PORT: '2' } }).get('server.port'), 2);
+    assert.equal(loadConfig({ env: { ZKRAFT_AUTH_MODE: 'keys' } }).get('auth.mode'), 'keys');
+    const foreign = loadConfig({ env: { AUTH_MODE: 'oauth', DATA_DIR: '/data', LOG_LEVEL: 'verbose' } });
+    assert.deepEqual(foreign.settings, DEFAULT_SETTINGS);
+    const unprefixed = SETTING_KEYS.filter((key) => envOf(key).includes(key.toUpperCase().replaceAll('.', '_')));
+    assert.equal(unprefixed.length, 62);
+  });
+
+  it('loadConfig ignores the service links that Kubernetes puts in the environment', () => {
+    const names = ['GATEWAY', 'COORDINATOR', 'DATABASE', 'SERVER', 'METRICS', 'COORDINATOR_RAFT', 'ZKRAFT_DATABASE'];
+    const env = Object.fromEntries(names.map((name) => [`${name}_PORT`, 'tcp://10.0.0.1:8080']));
+    assert.deepEqual(loadConfig({ env }).settings, DEFAULT_SETTINGS);
+    assert.equal(loadConfig({ env: { ...env, RAFT_PORT: '7001' } }).get('coordinator.raft.raft_port'), 7001);
+  });
+
+  it('loadConfig rejects durations out of range and contradictory values, and names the settings', () => {
+    for (const [env, message] of [
+      [{ COORDINATOR_POLL_INTERVAL: '0s' }, /coordinator\.poll_interval: "0s" .* must be from 1ms/],
+      [{ SERVER_READ_TIMEOUT: '1000h' }, /server\.read_timeout: "1000h" .* to 576h/],
+      [{ DATABASE_MAX_IDLE_CONNS: '30' }, /database\.max_idle_conns: 30 .* database\.max_open_conns \(25\)/],
+      [{ ZKRAFT_S3_ENDPOINT: 'http://s3' }, /s3\.bucket: .* s3\.endpoint/],
+      [{ ZKRAFT_CIRCUITS_VALIDATION_MEMORY_BYTES_MAX: '1000' }, /validation_memory_bytes_max: 1000 .* 0 or at least/],
+    ] as const) {
+      assertRejected({ env }, 'config_invalid', message);
+    }
+    assert.equal(loadConfig({ env: { DATABASE_MAX_OPEN_CONNS: '2' } }).get('database.max_open_conns'), 2);
+  });
+
   it('loadConfig rejects a minimum worker version that is not a semantic version', () => {
-    const sources = (version: string) => ({ env: { COORDINATOR_MIN_WORKER_VERSION: version } });
+    const sources = (version: string) => ({ env: { ZKRAFT_COORDINATOR_MIN_WORKER_VERSION: version } });
     for (const version of ['0.10.0', '1.2.3-rc.0', '1.2.3-01a']) {
       assert.equal(loadConfig(sources(version)).get('coordinator.min_worker_version'), version);
     }
@@ -120,7 +149,7 @@ describe('loadConfig', () => {
     assert.equal(config.latest('database.password'), 'hunter2');
     assertRejected({ env: { DATABASE_PASSWORD_FILE: '/absent' } }, 'config_invalid', /DATABASE_PASSWORD_FILE/);
     assert.throws(
-      () => loadConfig({ flags: { 'worker-token': 'hunter4'.repeat(100) } }),
+      () => loadConfig({ flags: { 'worker-token': 'hunter4'.repeat(2000) } }),
       (error) => error instanceof ZkraftError && !error.message.includes('hunter4'),
     );
   });

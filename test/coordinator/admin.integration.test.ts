@@ -25,7 +25,10 @@ describe('admin service', () => {
   const letSchedulerRun = (ms = 200) => new Promise((resolve) => setTimeout(resolve, ms));
 
   test('the admin service requires the admin token when one is set, and does not accept the worker token', async () => {
-    fixture = await CoordinatorFixture.start(proofs, { adminToken: TOKEN, workerToken: 'token-of-the-workers' });
+    fixture = await CoordinatorFixture.start(proofs, {
+      'coordinator.admin_token': TOKEN,
+      'worker.token': 'token-of-the-workers',
+    });
     assert.deepEqual(await listWorkers(target(TOKEN)), []);
     for (const wrong of ['', 'token-of-the-workers', `${TOKEN}s`]) {
       await assert.rejects(listWorkers(target(wrong)), { code: 'unauthenticated' });
@@ -44,7 +47,7 @@ describe('admin service', () => {
   });
 
   test('coordinator start-up fails if the admin token is too short', async () => {
-    await assert.rejects(CoordinatorFixture.start(proofs, { adminToken: 'short' }), {
+    await assert.rejects(CoordinatorFixture.start(proofs, { 'coordinator.admin_token': 'short' }), {
       code: 'config_invalid',
       field: 'coordinator.admin_token',
     });
@@ -113,7 +116,7 @@ describe('admin service', () => {
   });
 
   test('a worker below the minimum version gets no tasks, and the worker and operator see the reason', async () => {
-    fixture = await CoordinatorFixture.start(proofs, { minWorkerVersion: '0.1.0' });
+    fixture = await CoordinatorFixture.start(proofs, { 'coordinator.min_worker_version': '0.1.0' });
     const old = fixture.client('old');
     const response = await old.register({ softwareVersion: '0.1.0-rc.1' });
     assert.match(response.notice, /0\.1\.0-rc\.1 is older than coordinator\.min_worker_version 0\.1\.0/);

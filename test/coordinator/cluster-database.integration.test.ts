@@ -75,7 +75,7 @@ describe('a leader whose database belongs to another cluster', { concurrency: tr
     },
     // Disable the periodic check of which cluster owns the database. That check could prevent the leader from accepting
     // the first proof.
-    { cleanupIntervalMs: 3_600_000 },
+    { 'coordinator.cleanup_interval': 3_600_000 },
   );
 
   withCluster(
@@ -91,7 +91,7 @@ describe('a leader whose database belongs to another cluster', { concurrency: tr
       const own = fixture.store.cluster;
       fixture.store.cluster = foreign;
       await eventually(() => first.coordinator.status().blockedBy?.code === 'foreign_cluster');
-      await pause(2 * SHORT_HEARTBEAT.heartbeatTimeoutMs);
+      await pause(2 * SHORT_HEARTBEAT['coordinator.heartbeat_timeout']);
       fixture.store.cluster = own;
       await eventually(() => first.coordinator.status().blockedBy === undefined);
       await worker.complete(lease, proofs.proof, proofs.signals);

@@ -98,14 +98,12 @@ export class ClusterFixture {
   async run(name: string, { versions, ...more }: NodeOptions = {}): Promise<ClusterNode> {
     let node: RaftNode<Result> | undefined;
     const coordinator = await startCoordinator({
-      id: name,
+      'coordinator.id': name,
       store: this.#watchedStore(name, () => node),
       artifacts: this.proofs.artifacts,
       verifier: this.proofs.verifier,
-      grpcHost: '127.0.0.1',
-      grpcPort: 0,
-      httpHost: '127.0.0.1',
-      httpPort: 0,
+      'coordinator.grpc_port': 0,
+      'coordinator.http_port': 0,
       logger: silentLogger,
       ...TEST_TIMINGS,
       ...this.#options,

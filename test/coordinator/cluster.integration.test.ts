@@ -262,7 +262,10 @@ describe('a cluster of coordinators', { concurrency: 4 }, () => {
       });
       const next = await fixture.leader([first.name]);
       await eventually(() => row.history.includes('pending'));
-      assert.ok(performance.now() - beforeElectionMs >= SHORT_HEARTBEAT.heartbeatTimeoutMs, 'the lease expired early');
+      assert.ok(
+        performance.now() - beforeElectionMs >= SHORT_HEARTBEAT['coordinator.heartbeat_timeout'],
+        'the lease expired early',
+      );
       await eventually(() => next.coordinator.status().workers.total === 0);
     },
     SHORT_HEARTBEAT,

@@ -103,11 +103,11 @@ describe('worker access control', () => {
       }
       await fixture.client('w1', TOKEN).register();
     },
-    { workerToken: TOKEN },
+    { 'worker.token': TOKEN },
   );
 
   test('coordinator start-up fails if the worker token is too short', async () => {
-    const fixture = new CoordinatorFixture(proofs, { workerToken: 'short' });
+    const fixture = new CoordinatorFixture(proofs, { 'worker.token': 'short' });
     await assert.rejects(fixture.startCoordinator(), hasCode('config_invalid'));
   });
 
@@ -222,5 +222,5 @@ coordinatorTest(
     client.close();
     assert.match(response.toString('latin1'), /zkraft\.v1\.CoordinatorService/);
   },
-  { reflection: true },
+  { 'coordinator.grpc_reflection': true },
 );

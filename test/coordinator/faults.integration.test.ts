@@ -87,7 +87,12 @@ describe('restarts', () => {
       await worker.acknowledge(lease);
       worker.held = [lease];
       // Block timers and I/O, as if the process had been suspended.
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, SHORT_HEARTBEAT.heartbeatTimeoutMs + 400);
+      Atomics.wait(
+        new Int32Array(new SharedArrayBuffer(4)),
+        0,
+        0,
+        SHORT_HEARTBEAT['coordinator.heartbeat_timeout'] + 400,
+      );
       await worker.complete(lease, proofs.proof, proofs.signals);
       await fixture.until(() => row.status === 'completed');
       assert.equal(row.attempt, 1);
@@ -215,7 +220,7 @@ describe('database faults', () => {
       fixture.store.readOnly = false;
       await fixture.until(() => row.status === 'completed');
     },
-    { cleanupIntervalMs: 60_000 },
+    { 'coordinator.cleanup_interval': 60_000 },
   );
 
   coordinatorTest(
@@ -335,28 +340,32 @@ describe('Raft log faults', () => {
       await fixture.until(() => row.status === 'completed');
       assert.equal(row.attempt, 1);
     },
-    { heartbeatTimeoutMs: 3_000, taskTimeoutMs: 3_000 },
+    { 'coordinator.heartbeat_timeout': 3_000, taskTimeoutMs: 3_000 },
   );
 
   test('a second coordinator cannot use the data directory or ports of a running coordinator, and the Raft term increases after a restart', async () => {
     const dir = await mkdtemp(join(tmpdir(), 'zkraft-coordinator-'));
     const fixture = new CoordinatorFixture(proofs, {});
     const options = {
-      id: 'c1',
+      'coordinator.id': 'c1',
       store: fixture.store,
       artifacts: proofs.artifacts,
       verifier: proofs.verifier,
-      grpcHost: '127.0.0.1',
-      grpcPort: 0,
-      httpHost: '127.0.0.1',
-      httpPort: 0,
+      'coordinator.grpc_port': 0,
+      'coordinator.http_port': 0,
       logger: silentLogger,
       openLog: diskLog(dir),
     };
     const first = await startCoordinator(options);
     await assert.rejects(startCoordinator(options), hasCode('already_running'));
-    await assert.rejects(startCoordinator({ ...options, grpcPort: first.grpcPort }), hasCode('port_in_use'));
-    await assert.rejects(startCoordinator({ ...options, httpPort: first.httpPort }), hasCode('port_in_use'));
+    await assert.rejects(
+      startCoordinator({ ...options, 'coordinator.grpc_port': first.grpcPort }),
+      hasCode('port_in_use'),
+    );
+    await assert.rejects(
+      startCoordinator({ ...options, 'coordinator.http_port': first.httpPort }),
+      hasCode('port_in_use'),
+    );
     assert.equal(first.status().raft.leaderAddress, `127.0.0.1:${first.grpcPort}`);
     const { term } = first.status().raft;
     await first.close();

@@ -57,18 +57,18 @@ export async function makeProofs(): Promise<Proofs> {
  * during a test.
  */
 export const TEST_TIMINGS = {
-  pollIntervalMs: 40,
-  heartbeatTimeoutMs: 3_600_000,
+  'coordinator.poll_interval': 40,
+  'coordinator.heartbeat_timeout': 3_600_000,
   heartbeatIntervalMs: 100,
   reassignTimeoutMs: 3_600_000,
   deliveryTimeoutMs: 3_600_000,
-  cleanupIntervalMs: 200,
+  'coordinator.cleanup_interval': 200,
   backoffBaseMs: 20,
   backoffCapMs: 60,
 } as const;
 
 /** Options for tests in which a silent worker or an unrenewed lease must expire. */
-export const SHORT_HEARTBEAT = { heartbeatTimeoutMs: 1_500 } as const;
+export const SHORT_HEARTBEAT = { 'coordinator.heartbeat_timeout': 1_500 } as const;
 
 export class CoordinatorFixture {
   readonly proofs: Proofs;
@@ -97,15 +97,13 @@ export class CoordinatorFixture {
 
   async startCoordinator(options: Partial<CoordinatorOptions> = {}): Promise<Coordinator> {
     this.#coordinator = await startCoordinator({
-      id: 'c1',
+      'coordinator.id': 'c1',
       store: this.store,
       artifacts: this.proofs.artifacts,
       verifier: this.proofs.verifier,
       openLog: this.log.open('127.0.0.1:1'),
-      grpcHost: '127.0.0.1',
-      grpcPort: 0,
-      httpHost: '127.0.0.1',
-      httpPort: 0,
+      'coordinator.grpc_port': 0,
+      'coordinator.http_port': 0,
       logger: silentLogger,
       ...TEST_TIMINGS,
       ...this.#options,

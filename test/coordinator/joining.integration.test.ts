@@ -133,8 +133,8 @@ before(async () => {
     {
       grpcTls: { ...server, clientCa: grpcCa.cert },
       workerCa: { ...workerCa, lifetimeMs: LIFETIME_MS },
-      workerToken: WORKER_TOKEN,
-      adminToken: ADMIN_TOKEN,
+      'worker.token': WORKER_TOKEN,
+      'coordinator.admin_token': ADMIN_TOKEN,
     },
     // With long timeouts, the leader changes only when a test transfers leadership.
     { heartbeatTimeoutMs: 5_000, electionTimeoutMs: 5_000 },
@@ -335,7 +335,7 @@ describe('authorization on a port with a worker CA', () => {
     assert.throws(create(operator, grpcCa.cert), { field });
     assert.throws(create(workerCa, grpcCa.cert + workerCa.cert), { field });
     assert.throws(create(workerCa, grpcCa.cert, workerCa.cert), { field });
-    assert.throws(create(workerCa, ''), { field: 'coordinator.tls_cert_file' });
+    assert.throws(create(workerCa, ''), { field: 'tls.cert_file' });
   });
 });
 
@@ -380,7 +380,7 @@ describe('unauthenticated connections', () => {
     const single = new ClusterFixture(proofs, {
       grpcTls: { ...server, cert: server.cert + grpcCa.cert },
       workerCa: { ...workerCa, lifetimeMs: LIFETIME_MS },
-      workerToken: WORKER_TOKEN,
+      'worker.token': WORKER_TOKEN,
     });
     t.after(() => single.close());
     const { grpcPort } = (await single.run('c1', { peers: [{ name: 'c1', raftAddress: 'c1' }] })).coordinator;
@@ -397,7 +397,7 @@ it('a port with a worker CA listens on every local address of its host name', as
   );
   syncBuiltinESMExports();
   const single = new ClusterFixture(proofs, {
-    grpcHost: 'localhost',
+    'coordinator.grpc_host': 'localhost',
     grpcTls: { ...server, cert: server.cert + grpcCa.cert },
     workerCa: { ...workerCa, lifetimeMs: LIFETIME_MS },
   });

@@ -93,7 +93,7 @@ describe('fault attribution', () => {
       await fixture.until(() => row.status === 'failed');
       assert.deepEqual([row.errorCode, row.attempt], ['unsatisfied_constraint', 2]);
     },
-    { maxAttempts: 1, backoffBaseMs: 3_600_000, backoffCapMs: 3_600_000, pollIntervalMs: 3_600_000 },
+    { maxAttempts: 1, backoffBaseMs: 3_600_000, backoffCapMs: 3_600_000, 'coordinator.poll_interval': 3_600_000 },
   );
 
   coordinatorTest('a new leader remembers a fault and waits for the second worker to reconnect', async (fixture) => {

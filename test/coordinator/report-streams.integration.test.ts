@@ -101,7 +101,7 @@ describe('SendReports', () => {
       connection.end(over);
       await waiting;
     },
-    { workerToken: 'the-token-of-the-fleet' },
+    { 'worker.token': 'the-token-of-the-fleet' },
   );
 
   test('the coordinator stops reading reports from a worker that does not read the responses', async () => {

@@ -73,14 +73,12 @@ before(async () => {
       const nodeStore = closeLater(await openStore({ encryptionKeys, connectionString }));
       let raft: Member['raft'] | undefined;
       const coordinator = await startCoordinator({
-        id: name,
+        'coordinator.id': name,
         store: nodeStore.scheduling,
         artifacts: nodeStore.artifacts,
         verifier: prover,
-        grpcHost: HOST,
-        grpcPort: 0,
-        httpHost: HOST,
-        httpPort: 0,
+        'coordinator.grpc_port': 0,
+        'coordinator.http_port': 0,
         logger,
         openLog: async ({ clientAddress, stateVersion }) => {
           raft = await openRaftNode<readonly StateEvent[]>({
@@ -106,8 +104,7 @@ before(async () => {
 
   const gateway = closeLater(
     await startGateway({
-      host: HOST,
-      port: 0,
+      'server.port': 0,
       tasks: store.tasks,
       batches: store.batches,
       health: store,
@@ -117,7 +114,7 @@ before(async () => {
       uploads: store.uploads,
       hasher: closeLater(await TreeHasher.create({ threads: 0 })),
       authentication: { mode: 'none' },
-      defaultDepth: DEPTH,
+      'zkp.merkle_tree_depth': DEPTH,
       logger,
     }),
   );

@@ -17,7 +17,7 @@ describe('task scheduling', () => {
     const { lease, circuit, items, leaseMs } = await worker.assignment();
     assert.deepEqual([lease.taskId, lease.workerId, lease.attempt], [row.id, 'w1', 1]);
     assert.equal(Buffer.from(circuit?.manifestDigest ?? []).toString('hex'), proofs.circuitDigest);
-    assert.equal(leaseMs, BigInt(TEST_TIMINGS.heartbeatTimeoutMs));
+    assert.equal(leaseMs, BigInt(TEST_TIMINGS['coordinator.heartbeat_timeout']));
     assert.deepEqual(
       items.map(({ requestId, payload, input }) => [requestId, JSON.parse(payload), Uint8Array.from(input)]),
       [[row.requestId, row.payload, row.input]],
@@ -76,7 +76,7 @@ describe('task scheduling', () => {
       await finish(await take());
       await fixture.until(() => later.status === 'completed');
     },
-    { pollIntervalMs: 3_600_000 },
+    { 'coordinator.poll_interval': 3_600_000 },
   );
 
   coordinatorTest(
@@ -99,7 +99,7 @@ describe('task scheduling', () => {
       await sleep(100);
       assert.equal(queries, 1);
     },
-    { pollIntervalMs: 3_600_000 },
+    { 'coordinator.poll_interval': 3_600_000 },
   );
 
   coordinatorTest(
@@ -128,7 +128,7 @@ describe('task scheduling', () => {
       const third = await reliable.assignment(2);
       assert.deepEqual([third.lease.taskId, third.lease.attempt], [waiting.id, 2]);
     },
-    { pollIntervalMs: 3_600_000 },
+    { 'coordinator.poll_interval': 3_600_000 },
   );
 
   coordinatorTest(
@@ -149,7 +149,7 @@ describe('task scheduling', () => {
       }
       await fixture.until(() => [...early, late].every((row) => row.status === 'completed'));
     },
-    { pollIntervalMs: 150 },
+    { 'coordinator.poll_interval': 150 },
   );
 
   coordinatorTest('tasks for an unavailable circuit do not block a lower-priority task', async (fixture) => {
@@ -416,7 +416,7 @@ describe('streams and sessions', { concurrency: true }, () => {
       await other.complete(next.lease, proofs.proof, proofs.signals);
       await fixture.until(() => row.status === 'completed');
     },
-    { deliveryTimeoutMs: 1_000, heartbeatTimeoutMs: 2_000 },
+    { deliveryTimeoutMs: 1_000, 'coordinator.heartbeat_timeout': 2_000 },
   );
 
   coordinatorTest(

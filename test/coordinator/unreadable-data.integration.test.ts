@@ -94,7 +94,7 @@ describe('unreadable inputs', () => {
       await fixture.until(() => worker.assignments.length > 0 || row.errorCode !== null);
       assert.equal(worker.assignments[0]?.lease.attempt, 1);
     },
-    { deliveryTimeoutMs: 1_000, staleTaskTimeoutMs: 500 },
+    { deliveryTimeoutMs: 1_000, 'coordinator.stale_task_timeout': 500 },
   );
 });
 

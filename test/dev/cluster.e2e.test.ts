@@ -137,9 +137,9 @@ describe('zkraft cluster', () => {
   it('the certificate of a worker of the local cluster does not authorize administration', async () => {
     const at = (name: string): string => `${cluster.dir}/certs/grpc/${name}`;
     const env = {
-      WORKER_TLS_CA_FILE: at('ca.crt'),
-      WORKER_TLS_CERT_FILE: at('worker-1.crt'),
-      WORKER_TLS_KEY_FILE: at('worker-1.key'),
+      ZKRAFT_TLS_CA_FILE: at('ca.crt'),
+      ZKRAFT_TLS_CERT_FILE: at('worker-1.crt'),
+      ZKRAFT_TLS_KEY_FILE: at('worker-1.key'),
     };
     const result = await zkraft(
       ['admin', 'workers', 'invite', '--coordinator', `127.0.0.1:${cluster.firstPort + 10}`],

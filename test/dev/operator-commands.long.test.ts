@@ -55,7 +55,7 @@ describe('task and worker administration', () => {
   const tasks = async (...args: string[]) =>
     zkraft(['admin', 'tasks', ...args, '--json'], {
       DATABASE_URL: network.ready.database_url,
-      ENCRYPTION_KEY_FILE: join(dataDir, 'encryption.key'),
+      ZKRAFT_ENCRYPTION_KEY_FILE: join(dataDir, 'encryption.key'),
     });
   const workers = async (...args: string[]) =>
     zkraft(['admin', 'workers', ...args, '--coordinator', network.ready.coordinator_grpc as string, '--json']);

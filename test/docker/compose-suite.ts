@@ -80,13 +80,13 @@ function start(service: string, env: Readonly<Record<string, string>>): void {
 
 /** Creates the database and role that the Compose file names, and makes the role log in with a password. */
 async function makeDatabase(): Promise<void> {
-  const { DATABASE_NAME, DATABASE_USER } = compose.services.migrate?.environment ?? {};
+  const { DATABASE_DATABASE, DATABASE_USER } = compose.services.migrate?.environment ?? {};
   const password = readFileSync(join(runtime.secrets, 'database-password'), 'utf8');
   const client = new Client({ connectionString: postgres.connectionString() });
   await client.connect();
   try {
     await client.query(`CREATE ROLE ${DATABASE_USER} LOGIN PASSWORD '${password}'`);
-    await client.query(`CREATE DATABASE ${DATABASE_NAME} OWNER ${DATABASE_USER}`);
+    await client.query(`CREATE DATABASE ${DATABASE_DATABASE} OWNER ${DATABASE_USER}`);
     const { rows } = await client.query<{ hba_file: string }>('SHOW hba_file');
     const file = rows[0]?.hba_file ?? '';
     writeFileSync(file, `local all ${DATABASE_USER} scram-sha-256\n${readFileSync(file, 'utf8')}`);
@@ -207,7 +207,7 @@ export function composeSuite(createRuntime: () => ContainerRuntime): void {
       token = /--join (\S+)/.exec(invited?.output ?? '')?.[1] ?? '';
       return token !== '';
     });
-    start('worker-joined', { WORKER_JOIN_TOKEN: token, METRICS_PORT: String(portOf('worker-joined http')) });
+    start('worker-joined', { ZKRAFT_WORKER_TOKEN: token, METRICS_PORT: String(portOf('worker-joined http')) });
     await until('the worker is ready', () => respondsOk('worker-joined', '/ready'));
   });
 

@@ -173,7 +173,7 @@ describe('volume mount points', () => {
     const runs = runtime?.instructions.filter((entry) => entry.getKeyword() === 'RUN') ?? [];
     const created = runs.flatMap((entry) => words(entry)).filter((word) => word.startsWith('/var/lib/zkp/'));
     const image = imageOf('worker');
-    assert.deepEqual(created.sort(), [image.env.DATA_DIR, SETTINGS['coordinator.raft.raft_dir'].default].sort());
+    assert.deepEqual(created.sort(), [image.env.ZKRAFT_DATA_DIR, SETTINGS['coordinator.raft.raft_dir'].default].sort());
     const [user, group] = image.user.split(':');
     const run = runs.map((entry) => entry.getArgumentsContent()).join('\n');
     assert.match(run, new RegExp(`--owner ${user} --group ${group}\\b`));

@@ -214,7 +214,7 @@ describe('coordinator StatefulSet', () => {
     for (const name of names) {
       const env = environmentOf(pod.container, manifests, name);
       assert.equal(env.COORDINATOR_ID, name);
-      assert.equal(env.COORDINATOR_ADVERTISE_ADDRESS, `${name}.${service.metadata.name}:9090`);
+      assert.equal(env.ZKRAFT_COORDINATOR_ADVERTISE_ADDRESS, `${name}.${service.metadata.name}:9090`);
     }
     assert.deepEqual(
       findManifest('ConfigMap', 'worker').data?.WORKER_COORDINATOR_ADDRESS?.split(','),

@@ -8,6 +8,7 @@ import { after, before, describe, it } from 'node:test';
 import { loadConfig } from '../../src/config/index.ts';
 import { WorkerCa } from '../../src/coordinator/service/index.ts';
 import { writeCertificate } from '../../src/dev/certs/index.ts';
+import { workerCaOf } from '../../src/launch/coordinator.ts';
 import { masterKeysOf } from '../../src/launch/encryption.ts';
 import { configureRaftNode } from '../../src/launch/raft.ts';
 import { readCertificates, readTlsIdentity } from '../../src/launch/tls.ts';
@@ -48,32 +49,25 @@ function checkEndpoints(kind: string, env: Readonly<Record<string, string>>, hos
   if (kind === 'coordinator') {
     const id = config.get('coordinator.id');
     configureRaftNode(config, { dir: config.get('coordinator.raft.raft_dir') }, () => {});
-    const grpc = readTlsIdentity(config, 'coordinator.tls_cert_file', 'coordinator.tls_key_file');
+    const grpc = readTlsIdentity(config, 'tls.cert_file', 'tls.key_file');
     const raft = new X509Certificate(readFileSync(config.get('coordinator.raft.cert_file')));
     const presented = new X509Certificate(grpc?.cert ?? '');
     assert.equal(raft.subject, `CN=${id}`);
     assert.ok(raft.verify(new X509Certificate(readFileSync(config.get('coordinator.raft.ca_file'))).publicKey));
-    assert.ok(
-      presented.verify(new X509Certificate(readCertificates(config, 'coordinator.tls_client_ca_file') ?? '').publicKey),
-    );
+    assert.ok(presented.verify(new X509Certificate(readCertificates(config, 'tls.ca_file') ?? '').publicKey));
     const advertised = config.get('coordinator.advertise_address').split(':')[0] ?? '';
     assert.equal(advertised, host);
     for (const name of [advertised, 'localhost'])
       assert.ok(presented.checkHost(name), `the certificate of ${id} is not valid for ${name}`);
     // A Raft certificate must not verify against the gRPC CA.
-    assert.ok(
-      !raft.verify(new X509Certificate(readCertificates(config, 'coordinator.tls_client_ca_file') ?? '').publicKey),
-    );
-    const workerCa = readTlsIdentity(config, 'coordinator.worker_ca_cert_file', 'coordinator.worker_ca_key_file');
+    assert.ok(!raft.verify(new X509Certificate(readCertificates(config, 'tls.ca_file') ?? '').publicKey));
+    const workerCa = workerCaOf(config);
     assert.ok(workerCa && grpc);
-    new WorkerCa(
-      { ...workerCa, lifetimeMs: 60_000, raftCa: readCertificates(config, 'coordinator.raft.ca_file') },
-      { ...grpc, clientCa: readCertificates(config, 'coordinator.tls_client_ca_file') ?? '' },
-    );
-    assert.ok(config.get('coordinator.worker_token').length >= 16);
+    new WorkerCa(workerCa, { ...grpc, clientCa: readCertificates(config, 'tls.ca_file') ?? '' });
+    assert.ok(config.get('worker.token').length >= 16);
   } else {
-    const own = new X509Certificate(readTlsIdentity(config, 'worker.tls_cert_file', 'worker.tls_key_file')?.cert ?? '');
-    assert.ok(own.verify(new X509Certificate(readCertificates(config, 'worker.tls_ca_file') ?? '').publicKey));
+    const own = new X509Certificate(readTlsIdentity(config, 'tls.cert_file', 'tls.key_file')?.cert ?? '');
+    assert.ok(own.verify(new X509Certificate(readCertificates(config, 'tls.ca_file') ?? '').publicKey));
     const name = own.subject.replace('CN=', '');
     const id = config.get('worker.id');
     assert.ok(id === name || id.startsWith(`${name}-`), `worker ID ${id} does not match the certificate name ${name}`);

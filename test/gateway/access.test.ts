@@ -24,12 +24,15 @@ const errorMatching = (code: string, pattern: RegExp) => (thrown: unknown) =>
 describe('gateway bind address', () => {
   for (const host of ['0.0.0.0', '::', '192.0.2.1', 'gateway.example', '', '127.0.0.1.example', '::ffff:127.0.0.1']) {
     test(`the gateway refuses to listen on "${host}" without authentication, and the error names the settings to change`, async () => {
-      await assert.rejects(testGateway({ host }), errorMatching('bind_unauthenticated', /auth\.mode.*server\.host/));
+      await assert.rejects(
+        testGateway({ 'server.host': host }),
+        errorMatching('bind_unauthenticated', /auth\.mode.*server\.host/),
+      );
     });
   }
 
   test('the gateway can listen on 0.0.0.0 when API keys are enabled', () =>
-    withGateway({ host: '0.0.0.0', authentication: KEYS }, async ({ gateway }) => {
+    withGateway({ 'server.host': '0.0.0.0', authentication: KEYS }, async ({ gateway }) => {
       assert.equal((await get(gateway.url, '/livez')).status, 200);
     }));
 
@@ -37,14 +40,14 @@ describe('gateway bind address', () => {
     withGateway({}, async ({ gateway }) => {
       const { port } = gateway;
       await assert.rejects(
-        testGateway({ port }),
+        testGateway({ 'server.port': port }),
         errorMatching('port_in_use', new RegExp(`127\\.0\\.0\\.1:${port}.*server\\.port`)),
       );
     }));
 
   test('the gateway fails to start with config_invalid if its listen address does not belong to this machine', async () => {
     await assert.rejects(
-      testGateway({ host: '192.0.2.1', authentication: KEYS }),
+      testGateway({ 'server.host': '192.0.2.1', authentication: KEYS }),
       errorMatching('config_invalid', /192\.0\.2\.1/),
     );
   });
@@ -96,19 +99,19 @@ describe('API keys', () => {
 });
 
 describe('rate limit', () => {
-  const rateLimit = { enabled: true, requestsPerSecond: 5, burst: 4 };
+  const rateLimit = { 'rate_limit.enabled': true, 'rate_limit.requests_per_second': 5, 'rate_limit.burst': 4 };
   const sendRequests = (url: string, count: number, headers: (i: number) => Record<string, string> = () => ({})) =>
     Promise.all(Array.from({ length: count }, (_, i) => get(url, '/api/v1/circuits', headers(i))));
   const passed = (responses: readonly { status: number }[]): number =>
     responses.filter(({ status }) => status === 200).length;
   const assertOnlyBurstPasses = async (responses: Promise<readonly { status: number }[]>): Promise<void> =>
-    assert.equal(passed(await responses), rateLimit.burst);
+    assert.equal(passed(await responses), rateLimit['rate_limit.burst']);
 
   test("requests beyond the burst size get 429 with Retry-After until the client's token bucket refills", (t) =>
-    withGateway({ rateLimit }, async ({ gateway }) => {
+    withGateway(rateLimit, async ({ gateway }) => {
       const clock = freezeClock(t);
       const responses = await sendRequests(gateway.url, 12);
-      assert.equal(passed(responses), rateLimit.burst);
+      assert.equal(passed(responses), rateLimit['rate_limit.burst']);
       const rejected = responses.find(({ status }) => status === 429);
       assert.equal(rejected?.json.code, 'rate_limited');
       assert.equal(rejected?.headers.get('retry-after'), '1');
@@ -117,7 +120,7 @@ describe('rate limit', () => {
     }));
 
   test('a client cannot evade the rate limit with forged forwarding headers', (t) =>
-    withGateway({ rateLimit }, async ({ gateway }) => {
+    withGateway(rateLimit, async ({ gateway }) => {
       freezeClock(t);
       await assertOnlyBurstPasses(
         sendRequests(gateway.url, 12, (i) => ({
@@ -129,7 +132,7 @@ describe('rate limit', () => {
     }));
 
   test('clients behind a trusted proxy are rate-limited separately, by the address that the proxy adds to X-Forwarded-For', (t) =>
-    withGateway({ rateLimit, trustProxy: ['127.0.0.1'] }, async ({ gateway }) => {
+    withGateway({ ...rateLimit, 'server.trust_proxy': ['127.0.0.1'] }, async ({ gateway }) => {
       freezeClock(t);
       assert.equal(passed(await sendRequests(gateway.url, 12, (i) => ({ 'x-forwarded-for': `198.51.100.${i}` }))), 12);
       // The proxy appends the client's real address to X-Forwarded-For. Earlier entries come from the client, so the
@@ -140,47 +143,50 @@ describe('rate limit', () => {
     }));
 
   test('X-Forwarded-For is ignored if the connection does not come from a trusted proxy', (t) =>
-    withGateway({ rateLimit, trustProxy: ['10.0.0.0/8'] }, async ({ gateway }) => {
+    withGateway({ ...rateLimit, 'server.trust_proxy': ['10.0.0.0/8'] }, async ({ gateway }) => {
       freezeClock(t);
       await assertOnlyBurstPasses(sendRequests(gateway.url, 12, (i) => ({ 'x-forwarded-for': `198.51.100.${i}` })));
     }));
 
   test('requests with a valid API key are rate-limited per owner, and requests with an invalid key are rate-limited per client address', (t) =>
-    withGateway({ rateLimit, authentication: KEYS }, async ({ gateway }) => {
+    withGateway({ ...rateLimit, authentication: KEYS }, async ({ gateway }) => {
       freezeClock(t);
       await assertOnlyBurstPasses(sendRequests(gateway.url, 12, () => alice));
       assert.equal(passed(await sendRequests(gateway.url, 4, () => bob)), 4);
       const guesses = await sendRequests(gateway.url, 12, (i) => ({ authorization: `Bearer guess-${i}` }));
-      assert.equal(guesses.filter(({ status }) => status === 401).length, rateLimit.burst);
-      assert.equal(guesses.filter(({ status }) => status === 429).length, 12 - rateLimit.burst);
+      assert.equal(guesses.filter(({ status }) => status === 401).length, rateLimit['rate_limit.burst']);
+      assert.equal(guesses.filter(({ status }) => status === 429).length, 12 - rateLimit['rate_limit.burst']);
     }));
 
   test('a client that has exhausted its rate limit for reads can still submit tasks', (t) =>
-    withGateway({ rateLimit }, async ({ gateway }) => {
+    withGateway(rateLimit, async ({ gateway }) => {
       freezeClock(t);
       await assertOnlyBurstPasses(sendRequests(gateway.url, 12));
       const submissions = await Promise.all(Array.from({ length: 12 }, () => submit(gateway.url, BODY)));
-      assert.equal(submissions.filter(({ status }) => status === 200 || status === 202).length, rateLimit.burst);
+      assert.equal(
+        submissions.filter(({ status }) => status === 200 || status === 202).length,
+        rateLimit['rate_limit.burst'],
+      );
     }));
 
   test('whitelisted addresses are not rate-limited', () =>
-    withGateway({ rateLimit: { ...rateLimit, whitelist: ['127.0.0.0/8'] } }, async ({ gateway }) => {
+    withGateway({ ...rateLimit, 'rate_limit.whitelist': ['127.0.0.0/8'] }, async ({ gateway }) => {
       assert.equal(passed(await sendRequests(gateway.url, 30)), 30);
     }));
 
   test('liveness probes are not rate-limited', () =>
-    withGateway({ rateLimit }, async ({ gateway }) => {
+    withGateway(rateLimit, async ({ gateway }) => {
       const responses = await Promise.all(Array.from({ length: 30 }, () => get(gateway.url, '/livez')));
       assert.equal(passed(responses), 30);
     }));
 
   test('the gateway fails to start if rate_limit.whitelist or server.trust_proxy has an invalid entry', async () => {
     await assert.rejects(
-      testGateway({ rateLimit: { whitelist: ['10.0.0.0/33'] } }),
+      testGateway({ 'rate_limit.whitelist': ['10.0.0.0/33'] }),
       errorMatching('config_invalid', /rate_limit\.whitelist\[0\]/),
     );
     await assert.rejects(
-      testGateway({ trustProxy: ['the proxy'] }),
+      testGateway({ 'server.trust_proxy': ['the proxy'] }),
       errorMatching('config_invalid', /server\.trust_proxy/),
     );
   });
@@ -231,10 +237,10 @@ describe('requests without an API key', () => {
     }));
 
   test('with authentication, the metrics require the metrics token, which grants nothing else', () => {
-    const metrics = { enabled: true, path: '/metrics', token: 'metrics-token-0123' };
-    return withGateway({ authentication: KEYS, metrics }, async ({ gateway }) => {
+    const metrics = { 'metrics.token': 'metrics-token-0123' };
+    return withGateway({ authentication: KEYS, ...metrics }, async ({ gateway }) => {
       const statusOf = async (path: string, headers = {}) => (await fetch(`${gateway.url}${path}`, { headers })).status;
-      const scraper = { authorization: `Bearer ${metrics.token}` };
+      const scraper = { authorization: `Bearer ${metrics['metrics.token']}` };
       assert.equal(await statusOf('/metrics'), 401);
       assert.equal(await statusOf('/metrics', alice), 403);
       assert.equal(await statusOf('/metrics', scraper), 200);
@@ -263,21 +269,24 @@ describe('CORS', () => {
     }));
 
   test('only allowed origins receive CORS headers, including on error responses', () =>
-    withGateway({ cors: { enabled: true, allowedOrigins: [origin] }, authentication: KEYS }, async ({ gateway }) => {
-      const allowed = await preflight(gateway.url, origin);
-      assert.equal(allowed.status, 204);
-      assert.equal(allowed.headers.get('access-control-allow-origin'), origin);
-      assert.match(allowed.headers.get('access-control-allow-methods') ?? '', /POST/);
-      assert.match(allowed.headers.get('access-control-allow-headers') ?? '', /Authorization/);
-      const unauthorized = await submit(gateway.url, BODY, { origin });
-      assert.deepEqual([unauthorized.status, unauthorized.headers.get('access-control-allow-origin')], [401, origin]);
-      for (const response of [
-        await preflight(gateway.url, 'https://evil.example'),
-        await submit(gateway.url, BODY, { ...alice, origin: 'https://evil.example' }),
-      ]) {
-        assert.equal(response.headers.get('access-control-allow-origin'), null);
-      }
-    }));
+    withGateway(
+      { 'cors.enabled': true, 'cors.allowed_origins': [origin], authentication: KEYS },
+      async ({ gateway }) => {
+        const allowed = await preflight(gateway.url, origin);
+        assert.equal(allowed.status, 204);
+        assert.equal(allowed.headers.get('access-control-allow-origin'), origin);
+        assert.match(allowed.headers.get('access-control-allow-methods') ?? '', /POST/);
+        assert.match(allowed.headers.get('access-control-allow-headers') ?? '', /Authorization/);
+        const unauthorized = await submit(gateway.url, BODY, { origin });
+        assert.deepEqual([unauthorized.status, unauthorized.headers.get('access-control-allow-origin')], [401, origin]);
+        for (const response of [
+          await preflight(gateway.url, 'https://evil.example'),
+          await submit(gateway.url, BODY, { ...alice, origin: 'https://evil.example' }),
+        ]) {
+          assert.equal(response.headers.get('access-control-allow-origin'), null);
+        }
+      },
+    ));
 });
 
 const BACKLOG_FULL = { code: 'backlog_full', message: /server\.pending_tasks_max/ };
@@ -323,7 +332,7 @@ describe('pending task limit', () => {
 
   test('submissions over the pending task limit get 429 until tasks finish, and each batch item counts towards the limit', async (t) => {
     const clock = freezeClock(t);
-    const { gateway, tasks } = await testGateway({ pendingTasksMax: 3 });
+    const { gateway, tasks } = await testGateway({ 'server.pending_tasks_max': 3 });
     const submitWith = (fields: object) => submit(gateway.url, { leaves: ['1', '2', '3', '4'], ...fields });
     try {
       assert.equal((await submitWith({ leaf_index: 0 })).status, 202);
@@ -344,7 +353,7 @@ describe('pending task limit', () => {
 
   test('a resubmitted task counts towards the pending task limit', async (t) => {
     freezeClock(t);
-    const { gateway, tasks } = await testGateway({ pendingTasksMax: 3 });
+    const { gateway, tasks } = await testGateway({ 'server.pending_tasks_max': 3 });
     t.after(() => gateway.close());
     for (const index of [0, 1]) await submit(gateway.url, { leaves: ['1', '2'], leaf_index: index });
     // The clock is frozen, so the gateway does not recount and its estimate still includes both failed tasks.

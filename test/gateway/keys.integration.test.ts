@@ -30,8 +30,7 @@ describe('database API keys', () => {
     connectionString = await postgres.createDatabase();
     store = await openStore({ encryptionKeys, connectionString, statementTimeoutMs: 60_000 });
     gateway = await startGateway({
-      host: '127.0.0.1',
-      port: 0,
+      'server.port': 0,
       tasks: store.tasks,
       batches: store.batches,
       health: store,
@@ -42,7 +41,7 @@ describe('database API keys', () => {
       hasher,
       logger: silentLogger,
       authentication: { mode: 'keys', keys: [{ name: 'file', sha256: sha256Hex('file-key') }], lookup: store.keys },
-      rateLimit: { enabled: false },
+      'rate_limit.enabled': false,
     });
   });
   after(async () => {
@@ -195,8 +194,8 @@ describe('database API keys', () => {
 });
 
 describe('API key lookups', () => {
-  const withLookup = (lookup: KeyLookup, rateLimit: GatewayOptions['rateLimit'] = { enabled: false }) =>
-    testGateway({ authentication: { mode: 'keys', keys: [], lookup }, rateLimit });
+  const withLookup = (lookup: KeyLookup, rateLimit: Partial<GatewayOptions> = {}) =>
+    testGateway({ authentication: { mode: 'keys', keys: [], lookup }, ...rateLimit });
 
   test('concurrent requests with the same API key share one database lookup, whose result is cached', async (t) => {
     freezeClock(t);
@@ -239,7 +238,7 @@ describe('API key lookups', () => {
         },
         recordUse: async () => {},
       },
-      { enabled: true, requestsPerSecond: 1, burst: 10 },
+      { 'rate_limit.enabled': true, 'rate_limit.requests_per_second': 1, 'rate_limit.burst': 10 },
     );
     try {
       const request = (key: string) => get(fixture.gateway.url, '/api/v1/circuits', bearer(key));

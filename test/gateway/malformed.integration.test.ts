@@ -23,8 +23,8 @@ describe('malformed requests', () => {
   let openapi: any;
 
   before(async () => {
-    fixture = await testGateway({ readTimeoutMs: HOUR_MS });
-    shortTimeout = await testGateway({ readTimeoutMs: 300 });
+    fixture = await testGateway({ 'server.read_timeout': HOUR_MS });
+    shortTimeout = await testGateway({ 'server.read_timeout': 300 });
     openapi = (await get(fixture.gateway.url, '/openapi.json')).json;
   });
   after(() => Promise.all([fixture.gateway.close(), shortTimeout.gateway.close()]));
@@ -67,7 +67,11 @@ describe('malformed requests', () => {
   });
 
   test('the gateway closes the connection if the client keeps sending a body far beyond the size limit', async () => {
-    const small = await testGateway({ bodyLimitBytes: 64 * 1024, readTimeoutMs: HOUR_MS, idleTimeoutMs: HOUR_MS });
+    const small = await testGateway({
+      'server.body_limit_bytes': 64 * 1024,
+      'server.read_timeout': HOUR_MS,
+      'server.idle_timeout': HOUR_MS,
+    });
     try {
       const head = `POST /api/v1/tasks/merkle HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Type: application/json\r\nContent-Length: 999999999\r\n\r\n`;
       const flood = Array.from({ length: 64 }, () => Buffer.alloc(64 * 1024, 0x20));
@@ -93,7 +97,7 @@ describe('a stalled database or client', { concurrency: true }, () => {
     ));
 
   test('a client that has sent a partial request cannot block shutdown', async () => {
-    const { gateway } = await testGateway({ readTimeoutMs: HOUR_MS, idleTimeoutMs: HOUR_MS });
+    const { gateway } = await testGateway({ 'server.read_timeout': HOUR_MS, 'server.idle_timeout': HOUR_MS });
     const socket = connect(gateway.port, '127.0.0.1');
     socket.on('error', () => {});
     // Send a complete and a partial request in one write. The response to the complete request shows that the gateway

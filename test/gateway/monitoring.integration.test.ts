@@ -238,7 +238,7 @@ test('without authentication, only a local gateway has an administrator, and no 
     const init = { method: 'POST', headers: { origin: 'https://attacker.example' } };
     assert.equal((await fetch(`${gateway.url}/api/v1/cluster/workers/w1/drain`, init)).status, 403);
   });
-  await withGateway({ trustProxy: ['127.0.0.1'] }, async ({ gateway }) => {
+  await withGateway({ 'server.trust_proxy': ['127.0.0.1'] }, async ({ gateway }) => {
     await assert.rejects(createClient({ url: gateway.url }).clusterStatus(), { code: 'forbidden' });
   });
 });

@@ -285,7 +285,7 @@ describe('the event stream', () => {
       },
     };
     const notifications = { events, webhooks: { isInUse: async () => false } } as never;
-    const { gateway } = await testGateway({ notifications, writeTimeoutMs: 300 });
+    const { gateway } = await testGateway({ notifications, 'server.write_timeout': 300 });
     const socket = connect(gateway.port, '127.0.0.1').on('error', () => {});
     t.after(() => socket.destroy() && gateway.close());
     socket.write('GET /api/v1/events HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n');

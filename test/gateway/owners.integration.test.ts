@@ -47,8 +47,8 @@ before(async () => {
   ({ gateway } = await testGateway({
     ...{ tasks: store.tasks, batches: store.batches, trees: store.trees, owners: store.owners },
     authentication: { mode: 'keys', keys: [], lookup: store.keys },
-    dailyProofsMax: 100,
-    taskRetentionMs: HOUR_MS,
+    'server.daily_proofs_max': 100,
+    'server.task_retention': HOUR_MS,
     maintenanceIntervalMs: 100,
   }));
   admin = await addOwner('root', ['admin']);

@@ -23,8 +23,7 @@ describe('gateway with PostgreSQL', () => {
     connectionString = await postgres.createDatabase();
     store = await openStore({ encryptionKeys, connectionString, statementTimeoutMs: 60_000 });
     gateway = await startGateway({
-      host: '127.0.0.1',
-      port: 0,
+      'server.port': 0,
       tasks: store.tasks,
       batches: store.batches,
       health: store,
@@ -35,7 +34,7 @@ describe('gateway with PostgreSQL', () => {
       hasher,
       logger: silentLogger,
       authentication: { mode: 'none' },
-      rateLimit: { enabled: false },
+      'rate_limit.enabled': false,
     });
   });
   after(async () => {

@@ -11,7 +11,7 @@ const merkle = (await artifacts.circuits.findVersion(undefined, 'merkle-8')) as 
 const product = { ...merkle, circuitId: 'product', digest: 'a'.repeat(64), manifest: PRODUCT_MANIFEST };
 artifacts.circuits.findVersion = async (_owner, id, version) =>
   [merkle, product].find(({ circuitId, digest }) => circuitId === id && digest === (version ?? digest));
-const { gateway } = await testGateway({ artifacts, bodyLimitBytes: 1024 });
+const { gateway } = await testGateway({ artifacts, 'server.body_limit_bytes': 1024 });
 after(() => gateway.close());
 
 async function prove(body: object): Promise<JsonResponse> {
@@ -41,7 +41,7 @@ describe('POST /tasks/prove', () => {
   });
 
   it('the idempotency hash depends on the circuit, inputs and expected signals, but not on the notation of the inputs', async () => {
-    const deps = { circuits: { forTask: async () => product }, inputBytesMax: 1024 };
+    const deps = { circuits: { forTask: async () => product }, 'server.body_limit_bytes': 1024 };
     const hashOf = async (body: object) =>
       toHex((await parseProveRequest({ circuit_id: 'product', ...body }, 'owner', deps)).hash);
     const bodies = [
@@ -74,7 +74,7 @@ describe('POST /tasks/prove', () => {
       [{ input: { a: String(R) } }, 'invalid_input', /not below r/],
       [{ input: { a: 1, š: 1 } }, 'invalid_input', /name is malformed/],
       [{ input: { a: 1, p: { x: 1 }, 'p.x': 2 } }, 'invalid_input', /p.x is given twice/],
-      [{ input: { a: 1, b: new Array(32_768).fill(0) } }, 'invalid_input', /task_input_bytes_max/],
+      [{ input: { a: 1, b: new Array(32_768).fill(0) } }, 'invalid_input', /body_limit_bytes/],
       [{ input: { b: new Array(200_000).fill(0) } }, 'invalid_request', /200000 values/],
       [{ input: { b: '0'.repeat(3 * 2 ** 20) } }, 'body_too_large', /3145728/],
       [{ input, expected_public_signals: [null, '5'] }, 'public_signals_mismatch', /public signal 1 /],

@@ -384,14 +384,14 @@ describe('validation jobs', () => {
     assert.equal((await (await Caller.create()).via(gateway).register('a')).status, 202);
   });
 
-  test('a removed circuit does not count towards owner_circuits_max, but its versions count towards owner_versions_max', async () => {
+  test('a removed circuit does not count towards the circuit limit, but its versions count towards the version limit', async () => {
     alice = alice.via(await start({ circuitLimits: { ownerCircuitsMax: 1, ownerVersionsMax: 3 } }));
     await alice.add('a');
-    assertError(await alice.register('b'), 409, 'circuit_limit_exceeded', /1 of 1.*owner_circuits_max/);
+    assertError(await alice.register('b'), 409, 'circuit_limit_exceeded', /1 of 1.*remove a circuit/);
     await alice.add('a', { zkey: 'second' });
     await alice.ok('DELETE /circuits/a');
     await alice.add('b');
-    assertError(await alice.register('b', { zkey: 'second' }), 409, 'circuit_limit_exceeded', /owner_versions_max/);
+    assertError(await alice.register('b', { zkey: 'second' }), 409, 'circuit_limit_exceeded', /retired versions count/);
     await alice.add('b');
     await gateways.pop()?.close();
 
@@ -472,7 +472,8 @@ describe('circuits and versions', () => {
     await pinMerkle(store.artifacts, 3);
     const open = {
       authentication: { mode: 'none' },
-      cors: { enabled: true, allowedOrigins: ['https://app.example'] },
+      'cors.enabled': true,
+      'cors.allowed_origins': ['https://app.example'],
     } as const;
     const gateway = await start(open);
     const local = new Caller('anonymous', 'none', gateway);
@@ -481,7 +482,11 @@ describe('circuits and versions', () => {
     assertError(await local.call(route, undefined, { origin: 'https://other.example' }), 403, 'forbidden', /web page/);
     await local.ok(route, undefined, { origin: 'https://app.example' });
     await local.ok(route, undefined, { origin: gateway.url });
-    assertError(await local.via(await start({ ...open, trustProxy: ['127.0.0.1'] })).call(route), 403, 'forbidden');
+    assertError(
+      await local.via(await start({ ...open, 'server.trust_proxy': ['127.0.0.1'] })).call(route),
+      403,
+      'forbidden',
+    );
   });
 
   test('invalid registrations are rejected before validation', async () => {
@@ -489,7 +494,7 @@ describe('circuits and versions', () => {
     assertError(await alice.register('../c'), 400, 'invalid_request', /circuit_id/);
     assertError(await alice.register('c', { '../extra': 'x' }), 400, 'invalid_request');
     assertError(await alice.register('c', { ptau: 'ptau' }), 400, 'invalid_request', /files\.r1cs/);
-    assertError(await alice.register('c', {}, { timeout: '11m' }), 400, 'invalid_request', /proof_timeout_max/);
+    assertError(await alice.register('c', {}, { timeout: '11m' }), 400, 'invalid_request', /from 1s to 600s/);
     assertError(await alice.register('c', { r1cs: 'zkey' }), 400, 'invalid_request', /same file/);
     await alice.add('c');
     assertError(await alice.setKey('c', 'new'), 400, 'invalid_request', /without an r1cs/);
@@ -606,12 +611,14 @@ describe('circuits and versions', () => {
 
   test('an exposed gateway requires allow_single_party_keys for tasks that use a single-party key, but not for export or set-key', async () => {
     const old = await pinMerkle(store.artifacts, 5);
-    const allowed = admin.via(await start({ trustProxy: ['127.0.0.1'], allowSinglePartyKeys: true }));
+    const allowed = admin.via(
+      await start({ 'server.trust_proxy': ['127.0.0.1'], 'circuits.allow_single_party_keys': true }),
+    );
     const { task_id: id } = await allowed.task(await allowed.merkle(5));
     await failTask(id);
-    const listening = await start({ host: '0.0.0.0' });
+    const listening = await start({ 'server.host': '0.0.0.0' });
     const exposed = admin.via({ ...listening, url: `http://127.0.0.1:${listening.port}` });
-    for (const caller of [exposed, admin.via(await start({ trustProxy: ['127.0.0.1'] }))]) {
+    for (const caller of [exposed, admin.via(await start({ 'server.trust_proxy': ['127.0.0.1'] }))]) {
       assertError(await caller.merkle(5), 409, 'single_party_key', /set-key.*circuits\.allow_single_party_keys/);
       assertError(await caller.call(`POST /tasks/${id}/resubmit`), 409, 'single_party_key');
     }

@@ -207,10 +207,10 @@ describe('metrics', () => {
     }));
 
   test('the gateway serves metrics at the configured path, and returns 404 if metrics are disabled', async () => {
-    await withGateway({ metrics: { enabled: true, path: '/internal/metrics' } }, async ({ gateway }) => {
+    await withGateway({ 'metrics.enabled': true, 'metrics.path': '/internal/metrics' }, async ({ gateway }) => {
       assert.equal((await fetch(`${gateway.url}/internal/metrics`)).status, 200);
     });
-    await withGateway({ metrics: { enabled: false, path: '/metrics' } }, async ({ gateway }) => {
+    await withGateway({ 'metrics.enabled': false, 'metrics.path': '/metrics' }, async ({ gateway }) => {
       assert.equal((await fetch(`${gateway.url}/metrics`)).status, 404);
     });
   });

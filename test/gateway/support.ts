@@ -304,8 +304,7 @@ export async function testGateway(options: Partial<GatewayOptions> = {}): Promis
   const tasks = new MemoryTasks();
   const batches = new MemoryBatches();
   const gateway = await startGateway({
-    host: '127.0.0.1',
-    port: 0,
+    'server.port': 0,
     tasks: tasks as unknown as TaskStore,
     batches: batches as unknown as GatewayOptions['batches'],
     health: tasks,
@@ -318,7 +317,7 @@ export async function testGateway(options: Partial<GatewayOptions> = {}): Promis
     maintenanceIntervalMs: HOUR_MS,
     logger: silentLogger,
     authentication: { mode: 'none' },
-    rateLimit: { enabled: false },
+    'rate_limit.enabled': false,
     ...options,
   });
   return { gateway, tasks, batches };

@@ -181,7 +181,7 @@ describe('task sources and deletion', () => {
     const id = await created({ leaves: LEAVES, leaf_index: 1, fresh: true });
     await failPendingTasks();
     assert.equal((await read(`/tasks/${id}`)).leaf_index, 1);
-    const eraser = await testGateway({ ...stores(), inputRetentionMs: 0, maintenanceIntervalMs: 10 });
+    const eraser = await testGateway({ ...stores(), 'server.task_input_retention': 0, maintenanceIntervalMs: 10 });
     await until(async () => (await read(`/tasks/${id}`)).leaf_index === undefined).finally(eraser.gateway.close);
     assert.equal((await read(`/tasks/${id}`)).status, 'failed');
     assertError(await call('POST', `/tasks/${id}/resubmit`), [410, 'task_input_erased'], /original request/);

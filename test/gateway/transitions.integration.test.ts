@@ -272,7 +272,7 @@ describe('transition chains', () => {
   });
 
   test('a change and its chain are stored together or not at all', async (t) => {
-    const limited = await startGateway({ pendingTasksMax: 3, treeLimits: { ownerBytesMax: 3_000 } });
+    const limited = await startGateway({ 'server.pending_tasks_max': 3, treeLimits: { ownerBytesMax: 3_000 } });
     t.after(limited.close);
     const anonymous = clientOf(limited);
     const { treeId } = await anonymous.createTree({ depth: DEPTH, proveTransitions: true });
@@ -289,7 +289,7 @@ describe('transition chains', () => {
     const limited = await startGateway({
       authentication: { mode: 'keys', keys: [{ name: 'carol', sha256: sha256Hex('carol') }] },
       owners: store.owners,
-      dailyProofsMax: 2,
+      'server.daily_proofs_max': 2,
     });
     t.after(limited.close);
     const carol = clientOf(limited, 'carol');
@@ -302,7 +302,7 @@ describe('transition chains', () => {
   test('a chain that exceeds the quota is not planned, but a duplicate is still returned', async (t) => {
     const limited = await startGateway({
       authentication: { mode: 'keys', keys: [{ name: 'dave', sha256: sha256Hex('dave') }] },
-      pendingTasksMax: 1,
+      'server.pending_tasks_max': 1,
     });
     t.after(limited.close);
     const dave = clientOf(limited, 'dave');

@@ -48,8 +48,7 @@ describe('stored trees', () => {
 
   const start = (on: Store, options: Partial<GatewayOptions> = {}) =>
     startGateway({
-      host: '127.0.0.1',
-      port: 0,
+      'server.port': 0,
       tasks: on.tasks,
       batches: on.batches,
       health: on,
@@ -60,7 +59,7 @@ describe('stored trees', () => {
       hasher,
       logger: silentLogger,
       authentication: { mode: 'keys', keys: [], lookup: on.keys },
-      rateLimit: { enabled: false },
+      'rate_limit.enabled': false,
       maintenanceIntervalMs: HOUR_MS,
       ...options,
     });
@@ -452,7 +451,7 @@ describe('stored trees', () => {
     await task.finish();
     await extraGateway(t, {
       maintenanceIntervalMs: 20,
-      inputRetentionMs: 0,
+      'server.task_input_retention': 0,
       treeLimits: { versionsKept: 2, versionRetentionMs: 0 },
     });
     await eventually(() => assertOldest(5));
@@ -582,7 +581,7 @@ describe('stored trees', () => {
 
   test('a text/plain append may take longer than the read timeout, but gets 408 after the upload timeout', async (t) => {
     await createTree();
-    const generous = await extraGateway(t, { readTimeoutMs: 300, treeLimits: { uploadTimeoutMs: HOUR_MS } });
+    const generous = await extraGateway(t, { 'server.read_timeout': 300, treeLimits: { uploadTimeoutMs: HOUR_MS } });
     // On a busy machine the read timeout can expire before the gateway admits the upload, so the attempt is repeated.
     await eventually(async () => {
       const upload = startUpload('Content-Length: 4', '1\n', generous);
@@ -594,7 +593,7 @@ describe('stored trees', () => {
       upload.write('2\n');
       assert.equal(parseRaw(await response).status, 200);
     });
-    const strict = await extraGateway(t, { readTimeoutMs: 200, treeLimits: { uploadTimeoutMs: 500 } });
+    const strict = await extraGateway(t, { 'server.read_timeout': 200, treeLimits: { uploadTimeoutMs: 500 } });
     assertError(parseRaw(await readText(startUpload('Content-Length: 4', '3\n', strict))), 408, 'request_timeout');
     assert.equal(await read('/t/leaves'), '1\n2\n');
   });

@@ -173,7 +173,7 @@ describe('uploads to PostgreSQL', () => {
 
   test("the quota counts each of an owner's uploads and circuit files once, also for concurrent requests", async (t) => {
     const { add, register, cleanUpAfter, serve } = await open(t);
-    const { call } = await serve({ uploadLimits: { ownerBytesMax: file.bytes + 10 } });
+    const { call } = await serve({ 'server.storage_bytes_max': file.bytes + 10 });
     await add('alice');
     await register();
     await cleanUpAfter(25);
@@ -247,7 +247,7 @@ describe('uploads to S3', { skip: S3_SKIP }, () => {
     const { id } = await uploads.start('alice', { digest, bytes: UPLOAD_PART_BYTES }, Infinity);
     for (const [field, change] of Object.entries({
       's3.endpoint': { endpoint: 'http://127.0.0.1:1' },
-      's3.access_key_id': { credentials: { accessKeyId: 'wrong', secretAccessKey: 'wrong' } },
+      AWS_ACCESS_KEY_ID: { credentials: { accessKeyId: 'wrong', secretAccessKey: 'wrong' } },
     })) {
       const broken = await open(t, { ...s3.options, ...change }, connectionString);
       await assert.rejects(broken.uploads.start('bob', file, Infinity), { code: 'storage_unavailable', field });

@@ -82,8 +82,8 @@ export async function startCoordinatorFixture(
     artifactsDir: keys.dir,
     logDir,
     coordinator: {
-      pollIntervalMs: 100,
-      heartbeatTimeoutMs: 3_600_000,
+      'coordinator.poll_interval': 100,
+      'coordinator.heartbeat_timeout': 3_600_000,
       heartbeatIntervalMs: 300,
       backoffBaseMs: 20,
       backoffCapMs: 60,

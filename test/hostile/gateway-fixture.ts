@@ -34,7 +34,7 @@ export async function startGatewayFixture(gateway: TargetOptions['gateway'] = {}
     role: 'gateway',
     connectionString,
     artifactsDir: keys.dir,
-    gateway: { keyed: true, defaultDepth: DEPTH, ...gateway },
+    gateway: { keyed: true, 'zkp.merkle_tree_depth': DEPTH, ...gateway },
   });
   return {
     target,

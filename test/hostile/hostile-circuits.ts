@@ -60,12 +60,17 @@ async function startNetwork(): Promise<void> {
   const store = closeLater(await openStore({ encryptionKeys, connectionString: await postgres.createDatabase() }));
   const { artifacts, trees, uploads } = store;
   const verifier = closeLater(await createProver({ backend: 'wasm', threads: 0 }));
-  const ports = { grpcHost: HOST, grpcPort: 0, httpHost: HOST, httpPort: 0 };
-  const timings = { ...TEST_TIMINGS, pollIntervalMs: 500, heartbeatIntervalMs: 5_000, cleanupIntervalMs: 60_000 };
+  const ports = { 'coordinator.grpc_port': 0, 'coordinator.http_port': 0 };
+  const timings = {
+    ...TEST_TIMINGS,
+    'coordinator.poll_interval': 500,
+    heartbeatIntervalMs: 5_000,
+    'coordinator.cleanup_interval': 60_000,
+  };
   const openLog = new MemoryLog().open(`${HOST}:1`);
   coordinator = closeLater(
     await startCoordinator({
-      id: 'c1',
+      'coordinator.id': 'c1',
       store: store.scheduling,
       artifacts,
       verifier,
@@ -77,8 +82,7 @@ async function startNetwork(): Promise<void> {
   );
   const gateway = closeLater(
     await startGateway({
-      host: HOST,
-      port: 0,
+      'server.port': 0,
       tasks: store.tasks,
       batches: store.batches,
       health: store,
@@ -89,7 +93,7 @@ async function startNetwork(): Promise<void> {
       logger,
       hasher: closeLater(await TreeHasher.create({ threads: 0 })),
       authentication: { mode: 'keys', keys: ['alice', 'mallory'].map((name) => ({ name, sha256: sha256Hex(name) })) },
-      rateLimit: { enabled: false },
+      'rate_limit.enabled': false,
       validate: async (options) => {
         const valid = await validateCircuit(options);
         return options.circuitId === 'huge' ? { ...valid, cost: { ...valid.cost, keyBytes: 2 ** 41 } } : valid;

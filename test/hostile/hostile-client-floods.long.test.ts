@@ -37,14 +37,19 @@ let mallory: string;
 let leaf = 100;
 
 before(async () => {
-  const rateLimit = { enabled: true, requestsPerSecond: RATE, burst: BURST, whitelist: [] };
+  const rateLimit = {
+    'rate_limit.enabled': true,
+    'rate_limit.requests_per_second': RATE,
+    'rate_limit.burst': BURST,
+    'rate_limit.whitelist': [],
+  };
   gateway = await startGatewayFixture({
     longPollsPerClientMax: WAITS_MAX,
-    readTimeoutMs: READ_MS,
-    writeTimeoutMs: WRITE_MS,
+    'server.read_timeout': READ_MS,
+    'server.write_timeout': WRITE_MS,
     longPollMaxMs: 3_600_000,
-    bodyLimitBytes: 256 * 1024,
-    rateLimit,
+    'server.body_limit_bytes': 256 * 1024,
+    ...rateLimit,
   });
   alice = await gateway.key('alice');
   mallory = await gateway.key('mallory');
@@ -171,9 +176,9 @@ describe('connection floods against the gateway', () => {
     // Use timeouts that never expire during the test, so that the gateway closes a connection only because of its limit
     // on connections per address.
     const gateway = await startGatewayFixture({
-      readTimeoutMs: 3_600_000,
-      idleTimeoutMs: 3_600_000,
-      writeTimeoutMs: 3_600_000,
+      'server.read_timeout': 3_600_000,
+      'server.idle_timeout': 3_600_000,
+      'server.write_timeout': 3_600_000,
     });
     const { sockets, stillOpen } = await open(1_200, '', gateway.port);
     t.after(async () => {

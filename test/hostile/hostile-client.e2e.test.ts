@@ -35,9 +35,19 @@ const asAlice = (method: string, path: string, body?: unknown) =>
   request(gateway.port, method, path, [auth(alice)], body, HONEST_ADDRESS);
 
 before(async () => {
-  const rateLimit = { enabled: true, requestsPerSecond: 1_000, burst: 1_000, whitelist: [] };
-  const cors = { enabled: true, allowedOrigins: ['https://app.example'] };
-  gateway = await startGatewayFixture({ bodyLimitBytes: LIMIT_BYTES, longPollMaxMs: 3_600_000, rateLimit, cors });
+  const rateLimit = {
+    'rate_limit.enabled': true,
+    'rate_limit.requests_per_second': 1_000,
+    'rate_limit.burst': 1_000,
+    'rate_limit.whitelist': [],
+  };
+  const cors = { 'cors.enabled': true, 'cors.allowed_origins': ['https://app.example'] };
+  gateway = await startGatewayFixture({
+    'server.body_limit_bytes': LIMIT_BYTES,
+    longPollMaxMs: 3_600_000,
+    ...rateLimit,
+    ...cors,
+  });
   alice = await gateway.key('alice');
   mallory = await gateway.key('mallory');
   const submitted = await asAlice('POST', SUBMIT, BODY);

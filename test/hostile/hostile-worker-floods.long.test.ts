@@ -19,7 +19,7 @@ import {
 let fixture: CoordinatorFixture;
 let honest: HonestWorker;
 before(async () => {
-  fixture = await startCoordinatorFixture({ heartbeatTimeoutMs: 15_000 });
+  fixture = await startCoordinatorFixture({ 'coordinator.heartbeat_timeout': 15_000 });
   honest = await fixture.honest('honest');
 });
 after(async () => {

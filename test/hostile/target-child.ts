@@ -19,7 +19,7 @@ const artifacts = await openDirectoryArtifacts(options.artifactsDir);
 for (const { circuitId } of await artifacts.circuits.list())
   await publishCircuit(artifacts, store.artifacts, circuitId);
 const prover = await createProver({ threads: 1 });
-const local = { host: '127.0.0.1', port: 0, logger: silentLogger };
+const local = { 'server.port': 0, logger: silentLogger };
 
 async function startService(): Promise<{ ports: Record<string, number>; close(): Promise<void> }> {
   if (options.role === 'gateway') {
@@ -42,15 +42,13 @@ async function startService(): Promise<{ ports: Record<string, number>; close():
     return { ports: { http: gateway.port }, close: () => gateway.close().then(() => hasher.close()) };
   }
   const given: CoordinatorOptions = {
-    id: 'c1',
+    'coordinator.id': 'c1',
     store: store.scheduling,
     artifacts,
     verifier: prover,
     openLog: diskLog(options.logDir ?? ''),
-    grpcHost: '127.0.0.1',
-    grpcPort: 0,
-    httpHost: '127.0.0.1',
-    httpPort: 0,
+    'coordinator.grpc_port': 0,
+    'coordinator.http_port': 0,
     logger: silentLogger,
     ...options.coordinator,
   };

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { Settings } from '../../src/config/index.ts';
 import type { CoordinatorOptions } from '../../src/coordinator/index.ts';
 import type { GatewayOptions } from '../../src/gateway/index.ts';
 
@@ -17,7 +18,7 @@ export interface TargetOptions {
   readonly logDir?: string;
   readonly coordinator?: Plain<CoordinatorOptions>;
   /** Gateway options. `keyed` enables authentication with API keys stored in the database. */
-  readonly gateway?: Plain<GatewayOptions> & Pick<Partial<GatewayOptions>, 'rateLimit' | 'cors'> & { keyed?: boolean };
+  readonly gateway?: Plain<GatewayOptions> & Partial<Settings> & { keyed?: boolean };
 }
 
 export interface ResourceUsage {

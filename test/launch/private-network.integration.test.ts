@@ -12,10 +12,11 @@ import { raftStates } from '../../src/dev/cluster/control.ts';
 import { checkSettings, type ServiceCommand } from '../../src/launch/check-settings.ts';
 import { launchCoordinator } from '../../src/launch/coordinator.ts';
 import { ServiceGroup } from '../../src/launch/lifecycle.ts';
+import { listenHost } from '../../src/launch/raft.ts';
 import { openStore } from '../../src/store/index.ts';
 import { eventually } from '../raft/node/cluster-fixture.ts';
 import { zkraft } from '../support/cli.ts';
-import { ENCRYPTION_KEY, encryptionKeys } from '../support/encryption.ts';
+import { encryptionKeys, ZKRAFT_ENCRYPTION_KEY } from '../support/encryption.ts';
 import { memoryDirectory } from '../support/memory-directory.ts';
 import { startTestPostgres } from '../support/postgres.ts';
 import { fakeProver, startTestWorker } from '../support/worker-fixtures.ts';
@@ -24,7 +25,7 @@ const dir = memoryDirectory('zkraft-private-network-');
 after(() => rmSync(dir, { recursive: true, force: true }));
 
 const NODES = [1, 2, 3];
-const OPT_IN = { COORDINATOR_PRIVATE_NETWORK: 'true' };
+const OPT_IN = { ZKRAFT_COORDINATOR_PRIVATE_NETWORK: 'true' };
 
 function sharedFile(raftPorts = [7000, 7000, 7000], more = ''): string {
   const peers = NODES.map((n) => `      - { id: coordinator-${n}, address: "coordinator-${n}:${raftPorts[n - 1]}" }`);
@@ -65,9 +66,9 @@ const environmentOf = (n: number) => ({
 });
 
 const addressesOf = (config: Config) => [
-  config.get('coordinator.raft.raft_host'),
+  listenHost(config),
   config.get('coordinator.grpc_host'),
-  config.get('coordinator.http_host'),
+  config.get('metrics.host'),
   config.get('coordinator.advertise_address'),
 ];
 
@@ -79,7 +80,7 @@ describe('coordinators that share a settings file', () => {
   });
 
   it('with coordinator.private_network, a coordinator without peers starts and keeps its Raft port on loopback', () => {
-    const config = loadConfig({ env: { ENCRYPTION_KEY, ...OPT_IN } });
+    const config = loadConfig({ env: { ZKRAFT_ENCRYPTION_KEY, ...OPT_IN } });
     checkSettings('coordinator', config);
     assert.deepEqual(addressesOf(config), ['127.0.0.1', '0.0.0.0', '0.0.0.0', '']);
   });
@@ -111,11 +112,11 @@ describe('coordinators that share a settings file', () => {
       NODES.map(async (n) => {
         // The nodes share one host here, so they need their own ports and directories.
         const own = { RAFT_PORT: `${raftPorts[n - 1]}`, GRPC_PORT: `${grpcPorts[n - 1]}`, HTTP_PORT: '0' };
-        const env = { ...environmentOf(n), ...OPT_IN, ...own, RAFT_DIR: join(dir, `raft-${n}`) };
+        const env = { ...environmentOf(n), ...OPT_IN, ...own, COORDINATOR_RAFT_DIR: join(dir, `raft-${n}`) };
         const flags = {
           'coordinator-advertise-address': loadConfig({ file, env }).get('coordinator.advertise_address'),
-          ...Object.fromEntries(['raft-raft', 'grpc', 'http'].map((port) => [`coordinator-${port}-host`, '127.0.0.1'])),
-          'coordinator-heartbeat-interval': '200ms',
+          'coordinator-grpc-host': '127.0.0.1',
+          'metrics-host': '127.0.0.1',
         };
         const dependencies = { store, verifier: fakeProver(), logger: silentLogger };
         return group.add(await launchCoordinator(loadConfig({ file, env, flags }), dependencies));
@@ -140,26 +141,30 @@ describe('--print-config', () => {
   });
 
   const invalid: readonly [ServiceCommand, Record<string, string>, string][] = [
-    ['coordinator', { COORDINATOR_GRPC_HOST: '0.0.0.0' }, 'coordinator.grpc_host'],
-    ['coordinator', { COORDINATOR_ADMIN_TOKEN: 'short' }, 'coordinator.admin_token'],
-    ['coordinator', { COORDINATOR_TLS_CERT_FILE: '/missing' }, 'coordinator.tls_key_file'],
+    ['coordinator', { ZKRAFT_COORDINATOR_GRPC_HOST: '0.0.0.0' }, 'coordinator.grpc_host'],
+    ['coordinator', { ZKRAFT_COORDINATOR_ADMIN_TOKEN: 'short' }, 'coordinator.admin_token'],
+    ['coordinator', { ZKRAFT_TLS_CERT_FILE: '/missing' }, 'tls.key_file'],
     ['coordinator', { COORDINATOR_RAFT_COMMIT_TIMEOUT: '2m' }, 'coordinator.raft.commit_timeout'],
     ['coordinator', { DATABASE_URL: 'mysql://host' }, 'database.url'],
-    ['coordinator', { S3_ENDPOINT: 'http://s3' }, 's3.bucket'],
-    ['gateway', { ENCRYPTION_KEY: 'abc' }, 'encryption.key'],
+    ['coordinator', { ZKRAFT_S3_ENDPOINT: 'http://s3' }, 's3.bucket'],
+    ['gateway', { ZKRAFT_ENCRYPTION_KEY: 'abc' }, 'encryption.key'],
     ['gateway', { SERVER_HOST: '0.0.0.0' }, 'server.host'],
-    ['gateway', { SERVER_TRUST_PROXY: 'proxy' }, 'server.trust_proxy'],
+    ['gateway', { ZKRAFT_SERVER_TRUST_PROXY: 'proxy' }, 'server.trust_proxy'],
     ['gateway', { RATE_LIMIT_WHITELIST: 'office' }, 'rate_limit.whitelist'],
-    ['gateway', { AUTH_MODE: 'keys', AUTH_KEYS: `anonymous:${'a'.repeat(64)}` }, 'auth.keys'],
+    ['gateway', { ZKRAFT_AUTH_MODE: 'keys', ZKRAFT_AUTH_KEYS: `anonymous:${'a'.repeat(64)}` }, 'auth.keys'],
     ['worker', { WORKER_ID: 'a b' }, 'worker.id'],
     ['worker', { COORDINATOR_ADDRESS: 'no-port' }, 'worker.coordinator_address'],
-    ['worker', { WORKER_TLS_CA_FILE: '/missing' }, 'worker.tls_ca_file'],
-    ['dev', { WORKER_HTTP_HOST: '0.0.0.0' }, 'worker.http_host'],
+    ['worker', { ZKRAFT_TLS_CA_FILE: '/missing' }, 'tls.ca_file'],
+    ['dev', { ZKRAFT_METRICS_HOST: '0.0.0.0' }, 'metrics.host'],
   ];
   it('checkSettings accepts the defaults, and names the setting that would stop start-up', () => {
     for (const [command, env, field] of invalid) {
-      checkSettings(command, loadConfig({ env: { ENCRYPTION_KEY } }));
-      assert.throws(() => checkSettings(command, loadConfig({ env: { ENCRYPTION_KEY, ...env } })), { field }, field);
+      checkSettings(command, loadConfig({ env: { ZKRAFT_ENCRYPTION_KEY } }));
+      assert.throws(
+        () => checkSettings(command, loadConfig({ env: { ZKRAFT_ENCRYPTION_KEY, ...env } })),
+        { field },
+        field,
+      );
     }
     assert.throws(() => checkSettings('gateway', loadConfig()), { code: 'encryption_key_missing' });
   });

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { ZkraftError } from '../../src/common/index.ts';
 import { loadConfig } from '../../src/config/index.ts';
-import { configureRaftNode } from '../../src/launch/raft.ts';
+import { configureRaftNode, listenHost } from '../../src/launch/raft.ts';
 
 const configure = (env: Record<string, string>, raftPort?: number) =>
   configureRaftNode(
@@ -73,12 +73,18 @@ describe('Raft settings validation', () => {
       'coordinator.raft.cert_file',
       /required when coordinator.raft.tls_enabled is true/,
     );
-    assertRejected(
-      { COORDINATOR_RAFT_RAFT_HOST: '0.0.0.0' },
-      'coordinator.raft.raft_host',
-      /tls_enabled/,
-      'bind_unauthenticated',
-    );
+  });
+
+  it('the Raft port leaves loopback only for a protected node with a remote address, and follows coordinator.grpc_host', () => {
+    const hostOf = (address: string, env = {}) =>
+      listenHost(loadConfig({ env: { COORDINATOR_RAFT_PEERS: address && `coordinator-1=${address}`, ...env } }));
+    const tls = { COORDINATOR_RAFT_TLS_ENABLED: 'true' };
+    const grpcHost = { ZKRAFT_COORDINATOR_GRPC_HOST: '10.0.0.1' };
+    assert.equal(hostOf('', { ...tls, ...grpcHost }), '127.0.0.1');
+    assert.equal(hostOf('127.0.0.2:7000', { ...tls, ...grpcHost }), '127.0.0.2');
+    assert.equal(hostOf('c1:7000', grpcHost), '127.0.0.1');
+    assert.equal(hostOf('c1:7000', tls), '0.0.0.0');
+    assert.equal(hostOf('c1:7000', { ...tls, ...grpcHost }), '10.0.0.1');
   });
 
   it('configureRaftNode rejects Raft port 0 when other peers are configured', () => {
@@ -91,13 +97,13 @@ describe('Raft settings validation', () => {
     );
   });
 
-  it('configureRaftNode rejects timeouts outside 50ms to 60s, and a heartbeat timeout over 10 times the election timeout', () => {
+  it('the settings reject timeouts outside 50ms to 60s, and a heartbeat timeout over 10 times the election timeout', () => {
     for (const [field, env] of [
       ['coordinator.raft.heartbeat_timeout', 'COORDINATOR_RAFT_HEARTBEAT_TIMEOUT'],
       ['coordinator.raft.election_timeout', 'COORDINATOR_RAFT_ELECTION_TIMEOUT'],
     ] as const) {
-      assertRejected({ [env]: '10ms' }, field, /10ms is outside the range 50ms to 60s; 1s is recommended/);
-      assertRejected({ [env]: '2m' }, field, /120000ms is outside the range 50ms to 60s/);
+      assertRejected({ [env]: '10ms' }, field, /"10ms" .* must be from 50ms to 1m/);
+      assertRejected({ [env]: '2m' }, field, /"2m" .* must be from 50ms to 1m/);
     }
     const both = (heartbeat: string, election: string) => ({
       COORDINATOR_RAFT_HEARTBEAT_TIMEOUT: heartbeat,
@@ -114,7 +120,7 @@ describe('Raft settings validation', () => {
     assertRejected(
       both('11s', '1s'),
       'coordinator.raft.heartbeat_timeout',
-      /more than 10 times .*election_timeout \(1000ms\)/,
+      /more than 10 times .*election_timeout \(1s\)/,
     );
   });
 });

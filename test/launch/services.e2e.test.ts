@@ -30,7 +30,7 @@ const logging = (name: string): string[] => ['--logging-format', 'json', '--logg
 
 async function startCoordinator(grpcPort: string): Promise<ServiceProcess> {
   const ports = ['--coordinator-grpc-port', grpcPort, '--coordinator-http-port', '0'];
-  const times = ['--coordinator-heartbeat-interval', '300ms', '--coordinator-heartbeat-timeout', '8s'];
+  const times = ['--coordinator-heartbeat-timeout', '8s'];
   const raftFlags = ['--coordinator-raft-raft-dir', join(dir, 'raft'), '--coordinator-raft-raft-port', '0'];
   return await startService('coordinator', [...ports, ...times, ...raftFlags, ...logging('coordinator')], env());
 }

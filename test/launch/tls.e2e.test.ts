@@ -89,12 +89,7 @@ describe('TLS', { skip: WITHOUT_OPENSSL }, () => {
     before(async () => {
       network = await startDev(
         join(dir, 'data'),
-        [
-          ...['--server-tls-cert-file', server.cert, '--server-tls-key-file', server.key],
-          ...['--coordinator-tls-cert-file', server.cert, '--coordinator-tls-key-file', server.key],
-          ...['--coordinator-tls-client-ca-file', trustedCa.cert, '--worker-tls-ca-file', trustedCa.cert],
-          ...['--worker-tls-cert-file', worker.cert, '--worker-tls-key-file', worker.key],
-        ],
+        ['--tls-cert-file', server.cert, '--tls-key-file', server.key, '--tls-ca-file', trustedCa.cert],
         [4],
       );
     });
@@ -115,7 +110,7 @@ describe('TLS', { skip: WITHOUT_OPENSSL }, () => {
       assert.equal(task?.json.status, 'completed');
       assert.match(
         task?.json.worker_id ?? '',
-        /^worker-[0-9a-f]{8}$/,
+        /^server-[0-9a-f]{8}$/,
         'the worker ID must start with the certificate name',
       );
     });
@@ -187,16 +182,16 @@ describe('TLS', { skip: WITHOUT_OPENSSL }, () => {
         ...limits,
       ]);
       assert.equal(code, 4, stdout);
-      assert.match(stdout, /"event":"started".*does not use TLS.*worker\.tls_ca_file/s);
+      assert.match(stdout, /"event":"started".*does not use TLS.*tls\.ca_file/s);
       assert.doesNotMatch(stdout, /"event":"ready"/);
     });
 
     it('zkraft admin workers ls succeeds with a client certificate and fails over plaintext', async () => {
       const args = ['admin', 'workers', 'ls', '--coordinator', network.ready.coordinator_grpc as string, '--json'];
       const tls = {
-        WORKER_TLS_CA_FILE: trustedCa.cert,
-        WORKER_TLS_CERT_FILE: worker.cert,
-        WORKER_TLS_KEY_FILE: worker.key,
+        ZKRAFT_TLS_CA_FILE: trustedCa.cert,
+        ZKRAFT_TLS_CERT_FILE: worker.cert,
+        ZKRAFT_TLS_KEY_FILE: worker.key,
       };
       const seen = await zkraft(args, tls);
       assert.equal(seen.code, 0, seen.stdout);
@@ -225,56 +220,31 @@ describe('TLS', { skip: WITHOUT_OPENSSL }, () => {
 
     it('a service fails to start if its TLS settings are incomplete, and the error names the missing setting', async () => {
       for (const service of ['server', 'coordinator'] as const) {
-        await assertRejected(
-          service,
-          { [`${service}-tls-cert-file`]: server.cert },
-          `${service}.tls_key_file`,
-          /set both or neither/,
-        );
-        await assertRejected(
-          service,
-          { [`${service}-tls-key-file`]: server.key },
-          `${service}.tls_cert_file`,
-          /set both or neither/,
-        );
+        await assertRejected(service, { 'tls-cert-file': server.cert }, 'tls.key_file', /set both or neither/);
+        await assertRejected(service, { 'tls-key-file': server.key }, 'tls.cert_file', /set both or neither/);
       }
-      const pair = { 'worker-tls-cert-file': worker.cert, 'worker-tls-key-file': worker.key };
-      await assertRejected('worker', pair, 'worker.tls_ca_file', /CA that signed the coordinator/);
-      const clientCaOnly = { 'coordinator-tls-client-ca-file': trustedCa.cert };
-      await assertRejected('coordinator', clientCaOnly, 'coordinator.tls_cert_file', /requires TLS/);
+      const pair = { 'tls-cert-file': worker.cert, 'tls-key-file': worker.key };
+      await assertRejected('worker', pair, 'tls.ca_file', /CA that signed the coordinator/);
+      const clientCaOnly = { 'tls-ca-file': trustedCa.cert };
+      await assertRejected('coordinator', clientCaOnly, 'tls.cert_file', /requires TLS/);
     });
 
     it('a service fails to start if a TLS file is missing, malformed or mismatched, and the error names the setting for that file', async () => {
       const empty = join(dir, 'empty');
       writeFileSync(empty, '');
-      const pair = (cert: string, key: string) => ({ 'server-tls-cert-file': cert, 'server-tls-key-file': key });
-      await assertRejected('server', pair(join(dir, 'none'), server.key), 'server.tls_cert_file', /cannot be read/);
-      await assertRejected('server', pair(server.cert, join(dir, 'none')), 'server.tls_key_file', /cannot be read/);
-      await assertRejected('server', pair(empty, server.key), 'server.tls_cert_file', /not contain a PEM certificate/);
-      await assertRejected(
-        'server',
-        pair(server.key, server.cert),
-        'server.tls_cert_file',
-        /not contain a PEM certificate/,
-      );
+      const pair = (cert: string, key: string) => ({ 'tls-cert-file': cert, 'tls-key-file': key });
+      await assertRejected('server', pair(join(dir, 'none'), server.key), 'tls.cert_file', /cannot be read/);
+      await assertRejected('server', pair(server.cert, join(dir, 'none')), 'tls.key_file', /cannot be read/);
+      await assertRejected('server', pair(empty, server.key), 'tls.cert_file', /not contain a PEM certificate/);
+      await assertRejected('server', pair(server.key, server.cert), 'tls.cert_file', /not contain a PEM certificate/);
       await assertRejected(
         'server',
         pair(server.cert, empty),
-        'server.tls_key_file',
+        'tls.key_file',
         /not contain an unencrypted PEM private key/,
       );
-      await assertRejected(
-        'server',
-        pair(server.cert, worker.key),
-        'server.tls_key_file',
-        /not the key of the certificate/,
-      );
-      await assertRejected(
-        'worker',
-        { 'worker-tls-ca-file': server.key },
-        'worker.tls_ca_file',
-        /not contain a PEM certificate/,
-      );
+      await assertRejected('server', pair(server.cert, worker.key), 'tls.key_file', /not the key of the certificate/);
+      await assertRejected('worker', { 'tls-ca-file': server.key }, 'tls.ca_file', /not contain a PEM certificate/);
     });
   });
 });

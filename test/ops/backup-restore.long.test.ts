@@ -57,7 +57,7 @@ describe('backup and restore of a network', () => {
 
   async function start(): Promise<void> {
     const ports = ['--coordinator-grpc-port', '0', '--coordinator-http-port', '0', '--coordinator-raft-raft-port', '0'];
-    const times = ['--coordinator-heartbeat-interval', '300ms', '--coordinator-heartbeat-timeout', '10s'];
+    const times = ['--coordinator-heartbeat-timeout', '10s'];
     const quiet = ['--logging-level', 'warn', '--logging-output', at('services.log')];
     const raftFlags = ['--coordinator-raft-raft-dir', raftDir];
     coordinator = await startService('coordinator', [...ports, ...times, ...raftFlags, ...quiet], env());

@@ -69,7 +69,7 @@ describe('a network with encrypted private data', () => {
   type Key = 'none' | 'old' | 'new' | 'both';
   const env = (key: Key) => ({
     DATABASE_URL: postgres.connectionString,
-    ENCRYPTION_KEY_FILE: key === 'none' ? '' : at(`${key}.key`),
+    ZKRAFT_ENCRYPTION_KEY_FILE: key === 'none' ? '' : at(`${key}.key`),
   });
   async function command(key: Key, args: string[], exitCode = 0): Promise<string> {
     const { code, stdout, stderr } = await zkraft([...args, '--json'], env(key));
@@ -90,7 +90,7 @@ describe('a network with encrypted private data', () => {
       WORKER_COORDINATOR_ADDRESS: `127.0.0.1:${grpcPort}`,
       WORKER_CONCURRENCY: '1',
       METRICS_PORT: '0',
-      DATA_DIR: at(name),
+      ZKRAFT_DATA_DIR: at(name),
       LOGGING_LEVEL: 'trace',
       LOGGING_OUTPUT: at('logs', name),
     });

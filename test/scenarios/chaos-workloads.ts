@@ -34,7 +34,7 @@ const TREE_DEPTH = 8;
 const LEAF_BELOW = 1n << 250n;
 const TWICE_ONE_IN = 5;
 const STEPS_PER_REGISTRATION = 6;
-/** Stays below the default of circuits.owner_circuits_max. */
+/** Stays below the limit of 100 circuits per owner. */
 const REGISTRATIONS_MAX = 90;
 const TRANSITION_DEPTH = 4;
 export const TRANSITION_CIRCUITS = ['merkle-append-4-4', 'merkle-update-4-2'];

@@ -13,7 +13,7 @@ import { writeCa, writeCertificate } from '../../src/dev/certs/index.ts';
 import { removePrivatePostgres } from '../../src/dev/postgres/index.ts';
 import { merkleCircuitId } from '../../src/prover/index.ts';
 import { migrate, openStore } from '../../src/store/index.ts';
-import { ENCRYPTION_KEY, encryptionKeys } from '../support/encryption.ts';
+import { encryptionKeys, ZKRAFT_ENCRYPTION_KEY } from '../support/encryption.ts';
 import { putBuiltInKeys } from '../support/shared-keys.ts';
 import { closeSnarkjs } from '../support/snarkjs-oracle.ts';
 import { type ManagedProcess, ProcessRegistry } from './child-processes.ts';
@@ -52,12 +52,9 @@ export type Flags = Readonly<Record<string, string>>;
 
 const COORDINATOR_FLAGS: Flags = {
   // These intervals are short enough for leases to expire during a scenario, with some margin for a busy machine.
-  'coordinator-heartbeat-interval': '500ms',
   'coordinator-heartbeat-timeout': '4s',
   'coordinator-poll-interval': '500ms',
   'coordinator-cleanup-interval': '2s',
-  // Allow many attempts per task, so that frequent injected faults do not make a task fail.
-  'coordinator-max-attempts': '100',
   // Take frequent snapshots, so that a restarted coordinator both loads a snapshot and replays Raft log entries.
   'coordinator-raft-snapshot-threshold': '200',
   'coordinator-raft-snapshot-interval': '2s',
@@ -81,7 +78,10 @@ export const RELAXED_TIMEOUTS: Flags = {
 const CA_NAMES = ['raft', 'grpc'] as const;
 const WORKERS = ['worker-1', 'worker-2'] as const;
 const CERTIFICATE_DAYS = 2;
-export const PEER_NAMES = new URL('./peer-names.mjs', import.meta.url).href;
+/** The `NODE_OPTIONS` that every coordinator needs. */
+export const COORDINATOR_PRELOADS = ['./peer-names.mjs', './many-attempts.js']
+  .map((path) => `--import ${new URL(path, import.meta.url).href}`)
+  .join(' ');
 const HOSTS = ['localhost', '127.0.0.1'];
 const QUERY_LIMIT_MS = 15_000;
 const HEALTH_LIMIT_MS = 3_000;
@@ -138,7 +138,7 @@ export class Network {
     this.#postgres = new PostgresComponent({ dir: join(dir, 'postgres'), ...watched('postgres') });
     const database = (): NodeJS.ProcessEnv => ({
       DATABASE_URL: this.#postgres.connectionString,
-      ENCRYPTION_KEY,
+      ZKRAFT_ENCRYPTION_KEY,
       ...options.env,
     });
     const gateway = (name: 'gateway' | 'gateway-2', port: number): Component => {
@@ -167,8 +167,8 @@ export class Network {
         'coordinator-id': name,
         'coordinator-grpc-port': grpc,
         'coordinator-http-port': status,
-        // The default, 0.0.0.0, would conflict with the proxies, which use the same port on other loopback addresses.
-        'coordinator-raft-raft-host': '127.0.0.1',
+        // The Raft port would otherwise listen on 0.0.0.0, and conflict with the proxies on other loopback addresses.
+        'coordinator-grpc-host': '127.0.0.1',
         'coordinator-raft-raft-port': raft,
         'coordinator-raft-raft-dir': join(dir, name),
         'coordinator-raft-peers': peers,
@@ -178,15 +178,15 @@ export class Network {
         'coordinator-raft-cert-file': peer.cert,
         'coordinator-raft-key-file': peer.key,
         'coordinator-raft-ca-file': peer.ca,
-        'coordinator-tls-cert-file': service.cert,
-        'coordinator-tls-key-file': service.key,
-        'coordinator-tls-client-ca-file': service.ca,
+        'tls-cert-file': service.cert,
+        'tls-key-file': service.key,
+        'tls-ca-file': service.ca,
         ...options.coordinators,
         ...this.#flags.get(name),
       });
       const args = () => ['coordinator', ...flagsOf(settings())];
       const names = {
-        NODE_OPTIONS: [PEER_NAMES, ...(options.preload ?? [])].map((url) => `--import ${url}`).join(' '),
+        NODE_OPTIONS: [COORDINATOR_PRELOADS, ...(options.preload ?? []).map((url) => `--import ${url}`)].join(' '),
         SCENARIO_NODE: String(i + 1),
         SCENARIO_FAILPOINT: this.failpointOf(name),
       };
@@ -206,9 +206,9 @@ export class Network {
         'worker-id': name,
         'worker-concurrency': '1',
         'worker-coordinator-address': COORDINATORS.map((node) => this.grpcAddress(node)).join(),
-        'worker-tls-ca-file': identity.ca,
-        'worker-tls-cert-file': identity.cert,
-        'worker-tls-key-file': identity.key,
+        'tls-ca-file': identity.ca,
+        'tls-cert-file': identity.cert,
+        'tls-key-file': identity.key,
         ...options.workers,
         ...this.#flags.get(name),
       });

@@ -7,7 +7,10 @@ import type { Network } from './network.ts';
 import { until } from './probes.ts';
 
 /** Settings that let the gateways reach the receiver and retry soon. */
-export const WEBHOOK_ENV = { WEBHOOKS_ALLOWED_PRIVATE_ADDRESSES: '127.0.0.1', WEBHOOKS_RETRY_DELAY: '1s' };
+export const WEBHOOK_ENV = {
+  ZKRAFT_WEBHOOKS_ALLOWED_PRIVATE_ADDRESSES: '127.0.0.1',
+  NODE_OPTIONS: `--import ${new URL('./quick-webhook-retries.js', import.meta.url).href}`,
+};
 
 /** The receiver delays its responses, so that faults interrupt deliveries, and rejects some requests. */
 const RESPONSE_DELAY_MS = 300;

@@ -12,10 +12,10 @@ import { STATE_VERSION } from '../../src/coordinator/state/index.ts';
 import { scaled } from '../support/scale.ts';
 import { COORDINATORS } from './components.ts';
 import type { CoordinatorName, Harness, Scenario } from './harness.ts';
-import { PEER_NAMES } from './network.ts';
+import { COORDINATOR_PRELOADS } from './network.ts';
 
 const NEXT_RELEASE = new URL('./next-release.mjs', import.meta.url).href;
-const NEXT = { NODE_OPTIONS: `--import ${PEER_NAMES} --import ${NEXT_RELEASE}` };
+const NEXT = { NODE_OPTIONS: `${COORDINATOR_PRELOADS} --import ${NEXT_RELEASE}` };
 /** The state version of the current release. */
 const CURRENT_VERSION = STATE_VERSION;
 const NEXT_VERSION = STATE_VERSION + 1;

@@ -57,7 +57,7 @@ it(`a stored tree of ${SIZE} leaves applies each change once and yields ${ITEM_C
     gateways: 2,
     // Use a long heartbeat interval, because a worker reconnects if a heartbeat takes longer than that interval. A
     // worker that is paused while reconnecting would receive no lease.
-    coordinators: { ...RELAXED_TIMEOUTS, 'coordinator-heartbeat-interval': '5s' },
+    coordinators: RELAXED_TIMEOUTS,
     workers: { 'zkp-backend': 'wasm' },
   } as const;
   const { imported, changes, pinnedVersion, results, key, final, finalLeaves, states, loggedErrors } =

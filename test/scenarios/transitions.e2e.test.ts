@@ -31,8 +31,8 @@ it(`the contract accepts the proofs of ${sum(APPENDS)} appends and ${sum(UPDATES
     report,
     depths: [],
     circuits: CIRCUITS,
-    // A paused worker must not reconnect, which it does if a heartbeat takes longer than this interval.
-    coordinators: { ...RELAXED_TIMEOUTS, 'coordinator-heartbeat-interval': '5s' },
+    // A paused worker must not reconnect, which it does if a heartbeat takes longer than the heartbeat interval.
+    coordinators: RELAXED_TIMEOUTS,
     workers: { 'zkp-backend': 'wasm' },
   } as const;
   const { record, retried, states, loggedErrors } = await withNetwork(options, async (network) => {

@@ -35,15 +35,13 @@ store.scheduling.readyTasks = (positions, ...rest) => {
 const prover = await createProver({ backend: 'wasm', threads: 1 });
 const watched = watchSnapshots();
 const coordinator = await startCoordinator({
-  id: 'soak',
+  'coordinator.id': 'soak',
   store: store.scheduling,
   artifacts: store.artifacts,
   verifier: prover,
   openLog: async (host) => watched.watch(await diskLog(logDir)(host)),
-  grpcHost: '127.0.0.1',
-  grpcPort: 0,
-  httpHost: '127.0.0.1',
-  httpPort: 0,
+  'coordinator.grpc_port': 0,
+  'coordinator.http_port': 0,
   logger,
   onFatal: (error) => {
     logger.fatal({ err: error }, 'the coordinator failed');

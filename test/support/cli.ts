@@ -5,7 +5,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import { ENCRYPTION_KEY } from './encryption.ts';
+import { ZKRAFT_ENCRYPTION_KEY } from './encryption.ts';
 import { putMerkleKeys } from './shared-keys.ts';
 
 const MAIN = join(PACKAGE_ROOT, 'dist', 'src', 'cli', 'main.js');
@@ -18,7 +18,7 @@ export interface Finished {
   json(): Record<string, unknown>;
 }
 
-/** Starts the CLI with the tests' master key, unless `env` sets ENCRYPTION_KEY or ENCRYPTION_KEY_FILE. */
+/** Starts the CLI with the tests' master key, unless `env` sets ZKRAFT_ENCRYPTION_KEY or ZKRAFT_ENCRYPTION_KEY_FILE. */
 export function start(args: readonly string[], env: NodeJS.ProcessEnv, cwd = PACKAGE_ROOT): ChildProcess {
   if (!existsSync(MAIN)) throw new Error('dist/ is missing; run npm run build');
   return spawn(process.execPath, [MAIN, ...args], {
@@ -28,7 +28,7 @@ export function start(args: readonly string[], env: NodeJS.ProcessEnv, cwd = PAC
     env: {
       ...process.env,
       XDG_CONFIG_HOME: '/nonexistent',
-      ...(env.ENCRYPTION_KEY_FILE === undefined && { ENCRYPTION_KEY }),
+      ...(env.ZKRAFT_ENCRYPTION_KEY_FILE === undefined && { ZKRAFT_ENCRYPTION_KEY }),
       ...env,
     },
   });

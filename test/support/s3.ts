@@ -109,11 +109,10 @@ async function startServer(): Promise<TestS3> {
   return {
     options: { ...access, bucket: BUCKET, prefix: 'zkraft/', pathStyle: true },
     env: {
-      S3_BUCKET: BUCKET,
-      S3_ENDPOINT: endpoint,
-      S3_PATH_STYLE: 'true',
-      S3_ACCESS_KEY_ID: accessKey,
-      S3_SECRET_ACCESS_KEY: secretKey,
+      ZKRAFT_S3_BUCKET: BUCKET,
+      ZKRAFT_S3_ENDPOINT: endpoint,
+      AWS_ACCESS_KEY_ID: accessKey,
+      AWS_SECRET_ACCESS_KEY: secretKey,
     },
     client,
     pid: child.pid as number,

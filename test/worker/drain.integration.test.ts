@@ -210,7 +210,7 @@ describe('worker HTTP endpoints', () => {
   });
 
   it('a worker with metrics disabled serves only the health endpoints', async () => {
-    const started = await worker({ httpPort: 0, metrics: { enabled: false, path: '/metrics' } });
+    const started = await worker({ httpPort: 0, 'metrics.enabled': false });
     assert.equal((await get(started, '/metrics')).status, 404);
     assert.equal((await get(started, '/livez')).status, 200);
   });

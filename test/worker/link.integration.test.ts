@@ -430,7 +430,7 @@ describe('fatal and recoverable errors', () => {
   it('a worker stops after worker.register_retries failed registrations, with an error that names the setting', async () => {
     const down = await coordinator();
     down.stop();
-    const started = await worker({ coordinatorAddresses: [down.address], registerRetries: 3 });
+    const started = await worker({ coordinatorAddresses: [down.address], 'worker.register_retries': 3 });
     await assert.rejects(
       started.done,
       (error) =>
@@ -479,7 +479,7 @@ describe('fatal and recoverable errors', () => {
   it('a redirect does not count as a failed registration', async () => {
     const [follower, leader] = [await coordinator(), await coordinator()];
     follower.injectFault = () => notLeader(leader.address);
-    const started = await worker({ coordinatorAddresses: [follower.address], registerRetries: 1 });
+    const started = await worker({ coordinatorAddresses: [follower.address], 'worker.register_retries': 1 });
     await leader.until(() => leader.streams === 1, 'the worker is registered');
     await Promise.race([started.done, new Promise((resolve) => setTimeout(resolve, 50))]);
   });

@@ -209,7 +209,7 @@ describe('proving failures', () => {
 
   it('a worker applies its own task timeout if that is shorter than the timeout in the assignment', async () => {
     const { prover } = gatedProver();
-    const { leader } = await setUp({ taskTimeoutMs: 60 }, prover);
+    const { leader } = await setUp({ 'worker.task_timeout': 60 }, prover);
     leader.assign(assignmentFor('w1', circuit));
     await leader.until(() => leader.failures.length === 1, 'the failure was reported');
     assert.equal(leader.failures[0]?.code, 'prover_timeout');
@@ -272,7 +272,7 @@ describe('circuit downloads', () => {
 
   it("a finished task's circuit is removed from a full cache to make room for another circuit", async () => {
     const artifacts = memoryArtifacts();
-    const { leader } = await setUp({ artifacts, cacheBytesMax: 300_000 });
+    const { leader } = await setUp({ artifacts, 'worker.cache_bytes_max': 300_000 });
     const other = fakeCircuit(9);
     for (const [digest, blob] of other.blobs) leader.blobs.set(digest, blob);
     for (const [i, used] of [circuit, other, circuit].entries()) {

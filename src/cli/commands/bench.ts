@@ -84,7 +84,7 @@ export const bench: CommandModule<object, Args> = {
       .option('rapidsnark', stringOption('circuits: also measure the rapidsnark executable at this path'))
       .option(
         'cache-dir',
-        advancedOption('circuits, network: directory for the built-in circuits [default: DATA_DIR/bench]'),
+        advancedOption('circuits, network: directory for the built-in circuits [default: ZKRAFT_DATA_DIR/bench]'),
       )
       .option(
         'seconds',

@@ -13,10 +13,10 @@ export const coordinator = serviceCommand({
     'coordinator.raft.peers',
     'database.url',
   ],
-  sections: ['coordinator', 'database', 'encryption', 's3', 'zkp'],
+  sections: ['coordinator', 'database', 'encryption', 's3', 'tls', 'worker.token', 'zkp'],
   examples: [
     [
-      'DATABASE_URL=postgres://... ENCRYPTION_KEY_FILE=encryption.key $0 coordinator --coordinator-raft-raft-dir ./raft',
+      'DATABASE_URL=postgres://... ZKRAFT_ENCRYPTION_KEY_FILE=encryption.key $0 coordinator --coordinator-raft-raft-dir ./raft',
       'Run a single-node coordinator',
     ],
   ],
@@ -31,7 +31,7 @@ export const coordinator = serviceCommand({
     const store = await openServiceStore(config, logger);
     group.addClosable('store', () => store.close());
     await checkKeyAtStartup('coordinator', config, store, logger);
-    const verifier = await createLightProver(config, config.get('coordinator.verify_threads'));
+    const verifier = await createLightProver(config);
     group.addClosable('verifier', () => verifier.close());
     return launchCoordinator(config, { store, verifier, logger });
   },

@@ -12,8 +12,7 @@ export const gateway = serviceCommand({
     'database',
     'encryption',
     's3',
-    'uploads',
-    'events',
+    'tls',
     'webhooks',
     'circuits',
     'rate_limit',
@@ -22,7 +21,7 @@ export const gateway = serviceCommand({
   ],
   examples: [
     [
-      'DATABASE_URL=postgres://... ENCRYPTION_KEY_FILE=encryption.key $0 gateway --server-port 8080',
+      'DATABASE_URL=postgres://... ZKRAFT_ENCRYPTION_KEY_FILE=encryption.key $0 gateway --server-port 8080',
       'Serve the API on port 8080',
     ],
   ],

@@ -164,7 +164,6 @@ function proverConfig(argv: Args): ProverConfig {
     backend: argv.backend,
     kernel: settings.get('zkp.kernel'),
     gpuAdapter: settings.get('zkp.gpu_adapter'),
-    tableBytesMax: settings.get('zkp.table_memory_mb') * 2 ** 20,
     cacheDir: resolve(settings.get('data.dir'), 'key-checks'),
     onWarning: (message) => process.stderr.write(`Warning: ${message}\n`),
     ...(argv.threads === undefined ? {} : { threads: argv.threads }),

@@ -15,25 +15,28 @@ export const worker = serviceCommand({
     'zkp.backend',
     'metrics.port',
   ],
-  sections: ['worker', 'zkp'],
+  sections: ['worker', 'tls', 'zkp'],
   flags: (yargs) =>
     yargs
       .option(
         'join',
-        stringOption('Join a cluster with a token from zkraft admin workers invite [env: WORKER_JOIN_TOKEN]'),
+        stringOption('Join a cluster with a token from zkraft admin workers invite [env: ZKRAFT_WORKER_TOKEN]'),
       )
-      .option('join-file', stringOption('Read the join token from a file [env: WORKER_JOIN_TOKEN_FILE]'))
+      .option('join-file', stringOption('Read the join token from a file [env: ZKRAFT_WORKER_TOKEN_FILE]'))
       .conflicts('join', 'join-file'),
-  settingsFrom: ({ join, 'join-file': file }) => {
+  settingsFrom: async ({ join, 'join-file': file }) => {
     const token = typeof file === 'string' ? readToken(file) : join;
     if (token === '') throw new ZkraftError('usage', 'the join token is empty', { field: 'join' });
-    return token === undefined ? {} : { 'worker-join-token': token };
+    if (typeof token !== 'string') return {};
+    // A malformed token would otherwise be taken for the shared secret.
+    (await import('../../common/rpc/index.ts')).parseJoinToken(token);
+    return { 'worker-token': token };
   },
   examples: [
     ['$0 worker --join TOKEN', 'Join a cluster over mutual TLS'],
     ['$0 worker --worker-coordinator-address 127.0.0.1:9090', 'Connect to a local coordinator'],
     [
-      'WORKER_TOKEN_FILE=/run/secrets/worker $0 worker --worker-concurrency 4',
+      'ZKRAFT_WORKER_TOKEN_FILE=/run/secrets/worker $0 worker --worker-concurrency 4',
       'Use four threads and read the worker token from a file',
     ],
   ],

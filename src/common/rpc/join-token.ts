@@ -35,6 +35,9 @@ export function encodeJoinToken({ secret, caFingerprint, addresses, serverNames 
   return `zkj1.${secret}.${caFingerprint}.${endpoints}`;
 }
 
+/** Returns whether a secret is meant as a join token. The token may still be malformed. */
+export const isJoinToken = (text: string): boolean => text.trim().startsWith('zkj1.');
+
 /** Parses a token, ignoring surrounding white space. Throws `config_invalid` without quoting the token. */
 export function parseJoinToken(text: string): JoinToken {
   const [, secret = '', caFingerprint = '', endpoints = ''] = TOKEN.exec(text.trim()) ?? [];
@@ -54,6 +57,6 @@ export function parseJoinToken(text: string): JoinToken {
   throw new ZkraftError(
     'config_invalid',
     'the join token is malformed or incomplete; copy the whole token, starting with zkj1, from the output of zkraft admin workers invite',
-    { field: 'worker.join_token' },
+    { field: 'worker.token' },
   );
 }

@@ -206,7 +206,7 @@ export class LeaseTable {
     if (entry.startedMs !== undefined && nowMs - entry.startedMs >= timeoutMs) {
       return expire(
         'prover_timeout',
-        `the proving attempt exceeded ${timeoutMs} ms; raise the circuit's timeout or, if it has none, coordinator.task_timeout`,
+        `the proving attempt exceeded ${timeoutMs} ms; use a faster worker, or register the circuit with a longer timeout`,
       );
     }
     return undefined;

@@ -155,7 +155,7 @@ export function createAdminService(options: AdminServiceOptions): AdminServiceSe
       if (options.joining === undefined) {
         throw new ZkraftError(
           'config_invalid',
-          'workers cannot join this cluster with a token; set coordinator.worker_ca_cert_file and worker_ca_key_file (see docs/guides/add-workers.md)',
+          'workers cannot join this cluster with a token; set coordinator.worker_ca_cert_file (see docs/guides/add-workers.md)',
           { field: 'coordinator.worker_ca_cert_file' },
         );
       }

@@ -14,10 +14,7 @@ import type { CoordinatorState } from '../state/index.ts';
  */
 export function createWorkerAuth(workerToken: string | undefined): (metadata: Metadata) => void {
   if (workerToken === undefined) return () => {};
-  return bearer(
-    workerToken,
-    'the worker token is missing or incorrect; set worker.token to the value of coordinator.worker_token',
-  );
+  return bearer(workerToken, 'the worker token is missing or incorrect; set worker.token to the value of worker.token');
 }
 
 /**
@@ -29,7 +26,7 @@ export function createAdminAuth(adminToken: string | undefined): (metadata: Meta
   if (adminToken !== undefined) {
     return bearer(
       adminToken,
-      "the admin token is missing or incorrect; set COORDINATOR_ADMIN_TOKEN to the value of the coordinator's coordinator.admin_token setting",
+      "the admin token is missing or incorrect; set ZKRAFT_COORDINATOR_ADMIN_TOKEN to the value of the coordinator's coordinator.admin_token setting",
     );
   }
   return (_metadata, peer) => {

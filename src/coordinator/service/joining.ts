@@ -305,7 +305,7 @@ const invalid = (field: string, problem: string): ZkraftError =>
 const noCertificateError = (): ZkraftError =>
   new ZkraftError(
     'unauthenticated',
-    'the client certificate is missing, has expired or is not from a trusted CA; check worker.tls_cert_file, or join with a token from zkraft admin workers invite',
+    'the client certificate is missing, has expired or is not from a trusted CA; check tls.cert_file, or join with a token from zkraft admin workers invite',
   );
 
 function rejectionError(reason: JoinRejection): ZkraftError {
@@ -327,7 +327,7 @@ function rejectionError(reason: JoinRejection): ZkraftError {
     'join_token_rejected',
     `the join token ${problem}; create another with zkraft admin workers invite`,
     {
-      field: 'worker.join_token',
+      field: 'worker.token',
     },
   );
 }

@@ -52,8 +52,6 @@ export interface VerificationQueueOptions {
   readonly onBatch?: (proofs: number) => void;
 }
 
-/** Upper bound on `waitMs`, so that a misconfiguration cannot leave the threads idle for long. */
-const WAIT_MS_MAX = 1_000;
 /**
  * Limit on the cost of making room in a full queue. The queue makes room by scanning for proofs whose result is no
  * longer needed. A queue of n proofs is scanned only after n / CHECKS_PER_REJECTION arriving proofs have found no room,
@@ -105,7 +103,7 @@ export class VerificationQueue {
   constructor(options: VerificationQueueOptions) {
     this.#options = options;
     this.#slots = Math.max(1, options.verifier.threads);
-    this.#waitMs = Math.min(options.waitMs, WAIT_MS_MAX);
+    this.#waitMs = options.waitMs;
   }
 
   get waiting(): number {

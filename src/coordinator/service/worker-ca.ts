@@ -41,7 +41,7 @@ export class WorkerCa {
   constructor(options: WorkerCaOptions, tls: GrpcTls | undefined) {
     const invalid = (field: string, problem: string) =>
       new ZkraftError('config_invalid', `${field}: ${problem}`, { field });
-    if (tls === undefined) throw invalid(FIELD, 'requires TLS; also set coordinator.tls_cert_file and tls_key_file');
+    if (tls === undefined) throw invalid(FIELD, 'requires TLS; also set tls.cert_file and tls.key_file');
     const certificate = new X509Certificate(options.cert);
     const chain = parseCertificates(tls.cert);
     const clientCas = parseCertificates(tls.clientCa ?? '');
@@ -60,7 +60,7 @@ export class WorkerCa {
     const root = [...chain, ...clientCas].find((candidate) => isRoot(candidate) && last?.verify(candidate.publicKey));
     if (root === undefined) {
       throw invalid(
-        'coordinator.tls_cert_file',
+        'tls.cert_file',
         'join tokens need the root CA of this certificate; append the CA certificate to the file',
       );
     }

@@ -27,9 +27,9 @@ export function localClusterAdmin(dir: string): LocalClusterAdmin {
   }
   const config = loadConfig({
     file: record.processes.find(({ kind }) => kind === 'coordinator')?.settingsFile,
-    flags: { 'worker-tls-ca-file': caFiles(certificatesDir(dir, 'grpc')).certFile },
+    flags: { 'tls-ca-file': caFiles(certificatesDir(dir, 'grpc')).certFile },
   });
-  const identity = readTlsIdentity(config, 'coordinator.tls_cert_file', 'coordinator.tls_key_file');
+  const identity = readTlsIdentity(config, 'tls.cert_file', 'tls.key_file');
   return {
     record,
     address: `127.0.0.1:${config.get('coordinator.grpc_port')}`,

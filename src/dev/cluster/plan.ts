@@ -73,15 +73,12 @@ export function planCluster(topology: ClusterTopology): PlannedProcess[] {
       url: `http://127.0.0.1:${ports.http + i}`,
       ports: [ports.grpc + i, ports.http + i, ports.raft + i],
       settings: {
+        tls: { cert_file: grpc.cert, key_file: grpc.key, ca_file: grpc.ca },
         coordinator: {
           id: name,
           grpc_port: ports.grpc + i,
           http_port: ports.http + i,
-          tls_cert_file: grpc.cert,
-          tls_key_file: grpc.key,
-          tls_client_ca_file: grpc.ca,
           worker_ca_cert_file: filesOf('worker', 'ca').cert,
-          worker_ca_key_file: filesOf('worker', 'ca').key,
           raft: {
             node_id: name,
             raft_port: ports.raft + i,
@@ -123,10 +120,8 @@ export function planCluster(topology: ClusterTopology): PlannedProcess[] {
           id: name,
           coordinator_address: times(topology.coordinators, (c) => `127.0.0.1:${ports.grpc + c}`),
           concurrency: topology.workerConcurrency,
-          tls_ca_file: ca,
-          tls_cert_file: cert,
-          tls_key_file: key,
         },
+        tls: { cert_file: cert, key_file: key, ca_file: ca },
         metrics: { port: ports.worker + i },
       },
     };

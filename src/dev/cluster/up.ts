@@ -149,10 +149,10 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
         env: {
           ...environmentWithoutSettings(),
           ...(planned.kind !== 'worker' && memoryTuning()),
-          ...(planned.kind === 'coordinator' && { COORDINATOR_ADMIN_TOKEN: adminToken }),
+          ...(planned.kind === 'coordinator' && { ZKRAFT_COORDINATOR_ADMIN_TOKEN: adminToken }),
           ...(planned.usesDatabase && {
             DATABASE_URL: postgres.connectionString,
-            ENCRYPTION_KEY_FILE: encryptionKeyFile(dir),
+            ZKRAFT_ENCRYPTION_KEY_FILE: encryptionKeyFile(dir),
           }),
         },
         logFile: logFile(dir, planned.name),

@@ -4,12 +4,11 @@ import { API_ERRORS, BODY_ERRORS, errorResponses, noQuery } from '../../api/comm
 import * as schemas from '../../api/owners.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { ZkraftError } from '../../common/index.ts';
+import type { Settings } from '../../config/index.ts';
 import type { DayRange, OwnerSettings, OwnerStore, OwnerUsage, UsageTotals } from '../../store/index.ts';
 
-export interface OwnerRouteDependencies {
+export interface OwnerRouteDependencies extends Pick<Settings, 'server.pending_tasks_max' | 'server.daily_proofs_max'> {
   readonly owners: OwnerStore;
-  readonly pendingTasksMax: number;
-  readonly dailyProofsMax: number | null;
 }
 
 export function addOwnerRoutes(api: HttpServer, deps: OwnerRouteDependencies): void {
@@ -40,8 +39,8 @@ export function addOwnerRoutes(api: HttpServer, deps: OwnerRouteDependencies): v
         success: true as const,
         ...period,
         ...usageJson(usage),
-        pending_proofs_max: usage.pendingProofsMax ?? deps.pendingTasksMax,
-        daily_proofs_max: usage.dailyProofsMax ?? deps.dailyProofsMax,
+        pending_proofs_max: usage.pendingProofsMax ?? deps['server.pending_tasks_max'],
+        daily_proofs_max: usage.dailyProofsMax ?? (deps['server.daily_proofs_max'] || null),
         days: days.map((totals) => ({ day: totals.day, ...totalsJson(totals) })),
         request_id: request.id,
       };

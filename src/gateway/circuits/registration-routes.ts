@@ -227,7 +227,7 @@ const isFinished = (registration: Registration | undefined): boolean =>
 function parseTimeout(text: string, maxMs: number): number {
   const timeoutMs = parseDurationMs(text, 'timeout');
   if (timeoutMs >= TIMEOUT_MS_MIN && timeoutMs <= maxMs) return timeoutMs;
-  throw invalid('timeout', `is ${text}; it must be from 1s to ${maxMs / 1_000}s (circuits.proof_timeout_max)`);
+  throw invalid('timeout', `is ${text}; it must be from 1s to ${maxMs / 1_000}s`);
 }
 
 const invalid = (field: string, problem: string): ZkraftError =>

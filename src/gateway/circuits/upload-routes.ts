@@ -4,8 +4,11 @@ import { apiErrorResponses, BODY_ERRORS, noQuery, successResponse } from '../../
 import * as schemas from '../../api/uploads.ts';
 import { extendReadTimeout, type HttpServer } from '../../common/http/index.ts';
 import { ZkraftError } from '../../common/index.ts';
+import type { Settings } from '../../config/index.ts';
 import { UPLOAD_PART_BYTES, type UploadStore } from '../../store/index.ts';
-import type { UploadLimits } from '../options.ts';
+
+/** Time to receive one 8 MiB part, unless server.read_timeout is longer. It allows for a link of 28 kB/s. */
+const PART_TIMEOUT_MS = 300_000;
 
 /** Maximum parts in progress on one gateway. Each part uses at most one pooled database connection at a time. */
 const PARTS_MAX = 16;
@@ -14,7 +17,7 @@ const OWNER_PARTS_MAX = 4;
 const config = { scope: 'circuits' } as const;
 const common = { tags: ['circuits'], querystring: noQuery };
 
-export function addUploadRoutes(api: HttpServer, uploads: UploadStore, limits: UploadLimits): void {
+export function addUploadRoutes(api: HttpServer, uploads: UploadStore, settings: Settings): void {
   api.post(
     '/uploads',
     {
@@ -34,7 +37,7 @@ export function addUploadRoutes(api: HttpServer, uploads: UploadStore, limits: U
       },
     },
     async (request) => {
-      const upload = await uploads.start(request.owner, request.body, limits.ownerBytesMax);
+      const upload = await uploads.start(request.owner, request.body, settings['server.storage_bytes_max']);
       return {
         success: true as const,
         upload_id: upload.id,
@@ -82,7 +85,7 @@ export function addUploadRoutes(api: HttpServer, uploads: UploadStore, limits: U
         if (running.size >= PARTS_MAX) {
           throw new ZkraftError('overloaded', 'too many uploads are in progress on this gateway; retry later');
         }
-        extendReadTimeout(raw, limits.partTimeoutMs);
+        extendReadTimeout(raw, PART_TIMEOUT_MS);
         running.add(request);
         try {
           await uploads.writePart(

@@ -3,11 +3,13 @@
  * temporary directory and passes the file paths to a child process. The gateway itself never parses or executes the
  * files.
  */
+
 import { mkdtemp, readdir, rm, stat, utimes } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type ErrorCode, invariant, type Logger, ZkraftError } from '../../common/index.ts';
+import type { Settings } from '../../config/index.ts';
 import { encodeManifest, saveBlob, validateCircuit } from '../../prover/index.ts';
 import type { NetworkArtifacts, RegistrationLease, UploadStore } from '../../store/index.ts';
 import type { GatewayMetrics } from '../metrics.ts';
@@ -35,7 +37,7 @@ const INFRASTRUCTURE_ERRORS: ReadonlySet<ErrorCode> = new Set([
   'internal',
 ]);
 
-export interface ValidatorDependencies {
+export interface ValidatorDependencies extends Pick<Settings, 'circuits.validation_memory_bytes_max'> {
   readonly artifacts: NetworkArtifacts;
   readonly uploads: Pick<UploadStore, 'commit'>;
   readonly circuitLimits: CircuitLimits;
@@ -68,6 +70,7 @@ export class Validators {
   }
 
   start(): void {
+    if (this.#deps['circuits.validation_memory_bytes_max'] === 0) return;
     this.#loops = Array.from({ length: this.#deps.circuitLimits.validators }, () => this.#loop());
   }
 
@@ -172,7 +175,7 @@ export class Validators {
       ...(base && { base: base.manifest }),
       ...(publicInputNames && { publicInputNames }),
       ...(sampleInput !== undefined && { sampleInput: JSON.parse(sampleInput) }),
-      memoryBytesMax: circuitLimits.validationMemoryBytesMax,
+      memoryBytesMax: this.#deps['circuits.validation_memory_bytes_max'],
       timeoutMs: circuitLimits.validationTimeoutMs,
       signal,
       onProgress: (stage, progress) => Object.assign(attempt, { stage, progress }),

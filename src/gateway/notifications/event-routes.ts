@@ -4,6 +4,7 @@
  * Each stream reads the database from its own position, and reads the next page only when the client has accepted the
  * previous one. A slow client therefore occupies one page of memory and misses nothing.
  */
+
 import { PassThrough } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import type { FastifyRequest } from 'fastify';
@@ -11,6 +12,7 @@ import { API_ERRORS, errorResponses } from '../../api/common.ts';
 import * as schemas from '../../api/events.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { ZkraftError } from '../../common/index.ts';
+import type { Settings } from '../../config/index.ts';
 import { EVENT_TYPES, type EventStore, type OwnerEvent } from '../../store/index.ts';
 import type { Authenticator } from '../authentication.ts';
 import type { GatewayMetrics } from '../metrics.ts';
@@ -41,12 +43,11 @@ const schema = {
   },
 };
 
-export interface EventRouteOptions {
+export interface EventRouteOptions extends Pick<Settings, 'server.write_timeout'> {
   readonly events: EventStore;
   readonly authenticator: Authenticator;
   /** The gateway's limit on waiting requests, which streams share with long polls. */
   readonly longPolls: LongPolls;
-  readonly writeTimeoutMs: number;
   readonly metrics: GatewayMetrics;
 }
 
@@ -54,7 +55,7 @@ export function addEventRoutes(api: HttpServer, options: EventRouteOptions): voi
   const { events, authenticator, longPolls, metrics } = options;
   const perClient = new LongPolls({ max: Number.POSITIVE_INFINITY, perClientMax: CLIENT_STREAMS_MAX });
   // The server closes a connection on which it has written nothing for the write timeout.
-  const heartbeatMs = Math.min(HEARTBEAT_MS, options.writeTimeoutMs / 3);
+  const heartbeatMs = Math.min(HEARTBEAT_MS, options['server.write_timeout'] / 3);
 
   /** Yields the text of a stream. Ends if the API key becomes invalid or the position disappears from the database. */
   async function* messages(request: FastifyRequest, start: string, types: readonly string[], wakeup: Wakeup) {
@@ -129,7 +130,7 @@ function acquire(limit: LongPolls, client: string): () => void {
   } catch (thrown) {
     throw new ZkraftError(
       ZkraftError.from(thrown).code,
-      `too many event streams and long polls are open (at most ${CLIENT_STREAMS_MAX} streams per client, within server.long_polls_max); close one or retry later`,
+      `too many event streams and long polls are open (at most ${CLIENT_STREAMS_MAX} streams per client); close one or retry later`,
     );
   }
 }

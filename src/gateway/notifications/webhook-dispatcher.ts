@@ -143,7 +143,7 @@ export class WebhookDispatcher {
       this.#metrics.webhookAttempts.inc({ outcome });
     };
     // This check bounds the backlog of an endpoint that is slower than its events.
-    if (ageMs > retryPeriodMs) return await record({ error: 'not sent, because webhooks.retry_period has passed' });
+    if (ageMs > retryPeriodMs) return await record({ error: 'not sent, because the retry period has passed' });
     const webhook = await webhooks.find(owner, webhookId);
     if (!webhook?.enabled) return await record({ error: 'not sent, because the webhook is disabled' });
 

@@ -5,6 +5,7 @@
  * A request with `path` has no selection field, because the path identifies the leaf. Leaves and leaf indices are
  * private, so errors name the field but never its value.
  */
+
 import { LRUCache } from 'lru-cache';
 import type { MerkleBody } from '../../api/submissions.ts';
 import {
@@ -16,6 +17,7 @@ import {
   sha256Hex,
   ZkraftError,
 } from '../../common/index.ts';
+import type { Settings } from '../../config/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import { checkProvableShape, depthFor, MerkleTree, pathFromJson, type TreeHasher } from '../../prover/index.ts';
 import type { MerklePath } from '../../prover/types.ts';
@@ -38,11 +40,10 @@ export const MERKLE_ERRORS: readonly ErrorCode[] = [
   'out_of_memory',
 ];
 
-export interface MerkleDependencies {
+export interface MerkleDependencies extends Pick<Settings, 'zkp.merkle_tree_depth'> {
   readonly circuits: Circuits;
   readonly trees: Pick<TreeStore, 'paths'>;
   readonly hasher: TreeHasher;
-  readonly defaultDepth: number;
 }
 
 interface SelectedLeaf {
@@ -109,7 +110,7 @@ export class MerkleRequests {
     const count = leaves.length;
     const outside = selection.find(({ leafIndex }) => leafIndex >= count);
     if (outside) throw fieldError('invalid_leaf_index', outside.field, `must be 0 to ${count - 1} for ${count} leaves`);
-    const depth = depthFor(count, body.depth, this.#deps.defaultDepth);
+    const depth = depthFor(count, body.depth, this.#deps['zkp.merkle_tree_depth']);
     const identity = ['leaves', depth, sha256Hex(packElements(leaves))];
     return {
       identity,

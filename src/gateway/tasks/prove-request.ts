@@ -3,11 +3,13 @@
  *
  * The gateway never runs a witness calculator, so only a worker can detect a missing or unknown private input.
  */
+
 import { createHash } from 'node:crypto';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { ProveBody } from '../../api/submissions.ts';
 import type { JsonLimits } from '../../common/http/index.ts';
 import { type ErrorCode, invariant, parseElement, ZkraftError } from '../../common/index.ts';
+import type { Settings } from '../../config/index.ts';
 import { PUBLIC_SIGNALS_MAX } from '../../prover/artifacts/types.ts';
 import type { CircuitInput } from '../../prover/types.ts';
 import { circuitTask, type ExpectedSignals, encodeSignals } from '../../tasks/index.ts';
@@ -19,6 +21,13 @@ export const PROVE_ERRORS: readonly ErrorCode[] = ['invalid_input', 'public_sign
 
 /** Limits for a request body that contains circuit inputs. */
 export const INPUT_JSON_LIMITS: JsonLimits = { keysMax: 4_096, valuesMax: 200_000 };
+
+/**
+ * Returns the maximum encoded size of one task's input signals. It is 1 MiB, and grows with a raised body limit up to
+ * the size that an assignment can carry.
+ */
+export const inputBytesMax = (settings: Pick<Settings, 'server.body_limit_bytes'>): number =>
+  Math.min(2_000_000, Math.max(2 ** 20, Math.floor(settings['server.body_limit_bytes'] / 5)));
 /** Assumed maximum ratio of an input's JSON size to its encoded size. A 32-byte value has up to 77 decimal digits. */
 export const JSON_EXPANSION = 3;
 /**
@@ -29,9 +38,8 @@ const BATCH_BYTES_MAX = 16 * 1024 * 1024;
 /** Time after which the conversion of a batch yields to the event loop. */
 const TURN_MS = 5;
 
-export interface ProveDependencies {
+export interface ProveDependencies extends Pick<Settings, 'server.body_limit_bytes'> {
   readonly circuits: Pick<Circuits, 'forTask'>;
-  readonly inputBytesMax: number;
 }
 
 /** Validates a body that matches `proveBody`. A list of inputs is a batch, even if its length is 1. */
@@ -49,7 +57,7 @@ export async function parseProveRequest(body: ProveBody, owner: string, deps: Pr
   const hash = createHash('sha256').update(JSON.stringify(['circuit', body.circuit_id, body.circuit_version, isBatch]));
   let bytes = 0;
   const parsed = await mapItems(inputs, isBatch, async (input, i) => {
-    const signals = await encodeSignals(input, deps.inputBytesMax);
+    const signals = await encodeSignals(input, inputBytesMax(deps));
     const expected = readExpected(lists?.[i]);
     const encoded = Buffer.concat(signals.map(({ record }) => record));
     bytes += encoded.length;

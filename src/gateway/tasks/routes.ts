@@ -1,10 +1,12 @@
 /** Routes under /api/v1/tasks: submit, status, batch results, list, cancel, resubmit and delete. */
+
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { API_ERRORS, CIRCUIT_TASK_ERRORS, ENCRYPTION_ERRORS, errorResponses, noQuery } from '../../api/common.ts';
 import { merkleBody, proveBody, transitionBody } from '../../api/submissions.ts';
 import * as schemas from '../../api/tasks.ts';
 import { errorResponse, type HttpServer } from '../../common/http/index.ts';
 import { type ErrorCode, parseDurationMs, ZkraftError } from '../../common/index.ts';
+import type { Settings } from '../../config/index.ts';
 import {
   type BatchRow,
   isTerminal,
@@ -16,7 +18,7 @@ import {
 } from '../../store/index.ts';
 import { type LongPollDependencies, longPoll } from './long-polls.ts';
 import { MERKLE_ERRORS, type MerkleDependencies, MerkleRequests } from './merkle-request.ts';
-import { INPUT_JSON_LIMITS, JSON_EXPANSION, PROVE_ERRORS, parseProveRequest } from './prove-request.ts';
+import { INPUT_JSON_LIMITS, inputBytesMax, JSON_EXPANSION, PROVE_ERRORS, parseProveRequest } from './prove-request.ts';
 import {
   describeBatch,
   describeTask,
@@ -30,11 +32,13 @@ import {
 import { type SubmissionDependencies, submit, type TaskRequest } from './submission.ts';
 import { TRANSITION_ERRORS, type Transitions } from './transitions.ts';
 
-export interface TaskRouteDependencies extends LongPollDependencies, SubmissionDependencies, MerkleDependencies {
+export interface TaskRouteDependencies
+  extends LongPollDependencies,
+    SubmissionDependencies,
+    MerkleDependencies,
+    Pick<Settings, 'server.body_limit_bytes'> {
   readonly transitions: Transitions;
   readonly leavesMax: number;
-  readonly inputBytesMax: number;
-  readonly bodyLimitBytes: number;
   readonly longPollMaxMs: number;
 }
 
@@ -89,7 +93,7 @@ function addMerkleRoute(api: HttpServer, deps: TaskRouteDependencies): void {
         tags: ['tasks'],
         querystring: noQuery,
         headers: schemas.submitHeaders,
-        body: merkleBody(deps.leavesMax, deps.defaultDepth),
+        body: merkleBody(deps.leavesMax, deps['zkp.merkle_tree_depth']),
         response: {
           ...SUBMIT_RESPONSES,
           ...errorResponses([...API_ERRORS, ...SUBMIT_ERRORS, ...MERKLE_ERRORS]),
@@ -106,7 +110,7 @@ function addProveRoute(api: HttpServer, deps: TaskRouteDependencies): void {
     '/tasks/prove',
     {
       config: { scope: 'submit', jsonLimits: INPUT_JSON_LIMITS },
-      bodyLimit: Math.max(deps.bodyLimitBytes, JSON_EXPANSION * deps.inputBytesMax),
+      bodyLimit: Math.max(deps['server.body_limit_bytes'], JSON_EXPANSION * inputBytesMax(deps)),
       schema: {
         operationId: 'submitProofTask',
         summary: 'Submit a task to prove one or more inputs of a registered circuit',

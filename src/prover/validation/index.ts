@@ -32,7 +32,7 @@ export function validateCircuit({ signal, onProgress, ...request }: ValidateOpti
     };
     const onAbort = (): void => finish(cancelled());
     const timer = setTimeout(() => {
-      const message = `the validation took longer than ${timeoutMs} ms; raise circuits.validation_timeout`;
+      const message = `the validation took longer than ${timeoutMs} ms; validate on a faster gateway, or use a smaller circuit`;
       finish(new ZkraftError('prover_timeout', message));
     }, timerMs(timeoutMs));
     signal?.addEventListener('abort', onAbort, { once: true });

@@ -276,7 +276,7 @@ export class RegistrationStore {
    */
   async prune(retentionMs: number): Promise<boolean> {
     const message =
-      'the registration expired before a gateway validated it; set circuits.validators to 1 or more on a gateway, and register the files again';
+      'the registration expired before a gateway validated it; set circuits.validation_memory_bytes_max above 0 on a gateway, and register the files again';
     const rows = await this.#database.query('pruning registrations', PRUNE, [retentionMs, message]);
     return rows.length === PRUNE_ROWS_MAX;
   }
@@ -316,12 +316,17 @@ async function checkQuota(run: Run, circuit: CircuitName, quota: CircuitQuota): 
     'unfinished registrations',
     registrations,
     quota.ownerRegistrationsMax,
-    'wait for a registration to finish, cancel one, or raise circuits.owner_registrations_max',
+    'wait for a registration to finish, or cancel one',
   );
   if (!is_known) {
-    check('circuits', circuits, quota.ownerCircuitsMax, 'remove a circuit, or raise circuits.owner_circuits_max');
+    check('circuits', circuits, quota.ownerCircuitsMax, 'remove a circuit');
   }
-  check('circuit versions', versions + registrations, quota.ownerVersionsMax, 'raise circuits.owner_versions_max');
+  check(
+    'circuit versions',
+    versions + registrations,
+    quota.ownerVersionsMax,
+    'retired versions count, so register further versions as another owner',
+  );
 }
 
 const registrationOf = (row: Row): Registration => ({

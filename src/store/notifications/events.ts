@@ -81,7 +81,7 @@ export class EventStore {
     if (first?.id === position) return events.slice(1);
     throw new ZkraftError(
       'events_expired',
-      `cannot resume after event ${position}: the event is older than events.retention, belongs to another owner, or was lost when the database was restored. Open a stream without an event ID, then read the status of your unfinished tasks`,
+      `cannot resume after event ${position}: the event has expired, belongs to another owner, or was lost when the database was restored. Open a stream without an event ID, then read the status of your unfinished tasks`,
       { field: 'Last-Event-ID' },
     );
   }

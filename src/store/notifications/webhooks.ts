@@ -141,7 +141,7 @@ export class WebhookStore {
         throw new ZkraftError('idempotency_conflict', message, { field: 'Idempotency-Key' });
       }
       if (rows.length >= webhooksMax) {
-        const message = `you have ${rows.length} webhooks, and the limit is ${webhooksMax} (webhooks.owner_webhooks_max); delete one first`;
+        const message = `you have ${rows.length} webhooks, and the limit is ${webhooksMax}; delete one first`;
         throw new ZkraftError('storage_quota_exceeded', message);
       }
       await run(AUDIT, [owner, 'webhook.create', id, caller.requestId]);

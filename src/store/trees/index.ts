@@ -155,7 +155,7 @@ export class TreeStore {
       if ((await checkBytes(run, owner, 0, quota)).trees > quota.ownerTreesMax) {
         throw new ZkraftError(
           'storage_quota_exceeded',
-          `the limit of ${quota.ownerTreesMax} trees per owner is reached; delete a tree or raise trees.owner_trees_max`,
+          `the limit of ${quota.ownerTreesMax} trees per owner is reached; delete a tree`,
         );
       }
       const key = await this.#keyring.create(id, run);
@@ -516,7 +516,7 @@ async function checkBytes(run: Run, owner: string, addedBytes: number, quota: Tr
   if (bytes <= quota.ownerBytesMax) return { trees: usage?.trees };
   throw new ZkraftError(
     'storage_quota_exceeded',
-    `your trees would use at least ${bytes} bytes, and the limit is ${quota.ownerBytesMax}; delete a tree, wait for old versions to expire or raise trees.owner_bytes_max`,
+    `your trees would use at least ${bytes} bytes, and the limit is ${quota.ownerBytesMax}; delete a tree, wait for old versions to expire or raise server.storage_bytes_max`,
   );
 }
 

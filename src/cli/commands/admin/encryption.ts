@@ -22,11 +22,11 @@ export const encryption: CommandModule<object, Args> = {
       .option('json', JSON_OPTION)
       .example('$0 admin encryption generate --out encryption.key', 'Create a key file that only its owner can read')
       .example(
-        'ENCRYPTION_KEY_FILE=encryption.key $0 admin encryption status',
+        'ZKRAFT_ENCRYPTION_KEY_FILE=encryption.key $0 admin encryption status',
         'Check that the file has every required key',
       )
       .example(
-        'ENCRYPTION_KEY_FILE=encryption.key $0 admin encryption rotate',
+        'ZKRAFT_ENCRYPTION_KEY_FILE=encryption.key $0 admin encryption rotate',
         'Switch the database to the first key in the file. Every gateway and coordinator must already have that key',
       ),
   handler: (argv) =>
@@ -77,7 +77,7 @@ async function status(store: Store, terminal: Terminal): Promise<number> {
       ...(keys.some((key) => key.active) ? [] : ['The database has no encrypted data yet.']),
       ...(success
         ? []
-        : ['The database uses a key that is not configured; add it to encryption.key (ENCRYPTION_KEY_FILE).']),
+        : ['The database uses a key that is not configured; add it to encryption.key (ZKRAFT_ENCRYPTION_KEY_FILE).']),
     ],
   );
   return success ? 0 : 1;

@@ -40,12 +40,13 @@ export const restore: CommandModule<object, Args> = {
       .option('skip-key-check', {
         type: 'boolean',
         default: false,
-        describe: 'Restore even if encryption.key (ENCRYPTION_KEY_FILE) lacks a master key that the backup requires',
+        describe:
+          'Restore even if encryption.key (ZKRAFT_ENCRYPTION_KEY_FILE) lacks a master key that the backup requires',
       })
       .option('skip-s3-check', {
         type: 'boolean',
         default: false,
-        describe: 'Restore even if s3.bucket (S3_BUCKET) lacks circuit files to which the backup refers',
+        describe: 'Restore even if s3.bucket (ZKRAFT_S3_BUCKET) lacks circuit files to which the backup refers',
       })
       .example('$0 admin restore --from monday --replace-database zkraft', 'Restore a stopped local network in place')
       .example(

@@ -28,7 +28,7 @@ const targetFlags = <T>(yargs: Argv<T>) =>
     .option('coordinator', {
       type: 'string',
       requiresArg: true,
-      describe: `gRPC address (host:port) of any coordinator. For TLS, set WORKER_TLS_CA_FILE [default: the cluster in ${CLUSTER_DIR} if there is one, otherwise ${COORDINATOR}]`,
+      describe: `gRPC address (host:port) of any coordinator. For TLS, set ZKRAFT_TLS_CA_FILE [default: the cluster in ${CLUSTER_DIR} if there is one, otherwise ${COORDINATOR}]`,
     })
     .option('dir', {
       ...stringOption('Directory of a cluster started with zkraft cluster up'),
@@ -38,7 +38,7 @@ const targetFlags = <T>(yargs: Argv<T>) =>
       type: 'string',
       requiresArg: true,
       describe:
-        'Admin token, required if the coordinator sets coordinator.admin_token [env: COORDINATOR_ADMIN_TOKEN or COORDINATOR_ADMIN_TOKEN_FILE]',
+        'Admin token, required if the coordinator sets coordinator.admin_token [env: ZKRAFT_COORDINATOR_ADMIN_TOKEN or ZKRAFT_COORDINATOR_ADMIN_TOKEN_FILE]',
     })
     .option('json', JSON_OPTION);
 

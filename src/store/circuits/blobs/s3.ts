@@ -28,12 +28,12 @@ const MISSING = /^(NoSuchKey|NotFound|NoSuchUpload|InvalidPart)$/;
 /** Each row holds a pattern for the error name and HTTP status, the setting at fault, and the remedy. */
 const REMEDIES: readonly (readonly [RegExp, string, string])[] = [
   [/NoSuchBucket|InvalidBucketName/, 's3.bucket', 'create the bucket, or check s3.bucket'],
-  [/Redirect|AuthorizationHeaderMalformed|HTTP 301/, 's3.region', 'check s3.region'],
+  [/Redirect|AuthorizationHeaderMalformed|HTTP 301/, 'AWS_REGION', "set AWS_REGION to the bucket's region"],
   [/RequestTimeTooSkewed/, 's3', "correct this machine's clock"],
   [
     /Credentials|Token|HTTP 40[13]/,
-    's3.access_key_id',
-    'check s3.access_key_id and s3.secret_access_key (or the default AWS credentials) and their permissions',
+    'AWS_ACCESS_KEY_ID',
+    'check the AWS credentials (AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a credentials file or an IAM role) and their permissions',
   ],
 ];
 
@@ -175,7 +175,7 @@ export class S3Bucket {
     }
     const status = $metadata?.httpStatusCode;
     const reason = status === undefined ? `${systemCodeOf(thrown) ?? name}` : `${name}, HTTP ${status}`;
-    const [, field = 's3.endpoint', remedy = 'retry later, or check s3.endpoint and s3.path_style'] =
+    const [, field = 's3.endpoint', remedy = 'retry later, or check s3.endpoint'] =
       REMEDIES.find(([pattern]) => pattern.test(reason)) ?? [];
     const message = `an S3 request failed while ${operation} object ${key} (${reason}); ${remedy}`;
     return new ZkraftError('storage_unavailable', message, { field });

@@ -97,7 +97,7 @@ export class UploadStore {
     if (Number(usage?.bytes) > ownerBytesMax) {
       throw new ZkraftError(
         'storage_quota_exceeded',
-        `your uploads and circuit files would take ${usage?.bytes} bytes, and the limit is ${ownerBytesMax} (uploads.owner_bytes_max); ` +
+        `your uploads and circuit files would take ${usage?.bytes} bytes, and the limit is ${ownerBytesMax} (server.storage_bytes_max); ` +
           'remove circuits or uploads that you no longer need. An unused upload expires after 24 hours',
         { field: 'bytes' },
       );
