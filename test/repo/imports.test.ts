@@ -18,9 +18,9 @@ const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
   coordinator: ['store', 'raft', 'tasks', 'prover', 'config', 'common'],
   launch: ['gateway', 'worker', 'coordinator', 'store', 'raft', 'prover', 'config', 'common'],
   dev: ['launch', 'store', 'raft', 'prover', 'config', 'common'],
-  ops: ['dev', 'launch', 'store', 'raft', 'config', 'common'],
+  backup: ['dev', 'launch', 'store', 'raft', 'config', 'common'],
   bench: ['dev', 'launch', 'client', 'worker', 'coordinator', 'store', 'tasks', 'prover', 'raft', 'common'],
-  cli: ['ops', 'dev', 'launch', 'client', 'store', 'tasks', 'prover', 'config', 'common', 'bench'],
+  cli: ['backup', 'dev', 'launch', 'client', 'store', 'tasks', 'prover', 'config', 'common', 'bench'],
 };
 
 /** Modules that other subsystems may import, in addition to each subsystem's index.ts. */
@@ -96,16 +96,16 @@ describe('imports', () => {
     );
   });
 
-  it('a subsystem imports another only through an entry point, unless the imported module is in src/launch, src/dev or src/ops', () => {
+  it('a subsystem imports another only through an entry point, unless the imported module is in src/launch or src/dev', () => {
     const offenders = files.flatMap((file) =>
       file.imports
         .map((i) => i.target)
         .filter(isShipped)
         .filter((target) => subsystemOf(target) !== subsystemOf(file.path))
         .filter((target) => !ENTRY_POINTS.has(target) && target !== entryPointOf(target))
-        // Any module in src/launch, src/dev or src/ops may be imported directly, so that a CLI command loads only what
+        // Any module in src/launch or src/dev may be imported directly, so that a CLI command loads only what
         // it needs and starts faster.
-        .filter((target) => !/^src\/(launch|dev|ops)\//.test(target))
+        .filter((target) => !/^src\/(launch|dev)\//.test(target))
         // The schemas of each feature are a module of their own.
         .filter((target) => !target.startsWith('src/api/'))
         // The benchmarks measure prover internals, so they may import the index.ts of a prover subdirectory.

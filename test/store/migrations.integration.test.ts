@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { Client, Pool } from 'pg';
-import { dumpDatabase, inspectTarget } from '../../src/ops/backup/database.ts';
+import { dumpDatabase, inspectTarget } from '../../src/backup/database.ts';
 import { migrate, prune } from '../../src/store/index.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { eventually, openTestStore } from './support.ts';

@@ -33,7 +33,7 @@ export const backup: CommandModule<object, Args> = {
   handler: (argv) =>
     run(argv.json, async ({ terminal, signal }) => {
       const { databaseOptions } = await import('../../../launch/database.ts');
-      const { createBackup } = await import('../../../ops/backup/index.ts');
+      const { createBackup } = await import('../../../backup/index.ts');
       const { dir, manifest, bytes, local } = await withTarget(argv, terminal, async ({ config, local, raftDir }) => {
         const isRaftOnly = argv.only === 'raft';
         if (isRaftOnly && raftDir === undefined) {

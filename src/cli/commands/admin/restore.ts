@@ -62,7 +62,7 @@ export const restore: CommandModule<object, Args> = {
       const { databaseOptions } = await import('../../../launch/database.ts');
       const { masterKeysOf } = await import('../../../launch/encryption.ts');
       const { s3OptionsOf } = await import('../../../launch/s3.ts');
-      const { restoreBackup } = await import('../../../ops/backup/index.ts');
+      const { restoreBackup } = await import('../../../backup/index.ts');
       const { manifest, database, raft, local } = await withTarget(argv, terminal, async (target) => {
         const { config, local, raftDir } = target;
         checkStopped(local);

@@ -9,15 +9,15 @@ import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writ
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
+import { listFiles } from '../../src/backup/manifest.ts';
+import { findPgTool } from '../../src/backup/pg-tools.ts';
 import { freePort } from '../../src/common/index.ts';
 import { type PrivatePostgres, removePrivatePostgres, startPrivatePostgres } from '../../src/dev/postgres/index.ts';
-import { listFiles } from '../../src/ops/backup/manifest.ts';
-import { findPgTool } from '../../src/ops/backup/pg-tools.ts';
 import { MerkleTree, pathToJson } from '../../src/prover/index.ts';
 import { generateMasterKey, migrate } from '../../src/store/index.ts';
-import { eventually } from '../store/support.ts';
 import { type ServiceProcess, startService, zkraft } from '../support/cli.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
+import { eventually } from './support.ts';
 import { valueScanner } from './value-scanner.ts';
 
 const DEPTH = 4;

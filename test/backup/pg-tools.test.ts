@@ -5,8 +5,8 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { rootCertificates } from 'node:tls';
+import { libpqEnvironment, runPgTool } from '../../src/backup/pg-tools.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import { libpqEnvironment, runPgTool } from '../../src/ops/backup/pg-tools.ts';
 
 describe('PostgreSQL tool execution', () => {
   const run = (script: string, signal?: AbortSignal) =>

@@ -8,7 +8,7 @@
  */
 import { readdir, rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { diskFailure, makeDirectory, VERSION, ZkraftError } from '../../common/index.ts';
+import { diskFailure, makeDirectory, VERSION, ZkraftError } from '../common/index.ts';
 import {
   type DirectoryReport,
   inspectDirectory,
@@ -16,8 +16,8 @@ import {
   lockDirectory,
   syncDir,
   writeFileDurably,
-} from '../../raft/index.ts';
-import type { DatabaseOptions } from '../../store/index.ts';
+} from '../raft/index.ts';
+import type { DatabaseOptions } from '../store/index.ts';
 import { type Dump, dumpDatabase } from './database.ts';
 import {
   type BackupFile,

@@ -1,7 +1,7 @@
 /** Lists and checks the S3 objects to which a database refers. A backup does not contain these objects. */
 import type { Client } from 'pg';
-import { ZkraftError } from '../../common/index.ts';
-import { S3Bucket, type S3Options } from '../../store/index.ts';
+import { ZkraftError } from '../common/index.ts';
+import { S3Bucket, type S3Options } from '../store/index.ts';
 
 const KEYS_SHOWN_MAX = 5;
 const SKIP_REMEDY = 'or pass --skip-s3-check and add the affected circuits again';

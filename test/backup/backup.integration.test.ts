@@ -15,14 +15,9 @@ import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
+import { type BackupOptions, createBackup, type RestoreBackupOptions, restoreBackup } from '../../src/backup/index.ts';
+import { decodeManifest, encodeManifest, type Manifest } from '../../src/backup/manifest.ts';
 import { diskFailure, ZkraftError } from '../../src/common/index.ts';
-import {
-  type BackupOptions,
-  createBackup,
-  type RestoreBackupOptions,
-  restoreBackup,
-} from '../../src/ops/backup/index.ts';
-import { decodeManifest, encodeManifest, type Manifest } from '../../src/ops/backup/manifest.ts';
 import { inspectDirectory, type LockedDirectory, lockDirectory } from '../../src/raft/index.ts';
 import { appliedTexts, DiskCluster, eventually, text } from '../raft/node/cluster-fixture.ts';
 

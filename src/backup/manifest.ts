@@ -7,7 +7,7 @@
 import { createHash } from 'node:crypto';
 import { open, readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { fileChunks, sha256Hex, ZkraftError } from '../../common/index.ts';
+import { fileChunks, sha256Hex, ZkraftError } from '../common/index.ts';
 
 export const MANIFEST_FILE = 'manifest.json';
 export const DUMP_FILE = 'database.dump';

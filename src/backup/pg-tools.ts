@@ -6,9 +6,9 @@ import { join } from 'node:path';
 import { rootCertificates } from 'node:tls';
 import { promisify } from 'node:util';
 import { Client } from 'pg';
-import { tryReadFile, ZkraftError } from '../../common/index.ts';
-import { binDirectories } from '../../dev/postgres/index.ts';
-import { clientConfig, type DatabaseOptions, DUMP_SESSION } from '../../store/index.ts';
+import { tryReadFile, ZkraftError } from '../common/index.ts';
+import { binDirectories } from '../dev/postgres/index.ts';
+import { clientConfig, type DatabaseOptions, DUMP_SESSION } from '../store/index.ts';
 
 export type PgToolName = 'pg_dump' | 'pg_restore';
 

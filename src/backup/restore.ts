@@ -14,15 +14,15 @@
 import { existsSync } from 'node:fs';
 import { copyFile, mkdir, readdir, rm, rmdir } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { diskFailure, makeDirectory, ZkraftError } from '../../common/index.ts';
+import { diskFailure, makeDirectory, ZkraftError } from '../common/index.ts';
 import {
   inspectDirectory,
   lockDirectory,
   type RecoveryResult,
   recoverDirectory,
   swapDirectory,
-} from '../../raft/index.ts';
-import { checkMasterKeys, type DatabaseOptions, masterKeyId, type S3Options } from '../../store/index.ts';
+} from '../raft/index.ts';
+import { checkMasterKeys, type DatabaseOptions, masterKeyId, type S3Options } from '../store/index.ts';
 import type { DatabaseSummary } from './database.ts';
 import { assignDatabase, findPgRestore, inspectTarget, restoreDatabase } from './database.ts';
 import {

@@ -2,8 +2,8 @@
 
 import { open } from 'node:fs/promises';
 import type { Client } from 'pg';
-import { diskFailure, ZkraftError } from '../../common/index.ts';
-import { type DatabaseOptions, DUMP_SESSION, readSchemaVersion, withSession } from '../../store/index.ts';
+import { diskFailure, ZkraftError } from '../common/index.ts';
+import { type DatabaseOptions, DUMP_SESSION, readSchemaVersion, withSession } from '../store/index.ts';
 import { findPgTool, libpqEnvironment, runPgTool } from './pg-tools.ts';
 import { listS3Keys } from './s3-objects.ts';
 
