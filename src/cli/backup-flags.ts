@@ -1,4 +1,4 @@
-/** Options and progress reporting shared by `zkraft admin backup` and `zkraft admin restore`. */
+/** Options shared by `zkraft admin backup` and `zkraft admin restore`. */
 import type { Argv } from 'yargs';
 import { ZkraftError } from '../common/index.ts';
 import type { Config } from '../config/index.ts';
@@ -62,24 +62,4 @@ export async function withTarget<T>(
     return withDatabaseAddress(config, body({ config, local, raftDir }));
   };
   return await (only === 'raft' ? runBody(settingsOf({ ...argv })) : withDatabaseSettings(argv, terminal, runBody));
-}
-
-/**
- * Returns a progress reporter. It prints one JSON object per stage under `--json`. Otherwise it draws a bar if standard
- * error is a terminal, or prints one line per stage.
- */
-export function stageProgress(terminal: Terminal, title: string) {
-  const progress = terminal.progress(title);
-  let last = '';
-  return {
-    update: (fraction: number, stage: string): void => {
-      progress.update(fraction, stage);
-      const name = stage.split(':')[0] ?? stage;
-      if (name === last) return;
-      last = name;
-      if (terminal.json) terminal.event({ event: 'progress', fraction: Number(fraction.toFixed(3)), stage: name }, []);
-      else if (process.stderr.isTTY !== true) terminal.note(name);
-    },
-    stop: () => progress.stop(),
-  };
 }

@@ -87,6 +87,24 @@ export class Terminal {
     return progress;
   }
 
+  /**
+   * Shows a progress bar that also reports each new stage where no bar can be drawn: as a JSON event under `--json`, and
+   * otherwise as a note. Text after a colon in a stage's label is detail for the bar only.
+   */
+  stages(title: string): Omit<Progress, 'count'> {
+    const progress = this.progress(title);
+    let last = '';
+    const update = (fraction: number, label: string): void => {
+      progress.update(fraction, label);
+      const [stage = label] = label.split(':');
+      if (stage === last) return;
+      last = stage;
+      if (this.json) this.event({ event: 'progress', fraction: Number(fraction.toFixed(3)), stage }, []);
+      else if (this.#streams.stderr.isTTY !== true) this.note(stage);
+    };
+    return { update, stop: progress.stop };
+  }
+
   /** Erases all progress bars. */
   stopProgress(): void {
     for (const bar of this.#bars) bar.stop();

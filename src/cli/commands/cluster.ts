@@ -89,10 +89,9 @@ const up: CommandModule<object, UpArgs> = {
         });
       }
       const { launchCluster } = await import('../../dev/cluster/index.ts');
-      const progress = terminal.progress('Starting');
+      const progress = terminal.stages('Starting');
       const { createLogger } = await import('../../common/logging/index.ts');
       const logger = createLogger({ level: 'warn', format: 'console', output: 'stderr' });
-      let last = '';
       const cluster = await launchCluster({
         dir: argv.dir,
         coordinators: argv.coordinators,
@@ -104,14 +103,8 @@ const up: CommandModule<object, UpArgs> = {
         main: cliCommand(),
         logger,
         signal,
-        onProgress: (fraction, stage) => {
-          progress.update(fraction, stage);
-          if (stage === last) return;
-          last = stage;
-          if (terminal.json) terminal.event({ event: 'progress', stage }, []);
-          else if (process.stderr.isTTY !== true) terminal.note(stage);
-        },
-      }).finally(() => progress.stop());
+        onProgress: progress.update,
+      }).finally(progress.stop);
       const { gatewayUrl, databaseUrl, dir, processes } = cluster;
       terminal.event(
         {

@@ -62,17 +62,9 @@ export const dev: CommandModule<object, Args> = {
         format: config.sourceOf('logging.format') === 'default' ? 'console' : config.get('logging.format'),
         output: config.get('logging.output'),
       });
-      const progress = terminal.progress('Starting');
-      let last = '';
-      const onProgress = (fraction: number, stage: string): void => {
-        progress.update(fraction, stage);
-        if (stage === last) return;
-        last = stage;
-        if (terminal.json) terminal.event({ event: 'progress', stage }, []);
-        else if (process.stderr.isTTY !== true) terminal.note(stage);
-      };
+      const { update: onProgress, stop } = terminal.stages('Starting');
       const depths = parseDepths(argv.depths, 'depths');
-      const network = await launchDev({ config, logger, depths, signal, onProgress }).finally(() => progress.stop());
+      const network = await launchDev({ config, logger, depths, signal, onProgress }).finally(stop);
       terminal.event(
         {
           event: 'ready',

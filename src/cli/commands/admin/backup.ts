@@ -2,7 +2,7 @@
 import type { CommandModule } from 'yargs';
 import { ZkraftError } from '../../../common/index.ts';
 import { encryptionKeyFile } from '../../../dev/local-network.ts';
-import { type PartArgs, partFlags, stageProgress, withTarget } from '../../backup-flags.ts';
+import { type PartArgs, partFlags, withTarget } from '../../backup-flags.ts';
 import { run } from '../../run.ts';
 import { table } from '../../terminal.ts';
 
@@ -41,7 +41,7 @@ export const backup: CommandModule<object, Args> = {
             field: 'raft-dir',
           });
         }
-        const progress = stageProgress(terminal, 'Backing up');
+        const progress = terminal.stages('Backing up');
         const created = await createBackup({
           to: argv.to,
           database: isRaftOnly ? undefined : databaseOptions(config),

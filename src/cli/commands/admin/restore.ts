@@ -2,7 +2,7 @@
 import type { CommandModule } from 'yargs';
 import { ZkraftError } from '../../../common/index.ts';
 import { coordinatorSettings, type LocalNetwork } from '../../../dev/local-network.ts';
-import { type PartArgs, partFlags, stageProgress, withTarget } from '../../backup-flags.ts';
+import { type PartArgs, partFlags, withTarget } from '../../backup-flags.ts';
 import { run } from '../../run.ts';
 
 interface Args extends PartArgs {
@@ -68,7 +68,7 @@ export const restore: CommandModule<object, Args> = {
         checkStopped(local);
         // A local network keeps its coordinators, which take over the restored database.
         const keepsRaft = local !== undefined && raftDir === undefined;
-        const progress = stageProgress(terminal, 'Restoring');
+        const progress = terminal.stages('Restoring');
         const restored = await restoreBackup({
           from: argv.from,
           only: keepsRaft ? 'database' : argv.only,
