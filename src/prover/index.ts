@@ -4,7 +4,7 @@
  * Importing this module loads no GPL package. snarkjs, circomlibjs and circom2 are loaded on first use.
  */
 import { ZkraftError } from '../common/index.ts';
-import { allowedThreads, checkThreads } from './allowed-threads.ts';
+import { allowedThreads, checkThreads } from './threads/thread-count.ts';
 import { chooseBackend } from './backend-selection.ts';
 import { WasmHost } from './backends/wasm/index.ts';
 import { GpuPolicy } from './batch/gpu-policy.ts';
@@ -13,7 +13,7 @@ import { PooledProver } from './pooled-prover.ts';
 import { createInlineExecutor, createThreads } from './threads/proving-executors.ts';
 import type { Prover, ProverConfig } from './types.ts';
 
-export { allowedThreads } from './allowed-threads.ts';
+export { allowedThreads } from './threads/thread-count.ts';
 export * from './artifacts/index.ts';
 export { type BackendDescription, type BackendOptions, describeBackends } from './backend-selection.ts';
 export { poseidon2 } from './backends/snarkjs/index.ts';
@@ -89,7 +89,7 @@ export {
   MerkleTree,
   type TreeEdit,
   type TreeProgress,
-} from './trees/merkle-tree.ts';
+} from './merkle-tree.ts';
 export {
   appendLeaves,
   emptyTree,

@@ -28,7 +28,7 @@ import type {
   VerifyBatchResult,
   WitnessSource,
 } from './threads/tasks.ts';
-import { MerkleTree } from './trees/merkle-tree.ts';
+import { MerkleTree } from './merkle-tree.ts';
 import type {
   BackendName,
   BadProof,

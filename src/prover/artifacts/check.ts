@@ -6,7 +6,7 @@ import { parseWireNames } from '../circuits/merkle/index.ts';
 import { type BinaryFile, openZkey, parseVerificationKey, readRange, type VerificationKey } from '../formats/index.ts';
 import { checkKeyHeader, checkProvingKey } from '../formats/proving-key.ts';
 import { loadKernelModule, selectKernels } from '../kernels/index.ts';
-import { runInThread } from '../threads/one-shot.ts';
+import { runInThread } from '../threads/child.ts';
 import type { WireMap } from '../types.ts';
 import { requireSameCircuit, WitnessCalculator } from '../witness/index.ts';
 

@@ -4,7 +4,7 @@
  * settings. See docs/guides/prove-locally.md.
  */
 import { formatCalldata, toCalldata, ZkraftError } from '../../common/index.ts';
-import { THREADS_MAX } from '../allowed-threads.ts';
+import { THREADS_MAX } from '../threads/thread-count.ts';
 import {
   isMalformedClaim,
   isOnDisk,

@@ -34,7 +34,7 @@ import {
   type Result,
   type ThreadKernels,
   type VerificationKeyJob,
-} from './jobs.ts';
+} from './calls.ts';
 import { drawTrapdoor, firstHasTwoPowerOrder, type RandomBytes, TRAPDOOR_BYTES } from './trapdoor.ts';
 
 export type PointGroup = 'g1' | 'g2';

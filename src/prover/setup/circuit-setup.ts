@@ -8,7 +8,7 @@
 
 import { basename, dirname, join } from 'node:path';
 import { PACKAGE_ROOT, ZkraftError } from '../../common/index.ts';
-import { allowedThreads, checkThreads } from '../allowed-threads.ts';
+import { allowedThreads, checkThreads } from '../threads/thread-count.ts';
 import {
   type ArtifactStore,
   type CircuitManifest,
@@ -21,7 +21,7 @@ import {
 import { type BuiltInCircuit, builtInCircuit, requireBuiltInCircuit } from '../circuits/built-in.ts';
 import { encodeWireNames, merkleCircuitId, wireNamesOf } from '../circuits/merkle/index.ts';
 import { parseR1cs, type VerificationKey } from '../formats/index.ts';
-import { type JobContext, runInThread } from '../threads/one-shot.ts';
+import { type JobContext, runInThread } from '../threads/child.ts';
 import { type CircomSource, compileCircuit } from './compile.ts';
 import { type Phase2Stage, phase2Setup } from './phase2.ts';
 import { chooseArithmetic, type SetupArithmetic, singlePartySetup } from './single-party.ts';

@@ -16,7 +16,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { stripVTControlCharacters } from 'node:util';
 import { invariant, ZkraftError } from '../../common/index.ts';
-import { runInThread } from '../threads/one-shot.ts';
+import { runInThread } from '../threads/child.ts';
 
 export interface CircomSource {
   /** Path of a .circom file with a `main` component. Specify exactly one of `file` and `text`. */

@@ -2,7 +2,7 @@
 import { workerData } from 'node:worker_threads';
 import { ZkraftError } from '../../common/index.ts';
 import type { PoolRequest, PoolResponse } from '../threads/thread-pool.ts';
-import { type Job, JobRunner, type ThreadKernels } from './jobs.ts';
+import { type Job, JobRunner, type ThreadKernels } from './calls.ts';
 
 let runner: Promise<JobRunner> | undefined;
 

@@ -7,7 +7,7 @@
  */
 import { createHash, randomBytes as systemRandomBytes } from 'node:crypto';
 import { invariant, ZkraftError } from '../../common/index.ts';
-import { allowedThreads, checkThreads } from '../allowed-threads.ts';
+import { allowedThreads, checkThreads } from '../threads/thread-count.ts';
 import {
   G1_BYTES,
   G2_BYTES,

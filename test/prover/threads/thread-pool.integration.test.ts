@@ -223,7 +223,7 @@ describe('ThreadPool shutdown', () => {
 
 describe('runInThread', () => {
   const request = (exportName: string, args: unknown = undefined) => ({
-    moduleUrl: new URL('./pool-jobs.js', import.meta.url).href,
+    moduleUrl: new URL('./child-functions.js', import.meta.url).href,
     exportName,
     args,
   });

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { R } from '../../../src/common/index.ts';
-import { THREADS_MAX } from '../../../src/prover/allowed-threads.ts';
+import { THREADS_MAX } from '../../../src/prover/threads/thread-count.ts';
 import {
   MSM_NAMES,
   type MsmName,

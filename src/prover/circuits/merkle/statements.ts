@@ -3,7 +3,7 @@
  * The leaf, its index and its siblings are private, so no error message contains them.
  */
 import { ZkraftError } from '../../../common/index.ts';
-import type { MerkleTree } from '../../trees/merkle-tree.ts';
+import type { MerkleTree } from '../../merkle-tree.ts';
 import type { TreePath } from '../../trees/path.ts';
 import { checkProvableShape, ELEMENT_RANGE, isElement } from '../../trees/shape.ts';
 import type {

@@ -1,7 +1,7 @@
 /** Entry point of a `runInThread` thread. Imports the job function, runs it and posts the outcome. */
 import { parentPort, type TransferListItem, workerData } from 'node:worker_threads';
 import { invariant, ZkraftError } from '../../common/index.ts';
-import type { JobContext, JobMessage, JobRequest } from './one-shot.ts';
+import type { JobContext, JobMessage, JobRequest } from './child.ts';
 
 type Job = (args: unknown, context: JobContext) => Promise<unknown>;
 

@@ -49,7 +49,7 @@ export function runInThread<Result>(
       reject(new ZkraftError('cancelled', `${request.exportName} was cancelled before it started`));
       return;
     }
-    const file = new URL('./job-thread.js', import.meta.url);
+    const file = new URL('./child-entry.js', import.meta.url);
     const worker = new Worker(file, { workerData: request, execArgv: [] });
     let settled = false;
     const settle = (finish: () => void): void => {

@@ -1,6 +1,6 @@
 /** The default thread count, and validation of configured thread counts. */
 import { availableParallelism } from 'node:os';
-import { type ErrorCode, readCgroupLimits, ZkraftError } from '../common/index.ts';
+import { type ErrorCode, readCgroupLimits, ZkraftError } from '../../common/index.ts';
 
 /** Maximum thread count. Beyond it, memory use and queueing overhead outweigh the gain from another thread. */
 export const THREADS_MAX = 64;

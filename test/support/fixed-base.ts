@@ -5,7 +5,7 @@
  * multiplication takes one addition per window and no doublings. A batch of scalars is processed one window at a time
  * and shares one inversion per window. One core computes about 10,000 G1 multiplications per second.
  */
-import type { Affine, Curve } from './weierstrass.ts';
+import type { Affine, Curve } from '../../src/prover/bn254/weierstrass.ts';
 
 /** Scalars per batch: enough to amortize the shared inversion, and few enough to stay in the CPU cache. */
 const BATCH = 1024;

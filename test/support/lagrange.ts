@@ -4,8 +4,8 @@
  * The domain consists of the powers of w, a root of unity of order n. The basis polynomial for the point w^i has the
  * value L_i(tau) = w^i * (tau^n - 1) / (n * (tau - w^i)). The n divisions share one field inversion.
  */
-import { rootOfUnity } from './bn254.ts';
-import { batchInverse, Fr } from './prime-field.ts';
+import { rootOfUnity } from '../../src/prover/bn254/bn254.ts';
+import { batchInverse, Fr } from '../../src/prover/bn254/prime-field.ts';
 
 /**
  * Returns the value at `tau` of each Lagrange basis polynomial of the domain with `size` points. Throws a RangeError if

@@ -4,17 +4,17 @@
  * The nodes take about 64 bytes per leaf. Changes run in call order and become visible atomically, so a failed or
  * aborted change leaves the tree as it was.
  */
-import { ELEMENT_BYTES, fromBytesBE, toBytesBE, ZkraftError } from '../../common/index.ts';
-import { createBlockHasher, type GpuOptions } from '../backends/webgpu/tree/gpu-block-hashing.ts';
-import { depthFor, merkleInput } from '../circuits/merkle/circuit.ts';
-import { type LeafChanges, type PlannedLink, type PlanOptions, planTransition } from '../circuits/transition/plan.ts';
-import type { KernelChoice } from '../kernels/index.ts';
-import type { CircuitInput } from '../types.ts';
-import { hashBlocks, leavesToBoundary, unlessAborted } from './block-hasher.ts';
-import { type Leaf, type Leaves, leafBatches, parseLeaf } from './leaves.ts';
-import { emptyTree, finishAppend, pathIn, updateLeaves } from './paged-tree.ts';
-import { BLOCK_LEAVES, nodeAt, PAGE_LEAVES, type PageId, pageOf } from './pages.ts';
-import type { TreePath } from './path.ts';
+import { ELEMENT_BYTES, fromBytesBE, toBytesBE, ZkraftError } from '../common/index.ts';
+import { createBlockHasher, type GpuOptions } from './backends/webgpu/tree/gpu-block-hashing.ts';
+import { depthFor, merkleInput } from './circuits/merkle/circuit.ts';
+import { type LeafChanges, type PlannedLink, type PlanOptions, planTransition } from './circuits/transition/plan.ts';
+import type { KernelChoice } from './kernels/index.ts';
+import type { CircuitInput } from './types.ts';
+import { hashBlocks, leavesToBoundary, unlessAborted } from './trees/block-hasher.ts';
+import { type Leaf, type Leaves, leafBatches, parseLeaf } from './trees/leaves.ts';
+import { emptyTree, finishAppend, pathIn, updateLeaves } from './trees/paged-tree.ts';
+import { BLOCK_LEAVES, nodeAt, PAGE_LEAVES, type PageId, pageOf } from './trees/pages.ts';
+import type { TreePath } from './trees/path.ts';
 import {
   capacityOf,
   checkLeafIndex,
@@ -26,8 +26,8 @@ import {
   type TreeState,
   treeShape,
   zeroValueOf,
-} from './shape.ts';
-import { TreeHasher } from './tree-hasher.ts';
+} from './trees/shape.ts';
+import { TreeHasher } from './trees/tree-hasher.ts';
 
 export interface TreeProgress {
   readonly leavesRead: number;
