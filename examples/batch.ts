@@ -9,18 +9,11 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import {
-  createProver,
-  LeafFile,
-  loadCircuit,
-  MerkleTree,
-  openDirectoryArtifacts,
-  setUpMerkleCircuit,
-} from 'zkraft/prover';
+import { createProver, LeafFile, loadCircuit, MerkleTree, openDirectoryArtifacts, setUpCircuit } from 'zkraft/prover';
 
 const directory = await mkdtemp(join(tmpdir(), 'zkraft-example-'));
 const artifacts = await openDirectoryArtifacts(directory);
-const circuit = await loadCircuit(artifacts, await setUpMerkleCircuit({ depth: 8, artifacts }));
+const circuit = await loadCircuit(artifacts, await setUpCircuit({ circuitId: 'merkle-8', artifacts }));
 const tree = await MerkleTree.build({
   depth: 8,
   leaves: new LeafFile(fileURLToPath(new URL('./leaves.json', import.meta.url))),

@@ -10,10 +10,10 @@ import { join } from 'node:path';
 import { R, sha256, ZkraftError } from '../../src/common/index.ts';
 import { parseZkey, writeZkey } from '../../src/prover/formats/index.ts';
 import {
+  builtInSource,
   type CircomSource,
   compileCircuit,
   MerkleTree,
-  merkleSource,
   singlePartySetup,
 } from '../../src/prover/index.ts';
 import { runMeasured } from '../harness/external-process.ts';
@@ -36,7 +36,7 @@ interface BuiltInCircuit {
 export const element = (label: string): bigint => BigInt(`0x${Buffer.from(sha256(label)).toString('hex')}`) % R;
 
 const merkle: BuiltInCircuit = {
-  write: (directory, context) => compileAndSetUp(merkleSource(20), directory, context),
+  write: (directory, context) => compileAndSetUp(builtInSource('merkle-20'), directory, context),
   async input() {
     const leaves = Array.from({ length: 32 }, (_, i) => element(`leaf ${i}`));
     return (await MerkleTree.build({ depth: 20, leaves, threads: 0 })).circuitInput(21, element('external hash'));

@@ -9,9 +9,10 @@ import { ZkraftError } from '../../src/common/index.ts';
 import {
   createProver,
   loadCircuit,
+  merkleCircuitId,
   openDirectoryArtifacts,
   type ProveResult,
-  setUpMerkleCircuit,
+  setUpCircuit,
 } from '../../src/prover/index.ts';
 import { DEPTH, LEAVES_PER_TREE } from './tree-shape.ts';
 
@@ -34,7 +35,7 @@ export async function proveStatements(artifactsDir: string, signal?: AbortSignal
   if (!existsSync(artifactsDir))
     throw new ZkraftError('bench_failed', `the circuit key directory ${artifactsDir} does not exist`);
   const artifacts = await openDirectoryArtifacts(artifactsDir);
-  const circuit = await loadCircuit(artifacts, await setUpMerkleCircuit({ depth: DEPTH, artifacts }));
+  const circuit = await loadCircuit(artifacts, await setUpCircuit({ circuitId: merkleCircuitId(DEPTH), artifacts }));
   await using prover = await createProver({ backend: 'auto', threads: availableParallelism() });
   return await Promise.all(
     Array.from({ length: TREES }, async (_, tree): Promise<Statement> => {

@@ -17,7 +17,7 @@ import {
   openDirectoryArtifacts,
   type ProofClaim,
   type StoredCircuit,
-  setUpBuiltInCircuit,
+  setUpCircuit,
   type VerificationKey,
   type WireMap,
 } from '../../src/prover/index.ts';
@@ -59,13 +59,13 @@ export interface PrepareCircuitOptions {
 }
 
 /**
- * Writes the circuit files, generating keys if necessary. Passes on the errors of `setUpBuiltInCircuit` and
+ * Writes the circuit files, generating keys if necessary. Passes on the errors of `setUpCircuit` and
  * `loadCircuit`.
  */
 export async function prepareCircuitFiles(depth: number, options: PrepareCircuitOptions): Promise<CircuitFiles> {
   const { artifactsDir, signal, onProgress, circuitId = merkleCircuitId(depth) } = options;
   const artifacts = await openDirectoryArtifacts(artifactsDir);
-  const pinned = await setUpBuiltInCircuit({
+  const pinned = await setUpCircuit({
     circuitId,
     artifacts,
     ...(signal ? { signal } : {}),

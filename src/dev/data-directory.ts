@@ -4,7 +4,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { ZkraftError } from '../common/index.ts';
 import { createKeyFile, parseMasterKeys } from '../launch/encryption.ts';
-import { openDirectoryArtifacts, publishCircuit, setUpMerkleCircuit } from '../prover/index.ts';
+import { merkleCircuitId, openDirectoryArtifacts, publishCircuit, setUpCircuit } from '../prover/index.ts';
 import { decodeIdentity, IDENTITY_FILE } from '../raft/index.ts';
 import { generateMasterKey, openStore, type Store, type StoreOptions } from '../store/index.ts';
 import { encryptionKeyFile } from './local-network.ts';
@@ -72,8 +72,8 @@ export async function publishKeys({ dir, store, depths, onProgress, signal }: Ke
   const local = await openDirectoryArtifacts(dir);
   const share = 1 / depths.length;
   for (const [i, depth] of depths.entries()) {
-    const circuit = await setUpMerkleCircuit({
-      depth,
+    const circuit = await setUpCircuit({
+      circuitId: merkleCircuitId(depth),
       artifacts: local,
       onProgress: (stage, fraction) => {
         if (stage !== 'done') onProgress(share * (i + fraction), `keys for depth ${depth}: ${stage}`);

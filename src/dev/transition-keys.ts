@@ -1,6 +1,6 @@
 /** Generates the keys of small transition circuits for `zkraft dev` when a tree first needs them. */
 import type { Logger } from '../common/index.ts';
-import { openDirectoryArtifacts, publishCircuit, setUpBuiltInCircuit } from '../prover/index.ts';
+import { openDirectoryArtifacts, publishCircuit, setUpCircuit } from '../prover/index.ts';
 import type { LeafChange, Store } from '../store/index.ts';
 
 /** Returns the circuit to provide. The sizes are small, because a request waits while the keys are generated. */
@@ -44,7 +44,7 @@ export class TransitionKeys {
     // This is a warning because `zkraft dev` shows no lower level by default, and the message explains a slow request.
     this.#logger.warn({ circuit_id: circuitId }, 'preparing development keys on first use; this can take a minute');
     const artifacts = await openDirectoryArtifacts(this.#dir);
-    await setUpBuiltInCircuit({ circuitId, artifacts, signal: this.#closing.signal });
+    await setUpCircuit({ circuitId, artifacts, signal: this.#closing.signal });
     await publishCircuit(artifacts, this.#store.artifacts, circuitId);
   }
 }

@@ -4,16 +4,15 @@
  * Importing this module loads no GPL package. snarkjs, circomlibjs and circom2 are loaded on first use.
  */
 import { ZkraftError } from '../common/index.ts';
-import { allowedThreads, checkThreads } from './threads/thread-count.ts';
 import { chooseBackend } from './backend-selection.ts';
 import { WasmHost } from './backends/wasm/index.ts';
 import { GpuPolicy } from './batch/gpu-policy.ts';
 import { GpuAccelerator } from './batch/gpu-proving.ts';
 import { PooledProver } from './pooled-prover.ts';
 import { createInlineExecutor, createThreads } from './threads/proving-executors.ts';
+import { allowedThreads, checkThreads } from './threads/thread-count.ts';
 import type { Prover, ProverConfig } from './types.ts';
 
-export { allowedThreads } from './threads/thread-count.ts';
 export * from './artifacts/index.ts';
 export { type BackendDescription, type BackendOptions, describeBackends } from './backend-selection.ts';
 export { poseidon2 } from './backends/snarkjs/index.ts';
@@ -43,9 +42,7 @@ export { checkProvableLeaf } from './circuits/merkle/statements.ts';
 export * from './circuits/transition/index.ts';
 export { BATCH_SLICE } from './claims.ts';
 export {
-  type BinaryFile,
   decodeProofUnchecked,
-  type FileSource,
   type Groth16Proof,
   parseProof,
   parsePublicSignals,
@@ -62,6 +59,13 @@ export {
 } from './formats/index.ts';
 export { KERNEL_CHOICES, type KernelChoice, selectKernels } from './kernels/index.ts';
 export {
+  type BuildOptions,
+  type GrowOptions,
+  MerkleTree,
+  type TreeEdit,
+  type TreeProgress,
+} from './merkle-tree.ts';
+export {
   builtInSource,
   type CircomSource,
   type CircuitSource,
@@ -70,26 +74,14 @@ export {
   checkProvingKey,
   checkVerificationKey,
   compileCircuit,
-  merkleSource,
-  type SetUpBuiltInOptions,
-  type SetUpCircuitOptions,
-  type SetUpMerkleOptions,
   type SetUpOptions,
   type SetUpResult,
   type SetUpStage,
-  setUpBuiltInCircuit,
   setUpCircuit,
-  setUpMerkleCircuit,
   singlePartySetup,
 } from './setup/index.ts';
+export { allowedThreads } from './threads/thread-count.ts';
 export { type Leaf, LeafFile, type LeafFileOptions, type Leaves } from './trees/leaves.ts';
-export {
-  type BuildOptions,
-  type GrowOptions,
-  MerkleTree,
-  type TreeEdit,
-  type TreeProgress,
-} from './merkle-tree.ts';
 export {
   appendLeaves,
   emptyTree,
@@ -107,7 +99,6 @@ export {
   checkProvableShape,
   depthOf,
   TREE_LEAVES_MAX,
-  type TreeShape,
   type TreeShapeOptions,
   type TreeState,
   treeShape,

@@ -9,7 +9,6 @@ import { createBlockHasher, type GpuOptions } from './backends/webgpu/tree/gpu-b
 import { depthFor, merkleInput } from './circuits/merkle/circuit.ts';
 import { type LeafChanges, type PlannedLink, type PlanOptions, planTransition } from './circuits/transition/plan.ts';
 import type { KernelChoice } from './kernels/index.ts';
-import type { CircuitInput } from './types.ts';
 import { hashBlocks, leavesToBoundary, unlessAborted } from './trees/block-hasher.ts';
 import { type Leaf, type Leaves, leafBatches, parseLeaf } from './trees/leaves.ts';
 import { emptyTree, finishAppend, pathIn, updateLeaves } from './trees/paged-tree.ts';
@@ -28,6 +27,7 @@ import {
   zeroValueOf,
 } from './trees/shape.ts';
 import { TreeHasher } from './trees/tree-hasher.ts';
+import type { CircuitInput } from './types.ts';
 
 export interface TreeProgress {
   readonly leavesRead: number;

@@ -15,6 +15,7 @@ import { BATCH_SLICE } from './claims.ts';
 import { type FileSource, isOnDisk, openFile, type VerificationKey } from './formats/index.ts';
 import { admitVerificationKey } from './formats/verification-key.ts';
 import type { KernelChoice } from './kernels/index.ts';
+import { MerkleTree } from './merkle-tree.ts';
 import type { RunTaskOptions, TaskExecutor } from './threads/executor.ts';
 import { allowManyListeners, throwIfAborted, unlessAborted } from './threads/executor.ts';
 import { ParallelProof } from './threads/parallel-proof.ts';
@@ -28,7 +29,6 @@ import type {
   VerifyBatchResult,
   WitnessSource,
 } from './threads/tasks.ts';
-import { MerkleTree } from './merkle-tree.ts';
 import type {
   BackendName,
   BadProof,

@@ -2,11 +2,9 @@
  * Public types of the prover. Callers use `Prover`, which owns the threads and cached keys. Inside each thread, a
  * `ProverBackend` does the arithmetic.
  */
-import type { Groth16Proof, VerificationKey, ZkraftError } from '../common/index.ts';
+import type { Groth16Proof, VerificationKey, ZkraftError } from '../common/core.ts';
 import type { BadProof, ClaimLike, IntegerLike, KeyPolicy, ProofLike, VerificationKeyLike } from './claims.ts';
-import type { BinaryFile, FileSource } from './formats/index.ts';
 import type { KernelChoice } from './kernels/index.ts';
-import type { TreeShape } from './trees/shape.ts';
 
 export type {
   BadProof,
@@ -40,6 +38,35 @@ export interface WireMap {
   /** Ascending indices of the intermediate Poseidon values that at least one wire uses. */
   readonly packs: Uint32Array;
 }
+
+/**
+ * The location of a public input among the public signals. The entry of a circom bus overlaps the entries of the bus's
+ * fields.
+ */
+export interface PublicInput {
+  /** The 64-bit FNV-1a hash of the input's name, as 16 hex digits. A witness calculator stores only this hash. */
+  readonly nameHash: string;
+  readonly name?: string;
+  /** Zero-based index of the input's first value among the public signals. */
+  readonly position: number;
+  readonly length: number;
+}
+
+/** A file given as a path, a `file:` URL or its contents. */
+export type FileSource = string | URL | ArrayBufferLike | ArrayBufferView;
+
+/** A reference to a file on disk. The reference holds no file descriptor and can be posted to threads. */
+export interface DiskFile {
+  readonly path: string;
+  /** Size in bytes. */
+  readonly length: number;
+  /** The file's device, inode, size and timestamps when it was opened. Reads fail if any of these has changed. */
+  readonly version: string;
+  /** Name of the option that supplied the file, for error messages. */
+  readonly field: string;
+}
+
+export type BinaryFile = Uint8Array | DiskFile;
 
 /** A loaded circuit, as returned by `loadCircuit` or `circuitFromFiles`. */
 export interface CircuitArtifacts {
@@ -143,6 +170,15 @@ export interface PathStatement extends Pick<MerkleItem, 'externalHash'> {
 export interface LeavesStatement extends MerkleLeaves, MerkleItem {}
 
 export type MerkleStatement = PathStatement | LeavesStatement;
+
+/**
+ * The rule for hashing a tree that is not full.
+ * - `fixed`: positions after the last leaf hold `zeroValue`, as in `@zk-kit/imt` and `fixed-merkle-tree`.
+ * - `lean`: a node with one child equals that child, and the depth grows with the size, as in `@zk-kit/lean-imt`.
+ */
+export type TreeShape =
+  | { readonly kind: 'fixed'; readonly depth: number; readonly zeroValue: bigint }
+  | { readonly kind: 'lean' };
 
 /** The members of a `MerkleTree` that the prover reads. */
 export interface ReadonlyMerkleTree {

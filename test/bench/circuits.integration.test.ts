@@ -8,11 +8,11 @@ import { deriveFiles } from '../../bench/circuits/fixtures.ts';
 import { measureCircuit } from '../../bench/circuits/measure.ts';
 import { type CircuitsFlags, parseCircuitsOptions } from '../../bench/circuits/options.ts';
 import { type CircuitsReport, MEASURES } from '../../bench/circuits/report.ts';
-import { writeWtns } from '../../src/prover/formats/index.ts';
 import { zkraft } from '../support/cli.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
 import { FULL_SIZE } from '../support/scale.ts';
 import { closeSnarkjs, snarkjsProve } from '../support/snarkjs-oracle.ts';
+import { writeWtns } from '../support/wtns.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'zkraft-bench-circuits-'));
 const paths = pathsIn(directory);

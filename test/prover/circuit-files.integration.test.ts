@@ -6,11 +6,12 @@ import { join, relative } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { inspect } from 'node:util';
-import { viewOf, writeInteger, writeWtns } from '../../src/prover/formats/index.ts';
+import { viewOf, writeInteger } from '../../src/prover/formats/index.ts';
 import { circuitFromFiles, createProver, type FileSource, type ProveResult } from '../../src/prover/index.ts';
 import { areaCircuit } from '../support/area-circuit.ts';
 import { isCodedError } from '../support/coded-errors.ts';
 import { BLS12_381_R, closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
+import { writeWtns } from '../support/wtns.ts';
 
 const { zkey, wasm, wtns, input, verificationKey, uncontributedZkey } = await areaCircuit();
 const directory = mkdtempSync(join(tmpdir(), 'zkraft-circuit-files-'));

@@ -19,7 +19,6 @@ import {
   openZkey,
   parseZkey,
   readRange,
-  writeWtns,
   writeZkey,
   ZKEY_FORMAT,
 } from '../../src/prover/formats/index.ts';
@@ -30,6 +29,7 @@ import { scaled } from '../support/scale.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import { twistPointOutsideG2 } from '../support/twist-point.ts';
+import { writeWtns } from '../support/wtns.ts';
 
 const chain = chainCircuit(10);
 const witness = chain.witness(3n, 5n);

@@ -6,7 +6,6 @@ import { join } from 'node:path';
 import { after, it } from 'node:test';
 import { planKey } from '../../src/prover/backends/wasm/groth16/index.ts';
 import { WasmHost } from '../../src/prover/backends/wasm/index.ts';
-import { writeWtns } from '../../src/prover/formats/index.ts';
 import { circuitFromFiles, createProver, type ProgressPhase, type ProveResult } from '../../src/prover/index.ts';
 import { selectKernels } from '../../src/prover/kernels/index.ts';
 import { SharedCircuits } from '../../src/prover/threads/shared-circuits.ts';
@@ -18,6 +17,7 @@ import { scaled } from '../support/scale.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import { type Tiling, writeTiledKey } from '../support/tiled-key.ts';
 import { watchedProver } from '../support/watched-prover.ts';
+import { writeWtns } from '../support/wtns.ts';
 
 const chain = chainCircuit(60);
 const { zkey, verificationKey } = await cachedSetup(chain.r1cs);

@@ -3,11 +3,12 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, it } from 'node:test';
-import { parseZkey, SCALAR_BYTES, writeWtns } from '../../src/prover/formats/index.ts';
+import { parseZkey, SCALAR_BYTES } from '../../src/prover/formats/index.ts';
 import { chainCircuit } from '../support/chain-circuit.ts';
 import { cachedSetup } from '../support/compiled-circuits.ts';
 import { closeSnarkjs, snarkjsProve, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import { writeTiledKey } from '../support/tiled-key.ts';
+import { writeWtns } from '../support/wtns.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'zkraft-tiled-key-'));
 after(() => rmSync(directory, { recursive: true, force: true }));

@@ -12,8 +12,9 @@ import {
   createProver,
   loadCircuit,
   MerkleTree,
+  merkleCircuitId,
   proofToBytes,
-  setUpMerkleCircuit,
+  setUpCircuit,
 } from '../../src/prover/index.ts';
 import type { NewTask } from '../../src/store/index.ts';
 import { merkleTask } from '../../src/tasks/index.ts';
@@ -43,7 +44,7 @@ export interface Statements {
  * tree. `trees` is the number of trees.
  */
 export async function proveStatements(artifacts: ArtifactStore, trees: number): Promise<Statements> {
-  const circuit = await loadCircuit(artifacts, await setUpMerkleCircuit({ depth: DEPTH, artifacts }));
+  const circuit = await loadCircuit(artifacts, await setUpCircuit({ circuitId: merkleCircuitId(DEPTH), artifacts }));
   const prover = await createProver({ backend: 'wasm', threads: LANES });
   const all: Statement[] = [];
   const lane = async (first: number): Promise<void> => {

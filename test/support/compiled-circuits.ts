@@ -1,6 +1,7 @@
 /** Compiles circuits and generates their keys with a single-party setup. Results are kept in the fixture cache. */
 import { sha256Hex } from '../../src/common/index.ts';
 import {
+  builtInSource,
   type CircomSource,
   type CompiledCircuit,
   compileCircuit,
@@ -8,6 +9,8 @@ import {
   singlePartySetup,
 } from '../../src/prover/setup/index.ts';
 import { cachedFixture } from './fixture-cache.ts';
+
+export const merkleSource = (depth: number): CircomSource => builtInSource(`merkle-${depth}`);
 
 /** A minimal circuit: out = a * a. */
 export const SQUARE_CIRCUIT: CircomSource = {

@@ -3,9 +3,8 @@
 import { poseidon2Reference } from '../../src/prover/bn254/index.ts';
 import { merkleInput } from '../../src/prover/circuits/merkle/index.ts';
 import { encodeWtns } from '../../src/prover/formats/index.ts';
-import { merkleSource } from '../../src/prover/setup/index.ts';
 import { WitnessCalculator } from '../../src/prover/witness/index.ts';
-import { cachedCompile, cachedSetup } from './compiled-circuits.ts';
+import { cachedCompile, cachedSetup, merkleSource } from './compiled-circuits.ts';
 import type { SeededRandom } from './seeded-random.ts';
 import { SmallMerkleTree } from './small-tree.ts';
 

@@ -3,20 +3,18 @@ import assert from 'node:assert/strict';
 import { R } from '../../src/common/index.ts';
 import type { Hash2 } from '../../src/prover/bn254/index.ts';
 import {
-  encodeWireNames,
   indexBits,
   type MerklePathValues,
   MerkleWitnessGenerator,
   mapMerkleWires,
   merkleInput,
-  parseWireNames,
 } from '../../src/prover/circuits/merkle/index.ts';
+import { encodeWireNames, parseWireNames } from '../../src/prover/circuits/wire-names.ts';
 import { encodeWtns } from '../../src/prover/formats/index.ts';
 import type { Kernels } from '../../src/prover/kernels/index.ts';
-import { merkleSource } from '../../src/prover/setup/index.ts';
 import type { WireMap } from '../../src/prover/types.ts';
 import { WitnessCalculator } from '../../src/prover/witness/index.ts';
-import { cachedCompile } from './compiled-circuits.ts';
+import { cachedCompile, merkleSource } from './compiled-circuits.ts';
 import { allKernels } from './kernels.ts';
 import type { SeededRandom } from './seeded-random.ts';
 import { SmallMerkleTree } from './small-tree.ts';

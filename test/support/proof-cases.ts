@@ -2,14 +2,14 @@
 import { sha256Hex } from '../../src/common/index.ts';
 import { poseidon2Reference } from '../../src/prover/bn254/index.ts';
 import { merkleInput } from '../../src/prover/circuits/merkle/index.ts';
-import { encodeWtns, type VerificationKey, writeWtns } from '../../src/prover/formats/index.ts';
-import { merkleSource } from '../../src/prover/setup/index.ts';
+import { encodeWtns, type VerificationKey } from '../../src/prover/formats/index.ts';
 import { WitnessCalculator } from '../../src/prover/witness/index.ts';
 import { chainCircuit, writeR1cs } from './chain-circuit.ts';
-import { cachedCompile, cachedSetup } from './compiled-circuits.ts';
+import { cachedCompile, cachedSetup, merkleSource } from './compiled-circuits.ts';
 import { cachedFixture } from './fixture-cache.ts';
 import { SmallMerkleTree } from './small-tree.ts';
 import { inMemory, loadSnarkjs, smallPtau } from './snarkjs-oracle.ts';
+import { writeWtns } from './wtns.ts';
 
 export interface ProofCase {
   readonly name: string;

@@ -6,7 +6,7 @@ import {
   openDirectoryArtifacts,
   type PinnedCircuit,
   publishCircuit,
-  setUpBuiltInCircuit,
+  setUpCircuit,
 } from '../../src/prover/index.ts';
 import { fixtureDirectory } from './fixture-cache.ts';
 
@@ -20,6 +20,6 @@ export async function putMerkleKeys(dir: string, depths: readonly number[]): Pro
 /** Adds a built-in circuit to `store` as `zkraft setup --circuit` would. */
 export async function putBuiltInKeys(store: ArtifactStore, circuitId: string): Promise<PinnedCircuit> {
   const cache = await openDirectoryArtifacts(join(fixtureDirectory(), 'merkle'));
-  await setUpBuiltInCircuit({ circuitId, artifacts: cache });
+  await setUpCircuit({ circuitId, artifacts: cache });
   return await publishCircuit(cache, store, circuitId);
 }

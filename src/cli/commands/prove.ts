@@ -239,12 +239,12 @@ async function merkleCircuit(
   depth: number,
   { terminal, signal }: CommandContext,
 ): Promise<CircuitArtifacts> {
-  const { loadCircuit, setUpMerkleCircuit } = await import('../../prover/index.ts');
+  const { loadCircuit, merkleCircuitId, setUpCircuit } = await import('../../prover/index.ts');
   const artifacts = await localArtifacts(argv);
   const progress = terminal.progress(`Keys for depth ${depth}`);
   try {
-    const pinned = await setUpMerkleCircuit({
-      depth,
+    const pinned = await setUpCircuit({
+      circuitId: merkleCircuitId(depth),
       artifacts,
       signal,
       onProgress: (stage, fraction) => progress.update(fraction, stage),

@@ -67,7 +67,7 @@ export const setup: CommandModule<object, Args> = {
       const config = settingsOf(argv as unknown as Record<string, unknown>);
       const depths = argv.depth === undefined ? [] : parseDepths(argv.depth, 'depth');
       const dir = resolve(config.get('data.dir'), 'artifacts');
-      const { merkleCircuitId, openDirectoryArtifacts, publishCircuit, requireBuiltInCircuit, setUpBuiltInCircuit } =
+      const { merkleCircuitId, openDirectoryArtifacts, publishCircuit, requireBuiltInCircuit, setUpCircuit } =
         await import('../../prover/index.ts');
       const named = argv.circuit?.split(',').map((id) => requireBuiltInCircuit(id.trim(), 'circuit').circuitId) ?? [];
       const circuitIds = new Set([...depths.map(merkleCircuitId), ...named]);
@@ -87,7 +87,7 @@ export const setup: CommandModule<object, Args> = {
           // Reuse the cluster's published keys instead of generating different ones.
           if (store && (await store.artifacts.circuits.find(circuitId)))
             await publishCircuit(store.artifacts, local, circuitId);
-          const circuit = await setUpBuiltInCircuit({
+          const circuit = await setUpCircuit({
             circuitId,
             artifacts: local,
             signal,

@@ -2,11 +2,11 @@
 import { ZkraftError } from '../../common/index.ts';
 import { WasmHost, WasmThread } from '../backends/wasm/index.ts';
 import { builtInCircuit } from '../circuits/built-in.ts';
-import { parseWireNames } from '../circuits/merkle/index.ts';
-import { type BinaryFile, openZkey, parseVerificationKey, readRange, type VerificationKey } from '../formats/index.ts';
-import { checkKeyHeader, checkProvingKey } from '../formats/proving-key.ts';
+import { parseWireNames } from '../circuits/wire-names.ts';
+import { type BinaryFile, openZkey, parseVerificationKey, type VerificationKey } from '../formats/index.ts';
+import { checkKeyHeader } from '../formats/proving-key.ts';
 import { loadKernelModule, selectKernels } from '../kernels/index.ts';
-import { runInThread } from '../threads/child.ts';
+import { runInChild } from '../threads/child.ts';
 import type { WireMap } from '../types.ts';
 import { requireSameCircuit, WitnessCalculator } from '../witness/index.ts';
 
@@ -50,17 +50,16 @@ const CHECK_TIMEOUT_MS = 1_800_000;
 /**
  * Validates the header of the proving key and checks that all files belong to the same circuit. Rejects with
  * `zkey_invalid`, `key_refused`, `circuit_wasm_invalid`, `vkey_invalid` or `artifact_corrupt` (mismatched wire names).
- * Cancellation, timeouts and thread crashes are reported as in `runInThread`.
+ * Cancellation, timeouts and thread crashes are reported as in `runInChild`.
  */
 export function checkCircuitFiles(files: CircuitFiles, signal?: AbortSignal): Promise<CheckedFiles> {
-  return runInThread(
+  return runInChild<typeof runFileCheck>(
     { moduleUrl: import.meta.url, exportName: 'runFileCheck', args: files },
-    (result) => result as CheckedFiles,
-    { signal, timeoutMs: CHECK_TIMEOUT_MS },
+    { child: 'thread', activity: 'the check of the circuit files', signal, timeoutMs: CHECK_TIMEOUT_MS },
   );
 }
 
-/** Implements `checkCircuitFiles` inside the job thread. */
+/** Implements `checkCircuitFiles` inside its thread. */
 export async function runFileCheck({ zkey, wasm, vkey, wireNames, checksPoints }: CircuitFiles): Promise<CheckedFiles> {
   const key = openZkey(zkey);
   const calculator = new WitnessCalculator(wasm);
@@ -96,12 +95,8 @@ async function buildCheckedWireMap(
   return map;
 }
 
-/** Validates a key by loading it on this thread. Without WebAssembly SIMD, checks the key with BigInt arithmetic. */
+/** Validates a key by loading it on this thread. */
 async function checkPoints(zkey: BinaryFile, verificationKey: VerificationKey): Promise<void> {
-  if (!WebAssembly.validate(SIMD_PROBE)) {
-    checkProvingKey(readRange(zkey));
-    return;
-  }
   const host = await WasmHost.create({ selected: await selectKernels('int2'), circuitsMax: 1, tableBytesMax: 0 });
   const thread = await WasmThread.create(host.threadData);
   const request = { digest: '', key: openZkey(zkey), verificationKey };

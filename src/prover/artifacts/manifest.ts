@@ -6,7 +6,8 @@
  */
 import { DIGEST_HEX, ZkraftError } from '../../common/index.ts';
 import { builtInCircuit } from '../circuits/built-in.ts';
-import type { CircuitManifest, ManifestFile, PublicInput } from './types.ts';
+import type { PublicInput } from '../types.ts';
+import type { CircuitManifest, ManifestFile } from './types.ts';
 import { BLOB_BYTES_MAX, PUBLIC_SIGNALS_MAX } from './types.ts';
 
 /** Pattern of circuit IDs. An ID has at most 63 characters, so it cannot be mistaken for a 64-character digest. */

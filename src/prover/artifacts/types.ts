@@ -6,6 +6,8 @@
  * manifest.
  */
 
+import type { PublicInput } from '../types.ts';
+
 /**
  * How a proving key was generated:
  * - `single-party`: one party knew the setup secrets and can forge proofs unless the secrets were destroyed.
@@ -18,19 +20,6 @@ export interface ManifestFile {
   /** SHA-256 digest of the file, in lower-case hex. */
   readonly digest: string;
   readonly bytes: number;
-}
-
-/**
- * The location of a public input among the public signals. The entry of a circom bus overlaps the entries of the bus's
- * fields.
- */
-export interface PublicInput {
-  /** The 64-bit FNV-1a hash of the input's name, as 16 hex digits. A witness calculator stores only this hash. */
-  readonly nameHash: string;
-  readonly name?: string;
-  /** Zero-based index of the input's first value among the public signals. */
-  readonly position: number;
-  readonly length: number;
 }
 
 /** The resources that a circuit needs. Times apply to one thread. */

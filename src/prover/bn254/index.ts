@@ -1,9 +1,7 @@
 /** The BigInt reference implementation of BN254, Groth16 and Poseidon. See README.md. */
 export * from './bn254.ts';
 export * from './decimal-points.ts';
-export * from './fixed-base.ts';
 export * from './groth16.ts';
-export * from './lagrange.ts';
 export * from './pairing.ts';
 export {
   applyMatrix,

@@ -4,7 +4,6 @@
  * settings. See docs/guides/prove-locally.md.
  */
 import { formatCalldata, toCalldata, ZkraftError } from '../../common/index.ts';
-import { THREADS_MAX } from '../threads/thread-count.ts';
 import {
   isMalformedClaim,
   isOnDisk,
@@ -14,6 +13,7 @@ import {
 } from '../formats/index.ts';
 import { checkVerificationKey } from '../formats/verification-key.ts';
 import { createProver } from '../index.ts';
+import { THREADS_MAX } from '../threads/thread-count.ts';
 import type { CircuitInput, IntegerLike, ProofLike, ProveResult, VerificationKeyLike } from '../types.ts';
 import { createVerifier } from '../verifier/node.ts';
 import { cloneableInput } from '../witness/input.ts';

@@ -4,22 +4,9 @@ import { resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { isAnyArrayBuffer } from 'node:util/types';
 import { ZkraftError } from '../../common/index.ts';
+import type { BinaryFile, DiskFile, FileSource } from '../types.ts';
 
-/** A file given as a path, a `file:` URL or its contents. */
-export type FileSource = string | URL | ArrayBufferLike | ArrayBufferView;
-
-/** A reference to a file on disk. The reference holds no file descriptor and can be posted to threads. */
-export interface DiskFile {
-  readonly path: string;
-  /** Size in bytes. */
-  readonly length: number;
-  /** The file's device, inode, size and timestamps when it was opened. Reads fail if any of these has changed. */
-  readonly version: string;
-  /** Name of the option that supplied the file, for error messages. */
-  readonly field: string;
-}
-
-export type BinaryFile = Uint8Array | DiskFile;
+export type { BinaryFile, DiskFile, FileSource };
 
 /** Maximum number of bytes per `read` system call. Node rejects lengths of 2 GiB or more. */
 const READ_BYTES_MAX = 2 ** 30;

@@ -1,7 +1,7 @@
 /**
- * The jobs of the single-party setup and the code that runs them.
+ * The calls of the single-party setup and the code that runs them.
  *
- * Jobs receive and return secrets only in shared memory, because sending a secret in a thread message would create
+ * Calls receive and return secrets only in shared memory, because sending a secret in a thread message would create
  * copies that cannot be wiped.
  */
 
@@ -14,34 +14,26 @@ import {
   keyCounts,
   multiplyFixedBase,
 } from '../backends/wasm/index.ts';
-import { createFixedBase, type FixedBase, type Fq2Element, G1, G2, windowBitsFor } from '../bn254/index.ts';
 import {
-  g1ToMontgomery,
-  g2ToMontgomery,
   parseR1cs,
   type R1cs,
-  readInteger,
   SCALAR_BYTES,
   type VerificationKey,
   verificationKeyOf,
-  viewOf,
-  writeInteger,
   type ZkeyHeader,
 } from '../formats/index.ts';
 import { instantiateKernels, type KernelModule, type Kernels } from '../kernels/index.ts';
-import { coefficientSection, domainSizeOf, qapScalars } from './qap.ts';
-import { readTrapdoor, TRAPDOOR_BYTES } from './trapdoor.ts';
+import { coefficientSection, domainSizeOf } from './qap.ts';
+import { TRAPDOOR_BYTES } from './trapdoor.ts';
 
-/** Startup data of a setup thread. Undefined for the BigInt implementation. */
-export type ThreadKernels =
-  | {
-      readonly kernel: KernelModule;
-      readonly memory: WebAssembly.Memory;
-    }
-  | undefined;
+/** Startup data of a setup thread. */
+export interface ThreadKernels {
+  readonly kernel: KernelModule;
+  readonly memory: WebAssembly.Memory;
+}
 
-/** A job that parses the circuit. It fails with `r1cs_invalid` if the circuit is malformed or too large. */
-export interface ReadJob {
+/** A call that parses the circuit. It fails with `r1cs_invalid` if the circuit is malformed or too large. */
+export interface ReadCall {
   readonly kind: 'read';
   /**
    * Contents of the .r1cs file. If these bytes are in shared memory, the parsed constraints are returned without
@@ -56,90 +48,57 @@ export interface ParsedCircuit {
 }
 
 /**
- * A job that writes the scalar for every point of the key to shared memory and returns the zkey's coefficients section.
+ * A call that writes the scalar for every point of the key to shared memory and returns the zkey's coefficients section.
  */
-export interface ScalarsJob {
+export interface ScalarsCall {
   readonly kind: 'scalars';
   readonly circuit: ParsedCircuit;
-  /** Scratch memory for this job. The caller must wipe the memory after the job ends. */
+  /** Scratch memory for this call. The caller must wipe the memory after the call ends. */
   readonly scratch: WebAssembly.Memory;
   readonly trapdoorAt: number;
   readonly g1At: number;
   readonly g2At: number;
 }
 
-/** A job that builds a generator's fixed-base table at address `at` in shared memory. */
-export interface TableJob {
+/** A call that builds a generator's fixed-base table at address `at` in shared memory. */
+export interface TableCall {
   readonly kind: 'table';
   readonly shape: FixedBaseShape;
   readonly at: number;
 }
 
-/** A job that multiplies a generator by scalars in shared memory. It returns affine points in Montgomery form. */
-export interface MultiplyJob {
+/** A call that multiplies a generator by scalars in shared memory. It returns affine points in Montgomery form. */
+export interface MultiplyCall {
   readonly kind: 'multiply';
   readonly table: FixedBaseTable;
   readonly scalarsAt: number;
   readonly count: number;
   /**
-   * Address of the job's scratch memory, assigned when the job starts. `multiplyWorkBytes` gives the size of that
+   * Address of the call's scratch memory, assigned when the call starts. `multiplyWorkBytes` gives the size of that
    * memory.
    */
   workAt?: number;
 }
 
-/** The BigInt counterpart of `ScalarsJob`. */
-export interface ReferenceScalarsJob {
-  readonly kind: 'reference-scalars';
-  readonly circuit: ParsedCircuit;
-  /** The encoded trapdoor, `TRAPDOOR_BYTES` long. */
-  readonly trapdoor: SharedArrayBuffer;
-}
-
-/** The coefficients section and the key scalars (32 bytes each, little-endian, in `KeyCounts` order). */
-export interface ReferenceScalars {
-  readonly coefficients: Uint8Array;
-  readonly g1: SharedArrayBuffer;
-  readonly g2: SharedArrayBuffer;
-}
-
-/** The BigInt counterpart of `MultiplyJob`, for the scalars with indices in [from, to). */
-export interface ReferenceMultiplyJob {
-  readonly kind: 'reference-multiply';
-  readonly group: 'g1' | 'g2';
-  readonly scalars: SharedArrayBuffer;
-  readonly from: number;
-  readonly to: number;
-}
-
-/** A job that derives the verification key from a zkey's header and IC section. */
-export interface VerificationKeyJob {
+/** A call that derives the verification key from a zkey's header and IC section. */
+export interface VerificationKeyCall {
   readonly kind: 'verification-key';
   readonly header: ZkeyHeader;
   readonly ic: Uint8Array;
 }
 
-/** Result type of each job kind. */
+/** Result type of each call kind. */
 interface Results {
   readonly read: ParsedCircuit;
   readonly scalars: Uint8Array;
   readonly table: FixedBaseTable;
   readonly multiply: Uint8Array;
-  readonly 'reference-scalars': ReferenceScalars;
-  readonly 'reference-multiply': Uint8Array;
   readonly 'verification-key': VerificationKey;
 }
 
-export type Job =
-  | ReadJob
-  | ScalarsJob
-  | TableJob
-  | MultiplyJob
-  | ReferenceScalarsJob
-  | ReferenceMultiplyJob
-  | VerificationKeyJob;
+export type SetupCall = ReadCall | ScalarsCall | TableCall | MultiplyCall | VerificationKeyCall;
 
-export type Result<J extends Job = Job> = Results[J['kind']];
+export type Result<C extends SetupCall = SetupCall> = Results[C['kind']];
 
 /**
  * Largest QAP domain size that the single-party setup supports. This limit bounds the time and memory use of key
@@ -152,41 +111,35 @@ const SETUP_DOMAIN_MAX = 2 ** 20;
  */
 const SETUP_WIRES_MAX = 4 * SETUP_DOMAIN_MAX;
 
-/** Runs the setup jobs of one thread, one job at a time. */
-export class JobRunner {
-  readonly #kernels: Kernels | undefined;
-  #referenceG1: FixedBase<bigint> | undefined;
-  #referenceG2: FixedBase<Fq2Element> | undefined;
+/** Runs the setup calls of one thread, one call at a time. */
+export class CallRunner {
+  readonly #kernels: Kernels;
 
-  static async create(kernels: ThreadKernels): Promise<JobRunner> {
-    return new JobRunner(kernels && (await instantiateKernels(kernels.kernel, kernels.memory)));
+  static async create(kernels: ThreadKernels): Promise<CallRunner> {
+    return new CallRunner(await instantiateKernels(kernels.kernel, kernels.memory));
   }
 
-  private constructor(kernels: Kernels | undefined) {
+  private constructor(kernels: Kernels) {
     this.#kernels = kernels;
   }
 
-  async run(job: Job): Promise<Result> {
-    switch (job.kind) {
+  async run(call: SetupCall): Promise<Result> {
+    switch (call.kind) {
       case 'read':
-        return readCircuit(job.r1cs);
+        return readCircuit(call.r1cs);
       case 'scalars':
-        return await this.#scalars(job);
+        return await this.#scalars(call);
       case 'table':
-        return this.#table(job);
+        return this.#table(call);
       case 'multiply':
-        return this.#multiply(job);
-      case 'reference-scalars':
-        return referenceScalars(job);
-      case 'reference-multiply':
-        return this.#multiplyReference(job);
+        return this.#multiply(call);
       case 'verification-key':
-        return verificationKeyOf({ header: job.header, sections: { ic: job.ic } });
+        return verificationKeyOf({ header: call.header, sections: { ic: call.ic } });
     }
   }
 
-  async #scalars({ circuit, scratch, trapdoorAt, g1At, g2At }: ScalarsJob): Promise<Uint8Array> {
-    const { memory, ...module } = this.#requireKernels();
+  async #scalars({ circuit, scratch, trapdoorAt, g1At, g2At }: ScalarsCall): Promise<Uint8Array> {
+    const { memory, ...module } = this.#kernels;
     const coefficients = coefficientSection(circuit.r1cs);
     const counts = keyCounts(circuit.r1cs, circuit.domainSize);
     const { buffer } = memory;
@@ -202,30 +155,13 @@ export class JobRunner {
     return coefficients;
   }
 
-  #table({ shape, at }: TableJob) {
-    return buildFixedBase(this.#requireKernels(), shape, at);
+  #table({ shape, at }: TableCall) {
+    return buildFixedBase(this.#kernels, shape, at);
   }
 
-  #multiply({ table, scalarsAt, count, workAt }: MultiplyJob): Uint8Array {
-    invariant(workAt !== undefined, 'a point multiplication job requires the address of its scratch memory');
-    return multiplyFixedBase(this.#requireKernels(), table, scalarsAt, count, workAt);
-  }
-
-  #multiplyReference({ group, scalars: buffer, from, to }: ReferenceMultiplyJob): Uint8Array {
-    const view = new DataView(buffer);
-    const scalars = Array.from({ length: to - from }, (_, i) => readInteger(view, (from + i) * SCALAR_BYTES));
-    const windowBits = windowBitsFor(buffer.byteLength / SCALAR_BYTES);
-    if (group === 'g1') {
-      this.#referenceG1 ??= createFixedBase(G1, G1.generator, windowBits);
-      return g1ToMontgomery(this.#referenceG1.multiplyMany(scalars));
-    }
-    this.#referenceG2 ??= createFixedBase(G2, G2.generator, windowBits);
-    return g2ToMontgomery(this.#referenceG2.multiplyMany(scalars));
-  }
-
-  #requireKernels(): Kernels {
-    invariant(this.#kernels !== undefined, 'this setup job requires a kernel module, but none is loaded');
-    return this.#kernels;
+  #multiply({ table, scalarsAt, count, workAt }: MultiplyCall): Uint8Array {
+    invariant(workAt !== undefined, 'a point multiplication call requires the address of its scratch memory');
+    return multiplyFixedBase(this.#kernels, table, scalarsAt, count, workAt);
   }
 }
 
@@ -244,30 +180,4 @@ function readCircuit(bytes: Uint8Array): ParsedCircuit {
     fail(`has ${r1cs.wires} wires, but the single-party setup supports at most ${SETUP_WIRES_MAX}`);
   }
   return { r1cs, domainSize };
-}
-
-function referenceScalars({ circuit, trapdoor: bytes }: ReferenceScalarsJob): ReferenceScalars {
-  const { r1cs, domainSize } = circuit;
-  const trapdoor = readTrapdoor(new Uint8Array(bytes));
-  const { alpha, beta, gamma, delta } = trapdoor;
-  const { ic, a, b, c, h, folded } = qapScalars(r1cs, domainSize, trapdoor);
-  return {
-    coefficients: coefficientSection(r1cs),
-    g1: toShared([[alpha, beta, delta], ic, a, b, c, h, folded.c, folded.h]),
-    g2: toShared([[beta, gamma, delta], b]),
-  };
-}
-
-function toShared(lists: readonly (readonly bigint[])[]): SharedArrayBuffer {
-  const count = lists.reduce((sum, list) => sum + list.length, 0);
-  const buffer = new SharedArrayBuffer(count * SCALAR_BYTES);
-  const view = viewOf(new Uint8Array(buffer));
-  let at = 0;
-  for (const list of lists) {
-    for (const value of list) {
-      writeInteger(view, at, value);
-      at += SCALAR_BYTES;
-    }
-  }
-  return buffer;
 }

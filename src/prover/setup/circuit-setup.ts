@@ -8,7 +8,6 @@
 
 import { basename, dirname, join } from 'node:path';
 import { PACKAGE_ROOT, ZkraftError } from '../../common/index.ts';
-import { allowedThreads, checkThreads } from '../threads/thread-count.ts';
 import {
   type ArtifactStore,
   type CircuitManifest,
@@ -18,13 +17,15 @@ import {
   type ManifestFile,
   type PinnedCircuit,
 } from '../artifacts/index.ts';
-import { type BuiltInCircuit, builtInCircuit, requireBuiltInCircuit } from '../circuits/built-in.ts';
-import { encodeWireNames, merkleCircuitId, wireNamesOf } from '../circuits/merkle/index.ts';
+import { builtInCircuit, requireBuiltInCircuit } from '../circuits/built-in.ts';
+import { encodeWireNames, wireNamesOf } from '../circuits/wire-names.ts';
 import { parseR1cs, type VerificationKey } from '../formats/index.ts';
-import { type JobContext, runInThread } from '../threads/child.ts';
+import { type KernelModule, selectKernels } from '../kernels/index.ts';
+import { runInChild } from '../threads/child.ts';
+import { allowedThreads, checkThreads } from '../threads/thread-count.ts';
 import { type CircomSource, compileCircuit } from './compile.ts';
 import { type Phase2Stage, phase2Setup } from './phase2.ts';
-import { chooseArithmetic, type SetupArithmetic, singlePartySetup } from './single-party.ts';
+import { singlePartySetup } from './single-party.ts';
 
 export type SetUpStage = 'compile' | 'key' | 'check' | 'store' | 'done';
 
@@ -39,6 +40,10 @@ export type CircuitSource =
     };
 
 export interface SetUpOptions {
+  /** The ID of a built-in circuit, such as `merkle-20`, or a name for the circuit in `source`. */
+  readonly circuitId: string;
+  /** Omit the source for a built-in circuit. */
+  readonly source?: CircuitSource;
   readonly artifacts: ArtifactStore;
   /**
    * Path of a powers-of-tau file that has been prepared for phase 2. If set, snarkjs's phase 2 replaces the
@@ -55,11 +60,6 @@ export interface SetUpOptions {
   readonly onProgress?: (stage: SetUpStage, fraction: number) => void;
 }
 
-export interface SetUpCircuitOptions extends SetUpOptions {
-  readonly circuitId: string;
-  readonly source: CircuitSource;
-}
-
 export interface SetUpResult extends PinnedCircuit {
   /**
    * True if this call pinned the circuit; false if the circuit was already pinned or a concurrent setup finished first.
@@ -73,22 +73,20 @@ const STAGE_STARTS: Readonly<Record<SetUpStage, number>> = { compile: 0, key: 0.
 /**
  * Returns the pinned circuit, first generating its keys if the ID is not yet pinned.
  *
- * Rejects with `invalid_request` for a malformed or reserved circuit ID, `invalid_input` for an invalid `threads`,
+ * Rejects with `invalid_request` if the circuit ID is malformed, is built in although `source` is given, or is not
+ * built in although `source` is omitted. Also rejects with `invalid_input` for an invalid `threads`,
  * `artifact_not_found` if a pinned circuit's file is missing, or `cancelled`. Errors from `compileCircuit`, key
  * generation, `checkCircuitFiles` and the artifact store are passed on.
  */
-export async function setUpCircuit(options: SetUpCircuitOptions): Promise<SetUpResult> {
-  const { circuitId } = options;
+export async function setUpCircuit(options: SetUpOptions): Promise<SetUpResult> {
+  const { artifacts, circuitId, signal } = options;
   checkCircuitId(circuitId);
-  if (builtInCircuit(circuitId)) {
+  const builtIn = builtInCircuit(circuitId);
+  if (builtIn && options.source) {
     const message = `${circuitId} is reserved for a built-in circuit; choose another circuit ID`;
     throw new ZkraftError('invalid_request', message, { field: 'circuitId' });
   }
-  return await setUp(options);
-}
-
-async function setUp(options: SetUpCircuitOptions, builtIn?: BuiltInCircuit): Promise<SetUpResult> {
-  const { artifacts, circuitId, source, signal } = options;
+  const source = options.source ?? { circom: builtInSource(circuitId) };
   if (options.threads !== undefined) checkThreads(options.threads, 'invalid_input');
   const report = (stage: SetUpStage, fraction = 0): void => {
     const next = { compile: STAGE_STARTS.key, key: STAGE_STARTS.check, check: STAGE_STARTS.store, store: 1, done: 1 }[
@@ -115,8 +113,10 @@ async function setUp(options: SetUpCircuitOptions, builtIn?: BuiltInCircuit): Pr
   const vkey = new TextEncoder().encode(`${JSON.stringify(key.verificationKey, null, 1)}\n`);
   const names = builtIn?.witnesses?.generator && compiled.wireNames?.(key.wires);
   const wireNames = names && { circuitId, names };
+  // Phase 2 has already validated the points of its key.
+  const checksPoints = options.ptauPath === undefined;
   await checkCircuitFiles(
-    { zkey: key.zkey, wasm: compiled.wasm, vkey, checksPoints: true, ...(wireNames ? { wireNames } : {}) },
+    { zkey: key.zkey, wasm: compiled.wasm, vkey, checksPoints, ...(wireNames ? { wireNames } : {}) },
     signal,
   );
   step('store');
@@ -203,14 +203,13 @@ async function generateKey(
 ): Promise<GeneratedKey> {
   const { ptauPath, signal } = options;
   const threads = options.threads ?? allowedThreads();
-  // The single-party setup runs in a job thread, which starts further threads. Phase 2 runs in a child process.
+  // The single-party setup runs in a thread of its own, which starts further threads. Phase 2 runs in a child process.
   if (ptauPath === undefined) {
-    // Select the kernels before starting the job thread, because the selection may set process-wide V8 flags.
-    const request: KeyRequest = { r1cs, threads, arithmetic: await chooseArithmetic() };
-    return await runInThread(
+    // Select the kernels before starting that thread, because the selection may set process-wide V8 flags.
+    const request: KeyRequest = { r1cs, threads, kernel: (await selectKernels()).kernel };
+    return await runInChild<typeof runKeyGeneration>(
       { moduleUrl: import.meta.url, exportName: 'runKeyGeneration', args: request },
-      (result) => result as GeneratedKey,
-      { signal, timeoutMs: KEY_TIMEOUT_MS, onProgress: (fraction) => onFraction(fraction as number) },
+      { child: 'thread', activity: 'the key generation', signal, timeoutMs: KEY_TIMEOUT_MS, onProgress: onFraction },
     );
   }
   const { constraints, wires, publics } = parseR1cs(r1cs);
@@ -226,16 +225,16 @@ async function generateKey(
 interface KeyRequest {
   readonly r1cs: Uint8Array;
   readonly threads: number;
-  readonly arithmetic: SetupArithmetic;
+  readonly kernel: KernelModule;
 }
 
-/** Runs the single-party setup inside the job thread. */
-export async function runKeyGeneration(request: KeyRequest, context: JobContext): Promise<GeneratedKey> {
+/** Runs the single-party setup inside its thread. */
+export async function runKeyGeneration(request: KeyRequest, report: (fraction: number) => void): Promise<GeneratedKey> {
   const { constraints, wires, publics } = parseR1cs(request.r1cs);
   const { zkey, verificationKey } = await singlePartySetup(request.r1cs, {
     threads: request.threads,
-    arithmetic: request.arithmetic,
-    onProgress: ({ done, total }) => context.progress(total > 0 ? done / total : 0),
+    kernel: request.kernel,
+    onProgress: ({ done, total }) => report(total > 0 ? done / total : 0),
   });
   return { zkey, verificationKey, constraints, wires, publics };
 }
@@ -268,27 +267,4 @@ export function builtInSource(circuitId: string): CircomSource {
     ...(poseidonInputs === undefined ? {} : { poseidonInputs }),
     simplification: 2,
   };
-}
-
-/** Returns the circom source of `merkle-<depth>`. Throws `invalid_depth` unless the depth is 1 to 32. */
-export const merkleSource = (depth: number): CircomSource => builtInSource(merkleCircuitId(depth));
-
-export interface SetUpBuiltInOptions extends SetUpOptions {
-  /** `merkle-<depth>`, `merkle-append-<depth>-<n>` or `merkle-update-<depth>-<n>`. */
-  readonly circuitId: string;
-}
-
-/** Sets up a built-in circuit as `setUpCircuit` does. Rejects with `invalid_request` for any other circuit ID. */
-export async function setUpBuiltInCircuit(options: SetUpBuiltInOptions): Promise<SetUpResult> {
-  const { circuitId } = options;
-  return await setUp({ ...options, source: { circom: builtInSource(circuitId) } }, builtInCircuit(circuitId));
-}
-
-export interface SetUpMerkleOptions extends SetUpOptions {
-  readonly depth: number;
-}
-
-/** Runs `setUpBuiltInCircuit` for the inclusion circuit `merkle-<depth>`. */
-export async function setUpMerkleCircuit({ depth, ...options }: SetUpMerkleOptions): Promise<SetUpResult> {
-  return await setUpBuiltInCircuit({ ...options, circuitId: merkleCircuitId(depth) });
 }

@@ -16,7 +16,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { stripVTControlCharacters } from 'node:util';
 import { invariant, ZkraftError } from '../../common/index.ts';
-import { runInThread } from '../threads/child.ts';
+import { runInChild } from '../threads/child.ts';
 
 export interface CircomSource {
   /** Path of a .circom file with a `main` component. Specify exactly one of `file` and `text`. */
@@ -66,14 +66,14 @@ export async function compileCircuit(source: CircomSource, options: CompileOptio
       field: 'source',
     });
   }
-  return await runInThread(
+  const { signal, timeoutMs = COMPILE_TIMEOUT_MS } = options;
+  return await runInChild<typeof runCompilation>(
     { moduleUrl: import.meta.url, exportName: 'runCompilation', args: source },
-    (result) => result as CompiledCircuit,
-    { signal: options.signal, timeoutMs: options.timeoutMs ?? COMPILE_TIMEOUT_MS },
+    { child: 'thread', activity: 'the compilation', signal, timeoutMs },
   );
 }
 
-/** Implements `compileCircuit` inside the job thread. That thread is blocked while the compiler runs. */
+/** Implements `compileCircuit` inside its thread, which is blocked while the compiler runs. */
 export async function runCompilation(source: CircomSource): Promise<CompiledCircuit> {
   const require = createRequire(import.meta.url);
   const workDir = fs.mkdtempSync(join(tmpdir(), 'zkraft-circom-'));

@@ -7,15 +7,14 @@
  * verifies the key against the r1cs and ptau files, and zkraft validates the key's points. Users of the key must still
  * trust the single contributor.
  */
-import { fork } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { type FileHandle, mkdtemp, open, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { fileURLToPath } from 'node:url';
-import { type ErrorJson, messageOf, Q, ZkraftError } from '../../common/index.ts';
+import { messageOf, Q, ZkraftError } from '../../common/index.ts';
 import { G1_BYTES, G2_BYTES, parseR1cs, readInteger, type VerificationKey, viewOf } from '../formats/index.ts';
 import { checkProvingKey } from '../formats/proving-key.ts';
+import { runInChild } from '../threads/child.ts';
 import { domainSizeOf } from './qap.ts';
 import type { SetupResult } from './single-party.ts';
 
@@ -33,10 +32,8 @@ export interface Phase2Options {
 
 /** Default time limit for phase 2. snarkjs can take hours to generate the key of a large circuit. */
 const TIMEOUT_MS = 6 * 3_600_000;
-const STDERR_CHARS_MAX = 2_000;
 
-/** Parameters of the child process, passed as one JSON argument. */
-export interface Phase2Request {
+interface Phase2Request {
   readonly r1csPath: string;
   readonly ptauPath: string;
   /** Temporary directory in which the process writes `final.zkey`. */
@@ -44,16 +41,11 @@ export interface Phase2Request {
   readonly contributor: string;
 }
 
-export type Phase2Message =
-  | { readonly kind: 'stage'; readonly stage: Phase2Stage }
-  | { readonly kind: 'done'; readonly verificationKey: VerificationKey }
-  | { readonly kind: 'failed'; readonly error: ErrorJson };
-
 const FINAL_ZKEY = 'final.zkey';
 
 /**
  * Generates a key from a .ptau file that has been prepared for phase 2. Rejects with `ptau_invalid` if the file is
- * malformed, too small, unprepared or inconsistent, and with `internal` if the child process crashes. May also reject
+ * malformed, too small, unprepared or inconsistent, and with `prover_crashed` if the child process crashes. May also reject
  * with `r1cs_invalid`, `file_not_found`, `cancelled` or `prover_timeout`.
  */
 export async function phase2Setup(
@@ -66,80 +58,16 @@ export async function phase2Setup(
   try {
     const r1csPath = join(directory, 'circuit.r1cs');
     await writeFile(r1csPath, r1cs);
-    const contributor = options.contributor ?? 'zkraft';
+    const { signal, onProgress, contributor = 'zkraft', timeoutMs = TIMEOUT_MS } = options;
     const request = { r1csPath, ptauPath: resolve(ptauPath), directory, contributor };
-    const verificationKey = await runInProcess(request, options);
+    const verificationKey = await runInChild<typeof runPhase2>(
+      { moduleUrl: import.meta.url, exportName: 'runPhase2', args: request },
+      { child: 'process', activity: 'phase 2 of the setup', signal, onProgress, timeoutMs },
+    );
     return { zkey: Uint8Array.from(await readFile(join(directory, FINAL_ZKEY))), verificationKey };
   } finally {
     await rm(directory, { recursive: true, force: true });
   }
-}
-
-function runInProcess(request: Phase2Request, options: Phase2Options): Promise<VerificationKey> {
-  const { signal, onProgress, timeoutMs = TIMEOUT_MS } = options;
-  return new Promise((resolvePromise, reject) => {
-    if (signal?.aborted) {
-      reject(new ZkraftError('cancelled', 'the setup was cancelled before it started'));
-      return;
-    }
-    const file = new URL('./phase2-process.js', import.meta.url);
-    const child = fork(fileURLToPath(file), [JSON.stringify(request)], {
-      execArgv: [],
-      stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
-      serialization: 'advanced',
-    });
-    let response: Phase2Message | undefined;
-    let failure: ZkraftError | undefined;
-    let stderr = '';
-    const kill = (error: ZkraftError): void => {
-      failure ??= error;
-      child.kill('SIGKILL');
-    };
-    const onAbort = (): void => kill(new ZkraftError('cancelled', 'the setup was cancelled; nothing was written'));
-    const timer = setTimeout(
-      () =>
-        kill(
-          new ZkraftError(
-            'prover_timeout',
-            `key generation from the .ptau file (phase 2) took longer than ${timeoutMs} ms`,
-          ),
-        ),
-      timeoutMs,
-    );
-    signal?.addEventListener('abort', onAbort, { once: true });
-    child.stderr?.on('data', (chunk: Buffer) => {
-      stderr = (stderr + chunk.toString()).slice(-STDERR_CHARS_MAX);
-    });
-    child.on('message', (message: Phase2Message) => {
-      if (message.kind === 'stage') {
-        if (!signal?.aborted) onProgress?.(message.stage);
-      } else response = message;
-    });
-    child.on('error', (cause) => {
-      failure ??= new ZkraftError(
-        'internal',
-        `the process for phase 2 of the setup could not be started: ${cause.message}`,
-        {
-          cause,
-        },
-      );
-    });
-    // Settle the promise on 'close', which follows all messages and output and fires even if the process did not start.
-    child.on('close', (code) => {
-      clearTimeout(timer);
-      signal?.removeEventListener('abort', onAbort);
-      if (failure !== undefined) reject(failure);
-      else if (response?.kind === 'done') resolvePromise(response.verificationKey);
-      else if (response?.kind === 'failed') reject(ZkraftError.fromJSON(response.error));
-      else
-        reject(
-          new ZkraftError(
-            'internal',
-            `the process for phase 2 of the setup exited with code ${code}: ${stderr.trim()}`,
-          ),
-        );
-    });
-  });
 }
 
 /** Types for the snarkjs functions used here. snarkjs has no type declarations. */
@@ -151,7 +79,7 @@ interface Snarkjs {
   };
 }
 
-/** Runs phase 2 inside the child process (see phase2-process.ts). */
+/** Runs phase 2 inside the child process. */
 export async function runPhase2(
   request: Phase2Request,
   onStage: (stage: Phase2Stage) => void,

@@ -6,8 +6,7 @@
  * `snarkjs zkey verify` cannot check the key, because there is no ptau file.
  */
 import { createHash, randomBytes as systemRandomBytes } from 'node:crypto';
-import { invariant, ZkraftError } from '../../common/index.ts';
-import { allowedThreads, checkThreads } from '../threads/thread-count.ts';
+import { invariant } from '../../common/index.ts';
 import {
   G1_BYTES,
   G2_BYTES,
@@ -18,8 +17,8 @@ import {
   writeZkey,
 } from '../formats/index.ts';
 import { type KernelModule, selectKernels } from '../kernels/index.ts';
-import type { KeyArithmetic, PreparedKey } from './arithmetic.ts';
-import { KernelArithmetic, ReferenceArithmetic } from './arithmetic.ts';
+import { allowedThreads, checkThreads } from '../threads/thread-count.ts';
+import { KeyArithmetic, type PreparedKey } from './arithmetic.ts';
 import type { RandomBytes } from './trapdoor.ts';
 
 export interface SetupProgress {
@@ -28,9 +27,6 @@ export interface SetupProgress {
   readonly done: number;
   readonly total: number;
 }
-
-/** A kernel module, or `reference` for the BigInt implementation. */
-export type SetupArithmetic = KernelModule | 'reference';
 
 export interface SinglePartyOptions {
   /** If this signal is aborted, the setup terminates its threads and rejects with `cancelled`. */
@@ -42,10 +38,10 @@ export interface SinglePartyOptions {
    */
   readonly threads?: number;
   /**
-   * Arithmetic implementation to use. Defaults to the result of `chooseArithmetic`. A caller in a worker thread should
-   * pass a value that was chosen on the main thread.
+   * Kernel module to use. Default: the result of `selectKernels`. That selection may set process-wide V8 flags, so a
+   * caller in a worker thread should pass a module that was selected on the main thread.
    */
-  readonly arithmetic?: SetupArithmetic;
+  readonly kernel?: KernelModule;
   /** Source of the trapdoor, for tests only. Default: `crypto.randomBytes`. */
   readonly randomBytes?: RandomBytes;
 }
@@ -56,41 +52,25 @@ export interface SetupResult {
 }
 
 /**
- * Returns the automatically selected kernel module, or `reference` (BigInt) if no module can run. The selection may set
- * process-wide V8 flags, so call this function on the main thread.
- */
-export async function chooseArithmetic(): Promise<SetupArithmetic> {
-  try {
-    return (await selectKernels()).kernel;
-  } catch (error) {
-    if (ZkraftError.from(error).code !== 'backend_unavailable') throw error;
-    return 'reference';
-  }
-}
-
-/**
  * Generates a .zkey file and its verification key from the bytes of an .r1cs file. Rejects with `r1cs_invalid`
  * (the circuit is malformed or too large), `overloaded` (out of memory), `invalid_input` (invalid `threads` option),
- * `prover_crashed` or `cancelled`.
+ * `backend_unavailable` (no kernel module can run), `prover_crashed` or `cancelled`.
  */
 export async function singlePartySetup(r1cs: Uint8Array, options: SinglePartyOptions = {}): Promise<SetupResult> {
   const { signal, randomBytes = systemRandomBytes } = options;
   const onProgress = (progress: SetupProgress): void => {
-    // The result of a job that finished just before an abort can arrive after the abort.
+    // The result of a call that finished just before an abort can arrive after the abort.
     if (!signal?.aborted) options.onProgress?.(progress);
   };
   const threads = options.threads ?? Math.min(allowedThreads(), 8);
   checkThreads(threads, 'invalid_input');
-  const chosen = options.arithmetic ?? (await chooseArithmetic());
-  await using arithmetic =
-    chosen === 'reference'
-      ? new ReferenceArithmetic(threads, signal)
-      : await KernelArithmetic.create(chosen, threads, signal);
+  const kernel = options.kernel ?? (await selectKernels()).kernel;
+  await using arithmetic = await KeyArithmetic.create(kernel, threads, signal);
   arithmetic.drawTrapdoor(randomBytes);
   onProgress({ stage: 'scalars', done: 0, total: 0 });
   const prepared = await arithmetic.prepare(r1cs);
   const points = await multiplyAll(arithmetic, prepared, onProgress);
-  const zkey = assemble(prepared, points, circuitDigest(r1cs));
+  const zkey = assembleKey(r1cs, prepared, points);
   onProgress({ stage: 'key', done: points.total, total: points.total });
   return { zkey, verificationKey: await arithmetic.verificationKey(zkey) };
 }
@@ -102,7 +82,7 @@ interface Points {
 }
 
 /**
- * Computes all points of the key in parallel jobs. The slower G2 jobs go first, so that the threads finish at about the
+ * Computes all points of the key in parallel calls. The slower G2 calls go first, so that the threads finish at about the
  * same time.
  */
 async function multiplyAll(
@@ -129,7 +109,7 @@ async function multiplyAll(
 }
 
 /** Splits the G1 and G2 points into sections, in the order described at `KeyCounts`, and writes the zkey. */
-function assemble(prepared: PreparedKey, points: Points, digest: Uint8Array): Uint8Array {
+export function assembleKey(r1cs: Uint8Array, prepared: PreparedKey, points: Omit<Points, 'total'>): Uint8Array {
   const { wires, publics, domainSize, rows, coefficients } = prepared;
   const pointReader = (bytes: Uint8Array, size: number) => {
     let at = 0;
@@ -158,7 +138,7 @@ function assemble(prepared: PreparedKey, points: Points, digest: Uint8Array): Ui
     b2: g2.take(wires),
     coefficients,
     // The circuit digest, followed by the number of phase 2 contributions, which is 0.
-    contributions: Buffer.concat([digest, new Uint8Array(4)]),
+    contributions: Buffer.concat([circuitDigest(r1cs), new Uint8Array(4)]),
     folded: Buffer.concat([deltaBytes, g1.take(wires + rows)]),
   };
   g1.end();

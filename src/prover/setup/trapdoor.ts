@@ -2,8 +2,7 @@
  * Samples the trapdoor of a single-party setup: tau, alpha, beta, gamma and delta.
  *
  * The trapdoor allows forging proofs, so it is sampled and compared as bytes in one buffer that is wiped afterwards.
- * Only the reference implementation converts the trapdoor to BigInts, which cannot be wiped. The trapdoor can still
- * reach the disk through swap space or a core dump.
+ * It is never converted to BigInts, which cannot be wiped. It can still reach the disk through swap space or a core dump.
  *
  * The scalar gamma is random, as in the paper (eprint 2016/260, section 3.2), so that the published security proof
  * applies. Keys from snarkjs have gamma = 1. Verifiers read the point for gamma from the key, so they accept both kinds
@@ -11,11 +10,7 @@
  */
 import { invariant, R } from '../../common/index.ts';
 import { TRAPDOOR_FIELDS } from '../backends/wasm/index.ts';
-import { Fr, TWO_ADICITY } from '../bn254/index.ts';
-import { readInteger, SCALAR_BYTES, viewOf, writeInteger } from '../formats/index.ts';
-
-/** The trapdoor as BigInts, used only by the reference implementation. */
-export type Trapdoor = Readonly<Record<(typeof TRAPDOOR_FIELDS)[number], bigint>>;
+import { SCALAR_BYTES, viewOf, writeInteger } from '../formats/index.ts';
 
 /** A source of random bytes. It must return a new buffer each time, because the setup zeroes the buffer after use. */
 export type RandomBytes = (count: number) => Uint8Array;
@@ -103,17 +98,3 @@ export function drawTrapdoor(into: Uint8Array, randomBytes: RandomBytes, hasTwoP
   }
   draw(delta, randomBytes, () => isNontrivial(delta) && !isEqual(delta, gamma) && !isNegation(delta, gamma));
 }
-
-/**
- * Converts the trapdoor to BigInts. BigInts cannot be wiped, so only the reference implementation calls this function.
- */
-export function readTrapdoor(bytes: Uint8Array): Trapdoor {
-  const view = viewOf(bytes);
-  const at = (field: (typeof TRAPDOOR_FIELDS)[number]) =>
-    readInteger(view, TRAPDOOR_FIELDS.indexOf(field) * SCALAR_BYTES);
-  return { tau: at('tau'), alpha: at('alpha'), beta: at('beta'), gamma: at('gamma'), delta: at('delta') };
-}
-
-/** Uses BigInt arithmetic to test whether the multiplicative order of the first scalar in `bytes` divides 2^28. */
-export const firstHasTwoPowerOrder = (bytes: Uint8Array): boolean =>
-  Fr.pow(readInteger(viewOf(bytes), 0), 1n << BigInt(TWO_ADICITY)) === 1n;

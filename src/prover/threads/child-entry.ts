@@ -1,13 +1,15 @@
-/** Entry point of a `runInThread` thread. Imports the job function, runs it and posts the outcome. */
-import { parentPort, type TransferListItem, workerData } from 'node:worker_threads';
+/** Entry point of a `runInChild` thread or process. Runs one call and sends the outcome; the parent then kills it. */
+import { once } from 'node:events';
+import { parentPort, workerData } from 'node:worker_threads';
 import { invariant, ZkraftError } from '../../common/index.ts';
-import type { JobContext, JobMessage, JobRequest } from './child.ts';
+import type { ChildCall, ChildFunction, ChildMessage } from './child.ts';
 
-type Job = (args: unknown, context: JobContext) => Promise<unknown>;
+type Run = ChildFunction<unknown, unknown>;
 
-const port = parentPort;
-invariant(port, 'job-thread must run in a worker thread');
-const send = (message: JobMessage, transfer: TransferListItem[] = []): void => port.postMessage(message, transfer);
+function send(message: ChildMessage): void {
+  if (parentPort) parentPort.postMessage(message, message.kind === 'done' ? transferableBuffers(message.result) : []);
+  else process.send?.(message);
+}
 
 /**
  * Returns the buffers that can be transferred instead of copied. A buffer qualifies if it is not shared and a
@@ -23,13 +25,14 @@ function transferableBuffers(result: unknown): ArrayBuffer[] {
   return [...buffers];
 }
 
+// Exit if the parent process dies.
+if (!parentPort) process.on('disconnect', () => process.exit(1));
+
 try {
-  const request = workerData as JobRequest;
-  const loaded = (await import(request.moduleUrl)) as Record<string, unknown>;
-  const job = loaded[request.exportName];
-  invariant(typeof job === 'function', `${request.moduleUrl} must export the function ${request.exportName}`);
-  const result = await (job as Job)(request.args, { progress: (report) => send({ kind: 'progress', report }) });
-  send({ kind: 'done', result }, transferableBuffers(result));
+  const { moduleUrl, exportName, args }: ChildCall<Run> = parentPort ? workerData : (await once(process, 'message'))[0];
+  const run = ((await import(moduleUrl)) as Record<string, Run | undefined>)[exportName];
+  invariant(typeof run === 'function', `${moduleUrl} must export the function ${exportName}`);
+  send({ kind: 'done', result: await run(args, (progress) => send({ kind: 'progress', progress })) });
 } catch (error) {
   send({ kind: 'failed', error: ZkraftError.from(error).toJSON() });
 }

@@ -1,95 +1,142 @@
 /**
- * Runs long, infrequent jobs, such as compilation and key generation, in dedicated threads.
+ * Runs one long call, such as a compilation or a validation, in a thread or process of its own.
  *
- * A job is an exported async function that takes (args, context). Arguments and results are passed by structured clone,
- * and top-level byte arrays in the result are transferred. An abort or timeout terminates the thread, so a job must be
- * safe to interrupt at any point.
+ * The child imports a module and calls one of its functions; see child-entry.ts. Arguments, progress reports and
+ * results are passed by structured clone. An abort or timeout kills the child, so the function must be safe to
+ * interrupt at any point.
  */
+import { type SpawnOptions, spawn } from 'node:child_process';
+import type { EventEmitter } from 'node:events';
+import { existsSync } from 'node:fs';
+import { fileURLToPath } from 'node:url';
 import { Worker } from 'node:worker_threads';
-import { type ErrorJson, ZkraftError } from '../../common/index.ts';
+import { type ErrorJson, timerMs, ZkraftError } from '../../common/index.ts';
 
-export interface JobContext {
-  /** Sends a report to the caller's `onProgress` callback. */
-  progress(report: unknown): void;
+/** A function that a child can run. It may call `report` with progress for the caller's `onProgress`. */
+export type ChildFunction<Args = never, Progress = never, Result = unknown> = (
+  args: Args,
+  report: (progress: Progress) => void,
+) => Promise<Result>;
+
+type AnyChildFunction = (args: never, report: never) => Promise<unknown>;
+type ProgressOf<F> = F extends ChildFunction<never, infer Progress> ? Progress : never;
+
+export interface ChildCall<F extends AnyChildFunction> {
+  readonly moduleUrl: string;
+  /** The name under which the module exports `F`. */
+  readonly exportName: string;
+  readonly args: Parameters<F>[0];
 }
 
-export interface JobOptions {
+export interface ChildOptions<Progress> {
+  /**
+   * - `thread`: a worker thread. Byte arrays at the top level of the result are transferred instead of copied.
+   * - `process`: a child process, for code that leaves threads running. An error quotes its standard error.
+   * - `isolated process`: a child process for untrusted files and private values. It has an empty environment, and its
+   *   output and core dumps are disabled.
+   */
+  readonly child: 'thread' | 'process' | 'isolated process';
+  /** Names the work in error messages, such as "the compilation". */
+  readonly activity: string;
+  readonly timeoutMs: number;
+  /** Remedy to append to the `prover_timeout` error. */
+  readonly timeoutRemedy?: string;
+  /** Replaces `prover_crashed` if something other than this call sends SIGKILL to the process. */
+  readonly killedError?: ZkraftError;
   readonly signal?: AbortSignal | undefined;
-  readonly timeoutMs?: number;
-  /** Receives the job's progress reports. If the callback throws, the job fails. */
-  readonly onProgress?: (report: unknown) => void;
+  /** Receives the function's progress reports. If the callback throws, the call fails. */
+  readonly onProgress?: ((progress: Progress) => void) | undefined;
 }
 
-export type JobMessage =
-  | { readonly kind: 'progress'; readonly report: unknown }
+export type ChildMessage =
+  | { readonly kind: 'progress'; readonly progress: unknown }
   | { readonly kind: 'done'; readonly result: unknown }
   | { readonly kind: 'failed'; readonly error: ErrorJson };
 
-export interface JobRequest {
-  readonly moduleUrl: string;
-  readonly exportName: string;
-  readonly args: unknown;
+interface Child {
+  /** Emits `message` and `error`. */
+  readonly events: EventEmitter;
+  /** Resolves after the last message with the reason for the exit: a signal name, or `code N`. */
+  readonly exited: Promise<string>;
+  kill(): void;
 }
 
-/** Default timeout, after which a job is assumed to be stuck. */
-const JOB_TIMEOUT_MS = 3_600_000;
+const ENTRY = new URL('./child-entry.js', import.meta.url);
+const STDERR_CHARS_MAX = 2_000;
 
 /**
- * Runs a job in a new thread and converts its result with `parse`. Rejects with the job's `ZkraftError`, `cancelled`,
- * `prover_timeout` or `prover_crashed`.
+ * Calls the function `F` in a new child, and settles only after the child has exited. Rejects with the function's
+ * `ZkraftError`, `cancelled`, `prover_timeout` or `prover_crashed`.
  */
-export function runInThread<Result>(
-  request: JobRequest,
-  parse: (result: unknown) => Result,
-  options: JobOptions = {},
-): Promise<Result> {
-  const { signal, onProgress, timeoutMs = JOB_TIMEOUT_MS } = options;
-  return new Promise<Result>((resolve, reject) => {
-    if (signal?.aborted) {
-      reject(new ZkraftError('cancelled', `${request.exportName} was cancelled before it started`));
-      return;
+export async function runInChild<F extends AnyChildFunction>(
+  call: ChildCall<F>,
+  options: ChildOptions<ProgressOf<F>>,
+): Promise<Awaited<ReturnType<F>>> {
+  const { activity, signal, onProgress, timeoutMs, timeoutRemedy, killedError } = options;
+  const cancelled = (): ZkraftError => new ZkraftError('cancelled', `${activity} was cancelled`);
+  if (signal?.aborted) throw cancelled();
+  const child = options.child === 'thread' ? startThread(call) : startProcess(call, options.child !== 'process');
+  let outcome: { readonly result: unknown } | ZkraftError | undefined;
+  const finish = (first: NonNullable<typeof outcome>): void => {
+    outcome ??= first;
+    child.kill();
+  };
+  const onAbort = (): void => finish(cancelled());
+  signal?.addEventListener('abort', onAbort, { once: true });
+  const timer = setTimeout(() => {
+    const message = `${activity} took longer than ${timeoutMs} ms${timeoutRemedy ? `; ${timeoutRemedy}` : ''}`;
+    finish(new ZkraftError('prover_timeout', message));
+  }, timerMs(timeoutMs));
+  child.events.on('message', (message: ChildMessage) => {
+    try {
+      if (message.kind === 'done') finish(message);
+      else if (message.kind === 'failed') finish(ZkraftError.fromJSON(message.error));
+      else if (outcome === undefined) onProgress?.(message.progress as ProgressOf<F>);
+    } catch (error) {
+      finish(ZkraftError.from(error));
     }
-    const file = new URL('./child-entry.js', import.meta.url);
-    const worker = new Worker(file, { workerData: request, execArgv: [] });
-    let settled = false;
-    const settle = (finish: () => void): void => {
-      if (settled) return;
-      settled = true;
-      clearTimeout(timer);
-      signal?.removeEventListener('abort', onAbort);
-      // Settle only after the thread has exited, so that it never outlives the call.
-      worker.terminate().then(finish, finish);
-    };
-    const fail = (error: ZkraftError): void => settle(() => reject(error));
-    const onAbort = (): void => fail(new ZkraftError('cancelled', `${request.exportName} was cancelled`));
-    const timer = setTimeout(
-      () => fail(new ZkraftError('prover_timeout', `${request.exportName} took longer than ${timeoutMs} ms`)),
-      timeoutMs,
-    );
-    signal?.addEventListener('abort', onAbort, { once: true });
-    worker.on('message', (message: JobMessage) => {
-      if (settled) return;
-      if (message.kind === 'progress') {
-        try {
-          onProgress?.(message.report);
-        } catch (error) {
-          fail(ZkraftError.from(error));
-        }
-      } else if (message.kind === 'failed') fail(ZkraftError.fromJSON(message.error));
-      else
-        settle(() => {
-          try {
-            resolve(parse(message.result));
-          } catch (error) {
-            reject(ZkraftError.from(error));
-          }
-        });
-    });
-    worker.on('error', (error: Error) =>
-      fail(new ZkraftError('prover_crashed', `the thread running ${request.exportName} crashed: ${error.message}`)),
-    );
-    worker.on('exit', (code) =>
-      fail(new ZkraftError('prover_crashed', `the thread running ${request.exportName} exited with code ${code}`)),
-    );
   });
+  child.events.on('error', (cause: Error) => {
+    outcome ??= new ZkraftError('prover_crashed', `${activity} crashed: ${cause.message}`, { cause });
+  });
+
+  const reason = await child.exited;
+  clearTimeout(timer);
+  signal?.removeEventListener('abort', onAbort);
+  if (reason === 'SIGKILL') outcome ??= killedError;
+  outcome ??= new ZkraftError('prover_crashed', `the ${options.child} for ${activity} exited with ${reason}`);
+  if (outcome instanceof ZkraftError) throw outcome;
+  return outcome.result as Awaited<ReturnType<F>>;
+}
+
+function startThread(call: object): Child {
+  const worker = new Worker(ENTRY, { workerData: call, execArgv: [] });
+  const exited = new Promise<string>((resolve) => worker.on('exit', (code) => resolve(`code ${code}`)));
+  return { events: worker, exited, kill: () => void worker.terminate() };
+}
+
+function startProcess(call: object, isIsolated: boolean): Child {
+  const file = fileURLToPath(ENTRY);
+  const options: SpawnOptions = {
+    ...(isIsolated ? { env: {} } : {}),
+    stdio: ['ignore', 'ignore', isIsolated ? 'ignore' : 'pipe', 'ipc'],
+    serialization: 'advanced',
+  };
+  // Node cannot set resource limits, so a shell disables core dumps.
+  const child =
+    isIsolated && existsSync('/bin/sh')
+      ? spawn('/bin/sh', ['-c', 'ulimit -c 0; exec "$0" "$1"', process.execPath, file], options)
+      : spawn(process.execPath, [file], options);
+  let stderr = '';
+  child.stderr?.on('data', (chunk: Buffer) => {
+    stderr = (stderr + chunk.toString()).slice(-STDERR_CHARS_MAX);
+  });
+  // The arguments travel over the IPC channel, because other users can read a command line. A failure to send means
+  // that the process has exited, which `exited` reports.
+  child.once('spawn', () => child.send(call, () => {}));
+  // The 'close' event follows all messages and output, and fires even if the process did not start.
+  const exited = new Promise<string>((resolve) =>
+    child.on('close', (code, signal) => resolve(`${signal ?? `code ${code}`}${stderr && `: ${stderr.trim()}`}`)),
+  );
+  return { events: child, exited, kill: () => void child.kill('SIGKILL') };
 }

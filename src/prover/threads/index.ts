@@ -1,4 +1,3 @@
-/** Task executors, the thread pool and single-job threads. */
+/** Task executors and the thread pool. */
 export { InlineExecutor, type RunTaskOptions, type TaskExecutor } from './executor.ts';
-export { type JobContext, runInThread } from './child.ts';
 export { ThreadPool } from './thread-pool.ts';

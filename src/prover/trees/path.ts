@@ -1,6 +1,5 @@
 /** Merkle paths and their JSON form, which the CLI and the gateway both write and read. */
 import { parseElement, ZkraftError } from '../../common/index.ts';
-import { indexBits } from '../circuits/merkle/circuit.ts';
 import type { MerklePath } from '../types.ts';
 import { checkProvableShape, MERKLE_DEPTH_MAX } from './shape.ts';
 
@@ -69,3 +68,7 @@ export function pathFromJson(json: unknown): MerklePath {
     siblings: siblings.map((sibling, i) => element(sibling, `siblings[${i}]`)),
   };
 }
+
+/** Returns the `depth` bits of a leaf index, least significant first. */
+export const indexBits = (leafIndex: number, depth: number): number[] =>
+  Array.from({ length: depth }, (_, level) => Math.floor(leafIndex / 2 ** level) % 2);

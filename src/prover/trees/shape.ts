@@ -1,5 +1,8 @@
 /** The kinds of Merkle tree, their limits, and validation of depths, leaves and leaf indices. */
 import { R, ZkraftError } from '../../common/core.ts';
+import type { TreeShape } from '../types.ts';
+
+export type { TreeShape };
 
 export const MERKLE_DEPTH_MAX = 32;
 /** Maximum number of leaves that a request to a gateway may list inline. */
@@ -7,15 +10,6 @@ export const MERKLE_LEAVES_MAX = 1000;
 /** Maximum number of leaves in any tree. */
 export const TREE_LEAVES_MAX = 2 ** 24;
 const SHAPE_DEPTH_DEFAULT = 20;
-
-/**
- * The rule for hashing a tree that is not full.
- * - `fixed`: positions after the last leaf hold `zeroValue`, as in `@zk-kit/imt` and `fixed-merkle-tree`.
- * - `lean`: a node with one child equals that child, and the depth grows with the size, as in `@zk-kit/lean-imt`.
- */
-export type TreeShape =
-  | { readonly kind: 'fixed'; readonly depth: number; readonly zeroValue: bigint }
-  | { readonly kind: 'lean' };
 
 export interface TreeShapeOptions {
   /** Default: `fixed`. */

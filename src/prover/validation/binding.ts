@@ -4,7 +4,7 @@
  */
 import { ZkraftError } from '../../common/index.ts';
 import { SIGNAL_NAME } from '../artifacts/manifest.ts';
-import type { PublicInput } from '../artifacts/types.ts';
+import type { PublicInput } from '../types.ts';
 import type { WitnessCalculator } from '../witness/index.ts';
 import { signalNameHash } from '../witness/input.ts';
 

@@ -1,5 +1,4 @@
-/** The request, result and messages of a circuit validation. */
-import type { ErrorJson } from '../../common/index.ts';
+/** The request and result of a circuit validation. */
 import type { CircuitCost, CircuitManifest } from '../artifacts/types.ts';
 import type { CircuitInput } from '../types.ts';
 
@@ -41,8 +40,3 @@ export interface ValidatedCircuit {
   readonly vkey: Uint8Array;
   readonly cost: CircuitCost;
 }
-
-export type ValidationMessage =
-  | { readonly kind: 'progress'; readonly stage: ValidationStage; readonly fraction: number }
-  | { readonly kind: 'done'; readonly result: ValidatedCircuit }
-  | { readonly kind: 'failed'; readonly error: ErrorJson };

@@ -13,9 +13,8 @@
  * the caller must either pass limits or run the calculator in a thread with a timeout.
  */
 import { allocationError, messageOf, R, ZkraftError } from '../../common/index.ts';
-import type { PublicInput } from '../artifacts/types.ts';
 import { isBelow, R_WORDS, SCALAR_BYTES, viewOf, type Witness, witnessValue } from '../formats/index.ts';
-import type { CircuitInput, WitnessLimits } from '../types.ts';
+import type { CircuitInput, PublicInput, WitnessLimits } from '../types.ts';
 import { fnv1a64, inputError, readSignals } from './input.ts';
 import { type CalculatorImage, readInputTable } from './input-table.ts';
 import { capModule, memoryExceeded, withDeadline } from './limits.ts';

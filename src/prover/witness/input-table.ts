@@ -9,7 +9,7 @@
  * The table has 256 slots, or a larger power of two since circom 2.2. The calculator does not export that size, so this
  * module takes the first size for which all structures are consistent.
  */
-import type { PublicInput } from '../artifacts/types.ts';
+import type { PublicInput } from '../types.ts';
 
 /** Distance in bytes from the start of the shared RW memory to the hash table. */
 const TABLE_OFFSET = 40;

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
 import { R } from '../../../src/common/index.ts';
-import { parseWtns, parseZkey, writeWtns } from '../../../src/prover/formats/index.ts';
+import { parseWtns, parseZkey } from '../../../src/prover/formats/index.ts';
 import { chainCircuit } from '../../support/chain-circuit.ts';
 import { cachedSetup } from '../../support/compiled-circuits.ts';
 import { KERNEL_NAMES } from '../../support/kernels.ts';
@@ -14,6 +14,7 @@ import { type Blinding, proveGroth16Reference } from '../../support/reference-pr
 import { FULL_SIZE, scaled } from '../../support/scale.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { ProofHarness } from '../../support/wasm-proofs.ts';
+import { writeWtns } from '../../support/wtns.ts';
 
 const random = new SeededRandom(4711);
 const blinding = (): Blinding => ({ r: random.bigintBelow(R), s: random.bigintBelow(R) });

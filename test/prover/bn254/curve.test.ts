@@ -5,7 +5,6 @@ import {
   type Affine,
   areAllInG2,
   type Curve,
-  createFixedBase,
   Fq,
   Fq2,
   Fr,
@@ -14,8 +13,8 @@ import {
   G2,
   type G2Point,
   isInG2,
-  windowBitsFor,
 } from '../../../src/prover/bn254/index.ts';
+import { createFixedBase, windowBitsFor } from '../../support/fixed-base.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { loadSnarkjs } from '../../support/snarkjs-oracle.ts';
 import { twistPointOutsideG2 } from '../../support/twist-point.ts';

@@ -11,10 +11,10 @@ import {
   Fq12,
   type Fq12Element,
   Fr,
-  lagrangeAt,
   power,
   rootOfUnity,
 } from '../../../src/prover/bn254/index.ts';
+import { lagrangeAt } from '../../support/lagrange.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 
 const random = new SeededRandom(1);

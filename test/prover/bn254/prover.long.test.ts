@@ -6,13 +6,13 @@ import {
   type G1Point,
   G2,
   type G2Point,
-  lagrangeAt,
   rootOfUnity,
   verifyGroth16Reference,
 } from '../../../src/prover/bn254/index.ts';
-import { parseWtns, parseZkey, writeWtns } from '../../../src/prover/formats/index.ts';
+import { parseWtns, parseZkey } from '../../../src/prover/formats/index.ts';
 import { chainCircuit } from '../../support/chain-circuit.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
+import { lagrangeAt } from '../../support/lagrange.ts';
 import { ceremonyCase, chainCase, merkleCase, noPublicSignalsCase, type ProofCase } from '../../support/proof-cases.ts';
 import {
   inverseNttReference,
@@ -26,6 +26,7 @@ import {
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { snarkjsProveWith } from '../../support/snarkjs-blinding.ts';
 import { closeSnarkjs, snarkjsVerify } from '../../support/snarkjs-oracle.ts';
+import { writeWtns } from '../../support/wtns.ts';
 
 const random = new SeededRandom(11);
 const scalar = () => random.bigintBelow(Fr.modulus);

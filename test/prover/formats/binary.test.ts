@@ -14,7 +14,6 @@ import {
   WTNS_FORMAT,
   witnessValue,
   writeContainer,
-  writeWtns,
   writeZkey,
   ZKEY_FORMAT,
   ZKEY_SECTION_IDS,
@@ -24,6 +23,7 @@ import { isCodedError, thrownCode } from '../../support/coded-errors.ts';
 import { cachedSetup } from '../../support/compiled-circuits.ts';
 import { scaled } from '../../support/scale.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
+import { writeWtns } from '../../support/wtns.ts';
 
 const circuit = chainCircuit(4);
 const r1cs = circuit.r1cs;

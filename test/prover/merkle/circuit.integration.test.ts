@@ -12,11 +12,11 @@ import {
   STANDARD_DEPTHS,
 } from '../../../src/prover/circuits/merkle/index.ts';
 import { parseR1cs, visitTerms } from '../../../src/prover/formats/index.ts';
-import { type CompiledCircuit, compileCircuit, merkleSource } from '../../../src/prover/setup/index.ts';
+import { type CompiledCircuit, compileCircuit } from '../../../src/prover/setup/index.ts';
 import type { CircuitInput } from '../../../src/prover/types.ts';
 import { WitnessCalculator } from '../../../src/prover/witness/index.ts';
 import { isCodedError, thrownCode } from '../../support/coded-errors.ts';
-import { cachedCompile } from '../../support/compiled-circuits.ts';
+import { cachedCompile, merkleSource } from '../../support/compiled-circuits.ts';
 import { FULL_SIZE, scaled } from '../../support/scale.ts';
 import { SmallMerkleTree } from '../../support/small-tree.ts';
 

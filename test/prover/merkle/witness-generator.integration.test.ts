@@ -4,7 +4,6 @@ import { R, toBytesBE, ZkraftError } from '../../../src/common/index.ts';
 import type { Hash2 } from '../../../src/prover/bn254/index.ts';
 import { poseidon2Reference } from '../../../src/prover/bn254/index.ts';
 import {
-  encodeWireNames,
   MerkleWitnessGenerator,
   mapMerkleWires,
   matchesCalculator,
@@ -12,6 +11,7 @@ import {
   nodesOnPaths,
   readMerkleInputs,
 } from '../../../src/prover/circuits/merkle/index.ts';
+import { encodeWireNames } from '../../../src/prover/circuits/wire-names.ts';
 import { createKernelMemory, loadKernelModule, readWords } from '../../../src/prover/kernels/index.ts';
 import type { CircuitInput } from '../../../src/prover/types.ts';
 import { isCodedError } from '../../support/coded-errors.ts';

@@ -13,15 +13,13 @@ import {
   createProver,
   encodeManifest,
   loadCircuit,
-  merkleSource,
   openDirectoryArtifacts,
   type PinnedCircuit,
   publishCircuit,
   setUpCircuit,
-  setUpMerkleCircuit,
 } from '../../../src/prover/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
-import { cachedCompile, SQUARE_CIRCUIT } from '../../support/compiled-circuits.ts';
+import { cachedCompile, merkleSource, SQUARE_CIRCUIT } from '../../support/compiled-circuits.ts';
 import { temporaryDir } from '../../support/merkle-circuits.ts';
 import { FULL_SIZE } from '../../support/scale.ts';
 
@@ -45,8 +43,8 @@ describe('circuit setup', () => {
 
   before(async () => {
     ({ store } = await freshStore());
-    const { created, ...rest } = await setUpMerkleCircuit({
-      depth: 2,
+    const { created, ...rest } = await setUpCircuit({
+      circuitId: 'merkle-2',
       artifacts: store,
       onProgress: (stage, fraction) => seen.push([stage, fraction]),
     });
@@ -54,7 +52,7 @@ describe('circuit setup', () => {
     pinned = rest;
   });
 
-  it('setUpMerkleCircuit reports every stage in order with monotonic progress', () => {
+  it('setUpCircuit reports every stage in order with monotonic progress', () => {
     assert.deepEqual([...new Set(seen.map(([stage]) => stage))], ['compile', 'key', 'check', 'store', 'done']);
     const fractions = seen.map(([, fraction]) => fraction);
     assert.deepEqual(
@@ -64,7 +62,7 @@ describe('circuit setup', () => {
     assert.equal(seen.at(-1)?.[1], 1);
   });
 
-  it("setUpMerkleCircuit writes a manifest that describes the circuit's files and records a single-party trusted setup", async () => {
+  it("setUpCircuit writes a manifest that describes the circuit's files and records a single-party trusted setup", async () => {
     const { manifest } = pinned;
     assert.equal(manifest.trustedSetup, 'single-party');
     assert.equal(manifest.setupCheck, 'made-here');
@@ -74,19 +72,23 @@ describe('circuit setup', () => {
     assert.equal(sha256Hex(encodeManifest(manifest)), pinned.digest);
   });
 
-  it('setUpMerkleCircuit returns a circuit that is already set up without compiling it or generating keys again', async () => {
+  it('setUpCircuit returns a circuit that is already set up without compiling it or generating keys again', async () => {
     const stages: string[] = [];
-    const again = await setUpMerkleCircuit({ depth: 2, artifacts: store, onProgress: (stage) => stages.push(stage) });
+    const again = await setUpCircuit({
+      circuitId: 'merkle-2',
+      artifacts: store,
+      onProgress: (stage) => stages.push(stage),
+    });
     assert.equal(again.created, false);
     assert.equal(again.digest, pinned.digest);
     assert.deepEqual(stages, ['done']);
   });
 
-  it('setUpMerkleCircuit fails, instead of generating new keys, if the zkey of an existing circuit is missing', async () => {
+  it('setUpCircuit fails, instead of generating new keys, if the zkey of an existing circuit is missing', async () => {
     const { digest } = pinned.manifest.files.zkey;
     const blobs = Object.create(store.blobs, { has: { value: async (one: string) => one !== digest } });
     await assert.rejects(
-      setUpMerkleCircuit({ depth: 2, artifacts: { circuits: store.circuits, blobs } }),
+      setUpCircuit({ circuitId: 'merkle-2', artifacts: { circuits: store.circuits, blobs } }),
       isCodedError('artifact_not_found', /the zkey file of merkle-2 is missing.*another --data-dir/),
     );
   });
@@ -262,7 +264,10 @@ component main {public [b]} = Main();`,
     assert.deepEqual(await other.circuits.list(), []);
   });
 
-  it('setUpMerkleCircuit rejects a Merkle depth above 32', async () => {
-    await assert.rejects(setUpMerkleCircuit({ depth: 33, artifacts: store }), isCodedError('invalid_depth'));
+  it('setUpCircuit rejects a Merkle depth above 32', async () => {
+    await assert.rejects(
+      setUpCircuit({ circuitId: 'merkle-33', artifacts: store }),
+      isCodedError('invalid_request', /merkle-DEPTH \(DEPTH from 1 to 32\)/),
+    );
   });
 });

@@ -3,10 +3,10 @@ import { mkdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { narrowPoseidon } from '../../../src/prover/setup/compile.ts';
-import { compileCircuit, merkleSource } from '../../../src/prover/setup/index.ts';
+import { compileCircuit } from '../../../src/prover/setup/index.ts';
 import { WitnessCalculator } from '../../../src/prover/witness/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
-import { cachedCompile } from '../../support/compiled-circuits.ts';
+import { cachedCompile, merkleSource } from '../../support/compiled-circuits.ts';
 import { temporaryDir } from '../../support/merkle-circuits.ts';
 import { FULL_SIZE, scaled } from '../../support/scale.ts';
 

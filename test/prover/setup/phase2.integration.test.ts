@@ -4,12 +4,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { verifyGroth16Reference } from '../../../src/prover/bn254/index.ts';
-import { writeWtns } from '../../../src/prover/formats/index.ts';
 import { checkProvingKey, phase2Setup } from '../../../src/prover/setup/index.ts';
 import { chainCircuit } from '../../support/chain-circuit.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedFixture } from '../../support/fixture-cache.ts';
 import { closeSnarkjs, inMemory, loadSnarkjs, smallPtau, snarkjsProve } from '../../support/snarkjs-oracle.ts';
+import { writeWtns } from '../../support/wtns.ts';
 
 function sectionStart(bytes: Uint8Array, wanted: number): number {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);

@@ -1,23 +1,23 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { Fr, rootOfUnity, verifyGroth16Reference } from '../../../src/prover/bn254/index.ts';
-import { parseR1cs, parseZkey, viewOf, visitTerms, writeWtns } from '../../../src/prover/formats/index.ts';
-import { loadKernelModule, RESERVED_BYTES } from '../../../src/prover/kernels/index.ts';
+import { parseR1cs, parseZkey, viewOf, visitTerms } from '../../../src/prover/formats/index.ts';
+import { type KernelModule, loadKernelModule, RESERVED_BYTES } from '../../../src/prover/kernels/index.ts';
 import {
   checkProvingKey,
-  merkleSource,
-  type SetupArithmetic,
   type SetupProgress,
   type SetupResult,
   singlePartySetup,
 } from '../../../src/prover/setup/index.ts';
 import { type ChainCircuit, chainCircuit, writeR1cs } from '../../support/chain-circuit.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
-import { cachedCompile } from '../../support/compiled-circuits.ts';
+import { cachedCompile, merkleSource } from '../../support/compiled-circuits.ts';
 import { KERNEL_NAMES } from '../../support/kernels.ts';
+import { referenceSetup } from '../../support/reference-setup.ts';
 import { FULL_SIZE, scaled } from '../../support/scale.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { closeSnarkjs, inMemory, loadSnarkjs, snarkjsProve, snarkjsVerify } from '../../support/snarkjs-oracle.ts';
+import { writeWtns } from '../../support/wtns.ts';
 
 const le = (value: bigint): Uint8Array =>
   Uint8Array.from({ length: 32 }, (_, i) => Number((value >> BigInt(8 * i)) & 255n));
@@ -122,26 +122,23 @@ describe('singlePartySetup', () => {
         singlePartySetup(circuit.r1cs, { threads, signal: AbortSignal.abort() }),
         isCodedError('cancelled'),
       );
-      for (const arithmetic of [undefined, 'reference'] as const) {
-        const controller = new AbortController();
-        let reports = 0;
-        const running = singlePartySetup(chainCircuit(scaled(300, 3000)).r1cs, {
-          threads,
-          ...(arithmetic ? { arithmetic } : {}),
-          signal: controller.signal,
-          onProgress: ({ stage }) => {
-            if (stage !== 'points') return;
-            reports++;
-            controller.abort();
-          },
-        });
-        await assert.rejects(running, isCodedError('cancelled'));
-        assert.equal(reports, 1, 'no progress may be reported after the abort');
-      }
+      const controller = new AbortController();
+      let reports = 0;
+      const running = singlePartySetup(chainCircuit(scaled(300, 3000)).r1cs, {
+        threads,
+        signal: controller.signal,
+        onProgress: ({ stage }) => {
+          if (stage !== 'points') return;
+          reports++;
+          controller.abort();
+        },
+      });
+      await assert.rejects(running, isCodedError('cancelled'));
+      assert.equal(reports, 1, 'no progress may be reported after the abort');
     });
   }
 
-  it('singlePartySetup yields to the event loop between jobs when running on the calling thread', async () => {
+  it('singlePartySetup yields to the event loop between calls when running on the calling thread', async () => {
     let ticks = 0;
     const timer = setInterval(() => ticks++, 1);
     await singlePartySetup(chainCircuit(1500).r1cs, { threads: 0 });
@@ -178,13 +175,11 @@ describe('key generation on the kernels', () => {
   });
 
   const expected = new Map<string, SetupResult>();
-  const assertMatchesReference = async (arithmetic: SetupArithmetic, threads: number, bytesMin = 0): Promise<void> => {
+  const assertMatchesReference = async (kernel: KernelModule, threads: number, bytesMin = 0): Promise<void> => {
     for (const [i, { name, r1cs }] of circuits.entries()) {
       if (r1cs.length < bytesMin) continue;
-      const key = await singlePartySetup(r1cs, { arithmetic, threads, randomBytes: seeded(i) });
-      const reference =
-        expected.get(name) ??
-        (await singlePartySetup(r1cs, { arithmetic: 'reference', threads: scaled(0, 2), randomBytes: seeded(i) }));
+      const key = await singlePartySetup(r1cs, { kernel, threads, randomBytes: seeded(i) });
+      const reference = expected.get(name) ?? referenceSetup(r1cs, seeded(i));
       expected.set(name, reference);
       assert.equal(Buffer.compare(key.zkey, reference.zkey), 0, name);
       assert.deepEqual(key.verificationKey, reference.verificationKey);
@@ -227,29 +222,27 @@ describe('the trapdoor', () => {
       gamma: [0n, 1n, Fr.modulus - 1n],
       delta: [0n, 1n, Fr.modulus - 1n, gamma, Fr.modulus - gamma],
     };
-    for (const arithmetic of [{}, { arithmetic: 'reference' }] as const) {
-      const drawn = scripted([
-        ...rejected.tau,
-        tau,
-        ...rejected.alpha,
-        alpha,
-        ...rejected.beta,
-        beta,
-        ...rejected.gamma,
-        gamma,
-        ...rejected.delta,
-        delta,
-      ]);
-      const plain = scripted([tau, alpha, beta, gamma, delta]);
-      const [a, b] = [
-        await singlePartySetup(circuit.r1cs, { threads: 0, ...arithmetic, randomBytes: drawn.randomBytes }),
-        await singlePartySetup(circuit.r1cs, { threads: 0, ...arithmetic, randomBytes: plain.randomBytes }),
-      ];
-      assert.deepEqual(a.verificationKey, b.verificationKey);
-      assert.equal(Buffer.compare(a.zkey, b.zkey), 0, 'the circuit and trapdoor must determine the key');
-      assert.equal(plain.requests.length, 5);
-      assert.equal(drawn.requests.length, 5 + Object.values(rejected).flat().length);
-    }
+    const drawn = scripted([
+      ...rejected.tau,
+      tau,
+      ...rejected.alpha,
+      alpha,
+      ...rejected.beta,
+      beta,
+      ...rejected.gamma,
+      gamma,
+      ...rejected.delta,
+      delta,
+    ]);
+    const plain = scripted([tau, alpha, beta, gamma, delta]);
+    const [a, b] = [
+      await singlePartySetup(circuit.r1cs, { threads: 0, randomBytes: drawn.randomBytes }),
+      await singlePartySetup(circuit.r1cs, { threads: 0, randomBytes: plain.randomBytes }),
+    ];
+    assert.deepEqual(a.verificationKey, b.verificationKey);
+    assert.equal(Buffer.compare(a.zkey, b.zkey), 0, 'the circuit and trapdoor must determine the key');
+    assert.equal(plain.requests.length, 5);
+    assert.equal(drawn.requests.length, 5 + Object.values(rejected).flat().length);
   });
 
   /** Returns the WebAssembly memories and shared buffers that this thread allocates during `run`. */
@@ -293,7 +286,7 @@ describe('the trapdoor', () => {
       const { memories, buffers } = await trackAllocations(async () => {
         const running = singlePartySetup(chainCircuit(3000).r1cs, {
           threads,
-          arithmetic: await loadKernelModule(KERNEL_NAMES[0] ?? 'int2'),
+          kernel: await loadKernelModule(KERNEL_NAMES[0] ?? 'int2'),
           signal: controller.signal,
           randomBytes: (count) => {
             const bytes = random.bytes(count);
@@ -322,14 +315,6 @@ describe('the trapdoor', () => {
       }
     });
   }
-
-  it('the BigInt implementation of the setup zeroes the shared buffers that held its secrets', async () => {
-    const { buffers } = await trackAllocations(() =>
-      singlePartySetup(circuit.r1cs, { threads: 1, arithmetic: 'reference' }),
-    );
-    assert.ok(buffers.some((buffer) => buffer.byteLength === 5 * 32));
-    assert.ok(buffers.every((buffer) => isZero(new Uint8Array(buffer))));
-  });
 
   it('the setup fails, instead of retrying forever, if the random generator returns only zeros', async () => {
     await assert.rejects(

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { pathToFileURL } from 'node:url';
-import { runInThread, ThreadPool } from '../../../src/prover/threads/index.ts';
+import { ThreadPool } from '../../../src/prover/threads/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import type { TestTask } from './pool-thread.ts';
 
@@ -218,39 +218,5 @@ describe('ThreadPool shutdown', () => {
     process.on('worker', record);
     await Promise.all([pool.close(), spinning]).finally(() => process.off('worker', record));
     assert.deepEqual([replacements.length, pool.alive, thread.threadId], [0, 0, -1]);
-  });
-});
-
-describe('runInThread', () => {
-  const request = (exportName: string, args: unknown = undefined) => ({
-    moduleUrl: new URL('./child-functions.js', import.meta.url).href,
-    exportName,
-    args,
-  });
-  const parse = (result: unknown): unknown => result;
-
-  it('runInThread delivers progress reports and then the result', async () => {
-    const reports: unknown[] = [];
-    const result = await runInThread(request('fill', 3), parse, { onProgress: (report) => reports.push(report) });
-    assert.deepEqual(result, { bytes: Uint8Array.of(3, 3, 3) });
-    assert.deepEqual(reports, [0.5, 1]);
-  });
-
-  it('runInThread rejects if onProgress throws', async () => {
-    const onProgress = (): never => assert.fail('injected failure');
-    await assert.rejects(runInThread(request('fill', 3), parse, { onProgress }), isCodedError('internal'));
-  });
-
-  it('runInThread reports job errors, crashes, missing exports, timeouts and cancellation', async () => {
-    await assert.rejects(runInThread(request('fail'), parse), isCodedError('compile_failed', /injected failure/));
-    await assert.rejects(runInThread(request('die'), parse), isCodedError('prover_crashed'));
-    await assert.rejects(
-      runInThread(request('nothing'), parse),
-      isCodedError('internal', /must export the function nothing/),
-    );
-    await assert.rejects(runInThread(request('spin'), parse, { timeoutMs: 200 }), isCodedError('prover_timeout'));
-    const stop = new AbortController();
-    setTimeout(() => stop.abort(), 200);
-    await assert.rejects(runInThread(request('spin'), parse, { signal: stop.signal }), isCodedError('cancelled'));
   });
 });

@@ -6,9 +6,9 @@ import { R } from '../../../src/common/index.ts';
 import { type GpuProvingContext, proveWithGpu } from '../../../src/prover/batch/gpu-proving.ts';
 import { InputSource } from '../../../src/prover/batch/sources.ts';
 import { builtInWitnesses } from '../../../src/prover/circuits/witnesses.ts';
-import { writeWtns } from '../../../src/prover/formats/index.ts';
 import { TaskHandler } from '../../../src/prover/threads/task-handler.ts';
 import type { SharedCircuit } from '../../../src/prover/threads/tasks.ts';
+import { writeWtns } from '../../support/wtns.ts';
 
 const circuit = { key: { header: { wires: 3 } } } as SharedCircuit;
 const isWiped = (bytes: Uint8Array): boolean => bytes.every((byte) => byte === 0);

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { IMT } from '@zk-kit/imt';
 import { PACKAGE_ROOT, R } from '../../../src/common/index.ts';
-import { wireNamesOf } from '../../../src/prover/circuits/merkle/index.ts';
+import { wireNamesOf } from '../../../src/prover/circuits/wire-names.ts';
 import { parseR1cs, type Witness, witnessValue } from '../../../src/prover/formats/index.ts';
 import { builtInSource, MerkleTree, type PlannedLink } from '../../../src/prover/index.ts';
 import { thrownCode } from '../../support/coded-errors.ts';

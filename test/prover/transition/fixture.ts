@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import { after } from 'node:test';
-import { parseWireNames } from '../../../src/prover/circuits/merkle/index.ts';
 import {
   mapTransitionWires,
   TransitionWitnessGenerator,
 } from '../../../src/prover/circuits/transition/witness-generator.ts';
+import { parseWireNames } from '../../../src/prover/circuits/wire-names.ts';
 import {
   loadCircuit,
   openDirectoryArtifacts,

@@ -3,7 +3,6 @@ import { after, before, describe, it } from 'node:test';
 import { weightModuloR } from '../../../src/prover/backends/wasm/verify/batch.ts';
 import { CUBE_ROOT, ENDOMORPHISM_SCALAR } from '../../../src/prover/backends/wasm/verify/prepared-key.ts';
 import { Fq, Fr, G1, G2, g1ToJson, g2ToJson } from '../../../src/prover/bn254/index.ts';
-import { writeWtns } from '../../../src/prover/formats/index.ts';
 import { chainCircuit } from '../../support/chain-circuit.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedSetup } from '../../support/compiled-circuits.ts';
@@ -21,6 +20,7 @@ import { SeededRandom } from '../../support/seeded-random.ts';
 import { simulatedKey } from '../../support/simulated-proofs.ts';
 import { closeSnarkjs, snarkjsProve, snarkjsVerify } from '../../support/snarkjs-oracle.ts';
 import { type VerificationBench, verificationBench } from '../../support/verification-bench.ts';
+import { writeWtns } from '../../support/wtns.ts';
 
 const random = new SeededRandom(42);
 const signals = (count: number) => Array.from({ length: count }, () => random.bigintBelow(Fr.modulus));

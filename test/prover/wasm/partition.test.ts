@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { R } from '../../../src/common/index.ts';
-import { THREADS_MAX } from '../../../src/prover/threads/thread-count.ts';
 import {
   MSM_NAMES,
   type MsmName,
@@ -10,6 +9,7 @@ import {
   plainShape,
   type ScheduledPart,
 } from '../../../src/prover/backends/wasm/index.ts';
+import { THREADS_MAX } from '../../../src/prover/threads/thread-count.ts';
 import { fc } from '../../support/fast-check.ts';
 import { TestMemory, testKernels } from '../../support/kernels.ts';
 

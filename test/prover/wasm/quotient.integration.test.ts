@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
 import { R } from '../../../src/common/index.ts';
-import { THREADS_MAX } from '../../../src/prover/threads/thread-count.ts';
 import {
   computeHScalars,
   planWorkBytes,
@@ -9,7 +8,7 @@ import {
   QuotientBuilder,
   runQuotientStage,
 } from '../../../src/prover/backends/wasm/index.ts';
-import { Fr, lagrangeAt, rootOfUnity } from '../../../src/prover/bn254/index.ts';
+import { Fr, rootOfUnity } from '../../../src/prover/bn254/index.ts';
 import {
   COEFFICIENT_BYTES,
   coefficientToStored,
@@ -22,9 +21,11 @@ import {
 } from '../../../src/prover/formats/index.ts';
 import type { Kernels } from '../../../src/prover/kernels/index.ts';
 import { coefficientSection, domainSizeOf } from '../../../src/prover/setup/qap.ts';
+import { THREADS_MAX } from '../../../src/prover/threads/thread-count.ts';
 import { chainCircuit } from '../../support/chain-circuit.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { allKernels, TestMemory } from '../../support/kernels.ts';
+import { lagrangeAt } from '../../support/lagrange.ts';
 import { merkleCase } from '../../support/proof-cases.ts';
 import { scaled } from '../../support/scale.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';

@@ -15,7 +15,7 @@ import {
   SLICE_PRODUCTS_MAX,
 } from '../../../src/prover/backends/wasm/index.ts';
 import { LAGRANGE_WORK_PACKS, lagrangePacks, writeLagrange } from '../../../src/prover/backends/wasm/setup/lagrange.ts';
-import { Fr, G1, G2, lagrangeAt, rootOfUnity } from '../../../src/prover/bn254/index.ts';
+import { Fr, G1, G2, rootOfUnity } from '../../../src/prover/bn254/index.ts';
 import {
   g1ToMontgomery,
   g2ToMontgomery,
@@ -26,9 +26,11 @@ import {
   writeInteger,
 } from '../../../src/prover/formats/index.ts';
 import { createKernelMemory, instantiateKernels, type Kernels } from '../../../src/prover/kernels/index.ts';
-import { coefficientSection, domainSizeOf, qapScalars } from '../../../src/prover/setup/qap.ts';
+import { coefficientSection, domainSizeOf } from '../../../src/prover/setup/qap.ts';
 import { chainCircuit, type Row, writeR1cs } from '../../support/chain-circuit.ts';
 import { allKernels, TestMemory } from '../../support/kernels.ts';
+import { lagrangeAt } from '../../support/lagrange.ts';
+import { qapScalars } from '../../support/reference-setup.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 
 let modules: readonly Kernels[];

@@ -5,11 +5,10 @@ import type { Hash2 } from '../../../src/prover/bn254/index.ts';
 import { poseidon2Reference } from '../../../src/prover/bn254/index.ts';
 import { merkleInput } from '../../../src/prover/circuits/merkle/index.ts';
 import { encodeWtns, parseWtns, witnessValue } from '../../../src/prover/formats/index.ts';
-import { merkleSource } from '../../../src/prover/setup/index.ts';
 import type { CircuitInput } from '../../../src/prover/types.ts';
 import { WitnessCalculator } from '../../../src/prover/witness/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
-import { cachedCompile } from '../../support/compiled-circuits.ts';
+import { cachedCompile, merkleSource } from '../../support/compiled-circuits.ts';
 import { SmallMerkleTree } from '../../support/small-tree.ts';
 import { closeSnarkjs, snarkjsWtns } from '../../support/snarkjs-oracle.ts';
 

@@ -3,6 +3,7 @@
  */
 import { ZkraftError } from '../../../common/index.ts';
 import type { Hash2 } from '../../bn254/index.ts';
+import { indexBits } from '../../trees/path.ts';
 import { checkDepth, MERKLE_DEPTH_MAX } from '../../trees/shape.ts';
 import type { CircuitInput, MerklePath } from '../../types.ts';
 import { readSignals } from '../../witness/input.ts';
@@ -35,10 +36,6 @@ export interface MerkleWitnessParts {
   readonly externalHash: bigint;
   readonly path: Pick<MerklePath, 'root' | 'siblings'>;
 }
-
-/** Returns the `depth` bits of a leaf index, least significant first. */
-export const indexBits = (leafIndex: number, depth: number): number[] =>
-  Array.from({ length: depth }, (_, level) => Math.floor(leafIndex / 2 ** level) % 2);
 
 /** Builds the input for the Merkle circuit of depth `path.siblings.length`. */
 export function merkleInput({ leaf, leafIndex, externalHash, path }: MerkleWitnessParts): CircuitInput {

@@ -3,7 +3,6 @@
  * The leaf, its index and its siblings are private, so no error message contains them.
  */
 import { ZkraftError } from '../../../common/index.ts';
-import type { MerkleTree } from '../../merkle-tree.ts';
 import type { TreePath } from '../../trees/path.ts';
 import { checkProvableShape, ELEMENT_RANGE, isElement } from '../../trees/shape.ts';
 import type {
@@ -13,13 +12,14 @@ import type {
   MerkleLeaves,
   MerkleStatement,
   PathStatement,
+  ReadonlyMerkleTree,
 } from '../../types.ts';
 import { merkleCircuitDepth, merkleInput } from './circuit.ts';
 
 /** A valid statement, or the reason why a batch item cannot be proved. */
 export type ResolvedItem = PathStatement | ZkraftError;
 
-export type BuildTree = (source: MerkleLeaves) => Promise<MerkleTree>;
+export type BuildTree = (source: MerkleLeaves) => Promise<ReadonlyMerkleTree>;
 
 /** Returns the circuit input of a validated statement. */
 export const statementInput = ({ path, externalHash }: PathStatement): CircuitInput =>
@@ -73,7 +73,7 @@ function* resolveEach<T>(items: Iterable<T>, resolve: (item: T) => PathStatement
   }
 }
 
-async function treeOf(circuitId: string, source: MerkleLeaves, build: BuildTree): Promise<MerkleTree> {
+async function treeOf(circuitId: string, source: MerkleLeaves, build: BuildTree): Promise<ReadonlyMerkleTree> {
   checkCircuitDepth(circuitId, source.depth);
   if (source.leaves.length === 0) {
     throw new ZkraftError('invalid_leaves', 'leaves is empty; pass at least one leaf', { field: 'leaves' });
