@@ -181,10 +181,7 @@ const SESSIONS = `
 SELECT count(*) AS sessions FROM pg_stat_activity
 WHERE datname = current_database() AND application_name LIKE 'zkraft%' AND application_name <> $1`;
 
-/**
- * Inspects the target database of a restore. Rejects with `database_unavailable` if the database cannot be reached, or
- * with `schema_outdated` if it has a pre-release schema.
- */
+/** Inspects the target database of a restore. Rejects with `database_unavailable` if the database cannot be reached. */
 export async function inspectTarget(database: DatabaseOptions): Promise<TargetSummary> {
   return await withSession(database, 'inspecting the target database', async (client) => {
     const relations = await client.query(RELATIONS);

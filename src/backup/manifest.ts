@@ -12,8 +12,8 @@ import { fileChunks, sha256Hex, ZkraftError } from '../common/index.ts';
 export const MANIFEST_FILE = 'manifest.json';
 export const DUMP_FILE = 'database.dump';
 export const RAFT_DIRECTORY = 'raft';
-/** The only backup format that this release supports. Earlier formats have a pre-release database schema. */
-export const FORMAT = 3;
+/** The only backup format that this release supports. */
+export const FORMAT = 1;
 const FILES_MAX = 100_000;
 
 export interface BackupFile {

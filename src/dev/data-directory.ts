@@ -1,32 +1,11 @@
 /** Prepares the data directory of `zkraft dev` and `zkraft cluster up`. */
 
 import { existsSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { ZkraftError } from '../common/index.ts';
 import { createKeyFile, parseMasterKeys } from '../launch/encryption.ts';
 import { merkleCircuitId, openDirectoryArtifacts, publishCircuit, setUpCircuit } from '../prover/index.ts';
-import { decodeIdentity, IDENTITY_FILE } from '../raft/index.ts';
 import { generateMasterKey, openStore, type Store, type StoreOptions } from '../store/index.ts';
 import { encryptionKeyFile } from './local-network.ts';
-
-/**
- * Throws `config_invalid` if the Raft data at `raftPath`, relative to `dir`, has an obsolete format. Call this function
- * before starting PostgreSQL or writing keys, so that an incompatible directory is left untouched.
- */
-export function checkDataFormat(dir: string, raftPath: string, flag: 'data-dir' | 'dir'): void {
-  try {
-    decodeIdentity(readFileSync(join(dir, raftPath, IDENTITY_FILE)));
-  } catch (cause) {
-    // Ignore every error except an obsolete format. A new directory has no identity file, and the Raft node reports a
-    // corrupt or unreadable identity file during startup.
-    if (ZkraftError.from(cause).code !== 'config_invalid') return;
-    throw new ZkraftError(
-      'config_invalid',
-      `${dir} was created by an older version of zkraft and cannot be upgraded; it was not modified. Move it aside, or choose another directory with --${flag}`,
-      { field: flag, cause },
-    );
-  }
-}
 
 /**
  * Opens the store with the master keys in the directory's key file. If the key file is missing, creates it, but only if

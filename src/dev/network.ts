@@ -16,7 +16,7 @@ import { s3OptionsOf } from '../launch/s3.ts';
 import { devClusterConfig } from '../launch/tls.ts';
 import { createWorkerProver, launchWorker } from '../launch/worker.ts';
 import { migrate } from '../store/index.ts';
-import { checkDataFormat, openStoreWithKeyFile, publishKeys } from './data-directory.ts';
+import { openStoreWithKeyFile, publishKeys } from './data-directory.ts';
 import { devRaftDir, type NetworkRecord, RECORD_FILES, readLocalNetwork } from './local-network.ts';
 import { startPrivatePostgres } from './postgres/index.ts';
 import { TransitionKeys } from './transition-keys.ts';
@@ -78,7 +78,6 @@ export async function choosePorts(config: Config): Promise<Record<string, number
 export async function launchDev(options: DevOptions): Promise<DevNetwork> {
   const { config, logger, signal } = options;
   const dataDir = resolve(config.get('data.dir'));
-  checkDataFormat(dataDir, 'raft', 'data-dir');
   const group = new ServiceGroup(logger);
   const step = (fraction: number, stage: string): void => {
     signal?.throwIfAborted();

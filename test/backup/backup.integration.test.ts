@@ -22,7 +22,7 @@ import { inspectDirectory, type LockedDirectory, lockDirectory } from '../../src
 import { appliedTexts, DiskCluster, eventually, text } from '../raft/node/cluster-fixture.ts';
 
 const MANIFEST: Manifest = {
-  format: 3,
+  format: 1,
   zkraft_version: '0.1.0',
   started_at: '2026-01-01T00:00:00.000Z',
   finished_at: '2026-01-01T00:00:01.000Z',
@@ -46,14 +46,13 @@ describe('backup manifest', () => {
     }
   });
 
-  it('a backup manifest is rejected if it has an unsafe path or an older or newer format', () => {
+  it('a backup manifest is rejected if it has an unsafe path or a newer format', () => {
     const rejected = (change: object, words: RegExp) =>
       assert.throws(() => decodeManifest(encodeManifest({ ...MANIFEST, ...change }), 'there'), words);
     for (const path of ['../x', '/etc/x', 'a/../../x', 'a//b', '.hidden', '', 'a\\b']) {
       rejected({ files: [{ path, bytes: 1, sha256: 'a'.repeat(64) }] }, /invalid file list/);
     }
-    for (const format of [2, 4])
-      rejected({ format }, new RegExp(`has format ${format}, but this release supports only format 3`));
+    rejected({ format: 2 }, /has format 2, but this release supports only format 1/);
     assert.throws(() => decodeManifest(Buffer.from('null'), 'there'), { code: 'backup_invalid' });
   });
 });

@@ -399,9 +399,9 @@ describe('state version', () => {
     assert.throws(() => decodeState(encodeState(state)), expected);
   });
 
-  test('the state machine throws log_corrupt and advises creating a new cluster if an entry or snapshot has a pre-release state version', () => {
+  test('the state machine throws log_corrupt if an entry or snapshot has an invalid state version', () => {
     const version = FIRST_STATE_VERSION - 1;
-    const expected = { code: 'log_corrupt', message: /requires at least \d+;.*create a new cluster/ };
+    const expected = { code: 'log_corrupt', message: /invalid version/ };
     assert.throws(() => decodeState(encodeState({ ...createState(), version })), expected);
     assert.throws(() => applyEntry(createState(), entryOf({ kind: 'version_raised', to: version }), 1), expected);
   });

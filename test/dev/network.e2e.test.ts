@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { get, type IncomingMessage } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -236,25 +236,6 @@ describe('zkraft dev', () => {
     assert.equal((await network.stop('SIGINT')).code, 0);
     await eventually(() => findProcesses(dataDir).length === 0);
   });
-});
-
-describe('data directory with an older Raft format', () => {
-  for (const [command, flag, raftPath] of [
-    ['dev', '--data-dir', 'raft'],
-    ['cluster up', '--dir', 'coordinator-1/raft'],
-  ] as const) {
-    it(`zkraft ${command} rejects a data directory that has an older Raft format, and creates no files there`, async (t) => {
-      const dir = mkdtempSync(join(tmpdir(), 'zkraft-old-'));
-      t.after(() => rmSync(dir, { recursive: true, force: true }));
-      mkdirSync(join(dir, raftPath), { recursive: true });
-      writeFileSync(join(dir, raftPath, 'identity.json'), '{"version":2}');
-      const files = readdirSync(dir, { recursive: true });
-      const { code, stdout } = await zkraft([...command.split(' '), flag, dir, '--depths', '4', '--json']);
-      assert.equal(code, 2, stdout);
-      assert.match(stdout, /config_invalid.*older version of zkraft/s);
-      assert.deepEqual(readdirSync(dir, { recursive: true }), files);
-    });
-  }
 });
 
 function writeForged(dir: string): string {

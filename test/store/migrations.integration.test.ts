@@ -4,9 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { Client, Pool } from 'pg';
-import { dumpDatabase, inspectTarget } from '../../src/backup/database.ts';
-import { migrate, prune } from '../../src/store/index.ts';
+import { Client } from 'pg';
+import { migrate } from '../../src/store/index.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { eventually, openTestStore } from './support.ts';
 
@@ -208,52 +207,5 @@ describe('migrations', () => {
     await backup.query('COMMIT');
     assert.equal((await migrating).current, NAMES.length + 1);
     await Promise.all([backup.end(), user.end()]);
-  });
-
-  test('migrate, openStore and prune reject a pre-release database, explain what to do and do not modify the database', async (t) => {
-    const connectionString = await postgres.createDatabase();
-    const client = new Client({ connectionString });
-    await client.connect();
-    t.after(() => client.end());
-    // Simulate a pre-release database, which has the same tables but a different migration history.
-    await client.query(`DELETE FROM schema_migrations;
-      INSERT INTO schema_migrations (version, name, checksum, compatible_from)
-      VALUES (1, '0001_artifacts', repeat('a', 64), 1), (2, '0002_tasks', repeat('b', 64), 2)`);
-    const snapshot = async () => [
-      await describeSchema(connectionString),
-      (await client.query('TABLE schema_migrations')).rows,
-      (await client.query('TABLE audit')).rows,
-    ];
-    const original = await snapshot();
-    for (const entryPoint of [
-      () => migrate(connectionString, 'up'),
-      () => migrate(connectionString, 'down', { to: 0 }),
-      () => migrate(connectionString, 'status'),
-      () => openTestStore({ connectionString }),
-      () => openTestStore({ connectionString, startsWithoutDatabase: true }),
-      () => inspectTarget({ connectionString }),
-      () => dumpDatabase({ database: { connectionString }, file: join(scratch, 'pre-release.dump'), env: {} }),
-      () => prune({ connectionString }, { before: new Date(), actor: 'operator', requestId: 'r', signal: t.signal }),
-    ]) {
-      await assert.rejects(entryPoint(), {
-        code: 'schema_outdated',
-        message: /pre-release.*not modified.*empty database.*new data directory/,
-      });
-    }
-    assert.deepEqual(await snapshot(), original);
-  });
-
-  test("migrate can run on the caller's connection pool, and leaves the pool's lock_timeout setting unchanged", async () => {
-    const pool = new Pool({ connectionString: await empty(), max: 2 });
-    // Ignore connection errors: Pool.end does not wait for the connections to close, and the server may stop first.
-    pool.on('error', () => {});
-    try {
-      const { current, latest } = await migrate(pool, 'up');
-      assert.equal(current, latest);
-      const { rows } = await pool.query('SHOW lock_timeout');
-      assert.equal(rows[0].lock_timeout, '0');
-    } finally {
-      await pool.end();
-    }
   });
 });

@@ -8,8 +8,8 @@
  */
 import type { Failure, FailureHistory, Fault, TaskPayload } from '../../tasks/index.ts';
 
-/** State version of a new cluster. Lower numbers belong to unsupported pre-release formats. See versions.ts. */
-export const FIRST_STATE_VERSION = 4;
+/** State version of a new cluster. See versions.ts. */
+export const FIRST_STATE_VERSION = 1;
 
 /**
  * A worker's exclusive right to prove one task. `epoch` is the index of the log entry that granted the lease. The tasks

@@ -13,7 +13,7 @@ import type { CommandKind } from './commands.ts';
 import { FIRST_STATE_VERSION } from './model.ts';
 
 /** Highest state version that this release supports. */
-export const STATE_VERSION = 4;
+export const STATE_VERSION = 1;
 
 /** For each command added after `FIRST_STATE_VERSION`, the state version that introduced the command. */
 const INTRODUCED_IN: Readonly<Partial<Record<CommandKind, number>>> = {};
@@ -30,14 +30,10 @@ export const STATE_VERSIONS: StateVersions = {
   since: (kind) => INTRODUCED_IN[kind] ?? FIRST_STATE_VERSION,
 };
 
-/** Throws `upgrade_needed` for a version above `supported`, and `log_corrupt` for an obsolete or invalid version. */
+/** Throws `upgrade_needed` for a version above `supported`, and `log_corrupt` for an invalid version. */
 export function checkStateVersion(version: number, supported: number): void {
   if (!Number.isSafeInteger(version) || version < FIRST_STATE_VERSION) {
-    throw new ZkraftError(
-      'log_corrupt',
-      `the replicated state has version ${version}, but this release requires at least ${FIRST_STATE_VERSION}; ` +
-        'this state cannot be upgraded, so create a new cluster with empty Raft directories and a new database',
-    );
+    throw new ZkraftError('log_corrupt', `the replicated state has the invalid version ${version}`);
   }
   if (version > supported) {
     throw new ZkraftError(

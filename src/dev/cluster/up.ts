@@ -15,7 +15,7 @@ import { isPortFree, type Logger, makeDirectory, ZkraftError } from '../../commo
 import { envOf, SETTING_KEYS } from '../../config/index.ts';
 import { ServiceGroup, waitForWorkers } from '../../launch/lifecycle.ts';
 import { migrate } from '../../store/index.ts';
-import { checkDataFormat, openStoreWithKeyFile, publishKeys } from '../data-directory.ts';
+import { openStoreWithKeyFile, publishKeys } from '../data-directory.ts';
 import { encryptionKeyFile, settingsFile } from '../local-network.ts';
 import { startPrivatePostgres } from '../postgres/index.ts';
 import { ensureCertificates } from './certificates.ts';
@@ -87,7 +87,6 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
     options.onProgress?.(fraction, stage);
   };
   await clearPreviousRun(dir, logger);
-  for (const { name, kind } of plan) if (kind === 'coordinator') checkDataFormat(dir, join(name, 'raft'), 'dir');
   try {
     checkRaftPortsUnchanged(dir, plan);
     await checkPortsFree(plan);

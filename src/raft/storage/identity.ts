@@ -3,7 +3,7 @@ import { sha256Hex, ZkraftError } from '../../common/index.ts';
 import type { LogIdentity } from './log-storage.ts';
 
 export const IDENTITY_FILE = 'identity.json';
-const FORMAT_VERSION = 4;
+const FORMAT_VERSION = 1;
 const NAME_MAX = 128;
 
 export function checkIdentity(identity: LogIdentity): void {
@@ -37,16 +37,6 @@ export function decodeIdentity(bytes: Uint8Array): LogIdentity {
     json = JSON.parse(Buffer.from(bytes).toString('utf8'));
   } catch {
     throw damaged('is not valid JSON');
-  }
-  if (typeof json.version === 'number' && json.version > 0 && json.version < FORMAT_VERSION) {
-    // If the checksum is valid for the current format version, the older version number is a result of corruption.
-    if (json.sha256 === sha256Hex(canonical(json as LogIdentity))) throw damaged('has a corrupt format version');
-    throw new ZkraftError(
-      'config_invalid',
-      `the Raft directory uses an older format (${json.version}), which this version cannot read. Finish all tasks with ` +
-        'the version that wrote the directory, then move the directory aside and start with a new database',
-      { field: 'raft_dir' },
-    );
   }
   if (json.version !== FORMAT_VERSION) {
     throw damaged(`has format ${String(json.version)}; this version of zkraft reads only format ${FORMAT_VERSION}`);

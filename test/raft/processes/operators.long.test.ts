@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { WITHOUT_OPENSSL } from '../../support/certificates.ts';
@@ -231,11 +230,6 @@ describe('zkraft admin raft error reporting', { skip: WITHOUT_OPENSSL }, () => {
       2,
       /contains no Raft log; specify the Raft directory of a node/,
     );
-    const single = join(fixture.root, 'single');
-    mkdirSync(join(single, 'log'), { recursive: true });
-    writeFileSync(join(single, 'log', 'CURRENT'), '');
-    writeFileSync(join(single, 'identity.json'), JSON.stringify({ version: 1, clusterId: 'c', nodeId: 'a' }));
-    await assertFails(inspect(single), 'config_invalid', 2, /uses an older format \(1\)/);
     const info = ['admin', 'raft', 'snapshot-info', '--dir', fixture.dir('w'), '--json'];
     await assertFails(zkraft(info), 'config_invalid', 2, /waiting to join a cluster and has no log yet/);
   });

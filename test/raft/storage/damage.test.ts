@@ -98,6 +98,10 @@ describe('log corruption detection', () => {
         disk.damage('identity.json', (bytes) => Buffer.from(Buffer.from(bytes).toString().replace('7d7f', '7d7e'))),
       /identity.json fails its checksum/,
     ],
+    'an identity file in a newer format': [
+      (disk) => disk.damage('identity.json', () => Buffer.from('{"version":2}')),
+      /identity.json has format 2; this version of zkraft reads only format 1/,
+    ],
     'an identity file with invalid JSON': [
       (disk) => disk.damage('identity.json', () => Buffer.from('{')),
       /is not valid JSON/,
