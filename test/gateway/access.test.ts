@@ -55,7 +55,7 @@ describe('gateway bind address', () => {
 
 describe('API keys', () => {
   test('a missing, wrong or malformed Authorization header returns 401 before the body is parsed [mutant:authentication-skipped]', () =>
-    withGateway({ authentication: KEYS }, async ({ gateway, tasks }) => {
+    withGateway({ authentication: KEYS }, async ({ gateway, countTasks }) => {
       for (const headers of [
         {},
         { authorization: 'Bearer wrong' },
@@ -68,7 +68,7 @@ describe('API keys', () => {
         assert.deepEqual([response.status, response.json.code], [401, 'unauthenticated']);
         assert.equal(response.headers.get('www-authenticate'), 'Bearer');
       }
-      assert.equal(tasks.rows.size, 0);
+      assert.equal(await countTasks(), 0);
     }));
 
   test('owners see only their own tasks, and requests are not deduplicated across owners', () =>
@@ -332,18 +332,18 @@ describe('pending task limit', () => {
 
   test('submissions over the pending task limit get 429 until tasks finish, and each batch item counts towards the limit', async (t) => {
     const clock = freezeClock(t);
-    const { gateway, tasks } = await testGateway({ 'server.pending_tasks_max': 3 });
+    const { gateway, finish } = await testGateway({ 'server.pending_tasks_max': 3 });
     const submitWith = (fields: object) => submit(gateway.url, { leaves: ['1', '2', '3', '4'], ...fields });
     try {
-      assert.equal((await submitWith({ leaf_index: 0 })).status, 202);
+      const first = await submitWith({ leaf_index: 0 });
+      assert.equal(first.status, 202);
       const batch = await submitWith({ leaf_indices: [0, 1, 2] });
       assert.deepEqual([batch.status, batch.json.code], [429, 'backlog_full']);
       assert.ok(batch.headers.get('retry-after'));
       for (const index of [1, 2]) assert.equal((await submitWith({ leaf_index: index })).status, 202);
       assert.equal((await submitWith({ leaf_index: 3 })).status, 429);
       assert.equal((await submitWith({ leaf_index: 2 })).status, 200, 'a duplicate is exempt from the limit');
-      const [id, row] = [...tasks.rows][0] ?? assert.fail();
-      tasks.rows.set(id, { ...row, status: 'completed' });
+      await finish(first.json.task_id, { status: 'completed' });
       clock.advance(1_050);
       assert.equal((await submitWith({ leaf_index: 3 })).status, 202);
     } finally {
@@ -353,13 +353,15 @@ describe('pending task limit', () => {
 
   test('a resubmitted task counts towards the pending task limit', async (t) => {
     freezeClock(t);
-    const { gateway, tasks } = await testGateway({ 'server.pending_tasks_max': 3 });
+    const { gateway, finish } = await testGateway({ 'server.pending_tasks_max': 3 });
     t.after(() => gateway.close());
-    for (const index of [0, 1]) await submit(gateway.url, { leaves: ['1', '2'], leaf_index: index });
+    const ids: string[] = [];
+    for (const leaf_index of [0, 1])
+      ids.push((await submit(gateway.url, { leaves: ['1', '2'], leaf_index })).json.task_id);
     // The clock is frozen, so the gateway does not recount and its estimate still includes both failed tasks.
-    for (const [id, row] of tasks.rows) tasks.rows.set(id, { ...row, status: 'failed' });
+    for (const id of ids) await finish(id, { status: 'failed' });
     const statuses: number[] = [];
-    for (const id of [...tasks.rows.keys()]) {
+    for (const id of ids) {
       statuses.push((await fetch(`${gateway.url}/api/v1/tasks/${id}/resubmit`, { method: 'POST' })).status);
     }
     assert.deepEqual(statuses, [202, 429]);

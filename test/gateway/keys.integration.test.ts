@@ -7,12 +7,11 @@ import { after, before, describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'pg';
 import { sha256Hex } from '../../src/common/index.ts';
-import { silentLogger } from '../../src/common/logging/index.ts';
-import { type Gateway, type GatewayOptions, type KeyLookup, startGateway } from '../../src/gateway/index.ts';
+import type { Gateway, GatewayOptions, KeyLookup } from '../../src/gateway/index.ts';
 import { newApiKey, openStore, type Scope, type Store } from '../../src/store/index.ts';
 import { encryptionKeys } from '../support/encryption.ts';
 import { auditRows, type DedicatedPostgres, startDedicatedPostgres } from '../support/postgres.ts';
-import { freezeClock, get, hasher, memoryArtifacts, submit, testGateway, until } from './support.ts';
+import { freezeClock, gatewayOn, get, submit, testGateway, until } from './support.ts';
 
 const AUDIT_IDENTITY = { actor: 'operator', requestId: 'test' };
 const bearer = (key: string) => ({ authorization: `Bearer ${key}` });
@@ -29,19 +28,8 @@ describe('database API keys', () => {
     postgres = await startDedicatedPostgres();
     connectionString = await postgres.createDatabase();
     store = await openStore({ encryptionKeys, connectionString, statementTimeoutMs: 60_000 });
-    gateway = await startGateway({
-      'server.port': 0,
-      tasks: store.tasks,
-      batches: store.batches,
-      health: store,
-      monitoring: store.monitoring,
-      artifacts: memoryArtifacts(),
-      trees: store.trees,
-      uploads: store.uploads,
-      hasher,
-      logger: silentLogger,
+    gateway = await gatewayOn(store, {
       authentication: { mode: 'keys', keys: [{ name: 'file', sha256: sha256Hex('file-key') }], lookup: store.keys },
-      'rate_limit.enabled': false,
     });
   });
   after(async () => {

@@ -31,8 +31,8 @@ describe('malformed requests', () => {
 
   for (const { name, code, messagePattern, pieces } of MALFORMED) {
     test(`the gateway returns ${code} for ${name}`, async () => {
-      const { gateway, tasks, batches } = code === 'request_timeout' ? shortTimeout : fixture;
-      const rowsBefore = tasks.rows.size + batches.stored.size;
+      const { gateway, countTasks } = code === 'request_timeout' ? shortTimeout : fixture;
+      const rowsBefore = await countTasks();
       const response = parseRaw(await raw(gateway.port, pieces));
       assert.equal(response.json.code, code, JSON.stringify(response.json));
       assert.ok(isErrorCode(code));
@@ -44,7 +44,7 @@ describe('malformed requests', () => {
       assert.equal(response.headers.get('x-request-id') ?? response.json.request_id, response.json.request_id);
       if (messagePattern) assert.match(response.json.error, messagePattern);
       assert.ok(response.json.error.length < 600, 'the message must not quote the body');
-      assert.equal(tasks.rows.size + batches.stored.size, rowsBefore, 'nothing may be stored');
+      assert.equal(await countTasks(), rowsBefore, 'nothing may be stored');
 
       const live = await get(fixture.gateway.url, '/livez');
       assert.equal(live.status, 200, 'the gateway must still respond');

@@ -12,7 +12,7 @@ import { makeMerkleKeys } from '../support/merkle-circuits.ts';
 import { auditRows, startTestPostgres } from '../support/postgres.ts';
 import { scaled } from '../support/scale.ts';
 import { assigned, completed, failed, sampleBatch, sampleTask } from '../support/store-samples.ts';
-import { testGateway, withGateway } from './support.ts';
+import { gatewayOn, withGateway } from './support.ts';
 
 const CLUSTER = { clusterId: 'cluster-1', generation: 1 };
 const cleanUps: (() => Promise<unknown>)[] = [];
@@ -30,10 +30,7 @@ before(async () => {
   await pg.connect();
   await publishCircuit(keys.store, store.artifacts, 'merkle-4');
   await store.scheduling.claimCluster(CLUSTER.clusterId);
-  const { gateway } = await testGateway({
-    tasks: store.tasks,
-    batches: store.batches,
-    monitoring: store.monitoring,
+  const gateway = await gatewayOn(store, {
     authentication: { mode: 'keys', keys: [], lookup: store.keys },
   });
   ({ url } = gateway);

@@ -19,7 +19,7 @@ import { zkraft } from '../support/cli.ts';
 import { startDedicatedPostgres, startTestPostgres } from '../support/postgres.ts';
 import { assigned, completed, failed, sampleBatch, sampleTask } from '../support/store-samples.ts';
 import { isSignedWith, startWebhookReceiver } from '../support/webhook-receiver.ts';
-import { get, testGateway, until } from './support.ts';
+import { gatewayOn, get, testGateway, until } from './support.ts';
 
 const postgres = await startTestPostgres();
 after(() => postgres.stop());
@@ -67,11 +67,10 @@ async function setUp(t: TestContext, existingDatabase?: string) {
     },
     /** Starts a gateway with its own store. */
     gateway: async (limits: GatewayOptions['notificationLimits'] = {}) => {
-      const { notifications, keys } = await open();
-      const { gateway } = await testGateway({
-        notifications,
+      const own = await open();
+      const gateway = await gatewayOn(own, {
         notificationLimits: { ...LIMITS, ...limits },
-        authentication: { mode: 'keys', keys: KEYS, lookup: keys },
+        authentication: { mode: 'keys', keys: KEYS, lookup: own.keys },
       });
       cleanups.push(() => gateway.close());
       const [alice, bob] = KEYS.map(({ name }) => createClient({ url: gateway.url, apiKey: name })) as [Client, Client];

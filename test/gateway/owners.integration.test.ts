@@ -9,7 +9,7 @@ import { openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
 import { auditRows, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { completed, failed } from '../support/store-samples.ts';
-import { HOUR_MS, testGateway, until } from './support.ts';
+import { gatewayOn, HOUR_MS, until } from './support.ts';
 
 const CLUSTER = { clusterId: 'owners', generation: 1 };
 const LEAVES = Array.from({ length: 8 }, (_, i) => BigInt(i + 1));
@@ -44,13 +44,12 @@ before(async () => {
   connectionString = await postgres.createDatabase();
   store = await openTestStore({ connectionString });
   await store.scheduling.claimCluster(CLUSTER.clusterId);
-  ({ gateway } = await testGateway({
-    ...{ tasks: store.tasks, batches: store.batches, trees: store.trees, owners: store.owners },
+  gateway = await gatewayOn(store, {
     authentication: { mode: 'keys', keys: [], lookup: store.keys },
     'server.daily_proofs_max': 100,
     'server.task_retention': HOUR_MS,
     maintenanceIntervalMs: 100,
-  }));
+  });
   admin = await addOwner('root', ['admin']);
 });
 after(async () => {

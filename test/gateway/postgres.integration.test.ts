@@ -4,12 +4,11 @@ import { after, before, beforeEach, describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'pg';
 import { packElements } from '../../src/common/index.ts';
-import { silentLogger } from '../../src/common/logging/index.ts';
-import { type Gateway, startGateway } from '../../src/gateway/index.ts';
+import type { Gateway } from '../../src/gateway/index.ts';
 import { openStore, type Store } from '../../src/store/index.ts';
 import { encryptionKeys } from '../support/encryption.ts';
 import { type DedicatedPostgres, startDedicatedPostgres } from '../support/postgres.ts';
-import { get, hasher, memoryArtifacts, submit, until } from './support.ts';
+import { gatewayOn, get, submit, until } from './support.ts';
 
 describe('gateway with PostgreSQL', () => {
   let postgres: DedicatedPostgres;
@@ -22,20 +21,7 @@ describe('gateway with PostgreSQL', () => {
     postgres = await startDedicatedPostgres();
     connectionString = await postgres.createDatabase();
     store = await openStore({ encryptionKeys, connectionString, statementTimeoutMs: 60_000 });
-    gateway = await startGateway({
-      'server.port': 0,
-      tasks: store.tasks,
-      batches: store.batches,
-      health: store,
-      monitoring: store.monitoring,
-      artifacts: memoryArtifacts(),
-      trees: store.trees,
-      uploads: store.uploads,
-      hasher,
-      logger: silentLogger,
-      authentication: { mode: 'none' },
-      'rate_limit.enabled': false,
-    });
+    gateway = await gatewayOn(store);
   });
   after(async () => {
     await gateway?.close();

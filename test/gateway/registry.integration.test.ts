@@ -27,7 +27,7 @@ import { zkraft } from '../support/cli.ts';
 import { BENIGN_INPUT, hostileCircuit } from '../support/hostile-calculators.ts';
 import { auditRows, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { upload } from '../support/uploads.ts';
-import { type JsonResponse, testGateway, until } from './support.ts';
+import { gatewayOn, type JsonResponse, until } from './support.ts';
 
 const fileOf = (bytes: Uint8Array) => ({ digest: sha256Hex(bytes), bytes: bytes.length });
 const COMMON = { version: 1, proofSystem: 'groth16', curve: 'bn254', constraints: 3, wires: 4 } as const;
@@ -87,12 +87,8 @@ let alice: Caller;
 const gateways: Gateway[] = [];
 
 async function start(options: Partial<GatewayOptions> = {}): Promise<Gateway> {
-  const { gateway } = await testGateway({
-    tasks: store.tasks,
-    batches: store.batches,
-    health: store,
+  const gateway = await gatewayOn(store, {
     artifacts: store.artifacts,
-    uploads: store.uploads,
     authentication: { mode: 'keys', keys: [], lookup: store.keys },
     validate: acceptFiles,
     ...options,

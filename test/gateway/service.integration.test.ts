@@ -20,7 +20,7 @@ const BODY = { leaves: ['1', '2', '3'], leaf_index: 1 };
 
 describe('health', () => {
   test('/health and /ready return 503 while the database is unavailable, but /livez still returns 200', (t) =>
-    withGateway({}, async ({ gateway, tasks }) => {
+    withGateway({}, async ({ gateway, store }) => {
       const clock = freezeClock(t);
       const statuses = async () => {
         clock.advance(300);
@@ -29,7 +29,8 @@ describe('health', () => {
         );
       };
       assert.deepEqual(await statuses(), [200, 200, 200]);
-      tasks.failure = new ZkraftError('database_unavailable', 'PostgreSQL cannot be reached');
+      const outage = new ZkraftError('database_unavailable', 'PostgreSQL cannot be reached');
+      const ping = t.mock.method(store, 'ping', () => Promise.reject(outage));
       assert.deepEqual(await statuses(), [200, 503, 503]);
       const { json, headers } = await get(gateway.url, '/health');
       assert.deepEqual(
@@ -37,7 +38,7 @@ describe('health', () => {
         [false, 'database_unavailable', 'unavailable', { database: 'database_unavailable' }],
       );
       assert.ok(headers.get('retry-after'));
-      tasks.failure = undefined;
+      ping.mock.restore();
       assert.deepEqual(await statuses(), [200, 200, 200]);
     }));
 
@@ -464,8 +465,8 @@ describe('the OpenAPI document', () => {
 
   for (const code of ['schema_outdated', 'overloaded'] as const) {
     test(`the OpenAPI document lists ${code}, which /health and /ready can return`, () =>
-      withGateway({}, async ({ gateway, tasks }) => {
-        tasks.failure = new ZkraftError(code, 'the database check failed');
+      withGateway({}, async ({ gateway, store }) => {
+        store.ping = () => Promise.reject(new ZkraftError(code, 'the database check failed'));
         for (const path of ['/health', '/ready']) {
           const { status, json } = await get(gateway.url, path);
           assert.deepEqual([status, json.code], [503, code]);
@@ -477,8 +478,8 @@ describe('the OpenAPI document', () => {
 
   for (const code of ['encryption_key_missing', 'encryption_key_wrong', 'data_corrupt'] as const) {
     test(`the OpenAPI document lists ${code}, which the key check of /ready can return`, () =>
-      withGateway({}, async ({ gateway, tasks }) => {
-        tasks.checkEncryptionKey = () => Promise.reject(new ZkraftError(code, 'the key check failed'));
+      withGateway({}, async ({ gateway, store }) => {
+        store.checkEncryptionKey = () => Promise.reject(new ZkraftError(code, 'the key check failed'));
         const { status, json } = await get(gateway.url, '/ready');
         assert.deepEqual([status, json.code], [503, code]);
         const { schema } = document.paths['/ready'].get.responses[503].content['application/json'];

@@ -1,205 +1,33 @@
-/** Gateway test fixtures: in-memory stores, reference Merkle paths, a fake clock, and HTTP and raw socket clients. */
-import { randomUUID } from 'node:crypto';
+/**
+ * Gateway test fixtures: a gateway with a database, reference Merkle paths, a fake clock, and HTTP and raw socket
+ * clients.
+ */
 import { connect } from 'node:net';
-import type { TestContext } from 'node:test';
+import { after, type TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { sha256Hex, toHex, ZkraftError } from '../../src/common/index.ts';
+import { sha256Hex, ZkraftError } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { type Gateway, type GatewayOptions, startGateway } from '../../src/gateway/index.ts';
 import type { CircuitManifest } from '../../src/prover/artifacts/types.ts';
 import { estimateCost, TreeHasher } from '../../src/prover/index.ts';
 import type { MerklePath } from '../../src/prover/types.ts';
 import type {
-  CancelOutcome,
   CircuitStore,
   CircuitVersion,
-  InsertOutcome,
   NetworkArtifacts,
-  NewTask,
   RegistrationStore,
-  ResubmitOptions,
-  ResubmitOutcome,
-  TaskListQuery,
-  TaskRow,
-  TaskStore,
-  TaskSummary,
-  TreeStore,
+  Store,
+  TaskProjection,
 } from '../../src/store/index.ts';
-import { MemoryBatches } from './memory-batches.ts';
+import { HOUR_MS, openTestStore } from '../store/support.ts';
+import { execute, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { completed, failed, pending } from '../support/store-samples.ts';
 
-/** A timeout that never fires during a test. */
-export const HOUR_MS = 3_600_000;
-
-/** An in-memory TaskStore with owner isolation, deduplication by content hash and idempotency key conflicts. */
-class MemoryTasks {
-  readonly rows = new Map<string, TaskRow>();
-  readonly submitted: NewTask[] = [];
-  readonly waiting = new Set<() => void>();
-  /** If set, the methods that insert, list, count or read tasks reject with this error. */
-  failure: Error | undefined;
-  readonly #byContent = new Map<string, string>();
-  readonly #byKey = new Map<string, string>();
-
-  async insert(task: NewTask): Promise<InsertOutcome> {
-    this.#check();
-    this.submitted.push(task);
-    const content = `${task.owner} ${toHex(task.contentHash)}`;
-    const key = task.idempotencyKey === undefined ? undefined : `${task.owner} ${task.idempotencyKey}`;
-    const keyed = key === undefined ? undefined : this.#byKey.get(key);
-    if (keyed !== undefined && keyed !== content) {
-      throw new ZkraftError('idempotency_conflict', 'this idempotency key was used with another body; use a new key');
-    }
-    if (key !== undefined) this.#byKey.set(key, content);
-    const existing = this.rows.get(this.#byContent.get(content) ?? '');
-    if (existing && existing.status !== 'failed' && existing.status !== 'cancelled' && !task.fresh) {
-      return { task: existing, created: false };
-    }
-    const row: TaskRow = {
-      ...task,
-      id: randomUUID(),
-      status: 'pending',
-      attempt: 0,
-      workerId: undefined,
-      proof: undefined,
-      publicSignals: undefined,
-      errorCode: undefined,
-      errorMessage: undefined,
-      createdAt: new Date(),
-      startedAt: undefined,
-      completedAt: undefined,
-      cancelRequestedAt: undefined,
-      cancelRequestedBy: undefined,
-      resubmittedFrom: undefined,
-    };
-    this.rows.set(row.id, row);
-    this.#byContent.set(content, row.id);
-    return { task: row, created: true };
-  }
-
-  async list(owner: string, { status, after, limit }: TaskListQuery): Promise<readonly TaskSummary[]> {
-    this.#check();
-    const key = ({ createdAt, id }: { createdAt: Date; id: string }) => `${createdAt.toISOString()} ${id}`;
-    return [...this.rows.values()]
-      .filter((row) => row.owner === owner && (status === undefined || row.status === status))
-      .filter((row) => after === undefined || key(row) < key(after))
-      .sort((a, b) => (key(a) < key(b) ? 1 : -1))
-      .slice(0, limit);
-  }
-
-  async findSameTask(task: NewTask): Promise<TaskRow | undefined> {
-    return task.fresh
-      ? undefined
-      : this.rows.get(this.#byContent.get(`${task.owner} ${toHex(task.contentHash)}`) ?? '');
-  }
-
-  async findByIdempotencyKey(owner: string, key: string): Promise<string | undefined> {
-    return this.#byContent.get(this.#byKey.get(`${owner} ${key}`) ?? '');
-  }
-
-  async deleteFinished(_owner: string, id: string): Promise<boolean> {
-    return this.rows.delete(id);
-  }
-
-  async taskHistory(): Promise<undefined> {
-    return undefined;
-  }
-
-  async eraseInputs(): Promise<boolean> {
-    return false;
-  }
-
-  async pruneFinished(): Promise<boolean> {
-    return false;
-  }
-
-  async countPendingOf(owner: string, atMost: number): Promise<number> {
-    this.#check();
-    const waiting = [...this.rows.values()].filter((row) => row.owner === owner && row.status === 'pending');
-    return Math.min(atMost, waiting.length);
-  }
-
-  async find(owner: string, id: string): Promise<TaskRow | undefined> {
-    this.#check();
-    const row = this.rows.get(id);
-    return row?.owner === owner ? row : undefined;
-  }
-
-  async requestCancel(owner: string, id: string): Promise<CancelOutcome | undefined> {
-    const task = await this.find(owner, id);
-    if (task === undefined) return undefined;
-    if (['completed', 'failed', 'cancelled'].includes(task.status)) return { task, outcome: 'finished' };
-    if (task.cancelRequestedAt !== undefined) return { task, outcome: 'already_requested' };
-    const updated = { ...task, cancelRequestedAt: new Date(), cancelRequestedBy: owner };
-    this.rows.set(id, updated);
-    return { task: updated, outcome: 'requested' };
-  }
-
-  async resubmit(
-    owner: string,
-    id: string,
-    requestId: string,
-    { admit }: ResubmitOptions = {},
-  ): Promise<ResubmitOutcome | undefined> {
-    const task = await this.find(owner, id);
-    if (task === undefined) return undefined;
-    if (task.status !== 'failed' && task.status !== 'cancelled') return { task, outcome: 'rejected' };
-    const existing = [...this.rows.values()].find(
-      (row) => row.resubmittedFrom === id && row.status !== 'failed' && row.status !== 'cancelled',
-    );
-    if (existing) return { task: existing, outcome: 'duplicate' };
-    await admit?.(task);
-    const resubmitted: TaskRow = {
-      ...task,
-      id: randomUUID(),
-      status: 'pending',
-      errorCode: undefined,
-      errorMessage: undefined,
-      completedAt: undefined,
-      requestId,
-      resubmittedFrom: id,
-    };
-    this.rows.set(resubmitted.id, resubmitted);
-    return { task: resubmitted, outcome: 'created' };
-  }
-
-  async waitTerminal(owner: string, id: string, timeoutMs: number, signal?: AbortSignal): Promise<TaskRow | undefined> {
-    this.#check();
-    await new Promise<void>((resolve) => {
-      const done = (): void => {
-        clearTimeout(timer);
-        this.waiting.delete(done);
-        resolve();
-      };
-      const timer = setTimeout(done, timeoutMs);
-      this.waiting.add(done);
-      signal?.addEventListener('abort', done, { once: true });
-      if (signal?.aborted) done();
-    });
-    return await this.find(owner, id);
-  }
-
-  async checkEncryptionKey(): Promise<void> {}
-
-  async ping(): Promise<void> {
-    this.#check();
-  }
-
-  /** Finishes a task as the coordinator would, and wakes all waiters. */
-  end(id: string, change: Partial<TaskRow>): void {
-    const row = this.rows.get(id);
-    if (!row) throw new Error(`no task ${id}`);
-    this.rows.set(id, { ...row, completedAt: new Date(), ...change });
-    for (const done of [...this.waiting]) done();
-  }
-
-  #check(): void {
-    if (this.failure) throw this.failure;
-  }
-}
+export { HOUR_MS };
 
 export const VKEY_TEXT = '{"protocol": "groth16",\n "curve": "bn128", "nPublic": 2, "IC": []}';
 
-/** Casts a partial store to the full store type. Tests that run without PostgreSQL need only some of the methods. */
+/** Casts a partial store to the full store type. Placeholder circuits need only some of the methods. */
 const partialStore = <T>(methods: Partial<T>): T => methods as T;
 
 /** Creates a read-only artifact store with a placeholder Merkle circuit for each depth. */
@@ -270,20 +98,6 @@ export function memoryArtifacts(depths: readonly number[] = [8, 10]): NetworkArt
 /** A hasher without threads, which therefore does not need to be closed. */
 export const hasher = await TreeHasher.create({ threads: 0 });
 
-/** A tree store whose methods all reject with `tree_not_found`. Tests of stored trees use PostgreSQL. */
-const noTrees = new Proxy({} as TreeStore, {
-  get: () => () => Promise.reject(new ZkraftError('tree_not_found', 'tree not found')),
-});
-
-const noUploads = new Proxy({} as GatewayOptions['uploads'], {
-  get: () => () => Promise.reject(new ZkraftError('upload_not_found', 'upload not found')),
-});
-
-const noNotifications = {
-  events: { prune: async () => false },
-  webhooks: { isInUse: async () => false, prune: async () => false },
-} as unknown as NonNullable<GatewayOptions['notifications']>;
-
 /** Computes a path in a tree of depth 8 with third-party libraries. */
 export async function referencePath(leaves: readonly string[], leafIndex: number): Promise<MerklePath> {
   const { ReferenceTree } = await import('../support/reference-trees.ts');
@@ -293,26 +107,13 @@ export async function referencePath(leaves: readonly string[], leafIndex: number
   return { root, leaf, leafIndex, siblings };
 }
 
-export interface TestGateway {
-  readonly gateway: Gateway;
-  readonly batches: MemoryBatches;
-  readonly tasks: MemoryTasks;
-}
-
-/** Starts a gateway with in-memory stores on a free loopback port. Rate limiting is off by default. */
-export async function testGateway(options: Partial<GatewayOptions> = {}): Promise<TestGateway> {
-  const tasks = new MemoryTasks();
-  const batches = new MemoryBatches();
-  const gateway = await startGateway({
+/** Starts a gateway with placeholder circuits on a free loopback port. Rate limiting is off by default. */
+export const gatewayOn = (store: Store, options: Partial<GatewayOptions> = {}): Promise<Gateway> =>
+  startGateway({
     'server.port': 0,
-    tasks: tasks as unknown as TaskStore,
-    batches: batches as unknown as GatewayOptions['batches'],
-    health: tasks,
-    monitoring: partialStore({}),
+    ...store,
+    health: store,
     artifacts: memoryArtifacts(),
-    trees: noTrees,
-    uploads: noUploads,
-    notifications: noNotifications,
     hasher,
     maintenanceIntervalMs: HOUR_MS,
     logger: silentLogger,
@@ -320,7 +121,61 @@ export async function testGateway(options: Partial<GatewayOptions> = {}): Promis
     'rate_limit.enabled': false,
     ...options,
   });
-  return { gateway, tasks, batches };
+
+/** The final state of a task. Omitted fields get sample values. */
+type Outcome = Partial<TaskProjection> & { readonly status: 'completed' | 'failed' | 'cancelled' };
+
+export interface TestGateway {
+  /** Closing the gateway also closes the store. */
+  readonly gateway: Gateway;
+  readonly store: Store;
+  /** Counts the tasks of all owners, including the items of batches. */
+  countTasks(): Promise<number>;
+  /** Finishes a task as the leader would. */
+  finish(id: string, outcome: Outcome): Promise<void>;
+  finishItem(batchId: string, position: number, outcome: Outcome): Promise<void>;
+}
+
+let postgres: Promise<TestPostgres> | undefined;
+/** The databases of closed gateways. Emptying a database is much faster than creating one. */
+const unusedDatabases: string[] = [];
+after(async () => await (await postgres)?.stop());
+
+/** Like `gatewayOn`, with a database that has no tasks and that no other open gateway uses. */
+export async function testGateway(options: Partial<GatewayOptions> = {}): Promise<TestGateway> {
+  postgres ??= startTestPostgres();
+  const connectionString = unusedDatabases.pop() ?? (await (await postgres).createDatabase());
+  await execute(connectionString, 'DELETE FROM batches; DELETE FROM tasks');
+  const store = await openTestStore({ connectionString });
+  const release = async (): Promise<void> => {
+    await store.close();
+    unusedDatabases.push(connectionString);
+  };
+  const gateway = await gatewayOn(store, options).catch(async (error) => {
+    await release();
+    throw error;
+  });
+  let closed: Promise<void> | undefined;
+  const close = (): Promise<void> => {
+    closed ??= gateway.close().then(release);
+    return closed;
+  };
+  const finish = async (id: string, outcome: Outcome): Promise<void> => {
+    const cluster = await store.scheduling.claimCluster('cluster');
+    const index = cluster.cursor + 1;
+    const row = { completed, failed, cancelled: pending }[outcome.status](id, index, outcome);
+    await store.scheduling.project(cluster, cluster.cursor, index, [row]);
+  };
+  return {
+    gateway: { ...gateway, close, [Symbol.asyncDispose]: close },
+    store,
+    countTasks: async () => (await execute(connectionString, 'SELECT FROM tasks')).length,
+    finish,
+    finishItem: async (batchId, position, outcome) => {
+      const find = 'SELECT id FROM tasks WHERE batch_id = $1 AND position = $2';
+      await finish(String((await execute(connectionString, find, [batchId, position]))[0]?.id), outcome);
+    },
+  };
 }
 
 export async function withGateway(

@@ -11,7 +11,7 @@ import { readMerkleTask } from '../../src/tasks/index.ts';
 import { openTestStore } from '../store/support.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { failed } from '../support/store-samples.ts';
-import { type JsonResponse, referencePath, testGateway, until } from './support.ts';
+import { gatewayOn, type JsonResponse, referencePath, until } from './support.ts';
 
 const LEAVES = ['11', '12', '0', '14'];
 
@@ -19,13 +19,12 @@ describe('task sources and deletion', () => {
   let postgres: TestPostgres;
   let store: Store;
   let gateway: Gateway;
-  const stores = () => ({ tasks: store.tasks, batches: store.batches, trees: store.trees });
 
   before(async () => {
     postgres = await startTestPostgres();
     store = await openTestStore({ connectionString: await postgres.createDatabase() });
     const keys = ['alice', 'bob'].map((name) => ({ name, sha256: sha256Hex(name) }));
-    ({ gateway } = await testGateway({ ...stores(), authentication: { mode: 'keys', keys } }));
+    gateway = await gatewayOn(store, { authentication: { mode: 'keys', keys } });
   });
   after(async () => {
     await gateway?.close();
@@ -181,8 +180,8 @@ describe('task sources and deletion', () => {
     const id = await created({ leaves: LEAVES, leaf_index: 1, fresh: true });
     await failPendingTasks();
     assert.equal((await read(`/tasks/${id}`)).leaf_index, 1);
-    const eraser = await testGateway({ ...stores(), 'server.task_input_retention': 0, maintenanceIntervalMs: 10 });
-    await until(async () => (await read(`/tasks/${id}`)).leaf_index === undefined).finally(eraser.gateway.close);
+    const eraser = await gatewayOn(store, { 'server.task_input_retention': 0, maintenanceIntervalMs: 10 });
+    await until(async () => (await read(`/tasks/${id}`)).leaf_index === undefined).finally(eraser.close);
     assert.equal((await read(`/tasks/${id}`)).status, 'failed');
     assertError(await call('POST', `/tasks/${id}/resubmit`), [410, 'task_input_erased'], /original request/);
   });

@@ -1,4 +1,4 @@
-/** Tests the task routes with in-memory stores: submit, status, long polls, batches, cancel, resubmit and list. */
+/** Tests the task routes: submit, status, long polls, batches, cancel, resubmit and list. */
 import assert from 'node:assert/strict';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
@@ -24,6 +24,8 @@ import {
 const BODY = { leaves: ['1', '2', '3'], leaf_index: 1 };
 const PATH = (await MerkleTree.build({ leaves: [1n, 2n, 3n], depth: 8, hasher })).path(1);
 const UNKNOWN_ID = '00000000-0000-4000-8000-000000000000';
+
+const unavailable = () => Promise.reject(new ZkraftError('database_unavailable', 'PostgreSQL cannot be reached'));
 
 describe('task submission', () => {
   let fixture: TestGateway;
@@ -80,7 +82,7 @@ describe('task submission', () => {
 
   test('repeating the submission of a failed task creates a new task', async () => {
     const first = await submit(fixture.gateway.url, BODY);
-    fixture.tasks.end(first.json.task_id, { status: 'failed', errorCode: 'attempts_exhausted', errorMessage: 'no' });
+    await fixture.finish(first.json.task_id, { status: 'failed', errorCode: 'attempts_exhausted', errorMessage: 'no' });
     assert.equal((await submit(fixture.gateway.url, BODY)).status, 202);
   });
 
@@ -104,14 +106,15 @@ describe('task submission', () => {
     assert.deepEqual([other.status, other.json.code], [404, 'circuit_not_found']);
   });
 
-  test('the gateway passes all request fields and the Merkle path to the store', async () => {
+  test('the gateway passes all request fields and the Merkle path to the store', async (t) => {
+    const insert = t.mock.method(fixture.store.tasks, 'insert');
     const external = '123';
     await submit(
       fixture.gateway.url,
       { ...BODY, priority: 3, external_hash: external },
       { 'x-request-id': 'my.request-1', 'idempotency-key': 'k' },
     );
-    const task = fixture.tasks.submitted[0];
+    const task = insert.mock.calls[0]?.arguments[0];
     const { payload, input, group, priority, circuitId, requestId, idempotencyKey, fresh } = task ?? {};
     assert.deepEqual(
       { payload, input, group, priority, circuitId, requestId, idempotencyKey, fresh },
@@ -144,17 +147,20 @@ describe('task submission', () => {
     assert.equal((await submit(fixture.gateway.url, { leaves, leaf_index: 999, depth: 10 })).status, 202);
   });
 
-  test('submissions return 503 with Retry-After during a database outage and succeed afterwards', async () => {
-    fixture.tasks.failure = new ZkraftError('database_unavailable', 'PostgreSQL cannot be reached');
+  test('submissions return 503 with Retry-After during a database outage and succeed afterwards', async (t) => {
+    t.mock.method(fixture.store.tasks, 'insert', unavailable, { times: 1 });
     const duringOutage = await submit(fixture.gateway.url, BODY);
     assert.deepEqual([duringOutage.status, duringOutage.json.code], [503, 'database_unavailable']);
     assert.match(duringOutage.headers.get('retry-after') ?? '', /^\d+$/);
-    fixture.tasks.failure = undefined;
     assert.equal((await submit(fixture.gateway.url, BODY)).status, 202);
   });
 
-  test('an unexpected exception returns 500 without revealing its message', async () => {
-    fixture.tasks.failure = new TypeError('cannot read secret of undefined');
+  test('an unexpected exception returns 500 without revealing its message', async (t) => {
+    for (const method of ['insert', 'find'] as const) {
+      t.mock.method(fixture.store.tasks, method, () =>
+        Promise.reject(new TypeError('cannot read secret of undefined')),
+      );
+    }
     for (const response of [
       await submit(fixture.gateway.url, BODY),
       await get(fixture.gateway.url, `/api/v1/tasks/${UNKNOWN_ID}`),
@@ -168,8 +174,16 @@ describe('task submission', () => {
 describe('task status', () => {
   let fixture: TestGateway;
   let id: string;
+  /** Number of calls of `waitTerminal` that have not returned. */
+  let waiters = 0;
   beforeEach(async () => {
     fixture = await testGateway({ longPollMaxMs: HOUR_MS, longPollsMax: 3, longPollsPerClientMax: 2 });
+    const { tasks } = fixture.store;
+    const waitTerminal = tasks.waitTerminal.bind(tasks);
+    tasks.waitTerminal = (...args) => {
+      waiters += 1;
+      return waitTerminal(...args).finally(() => waiters--);
+    };
     id = (await submit(fixture.gateway.url, BODY)).json.task_id;
   });
   afterEach(() => fixture.gateway.close());
@@ -178,7 +192,7 @@ describe('task status', () => {
     status: 'completed' as const,
     attempt: 1,
     workerId: 'worker-1',
-    startedAt: new Date('2026-01-02T03:04:05.678Z'),
+    startedAtMs: Date.parse('2026-01-02T03:04:05.678Z'),
     proof: packElements([1n, 2n, 3n, 4n, 5n, 6n, 7n, 8n]),
     publicSignals: packElements([11n, 0n]),
   };
@@ -199,7 +213,7 @@ describe('task status', () => {
   });
 
   test('the status response for a completed task has its proof and public signals in snarkjs format', async () => {
-    fixture.tasks.end(id, completed);
+    await fixture.finish(id, completed);
     const { json } = await get(fixture.gateway.url, `/api/v1/tasks/${id.toUpperCase()}`);
     assert.deepEqual(json.proof, {
       pi_a: ['1', '2', '1'],
@@ -219,19 +233,19 @@ describe('task status', () => {
   test("the status response includes the task's Merkle root both before and after completion", async () => {
     const root = String(PATH.root);
     assert.equal((await get(fixture.gateway.url, `/api/v1/tasks/${id}`)).json.merkle_root, root);
-    fixture.tasks.end(id, completed);
+    await fixture.finish(id, completed);
     assert.equal((await get(fixture.gateway.url, `/api/v1/tasks/${id}`)).json.merkle_root, root);
   });
 
   test('reading a failed task returns 200 with its error message and code', async () => {
-    fixture.tasks.end(id, { status: 'failed', errorCode: 'attempts_exhausted', errorMessage: 'tried 3 times' });
+    await fixture.finish(id, { status: 'failed', errorCode: 'attempts_exhausted', errorMessage: 'tried 3 times' });
     const { status, json } = await get(fixture.gateway.url, `/api/v1/tasks/${id}`);
     assert.deepEqual([status, json.success, json.status], [200, true, 'failed']);
     assert.deepEqual([json.error, json.code], ['tried 3 times', 'attempts_exhausted']);
   });
 
   const longPoll = (wait = '1h') => get(fixture.gateway.url, `/api/v1/tasks/${id}?wait=${wait}`);
-  const untilWaiters = (count: number) => until(() => fixture.tasks.waiting.size === count);
+  const untilWaiters = (count: number) => until(() => waiters === count);
   const rawLongPoll = (): Socket => {
     const socket = connect(fixture.gateway.port, '127.0.0.1');
     socket.write(`GET /api/v1/tasks/${id}?wait=1h HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n`);
@@ -241,15 +255,15 @@ describe('task status', () => {
   test('a long poll returns as soon as the task finishes', async () => {
     const waiting = longPoll();
     await untilWaiters(1);
-    fixture.tasks.end(id, completed);
+    await fixture.finish(id, completed);
     assert.equal((await waiting).json.status, 'completed');
   });
 
   test('a long poll waits for the requested time, capped at the maximum, then returns the current status', async (t) => {
     const timeouts: number[] = [];
-    t.mock.method(fixture.tasks, 'waitTerminal', (owner: string, taskId: string, timeoutMs: number) => {
+    t.mock.method(fixture.store.tasks, 'waitTerminal', (owner: string, taskId: string, timeoutMs: number) => {
       timeouts.push(timeoutMs);
-      return fixture.tasks.find(owner, taskId);
+      return fixture.store.tasks.find(owner, taskId);
     });
     for (const wait of ['200ms', '5h']) {
       const { status, json } = await longPoll(wait);
@@ -259,7 +273,7 @@ describe('task status', () => {
   });
 
   test('a long poll for a finished or unknown task returns without waiting', async () => {
-    fixture.tasks.end(id, completed);
+    await fixture.finish(id, completed);
     assert.equal((await longPoll()).json.status, 'completed');
     assert.equal((await get(fixture.gateway.url, `/api/v1/tasks/${UNKNOWN_ID}?wait=1h`)).status, 404);
   });
@@ -270,7 +284,7 @@ describe('task status', () => {
     const rejected = await longPoll();
     assert.deepEqual([rejected.status, rejected.json.code], [429, 'rate_limited']);
     assert.ok(rejected.headers.get('retry-after'));
-    fixture.tasks.end(id, completed);
+    await fixture.finish(id, completed);
     for (const response of await Promise.all(waiting)) assert.equal(response.json.status, 'completed');
     id = (await submit(fixture.gateway.url, { ...BODY, fresh: true })).json.task_id;
     assert.equal((await longPoll('1ms')).status, 200);
@@ -291,15 +305,16 @@ describe('task status', () => {
     subscribe('http.server.request.start', onRequest);
     t.after(() => unsubscribe('http.server.request.start', onRequest));
     const socket = rawLongPoll();
-    const disconnectThenFind = async () => {
+    const find = fixture.store.tasks.find.bind(fixture.store.tasks);
+    const disconnectThenFind = async (owner: string) => {
       socket.destroy();
       await once(serverSocket, 'close');
-      return fixture.tasks.rows.get(id);
+      return await find(owner, id);
     };
-    t.mock.method(fixture.tasks, 'find', disconnectThenFind, { times: 1 });
-    const waitTerminal = t.mock.method(fixture.tasks, 'waitTerminal');
+    t.mock.method(fixture.store.tasks, 'find', disconnectThenFind, { times: 1 });
+    const waitTerminal = t.mock.method(fixture.store.tasks, 'waitTerminal');
     await until(() => waitTerminal.mock.callCount() === 1);
-    assert.equal(fixture.tasks.waiting.size, 0);
+    await untilWaiters(0);
   });
 
   test('on shutdown, the gateway answers open long polls with the current task status and stops accepting requests', async () => {
@@ -311,11 +326,11 @@ describe('task status', () => {
     await assert.rejects(get(fixture.gateway.url, '/livez'));
   });
 
-  test('a long poll gets 503 if the database becomes unavailable during the wait', async () => {
+  test('a long poll gets 503 if the database becomes unavailable during the wait', async (t) => {
     const waiting = longPoll();
     await untilWaiters(1);
-    fixture.tasks.failure = new ZkraftError('database_unavailable', 'PostgreSQL cannot be reached');
-    for (const wake of fixture.tasks.waiting) wake();
+    t.mock.method(fixture.store.tasks, 'find', unavailable);
+    await fixture.finish(id, completed);
     assert.equal((await waiting).status, 503);
   });
 });
@@ -335,7 +350,7 @@ describe('leaf validation', () => {
       assert.deepEqual([status, json.code], [400, 'invalid_leaf'], leaf);
       assert.match(json.error, /leaves\[1\]/);
     }
-    assert.equal(fixture.tasks.submitted.length, 0);
+    assert.equal(await fixture.countTasks(), 0);
   });
 
   test('a submission with an out-of-range leaf index gets 400 and is not stored', async () => {
@@ -343,7 +358,7 @@ describe('leaf validation', () => {
       const { status, json } = await submit(fixture.gateway.url, { leaves: ['1', '2'], leaf_index: index });
       assert.deepEqual([status, json.code], [400, 'invalid_leaf_index']);
     }
-    assert.equal(fixture.tasks.submitted.length, 0);
+    assert.equal(await fixture.countTasks(), 0);
   });
 });
 
@@ -381,38 +396,40 @@ describe('batches', () => {
     }
     assert.equal(ids.size, 5);
     const { json } = await submit(url, { leaves: BATCH_BODY.leaves, leaf_index: 2 });
-    assert.equal(fixture.tasks.rows.has(json.task_id), true, 'leaf_index creates a single task');
+    assert.ok(await fixture.store.tasks.find('anonymous', json.task_id), 'leaf_index creates a single task');
   });
 
-  test('the status response for a batch counts its pending items and reports the error of a failed item', async () => {
+  test('the status response for a batch counts its pending items and reports the error of a failed item', async (t) => {
+    const waitBatch = t.mock.method(fixture.store.batches, 'waitBatch');
     const id = await submitted();
-    fixture.batches.end(id, 0, PROOF);
+    await fixture.finishItem(id, 0, PROOF);
     const partial = await get(url, `/api/v1/tasks/${id}`);
     assert.deepEqual([partial.json.status, partial.json.size, partial.json.counts.pending], ['in_progress', 3, 2]);
-    fixture.batches.end(id, 1, { status: 'failed', errorCode: 'attempts_exhausted', errorMessage: 'five times' });
+    await fixture.finishItem(id, 1, { status: 'failed', errorCode: 'attempts_exhausted', errorMessage: 'five times' });
     const waiting = get(url, `/api/v1/tasks/${id}?wait=20s`);
-    await until(() => fixture.batches.waiterCount === 1);
-    fixture.batches.end(id, 2, PROOF);
+    await until(() => waitBatch.mock.callCount() > 0);
+    await fixture.finishItem(id, 2, PROOF);
     const { json } = await waiting;
     assert.deepEqual([json.status, json.code], ['failed', 'attempts_exhausted']);
     assert.match(json.error, /position 1: five times/);
   });
 
-  test('batch results are returned in request order as items finish, and every page but the last has next_after', async () => {
+  test('batch results are returned in request order as items finish, and every page but the last has next_after', async (t) => {
     const id = await submitted();
     const path = `/api/v1/tasks/${id}/results`;
     assert.deepEqual([(await get(url, path)).json.results, (await get(url, path)).json.next_after], [[], -1]);
+    const batchResults = t.mock.method(fixture.store.batches, 'batchResults');
     const waiting = get(url, `${path}?after=-1&wait=20s`);
-    await until(() => fixture.batches.waiterCount === 1);
-    fixture.batches.end(id, 0, PROOF);
+    await until(() => batchResults.mock.callCount() > 0);
+    await fixture.finishItem(id, 0, PROOF);
     const first = (await waiting).json;
     assert.equal(first.results.length, 1);
     const { proof, position, leaf_index, status, public_signals } = first.results[0];
     assert.deepEqual([position, leaf_index, status, public_signals], [0, 2, 'completed', ['9', '0']]);
     assert.deepEqual(proof.pi_a, ['1', '2', '1']);
     assert.equal(first.next_after, 0);
-    fixture.batches.end(id, 1, { status: 'cancelled', errorCode: 'task_cancelled', errorMessage: 'not wanted' });
-    fixture.batches.end(id, 2, PROOF);
+    await fixture.finishItem(id, 1, { status: 'cancelled', errorCode: 'task_cancelled', errorMessage: 'not wanted' });
+    await fixture.finishItem(id, 2, PROOF);
     const rest = (await get(url, `${path}?after=0`)).json;
     assert.deepEqual(
       rest.results.map((r: { status: string; code?: string }) => [r.status, r.code]),
@@ -433,7 +450,7 @@ describe('batches', () => {
     const again = await post(url, `/api/v1/tasks/${id}/resubmit`);
     assert.deepEqual([again.status, again.json.code], [400, 'invalid_request']);
     assert.match(String(again.json.error), /send the original request/);
-    for (const position of [0, 1, 2]) fixture.batches.end(id, position, { status: 'cancelled' });
+    for (const position of [0, 1, 2]) await fixture.finishItem(id, position, { status: 'cancelled' });
     assert.equal((await post(url, `/api/v1/tasks/${id}/cancel`)).json.code, 'task_ended');
   });
 
@@ -476,12 +493,7 @@ describe('task cancellation and resubmission', () => {
   test('cancelling a finished task returns 409 task_ended and the status of the task', async () => {
     for (const status of ['completed', 'failed', 'cancelled'] as const) {
       const id = (await submit(url, { ...BODY, fresh: true })).json.task_id;
-      fixture.tasks.end(id, {
-        status,
-        proof: new Uint8Array(256),
-        publicSignals: new Uint8Array(32),
-        errorCode: 'internal',
-      });
+      await fixture.finish(id, { status });
       const { status: http, json } = await post(url, `/api/v1/tasks/${id}/cancel`);
       assert.deepEqual([http, json.code, json.status, json.success], [409, 'task_ended', status, false]);
     }
@@ -490,7 +502,7 @@ describe('task cancellation and resubmission', () => {
   test('resubmitting a failed or cancelled task creates one new task that refers to the original', async () => {
     for (const status of ['failed', 'cancelled'] as const) {
       const id = (await submit(url, { ...BODY, fresh: true })).json.task_id;
-      fixture.tasks.end(id, { status, errorCode: 'internal' });
+      await fixture.finish(id, { status, errorCode: 'internal' });
       const again = await post(url, `/api/v1/tasks/${id}/resubmit`);
       assert.equal(again.status, 202);
       assert.equal(again.headers.get('location'), `/api/v1/tasks/${again.json.task_id}`);
@@ -506,7 +518,7 @@ describe('task cancellation and resubmission', () => {
     const id = await submitted();
     const pending = await post(url, `/api/v1/tasks/${id}/resubmit`);
     assert.deepEqual([pending.status, pending.json.code, pending.json.status], [409, 'task_not_failed', 'pending']);
-    fixture.tasks.end(id, { status: 'completed', proof: new Uint8Array(256), publicSignals: new Uint8Array(32) });
+    await fixture.finish(id, { status: 'completed' });
     assert.equal((await post(url, `/api/v1/tasks/${id}/resubmit`)).json.status, 'completed');
   });
 
@@ -521,7 +533,7 @@ describe('task cancellation and resubmission', () => {
 
   test('repeating the submission of a cancelled task creates a new task', async () => {
     const id = await submitted();
-    fixture.tasks.end(id, { status: 'cancelled' });
+    await fixture.finish(id, { status: 'cancelled' });
     const again = await submit(url, BODY);
     assert.equal(again.status, 202);
     assert.notEqual(again.json.task_id, id);
@@ -541,10 +553,10 @@ describe('task cancellation and resubmission', () => {
       const as = (name: string) => ({ authorization: `Bearer key-of-${name}` });
       const id = (await submit(keyed.gateway.url, BODY, as('alice'))).json.task_id;
       assert.equal((await post(keyed.gateway.url, `/api/v1/tasks/${id}/cancel`, as('mallory'))).status, 404);
-      assert.equal(keyed.tasks.rows.get(id)?.cancelRequestedAt, undefined);
-      keyed.tasks.end(id, { status: 'failed', errorCode: 'internal' });
+      assert.equal((await keyed.store.tasks.find('alice', id))?.cancelRequestedAt, undefined);
+      await keyed.finish(id, { status: 'failed', errorCode: 'internal' });
       assert.equal((await post(keyed.gateway.url, `/api/v1/tasks/${id}/resubmit`, as('mallory'))).status, 404);
-      assert.equal(keyed.tasks.rows.size, 1);
+      assert.equal(await keyed.countTasks(), 1);
     } finally {
       await keyed.gateway.close();
     }
@@ -559,7 +571,7 @@ describe('task cancellation and resubmission', () => {
         fetch: async (input, init) => {
           const response = await fetch(input, init);
           if (calls++ > 0) return response;
-          fixture.tasks.end(id, { status, errorCode: 'internal' });
+          await fixture.finish(id, { status, errorCode: 'internal' });
           throw new TypeError('fetch failed');
         },
       });
@@ -574,7 +586,7 @@ describe('task cancellation and resubmission', () => {
     const cancellation = await client.cancelTask(id);
     assert.deepEqual([cancellation.taskId, cancellation.status], [id, 'pending']);
     assert.ok((await client.getTask(id)).cancelRequestedAt);
-    fixture.tasks.end(id, { status: 'cancelled' });
+    await fixture.finish(id, { status: 'cancelled' });
     await assert.rejects(client.cancelTask(id), { code: 'task_ended' });
     const again = await client.resubmitTask(id);
     assert.equal(again.created, true);
@@ -606,7 +618,7 @@ describe('task list', () => {
       const { json } = await submit(fixture.gateway.url, { leaves: ['1', String(i + 2)], leaf_index: 0 }, alice);
       ids.push(json.task_id);
     }
-    fixture.tasks.end(ids[3] as string, {
+    await fixture.finish(ids[3] as string, {
       status: 'failed',
       errorCode: 'attempts_exhausted',
       errorMessage: 'five times',

@@ -21,7 +21,7 @@ import { openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { completed, failed } from '../support/store-samples.ts';
-import { testGateway, until } from './support.ts';
+import { gatewayOn, until } from './support.ts';
 
 const DEPTH = 6;
 const [APPEND_2, APPEND_8, UPDATE_2] = ['merkle-append-6-2', 'merkle-append-6-8', 'merkle-update-6-2'] as const;
@@ -36,16 +36,8 @@ describe('transition chains', () => {
   let client: Client;
   const digests: Record<string, string> = {};
 
-  const startGateway = async (options: Partial<GatewayOptions> = {}) =>
-    (
-      await testGateway({
-        tasks: store.tasks,
-        batches: store.batches,
-        trees: store.trees,
-        artifacts: store.artifacts,
-        ...options,
-      })
-    ).gateway;
+  const startGateway = (options: Partial<GatewayOptions> = {}) =>
+    gatewayOn(store, { artifacts: store.artifacts, ...options });
   const clientOf = ({ url }: Gateway, apiKey = ''): Client =>
     createClient({ url, ...(apiKey && { apiKey }), retry: { retriesMax: 0 } });
 

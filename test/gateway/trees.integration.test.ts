@@ -7,8 +7,7 @@ import { text as readText } from 'node:stream/consumers';
 import { after, before, beforeEach, describe, type TestContext, test } from 'node:test';
 import { Client } from 'pg';
 import { packElements, R, toBytesBE } from '../../src/common/index.ts';
-import { silentLogger } from '../../src/common/logging/index.ts';
-import { type Gateway, type GatewayOptions, startGateway } from '../../src/gateway/index.ts';
+import type { Gateway, GatewayOptions } from '../../src/gateway/index.ts';
 import { TreeHasher, type TreeShape, zeroValueOf } from '../../src/prover/index.ts';
 import { DataKey } from '../../src/store/encryption.ts';
 import { newApiKey, type Scope, type Store } from '../../src/store/index.ts';
@@ -18,7 +17,7 @@ import { fc } from '../support/fast-check.ts';
 import { auditRows, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
 import { sampleTask } from '../support/store-samples.ts';
-import { type JsonResponse, parseRaw } from './support.ts';
+import { gatewayOn, type JsonResponse, parseRaw } from './support.ts';
 
 interface CallOptions {
   readonly via?: Gateway;
@@ -47,20 +46,9 @@ describe('stored trees', () => {
   let ownerKey: string;
 
   const start = (on: Store, options: Partial<GatewayOptions> = {}) =>
-    startGateway({
-      'server.port': 0,
-      tasks: on.tasks,
-      batches: on.batches,
-      health: on,
-      monitoring: on.monitoring,
+    gatewayOn(on, {
       artifacts: on.artifacts,
-      trees: on.trees,
-      uploads: on.uploads,
-      hasher,
-      logger: silentLogger,
       authentication: { mode: 'keys', keys: [], lookup: on.keys },
-      'rate_limit.enabled': false,
-      maintenanceIntervalMs: HOUR_MS,
       ...options,
     });
 

@@ -110,7 +110,8 @@ export function auditRows(connectionString: string, by: { target?: string; reque
   );
 }
 
-async function execute<Row = Record<string, unknown>>(
+/** Runs SQL on a new connection and returns the rows. */
+export async function execute<Row = Record<string, unknown>>(
   connectionString: string,
   sql: string,
   values: unknown[] = [],
