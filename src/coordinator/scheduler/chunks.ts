@@ -1,5 +1,5 @@
 /**
- * Groups related tasks into chunks of about two seconds of work, based on each worker's measured speed.
+ * Groups related tasks into chunks of about two seconds of work, based on each worker's measured speed (speeds.ts).
  *
  * Tasks with the same group key are much cheaper to prove together, and assigning a chunk needs only one log entry.
  * However, with large chunks a worker failure loses more work, and other workers sit idle at the end of a batch. Two
@@ -8,10 +8,7 @@
  * The store derives a task's group key from the task's owner, among other values, so a chunk never spans two owners.
  */
 
-import { LRUCache } from 'lru-cache';
 import type { ReadyTask, ScheduledVersion } from '../../store/index.ts';
-import type { LeaseRef } from '../state/index.ts';
-import { WORKER_CIRCUITS_MAX } from './fleet.ts';
 import { Heap } from './heap.ts';
 import { bytesToAdd, type WorkerView } from './policy.ts';
 
@@ -223,131 +220,5 @@ export class LookaheadBudget {
 
   #add(rows: number): void {
     this.#rows = Math.max(LOOKAHEAD_ROWS_MIN, Math.min(LOOKAHEAD_ROWS_MAX, this.#rows + rows));
-  }
-}
-
-/** Maximum number of assignments being timed. Beyond this limit, the least recently used timing is discarded. */
-const RUNNING_MAX = 10_000;
-/**
- * Normal delay between the start of proving and the worker's start report. After a slow circuit download, the worker
- * sends the report without this delay.
- */
-const START_REPORT_DELAY_MS = 200;
-
-/** Number of circuits whose average time per proof is kept. */
-const CIRCUITS_MAX = 4_096;
-/** Weight of the latest assignment in a circuit's average time per proof. */
-const SMOOTHING = 0.2;
-/** Time within which `workersWanted` workers would clear the queue. */
-const DRAIN_MS = 60_000;
-
-/** The pending tasks of one circuit, and the estimated time of each. */
-export interface QueuedWork {
-  readonly tasks: number;
-  readonly proofMs: number;
-}
-
-/**
- * Estimates the workers needed to run the current leases and clear the queue within a minute. A proof that takes longer
- * counts as one slot, because it cannot use more. Running tasks are included because the queue is empty while the
- * workers keep up with the load, and an estimate of zero would make an autoscaler remove those workers.
- */
-export function workersWanted(queue: readonly QueuedWork[], slotsUsed: number, slotsPerWorker: number): number {
-  const queuedMs = queue.reduce((sum, { tasks, proofMs }) => sum + tasks * Math.min(proofMs, DRAIN_MS), 0);
-  return Math.ceil((slotsUsed + queuedMs / DRAIN_MS) / slotsPerWorker);
-}
-
-interface Timing {
-  startedMs: number;
-  /** Time up to which `meter` has attributed the assignment's duration to its tasks. */
-  meteredMs: number;
-  completed: number;
-}
-
-/**
- * Estimates the time per proof for each worker and circuit: the duration of an assignment divided by the number of its
- * accepted proofs. Timing starts when the lease is granted, or later if the start report shows that proving was
- * delayed, for example by a proving key download.
- */
-export class WorkerSpeeds {
-  /** Assignments being timed, by lease epoch. */
-  readonly #running = new LRUCache<number, Timing>({ max: RUNNING_MAX });
-  /** Milliseconds per proof, by worker ID and circuit digest. */
-  readonly #msPerProof = new Map<string, Map<string, number>>();
-  /** Moving average of the milliseconds per proof over all workers, by circuit digest. */
-  readonly #circuitMs = new LRUCache<string, number>({ max: CIRCUITS_MAX });
-
-  /** Starts timing an assignment. Further leases of the same chunk are ignored. */
-  leased({ epoch }: LeaseRef, nowMs: number): void {
-    if (this.#running.has(epoch)) return;
-    this.#running.set(epoch, { startedMs: nowMs, meteredMs: nowMs, completed: 0 });
-  }
-
-  /** Corrects the start time of an assignment when the worker's start report arrives. */
-  started({ epoch }: LeaseRef, nowMs: number): void {
-    const work = this.#running.get(epoch);
-    if (work?.completed === 0) work.startedMs = Math.max(work.startedMs, nowMs - START_REPORT_DELAY_MS);
-  }
-
-  /**
-   * Returns the proving time of a task that ends now: the whole milliseconds since its assignment started, or since the
-   * previous task of the assignment ended. Returns undefined for a lease that a previous leader granted.
-   */
-  meter({ epoch }: LeaseRef, nowMs: number): number | undefined {
-    const work = this.#running.get(epoch);
-    if (work === undefined) return undefined;
-    const fromMs = Math.max(work.startedMs, work.meteredMs);
-    const provingMs = Math.max(0, Math.round(nowMs - fromMs));
-    work.meteredMs = fromMs + provingMs;
-    return provingMs;
-  }
-
-  /**
-   * Records an accepted proof.
-   *
-   * - `isLast`: whether no other task of the same assignment is still leased.
-   * - `elapsedMs`: time since this leader granted or inherited the lease.
-   *
-   * A lease inherited from a previous leader has no known start time, so its proof does not update the worker's speed
-   * estimate.
-   */
-  completed(
-    { workerId, epoch }: LeaseRef,
-    circuitDigest: string,
-    isLast: boolean,
-    elapsedMs: number,
-    nowMs: number,
-  ): void {
-    const work = this.#running.get(epoch);
-    if (work === undefined) return;
-    work.completed += 1;
-    if (!isLast) return;
-    const msPerProof = Math.min(elapsedMs, (nowMs - work.startedMs) / work.completed);
-    const averageMs = this.#circuitMs.get(circuitDigest) ?? msPerProof;
-    this.#circuitMs.set(circuitDigest, averageMs + SMOOTHING * (msPerProof - averageMs));
-    this.#running.delete(epoch);
-    const byCircuit = this.#msPerProof.get(workerId) ?? new Map<string, number>();
-    if (byCircuit.size >= WORKER_CIRCUITS_MAX) byCircuit.clear();
-    byCircuit.set(circuitDigest, msPerProof);
-    this.#msPerProof.set(workerId, byCircuit);
-  }
-
-  /** Discards the timings of running assignments. Called while a full disk keeps the leader from accepting proofs. */
-  discardRunning(): void {
-    this.#running.clear();
-  }
-
-  /** Estimates the time for which one proof of a circuit occupies a slot. Uses the circuit's cost until it is measured. */
-  estimateMs({ digest, cost }: Pick<ScheduledVersion, 'digest' | 'cost'>): number {
-    return Math.max(1, this.#circuitMs.get(digest) ?? cost.witnessMs + cost.proveMs);
-  }
-
-  /** Returns the worker's milliseconds per proof for a circuit, or undefined if that time has not been measured. */
-  of(workerId: string, circuitDigest: string): number | undefined {
-    return this.#msPerProof.get(workerId)?.get(circuitDigest);
-  }
-
-  forget(workerId: string): void {
-    this.#msPerProof.delete(workerId);
   }
 }

@@ -1,4 +1,6 @@
 /** Task scheduling, assignment delivery, and the expiry of leases and workers. */
+
+export * from './autoscaling.ts';
 export * from './cancellations.ts';
 export * from './chunks.ts';
 export * from './circuit-limits.ts';
@@ -13,3 +15,4 @@ export * from './liveness.ts';
 export * from './policy.ts';
 export * from './ready-scan.ts';
 export * from './scheduler.ts';
+export * from './speeds.ts';

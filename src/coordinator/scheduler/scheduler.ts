@@ -21,7 +21,6 @@ import type { CircuitCatalog } from '../circuits.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
 import type { Replica } from '../replica.ts';
 import { isLive, type RetryRule } from '../state/index.ts';
-import type { WorkerSpeeds } from './chunks.ts';
 import { type Chunk, ChunkPlan, chunkSize, LookaheadBudget, plannedSize, resultBytes } from './chunks.ts';
 import type { EncryptionKeyCheck } from './encryption-key.ts';
 import type { EvictedTasks } from './evicted-tasks.ts';
@@ -29,6 +28,7 @@ import { type Account, FairQueue } from './fair-queue.ts';
 import type { Fleet } from './fleet.ts';
 import { addTasks, type SchedulingPolicy, type TaskView, type WorkerView } from './policy.ts';
 import { PAGE_ROWS_MAX, scanReady } from './ready-scan.ts';
+import type { WorkerSpeeds } from './speeds.ts';
 
 export interface SchedulerOptions {
   readonly replica: Pick<Replica, 'state' | 'propose'>;
