@@ -563,10 +563,10 @@ describe('task cancellation and resubmission', () => {
   });
 
   test('the SDK reports a successful cancellation even if the first response was lost', async () => {
-    const id = await submitted();
-    const lossyClient = (status: 'cancelled' | 'failed') => {
+    const cancelAndLoseResponse = async (status: 'cancelled' | 'failed') => {
+      const id = await submitted();
       let calls = 0;
-      return createClient({
+      const client = createClient({
         url,
         fetch: async (input, init) => {
           const response = await fetch(input, init);
@@ -575,9 +575,10 @@ describe('task cancellation and resubmission', () => {
           throw new TypeError('fetch failed');
         },
       });
+      return await client.cancelTask(id);
     };
-    assert.equal((await lossyClient('cancelled').cancelTask(id)).status, 'cancelled');
-    await assert.rejects(lossyClient('failed').cancelTask(id), { code: 'task_ended' });
+    assert.equal((await cancelAndLoseResponse('cancelled')).status, 'cancelled');
+    await assert.rejects(cancelAndLoseResponse('failed'), { code: 'task_ended' });
   });
 
   test('the SDK cancels and resubmits a task', async () => {
