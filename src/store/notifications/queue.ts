@@ -36,27 +36,30 @@ export interface LeaseLimits {
 const CHANNEL = 'zkraft_delivery';
 const ATTEMPTS_LOGGED_MAX = 40;
 
-const IS_DUE = `status = 'pending' AND next_attempt_at <= now() AND (lease_expires_at IS NULL OR lease_expires_at <= now())`;
+const IS_AVAILABLE = 'coalesce(lease_expires_at, next_attempt_at) <= now()';
 
 /**
  * Leases up to $3 deliveries for $4 ms. $1 has the owner of each delivery that the caller already holds, and $2 is the
  * limit for one owner. The statement probes `webhook_deliveries_queue_idx` separately for each owner, so that one owner's
- * backlog does not slow the search for the deliveries of other owners.
+ * backlog does not slow the search for the deliveries of other owners. It selects pending rows by `next_attempt_at`,
+ * because with outdated statistics a condition on `status` makes the planner scan the whole backlog.
  */
 const LEASE = `
 WITH RECURSIVE waiting (owner) AS (
   SELECT ''::text
   UNION ALL
-  SELECT (SELECT owner FROM webhook_deliveries WHERE status = 'pending' AND owner > waiting.owner ORDER BY owner LIMIT 1)
+  SELECT (SELECT owner FROM webhook_deliveries WHERE next_attempt_at IS NOT NULL AND owner > waiting.owner
+          ORDER BY owner LIMIT 1)
   FROM waiting WHERE waiting.owner IS NOT NULL
 ), chosen AS (
   SELECT id FROM waiting, cardinality(array_positions($1::text[], waiting.owner)) AS held, LATERAL (
-    SELECT id, next_attempt_at FROM webhook_deliveries WHERE owner = waiting.owner AND ${IS_DUE}
+    SELECT id, next_attempt_at FROM webhook_deliveries
+    WHERE owner = waiting.owner AND next_attempt_at <= now() AND ${IS_AVAILABLE}
     ORDER BY next_attempt_at, seq LIMIT greatest(0, $2 - held)) AS due
   ORDER BY held + row_number() OVER (PARTITION BY waiting.owner ORDER BY next_attempt_at), next_attempt_at LIMIT $3
 ), locked AS (
   SELECT free.id FROM chosen, LATERAL (
-    SELECT id FROM webhook_deliveries WHERE id = chosen.id AND ${IS_DUE} FOR UPDATE SKIP LOCKED) AS free
+    SELECT id FROM webhook_deliveries WHERE id = chosen.id AND ${IS_AVAILABLE} FOR UPDATE SKIP LOCKED) AS free
 )
 UPDATE webhook_deliveries SET lease_expires_at = now() + $4::float8 * interval '1 millisecond'
 WHERE id = ANY(ARRAY(SELECT id FROM locked))

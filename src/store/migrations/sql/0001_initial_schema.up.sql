@@ -545,11 +545,13 @@ CREATE TABLE webhook_deliveries (
   next_attempt_at timestamptz DEFAULT now(),
   -- Set while a gateway makes an attempt.
   lease_expires_at timestamptz(3),
-  finished_at timestamptz(3)
+  finished_at timestamptz(3),
+  CONSTRAINT webhook_deliveries_pending_check CHECK ((status = 'pending') = (next_attempt_at IS NOT NULL))
 );
 CREATE INDEX webhook_deliveries_webhook_idx ON webhook_deliveries (webhook_id, seq);
 CREATE INDEX webhook_deliveries_unsuccessful_idx ON webhook_deliveries (status, webhook_id, seq) WHERE status <> 'succeeded';
-CREATE INDEX webhook_deliveries_queue_idx ON webhook_deliveries (owner, next_attempt_at, seq) WHERE status = 'pending';
+CREATE INDEX webhook_deliveries_queue_idx ON webhook_deliveries (owner, next_attempt_at, seq)
+  WHERE next_attempt_at IS NOT NULL;
 CREATE INDEX webhook_deliveries_finished_at_idx ON webhook_deliveries (finished_at) WHERE finished_at IS NOT NULL;
 
 -- The operator's settings for an owner. An owner without a row has weight 1, and a NULL limit is the gateway's default.
