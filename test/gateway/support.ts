@@ -131,6 +131,7 @@ export interface TestGateway {
   readonly store: Store;
   /** Counts the tasks of all owners, including the items of batches. */
   countTasks(): Promise<number>;
+  deleteTasks(): Promise<void>;
   /** Finishes a task as the leader would. */
   finish(id: string, outcome: Outcome): Promise<void>;
   finishItem(batchId: string, position: number, outcome: Outcome): Promise<void>;
@@ -145,7 +146,8 @@ after(async () => await (await postgres)?.stop());
 export async function testGateway(options: Partial<GatewayOptions> = {}): Promise<TestGateway> {
   postgres ??= startTestPostgres();
   const connectionString = unusedDatabases.pop() ?? (await (await postgres).createDatabase());
-  await execute(connectionString, 'DELETE FROM batches; DELETE FROM tasks');
+  const deleteTasks = async () => void (await execute(connectionString, 'DELETE FROM batches; DELETE FROM tasks'));
+  await deleteTasks();
   const store = await openTestStore({ connectionString });
   const release = async (): Promise<void> => {
     await store.close();
@@ -170,6 +172,7 @@ export async function testGateway(options: Partial<GatewayOptions> = {}): Promis
     gateway: { ...gateway, close, [Symbol.asyncDispose]: close },
     store,
     countTasks: async () => (await execute(connectionString, 'SELECT FROM tasks')).length,
+    deleteTasks,
     finish,
     finishItem: async (batchId, position, outcome) => {
       const find = 'SELECT id FROM tasks WHERE batch_id = $1 AND position = $2';

@@ -27,12 +27,13 @@ const UNKNOWN_ID = '00000000-0000-4000-8000-000000000000';
 
 const unavailable = () => Promise.reject(new ZkraftError('database_unavailable', 'PostgreSQL cannot be reached'));
 
+// Starting a gateway takes longer than a test, so the suites that need no options share one.
+const fixture = await testGateway();
+const { url } = fixture.gateway;
+after(() => fixture.gateway.close());
+
 describe('task submission', () => {
-  let fixture: TestGateway;
-  beforeEach(async () => {
-    fixture = await testGateway();
-  });
-  afterEach(() => fixture.gateway.close());
+  beforeEach(fixture.deleteTasks);
 
   test('submitting a new task returns 202 with X-Cache MISS and a Location header', async () => {
     const response = await submit(fixture.gateway.url, BODY);
@@ -336,11 +337,7 @@ describe('task status', () => {
 });
 
 describe('leaf validation', () => {
-  let fixture: TestGateway;
-  beforeEach(async () => {
-    fixture = await testGateway();
-  });
-  afterEach(() => fixture.gateway.close());
+  beforeEach(fixture.deleteTasks);
 
   test('a submission with an out-of-range, oversized or non-numeric leaf gets 400 and is not stored', async () => {
     const long = [`0x1${'0'.repeat(64)}`, '9'.repeat(100)];
@@ -370,13 +367,7 @@ const PROOF = {
 };
 
 describe('batches', () => {
-  let fixture: TestGateway;
-  let url: string;
-  beforeEach(async () => {
-    fixture = await testGateway();
-    url = fixture.gateway.url;
-  });
-  afterEach(() => fixture.gateway.close());
+  beforeEach(fixture.deleteTasks);
 
   const submitted = async (): Promise<string> => (await submit(url, BATCH_BODY)).json.task_id;
 
@@ -471,13 +462,7 @@ const post = async (url: string, path: string, headers: Record<string, string> =
 };
 
 describe('task cancellation and resubmission', () => {
-  let fixture: TestGateway;
-  let url: string;
-  beforeEach(async () => {
-    fixture = await testGateway();
-    url = fixture.gateway.url;
-  });
-  afterEach(() => fixture.gateway.close());
+  beforeEach(fixture.deleteTasks);
 
   const submitted = async (): Promise<string> => (await submit(url, BODY)).json.task_id;
 
