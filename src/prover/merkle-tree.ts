@@ -5,7 +5,7 @@
  * aborted change leaves the tree as it was.
  */
 import { ELEMENT_BYTES, fromBytesBE, toBytesBE, ZkraftError } from '../common/index.ts';
-import { createBlockHasher, type GpuOptions } from './backends/webgpu/tree/gpu-block-hashing.ts';
+import { createBlockHasher, type GpuOptions } from './trees/gpu-block-hasher.ts';
 import { depthFor, merkleInput } from './circuits/merkle/circuit.ts';
 import { type LeafChanges, type PlannedLink, type PlanOptions, planTransition } from './circuits/transition/plan.ts';
 import type { KernelChoice } from './kernels/index.ts';

@@ -4,7 +4,7 @@ import { WasmHost, WasmThread } from '../../src/prover/backends/wasm/index.ts';
 import { describeBackends } from '../../src/prover/index.ts';
 import { selectKernels } from '../../src/prover/kernels/index.ts';
 import type { BackendName } from '../../src/prover/types.ts';
-import { keyRequest, prepareTaskRunner } from './prepare-task-runner.ts';
+import { keyRequest, prepareTaskRunner } from './prepare-runner.ts';
 
 export async function backendsUnderTest(): Promise<readonly BackendName[]> {
   const described = await describeBackends({ gpuAdapter: 'nonexistent' });

@@ -32,7 +32,7 @@ import {
 } from '../../src/prover/formats/index.ts';
 import { loadKernelModule, selectKernels } from '../../src/prover/kernels/index.ts';
 import type { KernelName } from './kernels.ts';
-import { keyRequest, prepareTaskRunner } from './prepare-task-runner.ts';
+import { keyRequest, prepareTaskRunner } from './prepare-runner.ts';
 import type { Blinding } from './reference-prover.ts';
 
 const curve = await Verifier.create((await selectKernels('auto')).verifying);

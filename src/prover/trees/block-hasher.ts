@@ -1,6 +1,6 @@
 /** The first stage of an append: hashes the complete blocks among the new leaves while later leaves are being read. */
 import { ELEMENT_BYTES, ZkraftError } from '../../common/index.ts';
-import type { NodeRun } from './hash-jobs.ts';
+import type { NodeRun } from './hash-calls.ts';
 import { BLOCK_LEAVES } from './pages.ts';
 import type { TreeHasher } from './tree-hasher.ts';
 

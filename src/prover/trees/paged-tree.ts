@@ -8,7 +8,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { ELEMENT_BYTES, fromBytesBE, invariant, R, toBytesBE, ZkraftError } from '../../common/index.ts';
 import { CpuBlockHasher, type HashedLeaves, hashBlocks, leavesToBoundary, unlessAborted } from './block-hasher.ts';
-import type { NodeRun } from './hash-jobs.ts';
+import type { NodeRun } from './hash-calls.ts';
 import {
   BLOCK_HEIGHT,
   BLOCK_LEAVES,

@@ -6,7 +6,7 @@ import { type KernelChoice, type KernelModule, selectKernels } from '../kernels/
 import { ThreadPool } from '../threads/index.ts';
 import { allowedThreads, checkThreads } from '../threads/thread-count.ts';
 import type { MerklePath } from '../types.ts';
-import { type HashJob, type JobName, type JobOutput, runJob } from './hash-jobs.ts';
+import { type HashJob, type JobName, type JobOutput, runJob } from './hash-calls.ts';
 import type { TreeShape } from './shape.ts';
 import type { TreeThreadData } from './tree-thread.ts';
 

@@ -4,7 +4,7 @@ import { ZkraftError } from '../../common/index.ts';
 import { LaneHasher } from '../backends/wasm/index.ts';
 import type { KernelModule } from '../kernels/index.ts';
 import type { PoolRequest, PoolResponse } from '../threads/thread-pool.ts';
-import { type HashJob, runJob } from './hash-jobs.ts';
+import { type HashJob, runJob } from './hash-calls.ts';
 
 export interface TreeThreadData {
   readonly kernel: KernelModule;

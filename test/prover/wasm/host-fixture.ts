@@ -9,7 +9,7 @@ import {
 } from '../../../src/prover/backends/wasm/index.ts';
 import type { BinaryFile } from '../../../src/prover/formats/index.ts';
 import { selectKernels } from '../../../src/prover/kernels/index.ts';
-import { keyRequest } from '../../support/prepare-task-runner.ts';
+import { keyRequest } from '../../support/prepare-runner.ts';
 
 export interface HostFixture {
   readonly host: WasmHost;

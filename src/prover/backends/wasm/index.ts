@@ -6,7 +6,7 @@ export { createLaneHash, LaneHasher, WORDS_BYTES } from './lane-hash.ts';
 export * from './loaded-key.ts';
 export { MemoryRegions, type Region, wipeMemory } from './memory-regions.ts';
 export * from './msm/index.ts';
-export * from './proof-chain.ts';
+export * from './incremental-prover.ts';
 export * from './quotient/index.ts';
 export * from './scalars.ts';
 export * from './setup/index.ts';

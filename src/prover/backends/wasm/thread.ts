@@ -24,7 +24,7 @@ import {
   type WitnessMsms,
   writeWitness,
 } from './groth16/index.ts';
-import { type ChainedProof, ProofChain } from './proof-chain.ts';
+import { type ChainedProof, ProofChain } from './incremental-prover.ts';
 import { type QuotientStage, runQuotientStage, type Share } from './quotient/index.ts';
 import { Verifier, verifyBatchWithRecheck, verifyWithRecheck } from './verifier.ts';
 

@@ -20,8 +20,8 @@ const GPU_JOBS: JobHandlers<GpuJobs> = {
     async () =>
     (_, { gpu }) =>
       checkFields(gpu),
-  'load-key': async () => (await import('../groth16/jobs.ts')).loadKey,
-  msm: async () => (await import('../groth16/jobs.ts')).computeMsms,
+  'load-key': async () => (await import('../groth16/calls.ts')).loadKey,
+  msm: async () => (await import('../groth16/calls.ts')).computeMsms,
   'hash-blocks': async () => (await import('../tree/tree-hasher.ts')).hashBlocks,
 };
 

@@ -6,9 +6,9 @@
  */
 import { randomInt } from 'node:crypto';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { ELEMENT_BYTES, fromBytesBE, ZkraftError } from '../../../../common/index.ts';
-import { type BlockHasher, CpuBlockHasher, cancelled } from '../../../trees/block-hasher.ts';
-import { pathIn } from '../../../trees/paged-tree.ts';
+import { ELEMENT_BYTES, fromBytesBE, ZkraftError } from '../../common/index.ts';
+import { type BlockHasher, CpuBlockHasher, cancelled } from './block-hasher.ts';
+import { pathIn } from './paged-tree.ts';
 import {
   BLOCK_HEIGHT,
   BLOCK_LEAVES,
@@ -16,11 +16,11 @@ import {
   pagesOfBlock,
   rootOfBlock,
   swapByteOrder,
-} from '../../../trees/pages.ts';
-import { treeShape } from '../../../trees/shape.ts';
-import type { TreeHasher } from '../../../trees/tree-hasher.ts';
-import { GpuHost } from '../host/index.ts';
-import { ExchangeFile, levelAt } from './exchange-file.ts';
+} from './pages.ts';
+import { treeShape } from './shape.ts';
+import type { TreeHasher } from './tree-hasher.ts';
+import { GpuHost } from '../backends/webgpu/host/index.ts';
+import { ExchangeFile, levelAt } from '../backends/webgpu/tree/exchange-file.ts';
 
 /** Maximum number of blocks per GPU job. */
 const BATCH_BLOCKS = 64;
