@@ -77,7 +77,7 @@ export async function chooseBackend(choice: BackendChoice, options: BackendOptio
     case 'auto': {
       const { available } = await describeWasm(kernel);
       if (!available) return { name: 'snarkjs' };
-      return { name: 'wasm', selected: await selectKernels(kernel), gpu: createGpuHost(options, { software: false }) };
+      return { name: 'wasm', selected: await selectKernels(kernel), gpu: createGpuHost(options) };
     }
     case 'wasm':
       return { name: 'wasm', selected: await selectKernels(kernel) };

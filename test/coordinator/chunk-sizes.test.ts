@@ -17,7 +17,6 @@ const worker: WorkerView = {
   slots: 1,
   freeSlots: 0,
   softwareVersion: '0.1.0',
-  backends: ['wasm'],
   chunkMax: 128,
   memoryBytes: 100,
   freeBytes: 100,

@@ -1,7 +1,7 @@
 /** A three-node cluster: formation, failover, redirects, catch-up and recovery. */
 import assert from 'node:assert/strict';
 import { after, before, describe } from 'node:test';
-import type { ZkraftError } from '../../src/common/index.ts';
+import { VERSION, type ZkraftError } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import type { RemoteError } from '../../src/common/rpc/index.ts';
 import { Replica } from '../../src/coordinator/replica.ts';
@@ -343,7 +343,7 @@ function startGatedWorker(fixture: ClusterFixture, wait: () => Promise<void>): P
     coordinatorAddresses: [...fixture.members.values()].map(({ coordinator }) => `127.0.0.1:${coordinator.grpcPort}`),
     prover,
     artifacts: memoryArtifacts(),
-    softwareVersion: '0.0.0',
+    softwareVersion: VERSION,
     backoff: { initialMs: 5, capMs: BACKOFF_MS },
     drainMs: 1_000,
     flushMs: 1_000,

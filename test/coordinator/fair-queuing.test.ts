@@ -170,7 +170,7 @@ test("the worker index's shortlist gives the same decisions as the list of all w
   for (let step = 0; step < 1_500; step++) {
     const [id, isConnected, memoryBytes] = [`w${random.below(300)}`, !rare(10), 100 + random.below(900)];
     const view: WorkerView = {
-      ...{ id, sessionId: 1, softwareVersion: '1.0.0', backends: ['wasm'], chunkMax: 1, isReserved: false },
+      ...{ id, sessionId: 1, softwareVersion: '1.0.0', chunkMax: 1, isReserved: false },
       ...{ slots: 4, freeSlots: isConnected ? random.below(5) : 0, isConnected, reliable: rare(40) },
       ...{ memoryBytes, freeBytes: memoryBytes - random.below(90), running: new Map() },
       ...{ taskKinds: rare(5) ? ['circuit'] : ['merkle'], cachedCircuits: circuits(5), loadedCircuits: circuits(30) },

@@ -66,7 +66,8 @@ export class FakeWorker {
 
   /** Registers the worker. If `heldLeases` is given, also starts heartbeats that renew those leases. */
   async register(fields: Partial<RegisterWorkerRequest> = {}): Promise<RegisterWorkerResponse> {
-    const backends: Backend[] = [{ name: 'snarkjs', device: '' }];
+    // The coordinator must assign tasks to a worker whose backend it does not know.
+    const backends: Backend[] = [{ name: 'abacus', device: '' }];
     const response = await this.call<RegisterWorkerResponse>((metadata, options, done) =>
       this.#client.registerWorker(
         {

@@ -35,7 +35,6 @@ const worker = (id: string, fields: Partial<WorkerView> = {}): WorkerView => ({
   slots: 2,
   freeSlots: 2,
   softwareVersion: '0.1.9',
-  backends: ['snarkjs'],
   chunkMax: 1,
   memoryBytes: 100,
   freeBytes: 100,
@@ -67,13 +66,21 @@ describe('scheduling policy', () => {
   test('the scheduling policy never chooses a worker that is full, incompatible or short of memory', () => {
     const never = [
       worker('full', { freeSlots: 0 }),
-      worker('unknown-backend', { backends: ['abacus'] }),
       worker('other-kind', { taskKinds: ['future'] }),
       worker('small', { memoryBytes: 59 }),
       worker('occupied', { freeBytes: 59 }),
       worker('other-major', { softwareVersion: '7.0.0' }),
     ];
     assert.equal(policy.choose(task(), never), undefined);
+  });
+
+  test('a worker must have the major version of the coordinator, and before 1.0.0 also the minor version', () => {
+    const workers = ['0.0.9', '0.1.0-rc.1', '0.1.7', '0.10.0', '0.2.0', '1.0.0', '1.3.0', '2.2.0'];
+    const acceptedBy = (softwareVersion: string): string[] =>
+      workers.filter((version) => createPolicy({ softwareVersion }).versionProblem(version) === undefined);
+    assert.deepEqual(acceptedBy('0.1.2'), ['0.1.0-rc.1', '0.1.7']);
+    assert.deepEqual(acceptedBy('1.2.0'), ['1.0.0', '1.3.0']);
+    assert.match(policy.versionProblem('0.2.0') ?? '', /0\.2\.0 is not compatible .* run a 0\.1\.x release/);
   });
 
   test('the scheduling policy prefers a worker with the circuit cached, and breaks ties by lowest load and then by lowest ID', () => {

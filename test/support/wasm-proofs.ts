@@ -3,13 +3,13 @@ import assert from 'node:assert/strict';
 import {
   type BlindingContext,
   blindMsms,
-  type ChainedProof,
-  chainBytes,
   computeMsm,
   computeQuotient,
+  type IncrementalProof,
+  IncrementalProver,
+  incrementalBytes,
   type MsmPart,
   type PreparedCircuit,
-  ProofChain,
   partitionMsms,
   partWorkBytes,
   proveGroth16,
@@ -32,7 +32,7 @@ import {
 } from '../../src/prover/formats/index.ts';
 import { loadKernelModule, selectKernels } from '../../src/prover/kernels/index.ts';
 import type { KernelName } from './kernels.ts';
-import { keyRequest, prepareTaskRunner } from './prepare-runner.ts';
+import { keyRequest, prepareRunner } from './prepare-runner.ts';
 import type { Blinding } from './reference-prover.ts';
 
 const curve = await Verifier.create((await selectKernels('auto')).verifying);
@@ -81,7 +81,7 @@ export class ProofHarness {
       tableBytesMax: tables === 'streamed' ? 0 : undefined,
     });
     const thread = await WasmThread.create(host.threadData);
-    const key = await host.use(keyRequest(name, zkey), prepareTaskRunner(thread)).ready;
+    const key = await host.use(keyRequest(name, zkey), prepareRunner(thread)).ready;
     if (tables === 'precomputed') await key.precomputeAll();
     return new ProofHarness(host, thread, key.circuit, parseWtns(wtns));
   }
@@ -115,14 +115,14 @@ export class ProofHarness {
     return this.#proveFrom(this.#witness, blinding);
   }
 
-  /** Starts a proof chain, which computes each proof incrementally from the previous one. */
-  chain(): { prove(wtns: Uint8Array, blinding: Blinding): ChainedProof; readonly at: number; end(): void } {
+  /** Creates a prover that computes each proof incrementally from the previous one. */
+  incremental(): { prove(wtns: Uint8Array, blinding: Blinding): IncrementalProof; readonly at: number; end(): void } {
     const { kernels } = this.#host;
-    const area = this.#host.allocateArea(chainBytes(this.#circuit));
-    const chain = new ProofChain(kernels, this.#circuit, area.at);
-    chain.reset();
+    const area = this.#host.allocateArea(incrementalBytes(this.#circuit));
+    const prover = new IncrementalProver(kernels, this.#circuit, area.at);
+    prover.reset();
     return {
-      prove: (wtns, blinding) => chain.prove(parseWtns(wtns), fixedBlinding(blinding)),
+      prove: (wtns, blinding) => prover.prove(parseWtns(wtns), fixedBlinding(blinding)),
       at: area.at,
       end: () => this.#host.freeArea(area),
     };

@@ -169,7 +169,6 @@ export class Fleet {
       slots,
       memoryBytes,
       softwareVersion: worker.softwareVersion,
-      backends: worker.backends,
       chunkMax: worker.chunkMax,
       taskKinds: worker.taskKinds,
       cachedCircuits,

@@ -42,7 +42,6 @@ export interface WorkerView {
   /** Whether the current scheduling pass has reserved the worker for a waiting task. */
   isReserved: boolean;
   readonly softwareVersion: string;
-  readonly backends: readonly string[];
   /** Maximum number of tasks that the worker accepts in one assignment. */
   readonly chunkMax: number;
   /** Kinds of task that the worker can prove. */
@@ -61,7 +60,10 @@ export interface SchedulingPolicy {
    * than a newer task.
    */
   rank(priority: number, createdAtMs: number, nowMs: number): number;
-  /** Returns whether the worker could run the task if the worker were idle. */
+  /**
+   * Returns whether the worker could run the task if the worker were idle. The worker's backend does not matter, because
+   * the leader verifies every proof.
+   */
   canRun(task: TaskView, worker: WorkerView): boolean;
   /** Returns the reason why workers of this version get no tasks, or undefined if the version is acceptable. */
   versionProblem(softwareVersion: string): string | undefined;
@@ -76,12 +78,9 @@ export interface SchedulingPolicy {
   candidates(task: TaskView, workers: readonly WorkerView[]): WorkerView[];
 }
 
-/** Backends that can generate Groth16 proofs over BN254. */
-const GROTH16_BACKENDS: ReadonlySet<string> = new Set(['snarkjs', 'wasm', 'webgpu']);
-
 export interface PolicyOptions {
   readonly ageingMs?: number;
-  /** The coordinator's version. Workers with a different major version get no tasks. */
+  /** The coordinator's version. Workers of another release series (see `seriesOf`) get no tasks. */
   readonly softwareVersion: string;
   /** Minimum software version that a worker needs to receive tasks. If empty or absent, there is no minimum. */
   readonly minWorkerVersion?: string;
@@ -113,15 +112,19 @@ export function compareVersions(a: string, b: string): number {
   return left === null || right === null ? Number(left !== null) - Number(right !== null) : compare(left, right);
 }
 
-const majorOf = (version: string): string => version.split('.', 1)[0] ?? '';
+/**
+ * Returns the part of a version that compatible releases share: the major version, or `0.MINOR` before 1.0.0, where
+ * any minor release may break compatibility.
+ */
+const seriesOf = (version: string): string => version.split('.', version.startsWith('0.') ? 2 : 1).join('.');
 
 export function createPolicy(options: PolicyOptions): SchedulingPolicy {
   const ageingMs = options.ageingMs ?? 30_000;
-  const major = majorOf(options.softwareVersion);
+  const series = seriesOf(options.softwareVersion);
 
   const checkVersion = (version: string): string | undefined => {
-    if (majorOf(version) !== major)
-      return `worker version ${version} has a different major version than the coordinator (${options.softwareVersion}); run the same release on both`;
+    if (seriesOf(version) !== series)
+      return `worker version ${version} is not compatible with the coordinator's version ${options.softwareVersion}; run a ${series}.x release on the worker`;
     const { minWorkerVersion = '' } = options;
     if (minWorkerVersion === '' || compareVersions(version, minWorkerVersion) >= 0) return undefined;
     return `worker version ${version} is older than coordinator.min_worker_version ${minWorkerVersion}; upgrade the worker`;
@@ -137,7 +140,6 @@ export function createPolicy(options: PolicyOptions): SchedulingPolicy {
   const canRun: SchedulingPolicy['canRun'] = (task, worker) =>
     versionProblem(worker.softwareVersion) === undefined &&
     worker.taskKinds.includes(task.kind) &&
-    worker.backends.some((backend) => GROTH16_BACKENDS.has(backend)) &&
     task.cost.keyBytes + task.cost.proofBytes <= worker.memoryBytes;
 
   const candidates: SchedulingPolicy['candidates'] = (task, workers) => {

@@ -6,7 +6,7 @@
 
 import { invariant, ZkraftError } from '../../common/index.ts';
 import { type PlainPoint, publicSignalsOf, type WasmThread, type WitnessMsms } from '../backends/wasm/index.ts';
-import type { GpuHost, GpuJobs } from '../backends/webgpu/host/index.ts';
+import type { GpuCalls, GpuHost } from '../backends/webgpu/host/index.ts';
 import type { G1Point, G2Point } from '../bn254/index.ts';
 import {
   G1_BYTES,
@@ -227,7 +227,7 @@ export async function proveWithGpu(context: GpuProvingContext, slices: readonly 
   return { proofs: await Promise.all(proofs), gpuMs };
 }
 
-type GpuMsmResults = NonNullable<GpuJobs['msm']['result']>;
+type GpuMsmResults = NonNullable<GpuCalls['msm']['result']>;
 
 /** Order and sizes of the points in the MSM result of one witness. */
 const MSM_LAYOUT = [
@@ -269,11 +269,11 @@ export class GpuAccelerator implements MsmAccelerator {
   ): Promise<MsmBatchResult> {
     const { digest } = circuit;
     try {
-      const job = { digest, witnesses };
-      let response = await this.#host.run('msm', job, { signal });
+      const args = { digest, witnesses };
+      let response = await this.#host.run('msm', args, { signal });
       if (response === null) {
         await this.#host.run('load-key', { digest, zkey: readRange(circuit.key.file).slice() }, { signal });
-        response = await this.#host.run('msm', job, { signal });
+        response = await this.#host.run('msm', args, { signal });
       }
       invariant(response !== null, 'the GPU process must still hold the proving key that it has just loaded');
       return { msms: interleaveByWitness(response, count), ms: response.ms };

@@ -2,8 +2,7 @@
  * Selects the kernel tier for this process. A tier is a variant of the WebAssembly field arithmetic:
  *
  *   fma2   Two f64 lanes. Requires relaxed SIMD (enabled by a run-time flag on Node 20) with a fused multiply-add.
- *   fma4   Four f64 lanes. Sets an experimental process-wide V8 flag, so fma4 is used only on request, and only if
- *          it is at least 1.3 times as fast as fma2.
+ *   fma4   Four f64 lanes. Sets an experimental process-wide V8 flag, so fma4 is used only on request.
  *   int2   Two integer lanes. Requires only standard SIMD.
  *
  * The selected module has passed the known-answer tests.
@@ -36,7 +35,6 @@ export interface SelectedKernels {
 
 const PROBE_PACKS = 48;
 const PROBE_ROUNDS = 400;
-const FOUR_LANES_GAIN = 1.3;
 /** The first V8 major version (Node 24) that can merge these kernels' 128-bit SIMD operations into 256-bit ones. */
 const FOUR_LANES_V8_MIN = 13;
 /**
@@ -48,16 +46,20 @@ const OPTIMIZING_ROUNDS = 60;
 const selections = new Map<KernelChoice, Promise<SelectedKernels>>();
 
 /**
- * Selects and compiles the kernels, and caches the result for each `choice`. Rejects with `backend_unavailable` if the
- * tier is unsupported or fails its known-answer tests, or if `fma4` is not sufficiently faster than `fma2`.
+ * Selects and compiles the kernels, and caches the result for each `choice`. Rejects with `config_invalid` for an
+ * unknown choice, and with `backend_unavailable` if the tier is unsupported or fails its known-answer tests.
  */
-export function selectKernels(choice: KernelChoice = 'auto'): Promise<SelectedKernels> {
+export async function selectKernels(choice: KernelChoice = 'auto'): Promise<SelectedKernels> {
+  if (!KERNEL_CHOICES.includes(choice)) {
+    const text = `kernel is "${choice}"; it must be one of ${KERNEL_CHOICES.join(', ')}`;
+    throw new ZkraftError('config_invalid', text, { field: 'kernel' });
+  }
   let selection = selections.get(choice);
   if (selection === undefined) {
     selection = select(choice);
     selections.set(choice, selection);
   }
-  return selection;
+  return await selection;
 }
 
 async function select(choice: KernelChoice): Promise<SelectedKernels> {
@@ -65,17 +67,13 @@ async function select(choice: KernelChoice): Promise<SelectedKernels> {
   const log = (reason: string): void => {
     reasons.push(reason);
   };
-  const chosen = (found: Candidate, two = found): SelectedKernels => ({
-    kernel: found.kernel,
-    verifying: two.kernel,
-    reasons,
-  });
+  const chosen = (kernel: KernelModule, verifying = kernel): SelectedKernels => ({ kernel, verifying, reasons });
   if (choice === 'int2') return chosen(await probeModule('int2', log));
   const relaxed = enableRelaxedSimd(log);
   if (choice === 'fma4') {
     if (!relaxed) throw unavailable(choice, reasons);
     const two = await probeModule('fma2', log);
-    return chosen(await probeFourLanes(two, log, reasons), two);
+    return chosen(await probeFourLanes(log, reasons), two);
   }
   if (relaxed) {
     const found = await probeModule('fma2', log).catch((error: unknown) => {
@@ -111,38 +109,25 @@ function enableRelaxedSimd(log: (reason: string) => void): boolean {
   return fused;
 }
 
-interface Candidate {
-  readonly kernel: KernelModule;
-  readonly productNs: number;
-}
-
-async function probeModule(name: KernelTier, log: (reason: string) => void): Promise<Candidate> {
+async function probeModule(name: KernelTier, log: (reason: string) => void): Promise<KernelModule> {
   const kernel = await loadKernelModule(name);
   const kernels = await instantiateKernels(kernel, createKernelMemory());
   requireKnownAnswers(kernels);
   const productNs = timeProducts(kernels);
   log(`${name}: known-answer tests passed, ${productNs.toFixed(1)} ns per multiplication`);
-  return { kernel, productNs };
+  return kernel;
 }
 
-async function probeFourLanes(
-  two: Candidate,
-  log: (reason: string) => void,
-  reasons: readonly string[],
-): Promise<Candidate> {
+async function probeFourLanes(log: (reason: string) => void, reasons: readonly string[]): Promise<KernelModule> {
   if (process.arch !== 'x64' || Number(process.versions.v8.split('.')[0]) < FOUR_LANES_V8_MIN) {
     log(`fma4: needs V8 ${FOUR_LANES_V8_MIN} (Node 24) or newer on x64`);
     throw unavailable('fma4', reasons);
   }
   v8.setFlagsFromString('--experimental-wasm-revectorize');
   const four = await probeModule('fma4', log);
-  const failingKernel = await findFailureAfterOptimization(four.kernel);
+  const failingKernel = await findFailureAfterOptimization(four);
   if (failingKernel !== undefined) {
     log(`fma4: ${failingKernel} returns wrong results after V8 optimizes it`);
-    throw unavailable('fma4', reasons);
-  }
-  if (four.productNs * FOUR_LANES_GAIN > two.productNs) {
-    log(`fma4: the speedup over the two-lane kernels is below the required factor of ${FOUR_LANES_GAIN}`);
     throw unavailable('fma4', reasons);
   }
   return four;

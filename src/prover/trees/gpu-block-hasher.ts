@@ -7,35 +7,26 @@
 import { randomInt } from 'node:crypto';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { ELEMENT_BYTES, fromBytesBE, ZkraftError } from '../../common/index.ts';
-import { type BlockHasher, CpuBlockHasher, cancelled } from './block-hasher.ts';
-import { pathIn } from './paged-tree.ts';
-import {
-  BLOCK_HEIGHT,
-  BLOCK_LEAVES,
-  encodeBlock,
-  pagesOfBlock,
-  rootOfBlock,
-  swapByteOrder,
-} from './pages.ts';
-import { treeShape } from './shape.ts';
-import type { TreeHasher } from './tree-hasher.ts';
 import { GpuHost } from '../backends/webgpu/host/index.ts';
 import { ExchangeFile, levelAt } from '../backends/webgpu/tree/exchange-file.ts';
+import { type BlockHasher, CpuBlockHasher, cancelled } from './block-hasher.ts';
+import { pathIn } from './paged-tree.ts';
+import { BLOCK_HEIGHT, BLOCK_LEAVES, encodeBlock, pagesOfBlock, rootOfBlock, swapByteOrder } from './pages.ts';
+import { treeShape } from './shape.ts';
+import type { TreeHasher } from './tree-hasher.ts';
 
-/** Maximum number of blocks per GPU job. */
+/** Maximum number of blocks per GPU call. */
 const BATCH_BLOCKS = 64;
 
 export interface GpuOptions {
   /**
-   * Backend that hashes complete blocks of 4,096 leaves. The CPU hashes all other nodes.
-   * - `auto` (the default): uses `gpu` if it is given and not emulated in software. Otherwise uses the CPU.
-   * - `webgpu`: requires a GPU, and starts a GPU process if `gpu` is not given.
-   * - `wasm`: uses the CPU.
+   * With `webgpu`, a GPU hashes the complete blocks of 4,096 leaves, and the CPU hashes all other nodes. With `wasm` and
+   * `auto` (the default), the CPU hashes everything.
    */
   readonly backend?: 'auto' | 'wasm' | 'webgpu';
-  /** Handle to the GPU process to use for hashing. The caller must close the handle. */
+  /** The GPU process for `webgpu`, which the caller must close. By default, each build or append starts its own. */
   readonly gpu?: GpuHost;
-  /** Called when hashing falls back to the CPU because the GPU is unavailable, failed or returned a wrong result. */
+  /** Called when hashing falls back to the CPU because the GPU failed or returned a wrong result. */
   readonly onFallback?: (reason: ZkraftError) => void;
   /** Aborting this signal stops the build or append, which then rejects with `cancelled`. */
   readonly signal?: AbortSignal | undefined;
@@ -50,11 +41,11 @@ export async function createBlockHasher(
   onHashed: (blocks: number) => void,
   options: GpuOptions,
 ): Promise<BlockHasher> {
-  const { backend = 'auto', gpu, signal } = options;
-  if (backend === 'wasm' || (backend === 'auto' && gpu === undefined)) return new CpuBlockHasher(hasher, onHashed);
+  const { backend, gpu, signal } = options;
+  if (backend !== 'webgpu') return new CpuBlockHasher(hasher, onHashed);
   const host = gpu ?? new GpuHost();
   try {
-    if (backend === 'webgpu') await host.run('report', null, { signal });
+    await host.run('report', null, { signal });
   } catch (error) {
     if (gpu === undefined) await host.close();
     throw signal?.aborted ? cancelled() : error;
@@ -129,8 +120,6 @@ class GpuBlockHasher implements BlockHasher {
     if (batch.length === 0) return true;
     const { signal } = this.#stop;
     try {
-      const needsHardware = this.#options.backend !== 'webgpu' && this.#blocks.length === 0;
-      if (needsHardware && (await this.#gpu.run('report', null, { signal })).software) return false;
       await this.#hash(batch);
       await this.#checkPath(this.#blocks.at(-1 - randomInt(batch.length)) as Uint8Array);
       return true;
@@ -148,8 +137,8 @@ class GpuBlockHasher implements BlockHasher {
       await nextTurn();
     }
     const count = batch.length * BLOCK_LEAVES;
-    const job = { path: file.path, count, heights: BLOCK_HEIGHT };
-    await this.#gpu.run('hash-blocks', job, { signal: this.#stop.signal });
+    const args = { path: file.path, count, heights: BLOCK_HEIGHT };
+    await this.#gpu.run('hash-blocks', args, { signal: this.#stop.signal });
     for (let i = 0; i < batch.length; i++) {
       const levels = Array.from({ length: BLOCK_HEIGHT + 1 }, (_, height) => {
         const width = BLOCK_LEAVES >> height;

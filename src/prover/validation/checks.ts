@@ -4,7 +4,7 @@ import { sha256Hex, ZkraftError } from '../../common/index.ts';
 import { estimateCost } from '../artifacts/cost.ts';
 import { checkCircuitId, encodeManifest, parseManifest, publicInputPositions } from '../artifacts/manifest.ts';
 import { type CircuitCost, type CircuitManifest, type ManifestFile, PUBLIC_SIGNALS_MAX } from '../artifacts/types.ts';
-import { chainBytes, WasmHost, WasmThread } from '../backends/wasm/index.ts';
+import { incrementalBytes, WasmHost, WasmThread } from '../backends/wasm/index.ts';
 import {
   openFile,
   openZkey,
@@ -170,7 +170,7 @@ async function loadAndProve(
     ...estimateCost(manifest),
     loadMs: Math.ceil(performance.now() - startedAtMs),
     ...(loaded.circuit.isStreamed ? {} : { keyBytes: loaded.bytes }),
-    proofBytes: chainBytes(loaded.circuit) + 32 * manifest.wires + witnessBytes,
+    proofBytes: incrementalBytes(loaded.circuit) + 32 * manifest.wires + witnessBytes,
     witnessBytes,
   };
   if (!sampleInput) return cost;

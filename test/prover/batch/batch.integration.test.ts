@@ -7,7 +7,7 @@ import crypto from 'node:crypto';
 import { syncBuiltinESMExports } from 'node:module';
 import { after, before, describe, it } from 'node:test';
 import { R, ZkraftError } from '../../../src/common/index.ts';
-import { ChainArea, chainBytes } from '../../../src/prover/backends/wasm/index.ts';
+import { IncrementalState, incrementalBytes } from '../../../src/prover/backends/wasm/index.ts';
 import { poseidon2Reference } from '../../../src/prover/bn254/index.ts';
 import { merkleInput } from '../../../src/prover/circuits/merkle/index.ts';
 import {
@@ -236,14 +236,14 @@ describe('batch proving with injected faults', () => {
   it('the prover recomputes a proof from scratch if an MSM result kept from the previous proof is corrupt', async () => {
     let slices = 0;
     const damaged = await watchedProver({
-      before: ({ circuit: { prepared }, chainAt, isNew }, memory) => {
+      before: ({ circuit: { prepared }, stateAt, isNew }, memory) => {
         if (!prepared || ++slices !== 2) return;
         assert.equal(isNew, false, 'the second slice must continue the existing chain');
-        const chainArea = new ChainArea({ memory } as never, prepared, chainAt);
-        const sum = chainArea.read('c');
+        const state = new IncrementalState({ memory } as never, prepared, stateAt);
+        const sum = state.read('c');
         // Replace the saved result of the C MSM with another valid curve point, (1, 2).
         assert.ok(sum);
-        chainArea.write('c', { x: [1n], y: [2n] });
+        state.write('c', { x: [1n], y: [2n] });
       },
     });
     const leafIndices = Array.from({ length: 40 }, (_, i) => i % LEAVES.length);
@@ -284,10 +284,10 @@ describe('concurrent batches', () => {
     let submitted = 0;
     const watched = await watchedProver({
       threads: 2,
-      before: ({ items, chainAt }) => {
+      before: ({ items, stateAt }) => {
         if (items.kind !== 'merkle') return;
         const batch = Number(items.statements[0]?.externalHash);
-        chains.set(batch, (chains.get(batch) ?? new Set()).add(chainAt));
+        chains.set(batch, (chains.get(batch) ?? new Set()).add(stateAt));
         submitted += 1;
       },
     });
@@ -314,9 +314,9 @@ describe('batch isolation', () => {
     const chains: { readonly isNew: boolean; readonly state: Uint8Array }[] = [];
     const watched = await watchedProver({
       threads: 2,
-      before: ({ circuit: { prepared }, chainAt, isNew }: SliceTask, memory) => {
+      before: ({ circuit: { prepared }, stateAt, isNew }: SliceTask, memory) => {
         assert.ok(prepared);
-        chains.push({ isNew, state: new Uint8Array(memory.buffer, chainAt, chainBytes(prepared)) });
+        chains.push({ isNew, state: new Uint8Array(memory.buffer, stateAt, incrementalBytes(prepared)) });
       },
     });
     // Precompute the key's MSM tables now. Otherwise, that computation could reuse the memory of a finished chain.

@@ -1,5 +1,5 @@
 /**
- * Checks that a chained proof, which is computed incrementally from the previous proof, equals a proof computed from
+ * Checks that an incremental proof, which is derived from the previous proof, equals a proof computed from
  * scratch with the same blinding factors r and s.
  */
 import assert from 'node:assert/strict';
@@ -33,7 +33,7 @@ before(async () => {
   ];
 });
 
-describe('chained proofs of a custom circuit', () => {
+describe('incremental proofs of a custom circuit', () => {
   it('incrementally computed proofs equal the BigInt reference proofs for similar and dissimilar witnesses', async () => {
     const circuit = chainCircuit(6);
     const { zkey } = await cachedSetup(circuit.r1cs);
@@ -42,15 +42,15 @@ describe('chained proofs of a custom circuit', () => {
       writeWtns(circuit.witness(x, x === 1n ? 0n : 12345n)),
     );
     const fixture = await ProofHarness.create('fma2', zkey, witnesses[0] as Uint8Array);
-    const chain = fixture.chain();
+    const prover = fixture.incremental();
     witnesses.forEach((wtns, i) => {
       const blindings = [blinding(), { r: 1n, s: 0n }, { r: R - 1n, s: 1n }];
       for (const each of scaled([blindings[i % 3] as Blinding], blindings)) {
         const expected = proveGroth16Reference(parseZkey(zkey), parseWtns(wtns), each).proof;
-        assert.equal(json(chain.prove(wtns, each).proof), json(expected), `witness ${i}, r = ${each.r}`);
+        assert.equal(json(prover.prove(wtns, each).proof), json(expected), `witness ${i}, r = ${each.r}`);
       }
     });
-    chain.end();
+    prover.end();
   });
 });
 
@@ -72,17 +72,17 @@ for (const name of KERNEL_NAMES) {
       };
       for (const count of scaled([3], [1, 2, 3, 7])) {
         for (const batch of leafBatches(random, leaves, count)) {
-          const chain = fixture.chain();
+          const prover = fixture.incremental();
           batch.leafIndices.forEach((leafIndex, i) => {
             const blindingIndex = random.below(blindings.length);
-            const { proof } = chain.prove(circuit.witness(leafIndex), blindings[blindingIndex] as Blinding);
+            const { proof } = prover.prove(circuit.witness(leafIndex), blindings[blindingIndex] as Blinding);
             assert.equal(
               json(proof),
               independent(leafIndex, blindingIndex),
               `${label}, ${count} items ${batch.name}, item ${i}`,
             );
           });
-          chain.end();
+          prover.end();
         }
       }
     }

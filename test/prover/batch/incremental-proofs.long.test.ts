@@ -1,5 +1,5 @@
 /**
- * Tests long proof chains, in which each proof is computed incrementally from the previous one. Sampled proofs are
+ * Tests long series of proofs, in which each proof is computed incrementally from the previous one. Sampled proofs are
  * compared with proofs that the wasm backend and the BigInt reference prover compute from scratch.
  */
 import assert from 'node:assert/strict';
@@ -20,11 +20,11 @@ async function assertEqual(
   { name, leafIndices }: LeafBatch,
   interval: number,
 ): Promise<void> {
-  const chain = fixture.chain();
+  const prover = fixture.incremental();
   for (const [i, leafIndex] of leafIndices.entries()) {
     const wtns = circuit.witness(leafIndex);
     const blinding = { r: random.bigintBelow(R), s: random.bigintBelow(R) };
-    const proof = JSON.stringify(chain.prove(wtns, blinding).proof);
+    const proof = JSON.stringify(prover.prove(wtns, blinding).proof);
     if (i % interval !== interval - 1) continue;
     assert.equal(proof, JSON.stringify(fixture.proveFrom(wtns, blinding)), `${name}: item ${i}, leaf ${leafIndex}`);
     // Compare only the last sample with the reference prover, which takes seconds per proof.
@@ -32,10 +32,10 @@ async function assertEqual(
     const reference = proveGroth16Reference(parseZkey(circuit.zkey), parseWtns(wtns), blinding).proof;
     assert.equal(proof, JSON.stringify(reference), `${name}: item ${i} differs from the reference proof`);
   }
-  chain.end();
+  prover.end();
 }
 
-describe('long proof chains', () => {
+describe('long series of proofs', () => {
   it('sampled incremental proofs equal proofs computed from scratch for a full tree of 256 leaves', async () => {
     const leaves = Array.from({ length: 256 }, (_, i) => BigInt(i + 1) ** 30n);
     const circuit = await leafCircuit(leaves, 8);

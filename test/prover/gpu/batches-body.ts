@@ -34,7 +34,7 @@ export interface BatchesResult {
   readonly warnings: readonly string[];
 }
 
-/** Maximum random delay before the GPU process is killed, so that jobs are interrupted at different stages. */
+/** Maximum random delay before the GPU process is killed, so that calls are interrupted at different stages. */
 const KILL_WITHIN_MS = 1_500;
 
 class KillableGpu extends GpuAccelerator {

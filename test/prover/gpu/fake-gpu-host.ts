@@ -4,24 +4,22 @@ import { ZkraftError } from '../../../src/common/index.ts';
 import { LaneHasher } from '../../../src/prover/backends/wasm/index.ts';
 import type { GpuHost } from '../../../src/prover/backends/webgpu/host/index.ts';
 import { levelAt, readNodes, writeNodes } from '../../../src/prover/backends/webgpu/tree/exchange-file.ts';
-import type { HashBlocksJob } from '../../../src/prover/backends/webgpu/tree/tree-hasher.ts';
+import type { HashBlocksArgs } from '../../../src/prover/backends/webgpu/tree/tree-hasher.ts';
 import { selectKernels } from '../../../src/prover/index.ts';
 
 export interface FakeGpuHost {
   readonly host: GpuHost;
-  /** Number of leaves in each received job. */
-  readonly jobs: number[];
+  /** Number of leaves in each received call. */
+  readonly calls: number[];
 }
 
-export async function createFakeGpuHost(
-  options: { readonly software?: boolean; readonly fails?: 'crash' | 'wrong' } = {},
-): Promise<FakeGpuHost> {
-  const { software = false, fails } = options;
+export async function createFakeGpuHost(options: { readonly fails?: 'crash' | 'wrong' } = {}): Promise<FakeGpuHost> {
+  const { fails } = options;
   const hasher = await LaneHasher.create((await selectKernels()).kernel);
-  const jobs: number[] = [];
-  const hashBlocks = (job: HashBlocksJob): void => {
-    const { path, count, heights } = job;
-    jobs.push(count);
+  const calls: number[] = [];
+  const hashBlocks = (args: HashBlocksArgs): void => {
+    const { path, count, heights } = args;
+    calls.push(count);
     if (fails === 'crash') {
       throw new ZkraftError('prover_crashed', 'the GPU process ended');
     }
@@ -35,7 +33,7 @@ export async function createFakeGpuHost(
     writeNodes(file, nodes.subarray(count * 32), count);
     closeSync(file);
   };
-  const run = async (kind: string, job: unknown): Promise<unknown> =>
-    kind === 'report' ? { software } : hashBlocks(job as HashBlocksJob);
-  return { host: { run } as unknown as GpuHost, jobs };
+  const run = async (kind: string, args: unknown): Promise<unknown> =>
+    kind === 'report' ? {} : hashBlocks(args as HashBlocksArgs);
+  return { host: { run } as unknown as GpuHost, calls };
 }

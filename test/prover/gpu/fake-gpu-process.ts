@@ -2,19 +2,19 @@
 import { setTimeout as wait } from 'node:timers/promises';
 import { ZkraftError } from '../../../src/common/index.ts';
 import type { AdapterReport, Gpu } from '../../../src/prover/backends/webgpu/device/index.ts';
-import type { GpuProcessOptions, JobHandlers } from '../../../src/prover/backends/webgpu/host/protocol.ts';
-import { serveJobs } from '../../../src/prover/backends/webgpu/host/serve.ts';
+import type { CallHandlers, GpuProcessOptions } from '../../../src/prover/backends/webgpu/host/protocol.ts';
+import { serveGpuCalls } from '../../../src/prover/backends/webgpu/host/serve.ts';
 
-export interface FakeJobs {
+export interface FakeCalls {
   /** Returns its input. */
-  readonly echo: { readonly job: unknown; readonly event: never; readonly result: unknown };
+  readonly echo: { readonly args: unknown; readonly event: never; readonly result: unknown };
   /** Emits each string as an event and returns the number of strings. */
-  readonly emit: { readonly job: readonly string[]; readonly event: string; readonly result: number };
-  readonly fail: { readonly job: null; readonly event: never; readonly result: never };
+  readonly emit: { readonly args: readonly string[]; readonly event: string; readonly result: number };
+  readonly fail: { readonly args: null; readonly event: never; readonly result: never };
   /** Runs for at least `ms` milliseconds, checking the abort signal regularly. */
-  readonly work: { readonly job: { readonly ms: number }; readonly event: 'started'; readonly result: 'worked' };
+  readonly work: { readonly args: { readonly ms: number }; readonly event: 'started'; readonly result: 'worked' };
   readonly misbehave: {
-    readonly job: 'crash' | 'exit' | 'hang' | 'block' | 'ignore the signal' | 'lose the GPU' | 'chatter';
+    readonly args: 'crash' | 'exit' | 'hang' | 'block' | 'ignore the signal' | 'lose the GPU' | 'chatter';
     readonly event: 'started';
     readonly result: never;
   };
@@ -31,8 +31,8 @@ const gpu = {
   close: async () => undefined,
 } as unknown as Gpu;
 
-const JOBS: JobHandlers<FakeJobs> = {
-  echo: async () => async (job) => job,
+const CALLS: CallHandlers<FakeCalls> = {
+  echo: async () => async (args) => args,
   emit:
     async () =>
     async (words, { emit }) => {
@@ -44,9 +44,9 @@ const JOBS: JobHandlers<FakeJobs> = {
   },
   work:
     async () =>
-    async (job, { signal, emit }) => {
+    async (args, { signal, emit }) => {
       emit('started');
-      for (let ms = 0; ms < job.ms; ms += 5) {
+      for (let ms = 0; ms < args.ms; ms += 5) {
         await wait(5);
         if (signal.aborted) throw new ZkraftError('prover_aborted', 'stopped between two steps');
       }
@@ -72,7 +72,7 @@ const JOBS: JobHandlers<FakeJobs> = {
     },
 };
 
-await serveJobs(JOBS, async () => {
+await serveGpuCalls(CALLS, async () => {
   if (order.adapter !== 'none') return gpu;
   process.stderr.write('no such library');
   throw new ZkraftError('backend_unavailable', 'no GPU was found', { field: 'backend' });

@@ -3,9 +3,9 @@
  * then waits to be killed; otherwise it exits.
  */
 import { GpuHost } from '../../../src/prover/backends/webgpu/host/index.ts';
-import type { FakeJobs } from './fake-gpu-process.ts';
+import type { FakeCalls } from './fake-gpu-process.ts';
 
-const host = new GpuHost<FakeJobs>({ file: new URL('./fake-gpu-process.js', import.meta.url) });
+const host = new GpuHost<FakeCalls>({ file: new URL('./fake-gpu-process.js', import.meta.url) });
 await host.run('echo', null);
 const printPid = (): unknown => process.stdout.write(`${host.pid}\n`);
 const [label] = process.argv.slice(2);

@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { GpuHost, type GpuHostOptions } from '../../../src/prover/backends/webgpu/host/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { scaled } from '../../support/scale.ts';
-import type { FakeJobs } from './fake-gpu-process.ts';
+import type { FakeCalls } from './fake-gpu-process.ts';
 
 // These tests need no GPU, because the child process simulates the device.
 const FILE = new URL('./fake-gpu-process.js', import.meta.url);
@@ -17,13 +17,13 @@ const HOUR_MS = 3_600_000;
  * machine.
  */
 const SILENCE_MS = 4_000;
-const fakeHost = (options: GpuHostOptions = {}): GpuHost<FakeJobs> =>
-  new GpuHost<FakeJobs>({ file: FILE, backoff: { initialMs: 0, capMs: 0 }, graceMs: HOUR_MS, ...options });
+const fakeHost = (options: GpuHostOptions = {}): GpuHost<FakeCalls> =>
+  new GpuHost<FakeCalls>({ file: FILE, backoff: { initialMs: 0, capMs: 0 }, graceMs: HOUR_MS, ...options });
 const settled = (promises: readonly Promise<unknown>[]) => Promise.allSettled(promises);
 const codeOf = (end: PromiseSettledResult<unknown>) => (end.status === 'rejected' ? end.reason.code : 'fulfilled');
 
-describe('GpuHost jobs', () => {
-  let host: GpuHost<FakeJobs>;
+describe('GpuHost calls', () => {
+  let host: GpuHost<FakeCalls>;
   before(async () => {
     host = fakeHost({ queueMax: 2 });
     await host.run('echo', null);
@@ -36,13 +36,13 @@ describe('GpuHost jobs', () => {
     assert.deepEqual(host.report, { device: 'fake' });
   });
 
-  it("a job's events arrive in order before its result", async () => {
+  it("a call's events arrive in order before its result", async () => {
     const received: string[] = [];
     assert.equal(await host.run('emit', ['a', 'b', 'c'], { onEvent: (word) => received.push(word) }), 3);
     assert.deepEqual(received, ['a', 'b', 'c']);
   });
 
-  it('a failing or unserializable job rejects without restarting the GPU process', async () => {
+  it('a failing or unserializable call rejects without restarting the GPU process', async () => {
     await assert.rejects(host.run('fail', null), { code: 'zkey_invalid', field: 'zkey' });
     await assert.rejects(
       host.run('echo', () => 1),
@@ -52,18 +52,18 @@ describe('GpuHost jobs', () => {
     assert.equal(host.incarnation, 1);
   });
 
-  it('GPU jobs run in submission order, and a job submitted to a full queue fails with the code "overloaded"', async () => {
+  it('GPU calls run in submission order, and a call submitted to a full queue fails with the code "overloaded"', async () => {
     const ended: string[] = [];
-    const jobs = ['first', 'second', 'third'].map(async (name) => {
+    const calls = ['first', 'second', 'third'].map(async (name) => {
       await host.run('work', { ms: 30 });
       ended.push(name);
     });
-    await assert.rejects(host.run('echo', 4), isCodedError('overloaded', /queue is full \(2 jobs\)/));
-    await Promise.all(jobs);
+    await assert.rejects(host.run('echo', 4), isCodedError('overloaded', /queue is full \(2 calls\)/));
+    await Promise.all(calls);
     assert.deepEqual(ended, ['first', 'second', 'third']);
   });
 
-  it('queued and running GPU jobs can be cancelled without restarting the process', async () => {
+  it('queued and running GPU calls can be cancelled without restarting the process', async () => {
     const stop = new AbortController();
     let ends: Promise<PromiseSettledResult<unknown>[]> = Promise.resolve([]);
     await new Promise((onEvent) => {
@@ -75,12 +75,12 @@ describe('GpuHost jobs', () => {
     stop.abort();
     assert.deepEqual((await ends).map(codeOf), ['prover_aborted']);
     assert.equal(await host.run('echo', 'next'), 'next');
-    assert.equal(host.incarnation, 1, 'the job must stop without a kill');
+    assert.equal(host.incarnation, 1, 'the call must stop without a kill');
   });
 });
 
 describe('GPU process supervision', { concurrency: 3 }, () => {
-  it('a GPU process that ignores an abort is killed, and queued jobs run on its replacement', async () => {
+  it('a GPU process that ignores an abort is killed, and queued calls run on its replacement', async () => {
     await using host = fakeHost({ graceMs: 100 });
     const stop = new AbortController();
     const unresponsive = host.run('misbehave', 'ignore the signal', {
@@ -100,7 +100,7 @@ describe('GPU process supervision', { concurrency: 3 }, () => {
     ['exit', /exited with code 7/],
     ['lose the GPU', /the GPU was lost: unplugged/],
   ] as const) {
-    it(`after the fault "${fault}", pending jobs fail with a retryable error and the GPU process is replaced`, async () => {
+    it(`after the fault "${fault}", pending calls fail with a retryable error and the GPU process is replaced`, async () => {
       await using host = fakeHost({ silenceMsMax: fault === 'hang' || fault === 'block' ? SILENCE_MS : HOUR_MS });
       await host.run('echo', null);
       const [working, waiting] = await settled([host.run('misbehave', fault), host.run('echo', 1)]);
@@ -113,7 +113,7 @@ describe('GPU process supervision', { concurrency: 3 }, () => {
     });
   }
 
-  it('the watchdog does not kill a GPU process that is idle, or that sends heartbeats during a long job', async () => {
+  it('the watchdog does not kill a GPU process that is idle, or that sends heartbeats during a long call', async () => {
     await using host = fakeHost({ silenceMsMax: SILENCE_MS });
     assert.equal(await host.run('work', { ms: SILENCE_MS + 500 }), 'worked');
     await wait(SILENCE_MS + 500);
@@ -131,7 +131,7 @@ describe('GPU process supervision', { concurrency: 3 }, () => {
     ]);
   });
 
-  it('a job that depends on a replaced GPU process rejects with prover_crashed', async () => {
+  it('a call that depends on a replaced GPU process rejects with prover_crashed', async () => {
     await using host = fakeHost();
     await host.run('echo', 'a key');
     const { incarnation } = host;
@@ -142,7 +142,7 @@ describe('GPU process supervision', { concurrency: 3 }, () => {
 });
 
 describe('GPU process restart backoff', () => {
-  it('the restart delay of the GPU process doubles after consecutive crashes and resets after a successful job', async (t) => {
+  it('the restart delay of the GPU process doubles after consecutive crashes and resets after a successful call', async (t) => {
     let nowMs = 0;
     t.mock.method(performance, 'now', () => nowMs);
     await using host = fakeHost({ backoff: { initialMs: 400, capMs: 100_000 } });
@@ -159,11 +159,11 @@ describe('GPU process restart backoff', () => {
     assert.equal(host.incarnation, 3);
   });
 
-  it('if there is no GPU, GpuHost warns once and does not start a new process for every job', async (t) => {
+  it('if there is no GPU, GpuHost warns once and does not start a new process for every call', async (t) => {
     t.mock.method(performance, 'now', () => 0);
     const received: string[] = [];
     const onWarning = (line: string): unknown => received.push(line);
-    await using host = new GpuHost<FakeJobs>({ file: FILE, adapter: 'none', onWarning });
+    await using host = new GpuHost<FakeCalls>({ file: FILE, adapter: 'none', onWarning });
     await assert.rejects(host.run('echo', 1), isCodedError('backend_unavailable', /no GPU was found/));
     await assert.rejects(host.run('echo', 1), isCodedError('backend_unavailable', /retried in 600 s/));
     assert.equal(host.incarnation, 1);
@@ -176,7 +176,7 @@ describe('GPU process restart backoff', () => {
 });
 
 describe('GpuHost shutdown', () => {
-  it('GpuHost.close() rejects pending jobs and stops the GPU process', async () => {
+  it('GpuHost.close() rejects pending calls and stops the GPU process', async () => {
     const host = fakeHost();
     let ends: Promise<PromiseSettledResult<unknown>[]> = Promise.resolve([]);
     await new Promise((resolve) => {
@@ -245,7 +245,7 @@ function isAlive(pid: number | undefined): boolean {
 
 const KILLS = scaled(3, 50);
 
-it(`GpuHost recovers each of the ${KILLS} times its process is killed, rejecting only running and queued jobs`, async () => {
+it(`GpuHost recovers each of the ${KILLS} times its process is killed, rejecting only running and queued calls`, async () => {
   await using host = fakeHost();
   for (let kill = 0; kill < KILLS; kill++) {
     assert.deepEqual(await host.run('echo', kill), kill);

@@ -71,9 +71,9 @@ describe('tree backend selection and fallback', () => {
   });
   const build = async (
     options: Parameters<typeof createFakeGpuHost>[0],
-    backend: 'auto' | 'wasm' | 'webgpu' = 'auto',
+    backend: 'auto' | 'wasm' | 'webgpu' = 'webgpu',
   ) => {
-    const { host: gpu, jobs } = await createFakeGpuHost(options);
+    const { host: gpu, calls } = await createFakeGpuHost(options);
     const reported: ZkraftError[] = [];
     let hashed = 0;
     const tree = await MerkleTree.build({
@@ -85,47 +85,42 @@ describe('tree backend selection and fallback', () => {
     });
     assert.equal(tree.root, root);
     assert.equal(hashed, leaves.length);
-    return { backend: tree.backend, jobs, reported: reported.map(({ code }) => code) };
+    return { backend: tree.backend, calls, reported: reported.map(({ code }) => code) };
   };
 
-  it('tree building uses a hardware GPU by default, and a software adapter only on request', async () => {
-    assert.deepEqual(await build({}), { backend: 'webgpu', jobs: [8192], reported: [] });
-    assert.deepEqual(await build({ software: true }), { backend: 'wasm', jobs: [], reported: [] });
-    assert.deepEqual(await build({}, 'wasm'), { backend: 'wasm', jobs: [], reported: [] });
-    assert.deepEqual(await build({ software: true }, 'webgpu'), {
-      backend: 'webgpu',
-      jobs: [8192],
-      reported: [],
-    });
+  it('tree building uses the GPU only on request', async () => {
+    assert.deepEqual(await build({}, 'auto'), { backend: 'wasm', calls: [], reported: [] });
+    assert.deepEqual(await build({}, 'wasm'), { backend: 'wasm', calls: [], reported: [] });
+    assert.deepEqual(await build({}, 'webgpu'), { backend: 'webgpu', calls: [8192], reported: [] });
   });
 
   it('trees with fewer than 4,096 leaves are hashed on the CPU', async () => {
-    const { host: gpu, jobs } = await createFakeGpuHost();
-    await MerkleTree.build({ leaves: leaves.slice(0, 4095), gpu });
-    await MerkleTree.build({ leaves: leaves.slice(0, 4096), gpu });
-    assert.deepEqual(jobs, [4096]);
+    const { host: gpu, calls } = await createFakeGpuHost();
+    await MerkleTree.build({ leaves: leaves.slice(0, 4095), backend: 'webgpu', gpu });
+    await MerkleTree.build({ leaves: leaves.slice(0, 4096), backend: 'webgpu', gpu });
+    assert.deepEqual(calls, [4096]);
   });
 
   it('after a wrong GPU hash or a GPU crash, tree building falls back to the CPU and reports the reason', async () => {
     assert.deepEqual(await build({ fails: 'wrong' }), {
       backend: 'wasm',
-      jobs: [8192],
+      calls: [8192],
       reported: ['backend_unavailable'],
     });
     assert.deepEqual(await build({ fails: 'crash' }), {
       backend: 'wasm',
-      jobs: [8192],
+      calls: [8192],
       reported: ['prover_crashed'],
     });
   });
 
   it('cancelling an append during GPU hashing leaves the tree unchanged', async () => {
     const { host: gpu } = await createFakeGpuHost();
-    const tree = await MerkleTree.build({ depth: 14, leaves: leaves.slice(0, 4096), gpu });
+    const tree = await MerkleTree.build({ depth: 14, leaves: leaves.slice(0, 4096), backend: 'webgpu', gpu });
     const before = tree.root;
     const stop = new AbortController();
     const onProgress = () => stop.abort();
-    await assert.rejects(tree.append(leaves.slice(4096), { gpu, signal: stop.signal, onProgress }), {
+    await assert.rejects(tree.append(leaves.slice(4096), { backend: 'webgpu', gpu, signal: stop.signal, onProgress }), {
       code: 'cancelled',
     });
     assert.equal(tree.root, before);

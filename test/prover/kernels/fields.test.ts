@@ -136,6 +136,10 @@ describe('selectKernels', () => {
     assert.equal(first.kernel.name, IS_FUSED ? 'fma2' : 'int2', first.reasons.join('; '));
   });
 
+  it('selectKernels rejects an unknown tier instead of selecting another', async () => {
+    await assert.rejects(selectKernels('fma8' as 'fma4'), { code: 'config_invalid', field: 'kernel' });
+  });
+
   it('the int2 tier can be selected explicitly', async () => {
     assert.equal((await selectKernels('int2')).kernel.name, 'int2');
   });

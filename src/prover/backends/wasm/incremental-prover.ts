@@ -1,7 +1,7 @@
 /**
  * Incremental proving for a sequence of similar witnesses of one circuit. See docs/design/kernels.md.
  *
- * An MSM is linear in its scalars: msm(w') = msm(w) + msm(w' - w) for consecutive witnesses w and w'. A chain caches
+ * An MSM is linear in its scalars: msm(w') = msm(w) + msm(w' - w) for consecutive witnesses w and w'. The prover caches
  * the unblinded A, B2 and C results and adds the contribution of the changed wires, unless recomputing is cheaper.
  * H depends on products of wires and is always recomputed. For the same blinding factors r and s, the proof is
  * byte-identical to that of `proveGroth16`.
@@ -26,29 +26,29 @@ import {
 import { aligned } from './memory-regions.ts';
 import { additionsOf, addPoints, countFullScalars, type PlainPoint, planMsm } from './msm/index.ts';
 
-export interface ChainedProof {
+export interface IncrementalProof {
   readonly proof: Groth16Proof;
   readonly sharing: Omit<Sharing, 'cpuMs'>;
 }
 
-export class ProofChain {
+export class IncrementalProver {
   readonly #kernels: Kernels;
   readonly #circuit: PreparedCircuit;
   readonly #at: number;
   readonly #workAt: number;
-  readonly #cache: ChainArea;
+  readonly #cache: IncrementalState;
   #additions = 0;
 
   /**
-   * Continues the chain whose state is at address `at`. The address must be 128-byte aligned and point to `chainBytes`
-   * bytes. To start a new chain, call `reset` first, because the memory can hold arbitrary data.
+   * Continues from the state at address `at`. The address must be 128-byte aligned and point to `incrementalBytes`
+   * bytes. For a new state, call `reset` first, because the memory can hold arbitrary data.
    */
   constructor(kernels: Kernels, circuit: PreparedCircuit, at: number) {
     this.#kernels = kernels;
     this.#circuit = circuit;
     this.#at = at;
     this.#workAt = at + circuit.proof.work;
-    this.#cache = new ChainArea(kernels, circuit, at);
+    this.#cache = new IncrementalState(kernels, circuit, at);
   }
 
   /** Invalidates the cached results, so that the next proof is computed from scratch. */
@@ -57,7 +57,7 @@ export class ProofChain {
   }
 
   /** Returns an unverified proof. Throws the same errors as `proveGroth16`. */
-  prove(witness: Witness, blinding: BlindingContext): ChainedProof {
+  prove(witness: Witness, blinding: BlindingContext): IncrementalProof {
     const [kernels, circuit, at, cache] = [this.#kernels, this.#circuit, this.#at, this.#cache];
     this.#additions = 0;
     writeWitness(kernels, circuit, witness, at);
@@ -133,17 +133,17 @@ const HEADER_BYTES = WORDS_BYTES;
 const RESULTS_BYTES = HEADER_BYTES + CACHED_MSMS.length * RESULT_BYTES;
 
 /**
- * Returns the size in bytes of a chain's state: one proof's working memory, the cached MSM results and the previous
+ * Returns the size in bytes of an incremental prover's state: one proof's working memory, the cached MSM results and the previous
  * witness.
  */
-export const chainBytes = ({ proof, wires }: Pick<PreparedCircuit, 'proof' | 'wires'>): number =>
+export const incrementalBytes = ({ proof, wires }: Pick<PreparedCircuit, 'proof' | 'wires'>): number =>
   aligned(proof.bytes) + aligned(RESULTS_BYTES) + aligned(wires * WORDS_BYTES);
 
 /**
- * The state of a chain in kernel memory: the previous witness and its three unblinded MSM results. Any thread can
- * continue the chain from the address of this state. The state is as secret as the witness.
+ * The state of an incremental prover in kernel memory: the previous witness and its three unblinded MSM results. Any thread can
+ * continue from the address of this state. The state is as secret as the witness.
  */
-export class ChainArea {
+export class IncrementalState {
   readonly #kernels: Kernels;
   readonly #at: number;
   /** Address of the witness that the cached results belong to. */

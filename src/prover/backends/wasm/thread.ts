@@ -25,6 +25,7 @@ import {
   writeWitness,
 } from './groth16/index.ts';
 import { type ChainedProof, ProofChain } from './incremental-prover.ts';
+import { createLaneHash } from './lane-hash.ts';
 import { type QuotientStage, runQuotientStage, type Share } from './quotient/index.ts';
 import { Verifier, verifyBatchWithRecheck, verifyWithRecheck } from './verifier.ts';
 

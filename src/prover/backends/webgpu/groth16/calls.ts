@@ -1,6 +1,6 @@
-/** Handlers for the `load-key` and `msm` jobs. They run in the GPU process. */
+/** Handlers for the `load-key` and `msm` calls. They run in the GPU process. */
 import { type Gpu, tune } from '../device/index.ts';
-import type { GpuJobs, JobHandler } from '../host/protocol.ts';
+import type { CallHandler, GpuCalls } from '../host/protocol.ts';
 import { ResidentKeys } from './resident-key.ts';
 
 const keysOf = new WeakMap<Gpu, Promise<ResidentKeys>>();
@@ -11,13 +11,13 @@ function residentKeys(gpu: Gpu): Promise<ResidentKeys> {
   return known;
 }
 
-export const loadKey: JobHandler<GpuJobs['load-key']> = async ({ digest, zkey }, { gpu }) => {
+export const loadKey: CallHandler<GpuCalls['load-key']> = async ({ digest, zkey }, { gpu }) => {
   const keys = await residentKeys(gpu);
   await keys.load(digest, zkey);
   return keys.report;
 };
 
-export const computeMsms: JobHandler<GpuJobs['msm']> = async ({ digest, witnesses }, { gpu, signal }) => {
+export const computeMsms: CallHandler<GpuCalls['msm']> = async ({ digest, witnesses }, { gpu, signal }) => {
   const key = (await residentKeys(gpu)).get(digest);
   const startMs = performance.now();
   try {

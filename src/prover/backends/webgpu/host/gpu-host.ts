@@ -1,30 +1,28 @@
 /**
- * Runs GPU jobs, one at a time, in a supervised child process.
+ * Runs GPU calls, one at a time, in a supervised child process.
  *
- * Drivers can crash or hang, and only SIGKILL stops a hung dispatch. If the child dies, running and queued jobs reject
- * with `prover_crashed`, so that callers can fall back to the CPU. New jobs are rejected during a backoff period, after
- * which the next job starts a new child.
+ * Drivers can crash or hang, and only SIGKILL stops a hung dispatch. If the child dies, running and queued calls reject
+ * with `prover_crashed`, so that callers can fall back to the CPU. New calls are rejected during a backoff period, after
+ * which the next call starts a new child.
  *
- * The child starts with the first job and does not keep the parent alive while idle.
+ * The child starts with the first call and does not keep the parent alive while idle.
  */
 import { setTimeout as wait } from 'node:timers/promises';
 import { type BackoffOptions, backoffMs, ZkraftError } from '../../../../common/index.ts';
 import type { AdapterReport } from '../device/index.ts';
-import type { FromGpuProcess, GpuJobs, JobShapes } from './protocol.ts';
+import type { CallShapes, FromGpuProcess, GpuCalls } from './protocol.ts';
 import { SupervisedProcess } from './supervised-process.ts';
 
 export interface GpuHostOptions {
   /** Substring of the name of the adapter to use. By default, WebGPU is asked for a high-performance adapter. */
   readonly adapter?: string;
-  /** Whether to accept a software adapter. Default true. */
-  readonly software?: boolean;
   /** Options for Dawn, the WebGPU implementation, such as `backend=null`. */
   readonly dawn?: readonly string[];
-  /** Maximum number of queued jobs, excluding the running job. Default 64. */
+  /** Maximum number of queued calls, excluding the running call. Default 64. */
   readonly queueMax?: number;
   /** Time without a message after which a busy child process is killed. Default 30 s. */
   readonly silenceMsMax?: number;
-  /** Time allowed for an aborted job to stop, or for a clean shutdown, before the child is killed. Default 2 s. */
+  /** Time allowed for an aborted call to stop, or for a clean shutdown, before the child is killed. Default 2 s. */
   readonly graceMs?: number;
   /**
    * Delay before the child process may restart after a failure. By default, the delay starts at 1 s and doubles with
@@ -37,14 +35,14 @@ export interface GpuHostOptions {
   readonly file?: URL;
 }
 
-export interface GpuJobOptions<Event = unknown> {
+export interface GpuCallOptions<Event = unknown> {
   readonly signal?: AbortSignal | undefined;
   /** Time limit, including time in the queue. Default 10 minutes. */
   readonly timeoutMs?: number | undefined;
   readonly onEvent?: ((event: Event) => void) | undefined;
   /**
-   * The child process that must run the job, identified by an earlier value of `GpuHost.incarnation`. Set this option
-   * if the job needs state held by that process. If the process has been replaced, the job rejects with
+   * The child process that must run the call, identified by an earlier value of `GpuHost.incarnation`. Set this option
+   * if the call needs state held by that process. If the process has been replaced, the call rejects with
    * `prover_crashed`.
    */
   readonly incarnation?: number | undefined;
@@ -53,8 +51,8 @@ export interface GpuJobOptions<Event = unknown> {
 interface Entry {
   readonly id: number;
   readonly kind: string;
-  readonly job: unknown;
-  readonly options: GpuJobOptions<never>;
+  readonly args: unknown;
+  readonly options: GpuCallOptions<never>;
   readonly settle: (end: { readonly ok: unknown } | { readonly error: ZkraftError }) => void;
 }
 
@@ -66,14 +64,14 @@ const CRASH_BACKOFF = { initialMs: 1_000, capMs: 60_000 };
  * Retry delay when no GPU is found. The delay is long because each attempt starts a process and is unlikely to succeed.
  */
 const NO_GPU_BACKOFF = { initialMs: 600_000, capMs: 600_000 };
-const JOB_TIMEOUT_MS = 600_000;
+const CALL_TIMEOUT_MS = 600_000;
 /**
- * Maximum wait for a killed child to exit before starting its replacement. If the wait times out, the queued jobs fail
+ * Maximum wait for a killed child to exit before starting its replacement. If the wait times out, the queued calls fail
  * and no replacement starts.
  */
 const EXIT_TIMEOUT_MS = 10_000;
 
-export class GpuHost<Jobs extends JobShapes<Jobs> = GpuJobs> implements AsyncDisposable {
+export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements AsyncDisposable {
   readonly #options: GpuHostOptions;
   readonly #waiting: Entry[] = [];
   #running: Entry | undefined;
@@ -86,7 +84,7 @@ export class GpuHost<Jobs extends JobShapes<Jobs> = GpuJobs> implements AsyncDis
   #report: AdapterReport | undefined;
   /** The last failure and the end of its backoff period. */
   #backoff: { readonly reason: ZkraftError; readonly untilMs: number } | undefined;
-  /** Number of times that the child process has died or failed to start since the last successful job. */
+  /** Number of times that the child process has died or failed to start since the last successful call. */
   #crashes = 0;
   #closing: Promise<void> | undefined;
 
@@ -127,27 +125,27 @@ export class GpuHost<Jobs extends JobShapes<Jobs> = GpuJobs> implements AsyncDis
   }
 
   /**
-   * Queues a job and returns its result. Rejects with the job's own error, or with `prover_aborted`, `prover_timeout`,
+   * Queues a call and returns its result. Rejects with the call's own error, or with `prover_aborted`, `prover_timeout`,
    * `overloaded`, `prover_crashed`, `shutting_down` or `backend_unavailable`.
    */
-  run<K extends keyof Jobs & string>(
+  run<K extends keyof Calls & string>(
     kind: K,
-    job: Jobs[K]['job'],
-    options: GpuJobOptions<Jobs[K]['event']> = {},
-  ): Promise<Jobs[K]['result']> {
-    const { signal, timeoutMs = JOB_TIMEOUT_MS } = options;
+    args: Calls[K]['args'],
+    options: GpuCallOptions<Calls[K]['event']> = {},
+  ): Promise<Calls[K]['result']> {
+    const { signal, timeoutMs = CALL_TIMEOUT_MS } = options;
     const rejection = this.#rejection(signal);
     if (rejection) return Promise.reject(rejection);
     return new Promise((resolve, reject) => {
       const onAbort = (): void => this.#cancel(entry, aborted());
       const onTimeout = (): void =>
-        this.#cancel(entry, new ZkraftError('prover_timeout', `the GPU job ${kind} took longer than ${timeoutMs} ms`));
+        this.#cancel(entry, new ZkraftError('prover_timeout', `the GPU call ${kind} took longer than ${timeoutMs} ms`));
       const timer = setTimeout(onTimeout, timeoutMs);
       signal?.addEventListener('abort', onAbort, { once: true });
       const entry: Entry = {
         id: this.#nextId++,
         kind,
-        job,
+        args,
         options,
         settle: (end) => {
           clearTimeout(timer);
@@ -170,10 +168,10 @@ export class GpuHost<Jobs extends JobShapes<Jobs> = GpuJobs> implements AsyncDis
       return new ZkraftError(code, `${message}; the GPU can be retried in ${Math.ceil(delayMs / 1000)} s`);
     }
     if (this.#waiting.length < (this.#options.queueMax ?? QUEUE_MAX)) return undefined;
-    return new ZkraftError('overloaded', `the GPU queue is full (${this.#waiting.length} jobs); retry later`);
+    return new ZkraftError('overloaded', `the GPU queue is full (${this.#waiting.length} calls); retry later`);
   }
 
-  /** Rejects a job immediately. If the job is running, the child is killed unless the job stops within `graceMs`. */
+  /** Rejects a call immediately. If the call is running, the child is killed unless the call stops within `graceMs`. */
   #cancel(entry: Entry, error: ZkraftError): void {
     entry.settle({ error });
     const at = this.#waiting.indexOf(entry);
@@ -187,7 +185,7 @@ export class GpuHost<Jobs extends JobShapes<Jobs> = GpuJobs> implements AsyncDis
     child?.send({ type: 'abort', id: entry.id });
     const kill = (): void => {
       if (this.#running !== entry || this.#process !== child) return;
-      // Killing the child to stop a job does not count as a crash: queued jobs continue on a new child without backoff.
+      // Killing the child to stop a call does not count as a crash: queued calls continue on a new child without backoff.
       this.#detachProcess();
       child?.kill(aborted());
       this.#dispatch();
@@ -196,7 +194,7 @@ export class GpuHost<Jobs extends JobShapes<Jobs> = GpuJobs> implements AsyncDis
     setTimeout(kill, this.#options.graceMs ?? GRACE_MS).unref();
   }
 
-  /** Sends the next job to the child, starting the child if necessary. */
+  /** Sends the next call to the child, starting the child if necessary. */
   #dispatch(): void {
     const isIdle = this.#running === undefined && this.#waiting.length === 0;
     this.#process?.setBusy(!isIdle);
@@ -212,10 +210,10 @@ export class GpuHost<Jobs extends JobShapes<Jobs> = GpuJobs> implements AsyncDis
       if (incarnation !== this.#incarnation) {
         throw new ZkraftError(
           'prover_crashed',
-          'the GPU job cannot run, because the GPU process that held its data was replaced',
+          'the GPU call cannot run, because the GPU process that held its data was replaced',
         );
       }
-      this.#process.send({ type: 'job', id: next.id, kind: next.kind, job: next.job });
+      this.#process.send({ type: 'call', id: next.id, kind: next.kind, args: next.args });
       this.#running = next;
     } catch (thrown) {
       next.settle({ error: ZkraftError.from(thrown) });
@@ -249,13 +247,12 @@ export class GpuHost<Jobs extends JobShapes<Jobs> = GpuJobs> implements AsyncDis
   }
 
   #launch(): void {
-    const { adapter, software, dawn, silenceMsMax = SILENCE_MS_MAX, onWarning = () => undefined } = this.#options;
+    const { adapter, dawn, silenceMsMax = SILENCE_MS_MAX, onWarning = () => undefined } = this.#options;
     this.#incarnation += 1;
     const started = new SupervisedProcess({
       file: this.#options.file ?? new URL('./gpu-process.js', import.meta.url),
       selection: {
         ...(adapter === undefined ? {} : { adapter }),
-        ...(software === undefined ? {} : { software }),
         ...(dawn === undefined ? {} : { dawn }),
       },
       silenceMsMax,
@@ -290,10 +287,10 @@ export class GpuHost<Jobs extends JobShapes<Jobs> = GpuJobs> implements AsyncDis
 
   #emitEvent(entry: Entry, event: unknown): void {
     try {
-      // The cast is safe: the signature of `run` ensures that the listener accepts the events of this job kind.
+      // The cast is safe: the signature of `run` ensures that the listener accepts the events of this call kind.
       entry.options.onEvent?.(event as never);
     } catch (thrown) {
-      // An exception from the listener fails only the job that emitted the event.
+      // An exception from the listener fails only the call that emitted the event.
       this.#cancel(entry, ZkraftError.from(thrown));
     }
   }
@@ -303,7 +300,7 @@ export class GpuHost<Jobs extends JobShapes<Jobs> = GpuJobs> implements AsyncDis
     this.#running = undefined;
   }
 
-  /** Rejects all jobs and starts the backoff period after the child has died or failed to start. */
+  /** Rejects all calls and starts the backoff period after the child has died or failed to start. */
   #fail(reason: ZkraftError): void {
     const defaultBackoff = reason.code === 'backend_unavailable' ? NO_GPU_BACKOFF : CRASH_BACKOFF;
     const delayMs = backoffMs(this.#crashes, this.#options.backoff ?? defaultBackoff);
@@ -320,7 +317,7 @@ export class GpuHost<Jobs extends JobShapes<Jobs> = GpuJobs> implements AsyncDis
     for (const entry of inFlight) entry.settle({ error });
   }
 
-  /** Rejects all jobs with `shutting_down` and stops the child process. Idempotent. */
+  /** Rejects all calls with `shutting_down` and stops the child process. Idempotent. */
   close(): Promise<void> {
     this.#closing ??= this.#end();
     return this.#closing;
@@ -343,6 +340,6 @@ export class GpuHost<Jobs extends JobShapes<Jobs> = GpuJobs> implements AsyncDis
   }
 }
 
-const aborted = (): ZkraftError => new ZkraftError('prover_aborted', 'the GPU job was cancelled');
+const aborted = (): ZkraftError => new ZkraftError('prover_aborted', 'the GPU call was cancelled');
 const closed = (): ZkraftError =>
-  new ZkraftError('shutting_down', 'the GPU job was rejected because the GPU backend has been closed');
+  new ZkraftError('shutting_down', 'the GPU call was rejected because the GPU backend has been closed');

@@ -1,12 +1,11 @@
-/** Entry point of the GPU child process. It opens the requested adapter and serves jobs from the parent. */
-import { ZkraftError } from '../../../../common/index.ts';
+/** Entry point of the GPU child process. It opens the requested adapter and serves calls from the parent. */
 import { adapterNamed, findAdapters } from '../device/adapter.ts';
 import { checkFields, Gpu, tune } from '../device/index.ts';
-import type { GpuJobs, GpuProcessOptions, JobHandlers } from './protocol.ts';
-import { serveJobs } from './serve.ts';
+import type { CallHandlers, GpuCalls, GpuProcessOptions } from './protocol.ts';
+import { serveGpuCalls } from './serve.ts';
 
-/** Job handlers by kind. The handlers for proving and tree hashing are imported on first use. */
-const GPU_JOBS: JobHandlers<GpuJobs> = {
+/** Call handlers by kind. The handlers for proving and tree hashing are imported on first use. */
+const GPU_CALLS: CallHandlers<GpuCalls> = {
   report:
     async () =>
     async (_, { gpu }) =>
@@ -26,18 +25,13 @@ const GPU_JOBS: JobHandlers<GpuJobs> = {
 };
 
 // The argument comes from `SupervisedProcess` and needs no validation.
-const { adapter, software = true, dawn = [] } = JSON.parse(process.argv[2] ?? '{}') as GpuProcessOptions;
+const { adapter, dawn = [] } = JSON.parse(process.argv[2] ?? '{}') as GpuProcessOptions;
 
 // Ignore SIGINT and SIGTERM, which may be sent to the whole process group. The parent may still need the GPU while it
 // shuts down, and stops this process afterwards.
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => undefined);
 
-await serveJobs(GPU_JOBS, async () => {
+await serveGpuCalls(GPU_CALLS, async () => {
   const named = adapter === undefined ? [] : [`adapter=${(await adapterNamed(adapter)).name}`];
-  const gpu = await Gpu.open({ dawn: [...dawn, ...named] });
-  if (gpu.report.software && !software) {
-    const text = `the software adapter ${gpu.report.device} was rejected because it is slower than the wasm backend; use a hardware GPU or the wasm backend`;
-    throw new ZkraftError('backend_unavailable', text, { field: 'backend' });
-  }
-  return gpu;
+  return await Gpu.open({ dawn: [...dawn, ...named] });
 });

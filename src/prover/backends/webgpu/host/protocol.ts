@@ -1,7 +1,7 @@
 /**
- * The jobs and IPC messages exchanged with the GPU process.
+ * The calls and IPC messages exchanged with the GPU process.
  *
- * Messages are structured clones and arrive in order, so a job's events precede its result. Field elements are 32
+ * Messages are structured clones and arrive in order, so a call's events precede its result. Field elements are 32
  * bytes, little-endian. Point coordinates are in Montgomery form with R = 2^256, as in a zkey; witness values are
  * canonical.
  */
@@ -10,21 +10,21 @@ import type { ErrorJson } from '../../../../common/index.ts';
 import type { FoundAdapter } from '../device/adapter.ts';
 import type { AdapterReport, Gpu, KnownAnswerReport, Tuning } from '../device/index.ts';
 import type { KeyMsms, KeysReport } from '../groth16/resident-key.ts';
-import type { HashBlocksJob } from '../tree/tree-hasher.ts';
+import type { HashBlocksArgs } from '../tree/tree-hasher.ts';
 
-export interface JobShape {
-  readonly job: unknown;
+export interface CallShape {
+  readonly args: unknown;
   readonly event: unknown;
   readonly result: unknown;
 }
 
 /**
- * A generic constraint that every property is a `JobShape`. `Record<string, JobShape>` would not accept an interface,
+ * A generic constraint that every property is a `CallShape`. `Record<string, CallShape>` would not accept an interface,
  * because interfaces have no implicit index signature.
  */
-export type JobShapes<Jobs> = { readonly [K in keyof Jobs]: JobShape };
+export type CallShapes<Calls> = { readonly [K in keyof Calls]: CallShape };
 
-export interface JobContext<Event = unknown> {
+export interface CallContext<Event = unknown> {
   readonly gpu: Gpu;
   /**
    * Abort signal that the handler must check between GPU submissions. If the handler does not stop within `graceMs` of
@@ -35,43 +35,43 @@ export interface JobContext<Event = unknown> {
   emit(event: Event): void;
 }
 
-export type JobHandler<Shape extends JobShape> = (
-  job: Shape['job'],
-  context: JobContext<Shape['event']>,
+export type CallHandler<Shape extends CallShape> = (
+  args: Shape['args'],
+  context: CallContext<Shape['event']>,
 ) => Promise<Shape['result']>;
 
-/** A loader for the handler of each job kind. */
-export type JobHandlers<Jobs extends JobShapes<Jobs>> = {
-  readonly [K in keyof Jobs]: () => Promise<JobHandler<Jobs[K]>>;
+/** A loader for the handler of each call kind. */
+export type CallHandlers<Calls extends CallShapes<Calls>> = {
+  readonly [K in keyof Calls]: () => Promise<CallHandler<Calls[K]>>;
 };
 
-interface QueryJob<Result> {
-  readonly job: null;
+interface QueryCall<Result> {
+  readonly args: null;
   readonly event: never;
   readonly result: Result;
 }
 
-/** All job kinds. Each needs a handler in gpu-process.ts. */
-export interface GpuJobs extends KeyJobs {
+/** All call kinds. Each needs a handler in gpu-process.ts. */
+export interface GpuCalls extends KeyCalls {
   /** Describes the open adapter. */
-  readonly report: QueryJob<AdapterReport>;
+  readonly report: QueryCall<AdapterReport>;
   /** Lists the machine's adapters, even if the process was started with Dawn's null backend, which uses no GPU. */
-  readonly adapters: QueryJob<readonly FoundAdapter[]>;
+  readonly adapters: QueryCall<readonly FoundAdapter[]>;
   /** Measures multiplication throughput and selects the limb size. */
-  readonly tune: QueryJob<Tuning>;
+  readonly tune: QueryCall<Tuning>;
   /** Runs known-answer tests for the BN254 base and scalar fields. */
-  readonly 'check-fields': QueryJob<KnownAnswerReport>;
+  readonly 'check-fields': QueryCall<KnownAnswerReport>;
   /** Computes the inner nodes of Merkle tree blocks, and returns the measured hashes per second. */
-  readonly 'hash-blocks': { readonly job: HashBlocksJob; readonly event: never; readonly result: number };
+  readonly 'hash-blocks': { readonly args: HashBlocksArgs; readonly event: never; readonly result: number };
 }
 
-interface KeyJobs {
+interface KeyCalls {
   /**
    * Uploads a proving key, possibly evicting other keys. `zkey` is the content of the key file. The caller must already
    * have validated the key's points.
    */
   readonly 'load-key': {
-    readonly job: { readonly digest: string; readonly zkey: Uint8Array };
+    readonly args: { readonly digest: string; readonly zkey: Uint8Array };
     readonly event: never;
     readonly result: KeysReport;
   };
@@ -80,7 +80,7 @@ interface KeyJobs {
    * proving key is not in GPU memory, in which case the caller sends `load-key` and retries.
    */
   readonly msm: {
-    readonly job: { readonly digest: string; readonly witnesses: Uint8Array };
+    readonly args: { readonly digest: string; readonly witnesses: Uint8Array };
     readonly event: never;
     readonly result: (KeyMsms & { readonly ms: number }) | null;
   };
@@ -89,20 +89,19 @@ interface KeyJobs {
 /** Adapter selection, passed to the GPU process as a JSON argument. */
 export interface GpuProcessOptions {
   readonly adapter?: string;
-  readonly software?: boolean;
   readonly dawn?: readonly string[];
 }
 
 export type ToGpuProcess =
-  | { readonly type: 'job'; readonly id: number; readonly kind: string; readonly job: unknown }
-  /** Request to stop a job before it submits more work to the GPU. */
+  | { readonly type: 'call'; readonly id: number; readonly kind: string; readonly args: unknown }
+  /** Request to stop a call before it submits more work to the GPU. */
   | { readonly type: 'abort'; readonly id: number }
-  /** Request to abort the current job, release the device and exit. */
+  /** Request to abort the current call, release the device and exit. */
   | { readonly type: 'close' };
 
 export type FromGpuProcess =
   | { readonly type: 'ready'; readonly report: AdapterReport }
-  /** Heartbeat during a job: the GPU has completed its submitted work or is compiling a shader. */
+  /** Heartbeat during a call: the GPU has completed its submitted work or is compiling a shader. */
   | { readonly type: 'alive' }
   | { readonly type: 'event'; readonly id: number; readonly event: unknown }
   | { readonly type: 'done'; readonly id: number; readonly result: unknown }

@@ -1,7 +1,7 @@
 /**
- * The job loop of the GPU process.
+ * Serves the calls that the GPU process receives.
  *
- * During a job, the process sends periodic heartbeats, each only after the GPU has completed the work submitted so far.
+ * During a call, the process sends periodic heartbeats, each only after the GPU has completed the work submitted so far.
  * A timer alone would not reveal a hung dispatch, because the event loop stays responsive. While a shader is compiling,
  * which can take many seconds, heartbeats do not wait for the GPU.
  *
@@ -11,20 +11,20 @@ import { setTimeout as wait } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
 import { ZkraftError } from '../../../../common/index.ts';
 import type { Gpu } from '../device/index.ts';
-import type { FromGpuProcess, JobHandler, JobHandlers, JobShape, JobShapes, ToGpuProcess } from './protocol.ts';
+import type { CallHandler, CallHandlers, CallShape, CallShapes, FromGpuProcess, ToGpuProcess } from './protocol.ts';
 
 const HEARTBEAT_INTERVAL_MS = 500;
 
-type JobMessage = Extract<ToGpuProcess, { readonly type: 'job' }>;
+type CallMessage = Extract<ToGpuProcess, { readonly type: 'call' }>;
 /**
- * `JobHandlers` without the job-specific types. Jobs arrive untyped over IPC; their types are checked where the parent
+ * `CallHandlers` without the call-specific types. Calls arrive untyped over IPC; their types are checked where the parent
  * calls `GpuHost.run`.
  */
-type Loaders = Readonly<Record<string, (() => Promise<JobHandler<JobShape>>) | undefined>>;
+type Loaders = Readonly<Record<string, (() => Promise<CallHandler<CallShape>>) | undefined>>;
 
-/** Opens the GPU and serves jobs until the parent sends `close` or exits. */
-export async function serveJobs<Jobs extends JobShapes<Jobs>>(
-  handlers: JobHandlers<Jobs>,
+/** Opens the GPU and serves calls until the parent sends `close` or exits. */
+export async function serveGpuCalls<Calls extends CallShapes<Calls>>(
+  handlers: CallHandlers<Calls>,
   open: () => Promise<Gpu>,
 ): Promise<void> {
   exitWithParent();
@@ -49,9 +49,9 @@ export async function serveJobs<Jobs extends JobShapes<Jobs>>(
 
   let current: { readonly id: number; readonly stop: AbortController; readonly finished: Promise<void> } | undefined;
   process.on('message', async (message: ToGpuProcess) => {
-    if (message.type === 'job') {
+    if (message.type === 'call') {
       const stop = new AbortController();
-      current = { id: message.id, stop, finished: runJob(loaders, message, gpu, stop.signal) };
+      current = { id: message.id, stop, finished: runCall(loaders, message, gpu, stop.signal) };
     } else if (message.type === 'abort') {
       if (current?.id === message.id) current.stop.abort();
     } else {
@@ -65,14 +65,19 @@ export async function serveJobs<Jobs extends JobShapes<Jobs>>(
   await send({ type: 'ready', report: gpu.report });
 }
 
-async function runJob(handlers: Loaders, { id, kind, job }: JobMessage, gpu: Gpu, signal: AbortSignal): Promise<void> {
+async function runCall(
+  handlers: Loaders,
+  { id, kind, args }: CallMessage,
+  gpu: Gpu,
+  signal: AbortSignal,
+): Promise<void> {
   const finished = new AbortController();
   void sendHeartbeats(gpu, finished.signal);
   try {
     const load = handlers[kind];
-    if (load === undefined) throw new ZkraftError('internal', `unknown GPU job kind: ${kind}`);
+    if (load === undefined) throw new ZkraftError('internal', `unknown GPU call kind: ${kind}`);
     const handler = await load();
-    const result = await handler(job, { gpu, signal, emit: (event) => void send({ type: 'event', id, event }) });
+    const result = await handler(args, { gpu, signal, emit: (event) => void send({ type: 'event', id, event }) });
     await send({ type: 'done', id, result });
   } catch (thrown) {
     await send({ type: 'failed', id, error: ZkraftError.from(thrown).toJSON() });

@@ -56,7 +56,7 @@ export async function buildMultiples(
       },
       {
         kernel: combine,
-        // The `multiply` task of `combineShader` does not read its second buffer, so `products` is only a placeholder.
+        // The `multiply` operation of `combineShader` does not read its second buffer, so `products` is only a placeholder.
         buffers: [work, products],
         threads,
         numbers: [COMBINE.multiply, 1, stored, spacing],

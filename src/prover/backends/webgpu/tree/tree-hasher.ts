@@ -110,7 +110,7 @@ export class GpuTreeHasher {
   }
 }
 
-export interface HashBlocksJob extends LevelsSpec {
+export interface HashBlocksArgs extends LevelsSpec {
   /** Path of the `ExchangeFile`. */
   readonly path: string;
 }
@@ -118,11 +118,11 @@ export interface HashBlocksJob extends LevelsSpec {
 const hashers = new WeakMap<Gpu, Promise<GpuTreeHasher>>();
 
 /**
- * Handles a `hash-blocks` job: reads leaves from the exchange file and writes the inner tree nodes to the same file.
+ * Handles a `hash-blocks` call: reads leaves from the exchange file and writes the inner tree nodes to the same file.
  * Returns the GPU's measured throughput in hashes per second.
  */
 export async function hashBlocks(
-  job: HashBlocksJob,
+  args: HashBlocksArgs,
   { gpu, signal }: { readonly gpu: Gpu; readonly signal: AbortSignal },
 ): Promise<number> {
   let creating = hashers.get(gpu);
@@ -131,12 +131,12 @@ export async function hashBlocks(
     hashers.set(gpu, creating);
   }
   const hasher = await creating;
-  const { path, count } = job;
+  const { path, count } = args;
   const file = openSync(path, 'r+');
   try {
     const leaves = new Uint8Array(32 * count);
     readNodes(file, leaves, 0);
-    writeNodes(file, await hasher.levels(leaves, job, signal), count);
+    writeNodes(file, await hasher.levels(leaves, args, signal), count);
     return hasher.hashesPerSecond;
   } finally {
     closeSync(file);

@@ -71,12 +71,12 @@ export const accumulateShader = (group: GroupName, limbBits: LimbBits): Shader =
 }`,
   });
 
-/** Values of the `task` uniform of `combineShader`. */
+/** Values of the `operation` uniform of `combineShader`. */
 export const COMBINE = { gather: 0, reduce: 1, multiply: 2 } as const;
 
 /**
  * Builds a shader that combines the points of the `points` buffer in place. A thread processes `length` elements that
- * are `distance` apart. Each proof and MSM pass has its own array of buckets. The `task` uniform selects the operation.
+ * are `distance` apart. Each proof and MSM pass has its own array of buckets. A uniform selects the operation.
  *
  * `gather` merges the `count` partial sums that `accumulateShader` wrote for each bucket array. A partial sum in the
  * same bucket as the thread's first element is added to that element. Any other partial sum is added to its bucket. In
@@ -103,7 +103,7 @@ export const combineShader = (group: GroupName, limbBits: LimbBits): Shader =>
     numbers: [
       'first',
       'end',
-      'task',
+      'operation',
       'distance',
       'length',
       'doublings',
@@ -171,7 +171,7 @@ fn multiplied(i: u32, step: u32) -> Sum {
   if (i >= numbers.end) { return; }
   for (var step = 0u; ; step++) {
     var sum = DONE;
-    switch (numbers.task) {
+    switch (numbers.operation) {
       case ${COMBINE.gather}u: { sum = gathered(i, step); }
       case ${COMBINE.reduce}u: { sum = reduced(i, step); }
       default: { sum = multiplied(i, step); }
