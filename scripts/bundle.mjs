@@ -11,7 +11,7 @@ const INSTALLED_BUNDLES = {
   'client-node': 'src/client/node.js',
   'local-commands': 'src/cli/local-commands.js',
   prover: 'src/prover/index.js',
-  'proving-thread': 'src/prover/threads/proving-thread.js',
+  'proving-thread': 'src/prover/proving-thread.js',
   snarkjs: 'src/prover/drop-in/index.js',
   verifier: 'src/prover/verifier/node.js',
 };

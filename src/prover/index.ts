@@ -4,21 +4,21 @@
  * Importing this module loads no GPL package. snarkjs, circomlibjs and circom2 are loaded on first use.
  */
 import { ZkraftError } from '../common/index.ts';
-import { chooseBackend } from './backend-selection.ts';
+import { chooseBackend } from './backends/registry.ts';
 import { WasmHost } from './backends/wasm/index.ts';
 import { GpuPolicy } from './batch/gpu-policy.ts';
-import { GpuAccelerator } from './batch/gpu-proving.ts';
-import { PooledProver } from './pooled-prover.ts';
+import { GpuAccelerator } from './backends/webgpu/gpu-proving.ts';
+import { PooledProver } from './prover.ts';
 import { createInlineExecutor, createThreads } from './threads/proving-executors.ts';
 import { allowedThreads, checkThreads } from './threads/thread-count.ts';
 import type { Prover, ProverConfig } from './types.ts';
 
 export * from './artifacts/index.ts';
-export { type BackendDescription, type BackendOptions, describeBackends } from './backend-selection.ts';
+export { type BackendDescription, type BackendOptions, describeBackends } from './backends/registry.ts';
 export { poseidon2 } from './backends/snarkjs/index.ts';
 export type { MsmShape } from './backends/wasm/index.ts';
 export { checkGpu, type GpuSurvey, surveyGpus } from './backends/webgpu/host/index.ts';
-export { proveSequentially } from './batch/batch-run.ts';
+export { proveSequentially } from './backends/wasm/batch-run.ts';
 export { type Hash2, verifyGroth16Reference } from './bn254/index.ts';
 export {
   type BuiltInCircuit,

@@ -333,7 +333,7 @@ export const MUTANTS: readonly Mutant[] = [
     description: 'The prover returns a proof without verifying it.',
     edits: [
       {
-        file: 'src/prover/threads/task-handler.ts',
+        file: 'src/prover/backends/thread-calls.ts',
         find: 'if (!counted || !(await this.#backend(backend).verify(verificationKey, proof, publicSignals))) {',
         replace: 'if (!counted && !(await this.#backend(backend).verify(verificationKey, proof, publicSignals))) {',
       },

@@ -1,5 +1,5 @@
 /** Selects and loads proving backends for tests. snarkjs is selected only if the wasm backend is unavailable. */
-import type { ProverBackend } from '../../src/prover/backend.ts';
+import type { ProverBackend } from '../../src/prover/backends/backend.ts';
 import { WasmHost, WasmThread } from '../../src/prover/backends/wasm/index.ts';
 import { describeBackends } from '../../src/prover/index.ts';
 import { selectKernels } from '../../src/prover/kernels/index.ts';

@@ -13,11 +13,11 @@ import {
   WasmHost,
 } from '../../src/prover/backends/wasm/index.ts';
 import { type GpuMode, GpuPolicy } from '../../src/prover/batch/gpu-policy.ts';
-import { MSM_RESULT_BYTES, type MsmAccelerator, type MsmBatchResult } from '../../src/prover/batch/gpu-proving.ts';
+import { MSM_RESULT_BYTES, type MsmAccelerator, type MsmBatchResult } from '../../src/prover/backends/webgpu/gpu-proving.ts';
 import { G1 } from '../../src/prover/bn254/index.ts';
 import { g1ToMontgomery, g2ToMontgomery } from '../../src/prover/formats/index.ts';
 import { selectKernels } from '../../src/prover/kernels/index.ts';
-import { PooledProver } from '../../src/prover/pooled-prover.ts';
+import { PooledProver } from '../../src/prover/prover.ts';
 import { createInlineExecutor } from '../../src/prover/threads/proving-executors.ts';
 import type { SharedCircuit } from '../../src/prover/threads/tasks.ts';
 import type { Prover } from '../../src/prover/types.ts';

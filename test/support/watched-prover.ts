@@ -5,7 +5,7 @@
 
 import { WasmHost } from '../../src/prover/backends/wasm/index.ts';
 import { selectKernels } from '../../src/prover/kernels/index.ts';
-import { PooledProver } from '../../src/prover/pooled-prover.ts';
+import { PooledProver } from '../../src/prover/prover.ts';
 import { createInlineExecutor } from '../../src/prover/threads/proving-executors.ts';
 import type { ProvingTask } from '../../src/prover/threads/tasks.ts';
 import type { Prover } from '../../src/prover/types.ts';

@@ -7,7 +7,7 @@
  */
 import { LRUCache } from 'lru-cache';
 import { type ErrorCode, ZkraftError } from '../../common/index.ts';
-import type { MsmAccelerator } from './gpu-proving.ts';
+import type { MsmAccelerator } from '../backends/webgpu/gpu-proving.ts';
 
 /**
  * Scheduling mode. `measured` divides work between the GPU and the CPU according to their measured speeds. `all` sends

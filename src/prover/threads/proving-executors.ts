@@ -4,8 +4,8 @@ import { WasmThread, type WasmThreadData } from '../backends/wasm/index.ts';
 import { builtInWitnesses } from '../circuits/witnesses.ts';
 import type { TaskExecutor } from './executor.ts';
 import { InlineExecutor } from './executor.ts';
-import type { ProvingThreadData } from './proving-thread.ts';
-import { TaskHandler } from './task-handler.ts';
+import type { ProvingThreadData } from '../proving-thread.ts';
+import { TaskHandler } from '../backends/thread-calls.ts';
 import type { ProvingTask } from './tasks.ts';
 import { ThreadPool } from './thread-pool.ts';
 

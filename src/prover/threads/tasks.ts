@@ -4,7 +4,7 @@
  * Proving keys and witness calculators are passed by reference, as shared memory or as a path.
  */
 import { type ErrorJson, ZkraftError } from '../../common/index.ts';
-import type { UncheckedClaim } from '../backend.ts';
+import type { UncheckedClaim } from '../backends/backend.ts';
 import type { PartResult, PreparedCircuit, PrepareTask, ProofStep } from '../backends/wasm/index.ts';
 import type { BinaryFile, Groth16Proof, VerificationKey, ZkeyFile } from '../formats/index.ts';
 import type {

@@ -16,7 +16,7 @@ import {
 } from '../formats/index.ts';
 import { checkKeyHeader } from '../formats/proving-key.ts';
 import { selectKernels } from '../kernels/index.ts';
-import { PooledProver } from '../pooled-prover.ts';
+import { PooledProver } from '../prover.ts';
 import { verifyPhase2 } from '../setup/phase2.ts';
 import { createInlineExecutor } from '../threads/proving-executors.ts';
 import type { CircuitInput, ProveResult, WitnessLimits } from '../types.ts';

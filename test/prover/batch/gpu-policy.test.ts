@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { GpuPolicy } from '../../../src/prover/batch/gpu-policy.ts';
-import type { MsmAccelerator } from '../../../src/prover/batch/gpu-proving.ts';
+import type { MsmAccelerator } from '../../../src/prover/backends/webgpu/gpu-proving.ts';
 
 describe('GpuPolicy', () => {
   const unusedGpu: MsmAccelerator = {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as wait } from 'node:timers/promises';
 import { ZkraftError } from '../../../src/common/index.ts';
-import { MSM_RESULT_BYTES } from '../../../src/prover/batch/gpu-proving.ts';
+import { MSM_RESULT_BYTES } from '../../../src/prover/backends/webgpu/gpu-proving.ts';
 import type { BatchItem, CircuitArtifacts, MerkleBatch, Prover } from '../../../src/prover/index.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../../support/compiled-circuits.ts';
 import { type FakeAccelerator, proverWithFakeGpu } from '../../support/fake-accelerator.ts';

@@ -2,7 +2,7 @@
  * Runs in the child process of an `onEachGpuAdapter` test. Reports whether the `webgpu` and `auto` backends accept the
  * adapter, and the warnings that they emit.
  */
-import { chooseBackend } from '../../../src/prover/backend-selection.ts';
+import { chooseBackend } from '../../../src/prover/backends/registry.ts';
 import { createProver } from '../../../src/prover/index.ts';
 
 export default async () => {

@@ -3,10 +3,10 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { R } from '../../../src/common/index.ts';
-import { type GpuProvingContext, proveWithGpu } from '../../../src/prover/batch/gpu-proving.ts';
+import { type GpuProvingContext, proveWithGpu } from '../../../src/prover/backends/webgpu/gpu-proving.ts';
 import { InputSource } from '../../../src/prover/batch/sources.ts';
 import { builtInWitnesses } from '../../../src/prover/circuits/witnesses.ts';
-import { TaskHandler } from '../../../src/prover/threads/task-handler.ts';
+import { TaskHandler } from '../../../src/prover/backends/thread-calls.ts';
 import type { SharedCircuit } from '../../../src/prover/threads/tasks.ts';
 import { writeWtns } from '../../support/wtns.ts';
 

@@ -5,7 +5,7 @@ import { ZkraftError } from '../../../src/common/index.ts';
 import { RECHECKS_MAX } from '../../../src/prover/backends/wasm/verifier.ts';
 import { Fr } from '../../../src/prover/bn254/index.ts';
 import { BATCH_SLICE, type BackendName, createProver, type Prover } from '../../../src/prover/index.ts';
-import { PooledProver } from '../../../src/prover/pooled-prover.ts';
+import { PooledProver } from '../../../src/prover/prover.ts';
 import type { TaskExecutor } from '../../../src/prover/threads/executor.ts';
 import type { ProvingTask } from '../../../src/prover/threads/tasks.ts';
 import { backendsUnderTest } from '../../support/backends.ts';

@@ -11,7 +11,7 @@ import { createRequire } from 'node:module';
 import { pathToFileURL } from 'node:url';
 import { LRUCache } from 'lru-cache';
 import { allocationError, messageOf, ZkraftError } from '../../../common/index.ts';
-import type { ProverBackend, ProvingKey, UncheckedClaim } from '../../backend.ts';
+import type { ProverBackend, ProvingKey, UncheckedClaim } from '../backend.ts';
 import type { Hash2 } from '../../bn254/index.ts';
 import {
   encodeWtns,

@@ -5,7 +5,7 @@
  */
 
 import { invariant, ZkraftError } from '../../../common/index.ts';
-import type { ProverBackend, ProvingKey, UncheckedClaim } from '../../backend.ts';
+import type { ProverBackend, ProvingKey, UncheckedClaim } from '../backend.ts';
 import type { Groth16Proof, VerificationKey, Witness } from '../../formats/index.ts';
 import { instantiateKernels, type KernelModule, type Kernels } from '../../kernels/index.ts';
 import type { BadProof } from '../../types.ts';

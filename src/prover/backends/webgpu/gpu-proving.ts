@@ -4,10 +4,10 @@
  * caller as invalid proofs.
  */
 
-import { invariant, ZkraftError } from '../../common/index.ts';
-import { type PlainPoint, publicSignalsOf, type WasmThread, type WitnessMsms } from '../backends/wasm/index.ts';
-import type { GpuCalls, GpuHost } from '../backends/webgpu/host/index.ts';
-import type { G1Point, G2Point } from '../bn254/index.ts';
+import { invariant, ZkraftError } from '../../../common/index.ts';
+import { type PlainPoint, publicSignalsOf, type WasmThread, type WitnessMsms } from '../wasm/index.ts';
+import type { GpuCalls, GpuHost } from './host/index.ts';
+import type { G1Point, G2Point } from '../../bn254/index.ts';
 import {
   G1_BYTES,
   G2_BYTES,
@@ -16,18 +16,18 @@ import {
   readRange,
   viewOf,
   type Witness,
-} from '../formats/index.ts';
-import type { TaskExecutor } from '../threads/executor.ts';
+} from '../../formats/index.ts';
+import type { TaskExecutor } from '../../threads/executor.ts';
 import type {
   BlindSliceResult,
   ProvingTask,
   SharedCircuit,
   WitnessItem,
   WitnessSliceResult,
-} from '../threads/tasks.ts';
-import type { WitnessProvider } from '../witness/provider.ts';
-import { witnessRequests } from './slice.ts';
-import type { BatchSlice } from './sources.ts';
+} from '../../threads/tasks.ts';
+import type { WitnessProvider } from '../../witness/provider.ts';
+import { witnessRequests } from '../wasm/slice.ts';
+import type { BatchSlice } from '../../batch/sources.ts';
 
 /** Size of the MSM results for one witness: the points A, B2 and C + H, in zkey encoding. */
 export const MSM_RESULT_BYTES = 2 * G1_BYTES + G2_BYTES;

@@ -1,8 +1,8 @@
 /** Detects the available proving backends and resolves the `auto` choice. */
-import { ZkraftError } from '../common/index.ts';
-import { GpuHost, type GpuHostOptions } from './backends/webgpu/host/index.ts';
-import { type KernelChoice, type SelectedKernels, selectKernels } from './kernels/index.ts';
-import type { BackendChoice, BackendName } from './types.ts';
+import { ZkraftError } from '../../common/index.ts';
+import { GpuHost, type GpuHostOptions } from './webgpu/host/index.ts';
+import { type KernelChoice, type SelectedKernels, selectKernels } from '../kernels/index.ts';
+import type { BackendChoice, BackendName } from '../types.ts';
 
 export interface BackendDescription {
   readonly name: BackendName;

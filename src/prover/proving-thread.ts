@@ -1,11 +1,11 @@
 /** Entry point of a proving thread. Adapts `TaskHandler` to the `ThreadPool` protocol. */
 import { parentPort, workerData } from 'node:worker_threads';
-import { ZkraftError } from '../../common/index.ts';
-import { WasmThread, type WasmThreadData } from '../backends/wasm/index.ts';
-import { builtInWitnesses } from '../circuits/witnesses.ts';
-import { TaskHandler } from './task-handler.ts';
-import type { ProvingTask } from './tasks.ts';
-import type { PoolEvent, PoolRequest, PoolResponse } from './thread-pool.ts';
+import { ZkraftError } from '../common/index.ts';
+import { WasmThread, type WasmThreadData } from './backends/wasm/index.ts';
+import { builtInWitnesses } from './circuits/witnesses.ts';
+import { TaskHandler } from './backends/thread-calls.ts';
+import type { ProvingTask } from './threads/tasks.ts';
+import type { PoolEvent, PoolRequest, PoolResponse } from './threads/thread-pool.ts';
 
 export interface ProvingThreadData {
   readonly wasm?: WasmThreadData;

@@ -5,12 +5,12 @@
  * backend returns.
  */
 
-import type { PreparedCircuit } from './backends/wasm/groth16/circuit.ts';
-import type { BadProof, UncheckedClaim } from './claims.ts';
-import type { BinaryFile, Groth16Proof, VerificationKey, Witness } from './formats/index.ts';
-import type { BackendName } from './types.ts';
+import type { PreparedCircuit } from './wasm/groth16/circuit.ts';
+import type { BadProof, UncheckedClaim } from '../claims.ts';
+import type { BinaryFile, Groth16Proof, VerificationKey, Witness } from '../formats/index.ts';
+import type { BackendName } from '../types.ts';
 
-export type { UncheckedClaim } from './claims.ts';
+export type { UncheckedClaim } from '../claims.ts';
 
 export interface ProvingKey {
   /** Digest of the circuit's files, usable as a cache key. */

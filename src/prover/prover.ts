@@ -7,7 +7,7 @@
 import { setImmediate as immediately } from 'node:timers/promises';
 import { ZkraftError } from '../common/index.ts';
 import type { KeyUse, PrepareTask, Region, WasmHost } from './backends/wasm/index.ts';
-import { BatchRun, proveOne, proveSequentially } from './batch/batch-run.ts';
+import { BatchRun, proveOne, proveSequentially } from './backends/wasm/batch-run.ts';
 import type { GpuPolicy } from './batch/gpu-policy.ts';
 import { type BatchSource, InputSource, PathSource } from './batch/sources.ts';
 import { type BuildTree, type ResolvedItem, resolveBatch, resolveStatement } from './circuits/merkle/statements.ts';
@@ -18,8 +18,8 @@ import type { KernelChoice } from './kernels/index.ts';
 import { MerkleTree } from './merkle-tree.ts';
 import type { RunTaskOptions, TaskExecutor } from './threads/executor.ts';
 import { allowManyListeners, throwIfAborted, unlessAborted } from './threads/executor.ts';
-import { ParallelProof } from './threads/parallel-proof.ts';
-import { SharedCircuits } from './threads/shared-circuits.ts';
+import { ParallelProof } from './backends/wasm/parallel-proof.ts';
+import { SharedCircuits } from './backends/shared-circuits.ts';
 import type {
   ProofResult,
   ProofTask,

@@ -5,7 +5,7 @@
 import { LRUCache } from 'lru-cache';
 import { fileVersionOf, isOnDisk, openZkey } from '../formats/index.ts';
 import type { CircuitArtifacts } from '../types.ts';
-import type { SharedCircuit } from './tasks.ts';
+import type { SharedCircuit } from '../threads/tasks.ts';
 
 const CACHE_BYTES_MAX = 1024 * 1024 * 1024;
 /** Upper limit on `circuitsMax`, needed because `lru-cache` allocates a slot for every possible entry up front. */

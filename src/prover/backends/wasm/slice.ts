@@ -7,12 +7,12 @@
  */
 
 import { readFileSync } from 'node:fs';
-import { ZkraftError } from '../../common/index.ts';
-import { publicSignalsOf, type WasmThread } from '../backends/wasm/index.ts';
-import { statementInput } from '../circuits/merkle/statements.ts';
-import type { Witness } from '../formats/index.ts';
-import { type ProvedItem, type ProvingTask, type SliceResult, selfCheckError } from '../threads/tasks.ts';
-import type { WitnessProvider } from '../witness/provider.ts';
+import { ZkraftError } from '../../../common/index.ts';
+import { publicSignalsOf, type WasmThread } from './index.ts';
+import { statementInput } from '../../circuits/merkle/statements.ts';
+import type { Witness } from '../../formats/index.ts';
+import { type ProvedItem, type ProvingTask, type SliceResult, selfCheckError } from '../../threads/tasks.ts';
+import type { WitnessProvider } from '../../witness/provider.ts';
 
 type SliceTask = Extract<ProvingTask, { readonly kind: 'prove-slice' }>;
 type SliceThread = Pick<WasmThread, 'chain' | 'verifyBatch'>;

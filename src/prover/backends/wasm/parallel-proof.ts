@@ -9,7 +9,7 @@
  * 4. One thread blinds and verifies the proof.
  */
 import { setMaxListeners } from 'node:events';
-import { ZkraftError } from '../../common/index.ts';
+import { ZkraftError } from '../../../common/index.ts';
 import {
   type KeyPlan,
   type PartResult,
@@ -21,10 +21,10 @@ import {
   type Region,
   type ScheduledPart,
   type WasmHost,
-} from '../backends/wasm/index.ts';
-import type { ProveResult } from '../types.ts';
-import { type RunTaskOptions, type TaskExecutor, unlessAborted } from './executor.ts';
-import type { ProofResult, ProofTask, ProvingTask, WitnessResult } from './tasks.ts';
+} from './index.ts';
+import type { ProveResult } from '../../types.ts';
+import { type RunTaskOptions, type TaskExecutor, unlessAborted } from '../../threads/executor.ts';
+import type { ProofResult, ProofTask, ProvingTask, WitnessResult } from '../../threads/tasks.ts';
 
 /** Measured cost of computing the quotient, in G1 additions per domain point. */
 const QUOTIENT_COST = 7;

@@ -9,14 +9,14 @@
  * Slices are ordinary executor tasks, so other requests wait for one slice and not for the entire batch. If a slice
  * times out or its thread crashes, the items of that slice are retried individually.
  */
-import { type ErrorJson, invariant, timerMs, ZkraftError } from '../../common/index.ts';
-import { chainBytes, type LoadedKey, type Region, type WasmHost } from '../backends/wasm/index.ts';
-import type { TaskExecutor } from '../threads/executor.ts';
-import type { ProvingTask, SharedCircuit, SliceResult } from '../threads/tasks.ts';
-import type { BackendName, BatchItem, BatchOptions, ProveOptions, ProveResult } from '../types.ts';
-import type { GpuPolicy } from './gpu-policy.ts';
-import { type GpuProofs, proveWithGpu } from './gpu-proving.ts';
-import { type BatchSlice, type BatchSource, type BatchWindow, type LeafProof, WINDOW_ITEMS } from './sources.ts';
+import { type ErrorJson, invariant, timerMs, ZkraftError } from '../../../common/index.ts';
+import { chainBytes, type LoadedKey, type Region, type WasmHost } from './index.ts';
+import type { TaskExecutor } from '../../threads/executor.ts';
+import type { ProvingTask, SharedCircuit, SliceResult } from '../../threads/tasks.ts';
+import type { BackendName, BatchItem, BatchOptions, ProveOptions, ProveResult } from '../../types.ts';
+import type { GpuPolicy } from '../../batch/gpu-policy.ts';
+import { type GpuProofs, proveWithGpu } from '../webgpu/gpu-proving.ts';
+import { type BatchSlice, type BatchSource, type BatchWindow, type LeafProof, WINDOW_ITEMS } from '../../batch/sources.ts';
 
 /**
  * Maximum number of items in a slice, which one thread proves in one task. Larger slices delay results, and smaller

@@ -3,7 +3,7 @@ import { getEventListeners } from 'node:events';
 import { describe, it } from 'node:test';
 import { ZkraftError } from '../../../src/common/index.ts';
 import type { PreparedCircuit, WasmHost } from '../../../src/prover/backends/wasm/index.ts';
-import { ParallelProof } from '../../../src/prover/threads/parallel-proof.ts';
+import { ParallelProof } from '../../../src/prover/backends/wasm/parallel-proof.ts';
 import type { ProofTask } from '../../../src/prover/threads/tasks.ts';
 
 describe('ParallelProof', () => {

@@ -1,10 +1,10 @@
 /** Executes proving tasks one at a time, in a worker thread or on the calling thread. */
 import { invariant, ZkraftError } from '../../common/index.ts';
-import type { ProverBackend, ProvingKey } from '../backend.ts';
-import { snarkjsBackend } from '../backends/snarkjs/index.ts';
-import { requireWasmThread, sumParts, type WasmThread } from '../backends/wasm/index.ts';
-import { blindSlice, generateSliceWitnesses } from '../batch/gpu-proving.ts';
-import { proveSlice } from '../batch/slice.ts';
+import type { ProverBackend, ProvingKey } from './backend.ts';
+import { snarkjsBackend } from './snarkjs/index.ts';
+import { requireWasmThread, sumParts, type WasmThread } from './wasm/index.ts';
+import { blindSlice, generateSliceWitnesses } from './webgpu/gpu-proving.ts';
+import { proveSlice } from './wasm/slice.ts';
 import { statementInput } from '../circuits/merkle/statements.ts';
 import { type BinaryFile, type Groth16Proof, parseWtns, readRange, type Witness } from '../formats/index.ts';
 import type { BackendName, ProveStage } from '../types.ts';
@@ -20,8 +20,8 @@ import type {
   VerifyBatchResult,
   WitnessResult,
   WitnessSliceResult,
-} from './tasks.ts';
-import { selfCheckError } from './tasks.ts';
+} from '../threads/tasks.ts';
+import { selfCheckError } from '../threads/tasks.ts';
 
 type OnStage = (stage: ProveStage) => void;
 
