@@ -5,6 +5,7 @@
  * A setting's key is its path in the YAML file. Its flag and environment variable are derived from the key:
  * `coordinator.raft.node_id` becomes `--coordinator-raft-node-id` and `ZKRAFT_COORDINATOR_RAFT_NODE_ID`.
  */
+import { BACKEND_CHOICES } from '../prover/backends/registry.ts';
 import type { Duration, JsonSchema } from './schema.ts';
 
 declare const accepted: unique symbol;
@@ -434,9 +435,9 @@ export const SETTINGS = {
 
   'zkp.curve': setting(oneOf('bn254'), 'bn254', 'Elliptic curve. Only bn254 is supported.'),
   'zkp.backend': setting(
-    oneOf('auto', 'wasm', 'webgpu', 'snarkjs'),
+    oneOf(...BACKEND_CHOICES),
     'auto',
-    'Backend for proving, verifying and hashing; auto selects the fastest available. Coordinators and gateways never use the GPU, so they treat webgpu as wasm.',
+    'Backend that creates proofs. The value auto means wasm. A backend that cannot run on this machine is an error. Coordinators verify with wasm unless the value is snarkjs.',
   ),
   'zkp.gpu_adapter': setting(
     text(256),

@@ -8,7 +8,7 @@ const THREADS_MAX = 4;
 
 export function createLightProver(config: Config): Promise<Prover> {
   const threads = Math.min(THREADS_MAX, Math.ceil(allowedThreads() / CPUS_PER_THREAD));
-  const backend = config.get('zkp.backend');
-  // Replace `webgpu` with `wasm`, because verification does not use the GPU.
-  return createProver({ backend: backend === 'webgpu' ? 'wasm' : backend, kernel: config.get('zkp.kernel'), threads });
+  // Only the snarkjs backend has its own verifier. Do not start the others, which may need a device such as a GPU.
+  const backend = config.get('zkp.backend') === 'snarkjs' ? 'snarkjs' : 'wasm';
+  return createProver({ backend, kernel: config.get('zkp.kernel'), threads });
 }

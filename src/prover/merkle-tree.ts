@@ -5,11 +5,11 @@
  * aborted change leaves the tree as it was.
  */
 import { ELEMENT_BYTES, fromBytesBE, toBytesBE, ZkraftError } from '../common/index.ts';
-import { createBlockHasher, type GpuOptions } from './trees/gpu-block-hasher.ts';
 import { depthFor, merkleInput } from './circuits/merkle/circuit.ts';
 import { type LeafChanges, type PlannedLink, type PlanOptions, planTransition } from './circuits/transition/plan.ts';
 import type { KernelChoice } from './kernels/index.ts';
 import { hashBlocks, leavesToBoundary, unlessAborted } from './trees/block-hasher.ts';
+import { createBlockHasher, type GpuOptions } from './trees/gpu-block-hasher.ts';
 import { type Leaf, type Leaves, leafBatches, parseLeaf } from './trees/leaves.ts';
 import { emptyTree, finishAppend, pathIn, updateLeaves } from './trees/paged-tree.ts';
 import { BLOCK_LEAVES, nodeAt, PAGE_LEAVES, type PageId, pageOf } from './trees/pages.ts';

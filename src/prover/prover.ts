@@ -1,36 +1,42 @@
 /**
- * Implements `Prover` on top of a task executor.
+ * Implements `Prover` on top of a backend and a pool of threads.
  *
- * Cheap validation runs on the calling thread, before a request enters the queue. Expensive work runs in the executor
- * or on the GPU. With the `wasm` backend, a proof uses one thread in throughput mode and all threads in latency mode.
+ * The prover validates each request on the calling thread, turns it into circuit inputs, and passes those to the
+ * backend. It returns only proofs that have been verified. Verification runs in the threads, whatever the backend.
  */
 import { setImmediate as immediately } from 'node:timers/promises';
-import { ZkraftError } from '../common/index.ts';
-import type { KeyUse, PrepareTask, Region, WasmHost } from './backends/wasm/index.ts';
-import { BatchRun, proveOne, proveSequentially } from './backends/wasm/batch-run.ts';
-import type { GpuPolicy } from './batch/gpu-policy.ts';
-import { type BatchSource, InputSource, PathSource } from './batch/sources.ts';
-import { type BuildTree, type ResolvedItem, resolveBatch, resolveStatement } from './circuits/merkle/statements.ts';
+import { invariant, ZkraftError } from '../common/index.ts';
+import {
+  BATCH_WINDOW,
+  type Backend,
+  type BatchInput,
+  PROVE_TIMEOUT_MS,
+  type ProverSettings,
+  type ProvingThreads,
+  proveSequentially,
+  readNext,
+  warmThreads,
+} from './backends/backend.ts';
+import type { ProofInput } from './backends/proof-steps.ts';
+import { type BackendChoice, loadBackend } from './backends/registry.ts';
+import { type SharedCircuit, SharedCircuits } from './backends/shared-circuits.ts';
+import {
+  type BuildTree,
+  type ResolvedItem,
+  resolveBatch,
+  resolveStatement,
+  statementInput,
+} from './circuits/merkle/statements.ts';
 import { BATCH_SLICE } from './claims.ts';
 import { type FileSource, isOnDisk, openFile, type VerificationKey } from './formats/index.ts';
 import { admitVerificationKey } from './formats/verification-key.ts';
-import type { KernelChoice } from './kernels/index.ts';
+import { createKernelMemory, selectKernels } from './kernels/index.ts';
 import { MerkleTree } from './merkle-tree.ts';
-import type { RunTaskOptions, TaskExecutor } from './threads/executor.ts';
-import { allowManyListeners, throwIfAborted, unlessAborted } from './threads/executor.ts';
-import { ParallelProof } from './backends/wasm/parallel-proof.ts';
-import { SharedCircuits } from './backends/shared-circuits.ts';
+import { createProvingCalls, type ProvingThreadData } from './proving-thread.ts';
+import { allowManyListeners, InlineExecutor, throwIfAborted } from './threads/executor.ts';
+import { allowedThreads, checkThreads } from './threads/thread-count.ts';
+import { ThreadPool } from './threads/thread-pool.ts';
 import type {
-  ProofResult,
-  ProofTask,
-  ProvingTask,
-  SharedCircuit,
-  StageEvent,
-  VerifyBatchResult,
-  WitnessSource,
-} from './threads/tasks.ts';
-import type {
-  BackendName,
   BadProof,
   BatchItem,
   BatchOptions,
@@ -40,8 +46,8 @@ import type {
   IntegerLike,
   MerkleBatch,
   MerkleStatement,
+  PathStatement,
   ProofLike,
-  ProveMode,
   ProveOptions,
   ProveResult,
   Prover,
@@ -51,99 +57,108 @@ import type {
 } from './types.ts';
 import { cloneableInput } from './witness/input.ts';
 
-/** Default proving timeout, after which a proof is assumed to be stuck. */
-const PROVE_TIMEOUT_MS = 600_000;
+/** Default limit on calls waiting for a thread. */
+const QUEUE_MAX = 1024;
+/** Default number of cached circuits: enough for the four standard Merkle depths and a few custom circuits. */
+const CIRCUITS_MAX = 8;
 /** Timeout for verification. Verification is fast, so the timeout mainly limits time in the queue. */
-const SHORT_TIMEOUT_MS = 60_000;
+const VERIFY_TIMEOUT_MS = 60_000;
 
-export interface PooledProverOptions {
-  readonly backend: BackendName;
-  readonly executor: TaskExecutor<ProvingTask>;
-  /** Maximum number of circuits cached in memory. */
-  readonly circuitsMax: number;
-  readonly mode: ProveMode;
-  /** Kernel module for hashing the leaves of a Merkle request. */
-  readonly kernel?: KernelChoice | undefined;
-  /** Manager of the WebAssembly memory that holds prepared keys and scratch space, for the `wasm` backend. */
-  readonly host?: WasmHost;
-  /** The GPU and its scheduling policy. Requires `host`. Closing the prover closes the GPU. */
-  readonly gpuPolicy?: GpuPolicy;
+export interface ProverConfig extends ProverSettings {
+  /** Default: `auto`, which means `wasm`. The prover never substitutes another backend for one that cannot start. */
+  readonly backend?: BackendChoice;
+}
+
+/**
+ * Creates a prover and starts its threads. Rejects with `backend_unavailable` or `config_invalid`. Close the prover to
+ * free its memory; idle threads do not prevent the process from exiting.
+ */
+export async function createProver(config: ProverConfig = {}): Promise<Prover> {
+  const { threads: count = allowedThreads(), queueMax = QUEUE_MAX, circuitsMax = CIRCUITS_MAX } = config;
+  checkThreads(count);
+  const { tableBytesMax = 0, memoryBytesMax = 0 } = config;
+  for (const [field, value] of Object.entries({ queueMax, tableBytesMax, memoryBytesMax })) {
+    if (!Number.isInteger(value) || value < 0) {
+      throw new ZkraftError('config_invalid', `${field} is ${value}; it must be a non-negative integer`, { field });
+    }
+  }
+  if (!Number.isInteger(circuitsMax) || circuitsMax < 1) {
+    throw new ZkraftError('config_invalid', `circuitsMax is ${circuitsMax}; it must be a positive integer`, {
+      field: 'circuitsMax',
+    });
+  }
+  const settings = { ...config, circuitsMax };
+  const { name, module } = await loadBackend(config.backend ?? 'auto');
+  const kernels =
+    module.usesKernels === false
+      ? undefined
+      : { ...(await selectKernels(config.kernel)), memory: createKernelMemory() };
+  const threads = await startThreads(count, queueMax, { kernels });
+  try {
+    return new PooledProver(name, await module.create({ settings, threads, kernels }), threads, settings);
+  } catch (error) {
+    await threads.close();
+    throw error;
+  }
+}
+
+/** Starts `threads` proving threads. With 0, calls run on the calling thread. */
+export async function startThreads(
+  threads: number,
+  queueMax: number,
+  data: ProvingThreadData,
+): Promise<ProvingThreads> {
+  if (threads === 0) return new InlineExecutor({ handlers: await createProvingCalls(data), queueMax });
+  const file = new URL('../../bundles/proving-thread.cjs', import.meta.url);
+  return new ThreadPool({ file, threads, queueMax, workerData: data });
 }
 
 export class PooledProver implements Prover {
-  readonly backend: BackendName;
+  readonly backend: string;
   readonly threads: number;
-  readonly #executor: TaskExecutor<ProvingTask>;
+  readonly #backend: Backend;
+  readonly #threads: ProvingThreads;
   readonly #circuits: SharedCircuits;
-  readonly #mode: ProveMode;
-  readonly #kernel: KernelChoice | undefined;
-  readonly #host: WasmHost | undefined;
-  readonly #gpuPolicy: GpuPolicy | undefined;
-  /** Number of single proofs and batches in progress. */
-  #activeProofs = 0;
+  readonly #kernel: ProverSettings['kernel'];
 
-  constructor(options: PooledProverOptions) {
-    this.backend = options.backend;
-    this.#executor = options.executor;
-    this.threads = options.executor.threads;
-    this.#circuits = new SharedCircuits(options.circuitsMax);
-    this.#mode = options.mode;
-    this.#kernel = options.kernel;
-    this.#host = options.host;
-    this.#gpuPolicy = options.gpuPolicy;
+  /** Closing the prover closes `backend` and `threads`. */
+  constructor(name: string, backend: Backend, threads: ProvingThreads, settings: ProverSettings = {}) {
+    this.backend = name;
+    this.threads = threads.threads;
+    this.#backend = backend;
+    this.#threads = threads;
+    this.#circuits = new SharedCircuits(settings.circuitsMax ?? CIRCUITS_MAX);
+    this.#kernel = settings.kernel;
   }
 
-  get gpu(): string | undefined {
-    return this.#gpuPolicy?.gpu.name;
+  get device(): string | undefined {
+    return this.#backend.device;
   }
 
   get loadedCircuits(): readonly string[] | undefined {
-    return this.#host?.loadedDigests;
+    return this.#backend.loadedCircuits;
   }
 
   async warm(circuit: CircuitArtifacts, options: WarmOptions & { readonly precompute?: boolean } = {}): Promise<void> {
-    const { signal, onProgress } = options;
-    throwIfAborted(signal);
-    const shared = { ...(await this.#circuits.get(circuit)), witnessLimits: options.witnessLimits };
-    const use = this.#host && this.#acquireKey(this.#host, shared, options);
-    try {
-      const [key] = await unlessAborted(Promise.all([use?.ready, ...this.#warmThreads({ circuit: shared })]), signal);
-      if (options.precompute === false) return;
-      const building = key?.precomputeAll({ signal, onProgress: (fraction) => onProgress?.('precompute', fraction) });
-      if (building) await unlessAborted(building, signal);
-    } finally {
-      use?.release();
-    }
+    throwIfAborted(options.signal);
+    await this.#backend.warm(await this.#share(circuit, options), options);
   }
 
   async warmVerifier(verificationKey: VerificationKey): Promise<void> {
-    await Promise.all(this.#warmThreads({ verificationKey: admitVerificationKey(verificationKey) }));
-  }
-
-  /**
-   * Submits one warm-up task per idle thread, or a single task if no thread is idle. Busy threads initialize on first
-   * use.
-   */
-  #warmThreads(
-    target: Pick<Extract<ProvingTask, { kind: 'warm' }>, 'circuit' | 'verificationKey'>,
-  ): Promise<unknown>[] {
-    const task: ProvingTask = { kind: 'warm', backend: this.backend, ...target };
-    const free = Math.max(1, this.threads - this.#executor.running - this.#executor.waiting);
-    return Array.from({ length: free }, () => this.#executor.run(task, { timeoutMs: PROVE_TIMEOUT_MS }));
+    await warmThreads(this.#threads, { verificationKey: admitVerificationKey(verificationKey) });
   }
 
   async prove(circuit: CircuitArtifacts, input: CircuitInput, options: ProveOptions = {}): Promise<ProveResult> {
-    throwIfAborted(options.signal);
-    const request: WitnessSource = { kind: 'prove', input: cloneableInput(input) };
-    return await this.#prove(circuit, request, options, () => new InputSource([request.input]));
+    return await this.#prove(circuit, { signals: cloneableInput(input) }, options);
   }
 
   async proveWitness(circuit: CircuitArtifacts, source: FileSource, options: ProveOptions = {}): Promise<ProveResult> {
     throwIfAborted(options.signal);
     const file = openFile(source, 'wtns');
-    const wtns = isOnDisk(file) ? file : file.slice();
+    // Pass the witness in shared memory, because a copy in a message could not be wiped.
+    const wtns = isOnDisk(file) ? file : sharedCopy(file);
     try {
-      return await this.#prove(circuit, { kind: 'prove-witness', wtns }, options);
+      return await this.#prove(circuit, { wtns }, options);
     } catch (cause) {
       if (ZkraftError.from(cause).code !== 'self_check_failed') throw cause;
       // A zkey omits the C matrix of the constraints, so the prover cannot check the witness separately to determine
@@ -163,8 +178,7 @@ export class PooledProver implements Prover {
   ): Promise<ProveResult> {
     throwIfAborted(options.signal);
     const resolved = await resolveStatement(circuit.circuitId, statement, this.#treeBuilder(options));
-    const request: WitnessSource = { kind: 'prove-merkle', statement: resolved };
-    return await this.#prove(circuit, request, options, () => new PathSource([resolved]));
+    return await this.#prove(circuit, { signals: statementInput(resolved) }, options);
   }
 
   async *proveBatch(
@@ -172,11 +186,15 @@ export class PooledProver implements Prover {
     inputs: Iterable<CircuitInput>,
     options: BatchOptions = {},
   ): AsyncGenerator<BatchItem, void> {
-    if (this.#host === undefined) {
+    if (this.#backend.proveBatch === undefined) {
       yield* proveSequentially(inputs, (input, limits) => this.prove(circuit, input, limits), options);
-    } else {
-      yield* this.#proveInChains(this.#host, circuit, new InputSource(inputs), options);
+      return;
     }
+    // The inputs keep their order, because only the caller knows which of them are similar.
+    function* cloned(): Generator<BatchInput, void> {
+      for (const input of inputs) yield { signals: cloneableInput(input) };
+    }
+    yield* this.#proveBatch(circuit, cloned(), options);
   }
 
   async *proveMerkleBatch(
@@ -186,16 +204,16 @@ export class PooledProver implements Prover {
   ): AsyncGenerator<BatchItem, void> {
     throwIfAborted(options.signal);
     const items = await resolveBatch(circuit.circuitId, batch, this.#treeBuilder(options));
-    const prove = async (item: ResolvedItem, limits: ProveOptions): Promise<ProveResult> => {
-      if (item instanceof ZkraftError) throw item;
-      return await this.proveMerkle(circuit, item, limits);
-    };
     // Prove a one-item batch with `proveMerkle`, which can split the proof across threads. There is no work to reuse.
     const list = 'paths' in batch ? batch.paths : 'items' in batch ? batch.items : batch.leafIndices;
     const isSingle = Array.isArray(list) && list.length === 1;
     try {
-      if (this.#host === undefined || isSingle) yield* proveSequentially(items, prove, options);
-      else yield* this.#proveInChains(this.#host, circuit, new PathSource(items), options);
+      if (this.#backend.proveBatch === undefined || isSingle) {
+        const prove = (item: PathStatement, limits: ProveOptions) => this.proveMerkle(circuit, item, limits);
+        yield* proveSequentially(items, prove, options);
+      } else {
+        yield* proveByLeafIndex(items, (inputs) => this.#proveBatch(circuit, inputs, options), options);
+      }
     } finally {
       items.return();
     }
@@ -205,13 +223,7 @@ export class PooledProver implements Prover {
     allowManyListeners(signal);
     return async ({ leaves, depth }) => {
       try {
-        return await MerkleTree.build({
-          leaves,
-          depth,
-          threads: this.threads,
-          kernel: this.#kernel,
-          ...(signal && { signal }),
-        });
+        return await MerkleTree.build({ leaves, depth, threads: this.threads, kernel: this.#kernel, signal });
       } catch (error) {
         // A tree reports an abort as `cancelled`, but the prover must report `prover_aborted`.
         throwIfAborted(signal);
@@ -220,116 +232,56 @@ export class PooledProver implements Prover {
     };
   }
 
-  async *#proveInChains(
-    host: WasmHost,
+  async #share(circuit: CircuitArtifacts, { witnessLimits }: BatchOptions): Promise<SharedCircuit> {
+    return { ...(await this.#circuits.get(circuit)), witnessLimits };
+  }
+
+  async #prove(circuit: CircuitArtifacts, input: ProofInput, options: ProveOptions): Promise<ProveResult> {
+    throwIfAborted(options.signal);
+    const { timeoutMs = PROVE_TIMEOUT_MS } = options;
+    const result = await this.#backend.prove(await this.#share(circuit, options), input, { ...options, timeoutMs });
+    return this.#backend.verifiesProofs ? result : await this.#verified(circuit, result, options);
+  }
+
+  /** Runs a batch on a backend that has `proveBatch`, and closes `inputs` afterwards. */
+  async *#proveBatch(
     circuit: CircuitArtifacts,
-    source: BatchSource,
-    { signal, witnessLimits }: BatchOptions,
+    inputs: Generator<BatchInput, void>,
+    options: BatchOptions,
   ): AsyncGenerator<BatchItem, void> {
-    throwIfAborted(signal);
-    const shared = { ...(await this.#circuits.get(circuit)), witnessLimits };
-    const use = this.#acquireKey(host, shared, {});
-    this.#activeProofs += 1;
+    throwIfAborted(options.signal);
+    const backend = this.#backend;
+    invariant(backend.proveBatch !== undefined, 'the backend must support batches');
     try {
-      const key = await unlessAborted(use.ready, signal);
-      const context = { executor: this.#executor, host, key, signal, gpuPolicy: this.#gpuPolicy };
-      yield* new BatchRun({ ...context, circuit: { ...shared, prepared: key.circuit } }, source).items();
-    } finally {
-      this.#activeProofs -= 1;
-      use.release();
-    }
-  }
-
-  /** Starts loading the circuit's key if necessary. The caller must release the result. */
-  #acquireKey(host: WasmHost, circuit: SharedCircuit, { onProgress }: WarmOptions): KeyUse {
-    const run = async (piece: PrepareTask): Promise<unknown> => {
-      let onReleased = (): void => {};
-      const released = new Promise<void>((resolve) => (onReleased = resolve));
-      const options = { timeoutMs: PROVE_TIMEOUT_MS, accepted: true, isUrgent: true, onReleased };
-      // A task that has timed out can still write to the key's memory until its thread exits, so also wait until the
-      // executor releases the task.
-      return await this.#executor.run({ kind: 'prepare', backend: 'wasm', piece }, options).finally(() => released);
-    };
-    return host.use(circuit, { concurrency: Math.max(1, this.threads), run }, (fraction) =>
-      onProgress?.('load', fraction),
-    );
-  }
-
-  /** Creates a single proof. `asBatch` expresses the same request as a one-item batch, which allows using the GPU. */
-  async #prove(
-    circuit: CircuitArtifacts,
-    source: WitnessSource,
-    options: ProveOptions,
-    asBatch?: () => BatchSource,
-  ): Promise<ProveResult> {
-    const { signal, timeoutMs = PROVE_TIMEOUT_MS } = options;
-    const [executor, host, gpuPolicy] = [this.#executor, this.#host, this.#gpuPolicy];
-    const shared = { ...(await this.#circuits.get(circuit)), witnessLimits: options.witnessLimits };
-    const task: ProofTask = { ...source, backend: this.backend, circuit: shared };
-    const limits = { signal, timeoutMs, onEvent: (event: unknown) => options.onStage?.((event as StageEvent).stage) };
-    if (host === undefined) return await this.#proveOnOneThread(task, limits);
-
-    const isParallel = this.#shouldParallelize(options.mode ?? this.#mode);
-    const startedAtMs = performance.now();
-    const use = this.#acquireKey(host, shared, options);
-    let loadMs = 0;
-    const loading = use.ready.then(async (key) => {
-      await key.precomputeIfDue(signal);
-      loadMs = performance.now() - startedAtMs;
-      return key.circuit;
-    });
-    // Prevent an unhandled rejection: if witness generation fails first, nothing awaits `loading`.
-    loading.catch(() => {});
-    const withKey = async (): Promise<SharedCircuit> => ({ ...shared, prepared: await unlessAborted(loading, signal) });
-    this.#activeProofs += 1;
-    try {
-      const triesGpu = asBatch !== undefined && gpuPolicy?.takesSingleProof(shared.digest, use.plan.domainSize);
-      let result: ProveResult;
-      if (triesGpu) {
-        const context = { executor, host, gpuPolicy, circuit: await withKey(), key: await use.ready };
-        result = await proveOne(context, asBatch(), { ...options, timeoutMs });
-      } else if (isParallel) {
-        const onProgress = (fraction: number): void => options.onProgress?.('prove', fraction);
-        result = await new ParallelProof({ executor, host, ...limits, onProgress }).run(task, use.plan, loading);
-      } else {
-        result = await this.#proveOnOneThread({ ...task, circuit: await withKey() }, limits);
-      }
-      // Record the sum of the stage timings. Unlike the elapsed time, the sum excludes loading or uploading the key.
-      const costMs = result.timings.witnessMs + result.timings.proveMs + result.timings.verifyMs;
-      if (result.backend === 'webgpu') gpuPolicy?.recordSingleCost(shared.digest, 'gpu', costMs);
-      else if (!triesGpu) gpuPolicy?.recordSingleCost(shared.digest, 'cpu', costMs);
-      return { ...result, timings: { loadMs, ...result.timings } };
-    } finally {
-      this.#activeProofs -= 1;
-      use.release();
-    }
-  }
-
-  /** Returns true if the next proof should be split across all threads. */
-  #shouldParallelize(mode: ProveMode): boolean {
-    if (this.threads < 2) return false;
-    return mode === 'latency' || (mode === 'auto' && this.#activeProofs === 0 && this.#executor.running === 0);
-  }
-
-  async #proveOnOneThread(task: ProofTask, options: RunTaskOptions): Promise<ProveResult> {
-    const host = this.#host;
-    const { prepared } = task.circuit;
-    let queueMs = 0;
-    let area: Region | undefined;
-    const { proof, publicSignals, ...timings } = (await this.#executor.run(task, {
-      ...options,
-      onStart: (waitedMs) => {
-        queueMs = waitedMs;
-        if (host && prepared) {
-          area = host.allocateArea(prepared.proof.bytes);
-          task.areaAt = area.at;
+      for await (const item of backend.proveBatch(await this.#share(circuit, options), inputs, options)) {
+        if (backend.verifiesProofs || 'error' in item) {
+          yield item;
+          continue;
         }
-      },
-      onReleased: () => {
-        if (area) host?.freeArea(area);
-      },
-    })) as ProofResult;
-    return { proof, publicSignals, backend: this.backend, timings: { queueMs, ...timings } };
+        yield await this.#verified(circuit, item.result, options).then(
+          (result) => ({ ...item, result }),
+          (error: unknown) => {
+            throwIfAborted(options.signal);
+            return { position: item.position, error: ZkraftError.from(error) };
+          },
+        );
+      }
+    } finally {
+      inputs.return();
+    }
+  }
+
+  /** Verifies a proof that the backend has not verified. Rejects with `self_check_failed` if the proof is invalid. */
+  async #verified<Result extends ProveResult>(
+    { circuitId, verificationKey }: CircuitArtifacts,
+    result: Result,
+    { signal, onStage }: ProveOptions,
+  ): Promise<Result> {
+    const verifyMs = await this.#threads.run(
+      { kind: 'self-check', circuitId, verificationKey, proof: result.proof, publicSignals: result.publicSignals },
+      { signal, timeoutMs: PROVE_TIMEOUT_MS, accepted: true, isUrgent: true, onEvent: onStage },
+    );
+    return { ...result, timings: { ...result.timings, verifyMs } };
   }
 
   async verify(
@@ -339,8 +291,8 @@ export class PooledProver implements Prover {
     options: VerifyOptions = {},
   ): Promise<boolean> {
     const verificationKey = admitVerificationKey(key, options);
-    const task: ProvingTask = { kind: 'verify', backend: this.backend, verificationKey, proof, publicSignals };
-    return (await this.#executor.run(task, { signal: options.signal, timeoutMs: SHORT_TIMEOUT_MS })) as boolean;
+    const limits = { signal: options.signal, timeoutMs: VERIFY_TIMEOUT_MS };
+    return await this.#threads.run({ kind: 'verify', verificationKey, proof, publicSignals }, limits);
   }
 
   async verifyBatch(
@@ -349,7 +301,7 @@ export class PooledProver implements Prover {
     options: VerifyOptions = {},
   ): Promise<readonly BadProof[]> {
     const verificationKey = admitVerificationKey(key, options);
-    // Run at least one task, so that an invalid key is rejected even for an empty batch.
+    // Make at least one call, so that an invalid key is rejected even for an empty batch.
     const slices = Math.max(1, Math.ceil(items.length / BATCH_SLICE));
     const bad: BadProof[] = [];
     let next = 0;
@@ -357,10 +309,9 @@ export class PooledProver implements Prover {
       while (next < slices) {
         const from = BATCH_SLICE * next++;
         const slice = items.slice(from, from + BATCH_SLICE);
-        const task: ProvingTask = { kind: 'verify-batch', backend: this.backend, verificationKey, items: slice };
-        // Only the batch's first task is subject to the queue limit.
-        const limits = { signal: options.signal, timeoutMs: SHORT_TIMEOUT_MS, accepted: from > 0 };
-        const response = (await this.#executor.run(task, limits)) as VerifyBatchResult;
+        // Only the batch's first call is subject to the queue limit.
+        const limits = { signal: options.signal, timeoutMs: VERIFY_TIMEOUT_MS, accepted: from > 0 };
+        const response = await this.#threads.run({ kind: 'verify-batch', verificationKey, items: slice }, limits);
         for (const { index, error, confirmed } of response) {
           const item = { index: from + index, confirmed };
           bad.push(error === undefined ? item : { ...item, error: ZkraftError.fromJSON(error) });
@@ -369,13 +320,13 @@ export class PooledProver implements Prover {
     };
     const loops = [verifySlices()];
     try {
-      // A full queue rejects the first task immediately. Wait one event loop turn for that rejection before submitting
-      // the remaining tasks, which bypass the queue limit.
+      // A full queue rejects the first call immediately. Wait one event loop turn for that rejection before making the
+      // remaining calls, which bypass the queue limit.
       if (slices > 1) await Promise.race([loops[0], immediately()]);
       while (loops.length < Math.min(slices, this.threads)) loops.push(verifySlices());
       await Promise.all(loops);
     } finally {
-      // After a failure, stop the other loops from submitting further tasks.
+      // After a failure, stop the other loops from making further calls.
       next = slices;
     }
     return bad.sort((a, b) => a.index - b.index);
@@ -383,10 +334,62 @@ export class PooledProver implements Prover {
 
   async close(): Promise<void> {
     this.#circuits.clear();
-    await Promise.all([this.#executor.close(), this.#gpuPolicy?.gpu.close()]);
+    await Promise.all([this.#threads.close(), this.#backend.close?.()]);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }
+}
+
+function sharedCopy(bytes: Uint8Array): Uint8Array {
+  const copy = new Uint8Array(new SharedArrayBuffer(bytes.length));
+  copy.set(bytes);
+  return copy;
+}
+
+/**
+ * Proves Merkle statements and yields the outcomes in request order. Each window of statements is proved in the order
+ * of root and leaf index, because nearby leaves of one tree share most of their path.
+ */
+async function* proveByLeafIndex(
+  items: Iterator<ResolvedItem>,
+  prove: (inputs: Generator<BatchInput, void>) => AsyncIterable<BatchItem>,
+  { signal }: BatchOptions,
+): AsyncGenerator<BatchItem, void> {
+  /** The items that the backend has read and not yet answered, in proving order. */
+  const submitted: { readonly position: number; readonly item: ResolvedItem }[] = [];
+  function* inputs(): Generator<BatchInput, void> {
+    for (let first = 0; ; first += BATCH_WINDOW) {
+      const window = readNext(items, BATCH_WINDOW).map((item, i) => ({ position: first + i, item }));
+      if (window.length === 0) return;
+      submitted.push(...window.sort((a, b) => compareItems(a.item, b.item)));
+      for (const { item } of window) yield item instanceof ZkraftError ? item : { signals: statementInput(item) };
+    }
+  }
+  const ready = new Map<number, BatchItem>();
+  let next = 0;
+  for await (const outcome of prove(inputs())) {
+    const entry = submitted.shift();
+    invariant(entry && isOutcomeOf(entry.item, outcome), 'a proof must not belong to a different batch item');
+    ready.set(entry.position, { ...outcome, position: entry.position });
+    for (let item = ready.get(next); item !== undefined; item = ready.get(next)) {
+      throwIfAborted(signal);
+      ready.delete(next++);
+      yield item;
+    }
+  }
+}
+
+/** Orders invalid items first, and statements by root and leaf index. */
+function compareItems(a: ResolvedItem, b: ResolvedItem): number {
+  if (a instanceof ZkraftError) return b instanceof ZkraftError ? 0 : -1;
+  if (b instanceof ZkraftError) return 1;
+  return Number(a.path.root - b.path.root) || a.path.leafIndex - b.path.leafIndex;
+}
+
+/** Returns false if `outcome` is a proof for other public signals than those of `item`. */
+function isOutcomeOf(item: ResolvedItem, outcome: BatchItem): boolean {
+  if ('error' in outcome) return true;
+  return 'path' in item && outcome.result.publicSignals.join() === [item.path.root, item.externalHash].join();
 }

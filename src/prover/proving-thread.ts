@@ -1,36 +1,15 @@
-/** Entry point of a proving thread. Adapts `TaskHandler` to the `ThreadPool` protocol. */
-import { parentPort, workerData } from 'node:worker_threads';
-import { ZkraftError } from '../common/index.ts';
-import { WasmThread, type WasmThreadData } from './backends/wasm/index.ts';
+/** Entry point of a proving thread. Connects the backends' calls to the witness generators of the built-in circuits. */
+import { createThreadCalls, type ThreadCalls } from './backends/thread-calls.ts';
+import type { WasmThreadData } from './backends/wasm/index.ts';
 import { builtInWitnesses } from './circuits/witnesses.ts';
-import { TaskHandler } from './backends/thread-calls.ts';
-import type { ProvingTask } from './threads/tasks.ts';
-import type { PoolEvent, PoolRequest, PoolResponse } from './threads/thread-pool.ts';
+import { serveCalls } from './threads/calls.ts';
+import { WitnessProvider } from './witness/provider.ts';
 
 export interface ProvingThreadData {
-  readonly wasm?: WasmThreadData;
+  readonly kernels: WasmThreadData | undefined;
 }
 
-let handler: Promise<TaskHandler> | undefined;
+export const createProvingCalls = ({ kernels }: ProvingThreadData): Promise<Partial<ThreadCalls>> =>
+  createThreadCalls(kernels, new WitnessProvider(builtInWitnesses(kernels?.kernel)));
 
-async function createHandler(): Promise<TaskHandler> {
-  const { wasm } = (workerData ?? {}) as ProvingThreadData;
-  return new TaskHandler(wasm && (await WasmThread.create(wasm)), builtInWitnesses(wasm?.kernel));
-}
-
-export default async function handle(request: PoolRequest<ProvingTask>): Promise<PoolResponse> {
-  const events: unknown[] = [];
-  const onStage = (stage: unknown): void => {
-    const event = { stage };
-    events.push(event);
-    postEvent({ taskId: request.id, event });
-  };
-  try {
-    handler ??= createHandler();
-    return { ok: await (await handler).handle(request.task, onStage), events };
-  } catch (error) {
-    return { error: ZkraftError.from(error).toJSON(), events };
-  }
-}
-
-const postEvent = (event: PoolEvent): void => parentPort?.postMessage(event);
+export default serveCalls(createProvingCalls);

@@ -1,10 +1,9 @@
 /**
- * Public types of the prover. Callers use `Prover`, which owns the threads and cached keys. Inside each thread, a
- * `ProverBackend` does the arithmetic.
+ * Public types of the prover. Callers use `Prover`, which owns the threads and cached keys. A backend (see
+ * backends/backend.ts) does the arithmetic.
  */
 import type { Groth16Proof, VerificationKey, ZkraftError } from '../common/core.ts';
 import type { BadProof, ClaimLike, IntegerLike, KeyPolicy, ProofLike, VerificationKeyLike } from './claims.ts';
-import type { KernelChoice } from './kernels/index.ts';
 
 export type {
   BadProof,
@@ -13,11 +12,9 @@ export type {
   KeyPolicy,
   ProofClaim,
   ProofLike,
+  UncheckedClaim,
   VerificationKeyLike,
 } from './claims.ts';
-
-export type BackendName = 'snarkjs' | 'wasm' | 'webgpu';
-export type BackendChoice = 'auto' | BackendName;
 
 /**
  * The value of an input signal: anything that `BigInt()` converts (including number objects such as BN), an array or
@@ -121,7 +118,7 @@ export interface ProveOptions extends WarmOptions {
   /** Time limit, excluding key preparation. On expiry, the call rejects with `prover_timeout`. Default: 10 minutes. */
   readonly timeoutMs?: number;
   readonly onStage?: (stage: ProveStage) => void;
-  /** Override of `ProverConfig.mode` for this proof. */
+  /** Override of `ProverSettings.mode` for this proof. */
   readonly mode?: ProveMode;
 }
 
@@ -138,7 +135,8 @@ export interface ProveResult {
   readonly proof: Groth16Proof;
   /** The public signals as decimal strings: the circuit's outputs, followed by its public inputs. */
   readonly publicSignals: readonly string[];
-  readonly backend: BackendName;
+  /** Name of the backend that created the proof. After a GPU failure, it differs from `Prover.backend`. */
+  readonly backend: string;
   readonly timings: ProveTimings;
 }
 
@@ -256,10 +254,11 @@ export interface MerklePath {
  * `ZkraftError`. `close` terminates the threads and is idempotent.
  */
 export interface Prover extends AsyncDisposable {
-  readonly backend: BackendName;
+  /** Name of the backend. */
+  readonly backend: string;
   readonly threads: number;
-  /** Human-readable name of the GPU, if one was found. `ProveResult.backend` shows whether a proof used the GPU. */
-  readonly gpu?: string | undefined;
+  /** Human-readable name of the device on which the backend computes, such as a GPU. Undefined for the CPU. */
+  readonly device?: string | undefined;
   /** Digests of the circuits whose keys are loaded, least recently used first. Undefined for the `snarkjs` backend. */
   readonly loadedCircuits?: readonly string[] | undefined;
   /**
@@ -322,48 +321,4 @@ export interface Prover extends AsyncDisposable {
     options?: VerifyOptions,
   ): Promise<readonly BadProof[]>;
   close(): Promise<void>;
-}
-
-export interface ProverConfig {
-  readonly backend?: BackendChoice;
-  /** Number of threads, from 0 to 64. With 0, tasks block the calling thread. Default: the number of available CPUs. */
-  readonly threads?: number;
-  /**
-   * Limit on the number of tasks waiting for a thread. At the limit, new calls reject with `overloaded`, but work
-   * already in progress can still queue tasks. Default: 1,024.
-   */
-  readonly queueMax?: number;
-  /** Maximum number of recently used circuits cached in memory. Default: 8. */
-  readonly circuitsMax?: number;
-  /** How proofs use threads (see `ProveMode`). Default: `auto`. The `snarkjs` backend uses one thread per proof. */
-  readonly mode?: ProveMode;
-  /**
-   * Kernel module of the `wasm` backend. The default, `auto`, selects `fma2` if it is supported and passes its
-   * self-test, and otherwise `int2`. `auto` never selects `fma4`.
-   */
-  readonly kernel?: KernelChoice;
-  /** Substring of the name of the GPU adapter to use. By default, the prover requests a high-performance adapter. */
-  readonly gpuAdapter?: string;
-  /**
-   * How work is divided between the GPU and the CPU threads. `measured` (the default) divides the work according to
-   * their measured speeds. `all`, intended for benchmarks, sends every proof to the GPU while the GPU is usable.
-   */
-  readonly gpuShare?: 'measured' | 'all';
-  /**
-   * Directory that records which keys have passed the G2 subgroup check, so that later loads skip the check. By
-   * default, nothing is recorded on disk.
-   */
-  readonly cacheDir?: string;
-  /** Called for non-fatal problems with the GPU or with `cacheDir`. Proving continues. */
-  readonly onWarning?: (message: string) => void;
-  /**
-   * Memory budget in bytes for one key's points and their precomputed multiples in the `wasm` backend. If the points
-   * alone exceed the budget, each proof reads the points from the key file instead. Default: 1 GiB.
-   */
-  readonly tableBytesMax?: number;
-  /**
-   * Limit in bytes on the memory of all keys and proofs in the `wasm` backend. The limit does not cover witness
-   * calculators. Default: the memory of the machine or container. WebAssembly can use at most 4 GiB in any case.
-   */
-  readonly memoryBytesMax?: number;
 }

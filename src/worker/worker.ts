@@ -129,12 +129,7 @@ class RunningWorker implements Worker {
         slots: this.#slots,
         memoryBytes: options.memoryBytes ?? provingMemoryBytes(),
         chunkMax: options.chunkMax,
-        // Use a getter, so that each registration lists the backends that are available at that time. The list can
-        // change, because the prover opens the GPU on first use and the GPU can fail later.
-        get backends() {
-          const gpu = prover.gpu === undefined ? [] : [{ name: 'webgpu', device: prover.gpu }];
-          return [{ name: prover.backend, device: '' }, ...gpu];
-        },
+        backends: [{ name: prover.backend, device: prover.device ?? '' }],
         softwareVersion: options.softwareVersion,
         hostName: (options.hostName ?? hostname()).slice(0, HOST_NAME_CHARS_MAX),
         heartbeatIntervalMs: options['worker.heartbeat_interval'],

@@ -333,9 +333,9 @@ export const MUTANTS: readonly Mutant[] = [
     description: 'The prover returns a proof without verifying it.',
     edits: [
       {
-        file: 'src/prover/backends/thread-calls.ts',
-        find: 'if (!counted || !(await this.#backend(backend).verify(verificationKey, proof, publicSignals))) {',
-        replace: 'if (!counted && !(await this.#backend(backend).verify(verificationKey, proof, publicSignals))) {',
+        file: 'src/prover/backends/proof-steps.ts',
+        find: 'if (!counted || !(await verifier.verify(verificationKey, proof, publicSignals)))',
+        replace: 'if (!counted && !(await verifier.verify(verificationKey, proof, publicSignals)))',
       },
     ],
   },

@@ -14,7 +14,6 @@ import {
   createProver,
   type Prover,
 } from '../../src/prover/index.ts';
-import { backendsUnderTest } from '../support/backends.ts';
 import { FOREIGN_CIRCUITS } from '../support/foreign-circuits.ts';
 import { foreignPackage, RegistryUnavailable } from '../support/foreign-packages.ts';
 import { FULL_SIZE } from '../support/scale.ts';
@@ -27,8 +26,6 @@ interface Loaded {
   readonly verificationKey: VerificationKey;
   readonly input: CircuitInput;
 }
-
-const BACKENDS = await backendsUnderTest();
 
 describe('published third-party keys', () => {
   const loaded = new Map<string, Loaded>();
@@ -95,27 +92,25 @@ describe('published third-party keys', () => {
     });
   }
 
-  for (const backend of BACKENDS) {
-    describe(`the ${backend} backend`, () => {
-      let prover: Prover;
-      before(async () => {
-        prover = await createProver({ backend, threads: 0 });
-      });
-      after(() => prover.close());
-
-      for (const { name, expected = {} } of CIRCUITS) {
-        it(`${name}: snarkjs accepts the proof under the published key and rejects altered signals`, async (t) => {
-          const found = loaded.get(name);
-          if (!found) return t.skip('could not be fetched');
-          const { circuit, verificationKey, input } = found;
-          const { proof, publicSignals } = await prover.prove(circuit, input);
-          for (const [at, value] of Object.entries(expected)) assert.equal(publicSignals[Number(at)], value);
-          assert.equal(await snarkjsVerify(verificationKey, publicSignals, proof), true);
-          const others = [...publicSignals];
-          others[0] = String(BigInt(others[0] ?? 0) ^ 1n);
-          assert.equal(await snarkjsVerify(verificationKey, others, proof), false);
-        });
-      }
+  describe('the wasm backend', () => {
+    let prover: Prover;
+    before(async () => {
+      prover = await createProver({ threads: 0 });
     });
-  }
+    after(() => prover.close());
+
+    for (const { name, expected = {} } of CIRCUITS) {
+      it(`${name}: snarkjs accepts the proof under the published key and rejects altered signals`, async (t) => {
+        const found = loaded.get(name);
+        if (!found) return t.skip('could not be fetched');
+        const { circuit, verificationKey, input } = found;
+        const { proof, publicSignals } = await prover.prove(circuit, input);
+        for (const [at, value] of Object.entries(expected)) assert.equal(publicSignals[Number(at)], value);
+        assert.equal(await snarkjsVerify(verificationKey, publicSignals, proof), true);
+        const others = [...publicSignals];
+        others[0] = String(BigInt(others[0] ?? 0) ^ 1n);
+        assert.equal(await snarkjsVerify(verificationKey, others, proof), false);
+      });
+    }
+  });
 });

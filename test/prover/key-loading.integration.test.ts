@@ -4,11 +4,11 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, it } from 'node:test';
+import { SharedCircuits } from '../../src/prover/backends/shared-circuits.ts';
 import { planKey } from '../../src/prover/backends/wasm/groth16/index.ts';
 import { WasmHost } from '../../src/prover/backends/wasm/index.ts';
 import { circuitFromFiles, createProver, type ProgressPhase, type ProveResult } from '../../src/prover/index.ts';
 import { selectKernels } from '../../src/prover/kernels/index.ts';
-import { SharedCircuits } from '../../src/prover/backends/shared-circuits.ts';
 import { areaCircuit } from '../support/area-circuit.ts';
 import { chainCircuit } from '../support/chain-circuit.ts';
 import { isCodedError } from '../support/coded-errors.ts';
@@ -156,7 +156,7 @@ it('proveBatch keeps proving incrementally after it switches to precomputed tabl
   const usesPrecomputed: boolean[] = [];
   await using prover = await watchedProver({
     after: ({ circuit: { prepared } }, result) => {
-      const { a, h } = prepared?.tables ?? assert.fail('the key is not loaded');
+      const { a, h } = prepared.tables;
       usesPrecomputed.push(a.stored > 1 && h.stored > 1);
       return result;
     },

@@ -435,6 +435,7 @@ describe('Prover', () => {
       isCodedError('backend_unavailable', /webgpu cannot run here: no GPU has "nonexistent"/),
     );
     await assert.rejects(createProver({ backend: 'gpu' as 'wasm' }), isCodedError('backend_unavailable'));
+    await assert.rejects(createProver({ kernel: 'fma8' as 'fma4' }), { code: 'config_invalid', field: 'kernel' });
     for (const threads of [-1, 65, 1.5])
       await assert.rejects(createProver({ threads }), isCodedError('config_invalid'));
     for (const field of ['queueMax', 'tableBytesMax', 'memoryBytesMax'])
@@ -447,7 +448,7 @@ describe('Prover', () => {
     );
   });
 
-  it('the prover rejects new tasks while its queue is full, and after close()', async () => {
+  it('the prover rejects new requests while its queue is full, and after close()', async () => {
     const instance = await createProver({ threads: 1, queueMax: 1 });
     const first = instance.warmVerifier(small.verificationKey);
     const second = instance.warmVerifier(small.verificationKey);
@@ -461,7 +462,7 @@ describe('Prover', () => {
     await assert.rejects(instance.warmVerifier(small.verificationKey), isCodedError('shutting_down'));
   });
 
-  it('the prover completes a proof with queueMax set to 0, although preparing the key needs several thread pool tasks', async () => {
+  it('the prover completes a proof with queueMax set to 0, although preparing the key needs several calls', async () => {
     for (const threads of [0, 1]) {
       const short = await createProver({ threads, queueMax: 0 });
       try {

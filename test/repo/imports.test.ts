@@ -5,7 +5,7 @@ import { sourceFiles } from './source-tree.ts';
 /** For each subsystem, the other subsystems that it may import. */
 const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
   common: [],
-  config: ['common'],
+  config: ['prover', 'common'],
   raft: ['common'],
   prover: ['common'],
   client: ['common'],
@@ -38,6 +38,7 @@ const ENTRY_POINTS = new Set([
   'src/common/x509/index.ts',
   'src/common/core.ts',
   'src/prover/types.ts',
+  'src/prover/backends/registry.ts',
   'src/prover/verifier/index.ts',
   'src/prover/verifier/node.ts',
   'src/prover/artifacts/types.ts',

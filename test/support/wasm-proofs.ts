@@ -32,7 +32,7 @@ import {
 } from '../../src/prover/formats/index.ts';
 import { loadKernelModule, selectKernels } from '../../src/prover/kernels/index.ts';
 import type { KernelName } from './kernels.ts';
-import { keyRequest, prepareRunner } from './prepare-runner.ts';
+import { keyRequest } from './key-request.ts';
 import type { Blinding } from './reference-prover.ts';
 
 const curve = await Verifier.create((await selectKernels('auto')).verifying);
@@ -81,7 +81,7 @@ export class ProofHarness {
       tableBytesMax: tables === 'streamed' ? 0 : undefined,
     });
     const thread = await WasmThread.create(host.threadData);
-    const key = await host.use(keyRequest(name, zkey), prepareRunner(thread)).ready;
+    const key = await host.use(keyRequest(name, zkey), thread.runner).ready;
     if (tables === 'precomputed') await key.precomputeAll();
     return new ProofHarness(host, thread, key.circuit, parseWtns(wtns));
   }

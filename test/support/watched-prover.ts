@@ -1,53 +1,50 @@
 /**
  * A prover that runs on the test's thread, with hooks to observe, delay or corrupt each slice of a batch. A slice is a
- * group of batch items that a thread proves in one task.
+ * group of batch items that a thread proves in one call.
  */
 
+import type { ProvingThreads } from '../../src/prover/backends/backend.ts';
+import type { ThreadCalls } from '../../src/prover/backends/thread-calls.ts';
+import { WasmBackend } from '../../src/prover/backends/wasm/backend.ts';
 import { WasmHost } from '../../src/prover/backends/wasm/index.ts';
+import type { SliceOutcome, SliceRequest } from '../../src/prover/backends/wasm/slice.ts';
 import { selectKernels } from '../../src/prover/kernels/index.ts';
-import { PooledProver } from '../../src/prover/prover.ts';
-import { createInlineExecutor } from '../../src/prover/threads/proving-executors.ts';
-import type { ProvingTask } from '../../src/prover/threads/tasks.ts';
-import type { Prover } from '../../src/prover/types.ts';
-
-export type SliceTask = Extract<ProvingTask, { readonly kind: 'prove-slice' }>;
+import { PooledProver, startThreads } from '../../src/prover/prover.ts';
+import type { Call, CallOptions } from '../../src/prover/threads/index.ts';
+import type { Prover, ProveStage } from '../../src/prover/types.ts';
 
 export interface Watch {
   /** Thread count to report to the batch scheduler. Slices still run sequentially. Default 1. */
   readonly threads?: number;
-  before?(task: SliceTask, memory: WebAssembly.Memory): void | Promise<void>;
+  before?(slice: SliceRequest, memory: WebAssembly.Memory): void | Promise<void>;
   /** Returns the value to use in place of the slice's result. */
-  after?(task: SliceTask, result: unknown): unknown;
+  after?(slice: SliceRequest, outcomes: SliceOutcome[]): SliceOutcome[];
 }
 
 export async function watchedProver(watch: Watch): Promise<Prover> {
   const host = await WasmHost.create({ selected: await selectKernels('auto'), circuitsMax: 2 });
-  const inline = await createInlineExecutor(1_000, host.threadData);
-  return new PooledProver({
-    backend: 'wasm',
-    circuitsMax: 2,
-    mode: 'throughput',
-    host,
-    executor: {
-      threads: watch.threads ?? 1,
-      get waiting() {
-        return inline.waiting;
-      },
-      get running() {
-        return inline.running;
-      },
-      run: async (task, options) => {
-        if (task.kind !== 'prove-slice') return await inline.run(task, options);
-        try {
-          await watch.before?.(task, host.kernels.memory);
-        } catch (error) {
-          options.onReleased?.();
-          throw error;
-        }
-        const result = await inline.run(task, options);
-        return watch.after ? watch.after(task, result) : result;
-      },
-      close: () => inline.close(),
+  const inline = await startThreads(0, 1_000, { kernels: host.threadData });
+  const run = async (call: Call<ThreadCalls>, options: CallOptions<ProveStage>): Promise<unknown> => {
+    if (call.kind !== 'prove-slice') return await inline.run(call, options);
+    try {
+      await watch.before?.(call, host.kernels.memory);
+    } catch (error) {
+      options.onReleased?.();
+      throw error;
+    }
+    const outcomes = await inline.run(call, options);
+    return watch.after?.(call, outcomes) ?? outcomes;
+  };
+  const threads: ProvingThreads = {
+    threads: watch.threads ?? 1,
+    get waiting() {
+      return inline.waiting;
     },
-  });
+    get running() {
+      return inline.running;
+    },
+    run: run as ProvingThreads['run'],
+    close: () => inline.close(),
+  };
+  return new PooledProver('wasm', new WasmBackend(host, threads, 'throughput'), threads);
 }

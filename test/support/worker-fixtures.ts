@@ -10,7 +10,7 @@ import type {
   LocalBlobStore,
   PinnedCircuit,
 } from '../../src/prover/artifacts/types.ts';
-import { proveSequentially } from '../../src/prover/backends/wasm/batch-run.ts';
+import { proveSequentially } from '../../src/prover/backends/backend.ts';
 import { collectChunks, encodeManifest, MERKLE_PUBLIC_SIGNALS } from '../../src/prover/index.ts';
 import type { PathStatement, ProveOptions, ProveResult, Prover } from '../../src/prover/types.ts';
 import { merkleTask } from '../../src/tasks/index.ts';

@@ -88,11 +88,10 @@ describe('leader discovery', () => {
 
   it('a worker advertises its GPU when it registers', async () => {
     const leader = await coordinator();
-    const prover = Object.assign(fakeProver(), { gpu: 'nvidia-h200, NVIDIA 570' });
+    const prover = Object.assign(fakeProver(), { backend: 'webgpu', device: 'nvidia-h200, NVIDIA 570' });
     await worker({ coordinatorAddresses: [leader.address], prover });
     await leader.until(() => leader.of('registerWorker').length > 0, 'the worker is registered');
     assert.deepEqual(leader.of<RegisterWorkerRequest>('registerWorker')[0]?.backends, [
-      { name: 'snarkjs', device: '' },
       { name: 'webgpu', device: 'nvidia-h200, NVIDIA 570' },
     ]);
   });

@@ -14,7 +14,7 @@ import { describeOurs } from '../ours.ts';
 import { circuitDirOf } from '../scalars.ts';
 import { batchOf, externalHashOf, neighbours } from './leaves.ts';
 
-type BackendConfig = Pick<ProverConfig, 'backend' | 'gpuShare'>;
+type BackendConfig = Pick<ProverConfig, 'backend'>;
 type Prove = (prover: Prover, circuit: CircuitArtifacts, sample: number) => AsyncIterable<BatchItem>;
 
 const itemsOf = (leafIndices: readonly number[], sample: number): MerkleItem[] =>
@@ -29,7 +29,7 @@ async function makeBatch(
   const { circuit } = await readCircuitFiles(circuitDirOf(spec));
   const prover = await createProver({ ...by, threads: spec.threads, kernel: spec.kernel ?? 'auto' });
   await prover.warm(circuit);
-  const { gpu } = prover;
+  const { device: gpu } = prover;
   return {
     ...(gpu === undefined
       ? await describeOurs(prover.backend, spec.kernel)
@@ -43,9 +43,8 @@ async function makeBatch(
       }
       if (proved !== operations)
         throw new ZkraftError('bench_failed', `the batch returned ${proved} of ${operations} proofs`);
-      // If a GPU is in use, report CPU time and memory as unknown, because the GPU process is not measured. The `auto`
-      // backend may open a GPU at any time, so check for a GPU after each run.
-      return prover.gpu === undefined ? undefined : { cpuMs: undefined, peakRssMb: undefined };
+      // If a GPU is in use, report CPU time and memory as unknown, because the GPU process is not measured.
+      return gpu === undefined ? undefined : { cpuMs: undefined, peakRssMb: undefined };
     },
     close: () => prover.close(),
   };

@@ -50,8 +50,7 @@ async function factoryOf(side: Side, { params }: ContenderSpec): Promise<Contend
       return isGpu ? (await import('./msm.ts')).makeMsm : (await import('./msm-wasm.ts')).makeOurs;
     case 'proofs': {
       const { makeNeighbours } = await import('../batch/ours.ts');
-      return async (spec) =>
-        await makeNeighbours(spec, isGpu ? { backend: 'webgpu', gpuShare: 'all' } : { backend: 'wasm' });
+      return async (spec) => await makeNeighbours(spec, { backend: isGpu ? 'webgpu' : 'wasm' });
     }
     default:
       throw new ZkraftError('internal', `unknown GPU benchmark case ${params.of}`);

@@ -7,6 +7,7 @@ import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import type { Argv, CommandModule } from 'yargs';
 import { makeDirectory, parseDurationMs, parseElement, plural, timerMs, ZkraftError } from '../../common/index.ts';
+import { BACKEND_CHOICES } from '../../prover/backends/registry.ts';
 import type {
   BackendChoice,
   BatchItem,
@@ -62,9 +63,9 @@ export const prove: CommandModule<object, Args> = {
     leafFlags(settingsFlags(yargs, ['data']) as Argv<object>)
       .option('out', { ...stringOption('Output directory for the proof and verification key'), demandOption: true })
       .option('backend', {
-        choices: ['auto', 'wasm', 'webgpu', 'snarkjs'] as const,
+        choices: BACKEND_CHOICES,
         default: 'auto' as const,
-        describe: 'Prover backend',
+        describe: 'Prover backend; auto means wasm',
       })
       .option('timeout', stringOption('Time limit, such as 5m. Key generation counts only with --indices and --items'))
       .option('index', stringOption('Zero-based index of the leaf to prove'))

@@ -11,6 +11,7 @@
  */
 import { ERROR_TABLE, type ErrorCode, isErrorCode, type Logger, ZkraftError } from '../../common/index.ts';
 import { RemoteError, type ReportCompletionRequest, type ReportFailureRequest } from '../../common/rpc/index.ts';
+import { isBackendName } from '../../prover/backends/registry.ts';
 import { type Failure, kindOf } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
@@ -42,8 +43,6 @@ export interface ReportsOptions {
   readonly logger: Logger;
   readonly now: () => number;
 }
-
-const BACKENDS: ReadonlySet<string> = new Set(['snarkjs', 'wasm', 'webgpu']);
 
 export class Reports {
   readonly #options: ReportsOptions;
@@ -189,7 +188,7 @@ export class Reports {
     const circuit = proved !== undefined && proved.owner === undefined ? circuitId : 'other';
     metrics.add('coordinator_proofs_total', {
       circuit,
-      backend: BACKENDS.has(request.backend) ? request.backend : 'other',
+      backend: isBackendName(request.backend) ? request.backend : 'other',
     });
     logger.info({ ...fields, backend: request.backend.slice(0, 32) }, 'proof verified and accepted');
   }

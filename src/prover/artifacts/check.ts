@@ -100,7 +100,7 @@ async function checkPoints(zkey: BinaryFile, verificationKey: VerificationKey): 
   const host = await WasmHost.create({ selected: await selectKernels('int2'), circuitsMax: 1, tableBytesMax: 0 });
   const thread = await WasmThread.create(host.threadData);
   const request = { digest: '', key: openZkey(zkey), verificationKey };
-  await host.use(request, { concurrency: 1, run: (task) => thread.prepare(task) }).ready;
+  await host.use(request, thread.runner).ready;
 }
 
 export function parseVkeyJson(vkey: Uint8Array): unknown {

@@ -1,46 +1,160 @@
 /**
- * The interface of a proving backend, which does the arithmetic inside a thread.
+ * The interface of a proving backend, and helpers for implementing it. registry.ts lists the backends.
  *
- * Each thread has its own backend instance and calls one method at a time. The task handler verifies every proof that a
- * backend returns.
+ * A backend turns circuits and inputs into proofs. It may compute in the prover's threads (see thread-calls.ts) or
+ * anywhere else. The prover validates requests before a backend sees them, and verifies the proofs that it returns.
  */
+import { ZkraftError } from '../../common/index.ts';
+import type { KernelChoice, SelectedKernels } from '../kernels/index.ts';
+import type { Executor } from '../threads/executor.ts';
+import type {
+  BatchItem,
+  BatchOptions,
+  ProveMode,
+  ProveOptions,
+  ProveResult,
+  ProveStage,
+  WarmOptions,
+} from '../types.ts';
+import type { ProofInput } from './proof-steps.ts';
+import type { SharedCircuit } from './shared-circuits.ts';
+import type { ThreadCalls, WarmTarget } from './thread-calls.ts';
 
-import type { PreparedCircuit } from './wasm/groth16/circuit.ts';
-import type { BadProof, UncheckedClaim } from '../claims.ts';
-import type { BinaryFile, Groth16Proof, VerificationKey, Witness } from '../formats/index.ts';
-import type { BackendName } from '../types.ts';
-
-export type { UncheckedClaim } from '../claims.ts';
-
-export interface ProvingKey {
-  /** Digest of the circuit's files, usable as a cache key. */
-  readonly digest: string;
-  /** The .zkey file. An in-memory file is shared by all threads and must not be modified. */
-  readonly zkey: BinaryFile;
+export interface Backend {
+  /** True if the backend verifies each proof itself. Otherwise the prover verifies each proof in one of its threads. */
+  readonly verifiesProofs?: boolean;
+  /** See `Prover.device`. */
+  readonly device?: string | undefined;
+  /** See `Prover.loadedCircuits`. */
+  readonly loadedCircuits?: readonly string[];
+  /** Prepares to prove with a circuit. See `Prover.warm`. */
+  warm(circuit: SharedCircuit, options: WarmOptions & { readonly precompute?: boolean }): Promise<void>;
+  prove(circuit: SharedCircuit, input: ProofInput, options: TimedProveOptions): Promise<ProveResult>;
   /**
-   * For the `wasm` backend: the key as loaded into WebAssembly memory (`circuit`), and the address of the scratch
-   * memory used to compute the proof (`areaAt`).
+   * Yields the outcome of each input, in order, and reads at most two `BATCH_WINDOW`s of inputs ahead. Without this
+   * method, the prover calls `prove` for one input after another.
    */
-  readonly prepared?: { readonly circuit: PreparedCircuit; readonly areaAt?: number };
+  proveBatch?(circuit: SharedCircuit, inputs: Iterable<BatchInput>, options: BatchOptions): AsyncIterable<BatchItem>;
+  /** Releases the backend's own resources. The prover closes the threads. */
+  close?(): Promise<void>;
 }
 
-export interface ProverBackend {
-  readonly name: BackendName;
-  /** Initializes the backend, and prepares the verification key if one is given. */
-  warm(verificationKey?: VerificationKey): Promise<void>;
+/** The exports of a backend's module. */
+export interface BackendModule {
   /**
-   * Creates a proof without verifying it. The witness must have one value per wire of the key. Throws `zkey_invalid`
-   * or `key_refused`.
+   * If false, the prover's threads do not load the WebAssembly kernels: they generate witnesses with circom's
+   * calculator and verify with snarkjs. Default: true.
    */
-  prove(key: ProvingKey, witness: Witness): Promise<{ proof: Groth16Proof; publicSignals: readonly string[] }>;
+  readonly usesKernels?: boolean;
+  /** Returns a one-line description, or rejects with the reason why the backend cannot run on this machine. */
+  describe(settings: ProverSettings): Promise<string>;
+  /** Rejects with `backend_unavailable` if the backend cannot run on this machine. */
+  create(context: BackendContext): Promise<Backend>;
+}
+
+export interface BackendContext {
+  readonly settings: ProverSettings & { readonly circuitsMax: number };
+  readonly threads: ProvingThreads;
+  /** The kernels that the threads run, and the memory that they share. Undefined if `usesKernels` is false. */
+  readonly kernels: (SelectedKernels & { readonly memory: WebAssembly.Memory }) | undefined;
+}
+
+/** The options of `createProver`, apart from the choice of backend. */
+export interface ProverSettings {
+  /** Number of threads, from 0 to 64. With 0, proofs block the calling thread. Default: the number of available CPUs. */
+  readonly threads?: number;
   /**
-   * Returns whether a proof is valid. The arguments are untrusted JSON values; unacceptable ones cause `vkey_invalid`,
-   * `proof_malformed` or `public_signals_malformed`. This method accepts a key that allows forgery, so the caller must
-   * first check the key with `admitVerificationKey`.
+   * Limit on the number of calls waiting for a thread. At the limit, new requests reject with `overloaded`, but work
+   * already in progress can still queue calls. Default: 1,024.
    */
-  verify(verificationKey: unknown, proof: unknown, publicSignals: unknown): Promise<boolean>;
+  readonly queueMax?: number;
+  /** Maximum number of recently used circuits cached in memory. Default: 8. */
+  readonly circuitsMax?: number;
+  /** How proofs use threads (see `ProveMode`). Default: `auto`. The `snarkjs` backend uses one thread per proof. */
+  readonly mode?: ProveMode;
   /**
-   * Verifies several proofs and returns the invalid or malformed ones in index order. Throws `vkey_invalid`.
+   * Kernel module of the `wasm` backend. The default, `auto`, selects `fma2` if it is supported and passes its
+   * self-test, and otherwise `int2`. `auto` never selects `fma4`.
    */
-  verifyBatch(verificationKey: unknown, items: readonly UncheckedClaim[]): Promise<BadProof[]>;
+  readonly kernel?: KernelChoice;
+  /** Substring of the name of the GPU for the `webgpu` backend. Default: a high-performance adapter. */
+  readonly gpuAdapter?: string;
+  /**
+   * Directory that records which keys have passed the G2 subgroup check, so that later loads skip the check. By
+   * default, nothing is recorded on disk.
+   */
+  readonly cacheDir?: string;
+  /** Called for non-fatal problems with the GPU or with `cacheDir`. Proving continues. */
+  readonly onWarning?: (message: string) => void;
+  /**
+   * Memory budget in bytes for one key's points and their precomputed multiples in the `wasm` backend. If the points
+   * alone exceed the budget, each proof reads the points from the key file instead. Default: 1 GiB.
+   */
+  readonly tableBytesMax?: number;
+  /**
+   * Limit in bytes on the memory of all keys and proofs in the `wasm` backend. The limit does not cover witness
+   * calculators. Default: the memory of the machine or container. WebAssembly can use at most 4 GiB in any case.
+   */
+  readonly memoryBytesMax?: number;
+}
+
+export type ProvingThreads = Executor<ThreadCalls, ProveStage>;
+export type TimedProveOptions = ProveOptions & { readonly timeoutMs: number };
+/** An input of a batch, or the error of an item that failed validation. The backend yields that error in its turn. */
+export type BatchInput = ProofInput | ZkraftError;
+
+/** Default time limit for a proof or a step of a batch, after which the work is assumed to be stuck. */
+export const PROVE_TIMEOUT_MS = 600_000;
+/** Number of inputs that a batch reads at a time, so that memory use does not depend on the size of the batch. */
+export const BATCH_WINDOW = 256;
+
+/** Returns the next `count` values of an iterator, or fewer at its end. */
+export function readNext<T>(iterator: Iterator<T>, count: number): T[] {
+  const values: T[] = [];
+  while (values.length < count) {
+    const next = iterator.next();
+    if (next.done) break;
+    values.push(next.value);
+  }
+  return values;
+}
+
+/** Divides a list into consecutive slices of at most `lengthMax` items. */
+export function divide<T>(items: readonly T[], lengthMax: number): T[][] {
+  const slices: T[][] = [];
+  for (let at = 0; at < items.length; at += lengthMax) slices.push(items.slice(at, at + lengthMax));
+  return slices;
+}
+
+/** Sends a `warm` call to each idle thread, or a single call if none is idle. Busy threads initialize on first use. */
+export async function warmThreads(threads: ProvingThreads, target: WarmTarget): Promise<void> {
+  const idle = Math.max(1, threads.threads - threads.running - threads.waiting);
+  await Promise.all(
+    Array.from({ length: idle }, () => threads.run({ kind: 'warm', ...target }, { timeoutMs: PROVE_TIMEOUT_MS })),
+  );
+}
+
+/**
+ * Proves items in order with no shared work. A failed item yields its error. If `signal` is aborted, the failure is
+ * thrown instead and ends the iteration.
+ */
+export async function* proveSequentially<T>(
+  items: Iterable<T | ZkraftError>,
+  prove: (item: T, options: ProveOptions) => Promise<ProveResult>,
+  { signal, witnessLimits }: BatchOptions = {},
+): AsyncGenerator<BatchItem, void> {
+  const options = { ...(signal && { signal }), ...(witnessLimits && { witnessLimits }) };
+  let position = 0;
+  for (const item of items) {
+    let outcome: BatchItem;
+    try {
+      if (item instanceof ZkraftError) throw item;
+      outcome = { position, result: await prove(item, options) };
+    } catch (error) {
+      if (signal?.aborted) throw error;
+      outcome = { position, error: ZkraftError.from(error) };
+    }
+    position += 1;
+    yield outcome;
+  }
 }

@@ -1,11 +1,18 @@
 /**
  * An LRU cache of circuits in shared memory, so that all threads use one copy of each key. Eviction is safe at any
- * time, because a running task holds its own reference to the buffers. A key on disk is not copied.
+ * time, because a running call holds its own reference to the buffers. A key on disk is not copied.
  */
 import { LRUCache } from 'lru-cache';
-import { fileVersionOf, isOnDisk, openZkey } from '../formats/index.ts';
-import type { CircuitArtifacts } from '../types.ts';
-import type { SharedCircuit } from '../threads/tasks.ts';
+import { fileVersionOf, isOnDisk, openZkey, type ZkeyFile } from '../formats/index.ts';
+import type { CircuitArtifacts, WitnessLimits } from '../types.ts';
+
+/** A circuit in a form that can be sent to a thread without copying its files. */
+export interface SharedCircuit extends Pick<CircuitArtifacts, 'digest' | 'circuitId' | 'verificationKey' | 'wireMap'> {
+  readonly key: ZkeyFile;
+  /** The witness calculator. */
+  readonly wasm?: SharedArrayBuffer;
+  readonly witnessLimits?: WitnessLimits | undefined;
+}
 
 const CACHE_BYTES_MAX = 1024 * 1024 * 1024;
 /** Upper limit on `circuitsMax`, needed because `lru-cache` allocates a slot for every possible entry up front. */

@@ -1,6 +1,5 @@
 /** The arithmetic of the single-party setup, which runs on the WebAssembly kernels in a pool of threads. */
 
-import { setImmediate } from 'node:timers/promises';
 import { invariant, ZkraftError } from '../../common/index.ts';
 import {
   type FixedBaseTable,
@@ -23,8 +22,15 @@ import {
   type Kernels,
   RESERVED_BYTES,
 } from '../kernels/index.ts';
-import { InlineExecutor, type RunTaskOptions, type TaskExecutor, ThreadPool } from '../threads/index.ts';
-import { CallRunner, type MultiplyCall, type Result, type SetupCall, type ThreadKernels } from './calls.ts';
+import {
+  type Call,
+  type CallOptions,
+  type CallResult,
+  type Executor,
+  InlineExecutor,
+  ThreadPool,
+} from '../threads/index.ts';
+import { type MultiplyCall, type SetupCalls, setupCalls, type ThreadKernels } from './calls.ts';
 import { drawTrapdoor, type RandomBytes, TRAPDOOR_BYTES } from './trapdoor.ts';
 
 export type PointGroup = 'g1' | 'g2';
@@ -83,7 +89,7 @@ export class KeyArithmetic {
     this.#kernels = kernels;
     this.#regions = new MemoryRegions(kernels.memory, RESERVED_BYTES, MEMORY_BYTES_MAX);
     this.#trapdoorAt = this.#allocate(TRAPDOOR_BYTES);
-    this.#executor = new SetupExecutor(threads, { kernel, memory: kernels.memory }, signal);
+    this.#executor = new SetupExecutor(threads, kernel, kernels, signal);
   }
 
   drawTrapdoor(randomBytes: RandomBytes): void {
@@ -165,39 +171,35 @@ function wipe(memory: WebAssembly.Memory): void {
   wipeMemory(memory, RESERVED_BYTES, memory.buffer.byteLength - RESERVED_BYTES);
 }
 
-/** A typed wrapper that runs setup calls in a thread pool or, with 0 threads, on the calling thread. */
+/** Runs setup calls in a thread pool or, with 0 threads, on the calling thread. */
 class SetupExecutor {
-  readonly #executor: TaskExecutor<SetupCall>;
+  readonly #executor: Executor<SetupCalls>;
   readonly #signal: AbortSignal | undefined;
   readonly #released: Promise<void>[] = [];
   readonly #onAbort = (): void => void this.#executor.close();
 
-  constructor(threads: number, kernels: ThreadKernels, signal: AbortSignal | undefined) {
+  constructor(threads: number, kernel: KernelModule, kernels: Kernels, signal: AbortSignal | undefined) {
     this.#signal = signal;
     this.#throwIfAborted();
     const queueMax = Number.POSITIVE_INFINITY;
-    let runner: CallRunner | undefined;
-    const handle = async (call: SetupCall) => {
-      try {
-        // Yield to the event loop between calls.
-        await setImmediate();
-        this.#throwIfAborted();
-        runner ??= await CallRunner.create(kernels);
-        return { ok: await runner.run(call) };
-      } catch (error) {
-        return { error: ZkraftError.from(error).toJSON() };
-      }
-    };
     const file = new URL('./setup-thread.js', import.meta.url);
     this.#executor =
       threads === 0
-        ? new InlineExecutor({ handle, queueMax })
-        : new ThreadPool({ file, threads, queueMax, workerData: { kernels } });
+        ? new InlineExecutor({ handlers: setupCalls(kernels), queueMax })
+        : new ThreadPool({
+            file,
+            threads,
+            queueMax,
+            workerData: { kernel, memory: kernels.memory } satisfies ThreadKernels,
+          });
     signal?.addEventListener('abort', this.#onAbort, { once: true });
   }
 
   /** Runs a call. After an abort, rejects with `cancelled` regardless of the call's outcome. */
-  run<C extends SetupCall>(call: C, hooks: Pick<RunTaskOptions, 'onStart' | 'onReleased'> = {}): Promise<Result<C>> {
+  run<C extends Call<SetupCalls>>(
+    call: C,
+    hooks: Pick<CallOptions, 'onStart' | 'onReleased'> = {},
+  ): Promise<CallResult<SetupCalls, C>> {
     let release = (): void => {};
     this.#released.push(new Promise((resolve) => (release = resolve)));
     const onReleased = (): void => {
@@ -205,7 +207,7 @@ class SetupExecutor {
       release();
     };
     const result = this.#executor.run(call, { ...hooks, onReleased, timeoutMs: Number.POSITIVE_INFINITY });
-    return result.finally(() => this.#throwIfAborted()) as Promise<Result<C>>;
+    return result.finally(() => this.#throwIfAborted());
   }
 
   /**

@@ -14,14 +14,7 @@ import {
   keyCounts,
   multiplyFixedBase,
 } from '../backends/wasm/index.ts';
-import {
-  parseR1cs,
-  type R1cs,
-  SCALAR_BYTES,
-  type VerificationKey,
-  verificationKeyOf,
-  type ZkeyHeader,
-} from '../formats/index.ts';
+import { parseR1cs, type R1cs, SCALAR_BYTES, verificationKeyOf, type ZkeyHeader } from '../formats/index.ts';
 import { instantiateKernels, type KernelModule, type Kernels } from '../kernels/index.ts';
 import { coefficientSection, domainSizeOf } from './qap.ts';
 import { TRAPDOOR_BYTES } from './trapdoor.ts';
@@ -33,14 +26,14 @@ export interface ThreadKernels {
 }
 
 /** A call that parses the circuit. It fails with `r1cs_invalid` if the circuit is malformed or too large. */
-export interface ReadCall {
+type ReadCall = {
   readonly kind: 'read';
   /**
    * Contents of the .r1cs file. If these bytes are in shared memory, the parsed constraints are returned without
    * copying.
    */
   readonly r1cs: Uint8Array;
-}
+};
 
 export interface ParsedCircuit {
   readonly r1cs: R1cs;
@@ -50,7 +43,7 @@ export interface ParsedCircuit {
 /**
  * A call that writes the scalar for every point of the key to shared memory and returns the zkey's coefficients section.
  */
-export interface ScalarsCall {
+type ScalarsCall = {
   readonly kind: 'scalars';
   readonly circuit: ParsedCircuit;
   /** Scratch memory for this call. The caller must wipe the memory after the call ends. */
@@ -58,14 +51,14 @@ export interface ScalarsCall {
   readonly trapdoorAt: number;
   readonly g1At: number;
   readonly g2At: number;
-}
+};
 
 /** A call that builds a generator's fixed-base table at address `at` in shared memory. */
-export interface TableCall {
+type TableCall = {
   readonly kind: 'table';
   readonly shape: FixedBaseShape;
   readonly at: number;
-}
+};
 
 /** A call that multiplies a generator by scalars in shared memory. It returns affine points in Montgomery form. */
 export interface MultiplyCall {
@@ -81,24 +74,11 @@ export interface MultiplyCall {
 }
 
 /** A call that derives the verification key from a zkey's header and IC section. */
-export interface VerificationKeyCall {
+type VerificationKeyCall = {
   readonly kind: 'verification-key';
   readonly header: ZkeyHeader;
   readonly ic: Uint8Array;
-}
-
-/** Result type of each call kind. */
-interface Results {
-  readonly read: ParsedCircuit;
-  readonly scalars: Uint8Array;
-  readonly table: FixedBaseTable;
-  readonly multiply: Uint8Array;
-  readonly 'verification-key': VerificationKey;
-}
-
-export type SetupCall = ReadCall | ScalarsCall | TableCall | MultiplyCall | VerificationKeyCall;
-
-export type Result<C extends SetupCall = SetupCall> = Results[C['kind']];
+};
 
 /**
  * Largest QAP domain size that the single-party setup supports. This limit bounds the time and memory use of key
@@ -111,35 +91,11 @@ const SETUP_DOMAIN_MAX = 2 ** 20;
  */
 const SETUP_WIRES_MAX = 4 * SETUP_DOMAIN_MAX;
 
-/** Runs the setup calls of one thread, one call at a time. */
-export class CallRunner {
-  readonly #kernels: Kernels;
+export const setupCalls = (kernels: Kernels) => ({
+  read: ({ r1cs }: ReadCall) => readCircuit(r1cs),
 
-  static async create(kernels: ThreadKernels): Promise<CallRunner> {
-    return new CallRunner(await instantiateKernels(kernels.kernel, kernels.memory));
-  }
-
-  private constructor(kernels: Kernels) {
-    this.#kernels = kernels;
-  }
-
-  async run(call: SetupCall): Promise<Result> {
-    switch (call.kind) {
-      case 'read':
-        return readCircuit(call.r1cs);
-      case 'scalars':
-        return await this.#scalars(call);
-      case 'table':
-        return this.#table(call);
-      case 'multiply':
-        return this.#multiply(call);
-      case 'verification-key':
-        return verificationKeyOf({ header: call.header, sections: { ic: call.ic } });
-    }
-  }
-
-  async #scalars({ circuit, scratch, trapdoorAt, g1At, g2At }: ScalarsCall): Promise<Uint8Array> {
-    const { memory, ...module } = this.#kernels;
+  async scalars({ circuit, scratch, trapdoorAt, g1At, g2At }: ScalarsCall): Promise<Uint8Array> {
+    const { memory, ...module } = kernels;
     const coefficients = coefficientSection(circuit.r1cs);
     const counts = keyCounts(circuit.r1cs, circuit.domainSize);
     const { buffer } = memory;
@@ -153,17 +109,19 @@ export class CallRunner {
       },
     );
     return coefficients;
-  }
+  },
 
-  #table({ shape, at }: TableCall) {
-    return buildFixedBase(this.#kernels, shape, at);
-  }
+  table: ({ shape, at }: TableCall) => buildFixedBase(kernels, shape, at),
 
-  #multiply({ table, scalarsAt, count, workAt }: MultiplyCall): Uint8Array {
+  multiply({ table, scalarsAt, count, workAt }: MultiplyCall): Uint8Array {
     invariant(workAt !== undefined, 'a point multiplication call requires the address of its scratch memory');
-    return multiplyFixedBase(this.#kernels, table, scalarsAt, count, workAt);
-  }
-}
+    return multiplyFixedBase(kernels, table, scalarsAt, count, workAt);
+  },
+
+  'verification-key': ({ header, ic }: VerificationKeyCall) => verificationKeyOf({ header, sections: { ic } }),
+});
+
+export type SetupCalls = ReturnType<typeof setupCalls>;
 
 function readCircuit(bytes: Uint8Array): ParsedCircuit {
   const r1cs = parseR1cs(bytes);

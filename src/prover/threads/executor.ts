@@ -1,61 +1,58 @@
-/** The task executor interface, its single-threaded implementation, and cancellation helpers. */
+/** The interface for running calls (see calls.ts), its single-threaded implementation, and cancellation helpers. */
 
 import { setMaxListeners } from 'node:events';
-import { type ErrorJson, ZkraftError } from '../../common/index.ts';
+import { ZkraftError } from '../../common/index.ts';
+import { type Call, type CallResult, handleCall } from './calls.ts';
 
-export interface RunTaskOptions {
+export interface CallOptions<Event = never> {
   readonly signal?: AbortSignal | undefined;
   /** Time limit, including time in the queue. */
   readonly timeoutMs: number;
-  /** True if the task continues work that was already admitted. Such tasks bypass the queue limit. */
+  /** True if the call continues work that was already admitted. Such calls bypass the queue limit. */
   readonly accepted?: boolean | undefined;
   /**
-   * True for a step of a key load or of a running proof. A thread pool starts such tasks before other waiting tasks.
+   * True for a step of a key load or of a running proof. A thread pool starts such calls before other waiting calls.
    */
   readonly isUrgent?: boolean | undefined;
-  readonly onEvent?: ((event: unknown) => void) | undefined;
-  /** Called just before the task starts, with the task's time in the queue. If the callback throws, the task fails. */
+  readonly onEvent?: ((event: Event) => void) | undefined;
+  /** Runs just before the call starts, with the call's time in the queue. If the callback throws, the call fails. */
   readonly onStart?: ((queueMs: number) => void) | undefined;
   /**
-   * Called once, when the task can no longer write to its memory. If the task's thread had to be terminated, the call
-   * follows the thread's exit, which may be after `run` has rejected.
+   * Runs once, when the call can no longer write to its memory. If its thread had to be terminated, that is after
+   * the thread's exit, which may be after `run` has rejected.
    */
   readonly onReleased?: (() => void) | undefined;
 }
 
-export interface TaskExecutor<Task> {
-  /** Number of worker threads, or 0 if tasks run on the calling thread. */
+/** Runs the calls that the handlers of type `Calls` serve. `Event` is the type of the events that they emit. */
+export interface Executor<Calls, Event = never> {
+  /** Number of worker threads, or 0 if calls run on the calling thread. */
   readonly threads: number;
   readonly waiting: number;
   readonly running: number;
-  /** Runs a task and returns its result. Rejects with a `ZkraftError`. */
-  run(task: Task, options: RunTaskOptions): Promise<unknown>;
+  /** Runs a call and returns its result. Rejects with a `ZkraftError`. */
+  run<C extends Call<Calls>>(call: C, options: CallOptions<Event>): Promise<CallResult<Calls, C>>;
   close(): Promise<void>;
 }
 
-export type TaskOutcome = { readonly ok: unknown } | { readonly error: ZkraftError };
-
-type HandlerResponse = { readonly ok: unknown } | { readonly error: ErrorJson };
-
-export interface InlineExecutorOptions<Task> {
-  /** The task handler. Like a thread's handler, it returns `{ ok }` or `{ error }` and must not throw. */
-  readonly handle: (task: Task, onEvent: (event: unknown) => void) => Promise<HandlerResponse>;
+export interface InlineExecutorOptions<Calls> {
+  readonly handlers: Partial<Calls>;
   readonly queueMax: number;
 }
 
 /**
- * An executor that runs tasks sequentially on the calling thread. A running task cannot be interrupted. The executor
- * checks the timeout before a task starts, and checks the abort signal both before and after the task runs.
+ * An executor that runs calls sequentially on the calling thread. A running call cannot be interrupted. The executor
+ * checks the timeout before a call starts, and checks the abort signal both before and after the call runs.
  */
-export class InlineExecutor<Task> implements TaskExecutor<Task> {
+export class InlineExecutor<Calls, Event = never> implements Executor<Calls, Event> {
   readonly threads = 0;
-  readonly #options: InlineExecutorOptions<Task>;
+  readonly #options: InlineExecutorOptions<Calls>;
   #last: Promise<void> = Promise.resolve();
   #waiting = 0;
   #running = 0;
   #closed = false;
 
-  constructor(options: InlineExecutorOptions<Task>) {
+  constructor(options: InlineExecutorOptions<Calls>) {
     this.#options = options;
   }
 
@@ -67,27 +64,20 @@ export class InlineExecutor<Task> implements TaskExecutor<Task> {
     return this.#running;
   }
 
-  async run(task: Task, options: RunTaskOptions): Promise<unknown> {
-    const { onReleased } = options;
+  async run<C extends Call<Calls>>(call: C, options: CallOptions<Event>): Promise<CallResult<Calls, C>> {
     try {
-      const outcome = await this.#runQueued(task, options);
-      if ('error' in outcome) throw outcome.error;
-      return outcome.ok;
+      return await this.#runQueued(call, options);
     } finally {
-      onReleased?.();
+      options.onReleased?.();
     }
   }
 
-  async #runQueued(
-    task: Task,
-    { signal, timeoutMs, accepted, onEvent, onStart }: RunTaskOptions,
-  ): Promise<TaskOutcome> {
-    if (this.#closed) return { error: new ZkraftError('shutting_down', 'the prover was closed') };
-    if (!accepted && this.#running + this.#waiting > this.#options.queueMax) {
-      return {
-        error: new ZkraftError('overloaded', `the prover queue is full (${this.#waiting} tasks waiting); retry later`),
-      };
-    }
+  async #runQueued<C extends Call<Calls>>(
+    call: C,
+    { signal, timeoutMs, accepted, onEvent, onStart }: CallOptions<Event>,
+  ): Promise<CallResult<Calls, C>> {
+    if (this.#closed) throw closedError();
+    if (!accepted && this.#running + this.#waiting > this.#options.queueMax) throw queueFullError(this.#waiting);
     const queuedAtMs = performance.now();
     this.#waiting += 1;
     const before = this.#last;
@@ -97,20 +87,23 @@ export class InlineExecutor<Task> implements TaskExecutor<Task> {
     });
     try {
       await before;
-      // Let timers and signal handlers run between tasks, so that a long series of tasks can be cancelled.
+      // Let timers and signal handlers run between calls, so that a long series of calls can be cancelled.
       await new Promise((resolve) => setImmediate(resolve));
       this.#waiting -= 1;
       this.#running += 1;
       const waitedMs = performance.now() - queuedAtMs;
-      if (this.#closed) return { error: new ZkraftError('shutting_down', 'the prover was closed') };
-      if (signal?.aborted) return { error: new ZkraftError('prover_aborted', 'proving was cancelled') };
+      if (this.#closed) throw closedError();
+      if (signal?.aborted) throw abortedError();
       if (waitedMs > timeoutMs) {
-        return { error: new ZkraftError('prover_timeout', `the task waited longer than ${timeoutMs} ms to start`) };
+        throw new ZkraftError('prover_timeout', `the call waited longer than ${timeoutMs} ms to start`);
       }
       onStart?.(waitedMs);
-      const response = await this.#options.handle(task, (event) => onEvent?.(event));
-      if (signal?.aborted) return { error: new ZkraftError('prover_aborted', 'proving was cancelled') };
-      return 'ok' in response ? response : { error: ZkraftError.fromJSON(response.error) };
+      const result = await handleCall<Calls, C>(this.#options.handlers, call, onEvent).catch((error: unknown) => {
+        // Report the error as a thread would, without its cause.
+        throw signal?.aborted ? abortedError() : ZkraftError.fromJSON(ZkraftError.from(error).toJSON());
+      });
+      if (signal?.aborted) throw abortedError();
+      return result;
     } finally {
       this.#running -= 1;
       done();
@@ -123,11 +116,16 @@ export class InlineExecutor<Task> implements TaskExecutor<Task> {
   }
 }
 
+export const abortedError = (): ZkraftError => new ZkraftError('prover_aborted', 'proving was cancelled');
+export const closedError = (): ZkraftError => new ZkraftError('shutting_down', 'the prover was closed');
+export const queueFullError = (waiting: number): ZkraftError =>
+  new ZkraftError('overloaded', `the prover queue is full (${waiting} calls waiting); retry later`);
+
 export function throwIfAborted(signal: AbortSignal | undefined): void {
-  if (signal?.aborted) throw new ZkraftError('prover_aborted', 'proving was cancelled before it started');
+  if (signal?.aborted) throw abortedError();
 }
 
-/** Disables Node's listener leak warning. Many tasks may share one signal, and each task removes its own listener. */
+/** Disables Node's listener leak warning. Many calls may share one signal, and each call removes its own listener. */
 export function allowManyListeners(signal: AbortSignal | undefined): void {
   if (signal instanceof EventTarget) setMaxListeners(0, signal);
 }
@@ -137,7 +135,7 @@ export async function unlessAborted<T>(promise: Promise<T>, signal: AbortSignal 
   if (signal === undefined) return await promise;
   allowManyListeners(signal);
   return await new Promise<T>((resolve, reject) => {
-    const onAbort = (): void => reject(new ZkraftError('prover_aborted', 'proving was cancelled'));
+    const onAbort = (): void => reject(abortedError());
     if (signal.aborted) onAbort();
     else signal.addEventListener('abort', onAbort, { once: true });
     promise.finally(() => signal.removeEventListener('abort', onAbort)).then(resolve, reject);

@@ -1,17 +1,22 @@
 /**
- * A Piscina thread pool with a bounded queue, timeouts and task events.
+ * A Piscina thread pool with a bounded queue, timeouts and call events.
  *
- * Piscina receives a task only when a thread is free, so this class controls queue order and length. Aborting a running
- * task terminates its thread, which is the only way to interrupt WebAssembly, and Piscina starts a new thread. If a
- * thread crashes, only that thread's task fails. Idle threads do not keep the process alive.
- *
- * The thread's handler must return `{ ok }` or `{ error }` and never throw, so that a rejection from Piscina always
- * means that the thread was lost.
+ * Piscina receives a call only when a thread is free, so this class controls queue order and length. Aborting a running
+ * call terminates its thread, which is the only way to interrupt WebAssembly, and Piscina starts a new thread. If a
+ * thread crashes, only that thread's call fails. Idle threads do not keep the process alive.
  */
 import type { Worker } from 'node:worker_threads';
 import { Piscina } from 'piscina';
-import { type ErrorJson, messageOf, timerMs, ZkraftError } from '../../common/index.ts';
-import { allowManyListeners, type RunTaskOptions, type TaskExecutor, type TaskOutcome } from './executor.ts';
+import { messageOf, timerMs, ZkraftError } from '../../common/index.ts';
+import type { Call, CallEvent, CallRequest, CallResponse, CallResult } from './calls.ts';
+import {
+  abortedError,
+  allowManyListeners,
+  type CallOptions,
+  closedError,
+  type Executor,
+  queueFullError,
+} from './executor.ts';
 
 /**
  * Node flags for the threads. The threads do not inherit the flags of the process, because Node rejects some flags,
@@ -24,56 +29,35 @@ const THREAD_EXEC_ARGV = process.allowedNodeEnvironmentFlags.has('--experimental
   ? ['--no-experimental-require-module']
   : [];
 
-/** The message that a thread's handler receives. */
-export interface PoolRequest<Task> {
-  /** Task ID, which the thread includes in its events. */
-  readonly id: number;
-  readonly task: Task;
-}
-
-/**
- * The handler's response. `events` repeats all events that the task posted. The response uses a different message port
- * and may overtake those events, in which case the pool delivers the missing events from this list.
- */
-export type PoolResponse = ({ readonly ok: unknown } | { readonly error: ErrorJson }) & {
-  readonly events?: readonly unknown[];
-};
-
-/** A progress event that a thread posts to `parentPort` during a task. */
-export interface PoolEvent {
-  readonly taskId: number;
-  readonly event: unknown;
-}
-
 export interface PoolOptions {
-  /** Module whose default export handles tasks. */
+  /** Module whose default export is the result of `serveCalls`. */
   readonly file: URL;
   readonly threads: number;
-  /** If true, threads other than the first start when tasks need them, and exit after a minute without a task. */
+  /** If true, threads other than the first start when calls need them, and exit after a minute without a call. */
   readonly onDemand?: boolean;
   readonly queueMax: number;
   /** Value passed to each thread as `workerData` when it starts. */
   readonly workerData?: unknown;
 }
 
-interface Queued<Task> {
+interface Queued<Calls, Event> {
   readonly id: number;
-  readonly task: Task;
-  readonly options: RunTaskOptions;
+  readonly call: Call<Calls>;
+  readonly options: CallOptions<Event>;
   readonly queuedAtMs: number;
   readonly stop: AbortController;
-  readonly settle: (outcome: TaskOutcome) => void;
+  readonly settle: (outcome: { readonly ok: unknown } | { readonly error: ZkraftError }) => void;
   /** Number of events already delivered to `onEvent`. */
   eventsDelivered: number;
 }
 
-export class ThreadPool<Task> implements TaskExecutor<Task> {
+export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> {
   readonly threads: number;
   readonly #piscina: Piscina;
   readonly #queueMax: number;
-  readonly #waiting: Queued<Task>[] = [];
-  readonly #running = new Map<number, Queued<Task>>();
-  /** Threads that may have run a task and whose exit has not been observed yet. */
+  readonly #waiting: Queued<Calls, Event>[] = [];
+  readonly #running = new Map<number, Queued<Calls, Event>>();
+  /** Threads that may have run a call and whose exit has not been observed yet. */
   readonly #known = new Set<Worker>();
   #nextId = 1;
   #closing: Promise<void> | undefined;
@@ -89,18 +73,18 @@ export class ThreadPool<Task> implements TaskExecutor<Task> {
       recordTiming: false,
       ...(options.workerData === undefined ? {} : { workerData: options.workerData }),
     });
-    this.#piscina.on('message', (message: PoolEvent) => {
-      const entry = this.#running.get(message?.taskId);
+    this.#piscina.on('message', (message: CallEvent<Event>) => {
+      const entry = this.#running.get(message?.id);
       try {
         if (entry) deliverEvent(entry, message.event);
       } catch (error) {
-        // An exception from the caller's event listener fails the task.
+        // An exception from the caller's event listener fails the call.
         if (entry) this.#cancel(entry, ZkraftError.from(error));
       }
     });
     // Piscina emits 'error' when an idle or starting thread crashes. Piscina does not replace threads that fail at
-    // startup, so fail the dispatched tasks if no thread remains. Piscina tries to start a thread again for the next
-    // task.
+    // startup, so fail the dispatched calls if no thread remains. Piscina tries to start a thread again for the next
+    // call.
     this.#piscina.on('error', (cause: unknown) => setImmediate(() => this.#failWithoutThreads(cause)));
   }
 
@@ -123,10 +107,10 @@ export class ThreadPool<Task> implements TaskExecutor<Task> {
   }
 
   /**
-   * Queues a task and returns the handler's result. Rejects with the handler's error, `overloaded`, `prover_aborted`,
+   * Queues a call and returns the handler's result. Rejects with the handler's error, `overloaded`, `prover_aborted`,
    * `prover_timeout`, `prover_crashed` or `shutting_down`.
    */
-  run(task: Task, options: RunTaskOptions): Promise<unknown> {
+  run<C extends Call<Calls>>(call: C, options: CallOptions<Event>): Promise<CallResult<Calls, C>> {
     const { signal, timeoutMs } = options;
     const rejection = this.#admissionError(options);
     if (rejection) {
@@ -135,14 +119,14 @@ export class ThreadPool<Task> implements TaskExecutor<Task> {
     }
     return new Promise((resolve, reject) => {
       const stop = new AbortController();
-      const onAbort = (): void => this.#cancel(entry, aborted());
+      const onAbort = (): void => this.#cancel(entry, abortedError());
       const timer = setTimeout(() => {
         this.#cancel(entry, new ZkraftError('prover_timeout', `proving took longer than ${timeoutMs} ms`));
       }, timerMs(timeoutMs));
       let settled = false;
-      const entry: Queued<Task> = {
+      const entry: Queued<Calls, Event> = {
         id: this.#nextId++,
-        task,
+        call,
         options,
         queuedAtMs: performance.now(),
         stop,
@@ -153,7 +137,7 @@ export class ThreadPool<Task> implements TaskExecutor<Task> {
           clearTimeout(timer);
           signal?.removeEventListener('abort', onAbort);
           if ('error' in outcome) reject(outcome.error);
-          else resolve(outcome.ok);
+          else resolve(outcome.ok as CallResult<Calls, C>);
         },
       };
       allowManyListeners(signal);
@@ -164,16 +148,15 @@ export class ThreadPool<Task> implements TaskExecutor<Task> {
     });
   }
 
-  #admissionError({ signal, accepted }: RunTaskOptions): ZkraftError | undefined {
-    if (this.#closing) return new ZkraftError('shutting_down', 'the prover was closed');
-    if (signal?.aborted) return aborted();
+  #admissionError({ signal, accepted }: CallOptions<Event>): ZkraftError | undefined {
+    if (this.#closing) return closedError();
+    if (signal?.aborted) return abortedError();
     if (accepted || this.#running.size < this.threads || this.#waiting.length < this.#queueMax) return undefined;
-    const waiting = this.#waiting.length;
-    return new ZkraftError('overloaded', `the prover queue is full (${waiting} tasks waiting); retry later`);
+    return queueFullError(this.#waiting.length);
   }
 
-  /** Fails a task. A queued task is removed from the queue, and a running task's thread is terminated. */
-  #cancel(entry: Queued<Task>, error: ZkraftError): void {
+  /** Fails a call. A queued call is removed from the queue, and a running call's thread is terminated. */
+  #cancel(entry: Queued<Calls, Event>, error: ZkraftError): void {
     entry.settle({ error });
     const at = this.#waiting.indexOf(entry);
     if (at >= 0) this.#waiting.splice(at, 1);
@@ -190,23 +173,23 @@ export class ThreadPool<Task> implements TaskExecutor<Task> {
       try {
         next.options.onStart?.(performance.now() - next.queuedAtMs);
       } catch (error) {
-        // If `onStart` throws, typically because it could not allocate memory, fail the task without running it.
+        // If `onStart` throws, typically because it could not allocate memory, fail the call without running it.
         this.#running.delete(next.id);
         next.settle({ error: ZkraftError.from(error) });
         next.options.onReleased?.();
         continue;
       }
-      const request: PoolRequest<Task> = { id: next.id, task: next.task };
+      const request: CallRequest<Calls> = { id: next.id, call: next.call };
       this.#piscina
         .run(request, { signal: next.stop.signal })
         .then(
-          (response: PoolResponse) => {
+          (response: CallResponse<Event>) => {
             this.#running.delete(next.id);
             try {
               for (const event of response.events?.slice(next.eventsDelivered) ?? []) deliverEvent(next, event);
               next.settle('ok' in response ? response : { error: ZkraftError.fromJSON(response.error) });
             } catch (error) {
-              // An exception from the caller's event listener fails the task.
+              // An exception from the caller's event listener fails the call.
               next.settle({ error: ZkraftError.from(error) });
             }
             next.options.onReleased?.();
@@ -239,20 +222,20 @@ export class ThreadPool<Task> implements TaskExecutor<Task> {
   }
 
   #threadLostError(cause: unknown): ZkraftError {
-    if (this.#closing) return new ZkraftError('shutting_down', 'the prover was closed');
+    if (this.#closing) return closedError();
     return new ZkraftError('prover_crashed', `a prover thread crashed (${messageOf(cause)}) and is being replaced`, {
       cause,
     });
   }
 
-  /** Rejects queued and running tasks with `shutting_down` and terminates all threads. Idempotent. */
+  /** Rejects queued and running calls with `shutting_down` and terminates all threads. Idempotent. */
   close(): Promise<void> {
     this.#closing ??= this.#shutDown();
     return this.#closing;
   }
 
   async #shutDown(): Promise<void> {
-    const error = new ZkraftError('shutting_down', 'the prover was closed');
+    const error = closedError();
     // Piscina restores its minimum number of threads whenever an aborted thread exits, even after `destroy`.
     this.#piscina.options.minThreads = 0;
     for (const entry of [...this.#waiting, ...this.#running.values()]) this.#cancel(entry, error);
@@ -261,9 +244,7 @@ export class ThreadPool<Task> implements TaskExecutor<Task> {
   }
 }
 
-const aborted = (): ZkraftError => new ZkraftError('prover_aborted', 'proving was cancelled');
-
-function deliverEvent(entry: Pick<Queued<unknown>, 'eventsDelivered' | 'options'>, event: unknown): void {
+function deliverEvent<Calls, Event>(entry: Queued<Calls, Event>, event: Event): void {
   entry.eventsDelivered += 1;
   entry.options.onEvent?.(event);
 }

@@ -31,8 +31,8 @@ export class CpuBlockHasher implements BlockHasher {
   }
 
   async add(leaves: Uint8Array): Promise<void> {
-    const block = this.#hasher.run({ name: 'block', input: leaves });
-    // If the job fails, `#drain` rejects with the error later, unless the append has already ended.
+    const block = this.#hasher.run({ kind: 'block', leaves });
+    // If the call fails, `#drain` rejects with the error later, unless the append has already ended.
     block.catch(() => {});
     this.#running.push(block);
     await this.#drain(WAITING_MAX * this.#hasher.threads);

@@ -26,7 +26,7 @@ export interface NodeRun {
   readonly nodes: Uint8Array;
 }
 
-interface Rehash {
+type Rehash = {
   readonly shape: TreeShape;
   /** Number of leaves after the change. */
   readonly size: number;
@@ -34,68 +34,53 @@ interface Rehash {
   /** The existing pages between the changed nodes and the root. */
   readonly pages: Pages;
   readonly runs: readonly NodeRun[];
-}
+};
 
-interface Jobs {
+export const hashCalls = (hash: HashPairs) => ({
   /** Hashes 4,096 big-endian leaves into an encoded block. */
-  block: { input: Uint8Array; output: Uint8Array };
-  /** Writes nodes and recomputes their ancestors. Returns the root and all added or changed pages. */
-  rehash: { input: Rehash; output: { root: bigint; pages: Map<PageId, Uint8Array> } };
-  /** Computes the roots of the empty subtrees of heights 0 to 32, given the value of an empty leaf. */
-  zeroRoots: { input: bigint; output: readonly bigint[] };
-  /** Computes the root that a path of a fixed tree leads to. */
-  pathRoot: { input: Omit<MerklePath, 'root'>; output: bigint };
-}
-
-export type JobName = keyof Jobs;
-export type JobOutput<Name extends JobName> = Jobs[Name]['output'];
-export interface HashJob<Name extends JobName = JobName> {
-  readonly name: Name;
-  readonly input: Jobs[Name]['input'];
-}
-
-const JOBS: { [Name in JobName]: (input: Jobs[Name]['input'], hash: HashPairs) => Promise<JobOutput<Name>> } = {
-  async block(leaves, hash) {
+  async block({ leaves }: { readonly leaves: Uint8Array }): Promise<Uint8Array> {
     const levels = [swapByteOrder(leaves)];
     for (let height = 0; height < BLOCK_HEIGHT; height++) levels.push(await hash(levels[height] as Uint8Array));
     return encodeBlock(levels);
   },
 
-  async rehash(job, hash) {
+  /** Writes nodes and recomputes their ancestors. Returns the root and all added or changed pages. */
+  async rehash(call: Rehash): Promise<{ root: bigint; pages: Map<PageId, Uint8Array> }> {
     const pages = new Map<PageId, Uint8Array>();
     let changed = new Map<number, Uint8Array>();
     for (let height = 0; ; height++) {
-      for (const { start, nodes } of job.runs.filter((run) => run.height === height)) {
+      for (const { start, nodes } of call.runs.filter((run) => run.height === height)) {
         for (let i = 0; i < nodes.length / ELEMENT_BYTES; i++) changed.set(start + i, elementAt(nodes, i));
       }
-      if (height === storedLevels(job.shape)) return { root: fromBytesBE(changed.get(0) as Uint8Array), pages };
+      if (height === storedLevels(call.shape)) return { root: fromBytesBE(changed.get(0) as Uint8Array), pages };
       for (const [index, node] of changed) {
         const id = pageOf(height, index);
-        if (!pages.has(id)) pages.set(id, writablePage(job, id));
+        if (!pages.has(id)) pages.set(id, writablePage(call, id));
         nodeAt(pages, height, index).set(node);
       }
-      changed = await hashParents(job, pages, height, changed.keys(), hash);
+      changed = await hashParents(call, pages, height, changed.keys(), hash);
     }
   },
 
-  async zeroRoots(zeroValue, hash) {
+  /** Computes the roots of the empty subtrees of heights 0 to 32, given the value of an empty leaf. */
+  async 'zero-roots'({ zeroValue }: { readonly zeroValue: bigint }): Promise<readonly bigint[]> {
     const roots = [zeroValue];
     for (let root = zeroValue; roots.length <= MERKLE_DEPTH_MAX; roots.push(root))
       root = await hashTwo(root, root, hash);
     return roots;
   },
 
-  async pathRoot({ leaf, leafIndex, siblings }, hash) {
+  /** Computes the root that a path of a fixed tree leads to. */
+  async 'path-root'({ leaf, leafIndex, siblings }: Omit<MerklePath, 'root'>): Promise<bigint> {
     let node = leaf;
     for (const [height, sibling] of siblings.entries()) {
       node = await ((leafIndex >>> height) & 1 ? hashTwo(sibling, node, hash) : hashTwo(node, sibling, hash));
     }
     return node;
   },
-};
+});
 
-export const runJob = <Name extends JobName>(job: HashJob<Name>, hash: HashPairs): Promise<JobOutput<Name>> =>
-  JOBS[job.name](job.input, hash);
+export type HashCalls = ReturnType<typeof hashCalls>;
 
 const hashTwo = async (left: bigint, right: bigint, hash: HashPairs): Promise<bigint> =>
   fromBytesBE((await hash(swapByteOrder(packElements([left, right])))).reverse());

@@ -209,5 +209,5 @@ const copyPages = (ids: readonly PageId[], page: (id: PageId) => Uint8Array | un
 
 async function rehash({ shape, size }: TreeState, pages: Pages, runs: readonly NodeRun[], hasher: TreeHasher) {
   const zeroRoots = await hasher.zeroRoots(shape);
-  return await hasher.run({ name: 'rehash', input: { shape, size, zeroRoots, pages, runs } });
+  return await hasher.run({ kind: 'rehash', shape, size, zeroRoots, pages, runs });
 }

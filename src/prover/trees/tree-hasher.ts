@@ -3,15 +3,15 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { ELEMENT_BYTES, ZkraftError } from '../../common/index.ts';
 import { LaneHasher } from '../backends/wasm/index.ts';
 import { type KernelChoice, type KernelModule, selectKernels } from '../kernels/index.ts';
-import { ThreadPool } from '../threads/index.ts';
+import { type Call, type CallResult, handleCall, ThreadPool } from '../threads/index.ts';
 import { allowedThreads, checkThreads } from '../threads/thread-count.ts';
 import type { MerklePath } from '../types.ts';
-import { type HashJob, type JobName, type JobOutput, runJob } from './hash-calls.ts';
+import { type HashCalls, hashCalls } from './hash-calls.ts';
 import type { TreeShape } from './shape.ts';
 import type { TreeThreadData } from './tree-thread.ts';
 
-/** Timeout that detects stuck threads. A job normally takes well under a second. */
-const JOB_TIMEOUT_MS = 600_000;
+/** Timeout that detects stuck threads. A call normally takes well under a second. */
+const CALL_TIMEOUT_MS = 600_000;
 const QUEUE_MAX = 4096;
 /** Maximum number of zero values whose empty subtree roots are cached. */
 const ZERO_VALUES_MAX = 256;
@@ -38,7 +38,8 @@ export interface TreeHasherOptions {
 export class TreeHasher implements AsyncDisposable {
   readonly threads: number;
   readonly #kernel: KernelModule;
-  #pool: ThreadPool<HashJob> | undefined;
+  #pool: ThreadPool<HashCalls> | undefined;
+  readonly #inline = hashCalls((pairs) => this.#hashInline(pairs));
   #bytesSinceYield = 0;
   #closed = false;
 
@@ -55,7 +56,7 @@ export class TreeHasher implements AsyncDisposable {
 
   /** Returns the root that a path of a fixed tree leads to. The leaf and the siblings must be field elements. */
   rootOf({ leaf, leafIndex, siblings }: MerklePath): Promise<bigint> {
-    return this.run({ name: 'pathRoot', input: { leaf, leafIndex, siblings } });
+    return this.run({ kind: 'path-root', leaf, leafIndex, siblings });
   }
 
   /** Returns the roots of empty subtrees by height. The list is empty for a lean tree, which has no padding. */
@@ -63,7 +64,7 @@ export class TreeHasher implements AsyncDisposable {
     if (shape.kind === 'lean') return [];
     let roots = zeroRootsByValue.get(shape.zeroValue);
     if (roots === undefined) {
-      roots = await this.run({ name: 'zeroRoots', input: shape.zeroValue });
+      roots = await this.run({ kind: 'zero-roots', zeroValue: shape.zeroValue });
       if (zeroRootsByValue.size >= ZERO_VALUES_MAX) zeroRootsByValue.clear();
       zeroRootsByValue.set(shape.zeroValue, roots);
     }
@@ -71,21 +72,21 @@ export class TreeHasher implements AsyncDisposable {
   }
 
   /**
-   * Runs a hashing job. In the queue, all other jobs take priority over `block` jobs. Rejects with `overloaded`,
+   * Runs a hashing call. In the queue, all other calls take priority over `block` calls. Rejects with `overloaded`,
    * `prover_crashed`, `prover_timeout` or `shutting_down`.
    */
-  async run<Name extends JobName>(job: HashJob<Name>): Promise<JobOutput<Name>> {
+  async run<C extends Call<HashCalls>>(call: C): Promise<CallResult<HashCalls, C>> {
     if (this.#closed) throw new ZkraftError('shutting_down', 'the tree hasher was closed');
-    if (this.threads === 0) return await runJob(job, (pairs) => this.#hashInline(pairs));
-    this.#pool ??= new ThreadPool<HashJob>({
+    if (this.threads === 0) return await handleCall<HashCalls, C>(this.#inline, call);
+    this.#pool ??= new ThreadPool<HashCalls>({
       file: new URL('./tree-thread.js', import.meta.url),
       threads: this.threads,
       onDemand: true,
       queueMax: QUEUE_MAX,
       workerData: { kernel: this.#kernel } satisfies TreeThreadData,
     });
-    const options = { timeoutMs: JOB_TIMEOUT_MS, isUrgent: job.name !== 'block' };
-    return (await this.#pool.run(job, options)) as JobOutput<Name>;
+    const options = { timeoutMs: CALL_TIMEOUT_MS, isUrgent: call.kind !== 'block' };
+    return await this.#pool.run(call, options);
   }
 
   async #hashInline(pairs: Uint8Array): Promise<Uint8Array> {
@@ -104,7 +105,7 @@ export class TreeHasher implements AsyncDisposable {
     return hashes;
   }
 
-  /** Terminates the threads. Their unfinished jobs and all later jobs reject with `shutting_down`. Idempotent. */
+  /** Terminates the threads. Their unfinished calls and all later calls reject with `shutting_down`. Idempotent. */
   async close(): Promise<void> {
     this.#closed = true;
     await this.#pool?.close();

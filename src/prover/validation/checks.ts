@@ -4,6 +4,7 @@ import { sha256Hex, ZkraftError } from '../../common/index.ts';
 import { estimateCost } from '../artifacts/cost.ts';
 import { checkCircuitId, encodeManifest, parseManifest, publicInputPositions } from '../artifacts/manifest.ts';
 import { type CircuitCost, type CircuitManifest, type ManifestFile, PUBLIC_SIGNALS_MAX } from '../artifacts/types.ts';
+import { WasmBackend } from '../backends/wasm/backend.ts';
 import { incrementalBytes, WasmHost, WasmThread } from '../backends/wasm/index.ts';
 import {
   openFile,
@@ -16,9 +17,8 @@ import {
 } from '../formats/index.ts';
 import { checkKeyHeader } from '../formats/proving-key.ts';
 import { selectKernels } from '../kernels/index.ts';
-import { PooledProver } from '../prover.ts';
+import { PooledProver, startThreads } from '../prover.ts';
 import { verifyPhase2 } from '../setup/phase2.ts';
-import { createInlineExecutor } from '../threads/proving-executors.ts';
 import type { CircuitInput, ProveResult, WitnessLimits } from '../types.ts';
 import { requireSameCircuit, WitnessCalculator } from '../witness/index.ts';
 import { readSignals, signalNameHash } from '../witness/input.ts';
@@ -161,11 +161,8 @@ async function loadAndProve(
   const thread = await WasmThread.create(host.threadData);
   const { digest } = manifest.files.zkey;
   const startedAtMs = performance.now();
-  const loaded = await host.use(
-    { digest, key, verificationKey },
-    { concurrency: 1, run: (task) => thread.prepare(task) },
-    (fraction) => report('key', fraction),
-  ).ready;
+  const loaded = await host.use({ digest, key, verificationKey }, thread.runner, (fraction) => report('key', fraction))
+    .ready;
   const cost = {
     ...estimateCost(manifest),
     loadMs: Math.ceil(performance.now() - startedAtMs),
@@ -176,8 +173,8 @@ async function loadAndProve(
   if (!sampleInput) return cost;
 
   report('sample', 0);
-  const executor = await createInlineExecutor(1, host.threadData);
-  const prover = new PooledProver({ backend: 'wasm', executor, host, circuitsMax: 1, mode: 'throughput' });
+  const threads = await startThreads(0, 1, { kernels: host.threadData });
+  const prover = new PooledProver('wasm', new WasmBackend(host, threads, 'throughput'), threads);
   const prove = (): Promise<ProveResult> =>
     prover.prove({ digest, circuitId, zkey: key.file, wasm, verificationKey }, sampleInput, {
       witnessLimits,

@@ -1,6 +1,6 @@
 /**
  * Tests result order, cancellation and fault handling of the batch API. A slice is a group of batch items that a thread
- * proves in one task. A proof chain is a series of proofs, each computed incrementally from the previous one.
+ * proves in one call.
  */
 import assert from 'node:assert/strict';
 import crypto from 'node:crypto';
@@ -8,6 +8,7 @@ import { syncBuiltinESMExports } from 'node:module';
 import { after, before, describe, it } from 'node:test';
 import { R, ZkraftError } from '../../../src/common/index.ts';
 import { IncrementalState, incrementalBytes } from '../../../src/prover/backends/wasm/index.ts';
+import type { SliceItem } from '../../../src/prover/backends/wasm/slice.ts';
 import { poseidon2Reference } from '../../../src/prover/bn254/index.ts';
 import { merkleInput } from '../../../src/prover/circuits/merkle/index.ts';
 import {
@@ -25,7 +26,7 @@ import { isCodedError } from '../../support/coded-errors.ts';
 import { type MerkleKeys, makeMerkleKeys } from '../../support/merkle-circuits.ts';
 import { SmallMerkleTree } from '../../support/small-tree.ts';
 import { closeSnarkjs, snarkjsVerify } from '../../support/snarkjs-oracle.ts';
-import { type SliceTask, watchedProver } from '../../support/watched-prover.ts';
+import { watchedProver } from '../../support/watched-prover.ts';
 
 const DEPTH = 2;
 const LEAVES = [5n, 6n, 7n, 8n];
@@ -193,7 +194,7 @@ describe('batch proving', () => {
     const items = await all(prover.proveBatch(circuit, inputs.toSpliced(2, 0, { ...inputs[2], leaf: '1' })));
     assert.deepEqual(
       items.map((item) => ('error' in item ? item.error.code : 'proved')),
-      ['proved', 'proved', 'unsatisfied_constraint', 'proved', 'proved'],
+      ['proved', 'proved', 'wrong_path', 'proved', 'proved'],
     );
   });
 
@@ -212,12 +213,15 @@ describe('batch proving', () => {
   });
 });
 
+const signalsOf = (item: SliceItem | undefined): CircuitInput =>
+  item && 'signals' in item.input ? item.input.signals : assert.fail('the item has no input signals');
+
 describe('batch proving with injected faults', () => {
   it('a batch fails if a thread swaps the results of two items', async () => {
     const swapping = await watchedProver({
       after: (_, response) => {
-        const [first, second, ...rest] = response as unknown[];
-        return [second, first, ...rest];
+        const [first, second, ...rest] = response;
+        return first && second ? [second, first, ...rest] : response;
       },
     });
     await assert.rejects(all(swapping.proveMerkleBatch(circuit, batchOf([0, 1, 2]))), /different batch item/);
@@ -225,7 +229,7 @@ describe('batch proving with injected faults', () => {
   });
 
   it('a batch fails if a thread swaps the results of two items that differ only in their external hashes', async () => {
-    await using swapping = await watchedProver({ after: (_, response) => (response as unknown[]).toReversed() });
+    await using swapping = await watchedProver({ after: (_, response) => response.toReversed() });
     const items = [1n, 2n].map((externalHash) => ({ leafIndex: 0, externalHash }));
     await assert.rejects(
       all(swapping.proveMerkleBatch(circuit, { leaves: LEAVES, depth: DEPTH, items })),
@@ -237,8 +241,8 @@ describe('batch proving with injected faults', () => {
     let slices = 0;
     const damaged = await watchedProver({
       before: ({ circuit: { prepared }, stateAt, isNew }, memory) => {
-        if (!prepared || ++slices !== 2) return;
-        assert.equal(isNew, false, 'the second slice must continue the existing chain');
+        if (++slices !== 2) return;
+        assert.equal(isNew, false, 'the second slice must continue from the existing state');
         const state = new IncrementalState({ memory } as never, prepared, stateAt);
         const sum = state.read('c');
         // Replace the saved result of the C MSM with another valid curve point, (1, 2).
@@ -261,10 +265,9 @@ describe('batch proving with injected faults', () => {
     const sizes: number[] = [];
     const crashing = await watchedProver({
       before: ({ items }) => {
-        if (items.kind !== 'merkle') return;
-        sizes.push(items.statements.length);
+        sizes.push(items.length);
         // Crash on every slice that contains leaf 2.
-        if (items.statements.some(({ path }) => path.leafIndex === 2))
+        if (items.some((item) => String(signalsOf(item).leaf) === String(LEAVES[2])))
           throw new ZkraftError('prover_crashed', 'injected thread crash');
       },
     });
@@ -280,14 +283,13 @@ describe('batch proving with injected faults', () => {
 
 describe('concurrent batches', () => {
   it('the prover proves a second batch sequentially if the first batch already occupies all threads', async () => {
-    const chains = new Map<number, Set<number>>();
+    const states = new Map<number, Set<number>>();
     let submitted = 0;
     const watched = await watchedProver({
       threads: 2,
       before: ({ items, stateAt }) => {
-        if (items.kind !== 'merkle') return;
-        const batch = Number(items.statements[0]?.externalHash);
-        chains.set(batch, (chains.get(batch) ?? new Set()).add(stateAt));
+        const batch = Number(signalsOf(items[0]).externalHash);
+        states.set(batch, (states.get(batch) ?? new Set()).add(stateAt));
         submitted += 1;
       },
     });
@@ -303,27 +305,26 @@ describe('concurrent batches', () => {
     const short = many(2n, 32);
     await assertProved(await short, 32);
     await assertProved(await long, 96);
-    assert.equal(chains.get(1)?.size, 2, 'the first batch must use both threads');
-    assert.equal(chains.get(2)?.size, 1, 'the second batch must use one chain');
+    assert.equal(states.get(1)?.size, 2, 'the first batch must use both threads');
+    assert.equal(states.get(2)?.size, 1, 'the second batch must use one thread');
     await watched.close();
   });
 });
 
 describe('batch isolation', () => {
   it('the prover starts each batch with new incremental proving state, and wipes that state when the batch ends', async () => {
-    const chains: { readonly isNew: boolean; readonly state: Uint8Array }[] = [];
+    const states: { readonly isNew: boolean; readonly state: Uint8Array }[] = [];
     const watched = await watchedProver({
       threads: 2,
-      before: ({ circuit: { prepared }, stateAt, isNew }: SliceTask, memory) => {
-        assert.ok(prepared);
-        chains.push({ isNew, state: new Uint8Array(memory.buffer, stateAt, incrementalBytes(prepared)) });
+      before: ({ circuit: { prepared }, stateAt, isNew }, memory) => {
+        states.push({ isNew, state: new Uint8Array(memory.buffer, stateAt, incrementalBytes(prepared)) });
       },
     });
-    // Precompute the key's MSM tables now. Otherwise, that computation could reuse the memory of a finished chain.
+    // Precompute the key's MSM tables now. Otherwise, that computation could reuse the memory of a finished batch.
     await watched.warm(circuit);
     for (let batch = 0; batch < 2; batch++) {
       await all(watched.proveMerkleBatch(circuit, batchOf([0, 1, 2, 3])));
-      const seen = chains.splice(0).map(({ isNew, state }) => ({ isNew, isWiped: state.every((byte) => byte === 0) }));
+      const seen = states.splice(0).map(({ isNew, state }) => ({ isNew, isWiped: state.every((byte) => byte === 0) }));
       assert.deepEqual(seen, Array(2).fill({ isNew: true, isWiped: true }));
     }
     await watched.close();

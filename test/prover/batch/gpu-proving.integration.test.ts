@@ -1,10 +1,11 @@
-/** Tests scheduling and fault handling of GPU-assisted proving with a fake accelerator. */
+/** Tests grouping and fault handling of the `webgpu` backend with a fake accelerator. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { setTimeout as wait } from 'node:timers/promises';
 import { ZkraftError } from '../../../src/common/index.ts';
-import { MSM_RESULT_BYTES } from '../../../src/prover/backends/webgpu/gpu-proving.ts';
+import { MSM_RESULT_BYTES } from '../../../src/prover/backends/webgpu/assist-calls.ts';
+import { encodeWtns } from '../../../src/prover/formats/index.ts';
 import type { BatchItem, CircuitArtifacts, MerkleBatch, Prover } from '../../../src/prover/index.ts';
+import { WitnessCalculator } from '../../../src/prover/witness/index.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../../support/compiled-circuits.ts';
 import { type FakeAccelerator, proverWithFakeGpu } from '../../support/fake-accelerator.ts';
 import { type MerkleKeys, makeMerkleKeys } from '../../support/merkle-circuits.ts';
@@ -63,90 +64,64 @@ async function proveSquares(prover: Prover, length = INDICES.length): Promise<st
   const inputs = Array.from({ length }, (_, i) => ({ a: String(i + 2) }));
   const items: BatchItem[] = [];
   for await (const item of prover.proveBatch(square, inputs)) items.push(item);
+  for (const [i, item] of items.entries())
+    assert.ok('result' in item && item.result.publicSignals.includes(`${(i + 2) ** 2}`));
   return await backendsOf(prover, items, square.verificationKey);
 }
 
-describe('GPU-assisted proving', () => {
+describe('the webgpu backend', () => {
   let prover: Prover;
   let gpu: FakeAccelerator;
-  let isIdle: () => boolean;
-  const start = async (...args: Parameters<typeof proverWithFakeGpu>): Promise<void> => {
-    ({ prover, gpu, isIdle } = await proverWithFakeGpu(...args));
+  let warnings: string[];
+  const start = async (): Promise<void> => {
+    ({ prover, gpu, warnings } = await proverWithFakeGpu());
   };
   const count = (backends: readonly string[], name: string): number => backends.filter((b) => b === name).length;
 
-  it('the prover uses the GPU for every batch item if the GPU policy is "all"', async () => {
-    await start('all');
+  it('the webgpu backend uses the GPU for every batch item', async () => {
+    await start();
     const leafIndices = INDICES.slice(0, scaled(8, INDICES.length));
     const items = await proved(prover, { ...batch, leafIndices });
     assert.equal(count(await backendsOf(prover, items), 'webgpu'), leafIndices.length);
     await prover.close();
   });
 
-  it('after measuring the GPU on part of a batch, the prover stops using a slow GPU and sends the whole next batch to a fast GPU', async () => {
-    await start('measured');
-    gpu.perProofMs = 1e9;
-    await proveSquares(prover);
-    const tried = gpu.requestSizes.reduce((sum, n) => sum + n, 0);
-    assert.ok(tried > 0 && tried < INDICES.length / 2, `the trial used ${tried} items`);
-    assert.equal(count(await proveSquares(prover), 'webgpu'), 0);
-    await prover.close();
-
-    await start('measured');
-    gpu.perProofMs = 1e-6;
-    await proveSquares(prover);
-    assert.equal(count(await proveSquares(prover), 'webgpu'), INDICES.length);
-    await prover.close();
-  });
-
-  it('the prover proceeds on the CPU while the GPU is initializing or unavailable', async () => {
-    await start('all');
-    let resolveOpen = (_: boolean): void => undefined;
-    gpu.isOpen = false;
-    gpu.opened = new Promise((resolve) => (resolveOpen = resolve));
-    const items = await proved(prover);
-    assert.equal(count(await backendsOf(prover, items), 'webgpu'), 0);
-    // Only one proof may be computed from scratch. A second such proof would mean that checking for the GPU interrupted
-    // incremental proving.
-    const fullCost = items.filter(
-      (item) => 'result' in item && item.result.sharing?.wiresChanged === item.result.sharing?.wires,
-    );
-    assert.equal(fullCost.length, 1);
-    resolveOpen(false);
-    assert.equal(count(await proveSquares(prover), 'webgpu'), 0);
-    gpu.opened = Promise.resolve(true);
-    assert.ok(count(await proveSquares(prover), 'webgpu') > 0);
+  it('the webgpu backend sends at most 128 proofs to the GPU at a time', async () => {
+    await start();
+    assert.equal(count(await proveSquares(prover, 130), 'webgpu'), 130);
+    assert.deepEqual(gpu.requestSizes, [128, 2]);
     await prover.close();
   });
 
   it('the CPU finishes a batch if the GPU fails on the first request or on a later one', async () => {
     for (const successes of [0, 1]) {
-      await start('all');
+      await start();
       let left = successes;
       gpu.onResponse = () => {
-        if (left-- <= 0) throw new Error('injected GPU failure');
+        if (left-- <= 0) throw new ZkraftError('prover_crashed', 'injected GPU failure');
       };
       const backends = await proveSquares(prover, 140);
       assert.equal(count(backends, 'webgpu') > 0, successes > 0);
       assert.ok(count(backends, 'wasm') > 0, `the CPU must finish the batch after ${successes} GPU responses`);
+      assert.match(warnings[0] ?? '', /injected GPU failure; the CPU threads finish the work/);
+      left = 1;
+      assert.deepEqual(await proveSquares(prover, 1), ['webgpu'], 'the next batch must use the GPU again');
       await prover.close();
     }
   });
 
-  it('a batch does not deadlock if the GPU fails on the item that the consumer is waiting for', async () => {
-    await start('measured');
-    gpu.onResponse = async () => {
-      // Wait until the CPU threads are idle. They stop when the buffer of results for the consumer is full.
-      for (let idle = 0; idle < 5; idle = isIdle() ? idle + 1 : 0) await wait(20);
-      throw new Error('injected GPU failure');
+  it('after a GPU failure, the CPU proves the inputs that have not been read, and the results keep their order', async () => {
+    await start();
+    gpu.onResponse = () => {
+      throw new ZkraftError('prover_crashed', 'injected GPU failure');
     };
-    const backends = await proveSquares(prover, 300);
-    assert.equal(count(backends, 'wasm'), 300);
+    assert.equal(count(await proveSquares(prover, 300), 'wasm'), 300);
+    assert.deepEqual(gpu.requestSizes, [128, 128]);
     await prover.close();
   });
 
   it('the prover stops sending a circuit to the GPU after the GPU rejects that circuit with backend_unavailable', async () => {
-    await start('measured');
+    await start();
     gpu.onResponse = () => {
       throw new ZkraftError('backend_unavailable', 'the key does not fit');
     };
@@ -158,19 +133,20 @@ describe('GPU-assisted proving', () => {
   });
 
   it('the prover recomputes a wrong GPU result on the CPU and disables the GPU', async () => {
-    await start('all');
+    await start();
     gpu.onResponse = (msms) => {
       // Copy the first item's MSM result for A to the second item. The point is on the curve, but the proof is invalid.
       msms.copyWithin(MSM_RESULT_BYTES, 0, 64);
     };
     const backends = await backendsOf(prover, await proved(prover, { ...batch, leafIndices: [0, 1, 2, 3] }));
     assert.deepEqual(backends, ['webgpu', 'wasm', 'webgpu', 'webgpu']);
+    assert.match(warnings.join('\n'), /^the GPU computed an incorrect result[^\n]*$/);
     assert.equal(count(await proveSquares(prover), 'webgpu'), 0);
     await prover.close();
   });
 
   it('the prover can use the GPU for a single proof, and rejects with prover_timeout if the GPU does not respond', async () => {
-    await start('all');
+    await start();
     const { leafIndices: _, ...tree } = batch;
     const statement = { ...tree, leafIndex: 2 };
     const { proof, publicSignals, backend } = await prover.proveMerkle(circuit, statement);
@@ -181,8 +157,17 @@ describe('GPU-assisted proving', () => {
     await prover.close();
   });
 
+  it('proveWitness uses the GPU, and the CPU proves the same witness if the GPU fails', async () => {
+    await start();
+    const wtns = encodeWtns(new WitnessCalculator(square.wasm as Uint8Array).run({ a: 3 }));
+    assert.equal((await prover.proveWitness(square, wtns)).backend, 'webgpu');
+    gpu.onResponse = () => assert.fail('injected GPU failure');
+    assert.equal((await prover.proveWitness(square, wtns)).backend, 'wasm');
+    await prover.close();
+  });
+
   it('a GPU-assisted batch reports invalid inputs as per-item errors', async () => {
-    await start('all');
+    await start();
     const inputs = [{ leaf: 'x' }, { leaf: '1' }];
     const items: BatchItem[] = [];
     for await (const item of prover.proveBatch(circuit, inputs)) items.push(item);
@@ -194,7 +179,7 @@ describe('GPU-assisted proving', () => {
   });
 
   it('a batch can be aborted while waiting for a GPU that never responds', async () => {
-    await start('all');
+    await start();
     const stop = new AbortController();
     gpu.onResponse = (_, signal) => {
       setTimeout(() => stop.abort(), 5);

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { createProver } from '../../../src/prover/index.ts';
-import { onEachGpuAdapter, type RunOnAdapter } from '../../support/gpu-adapters.ts';
+import { onEachGpuAdapter } from '../../support/gpu-adapters.ts';
 
 const PRODUCTS = new URL('../../support/gpu-products.js', import.meta.url);
 
@@ -26,34 +26,20 @@ describe('GPU test adapters', () => {
   );
 });
 
-interface BackendReport {
-  readonly gpu: string;
-  readonly backend: string;
-  readonly received: readonly string[];
-  readonly rejection: unknown;
-}
-
 describe('webgpu backend selection', () => {
-  const checkBackends = async (run: RunOnAdapter): Promise<void> => {
-    const { gpu, received, rejection, ...rest } = await run<BackendReport>(
-      new URL('./webgpu-prover-body.js', import.meta.url),
-    );
-    assert.match(gpu, /./);
-    assert.deepEqual(rest, { backend: 'wasm' });
-    // The `auto` backend does not use a software adapter, and warns once that the adapter is slower than wasm.
-    if (!gpu.endsWith('software')) return;
-    assert.equal(rejection, 'backend_unavailable');
-    assert.equal(received.length, 1, received.join('\n'));
-    assert.match(received[0] as string, /software adapter .* is slower than the wasm backend/);
-  };
-  onEachGpuAdapter(
-    'the webgpu backend opens the adapter, but the auto backend rejects it if it is a software adapter',
-    checkBackends,
-  );
+  onEachGpuAdapter('the webgpu backend opens the adapter, and the auto backend does not', async (run) => {
+    assert.deepEqual(await run(new URL('./webgpu-prover-body.js', import.meta.url)), {
+      provers: [
+        { backend: 'webgpu', hasDevice: true },
+        { backend: 'wasm', hasDevice: false },
+      ],
+      warnings: [],
+    });
+  });
 
   it('the default prover loads no GPU driver at startup', async () => {
     await using prover = await createProver({ threads: 0 });
-    assert.equal(prover.gpu, undefined);
+    assert.equal(prover.device, undefined);
     const { sharedObjects } = process.report.getReport() as unknown as { sharedObjects: string[] };
     assert.ok(sharedObjects.length > 0);
     assert.deepEqual(

@@ -3,15 +3,14 @@
  * verifies the proofs. If `kills` is set, this module kills the GPU process in the middle of a batch.
  */
 import { setTimeout as wait } from 'node:timers/promises';
+import { WasmBackend } from '../../../src/prover/backends/wasm/backend.ts';
 import { WasmHost } from '../../../src/prover/backends/wasm/index.ts';
+import { type MsmDevice, WebGpuBackend } from '../../../src/prover/backends/webgpu/backend.ts';
+import { type ComputeMsms, computeMsmsIn } from '../../../src/prover/backends/webgpu/gpu-proving.ts';
 import { GpuHost } from '../../../src/prover/backends/webgpu/host/index.ts';
-import { GpuPolicy } from '../../../src/prover/batch/gpu-policy.ts';
-import type { MsmBatchResult } from '../../../src/prover/backends/webgpu/gpu-proving.ts';
-import { GpuAccelerator } from '../../../src/prover/backends/webgpu/gpu-proving.ts';
 import { type BatchItem, type CircuitArtifacts, MerkleTree, type Prover } from '../../../src/prover/index.ts';
 import { selectKernels } from '../../../src/prover/kernels/index.ts';
-import { PooledProver } from '../../../src/prover/prover.ts';
-import { createThreads } from '../../../src/prover/threads/proving-executors.ts';
+import { PooledProver, startThreads } from '../../../src/prover/prover.ts';
 import { makeMerkleKeys } from '../../support/merkle-circuits.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 
@@ -37,23 +36,27 @@ export interface BatchesResult {
 /** Maximum random delay before the GPU process is killed, so that calls are interrupted at different stages. */
 const KILL_WITHIN_MS = 1_500;
 
-class KillableGpu extends GpuAccelerator {
+class KillableGpu implements MsmDevice {
+  readonly name = 'killable';
   readonly killed: number[] = [];
   readonly #gpu: GpuHost;
   readonly #random: SeededRandom;
   /** Number of times that the GPU process is still to be killed during the current batch. */
   kills = 0;
 
-  constructor(gpu: GpuHost, random: SeededRandom, onWarning: (message: string) => void) {
-    super(gpu, onWarning);
+  constructor(gpu: GpuHost, random: SeededRandom) {
     this.#gpu = gpu;
     this.#random = random;
   }
 
-  override async msms(...work: Parameters<GpuAccelerator['msms']>): Promise<MsmBatchResult> {
+  readonly computeMsms: ComputeMsms = async (...work) => {
     const over = new AbortController();
     if (this.kills > 0) void this.#kill(work[2], over.signal);
-    return await super.msms(...work).finally(() => over.abort());
+    return await computeMsmsIn(this.#gpu)(...work).finally(() => over.abort());
+  };
+
+  close(): Promise<void> {
+    return this.#gpu.close();
   }
 
   async #kill(items: number, signal: AbortSignal): Promise<void> {
@@ -73,14 +76,14 @@ export default async ({ seed, depths, sizes, kills = 0 }: BatchesRequest): Promi
   const proofsByBackend: Record<string, number> = {};
   const failures: string[] = [];
   const gpu = new GpuHost({ backoff: { initialMs: 0, capMs: 0 } });
-  const killable = new KillableGpu(gpu, random, (message) => warnings.push(message));
+  const killable = new KillableGpu(gpu, random);
   const host = await WasmHost.create({ selected: await selectKernels('auto'), circuitsMax: depths.length });
-  const executor = createThreads({ threads: 2, queueMax: 1_000, wasm: host.threadData });
-  const share = new GpuPolicy(killable, 'all');
-  const settings = { backend: 'wasm', circuitsMax: depths.length, mode: 'throughput' } as const;
-  const prover: Prover = new PooledProver({ ...settings, host, executor, gpuPolicy: share });
+  const threads = await startThreads(2, 1_000, { kernels: host.threadData });
+  const cpu = new WasmBackend(host, threads, 'throughput');
+  const backend = new WebGpuBackend(killable, cpu, threads, (message) => warnings.push(message));
+  const prover: Prover = new PooledProver('webgpu', backend, threads);
   for (const [i, size] of sizes.entries()) {
-    // Start the GPU process first, because the prover does not wait for that process to start.
+    // Start the GPU process first, so that a kill interrupts proving.
     await gpu.run('report', null);
     killable.kills = killable.killed.length < kills ? 1 : 0;
     const depth = depths[i % depths.length] as number;

@@ -1,17 +1,14 @@
 /**
- * Runs in the child process of an `onEachGpuAdapter` test. Reports whether the `webgpu` and `auto` backends accept the
- * adapter, and the warnings that they emit.
+ * Runs in the child process of an `onEachGpuAdapter` test. Reports the backend and the device of a `webgpu` prover and
+ * of a default prover, and the warnings that they emit.
  */
-import { chooseBackend } from '../../../src/prover/backends/registry.ts';
 import { createProver } from '../../../src/prover/index.ts';
 
 export default async () => {
-  const received: string[] = [];
-  const prover = await createProver({ backend: 'webgpu', threads: 1, onWarning: (line) => received.push(line) });
-  const { gpu, backend } = prover;
-  await prover.close();
-  const { gpu: real } = await chooseBackend('auto', { onWarning: (line) => received.push(line) });
-  const rejection = await real?.run('report', null).catch((error: { code: string }) => error.code);
-  await real?.close();
-  return { gpu, backend, received, rejection };
+  const warnings: string[] = [];
+  const settings = { threads: 1, onWarning: (line: string) => warnings.push(line) };
+  await using requested = await createProver({ ...settings, backend: 'webgpu' });
+  await using automatic = await createProver(settings);
+  const provers = [requested, automatic].map(({ backend, device }) => ({ backend, hasDevice: Boolean(device) }));
+  return { provers, warnings };
 };

@@ -29,13 +29,13 @@ describe('Merkle trees at scale', () => {
   it('a tree that takes two GPU batches has the same root as on the CPU, even if the GPU crashes', async () => {
     const leaves = Array.from({ length: 66 * 4096 }, (_, i) => BigInt(i));
     const { root } = await MerkleTree.build({ leaves });
-    for (const [options, expectedJobs] of [
+    for (const [options, expectedCalls] of [
       [{}, [64 * 4096, 2 * 4096]],
       [{ fails: 'crash' }, [64 * 4096]],
     ] as const) {
-      const { host: gpu, jobs } = await createFakeGpuHost(options);
-      assert.equal((await MerkleTree.build({ leaves, gpu })).root, root);
-      assert.deepEqual(jobs, expectedJobs);
+      const { host: gpu, calls } = await createFakeGpuHost(options);
+      assert.equal((await MerkleTree.build({ leaves, backend: 'webgpu', gpu })).root, root);
+      assert.deepEqual(calls, expectedCalls);
     }
   });
 

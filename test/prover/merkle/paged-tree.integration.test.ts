@@ -141,7 +141,8 @@ describe('TreeHasher', () => {
   it('a hasher runs a small job before queued block jobs, and rejects jobs after close()', async () => {
     await using hasher = await TreeHasher.create({ threads: 1 });
     const order: string[] = [];
-    const block = () => hasher.run({ name: 'block', input: new Uint8Array(4096 * 32) }).then(() => order.push('block'));
+    const block = () =>
+      hasher.run({ kind: 'block', leaves: new Uint8Array(4096 * 32) }).then(() => order.push('block'));
     const path = () =>
       hasher.rootOf({ root: 0n, leaf: 1n, leafIndex: 0, siblings: [2n] }).then(() => order.push('path'));
     await Promise.all([block(), block(), path()]);

@@ -7,44 +7,44 @@ import { after, before, describe, it } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { ThreadPool } from '../../../src/prover/threads/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
-import type { TestTask } from './pool-thread.ts';
+import type { TestCalls } from './pool-thread.ts';
 
 const FILE = new URL('./pool-thread.js', import.meta.url);
 const LONG = { timeoutMs: 3_600_000 };
 const settled = (promises: readonly Promise<unknown>[]) => Promise.allSettled(promises);
 
 describe('ThreadPool', () => {
-  let pool: ThreadPool<TestTask>;
+  let pool: ThreadPool<TestCalls, unknown>;
   before(async () => {
-    pool = new ThreadPool<TestTask>({ file: FILE, threads: 2, queueMax: 3 });
+    pool = new ThreadPool<TestCalls, unknown>({ file: FILE, threads: 2, queueMax: 3 });
     await bothThreadIds();
   });
   after(() => pool.close());
   /**
-   * Runs pairs of tasks until a pair runs on different threads, and returns both thread IDs. Piscina may run both tasks
+   * Runs pairs of calls until a pair runs on different threads, and returns both thread IDs. Piscina may run both calls
    * on one thread while the other thread is still starting.
    */
   async function bothThreadIds(): Promise<Set<unknown>> {
     for (;;) {
-      const ids = new Set(await Promise.all([1, 2].map(() => pool.run({ do: 'wait', ms: 20 }, LONG))));
+      const ids = new Set(await Promise.all([1, 2].map(() => pool.run({ kind: 'wait', ms: 20 }, LONG))));
       if (ids.size === 2) return ids;
     }
   }
 
-  it("ThreadPool returns a task's result, and preserves the code and field properties of a task's error", async () => {
-    const response = (await pool.run({ do: 'echo', value: [1n, 'x'] }, LONG)) as { value: unknown };
+  it("ThreadPool returns a call's result, and preserves the code and field properties of a call's error", async () => {
+    const response = await pool.run({ kind: 'echo', value: [1n, 'x'] }, LONG);
     assert.deepEqual(response.value, [1n, 'x']);
-    await assert.rejects(pool.run({ do: 'fail' }, LONG), (error: { field?: string }) => {
+    await assert.rejects(pool.run({ kind: 'fail' }, LONG), (error: { field?: string }) => {
       isCodedError('wrong_path', /injected failure/)(error);
       return error.field === 'root';
     });
   });
 
-  it('ThreadPool delivers the events of each task to its caller in order', async () => {
+  it('ThreadPool delivers the events of each call to its caller in order', async () => {
     const received: unknown[][] = [[], []];
     await Promise.all(
       received.map((list, i) =>
-        pool.run({ do: 'emit', events: [i, 'b', 'c'] }, { ...LONG, onEvent: (e) => list.push(e) }),
+        pool.run({ kind: 'emit', events: [i, 'b', 'c'] }, { ...LONG, onEvent: (e) => list.push(e) }),
       ),
     );
     assert.deepEqual(received, [
@@ -53,13 +53,16 @@ describe('ThreadPool', () => {
     ]);
   });
 
-  it("ThreadPool delivers each event of a task exactly once, including events that arrive together with the task's result", async () => {
+  it("ThreadPool delivers each event of a call exactly once, including events that arrive together with the call's result", async () => {
     const received: unknown[] = [];
-    await pool.run({ do: 'emit', events: ['a', 'b', 'c'], withheld: 2 }, { ...LONG, onEvent: (e) => received.push(e) });
+    await pool.run(
+      { kind: 'emit', events: ['a', 'b', 'c'], withheld: 2 },
+      { ...LONG, onEvent: (e) => received.push(e) },
+    );
     assert.deepEqual(received, ['a', 'b', 'c']);
   });
 
-  it("ThreadPool fails a task and calls onReleased if onEvent throws for an event that arrived with the task's result", async () => {
+  it("ThreadPool fails a call and calls onReleased if onEvent throws for an event that arrived with the call's result", async () => {
     let released = 0;
     const options = {
       ...LONG,
@@ -70,46 +73,50 @@ describe('ThreadPool', () => {
         released += 1;
       },
     };
-    await assert.rejects(pool.run({ do: 'emit', events: ['a'], withheld: 1 }, options), { code: 'internal' });
+    await assert.rejects(pool.run({ kind: 'emit', events: ['a'], withheld: 1 }, options), { code: 'internal' });
     assert.equal(released, 1);
   });
 
-  it("ThreadPool fails a running task if the task's event listener throws", async () => {
+  it("ThreadPool fails a running call if the call's event listener throws", async () => {
     const onEvent = (): void => {
       throw new Error('the listener');
     };
-    await assert.rejects(pool.run({ do: 'emit', events: ['a'] }, { ...LONG, onEvent }), { code: 'internal' });
-    assert.ok(await pool.run({ do: 'echo', value: 1 }, LONG));
+    await assert.rejects(pool.run({ kind: 'emit', events: ['a'] }, { ...LONG, onEvent }), { code: 'internal' });
+    assert.ok(await pool.run({ kind: 'echo', value: 1 }, LONG));
   });
 
   it('ThreadPool accepts timeouts above the maximum timer delay', async () => {
     for (const timeoutMs of [Number.POSITIVE_INFINITY, 600 * 3_600_000]) {
-      assert.ok(await pool.run({ do: 'echo', value: 1 }, { timeoutMs }));
+      assert.ok(await pool.run({ kind: 'echo', value: 1 }, { timeoutMs }));
     }
   });
 
-  it('ThreadPool fails tasks without waiting for their timeout if no thread can start', async () => {
+  it('ThreadPool fails calls without waiting for their timeout if no thread can start', async () => {
     const dir = mkdtempSync(join(tmpdir(), 'zkraft-pool-'));
     const file = join(dir, 'handler.mjs');
-    const source = `export default ({ task }) => task === 'exit' ? process.exit(7) : { ok: task };`;
+    const source = `export default ({ call }) => call.kind === 'exit' ? process.exit(7) : { ok: call.kind };`;
     writeFileSync(file, source);
-    const fragile = new ThreadPool<string>({ file: pathToFileURL(file), threads: 1, queueMax: 3 });
-    assert.equal(await fragile.run('one', LONG), 'one');
+    const fragile = new ThreadPool<Record<string, () => string>>({
+      file: pathToFileURL(file),
+      threads: 1,
+      queueMax: 3,
+    });
+    assert.equal(await fragile.run({ kind: 'one' }, LONG), 'one');
     rmSync(file);
-    await assert.rejects(fragile.run('exit', LONG), isCodedError('prover_crashed', /./));
-    await assert.rejects(fragile.run('two', LONG), isCodedError('prover_crashed', /./));
+    await assert.rejects(fragile.run({ kind: 'exit' }, LONG), isCodedError('prover_crashed', /./));
+    await assert.rejects(fragile.run({ kind: 'two' }, LONG), isCodedError('prover_crashed', /./));
     writeFileSync(file, source);
-    assert.equal(await fragile.run('three', LONG), 'three');
+    assert.equal(await fragile.run({ kind: 'three' }, LONG), 'three');
     await fragile.close();
     rmSync(dir, { recursive: true });
   });
 
-  it('ThreadPool starts tasks in FIFO order, reports queueing times and rejects tasks beyond the queue limit', async () => {
+  it('ThreadPool starts calls in FIFO order, reports queueing times and rejects calls beyond the queue limit', async () => {
     const started: number[] = [];
     const waits: number[] = [];
-    const tasks = [0, 1, 2, 3, 4].map((i) =>
+    const calls = [0, 1, 2, 3, 4].map((i) =>
       pool.run(
-        { do: 'wait', ms: 60 },
+        { kind: 'wait', ms: 60 },
         {
           ...LONG,
           onStart: (queueMs) => {
@@ -119,45 +126,45 @@ describe('ThreadPool', () => {
         },
       ),
     );
-    assert.deepEqual(started, [0, 1], 'the first two tasks must start synchronously');
-    await assert.rejects(pool.run({ do: 'echo', value: 5 }, LONG), isCodedError('overloaded', /3 tasks wait/));
-    await Promise.all(tasks);
+    assert.deepEqual(started, [0, 1], 'the first two calls must start synchronously');
+    await assert.rejects(pool.run({ kind: 'echo', value: 5 }, LONG), isCodedError('overloaded', /3 calls wait/));
+    await Promise.all(calls);
     assert.deepEqual(started, [0, 1, 2, 3, 4]);
     assert.ok((waits[4] as number) > 90, waits.join());
   });
 
-  it('when a task in an infinite loop is aborted, ThreadPool replaces the thread that runs the task', async () => {
+  it('when a call in an infinite loop is aborted, ThreadPool replaces the thread that runs the call', async () => {
     const stop = new AbortController();
-    const spinning = pool.run({ do: 'spin' }, { ...LONG, signal: stop.signal });
+    const spinning = pool.run({ kind: 'spin' }, { ...LONG, signal: stop.signal });
     setTimeout(() => stop.abort(), 100);
     await assert.rejects(spinning, isCodedError('prover_aborted'));
-    await Promise.all([1, 2, 3].map(() => pool.run({ do: 'echo', value: 1 }, LONG)));
+    await Promise.all([1, 2, 3].map(() => pool.run({ kind: 'echo', value: 1 }, LONG)));
     assert.equal(pool.alive, 2);
   });
 
-  it('ThreadPool starts urgent tasks in submission order, before the other waiting tasks', async () => {
+  it('ThreadPool starts urgent calls in submission order, before the other waiting calls', async () => {
     const started: number[] = [];
     const run = (value: number) =>
       pool.run(
-        { do: 'echo', value },
+        { kind: 'echo', value },
         { ...LONG, accepted: true, isUrgent: value > 2, onStart: () => started.push(value) },
       );
     await Promise.all([0, 1, 2, 3, 4].map(run));
     assert.deepEqual(started, [0, 1, 3, 4, 2]);
   });
 
-  it('ThreadPool terminates a task that exceeds its timeout', async () => {
-    await assert.rejects(pool.run({ do: 'spin' }, { timeoutMs: 100 }), isCodedError('prover_timeout', /100 ms/));
-    await pool.run({ do: 'echo', value: 1 }, LONG);
+  it('ThreadPool terminates a call that exceeds its timeout', async () => {
+    await assert.rejects(pool.run({ kind: 'spin' }, { timeoutMs: 100 }), isCodedError('prover_timeout', /100 ms/));
+    await pool.run({ kind: 'echo', value: 1 }, LONG);
   });
 
-  it('ThreadPool removes aborted and timed-out tasks from the queue without restarting threads', async () => {
+  it('ThreadPool removes aborted and timed-out calls from the queue without restarting threads', async () => {
     const before = await bothThreadIds();
     const gate = new Int32Array(new SharedArrayBuffer(4));
-    const busy = Promise.all([1, 2].map(() => pool.run({ do: 'block', gate }, LONG)));
+    const busy = Promise.all([1, 2].map(() => pool.run({ kind: 'block', gate }, LONG)));
     const stop = new AbortController();
-    const waiting = pool.run({ do: 'echo', value: 1 }, { ...LONG, signal: stop.signal });
-    const late = pool.run({ do: 'echo', value: 1 }, { timeoutMs: 20 });
+    const waiting = pool.run({ kind: 'echo', value: 1 }, { ...LONG, signal: stop.signal });
+    const late = pool.run({ kind: 'echo', value: 1 }, { timeoutMs: 20 });
     stop.abort();
     await assert.rejects(waiting, isCodedError('prover_aborted'));
     await assert.rejects(late, isCodedError('prover_timeout'));
@@ -165,54 +172,58 @@ describe('ThreadPool', () => {
     Atomics.store(gate, 0, 1);
     Atomics.notify(gate, 0);
     assert.deepEqual(new Set(await busy), before);
-    await assert.rejects(pool.run({ do: 'spin' }, { ...LONG, signal: stop.signal }), isCodedError('prover_aborted'));
+    await assert.rejects(pool.run({ kind: 'spin' }, { ...LONG, signal: stop.signal }), isCodedError('prover_aborted'));
   });
 
-  it('ThreadPool fails only the affected task when a thread exits or throws', async () => {
-    for (const task of [{ do: 'exit' }, { do: 'throw-later' }, { do: 'exit' }] as const) {
-      const [bad, good] = await settled([pool.run(task, LONG), pool.run({ do: 'wait', ms: 200 }, LONG)]);
-      assert.equal(bad?.status, 'rejected', task.do);
+  it('ThreadPool fails only the affected call when a thread exits or throws', async () => {
+    for (const call of [{ kind: 'exit' }, { kind: 'throw-later' }, { kind: 'exit' }] as const) {
+      const [bad, good] = await settled([pool.run(call, LONG), pool.run({ kind: 'wait', ms: 200 }, LONG)]);
+      assert.equal(bad?.status, 'rejected', call.kind);
       isCodedError('prover_crashed', /thread crashed/)((bad as PromiseRejectedResult).reason);
-      assert.equal(good?.status, 'fulfilled', task.do);
+      assert.equal(good?.status, 'fulfilled', call.kind);
     }
     await bothThreadIds();
     assert.equal(pool.alive, 2);
   });
 
-  it('ThreadPool remains usable after tasks are repeatedly aborted while replacement threads are starting', async () => {
+  it('ThreadPool remains usable after calls are repeatedly aborted while replacement threads are starting', async () => {
     for (let i = 0; i < 10; i++) {
       const stop = new AbortController();
-      const tasks = [1, 2].map(() => pool.run({ do: 'spin' }, { ...LONG, signal: stop.signal }));
+      const calls = [1, 2].map(() => pool.run({ kind: 'spin' }, { ...LONG, signal: stop.signal }));
       setTimeout(() => stop.abort(), i * 5);
-      for (const result of await settled(tasks)) assert.equal(result.status, 'rejected');
+      for (const result of await settled(calls)) assert.equal(result.status, 'rejected');
     }
-    await Promise.all([1, 2, 3].map(() => pool.run({ do: 'echo', value: 1 }, LONG)));
+    await Promise.all([1, 2, 3].map(() => pool.run({ kind: 'echo', value: 1 }, LONG)));
     assert.equal(pool.alive, 2);
   });
 });
 
 describe('ThreadPool shutdown', () => {
   it('pool threads cannot require() ES modules, because Node 20 crashes if a thread is terminated during such a call', async () => {
-    const pool = new ThreadPool({ file: new URL('./requires-itself.mjs', import.meta.url), threads: 1, queueMax: 1 });
-    assert.equal(await pool.run(null, LONG), 'ERR_REQUIRE_ESM');
+    const pool = new ThreadPool<{ require(): string }>({
+      file: new URL('./requires-itself.mjs', import.meta.url),
+      threads: 1,
+      queueMax: 1,
+    });
+    assert.equal(await pool.run({ kind: 'require' }, LONG), 'ERR_REQUIRE_ESM');
     await pool.close();
   });
 
-  it('ThreadPool.close() rejects running and queued tasks, terminates all threads and is idempotent', async () => {
-    const pool = new ThreadPool<TestTask>({ file: FILE, threads: 1, queueMax: 5 });
-    const tasks = [{ do: 'spin' } as const, { do: 'echo', value: 1 } as const].map((task) => pool.run(task, LONG));
-    const results = settled(tasks);
+  it('ThreadPool.close() rejects running and queued calls, terminates all threads and is idempotent', async () => {
+    const pool = new ThreadPool<TestCalls, unknown>({ file: FILE, threads: 1, queueMax: 5 });
+    const calls = [{ kind: 'spin' } as const, { kind: 'echo', value: 1 } as const].map((call) => pool.run(call, LONG));
+    const results = settled(calls);
     await Promise.all([pool.close(), pool.close()]);
     for (const result of await results) isCodedError('shutting_down')((result as PromiseRejectedResult).reason);
     assert.equal(pool.alive, 0);
-    await assert.rejects(pool.run({ do: 'echo', value: 1 }, LONG), isCodedError('shutting_down'));
+    await assert.rejects(pool.run({ kind: 'echo', value: 1 }, LONG), isCodedError('shutting_down'));
   });
 
-  it('ThreadPool.close() does not replace the thread of a running task', async () => {
-    const pool = new ThreadPool<TestTask>({ file: FILE, threads: 1, queueMax: 5 });
+  it('ThreadPool.close() does not replace the thread of a running call', async () => {
+    const pool = new ThreadPool<TestCalls, unknown>({ file: FILE, threads: 1, queueMax: 5 });
     const [thread] = await once(process, 'worker');
-    await pool.run({ do: 'echo', value: 1 }, LONG);
-    const spinning = settled([pool.run({ do: 'spin' }, LONG)]);
+    await pool.run({ kind: 'echo', value: 1 }, LONG);
+    const spinning = settled([pool.run({ kind: 'spin' }, LONG)]);
     const replacements: unknown[] = [];
     const record = (replacement: unknown) => replacements.push(replacement);
     process.on('worker', record);

@@ -2,13 +2,12 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { ZkraftError } from '../../../src/common/index.ts';
+import type { Backend, ProvingThreads } from '../../../src/prover/backends/backend.ts';
 import { RECHECKS_MAX } from '../../../src/prover/backends/wasm/verifier.ts';
 import { Fr } from '../../../src/prover/bn254/index.ts';
 import { BATCH_SLICE, type BackendName, createProver, type Prover } from '../../../src/prover/index.ts';
 import { PooledProver } from '../../../src/prover/prover.ts';
-import type { TaskExecutor } from '../../../src/prover/threads/executor.ts';
-import type { ProvingTask } from '../../../src/prover/threads/tasks.ts';
-import { backendsUnderTest } from '../../support/backends.ts';
+import type { CallOptions } from '../../../src/prover/threads/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { type Claim, MUTATIONS } from '../../support/mutated-proofs.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
@@ -25,10 +24,8 @@ const withBad = (size: number, bad: Readonly<Record<number, string>>): Claim[] =
   good.slice(0, size).map((claim, i) => (bad[i] === undefined ? claim : mutated(i, bad[i])));
 
 const configurations: readonly (readonly [BackendName, number])[] = [
-  ...(await backendsUnderTest()).flatMap((name): (readonly [BackendName, number])[] => [
-    [name, 0],
-    [name, 2],
-  ]),
+  ['wasm', 0],
+  ['wasm', 2],
   ['snarkjs', 1],
 ];
 
@@ -110,17 +107,14 @@ for (const [backend, threads] of configurations) {
 
 describe('Prover.verifyBatch admission', () => {
   const items = Array.from({ length: 3 * BATCH_SLICE }, (_, i) => at(i % 90));
-  const proverOver = (run: TaskExecutor<ProvingTask>['run'], threads = 2): PooledProver =>
-    new PooledProver({
-      backend: 'snarkjs',
-      executor: { threads, waiting: 0, running: 0, run, close: async () => {} },
-      circuitsMax: 1,
-      mode: 'auto',
-    });
+  const proverOver = (run: (call: unknown, options: CallOptions) => Promise<[]>, threads = 2): PooledProver => {
+    const pool = { threads, waiting: 0, running: 0, run: run as ProvingThreads['run'], close: async () => {} };
+    return new PooledProver('unused', {} as Backend, pool);
+  };
 
-  it('when verifyBatch splits a batch into several thread pool tasks, the queue limit applies only to the first task', async () => {
+  it('when verifyBatch splits a batch into several calls, the queue limit applies only to the first call', async () => {
     const accepted: (boolean | undefined)[] = [];
-    const prover = proverOver(async (_task, options) => {
+    const prover = proverOver(async (_call, options) => {
       accepted.push(options.accepted);
       return [];
     });
@@ -131,7 +125,7 @@ describe('Prover.verifyBatch admission', () => {
   it('verifyBatch fails with overloaded and verifies nothing if the queue has no room for the first part of the batch', async () => {
     for (const threads of [1, 2, 8]) {
       let started = 0;
-      const prover = proverOver(async (_task, { accepted }) => {
+      const prover = proverOver(async (_call, { accepted }) => {
         if (!accepted) throw new ZkraftError('overloaded', 'full');
         started += 1;
         return [];

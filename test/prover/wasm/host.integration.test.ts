@@ -38,13 +38,13 @@ function prove({ host }: HostFixture, circuit: PreparedCircuit): unknown {
   return proof;
 }
 
-/** Delays the next task. `started` resolves when that task is waiting for `resume`. */
-function holdNextTask(fixture: HostFixture): { started: Promise<void>; resume(): void } {
+/** Delays the next call. `started` resolves when that call is waiting for `resume`. */
+function holdNextCall(fixture: HostFixture): { started: Promise<void>; resume(): void } {
   let resume = (): void => {};
   const resumed = new Promise<void>((resolve) => (resume = resolve));
   const started = new Promise<void>((resolve) => {
-    fixture.beforeTask = () => {
-      fixture.beforeTask = () => {};
+    fixture.beforeCall = () => {
+      fixture.beforeCall = () => {};
       resolve();
       return resumed;
     };
@@ -65,7 +65,7 @@ describe('WasmHost', () => {
 
   it('WasmHost keeps a key that a caller is waiting for, even if a key requested later is ready first', async () => {
     const fixture = await hostFixture();
-    const { started, resume } = holdNextTask(fixture);
+    const { started, resume } = holdNextCall(fixture);
     const first = fixture.use('first', zkey);
     await started;
     await fixture.load('second', zkey);
@@ -102,35 +102,35 @@ describe('WasmHost', () => {
     assert.equal(fractions.at(-1), 1);
   });
 
-  it('if a key load is cancelled or fails at any task, WasmHost frees all memory of that load and can load the key again', async () => {
+  it('if a key load is cancelled or fails at any call, WasmHost frees all memory of that load and can load the key again', async () => {
     const fixture = await hostFixture({ circuitsMax: 0 });
-    const { host, tasks } = fixture;
+    const { host, calls } = fixture;
     await fixture.load('key', zkey);
-    for (let last = tasks.length; last >= 1; last--) {
+    for (let last = calls.length; last >= 1; last--) {
       for (const fails of [false, true]) {
-        tasks.length = 0;
+        calls.length = 0;
         const { ready, release } = fixture.use('key', zkey);
-        fixture.beforeTask = () => {
-          if (tasks.length !== last) return;
+        fixture.beforeCall = () => {
+          if (calls.length !== last) return;
           if (fails) throw new Error('injected failure');
           release();
         };
         if (fails) await assert.rejects(ready, /injected failure/);
         else {
-          // A load that is cancelled during its final tasks completes, and the host then frees the key.
+          // A load that is cancelled during its final calls completes, and the host then frees the key.
           await ready.catch((error) => assert.equal(error.code, 'prover_aborted'));
-          // The step that loads the coefficients consists of two tasks, so one more task may start.
-          assert.ok(tasks.length <= last + 1, `${tasks.length} tasks started despite cancellation at task ${last}`);
+          // The step that loads the coefficients consists of two calls, so one more call may start.
+          assert.ok(calls.length <= last + 1, `${calls.length} calls started despite cancellation at call ${last}`);
         }
-        assert.equal(host.usedBytes, 0, `task ${last}`);
+        assert.equal(host.usedBytes, 0, `call ${last}`);
       }
     }
     assert.equal(await fixture.load('key', zkey), true);
   });
 
-  it('WasmHost keeps the memory of a cancelled key load until the running task ends, and a new load of the same key is unaffected', async () => {
+  it('WasmHost keeps the memory of a cancelled key load until the running call ends, and a new load of the same key is unaffected', async () => {
     const fixture = await hostFixture();
-    const { started, resume } = holdNextTask(fixture);
+    const { started, resume } = holdNextCall(fixture);
     const cancelled = fixture.use('key', zkey);
     await started;
     cancelled.release();
@@ -142,8 +142,8 @@ describe('WasmHost', () => {
     assert.equal(await fixture.load('key', zkey), false);
   });
 
-  it('WasmHost throws circuit_too_large before starting any task, and the error states a memory limit that suffices to load the key on 64 threads', async () => {
-    const { host, use, tasks } = await hostFixture({ memoryBytesMax: 1 << 16 });
+  it('WasmHost throws circuit_too_large before starting any call, and the error states a memory limit that suffices to load the key on 64 threads', async () => {
+    const { host, use, calls } = await hostFixture({ memoryBytesMax: 1 << 16 });
     let neededMiB = 0;
     assert.throws(
       () => use('key', zkey),
@@ -153,7 +153,7 @@ describe('WasmHost', () => {
       },
     );
     await setImmediate();
-    assert.deepEqual([tasks.length, host.usedBytes], [0, 0]);
+    assert.deepEqual([calls.length, host.usedBytes], [0, 0]);
     const larger = await hostFixture({ memoryBytesMax: neededMiB * 2 ** 20 }, 64);
     prove(larger, (await larger.use('key', zkey).ready).circuit);
   });
@@ -207,7 +207,7 @@ describe('precomputed tables', () => {
     assert.deepEqual(precomputed(key), MSM_NAMES);
     assert.deepEqual(prove(fixture, key.circuit), expected);
     assert.deepEqual(prove(fixture, plain), expected, 'an earlier descriptor must remain valid');
-    const entries = fixture.tasks.reduce((sum, task) => sum + (task.kind === 'precompute' ? task.table.points : 0), 0);
+    const entries = fixture.calls.reduce((sum, call) => sum + (call.kind === 'precompute' ? call.table.points : 0), 0);
     assert.equal(
       entries,
       MSM_NAMES.reduce((sum, name) => sum + plain.tables[name].points, 0),
@@ -262,10 +262,10 @@ describe('precomputed tables', () => {
     const fixture = await hostFixture();
     const key = await fixture.use('key', zkey).ready;
     const expected = prove(fixture, key.circuit);
-    fixture.beforeTask = () => Promise.reject(new Error('injected failure'));
+    fixture.beforeCall = () => Promise.reject(new Error('injected failure'));
     await repeatUsage(key, PROOFS_MAX);
     await assert.rejects(key.precomputeAll(), /injected failure/);
-    fixture.beforeTask = () => {};
+    fixture.beforeCall = () => {};
     await assert.rejects(key.precomputeAll({ signal: AbortSignal.abort() }), { code: 'prover_aborted' });
     assert.deepEqual(precomputed(key), []);
     await Promise.all([key.precomputeAll(), key.precomputeAll()]);
@@ -278,7 +278,7 @@ describe('precomputed tables', () => {
     const fixture = await hostFixture({ circuitsMax: 0 });
     const { ready, release } = fixture.use('key', zkey);
     const key = await ready;
-    const { started, resume } = holdNextTask(fixture);
+    const { started, resume } = holdNextCall(fixture);
     const building = key.precomputeAll();
     await started;
     const { usedBytes } = fixture.host;

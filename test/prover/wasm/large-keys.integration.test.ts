@@ -1,5 +1,5 @@
 /**
- * Tests keys on disk that need several tasks per section. Each key is an enlarged copy of a small key (see
+ * Tests keys on disk that need several calls per section. Each key is an enlarged copy of a small key (see
  * support/tiled-key.ts) and gives the same proofs as that key.
  */
 import assert from 'node:assert/strict';
@@ -70,11 +70,11 @@ const wide = await tiled('wide', { tiles: 2, wirePairs: 34_000 });
 describe('large keys', () => {
   for (const isStreamed of [false, true]) {
     it(`a ${isStreamed ? 'streamed' : 'resident'} key that is loaded in several slices gives the reference proof`, async () => {
-      const { host, use, tasks } = await hostFixture({ cacheDir, tableBytesMax: isStreamed ? 0 : undefined });
+      const { host, use, calls } = await hostFixture({ cacheDir, tableBytesMax: isStreamed ? 0 : undefined });
       const file = openFile(wide.path, 'zkey');
       const { circuit, bytes } = await use('wide', file).ready;
       assert.ok(
-        tasks.some((task) => task.kind === 'read-points' && task.source.from > 0),
+        calls.some((call) => call.kind === 'read-points' && call.source.from > 0),
         'the fixture must exceed one slice',
       );
       assert.equal(bytes < file.length / 4, isStreamed, `the key occupies ${bytes} bytes`);
@@ -99,33 +99,33 @@ describe('large keys', () => {
   });
 
   if (FULL_SIZE) {
-    it('when WasmHost loads a key, the number of bytes read and the number of tasks grow at most linearly with the key size', async (t) => {
+    it('when WasmHost loads a key, the number of bytes read and the number of calls grow at most linearly with the key size', async (t) => {
       const { mock } = t.mock.method(fs, 'readSync');
       syncBuiltinESMExports();
       t.after(() => {
         mock.restore();
         syncBuiltinESMExports();
       });
-      const measure = async (tiles: number): Promise<{ passes: number; tasksPerTile: number }> => {
+      const measure = async (tiles: number): Promise<{ passes: number; callsPerTile: number }> => {
         const file = openFile((await tiled(`tiles-${tiles}`, { tiles, wirePairs: 0 })).path, 'zkey');
-        const { load, tasks } = await hostFixture({ cacheDir });
+        const { load, calls } = await hostFixture({ cacheDir });
         mock.resetCalls();
         await load('key', file);
         const bytes = mock.calls.reduce((sum, { result = 0 }) => sum + result, 0);
-        return { passes: bytes / file.length, tasksPerTile: tasks.length / tiles };
+        return { passes: bytes / file.length, callsPerTile: calls.length / tiles };
       };
       const [smaller, larger] = [await measure(256), await measure(8192)];
       assert.ok(
         larger.passes >= 0.99 && larger.passes < 1.1 * smaller.passes,
         `${smaller.passes} and ${larger.passes} passes`,
       );
-      assert.ok(larger.tasksPerTile <= smaller.tasksPerTile);
+      assert.ok(larger.callsPerTile <= smaller.callsPerTile);
     });
   }
 
   it('precomputeIfDue does not start building the H table after a single proof, and never publishes a partly built table', async () => {
     const { path, wtns } = await tiled('gradual', { tiles: 128, wirePairs: 0 });
-    const { host, use, tasks } = await hostFixture({ cacheDir });
+    const { host, use, calls } = await hostFixture({ cacheDir });
     const key = await use('key', openFile(path, 'zkey')).ready;
     const plain = key.circuit;
     prove(host, plain, wtns);
@@ -133,12 +133,12 @@ describe('large keys', () => {
     const usagePerProof = Atomics.load(plain.usage, h);
     const { indicesAt, points } = plain.tables.h;
     const builtEntries = (): number =>
-      tasks.reduce((sum, task) => {
+      calls.reduce((sum, call) => {
         const isOfH =
-          task.kind === 'precompute' &&
-          task.table.indicesAt >= indicesAt &&
-          task.table.indicesAt < indicesAt + 4 * points;
-        return isOfH ? sum + task.table.points : sum;
+          call.kind === 'precompute' &&
+          call.table.indicesAt >= indicesAt &&
+          call.table.indicesAt < indicesAt + 4 * points;
+        return isOfH ? sum + call.table.points : sum;
       }, 0);
     await key.precomputeIfDue();
     assert.equal(builtEntries(), 0);

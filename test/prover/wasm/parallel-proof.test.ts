@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
 import { describe, it } from 'node:test';
 import { ZkraftError } from '../../../src/common/index.ts';
+import type { ProofRequest } from '../../../src/prover/backends/proof-steps.ts';
 import type { PreparedCircuit, WasmHost } from '../../../src/prover/backends/wasm/index.ts';
 import { ParallelProof } from '../../../src/prover/backends/wasm/parallel-proof.ts';
-import type { ProofTask } from '../../../src/prover/threads/tasks.ts';
 
 describe('ParallelProof', () => {
   it('ParallelProof leaves no abort listener behind if allocating memory for the proof fails', async () => {
@@ -13,7 +13,7 @@ describe('ParallelProof', () => {
       threads: 2,
       waiting: 0,
       running: 0,
-      run: () => assert.fail('no task may run'),
+      run: () => assert.fail('no call may run'),
       close: async () => {},
     };
     const host = {
@@ -22,8 +22,8 @@ describe('ParallelProof', () => {
       },
     } as unknown as WasmHost;
     const circuit = { proof: { work: 1 << 20 } } as PreparedCircuit;
-    const proof = new ParallelProof({ executor, host, signal, timeoutMs: 1_000 });
-    await assert.rejects(proof.run({ kind: 'prove' } as ProofTask, circuit, Promise.resolve(circuit)), /used up/);
+    const proof = new ParallelProof(executor, host, { signal, timeoutMs: 1_000 });
+    await assert.rejects(proof.run({} as ProofRequest, circuit, Promise.resolve(circuit)), /used up/);
     assert.equal(getEventListeners(signal, 'abort').length, 0);
   });
 });

@@ -6,12 +6,12 @@ import { proveSlice } from '../../../src/prover/backends/wasm/slice.ts';
 
 test('proveSlice continues after an unsatisfiable input, but stops at the first witness calculator timeout', async () => {
   const codes: ErrorCode[] = ['unsatisfied_constraint', 'witness_timeout', 'witness_timeout'];
-  const task = { circuit: { prepared: {} }, items: { kind: 'inputs', inputs: codes.map(() => ({})) } };
+  const call = { circuit: { prepared: {} }, items: codes.map((_, position) => ({ position, input: { signals: {} } })) };
   const create = () => Promise.reject(new ZkraftError(codes.shift() ?? 'internal', 'no witness'));
   const results = await proveSlice(
-    { chain: () => ({}) } as never,
+    { incremental: () => ({}) } as never,
     { createEach: () => codes.map(() => create), wipe: () => {} },
-    task as never,
+    call as never,
   );
   assert.deepEqual(
     results.map((result) => 'error' in result && result.error.code),

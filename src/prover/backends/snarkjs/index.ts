@@ -1,5 +1,6 @@
 /**
- * The reference backend: Groth16 from snarkjs and Poseidon from circomlibjs. Both are GPL-3.0 and loaded on first use.
+ * The thread's side of the `snarkjs` backend: Groth16 from snarkjs, and Poseidon from circomlibjs. Both are GPL-3.0 and
+ * loaded on first use.
  *
  * By default, snarkjs starts one thread per core and never stops those threads, which prevents the process from
  * exiting. To avoid this, the backend stores a single-threaded curve in `globalThis.curve_bn128`, which snarkjs then
@@ -11,11 +12,9 @@ import { createRequire } from 'node:module';
 import { pathToFileURL } from 'node:url';
 import { LRUCache } from 'lru-cache';
 import { allocationError, messageOf, ZkraftError } from '../../../common/index.ts';
-import type { ProverBackend, ProvingKey, UncheckedClaim } from '../backend.ts';
 import type { Hash2 } from '../../bn254/index.ts';
 import {
   encodeWtns,
-  type Groth16Proof,
   isMalformedClaim,
   parseProof,
   parsePublicSignals,
@@ -24,7 +23,10 @@ import {
   type Witness,
 } from '../../formats/index.ts';
 import { checkProvingKey } from '../../formats/proving-key.ts';
-import type { BadProof } from '../../types.ts';
+import type { BadProof, ProofClaim, UncheckedClaim } from '../../types.ts';
+import type { WitnessProvider } from '../../witness/provider.ts';
+import { type OnStage, type ProofRequest, type ThreadVerifier, withWitness } from '../proof-steps.ts';
+import type { SharedCircuit } from '../shared-circuits.ts';
 
 type Snarkjs = typeof import('snarkjs');
 
@@ -45,34 +47,42 @@ async function readySnarkjs(): Promise<Snarkjs> {
 /** Digests of the circuits whose proving keys this thread has validated. snarkjs itself does not check the points. */
 const checkedKeys = new LRUCache<string, true>({ max: 64 });
 
-export const snarkjsBackend: ProverBackend = {
-  name: 'snarkjs',
+export const snarkjsCalls = (witnesses: WitnessProvider) => ({
+  /** Returns an unverified proof. */
+  'snarkjs-prove': (call: ProofRequest, onStage: OnStage) =>
+    withWitness(witnesses, call, onStage, async (witness) => {
+      const startedAtMs = performance.now();
+      onStage('prove');
+      return { ...(await prove(call.circuit, witness)), proveMs: performance.now() - startedAtMs };
+    }),
+});
 
+async function prove({ digest, key }: SharedCircuit, witness: Witness): Promise<ProofClaim> {
+  const snarkjs = await readySnarkjs();
+  const zkey = readRange(key.file);
+  // Skip the check for a missing phase 2 contribution. That check ran when the circuit was loaded, unless the caller
+  // disabled the check with `allowInsecureKey`.
+  if (!checkedKeys.get(digest)) checkProvingKey(zkey, { allowInsecureKey: true });
+  checkedKeys.set(digest, true);
+  let result: { proof: unknown; publicSignals: unknown };
+  try {
+    result = await snarkjs.groth16.prove(zkey, encodeWtns(witness));
+  } catch (cause) {
+    throw (
+      allocationError(cause) ??
+      new ZkraftError('zkey_invalid', `snarkjs cannot prove with this zkey: ${messageOf(cause)}`, {
+        field: 'zkey',
+        cause,
+      })
+    );
+  }
+  const publicSignals = parsePublicSignals(result.publicSignals);
+  return { proof: parseProof(result.proof), publicSignals };
+}
+
+export const snarkjsVerifier: ThreadVerifier = {
   async warm(): Promise<void> {
     await readySnarkjs();
-  },
-
-  async prove(key: ProvingKey, witness: Witness): Promise<{ proof: Groth16Proof; publicSignals: readonly string[] }> {
-    const snarkjs = await readySnarkjs();
-    const zkey = readRange(key.zkey);
-    // Skip the check for a missing phase 2 contribution. That check ran when the circuit was loaded, unless the caller
-    // disabled the check with `allowInsecureKey`.
-    if (!checkedKeys.get(key.digest)) checkProvingKey(zkey, { allowInsecureKey: true });
-    checkedKeys.set(key.digest, true);
-    let result: { proof: unknown; publicSignals: unknown };
-    try {
-      result = await snarkjs.groth16.prove(zkey, encodeWtns(witness));
-    } catch (cause) {
-      throw (
-        allocationError(cause) ??
-        new ZkraftError('zkey_invalid', `snarkjs cannot prove with this zkey: ${messageOf(cause)}`, {
-          field: 'zkey',
-          cause,
-        })
-      );
-    }
-    const publicSignals = parsePublicSignals(result.publicSignals);
-    return { proof: parseProof(result.proof), publicSignals };
   },
 
   async verify(verificationKey: unknown, proof: unknown, publicSignals: unknown): Promise<boolean> {

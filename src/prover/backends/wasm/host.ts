@@ -1,6 +1,5 @@
 /**
- * The main-thread side of the `wasm` backend. It manages the shared memory that holds the loaded keys and the working
- * memory (area) of each task.
+ * Manages, on the main thread, the shared memory that holds the loaded keys and the working memory (area) of each call.
  *
  * A key is loaded on first use. The host evicts keys that no caller is using, least recently used first, when too many
  * keys are loaded or when an allocation needs more memory.
@@ -74,8 +73,9 @@ export class WasmHost {
   /** Loaded and loading keys by digest, from least to most recently used. */
   readonly #keys = new Map<string, Entry>();
 
-  static async create(options: HostOptions): Promise<WasmHost> {
-    return new WasmHost(options, await instantiateKernels(options.selected.kernel, createKernelMemory()));
+  /** Creates a host that allocates from `memory`. Nothing else may allocate from that memory. */
+  static async create(options: HostOptions, memory = createKernelMemory()): Promise<WasmHost> {
+    return new WasmHost(options, await instantiateKernels(options.selected.kernel, memory));
   }
 
   constructor(options: HostOptions, kernels: Kernels) {
@@ -102,7 +102,7 @@ export class WasmHost {
   }
 
   /**
-   * Allocates working memory for a task. Evicts idle keys to make room, and throws `overloaded` if
+   * Allocates working memory for a call. Evicts idle keys to make room, and throws `overloaded` if
    * there is still not enough memory.
    */
   allocateArea(bytes: number): Region {
@@ -125,7 +125,7 @@ export class WasmHost {
     }
   }
 
-  /** Wipes and frees a task's working memory. Call this method only when no thread can still write to the region. */
+  /** Wipes and frees a call's working memory. Call this method only when no thread can still write to the region. */
   freeArea(region: Region): void {
     this.#regions.free(region, { wipe: true });
   }

@@ -1,17 +1,18 @@
 /**
  * Loads one proving key into the prover's shared memory, and adds precomputed tables once the key has been used enough
- * to justify the cost of building the tables. This code runs on the main thread and delegates the arithmetic to tasks
+ * to justify the cost of building the tables. This code runs on the main thread and delegates the arithmetic to threads
  * (groth16/prepare.ts). See docs/design/kernels.md.
  */
-import { ZkraftError } from '../../../common/index.ts';
+import { invariant, ZkraftError } from '../../../common/index.ts';
 import type { VerificationKey } from '../../formats/index.ts';
 import type { Kernels } from '../../kernels/index.ts';
+import type { Call, CallResult } from '../../threads/calls.ts';
 import {
   type KeyPlan,
   MSM_NAMES,
   type MsmName,
+  type PrepareCalls,
   type PreparedCircuit,
-  type PrepareTask,
   pointSource,
   SECTION_NAMES,
 } from './groth16/index.ts';
@@ -32,19 +33,19 @@ import {
 } from './msm/index.ts';
 import { planWorkBytes, type QuotientPlan } from './quotient/index.ts';
 
-/** Number of source points per loading task. The subgroup cache has one entry for each such slice of B2. */
+/** Number of source points per loading call. The subgroup cache has one entry for each such slice of B2. */
 const LOAD_SLICE_POINTS = 2 ** 16;
-/** Number of points per precomputation task. Each point takes up to 250 doublings. */
+/** Number of points per precomputation call. Each point takes up to 250 doublings. */
 const PRECOMPUTE_SLICE_POINTS = 1024;
 /** Multiples are not precomputed if they would save less than this fraction of an MSM's cost. */
 const SAVING_MIN = 0.05;
 
 /** The threads on which key preparation runs. */
 export interface PrepareRunner {
-  /** Maximum number of tasks that can run at the same time, at least 1. */
+  /** Maximum number of calls that can run at the same time, at least 1. */
   readonly concurrency: number;
-  /** Runs a task. The promise must not settle while the task can still write to memory. */
-  run(task: PrepareTask): Promise<unknown>;
+  /** Runs a call. The promise must not settle while the call can still write to memory. */
+  run<C extends Call<PrepareCalls>>(call: C): Promise<CallResult<PrepareCalls, C>>;
 }
 
 export interface KeyEnvironment extends PrepareRunner {
@@ -60,7 +61,7 @@ export interface KeyEnvironment extends PrepareRunner {
 }
 
 export interface PrepareOptions {
-  /** After an abort, no further tasks start, and the call rejects with `prover_aborted`. */
+  /** After an abort, no further calls start, and the call rejects with `prover_aborted`. */
   readonly signal?: AbortSignal | undefined;
   /** Receives the completed fraction of the work, from 0 to 1. */
   readonly onProgress?: ((fraction: number) => void) | undefined;
@@ -108,7 +109,7 @@ export class LoadedKey {
       regions.push(region);
       return region.at;
     };
-    // Yield once, so that the caller can queue its witness task ahead of the loading tasks.
+    // Yield once, so that the caller can queue its witness call ahead of the loading calls.
     await Promise.resolve();
     try {
       const usage = new BigUint64Array(new SharedArrayBuffer(8 * MSM_NAMES.length));
@@ -256,20 +257,20 @@ async function loadSections(
     (section): Step => ({
       workBytes: 0,
       run: async () => {
-        section.counts = (await environment.run({ kind: 'count-points', sources: section.sources })) as number[];
+        section.counts = await environment.run({ kind: 'count-points', sources: section.sources });
       },
     }),
   );
   await runSteps(environment, counting, { signal: options.signal });
 
-  let quotient: unknown;
+  let quotient: QuotientPlan | undefined;
   let warning: string | undefined;
   // Loading the coefficients is the longest single step, so start it first.
   const steps: Step[] = [
     {
       workBytes: planWorkBytes(kernels),
       run: async (workAt) => {
-        const bytes = (await environment.run({ kind: 'measure-quotient', key })) as number;
+        const bytes = await environment.run({ kind: 'measure-quotient', key });
         quotient = await environment.run({ kind: 'write-quotient', key, at: allocate(bytes), workAt });
       },
     },
@@ -304,14 +305,15 @@ async function loadSections(
             cacheDir,
             workAt,
           });
-          warning ??= result as string | undefined;
+          warning ??= result;
         },
       });
     }
   }
   await runSteps(environment, steps, options);
   if (warning !== undefined) environment.onWarning?.(warning);
-  return { tables, quotient: quotient as QuotientPlan };
+  invariant(quotient !== undefined, 'loading a key must write its quotient tables');
+  return { tables, quotient };
 }
 
 function splitSource(source: PointSource): PointSource[] {

@@ -56,7 +56,7 @@ export class MemoryRegions {
     if (this.#used + size > this.#bytesMax) {
       throw new ZkraftError(
         'overloaded',
-        `prover memory limit reached: ${this.#used} of ${this.#bytesMax} bytes are in use and ${size} more are needed; run fewer tasks at once`,
+        `prover memory limit reached: ${this.#used} of ${this.#bytesMax} bytes are in use and ${size} more are needed; run fewer proofs at once`,
       );
     }
     const gap = this.#gaps.find((candidate) => candidate.bytes >= size);
@@ -86,7 +86,7 @@ export class MemoryRegions {
           allocationError(cause) ??
           new ZkraftError(
             'overloaded',
-            `failed to grow the prover memory by ${missing} bytes; run fewer tasks at once`,
+            `failed to grow the prover memory by ${missing} bytes; run fewer proofs at once`,
             { cause },
           )
         );

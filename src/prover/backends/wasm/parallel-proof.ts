@@ -5,26 +5,21 @@
  *    necessary.
  * 2. The threads compute the quotient together. For a small circuit, one thread computes the quotient during step 3
  *    instead.
- * 3. The threads compute the parts of the MSMs (see ../wasm/groth16/partition.ts).
+ * 3. The threads compute the parts of the MSMs (see groth16/partition.ts).
  * 4. One thread blinds and verifies the proof.
  */
 import { setMaxListeners } from 'node:events';
 import { ZkraftError } from '../../../common/index.ts';
-import {
-  type KeyPlan,
-  type PartResult,
-  type PlainPoint,
-  type PreparedCircuit,
-  type ProofStep,
-  partWorkBytes,
-  QUOTIENT_STAGES,
-  type Region,
-  type ScheduledPart,
-  type WasmHost,
-} from './index.ts';
-import type { ProveResult } from '../../types.ts';
-import { type RunTaskOptions, type TaskExecutor, unlessAborted } from '../../threads/executor.ts';
-import type { ProofResult, ProofTask, ProvingTask, WitnessResult } from '../../threads/tasks.ts';
+import type { Call, CallResult } from '../../threads/calls.ts';
+import { type CallOptions, unlessAborted } from '../../threads/executor.ts';
+import type { ProveResult, ProveStage } from '../../types.ts';
+import type { ProvingThreads, TimedProveOptions } from '../backend.ts';
+import type { ProofRequest } from '../proof-steps.ts';
+import type { ThreadCalls } from '../thread-calls.ts';
+import { type KeyPlan, type PartResult, type PreparedCircuit, partWorkBytes } from './groth16/index.ts';
+import type { WasmHost } from './host.ts';
+import type { Region } from './memory-regions.ts';
+import { QUOTIENT_STAGES } from './quotient/index.ts';
 
 /** Measured cost of computing the quotient, in G1 additions per domain point. */
 const QUOTIENT_COST = 7;
@@ -34,39 +29,36 @@ const QUOTIENT_COST = 7;
  */
 const QUOTIENT_SHARE_MIN = 8192;
 
-export interface ParallelProofOptions extends Pick<RunTaskOptions, 'signal' | 'timeoutMs' | 'onEvent'> {
-  readonly executor: TaskExecutor<ProvingTask>;
-  readonly host: WasmHost;
-  /** Receives the completed fraction of the MSMs. */
-  readonly onProgress?: ((fraction: number) => void) | undefined;
-}
-
 export class ParallelProof {
-  readonly #options: ParallelProofOptions;
-  /** Aborts the remaining tasks when the caller cancels or one task fails. */
+  readonly #threads: ProvingThreads;
+  readonly #host: WasmHost;
+  readonly #options: TimedProveOptions;
+  /** Aborts the remaining calls when the caller cancels or one call fails. */
   readonly #stop = new AbortController();
-  /** For each submitted task, a promise that resolves when the task can no longer write to memory. */
+  /** For each submitted call, a promise that resolves when the call can no longer write to memory. */
   readonly #released: Promise<void>[] = [];
   readonly #regions = new Set<Region>();
   #deadlineMs: number;
 
-  constructor(options: ParallelProofOptions) {
+  constructor(threads: ProvingThreads, host: WasmHost, options: TimedProveOptions) {
+    this.#threads = threads;
+    this.#host = host;
     this.#options = options;
     this.#deadlineMs = performance.now() + options.timeoutMs;
     setMaxListeners(0, this.#stop.signal);
   }
 
   /** Computes and verifies the proof. Time spent waiting for the key to load does not count toward the timeout. */
-  async run(task: ProofTask, plan: KeyPlan, loading: Promise<PreparedCircuit>): Promise<ProveResult> {
-    const { signal, timeoutMs, onEvent } = this.#options;
+  async run(request: ProofRequest, plan: KeyPlan, loading: Promise<PreparedCircuit>): Promise<ProveResult> {
+    const { signal, timeoutMs, onStage } = this.#options;
     const onAbort = (): void => this.#stop.abort();
     if (signal?.aborted) onAbort();
     else signal?.addEventListener('abort', onAbort, { once: true });
     try {
       const areaAt = this.#allocate(plan.proof.work).at;
       let queueMs = 0;
-      const { publicSignals, witnessMs } = await this.#submit<WitnessResult>(
-        { ...task, areaAt, witnessOnly: true },
+      const { publicSignals, witnessMs } = await this.#submit(
+        { kind: 'write-witness', ...request, areaAt },
         {
           accepted: false,
           isUrgent: false,
@@ -79,12 +71,11 @@ export class ParallelProof {
       const circuit = await unlessAborted(loading, signal);
       const provingSinceMs = performance.now();
       this.#deadlineMs += provingSinceMs - waitingSinceMs;
-      onEvent?.({ stage: 'prove' });
+      onStage?.('prove');
       const parts = await this.#computeMsms(circuit, areaAt);
-      const { proof, verifyMs } = await this.#submit<ProofResult>({
+      const { proof, verifyMs } = await this.#submit({
         kind: 'finish',
-        backend: 'wasm',
-        circuit: { ...task.circuit, prepared: circuit },
+        circuit: { ...request.circuit, prepared: circuit },
         parts,
         publicSignals,
       });
@@ -92,7 +83,7 @@ export class ParallelProof {
       return { proof, publicSignals, backend: 'wasm', timings: { queueMs, witnessMs, proveMs, verifyMs } };
     } catch (error) {
       this.#stop.abort();
-      // A task's timeout error quotes the time that remained when the task was submitted. Replace that error with one
+      // A call's timeout error quotes the time that remained when the call was submitted. Replace that error with one
       // that quotes the caller's limit.
       if (ZkraftError.from(error).code !== 'prover_timeout') throw error;
       throw new ZkraftError('prover_timeout', `proving took longer than ${timeoutMs} ms`);
@@ -105,13 +96,8 @@ export class ParallelProof {
 
   /** Computes the quotient and all MSMs for the witness in the proof area at address `areaAt`. */
   async #computeMsms(circuit: PreparedCircuit, areaAt: number): Promise<PartResult[]> {
-    const {
-      executor: { threads },
-      host,
-      onProgress,
-    } = this.#options;
-    const step = <T>(step: ProofStep): Promise<T> =>
-      this.#submit<T>({ kind: 'proof-step', backend: 'wasm', circuit, areaAt, step });
+    const { threads } = this.#threads;
+    const step = { prepared: circuit, areaAt };
 
     const count = Math.min(threads, Math.ceil(circuit.domainSize / QUOTIENT_SHARE_MIN));
     const work = this.#allocate(circuit.quotient.workBytes);
@@ -119,7 +105,7 @@ export class ParallelProof {
       for (const stages of count === 1 ? [QUOTIENT_STAGES] : QUOTIENT_STAGES.map((stage) => [stage])) {
         await Promise.all(
           Array.from({ length: count }, (_, index) =>
-            step({ kind: 'quotient', stages, share: { index, count }, workAt: work.at }),
+            this.#submit({ kind: 'quotient', ...step, stages, share: { index, count }, workAt: work.at }),
           ),
         );
       }
@@ -129,10 +115,10 @@ export class ParallelProof {
     quotient.catch(() => {});
     const initialCosts = new Array<number>(threads).fill(0);
     if (count === 1) initialCosts[0] = QUOTIENT_COST * circuit.domainSize;
-    const parts = await step<ScheduledPart[]>({ kind: 'partition', initialCosts });
+    const parts = await this.#submit({ kind: 'partition', ...step, initialCosts });
     const bytes = Math.max(
       0,
-      ...parts.map(({ name, from, to }) => partWorkBytes(host.kernels, circuit, circuit.tables[name], to - from)),
+      ...parts.map(({ name, from, to }) => partWorkBytes(this.#host.kernels, circuit, circuit.tables[name], to - from)),
     );
     const wanted = Math.min(threads, parts.length);
     // If a single thread computes the quotient, run the MSMs concurrently, provided that their scratch space fits.
@@ -150,9 +136,9 @@ export class ParallelProof {
     const computeParts = async ({ at: workAt }: Region): Promise<void> => {
       for (let part = parts[next++]; part !== undefined; part = parts[next++]) {
         if (part.name === 'h') await quotient;
-        results.push({ name: part.name, point: await step<PlainPoint | null>({ kind: 'msm', part, workAt }) });
+        results.push({ name: part.name, point: await this.#submit({ kind: 'msm', ...step, part, workAt }) });
         finishedCost += part.cost;
-        onProgress?.(Math.min(1, finishedCost / totalCost));
+        this.#options.onProgress?.('prove', Math.min(1, finishedCost / totalCost));
       }
     };
     await Promise.all([quotient, ...scratch.map(computeParts)]);
@@ -163,7 +149,7 @@ export class ParallelProof {
   #tryAllocate(bytes: number, count: number): Region[] {
     const regions: Region[] = [];
     while (regions.length < count) {
-      const region = this.#options.host.tryAllocateArea(bytes);
+      const region = this.#host.tryAllocateArea(bytes);
       if (region === undefined) break;
       this.#regions.add(region);
       regions.push(region);
@@ -171,30 +157,32 @@ export class ParallelProof {
     return regions;
   }
 
-  #submit<T>(task: ProvingTask, overrides: Partial<RunTaskOptions> = {}): Promise<T> {
-    const { executor, onEvent } = this.#options;
+  #submit<C extends Call<ThreadCalls>>(
+    call: C,
+    overrides: Partial<CallOptions<ProveStage>> = {},
+  ): Promise<CallResult<ThreadCalls, C>> {
     let onReleased = (): void => {};
     this.#released.push(new Promise((resolve) => (onReleased = resolve)));
     const timeoutMs = Math.max(1, this.#deadlineMs - performance.now());
-    return executor.run(task, {
+    return this.#threads.run(call, {
       signal: this.#stop.signal,
       timeoutMs,
       accepted: true,
       isUrgent: true,
-      onEvent,
+      onEvent: this.#options.onStage,
       onReleased,
       ...overrides,
-    }) as Promise<T>;
+    });
   }
 
   #allocate(bytes: number): Region {
-    const region = this.#options.host.allocateArea(bytes);
+    const region = this.#host.allocateArea(bytes);
     this.#regions.add(region);
     return region;
   }
 
   #free(region: Region): void {
     this.#regions.delete(region);
-    this.#options.host.freeArea(region);
+    this.#host.freeArea(region);
   }
 }

@@ -1,43 +1,66 @@
 /**
  * Proves one slice (a short run of batch items) inside a thread. Each proof reuses the witness and MSM results of the
- * previous proof. This saved state is called the chain. All proofs of the slice are verified together.
+ * previous proof (see incremental-prover.ts). All proofs of the slice are verified together.
  *
- * An invalid witness fails only its own item. A proof that fails verification may indicate a corrupt chain, which would
- * affect all later proofs. The chain is therefore reset, and the proofs that failed verification are retried once.
+ * An invalid witness fails only its own item. A proof that fails verification may indicate corrupt saved state, which
+ * would affect all later proofs. The state is therefore reset, and the proofs that failed verification are retried once.
  */
 
 import { readFileSync } from 'node:fs';
-import { ZkraftError } from '../../../common/index.ts';
-import { publicSignalsOf, type WasmThread } from './index.ts';
-import { statementInput } from '../../circuits/merkle/statements.ts';
+import { type ErrorJson, ZkraftError } from '../../../common/index.ts';
 import type { Witness } from '../../formats/index.ts';
-import { type ProvedItem, type ProvingTask, type SliceResult, selfCheckError } from '../../threads/tasks.ts';
+import type { Sharing } from '../../types.ts';
 import type { WitnessProvider } from '../../witness/provider.ts';
+import { type ProofInput, selfCheckError, type TimedProof, witnessesOf } from '../proof-steps.ts';
+import { publicSignalsOf } from './groth16/index.ts';
+import type { LoadedCircuit, WasmThread } from './thread.ts';
 
-type SliceTask = Extract<ProvingTask, { readonly kind: 'prove-slice' }>;
-type SliceThread = Pick<WasmThread, 'chain' | 'verifyBatch'>;
+export interface SliceItem {
+  /** Position in the batch, which the item's outcome repeats. */
+  readonly position: number;
+  readonly input: ProofInput;
+}
 
+export interface SliceRequest {
+  readonly circuit: LoadedCircuit;
+  /** Address of the state that each proof saves for the next one. */
+  readonly stateAt: number;
+  /** True if that state is uninitialized or unreliable and must be reset. */
+  readonly isNew: boolean;
+  readonly items: readonly SliceItem[];
+}
+
+interface ProvedItem extends TimedProof {
+  readonly sharing: Sharing;
+}
+
+export type SliceOutcome = Pick<SliceItem, 'position'> & (ProvedItem | { readonly error: ErrorJson });
+
+/** Returns a proof or an error for each item, in order. A `witness_timeout` can end the list early. */
 export async function proveSlice(
-  thread: SliceThread,
+  thread: Pick<WasmThread, 'incremental' | 'verifyBatch'>,
   witnesses: Pick<WitnessProvider, 'createEach' | 'wipe'>,
-  { circuit, chainAt, isNew, items }: SliceTask,
-): Promise<SliceResult> {
+  { circuit, stateAt, isNew, items }: SliceRequest,
+): Promise<SliceOutcome[]> {
   const { prepared, verificationKey, circuitId } = circuit;
-  if (prepared === undefined) throw new ZkraftError('internal', 'the circuit must be prepared before proving');
-  const chain = thread.chain(prepared, chainAt);
-  if (isNew) chain.reset();
+  const prover = thread.incremental(prepared, stateAt);
+  if (isNew) prover.reset();
+  const creators = witnessesOf(
+    witnesses,
+    circuit,
+    items.map(({ input }) => input),
+  );
 
-  const prove = async (request: WitnessRequest): Promise<ProvedItem> => {
+  const prove = async (i: number): Promise<ProvedItem> => {
     const [startedAtMs, cpuBeforeMs] = [performance.now(), threadCpuMs()];
-    const witness: Witness = await request.create();
+    const witness = await (creators[i] as () => Promise<Witness>)();
     try {
       const witnessDoneAtMs = performance.now();
       const publicSignals = publicSignalsOf(prepared, witness);
-      const { proof, sharing } = chain.prove(witness);
+      const { proof, sharing } = prover.prove(witness);
       return {
         proof,
         publicSignals,
-        ...(request.leafIndex === undefined ? {} : { leafIndex: request.leafIndex }),
         witnessMs: witnessDoneAtMs - startedAtMs,
         proveMs: performance.now() - witnessDoneAtMs,
         verifyMs: 0,
@@ -48,13 +71,12 @@ export async function proveSlice(
     }
   };
 
-  const requests = witnessRequests(witnesses, circuit, items);
   const results = new Map<number, ProvedItem | ZkraftError>();
   const proveAll = async (indices: readonly number[]): Promise<number[]> => {
     const proved: number[] = [];
     for (const i of indices) {
       try {
-        results.set(i, await prove(requests[i] as WitnessRequest));
+        results.set(i, await prove(i));
         proved.push(i);
       } catch (error) {
         results.set(i, ZkraftError.from(error));
@@ -75,34 +97,18 @@ export async function proveSlice(
     return bad.map(({ index }) => proved[index] as number);
   };
 
-  const invalid = await proveAll(requests.map((_, i) => i));
+  const invalid = await proveAll([...items.keys()]);
   if (invalid.length > 0) {
-    chain.reset();
+    prover.reset();
     for (const i of await proveAll(invalid)) {
       results.set(i, selfCheckError(circuitId));
-      chain.reset();
+      prover.reset();
     }
   }
-  return requests.slice(0, results.size).map((_, i) => {
+  return items.slice(0, results.size).map(({ position }, i) => {
     const result = results.get(i) as ProvedItem | ZkraftError;
-    return result instanceof ZkraftError ? { error: result.toJSON() } : result;
+    return result instanceof ZkraftError ? { position, error: result.toJSON() } : { position, ...result };
   });
-}
-
-interface WitnessRequest {
-  readonly create: () => Promise<Witness>;
-  readonly leafIndex: number | undefined;
-}
-
-export function witnessRequests(
-  witnesses: Pick<WitnessProvider, 'createEach'>,
-  circuit: SliceTask['circuit'],
-  items: SliceTask['items'],
-): WitnessRequest[] {
-  const statements = items.kind === 'merkle' ? items.statements : [];
-  return witnesses
-    .createEach(circuit, items.kind === 'inputs' ? items.inputs : statements.map(statementInput))
-    .map((create, i) => ({ create, leafIndex: statements[i]?.path.leafIndex }));
 }
 
 type ThreadUsage = () => { readonly user: number; readonly system: number };

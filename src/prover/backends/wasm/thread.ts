@@ -1,32 +1,23 @@
 /**
- * The worker-thread side of the `wasm` backend. Each thread runs key preparation and proving steps on the shared
- * memory, and has its own verifier. Each task includes the memory addresses of its data, so the thread keeps
- * no state for proving keys.
+ * The kernels and the verifier of one thread. The kernels work on the memory that all threads share. Each call includes
+ * the addresses of its data, so the thread keeps no state for proving keys.
  */
-
-import { invariant, ZkraftError } from '../../../common/index.ts';
-import type { ProverBackend, ProvingKey, UncheckedClaim } from '../backend.ts';
 import type { Groth16Proof, VerificationKey, Witness } from '../../formats/index.ts';
 import { instantiateKernels, type KernelModule, type Kernels } from '../../kernels/index.ts';
-import type { BadProof } from '../../types.ts';
+import { handleCall } from '../../threads/calls.ts';
+import type { BadProof, UncheckedClaim } from '../../types.ts';
+import type { ThreadVerifier } from '../proof-steps.ts';
+import type { SharedCircuit } from '../shared-circuits.ts';
 import {
   blindMsms,
-  computeMsm,
-  type KeyPlan,
-  type MsmPart,
+  type PrepareCalls,
   type PreparedCircuit,
-  type PrepareTask,
-  partitionMsms,
+  prepareCalls,
   proveGroth16,
-  publicSignalsOf,
-  runPrepareTask,
-  scalarsOffset,
   type WitnessMsms,
-  writeWitness,
 } from './groth16/index.ts';
-import { type ChainedProof, ProofChain } from './incremental-prover.ts';
-import { createLaneHash } from './lane-hash.ts';
-import { type QuotientStage, runQuotientStage, type Share } from './quotient/index.ts';
+import { type IncrementalProof, IncrementalProver } from './incremental-prover.ts';
+import type { PrepareRunner } from './loaded-key.ts';
 import { Verifier, verifyBatchWithRecheck, verifyWithRecheck } from './verifier.ts';
 
 /** The data that each thread receives at startup. */
@@ -37,26 +28,17 @@ export interface WasmThreadData {
   readonly memory: WebAssembly.Memory;
 }
 
-/** A step of a proof that is divided among threads. `workAt` is the address of scratch space. */
-export type ProofStep =
-  /** Returns the result of `partitionMsms`. */
-  | { readonly kind: 'partition'; readonly initialCosts: readonly number[] }
-  /** Runs one thread's share of the given quotient stages. All shares of one proof must have the same `workAt`. */
-  | {
-      readonly kind: 'quotient';
-      readonly stages: readonly QuotientStage[];
-      readonly share: Share;
-      readonly workAt: number;
-    }
-  /** Returns the result of a part of an MSM. */
-  | { readonly kind: 'msm'; readonly part: MsmPart; readonly workAt: number };
+/** A circuit whose proving key has been loaded into the shared memory. */
+export interface LoadedCircuit extends SharedCircuit {
+  readonly prepared: PreparedCircuit;
+}
 
-/** An incremental prover for similar witnesses; see proof-chain.ts. */
-export type Chain = Pick<ProofChain, 'reset'> & { readonly prove: (witness: Witness) => ChainedProof };
-
-export class WasmThread implements ProverBackend {
-  readonly name = 'wasm';
-  readonly #kernels: Kernels;
+export class WasmThread implements ThreadVerifier {
+  readonly kernels: Kernels;
+  /** The handlers that load and precompute proving keys. */
+  readonly prepareCalls: PrepareCalls;
+  /** Loads proving keys directly on this thread, for `WasmHost.use`. */
+  readonly runner: PrepareRunner = { concurrency: 1, run: (call) => handleCall(this.prepareCalls, call) };
   readonly #verifier: Verifier;
 
   static async create(data: WasmThreadData): Promise<WasmThread> {
@@ -65,60 +47,29 @@ export class WasmThread implements ProverBackend {
   }
 
   constructor(kernels: Kernels, verifier: Verifier) {
-    this.#kernels = kernels;
+    this.kernels = kernels;
+    this.prepareCalls = prepareCalls(kernels, verifier);
     this.#verifier = verifier;
   }
 
-  async warm(verificationKey?: VerificationKey): Promise<void> {
-    if (verificationKey) this.#verifier.prepare(verificationKey);
+  /** Returns an unverified proof, computed in the proof area at address `areaAt`. */
+  prove(circuit: PreparedCircuit, witness: Witness, areaAt: number): Groth16Proof {
+    return proveGroth16(this.kernels, circuit, witness, areaAt, { curve: this.#verifier });
   }
 
-  async prove(key: ProvingKey, witness: Witness): Promise<{ proof: Groth16Proof; publicSignals: readonly string[] }> {
-    const { prepared } = key;
-    invariant(
-      prepared?.areaAt !== undefined,
-      'the wasm backend requires a prepared circuit and working memory for the proof',
-    );
-    const publicSignals = publicSignalsOf(prepared.circuit, witness);
-    const proof = proveGroth16(this.#kernels, prepared.circuit, witness, prepared.areaAt, { curve: this.#verifier });
-    return { proof, publicSignals };
+  /** Returns an incremental prover that continues from the state at address `stateAt`. */
+  incremental(circuit: PreparedCircuit, stateAt: number): { reset(): void; prove(witness: Witness): IncrementalProof } {
+    const prover = new IncrementalProver(this.kernels, circuit, stateAt);
+    return { reset: () => prover.reset(), prove: (witness) => prover.prove(witness, { curve: this.#verifier }) };
   }
 
-  /** Starts a multi-threaded proof: writes the witness to the proof area at `areaAt` and returns the public signals. */
-  begin(header: Pick<KeyPlan, 'wires' | 'publics'>, witness: Witness, areaAt: number): string[] {
-    writeWitness(this.#kernels, header, witness, areaAt);
-    return publicSignalsOf(header, witness);
-  }
-
-  /** Runs a step of the multi-threaded proof whose proof area is at address `areaAt`. */
-  runStep(circuit: PreparedCircuit, step: ProofStep, areaAt: number): unknown {
-    const kernels = this.#kernels;
-    switch (step.kind) {
-      case 'partition':
-        return partitionMsms(kernels, circuit, areaAt, step.initialCosts);
-      case 'quotient': {
-        const addresses = { witness: areaAt, out: areaAt + circuit.proof.quotient, work: step.workAt };
-        for (const stage of step.stages) runQuotientStage(kernels, circuit.quotient, stage, step.share, addresses);
-        return undefined;
-      }
-      case 'msm':
-        return computeMsm(kernels, circuit, step.part, areaAt + scalarsOffset(circuit, step.part.name), step.workAt)
-          .point;
-    }
-  }
-
-  /**
-   * Returns an incremental prover for this thread that continues from the state stored at address `at` (see
-   * proof-chain.ts).
-   */
-  chain(circuit: PreparedCircuit, at: number): Chain {
-    const chain = new ProofChain(this.#kernels, circuit, at);
-    return { reset: () => chain.reset(), prove: (witness) => chain.prove(witness, { curve: this.#verifier }) };
-  }
-
-  /** Builds a proof from unblinded MSM results. */
+  /** Builds an unverified proof from unblinded MSM results. */
   blind(circuit: PreparedCircuit, msms: WitnessMsms): Groth16Proof {
     return blindMsms(circuit, msms, { curve: this.#verifier });
+  }
+
+  async warm(verificationKey: VerificationKey): Promise<void> {
+    this.#verifier.prepare(verificationKey);
   }
 
   async verify(verificationKey: unknown, proof: unknown, publicSignals: unknown): Promise<boolean> {
@@ -128,14 +79,4 @@ export class WasmThread implements ProverBackend {
   async verifyBatch(verificationKey: unknown, items: readonly UncheckedClaim[]): Promise<BadProof[]> {
     return verifyBatchWithRecheck((...claims) => this.#verifier.verifyBatch(...claims), verificationKey, items);
   }
-
-  prepare(task: PrepareTask): Promise<unknown> {
-    return runPrepareTask(this.#kernels, this.#verifier, task);
-  }
-}
-
-/** Returns `thread`, or throws `internal` if this thread does not run the `wasm` backend. */
-export function requireWasmThread(thread: WasmThread | undefined): WasmThread {
-  if (thread) return thread;
-  throw new ZkraftError('internal', 'this task requires a thread that runs the wasm backend');
 }

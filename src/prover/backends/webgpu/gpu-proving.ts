@@ -1,233 +1,95 @@
 /**
- * GPU-assisted proving. CPU threads generate witnesses, the GPU computes the MSMs in batches, and CPU threads apply the
- * blinding factors r and s and verify the proofs. The GPU therefore never sees r or s, and GPU errors cannot reach the
- * caller as invalid proofs.
+ * Proves one group of inputs with a GPU. CPU threads generate the witnesses, the GPU computes the MSMs, and CPU threads
+ * apply the blinding factors r and s and verify the proofs. The GPU therefore never sees r or s, and its errors cannot
+ * reach the caller as invalid proofs.
  */
+import { type ErrorJson, invariant, ZkraftError } from '../../../common/index.ts';
+import { G1_BYTES, G2_BYTES, readRange } from '../../formats/index.ts';
+import type { ProveResult } from '../../types.ts';
+import { divide, PROVE_TIMEOUT_MS, type ProvingThreads } from '../backend.ts';
+import type { ProofInput } from '../proof-steps.ts';
+import type { LoadedCircuit } from '../wasm/index.ts';
+import { MSM_RESULT_BYTES, type WitnessItem } from './assist-calls.ts';
+import type { GpuHost } from './host/index.ts';
 
-import { invariant, ZkraftError } from '../../../common/index.ts';
-import { type PlainPoint, publicSignalsOf, type WasmThread, type WitnessMsms } from '../wasm/index.ts';
-import type { GpuCalls, GpuHost } from './host/index.ts';
-import type { G1Point, G2Point } from '../../bn254/index.ts';
-import {
-  G1_BYTES,
-  G2_BYTES,
-  readG1Montgomery,
-  readG2Montgomery,
-  readRange,
-  viewOf,
-  type Witness,
-} from '../../formats/index.ts';
-import type { TaskExecutor } from '../../threads/executor.ts';
-import type {
-  BlindSliceResult,
-  ProvingTask,
-  SharedCircuit,
-  WitnessItem,
-  WitnessSliceResult,
-} from '../../threads/tasks.ts';
-import type { WitnessProvider } from '../../witness/provider.ts';
-import { witnessRequests } from '../wasm/slice.ts';
-import type { BatchSlice } from '../../batch/sources.ts';
-
-/** Size of the MSM results for one witness: the points A, B2 and C + H, in zkey encoding. */
-export const MSM_RESULT_BYTES = 2 * G1_BYTES + G2_BYTES;
-
-/** A device that computes the Groth16 MSMs for batches of witnesses. */
-export interface MsmAccelerator {
-  /** Human-readable device name. */
-  readonly name: string | undefined;
-  /** True if the device is initialized. */
-  readonly isOpen: boolean;
-  /** Initializes the device, which can take seconds. Resolves to false if it is unavailable. */
-  open(): Promise<boolean>;
-  /**
-   * Computes the MSMs for `count` concatenated witnesses (32 little-endian bytes per wire), loading the circuit's key
-   * if necessary. The result has `MSM_RESULT_BYTES` bytes per witness. On rejection, the caller falls back to the CPU.
-   */
-  msms(circuit: SharedCircuit, witnesses: Uint8Array, count: number, signal?: AbortSignal): Promise<MsmBatchResult>;
-  close(): Promise<void>;
-}
-
-export interface MsmBatchResult {
-  readonly msms: Uint8Array;
-  /** Milliseconds that the device spent on the request, excluding time in the queue. */
-  readonly ms: number;
-}
-
-type WitnessTask = Extract<ProvingTask, { readonly kind: 'witness-slice' }>;
-type BlindTask = Extract<ProvingTask, { readonly kind: 'blind-slice' }>;
+/** Maximum number of inputs in one call to a thread, so that other requests do not wait long. */
+const SLICE_ITEMS = 16;
 
 /**
- * Generates and concatenates the witnesses for a group of batch items. Runs in a proving thread. An item that fails
- * gets an error entry and adds no witness bytes.
+ * Computes the MSMs for `count` concatenated witnesses (32 little-endian bytes per wire). The result has
+ * `MSM_RESULT_BYTES` bytes per witness, and `ms` is the device's time in milliseconds, excluding time in the queue.
  */
-export async function generateSliceWitnesses(
-  witnesses: Pick<WitnessProvider, 'createEach' | 'wipe'>,
-  { circuit, items, target }: WitnessTask,
-): Promise<WitnessSliceResult> {
-  const { prepared } = circuit;
-  invariant(prepared !== undefined, 'the circuit must be prepared before proving');
-  const requests = witnessRequests(witnesses, circuit, items);
-  const witnessBytes = prepared.wires * 32;
-  let count = 0;
-  const generated: WitnessSliceResult['items'][number][] = [];
-  for (const request of requests) {
-    const startedAtMs = performance.now();
-    let witness: Witness | undefined;
-    try {
-      witness = await request.create();
-      target.set(witness.values, count * witnessBytes);
-      const publicSignals = publicSignalsOf(prepared, witness);
-      count += 1;
-      generated.push({
-        publicSignals,
-        ...(request.leafIndex === undefined ? {} : { leafIndex: request.leafIndex }),
-        witnessMs: performance.now() - startedAtMs,
-      });
-    } catch (error) {
-      // Fail the whole slice, so that it is retried on the CPU, where each timeout is reported immediately.
-      if (ZkraftError.from(error).code === 'witness_timeout') throw error;
-      generated.push({ error: ZkraftError.from(error).toJSON() });
-    } finally {
-      witness?.values.fill(0);
-    }
-  }
-  witnesses.wipe();
-  return { items: generated };
-}
-
-/**
- * Turns MSM results into proofs by applying the blinding factors r and s, then verifies the proofs. Runs in a proving
- * thread. The entry for an invalid proof is undefined.
- */
-export async function blindSlice(
-  thread: Pick<WasmThread, 'blind' | 'verifyBatch'>,
-  { circuit, msms, items, gpuMs }: BlindTask,
-): Promise<BlindSliceResult> {
-  const { prepared, verificationKey } = circuit;
-  invariant(prepared !== undefined, 'the circuit must be prepared before proving');
-  const startedAtMs = performance.now();
-  const proofs = items.map((_, i) => {
-    const encoded = msms.subarray(i * MSM_RESULT_BYTES, (i + 1) * MSM_RESULT_BYTES);
-    const points = readMsmResult(encoded);
-    return points && thread.blind(prepared, points);
-  });
-  const blindedAtMs = performance.now();
-  const blindedIndices = [...proofs.keys()].filter((i) => proofs[i] !== undefined);
-  const claims = blindedIndices.map((i) => ({
-    proof: proofs[i],
-    publicSignals: (items[i] as WitnessItem).publicSignals,
-  }));
-  const bad = claims.length === 0 ? [] : await thread.verifyBatch(verificationKey, claims);
-  const badItems = new Set(bad.map(({ index }) => blindedIndices[index]));
-  const fraction = 1 / items.length;
-  const [blindMs, verifyMs] = [(blindedAtMs - startedAtMs) * fraction, (performance.now() - blindedAtMs) * fraction];
-  return items.map((item, i): BlindSliceResult[number] => {
-    const proof = proofs[i];
-    if (proof === undefined || badItems.has(i)) return undefined;
-    const { publicSignals, leafIndex, witnessMs } = item;
-    return {
-      proof,
-      publicSignals,
-      ...(leafIndex === undefined ? {} : { leafIndex }),
-      witnessMs,
-      proveMs: gpuMs + blindMs,
-      verifyMs,
-    };
-  });
-}
-
-/**
- * Decodes the three MSM points of one witness, or returns undefined if a coordinate is not below the field modulus.
- * Points that are not on the curve are detected later, when the proof is verified.
- */
-function readMsmResult(bytes: Uint8Array): WitnessMsms | undefined {
-  const view = viewOf(bytes);
-  const g1 = (at: number): PlainPoint | null | undefined => plainG1(readG1Montgomery(view, at));
-  const [a, c] = [g1(0), g1(G1_BYTES + G2_BYTES)];
-  const b2 = plainG2(readG2Montgomery(view, G1_BYTES));
-  if (a === undefined || b2 === undefined || c === undefined) return undefined;
-  return { a, b2, c };
-}
-
-const plainG1 = (point: G1Point | undefined): PlainPoint | null | undefined => point && { x: [point.x], y: [point.y] };
-const plainG2 = (point: G2Point | undefined): PlainPoint | null | undefined =>
-  point && { x: [point.x.c0, point.x.c1], y: [point.y.c0, point.y.c1] };
-
-const SLICE_TIMEOUT_MS = 600_000;
+export type ComputeMsms = (
+  circuit: LoadedCircuit,
+  witnesses: Uint8Array,
+  count: number,
+  signal: AbortSignal,
+) => Promise<{ readonly msms: Uint8Array; readonly ms: number }>;
 
 export interface GpuProvingContext {
-  readonly executor: TaskExecutor<ProvingTask>;
-  readonly circuit: SharedCircuit;
+  readonly threads: ProvingThreads;
+  readonly circuit: LoadedCircuit;
   readonly signal: AbortSignal;
-  readonly gpu: MsmAccelerator;
+  readonly computeMsms: ComputeMsms;
 }
 
-/** Results in item order. An entry is undefined if its proof failed verification and must be redone on the CPU. */
-export type GpuProofs = readonly (
-  | BlindSliceResult[number]
-  | Extract<WitnessSliceResult['items'][number], { error: unknown }>
-)[];
-
-export interface ProvedSlices {
-  readonly proofs: readonly GpuProofs[];
-  /** GPU time per proof in milliseconds. Undefined if no item had a valid witness. */
-  readonly gpuMs: number | undefined;
-}
-
-/** Proves slices with GPU assistance. Rejects without partial results if the GPU or a thread fails. */
-export async function proveWithGpu(context: GpuProvingContext, slices: readonly BatchSlice[]): Promise<ProvedSlices> {
-  const { executor, circuit, signal, gpu } = context;
-  const limits = { signal, timeoutMs: SLICE_TIMEOUT_MS, accepted: true };
+/**
+ * Returns, for each input, its proof or the error of its witness. An entry is undefined if its proof failed
+ * verification. Rejects without partial results if the GPU or a thread fails.
+ */
+export async function proveWithGpu(
+  { threads, circuit, signal, computeMsms }: GpuProvingContext,
+  inputs: readonly ProofInput[],
+): Promise<(ProveResult | ZkraftError | undefined)[]> {
+  const limits = { signal, timeoutMs: PROVE_TIMEOUT_MS, accepted: true };
   const witnessBytes = circuit.key.header.wires * 32;
-  const targets = slices.map(({ from, to }) => new Uint8Array(new SharedArrayBuffer((to - from) * witnessBytes)));
+  const slices = divide(inputs, Math.min(SLICE_ITEMS, Math.ceil(inputs.length / Math.max(1, threads.threads))));
+  const targets = slices.map(({ length }) => new Uint8Array(new SharedArrayBuffer(length * witnessBytes)));
   const released: Promise<void>[] = [];
-  let witnessSlices: WitnessSliceResult[];
-  let generated: WitnessItem[][];
+  let generated: (WitnessItem | { readonly error: ErrorJson })[];
   let witnesses: Buffer;
   try {
-    witnessSlices = await Promise.all(
-      slices.map(async ({ window, from, to }, i) => {
-        const [items, target] = [window.items(from, to), targets[i] as Uint8Array];
-        const task: WitnessTask = { kind: 'witness-slice', backend: 'wasm', circuit, items, target };
+    const results = await Promise.all(
+      slices.map((inputs, i) => {
         let onReleased = (): void => {};
         released.push(new Promise((resolve) => (onReleased = resolve)));
-        return (await executor.run(task, { ...limits, onReleased })) as WitnessSliceResult;
+        const target = targets[i] as Uint8Array;
+        return threads.run({ kind: 'witness-slice', circuit, inputs, target }, { ...limits, onReleased });
       }),
     );
-    generated = witnessSlices.map(({ items }) => items.filter((item): item is WitnessItem => !('error' in item)));
+    generated = results.flat();
     witnesses = Buffer.concat(
-      targets.map((target, i) => target.subarray(0, (generated[i]?.length ?? 0) * witnessBytes)),
+      results.map((items, i) => (targets[i] as Uint8Array).subarray(0, items.filter(hasWitness).length * witnessBytes)),
     );
   } finally {
-    // After a failure, other threads can still write witnesses until the executor releases their tasks.
+    // After a failure, other threads can still write witnesses until their calls are released.
     await Promise.all(released);
     for (const { buffer } of targets) new BigUint64Array(buffer).fill(0n);
   }
-  const count = witnesses.length / witnessBytes;
-  if (count === 0) return { proofs: witnessSlices.map(({ items }) => items as GpuProofs), gpuMs: undefined };
 
-  let response: MsmBatchResult;
-  try {
-    response = await gpu.msms(circuit, witnesses, count, signal);
-  } finally {
-    witnesses.fill(0);
-  }
-  const gpuMs = response.ms / count;
-  let at = 0;
-  const proofs = witnessSlices.map(async ({ items }, i): Promise<GpuProofs> => {
-    const sliceItems = generated[i] as WitnessItem[];
-    const msms = response.msms.slice(at * MSM_RESULT_BYTES, (at + sliceItems.length) * MSM_RESULT_BYTES);
-    at += sliceItems.length;
-    const task: BlindTask = { kind: 'blind-slice', backend: 'wasm', circuit, msms, items: sliceItems, gpuMs };
-    const blinded = sliceItems.length === 0 ? [] : ((await executor.run(task, limits)) as BlindSliceResult);
-    let next = 0;
-    return items.map((item) => ('error' in item ? item : blinded[next++]));
+  const valid = generated.filter(hasWitness);
+  const { msms, ms } =
+    valid.length === 0
+      ? { msms: new Uint8Array(), ms: 0 }
+      : await computeMsms(circuit, witnesses, valid.length, signal).finally(() => witnesses.fill(0));
+  let end = 0;
+  const blinding = divide(valid, slices[0]?.length ?? 1).map((items) => {
+    const start = end;
+    end += items.length * MSM_RESULT_BYTES;
+    const gpuMs = ms / valid.length;
+    return threads.run({ kind: 'blind-slice', circuit, msms: msms.slice(start, end), items, gpuMs }, limits);
   });
-  return { proofs: await Promise.all(proofs), gpuMs };
+  const proofs = (await Promise.all(blinding)).flat();
+  return generated.map((item) => {
+    if (!hasWitness(item)) return ZkraftError.fromJSON(item.error);
+    const proved = proofs.shift();
+    if (proved === undefined) return undefined;
+    const { proof, publicSignals, ...timings } = proved;
+    return { proof, publicSignals, backend: 'webgpu', timings: { queueMs: 0, ...timings } };
+  });
 }
 
-type GpuMsmResults = NonNullable<GpuCalls['msm']['result']>;
+const hasWitness = (item: WitnessItem | { readonly error: ErrorJson }): item is WitnessItem => !('error' in item);
 
 /** Order and sizes of the points in the MSM result of one witness. */
 const MSM_LAYOUT = [
@@ -236,67 +98,23 @@ const MSM_LAYOUT = [
   ['c', G1_BYTES],
 ] as const;
 
-/** Computes MSMs in the GPU child process. Sends a proving key to that process only if the key is not loaded there. */
-export class GpuAccelerator implements MsmAccelerator {
-  readonly #host: GpuHost;
-  readonly #onWarning: (message: string) => void;
-
-  constructor(host: GpuHost, onWarning: (message: string) => void = () => {}) {
-    this.#host = host;
-    this.#onWarning = onWarning;
-  }
-
-  get name(): string | undefined {
-    return this.#host.device;
-  }
-
-  get isOpen(): boolean {
-    return this.#host.isOpen;
-  }
-
-  open(): Promise<boolean> {
-    return this.#host.run('report', null).then(
-      () => true,
-      () => false,
-    );
-  }
-
-  async msms(
-    circuit: SharedCircuit,
-    witnesses: Uint8Array,
-    count: number,
-    signal?: AbortSignal,
-  ): Promise<MsmBatchResult> {
-    const { digest } = circuit;
-    try {
-      const args = { digest, witnesses };
-      let response = await this.#host.run('msm', args, { signal });
-      if (response === null) {
-        await this.#host.run('load-key', { digest, zkey: readRange(circuit.key.file).slice() }, { signal });
-        response = await this.#host.run('msm', args, { signal });
+/** Computes MSMs in the GPU process. Sends a proving key to that process only if the key is not loaded there. */
+export const computeMsmsIn =
+  (gpu: GpuHost): ComputeMsms =>
+  async ({ digest, key }, witnesses, count, signal) => {
+    let response = await gpu.run('msm', { digest, witnesses }, { signal });
+    if (response === null) {
+      await gpu.run('load-key', { digest, zkey: readRange(key.file).slice() }, { signal });
+      response = await gpu.run('msm', { digest, witnesses }, { signal });
+    }
+    invariant(response !== null, 'the GPU process must still hold the proving key that it has just loaded');
+    const msms = new Uint8Array(count * MSM_RESULT_BYTES);
+    let at = 0;
+    for (let i = 0; i < count; i++) {
+      for (const [name, bytes] of MSM_LAYOUT) {
+        msms.set(response[name].subarray(i * bytes, (i + 1) * bytes), at);
+        at += bytes;
       }
-      invariant(response !== null, 'the GPU process must still hold the proving key that it has just loaded');
-      return { msms: interleaveByWitness(response, count), ms: response.ms };
-    } catch (thrown) {
-      const error = ZkraftError.from(thrown);
-      if (!signal?.aborted) this.#onWarning(`GPU proving failed for ${circuit.circuitId}: ${error.message}`);
-      throw error;
     }
-  }
-
-  async close(): Promise<void> {
-    await this.#host.close();
-  }
-}
-
-function interleaveByWitness(msms: GpuMsmResults, count: number): Uint8Array {
-  const all = new Uint8Array(count * MSM_RESULT_BYTES);
-  let at = 0;
-  for (let i = 0; i < count; i++) {
-    for (const [name, bytes] of MSM_LAYOUT) {
-      all.set(msms[name].subarray(i * bytes, (i + 1) * bytes), at);
-      at += bytes;
-    }
-  }
-  return all;
-}
+    return { msms, ms: response.ms };
+  };

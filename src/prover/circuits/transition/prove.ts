@@ -1,6 +1,6 @@
 /** Proves a chain of links with a local prover. */
 import { type Groth16Proof, ZkraftError } from '../../../common/index.ts';
-import { proveSequentially } from '../../backends/wasm/batch-run.ts';
+import { proveSequentially } from '../../backends/backend.ts';
 import type { BatchOptions, CircuitArtifacts, Prover } from '../../types.ts';
 import { linkPublicSignals, type TransitionLink, transitionCalldata } from './link.ts';
 import type { PlannedLink } from './plan.ts';

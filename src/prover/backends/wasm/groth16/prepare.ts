@@ -1,5 +1,5 @@
 /**
- * The tasks that load a proving key and precompute its tables. The tasks can run on any thread; see ../loaded-key.ts.
+ * The calls that load a proving key and precompute its tables. The calls can run on any thread; see ../loaded-key.ts.
  */
 import { createHash } from 'node:crypto';
 import { ZkraftError } from '../../../../common/index.ts';
@@ -24,59 +24,63 @@ import type { Verifier } from '../verifier.ts';
 import { pointSource } from './circuit.ts';
 import { hasPassedSubgroupCheck, recordSubgroupCheck } from './subgroup-cache.ts';
 
-/** A step of key preparation. `workAt` is the address of the task's scratch space. */
-export type PrepareTask =
-  /** Checks that the header's G1 and G2 points for beta encode the same scalar, and likewise for delta. */
-  | { readonly kind: 'check-header'; readonly key: ZkeyFile; readonly verificationKey: VerificationKey }
-  /** Returns the number of finite points in each source. */
-  | { readonly kind: 'count-points'; readonly sources: readonly PointSource[] }
-  /** Validates points and stores them in `table`. Returns a warning if the subgroup check cache cannot be written. */
-  | {
-      readonly kind: 'read-points';
-      readonly source: PointSource;
-      readonly table: PointTable;
-      readonly checksSubgroup: boolean;
-      readonly cacheDir: string | undefined;
-      readonly workAt: number;
-    }
-  /** Validates the coefficients and returns the size in bytes of the quotient tables. */
-  | { readonly kind: 'measure-quotient'; readonly key: ZkeyFile }
-  /** Writes the quotient tables at address `at` and returns their `QuotientPlan`. */
-  | { readonly kind: 'write-quotient'; readonly key: ZkeyFile; readonly at: number; readonly workAt: number }
-  /** Fills `table` with multiples of the points in `source`. */
-  | { readonly kind: 'precompute'; readonly table: PointTable; readonly source: PointTable; readonly workAt: number };
-
 /** Number of coefficient entries per read from the file. */
 const CHUNK_ENTRIES = 4096;
 
-/** Runs a task and returns the result that `PrepareTask` describes. Rejects with `zkey_invalid` or `key_refused`. */
-export async function runPrepareTask(kernels: Kernels, verifier: Verifier, task: PrepareTask): Promise<unknown> {
-  switch (task.kind) {
-    case 'check-header':
-      for (const name of ['beta', 'delta'] as const) {
-        if (!verifier.matchesKeyPoint(task.verificationKey, name, task.key.header[`${name}1`])) {
-          rejectPoint(`${name}2`, `does not match ${name}1`, 'key_refused');
-        }
+type OfKey = {
+  readonly key: ZkeyFile;
+};
+
+type WithScratch = {
+  /** Address of the call's scratch space. */
+  readonly workAt: number;
+};
+
+type ReadPoints = WithScratch & {
+  readonly source: PointSource;
+  readonly table: PointTable;
+  readonly checksSubgroup: boolean;
+  readonly cacheDir: string | undefined;
+};
+
+/** The handlers of key preparation. They throw `zkey_invalid` or `key_refused`. */
+export const prepareCalls = (kernels: Kernels, verifier: Verifier) => ({
+  /** Checks that the header's G1 and G2 points for beta encode the same scalar, and likewise for delta. */
+  'check-header'({ key, verificationKey }: OfKey & { readonly verificationKey: VerificationKey }): void {
+    for (const name of ['beta', 'delta'] as const) {
+      if (!verifier.matchesKeyPoint(verificationKey, name, key.header[`${name}1`])) {
+        rejectPoint(`${name}2`, `does not match ${name}1`, 'key_refused');
       }
-      return undefined;
-    case 'count-points':
-      return task.sources.map(countFinitePoints);
-    case 'read-points':
-      return task.checksSubgroup
-        ? readG2Points(kernels, task)
-        : readPoints(kernels, task.source, task.table, task.workAt);
-    case 'measure-quotient':
-      return quotientBuilder(kernels, task.key).planBytes;
-    case 'write-quotient':
-      return quotientBuilder(kernels, task.key).write(kernels, task.at, task.workAt);
-    case 'precompute':
-      return precomputeMultiples(kernels, task.table, task.source, task.workAt);
-  }
-}
+    }
+  },
+
+  /** Returns the number of finite points in each source. */
+  'count-points': ({ sources }: { readonly sources: readonly PointSource[] }) => sources.map(countFinitePoints),
+
+  /** Validates points and stores them in `table`. Returns a warning if the subgroup check cache cannot be written. */
+  async 'read-points'(call: ReadPoints): Promise<string | undefined> {
+    if (call.checksSubgroup) return await readG2Points(kernels, call);
+    readPoints(kernels, call.source, call.table, call.workAt);
+    return undefined;
+  },
+
+  /** Validates the coefficients and returns the size in bytes of the quotient tables. */
+  'measure-quotient': ({ key }: OfKey) => quotientBuilder(kernels, key).planBytes,
+
+  /** Writes the quotient tables at address `at`. */
+  'write-quotient': ({ key, at, workAt }: OfKey & WithScratch & { readonly at: number }) =>
+    quotientBuilder(kernels, key).write(kernels, at, workAt),
+
+  /** Fills `table` with multiples of the points in `source`. */
+  precompute: ({ table, source, workAt }: WithScratch & { readonly table: PointTable; readonly source: PointTable }) =>
+    precomputeMultiples(kernels, table, source, workAt),
+});
+
+export type PrepareCalls = ReturnType<typeof prepareCalls>;
 
 async function readG2Points(
   kernels: Kernels,
-  { source, table, cacheDir, workAt }: Extract<PrepareTask, { kind: 'read-points' }>,
+  { source, table, cacheDir, workAt }: ReadPoints,
 ): Promise<string | undefined> {
   const hash = cacheDir === undefined ? undefined : createHash('sha512-256');
   readPoints(kernels, source, table, workAt, hash);

@@ -15,7 +15,7 @@ import { SupervisedProcess } from './supervised-process.ts';
 
 export interface GpuHostOptions {
   /** Substring of the name of the adapter to use. By default, WebGPU is asked for a high-performance adapter. */
-  readonly adapter?: string;
+  readonly adapter?: string | undefined;
   /** Options for Dawn, the WebGPU implementation, such as `backend=null`. */
   readonly dawn?: readonly string[];
   /** Maximum number of queued calls, excluding the running call. Default 64. */
@@ -30,7 +30,7 @@ export interface GpuHostOptions {
    */
   readonly backoff?: BackoffOptions;
   /** Receives the child process's filtered standard error output and the reasons for its failures. */
-  readonly onWarning?: (message: string) => void;
+  readonly onWarning?: ((message: string) => void) | undefined;
   /** Entry module of the child process. Tests override the default, `gpu-process.js`. */
   readonly file?: URL;
 }

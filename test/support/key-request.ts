@@ -1,12 +1,7 @@
-/** Helpers for loading a proving key into a `WasmHost` on the test thread. */
+/** Builds the requests with which tests load a proving key into a `WasmHost`. */
 
-import type { KeyRequest, PrepareRunner, WasmThread } from '../../src/prover/backends/wasm/index.ts';
+import type { KeyRequest } from '../../src/prover/backends/wasm/index.ts';
 import { type BinaryFile, openZkey, verificationKeyFromZkey } from '../../src/prover/formats/index.ts';
-
-export const prepareTaskRunner = (thread: WasmThread): PrepareRunner => ({
-  concurrency: 1,
-  run: (task) => thread.prepare(task),
-});
 
 const verificationKeys = new WeakMap<BinaryFile, KeyRequest['verificationKey']>();
 

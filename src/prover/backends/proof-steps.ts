@@ -1,0 +1,113 @@
+/** The steps before and after proving that all backends share: obtaining the witness, and verifying the new proof. */
+import { ZkraftError } from '../../common/index.ts';
+import {
+  type BinaryFile,
+  isOnDisk,
+  parseWtns,
+  readRange,
+  type VerificationKey,
+  type Witness,
+} from '../formats/index.ts';
+import type { BadProof, CircuitInput, ProofClaim, ProveStage, ProveTimings, UncheckedClaim } from '../types.ts';
+import type { WitnessProvider } from '../witness/provider.ts';
+import type { SharedCircuit } from './shared-circuits.ts';
+
+/** The source of a proof's witness: the circuit's input signals, or a .wtns file, which no thread modifies. */
+export type ProofInput = { readonly signals: CircuitInput } | { readonly wtns: BinaryFile };
+
+/** The arguments of a call that starts from the input of one proof. */
+export interface ProofRequest {
+  readonly circuit: SharedCircuit;
+  readonly input: ProofInput;
+}
+
+/** A proof as a thread returns it. */
+export interface TimedProof extends ProofClaim, Pick<ProveTimings, 'witnessMs' | 'proveMs' | 'verifyMs'> {}
+
+export type OnStage = (stage: ProveStage) => void;
+
+/**
+ * The verifier of one thread. Its arguments are untrusted JSON values; unacceptable ones cause `vkey_invalid`,
+ * `proof_malformed` or `public_signals_malformed`. It accepts a key that allows forgery, so the caller must first check
+ * the key with `admitVerificationKey`.
+ */
+export interface ThreadVerifier {
+  /** Prepares to verify with a key. */
+  warm(verificationKey: VerificationKey): Promise<void>;
+  verify(verificationKey: unknown, proof: unknown, publicSignals: unknown): Promise<boolean>;
+  /** Returns the invalid or malformed items in index order. */
+  verifyBatch(verificationKey: unknown, items: readonly UncheckedClaim[]): Promise<BadProof[]>;
+}
+
+/** Obtains the witness of one proof, passes it to `use` and then wipes it. */
+export async function withWitness<Result extends object>(
+  witnesses: Pick<WitnessProvider, 'create'>,
+  { circuit, input }: ProofRequest,
+  onStage: OnStage,
+  use: (witness: Witness) => Result | Promise<Result>,
+): Promise<Result & { readonly witnessMs: number }> {
+  onStage('witness');
+  const startedAtMs = performance.now();
+  const witness = 'wtns' in input ? readWitness(input.wtns, circuit) : await witnesses.create(circuit, input.signals);
+  const witnessMs = performance.now() - startedAtMs;
+  try {
+    return { ...(await use(witness)), witnessMs };
+  } finally {
+    // The witness calculator's memory may still hold another copy.
+    witness.values.fill(0);
+  }
+}
+
+/** Like `WitnessProvider.createEach`, but also accepts .wtns files. The caller must wipe the witnesses and the provider. */
+export function witnessesOf(
+  witnesses: Pick<WitnessProvider, 'createEach'>,
+  circuit: SharedCircuit,
+  inputs: readonly ProofInput[],
+): (() => Promise<Witness>)[] {
+  const signals = inputs.flatMap((input) => ('signals' in input ? [input.signals] : []));
+  const generated = witnesses.createEach(circuit, signals);
+  return inputs.map((input) =>
+    'wtns' in input ? async () => readWitness(input.wtns, circuit) : (generated.shift() as () => Promise<Witness>),
+  );
+}
+
+/** Parses a copy of a .wtns file. If the file is rejected, wipes the copy. */
+function readWitness(wtns: BinaryFile, { key: { header } }: SharedCircuit): Witness {
+  const bytes = isOnDisk(wtns) ? readRange(wtns) : wtns.slice();
+  try {
+    const witness = parseWtns(bytes);
+    if (witness.wires === header.wires) return witness;
+    const message = `the witness has ${witness.wires} wires, but the zkey has ${header.wires}; use a witness and a zkey of the same circuit`;
+    throw new ZkraftError('wtns_invalid', message, { field: 'wtns' });
+  } catch (error) {
+    bytes.fill(0);
+    throw error;
+  }
+}
+
+/** Verifies a new proof and returns the time taken in milliseconds. Throws `self_check_failed` if it is invalid. */
+export async function selfCheck(
+  verifier: Pick<ThreadVerifier, 'verify'>,
+  { verificationKey, circuitId }: Pick<SharedCircuit, 'verificationKey' | 'circuitId'>,
+  { proof, publicSignals }: ProofClaim,
+  onStage: OnStage,
+): Promise<number> {
+  const startedAtMs = performance.now();
+  onStage('verify');
+  const counted = publicSignals.length === verificationKey.nPublic;
+  try {
+    if (!counted || !(await verifier.verify(verificationKey, proof, publicSignals))) throw selfCheckError(circuitId);
+  } catch (error) {
+    // A corrupt key can produce a point outside the subgroup, which the verifier reports as a malformed proof.
+    throw ZkraftError.from(error).code === 'proof_malformed' ? selfCheckError(circuitId) : error;
+  }
+  return performance.now() - startedAtMs;
+}
+
+/** Creates the error for a new proof that fails verification. */
+export const selfCheckError = (circuitId: string): ZkraftError =>
+  new ZkraftError(
+    'self_check_failed',
+    `the generated proof for ${circuitId} failed verification and was discarded; the zkey is probably corrupt or does not match ` +
+      'the wasm file, so run the circuit setup again',
+  );

@@ -1,0 +1,103 @@
+/**
+ * The calls that a proving thread serves for the `webgpu` backend: generating witnesses before the GPU computes the
+ * MSMs, and blinding and verifying the proofs afterwards.
+ */
+import { type ErrorJson, ZkraftError } from '../../../common/index.ts';
+import type { G1Point, G2Point } from '../../bn254/index.ts';
+import { G1_BYTES, G2_BYTES, readG1Montgomery, readG2Montgomery, viewOf, type Witness } from '../../formats/index.ts';
+import type { WitnessProvider } from '../../witness/provider.ts';
+import { type ProofInput, type TimedProof, witnessesOf } from '../proof-steps.ts';
+import {
+  type LoadedCircuit,
+  type PlainPoint,
+  publicSignalsOf,
+  type WasmThread,
+  type WitnessMsms,
+} from '../wasm/index.ts';
+
+/** Size of the MSM results for one witness: the points A, B2 and C + H, in zkey encoding. */
+export const MSM_RESULT_BYTES = 2 * G1_BYTES + G2_BYTES;
+
+export type WitnessItem = Pick<TimedProof, 'publicSignals' | 'witnessMs'>;
+
+type WitnessSlice = {
+  readonly circuit: LoadedCircuit;
+  readonly inputs: readonly ProofInput[];
+  /** Shared memory for the concatenated witnesses. The caller must wipe this memory. */
+  readonly target: Uint8Array;
+};
+
+type BlindSlice = {
+  readonly circuit: LoadedCircuit;
+  /** `MSM_RESULT_BYTES` bytes for each item. */
+  readonly msms: Uint8Array;
+  readonly items: readonly WitnessItem[];
+  /** Milliseconds that the GPU spent on the MSMs, per item. */
+  readonly gpuMs: number;
+};
+
+export const gpuAssistCalls = (thread: WasmThread, witnesses: WitnessProvider) => ({
+  /** Generates and concatenates witnesses. An input that fails gets an error entry and adds no witness bytes. */
+  async 'witness-slice'({ circuit, inputs, target }: WitnessSlice) {
+    const generated: (WitnessItem | { readonly error: ErrorJson })[] = [];
+    let at = 0;
+    try {
+      for (const create of witnessesOf(witnesses, circuit, inputs)) {
+        const startedAtMs = performance.now();
+        let witness: Witness | undefined;
+        try {
+          witness = await create();
+          const publicSignals = publicSignalsOf(circuit.prepared, witness);
+          target.set(witness.values, at);
+          at += witness.values.length;
+          generated.push({ publicSignals, witnessMs: performance.now() - startedAtMs });
+        } catch (error) {
+          // Fail the whole slice, so that it is retried on the CPU, where each timeout is reported immediately.
+          if (ZkraftError.from(error).code === 'witness_timeout') throw error;
+          generated.push({ error: ZkraftError.from(error).toJSON() });
+        } finally {
+          witness?.values.fill(0);
+        }
+      }
+    } finally {
+      witnesses.wipe();
+    }
+    return generated;
+  },
+
+  /**
+   * Turns MSM results into proofs by applying the blinding factors r and s, then verifies the proofs. The entry for an
+   * invalid proof is undefined.
+   */
+  async 'blind-slice'({ circuit, msms, items, gpuMs }: BlindSlice): Promise<(TimedProof | undefined)[]> {
+    const startedAtMs = performance.now();
+    const blinded = items.map((item, i) => {
+      const points = readMsmResult(msms.subarray(i * MSM_RESULT_BYTES, (i + 1) * MSM_RESULT_BYTES));
+      return points && { ...item, proof: thread.blind(circuit.prepared, points) };
+    });
+    const blindedAtMs = performance.now();
+    const claims = blinded.filter((claim) => claim !== undefined);
+    const bad = claims.length === 0 ? [] : await thread.verifyBatch(circuit.verificationKey, claims);
+    const invalid = new Set(bad.map(({ index }) => claims[index]));
+    const proveMs = gpuMs + (blindedAtMs - startedAtMs) / items.length;
+    const verifyMs = (performance.now() - blindedAtMs) / items.length;
+    return blinded.map((claim) => (claim && !invalid.has(claim) ? { ...claim, proveMs, verifyMs } : undefined));
+  },
+});
+
+/**
+ * Decodes the three MSM points of one witness, or returns undefined if a coordinate is not below the field modulus.
+ * Points that are not on the curve are detected later, when the proof is verified.
+ */
+function readMsmResult(bytes: Uint8Array): WitnessMsms | undefined {
+  const view = viewOf(bytes);
+  const g1 = (at: number): PlainPoint | null | undefined => plainG1(readG1Montgomery(view, at));
+  const [a, c] = [g1(0), g1(G1_BYTES + G2_BYTES)];
+  const b2 = plainG2(readG2Montgomery(view, G1_BYTES));
+  if (a === undefined || b2 === undefined || c === undefined) return undefined;
+  return { a, b2, c };
+}
+
+const plainG1 = (point: G1Point | undefined): PlainPoint | null | undefined => point && { x: [point.x], y: [point.y] };
+const plainG2 = (point: G2Point | undefined): PlainPoint | null | undefined =>
+  point && { x: [point.x.c0, point.x.c1], y: [point.y.c0, point.y.c1] };

@@ -1,0 +1,81 @@
+/**
+ * Typed calls to threads, and the thread's side of the protocol.
+ *
+ * A thread serves an object of handlers. The type of that object, `Calls`, gives callers the arguments and the result
+ * of every kind of call. Arguments, results and events must support structured cloning.
+ *
+ * @example
+ * const handlers = { add: ({ a, b }: { a: number; b: number }) => a + b };
+ * export default serveCalls(() => handlers); // in the thread's entry module
+ * const sum = await pool.run({ kind: 'add', a: 1, b: 2 }, options); // pool is a ThreadPool<typeof handlers>
+ */
+import { parentPort, workerData } from 'node:worker_threads';
+import { type ErrorJson, invariant, ZkraftError } from '../../common/index.ts';
+
+type ArgumentsOf<Handler> = Handler extends (args: infer Args, emit: never) => unknown ? Args : never;
+
+/** A request to a thread: the name of a handler, and its arguments. */
+export type Call<Calls, Kind extends keyof Calls = keyof Calls> = {
+  [K in Kind]: { readonly kind: K } & ArgumentsOf<Calls[K]>;
+}[Kind];
+
+/** The value that the handler of the call `C` returns. */
+export type CallResult<Calls, C extends { readonly kind: keyof Calls }> = Calls[C['kind']] extends (
+  ...args: never[]
+) => infer Result
+  ? Awaited<Result>
+  : never;
+
+/** Runs a call on the calling thread. `emit` receives the handler's events. */
+export async function handleCall<Calls, C extends Call<Calls>>(
+  handlers: Partial<Calls>,
+  call: C,
+  emit: (event: never) => void = () => {},
+): Promise<CallResult<Calls, C>> {
+  const handler = handlers[call.kind];
+  invariant(typeof handler === 'function', `this thread must have a handler for the call ${String(call.kind)}`);
+  return await handler(call, emit);
+}
+
+/** The message that a pool sends to a thread. The thread includes `id` in its events. */
+export interface CallRequest<Calls> {
+  readonly id: number;
+  readonly call: Call<Calls>;
+}
+
+/**
+ * The thread's response. `events` repeats all events that the handler emitted. The response uses a different message
+ * port and may overtake those events, in which case the pool delivers the missing events from this list.
+ */
+export type CallResponse<Event> = ({ readonly ok: unknown } | { readonly error: ErrorJson }) & {
+  readonly events?: readonly Event[];
+};
+
+/** The message that a thread posts to `parentPort` for each event. */
+export interface CallEvent<Event> {
+  readonly id: number;
+  readonly event: Event;
+}
+
+/**
+ * Returns the default export of a thread's entry module. `create` receives the pool's `workerData` before the first
+ * call. The returned function never throws, so that a rejection in the pool always means that the thread was lost.
+ */
+export function serveCalls<Calls, Data>(
+  create: (data: Data) => Calls | Promise<Calls>,
+): (request: CallRequest<Calls>) => Promise<CallResponse<unknown>> {
+  let handlers: Calls | Promise<Calls> | undefined;
+  return async ({ id, call }) => {
+    const events: unknown[] = [];
+    const emit = (event: unknown): void => {
+      events.push(event);
+      parentPort?.postMessage({ id, event } satisfies CallEvent<unknown>);
+    };
+    try {
+      handlers ??= create(workerData);
+      return { ok: await handleCall<Calls, Call<Calls>>(await handlers, call, emit), events };
+    } catch (error) {
+      return { error: ZkraftError.from(error).toJSON(), events };
+    }
+  };
+}
