@@ -3,7 +3,7 @@
 import { open } from 'node:fs/promises';
 import type { Client } from 'pg';
 import { diskFailure, ZkraftError } from '../common/index.ts';
-import { type DatabaseOptions, DUMP_SESSION, readSchemaVersion, withSession } from '../store/index.ts';
+import { type DatabaseOptions, MAINTENANCE_CONNECTION, readSchemaVersion, withConnection } from '../store/index.ts';
 import { findPgTool, libpqEnvironment, runPgTool } from './pg-tools.ts';
 import { listS3Keys } from './s3-objects.ts';
 
@@ -95,7 +95,7 @@ export interface Dump extends DatabaseSummary {
  */
 export async function dumpDatabase(options: DumpOptions): Promise<Dump> {
   const { database, binDir, signal } = options;
-  return await withSession(database, 'dumping the database', async (client) => {
+  return await withConnection(database, 'dumping the database', async (client) => {
     await client.query('BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY');
     const { rows } = await client.query('SELECT pg_export_snapshot() AS snapshot');
     const summary = await readSummary(client);
@@ -168,8 +168,8 @@ async function verifyDump(options: DumpOptions, majorMin: number): Promise<void>
 export interface TargetSummary extends DatabaseSummary {
   /** Whether the database has no tables, views or sequences, other than those of extensions. */
   readonly isEmpty: boolean;
-  /** Number of zkraft sessions connected to the database, excluding backup, restore and pruning sessions. */
-  readonly sessions: number;
+  /** Number of zkraft connections to the database, excluding those of backup, restore and pruning. */
+  readonly connections: number;
 }
 
 const RELATIONS = `
@@ -177,19 +177,19 @@ SELECT count(*) AS relations FROM pg_class c JOIN pg_namespace n ON n.oid = c.re
 WHERE c.relkind IN ('r', 'p', 'v', 'm', 'S', 'f') AND n.nspname <> 'information_schema' AND n.nspname !~ '^pg_'
   AND NOT EXISTS (SELECT FROM pg_depend d WHERE d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.deptype = 'e')`;
 
-const SESSIONS = `
-SELECT count(*) AS sessions FROM pg_stat_activity
+const CONNECTIONS = `
+SELECT count(*) AS connections FROM pg_stat_activity
 WHERE datname = current_database() AND application_name LIKE 'zkraft%' AND application_name <> $1`;
 
 /** Inspects the target database of a restore. Rejects with `database_unavailable` if the database cannot be reached. */
 export async function inspectTarget(database: DatabaseOptions): Promise<TargetSummary> {
-  return await withSession(database, 'inspecting the target database', async (client) => {
+  return await withConnection(database, 'inspecting the target database', async (client) => {
     const relations = await client.query(RELATIONS);
-    const sessions = await client.query(SESSIONS, [DUMP_SESSION]);
+    const connections = await client.query(CONNECTIONS, [MAINTENANCE_CONNECTION]);
     return {
       ...(await readSummary(client)),
       isEmpty: Number(relations.rows[0]?.relations) === 0,
-      sessions: Number(sessions.rows[0]?.sessions),
+      connections: Number(connections.rows[0]?.connections),
     };
   });
 }
@@ -241,7 +241,7 @@ export async function restoreDatabase(options: RestoreOptions): Promise<Database
   });
   child.stdout?.resume();
   await exited;
-  return await withSession(database, 'analyzing the restored database', async (client) => {
+  return await withConnection(database, 'analyzing the restored database', async (client) => {
     // Collect planner statistics. Without them, a coordinator's first queries could time out.
     await client.query('ANALYZE');
     return await readSummary(client);
@@ -253,7 +253,7 @@ export async function restoreDatabase(options: RestoreOptions): Promise<Database
  * cluster's writes supersede the restored rows. Does nothing if no cluster has claimed the database.
  */
 export async function assignDatabase(database: DatabaseOptions, clusterId: string): Promise<void> {
-  await withSession(database, 'assigning the database to the cluster', (client) =>
+  await withConnection(database, 'assigning the database to the cluster', (client) =>
     client.query('UPDATE cluster SET cluster_id = $1, generation = generation + 1, cursor = 0', [clusterId]),
   );
 }

@@ -8,7 +8,7 @@ import { promisify } from 'node:util';
 import { Client } from 'pg';
 import { tryReadFile, ZkraftError } from '../common/index.ts';
 import { binDirectories } from '../dev/postgres/index.ts';
-import { clientConfig, type DatabaseOptions, DUMP_SESSION } from '../store/index.ts';
+import { clientConfig, type DatabaseOptions, MAINTENANCE_CONNECTION } from '../store/index.ts';
 
 export type PgToolName = 'pg_dump' | 'pg_restore';
 
@@ -142,7 +142,7 @@ export function libpqEnvironment(options: DatabaseOptions, base: NodeJS.ProcessE
     ['PGSSLROOTCERT', query.get('sslrootcert') ?? caFileFor(sslMode, base)],
     ['PGSSLCERT', query.get('sslcert')],
     ['PGSSLKEY', query.get('sslkey')],
-    ['PGAPPNAME', DUMP_SESSION],
+    ['PGAPPNAME', MAINTENANCE_CONNECTION],
   ];
   const env = { ...base };
   for (const [name, value] of variables) if (value) env[name] = value;

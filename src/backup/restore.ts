@@ -205,7 +205,7 @@ async function checkDatabase(
   }
   await findPgRestore(majorOf(pg_dump_version), options.binDir);
   const found = await inspectTarget(options.database);
-  const { name, serverMajor, schemaVersion, isEmpty, sessions } = found;
+  const { name, serverMajor, schemaVersion, isEmpty, connections } = found;
   if (serverMajor < majorOf(server_version)) {
     throw new ZkraftError(
       'restore_failed',
@@ -213,10 +213,10 @@ async function checkDatabase(
       { field: 'database' },
     );
   }
-  if (sessions > 0) {
+  if (connections > 0) {
     throw new ZkraftError(
       'already_running',
-      `zkraft processes such as coordinators or gateways have ${sessions} open sessions in database ${name}; stop those processes before restoring`,
+      `zkraft processes such as coordinators or gateways have ${connections} open connections in database ${name}; stop those processes before restoring`,
       { field: 'database' },
     );
   }

@@ -1,4 +1,4 @@
-/** Runs periodic database cleanup. All gateways run the same jobs, which are safe to run concurrently. */
+/** Runs periodic database cleanup. All gateways run the same operations, which are safe to run concurrently. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Logger, ZkraftError } from '../common/index.ts';
 import type { GatewayMetrics } from './metrics.ts';
@@ -7,12 +7,12 @@ import type { GatewayMetrics } from './metrics.ts';
 export type MaintenanceStep = () => Promise<boolean>;
 
 /**
- * Runs the jobs until `signal` aborts. Each job runs until it has no more work, and then waits for `intervalMs`. The
- * jobs take turns, so that one job's backlog does not delay the others. A failed job is retried after the interval.
- * Never rejects.
+ * Runs the operations until `signal` aborts. Each operation runs until it has no more work, and then waits for
+ * `intervalMs`. The operations take turns, so that one operation's backlog does not delay the others. A failed
+ * operation is retried after the interval. Never rejects.
  */
 export async function runMaintenance(
-  jobs: Readonly<Record<string, MaintenanceStep>>,
+  operations: Readonly<Record<string, MaintenanceStep>>,
   options: {
     intervalMs: number;
     signal: AbortSignal;
@@ -21,21 +21,25 @@ export async function runMaintenance(
   },
 ): Promise<void> {
   const { intervalMs, signal, logger, metrics } = options;
-  const queue = Object.entries(jobs).map(([name, step]) => ({ name, step, dueMs: performance.now() + intervalMs }));
+  const queue = Object.entries(operations).map(([name, step]) => ({
+    name,
+    step,
+    dueMs: performance.now() + intervalMs,
+  }));
   for (;;) {
-    const job = queue.reduce((first, other) => (other.dueMs < first.dueMs ? other : first));
+    const next = queue.reduce((first, other) => (other.dueMs < first.dueMs ? other : first));
     let hasMore = false;
     try {
-      await sleep(Math.max(0, job.dueMs - performance.now()), undefined, { signal, ref: false });
-      hasMore = await job.step();
+      await sleep(Math.max(0, next.dueMs - performance.now()), undefined, { signal, ref: false });
+      hasMore = await next.step();
     } catch (thrown) {
       if (signal.aborted) return;
-      metrics.maintenanceFailures.inc({ operation: job.name });
+      metrics.maintenanceFailures.inc({ operation: next.name });
       logger.warn(
-        { operation: job.name, reason: ZkraftError.from(thrown).message },
+        { operation: next.name, reason: ZkraftError.from(thrown).message },
         'database cleanup failed and will be retried',
       );
     }
-    job.dueMs = performance.now() + (hasMore ? 0 : intervalMs);
+    next.dueMs = performance.now() + (hasMore ? 0 : intervalMs);
   }
 }

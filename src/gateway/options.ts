@@ -60,7 +60,7 @@ const LIMITS = {
   longPollMaxMs: 30_000,
   /** Maximum concurrent long polls and event streams. Each holds a connection; more clients need more gateways. */
   longPollsMax: 1_000,
-  /** Interval between runs of the cleanup jobs. It is short, so that each run has few rows to delete. */
+  /** Interval between runs of the cleanup operations. It is short, so that each run has few rows to delete. */
   maintenanceIntervalMs: 10_000,
 };
 

@@ -1,5 +1,5 @@
 /**
- * Converts a database URL or individual settings into a `pg` configuration, and opens maintenance sessions.
+ * Converts a database URL or individual settings into a `pg` configuration, and opens maintenance connections.
  *
  * In both the URL and the settings, TLS modes mean the same as in libpq: `require` encrypts without verification,
  * `verify-ca` verifies the certificate chain, and `verify-full` also verifies the host name. `prefer` and `allow` are
@@ -91,12 +91,12 @@ function libpqUrl(url: string): string {
   return `${url}&uselibpqcompat=true`;
 }
 
-/** The `application_name` that distinguishes maintenance sessions from those of coordinators and gateways. */
-export const DUMP_SESSION = 'zkraft-dump';
+/** The `application_name` that distinguishes maintenance connections from those of coordinators and gateways. */
+export const MAINTENANCE_CONNECTION = 'zkraft-dump';
 
 /**
- * Disables `transaction_timeout` (PostgreSQL 17 and later) for the session. A value set for the role or database could
- * otherwise abort a dump's long transaction.
+ * Disables `transaction_timeout` (PostgreSQL 17 and later) for the connection. A value set for the role or database
+ * could otherwise abort a dump's long transaction.
  */
 const NO_TRANSACTION_TIMEOUT = `
   SELECT set_config('transaction_timeout', '0', false) WHERE current_setting('server_version_num')::int >= 170000`;
@@ -105,12 +105,13 @@ const NO_TRANSACTION_TIMEOUT = `
  * Runs `work` on a new connection that has no statement or transaction timeout. Errors are converted by `mapPgError`;
  * `operation` completes the phrase "while ..." in the error messages.
  */
-export async function withSession<T>(
+export async function withConnection<T>(
   options: DatabaseOptions,
   operation: string,
   work: (client: Client) => Promise<T>,
+  applicationName = MAINTENANCE_CONNECTION,
 ): Promise<T> {
-  const client = new Client(clientConfig(options, DUMP_SESSION));
+  const client = new Client(clientConfig(options, applicationName));
   // Ignore error events, which would crash the process without a listener. The affected query reports the failure.
   client.on('error', () => {});
   try {

@@ -97,6 +97,11 @@ export class Database {
     }
   }
 
+  /** Returns a function that runs each statement with `query`, outside any transaction. */
+  runner(operation: string): Run {
+    return (text, values, name) => this.query(operation, text, values, name);
+  }
+
   /** Runs `work` in a transaction. Commits if `work` resolves, and rolls back if `work` rejects. */
   async transaction<T>(operation: string, work: (run: Run) => Promise<T>): Promise<T> {
     this.#assertQueue();

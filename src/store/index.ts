@@ -11,6 +11,7 @@ export {
 export type { MonitoringStore, PublishedStatus, StatusStore, SubmissionRow, WorkerStatus } from './admin/monitoring.ts';
 export type { DayRange, OwnerQuota, OwnerSettings, OwnerStore, OwnerUsage, UsageTotals } from './admin/owners.ts';
 export { type Pruned, prune } from './admin/prune.ts';
+export type { AuditContext } from './audit.ts';
 export { S3Bucket, type S3Options } from './circuits/blobs/index.ts';
 export { UPLOAD_PART_BYTES, type UploadStore } from './circuits/blobs/uploads.ts';
 export {
@@ -22,7 +23,6 @@ export {
 } from './circuits/registrations.ts';
 export {
   CIRCUIT_STATUSES,
-  type CircuitActor,
   type CircuitName,
   type CircuitQuota,
   type CircuitStore,
@@ -31,7 +31,7 @@ export {
   statusError,
   type VersionSummary,
 } from './circuits/versions.ts';
-export { clientConfig, type DatabaseOptions, DUMP_SESSION, withSession } from './connection.ts';
+export { clientConfig, type DatabaseOptions, MAINTENANCE_CONNECTION, withConnection } from './connection.ts';
 export { checkMasterKeys, generateMasterKey, masterKeyId, noMasterKey } from './encryption.ts';
 export { migrate, readSchemaVersion } from './migrations/index.ts';
 export { EVENT_TYPES, type EventStore, type OwnerEvent, POSITION_PATTERN } from './notifications/events.ts';
@@ -74,8 +74,8 @@ export {
   type CancelRequest,
   type ClusterRow,
   type LeasedTask,
+  PROJECTION_CONNECTION,
   PROJECTION_ROWS_MAX,
-  PROJECTION_SESSION,
   type ReadyFilter,
   type ReadyKey,
   type ReadyOwners,

@@ -58,7 +58,7 @@ const DRIVER_TEXTS: readonly (readonly [RegExp, string, string?])[] = [
  */
 const STATES: readonly (readonly [RegExp, string, string?])[] = [
   [/^08/, 'the connection failed or was lost'],
-  [/^57P0[1-5]$/, 'the server closed or refused the session; it may be stopping, starting or restarting'],
+  [/^57P0[1-5]$/, 'the server closed or refused the connection; it may be stopping, starting or restarting'],
   [/^25006$/, 'the server is read-only: it may be a replica or low on disk space'],
   [/^57014$/, 'the statement timed out or was cancelled'],
   [/^55P03$/, 'timed out waiting for a lock'],

@@ -18,7 +18,7 @@ import { DeliveryQueue } from './notifications/queue.ts';
 import { WebhookStore } from './notifications/webhooks.ts';
 import { BatchStore } from './tasks/batches.ts';
 import { TaskControl } from './tasks/control.ts';
-import { PgSchedulingStore, PROJECTION_SESSION, type SchedulingStore } from './tasks/scheduling.ts';
+import { PgSchedulingStore, PROJECTION_CONNECTION, type SchedulingStore } from './tasks/scheduling.ts';
 import { idsToWake, TaskStore } from './tasks/tasks.ts';
 import { TerminalWaiters } from './tasks/terminal-waiters.ts';
 import { TREE_POOL_LIMITS, TreeStore } from './trees/index.ts';
@@ -138,21 +138,21 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   });
   const control = new TaskControl(database, keyring);
   const monitoring = new MonitoringStore(database, keyring);
-  const singleSession = { ...limits, maxConnections: 1, idleConnections: 0, queueMax: 16 };
-  // A leader writes task changes in a dedicated session, which opens on first use. The next leader can find that
-  // session by name and terminate it.
+  const singleConnection = { ...limits, maxConnections: 1, idleConnections: 0, queueMax: 16 };
+  // A leader writes task changes in a dedicated connection, which opens on first use. The next leader can find that
+  // connection by name and terminate it.
   const projection = new Database(
     options,
     {
-      ...singleSession,
+      ...singleConnection,
       transactionTimeoutMs: limits.statementTimeoutMs,
       // Replan the prepared statement on every execution, because a cached generic plan ignores table growth.
       plannerSettings: { plan_cache_mode: 'force_custom_plan' },
-      applicationName: PROJECTION_SESSION,
+      applicationName: PROJECTION_CONNECTION,
     },
     logger,
   );
-  const queue = new Database(options, { ...singleSession, plannerSettings: { enable_sort: 'off' } }, logger);
+  const queue = new Database(options, { ...singleConnection, plannerSettings: { enable_sort: 'off' } }, logger);
   const bucket = options.s3 && new S3Bucket(options.s3);
   const objects = new Objects(database, bucket);
   const blobs = new PgBlobStore(database, objects);

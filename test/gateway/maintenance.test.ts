@@ -6,7 +6,7 @@ import { silentLogger } from '../../src/common/logging/index.ts';
 import { runMaintenance } from '../../src/gateway/maintenance.ts';
 import { createGatewayMetrics } from '../../src/gateway/metrics.ts';
 
-test('runMaintenance counts the failures of a job and retries that job, even if another job always has more work', async (t) => {
+test('runMaintenance counts the failures of an operation and retries it, even if another operation always has more work', async (t) => {
   // The maintenance timer does not keep the process alive.
   const keepAlive = setInterval(() => {}, 1_000);
   t.after(() => clearInterval(keepAlive));

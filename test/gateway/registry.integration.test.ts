@@ -221,7 +221,7 @@ after(async () => {
   rmSync(dir, { recursive: true, force: true });
 });
 
-describe('validation jobs', () => {
+describe('validation of registrations', () => {
   beforeEach(async () => {
     alice = await Caller.create();
   });

@@ -490,7 +490,11 @@ export const MUTANTS: readonly Mutant[] = [
         replace:
           'UPDATE cluster SET cursor = $4 WHERE cluster_id = $1 AND generation = $2 AND $3::bigint >= 0 RETURNING generation',
       },
-      { file: 'src/store/tasks/scheduling.ts', find: 'TERMINATE_OTHER_SESSIONS, [', replace: "'SELECT $1::text', [" },
+      {
+        file: 'src/store/tasks/scheduling.ts',
+        find: 'TERMINATE_OTHER_CONNECTIONS, [',
+        replace: "'SELECT $1::text', [",
+      },
     ],
   },
 ];

@@ -1,42 +1,29 @@
 /** Batch storage in PostgreSQL: atomic inserts, item counts, result order and cancellation. */
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
-import { after, before, beforeEach, describe, test } from 'node:test';
+import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Client } from 'pg';
+import type { Client } from 'pg';
 import { sha256 } from '../../src/common/index.ts';
 import { type NewBatch, readyFromStart, type Store, type TaskProjection } from '../../src/store/index.ts';
-import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { assigned, completed, failed, sampleBatch, sampleContent, sampleTask } from '../support/store-samples.ts';
-import { HOUR_MS, openTestStore } from './support.ts';
+import { databasePerTest, HOUR_MS } from './support.ts';
 
 const CLUSTER = { clusterId: 'b0a9c1de-0000-4000-8000-000000000001', generation: 1 };
 
 describe('batches', () => {
-  let postgres: TestPostgres;
-  let url: string;
   let store: Store;
   let client: Client;
   let cursor = 0;
 
-  before(async () => {
-    postgres = await startTestPostgres();
-  });
-  after(async () => {
-    await client?.end();
-    await store?.close();
-    await postgres?.stop();
-  });
-  beforeEach(async () => {
-    await client?.end();
-    await store?.close();
-    url = await postgres.createDatabase();
-    store = await openTestStore({ connectionString: url, waitPollMs: 100 });
-    client = new Client({ connectionString: url });
-    await client.connect();
-    await store.scheduling.claimCluster(CLUSTER.clusterId);
-    cursor = 0;
-  });
+  databasePerTest(
+    async (database) => {
+      ({ store, client } = database);
+      await store.scheduling.claimCluster(CLUSTER.clusterId);
+      cursor = 0;
+    },
+    { waitPollMs: 100 },
+  );
 
   const project = async (...rows: readonly TaskProjection[]) => {
     cursor += 1;

@@ -128,7 +128,7 @@ describe('database outages', () => {
     await readOnly.close();
   });
 
-  test('store.project times out while another session locks the cluster row, and succeeds once the lock is released', async (t) => {
+  test('store.project times out while another connection locks the cluster row, and succeeds once the lock is released', async (t) => {
     const limited = await openTestStore({ connectionString: url, statementTimeoutMs: 500 });
     t.after(() => limited.close());
     const { task } = await store.tasks.insert(sampleTask('locked'));

@@ -1,36 +1,21 @@
 /** Tests that pruning deletes only old, finished records. */
 import assert from 'node:assert/strict';
-import { after, before, beforeEach, describe, test } from 'node:test';
-import { Client } from 'pg';
+import { describe, test } from 'node:test';
+import type { Client } from 'pg';
 import { type Pruned, prune, type Store } from '../../src/store/index.ts';
-import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { completed, sampleBatch, sampleTask } from '../support/store-samples.ts';
-import { openTestStore } from './support.ts';
+import { databasePerTest } from './support.ts';
 
 const CLUSTER = { clusterId: 'b0a9c1de-0000-4000-8000-000000000002', generation: 1 };
 const DAY_MS = 86_400_000;
 
 describe('prune', () => {
-  let postgres: TestPostgres;
   let url: string;
   let store: Store;
   let client: Client;
 
-  before(async () => {
-    postgres = await startTestPostgres();
-  });
-  after(async () => {
-    await client?.end();
-    await store?.close();
-    await postgres?.stop();
-  });
-  beforeEach(async () => {
-    await client?.end();
-    await store?.close();
-    url = await postgres.createDatabase();
-    store = await openTestStore({ connectionString: url });
-    client = new Client({ connectionString: url });
-    await client.connect();
+  databasePerTest(async (database) => {
+    ({ url, store, client } = database);
     await store.scheduling.claimCluster(CLUSTER.clusterId);
   });
 

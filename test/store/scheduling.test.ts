@@ -1,40 +1,25 @@
 import assert from 'node:assert/strict';
-import { after, before, beforeEach, describe, test } from 'node:test';
+import { describe, test } from 'node:test';
 import { Client } from 'pg';
 import {
+  PROJECTION_CONNECTION,
   PROJECTION_ROWS_MAX,
-  PROJECTION_SESSION,
   type ReadyTask,
   readyFromStart,
   type Store,
 } from '../../src/store/index.ts';
-import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { assigned, completed, failed, pending, sampleTask } from '../support/store-samples.ts';
-import { eventually, openTestStore } from './support.ts';
+import { databasePerTest, eventually, openTestStore } from './support.ts';
 
 const CLUSTER = { clusterId: 'b0a9c1de-0000-4000-8000-000000000001', generation: 1 };
 
 describe('SchedulingStore', () => {
-  let postgres: TestPostgres;
   let url: string;
   let store: Store;
   let client: Client;
 
-  before(async () => {
-    postgres = await startTestPostgres();
-  });
-  after(async () => {
-    await client?.end();
-    await store?.close();
-    await postgres?.stop();
-  });
-  beforeEach(async () => {
-    await client?.end();
-    await store?.close();
-    url = await postgres.createDatabase();
-    store = await openTestStore({ connectionString: url });
-    client = new Client({ connectionString: url });
-    await client.connect();
+  databasePerTest((database) => {
+    ({ url, store, client } = database);
   });
 
   const insert = async (seed: string, priority = 5) =>
@@ -72,11 +57,11 @@ describe('SchedulingStore', () => {
     });
   });
 
-  test('claimCluster terminates the database session in which the previous leader was writing, and other clients keep working', async () => {
+  test('claimCluster terminates the database connection in which the previous leader was writing, and other clients keep working', async () => {
     await store.scheduling.claimCluster(CLUSTER.clusterId);
     const task = await insert('held');
     // Simulate a leader that was paused mid-statement while holding the lock on the cluster row.
-    const paused = new Client({ connectionString: url, application_name: PROJECTION_SESSION });
+    const paused = new Client({ connectionString: url, application_name: PROJECTION_CONNECTION });
     const ended = new Promise((resolve) => paused.once('end', resolve));
     paused.on('error', () => {});
     await paused.connect();
@@ -151,7 +136,8 @@ describe('SchedulingStore', () => {
       );
       for (const statement of statements) await client.query(statement);
       assert.equal((await store.scheduling.readyTasks(readyFromStart('alice'), 4)).length, 4);
-      // Close the store first, because PostgreSQL may not publish a session's index statistics until the session ends.
+      // Close the store first, because PostgreSQL may not publish a connection's index statistics until the connection
+      // ends.
       await store.close();
       await eventually(async () => {
         const { rows } = await client.query(

@@ -1,29 +1,19 @@
 import assert from 'node:assert/strict';
-import { after, before, beforeEach, describe, test } from 'node:test';
+import { describe, test } from 'node:test';
 import { readyFromStart, type Store, type TaskEvent } from '../../src/store/index.ts';
-import { auditRows, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { auditRows } from '../support/postgres.ts';
 import { assigned, completed, failed, sampleTask } from '../support/store-samples.ts';
-import { eventually, openTestStore } from './support.ts';
+import { databasePerTest, eventually } from './support.ts';
 
 const CLUSTER = { clusterId: 'b0a9c1de-0000-4000-8000-000000000001', generation: 1 };
 
 describe('task cancellation, resubmission and history', () => {
-  let postgres: TestPostgres;
   let connectionString: string;
   let store: Store;
   let cursor = 0;
 
-  before(async () => {
-    postgres = await startTestPostgres();
-  });
-  after(async () => {
-    await store?.close();
-    await postgres?.stop();
-  });
-  beforeEach(async () => {
-    await store?.close();
-    connectionString = await postgres.createDatabase();
-    store = await openTestStore({ connectionString });
+  databasePerTest(async (database) => {
+    ({ url: connectionString, store } = database);
     await store.scheduling.claimCluster(CLUSTER.clusterId);
     cursor = 0;
   });

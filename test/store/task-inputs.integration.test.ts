@@ -1,8 +1,8 @@
 /** Tests the encryption and erasure of task inputs, the keyed hashes, and the deletion of finished tasks. */
 import assert from 'node:assert/strict';
 import { randomBytes, randomUUID } from 'node:crypto';
-import { after, afterEach, before, beforeEach, describe, test } from 'node:test';
-import { Client } from 'pg';
+import { describe, test } from 'node:test';
+import type { Client } from 'pg';
 import { toHex } from '../../src/common/index.ts';
 import {
   type NewTask,
@@ -11,29 +11,17 @@ import {
   type TaskEvent,
   type TaskProjection,
 } from '../../src/store/index.ts';
-import { auditRows, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { auditRows } from '../support/postgres.ts';
 import { assigned, completed, failed, sampleBatch, sampleTask } from '../support/store-samples.ts';
-import { eventually, HOUR_MS, openTestStore } from './support.ts';
+import { databasePerTest, eventually, HOUR_MS, openTestStore } from './support.ts';
 
 describe('task inputs and deletion', () => {
-  let postgres: TestPostgres;
   let connectionString: string;
   let store: Store;
   let client: Client;
 
-  before(async () => {
-    postgres = await startTestPostgres();
-  });
-  after(() => postgres?.stop());
-  beforeEach(async () => {
-    connectionString = await postgres.createDatabase();
-    store = await openTestStore({ connectionString });
-    client = new Client({ connectionString });
-    await client.connect();
-  });
-  afterEach(async () => {
-    await client.end();
-    await store.close();
+  databasePerTest((database) => {
+    ({ url: connectionString, store, client } = database);
   });
 
   const insert = async (seed: string, more: Partial<NewTask> = {}) =>

@@ -35,7 +35,7 @@ const ABANDONED_AFTER_MS = 3_600_000;
 
 /**
  * Returns the shared server, or starts one if the test runner provides none. Other test files use the shared server at
- * the same time, so a test must not change server settings or affect sessions of other databases.
+ * the same time, so a test must not change server settings or affect connections of other databases.
  */
 export async function startTestPostgres(): Promise<TestPostgres> {
   const shared = process.env.ZKRAFT_TEST_POSTGRES;

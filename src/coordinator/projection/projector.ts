@@ -74,13 +74,13 @@ export class Projector {
   }
 
   /**
-   * Claims the database for this cluster, terminates the previous leader's database session, and reconciles the
+   * Claims the database for this cluster, terminates the previous leader's database connection, and reconciles the
    * database cursor with the replicated state. Rejects with `not_leader`, `foreign_cluster`, `log_corrupt` (the
    * database is ahead of the log), `schema_outdated` or `database_unavailable`.
    */
   async claim(): Promise<void> {
     const { replica, store, logger } = this.#options;
-    // Confirm leadership first: a deposed leader must not terminate the new leader's database session.
+    // Confirm leadership first: a deposed leader must not terminate the new leader's database connection.
     await replica.log.readIndex();
     const { clusterId, predecessors } = replica.status();
     const row = await store.claimCluster(clusterId, predecessors);
@@ -185,9 +185,9 @@ export class Projector {
     else if (error.code !== 'database_unavailable') logger.error({ err: error }, message);
     else if (this.#failures === 0) logger.warn({ err: error }, message);
     this.#failures += 1;
-    // Claim the database again before retrying. The claim terminates any database session of a deposed leader, because
-    // that session may hold the locks that blocked this write. The claim also detects a database that was replaced or
-    // restored during the outage.
+    // Claim the database again before retrying. The claim terminates any database connection of a deposed leader,
+    // because that connection may hold the locks that blocked this write. The claim also detects a database that was
+    // replaced or restored during the outage.
     this.#needsClaim = true;
     const delayMs = backoffMs(this.#failures - 1, BACKOFF, random());
     await new Promise<void>((resolve) => {

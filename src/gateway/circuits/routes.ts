@@ -8,7 +8,7 @@ import { API_ERRORS, BODY_ERRORS, errorResponses, noQuery } from '../../api/comm
 import type { HttpServer } from '../../common/http/index.ts';
 import { type ErrorCode, ZkraftError } from '../../common/index.ts';
 import { publicInputPositions } from '../../prover/index.ts';
-import type { CircuitActor, CircuitName, CircuitVersion, NetworkArtifacts, VersionSummary } from '../../store/index.ts';
+import type { AuditContext, CircuitName, CircuitVersion, NetworkArtifacts, VersionSummary } from '../../store/index.ts';
 import { type Circuits, requireArtifacts, verificationKeyUrl } from './cache.ts';
 
 export interface CircuitRouteDependencies {
@@ -160,7 +160,7 @@ function addStatusRoutes(api: HttpServer, deps: CircuitRouteDependencies): void 
   const change = async (
     request: FastifyRequest & { params: { id: string } },
     digest: string | undefined,
-    apply: (version: CircuitVersion, by: CircuitActor) => Promise<void>,
+    apply: (version: CircuitVersion, by: AuditContext) => Promise<void>,
   ) => {
     const version = await circuits.get(request.owner, request.params.id, digest);
     checkMayChange(request, version);
@@ -269,7 +269,7 @@ function addStatusRoutes(api: HttpServer, deps: CircuitRouteDependencies): void 
   );
 }
 
-export const actorOf = ({ owner, id, keyId }: FastifyRequest): CircuitActor => ({ actor: owner, requestId: id, keyId });
+export const actorOf = ({ owner, id, keyId }: FastifyRequest): AuditContext => ({ actor: owner, requestId: id, keyId });
 
 /** Throws `forbidden` if the circuit is built in and the caller is not an administrator. */
 export function checkMayChange(request: FastifyRequest, { owner, circuitId }: CircuitName): void {

@@ -4,8 +4,10 @@
  * Keys have 256 random bits, so a slow password hash is unnecessary. Creating or revoking a key also writes an audit
  * row, in the same SQL statement.
  */
+
 import { randomBytes, randomUUID } from 'node:crypto';
 import { sha256, ZkraftError } from '../../common/index.ts';
+import type { AuditContext } from '../audit.ts';
 import type { Database, Row } from '../database.ts';
 import { optional } from '../tasks/rows.ts';
 
@@ -45,12 +47,6 @@ export interface NewApiKey {
   readonly hash: Uint8Array;
   readonly scopes: readonly Scope[];
   readonly expiresInMs?: number;
-}
-
-/** The actor and request to record in an audit row. */
-export interface AuditContext {
-  readonly actor: string;
-  readonly requestId: string;
 }
 
 const NAME = /^[A-Za-z0-9._-]{1,64}$/;

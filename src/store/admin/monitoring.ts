@@ -5,6 +5,7 @@
  * The cost of these queries does not grow with the number of finished tasks. The projection maintains the statistics as
  * it writes outcomes (scheduling.ts), and the leader samples the queue.
  */
+import type { AuditContext } from '../audit.ts';
 import type { Database, Row } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import { SMALL_INPUT_COLUMN, withInputs } from '../tasks/inputs.ts';
@@ -16,7 +17,6 @@ import {
   TERMINAL,
   taskSummaryOf,
 } from '../tasks/rows.ts';
-import type { AuditContext } from './api-keys.ts';
 
 /** A Raft member, as the API describes it. */
 export interface MemberStatus {

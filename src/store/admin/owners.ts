@@ -2,9 +2,9 @@
  * The weights, quotas and usage of owners. The projection (scheduling.ts) counts each finished task in `owner_usage`,
  * in the statement that finishes the task.
  */
+import type { AuditContext } from '../audit.ts';
 import { ownerFiles } from '../circuits/blobs/uploads.ts';
 import type { Database, Row } from '../database.ts';
-import type { AuditContext } from './api-keys.ts';
 
 /** The operator's settings for one owner. A limit of null means that the gateway's default applies. */
 export interface OwnerSettings {

@@ -4,9 +4,11 @@
  * The work is split into small transactions, so that pruning barely delays the services and can be interrupted safely.
  * Gateways run the steps in the background, and `zkraft admin tasks prune` runs them on demand.
  */
+
 import { ZkraftError } from '../../common/index.ts';
+import { writeAudit } from '../audit.ts';
 import type { DatabaseOptions } from '../connection.ts';
-import { withSession } from '../connection.ts';
+import { withConnection } from '../connection.ts';
 import type { Run } from '../database.ts';
 import { assertSchemaCompatible } from '../migrations/index.ts';
 
@@ -32,7 +34,9 @@ const NOTHING: Pruned = { tasks: 0, batches: 0, auditRows: 0 };
 
 /** Number of rows after which a step stops. A step that deletes batches can exceed it by less than one batch. */
 const STEP_ROWS = 500;
-/** Advisory lock key, released when the session ends. The value is arbitrary, but must be the same in all releases. */
+/**
+ * Advisory lock key, released when the connection ends. The value is arbitrary, but must be the same in all releases.
+ */
 const LOCK_KEY = 7_218_804_151_204n;
 
 /**
@@ -60,8 +64,6 @@ const AUDIT = `
 DELETE FROM audit WHERE at < $1 AND id = ANY(ARRAY(SELECT id FROM audit WHERE action LIKE 'task.%' ORDER BY id LIMIT $2))
 RETURNING 1`;
 
-const RECORD_PRUNE = `INSERT INTO audit (actor, action, target, request_id, detail) VALUES ($1, 'task.prune', 'all', $2, $3)`;
-
 /**
  * Deletes some of the records from before the cutoff time, in one transaction. Returns undefined if there are none.
  * Several processes can run steps concurrently.
@@ -83,7 +85,7 @@ export async function pruneStep(run: Run, before: Date): Promise<Pruned | undefi
  * on a database error or when `signal` is aborted. Deletions made before a rejection remain committed.
  */
 export function prune(target: DatabaseOptions, options: PruneOptions): Promise<Pruned> {
-  return withSession(target, 'pruning old tasks', async (client) => {
+  return withConnection(target, 'pruning old tasks', async (client) => {
     const { before, actor, requestId, signal, onProgress } = options;
     await assertSchemaCompatible(client);
     const { rows } = await client.query('SELECT pg_try_advisory_lock($1) AS acquired', [LOCK_KEY]);
@@ -99,7 +101,7 @@ export function prune(target: DatabaseOptions, options: PruneOptions): Promise<P
         signal.throwIfAborted();
       }
     } finally {
-      await client.query(RECORD_PRUNE, [actor, requestId, { before, ...done }]);
+      await writeAudit(run, { actor, requestId }, 'task.prune', 'all', { before, ...done });
     }
     return done;
   });

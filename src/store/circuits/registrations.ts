@@ -2,15 +2,16 @@
  * The queue of circuit registrations, which gateways lease and validate. Each owner's registrations run one at a time
  * in submission order, and owners take turns.
  */
+
 import { randomUUID } from 'node:crypto';
 import { fromHex, toHex, ZkraftError } from '../../common/index.ts';
 import type { CircuitCost, PinnedCircuit } from '../../prover/artifacts/types.ts';
+import type { AuditContext } from '../audit.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import { isUuid } from '../tasks/rows.ts';
 import {
   audit,
-  type CircuitActor,
   type CircuitName,
   type CircuitQuota,
   FINISH_REGISTRATION,
@@ -41,7 +42,7 @@ export interface NewRegistration {
   readonly sampleInput?: string;
   /** Text that identifies all inputs of the validation, except the circuit's name and the sample input. */
   readonly identity: string;
-  readonly by: CircuitActor;
+  readonly by: AuditContext;
 }
 
 export const REGISTRATION_STATUSES = ['pending', 'validating', 'ready', 'failed', 'cancelled'] as const;
@@ -65,7 +66,7 @@ export interface RegistrationLease {
   /** Number of this attempt, from 1. */
   readonly attempt: number;
   readonly request: RegistrationRequest;
-  readonly by: CircuitActor;
+  readonly by: AuditContext;
   readSampleInput(): Promise<string | undefined>;
 }
 
@@ -106,7 +107,7 @@ SELECT FROM old`;
 
 const sampleIdentity = (id: string): string => `circuit_registrations/${id}`;
 
-/** The queue of validation jobs. All times come from the database's clock. */
+/** The queue of registrations to validate. All times come from the database's clock. */
 export class RegistrationStore {
   readonly #database: Database;
   readonly #keyring: Keyring;
@@ -179,7 +180,7 @@ export class RegistrationStore {
   }
 
   /** Cancels the actor's registration unless it has finished, and returns its current state. */
-  async cancel(id: string, by: CircuitActor): Promise<Registration | undefined> {
+  async cancel(id: string, by: AuditContext): Promise<Registration | undefined> {
     if (!isUuid(id)) return undefined;
     await this.#database.transaction('cancelling a registration', async (run) => {
       const [row] = await run(

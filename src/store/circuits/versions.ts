@@ -13,6 +13,7 @@ import {
   type PinnedCircuit,
   parseManifest,
 } from '../../prover/index.ts';
+import { type AuditContext, writeAudit } from '../audit.ts';
 import type { Database, Row, Run } from '../database.ts';
 
 /** A circuit's identity. A built-in circuit has no owner. */
@@ -44,13 +45,6 @@ export interface VersionSummary
   extends Pick<CircuitVersion, 'owner' | 'circuitId' | 'digest' | 'status' | 'isDefault' | 'createdAt'> {
   readonly trustedSetup: PinnedCircuit['manifest']['trustedSetup'];
   readonly verificationKeyId: string;
-}
-
-/** The author of a change, for the audit log. */
-export interface CircuitActor {
-  readonly actor: string;
-  readonly requestId: string;
-  readonly keyId?: string | undefined;
 }
 
 /** Limits for each owner. The built-in circuits together count as one owner. */
@@ -187,7 +181,7 @@ export class CircuitStore implements CircuitRegistry {
   }
 
   /** Suspends every existing version of the circuit. */
-  suspend(circuit: CircuitName, reason: string, by: CircuitActor, onlyDigest?: string): Promise<void> {
+  suspend(circuit: CircuitName, reason: string, by: AuditContext, onlyDigest?: string): Promise<void> {
     return this.#change(circuit, 'suspend', by, (run) =>
       run(
         `UPDATE circuit_versions SET suspended_reason = $3 WHERE owner = $1 AND circuit_id = $2
@@ -197,7 +191,7 @@ export class CircuitStore implements CircuitRegistry {
     );
   }
 
-  resume(circuit: CircuitName, by: CircuitActor): Promise<void> {
+  resume(circuit: CircuitName, by: AuditContext): Promise<void> {
     return this.#change(circuit, 'resume', by, (run) =>
       run(
         `UPDATE circuit_versions SET suspended_reason = NULL
@@ -208,7 +202,7 @@ export class CircuitStore implements CircuitRegistry {
   }
 
   /** Makes a version the default. Rejects with `circuit_suspended` or `circuit_retired` unless the version is ready. */
-  activate(version: CircuitVersion, by: CircuitActor): Promise<void> {
+  activate(version: CircuitVersion, by: AuditContext): Promise<void> {
     return this.#change(version, 'activate', by, async (run) => {
       await requireReady(run, version.digest);
       return setDefault(run, version, version.digest);
@@ -216,7 +210,7 @@ export class CircuitStore implements CircuitRegistry {
   }
 
   /** Closes a version to new tasks. Rejects with `circuit_in_use` if the version is the default. */
-  retire(version: CircuitVersion, by: CircuitActor): Promise<void> {
+  retire(version: CircuitVersion, by: AuditContext): Promise<void> {
     const values = [fromHex(version.digest)];
     return this.#change(version, 'retire', by, async (run) => {
       if ((await run('SELECT FROM circuit_versions WHERE digest = $1 AND is_default', values)).length > 0) {
@@ -233,7 +227,7 @@ export class CircuitStore implements CircuitRegistry {
   }
 
   /** Retires every version and cancels the circuit's unfinished registrations. */
-  remove(circuit: CircuitName, by: CircuitActor): Promise<void> {
+  remove(circuit: CircuitName, by: AuditContext): Promise<void> {
     return this.#change(circuit, 'remove', by, (run) =>
       run(
         `WITH cancelled AS (
@@ -260,7 +254,7 @@ export class CircuitStore implements CircuitRegistry {
   }
 
   /** Runs `update`, which returns the digests of the changed versions. Writes an audit row if any version changed. */
-  #change(circuit: CircuitName, verb: string, by: CircuitActor, update: (run: Run) => Promise<Row[]>): Promise<void> {
+  #change(circuit: CircuitName, verb: string, by: AuditContext, update: (run: Run) => Promise<Row[]>): Promise<void> {
     return this.#database.transaction('changing a circuit', async (run) => {
       await lockOwner(run, circuit);
       const [first, ...others] = await update(run);
@@ -281,14 +275,8 @@ export const lockOwner = (run: Run, { owner = BUILT_IN }: CircuitName) =>
   run(`SELECT pg_advisory_xact_lock(hashtext('zkraft circuits'), hashtext($1))`, [owner]);
 
 /** Writes an audit row whose target is `OWNER/ID`, or the ID alone for a built-in circuit. */
-export const audit = (run: Run, circuit: CircuitName, verb: string, by: CircuitActor, detail: object) =>
-  run('INSERT INTO audit (actor, action, target, request_id, detail) VALUES ($1, $2, $3, $4, $5)', [
-    by.actor,
-    `circuit.${verb}`,
-    keyOf(circuit).filter(Boolean).join('/'),
-    by.requestId,
-    JSON.stringify({ ...detail, key_id: by.keyId }),
-  ]);
+export const audit = (run: Run, circuit: CircuitName, verb: string, by: AuditContext, detail: object) =>
+  writeAudit(run, by, `circuit.${verb}`, keyOf(circuit).filter(Boolean).join('/'), detail);
 
 export async function hasDefault(run: Run, circuit: CircuitName): Promise<boolean> {
   const text = 'SELECT FROM circuit_versions WHERE owner = $1 AND circuit_id = $2 AND is_default';

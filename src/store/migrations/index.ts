@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import type { ClientBase } from 'pg';
 import { sha256Hex, ZkraftError } from '../../common/index.ts';
-import { type DatabaseOptions, withSession } from '../connection.ts';
+import { type DatabaseOptions, withConnection } from '../connection.ts';
 import { mapPgError } from '../pg-errors.ts';
 
 export type MigrateDirection = 'up' | 'down' | 'status';
@@ -89,7 +89,7 @@ export async function migrate(
     throw new ZkraftError('invalid_request', message, { field: 'to' });
   }
   const database = typeof target === 'string' ? { connectionString: target } : target;
-  return await withSession(database, 'migrating', async (client) => {
+  const work = async (client: ClientBase): Promise<MigrateResult> => {
     if (direction !== 'status') await runMigrations(client, migrations, direction, to);
     const applied = await readApplied(client);
     return {
@@ -97,7 +97,8 @@ export async function migrate(
       latest,
       migrations: migrations.map(({ version, name }, i) => ({ version, name, appliedAt: applied[i]?.applied_at })),
     };
-  });
+  };
+  return await withConnection(database, 'migrating', work, 'zkraft-migrate');
 }
 
 /** Takes the advisory lock, which is held until the connection closes, and migrates to version `to`. */

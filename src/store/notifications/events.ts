@@ -60,7 +60,7 @@ export class EventStore {
   readonly #listener: Listener;
 
   constructor(database: Database, listener: Listener) {
-    this.#run = (text, values) => database.query('accessing events', text, values);
+    this.#run = database.runner('accessing events');
     this.#listener = listener;
   }
 

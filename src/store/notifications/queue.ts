@@ -83,7 +83,7 @@ export class DeliveryQueue {
   readonly #listener: Listener;
 
   constructor(database: Database, listener: Listener) {
-    this.#run = (text, values) => database.query('accessing the webhook queue', text, values);
+    this.#run = database.runner('accessing the webhook queue');
     this.#listener = listener;
   }
 

@@ -4,8 +4,10 @@
  * Each webhook has a position in its owner's events. One transaction advances that position and creates the deliveries,
  * so each event becomes exactly one delivery. Gateways take the pending deliveries from the queue (queue.ts).
  */
+
 import { randomUUID } from 'node:crypto';
 import { sha256, toHex, ZkraftError } from '../../common/index.ts';
+import { writeAudit } from '../audit.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
 import { type EventType, readEvents, seqOf } from './events.ts';
@@ -76,7 +78,6 @@ VALUES ($1, $2, $3, $4, $5, $6, $7, (SELECT coalesce(max(seq), 0) FROM events WH
 ON CONFLICT (id) DO UPDATE SET endpoint = $3, event_types = $4, description = $5, enabled = $6,
   event_seq = CASE WHEN webhooks.enabled THEN webhooks.event_seq ELSE excluded.event_seq END
 RETURNING *`;
-const AUDIT = 'INSERT INTO audit (actor, action, target, request_id) VALUES ($1, $2, $3, $4)';
 const IS_IN_USE = `
 SELECT EXISTS (SELECT FROM webhooks) OR EXISTS (SELECT FROM webhook_deliveries WHERE status = 'pending') AS is_in_use`;
 /** Finds the webhooks that have new events. The random order lets every webhook advance if there are too many. */
@@ -120,11 +121,10 @@ export class WebhookStore {
    * Rejects with `storage_quota_exceeded` if the owner already has `webhooksMax` webhooks.
    */
   async create(
-    caller: WebhookCaller,
+    { owner, requestId }: WebhookCaller,
     settings: WebhookSettings,
     { webhooksMax, idempotencyKey }: { readonly webhooksMax: number; readonly idempotencyKey?: string | undefined },
   ): Promise<WebhookRow> {
-    const { owner } = caller;
     const key = await this.#confirmedKey();
     // Do not derive the ID from the idempotency key. A new webhook with a reused key would then receive the pending
     // deliveries of a deleted webhook.
@@ -144,7 +144,7 @@ export class WebhookStore {
         const message = `you have ${rows.length} webhooks, and the limit is ${webhooksMax}; delete one first`;
         throw new ZkraftError('storage_quota_exceeded', message);
       }
-      await run(AUDIT, [owner, 'webhook.create', id, caller.requestId]);
+      await writeAudit(run, { actor: owner, requestId }, 'webhook.create', id);
       return await save(run, key, owner, { ...settings, id, previousSecret: undefined }, keyHash);
     });
   }
@@ -173,7 +173,7 @@ export class WebhookStore {
       if (next.secret !== current.secret) {
         next.previousSecret = { secret: current.secret, expiresAtMs: Date.now() + PREVIOUS_SECRET_MS };
       }
-      await run(AUDIT, [owner, 'webhook.update', current.id, requestId]);
+      await writeAudit(run, { actor: owner, requestId }, 'webhook.update', current.id);
       return await save(run, key, owner, next);
     });
   }
@@ -181,7 +181,7 @@ export class WebhookStore {
   async remove({ owner, requestId }: WebhookCaller, id: string): Promise<void> {
     await this.#database.transaction('deleting a webhook', async (run) => {
       const row = found(await run('DELETE FROM webhooks WHERE owner = $1 AND id = $2 RETURNING id', [owner, id]), id);
-      await run(AUDIT, [owner, 'webhook.delete', row.id, requestId]);
+      await writeAudit(run, { actor: owner, requestId }, 'webhook.delete', row.id);
     });
   }
 

@@ -209,7 +209,7 @@ export class BatchStore {
     const operation = 'inserting a batch';
     const { owner, idempotencyKey: key } = batch;
     const dataKey = await this.#keyring.tasks();
-    const run: Run = (text, values, name) => this.#database.query(operation, text, values, name);
+    const run = this.#database.runner(operation);
     const foundId =
       key === undefined
         ? await insertOnce(id, batch, dataKey, run)

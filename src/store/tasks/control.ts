@@ -199,7 +199,7 @@ export class TaskControl {
       if (existing) return { task: taskRowOf(existing), outcome: 'duplicate' };
       const newId = randomUUID();
       const ciphertext = await this.#copyInput(row, newId);
-      await requireReady((text, values) => this.#database.query(operation, text, values), earlier.circuitDigest);
+      await requireReady(this.#database.runner(operation), earlier.circuitDigest);
       await admit?.(earlier);
       const values = [earlier.id, owner ?? null, newId, requestId, by, keyId ?? null, ciphertext];
       const [created] = await this.#database.query(operation, RESUBMIT, values);

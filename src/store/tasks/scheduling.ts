@@ -105,10 +105,10 @@ export interface ClusterRow {
 const INSERTED_CHANNEL = 'zkraft_task_inserted';
 const CANCEL_CHANNEL = 'zkraft_task_cancel';
 /**
- * The `application_name` of the session in which a leader writes task changes. A new leader uses this name to find and
- * terminate the previous leader's session.
+ * The `application_name` of the connection in which a leader writes task changes. A new leader uses this name to find
+ * and terminate the previous leader's connection.
  */
-export const PROJECTION_SESSION = 'zkraft projection';
+export const PROJECTION_CONNECTION = 'zkraft projection';
 /**
  * Maximum number of task rows per `project` call. The same maximum applies separately to events. The limit keeps the
  * call well within the statement timeout.
@@ -123,7 +123,7 @@ const PAGE_ROWS_MAX = 10_000;
  * is treated as ready.
  *
  * Table statistics describe a queue poorly, so the plan must not depend on them. Only `tasks_ready_idx` provides the
- * requested order, and the session disables sorting. The owner is compared with `= ANY`, because a plain `=` would
+ * requested order, and the connection disables sorting. The owner is compared with `= ANY`, because a plain `=` would
  * let the planner drop the owner from the sort key and scan `tasks_created_at_idx`, which includes finished tasks.
  */
 const READY = `
@@ -155,8 +155,8 @@ UNION ALL SELECT owner, weight FROM owners WHERE weight <> 1`;
  */
 const ADOPT = `UPDATE cluster SET cluster_id = $1, generation = generation + 1, cursor = 0 WHERE cluster_id = $2`;
 
-/** Terminates all other sessions with the given application name in the same database and role. */
-const TERMINATE_OTHER_SESSIONS = `
+/** Terminates all other connections with the given application name in the same database and role. */
+const TERMINATE_OTHER_CONNECTIONS = `
 SELECT pg_terminate_backend(pid) FROM pg_stat_activity
 WHERE application_name = $1 AND pid <> pg_backend_pid() AND datname = current_database() AND usename = current_user`;
 
@@ -209,7 +209,7 @@ SELECT generation FROM moved`;
 
 export interface SchedulingParts {
   readonly database: Database;
-  /** A single-connection pool whose application name is `PROJECTION_SESSION`. */
+  /** A single-connection pool whose application name is `PROJECTION_CONNECTION`. */
   readonly projection: Database;
   /** A single-connection pool for the ready-task query, with `enable_sort` off. */
   readonly queue: Database;
@@ -385,7 +385,7 @@ export class PgSchedulingStore {
   }
 
   /**
-   * Claims the database for this cluster and terminates any session in which a previous leader writes task changes.
+   * Claims the database for this cluster and terminates any connection in which a previous leader writes task changes.
    * Rejects with `foreign_cluster` if the database belongs to another cluster that is not listed in `predecessors`.
    */
   async claimCluster(clusterId: string, predecessors: readonly string[] = []): Promise<ClusterRow> {
@@ -393,10 +393,10 @@ export class PgSchedulingStore {
     if (found === undefined || ![clusterId, ...predecessors].includes(found.clusterId)) {
       throw foreignCluster(found, clusterId);
     }
-    // Terminate the previous leader's session. Do this after the ownership check, to avoid disconnecting another
-    // cluster's leader, and before any write that could wait for that session's locks.
-    await this.#projection.query("terminating the previous leader's session", TERMINATE_OTHER_SESSIONS, [
-      PROJECTION_SESSION,
+    // Terminate the previous leader's connection. Do this after the ownership check, to avoid disconnecting another
+    // cluster's leader, and before any write that could wait for that connection's locks.
+    await this.#projection.query("terminating the previous leader's connection", TERMINATE_OTHER_CONNECTIONS, [
+      PROJECTION_CONNECTION,
     ]);
     if (found.clusterId !== clusterId) {
       await this.#projection.query('adopting the database of the predecessor cluster', ADOPT, [

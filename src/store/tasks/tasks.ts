@@ -128,11 +128,7 @@ export class TaskStore {
     const { owner, idempotencyKey: key } = task;
     const operation = 'inserting a task';
     if (key === undefined) {
-      return insertOnce(
-        encrypted,
-        () => this.#batcher.insert(encrypted),
-        (text, values) => this.#database.query(operation, text, values),
-      );
+      return insertOnce(encrypted, () => this.#batcher.insert(encrypted), this.#database.runner(operation));
     }
     const requestHash = keyedRequestHash(dataKey, owner, task.requestHash ?? task.contentHash);
     const claim: KeyClaim = { owner, key, requestHash, id, column: 'task_id' };
@@ -169,7 +165,7 @@ export class TaskStore {
    */
   async findByIdempotencyKey(owner: string, key: string, hash: Uint8Array): Promise<string | undefined> {
     const requestHash = keyedRequestHash(await this.#keyring.tasks(), owner, hash);
-    const run: Run = (text, values) => this.#database.query('looking up an idempotency key', text, values);
+    const run = this.#database.runner('looking up an idempotency key');
     return findKey({ owner, key, requestHash }, run);
   }
 
@@ -239,7 +235,7 @@ export class TaskStore {
    * tasks that are as old. Returns true if more may remain.
    */
   async pruneFinished(retentionMs: number): Promise<boolean> {
-    const run: Run = (text, values) => this.#database.query('pruning old tasks', text, values);
+    const run = this.#database.runner('pruning old tasks');
     return (await pruneStep(run, new Date(Date.now() - retentionMs))) !== undefined;
   }
 

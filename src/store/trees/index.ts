@@ -1,4 +1,5 @@
 /** Versioned, encrypted Merkle trees in PostgreSQL. See docs/design/trees.md. */
+
 import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import {
@@ -24,6 +25,7 @@ import {
   type TreeState,
   updateLeaves,
 } from '../../prover/index.ts';
+import { writeAudit } from '../audit.ts';
 import type { Database, PoolLimits, Row, Run } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
 import { insertBatchWith } from '../tasks/batches.ts';
@@ -542,10 +544,8 @@ async function lockTree(run: Run, owner: string, id: string): Promise<void> {
 const lockOwner = (run: Run, owner: string) =>
   run(`SELECT pg_advisory_xact_lock(hashtext('zkraft tree quota'), hashtext($1))`, [owner]);
 
-function audit(run: Run, { owner, requestId, keyId }: TreeCaller, action: string, id: string, detail: object) {
-  const values = [owner, action, id, requestId, JSON.stringify({ ...detail, key_id: keyId })];
-  return run('INSERT INTO audit (actor, action, target, request_id, detail) VALUES ($1, $2, $3, $4, $5)', values);
-}
+const audit = (run: Run, caller: TreeCaller, action: string, id: string, detail: object) =>
+  writeAudit(run, { ...caller, actor: caller.owner }, action, id, detail);
 
 const treeNotFound = (): ZkraftError =>
   new ZkraftError(
