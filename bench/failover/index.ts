@@ -45,8 +45,8 @@ export async function runFailoverBench(runs = RUNS, context: ClusterBenchContext
     for (const { name, ports } of cluster.processes) for (const port of ports) proxy.owners.set(port, name);
     const client = createClient({ url: cluster.gatewayUrl });
     const prove = async (): Promise<void> => {
-      const request = { leaves: LEAVES, leafIndex: 1, depth: DEPTH, fresh: true };
-      const { taskId } = await client.submitMerkleTask(request, { signal });
+      const request = { leaves: LEAVES, leaf_index: 1, depth: DEPTH, fresh: true };
+      const { task_id: taskId } = await client.submitMerkleTask(request, { signal });
       const { status } = await client.waitForTask(taskId, { signal, timeoutMs: WAIT_MS_MAX });
       if (status !== 'completed') throw new ZkraftError('bench_failed', `task ${taskId} ended as ${status}`);
     };

@@ -73,14 +73,14 @@ export async function runFairnessBench(flags: FairnessFlags, context: ClusterBen
     const queue = async (client: Client, { depth, priority }: typeof A | typeof B): Promise<void> => {
       for (let left = backlog; left > 0; left -= BATCH) {
         const leafIndices = Array.from({ length: Math.min(BATCH, left) }, (_, i) => i);
-        await client.submitMerkleBatch({ leaves, leafIndices, depth, priority, fresh: true }, { signal });
+        await client.submitMerkleBatch({ leaves, leaf_indices: leafIndices, depth, priority, fresh: true }, { signal });
       }
       await sleep(SETTLE_MS, undefined, { signal });
     };
     const timeTask = async (client: Client, depth: number): Promise<number> => {
       const startedMs = performance.now();
-      const request = { leaves: leaves.slice(0, 4), leafIndex: 1, depth, fresh: true };
-      const task = await client.waitForTask((await client.submitMerkleTask(request, { signal })).taskId, { signal });
+      const request = { leaves: leaves.slice(0, 4), leaf_index: 1, depth, fresh: true };
+      const task = await client.waitForTask((await client.submitMerkleTask(request, { signal })).task_id, { signal });
       if (task.status !== 'completed') throw new ZkraftError('bench_failed', `a single task is ${task.status}`);
       return significant(performance.now() - startedMs);
     };

@@ -71,7 +71,10 @@ class TreesBench {
       size.bytes_per_update = await this.#bytesSince(before, DISK_UPDATES);
     }
     await this.#latency('task', sizes, async (leaves) => {
-      const { taskId } = await this.#client.submitMerkleTask({ treeId: treeName(leaves), ...randomItem(leaves) });
+      const { task_id: taskId } = await this.#client.submitMerkleTask({
+        tree_id: treeName(leaves),
+        ...randomItem(leaves),
+      });
       await this.#client.waitForTask(taskId, { timeoutMs: PROVING_MS_MAX, signal });
     });
     const queue = measures.includes('queue') ? await this.#queue() : undefined;
@@ -111,7 +114,7 @@ class TreesBench {
     const locals: TimedSample[] = [];
     let bytes_per_leaf: DiskBytes | undefined;
     for (let run = 0; run < runs; run++) {
-      const { treeId } = await this.#client.createTree({ name: treeName(leaves, run), depth });
+      const { tree_id: treeId } = await this.#client.createTree({ name: treeName(leaves, run), depth });
       const before = await this.#database.treeBytes();
       imports.push(await zkraft('trees', 'import', treeId, '--url', this.#cluster.gatewayUrl));
       bytes_per_leaf ??= await this.#bytesSince(before, leaves);
@@ -145,7 +148,7 @@ class TreesBench {
   }
 
   #update(leaves: number): Promise<unknown> {
-    const updates = [{ leafIndex: randomInt(leaves), leaf: randomElement() }];
+    const updates = [{ leaf_index: randomInt(leaves), leaf: randomElement() }];
     return this.#client.updateLeaves(treeName(leaves), updates, { signal: this.#context.signal });
   }
 
@@ -153,7 +156,7 @@ class TreesBench {
     this.#step('single tasks and batches');
     const { sizes, batch: count, runs } = this.#options;
     const leaves = Math.max(...sizes);
-    const source = { treeId: treeName(leaves), fresh: true };
+    const source = { tree_id: treeName(leaves), fresh: true };
     const items = Array.from({ length: count }, () => randomItem(leaves));
     const asBatch = async (): Promise<void> => {
       await this.#client.submitMerkleBatch({ ...source, items });
@@ -196,7 +199,7 @@ const failure = (message: string): ZkraftError => new ZkraftError('bench_failed'
 /** Returns a random integer below 2^253, and therefore below the field modulus. */
 const randomElement = (): bigint => BigInt(`0x${randomBytes(ELEMENT_BYTES).toString('hex')}`) >> 3n;
 
-const randomItem = (leaves: number) => ({ leafIndex: randomInt(leaves), externalHash: randomElement() });
+const randomItem = (leaves: number) => ({ leaf_index: randomInt(leaves), external_hash: randomElement() });
 
 function* randomLines(count: number): Generator<string> {
   for (let done = 0; done < count; done += LINES_PER_WRITE) {

@@ -8,18 +8,18 @@ import { createClient } from 'zkraft/client';
 const client = createClient({ url: process.env.ZKRAFT_URL ?? 'http://127.0.0.1:8080' });
 const leaves: string[] = JSON.parse(await readFile(new URL('../leaves.json', import.meta.url), 'utf8'));
 
-const { treeId } = await client.createTree({ depth: 8 });
-await client.importLeaves(treeId, leaves);
+const { tree_id } = await client.createTree({ depth: 8 });
+await client.importLeaves(tree_id, leaves);
 
 const items = [
-  { leafIndex: 3, externalHash: 1001n },
-  { leafIndex: 7, externalHash: 1002n },
+  { leaf_index: 3, external_hash: 1001n },
+  { leaf_index: 7, external_hash: 1002n },
 ];
-const { taskId } = await client.submitMerkleBatch({ treeId, items });
+const { task_id } = await client.submitMerkleBatch({ tree_id, items });
 // The batch uses the tree version that was current at submission, so this removal does not affect the proofs.
-await client.removeLeaves(treeId, [3]);
-for await (const { leafIndex, status, publicSignals } of client.batchResults(taskId)) {
-  console.log(`Leaf ${leafIndex} ${status}: ${publicSignals}`);
+await client.removeLeaves(tree_id, [3]);
+for await (const { leaf_index, status, public_signals } of client.batchResults(task_id)) {
+  console.log(`Leaf ${leaf_index} ${status}: ${public_signals}`);
 }
 
-await client.deleteTree(treeId);
+await client.deleteTree(tree_id);

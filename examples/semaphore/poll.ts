@@ -25,16 +25,16 @@ const client = createClient({ url: process.env.ZKRAFT_URL ?? 'http://127.0.0.1:8
 
 // 1. Register the circuit with the key from Semaphore's ceremony.
 const { zkey, wasm } = await downloadSemaphore('.cache/semaphore');
-const { circuitId, circuitVersion } = await client.addCircuit({ circuitId: 'semaphore', zkey, wasm });
+const { circuit_id, circuit_version } = await client.addCircuit({ circuit_id: 'semaphore', zkey, wasm });
 
 // 2. Store the group as a lean tree, and remove Bob.
 const [alice, bob, carol] = [new Identity(), new Identity(), new Identity()];
-const { treeId } = await client.createTree({ kind: 'lean' });
-await client.appendLeaves(treeId, [alice.commitment, bob.commitment, carol.commitment]);
-const pathBeforeRemoval = await client.lookupLeaf(treeId, bob.commitment);
-await client.removeLeaves(treeId, [pathBeforeRemoval.leafIndex]);
-const alicePath = await client.lookupLeaf(treeId, alice.commitment);
-const carolPath = await client.lookupLeaf(treeId, carol.commitment);
+const { tree_id } = await client.createTree({ kind: 'lean' });
+await client.appendLeaves(tree_id, [alice.commitment, bob.commitment, carol.commitment]);
+const pathBeforeRemoval = await client.lookupLeaf(tree_id, bob.commitment);
+await client.removeLeaves(tree_id, [pathBeforeRemoval.leaf_index]);
+const alicePath = await client.lookupLeaf(tree_id, alice.commitment);
+const carolPath = await client.lookupLeaf(tree_id, carol.commitment);
 
 // 3. Prove the ballots in one batch.
 const ballots = [
@@ -43,9 +43,9 @@ const ballots = [
   { title: 'Alice votes again', voter: alice, choice: NO, path: alicePath },
   { title: 'Bob votes after his removal', voter: bob, choice: YES, path: pathBeforeRemoval },
 ];
-const { taskId } = await client.submitProof({
-  circuitId,
-  circuitVersion,
+const { task_id } = await client.submitProof({
+  circuit_id,
+  circuit_version,
   inputs: ballots.map(({ voter, choice, path }) => ({
     secret: voter.secretScalar,
     merkleProofLength: path.siblings.length,
@@ -66,14 +66,14 @@ const { taskId } = await client.submitProof({
 
 // 4. Deploy the exported verifier and the poll, and cast the ballots.
 const chain = new LocalChain();
-const verifier = await chain.deploy(await client.solidityVerifier(circuitId, circuitVersion), 'Groth16Verifier');
+const verifier = await chain.deploy(await client.solidityVerifier(circuit_id, circuit_version), 'Groth16Verifier');
 const source = await readFile(new URL('Poll.sol', import.meta.url), 'utf8');
 const poll = await chain.deploy(source, 'Poll', verifier.address, alicePath.root, SCOPE);
 
-for await (const { position, proof, publicSignals, error } of client.batchResults(taskId)) {
-  if (proof === undefined || publicSignals === undefined) throw new Error(error);
+for await (const { position, status, proof, public_signals, error } of client.batchResults(task_id)) {
+  if (status !== 'completed') throw new Error(error);
   const { title, choice } = ballots[position];
-  const [a, b, c, [, nullifier]] = toCalldata(proof, publicSignals);
+  const [a, b, c, [, nullifier]] = toCalldata(proof, public_signals);
   const outcome = await poll.call('vote', choice, nullifier, a, b, c).then(
     () => 'accepted',
     (revert: Error) => `rejected (${revert.message})`,
@@ -83,5 +83,5 @@ for await (const { position, proof, publicSignals, error } of client.batchResult
 console.log(`Result: ${await poll.call('votes', YES)} yes, ${await poll.call('votes', NO)} no`);
 
 // 5. Erase the voters' secrets and the group from the network.
-await client.deleteTask(taskId);
-await client.deleteTree(treeId);
+await client.deleteTask(task_id);
+await client.deleteTree(tree_id);

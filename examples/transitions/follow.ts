@@ -8,20 +8,20 @@ import { deployTransitionTree, LocalChain } from '../../test/support/evm.ts';
 const client = createClient({ url: process.env.ZKRAFT_URL ?? 'http://127.0.0.1:8080' });
 
 // 1. Create a tree that proves its changes, and change it. Each request also submits a chain of proofs.
-const { treeId, depth } = await client.createTree({ depth: 4, proveTransitions: true });
-await client.appendLeaves(treeId, [11n, 22n, 33n, 44n, 55n]);
-await client.removeLeaves(treeId, [1]);
+const { tree_id, depth } = await client.createTree({ depth: 4, prove_transitions: true });
+await client.appendLeaves(tree_id, [11n, 22n, 33n, 44n, 55n]);
+await client.removeLeaves(tree_id, [1]);
 
 // 2. Deploy the contract with a verifier for each circuit, and restrict the tree to those circuit versions.
-const circuits = (await client.circuits()).filter((each) => each.depth === depth && each.circuitType !== 'merkle');
+const circuits = (await client.circuits()).filter((each) => each.depth === depth && each.circuit_type !== 'merkle');
 const verifiers: Record<string, string> = {};
-for (const { circuitId, circuitVersion } of circuits) {
-  verifiers[circuitId] = await client.solidityVerifier(circuitId, circuitVersion);
+for (const { circuit_id, circuit_version } of circuits) {
+  verifiers[circuit_id] = await client.solidityVerifier(circuit_id, circuit_version);
 }
 const contract = await deployTransitionTree(new LocalChain(), verifiers);
 await client.setTreeCircuits(
-  treeId,
-  circuits.map((each) => each.circuitVersion),
+  tree_id,
+  circuits.map((each) => each.circuit_version),
 );
 
 /**
@@ -30,12 +30,12 @@ await client.setTreeCircuits(
  */
 async function catchUp(): Promise<void> {
   const applied = Number(await contract.call('sequence'));
-  const tree = await client.getTree(treeId);
+  const tree = await client.getTree(tree_id);
   const chains: string[] = [];
-  for (let number = tree.version; number >= tree.oldestVersion; number--) {
-    const { sequence, transitionTaskId } = await client.treeVersion(treeId, number);
-    if (sequence <= applied || transitionTaskId === undefined) break;
-    chains.unshift(transitionTaskId);
+  for (let number = tree.version; number >= tree.oldest_version; number--) {
+    const { sequence, transition_task_id } = await client.treeVersion(tree_id, number);
+    if (sequence <= applied || transition_task_id === undefined) break;
+    chains.unshift(transition_task_id);
   }
   for (const taskId of chains) {
     for await (const { link, calldata, error } of client.batchResults(taskId)) {
@@ -52,7 +52,7 @@ async function catchUp(): Promise<void> {
 
 // 3. Follow the tree.
 await catchUp();
-await client.appendLeaves(treeId, [66n]);
+await client.appendLeaves(tree_id, [66n]);
 await catchUp();
 
-await client.deleteTree(treeId);
+await client.deleteTree(tree_id);

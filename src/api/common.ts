@@ -4,8 +4,11 @@
  * A request that violates a schema is rejected with that schema's `x-error-code` (default `invalid_request`), and the
  * schema's description is appended to the error message. The routes perform the checks that a schema cannot
  * express.
+ *
+ * `npm run gen:api` turns every schema that has a `title` into a type of the SDK, and descriptions into its doc
+ * comments. `x-sdk-type` overrides the type of a value, and `variants` makes the type of an object a union.
  */
-import Type, { type TObject, type TProperties } from 'typebox';
+import Type, { type TObject, type TObjectOptions, type TProperties } from 'typebox';
 import { ERROR_TABLE, type ErrorCode } from '../common/index.ts';
 
 /**
@@ -20,11 +23,61 @@ export const DIGEST = '^[0-9a-f]{64}$';
 
 export const closed = { additionalProperties: false };
 
+/** One of the forms that an object can have. */
+export interface Variant {
+  readonly description: string;
+  /** The values that each discriminating field has in this variant. */
+  readonly when?: Readonly<Record<string, readonly string[]>>;
+  /** The optional fields of the object that are always present in this variant. */
+  readonly has?: readonly string[];
+  /** The fields that may be present. A field that only other variants list is absent. */
+  readonly mayHave?: readonly string[];
+}
+
+/**
+ * Returns the schema options that declare the variants of an object, by type name. Unlike `anyOf`, the annotation costs
+ * nothing at run time: the serializer would validate a response against each branch of an `anyOf`.
+ */
+export const variants = (byTitle: Readonly<Record<string, Variant>>) => ({ 'x-variants': byTitle });
+
+/** Builds the `limit` query parameter of a list of `entries`. */
+export const pageLimit = (entries: string, defaultLimit: number) =>
+  Type.Optional(
+    Type.String({
+      pattern: '^([1-9][0-9]?|100)$',
+      'x-sdk-type': 'number',
+      description: `maximum number of ${entries} per page, 1 to 100 (default ${defaultLimit})`,
+    }),
+  );
+
+/** Builds the `cursor` query parameter of a list. The default pattern fits an opaque cursor. */
+export const pageCursor = (pattern = '^[A-Za-z0-9_-]{1,128}$') =>
+  Type.Optional(
+    Type.String({ pattern, description: 'the next_cursor value of the previous page; omit for the first page' }),
+  );
+
+export const nextCursor = Type.Optional(
+  Type.String({ description: 'cursor for the next page; absent on the last page' }),
+);
+
+/** Builds the headers of a request that takes an idempotency key. `effect` says what a repeated request does. */
+export const idempotencyHeaders = (effect: string) =>
+  Type.Object({
+    'idempotency-key': Type.Optional(
+      Type.String({
+        pattern: '^[\\x20-\\x7e]{1,128}$',
+        'x-error-code': 'invalid_idempotency_key',
+        description: `1 to 128 printable ASCII characters; repeating a request with the same key ${effect}`,
+      }),
+    ),
+  });
+
 export const noQuery = Type.Object({}, closed);
 
 export const requestId = Type.String({ description: 'request ID, also in the X-Request-ID header and the server log' });
 export const time = (description: string) => Type.String({ format: 'date-time', description: `${description} (UTC)` });
 export const trustedSetup = Type.Enum(['single-party', 'ceremony', 'unknown'], {
+  title: 'TrustedSetup',
   description:
     'origin of the circuit keys; with single-party, the party that generated the keys could have retained the secrets needed to forge proofs',
 });
@@ -73,8 +126,11 @@ export const CIRCUIT_TASK_ERRORS: readonly ErrorCode[] = [
 ];
 
 /** Builds the schema of a successful response with the given fields. */
-export const successResponse = <T extends TProperties>(description: string, properties: T) =>
-  Type.Object({ success: Type.Literal(true), ...properties, request_id: requestId }, { description });
+export const successResponse = <T extends TProperties>(
+  description: string,
+  properties: T,
+  options: TObjectOptions = {},
+) => Type.Object({ success: Type.Literal(true), ...properties, request_id: requestId }, { description, ...options });
 
 /** Builds the error response schemas of a route under /api/v1 that can also return `codes`. */
 export const apiErrorResponses = (...codes: ErrorCode[]) => errorResponses([...API_ERRORS, ...codes]);

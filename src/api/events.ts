@@ -1,7 +1,7 @@
 /** Request and response schemas of GET /api/v1/events. */
 import Type from 'typebox';
 import { EVENT_TYPES, POSITION_PATTERN } from '../store/index.ts';
-import { closed } from './common.ts';
+import { closed, time } from './common.ts';
 
 const TYPE = `(${EVENT_TYPES.join('|').replaceAll('.', '\\.')})`;
 const position = (description: string) => Type.Optional(Type.String({ pattern: POSITION_PATTERN, description }));
@@ -22,6 +22,36 @@ export const streamQuery = Type.Object(
   },
   closed,
 );
+
+const eventFields = Type.Object(
+  {
+    id: Type.String({ description: 'opaque position in the stream; pass it as after to resume' }),
+    timestamp: time('time of the event'),
+  },
+  { title: 'EventFields' },
+);
+
+/** Builds the schema of the events of one type, whose subject is a single task, a whole batch or one item of a batch. */
+function eventOfType(type: string) {
+  const [subject, status = ''] = type.split('.');
+  const absent = Type.Optional(Type.Never());
+  const code = Type.String({ description: 'error code of a task or item that ended without a proof' });
+  const data = Type.Object({
+    task_id: Type.String({ format: 'uuid' }),
+    status: Type.Literal(status),
+    circuit_id: Type.String(),
+    batch_id: subject === 'item' ? Type.String({ format: 'uuid' }) : absent,
+    position: subject === 'item' ? Type.Integer({ description: 'zero-based position in the batch' }) : absent,
+    code: subject === 'batch' || status === 'completed' ? absent : status === 'failed' ? code : Type.Optional(code),
+  });
+  return Type.Intersect([eventFields, Type.Object({ type: Type.Literal(type), data })]);
+}
+
+/** The data of a stream's message, and the request body of a webhook. The gateway does not serialize with this schema. */
+export const taskEvent = Type.Union(EVENT_TYPES.map(eventOfType), {
+  title: 'TaskEvent',
+  description: 'the end of a task, a batch or an item of a batch; an event contains no proof',
+});
 
 export const streamResponse = {
   description: 'The event stream.',

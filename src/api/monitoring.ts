@@ -18,29 +18,39 @@ export const statisticsQuery = Type.Object(
       }),
     ),
   },
-  closed,
+  { title: 'StatisticsQuery', ...closed },
 );
 
-export const statisticsResponse = successResponse('The time series. Each item of a batch counts as one task.', {
-  step_seconds: count('length of one step'),
-  points: Type.Array(
-    Type.Object({
-      at: time('start of the step'),
-      completed: count('tasks that completed during the step'),
-      failed: count('tasks that failed during the step'),
-      cancelled: count('tasks that were cancelled during the step'),
-      latency_mean_ms: nullable(Type.Number(), 'mean time from submission to completion; null if no task completed'),
-      latency_max_ms: nullable(Type.Number(), 'longest time from submission to completion'),
-      pending: nullable(Type.Integer(), 'highest sampled number of pending tasks; null if no leader took a sample'),
-      running: nullable(Type.Integer(), 'highest sampled number of assigned and in-progress tasks'),
-    }),
-    { description: 'one point per step, oldest first; the last step is still in progress' },
-  ),
-  queue: nullable(
-    Type.Object({ pending: count('pending tasks'), running: count('assigned and in-progress tasks') }),
-    'the latest sample of the queue; null if there is none from the last minute',
-  ),
-});
+export const statisticsResponse = successResponse(
+  'The time series. Each item of a batch counts as one task.',
+  {
+    step_seconds: count('length of one step'),
+    points: Type.Array(
+      Type.Object(
+        {
+          at: time('start of the step'),
+          completed: count('tasks that completed during the step'),
+          failed: count('tasks that failed during the step'),
+          cancelled: count('tasks that were cancelled during the step'),
+          latency_mean_ms: nullable(
+            Type.Number(),
+            'mean time from submission to completion; null if no task completed',
+          ),
+          latency_max_ms: nullable(Type.Number(), 'longest time from submission to completion'),
+          pending: nullable(Type.Integer(), 'highest sampled number of pending tasks; null if no leader took a sample'),
+          running: nullable(Type.Integer(), 'highest sampled number of assigned and in-progress tasks'),
+        },
+        { title: 'StatisticsPoint' },
+      ),
+      { description: 'one point per step, oldest first; the last step is still in progress' },
+    ),
+    queue: nullable(
+      Type.Object({ pending: count('pending tasks'), running: count('assigned and in-progress tasks') }),
+      'the latest sample of the queue; null if there is none from the last minute',
+    ),
+  },
+  { title: 'Statistics' },
+);
 
 export const submissionsQuery = Type.Object(
   {
@@ -55,91 +65,130 @@ export const submissionsQuery = Type.Object(
       Type.String({ pattern: '^[A-Za-z0-9._-]{1,64}$', description: 'filter by circuit ID, such as merkle-8' }),
     ),
   },
-  closed,
+  { title: 'SubmissionsQuery', ...closed },
 );
 
-export const submissionsResponse = successResponse('A page of submissions.', {
-  submissions: Type.Array(
-    Type.Object({
-      ...taskSummary.properties,
-      progress: Type.Optional(
-        Type.Object(
-          {
-            size: count('number of items'),
-            completed: count('completed items'),
-            failed: count('failed items'),
-            cancelled: count('cancelled items'),
-          },
-          { description: 'present only for a batch' },
-        ),
+export const submissionsResponse = successResponse(
+  'A page of submissions.',
+  {
+    submissions: Type.Array(
+      Type.Object(
+        {
+          ...taskSummary.properties,
+          progress: Type.Optional(
+            Type.Object(
+              {
+                size: count('number of items'),
+                completed: count('completed items'),
+                failed: count('failed items'),
+                cancelled: count('cancelled items'),
+              },
+              { description: 'present only for a batch' },
+            ),
+          ),
+        },
+        { title: 'Submission' },
       ),
-    }),
-  ),
-  next_cursor: tasksResponse.properties.next_cursor,
-});
+    ),
+    next_cursor: tasksResponse.properties.next_cursor,
+  },
+  { title: 'SubmissionPage' },
+);
 
-export const historyResponse = successResponse('The event history.', {
-  task_id: Type.String({ format: 'uuid' }),
-  events: Type.Array(
-    Type.Object({
-      at: time('time of the event'),
-      kind: text('submitted, assigned, started, retry_scheduled, completed, failed or cancelled'),
-      attempt: count('the attempt to which the event belongs; 0 before the first assignment'),
-      worker_id: Type.Optional(Type.String()),
-      error: Type.Optional(text('why the attempt or the task ended without a proof')),
-      code: Type.Optional(text('error code of that reason')),
-    }),
-    { description: 'events, oldest first' },
-  ),
-  resubmitted_as: Type.Array(Type.String({ format: 'uuid' }), { description: 'tasks resubmitted from this task' }),
-});
-
-export const clusterResponse = successResponse('The status that the leader published last.', {
-  leader: nullable(Type.String(), 'name of the leader that published the status; null if none has'),
-  term: count('Raft term of that leader'),
-  updated_at: nullable(Type.String({ format: 'date-time' }), 'time of publication (UTC)'),
-  is_stale: flag('true if the status is absent or over 5 s old: there is no leader, or it cannot reach the database'),
-  members: Type.Array(
-    Type.Object({
-      name: Type.String(),
-      role: Type.Enum(['voter', 'learner']),
-      is_leader: Type.Boolean(),
-      is_active: flag('whether the leader has heard from the member within the heartbeat timeout'),
-      lag_entries: Type.Integer({ description: "number of the leader's log entries that the member lacks" }),
-      raft_address: Type.String(),
-    }),
-  ),
-  workers: Type.Array(
-    Type.Object({
-      worker_id: Type.String(),
-      liveness: text('active, suspect, dead or unregistered'),
-      host: Type.String(),
-      software_version: Type.String(),
-      backends: Type.Array(Type.String()),
-      slots: count('number of assignments that the worker can run at once'),
-      used: count('occupied slots'),
-      proofs_last_minute: count('proofs that this leader accepted from the worker in about the last minute'),
-      speed: nullable(
-        Type.Object({ circuit_id: Type.String(), ms_per_proof: Type.Number() }),
-        "time for which one proof occupied a slot, in the worker's latest circuit; null until measured",
+export const historyResponse = successResponse(
+  'The event history.',
+  {
+    task_id: Type.String({ format: 'uuid' }),
+    events: Type.Array(
+      Type.Object(
+        {
+          at: time('time of the event'),
+          kind: Type.String({
+            enum: ['submitted', 'assigned', 'started', 'retry_scheduled', 'completed', 'failed', 'cancelled'],
+          }),
+          attempt: count('the attempt to which the event belongs; 0 before the first assignment'),
+          worker_id: Type.Optional(Type.String()),
+          error: Type.Optional(text('why the attempt or the task ended without a proof')),
+          code: Type.Optional(text('error code of that reason')),
+        },
+        { title: 'TaskHistoryEvent' },
       ),
-      drained: Type.Boolean(),
-      quarantined: Type.Boolean(),
-      unschedulable_reason: nullable(Type.String(), 'why the worker receives no tasks; null if it is eligible'),
-      requested: nullable(Type.Enum(['drain', 'release']), 'a requested change that the leader has not yet applied'),
-    }),
-    { description: 'the first 1,000 workers in order of ID' },
-  ),
-  worker_count: count('number of workers, including those that are not listed'),
-});
+      { description: 'events, oldest first' },
+    ),
+    resubmitted_as: Type.Array(Type.String({ format: 'uuid' }), { description: 'tasks resubmitted from this task' }),
+  },
+  { title: 'TaskHistory' },
+);
 
-export const identityResponse = successResponse('The caller.', {
-  authentication: Type.Enum(['none', 'keys'], { description: 'the value of auth.mode' }),
-  owner: text("owner of the caller's tasks, trees and circuits"),
-  scopes: Type.Array(Type.Enum([...SCOPES]), { description: 'admin implies all other scopes' }),
-  is_admin: flag('whether the caller has the admin scope'),
-  version: text("the gateway's software version"),
-});
+export const clusterResponse = successResponse(
+  'The status that the leader published last.',
+  {
+    leader: nullable(Type.String(), 'name of the leader that published the status; null if none has'),
+    term: count('Raft term of that leader'),
+    updated_at: nullable(Type.String({ format: 'date-time' }), 'time of publication (UTC)'),
+    is_stale: flag('true if the status is absent or over 5 s old: there is no leader, or it cannot reach the database'),
+    members: Type.Array(
+      Type.Object(
+        {
+          name: Type.String(),
+          role: Type.Enum(['voter', 'learner']),
+          is_leader: Type.Boolean(),
+          is_active: flag('whether the leader has heard from the member within the heartbeat timeout'),
+          lag_entries: Type.Integer({ description: "number of the leader's log entries that the member lacks" }),
+          raft_address: Type.String(),
+        },
+        { title: 'ClusterMember' },
+      ),
+    ),
+    workers: Type.Array(
+      Type.Object(
+        {
+          worker_id: Type.String(),
+          liveness: Type.String({
+            enum: ['active', 'suspect', 'dead', 'unregistered'],
+            description:
+              'an unregistered worker has left, but is still drained, quarantined or known for invalid proofs',
+          }),
+          host: Type.String(),
+          software_version: Type.String(),
+          backends: Type.Array(Type.String()),
+          slots: count('number of assignments that the worker can run at once'),
+          used: count('occupied slots'),
+          proofs_last_minute: count('proofs that this leader accepted from the worker in about the last minute'),
+          speed: nullable(
+            Type.Object({ circuit_id: Type.String(), ms_per_proof: Type.Number() }),
+            "time for which one proof occupied a slot, in the worker's latest circuit; null until measured",
+          ),
+          drained: Type.Boolean(),
+          quarantined: Type.Boolean(),
+          unschedulable_reason: nullable(Type.String(), 'why the worker receives no tasks; null if it is eligible'),
+          requested: nullable(
+            Type.Enum(['drain', 'release']),
+            'a requested change that the leader has not yet applied',
+          ),
+        },
+        { title: 'ClusterWorker' },
+      ),
+      { description: 'the first 1,000 workers in order of ID' },
+    ),
+    worker_count: count('number of workers, including those that are not listed'),
+  },
+  { title: 'ClusterStatus' },
+);
+
+export const identityResponse = successResponse(
+  'The caller.',
+  {
+    authentication: Type.Enum(['none', 'keys'], {
+      description: 'the value of auth.mode; with none, all callers share the owner anonymous',
+    }),
+    owner: text("owner of the caller's tasks, trees and circuits"),
+    scopes: Type.Array(Type.Enum([...SCOPES]), { description: 'admin implies all other scopes' }),
+    is_admin: flag('whether the caller has the admin scope'),
+    version: text("the gateway's software version"),
+  },
+  { title: 'Identity' },
+);
 
 export const workerParams = Type.Object({ id: text('a worker_id from GET /api/v1/cluster') });
 

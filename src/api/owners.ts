@@ -1,6 +1,6 @@
 /** Request and response schemas of /api/v1/usage and /api/v1/owners. */
 import Type from 'typebox';
-import { closed, requestId } from './common.ts';
+import { closed, nextCursor, pageCursor, pageLimit, successResponse } from './common.ts';
 
 const OWNER = '^[A-Za-z0-9._-]{1,64}$';
 const PROOFS_MAX = 1_000_000_000;
@@ -41,49 +41,44 @@ const usageFields = {
   file_bytes: Type.Integer({ description: 'current size of the uploads and circuit files' }),
 };
 
-const periodResponseFields = { success: Type.Literal(true), from: Type.String(), to: Type.String() };
+const periodResponseFields = { from: Type.String(), to: Type.String() };
 
-export const usageQuery = Type.Object(periodFields, closed);
+export const usageQuery = Type.Object(periodFields, { title: 'UsageQuery', ...closed });
 
-export const usageResponse = Type.Object(
+export const usageResponse = successResponse(
+  'The totals for the period and for each day.',
   {
     ...periodResponseFields,
     ...usageFields,
     days: Type.Array(Type.Object({ day: Type.String(), ...totalsFields }), {
       description: 'the days on which a task completed or failed, oldest first',
     }),
-    request_id: requestId,
   },
-  { description: 'The totals for the period and for each day.' },
+  { title: 'Usage' },
 );
 
 export const listQuery = Type.Object(
   {
     ...periodFields,
-    limit: Type.Optional(
-      Type.String({
-        pattern: '^([1-9][0-9]?|100)$',
-        description: `maximum number of owners per page, 1 to 100 (default ${LIST_LIMIT_DEFAULT})`,
-      }),
-    ),
-    cursor: Type.Optional(
-      Type.String({
-        pattern: OWNER,
-        description: 'the next_cursor value of the previous page; omit for the first page',
-      }),
-    ),
+    limit: pageLimit('owners', LIST_LIMIT_DEFAULT),
+    cursor: pageCursor(OWNER),
   },
-  closed,
+  { title: 'OwnersQuery', ...closed },
 );
 
-export const listResponse = Type.Object(
+export const listResponse = successResponse(
+  'A page of owners.',
   {
     ...periodResponseFields,
-    owners: Type.Array(Type.Object(usageFields)),
-    next_cursor: Type.Optional(Type.String()),
-    request_id: requestId,
+    owners: Type.Array(
+      Type.Object(usageFields, {
+        title: 'OwnerUsage',
+        description: "an owner's settings, its totals for a period, and its current storage",
+      }),
+    ),
+    next_cursor: nextCursor,
   },
-  { description: 'A page of owners.' },
+  { title: 'OwnerPage' },
 );
 
 export const params = Type.Object({
@@ -93,9 +88,14 @@ export const params = Type.Object({
   }),
 });
 
-export const updateBody = Type.Partial(Type.Object(settingsFields), { ...closed, examples: [{ weight: 2 }] });
+export const updateBody = Type.Partial(Type.Object(settingsFields), {
+  title: 'OwnerChanges',
+  ...closed,
+  examples: [{ weight: 2 }],
+});
 
-export const updateResponse = Type.Object(
-  { success: Type.Literal(true), owner: Type.String(), ...settingsFields, request_id: requestId },
-  { description: "The owner's settings after the change." },
+export const updateResponse = successResponse(
+  "The owner's settings after the change.",
+  { owner: Type.String(), ...settingsFields },
+  { title: 'OwnerSettings' },
 );

@@ -2,12 +2,18 @@
 import Type from 'typebox';
 import { requestId } from './common.ts';
 
-export const checksResponse = Type.Object({
-  status: Type.String(),
-  service: Type.String(),
-  version: Type.String(),
-  checks: Type.Record(Type.String(), Type.String()),
-});
+export const checksResponse = Type.Object(
+  {
+    status: Type.String(),
+    service: Type.String(),
+    version: Type.String(),
+    checks: Type.Record(Type.String(), Type.String(), {
+      'x-sdk-type': 'Record<string, string>',
+      description: 'result of each dependency check: ok or an error code',
+    }),
+  },
+  { title: 'HealthChecks' },
+);
 
 export const unavailableResponse = Type.Object({
   success: Type.Literal(false),

@@ -4,7 +4,7 @@ import { CIRCUIT_ID } from '../prover/index.ts';
 import type { CircuitInput } from '../prover/types.ts';
 import { BATCH_SIZE_MAX } from '../store/index.ts';
 import { closed, DIGEST, ELEMENT } from './common.ts';
-import { params as treeParams } from './trees.ts';
+import { leaf, params as treeParams } from './trees.ts';
 
 /** Body fields that a submission of any task kind accepts. */
 const submitFields = {
@@ -26,12 +26,6 @@ const submitFields = {
   fresh: Type.Optional(Type.Boolean({ description: 'if true, create a new task even if an identical task exists' })),
 };
 
-const leafSchema = Type.String({
-  pattern: ELEMENT,
-  'x-error-code': 'invalid_leaf',
-  description:
-    'a leaf must be a field element written as a decimal or 0x-prefixed hexadecimal string, such as "7" or "0x1f"',
-});
 const nodeSchema = Type.String({
   pattern: ELEMENT,
   description: 'a field element as a decimal or 0x-prefixed hexadecimal string',
@@ -56,7 +50,7 @@ export const merkleBody = (leavesMax: number, defaultDepth: number) =>
   Type.Object(
     {
       leaves: Type.Optional(
-        Type.Array(leafSchema, {
+        Type.Array(leaf, {
           minItems: 1,
           maxItems: leavesMax,
           'x-error-code': 'invalid_leaves',
@@ -83,11 +77,12 @@ export const merkleBody = (leavesMax: number, defaultDepth: number) =>
         Type.Object(
           {
             root: nodeSchema,
-            leaf: leafSchema,
+            leaf,
             leaf_index: leafIndexSchema,
             siblings: Type.Array(nodeSchema, { maxItems: 32, description: 'sibling nodes from the leaf upwards' }),
           },
           {
+            title: 'MerklePath',
             additionalProperties: true,
             description:
               'a Merkle path to prove, instead of leaves and leaf_index; the output of zkraft trees path and of ' +
@@ -108,11 +103,17 @@ export const merkleBody = (leavesMax: number, defaultDepth: number) =>
         }),
       ),
       items: Type.Optional(
-        Type.Array(Type.Object({ leaf_index: leafIndexSchema, external_hash: externalHashSchema }, closed), {
-          minItems: 1,
-          maxItems: BATCH_SIZE_MAX,
-          description: `1 to ${BATCH_SIZE_MAX} leaves to prove as a batch, each with its own external hash, instead of leaf_indices`,
-        }),
+        Type.Array(
+          Type.Object(
+            { leaf_index: leafIndexSchema, external_hash: externalHashSchema },
+            { title: 'BatchItem', ...closed },
+          ),
+          {
+            minItems: 1,
+            maxItems: BATCH_SIZE_MAX,
+            description: `1 to ${BATCH_SIZE_MAX} leaves to prove as a batch, each with its own external hash, instead of leaf_indices`,
+          },
+        ),
       ),
       depth: Type.Optional(
         Type.Integer({
@@ -128,7 +129,7 @@ export const merkleBody = (leavesMax: number, defaultDepth: number) =>
       external_hash: Type.Optional(externalHashSchema),
       ...submitFields,
     },
-    { ...closed, examples: [{ leaves: ['11', '22', '33'], leaf_index: 1 }] },
+    { title: 'MerkleBody', ...closed, examples: [{ leaves: ['11', '22', '33'], leaf_index: 1 }] },
   );
 
 export type MerkleBody = Static<ReturnType<typeof merkleBody>>;
@@ -136,6 +137,7 @@ export type MerkleBody = Static<ReturnType<typeof merkleBody>>;
 const inputSchema = Type.Unsafe<CircuitInput>({
   type: 'object',
   additionalProperties: true,
+  'x-sdk-type': 'CircuitInput',
   'x-error-code': 'invalid_input',
   description:
     "circom's input JSON: an object that maps signal names to values; write an integer of 2^53 or more as a string",
@@ -165,7 +167,7 @@ export const proveBody = Type.Object(
     ),
     ...submitFields,
   },
-  { ...closed, examples: [{ circuit_id: 'multiplier', input: { a: '3', b: '11' } }] },
+  { title: 'ProveBody', ...closed, examples: [{ circuit_id: 'multiplier', input: { a: '3', b: '11' } }] },
 );
 
 export type ProveBody = Static<typeof proveBody>;
@@ -186,7 +188,7 @@ export const transitionBody = Type.Object(
       }),
     ),
   },
-  { ...closed, examples: [{ tree_id: 'registry', from_version: 0, to_version: 1 }] },
+  { title: 'TransitionRequest', ...closed, examples: [{ tree_id: 'registry', from_version: 0, to_version: 1 }] },
 );
 
 export type TransitionBody = Static<typeof transitionBody>;

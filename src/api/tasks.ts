@@ -4,18 +4,26 @@ import { ERROR_TABLE, type ErrorCode } from '../common/index.ts';
 import type { TransitionLink } from '../prover/index.ts';
 import { TASK_STATUSES } from '../store/index.ts';
 import { FAULTS } from '../tasks/index.ts';
-import { closed, DECIMAL, decimal, g1, g2, requestId, time, trustedSetup, UUID } from './common.ts';
+import {
+  closed,
+  DECIMAL,
+  decimal,
+  g1,
+  g2,
+  idempotencyHeaders,
+  pageCursor,
+  pageLimit,
+  requestId,
+  successResponse,
+  time,
+  trustedSetup,
+  UUID,
+  variants,
+} from './common.ts';
 
-export const submitHeaders = Type.Object({
-  'idempotency-key': Type.Optional(
-    Type.String({
-      pattern: '^[\\x20-\\x7e]{1,128}$',
-      'x-error-code': 'invalid_idempotency_key',
-      description:
-        '1 to 128 printable ASCII characters; repeating a request with the same key returns the original task, and a different request with that key gets HTTP 409',
-    }),
-  ),
-});
+export const submitHeaders = idempotencyHeaders(
+  'returns the original task, and a different request with that key gets HTTP 409',
+);
 
 export const taskParams = Type.Object({
   id: Type.String({
@@ -47,13 +55,7 @@ export const resultsQuery = Type.Object(
         examples: ['99'],
       }),
     ),
-    limit: Type.Optional(
-      Type.String({
-        pattern: '^([1-9][0-9]?|100)$',
-        description: 'maximum number of results per page, 1 to 100 (default 100)',
-        examples: ['50'],
-      }),
-    ),
+    limit: pageLimit('results', 100),
     wait: Type.Optional(
       Type.String({
         pattern: '^\\d{1,9}(ms|s|m|h)$',
@@ -67,30 +69,25 @@ export const resultsQuery = Type.Object(
 
 export const listQuery = Type.Object(
   {
-    limit: Type.Optional(
-      Type.String({
-        pattern: '^([1-9][0-9]?|100)$',
-        description: 'maximum number of tasks per page, 1 to 100 (default 20)',
-        examples: ['50'],
-      }),
-    ),
-    cursor: Type.Optional(
-      Type.String({
-        pattern: '^[A-Za-z0-9_-]{1,128}$',
-        description: 'the next_cursor value of the previous page; omit for the first page',
-      }),
-    ),
+    limit: pageLimit('tasks', 20),
+    cursor: pageCursor(),
     status: Type.Optional(
-      Type.Enum([...TASK_STATUSES], { description: `filter by status, one of ${TASK_STATUSES.join(', ')}` }),
+      Type.Enum([...TASK_STATUSES], {
+        title: 'TaskStatus',
+        description: `filter by status, one of ${TASK_STATUSES.join(', ')}`,
+      }),
     ),
     batch_id: Type.Optional(
       Type.String({ pattern: UUID, description: 'the task_id of a batch; lists only its items, in request order' }),
     ),
   },
-  closed,
+  { title: 'TasksQuery', ...closed },
 );
 
-const status = Type.Enum([...TASK_STATUSES], { description: 'task status; completed, failed and cancelled are final' });
+const status = Type.Enum([...TASK_STATUSES], {
+  title: 'TaskStatus',
+  description: 'task status; completed, failed and cancelled are final',
+});
 
 const treeFields = {
   tree_id: Type.Optional(Type.String({ format: 'uuid', description: 'ID of the stored tree, if the task uses one' })),
@@ -102,31 +99,27 @@ const treeFields = {
   ),
 };
 
-export const submitResponse = Type.Object({
-  success: Type.Literal(true),
-  task_id: Type.String({ format: 'uuid' }),
-  status,
-  message: Type.String(),
-  ...treeFields,
-  request_id: requestId,
-});
+const taskId = Type.String({ format: 'uuid' });
+const resubmittedFrom = Type.Optional(
+  Type.String({
+    format: 'uuid',
+    description: 'ID of the failed or cancelled task from which this task was resubmitted',
+  }),
+);
 
-export const controlResponse = Type.Object({
-  success: Type.Literal(true),
-  task_id: Type.String({ format: 'uuid' }),
-  status,
-  message: Type.String(),
-  resubmitted_from: Type.Optional(
-    Type.String({ format: 'uuid', description: 'ID of the original task that was resubmitted' }),
-  ),
-  request_id: requestId,
-});
+export const submitResponse = successResponse(
+  'A new task was created.',
+  { task_id: taskId, status, message: Type.String(), ...treeFields },
+  { title: 'SubmitResponse' },
+);
 
-export const deleteResponse = Type.Object({
-  success: Type.Literal(true),
-  task_id: Type.String({ format: 'uuid' }),
-  request_id: requestId,
-});
+export const controlResponse = successResponse(
+  'The task that a cancellation or a resubmission affects.',
+  { task_id: taskId, status, message: Type.String(), resubmitted_from: resubmittedFrom },
+  { title: 'ControlResponse' },
+);
+
+export const deleteResponse = successResponse('The task or batch was deleted.', { task_id: taskId });
 
 /**
  * Builds the schema of the 409 response for an operation that the task's status does not allow. `others` lists the
@@ -149,14 +142,40 @@ export const statusConflictResponse = (code: ErrorCode, others: readonly ErrorCo
     },
   );
 
-const fault = Type.Optional(Type.Enum(FAULTS, { description: 'cause of the failure of a failed task' }));
+const failureFields = {
+  error: Type.Optional(Type.String({ description: 'human-readable failure reason' })),
+  code: Type.Optional(Type.String({ description: 'error code of the failure' })),
+  fault: Type.Optional(
+    Type.Enum(FAULTS, { title: 'Fault', description: 'the party or component to which a failure is attributed' }),
+  ),
+};
+
+const progressFields = {
+  attempt: Type.Integer({ minimum: 0, description: 'number of proving attempts so far' }),
+  worker_id: Type.Optional(Type.String()),
+  created_at: time('submission time'),
+  started_at: Type.Optional(time('approximate time at which the latest proving attempt started')),
+  completed_at: Type.Optional(time('time at which the task reached a final status')),
+};
+
+const itemFields = {
+  batch_id: Type.Optional(
+    Type.String({ format: 'uuid', description: 'ID of the batch that contains this task (batch items only)' }),
+  ),
+  position: Type.Optional(
+    Type.Integer({
+      minimum: 0,
+      description: 'zero-based position of this task in the batch request (batch items only)',
+    }),
+  ),
+};
 
 /** Fields present only on a completed task. */
 const proofFields = {
   proof: Type.Optional(
     Type.Object(
       { pi_a: g1, pi_b: g2, pi_c: g1, protocol: Type.Literal('groth16'), curve: Type.Literal('bn128') },
-      { description: 'the proof, in snarkjs proof.json format' },
+      { 'x-sdk-type': 'Groth16Proof', description: 'the proof, in snarkjs proof.json format' },
     ),
   ),
   public_signals: Type.Optional(
@@ -179,12 +198,24 @@ const linkFields = {
           leaves: Type.Optional(Type.Array(decimal, { description: 'the appended leaves' })),
           updates: Type.Optional(Type.Array(Type.Object({ leaf_index: Type.Integer(), leaf: decimal }))),
         },
-        { description: 'the change that a link of a transition chain proves, as verifyTransition accepts it' },
+        {
+          title: 'TransitionLink',
+          description: 'the change that a link of a transition chain proves, as verifyTransition accepts it',
+          ...variants({
+            AppendLink: {
+              description: 'a link that appends leaves',
+              when: { type: ['append'] },
+              has: ['start', 'leaves'],
+            },
+            UpdateLink: { description: 'a link that updates leaves', when: { type: ['update'] }, has: ['updates'] },
+          }),
+        },
       ),
     ),
   ),
   calldata: Type.Optional(
     Type.String({
+      'x-sdk-type': 'HexString',
       description: 'transaction data that applies a completed link to the TransitionTree contract, in 0x hexadecimal',
     }),
   ),
@@ -194,7 +225,9 @@ const linkFields = {
 const statementFields = {
   circuit_type: Type.String(),
   circuit_id: Type.String({ description: 'for a transition chain, the circuit of the first link' }),
-  circuit_version: Type.String({ description: "SHA-256 of the circuit's manifest" }),
+  circuit_version: Type.String({
+    description: "SHA-256 of the circuit's manifest, which identifies the circuit and its keys",
+  }),
   merkle_root: Type.Optional(
     Type.String({ pattern: DECIMAL, description: 'Merkle root, in decimal (Merkle tasks only)' }),
   ),
@@ -211,121 +244,132 @@ const statementFields = {
   ...treeFields,
 };
 
-export const taskResponse = Type.Object({
-  success: Type.Literal(true),
-  task_id: Type.String({ format: 'uuid' }),
-  status,
-  ...proofFields,
-  ...linkFields,
-  ...statementFields,
-  from_version: Type.Optional(Type.Integer({ description: 'tree version at which a transition chain starts' })),
-  trusted_setup: Type.Optional(trustedSetup),
-  verification_key_id: Type.Optional(Type.String({ description: 'SHA-256 of the verification key for this proof' })),
-  verification_key_url: Type.Optional(Type.String({ description: 'path of that key, valid after a key rotation' })),
-  error: Type.Optional(Type.String({ description: 'human-readable failure reason' })),
-  code: Type.Optional(Type.String({ description: 'error code of the failure' })),
-  fault,
-  waiting_reason: Type.Optional(
-    Type.String({ description: 'human-readable reason why no worker can run a pending task' }),
-  ),
-  attempt: Type.Integer({ minimum: 0, description: 'number of proving attempts so far' }),
-  worker_id: Type.Optional(Type.String()),
-  created_at: time('submission time'),
-  started_at: Type.Optional(time('approximate time at which the latest proving attempt started')),
-  completed_at: Type.Optional(time('time at which the task reached a final status')),
-  cancel_requested_at: Type.Optional(time('time at which the owner or an operator requested cancellation')),
-  resubmitted_from: Type.Optional(
-    Type.String({ format: 'uuid', description: 'ID of the original task that was resubmitted' }),
-  ),
-  batch_id: Type.Optional(
-    Type.String({ format: 'uuid', description: 'ID of the batch that contains this task (batch items only)' }),
-  ),
-  position: Type.Optional(
-    Type.Integer({
-      minimum: 0,
-      description: 'zero-based position of this task in the batch request (batch items only)',
-    }),
-  ),
-  size: Type.Optional(Type.Integer({ minimum: 1, description: 'number of items (batches only)' })),
-  counts: Type.Optional(
-    Type.Object(Object.fromEntries(TASK_STATUSES.map((name) => [name, Type.Integer({ minimum: 0 })])), {
-      description: 'number of items in each status (batches only)',
-    }),
-  ),
-  request_id: requestId,
-});
+const completed = { when: { status: ['completed'] }, has: ['proof', 'public_signals'] };
+const failed = { when: { status: ['failed'] }, has: ['error', 'code'] };
+const cancelled = { when: { status: ['cancelled'] }, mayHave: ['error', 'code'] };
 
-const batchResult = Type.Object({
-  position: Type.Integer({
-    minimum: 0,
-    description: 'zero-based position of this item in the batch request',
-  }),
-  ...statementFields,
-  task_id: Type.String({ format: 'uuid', description: 'ID of the individual task for this item' }),
-  status,
-  ...proofFields,
-  ...linkFields,
-  error: Type.Optional(Type.String({ description: 'human-readable failure reason' })),
-  code: Type.Optional(Type.String({ description: 'error code of the failure' })),
-  fault,
-});
+export const taskResponse = successResponse(
+  'The current state of the task or batch.',
+  {
+    task_id: taskId,
+    status,
+    ...proofFields,
+    ...linkFields,
+    ...statementFields,
+    from_version: Type.Optional(Type.Integer({ description: 'tree version at which a transition chain starts' })),
+    trusted_setup: Type.Optional(trustedSetup),
+    verification_key_id: Type.Optional(Type.String({ description: 'SHA-256 of the verification key for this proof' })),
+    verification_key_url: Type.Optional(Type.String({ description: 'path of that key, valid after a key rotation' })),
+    ...failureFields,
+    waiting_reason: Type.Optional(
+      Type.String({ description: 'human-readable reason why no worker can run a pending task' }),
+    ),
+    ...progressFields,
+    cancel_requested_at: Type.Optional(time('time at which the owner or an operator requested cancellation')),
+    resubmitted_from: resubmittedFrom,
+    ...itemFields,
+    size: Type.Optional(Type.Integer({ minimum: 1, description: 'number of items (batches only)' })),
+    counts: Type.Optional(
+      Type.Object(Object.fromEntries(TASK_STATUSES.map((name) => [name, Type.Integer({ minimum: 0 })])), {
+        description: 'number of items in each status (batches only)',
+      }),
+    ),
+  },
+  {
+    title: 'TaskOrBatch',
+    ...variants({
+      CompletedTask: { description: 'a task whose proof the network has verified', ...completed },
+      FailedTask: { description: 'a task that the network could not prove', ...failed },
+      CancelledTask: { description: 'a task that was cancelled before it had a proof', ...cancelled },
+      UnfinishedTask: {
+        description: 'a task that is waiting or running',
+        when: { status: ['pending', 'assigned', 'in_progress'] },
+        mayHave: ['error', 'code'],
+      },
+      Batch: {
+        description: 'a batch or a transition chain, whose proofs are in its results',
+        has: ['size', 'counts'],
+        mayHave: ['error', 'code'],
+      },
+    }),
+  },
+);
+
+const batchResult = Type.Object(
+  {
+    position: Type.Integer({ minimum: 0, description: 'zero-based position of this item in the batch request' }),
+    ...statementFields,
+    task_id: Type.String({ format: 'uuid', description: 'ID of the individual task for this item' }),
+    status,
+    ...proofFields,
+    ...linkFields,
+    ...failureFields,
+  },
+  {
+    title: 'BatchResult',
+    description: 'the outcome of one finished item of a batch',
+    ...variants({
+      CompletedResult: { description: 'an item whose proof the network has verified', ...completed },
+      FailedResult: { description: 'an item that the network could not prove', ...failed },
+      CancelledResult: { description: 'an item that was cancelled before it had a proof', ...cancelled },
+    }),
+  },
+);
 
 export type BatchResultJson = Static<typeof batchResult>;
 
-export const resultsResponse = Type.Object({
-  success: Type.Literal(true),
-  task_id: Type.String({ format: 'uuid' }),
-  size: Type.Integer({ minimum: 1, description: 'total number of items in the batch' }),
-  results: Type.Array(batchResult),
-  next_after: Type.Optional(
-    Type.Integer({ description: 'value of the "after" query parameter for the next page; absent on the last page' }),
-  ),
-  request_id: requestId,
-});
+export const resultsResponse = successResponse(
+  'A page of results, possibly empty.',
+  {
+    task_id: taskId,
+    size: Type.Integer({ minimum: 1, description: 'total number of items in the batch' }),
+    results: Type.Array(batchResult),
+    next_after: Type.Optional(
+      Type.Integer({ description: 'value of the "after" query parameter for the next page; absent on the last page' }),
+    ),
+  },
+  { title: 'ResultsPage' },
+);
 
-export const taskSummary = Type.Object({
-  task_id: Type.String({ format: 'uuid' }),
-  status,
-  ...statementFields,
-  batch_id: Type.Optional(
-    Type.String({ format: 'uuid', description: 'ID of the batch that contains this task (batch items only)' }),
-  ),
-  position: taskResponse.properties.position,
-  priority: Type.Integer({ minimum: 0, maximum: 9 }),
-  error: Type.Optional(Type.String({ description: 'human-readable failure reason' })),
-  code: Type.Optional(Type.String({ description: 'error code of the failure' })),
-  fault,
-  attempt: Type.Integer({ minimum: 0, description: 'number of proving attempts so far' }),
-  worker_id: Type.Optional(Type.String()),
-  created_at: time('submission time'),
-  started_at: Type.Optional(time('approximate time at which the latest proving attempt started')),
-  completed_at: Type.Optional(time('time at which the task reached a final status')),
-});
+export const taskSummary = Type.Object(
+  {
+    task_id: taskId,
+    status,
+    ...statementFields,
+    ...itemFields,
+    priority: Type.Integer({ minimum: 0, maximum: 9 }),
+    ...failureFields,
+    ...progressFields,
+  },
+  { title: 'TaskSummary', description: 'an entry of a task list, which omits the proof' },
+);
 
 export type TaskSummaryJson = Static<typeof taskSummary>;
 
-export const tasksResponse = Type.Object({
-  success: Type.Literal(true),
-  tasks: Type.Array(taskSummary),
-  next_cursor: Type.Optional(
-    Type.String({ description: 'cursor for the next page; present if this page is full, even if no tasks remain' }),
-  ),
-  request_id: requestId,
-});
+export const tasksResponse = successResponse(
+  'A page of tasks.',
+  {
+    tasks: Type.Array(taskSummary),
+    next_cursor: Type.Optional(
+      Type.String({ description: 'cursor for the next page; present if this page is full, even if no tasks remain' }),
+    ),
+  },
+  { title: 'TaskPage' },
+);
 
 export type TaskResponse = Static<typeof taskResponse>;
 
-export const calldataResponse = Type.Object(
+export const calldataResponse = successResponse(
+  'The proof and its public signals in the order that the verifier contract expects.',
   {
-    success: Type.Literal(true),
-    task_id: Type.String({ format: 'uuid' }),
+    task_id: taskId,
     circuit_id: Type.String(),
     circuit_version: Type.String({ description: 'the version whose verifier accepts the proof' }),
     arguments: Type.Array(Type.Unknown(), {
+      'x-sdk-type': 'Calldata',
       description: 'the arguments of verifyProof, [a, b, c, publicSignals], as nested arrays of 0x strings',
     }),
     calldata: Type.String({ description: 'the same arguments as snarkjs zkey export soliditycalldata prints them' }),
-    request_id: requestId,
   },
-  { description: 'The proof and its public signals in the order that the verifier contract expects.' },
+  { title: 'TaskCalldata' },
 );

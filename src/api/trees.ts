@@ -1,8 +1,19 @@
 /** Request and response schemas of the routes under /api/v1/trees. */
 import Type from 'typebox';
 import { APPEND_LEAVES_MAX, UPDATES_MAX } from '../store/index.ts';
-import { closed, DIGEST, decimal, ELEMENT, successResponse, time } from './common.ts';
-import { listQuery } from './tasks.ts';
+import {
+  closed,
+  DIGEST,
+  decimal,
+  ELEMENT,
+  idempotencyHeaders,
+  nextCursor,
+  pageCursor,
+  pageLimit,
+  successResponse,
+  time,
+  variants,
+} from './common.ts';
 
 export const DEPTH_DEFAULT = 20;
 /**
@@ -24,7 +35,7 @@ const nullable = (description: string) => Type.Unsafe<string | null>({ type: ['s
 const kind = Type.Enum(['fixed', 'lean'], {
   description: 'fixed (default) matches @zk-kit/imt and fixed-merkle-tree, and lean matches @zk-kit/lean-imt',
 });
-const leaf = Type.String({
+export const leaf = Type.String({
   pattern: ELEMENT,
   'x-error-code': 'invalid_leaf',
   description:
@@ -34,12 +45,7 @@ const expectedVersion = Type.Optional(
   Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER, description: EXPECTED_VERSION }),
 );
 const selectedVersion = optionalDigits('a retained version number (default: the current version)');
-const limit = Type.Optional(
-  Type.String({
-    pattern: '^([1-9][0-9]?|100)$',
-    description: 'maximum number of entries per page, 1 to 100 (default 20)',
-  }),
-);
+const limit = pageLimit('entries', 20);
 
 export const params = Type.Object({
   id: Type.String({
@@ -53,18 +59,9 @@ export const versionParams = Type.Object({
   version: digits({ description: 'a retained version number' }),
 });
 
-export const writeHeaders = Type.Object({
-  'idempotency-key': Type.Optional(
-    Type.String({
-      pattern: '^[\\x20-\\x7e]{1,128}$',
-      'x-error-code': 'invalid_idempotency_key',
-      description:
-        '1 to 128 printable ASCII characters; repeating a request with the same key changes nothing and returns the original version, with X-Cache: HIT',
-    }),
-  ),
-});
+export const writeHeaders = idempotencyHeaders('changes nothing and returns the original version, with X-Cache: HIT');
 
-export const treesQuery = Type.Object({ limit, cursor: listQuery.properties.cursor }, closed);
+export const treesQuery = Type.Object({ limit, cursor: pageCursor() }, { title: 'PageQuery', ...closed });
 export const versionsQuery = Type.Object(
   { limit, cursor: optionalDigits('the next_cursor value of the previous page; omit for the first page') },
   closed,
@@ -133,7 +130,7 @@ export const createBody = Type.Object(
     ),
     circuit_versions: Type.Optional(circuitVersions),
   },
-  { ...closed, examples: [{ name: 'members', depth: 20 }] },
+  { title: 'NewTree', ...closed, examples: [{ name: 'members', depth: 20 }] },
 );
 
 export const appendJson = Type.Object(
@@ -158,7 +155,10 @@ export const appendBody = {
 export const updateBody = Type.Object(
   {
     updates: Type.Array(
-      Type.Object({ leaf_index: Type.Integer({ minimum: 0, maximum: 2 ** 32 - 1, ...LEAF_INDEX }), leaf }, closed),
+      Type.Object(
+        { leaf_index: Type.Integer({ minimum: 0, maximum: 2 ** 32 - 1, ...LEAF_INDEX }), leaf },
+        { title: 'LeafUpdate', ...closed },
+      ),
       {
         minItems: 1,
         maxItems: UPDATES_MAX,
@@ -167,25 +167,24 @@ export const updateBody = Type.Object(
     ),
     expected_version: expectedVersion,
   },
-  { ...closed, examples: [{ updates: [{ leaf_index: 1, leaf: '44' }] }] },
+  { title: 'UpdateLeavesBody', ...closed, examples: [{ updates: [{ leaf_index: 1, leaf: '44' }] }] },
 );
 
 export const lookupBody = Type.Object({ leaf }, { ...closed, examples: [{ leaf: '33' }] });
 
 const treeId = Type.String({ format: 'uuid' });
 const zeroValue = Type.String({ description: 'value of a removed leaf, in decimal; 0 for a lean tree' });
-const nextCursor = Type.Optional(Type.String({ description: 'cursor for the next page; absent on the last page' }));
 const state = {
   size: Type.Integer({ description: 'number of leaves, including removed leaves' }),
   version: Type.Integer(),
   root: nullable(
-    'Merkle root, in decimal; the root of a lean tree with one leaf equals that leaf, so it is null without the leaves scope',
+    'Merkle root, in decimal; the root of a lean tree with one leaf equals that leaf, so it is null without the leaves scope; also null in a list if the stored root is damaged',
   ),
   sequence: Type.Integer({ description: 'number of leaves appended and updates applied since the empty tree' }),
   transition_task_id: Type.Optional(
     Type.String({
       format: 'uuid',
-      description: 'with prove_transitions, the chain that was submitted with this version',
+      description: 'with prove_transitions, the chain that was submitted with this version; version 0 has none',
     }),
   ),
   proved: Type.Optional(
@@ -198,8 +197,10 @@ const tree = {
   kind,
   depth: Type.Integer({ description: 'tree depth; the depth of a lean tree grows with its size' }),
   zero_value: zeroValue,
-  public_leaves: Type.Boolean(),
-  prove_transitions: Type.Boolean(),
+  public_leaves: Type.Boolean({
+    description: 'whether the leaves are declared public, which transition proofs require',
+  }),
+  prove_transitions: Type.Boolean({ description: 'whether each change also submits its transition chain' }),
   circuit_versions: circuitVersions,
   ...state,
   oldest_version: Type.Integer({ description: 'the oldest retained version' }),
@@ -209,50 +210,77 @@ const tree = {
 const version = {
   ...state,
   created_at: time('time at which the version was created'),
-  change: Type.Object({
-    type: Type.Enum(['create', 'append', 'update']),
-    start: Type.Optional(Type.Integer({ description: 'index of the first appended leaf' })),
-    count: Type.Optional(Type.Integer({ description: 'number of appended leaves or of updates' })),
-  }),
+  change: Type.Object(
+    {
+      type: Type.Enum(['create', 'append', 'update']),
+      start: Type.Optional(Type.Integer({ description: 'index of the first appended leaf' })),
+      count: Type.Optional(Type.Integer({ description: 'number of appended leaves or of updates' })),
+    },
+    {
+      title: 'TreeChange',
+      description: 'the change that created a version',
+      ...variants({
+        CreateChange: { description: 'the creation of the empty tree', when: { type: ['create'] } },
+        AppendChange: { description: 'an append', when: { type: ['append'] }, has: ['start', 'count'] },
+        UpdateChange: { description: 'a list of updates', when: { type: ['update'] }, has: ['count'] },
+      }),
+    },
+  ),
 };
 
 export const treeResponse = (description: string) => successResponse(description, tree);
-export const treesResponse = successResponse('A page of trees.', {
-  trees: Type.Array(Type.Object(tree)),
-  next_cursor: nextCursor,
-});
+export const treesResponse = successResponse(
+  'A page of trees.',
+  {
+    trees: Type.Array(Type.Object(tree, { title: 'Tree', description: 'a stored tree at one version' })),
+    next_cursor: nextCursor,
+  },
+  { title: 'TreePage' },
+);
 export const deleteResponse = successResponse('The tree was deleted.', { tree_id: treeId });
-export const versionsResponse = successResponse('A page of versions.', {
-  versions: Type.Array(Type.Object(version)),
-  next_cursor: nextCursor,
-});
-export const versionResponse = successResponse('The version.', {
-  ...version,
-  updates: Type.Optional(
-    Type.Array(Type.Object({ leaf_index: Type.Integer(), leaf: decimal }), {
-      description: 'the updates in request order, if an update created the version',
-    }),
-  ),
-});
+export const versionsResponse = successResponse(
+  'A page of versions.',
+  {
+    versions: Type.Array(Type.Object(version, { title: 'TreeVersion' })),
+    next_cursor: nextCursor,
+  },
+  { title: 'TreeVersionPage' },
+);
+export const versionResponse = successResponse(
+  'The version.',
+  {
+    ...version,
+    updates: Type.Optional(
+      Type.Array(Type.Object({ leaf_index: Type.Integer(), leaf: decimal }), {
+        description: 'the updates in request order, if an update created the version',
+      }),
+    ),
+  },
+  { title: 'TreeVersionDetails' },
+);
 export const leavesResponse = {
   description: 'One decimal leaf per line. The X-Tree-Version and X-Tree-Size headers give the version and its size.',
   content: { 'text/plain': { schema: Type.String() } },
 };
-export const pathResponse = successResponse('The Merkle path.', {
-  tree_id: treeId,
-  kind,
-  zero_value: zeroValue,
-  version: Type.Integer(),
-  root: decimal,
-  leaf: decimal,
-  leaf_index: Type.Integer(),
-  siblings: Type.Unsafe<readonly string[]>(
-    Type.Array(decimal, { description: 'siblings from the leaf upwards; a lean tree omits absent siblings' }),
-  ),
-  path_indices: Type.Unsafe<readonly number[]>(
-    Type.Array(Type.Integer(), { description: 'for each sibling, 1 if the sibling is on the left and 0 otherwise' }),
-  ),
-  index: Type.Optional(
-    Type.Integer({ description: 'path_indices as an integer, as in a LeanIMT proof (lean trees only)' }),
-  ),
-});
+export const pathResponse = successResponse(
+  'The Merkle path.',
+  {
+    tree_id: treeId,
+    kind,
+    zero_value: zeroValue,
+    version: Type.Integer(),
+    root: decimal,
+    leaf: decimal,
+    leaf_index: Type.Integer(),
+    siblings: Type.Unsafe<readonly string[]>(
+      Type.Array(decimal, { description: 'siblings from the leaf upwards; a lean tree omits absent siblings' }),
+    ),
+    path_indices: Type.Unsafe<readonly number[]>(
+      Type.Array(Type.Integer(), { description: 'for each sibling, 1 if the sibling is on the left and 0 otherwise' }),
+    ),
+    index: Type.Optional(
+      Type.Integer({ description: 'path_indices as an integer, as in a LeanIMT proof (lean trees only)' }),
+    ),
+  },
+  { title: 'TreePath' },
+);

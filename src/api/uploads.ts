@@ -16,11 +16,15 @@ export const startBody = Type.Object(
   closed,
 );
 
-export const startResponse = successResponse('The new or existing upload.', {
-  upload_id: Type.String(),
-  part_bytes: Type.Integer({ description: 'the size of every part except the last' }),
-  missing_parts: Type.Array(Type.Integer(), { description: 'the parts to send, numbered from 0' }),
-});
+export const startResponse = successResponse(
+  'The new or existing upload.',
+  {
+    upload_id: Type.String(),
+    part_bytes: Type.Integer({ description: 'the size of every part except the last' }),
+    missing_parts: Type.Array(Type.Integer(), { description: 'the parts to send, numbered from 0' }),
+  },
+  { title: 'Upload' },
+);
 
 export const partParams = Type.Object({
   id,

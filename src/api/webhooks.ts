@@ -1,7 +1,16 @@
 /** Request and response schemas of the routes under /api/v1/webhooks. */
 import Type, { type Static } from 'typebox';
 import { DELIVERY_STATUSES, EVENT_TYPES } from '../store/index.ts';
-import { closed, successResponse, time, UUID } from './common.ts';
+import {
+  closed,
+  idempotencyHeaders,
+  nextCursor,
+  pageCursor,
+  pageLimit,
+  successResponse,
+  time,
+  UUID,
+} from './common.ts';
 
 export const createBody = Type.Object(
   {
@@ -11,7 +20,7 @@ export const createBody = Type.Object(
       examples: ['https://example.com/hooks/zkraft'],
     }),
     event_types: Type.Optional(
-      Type.Array(Type.Enum(EVENT_TYPES, { description: `one of ${EVENT_TYPES.join(', ')}` }), {
+      Type.Array(Type.Enum(EVENT_TYPES, { title: 'EventType', description: `one of ${EVENT_TYPES.join(', ')}` }), {
         minItems: 1,
         maxItems: EVENT_TYPES.length,
         description: 'the event types to deliver; by default, all task.* and batch.* types',
@@ -25,24 +34,36 @@ export const createBody = Type.Object(
       Type.String({ maxLength: 128, description: 'the signing secret: whsec_ followed by 24 to 64 bytes in base64' }),
     ),
   },
-  { ...closed, examples: [{ url: 'https://example.com/hooks/zkraft' }] },
+  { title: 'WebhookSettings', ...closed, examples: [{ url: 'https://example.com/hooks/zkraft' }] },
 );
 
 const webhookFields = {
   webhook_id: Type.String({ format: 'uuid' }),
   url: Type.String(),
-  event_types: Type.Array(Type.String()),
+  event_types: Type.Array(Type.Enum(EVENT_TYPES, { title: 'EventType' })),
   description: Type.String(),
   enabled: Type.Boolean(),
   previous_secret_expires_at: Type.Optional(time('time until which the previous secret also signs requests')),
   created_at: time('creation time'),
 };
 
+export const testMessage = Type.Object(
+  {
+    type: Type.Literal('webhook.test'),
+    timestamp: time('time at which the test was requested'),
+    data: Type.Object({ webhook_id: Type.String({ format: 'uuid' }) }),
+  },
+  { title: 'WebhookTest', description: 'the request body of a test delivery' },
+);
+
 const deliveryFields = {
   delivery_id: Type.String({ format: 'uuid', description: 'the value of the webhook-id header' }),
   webhook_id: Type.String({ format: 'uuid' }),
   status: Type.Enum([...DELIVERY_STATUSES]),
-  event: Type.Object({ type: Type.String() }, { additionalProperties: true, description: 'the request body' }),
+  event: Type.Object(
+    { type: Type.String() },
+    { additionalProperties: true, 'x-sdk-type': 'TaskEvent | WebhookTest', description: 'the request body' },
+  ),
   attempt_count: Type.Integer(),
   attempts: Type.Array(
     Type.Object({
@@ -51,7 +72,7 @@ const deliveryFields = {
       http_status: Type.Optional(Type.Integer()),
       error: Type.Optional(Type.String({ description: 'the reason for a failure' })),
     }),
-    { description: 'the latest 40 attempts, oldest first' },
+    { description: 'the latest 40 attempts, oldest first; an attempt without an error succeeded' },
   ),
   next_attempt_at: Type.Optional(time('earliest time of the next attempt')),
   created_at: time('creation time'),
@@ -60,57 +81,52 @@ const deliveryFields = {
 const id = Type.String({ pattern: UUID, description: 'a webhook_id (a UUID) from GET /api/v1/webhooks' });
 export const params = Type.Object({ id });
 
-export const createHeaders = Type.Object({
-  'idempotency-key': Type.Optional(
-    Type.String({
-      pattern: '^[\\x20-\\x7e]{1,128}$',
-      'x-error-code': 'invalid_idempotency_key',
-      description:
-        '1 to 128 printable ASCII characters; repeating a request with the same key returns the original webhook',
-    }),
-  ),
-});
+export const createHeaders = idempotencyHeaders('returns the original webhook');
 
 export const createResponse = successResponse('The webhook and its secret.', {
   ...webhookFields,
   secret: Type.String(),
 });
 
-export const listResponse = successResponse('All your webhooks, oldest first.', {
-  webhooks: Type.Array(Type.Object(webhookFields)),
-});
+export const listResponse = successResponse(
+  'All your webhooks, oldest first.',
+  {
+    webhooks: Type.Array(Type.Object(webhookFields, { title: 'Webhook' })),
+  },
+  { title: 'WebhookList' },
+);
 
-export const updateBody = Type.Partial(createBody, { ...closed, examples: [{ enabled: false }] });
+export const updateBody = Type.Partial(createBody, {
+  title: 'WebhookChanges',
+  ...closed,
+  examples: [{ enabled: false }],
+});
 
 export type UpdateBody = Static<typeof updateBody>;
 
 export const deliveriesQuery = Type.Object(
   {
-    limit: Type.Optional(
-      Type.String({
-        pattern: '^([1-9][0-9]?|100)$',
-        description: 'maximum number of deliveries per page, 1 to 100 (default 20)',
-      }),
-    ),
-    cursor: Type.Optional(
-      Type.String({
-        pattern: UUID,
-        description: 'the next_cursor value of the previous page; omit for the first page',
-      }),
-    ),
+    limit: pageLimit('deliveries', 20),
+    cursor: pageCursor(UUID),
     status: Type.Optional(
       Type.Enum([...DELIVERY_STATUSES], {
         description: `filter by status, one of ${DELIVERY_STATUSES.join(', ')}`,
       }),
     ),
   },
-  closed,
+  { title: 'DeliveriesQuery', ...closed },
 );
 
-export const deliveriesResponse = successResponse('A page of deliveries, newest first.', {
-  deliveries: Type.Array(Type.Object(deliveryFields)),
-  next_cursor: Type.Optional(Type.String({ description: 'present if there are more deliveries' })),
-});
+export const deliveriesResponse = successResponse(
+  'A page of deliveries, newest first.',
+  {
+    deliveries: Type.Array(
+      Type.Object(deliveryFields, { title: 'Delivery', description: 'one message for one webhook, with its attempts' }),
+    ),
+    next_cursor: nextCursor,
+  },
+  { title: 'DeliveryPage' },
+);
 
 export const deliveryParams = Type.Object({
   id,

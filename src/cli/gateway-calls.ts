@@ -47,16 +47,6 @@ export function gatewayCommand<Args>(
   };
 }
 
-/** Converts the field names of an SDK result to snake_case, for JSON output. */
-export function snakeCase(result: object): Record<string, unknown> {
-  const rename = (name: string) => name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
-  const convert = (value: unknown): unknown => {
-    if (Array.isArray(value)) return value.map(convert);
-    return typeof value === 'object' && value !== null ? snakeCase(value) : value;
-  };
-  return Object.fromEntries(Object.entries(result).map(([name, value]) => [rename(name), convert(value)]));
-}
-
 /** Parses an optional flag as a non-negative integer. */
 export function integerFlag<Flag extends string>(
   argv: { readonly [K in NoInfer<Flag>]?: string | undefined },

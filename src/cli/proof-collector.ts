@@ -4,7 +4,15 @@
  */
 import { writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import type { BatchResult, ExpectedSignals, SubmittedTask, Task, VerificationKey } from '../client/index.ts';
+import type {
+  Batch,
+  BatchResult,
+  ExpectedSignals,
+  SubmittedTask,
+  Task,
+  TaskOrBatch,
+  VerificationKey,
+} from '../client/index.ts';
 import { makeDirectory, plural, ZkraftError } from '../common/index.ts';
 import type { ProofVerifier } from '../prover/verifier/node.ts';
 import type { GatewayContext } from './gateway-calls.ts';
@@ -29,7 +37,7 @@ export class ProofCollector {
   readonly #context: GatewayContext;
   readonly #options: CollectOptions;
   /** Verification keys by circuit version. The tasks of one command can use different versions after a key rotation. */
-  readonly #keys = new Map<string | undefined, Promise<VerificationKey>>();
+  readonly #keys = new Map<string, Promise<VerificationKey>>();
   #verifier: Promise<ProofVerifier> | undefined;
   #waitingReason: string | undefined;
 
@@ -45,7 +53,7 @@ export class ProofCollector {
     if (!wait) {
       const tasks = submitted.map((s, i) => ({
         leaf_index: requested[i]?.leafIndex,
-        task_id: s.taskId,
+        task_id: s.task_id,
         status: s.status,
       }));
       const lines = submitted.map((task, i) => statusLine(task, requested, i));
@@ -56,12 +64,12 @@ export class ProofCollector {
     let done = 0;
     progress.count(done, submitted.length, 'proofs');
     const tasks = await Promise.all(
-      submitted.map(async ({ taskId }, i) => {
+      submitted.map(async ({ task_id: taskId }, i) => {
         const task = await client.waitForTask(taskId, { signal, timeoutMs, onUpdate: this.#noteWaiting });
         if (task.status === 'completed') {
           const key = await this.#keyOf(task);
           await this.#verify(key, task, requested[i]);
-          await this.#save(taskId, { proof: task.proof, public: task.publicSignals, verification_key: key });
+          await this.#save(taskId, { proof: task.proof, public: task.public_signals, verification_key: key });
         }
         done += 1;
         progress.count(done, submitted.length, 'proofs');
@@ -70,9 +78,9 @@ export class ProofCollector {
     ).finally(progress.stop);
     const completed = tasks.filter((task) => task.status === 'completed').length;
     const success = completed === tasks.length;
-    const dir = tasks.length === 1 ? (tasks[0] as Task).taskId : '';
+    const dir = tasks.length === 1 ? (tasks[0] as Task).task_id : '';
     const written = out === undefined || completed === 0 ? '' : ` Written to ${resolve(out, dir)}.`;
-    terminal.result({ success, tasks: tasks.map(({ raw }, i) => ({ leaf_index: requested[i]?.leafIndex, ...raw })) }, [
+    terminal.result({ success, tasks: tasks.map((task, i) => ({ leaf_index: requested[i]?.leafIndex, ...task })) }, [
       ...tasks.map((task, i) => statusLine(task, requested, i)),
       `${completed} of ${tasks.length} proved and verified.${written}`,
     ]);
@@ -83,20 +91,20 @@ export class ProofCollector {
   async collectBatch(submitted: SubmittedTask, requested: readonly RequestedProof[]): Promise<number> {
     const { client, terminal, signal } = this.#context;
     const { wait, out } = this.#options;
-    const { taskId, status, treeId, version } = submitted;
+    const { task_id: taskId, status, tree_id: treeId, version } = submitted;
     const size = requested.length;
     const identity = { task_id: taskId, tree_id: treeId, version, size };
     if (!wait) {
       terminal.result({ success: true, ...identity, status }, [`${plural(size, 'item')}  ${taskId}  ${status}`]);
       return 0;
     }
-    const batch = await client.getTask(taskId, { signal });
+    const batch = await client.getTask<Batch>(taskId, { signal });
     const key = await this.#keyOf(batch);
     await this.#save(taskId, { verification_key: key });
     const results = await this.#readBatch(taskId, size, async (result) => {
       if (result.status !== 'completed') return;
       await this.#verify(key, result, requested[result.position]);
-      await this.#save(join(taskId, String(result.position)), { proof: result.proof, public: result.publicSignals });
+      await this.#save(join(taskId, String(result.position)), { proof: result.proof, public: result.public_signals });
     });
     const unproved = results.filter((result) => result.status !== 'completed');
     const completed = results.length - unproved.length;
@@ -104,18 +112,9 @@ export class ProofCollector {
       {
         success: completed === size,
         ...identity,
-        circuit_id: batch.circuitId,
-        circuit_version: batch.circuitVersion,
-        results: results.map(
-          ({ leafIndex: _, externalHash, taskId: id, publicSignals, circuitVersion, ...result }) => ({
-            ...result,
-            leaf_index: requested[result.position]?.leafIndex,
-            external_hash: externalHash,
-            task_id: id,
-            public_signals: publicSignals,
-            circuit_version: circuitVersion,
-          }),
-        ),
+        circuit_id: batch.circuit_id,
+        circuit_version: batch.circuit_version,
+        results: results.map((result) => ({ ...result, leaf_index: requested[result.position]?.leafIndex })),
       },
       [
         ...unproved.map((result) => statusLine(result, requested, result.position)),
@@ -129,17 +128,17 @@ export class ProofCollector {
    * Collects the links of a transition chain, prints the result and returns the exit code. With `retries`, first
    * resubmits the links that have no proof. `--out` is written only if the chain is complete.
    */
-  async collectChain(chain: Task, { retries }: { readonly retries: boolean }): Promise<number> {
+  async collectChain(chain: Batch, { retries }: { readonly retries: boolean }): Promise<number> {
     const { client, terminal, signal } = this.#context;
-    const { taskId, treeId, fromVersion, version, counts, size = 0 } = chain;
+    const { task_id: taskId, tree_id: treeId, from_version: fromVersion, version, counts, size } = chain;
     const identity = { task_id: taskId, tree_id: treeId, from_version: fromVersion, version, size };
-    if (retries && counts && counts.failed + counts.cancelled > 0) {
+    if (retries && counts.failed + counts.cancelled > 0) {
       await this.#readBatch(taskId, size, async (result) => {
-        if (result.status !== 'completed') await client.resubmitTask(result.taskId, { signal });
+        if (result.status !== 'completed') await client.resubmitTask(result.task_id, { signal });
       });
     }
     if (!this.#options.wait) {
-      const { status } = await client.getTask(taskId, { signal });
+      const { status } = await client.getTask<Batch>(taskId, { signal });
       terminal.result({ success: true, ...identity, status }, [`${plural(size, 'link')}  ${taskId}  ${status}`]);
       return 0;
     }
@@ -147,15 +146,9 @@ export class ProofCollector {
     const results = await this.#readBatch(taskId, size, async (result) => {
       const { status, link } = result;
       if (status !== 'completed' || link === undefined) return;
-      const key = await this.#keyOf({ ...result, circuitId: link.circuit_id });
+      const key = await this.#keyOf(result);
       await this.#verify(key, result, { expected: linkPublicSignals(link) });
     });
-    const links = results.map(({ taskId: id, publicSignals, circuitVersion, ...result }) => ({
-      ...result,
-      task_id: id,
-      public_signals: publicSignals,
-      circuit_version: circuitVersion,
-    }));
     const unproved = results.filter((result) => result.status !== 'completed');
     const lines = [
       ...unproved.map((result) => outcomeLine(`link ${result.position}`, result)),
@@ -163,10 +156,10 @@ export class ProofCollector {
     ];
     if (unproved.length > 0) lines.push(`To retry the other links, run zkraft trees prove ${treeId} --task ${taskId}`);
     else if (this.#options.out !== undefined) {
-      const text = links.map((link) => `${JSON.stringify(link)}\n`);
+      const text = results.map((link) => `${JSON.stringify(link)}\n`);
       lines.push(`Written to ${await writeOut(this.#options.out, (file) => writeFile(file, text))}.`);
     }
-    terminal.result({ success: unproved.length === 0, ...identity, results: links }, lines);
+    terminal.result({ success: unproved.length === 0, ...identity, results }, lines);
     return unproved.length === 0 ? 0 : 1;
   }
 
@@ -175,7 +168,8 @@ export class ProofCollector {
     const { client, terminal, signal } = this.#context;
     const progress = terminal.progress('Proving');
     progress.count(0, size, 'proofs');
-    const checkWaiting = () => client.getTask(taskId, { signal, retriesMax: 0 }).then(this.#noteWaiting, () => {});
+    const checkWaiting = () =>
+      client.getTask<Batch>(taskId, { signal, retriesMax: 0 }).then(this.#noteWaiting, () => {});
     const timer = setInterval(checkWaiting, WAITING_CHECK_MS);
     const results: BatchResult[] = [];
     try {
@@ -192,13 +186,16 @@ export class ProofCollector {
     return results;
   }
 
-  readonly #noteWaiting = ({ waitingReason }: Task): void => {
+  readonly #noteWaiting = ({ waiting_reason: waitingReason }: TaskOrBatch): void => {
     if (waitingReason === undefined || waitingReason === this.#waitingReason) return;
     this.#waitingReason = waitingReason;
     this.#context.terminal.note(`Waiting: ${waitingReason}`);
   };
 
-  #keyOf({ circuitId, circuitVersion }: Pick<Task, 'circuitId' | 'circuitVersion'>): Promise<VerificationKey> {
+  #keyOf({
+    circuit_id: circuitId,
+    circuit_version: circuitVersion,
+  }: TaskOrBatch | BatchResult): Promise<VerificationKey> {
     const { client, signal } = this.#context;
     const key = this.#keys.get(circuitVersion) ?? client.verificationKey(circuitId, circuitVersion, { signal });
     this.#keys.set(circuitVersion, key);
@@ -207,7 +204,7 @@ export class ProofCollector {
 
   /** Throws `proof_invalid` unless the proof verifies and has the expected public signals. */
   async #verify(key: VerificationKey, result: Task | BatchResult, { expected }: RequestedProof = {}): Promise<void> {
-    const { taskId, proof, publicSignals = [] } = result;
+    const { task_id: taskId, proof, public_signals: publicSignals = [] } = result;
     const invalid = (reason: string) =>
       new ZkraftError('proof_invalid', `the proof of task ${taskId} ${reason}; report this to the network's operator`);
     this.#verifier ??= import('../prover/verifier/node.ts').then(({ createVerifier }) => createVerifier());
@@ -230,13 +227,13 @@ export class ProofCollector {
   }
 }
 
-type Outcome = Pick<Task, 'taskId' | 'status' | 'error' | 'fault'>;
+type Outcome = Pick<Task, 'task_id' | 'status' | 'error' | 'fault'>;
 
 function statusLine(outcome: Outcome, requested: readonly RequestedProof[], position: number): string {
   const leafIndex = requested[position]?.leafIndex;
   return outcomeLine(leafIndex === undefined ? `input ${position}` : `leaf ${leafIndex}`, outcome);
 }
 
-function outcomeLine(label: string, { taskId, status, error, fault }: Outcome): string {
+function outcomeLine(label: string, { task_id: taskId, status, error, fault }: Outcome): string {
   return `${label}  ${taskId}  ${status}${fault ? ` (${fault} fault)` : ''}${error ? `  ${error}` : ''}`;
 }

@@ -3,7 +3,8 @@ import { createHash } from 'node:crypto';
 import { mkdtemp, open, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { diskFailure, makeDirectory, ZkraftError } from '../common/index.ts';
-import type { CallOptions, Circuit, CircuitClient, CircuitFileName } from './types.ts';
+import type { Circuit } from './api-types.ts';
+import type { CallOptions, CircuitClient, CircuitFileName } from './types.ts';
 import { type FileAccess, type UploadSource, WEB_FILES } from './upload.ts';
 
 const HASH_CHUNK_BYTES = 1024 * 1024;
@@ -46,9 +47,9 @@ async function openPath(path: string, field: string): Promise<UploadSource> {
 }
 
 export interface ExportRequest {
-  readonly circuitId: string;
+  readonly circuit_id: string;
   /** The version to export. Defaults to the circuit's default version. */
-  readonly circuitVersion?: string | undefined;
+  readonly circuit_version?: string | undefined;
   /** The output directory. */
   readonly out: string;
 }
@@ -71,17 +72,17 @@ const EXPORTED_NAMES: readonly (readonly [CircuitFileName, string])[] = [
  */
 export async function exportCircuit(
   client: CircuitClient,
-  { circuitId, circuitVersion, out }: ExportRequest,
+  { circuit_id, circuit_version, out }: ExportRequest,
   options: ExportOptions = {},
 ): Promise<{ circuit: Circuit; files: string[] }> {
-  const circuit = await client.getCircuit(circuitId, circuitVersion, options);
-  const published = { ...circuit.files, vkey: { digest: circuit.verificationKeyId, bytes: VKEY_BYTES_MAX } };
+  const circuit = await client.getCircuit(circuit_id, circuit_version, options);
+  const published = { ...circuit.files, vkey: { digest: circuit.verification_key_id, bytes: VKEY_BYTES_MAX } };
 
   async function* checkedChunks(name: CircuitFileName, file: string): AsyncGenerator<Uint8Array> {
     const { digest, bytes = 0 } = published[name] ?? {};
     const hash = createHash('sha256');
     let received = 0;
-    for await (const chunk of client.circuitFile(circuitId, name, circuit.circuitVersion, options)) {
+    for await (const chunk of client.circuitFile(circuit_id, name, circuit.circuit_version, options)) {
       hash.update(chunk);
       received += chunk.length;
       if (received > bytes) break;
@@ -99,7 +100,7 @@ export async function exportCircuit(
     staging = await mkdtemp(join(out, '.export-'));
     const downloads = EXPORTED_NAMES.filter(([name]) => published[name] !== undefined);
     for (const [name, file] of downloads) await writeFile(join(staging, file), checkedChunks(name, file));
-    const verifier = await client.solidityVerifier(circuitId, circuit.circuitVersion, options);
+    const verifier = await client.solidityVerifier(circuit_id, circuit.circuit_version, options);
     await writeFile(join(staging, 'Verifier.sol'), verifier);
     const files = [...downloads.map(([, file]) => file), 'Verifier.sol'];
     for (const file of files) await rename(join(staging, file), join(out, file));

@@ -1,24 +1,36 @@
 /** The SDK's methods for circuits: registration, versions, keys and files. */
-import { isErrorCode, ZkraftError } from '../common/core.ts';
-import { callOptions, cancelled, pathSegment, pause, type Transport, timeoutSignal, withQuery } from './transport.ts';
-import type { CallOptions, Circuit, CircuitClient, CircuitFile, RegisterOptions, VerificationKey } from './types.ts';
+import { isErrorCode, type VerificationKey, ZkraftError } from '../common/core.ts';
+import type { Circuit, CircuitPage, CircuitResponse, Registration } from './api-types.ts';
+import {
+  callOptions,
+  cancelled,
+  pathSegment,
+  pause,
+  type Request,
+  type Shape,
+  type Transport,
+  timeoutSignal,
+  withQuery,
+} from './transport.ts';
+import type { CallOptions, CircuitClient, CircuitFile, RegisterOptions } from './types.ts';
 import { beginUpload, type FileAccess, type UploadSource, upload } from './upload.ts';
-import { exactJson, readCircuitResponse, readCircuits, readRegistration } from './wire.ts';
+import { exactJson } from './values.ts';
 
 /** Interval at which the client reads the progress of a validation. */
 const PROGRESS_MS = 1_000;
 /** Maximum time that an aborted call spends on cancelling its registration. */
 const CANCEL_MS = 10_000;
 
+const REGISTRATION: Shape<Registration> = { registration_id: 'string', status: 'string' };
+
 export function createCircuitClient(transport: Transport, access: FileAccess): CircuitClient {
   const pathOf = (circuitId: string, suffix = '', version?: string): string =>
     withQuery(`api/v1/circuits/${pathSegment(circuitId, 'circuitId')}${suffix}`, { version });
   const registrationPath = (id: string): string => `api/v1/registrations/${pathSegment(id, 'registrationId')}`;
-  const send = async (method: 'GET' | 'POST' | 'DELETE', path: string, options: CallOptions = {}) =>
-    (await transport.send({ method, path, ...callOptions(options) })).body;
-
-  const change = async (path: string, options: CallOptions = {}, body?: object) =>
-    readCircuitResponse((await transport.send({ method: 'POST', path, body, ...callOptions(options) })).body);
+  const circuitOf = async (request: Request, options: CallOptions | undefined) =>
+    (await transport.call<CircuitResponse>(request, options, { circuit: 'object' })).circuit;
+  const change = (path: string, options: CallOptions | undefined, body?: object) =>
+    circuitOf({ method: 'POST', path, body }, options);
   const versionPath = (circuitId: string, version: string, action: string): string =>
     pathOf(circuitId, `/versions/${pathSegment(version, 'version')}/${action}`);
 
@@ -49,19 +61,20 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
     const { signal, onProgress } = options;
     if (signal?.aborted) throw cancelled(signal);
     // This request does not use the caller's signal: an aborted call needs the response to cancel the registration.
-    const { registrationId } = readRegistration((await transport.send({ method: 'POST', path, body })).body);
+    const created = await transport.call<Registration>({ method: 'POST', path, body }, {}, REGISTRATION);
+    const registrationId = created.registration_id;
     const polling = { signal, retriesMax: options.retriesMax ?? Number.POSITIVE_INFINITY };
     const pollPath = withQuery(registrationPath(registrationId), { wait: `${PROGRESS_MS}ms` });
     try {
       onProgress?.({ phase: 'validating', step: 'pending', fraction: 0, registrationId });
       for (;;) {
         const nextPollMs = performance.now() + PROGRESS_MS;
-        const registration = readRegistration(await send('GET', pollPath, polling));
-        const { status, stage, progress, circuitVersion, code = '', error = 'validation failed' } = registration;
-        if (status === 'ready') return await client.getCircuit(circuitId, circuitVersion, options);
+        const registration = await transport.get<Registration>(pollPath, polling, REGISTRATION);
+        const { status, stage, progress, circuit_version, code, error } = registration;
+        if (status === 'ready') return await client.getCircuit(circuitId, circuit_version, options);
         if (status === 'failed') throw new ZkraftError(isErrorCode(code) ? code : 'internal', error);
         if (status === 'cancelled') throw new ZkraftError('cancelled', `registration ${registrationId} was cancelled`);
-        onProgress?.({ phase: 'validating', step: stage ?? status, fraction: progress, registrationId });
+        onProgress?.({ phase: 'validating', step: stage, fraction: progress, registrationId });
         await pause(Math.max(0, nextPollMs - performance.now()), signal);
       }
     } catch (error) {
@@ -76,22 +89,19 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
   }
 
   const client: CircuitClient = {
-    async addCircuit({ circuitId, zkey, wasm, r1cs, ptau, publicInputs, sampleInput, stage, timeoutMs }, options = {}) {
+    async addCircuit({ zkey, wasm, r1cs, ptau, ...fields }, options = {}) {
       const body = {
-        circuit_id: circuitId,
-        public_inputs: publicInputs,
-        sample_input: sampleInput === undefined ? undefined : exactJson(sampleInput, 'sampleInput'),
-        stage,
-        timeout: timeoutMs === undefined ? undefined : `${Math.ceil(timeoutMs)}ms`,
+        ...fields,
+        sample_input: fields.sample_input === undefined ? undefined : exactJson(fields.sample_input, 'sample_input'),
         files: await uploadAll({ wasm, r1cs, zkey, ptau }, options),
       };
-      return await register(circuitId, 'api/v1/circuits', body, options);
+      return await register(fields.circuit_id, 'api/v1/circuits', body, options);
     },
-    async setCircuitKey({ circuitId, zkey, ptau, stage }, options = {}) {
+    async setCircuitKey({ circuit_id, zkey, ptau, stage }, options = {}) {
       // Report an unknown circuit before a long upload.
-      await client.getCircuit(circuitId, undefined, options);
+      await client.getCircuit(circuit_id, undefined, options);
       const body = { ...(await uploadAll({ zkey, ptau }, options)), stage };
-      return await register(circuitId, pathOf(circuitId, '/keys'), body, options);
+      return await register(circuit_id, pathOf(circuit_id, '/keys'), body, options);
     },
     async discardUpload(file, options = {}) {
       const source = await access.open(file, 'file');
@@ -101,28 +111,30 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
       const { path } = await beginUpload(transport, digest, source.bytes, options);
       await transport.delete(path, 'upload_not_found', options);
     },
-    getRegistration: async (id, options) => readRegistration(await send('GET', registrationPath(id), options)),
-    cancelRegistration: async (id, options) => readRegistration(await send('DELETE', registrationPath(id), options)),
+    getRegistration: async (id, options) => await transport.get(registrationPath(id), options, REGISTRATION),
+    cancelRegistration: async (id, options) =>
+      await transport.call({ method: 'DELETE', path: registrationPath(id) }, options, REGISTRATION),
     async circuits(options) {
       const circuits: Circuit[] = [];
       let cursor: string | undefined;
       do {
-        const page = readCircuits(await send('GET', withQuery('api/v1/circuits', { cursor }), options));
+        const path = withQuery('api/v1/circuits', { cursor });
+        const page: CircuitPage = await transport.get(path, options, { circuits: 'array' });
         circuits.push(...page.circuits);
-        cursor = page.nextCursor;
+        cursor = page.next_cursor;
       } while (cursor !== undefined);
       return circuits;
     },
     getCircuit: async (id, version, options) =>
-      readCircuitResponse(await send('GET', pathOf(id, '', version), options)),
+      await circuitOf({ method: 'GET', path: pathOf(id, '', version) }, options),
     suspendCircuit: async (id, options) => await change(pathOf(id, '/suspend'), options, { reason: options?.reason }),
     resumeCircuit: async (id, options) => await change(pathOf(id, '/resume', options?.version), options),
     activateCircuitVersion: async (id, version, options) => await change(versionPath(id, version, 'activate'), options),
     retireCircuitVersion: async (id, version, options) => await change(versionPath(id, version, 'retire'), options),
     deleteCircuit: async (id, options = {}) => await transport.delete(pathOf(id), 'circuit_not_found', options),
     async verificationKey(id, version, options) {
-      const body = await send('GET', pathOf(id, '/verification-key', version), options);
-      if (body.protocol === 'groth16' && Array.isArray(body.IC)) return body as unknown as VerificationKey;
+      const key = await transport.get<VerificationKey>(pathOf(id, '/verification-key', version), options, {});
+      if (key.protocol === 'groth16' && Array.isArray(key.IC)) return key;
       throw new ZkraftError(
         'vkey_invalid',
         `the gateway's response for circuit ${id} is not a Groth16 verification key; check that the url option points to a zkraft gateway`,

@@ -6,9 +6,10 @@
  * progress: an import needs no local state, and can resume on another machine after any length of time.
  */
 import { ZkraftError } from '../common/core.ts';
+import type { Tree } from './api-types.ts';
 import { callOptions } from './transport.ts';
-import type { CallOptions, ChangeOptions, ImportOptions, ImportResult, LeafSource, Tree, TreeClient } from './types.ts';
-import { checkInteger, leafLines } from './wire.ts';
+import type { CallOptions, ChangeOptions, ImportOptions, ImportResult, LeafSource, TreeClient } from './types.ts';
+import { checkInteger, leafLines } from './values.ts';
 
 const APPEND_LEAVES = 2 ** 16;
 const APPEND_LEAVES_MAX = 2 ** 18;
@@ -60,14 +61,14 @@ export async function importLeaves(
       lines = lines.slice(present);
       if (lines.length === 0) break;
       try {
-        tree = await target.appendLines(tree.treeId, lines, { ...call, expectedVersion: tree.version });
+        tree = await target.appendLines(tree.tree_id, lines, { ...call, expected_version: tree.version });
         appended += lines.length;
         break;
       } catch (error) {
         // Retry after a version conflict, because the other change may be harmless. Examples are a leaf update and the
         // last append from an interrupted run of this import.
         if (ZkraftError.from(error).code !== 'tree_version_conflict' || conflicts === CONFLICTS_MAX) throw error;
-        tree = await target.getTree(tree.treeId, call);
+        tree = await target.getTree(tree.tree_id, call);
       }
     }
     onProgress?.({ imported: appended + skipped, tree });
@@ -101,14 +102,14 @@ function checkCapacity({ kind, depth }: Tree, start: number, count: number): voi
 /** Throws unless the tree's leaves, starting at index `start + offset`, match `lines`. */
 async function compare(
   target: ImportTarget,
-  { treeId, version, size }: Tree,
+  { tree_id, version, size }: Tree,
   lines: readonly string[],
   start: number,
   offset: number,
   call: CallOptions,
 ): Promise<void> {
   let i = 0;
-  for await (const page of target.treeLeaves(treeId, {
+  for await (const page of target.treeLeaves(tree_id, {
     ...call,
     version,
     start: start + offset,

@@ -1,4 +1,15 @@
 /** The client SDK, `zkraft/client`. It uses only standard web APIs, such as `fetch`. See README.md. */
-export { type ErrorCode, formatCalldata, toCalldata, ZkraftError } from '../common/core.ts';
+export {
+  type Calldata,
+  type ErrorCode,
+  formatCalldata,
+  type Groth16Proof,
+  toCalldata,
+  type VerificationKey,
+  ZkraftError,
+} from '../common/core.ts';
+export type * from './api-types.ts';
 export { createClient } from './client.ts';
+export { TaskError } from './tasks.ts';
 export type * from './types.ts';
+export type { CircuitInput, FieldElement, HexString, SignalValue } from './values.ts';

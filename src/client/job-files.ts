@@ -31,8 +31,8 @@ const RESULT_LINE_CHARS_MAX = 1024 * 1024;
 const FILE_MODE = 0o600;
 
 export interface JobItem {
-  readonly leafIndex: number;
-  readonly externalHash: bigint;
+  readonly leaf_index: number;
+  readonly external_hash: bigint;
 }
 
 /** The outcome of one item. The item is proved if `proof` is present, and has failed otherwise. */
@@ -52,8 +52,8 @@ export function parseItem(leafIndex: unknown, externalHash: unknown, location: s
   }
   const text = typeof externalHash === 'bigint' ? String(externalHash) : externalHash;
   return {
-    leafIndex: Number(leafIndex),
-    externalHash: parseElement(text, `external_hash of ${location}`, 'invalid_external_hash'),
+    leaf_index: Number(leafIndex),
+    external_hash: parseElement(text, `external_hash of ${location}`, 'invalid_external_hash'),
   };
 }
 
@@ -163,7 +163,7 @@ export class JobDirectory {
       if (job.#isResumed) job.pins = JSON.parse(await readFile(join(dir, 'job.json'), 'utf8'));
       else if (await exists(job.resultsPath)) throw anotherJob(dir, 'results.jsonl exists without job.json');
       const hash = createHash('sha256');
-      for (const { leafIndex, externalHash } of items) hash.update(`${leafIndex},${externalHash.toString(16)}\n`);
+      for (const { leaf_index, external_hash } of items) hash.update(`${leaf_index},${external_hash.toString(16)}\n`);
       await job.pin({ items: hash.digest('hex'), ...pins });
       job.proved = (await scanResults(job.resultsPath, [...items.keys()])).proved;
       return job;
@@ -218,12 +218,12 @@ export class JobDirectory {
     const file = await open(path, 'a', FILE_MODE).catch(fail);
     const append = ({ proof, publicSignals, taskId, code, error }: JobResult): void => {
       const position = positions[done++] as number;
-      const { leafIndex, externalHash } = this.#items[position] as JobItem;
+      const { leaf_index, external_hash } = this.#items[position] as JobItem;
       const line = JSON.stringify({
         position,
         status: proof === undefined ? 'failed' : 'completed',
-        leaf_index: leafIndex,
-        external_hash: String(externalHash),
+        leaf_index,
+        external_hash: String(external_hash),
         task_id: taskId,
         proof,
         public_signals: publicSignals,

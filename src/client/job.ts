@@ -9,10 +9,11 @@
  */
 import { randomUUID } from 'node:crypto';
 import { sha256Hex, ZkraftError } from '../common/index.ts';
+import type { BatchItem, TaskOrBatch } from './api-types.ts';
 import { JobDirectory, type JobItem, type JobPass, type JobResult, parseItem, readItems } from './job-files.ts';
 import { cancelled } from './transport.ts';
-import type { BatchItem, Client, TreeSource } from './types.ts';
-import { checkInteger, leafLines } from './wire.ts';
+import type { Client, TreeSource } from './types.ts';
+import { checkInteger, leafLines } from './values.ts';
 
 /**
  * Default number of items per batch. This value is half of the smallest allowed `server.pending_tasks_max`, so that one
@@ -33,7 +34,7 @@ export type JobRequest = TreeSource & {
   readonly out: string;
   readonly priority?: number | undefined;
   /** Digest of the circuit version that the job must use. */
-  readonly circuitVersion?: string | undefined;
+  readonly circuit_version?: string | undefined;
 };
 
 export interface JobOptions {
@@ -55,7 +56,7 @@ export interface JobSummary {
   /** The Merkle root of the proofs, or undefined if the gateway rejected every item. */
   readonly root: string | undefined;
   /** ID of the stored tree, if the job uses a stored tree. `version` is the tree version that all proofs use. */
-  readonly treeId?: string;
+  readonly tree_id?: string;
   readonly version?: number;
   /** Path of `results.jsonl`, which has one line per item in item order. */
   readonly resultsPath: string;
@@ -73,27 +74,28 @@ export async function proveItems(client: Client, request: JobRequest, options: J
   const items =
     typeof request.items === 'string'
       ? await readItems(request.items)
-      : Array.from(request.items, (item, i) => parseItem(item.leafIndex, item.externalHash, `items[${i}]`));
+      : Array.from(request.items, (item, i) => parseItem(item.leaf_index, item.external_hash, `items[${i}]`));
   if (items.length === 0) throw new ZkraftError('invalid_request', 'items must not be empty', { field: 'items' });
 
   // Validate the request before `job.json` is written, so that the caller can correct an invalid request and reuse the
   // directory.
   const { source, size } = await resolveSource(client, request, signal);
-  const outside = items.findIndex(({ leafIndex }) => leafIndex >= size);
+  const outside = items.findIndex(({ leaf_index }) => leaf_index >= size);
   if (outside >= 0) {
     const message = `leaf_index of item ${outside} must be below the tree's size of ${size}`;
     throw new ZkraftError('invalid_leaf_index', message, { field: 'items' });
   }
   const job = await JobDirectory.open(request.out, items, {
-    tree: source.treeId ?? sha256Hex(JSON.stringify([source.depth, leafLines(source.leaves, 0)])),
+    tree: source.tree_id ?? sha256Hex(JSON.stringify([source.depth, leafLines(source.leaves, 0)])),
     ...(request.version === undefined ? {} : { version: request.version }),
   });
   try {
-    if (job.pins.key !== undefined) await job.pin({ key: request.circuitVersion ?? job.pins.key });
+    if (job.pins.key !== undefined) await job.pin({ key: request.circuit_version ?? job.pins.key });
     const version = source.version === undefined ? undefined : { version: source.version };
     await job.pin({ job_id: randomUUID(), batch_items: batchItems, ...version, ...job.pins });
-    const tree = source.treeId === undefined ? undefined : { treeId: source.treeId, version: Number(job.pins.version) };
-    const shared = { ...(tree ?? source), priority: request.priority, circuitVersion: request.circuitVersion };
+    const tree =
+      source.tree_id === undefined ? undefined : { tree_id: source.tree_id, version: Number(job.pins.version) };
+    const shared = { ...(tree ?? source), priority: request.priority, circuit_version: request.circuit_version };
     const report = (): void => onProgress?.({ proved: job.proved, total: items.length });
     report();
     await job.run((pass) => provePass({ client, job, items, shared, batchesMax, signal, report }, pass));
@@ -113,13 +115,13 @@ async function resolveSource(
   request: TreeSource,
   signal: AbortSignal | undefined,
 ): Promise<{ source: TreeSource; size: number }> {
-  if (request.treeId === undefined) {
+  if (request.tree_id === undefined) {
     await client.circuits({ signal });
     return { source: { leaves: request.leaves, depth: request.depth }, size: request.leaves.length };
   }
-  const { treeId, version, size } = await client.getTree(request.treeId, { signal });
+  const { tree_id, version, size } = await client.getTree(request.tree_id, { signal });
   if (request.version !== undefined) checkInteger(request.version, 'version', 0, version);
-  return { source: { treeId, version }, size };
+  return { source: { tree_id, version }, size };
 }
 
 interface Pipeline {
@@ -127,7 +129,7 @@ interface Pipeline {
   readonly job: JobDirectory;
   readonly items: readonly JobItem[];
   /** The request fields that all batches have in common. */
-  readonly shared: TreeSource & Pick<JobRequest, 'priority' | 'circuitVersion'>;
+  readonly shared: TreeSource & Pick<JobRequest, 'priority' | 'circuit_version'>;
   readonly batchesMax: number;
   readonly signal: AbortSignal | undefined;
   readonly report: () => void;
@@ -160,21 +162,21 @@ async function provePass(pipeline: Pipeline, pass: JobPass): Promise<void> {
     while (positions.length > 0) {
       if (signal?.aborted) throw cancelled(signal);
       const idempotencyKey = `${job.pins.job_id}-${pass.name}-${offset}-${positions.length}`;
-      const circuitVersion = job.pins.key?.toString() ?? shared.circuitVersion;
+      const circuit_version = job.pins.key?.toString() ?? shared.circuit_version;
       const request = {
         ...shared,
         // A repeated submission must equal the original request. If the job's first batch was submitted without a
         // circuit version, omit the version again for that batch.
-        circuitVersion: idempotencyKey === job.pins.unversioned_batch ? undefined : circuitVersion,
+        circuit_version: idempotencyKey === job.pins.unversioned_batch ? undefined : circuit_version,
         items: positions.map((position) => items[position] as JobItem),
         // Without `fresh`, two jobs could share a batch, and one job could then cancel the other's items.
         fresh: true,
-        idempotencyKey,
       };
       try {
-        const { taskId } = await client.submitMerkleBatch(request, { signal: submitting.signal, retriesMax });
+        const call = { signal: submitting.signal, retriesMax, idempotencyKey };
+        const { task_id: taskId } = await client.submitMerkleBatch(request, call);
         if (job.pins.key === undefined) {
-          await pinKey(taskId, circuitVersion === undefined ? { unversioned_batch: idempotencyKey } : {});
+          await pinKey(taskId, circuit_version === undefined ? { unversioned_batch: idempotencyKey } : {});
         }
         return { taskId, rejected };
       } catch (thrown) {
@@ -197,9 +199,9 @@ async function provePass(pipeline: Pipeline, pass: JobPass): Promise<void> {
    */
   async function pinKey(taskId: string, pins: Readonly<Record<string, string>>): Promise<void> {
     const call = { signal: submitting.signal, retriesMax };
-    const { circuitId, circuitVersion = '' } = await client.getTask(taskId, call);
-    await job.writeJson('verification_key.json', await client.verificationKey(circuitId, circuitVersion, call));
-    await job.pin({ key: circuitVersion, ...pins });
+    const { circuit_id, circuit_version } = await client.getTask<TaskOrBatch>(taskId, call);
+    await job.writeJson('verification_key.json', await client.verificationKey(circuit_id, circuit_version, call));
+    await job.pin({ key: circuit_version, ...pins });
   }
 
   /**
@@ -207,13 +209,13 @@ async function provePass(pipeline: Pipeline, pass: JobPass): Promise<void> {
    * circuit version.
    */
   async function* resultsOf(taskId: string, first: number): AsyncGenerator<JobResult, undefined> {
-    const { merkleRoot = '', circuitVersion = '' } = await client.getTask(taskId, { signal, retriesMax });
-    await job.pin({ root: merkleRoot, key: circuitVersion });
+    const { merkle_root = '', circuit_version } = await client.getTask<TaskOrBatch>(taskId, { signal, retriesMax });
+    await job.pin({ root: merkle_root, key: circuit_version });
     let next = first;
     const after = first === 0 ? {} : { after: first - 1 };
     for await (const result of client.batchResults(taskId, { signal, timeoutMs: Number.POSITIVE_INFINITY, ...after })) {
       if (result.position !== next++) return;
-      yield result;
+      yield { ...result, taskId: result.task_id, publicSignals: result.public_signals };
     }
   }
 

@@ -1,28 +1,31 @@
-/** The SDK's methods for the caller's identity, statistics, task histories and the status of the cluster. */
-import { callOptions, pathSegment, type Transport, withQuery } from './transport.ts';
+/** The SDK's methods for the gateway's health, the caller's identity, statistics, task histories and the cluster. */
+import type { HealthChecks } from './api-types.ts';
+import { callOptions, pathSegment, type Transport } from './transport.ts';
 import type { CallOptions, MonitoringClient } from './types.ts';
-import { readCamelCase, readSubmissions } from './wire.ts';
 
 export function createMonitoringClient(transport: Transport): MonitoringClient {
-  const send = async (method: 'GET' | 'POST', path: string, options: CallOptions = {}) =>
-    (await transport.send({ method, path: `api/v1/${path}`, ...callOptions(options) })).body;
   const changeWorker = (action: string) => async (workerId: string, options?: CallOptions) => {
-    await send('POST', `cluster/workers/${pathSegment(workerId, 'workerId')}/${action}`, options);
+    const path = `api/v1/cluster/workers/${pathSegment(workerId, 'workerId')}/${action}`;
+    await transport.call({ method: 'POST', path }, options, {});
   };
   return {
-    identity: async (options) => readCamelCase(await send('GET', 'identity', options), 'scopes'),
-    statistics: async ({ window, network, ...options } = {}) =>
-      readCamelCase(
-        await send('GET', withQuery(network ? 'cluster/statistics' : 'statistics', { window }), options),
-        'points',
-      ),
-    submissions: async ({ status, circuitId, limit, cursor, ...options } = {}) =>
-      readSubmissions(
-        await send('GET', withQuery('submissions', { status, circuit_id: circuitId, limit, cursor }), options),
-      ),
+    async health(options = {}) {
+      const { status, body } = await transport.send({
+        method: 'GET',
+        path: 'health',
+        accept: [503],
+        ...callOptions(options),
+      });
+      // A gateway that is shutting down runs no checks.
+      return { status: 'unavailable', checks: {}, ...(body as Partial<HealthChecks>), healthy: status === 200 };
+    },
+    identity: (options) => transport.get('api/v1/identity', options, { scopes: 'array' }),
+    statistics: ({ network, ...options } = {}) =>
+      transport.query(network ? 'api/v1/cluster/statistics' : 'api/v1/statistics', options, { points: 'array' }),
+    submissions: (options) => transport.query('api/v1/submissions', options, { submissions: 'array' }),
     taskHistory: async (taskId, options) =>
-      readCamelCase(await send('GET', `tasks/${pathSegment(taskId, 'taskId')}/history`, options), 'events'),
-    clusterStatus: async (options) => readCamelCase(await send('GET', 'cluster', options), 'workers'),
+      await transport.get(`api/v1/tasks/${pathSegment(taskId, 'taskId')}/history`, options, { events: 'array' }),
+    clusterStatus: (options) => transport.get('api/v1/cluster', options, { workers: 'array' }),
     drainWorker: changeWorker('drain'),
     releaseWorker: changeWorker('release'),
   };

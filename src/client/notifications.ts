@@ -1,26 +1,29 @@
 /** The SDK's methods for the event stream and for webhooks. */
 import { createParser, type EventSourceMessage } from 'eventsource-parser';
 import { backoffMs, ZkraftError } from '../common/core.ts';
-import { callOptions, pathSegment, pause, type Request, type Transport, withQuery } from './transport.ts';
-import type { CallOptions, EventOptions, NotificationClient, TaskEvent, WebhookChanges } from './types.ts';
-import { readDeliveries, readDelivery, readEvent, readWebhook, readWebhooks } from './wire.ts';
+import type { Delivery, TaskEvent, Webhook, WebhookList } from './api-types.ts';
+import {
+  checkShape,
+  idempotencyHeader,
+  pathSegment,
+  pause,
+  type Shape,
+  type Transport,
+  withQuery,
+} from './transport.ts';
+import type { EventOptions, NotificationClient } from './types.ts';
 
 /** Time without data after which a stream is considered broken. The gateway sends a heartbeat every 10 seconds. */
 const SILENCE_MS = 30_000;
 const RECONNECT_BACKOFF = { initialMs: 250, capMs: 5_000 };
 const MESSAGE_CHARS_MAX = 64 * 1024;
 
+const EVENT: Shape<TaskEvent> = { id: 'string', type: 'string', data: 'object' };
+const WEBHOOK: Shape<Webhook> = { webhook_id: 'string' };
+const DELIVERY: Shape<Delivery> = { delivery_id: 'string', attempts: 'array' };
+
 export function createNotificationClient(transport: Transport): NotificationClient {
   const pathOf = (id: string, suffix = ''): string => `api/v1/webhooks/${pathSegment(id, 'webhookId')}${suffix}`;
-  const send = async (request: Request, options: CallOptions = {}) =>
-    (await transport.send({ ...request, ...callOptions(options) })).body;
-  const bodyOf = ({ url, eventTypes, description, enabled, secret }: WebhookChanges) => ({
-    url,
-    event_types: eventTypes,
-    description,
-    enabled,
-    secret,
-  });
 
   /** Yields the messages of one connection. */
   async function* connect(path: string, signal: AbortSignal | undefined): AsyncGenerator<EventSourceMessage, void> {
@@ -47,7 +50,7 @@ export function createNotificationClient(transport: Transport): NotificationClie
           if (!isOpen) options.onOpen?.(after ?? '');
           isOpen = true;
           retries = 0;
-          if (event !== 'heartbeat') yield readEvent(JSON.parse(data));
+          if (event !== 'heartbeat') yield checkShape<TaskEvent>(JSON.parse(data), EVENT);
         }
       } catch (thrown) {
         if (!(thrown instanceof ZkraftError) || !thrown.retryable || signal?.aborted) throw thrown;
@@ -61,15 +64,17 @@ export function createNotificationClient(transport: Transport): NotificationClie
 
   const client: NotificationClient = {
     events,
-    createWebhook: async ({ idempotencyKey = globalThis.crypto.randomUUID(), ...settings }, options) => {
-      const headers = { 'idempotency-key': idempotencyKey };
-      const body = await send({ method: 'POST', path: 'api/v1/webhooks', body: bodyOf(settings), headers }, options);
-      return { ...readWebhook(body), secret: String(body.secret) };
-    },
-    webhooks: async (options) => readWebhooks(await send({ method: 'GET', path: 'api/v1/webhooks' }, options)),
-    getWebhook: async (id, options) => readWebhook(await send({ method: 'GET', path: pathOf(id) }, options)),
+    createWebhook: (settings, options) =>
+      transport.call(
+        { method: 'POST', path: 'api/v1/webhooks', body: settings, headers: idempotencyHeader(options) },
+        options,
+        { ...WEBHOOK, secret: 'string' },
+      ),
+    webhooks: async (options) =>
+      (await transport.get<WebhookList>('api/v1/webhooks', options, { webhooks: 'array' })).webhooks,
+    getWebhook: async (id, options) => await transport.get(pathOf(id), options, WEBHOOK),
     updateWebhook: async (id, changes, options) =>
-      readWebhook(await send({ method: 'PATCH', path: pathOf(id), body: bodyOf(changes) }, options)),
+      await transport.call({ method: 'PATCH', path: pathOf(id), body: changes }, options, WEBHOOK),
     rotateWebhookSecret: async (id, options) => {
       // Generate the secret here, so that a retried request does not rotate twice.
       const secret = `whsec_${btoa(String.fromCharCode(...globalThis.crypto.getRandomValues(new Uint8Array(32))))}`;
@@ -77,14 +82,12 @@ export function createNotificationClient(transport: Transport): NotificationClie
     },
     deleteWebhook: async (id, options = {}) => await transport.delete(pathOf(id), 'webhook_not_found', options),
     testWebhook: async (id, options) =>
-      readDelivery(await send({ method: 'POST', path: pathOf(id, '/test') }, options)),
-    webhookDeliveries: async (id, { status, limit, cursor, ...options } = {}) => {
-      const path = withQuery(pathOf(id, '/deliveries'), { status, limit, cursor });
-      return readDeliveries(await send({ method: 'GET', path }, options));
-    },
+      await transport.call({ method: 'POST', path: pathOf(id, '/test') }, options, DELIVERY),
+    webhookDeliveries: async (id, options) =>
+      await transport.query(pathOf(id, '/deliveries'), options, { deliveries: 'array' }),
     retryDelivery: async (id, deliveryId, options) => {
       const path = pathOf(id, `/deliveries/${pathSegment(deliveryId, 'deliveryId')}/retry`);
-      return readDelivery(await send({ method: 'POST', path }, options));
+      return await transport.call({ method: 'POST', path }, options, DELIVERY);
     },
   };
   return client;

@@ -3,11 +3,11 @@
  *
  * The transport retries connection failures, timeouts and errors that the error table marks as retryable. The transport
  * honours `Retry-After`, but gives up if the requested delay exceeds `RETRY_AFTER_MS_MAX`. Every SDK request is safe to
- * repeat (see client.ts). An error response that is not JSON is assumed to come from a proxy rather than a gateway, so
+ * repeat (see tasks.ts). An error response that is not JSON is assumed to come from a proxy rather than a gateway, so
  * the thrown error does not quote the body of such a response.
  */
 import { backoffMs, type ErrorCode, isErrorCode, systemCodeOf, timerMs, ZkraftError } from '../common/core.ts';
-import type { CallOptions, ClientOptions, RetryOptions } from './types.ts';
+import type { CallOptions, ClientOptions, RetryOptions, WriteOptions } from './types.ts';
 
 const RETRY_AFTER_MS_MAX = 60_000;
 const MESSAGE_CHARS_MAX = 2_000;
@@ -16,7 +16,7 @@ export interface Request {
   readonly method: 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE';
   /** Path relative to the gateway URL, without a leading slash. */
   readonly path: string;
-  /** A string is sent as text/plain, bytes as application/octet-stream, and any other value as JSON. */
+  /** A string is sent as text/plain, bytes as application/octet-stream, and any other value as JSON (bigints as strings). */
   readonly body?: unknown;
   /** Whether a successful response is text/plain instead of JSON. */
   readonly isText?: boolean;
@@ -42,10 +42,33 @@ export interface GatewayResponse {
   readonly stream?: Response['body'];
 }
 
+/**
+ * The fields by which the client recognizes a response of type `T`, each with its JSON type or its allowed values. The
+ * other fields pass through unchecked, so the client works with a newer gateway.
+ */
+export type Shape<T> = { readonly [Field in keyof T]?: 'string' | 'number' | 'array' | 'object' | readonly string[] };
+
+/** Returns `body` as a `T`. Throws `internal` unless it has the given shape. */
+export function checkShape<T>(body: unknown, shape: Shape<NoInfer<T>>): T {
+  for (const [field, expected] of Object.entries(shape)) {
+    const value = (body as Record<string, unknown> | null | undefined)?.[field];
+    const type = Array.isArray(value) ? 'array' : value === null ? 'null' : typeof value;
+    if (Array.isArray(expected) ? expected.includes(value) : expected === type) continue;
+    const message = `the gateway response has a missing or malformed ${field} field; check that the client and gateway versions are compatible`;
+    throw new ZkraftError('internal', message, { field });
+  }
+  return body as T;
+}
+
 /** Returns the request fields that correspond to a call's options. */
 export const callOptions = ({ signal, retriesMax }: CallOptions): Pick<Request, 'signal' | 'retriesMax'> => ({
   ...(signal === undefined ? {} : { signal }),
   ...(retriesMax === undefined ? {} : { retriesMax }),
+});
+
+/** Returns the header with the caller's idempotency key, or with a random key that covers the retries of one call. */
+export const idempotencyHeader = (options: WriteOptions | undefined) => ({
+  'idempotency-key': options?.idempotencyKey ?? globalThis.crypto.randomUUID(),
 });
 
 /** Encodes an ID or name for use in a path. */
@@ -56,7 +79,7 @@ export function pathSegment(value: string, field: string): string {
 }
 
 /** Appends `parameters` to `path` as a query string, and omits the parameters whose value is undefined. */
-export function withQuery(path: string, parameters: Readonly<Record<string, string | number | undefined>>): string {
+export function withQuery(path: string, parameters: object): string {
   const query = new URLSearchParams();
   for (const [name, value] of Object.entries(parameters)) {
     if (value !== undefined) query.set(name, String(value));
@@ -124,6 +147,21 @@ export class Transport {
         request.onRetry?.();
       }
     }
+  }
+
+  /** Sends a request like `send`, and returns its JSON response. */
+  async call<T>(request: Request, options: CallOptions | undefined, shape: Shape<NoInfer<T>>): Promise<T> {
+    return checkShape((await this.send({ ...request, ...callOptions(options ?? {}) })).body, shape);
+  }
+
+  get<T>(path: string, options: CallOptions | undefined, shape: Shape<NoInfer<T>>): Promise<T> {
+    return this.call({ method: 'GET', path }, options, shape);
+  }
+
+  /** Sends a GET request whose query parameters are the fields of `options` other than the `CallOptions`. */
+  query<T>(path: string, options: CallOptions | undefined, shape: Shape<NoInfer<T>>): Promise<T> {
+    const { signal: _signal, retriesMax: _retriesMax, ...parameters } = options ?? {};
+    return this.get(withQuery(path, parameters), options, shape);
   }
 
   /**
@@ -257,7 +295,8 @@ export class Transport {
 function encodeBody(body: unknown) {
   if (typeof body === 'string') return { type: 'text/plain', content: body };
   if (ArrayBuffer.isView(body)) return { type: 'application/octet-stream', content: body as Uint8Array<ArrayBuffer> };
-  return { type: 'application/json', content: JSON.stringify(body) };
+  const content = JSON.stringify(body, (_key, value) => (typeof value === 'bigint' ? String(value) : value));
+  return { type: 'application/json', content };
 }
 
 export const cancelled = (signal: AbortSignal): ZkraftError =>

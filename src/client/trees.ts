@@ -3,10 +3,19 @@
  * gateway applies a retried request only once.
  */
 import { ZkraftError } from '../common/core.ts';
+import type { Tree, TreePath } from './api-types.ts';
 import { importLeaves } from './import.ts';
-import { callOptions, pathSegment, type Request, type Transport, withQuery } from './transport.ts';
-import type { CallOptions, ChangeOptions, TreeClient } from './types.ts';
-import { leafLines, readPath, readTree, readTrees, readVersion, readVersions } from './wire.ts';
+import {
+  callOptions,
+  idempotencyHeader,
+  pathSegment,
+  type Request,
+  type Shape,
+  type Transport,
+  withQuery,
+} from './transport.ts';
+import type { ChangeOptions, TreeClient, WriteOptions } from './types.ts';
+import { leafLines } from './values.ts';
 
 /** Leaves per download request. A full page of decimal leaves fits in the default response size limit. */
 const PAGE_LEAVES = 2 ** 16;
@@ -16,41 +25,25 @@ const PAGE_LEAVES = 2 ** 16;
  */
 const APPEND_MS_PER_LEAF = 2;
 
+const TREE: Shape<Tree> = { tree_id: 'string', size: 'number', version: 'number' };
+const PATH: Shape<TreePath> = { root: 'string', siblings: 'array' };
+
 export function createTreeClient(transport: Transport): TreeClient {
   const pathOf = (tree: string, suffix = ''): string => `api/v1/trees/${pathSegment(tree, 'tree')}${suffix}`;
-  const get = async (path: string, options: CallOptions = {}) =>
-    (await transport.send({ method: 'GET', path, ...callOptions(options) })).body;
-  const change = async (request: Request, options: ChangeOptions) => {
-    const headers = { 'idempotency-key': options.idempotencyKey ?? globalThis.crypto.randomUUID() };
-    return readTree((await transport.send({ ...request, headers, ...callOptions(options) })).body);
-  };
+  const change = (request: Request, options: WriteOptions | undefined) =>
+    transport.call<Tree>({ ...request, headers: idempotencyHeader(options) }, options, TREE);
   const appendLines = (tree: string, lines: readonly string[], options: ChangeOptions) => {
-    const path = withQuery(pathOf(tree, '/leaves'), { expected_version: options.expectedVersion });
+    const path = withQuery(pathOf(tree, '/leaves'), { expected_version: options.expected_version });
     const timeoutMs = transport.timeoutMs + lines.length * APPEND_MS_PER_LEAF;
     return change({ method: 'POST', path, body: `${lines.join('\n')}\n`, timeoutMs }, options);
   };
 
   const client: TreeClient = {
-    createTree: (
-      { name, kind, depth, zeroValue, publicLeaves, proveTransitions, circuitVersions } = {},
-      options = {},
-    ) => {
-      const body = {
-        name,
-        kind,
-        depth,
-        zero_value: zeroValue?.toString(),
-        public_leaves: publicLeaves,
-        prove_transitions: proveTransitions,
-        circuit_versions: circuitVersions,
-      };
-      return change({ method: 'POST', path: 'api/v1/trees', body }, options);
-    },
-    getTree: async (tree, options) => readTree(await get(pathOf(tree), options)),
+    createTree: (tree = {}, options) => change({ method: 'POST', path: 'api/v1/trees', body: tree }, options),
+    getTree: async (tree, options) => await transport.get(pathOf(tree), options, TREE),
     setTreeCircuits: async (tree, circuitVersions, options = {}) =>
       await change({ method: 'PATCH', path: pathOf(tree), body: { circuit_versions: circuitVersions } }, options),
-    trees: async ({ limit, cursor, ...options } = {}) =>
-      readTrees(await get(withQuery('api/v1/trees', { limit, cursor }), options)),
+    trees: (options) => transport.query('api/v1/trees', options, { trees: 'array' }),
     deleteTree: async (tree, options = {}) => await transport.delete(pathOf(tree), 'tree_not_found', options),
     appendLeaves: async (tree, leaves, options = {}) => {
       if (leaves.length === 0) {
@@ -59,16 +52,13 @@ export function createTreeClient(transport: Transport): TreeClient {
       return await appendLines(tree, leafLines(leaves, 0), options);
     },
     updateLeaves: async (tree, updates, options = {}) => {
-      const body = {
-        updates: updates.map(({ leafIndex, leaf }) => ({ leaf_index: leafIndex, leaf: String(leaf) })),
-        expected_version: options.expectedVersion,
-      };
+      const body = { updates, expected_version: options.expected_version };
       return await change({ method: 'PATCH', path: pathOf(tree, '/leaves'), body }, options);
     },
     removeLeaves: async (tree, leafIndices, options) => {
-      const { treeId, zeroValue } = await client.getTree(tree, options);
-      const updates = leafIndices.map((leafIndex) => ({ leafIndex, leaf: zeroValue }));
-      return await client.updateLeaves(treeId, updates, options);
+      const { tree_id, zero_value } = await client.getTree(tree, options);
+      const updates = leafIndices.map((leaf_index) => ({ leaf_index, leaf: zero_value }));
+      return await client.updateLeaves(tree_id, updates, options);
     },
     importLeaves: (tree, leaves, options = {}) => importLeaves({ ...client, appendLines }, tree, leaves, options),
     async *treeLeaves(tree, { version, start = 0, count = Number.POSITIVE_INFINITY, ...options } = {}) {
@@ -77,7 +67,7 @@ export function createTreeClient(transport: Transport): TreeClient {
       let end = start + count;
       for (let next = start; next < end; next += PAGE_LEAVES) {
         const query = { version: version ?? current.version, start: next, count: Math.min(PAGE_LEAVES, end - next) };
-        const path = withQuery(pathOf(current.treeId, '/leaves'), query);
+        const path = withQuery(pathOf(current.tree_id, '/leaves'), query);
         const { text, headers } = await transport.send({ method: 'GET', path, isText: true, ...callOptions(options) });
         end = Math.min(end, Number(headers.get('x-tree-size') ?? Number.NaN));
         const leaves = text.split('\n').slice(0, -1);
@@ -90,16 +80,18 @@ export function createTreeClient(transport: Transport): TreeClient {
         if (leaves.length > 0) yield leaves;
       }
     },
-    treeVersions: async (tree, { limit, cursor, ...options } = {}) =>
-      readVersions(await get(withQuery(pathOf(tree, '/versions'), { limit, cursor }), options)),
+    treeVersions: async (tree, options) =>
+      await transport.query(pathOf(tree, '/versions'), options, { versions: 'array' }),
     treeVersion: async (tree, version, options) =>
-      readVersion(await get(pathOf(tree, `/versions/${version}`), options)),
-    treePath: async (tree, leafIndex, { version, ...options } = {}) =>
-      readPath(await get(withQuery(pathOf(tree, '/path'), { leaf_index: leafIndex, version }), options)),
-    lookupLeaf: async (tree, leaf, options = {}) => {
-      const request = { path: pathOf(tree, '/lookup'), body: { leaf: String(leaf) }, ...callOptions(options) };
-      return readPath((await transport.send({ method: 'POST', ...request })).body);
-    },
+      await transport.get(pathOf(tree, `/versions/${version}`), options, { version: 'number' }),
+    treePath: async (tree, leafIndex, options) =>
+      await transport.get(
+        withQuery(pathOf(tree, '/path'), { leaf_index: leafIndex, version: options?.version }),
+        options,
+        PATH,
+      ),
+    lookupLeaf: async (tree, leaf, options) =>
+      await transport.call({ method: 'POST', path: pathOf(tree, '/lookup'), body: { leaf } }, options, PATH),
   };
   return client;
 }

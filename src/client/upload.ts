@@ -3,9 +3,9 @@
  * missing, so the client keeps no state between runs.
  */
 import { ZkraftError } from '../common/core.ts';
+import type { Upload } from './api-types.ts';
 import { callOptions, type Transport } from './transport.ts';
 import type { CallOptions, CircuitFile } from './types.ts';
-import { readUpload } from './wire.ts';
 
 /** Maximum concurrent part uploads. With two, the client sends one part while the gateway stores the other. */
 const PARTS_MAX = 2;
@@ -50,9 +50,14 @@ export const WEB_FILES: FileAccess = {
 
 /** Starts an upload on the gateway, or returns the existing upload of the same file. */
 export async function beginUpload(transport: Transport, digest: string, bytes: number, options: CallOptions) {
-  const request = { path: 'api/v1/uploads', body: { digest, bytes }, ...callOptions(options) };
-  const { uploadId, ...parts } = readUpload((await transport.send({ method: 'POST', ...request })).body);
-  return { path: `api/v1/uploads/${encodeURIComponent(uploadId)}`, ...parts };
+  const request = { method: 'POST', path: 'api/v1/uploads', body: { digest, bytes } } as const;
+  const found = await transport.call<Upload>(request, options, {
+    upload_id: 'string',
+    part_bytes: 'number',
+    missing_parts: 'array',
+  });
+  const path = `api/v1/uploads/${encodeURIComponent(found.upload_id)}`;
+  return { path, partBytes: found.part_bytes, missingParts: found.missing_parts };
 }
 
 /** Sends the parts that the gateway lacks. `onProgress` receives the fraction of the parts that the gateway holds. */

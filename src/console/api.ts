@@ -10,7 +10,7 @@ interface Session {
   /** The error of the latest read, if the gateway or its database was unavailable. */
   readonly outage: ZkraftError | undefined;
   /** Returns whether the API key has a scope. The gateway enforces scopes; the console only hides what would fail. */
-  can(scope: string): boolean;
+  can(scope: Identity['scopes'][number]): boolean;
   signOut(): void;
 }
 

@@ -69,7 +69,8 @@ function Connection(props: { apiKey: string | undefined; onEnd(isRejected: boole
   if (identity === undefined) {
     return <main className="gate">{failure ? <ErrorNotice error={failure} /> : <Loading />}</main>;
   }
-  const can = (scope: string): boolean => identity.scopes.includes(scope) || identity.scopes.includes('admin');
+  const can = (scope: Identity['scopes'][number]): boolean =>
+    identity.scopes.includes(scope) || identity.scopes.includes('admin');
   return (
     <QueryClientProvider client={queries}>
       <SessionContext value={{ client, identity, outage, can, signOut: () => onEnd(false) }}>{children}</SessionContext>

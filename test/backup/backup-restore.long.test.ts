@@ -79,7 +79,8 @@ describe('backup and restore of a network', () => {
 
   const submit = async (leafIndex: number): Promise<string> => {
     const client = createClient({ url: gatewayUrl });
-    return (await client.submitMerkleTask({ leaves: LEAVES, leafIndex, depth: DEPTH, fresh: true })).taskId;
+    return (await client.submitMerkleTask({ leaves: LEAVES, leaf_index: leafIndex, depth: DEPTH, fresh: true }))
+      .task_id;
   };
   const proved = async (taskId: string): Promise<Task> => {
     const task = await createClient({ url: gatewayUrl }).waitForTask(taskId, { timeoutMs: WAIT_MS });
@@ -91,7 +92,7 @@ describe('backup and restore of a network', () => {
    * Fetches a task's proof and verification key from the gateway, and verifies the proof with the client-side verifier.
    */
   const verifies = async (task: Task): Promise<void> => {
-    const response = await fetch(`${gatewayUrl}/api/v1/tasks/${task.taskId}`);
+    const response = await fetch(`${gatewayUrl}/api/v1/tasks/${task.task_id}`);
     assert.equal(response.status, 200);
     const body = (await response.json()) as {
       status: string;

@@ -42,7 +42,7 @@ async function runBlock(block: string): Promise<void> {
 /** Runs a code block, and submits tasks before, during and after the run. Returns the finished tasks. */
 async function runUnderLoad(block: string): Promise<Task[]> {
   const ids: string[] = [];
-  const submit = async () => ids.push((await client.submitMerkleTask({ ...TREE, leafIndex: 1, fresh: true })).taskId);
+  const submit = async () => ids.push((await client.submitMerkleTask({ ...TREE, leaf_index: 1, fresh: true })).task_id);
   await submit();
   const finished = runBlock(block).then(() => true);
   while (!(await Promise.race([finished, sleep(100, false)]))) await submit();
@@ -69,7 +69,7 @@ describe('the production keys guide', () => {
   it('a ceremony with three phase 2 contributions rotates the key, no task fails, and an interrupted job resumes', async () => {
     const [stage, activate, retire] = blocks.slice(-3) as [string, string, string];
     for (const block of blocks.slice(0, -3)) await runBlock(block);
-    const items = [1n, 2n, 3n, 4n].map((externalHash) => ({ leafIndex: 0, externalHash }));
+    const items = [1n, 2n, 3n, 4n].map((externalHash) => ({ leaf_index: 0, external_hash: externalHash }));
     const runJob = (crashAt: number) =>
       proveItems(
         client,
@@ -83,13 +83,20 @@ describe('the production keys guide', () => {
 
     const [oldVersion, newVersion] = ['old.json', 'new.json'].map((name) => readJson(name).circuit_version);
     assert.deepEqual(
-      phases.map((tasks) => [...new Set(tasks.map((task) => task.circuitVersion))]),
+      phases.map((tasks) => [...new Set(tasks.map((task) => task.circuit_version))]),
       [[oldVersion], [oldVersion, newVersion], [newVersion]],
     );
     const oldKey = await client.verificationKey(CIRCUIT, oldVersion);
     const newKey = await (await loadSnarkjs()).zKey.exportVerificationKey(join(dir, 'final.zkey'));
     assert.deepEqual(readJson('release/verification_key.json').vk_delta_2, newKey.vk_delta_2);
-    for (const { status, error, attempt, proof, publicSignals = [], circuitVersion } of phases.flat()) {
+    for (const {
+      status,
+      error,
+      attempt,
+      proof,
+      public_signals: publicSignals = [],
+      circuit_version: circuitVersion,
+    } of phases.flat()) {
       assert.deepEqual([status, error, attempt], ['completed', undefined, 1]);
       assert.ok(proof && (await snarkjsVerify(circuitVersion === oldVersion ? oldKey : newKey, publicSignals, proof)));
     }
@@ -100,12 +107,17 @@ describe('the production keys guide', () => {
       assert.equal(await snarkjsVerify(newKey, signals, proof), false);
     }
 
-    const { trustedSetup, setupCheck, contributions, ptauDigest } = await client.getCircuit(CIRCUIT);
+    const {
+      trusted_setup: trustedSetup,
+      setup_check: setupCheck,
+      contributions,
+      ptau_digest: ptauDigest,
+    } = await client.getCircuit(CIRCUIT);
     assert.deepEqual(
       [trustedSetup, setupCheck, contributions, ptauDigest],
       ['ceremony', 'verified', 3, sha256Hex(readFileSync(PTAU))],
     );
-    const request = { ...TREE, leafIndex: 0, circuitVersion: oldVersion };
+    const request = { ...TREE, leaf_index: 0, circuit_version: oldVersion };
     await assert.rejects(client.submitMerkleTask(request), { code: 'circuit_retired' });
   });
 

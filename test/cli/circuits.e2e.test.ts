@@ -62,9 +62,9 @@ describe('registered circuits', () => {
 
   it('submit --circuit saves the verification key of the requested version after the default version has changed', async () => {
     const { zkey } = await singlePartySetup(files.r1cs, { threads: 0 });
-    const staged = await client.addCircuit({ circuitId: 'product', zkey, wasm: files.wasm, stage: true });
-    assert.equal(staged.isDefault, false);
-    assert.equal((await cli(`circuits activate product ${staged.circuitVersion}`)).is_default, true);
+    const staged = await client.addCircuit({ circuit_id: 'product', zkey, wasm: files.wasm, stage: true });
+    assert.equal(staged.is_default, false);
+    assert.equal((await cli(`circuits activate product ${staged.circuit_version}`)).is_default, true);
     const { tasks } = await cli(
       `submit --circuit product --circuit-version ${firstVersion} --input input.json --out .`,
     );
@@ -81,7 +81,7 @@ describe('registered circuits', () => {
       [['48', '6'], /does not verify/],
       [['42', '6'], /expected public signal at position 0/],
     ] as const) {
-      const dishonest = { ...client, waitForTask: async () => ({ ...task, publicSignals }) };
+      const dishonest = { ...client, waitForTask: async () => ({ ...task, public_signals: publicSignals }) as never };
       const context = { client: dishonest, terminal: new Terminal(true), signal: new AbortController().signal };
       const collector = new ProofCollector(context, { wait: true, timeoutMs: 0, out });
       const submitted = { ...task, message: '', created: false };
@@ -129,7 +129,7 @@ describe('registered circuits', () => {
   });
 
   it('exportCircuit omits an r1cs file that was not registered, and leaves no file after a corrupt or interrupted download', async () => {
-    const request = { circuitId: 'product', out: join(dir, 'second') };
+    const request = { circuit_id: 'product', out: join(dir, 'second') };
     for (const [body, code] of [
       [files.zkey.slice(), 'artifact_corrupt'],
       [new ReadableStream({ pull: (controller) => controller.error(new Error('reset')) }), 'gateway_unavailable'],

@@ -63,7 +63,9 @@ it('set-key installs a ceremony key, which accepts new proofs and rejects those 
   writeFileSync(at('pot.ptau'), ptau);
   writeFileSync(at('final.zkey'), key.data as Uint8Array);
   await run(0, 'circuits', 'set-key', CIRCUIT, '--zkey', at('final.zkey'), '--ptau', at('pot.ptau'));
-  const { circuitType, trustedSetup } = await createClient({ url: network.gatewayUrl }).getCircuit(CIRCUIT);
+  const { circuit_type: circuitType, trusted_setup: trustedSetup } = await createClient({
+    url: network.gatewayUrl,
+  }).getCircuit(CIRCUIT);
   assert.deepEqual([circuitType, trustedSetup], ['merkle-append', 'ceremony']);
 
   await run(0, 'circuits', 'export', CIRCUIT, '--out', at('new'));

@@ -171,7 +171,7 @@ describe('stored trees', () => {
   if (FULL_SIZE) {
     it('a tree that needs more than one append and more than one download page is returned unchanged', async () => {
       const leaves = Array.from({ length: 2 ** 16 + 1 }, (_, i) => String(i));
-      const { treeId } = await client.createTree();
+      const { tree_id: treeId } = await client.createTree();
       assert.equal((await client.importLeaves(treeId, [leaves])).tree.version, 2);
       assert.ok((await leavesOf(treeId)).join() === leaves.join());
     });
@@ -196,7 +196,7 @@ describe('stored trees', () => {
   });
 
   it('a killed job resumes at its pinned version, proves no item twice and reports a removed leaf', async () => {
-    const { treeId } = await client.createTree({ name: 'job', depth: 4 });
+    const { tree_id: treeId } = await client.createTree({ name: 'job', depth: 4 });
     await client.appendLeaves('job', LEAVES.with(2, '0'));
     const items = file('items.csv', 'leaf_index,external_hash\n9,50\n2,51\n0,52\n9,53\n');
     const command = `submit --tree job --items ${items} --out job`;
@@ -210,14 +210,14 @@ describe('stored trees', () => {
       lines.map((line) => JSON.parse(line).public_signals),
       [[root, '50'], undefined, [root, '52'], [root, '53']],
     );
-    assert.equal((await client.tasks()).tasks.filter((task) => task.treeId === treeId).length, 3);
+    assert.equal((await client.tasks()).tasks.filter((task) => task.tree_id === treeId).length, 3);
   });
 
   it("a job reports an item as failed if the leaf was appended after the job's tree version", async () => {
-    const { treeId } = await client.createTree({ depth: 4 });
+    const { tree_id: treeId } = await client.createTree({ depth: 4 });
     await client.importLeaves(treeId, LEAVES, { appendLeavesMax: 5 });
-    const items = [0, 7, 8].map((leafIndex) => ({ leafIndex, externalHash: 1n }));
-    const request = { treeId, version: 1, items, out: join(dir, 'old-job') };
+    const items = [0, 7, 8].map((leafIndex) => ({ leaf_index: leafIndex, external_hash: 1n }));
+    const request = { tree_id: treeId, version: 1, items, out: join(dir, 'old-job') };
     const { proved, failed } = await proveItems(client, request, { batchItems: 2 });
     assert.deepEqual({ proved, failed }, { proved: 1, failed: [1, 2] });
   });

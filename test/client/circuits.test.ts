@@ -48,7 +48,7 @@ function setUp(t: TestContext) {
     });
   };
   const options = { url: 'http://127.0.0.1:1', fetch };
-  const circuit = { circuitId: 'c', zkey, wasm: Buffer.from('wasm') };
+  const circuit = { circuit_id: 'c', zkey, wasm: Buffer.from('wasm') };
   return { options, client: createClient(options), circuit, uploads, requests, bodies };
 }
 
@@ -93,10 +93,10 @@ test('addCircuit rejects a missing file before any upload, and a file that chang
 
 test('submitProof sends integers exactly, rejects a value that JSON would alter, and omits that value from the error', async (t) => {
   const { client, bodies } = setUp(t);
-  await client.submitProof({ circuitId: 'c', input: { a: 2n ** 64n + 1n, bus: { b: Uint8Array.of(1, 2) } } });
+  await client.submitProof({ circuit_id: 'c', input: { a: 2n ** 64n + 1n, bus: { b: Uint8Array.of(1, 2) } } });
   assert.deepEqual(bodies[0]?.input, { a: '18446744073709551617', bus: { b: ['1', '2'] } });
   for (const value of [2 ** 53, Number.NaN, undefined, new Date(9007), Buffer.from('9007')]) {
-    await assert.rejects(client.submitProof({ circuitId: 'c', inputs: [{ a: [0, value as never] }] }), {
+    await assert.rejects(client.submitProof({ circuit_id: 'c', inputs: [{ a: [0, value as never] }] }), {
       code: 'invalid_input',
       message: /^inputs\[0\]\.a\[1\] (?!.*9007)/,
     });

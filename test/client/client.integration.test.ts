@@ -3,7 +3,14 @@ import assert from 'node:assert/strict';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { after, afterEach, before, describe, it } from 'node:test';
-import { type Client, type ClientOptions, createClient, type Task, ZkraftError } from '../../src/client/index.ts';
+import {
+  type Client,
+  type ClientOptions,
+  createClient,
+  type Task,
+  TaskError,
+  ZkraftError,
+} from '../../src/client/index.ts';
 
 interface RecordedRequest {
   readonly method: string;
@@ -95,10 +102,10 @@ describe('SDK batches', () => {
   it('submitMerkleBatch sends leaf_indices, and batchResults follows next_after to the last page of results', async () => {
     replies = [json(202, submitted), page([0, 1], 1), page([], 1), page([2])];
     const sdk = client();
-    const { taskId } = await sdk.submitMerkleBatch({ leaves: ['1', '2'], leafIndices: [1, 0, 1] });
+    const { task_id: taskId } = await sdk.submitMerkleBatch({ leaves: ['1', '2'], leaf_indices: [1, 0, 1] });
     assert.deepEqual(received[0]?.body, { leaves: ['1', '2'], leaf_indices: [1, 0, 1] });
     const read: (number | undefined)[] = [];
-    for await (const { leafIndex } of sdk.batchResults(taskId)) read.push(leafIndex);
+    for await (const { leaf_index: leafIndex } of sdk.batchResults(taskId)) read.push(leafIndex);
     assert.deepEqual(read, [9, 8, 7]);
     assert.deepEqual(
       received.slice(1).map((request) => new URL(request.url, url).searchParams.get('after')),
@@ -119,17 +126,19 @@ describe('SDK batches', () => {
 });
 
 describe('submitMerkleTask', () => {
-  it('submitMerkleTask converts the request to snake_case and the response to camelCase', async () => {
+  it("submitMerkleTask sends bigints as decimal strings and returns the gateway's response", async () => {
     replies = [json(202, submitted)];
-    const result = await client({ apiKey: 'k-1' }).submitMerkleTask({
-      leaves: ['1', '0x2a', 7n],
-      leafIndex: 2,
-      depth: 8,
-      priority: 3,
-      externalHash: 9n,
-      idempotencyKey: 'mine',
-    });
-    assert.deepEqual(result, { taskId: id, status: 'pending', message: 'stored', requestId: 'r-3', created: true });
+    const result = await client({ apiKey: 'k-1' }).submitMerkleTask(
+      {
+        leaves: ['1', '0x2a', 7n],
+        leaf_index: 2,
+        depth: 8,
+        priority: 3,
+        external_hash: 9n,
+      },
+      { idempotencyKey: 'mine' },
+    );
+    assert.deepEqual(result, { ...submitted, created: true });
     assert.equal(`${received[0]?.method} ${received[0]?.url}`, 'POST /api/v1/tasks/merkle');
     assert.deepEqual(received[0]?.body, {
       leaves: ['1', '0x2a', '7'],
@@ -145,13 +154,13 @@ describe('submitMerkleTask', () => {
 
   it('submitMerkleTask returns created: false if the gateway responds with HTTP 200, which indicates a duplicate request', async () => {
     replies = [json(200, submitted)];
-    assert.equal((await client().submitMerkleTask({ leaves: ['1'], leafIndex: 0 })).created, false);
+    assert.equal((await client().submitMerkleTask({ leaves: ['1'], leaf_index: 0 })).created, false);
     assert.equal(received[0]?.headers['idempotency-key'], undefined);
   });
 
   it('submitMerkleTask generates an idempotency key for fresh: true and sends the same key on a retry', async () => {
     replies = [errorReply(503, 'database_unavailable'), json(202, submitted)];
-    await client().submitMerkleTask({ leaves: ['1'], leafIndex: 0, fresh: true });
+    await client().submitMerkleTask({ leaves: ['1'], leaf_index: 0, fresh: true });
     const [first, second] = received.map(({ headers }) => headers['idempotency-key']);
     assert.match(String(first), /^[0-9a-f-]{36}$/);
     assert.equal(first, second);
@@ -159,7 +168,7 @@ describe('submitMerkleTask', () => {
 
   it("submitMerkleTask does not retry after HTTP 400, and rejects with the gateway's error code and message", async () => {
     replies = [errorReply(400, 'invalid_leaf')];
-    await rejects(client().submitMerkleTask({ leaves: ['0'], leafIndex: 0 }), 'invalid_leaf', /because of/);
+    await rejects(client().submitMerkleTask({ leaves: ['0'], leaf_index: 0 }), 'invalid_leaf', /because of/);
     assert.equal(received.length, 1);
   });
 
@@ -190,11 +199,11 @@ describe('SDK task list', () => {
     const page = await client().tasks({ status: 'failed', limit: 1 });
     assert.equal(received[0]?.url, '/api/v1/tasks?status=failed&limit=1');
     const [first] = page.tasks;
-    assert.deepEqual([first?.taskId, first?.leafIndex, first?.code], [listed.task_id, 1, 'attempts_exhausted']);
-    assert.equal(page.nextCursor, 'abc');
+    assert.deepEqual([first?.task_id, first?.leaf_index, first?.code], [listed.task_id, 1, 'attempts_exhausted']);
+    assert.equal(page.next_cursor, 'abc');
     const last = await client().tasks({ cursor: 'abc' });
     assert.equal(received[1]?.url, '/api/v1/tasks?cursor=abc');
-    assert.deepEqual([last.tasks, last.nextCursor], [[], undefined]);
+    assert.deepEqual([last.tasks, last.next_cursor], [[], undefined]);
   });
 });
 
@@ -211,9 +220,7 @@ describe('waitForTask', () => {
     const updates: string[] = [];
     const done = await client().waitForTask(id, { onUpdate: ({ status }) => void updates.push(status) });
     assert.deepEqual(updates, ['pending', 'assigned', 'in_progress', 'completed']);
-    assert.deepEqual(done.proof, proof as never);
-    assert.deepEqual([done.publicSignals, done.merkleRoot, done.workerId], [['3', '0'], '3', 'w1']);
-    assert.deepEqual(done.raw.public_signals, ['3', '0']);
+    assert.deepEqual(done, task('completed', { proof, public_signals: ['3', '0'], merkle_root: '3', worker_id: 'w1' }));
     assert.equal(received[0]?.url, `/api/v1/tasks/${id}`);
     assert.equal(received[1]?.url, `/api/v1/tasks/${id}?wait=20000ms`);
   });
@@ -271,6 +278,60 @@ describe('waitForTask', () => {
     replies = [errorReply(404, 'task_not_found')];
     await rejects(client().waitForTask(id), 'task_not_found');
     assert.equal(received.length, 1);
+  });
+});
+
+describe('prove', () => {
+  const request = { leaves: [1n], leaf_index: 0 };
+
+  it('prove submits a Merkle or circuit request to its route and returns the completed task unchanged', async () => {
+    const completed = task('completed', { proof: {}, public_signals: ['33'], newer_field: { some_name: 1 } });
+    replies = [json(202, submitted), json(200, task('pending')), json(200, completed)];
+    assert.deepEqual(await client().prove(request), completed);
+    replies = [json(202, submitted), json(200, completed)];
+    await client().prove({ circuit_id: 'c', input: { inA: 3n, in_b: 11 } }, { idempotencyKey: 'mine' });
+    const [merkle, circuit] = received.filter(({ method }) => method === 'POST');
+    assert.deepEqual([merkle?.url, merkle?.body], ['/api/v1/tasks/merkle', { leaves: ['1'], leaf_index: 0 }]);
+    assert.deepEqual(
+      [circuit?.url, circuit?.body, circuit?.headers['idempotency-key']],
+      ['/api/v1/tasks/prove', { circuit_id: 'c', input: { inA: '3', in_b: '11' } }, 'mine'],
+    );
+  });
+
+  it('prove rejects with a TaskError that carries a failed or cancelled task', async () => {
+    for (const [ended, code, outcome] of [
+      [task('failed', { code: 'invalid_input', error: 'no signal c' }), 'invalid_input', 'failed: no signal c'],
+      [task('failed', { code: 'something_new', error: 'why' }), 'internal', 'failed: why'],
+      [task('cancelled'), 'task_cancelled', 'was cancelled'],
+    ] as const) {
+      replies = [json(202, submitted), json(200, ended)];
+      const error = await client()
+        .prove(request)
+        .catch((thrown: unknown) => thrown);
+      assert.ok(error instanceof TaskError && error instanceof ZkraftError);
+      assert.deepEqual([error.code, error.message, error.task], [code, `task ${id} ${outcome}`, ended]);
+    }
+  });
+
+  it('prove rejects a batch without submitting it', async () => {
+    await rejects(client().prove({ circuit_id: 'c', inputs: [{}] } as never), 'invalid_request', /batchResults/);
+    assert.equal(received.length, 0);
+  });
+
+  it('the timeout and the signal of prove cover both the submission and the wait', async () => {
+    await rejects(
+      client({ fetch: hangingFetch }).prove(request, { timeoutMs: 50 }),
+      'request_timeout',
+      /did not accept/,
+    );
+    const hangingPoll: typeof fetch = async (input, init) =>
+      init?.method === 'POST' ? Response.json(submitted) : await hangingFetch(input, init);
+    await rejects(client({ fetch: hangingPoll }).prove(request, { timeoutMs: 50 }), 'request_timeout', new RegExp(id));
+    for (const earlier of [[], [json(202, submitted)]]) {
+      const abort = new AbortController();
+      replies = [...earlier, () => abort.abort()];
+      await rejects(client().prove(request, { signal: abort.signal }), 'cancelled');
+    }
   });
 });
 
@@ -385,7 +446,7 @@ describe('SDK transport', () => {
 });
 
 describe('SDK client', () => {
-  it('client.circuits() returns the circuits of all pages with camelCase field names', async () => {
+  it('client.circuits() returns the circuits of all pages', async () => {
     const circuit = {
       circuit_id: 'merkle-8',
       circuit_type: 'merkle',
@@ -410,7 +471,7 @@ describe('SDK client', () => {
     replies = [json(200, { circuits: [circuit], next_cursor: 'merkle-8' }), json(200, { circuits: [circuit] })];
     const [first, ...others] = await client().circuits();
     assert.deepEqual([others.length, received[1]?.url], [1, '/api/v1/circuits?cursor=merkle-8']);
-    assert.deepEqual([first?.circuitId, first?.depth, first?.trustedSetup], ['merkle-8', 8, 'single-party']);
+    assert.deepEqual([first?.circuit_id, first?.depth, first?.trusted_setup], ['merkle-8', 8, 'single-party']);
   });
 
   it('client.verificationKey() returns the key unchanged, and rejects JSON that is not a verification key', async () => {

@@ -9,8 +9,9 @@ import { zkraft } from '../support/cli.ts';
 import { FULL_SIZE } from '../support/scale.ts';
 import { startFakeGateway } from './fake-gateway.ts';
 
-const itemsOf = (length: number) => Array.from({ length }, (_, i) => ({ leafIndex: i, externalHash: BigInt(100 + i) }));
-const signalsOf = (length: number) => itemsOf(length).map(({ externalHash }) => ['3', String(externalHash)]);
+const itemsOf = (length: number) =>
+  Array.from({ length }, (_, i) => ({ leaf_index: i, external_hash: BigInt(100 + i) }));
+const signalsOf = (length: number) => itemsOf(length).map(({ external_hash }) => ['3', String(external_hash)]);
 
 async function setUp(t: TestContext) {
   const out = mkdtempSync(join(tmpdir(), 'zkraft-job-'));
@@ -26,7 +27,7 @@ async function setUp(t: TestContext) {
   const run = (options: JobOptions = {}, request = {}) =>
     proveItems(
       client,
-      { treeId: 't', items: itemsOf(20), out, ...request },
+      { tree_id: 't', items: itemsOf(20), out, ...request },
       { batchItems: 3, batchesMax: 2, ...options },
     );
   /** Runs the job and makes it stop, without cancelling its batches, as soon as `count` items are proved. */
@@ -127,10 +128,10 @@ test('an aborted job cancels the batches whose results are unread, and submits n
 test('a job does not resume if the items, tree, tree version or key differ, or if its directory is locked or corrupt', async (t) => {
   const { out, run, crashAt, resultsPath } = await setUp(t);
   await crashAt(2);
-  for (const request of [{ items: itemsOf(20).reverse() }, { treeId: 'other' }, { version: 2 }]) {
+  for (const request of [{ items: itemsOf(20).reverse() }, { tree_id: 'other' }, { version: 2 }]) {
     await assert.rejects(run({}, request), { code: 'file_exists' });
   }
-  await assert.rejects(run({}, { circuitVersion: 'b' }), { code: 'file_exists', message: /"key"/ });
+  await assert.rejects(run({}, { circuit_version: 'b' }), { code: 'file_exists', message: /"key"/ });
   const holder = await JobDirectory.open(out, itemsOf(20));
   await assert.rejects(run(), { code: 'already_running' });
   holder.close();
@@ -142,7 +143,7 @@ if (FULL_SIZE) {
   test('zkraft submit writes the results of 100,000 items with a heap that is smaller than those results', async (t) => {
     const { out, gateway, signals, submitted } = await setUp(t);
     const file = join(out, 'items.csv');
-    const rows = itemsOf(100_000).map(({ leafIndex, externalHash }) => `${leafIndex},${externalHash}\n`);
+    const rows = itemsOf(100_000).map(({ leaf_index, external_hash }) => `${leaf_index},${external_hash}\n`);
     writeFileSync(file, `leaf_index,external_hash\n${rows.join('')}`);
     const args = ['submit', '--url', gateway.url, '--tree', 't', '--items', file, '--out', out];
     const { code, stderr } = await zkraft(args, { NODE_OPTIONS: '--max-old-space-size=64' });

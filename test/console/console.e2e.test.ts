@@ -171,7 +171,7 @@ const killLeader: Step = async (tab, { network }) => {
 const useCircuit: Step = async (tab, { client }) => {
   if (FULL_SIZE) {
     const { zkey, wasm, input } = await areaCircuit();
-    await client.addCircuit({ circuitId: 'area', zkey, wasm, sampleInput: input });
+    await client.addCircuit({ circuit_id: 'area', zkey, wasm, sample_input: input });
     await tab.follow('Circuits');
     await tab.see('measured');
     await tab.inspect('circuits');
@@ -246,7 +246,7 @@ const resumeImport: Step = async (tab, { client }) => {
 };
 
 const verifyChain: Step = async (tab, { client }) => {
-  const { treeId } = await client.createTree({ name: 'registry', depth: 4, proveTransitions: true });
+  const { tree_id: treeId } = await client.createTree({ name: 'registry', depth: 4, prove_transitions: true });
   await client.appendLeaves(treeId, ['11', '12', '13', '14', '15', '16']);
   await tab.visit(`/trees/${treeId}`);
   await tab.follow('Appended 6');
@@ -297,7 +297,7 @@ const showMarkup: Step = async (tab, { client }) => {
     ['/trees', tab.page.getByRole('link')],
     [`/circuits/${CIRCUIT}`, tab.page.getByRole('alert')],
     ['/tasks', tab.page.getByRole('cell')],
-    [`/tasks/${cancelled?.taskId}`, tab.page.getByRole('alert'), tab.card('Timeline')],
+    [`/tasks/${cancelled?.task_id}`, tab.page.getByRole('alert'), tab.card('Timeline')],
   ] as const;
   for (const [path, ...elements] of places) {
     await tab.visit(path);

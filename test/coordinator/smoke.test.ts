@@ -195,10 +195,10 @@ test('the gateway reports the new leader and the worker, and the leader applies 
     members.some(({ raft }) => raft.status().nodeId === name && raft.status().state === 'Leader');
   const status = await statusWhen(({ leader, workers }) => isLeader(leader) && workers[0]?.speed != null);
   assert.equal(status.members.length, 3);
-  assert.deepEqual([status.workers[0]?.backends, status.workers[0]?.speed?.circuitId], [['wasm'], 'merkle-4']);
+  assert.deepEqual([status.workers[0]?.backends, status.workers[0]?.speed?.circuit_id], [['wasm'], 'merkle-4']);
   for (const drained of [true, false]) {
     await (drained ? client.drainWorker('w1') : client.releaseWorker('w1'));
     const { workers } = await statusWhen(({ workers }) => workers[0]?.requested === null);
-    assert.equal(workers[0]?.unschedulableReason, drained ? 'drained' : null);
+    assert.equal(workers[0]?.unschedulable_reason, drained ? 'drained' : null);
   }
 });

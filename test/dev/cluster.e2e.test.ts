@@ -22,7 +22,12 @@ describe('zkraft cluster', () => {
   after(() => cluster?.remove());
 
   const submit = (leafIndex: number, extra: object = {}) =>
-    createClient({ url: cluster.gatewayUrl }).submitMerkleTask({ leaves: LEAVES, leafIndex, depth: 4, ...extra });
+    createClient({ url: cluster.gatewayUrl }).submitMerkleTask({
+      leaves: LEAVES,
+      leaf_index: leafIndex,
+      depth: 4,
+      ...extra,
+    });
   const waitForTask = (taskId: string): Promise<Task> =>
     createClient({ url: cluster.gatewayUrl }).waitForTask(taskId, { timeoutMs: 60_000 });
 
@@ -52,7 +57,7 @@ describe('zkraft cluster', () => {
   });
 
   it('the local cluster proves a submitted task', async () => {
-    firstTaskId = (await submit(3)).taskId;
+    firstTaskId = (await submit(3)).task_id;
     const task = await waitForTask(firstTaskId);
     assert.equal(task.status, 'completed', task.error);
   });
@@ -60,7 +65,7 @@ describe('zkraft cluster', () => {
   it('the local cluster restarts a killed leader and continues to prove tasks', async () => {
     const leader = await cluster.leader();
     process.kill(leader.pid, 'SIGKILL');
-    const { taskId } = await submit(4, { fresh: true });
+    const { task_id: taskId } = await submit(4, { fresh: true });
     assert.equal((await waitForTask(taskId)).status, 'completed');
     const { processes } = await cluster.healthy();
     const restarted = processes.find(({ name }) => name === leader.name);
@@ -70,7 +75,7 @@ describe('zkraft cluster', () => {
   it('the local cluster restarts a killed PostgreSQL server and continues to prove tasks', async () => {
     await killPostgres(cluster.databaseUrl);
     await cluster.healthy();
-    const { taskId } = await submit(5);
+    const { task_id: taskId } = await submit(5);
     assert.equal((await waitForTask(taskId)).status, 'completed');
   });
 
@@ -170,7 +175,7 @@ describe('zkraft cluster', () => {
     it('"cluster up" replaces the processes that a killed supervisor left running', async () => {
       await cluster.killSupervisor();
       await cluster.up('--depths', '4');
-      assert.equal((await waitForTask((await submit(6)).taskId)).status, 'completed');
+      assert.equal((await waitForTask((await submit(6)).task_id)).status, 'completed');
       assert.equal(await cluster.stop(), 0);
     });
   }

@@ -51,7 +51,7 @@ describe('task and worker administration', () => {
     }
   };
   const submit = async (leafIndex: number): Promise<string> =>
-    (await client.submitMerkleTask({ leaves, leafIndex, depth: DEPTH })).taskId;
+    (await client.submitMerkleTask({ leaves, leaf_index: leafIndex, depth: DEPTH })).task_id;
   const tasks = async (...args: string[]) =>
     zkraft(['admin', 'tasks', ...args, '--json'], {
       DATABASE_URL: network.ready.database_url,
@@ -66,7 +66,11 @@ describe('task and worker administration', () => {
       .map((line) => JSON.parse(line) as Record<string, unknown>);
 
   it('cancelling a running task aborts the proof, frees the worker and is recorded in the event history', async () => {
-    const { taskId, requestId } = await client.submitMerkleTask({ leaves, leafIndex: 1, depth: DEPTH });
+    const { task_id: taskId, request_id: requestId } = await client.submitMerkleTask({
+      leaves,
+      leaf_index: 1,
+      depth: DEPTH,
+    });
     await until(async () => (await workerHealth()).running === 1);
     // Wait until the worker has downloaded the circuit and started proving.
     await until(async () =>
@@ -123,7 +127,7 @@ describe('task and worker administration', () => {
     const { task } = again.json() as { task: { task_id: string } };
     assert.notEqual(task.task_id, cancelled.task_id);
     const done = await client.waitForTask(task.task_id);
-    assert.deepEqual([done.status, done.resubmittedFrom], ['completed', cancelled.task_id]);
+    assert.deepEqual([done.status, done.resubmitted_from], ['completed', cancelled.task_id]);
     const twice = await tasks('requeue', task.task_id);
     assert.equal(twice.code, 2);
     assert.match(twice.stdout, /task_not_failed/);
@@ -147,7 +151,7 @@ describe('task and worker administration', () => {
 
   it('zkraft admin tasks cancel accepts a batch ID and cancels the batch', async () => {
     const leafIndices = Array.from({ length: 8 }, (_, i) => 4 + i);
-    const { taskId } = await client.submitMerkleBatch({ leaves, leafIndices, depth: DEPTH });
+    const { task_id: taskId } = await client.submitMerkleBatch({ leaves, leaf_indices: leafIndices, depth: DEPTH });
     const cancelled = await tasks('cancel', taskId);
     assert.equal(cancelled.code, 0, cancelled.stdout + cancelled.stderr);
     const { batch } = cancelled.json() as { batch: { batch_id: string; size: number } };

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { Client as Pg, Pool } from 'pg';
-import { type Client, createClient, type Submission, type SubmissionsOptions } from '../../src/client/index.ts';
+import { type Client, createClient, type Submission, type SubmissionsQuery } from '../../src/client/index.ts';
 import { publishCircuit } from '../../src/prover/index.ts';
 import type { TaskEvent, TaskProjection } from '../../src/store/index.ts';
 import { newApiKey, type PublishedStatus, SCOPES, type Scope, type Store } from '../../src/store/index.ts';
@@ -107,8 +107,8 @@ test('statistics count each outcome once, for its owner and for the network', as
     return [
       sum((point) => point.completed),
       sum((point) => point.failed),
-      sum((point) => point.completed * (point.latencyMeanMs ?? 0)),
-      Math.max(...points.map((point) => point.latencyMaxMs ?? 0)),
+      sum((point) => point.completed * (point.latency_mean_ms ?? 0)),
+      Math.max(...points.map((point) => point.latency_max_ms ?? 0)),
       Math.max(...points.map((point) => point.pending ?? 0)),
       queue,
     ];
@@ -129,31 +129,31 @@ test('submissions show a batch as one entry, can be filtered and paged, and are 
   const { batch } = await store.batches.insertBatch(
     sampleBatch('batch', [0, 1, 2], { owner: 'cat', circuitId: 'merkle-4' }),
   );
-  const ids = async (options: SubmissionsOptions) => (await cat.submissions(options)).submissions.map((s) => s.taskId);
+  const ids = async (options: SubmissionsQuery) => (await cat.submissions(options)).submissions.map((s) => s.task_id);
   const entry = async () => (await cat.submissions()).submissions.find(({ progress }) => progress) as Submission;
   assert.equal((await entry()).status, 'pending');
 
-  const page = await cat.tasks({ batchId: batch.id, limit: 2 });
-  const rest = await cat.tasks({ batchId: batch.id, cursor: page.nextCursor });
+  const page = await cat.tasks({ batch_id: batch.id, limit: 2 });
+  const rest = await cat.tasks({ batch_id: batch.id, cursor: page.next_cursor });
   const items = [...page.tasks, ...rest.tasks];
   assert.deepEqual(
     items.map(({ position }) => position),
     [0, 1, 2],
   );
-  await project([failed(items[0]?.taskId ?? '', 1), completed(items[1]?.taskId ?? '', 1), completed(single, 1)]);
-  const { taskId, status, progress, code, leafIndex, batchId } = await entry();
+  await project([failed(items[0]?.task_id ?? '', 1), completed(items[1]?.task_id ?? '', 1), completed(single, 1)]);
+  const { task_id: taskId, status, progress, code, leaf_index: leafIndex, batch_id: batchId } = await entry();
   assert.deepEqual(
     [taskId, status, progress, code ?? leafIndex ?? batchId],
     [batch.id, 'in_progress', { size: 3, completed: 1, failed: 1, cancelled: 0 }, undefined],
   );
   assert.deepEqual(await ids({ status: 'unfinished' }), [batch.id]);
-  assert.deepEqual(await ids({ status: 'completed', circuitId: 'merkle-4' }), [single]);
+  assert.deepEqual(await ids({ status: 'completed', circuit_id: 'merkle-4' }), [single]);
   assert.deepEqual(await ids({ status: 'failed' }), []);
-  assert.deepEqual(await ids({ circuitId: 'merkle-8' }), []);
-  const { nextCursor } = await cat.submissions({ limit: 1 });
+  assert.deepEqual(await ids({ circuit_id: 'merkle-8' }), []);
+  const { next_cursor: nextCursor } = await cat.submissions({ limit: 1 });
   assert.deepEqual([...(await ids({ limit: 1 })), ...(await ids({ cursor: nextCursor }))], await ids({}));
   assert.deepEqual((await dan.submissions()).submissions, []);
-  assert.deepEqual((await dan.tasks({ batchId: batch.id })).tasks, []);
+  assert.deepEqual((await dan.tasks({ batch_id: batch.id })).tasks, []);
 });
 
 test("a task's history gives the worker and error of each attempt, only to its owner", async () => {
@@ -168,7 +168,7 @@ test("a task's history gives the worker and error of each attempt, only to its o
   );
   const { events } = await (await clientOf('eve')).taskHistory(taskId);
   assert.deepEqual(
-    events.map(({ kind, workerId, error }) => [kind, workerId, error]),
+    events.map(({ kind, worker_id: workerId, error }) => [kind, workerId, error]),
     [
       ['submitted', undefined, undefined],
       ['assigned', 'w1', undefined],
@@ -193,7 +193,7 @@ test('a deposed leader cannot replace the status, and a worker request survives 
   await admin.releaseWorker('w1');
   await leaderStatus.finishWorkerRequests([drain?.id ?? assert.fail('no request')]);
   await pg.query("UPDATE cluster_status SET updated_at = now() - interval '6 seconds'");
-  const { workers, isStale } = await admin.clusterStatus();
+  const { workers, is_stale: isStale } = await admin.clusterStatus();
   assert.deepEqual([workers[0]?.requested, isStale], ['release', true]);
   const audit = await auditRows(connectionString, { target: 'w1' });
   assert.deepEqual(
@@ -225,13 +225,13 @@ test('only the admin scope reaches the routes under /cluster', async () => {
   ];
   for (const call of calls(user)) await assert.rejects(call, { code: 'forbidden' });
   for (const call of calls(createClient({ url }))) await assert.rejects(call, { code: 'unauthenticated' });
-  const { authentication, owner, isAdmin } = await (await clientOf('writer', ['submit'])).identity();
+  const { authentication, owner, is_admin: isAdmin } = await (await clientOf('writer', ['submit'])).identity();
   assert.deepEqual([authentication, owner, isAdmin], ['keys', 'writer', false]);
 });
 
 test('without authentication, only a local gateway has an administrator, and no other web page can act as one', async () => {
   await withGateway({ monitoring: store.monitoring }, async ({ gateway }) => {
-    assert.equal((await createClient({ url: gateway.url }).identity()).isAdmin, true);
+    assert.equal((await createClient({ url: gateway.url }).identity()).is_admin, true);
     const init = { method: 'POST', headers: { origin: 'https://attacker.example' } };
     assert.equal((await fetch(`${gateway.url}/api/v1/cluster/workers/w1/drain`, init)).status, 403);
   });
@@ -263,19 +263,19 @@ test(`with ${HISTORY} finished tasks, no query of the console or the leader's st
   await pg.query('ANALYZE');
   const big = await clientOf('big', ['admin']);
   const query = t.mock.method(Pool.prototype, 'query');
-  const { submissions, nextCursor } = await big.submissions();
-  const batchId = submissions[0]?.taskId ?? '';
+  const { submissions, next_cursor: nextCursor } = await big.submissions();
+  const batchId = submissions[0]?.task_id ?? '';
   await big.submissions({ cursor: nextCursor });
   for (const status of [undefined, 'unfinished', 'completed', 'failed', 'cancelled'] as const) {
-    for (const circuitId of [undefined, 'merkle-4', 'unused']) await big.submissions({ status, circuitId });
+    for (const circuitId of [undefined, 'merkle-4', 'unused']) await big.submissions({ status, circuit_id: circuitId });
   }
   for (const status of [undefined, 'pending', 'completed', 'failed'] as const) {
     await big.tasks({ status });
-    await big.tasks({ status, batchId });
+    await big.tasks({ status, batch_id: batchId });
   }
-  const items = await big.tasks({ batchId });
-  await big.tasks({ batchId, cursor: items.nextCursor });
-  const taskId = items.tasks[0]?.taskId ?? '';
+  const items = await big.tasks({ batch_id: batchId });
+  await big.tasks({ batch_id: batchId, cursor: items.next_cursor });
+  const taskId = items.tasks[0]?.task_id ?? '';
   await Promise.all([big.getTask(batchId), big.getTask(taskId), big.taskHistory(taskId), big.clusterStatus()]);
   await Promise.all([big.statistics(), big.statistics({ network: true, window: '24h' })]);
   await store.scheduling.leaderStatus.sampleQueue();

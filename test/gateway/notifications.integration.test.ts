@@ -139,7 +139,7 @@ describe('the event stream', () => {
     );
     await until(() => all.events.length >= 4 && failures.events.length >= 2);
     assert.deepEqual(
-      all.events.map(({ type, taskId, batchId, position, code }) => [type, taskId, batchId, position, code]),
+      all.events.map(({ type, data }) => [type, data.task_id, data.batch_id, data.position, data.code]),
       [
         ['item.failed', second, batchId, 1, 'attempts_exhausted'],
         ['task.completed', task, undefined, undefined, undefined],
@@ -195,7 +195,7 @@ describe('the event stream', () => {
     port = second.port;
     await until(() => stream.events.at(-1)?.type === 'batch.completed');
     assert.deepEqual(
-      stream.events.map(({ taskId }) => taskId),
+      stream.events.map(({ data }) => data.task_id),
       [task, ...items, batchId],
     );
   });
@@ -320,8 +320,11 @@ describe('webhooks', () => {
       response.writeHead([500, 307][index] ?? 204, { location: target.url }).end(),
     );
     await db.finish();
-    const { webhookId, secret } = await alice.createWebhook({ url: receiver.url, eventTypes: ['task.completed'] });
-    await (await db.gateway()).bob.createWebhook({ url: target.url, eventTypes: ['task.failed'] });
+    const { webhook_id: webhookId, secret } = await alice.createWebhook({
+      url: receiver.url,
+      event_types: ['task.completed'],
+    });
+    await (await db.gateway()).bob.createWebhook({ url: target.url, event_types: ['task.failed'] });
     const ignored = await db.submit();
     await db.project((index) => failed(ignored, index));
     await db.finish('bob');
@@ -329,7 +332,7 @@ describe('webhooks', () => {
     const [delivery] = await settled(alice, webhookId);
     assert.equal(delivery?.status, 'succeeded');
     assert.deepEqual(
-      delivery.attempts.map(({ httpStatus, error }) => [httpStatus, error]),
+      delivery.attempts.map(({ http_status: httpStatus, error }) => [httpStatus, error]),
       [
         [500, 'the endpoint returned HTTP 500'],
         [307, 'the endpoint returned HTTP 307; redirects are not followed'],
@@ -337,7 +340,7 @@ describe('webhooks', () => {
       ],
     );
     for (const { headers, body } of receiver.requests) {
-      assert.deepEqual([headers['webhook-id'], JSON.parse(body)], [delivery.deliveryId, delivery.event]);
+      assert.deepEqual([headers['webhook-id'], JSON.parse(body)], [delivery.delivery_id, delivery.event]);
     }
 
     for (let i = 0; i < 12; i++) tasks.push(await db.finish());
@@ -348,12 +351,12 @@ describe('webhooks', () => {
     assert.deepEqual(target.requests, []);
 
     const page = await alice.webhookDeliveries(webhookId, { limit: 10 });
-    const rest = await alice.webhookDeliveries(webhookId, { limit: 10, cursor: page.nextCursor });
+    const rest = await alice.webhookDeliveries(webhookId, { limit: 10, cursor: page.next_cursor });
     assert.deepEqual(
-      [...page.deliveries, ...rest.deliveries].map(({ event }) => event.data.task_id),
+      [...page.deliveries, ...rest.deliveries].map(({ event }) => (event as TaskEvent).data.task_id),
       tasks.toReversed(),
     );
-    assert.equal(rest.nextCursor, undefined);
+    assert.equal(rest.next_cursor, undefined);
     assert.deepEqual((await alice.webhookDeliveries(webhookId, { status: 'failed' })).deliveries, []);
 
     for (const call of [
@@ -362,12 +365,14 @@ describe('webhooks', () => {
       () => bob.deleteWebhook(webhookId),
       () => bob.testWebhook(webhookId),
       () => bob.webhookDeliveries(webhookId),
-      () => bob.retryDelivery(webhookId, delivery.deliveryId),
+      () => bob.retryDelivery(webhookId, delivery.delivery_id),
     ]) {
       await assert.rejects(call, { code: 'webhook_not_found' });
     }
     const [bobs] = await bob.webhooks();
-    await assert.rejects(bob.retryDelivery(bobs?.webhookId ?? '', delivery.deliveryId), { code: 'delivery_not_found' });
+    await assert.rejects(bob.retryDelivery(bobs?.webhook_id ?? '', delivery.delivery_id), {
+      code: 'delivery_not_found',
+    });
     await db.store.notifications.webhooks.prune(0);
     assert.deepEqual((await alice.webhookDeliveries(webhookId)).deliveries, []);
   });
@@ -387,7 +392,7 @@ describe('webhooks', () => {
         await alice.createWebhook({ url });
       }
       await db.finish();
-      for (const { webhookId, url } of await alice.webhooks()) {
+      for (const { webhook_id: webhookId, url } of await alice.webhooks()) {
         let error: string | undefined;
         await until(async () => {
           error = (await alice.webhookDeliveries(webhookId)).deliveries[0]?.attempts[0]?.error;
@@ -409,23 +414,23 @@ describe('webhooks', () => {
       [{ url: 'hooks.invalid' }, 'url'],
       [{ url, secret: 'whsec_c2hvcnQ=' }, 'secret'],
       [{ url, description: 'a\0b' }, 'description'],
-      [{ url, eventTypes: ['task.started' as never] }, 'event_types[0]'],
+      [{ url, event_types: ['task.started' as never] }, 'event_types[0]'],
     ] as const) {
       await assert.rejects(alice.createWebhook(settings), { code: 'invalid_request', field });
     }
-    const create = () => alice.createWebhook({ url, idempotencyKey: 'key' });
+    const create = () => alice.createWebhook({ url }, { idempotencyKey: 'key' });
     const [first, second] = await Promise.all([create(), create()]);
-    assert.deepEqual([second.webhookId, second.secret], [first.webhookId, first.secret]);
-    await assert.rejects(alice.createWebhook({ url: `${url}2`, idempotencyKey: 'key' }), {
+    assert.deepEqual([second.webhook_id, second.secret], [first.webhook_id, first.secret]);
+    await assert.rejects(alice.createWebhook({ url: `${url}2` }, { idempotencyKey: 'key' }), {
       code: 'idempotency_conflict',
     });
     await assert.rejects(alice.createWebhook({ url }), { code: 'storage_quota_exceeded' });
-    assert.notEqual((await bob.createWebhook({ url, idempotencyKey: 'key' })).webhookId, first.webhookId);
-    assert.doesNotMatch(JSON.stringify([await alice.webhooks(), await alice.getWebhook(first.webhookId)]), /whsec_/);
+    assert.notEqual((await bob.createWebhook({ url }, { idempotencyKey: 'key' })).webhook_id, first.webhook_id);
+    assert.doesNotMatch(JSON.stringify([await alice.webhooks(), await alice.getWebhook(first.webhook_id)]), /whsec_/);
     for (const { endpoint } of await db.sql('SELECT endpoint FROM webhooks')) {
       assert.doesNotMatch(endpoint.toString('latin1'), /whsec_|private-token/);
     }
-    await alice.deleteWebhook(first.webhookId);
+    await alice.deleteWebhook(first.webhook_id);
     assert.deepEqual(await alice.webhooks(), []);
   });
 
@@ -433,10 +438,10 @@ describe('webhooks', () => {
     const db = await setUp(t);
     const { alice } = await db.gateway({ retryDelayMs: HOUR_MS });
     const { url } = await db.receiver((response) => response.writeHead(500).end());
-    const deleted = await alice.createWebhook({ url, idempotencyKey: 'key' });
-    await alice.testWebhook(deleted.webhookId);
-    await alice.deleteWebhook(deleted.webhookId);
-    const { webhookId } = await alice.createWebhook({ url, idempotencyKey: 'key' });
+    const deleted = await alice.createWebhook({ url }, { idempotencyKey: 'key' });
+    await alice.testWebhook(deleted.webhook_id);
+    await alice.deleteWebhook(deleted.webhook_id);
+    const { webhook_id: webhookId } = await alice.createWebhook({ url }, { idempotencyKey: 'key' });
     assert.deepEqual((await alice.webhookDeliveries(webhookId)).deliveries, []);
   });
 
@@ -489,9 +494,9 @@ describe('webhooks', () => {
       const [status, retryAfter = ''] = responses[index] ?? [200];
       response.writeHead(status, { 'retry-after': retryAfter }).end();
     });
-    const { webhookId, secret } = await alice.createWebhook({ url: receiver.url });
+    const { webhook_id: webhookId, secret } = await alice.createWebhook({ url: receiver.url });
     await db.finish();
-    const { deliveryId = '', status } = (await settled(alice, webhookId))[0] ?? {};
+    const { delivery_id: deliveryId = '', status } = (await settled(alice, webhookId))[0] ?? {};
     assert.deepEqual([status, (await alice.getWebhook(webhookId)).enabled], ['failed', false]);
     await assert.rejects(alice.retryDelivery(webhookId, deliveryId), { code: 'webhook_disabled' });
     await db.finish();
@@ -500,8 +505,8 @@ describe('webhooks', () => {
     await alice.retryDelivery(webhookId, deliveryId);
     await eventually(async () => {
       const [delivery] = (await alice.webhookDeliveries(webhookId)).deliveries;
-      assert.equal(delivery?.attemptCount, 2);
-      assert.ok(Date.parse(delivery.nextAttemptAt ?? '') - Date.parse(delivery.createdAt) >= 1_800_000);
+      assert.equal(delivery?.attempt_count, 2);
+      assert.ok(Date.parse(delivery.next_attempt_at ?? '') - Date.parse(delivery.created_at) >= 1_800_000);
     });
     await alice.retryDelivery(webhookId, deliveryId);
     assert.equal((await settled(alice, webhookId))[0]?.status, 'failed');
@@ -511,7 +516,7 @@ describe('webhooks', () => {
     await alice.retryDelivery(webhookId, deliveryId);
     const log = await settled(alice, webhookId);
     assert.deepEqual(
-      log.map((delivery) => [delivery.status, delivery.attemptCount]),
+      log.map((delivery) => [delivery.status, delivery.attempt_count]),
       [['succeeded', 4]],
     );
     const last = receiver.requests[3];
@@ -523,7 +528,7 @@ describe('webhooks', () => {
     const { alice, bob } = await db.gateway({ concurrency: 8 });
     const [silent, receiver] = [await db.receiver(() => {}), await db.receiver()];
     await alice.createWebhook({ url: silent.url });
-    const { webhookId } = await bob.createWebhook({ url: receiver.url });
+    const { webhook_id: webhookId } = await bob.createWebhook({ url: receiver.url });
     const tasks = await Promise.all(Array.from({ length: 20 }, () => db.submit()));
     await db.project(...tasks.map((id) => (index: number) => completed(id, index)));
     await until(() => silent.requests.length >= 2);
@@ -536,18 +541,18 @@ describe('webhooks', () => {
     const db = await setUp(t);
     const first = await db.gateway();
     const receiver = await db.receiver((response, _, index) => index > 0 && response.end());
-    const { webhookId } = await first.alice.createWebhook({ url: receiver.url });
+    const { webhook_id: webhookId } = await first.alice.createWebhook({ url: receiver.url });
     await first.alice.testWebhook(webhookId);
     await until(() => receiver.requests.length === 1);
     await first.close();
     const [delivery] = await settled((await db.gateway()).alice, webhookId);
-    assert.deepEqual([delivery?.status, delivery?.attemptCount, receiver.requests.length], ['succeeded', 1, 2]);
+    assert.deepEqual([delivery?.status, delivery?.attempt_count, receiver.requests.length], ['succeeded', 1, 2]);
   });
 
   test('a request that exceeds the timeout is logged as failed', async (t) => {
     const db = await setUp(t);
     const { alice } = await db.gateway({ timeoutMs: 50, retryDelayMs: HOUR_MS, retryPeriodMs: HOUR_MS / 4 });
-    const { webhookId } = await alice.createWebhook({ url: (await db.receiver(() => {})).url });
+    const { webhook_id: webhookId } = await alice.createWebhook({ url: (await db.receiver(() => {})).url });
     await alice.testWebhook(webhookId);
     assert.match(String((await settled(alice, webhookId))[0]?.attempts[0]?.error), /did not respond within 50/);
   });
@@ -556,7 +561,7 @@ describe('webhooks', () => {
     const source = await setUp(t);
     const receiver = await source.receiver((response, _, index) => index > 0 && response.end());
     const first = await source.gateway();
-    const { webhookId, secret } = await first.alice.createWebhook({ url: receiver.url });
+    const { webhook_id: webhookId, secret } = await first.alice.createWebhook({ url: receiver.url });
     await source.finish();
     await until(() => receiver.requests.length === 1);
     const dir = mkdtempSync(join(tmpdir(), 'zkraft-test-webhooks-'));
@@ -587,7 +592,7 @@ describe('webhooks', () => {
     const { alice } = await db.gateway({ timeoutMs: 5_000 });
     const held: ServerResponse[] = [];
     const receiver = await db.receiver((response, _, index) => (index === 0 ? held.push(response) : response.end()));
-    const { webhookId } = await alice.createWebhook({ url: receiver.url });
+    const { webhook_id: webhookId } = await alice.createWebhook({ url: receiver.url });
     const stream = await collect(t, alice);
     const tasks = [await db.finish()];
     await until(() => held.length > 0);
@@ -599,12 +604,12 @@ describe('webhooks', () => {
     await eventually(() => db.project((index) => completed(tasks[1] ?? '', index)));
     const log = await settled(alice, webhookId, 2);
     assert.deepEqual(
-      log.map(({ event, status }) => [event.data.task_id, status]),
+      log.map(({ event, status }) => [(event as TaskEvent).data.task_id, status]),
       tasks.toReversed().map((id) => [id, 'succeeded']),
     );
     await until(() => stream.events.length >= 2);
     assert.deepEqual(
-      stream.events.map(({ taskId }) => taskId),
+      stream.events.map(({ data }) => data.task_id),
       tasks,
     );
   });

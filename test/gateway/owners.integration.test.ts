@@ -29,7 +29,7 @@ async function addOwner(name: string, scopes: readonly Scope[] = ['submit', 'rea
 
 const submit = (client: Client, proofs: number) =>
   client.submitMerkleBatch(
-    { leaves: LEAVES, leafIndices: [...LEAVES.keys()].slice(0, proofs), fresh: true },
+    { leaves: LEAVES, leaf_indices: [...LEAVES.keys()].slice(0, proofs), fresh: true },
     { retriesMax: 0 },
   );
 
@@ -62,7 +62,7 @@ test('usage counts each finished task once, and survives the automatic deletion 
   const [alice, bob] = [await addOwner('alice'), await addOwner('bob')];
   const batch = await submit(alice, 3);
   const [first = '', second = '', third = ''] = await pendingIds('alice');
-  const single = async () => (await alice.submitMerkleTask({ leaves: LEAVES, leafIndex: 0, fresh: true })).taskId;
+  const single = async () => (await alice.submitMerkleTask({ leaves: LEAVES, leaf_index: 0, fresh: true })).task_id;
   const [old, recent, waiting] = [await single(), await single(), await single()];
   const rows = (index: number) => [
     ...[first, second, old].map((id) => completed(id, index, { provingMs: 500 })),
@@ -71,21 +71,28 @@ test('usage counts each finished task once, and survives the automatic deletion 
   ];
   await project(rows(1));
   await project(rows(2));
-  await until(async () => (await store.batches.findBatch('alice', batch.taskId)) === undefined);
+  await until(async () => (await store.batches.findBatch('alice', batch.task_id)) === undefined);
   assert.equal(await store.tasks.pruneFinished(HOUR_MS), false);
   assert.equal((await alice.tasks()).tasks.length, 3, 'the tasks that were created recently are kept');
   await until(
     async () => !(await store.tasks.pruneFinished(0)) && (await store.tasks.find('alice', recent)) === undefined,
   );
   assert.deepEqual(
-    (await alice.tasks()).tasks.map(({ taskId }) => taskId),
+    (await alice.tasks()).tasks.map(({ task_id: taskId }) => taskId),
     [waiting],
   );
 
-  await alice.appendLeaves((await alice.createTree({ depth: 4 })).treeId, LEAVES);
+  await alice.appendLeaves((await alice.createTree({ depth: 4 })).tree_id, LEAVES);
   await store.uploads.start('alice', { digest: sha256Hex('file'), bytes: 1_234 }, 10_000);
   const period = { from: '2020-01-01', to: '2999-01-01' };
-  const { proofs, failed: failures, provingSeconds, days, treeBytes, fileBytes } = await alice.usage(period);
+  const {
+    proofs,
+    failed: failures,
+    proving_seconds: provingSeconds,
+    days,
+    tree_bytes: treeBytes,
+    file_bytes: fileBytes,
+  } = await alice.usage(period);
   assert.deepEqual([proofs, failures, provingSeconds, fileBytes], [4, 1, 1.75, 1_234]);
   assert.deepEqual(
     days.map((day) => day.proofs),
@@ -93,22 +100,22 @@ test('usage counts each finished task once, and survives the automatic deletion 
   );
   assert.ok(treeBytes > 0);
   const other = await bob.usage(period);
-  assert.deepEqual([other.proofs, other.treeBytes, other.fileBytes, other.dailyProofsMax], [0, 0, 0, 100]);
+  assert.deepEqual([other.proofs, other.tree_bytes, other.file_bytes, other.daily_proofs_max], [0, 0, 0, 100]);
   assert.equal((await alice.usage({ to: '2020-01-31' })).proofs, 0);
 
   const page = await admin.owners({ ...period, limit: 1 });
-  assert.deepEqual([page.owners[0]?.proofs, page.owners[0]?.treeBytes, page.nextCursor], [4, treeBytes, 'alice']);
+  assert.deepEqual([page.owners[0]?.proofs, page.owners[0]?.tree_bytes, page.next_cursor], [4, treeBytes, 'alice']);
   assert.equal((await admin.owners({ cursor: 'alice' })).owners[0]?.owner, 'bob');
 });
 
 test('quotas count the proofs in a batch, and the daily quota includes the proofs that are finished', async () => {
   const [carol, dave] = [await addOwner('carol'), await addOwner('dave')];
-  await admin.updateOwner('carol', { pendingProofsMax: 5 });
+  await admin.updateOwner('carol', { pending_proofs_max: 5 });
   await submit(carol, 4);
   await assert.rejects(submit(carol, 2), { code: 'backlog_full' });
   await submit(carol, 1);
 
-  await admin.updateOwner('dave', { dailyProofsMax: 5 });
+  await admin.updateOwner('dave', { daily_proofs_max: 5 });
   await submit(dave, 4);
   await assert.rejects(submit(dave, 2), { code: 'proof_quota_exceeded', message: /limit is 5/ });
   const [done = '', lost = ''] = await pendingIds('dave');
@@ -126,7 +133,7 @@ test('only an administrator changes settings, omitted settings are kept, and the
   await assert.rejects(admin.updateOwner('erin', { weight: 0 }), { code: 'invalid_request', field: 'weight' });
   await assert.rejects(erin.usage({ to: '2026-02-30' }), { code: 'invalid_request', field: 'to' });
   await assert.rejects(erin.usage({ from: '2026-02-02', to: '2026-02-01' }), { field: 'from' });
-  await admin.updateOwner('erin', { pendingProofsMax: 7, dailyProofsMax: 8 });
+  await admin.updateOwner('erin', { pending_proofs_max: 7, daily_proofs_max: 8 });
 
   const args = ['admin', 'owners', 'set', 'erin', '--weight', '3', '--daily-proofs-max', 'default', '--json'];
   const { stdout } = await zkraft([...args, '--url', gateway.url], { ZKRAFT_API_KEY: admin.key });

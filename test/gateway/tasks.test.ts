@@ -570,15 +570,15 @@ describe('task cancellation and resubmission', () => {
     const client = createClient({ url });
     const id = await submitted();
     const cancellation = await client.cancelTask(id);
-    assert.deepEqual([cancellation.taskId, cancellation.status], [id, 'pending']);
-    assert.ok((await client.getTask(id)).cancelRequestedAt);
+    assert.deepEqual([cancellation.task_id, cancellation.status], [id, 'pending']);
+    assert.ok((await client.getTask(id)).cancel_requested_at);
     await fixture.finish(id, { status: 'cancelled' });
     await assert.rejects(client.cancelTask(id), { code: 'task_ended' });
     const again = await client.resubmitTask(id);
     assert.equal(again.created, true);
-    assert.equal((await client.getTask(again.taskId)).resubmittedFrom, id);
+    assert.equal((await client.getTask(again.task_id)).resubmitted_from, id);
     assert.equal((await client.resubmitTask(id)).created, false);
-    await assert.rejects(client.resubmitTask(again.taskId), { code: 'task_not_failed' });
+    await assert.rejects(client.resubmitTask(again.task_id), { code: 'task_not_failed' });
   });
 });
 

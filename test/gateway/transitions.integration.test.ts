@@ -10,7 +10,7 @@ import { after, before, describe, test } from 'node:test';
 import { IMT } from '@zk-kit/imt';
 import { Client as PgClient } from 'pg';
 import { poseidon2 } from 'poseidon-lite/poseidon2';
-import { type BatchResult, type Client, createClient, type NewTree } from '../../src/client/index.ts';
+import { type Batch, type BatchResult, type Client, createClient, type NewTree } from '../../src/client/index.ts';
 import { sha256Hex, ZkraftError } from '../../src/common/index.ts';
 import type { Gateway, GatewayOptions } from '../../src/gateway/index.ts';
 import { encodeManifest } from '../../src/prover/artifacts/index.ts';
@@ -84,10 +84,15 @@ describe('transition chains', () => {
     await database.connect();
     return (await database.query(text, values).finally(() => database.end())).rows;
   }
-  const createTree = async (options: NewTree = { publicLeaves: true }) =>
-    (await client.createTree({ depth: DEPTH, ...options })).treeId;
+  const createTree = async (options: NewTree = { public_leaves: true }) =>
+    (await client.createTree({ depth: DEPTH, ...options })).tree_id;
   const prove = (treeId: string, fromVersion: number, toVersion: number, circuitVersion?: string) =>
-    client.submitTransition({ treeId, fromVersion, toVersion, circuitVersion });
+    client.submitTransition({
+      tree_id: treeId,
+      from_version: fromVersion,
+      to_version: toVersion,
+      circuit_version: circuitVersion,
+    });
 
   /** Finishes the pending links of a chain. The links at `failing` positions fail. */
   async function finish(chainId: string | undefined, failing: readonly number[] = []): Promise<BatchResult[]> {
@@ -102,7 +107,7 @@ describe('transition chains', () => {
   const circuitsOf = (results: readonly BatchResult[]) => results.map(({ link }) => link?.circuit_id);
   async function oldestAfterPruning(treeId: string): Promise<number> {
     while (await store.trees.prune({ versionsKept: 1, versionRetentionMs: 0 }));
-    return (await client.getTree(treeId)).oldestVersion;
+    return (await client.getTree(treeId)).oldest_version;
   }
 
   test('a chain merges versions, uses the cheapest circuits and passes through the roots of @zk-kit/imt', async () => {
@@ -112,12 +117,12 @@ describe('transition chains', () => {
     await client.appendLeaves(treeId, leavesOf(4, 6));
     await client.removeLeaves(treeId, [4]);
     await client.updateLeaves(treeId, [
-      { leafIndex: 4, leaf: 50n },
-      { leafIndex: 0, leaf: 0n },
+      { leaf_index: 4, leaf: 50n },
+      { leaf_index: 0, leaf: 0n },
     ]);
     await client.appendLeaves(treeId, [10n]);
     await client.removeLeaves(treeId, [9]);
-    const { taskId } = await prove(treeId, 1, 6);
+    const { task_id: taskId } = await prove(treeId, 1, 6);
     const results = await finish(taskId);
     const updated = leavesOf(9).with(4, 50n);
     const roots = [
@@ -144,18 +149,18 @@ describe('transition chains', () => {
       { circuit_id: APPEND_2, sequence: 12, type: 'append', start: 9, leaves: ['10'] },
     ];
     assert.deepEqual(
-      results.map(({ link, circuitVersion }) => [link, circuitVersion]),
+      results.map(({ link, circuit_version: circuitVersion }) => [link, circuitVersion]),
       expected.map((link, i) => [{ ...link, old_root: roots[i], new_root: roots[i + 1] }, digests[link.circuit_id]]),
     );
-    const chain = await client.getTask(taskId);
+    const chain = await client.getTask<Batch>(taskId);
     assert.deepEqual(
-      [chain.status, chain.fromVersion, chain.version, chain.verificationKeyId],
+      [chain.status, chain.from_version, chain.version, chain.verification_key_id],
       ['completed', 1, 6, undefined],
     );
-    assert.deepEqual([(await prove(treeId, 1, 6)).taskId, (await client.getTree(treeId)).sequence], [taskId, 14]);
+    assert.deepEqual([(await prove(treeId, 1, 6)).task_id, (await client.getTree(treeId)).sequence], [taskId, 14]);
 
     // The coordinator accepts exactly the signals that follow from the published link.
-    for (const { taskId: id, link } of results) {
+    for (const { task_id: id, link } of results) {
       const { payload } = (await store.tasks.find('alice', id)) ?? assert.fail();
       const signals = linkPublicSignals(link ?? assert.fail()).map(BigInt);
       const matches = (values: bigint[]) => kindOf(payload).matchesSignals(payload, values, values.map(String));
@@ -174,15 +179,15 @@ describe('transition chains', () => {
   test('a resubmitted link takes its position in the chain, and the chain can then complete', async () => {
     const treeId = await createTree();
     await client.appendLeaves(treeId, leavesOf(20));
-    const { taskId } = await prove(treeId, 0, 1);
+    const { task_id: taskId } = await prove(treeId, 0, 1);
     const [first, second, third] = await finish(taskId, [1]);
     assert.ok(first && second && third);
-    assert.deepEqual([(await client.getTask(taskId)).status, second.calldata], ['failed', undefined]);
+    assert.deepEqual([(await client.getTask<Batch>(taskId)).status, second.calldata], ['failed', undefined]);
     assert.ok((await prove(treeId, 0, 1)).created, 'an identical chain must not prevent the retry');
 
-    const retries = await Promise.all([1, 2, 3].map(() => client.resubmitTask(second.taskId)));
+    const retries = await Promise.all([1, 2, 3].map(() => client.resubmitTask(second.task_id)));
     assert.equal(retries.filter(({ created }) => created).length, 1);
-    const reopened = await client.getTask(taskId);
+    const reopened = await client.getTask<Batch>(taskId);
     assert.deepEqual(
       [reopened.status, reopened.counts?.failed, reopened.counts?.pending, reopened.error],
       ['in_progress', 0, 1, undefined],
@@ -191,31 +196,31 @@ describe('transition chains', () => {
       (await store.batches.batchResults('alice', taskId, { after: undefined, limit: 9, waitMs: 0 }))?.items.length,
       1,
     );
-    assert.equal((await finish(taskId, [1]))[1]?.taskId, retries[0]?.taskId);
+    assert.equal((await finish(taskId, [1]))[1]?.task_id, retries[0]?.task_id);
 
     // The ID of the original link still works after its replacement has failed.
-    const last = await client.resubmitTask(second.taskId);
+    const last = await client.resubmitTask(second.task_id);
     const results = await finish(taskId);
     assert.deepEqual(
-      results.map((result) => result.taskId),
-      [first.taskId, last.taskId, third.taskId],
+      results.map((result) => result.task_id),
+      [first.task_id, last.task_id, third.task_id],
     );
     assert.deepEqual([results[1]?.link, results[1]?.calldata?.slice(0, 2)], [second.link, '0x']);
-    assert.equal((await client.getTask(taskId)).status, 'completed');
-    assert.equal((await client.tasks({ batchId: taskId })).tasks.length, 3);
+    assert.equal((await client.getTask<Batch>(taskId)).status, 'completed');
+    assert.equal((await client.tasks({ batch_id: taskId })).tasks.length, 3);
   });
 
   test('resubmitting a link while its chain is being deleted is task_not_found', async (t) => {
     const treeId = await createTree();
     await client.appendLeaves(treeId, [1n]);
-    const { taskId } = await prove(treeId, 0, 1);
+    const { task_id: taskId } = await prove(treeId, 0, 1);
     const [link] = await finish(taskId, [0]);
     const deleter = new PgClient({ connectionString });
     await deleter.connect();
     t.after(() => deleter.end());
     await deleter.query('BEGIN');
     await deleter.query('DELETE FROM batches WHERE id = $1', [taskId]);
-    const resubmitted = client.resubmitTask(link?.taskId as string).catch(({ code }) => code);
+    const resubmitted = client.resubmitTask(link?.task_id as string).catch(({ code }) => code);
     const waiting = 'SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))';
     await until(async () => (await deleter.query(waiting)).rows.length > 0);
     await deleter.query('COMMIT');
@@ -223,28 +228,28 @@ describe('transition chains', () => {
   });
 
   test('zkraft trees prove --task resubmits only the links that have no proof', async () => {
-    const treeId = await createTree({ proveTransitions: true });
-    const { transitionTaskId: taskId = '' } = await client.appendLeaves(treeId, leavesOf(20));
+    const treeId = await createTree({ prove_transitions: true });
+    const { transition_task_id: taskId = '' } = await client.appendLeaves(treeId, leavesOf(20));
     await finish(taskId, [0, 2]);
     const args = ['trees', 'prove', treeId, '--task', taskId, '--no-wait', '--url', gateway.url];
     const { code, stderr } = await zkraft(args, { ZKRAFT_API_KEY: 'alice' });
     assert.equal(code, 0, stderr);
-    const { counts } = await client.getTask(taskId);
+    const { counts } = await client.getTask<Batch>(taskId);
     assert.deepEqual([counts?.pending, counts?.completed, counts?.failed], [2, 1, 0]);
   });
 
   test('prove_transitions submits one chain per change, and retains every version until a chain proves it', async () => {
-    const treeId = await createTree({ proveTransitions: true });
+    const treeId = await createTree({ prove_transitions: true });
     const changes = [await client.appendLeaves(treeId, [1n], { idempotencyKey: 'once' })];
     assert.deepEqual(
-      (await client.appendLeaves(treeId, [1n], { idempotencyKey: 'once' })).transitionTaskId,
-      changes[0]?.transitionTaskId,
+      (await client.appendLeaves(treeId, [1n], { idempotencyKey: 'once' })).transition_task_id,
+      changes[0]?.transition_task_id,
     );
-    for (const leaf of [2n, 0n, 4n]) changes.push(await client.updateLeaves(treeId, [{ leafIndex: 0, leaf }]));
-    const ids = changes.map((tree) => tree.transitionTaskId);
+    for (const leaf of [2n, 0n, 4n]) changes.push(await client.updateLeaves(treeId, [{ leaf_index: 0, leaf }]));
+    const ids = changes.map((tree) => tree.transition_task_id);
     const { versions } = await client.treeVersions(treeId);
-    assert.deepEqual(versions.map((version) => version.transitionTaskId).reverse(), [undefined, ...ids]);
-    assert.equal((await prove(treeId, 1, 2)).taskId, ids[1]);
+    assert.deepEqual(versions.map((version) => version.transition_task_id).reverse(), [undefined, ...ids]);
+    assert.equal((await prove(treeId, 1, 2)).task_id, ids[1]);
 
     await finish(ids[0]);
     await finish(ids[1], [0]);
@@ -256,9 +261,9 @@ describe('transition chains', () => {
       (await client.treeVersions(treeId)).versions.map(({ proved }) => proved),
       [true, false, false, true],
     );
-    await finish((await prove(treeId, 1, 2)).taskId);
+    await finish((await prove(treeId, 1, 2)).task_id);
     assert.equal(await oldestAfterPruning(treeId), 2);
-    await client.resubmitTask(link?.taskId as string);
+    await client.resubmitTask(link?.task_id as string);
     await finish(ids[2]);
     assert.equal(await oldestAfterPruning(treeId), 4);
   });
@@ -267,7 +272,7 @@ describe('transition chains', () => {
     const limited = await startGateway({ 'server.pending_tasks_max': 3, treeLimits: { ownerBytesMax: 3_000 } });
     t.after(limited.close);
     const anonymous = clientOf(limited);
-    const { treeId } = await anonymous.createTree({ depth: DEPTH, proveTransitions: true });
+    const { tree_id: treeId } = await anonymous.createTree({ depth: DEPTH, prove_transitions: true });
     const stored = async () => [(await anonymous.getTree(treeId)).size, (await anonymous.tasks()).tasks.length];
     await assert.rejects(anonymous.appendLeaves(treeId, leavesOf(25)), { code: 'backlog_full' });
     assert.deepEqual(await stored(), [0, 0]);
@@ -285,7 +290,7 @@ describe('transition chains', () => {
     });
     t.after(limited.close);
     const carol = clientOf(limited, 'carol');
-    const { treeId } = await carol.createTree({ depth: DEPTH, proveTransitions: true });
+    const { tree_id: treeId } = await carol.createTree({ depth: DEPTH, prove_transitions: true });
     await assert.rejects(carol.appendLeaves(treeId, leavesOf(17)), { code: 'proof_quota_exceeded' });
     assert.deepEqual([(await carol.getTree(treeId)).version, (await carol.tasks()).tasks.length], [0, 0]);
     assert.equal((await carol.appendLeaves(treeId, leavesOf(16))).version, 1);
@@ -298,10 +303,11 @@ describe('transition chains', () => {
     });
     t.after(limited.close);
     const dave = clientOf(limited, 'dave');
-    const { treeId } = await dave.createTree({ depth: DEPTH, publicLeaves: true });
+    const { tree_id: treeId } = await dave.createTree({ depth: DEPTH, public_leaves: true });
     for (const leaf of [1n, 2n, 3n]) await dave.appendLeaves(treeId, [leaf]);
-    const submit = (toVersion: number) => dave.submitTransition({ treeId, fromVersion: 1, toVersion });
-    const { taskId } = await submit(2);
+    const submit = (toVersion: number) =>
+      dave.submitTransition({ tree_id: treeId, from_version: 1, to_version: toVersion });
+    const { task_id: taskId } = await submit(2);
     const read = t.mock.fn(() => Promise.reject(new Error('the planner read a page')));
     const history = store.trees.history.bind(store.trees);
     t.mock.method(store.trees, 'history', async (...args: Parameters<typeof history>) => ({
@@ -309,7 +315,7 @@ describe('transition chains', () => {
       read,
     }));
     await assert.rejects(submit(3), { code: 'backlog_full' });
-    assert.deepEqual([(await submit(2)).taskId, read.mock.callCount()], [taskId, 0]);
+    assert.deepEqual([(await submit(2)).task_id, read.mock.callCount()], [taskId, 0]);
   });
 
   test('planning stops when the client disconnects', async (t) => {
@@ -333,7 +339,10 @@ describe('transition chains', () => {
       t.mock.method(store.batches, 'insertBatch'),
       t.mock.method(store.batches, 'findSameBatch'),
     ];
-    const request = client.submitTransition({ treeId, fromVersion: 0, toVersion: 1 }, { signal: stop.signal });
+    const request = client.submitTransition(
+      { tree_id: treeId, from_version: 0, to_version: 1 },
+      { signal: stop.signal },
+    );
     await assert.rejects(request, { code: 'cancelled' });
     await until(() => insert.mock.callCount() + search.mock.callCount() > 0);
     assert.equal(insert.mock.callCount(), 0);
@@ -349,7 +358,7 @@ describe('transition chains', () => {
     const development = await startGateway({ provideKeys });
     t.after(development.close);
     const anonymous = clientOf(development);
-    const { treeId } = await anonymous.createTree({ depth: 3, proveTransitions: true });
+    const { tree_id: treeId } = await anonymous.createTree({ depth: 3, prove_transitions: true });
     await anonymous.appendLeaves(treeId, [1n]);
     await anonymous.removeLeaves(treeId, [0]);
     assert.deepEqual(provided, ['append', 'update']);
@@ -358,7 +367,7 @@ describe('transition chains', () => {
   test('a range has a limit on updates, and a large range is planned alone', async (t) => {
     const treeId = await createTree();
     await client.appendLeaves(treeId, [1n]);
-    const updates = leavesOf(2_049).map((leaf) => ({ leafIndex: 0, leaf }));
+    const updates = leavesOf(2_049).map((leaf) => ({ leaf_index: 0, leaf }));
     for (let i = 0; i < 2; i++) await client.updateLeaves(treeId, updates);
     await assert.rejects(prove(treeId, 0, 3), { code: 'chain_too_long', field: 'to_version', message: /4098 updates/ });
 
@@ -371,37 +380,37 @@ describe('transition chains', () => {
     t.mock.method(store.trees, 'history', interrupt, { times: 1 });
     await assert.rejects(prove(treeId, 1, 2), { code: 'tree_version_not_found' });
     assert.equal(concurrent, 'rate_limited');
-    await finish((await prove(treeId, 0, 1)).taskId);
+    await finish((await prove(treeId, 0, 1)).task_id);
   });
 
   test('a chain uses only the circuit versions that the tree lists and that accept tasks', async (t) => {
     const [small, large] = [digests[APPEND_2], digests[APPEND_8]] as [string, string];
-    const treeId = await createTree({ proveTransitions: true, circuitVersions: [small] });
+    const treeId = await createTree({ prove_transitions: true, circuit_versions: [small] });
     const append = async (count: number) =>
-      circuitsOf(await finish((await client.appendLeaves(treeId, leavesOf(count))).transitionTaskId));
+      circuitsOf(await finish((await client.appendLeaves(treeId, leavesOf(count))).transition_task_id));
     assert.deepEqual(await append(4), [APPEND_2, APPEND_2]);
     await assert.rejects(client.removeLeaves(treeId, [0]), { code: 'circuit_unavailable', message: /set-circuits/ });
     await assert.rejects(prove(treeId, 0, 1, large), { code: 'invalid_request', field: 'circuit_version' });
-    assert.equal((await client.setTreeCircuits(treeId, null)).circuitVersions, null);
+    assert.equal((await client.setTreeCircuits(treeId, null)).circuit_versions, null);
     assert.deepEqual(await append(4), [APPEND_8]);
-    assert.deepEqual(circuitsOf(await finish((await prove(treeId, 1, 2, small)).taskId)), [APPEND_2, APPEND_2]);
+    assert.deepEqual(circuitsOf(await finish((await prove(treeId, 1, 2, small)).task_id)), [APPEND_2, APPEND_2]);
 
     const by = { actor: 'test', requestId: 'test' };
     await store.artifacts.circuits.suspend({ circuitId: APPEND_8 }, 'test', by);
     const uncached = await startGateway();
     t.after(uncached.close);
     const other = clientOf(uncached);
-    const tree = await other.createTree({ depth: DEPTH, proveTransitions: true });
-    const { transitionTaskId = '' } = await other.appendLeaves(tree.treeId, leavesOf(4));
-    assert.equal((await other.getTask(transitionTaskId)).size, 2);
-    await assert.rejects(other.setTreeCircuits(tree.treeId, [large]), { code: 'circuit_suspended' });
+    const tree = await other.createTree({ depth: DEPTH, prove_transitions: true });
+    const { transition_task_id: transitionTaskId = '' } = await other.appendLeaves(tree.tree_id, leavesOf(4));
+    assert.equal((await other.getTask<Batch>(transitionTaskId)).size, 2);
+    await assert.rejects(other.setTreeCircuits(tree.tree_id, [large]), { code: 'circuit_suspended' });
     await store.artifacts.circuits.resume({ circuitId: APPEND_8 }, by);
   });
 
   test('a page of results ends early if its links have many leaves', async () => {
     const treeId = await createTree();
     await client.appendLeaves(treeId, leavesOf(24));
-    const { taskId } = await prove(treeId, 0, 1);
+    const { task_id: taskId } = await prove(treeId, 0, 1);
     const padded = JSON.stringify({ leaves: leavesOf(7_000).map(String) });
     await sql('UPDATE tasks SET link = link::jsonb || $2::jsonb WHERE batch_id = $1', [taskId, padded]);
     assert.equal((await finish(taskId, [0, 1, 2])).length, 3);
@@ -420,8 +429,8 @@ describe('transition chains', () => {
     const pruned = await withChanges();
     await oldestAfterPruning(pruned);
     const treeId = await withChanges();
-    const proveNew = async (options: NewTree) => prove(await withChanges({ publicLeaves: true, ...options }), 0, 1);
-    const automatic = (options: NewTree) => createTree({ proveTransitions: true, ...options });
+    const proveNew = async (options: NewTree) => prove(await withChanges({ public_leaves: true, ...options }), 0, 1);
+    const automatic = (options: NewTree) => createTree({ prove_transitions: true, ...options });
     const deep = await automatic({ depth: 17 });
     const cases: [() => Promise<unknown>, string, string | undefined, RegExp][] = [
       [() => prove(treeId, 2, 1), 'invalid_request', 'to_version', /swap the two/],
@@ -430,24 +439,24 @@ describe('transition chains', () => {
       [() => prove(pruned, 0, 2), 'tree_version_not_found', 'from_version', /pruned.*version_retention/],
       [() => prove(treeId, 0, 1, digests['merkle-append-17-1']), 'circuit_not_found', 'circuit_version', /append-6-N/],
       [
-        () => clientOf(gateway, 'bob').submitTransition({ treeId, fromVersion: 0, toVersion: 1 }),
+        () => clientOf(gateway, 'bob').submitTransition({ tree_id: treeId, from_version: 0, to_version: 1 }),
         'tree_not_found',
         'tree_id',
         /your trees/,
       ],
       [() => proveNew({ kind: 'lean', depth: undefined }), 'invalid_request', 'tree_id', /lean.*use a fixed tree/],
-      [() => proveNew({ zeroValue: 1n }), 'invalid_request', 'tree_id', /whose zero value is 0/],
-      [() => proveNew({ publicLeaves: false }), 'invalid_request', 'tree_id', /public_leaves: true/],
+      [() => proveNew({ zero_value: 1n }), 'invalid_request', 'tree_id', /whose zero value is 0/],
+      [() => proveNew({ public_leaves: false }), 'invalid_request', 'tree_id', /public_leaves: true/],
       [
         () => proveNew({ depth: 20 }),
         'circuit_unavailable',
         undefined,
         /setup --circuit merkle-append-20-256 --publish/,
       ],
-      [() => automatic({ publicLeaves: false }), 'invalid_request', 'prove_transitions', /public_leaves: true/],
-      [() => automatic({ zeroValue: 1n }), 'invalid_request', 'prove_transitions', /whose zero value is 0/],
+      [() => automatic({ public_leaves: false }), 'invalid_request', 'prove_transitions', /public_leaves: true/],
+      [() => automatic({ zero_value: 1n }), 'invalid_request', 'prove_transitions', /whose zero value is 0/],
       [() => automatic({ depth: 5 }), 'circuit_unavailable', undefined, /merkle-append-5-32/],
-      [() => automatic({ circuitVersions: ['ab'.repeat(32)] }), 'circuit_not_found', 'circuit_versions[0]', /lists/],
+      [() => automatic({ circuit_versions: ['ab'.repeat(32)] }), 'circuit_not_found', 'circuit_versions[0]', /lists/],
       [() => client.appendLeaves(deep, leavesOf(5_001)), 'chain_too_long', undefined, /5001 links.*larger circuit/],
     ];
     for (const [request, code, field, message] of cases) await assert.rejects(request, { code, field, message });

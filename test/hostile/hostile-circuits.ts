@@ -8,7 +8,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, afterEach, before, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type BatchResult, type Client, createClient, type ProofRequest } from '../../src/client/index.ts';
+import {
+  type BatchResult,
+  type CircuitBatchRequest,
+  type CircuitTaskRequest,
+  type Client,
+  createClient,
+} from '../../src/client/index.ts';
 import { fromHex, sha256Hex, toBytesBE, VERSION } from '../../src/common/index.ts';
 import { silentLogger as logger } from '../../src/common/logging/index.ts';
 import type { Lease } from '../../src/common/rpc/index.ts';
@@ -121,22 +127,22 @@ async function startNetwork(): Promise<void> {
 
 async function register(client: Client, behaviour: Behaviour, circuitId: string = behaviour): Promise<void> {
   const { zkey, wasm } = await hostileCircuit(behaviour);
-  await client.addCircuit({ circuitId, zkey, wasm, ...(behaviour === 'loop' && { timeoutMs: 1_000 }) });
+  await client.addCircuit({ circuit_id: circuitId, zkey, wasm, ...(behaviour === 'loop' && { timeout: '1s' }) });
 }
 
-async function prove(client: Client, request: ProofRequest) {
-  return await client.waitForTask((await client.submitProof({ ...request, fresh: true })).taskId);
+async function prove(client: Client, request: CircuitTaskRequest | CircuitBatchRequest) {
+  return await client.waitForTask((await client.submitProof({ ...request, fresh: true })).task_id);
 }
 
 async function proveHonestTask() {
-  const task = await prove(alice, { circuitId: 'honest', input: BENIGN_INPUT });
-  assert.deepEqual(task.publicSignals, ['42', '6'], task.error);
+  const task = await prove(alice, { circuit_id: 'honest', input: BENIGN_INPUT });
+  assert.deepEqual(task.public_signals, ['42', '6'], task.error);
   return task;
 }
 
 /** Submits a batch as Mallory, asserts that Alice's concurrent task succeeds, and returns the batch results. */
 async function attack(circuitId: string, inputs: readonly (typeof BENIGN_INPUT)[]): Promise<BatchResult[]> {
-  const { taskId } = await mallory.submitProof({ circuitId, inputs });
+  const { task_id: taskId } = await mallory.submitProof({ circuit_id: circuitId, inputs });
   await proveHonestTask();
   const results: BatchResult[] = [];
   for await (const result of mallory.batchResults(taskId)) results.push(result);
@@ -153,7 +159,7 @@ async function runWithLiar(reports: readonly ((liar: FakeWorker, lease: Lease) =
   cleanUps.push(async () => liar.disconnect());
   await liar.register({ taskKinds: ['circuit'] });
   liar.receive();
-  liar.loadedCircuits = [fromHex((await alice.getCircuit('honest')).circuitVersion)];
+  liar.loadedCircuits = [fromHex((await alice.getCircuit('honest')).circuit_version)];
   await liar.heartbeat();
   for (const [i, report] of reports.entries()) {
     await Promise.all([proveHonestTask(), liar.assignment(i).then(({ lease }) => report(liar, lease))]);
@@ -163,7 +169,7 @@ async function runWithLiar(reports: readonly ((liar: FakeWorker, lease: Lease) =
 
 async function waitingReason(taskId: string): Promise<string> {
   for (; ; await sleep(50)) {
-    const { waitingReason, status } = await mallory.getTask(taskId);
+    const { waiting_reason: waitingReason, status } = await mallory.getTask(taskId);
     if (waitingReason !== undefined) return waitingReason;
     assert.notEqual(status, 'failed');
   }
@@ -193,7 +199,8 @@ export function hostileCircuitTests(size: 'small' | 'full'): void {
       'retain',
       [0, 1, 2, 3].flatMap(() => [BENIGN_INPUT, TRIGGER_INPUT]),
     );
-    for (const [i, { publicSignals }] of results.entries()) assert.equal(publicSignals?.[0], i % 2 ? '3996' : '42');
+    for (const [i, { public_signals: publicSignals }] of results.entries())
+      assert.equal(publicSignals?.[0], i % 2 ? '3996' : '42');
   });
 
   test('an unsatisfiable input fails with an error that names the circom template and line, and does not suspend the circuit', async () => {
@@ -210,10 +217,10 @@ export function hostileCircuitTests(size: 'small' | 'full'): void {
 
   test('a wrong expected signal and an unknown input are input faults that two workers confirm', async () => {
     for (const [request, location] of [
-      [{ input: BENIGN_INPUT, expectedPublicSignals: ['43', null] }, /public signal 0/],
+      [{ input: BENIGN_INPUT, expected_public_signals: ['43', null] }, /public signal 0/],
       [{ input: { a: '6', c: '7' } }, /c is not an input/],
     ] as const) {
-      const { fault, attempt, error } = await prove(alice, { circuitId: 'honest', ...request });
+      const { fault, attempt, error } = await prove(alice, { circuit_id: 'honest', ...request });
       assert.deepEqual([fault, attempt], ['input', 2]);
       assert.match(error ?? '', location);
     }
@@ -231,24 +238,27 @@ export function hostileCircuitTests(size: 'small' | 'full'): void {
   test('a broken circuit is suspended and can be resumed, and a waiting batch reports the suspension', async () => {
     const circuitId = size === 'full' ? 'loop' : 'change-public-input';
     await register(mallory, circuitId);
-    const { taskId } = await mallory.submitProof({ circuitId, inputs: new Array(200).fill(TRIGGER_INPUT) });
+    const { task_id: taskId } = await mallory.submitProof({
+      circuit_id: circuitId,
+      inputs: new Array(200).fill(TRIGGER_INPUT),
+    });
     assert.match(await waitingReason(taskId), /suspended: 3 consecutive tasks/);
     await proveHonestTask();
     await mallory.cancelTask(taskId);
     assert.equal((await mallory.waitForTask(taskId)).fault, 'circuit');
     await mallory.resumeCircuit(circuitId);
-    assert.equal((await prove(mallory, { circuitId, input: BENIGN_INPUT })).status, 'completed');
+    assert.equal((await prove(mallory, { circuit_id: circuitId, input: BENIGN_INPUT })).status, 'completed');
   });
 
   test('a task that is too large for every worker reports the required memory as its waiting reason', async () => {
     await register(mallory, 'honest', 'huge');
-    const { taskId } = await mallory.submitProof({ circuitId: 'huge', input: BENIGN_INPUT });
+    const { task_id: taskId } = await mallory.submitProof({ circuit_id: 'huge', input: BENIGN_INPUT });
     assert.match(await waitingReason(taskId), /needs \d+ MiB of memory, but the largest worker offers 1024 MiB/);
     await proveHonestTask();
   });
 
   test('the leader rejects a replayed proof that was generated for different public inputs', async () => {
-    const { proof = assert.fail('no proof') } = await prove(alice, { circuitId: 'honest', input: { a: '7', b: '6' } });
+    const { proof = assert.fail('no proof') } = await prove(alice, { circuit_id: 'honest', input: { a: '7', b: '6' } });
     const replay = (a: bigint) => (liar: FakeWorker, lease: Lease) =>
       assert.rejects(liar.complete(lease, proofToBytes(proof), [42n, a].map(toBytesBE)), { code: 'proof_invalid' });
     forgeries += 2;
@@ -273,10 +283,13 @@ export function hostileCircuitTests(size: 'small' | 'full'): void {
         component main = Wide();`;
       const { r1cs, wasm } = await cachedCompile({ text });
       const circuitId = `wide-${outputs}`;
-      await alice.addCircuit({ circuitId, wasm, zkey: (await cachedSetup(r1cs)).zkey });
-      const batch = await prove(alice, { circuitId, inputs: new Array(4).fill({ x: new Array(30_000).fill('3') }) });
+      await alice.addCircuit({ circuit_id: circuitId, wasm, zkey: (await cachedSetup(r1cs)).zkey });
+      const batch = await prove(alice, {
+        circuit_id: circuitId,
+        inputs: new Array(4).fill({ x: new Array(30_000).fill('3') }),
+      });
       assert.deepEqual([batch.status, batch.attempt], ['completed', 1], batch.error);
-      for await (const { publicSignals } of alice.batchResults(batch.taskId)) {
+      for await (const { public_signals: publicSignals } of alice.batchResults(batch.task_id)) {
         assert.deepEqual(publicSignals, new Array(outputs).fill('9'));
       }
     });

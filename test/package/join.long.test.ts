@@ -50,12 +50,12 @@ describe('a worker from the tarball', () => {
     const exited = once(child, 'close');
 
     const client = createClient({ url: cluster.gatewayUrl });
-    const { taskId } = await client.submitMerkleTask({ leaves: [11n, 22n, 33n], leafIndex: 1, depth: 4 });
+    const { task_id: taskId } = await client.submitMerkleTask({ leaves: [11n, 22n, 33n], leaf_index: 1, depth: 4 });
     const task = await Promise.race([client.waitForTask(taskId, { timeoutMs: 300_000 }), exited.then(() => undefined)]);
     assert.equal(task?.status, 'completed', output);
     assert.notEqual(statSync(join(home, '.zkraft/worker/identity.json')).uid, 0);
 
-    const revoked = await zkraft(['admin', 'workers', 'revoke', task?.workerId ?? '', '--dir', cluster.dir]);
+    const revoked = await zkraft(['admin', 'workers', 'revoke', task?.worker_id ?? '', '--dir', cluster.dir]);
     assert.equal(revoked.code, 0, revoked.stderr);
     assert.equal((await exited)[0], 2, output);
     assert.match(output, /\[worker_revoked\]/);

@@ -18,11 +18,10 @@ import { createClient } from 'zkraft/client';
 import { createVerifier } from 'zkraft/verifier';
 const url = process.argv[2];
 const client = createClient({ url });
-const { taskId } = await client.submitMerkleTask({ leaves: ['11', '22', '33'], leafIndex: 1, depth: 4 });
-const task = await client.waitForTask(taskId);
-const key = await client.verificationKey(task.circuitId, task.circuitVersion);
+const task = await client.prove({ leaves: ['11', '22', '33'], leaf_index: 1, depth: 4 });
+const key = await client.verificationKey(task.circuit_id, task.circuit_version);
 const assets = await Promise.all(['console.js', 'swagger-ui-bundle.js'].map((name) => fetch(url + '/assets/' + name, { method: 'HEAD' })));
-console.log(await (await createVerifier()).verify(key, task.proof, task.publicSignals), assets.every(({ ok }) => ok));`;
+console.log(await (await createVerifier()).verify(key, task.proof, task.public_signals), assets.every(({ ok }) => ok));`;
 
 const app = new Application();
 let installLog: string;

@@ -70,7 +70,7 @@ describe('the examples that need a network', () => {
         inputOf(18n, 42n, 2n ** 32n),
       ];
       const client = createClient({ url: network.gatewayUrl });
-      const { taskId } = await client.submitProof({ circuitId: 'range', inputs: [...valid, ...invalid] });
+      const { task_id: taskId } = await client.submitProof({ circuit_id: 'range', inputs: [...valid, ...invalid] });
       const statuses: string[] = [];
       for await (const { status, error = '' } of client.batchResults(taskId)) {
         statuses.push(status);
@@ -87,13 +87,13 @@ describe('the examples that need a network', () => {
     for (const circuitId of circuitIds) await putBuiltInKeys(artifacts, circuitId);
     const client = createClient({ url: network.gatewayUrl });
     const published = async () =>
-      (await client.circuits()).map((c) => c.circuitId).filter((id) => circuitIds.includes(id));
+      (await client.circuits()).map((c) => c.circuit_id).filter((id) => circuitIds.includes(id));
     assert.deepEqual(await published(), []);
     assert.equal(await shell(codeBlock('transitions', 'sh'), PACKAGE_ROOT), codeBlock('transitions', 'text'));
     assert.deepEqual(await published(), circuitIds);
 
     await t.test('trees prove writes one chain for several versions', async () => {
-      const { treeId } = await client.createTree({ depth: 4, publicLeaves: true });
+      const { tree_id: treeId } = await client.createTree({ depth: 4, public_leaves: true });
       await client.appendLeaves(treeId, [1n]);
       await client.appendLeaves(treeId, [2n]);
       const { root } = await client.removeLeaves(treeId, [0]);

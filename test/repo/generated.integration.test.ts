@@ -4,6 +4,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
+import { API_TYPES_PATH, apiTypes } from '../../scripts/api-types.ts';
 import { generate, MODULES } from '../../scripts/kernels/tiers.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { filesUnder, read } from './source-tree.ts';
@@ -28,6 +29,12 @@ describe('the generated gRPC code', () => {
     } finally {
       rmSync(out, { recursive: true, force: true });
     }
+  });
+});
+
+describe('the generated API types', () => {
+  it('the committed types of the SDK match the output of npm run gen:api', async () => {
+    assert.ok((await apiTypes()) === read(API_TYPES_PATH), `${API_TYPES_PATH} is stale`);
   });
 });
 

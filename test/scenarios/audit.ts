@@ -144,12 +144,12 @@ export async function verifyProofs(
   for (const { request, taskIds } of submissions) {
     const [id] = taskIds;
     if (id === undefined) continue;
-    const { status, proof, publicSignals, circuitId } = await client.getTask(id);
+    const { status, proof, public_signals: publicSignals, circuit_id: circuitId } = await client.getTask(id);
     if (proof === undefined || publicSignals === undefined) {
       violations.push(`task ${id} is ${status} and has no proof`);
       continue;
     }
-    const expected = [String(rootOf(request)), String(request.externalHash)];
+    const expected = [String(rootOf(request)), String(request.external_hash)];
     if (circuitId !== `merkle-${request.depth}`) violations.push(`task ${id} was proved with ${circuitId}`);
     if (publicSignals.join() !== expected.join())
       violations.push(`task ${id} proves ${publicSignals.join()}, not ${expected}`);

@@ -43,7 +43,7 @@ describe('batch during worker and leader failures', () => {
       proveThroughKills,
     );
     assert.deepEqual(
-      results.map(({ position, leafIndex, status }) => [position, leafIndex, status]),
+      results.map(({ position, leaf_index: leafIndex, status }) => [position, leafIndex, status]),
       Array.from({ length: SIZE }, (_, i) => [i, i, 'completed']),
     );
     assert.deepEqual(completions, { tasks: SIZE, events: SIZE }, 'a proof was accepted twice');
@@ -64,8 +64,8 @@ async function proveThroughKills(network: Network) {
   const startedMs = performance.now();
   const client = createClient({ url: network.gatewayUrl, retry: { retriesMax: 100, capMs: 1_000 } });
   const leafIndices = Array.from({ length: SIZE }, (_, i) => i);
-  const request = { leaves: LEAVES, leafIndices, depth: DEPTH, externalHash: EXTERNAL_HASH };
-  const { taskId } = await client.submitMerkleBatch(request);
+  const request = { leaves: LEAVES, leaf_indices: leafIndices, depth: DEPTH, external_hash: EXTERNAL_HASH };
+  const { task_id: taskId } = await client.submitMerkleBatch(request);
   const reading = readAll(client.batchResults(taskId, { timeoutMs: TIMEOUT_MS }));
   reading.catch(() => {});
   const done = async (): Promise<number> => {
@@ -97,7 +97,7 @@ async function proveThroughKills(network: Network) {
 async function verifyAll(results: readonly BatchResult[], key: VerificationKey): Promise<void> {
   const root = naiveLevels(await oraclePoseidon(), LEAVES, DEPTH).at(-1)?.[0];
   const publicSignals = [String(root), String(EXTERNAL_HASH)];
-  const claims = results.map(({ proof, publicSignals: signals, leafIndex }) => {
+  const claims = results.map(({ proof, public_signals: signals, leaf_index: leafIndex }) => {
     assert.ok(proof, `leaf ${leafIndex} has no proof`);
     assert.deepEqual(signals, publicSignals, `leaf ${leafIndex}`);
     return { proof, publicSignals };

@@ -43,7 +43,7 @@ const CHANGES_PER_TREE = 24;
 
 /** A result together with the statement and the key that it must satisfy. */
 interface Claim {
-  readonly result: Pick<BatchResult, 'taskId' | 'proof'>;
+  readonly result: Pick<BatchResult, 'task_id' | 'proof'>;
   readonly signals: readonly unknown[];
   readonly key: unknown;
 }
@@ -52,10 +52,10 @@ async function verifyClaims(claims: readonly Claim[]): Promise<Omit<WorkloadAudi
   const violations: string[] = [];
   for (const { result, signals, key } of claims) {
     if (result.proof && (await snarkjsVerify(key as never, signals.map(String), result.proof as never))) continue;
-    violations.push(`task ${result.taskId} has no valid proof of ${signals}`);
+    violations.push(`task ${result.task_id} has no valid proof of ${signals}`);
   }
   return {
-    taskIds: claims.map(({ result }) => result.taskId),
+    taskIds: claims.map(({ result }) => result.task_id),
     verified: claims.length - violations.length,
     violations,
   };
@@ -72,7 +72,7 @@ async function resultsOf(client: Client, batchId: string): Promise<BatchResult[]
  * audit replays the changes in @zk-kit/imt, and compares the root of every version.
  */
 export async function treeWorkloads(client: Client, random: SeededRandom): Promise<Workload[]> {
-  const { treeId } = await client.createTree({ depth: TREE_DEPTH });
+  const { tree_id: treeId } = await client.createTree({ depth: TREE_DEPTH });
   const changes: { readonly leaves: bigint[]; readonly updates: LeafUpdate[]; readonly response: Tree }[] = [];
   const proofs: { readonly result: BatchResult; readonly version: number; readonly externalHash: bigint }[] = [];
   const leaf = (): bigint => 1n + random.bigintBelow(LEAF_BELOW);
@@ -84,7 +84,7 @@ export async function treeWorkloads(client: Client, random: SeededRandom): Promi
     const leaves = isAppend ? Array.from({ length: count }, leaf) : [];
     const updates = isAppend
       ? []
-      : Array.from({ length: count }, () => ({ leafIndex: random.below(size), leaf: leaf() }));
+      : Array.from({ length: count }, () => ({ leaf_index: random.below(size), leaf: leaf() }));
     const options = { idempotencyKey: randomUUID() };
     const send = () =>
       isAppend ? client.appendLeaves(treeId, leaves, options) : client.updateLeaves(treeId, updates, options);
@@ -96,10 +96,19 @@ export async function treeWorkloads(client: Client, random: SeededRandom): Promi
 
   const prove = async (): Promise<void> => {
     const version = changes.length;
-    const first = { leafIndex: 0, externalHash: leaf() };
-    const items = size === 1 ? [first] : [first, { leafIndex: size - 1, externalHash: leaf() }];
-    const results = await resultsOf(client, (await client.submitMerkleBatch({ treeId, version, items })).taskId);
-    proofs.push(...items.map(({ externalHash }, i) => ({ result: results[i] as BatchResult, version, externalHash })));
+    const first = { leaf_index: 0, external_hash: leaf() };
+    const items = size === 1 ? [first] : [first, { leaf_index: size - 1, external_hash: leaf() }];
+    const results = await resultsOf(
+      client,
+      (await client.submitMerkleBatch({ tree_id: treeId, version, items })).task_id,
+    );
+    proofs.push(
+      ...items.map(({ external_hash: externalHash }, i) => ({
+        result: results[i] as BatchResult,
+        version,
+        externalHash,
+      })),
+    );
   };
 
   /** The reference root of each version, which the audit of the changes computes. */
@@ -109,7 +118,7 @@ export async function treeWorkloads(client: Client, random: SeededRandom): Promi
     const violations: string[] = [];
     for (const [i, { leaves, updates, response }] of changes.entries()) {
       if (leaves.length > 0) reference.append(leaves);
-      reference.update(updates.map(({ leafIndex, leaf }) => ({ leafIndex, leaf: BigInt(leaf) })));
+      reference.update(updates.map(({ leaf_index: leafIndex, leaf }) => ({ leafIndex, leaf: BigInt(leaf) })));
       roots.set(i + 1, reference.root);
       const stored = await client.treeVersion(treeId, i + 1);
       if (response.version !== i + 1) violations.push(`tree change ${i + 1} became version ${response.version}`);
@@ -147,9 +156,9 @@ export function circuitWorkload(
   let steps = 0;
   const step = async (): Promise<void> => {
     if (steps++ % STEPS_PER_REGISTRATION === 0 && circuitIds.length < REGISTRATIONS_MAX) {
-      const circuit = { circuitId: `area-${circuitIds.length}`, zkey, wasm };
+      const circuit = { circuit_id: `area-${circuitIds.length}`, zkey, wasm };
       await client.addCircuit(circuit);
-      circuitIds.push(circuit.circuitId);
+      circuitIds.push(circuit.circuit_id);
     }
     const circuitId = circuitIds.at(-1) ?? '';
     const inputs = Array.from({ length: 1 + (steps % 2) }, (_, i) => ({
@@ -157,7 +166,9 @@ export function circuitWorkload(
       h: 1 + random.below(1_000),
     }));
     const [input = {}] = inputs;
-    const { taskId } = await client.submitProof(inputs.length > 1 ? { circuitId, inputs } : { circuitId, input });
+    const { task_id: taskId } = await client.submitProof(
+      inputs.length > 1 ? { circuit_id: circuitId, inputs } : { circuit_id: circuitId, input },
+    );
     const results = inputs.length > 1 ? await resultsOf(client, taskId) : [await client.waitForTask(taskId, WAIT)];
     claims.push(...inputs.map(({ w, h }, i) => ({ result: results[i] as Claim['result'], key, signals: [w * h] })));
   };
@@ -186,7 +197,7 @@ export function transitionWorkload(client: Client, random: SeededRandom): Worklo
     records[Math.floor(changes++ / CHANGES_PER_TREE)] = await load.collect(WAIT.timeoutMs);
   };
   const audit = async (): Promise<WorkloadAudit> => {
-    const taskIds = records.flatMap(({ links }) => links.map(({ taskId }) => taskId));
+    const taskIds = records.flatMap(({ links }) => links.map(({ task_id: taskId }) => taskId));
     return { summary: `${changes} changes, ${taskIds.length} links`, taskIds, verified: 0, violations: [] };
   };
   const auditAfterStop = async () => {

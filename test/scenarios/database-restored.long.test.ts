@@ -12,7 +12,7 @@ import { COORDINATORS, copyData } from './components.ts';
 import type { Network } from './network.ts';
 import { DEPTH, withNetwork } from './network.ts';
 import { holdProofs, releaseProofs, request, until } from './probes.ts';
-import { makeRequests, type Request, type Submission } from './task-load.ts';
+import { makeRequests, type Request, type Submission, submitRequest } from './task-load.ts';
 
 const TASK_LIMIT_MS = 60_000;
 
@@ -100,7 +100,7 @@ interface Submitted extends Submission {
 async function submitted(client: Client, requests: readonly Request[]): Promise<Submitted[]> {
   const all: Submitted[] = [];
   for (const taskRequest of requests) {
-    const { taskId } = await client.submitMerkleTask(taskRequest);
+    const { task_id: taskId } = await submitRequest(client, taskRequest);
     all.push({ request: taskRequest, taskId, taskIds: new Set([taskId]) });
   }
   return all;

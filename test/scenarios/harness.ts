@@ -19,7 +19,7 @@ import { auditDatabase, loadOracles, verifyProofs } from './audit.ts';
 import { COORDINATORS, type ComponentName } from './components.ts';
 import { DEPTH, type Health, Network, type NetworkOptions, RELAXED_TIMEOUTS } from './network.ts';
 import { SteadyLoad } from './steady-load.ts';
-import { makeRequests, type Request, type Submission } from './task-load.ts';
+import { makeRequests, type Request, type Submission, submitRequest } from './task-load.ts';
 
 export type CoordinatorName = (typeof COORDINATORS)[number];
 
@@ -113,7 +113,7 @@ export class Harness {
 
   /** Submits a task, records it for the audit and returns its ID. */
   async submit(client: Client = this.client(), request: Request = this.request()): Promise<string> {
-    const { taskId } = await client.submitMerkleTask(request);
+    const { task_id: taskId } = await submitRequest(client, request);
     this.#submissions.push({ request, taskIds: new Set([taskId]) });
     return taskId;
   }
@@ -126,7 +126,7 @@ export class Harness {
 
   async completed(ids: readonly string[]): Promise<Task[]> {
     const tasks = await Promise.all(ids.map((id) => this.client(20).waitForTask(id, { timeoutMs: WAIT_TIMEOUT_MS })));
-    for (const { taskId, status, error } of tasks) assert.equal(status, 'completed', `${taskId}: ${error}`);
+    for (const { task_id: taskId, status, error } of tasks) assert.equal(status, 'completed', `${taskId}: ${error}`);
     return tasks;
   }
 

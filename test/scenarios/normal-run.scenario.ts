@@ -2,10 +2,12 @@
  * Runs without faults. Both workers must receive tasks, every task must complete on its first attempt, a duplicate
  * request must return the original task, and no election may occur.
  */
+
 import assert from 'node:assert/strict';
 import { scaled } from '../support/scale.ts';
 import { COORDINATORS } from './components.ts';
 import type { Harness, Scenario } from './harness.ts';
+import { submitRequest } from './task-load.ts';
 
 const TASKS = scaled(12, 400);
 
@@ -22,7 +24,7 @@ async function run(harness: Harness): Promise<void> {
   const request = harness.request();
   const id = await harness.submit(harness.client(), request);
   assert.equal(
-    (await harness.client().submitMerkleTask(request)).taskId,
+    (await submitRequest(harness.client(), request)).task_id,
     id,
     'a duplicate request must return the same task',
   );

@@ -64,7 +64,7 @@ export async function watchNotifications(
     return setTimeout(() => response.end(), RESPONSE_DELAY_MS);
   });
   signal.addEventListener('abort', () => void receiver[Symbol.asyncDispose]());
-  const { secret, webhookId } = await client.createWebhook({ url: receiver.url, eventTypes: EVENT_TYPES });
+  const { secret, webhook_id: webhookId } = await client.createWebhook({ url: receiver.url, event_types: EVENT_TYPES });
 
   let lastEventId: string | undefined;
   const openSource = (): void => {
@@ -90,7 +90,10 @@ export async function watchNotifications(
   let connections = 0;
   const failures: string[] = [];
   (async () => {
-    for await (const { type, taskId } of client.events({ signal, onOpen: () => connections++ })) {
+    for await (const {
+      type,
+      data: { task_id: taskId },
+    } of client.events({ signal, onOpen: () => connections++ })) {
       sdk.push(`${type} ${taskId}`);
     }
   })().catch((error: Error) => failures.push(`the SDK's event stream failed: ${error.message}`));
@@ -101,7 +104,7 @@ export async function watchNotifications(
     const violations = () => [...auditNotifications(expected, { eventSource, sdk, webhook })];
     const logged = async (status: 'pending' | 'failed') =>
       (await client.webhookDeliveries(webhookId, { status })).deliveries.map(
-        ({ deliveryId }) => `delivery ${deliveryId} is ${status}`,
+        ({ delivery_id: deliveryId }) => `delivery ${deliveryId} is ${status}`,
       );
     const isSettled = async () => violations().length === 0 && (await logged('pending')).length === 0;
     // After a timeout, the violations say what is missing.

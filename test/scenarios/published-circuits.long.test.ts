@@ -47,7 +47,7 @@ it(title, { skip: S3_SKIP }, async (t) => {
       const files = ['--zkey', zkey, '--wasm', wasm, ...(name === LARGE ? [] : ['--sample-input', sample])];
       const add = network.startCli(circuitId, ['circuits', 'add', circuitId, ...files, '--url', network.gatewayUrl]);
       assert.equal((await add.waitForExit(TIMEOUT_MS)).code, 0, `${name} was not registered${add.logTail()}`);
-      const { taskId } = await client.submitProof({ circuitId, input });
+      const { task_id: taskId } = await client.submitProof({ circuit_id: circuitId, input });
       const task = await client.waitForTask(taskId, { timeoutMs: TIMEOUT_MS });
       assert.equal(task.status, 'completed', `${name}: ${task.error}`);
       tasks.push(task);
@@ -61,7 +61,7 @@ it(title, { skip: S3_SKIP }, async (t) => {
   });
   assert.deepEqual([...states.violations, ...loggedErrors], []);
   for (const [i, { name, verificationKey }] of circuits.entries()) {
-    const { proof, publicSignals = [] } = tasks[i] ?? assert.fail(`${name} has no result`);
+    const { proof, public_signals: publicSignals = [] } = tasks[i] ?? assert.fail(`${name} has no result`);
     assert.ok(await snarkjsVerify(await readJson(verificationKey), publicSignals, proof as never), name);
   }
   for (const { service, bytes } of peaks) assert.ok(bytes < PEAK_BYTES_MAX, `${service} reached ${bytes} bytes`);

@@ -69,7 +69,7 @@ it(`the network generates ${PROOF_COUNT} proofs for a Semaphore group of ${GROUP
   };
   const { results, verifierSource, states, loggedErrors } = await withNetwork(options, async (network) => {
     const client = createClient({ url: network.gatewayUrl });
-    await client.addCircuit({ circuitId, zkey, wasm });
+    await client.addCircuit({ circuit_id: circuitId, zkey, wasm });
     await client.createTree({ name: GROUP, kind: 'lean' });
     await client.importLeaves(GROUP, leaves);
     const { version } = await client.removeLeaves(GROUP, [...removed]);
@@ -81,8 +81,13 @@ it(`the network generates ${PROOF_COUNT} proofs for a Semaphore group of ${GROUP
     });
     type Input = Awaited<ReturnType<typeof inputOf>>;
     const submit = (inputs: Input[], expectedPublicSignals?: (bigint | null)[][]) =>
-      client.submitProof({ circuitId, inputs, expectedPublicSignals, fresh: true });
-    const resultsOf = ({ taskId }: { taskId: string }): Promise<BatchResult[]> =>
+      client.submitProof({
+        circuit_id: circuitId,
+        inputs,
+        expected_public_signals: expectedPublicSignals,
+        fresh: true,
+      });
+    const resultsOf = ({ task_id: taskId }: { task_id: string }): Promise<BatchResult[]> =>
       Readable.from(client.batchResults(taskId, { timeoutMs: TIMEOUT_MS })).toArray();
 
     const inputs: Input[] = [];
@@ -93,7 +98,7 @@ it(`the network generates ${PROOF_COUNT} proofs for a Semaphore group of ${GROUP
     await holdProofs(network);
     await killLeaderAndWorker(network);
     const results = await resultsOf(batch);
-    const submissions = results.map(({ taskId }) => ({ taskIds: new Set([taskId]) }));
+    const submissions = results.map(({ task_id: taskId }) => ({ taskIds: new Set([taskId]) }));
     assert.deepEqual(await auditDatabase(network, submissions), []);
     const retried = await network.query('SELECT FROM tasks WHERE attempt > 1');
     assert.notEqual(retried.length, 0, 'the kills must interrupt at least one task');
@@ -105,7 +110,9 @@ it(`the network generates ${PROOF_COUNT} proofs for a Semaphore group of ${GROUP
       ['identity', 1, await inputOf({ ...other, message: victim.message })],
     ] as const) {
       await t.test(`a valid proof for another ${difference} is rejected if the item pins the outputs`, async () => {
-        const [{ proof, publicSignals = [] }] = (await resultsOf(await submit([input]))) as [BatchResult];
+        const [{ proof, public_signals: publicSignals = [] }] = (await resultsOf(await submit([input]))) as [
+          BatchResult,
+        ];
         const differences = signalsOf(victim).flatMap((signal, i) => (signal === publicSignals[i] ? [] : [i]));
         assert.deepEqual(differences, [position]);
         const attack = async (pins?: (bigint | null)[][]) => {
@@ -113,9 +120,9 @@ it(`the network generates ${PROOF_COUNT} proofs for a Semaphore group of ${GROUP
           const [result] = await resultsOf(await submit([await inputOf(victim)], pins));
           const rejections = await network.query(
             `SELECT FROM task_events WHERE task_id = $1 AND kind = 'retry_scheduled' AND code = 'proof_invalid'`,
-            [result?.taskId],
+            [result?.task_id],
           );
-          return { signals: result?.publicSignals, rejections: rejections.length };
+          return { signals: result?.public_signals, rejections: rejections.length };
         };
         assert.deepEqual(await attack([pinsOf(victim)]), { signals: signalsOf(victim), rejections: 1 });
         // The same attack succeeds if the request has no expected public signals, so the substituted proof is valid.
@@ -126,7 +133,7 @@ it(`the network generates ${PROOF_COUNT} proofs for a Semaphore group of ${GROUP
   });
   assert.deepEqual([...states.violations, ...loggedErrors], []);
   assert.deepEqual(
-    results.map(({ publicSignals }) => publicSignals),
+    results.map(({ public_signals: publicSignals }) => publicSignals),
     members.map(signalsOf),
   );
   const proofOf = (i: number) => results[i]?.proof ?? assert.fail(`item ${i} has no proof`);

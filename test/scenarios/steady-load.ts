@@ -5,7 +5,6 @@
  * next gateway. After a 503 with Retry-After, the retry is delayed. Any other error response fails the scenario.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { submitBody } from '../../src/client/wire.ts';
 import type { Request, Submission } from './task-load.ts';
 
 export interface SteadyLoadOptions {
@@ -131,7 +130,7 @@ export class SteadyLoad {
 
   /** Sends one submission. Returns undefined on a connection error or a timeout. */
   async #post(url: string, request: Request) {
-    const { idempotencyKey } = request;
+    const { idempotencyKey, ...body } = request;
     try {
       const response = await fetch(`${url}/api/v1/tasks/merkle`, {
         method: 'POST',
@@ -139,7 +138,7 @@ export class SteadyLoad {
           'content-type': 'application/json',
           ...(idempotencyKey === undefined ? {} : { 'idempotency-key': idempotencyKey }),
         },
-        body: JSON.stringify(submitBody(request)),
+        body: JSON.stringify({ ...body, leaves: body.leaves.map(String), external_hash: String(body.external_hash) }),
         signal: AbortSignal.timeout(TRY_LIMIT_MS),
       });
       return { status: response.status, retryAfter: response.headers.get('retry-after'), body: await response.text() };

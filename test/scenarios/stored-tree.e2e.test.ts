@@ -36,8 +36,8 @@ const randomElement = (): bigint => 1n + random.bigintBelow(R - 1n);
 const LEAVES = Array.from({ length: SIZE }, randomElement);
 /** The batch items have even leaf indices. The test removes only odd indices, so every item is always provable. */
 const ITEMS = Array.from({ length: ITEM_COUNT }, () => ({
-  leafIndex: 2 * random.below(SIZE / 2),
-  externalHash: randomElement(),
+  leaf_index: 2 * random.below(SIZE / 2),
+  external_hash: randomElement(),
 }));
 
 /** A change that a gateway acknowledged. An append has no leaf index. */
@@ -107,10 +107,10 @@ it(`a stored tree of ${SIZE} leaves applies each change once and yields ${ITEM_C
   );
 
   assert.equal(results.length, ITEM_COUNT);
-  for (const [i, { leafIndex, externalHash }] of ITEMS.entries()) {
+  for (const [i, { leaf_index: leafIndex, external_hash: externalHash }] of ITEMS.entries()) {
     const result = results[i];
     const signals = [pinnedRoot, String(externalHash)];
-    assert.deepEqual([result?.leafIndex, result?.publicSignals], [leafIndex, signals]);
+    assert.deepEqual([result?.leaf_index, result?.public_signals], [leafIndex, signals]);
     assert.ok(await snarkjsVerify(key as never, signals, result?.proof as never), `snarkjs rejects proof ${i}`);
   }
 });
@@ -175,14 +175,14 @@ async function changeTree(network: Network, changes: Change[], signal: AbortSign
   const nextChange = (): Omit<Change, 'response'> => {
     const choice = random.below(3);
     if (choice === 0 && freeLeaves-- > 0) return { leafIndex: undefined, leaf: randomElement() };
-    const { leafIndex } = pick(random, ITEMS);
+    const { leaf_index: leafIndex } = pick(random, ITEMS);
     return choice === 1 ? { leafIndex: leafIndex + 1, leaf: 0n } : { leafIndex, leaf: randomElement() };
   };
   const send = async (client: Client): Promise<Change> => {
     const { leafIndex, leaf } = nextChange();
     const response = await (leafIndex === undefined
       ? client.appendLeaves(TREE, [leaf])
-      : client.updateLeaves(TREE, [{ leafIndex, leaf }]));
+      : client.updateLeaves(TREE, [{ leaf_index: leafIndex, leaf }]));
     return { leafIndex, leaf, response };
   };
   while (!signal.aborted) {
@@ -201,7 +201,7 @@ async function proveThroughKills(network: Network, client: Client) {
   await untilTreeChanges();
   // Pause the workers, because a small batch could otherwise finish before the processes are killed.
   if (!FULL_SIZE) pauseWorkers(network);
-  const { taskId, version: pinnedVersion } = await client.submitMerkleBatch({ treeId: TREE, items: ITEMS });
+  const { task_id: taskId, version: pinnedVersion } = await client.submitMerkleBatch({ tree_id: TREE, items: ITEMS });
   if (FULL_SIZE) {
     const isHalfDone = async () => (await network.unfinishedTasks()) <= ITEM_COUNT / 2;
     await until('half of the batch is completed', isHalfDone, TIMEOUT_MS, 500);
@@ -214,7 +214,7 @@ async function proveThroughKills(network: Network, client: Client) {
   assert.deepEqual(
     await auditDatabase(
       network,
-      results.map((result) => ({ taskIds: new Set([result.taskId]) })),
+      results.map((result) => ({ taskIds: new Set([result.task_id]) })),
     ),
     [],
   );

@@ -5,21 +5,24 @@
  * The task ID of every successful response is recorded, so that the scenario can check that retries and deliberate
  * duplicates return the original task.
  */
-import { createClient, type MerkleTaskRequest } from '../../src/client/index.ts';
+import { type Client, createClient, type MerkleTaskRequest } from '../../src/client/index.ts';
 import type { SeededRandom } from '../support/seeded-random.ts';
 import { pick } from './fault-plan.ts';
 
 export interface Request extends Pick<MerkleTaskRequest, 'priority' | 'fresh'> {
-  readonly leafIndex: number;
+  readonly leaf_index: number;
   readonly leaves: readonly bigint[];
   readonly depth: number;
-  readonly externalHash: bigint;
+  readonly external_hash: bigint;
   /**
    * Idempotency key, which every `fresh` request has. Those requests bypass deduplication, so without a key, resending
    * such a request would create a second task.
    */
   readonly idempotencyKey?: string;
 }
+
+export const submitRequest = (client: Client, { idempotencyKey, ...body }: Request, signal?: AbortSignal) =>
+  client.submitMerkleTask(body, { idempotencyKey, signal });
 
 export interface Submission {
   readonly request: Request;
@@ -69,9 +72,9 @@ export function makeRequests(
     return {
       depth,
       leaves,
-      leafIndex: random.below(leaves.length),
+      leaf_index: random.below(leaves.length),
       // A unique external hash prevents deduplication between different requests.
-      externalHash: BigInt(i) * 1_000_003n,
+      external_hash: BigInt(i) * 1_000_003n,
       priority: random.below(3),
       ...(fresh ? { fresh, idempotencyKey: `${name}-${i}` } : {}),
     };
@@ -163,7 +166,7 @@ export class TaskLoad {
       retry: RETRY,
       fetch: (input, init) => this.#counted(ids, () => fetch(input, init)),
     });
-    const { taskId } = await client.submitMerkleTask(request, { signal: this.#signal });
+    const { task_id: taskId } = await submitRequest(client, request, this.#signal);
     ids.add(taskId);
     return taskId;
   }

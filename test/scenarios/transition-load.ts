@@ -39,7 +39,7 @@ export class TransitionLoad {
 
   /** Creates the tree. The network must have keys for appends and updates at this depth. */
   static async create(client: Client, random: SeededRandom, depth: number): Promise<TransitionLoad> {
-    return new TransitionLoad(client, random, await client.createTree({ depth, proveTransitions: true }));
+    return new TransitionLoad(client, random, await client.createTree({ depth, prove_transitions: true }));
   }
 
   get size(): number {
@@ -49,18 +49,18 @@ export class TransitionLoad {
   /** Appends random leaves as one version. */
   async append(count: number): Promise<void> {
     const leaves = Array.from({ length: count }, () => this.#randomLeaf());
-    this.#record(await this.#client.appendLeaves(this.#tree.treeId, leaves), count);
+    this.#record(await this.#client.appendLeaves(this.#tree.tree_id, leaves), count);
     this.#leaves.push(...leaves);
   }
 
   /** Changes random positions as one version. Every second leaf change of the tree is a removal. */
   async update(count: number): Promise<void> {
     const updates = Array.from({ length: count }, (_, i) => ({
-      leafIndex: this.#random.below(this.size),
+      leaf_index: this.#random.below(this.size),
       leaf: (this.#sequence + i) % 2 === 0 ? 0n : this.#randomLeaf(),
     }));
-    this.#record(await this.#client.updateLeaves(this.#tree.treeId, updates), count);
-    for (const { leafIndex, leaf } of updates) this.#leaves[leafIndex] = leaf;
+    this.#record(await this.#client.updateLeaves(this.#tree.tree_id, updates), count);
+    for (const { leaf_index: leafIndex, leaf } of updates) this.#leaves[leafIndex] = leaf;
   }
 
   /** Waits for the chain of every change. */
@@ -70,7 +70,7 @@ export class TransitionLoad {
       for await (const result of this.#client.batchResults(taskId, { timeoutMs })) links.push(result);
     }
     const verifiers: Record<string, string> = {};
-    for (const { link, circuitVersion } of links) {
+    for (const { link, circuit_version: circuitVersion } of links) {
       assert.ok(link, 'a result of a chain has no link');
       verifiers[link.circuit_id] ??= await this.#client.solidityVerifier(link.circuit_id, circuitVersion);
     }
@@ -81,7 +81,7 @@ export class TransitionLoad {
     return 1n + this.#random.bigintBelow(R - 1n);
   }
 
-  #record({ version, transitionTaskId }: Tree, count: number): void {
+  #record({ version, transition_task_id: transitionTaskId }: Tree, count: number): void {
     assert.ok(transitionTaskId, `version ${version} has no transition chain`);
     assert.equal(version, this.#taskIds.push(transitionTaskId), 'a change was lost or applied twice');
     this.#sequence += count;
@@ -102,7 +102,7 @@ export async function auditTransitions({
   const { deployTransitionTree, LocalChain } = await import('../support/evm.ts');
   const contract = await deployTransitionTree(new LocalChain(), verifiers);
   let gas = 0n;
-  for (const { taskId, status, error, calldata } of links) {
+  for (const { task_id: taskId, status, error, calldata } of links) {
     assert.ok(calldata, `link ${taskId} is ${status}: ${error}`);
     gas += (await contract.send(calldata)).gas;
   }

@@ -56,7 +56,7 @@ it(`the contract accepts the proofs of ${sum(APPENDS)} appends and ${sum(UPDATES
       await load.update(UPDATES[round] as number);
     }
     const record = await load.collect(TIMEOUT_MS);
-    const accepted = record.links.map(({ taskId }) => ({ taskIds: new Set([taskId]) }));
+    const accepted = record.links.map(({ task_id: taskId }) => ({ taskIds: new Set([taskId]) }));
     assert.deepEqual(await auditDatabase(network, accepted), []);
     assert.deepEqual(await network.query('SELECT version FROM tree_versions WHERE needs_proof'), []);
     return { record, retried: (await network.query('SELECT FROM tasks WHERE attempt > 1')).length };

@@ -37,8 +37,18 @@ const add = gatewayCommand(
     const { id: circuitId, zkey, wasm, r1cs, ptau, stage, 'sample-input': sample, 'proof-timeout': timeout } = argv;
     const publicInputs = argv['public-inputs']?.split(/[\s,]+/).filter((name) => name !== '');
     const sampleInput = sample === undefined ? undefined : ((await readJson(sample, 'sample-input')) as CircuitInput);
-    const timeoutMs = timeout === undefined ? undefined : parseDurationMs(timeout, 'proof-timeout');
-    const circuit = { circuitId, zkey, wasm, r1cs, ptau, stage, publicInputs, sampleInput, timeoutMs };
+    const limit = timeout === undefined ? undefined : `${parseDurationMs(timeout, 'proof-timeout')}ms`;
+    const circuit = {
+      circuit_id: circuitId,
+      zkey,
+      wasm,
+      r1cs,
+      ptau,
+      stage,
+      public_inputs: publicInputs,
+      sample_input: sampleInput,
+      timeout: limit,
+    };
     await register(context, (options) => context.client.addCircuit(circuit, options));
   },
 );
@@ -53,7 +63,7 @@ const setKey = gatewayCommand(
       .option('stage', STAGE_OPTION)
       .example('$0 circuits set-key merkle-20 --zkey final.zkey --ptau pot.ptau', 'Rotate the key'),
   ({ id: circuitId, zkey, ptau, stage }, context) =>
-    register(context, (options) => context.client.setCircuitKey({ circuitId, zkey, ptau, stage }, options)),
+    register(context, (options) => context.client.setCircuitKey({ circuit_id: circuitId, zkey, ptau, stage }, options)),
 );
 
 const ls = gatewayCommand(
@@ -63,10 +73,10 @@ const ls = gatewayCommand(
   async (_, { client, terminal, signal }) => {
     const circuits = await client.circuits({ signal });
     terminal.result(
-      { success: true, circuits: circuits.map(({ raw }) => raw) },
+      { success: true, circuits },
       table(
         ['CIRCUIT', 'STATUS', 'CONSTRAINTS', 'SETUP', 'VERSION'],
-        circuits.map((c) => [c.circuitId, c.status, String(c.constraints), c.trustedSetup, c.circuitVersion]),
+        circuits.map((c) => [c.circuit_id, c.status, String(c.constraints), c.trusted_setup, c.circuit_version]),
       ),
     );
   },
@@ -96,12 +106,12 @@ const exportFiles = gatewayCommand(
     const progress = terminal.progress('Downloading');
     const { circuit, files } = await exportCircuit(
       client,
-      { circuitId, circuitVersion, out },
+      { circuit_id: circuitId, circuit_version: circuitVersion, out },
       { signal, onProgress: ({ file, fraction }) => progress.update(fraction, file) },
     ).finally(progress.stop);
     terminal.result(
-      { success: true, circuit_id: circuitId, circuit_version: circuit.circuitVersion, out: resolve(out), files },
-      [`Exported version ${circuit.circuitVersion} to ${resolve(out)}:`, ...files.map((file) => `  ${file}`)],
+      { success: true, circuit_id: circuitId, circuit_version: circuit.circuit_version, out: resolve(out), files },
+      [`Exported version ${circuit.circuit_version} to ${resolve(out)}:`, ...files.map((file) => `  ${file}`)],
     );
     terminal.note(LICENCE_NOTE);
   },
@@ -196,7 +206,7 @@ const registration = gatewayCommand(
       .example('$0 circuits registration ID --cancel', 'Stop the validation that a killed command started'),
   async ({ id, cancel }, { client, terminal, signal }) => {
     const found = await (cancel ? client.cancelRegistration(id, { signal }) : client.getRegistration(id, { signal }));
-    terminal.result(found.raw, [registrationLine(found)]);
+    terminal.result(found, [registrationLine(found)]);
   },
 );
 
@@ -263,13 +273,20 @@ async function register(
     })
     .finally(() => current?.progress.stop());
   printCircuit(terminal, circuit);
-  if (!circuit.isDefault) {
-    const command = `zkraft circuits activate ${circuit.circuitId} ${circuit.circuitVersion}`;
+  if (!circuit.is_default) {
+    const command = `zkraft circuits activate ${circuit.circuit_id} ${circuit.circuit_version}`;
     terminal.note(`\nTo make this version the default, run: ${command}`);
   }
 }
 
-function registrationLine({ circuitId, status, stage, progress, circuitVersion, error }: Registration): string {
+function registrationLine({
+  circuit_id: circuitId,
+  status,
+  stage,
+  progress,
+  circuit_version: circuitVersion,
+  error,
+}: Registration): string {
   const detail = status === 'validating' ? `${stage}, ${Math.floor(progress * 100)}%` : (error ?? circuitVersion);
   return `${circuitId}  ${status}${detail === undefined ? '' : `  ${detail}`}`;
 }
@@ -281,23 +298,23 @@ const SETUP_CHECKS: Readonly<Record<string, string>> = {
 };
 
 function printCircuit(terminal: Terminal, circuit: Circuit): void {
-  const { cost, signals, suspendedReason, timeoutMs } = circuit;
+  const { cost, signals, suspended_reason: suspendedReason, timeout_ms: timeoutMs } = circuit;
   const ms = (value: number): string => `${Math.ceil(value)} ms`;
   const mib = (bytes: number): string => `${Math.ceil(bytes / 2 ** 20)} MiB`;
   const basis = cost.measured ? 'measured' : 'estimated';
   const facts = Object.entries({
-    Circuit: circuit.circuitId,
-    Version: circuit.circuitVersion,
+    Circuit: circuit.circuit_id,
+    Version: circuit.circuit_version,
     Status: suspendedReason === undefined ? circuit.status : `${circuit.status}: ${suspendedReason}`,
     Constraints: circuit.constraints,
-    Setup: `${circuit.trustedSetup} (${SETUP_CHECKS[circuit.setupCheck] ?? circuit.setupCheck})`,
+    Setup: `${circuit.trusted_setup} (${SETUP_CHECKS[circuit.setup_check] ?? circuit.setup_check})`,
     Contributions: circuit.contributions,
-    'Ptau SHA-256': circuit.ptauDigest,
-    Time: `witness ${ms(cost.witnessMs)}, proof ${ms(cost.proveMs)} on one thread, key load ${ms(cost.loadMs)} (${basis})`,
-    Memory: `key ${mib(cost.keyBytes)}, each proof ${mib(cost.proofBytes)} (${basis})`,
+    'Ptau SHA-256': circuit.ptau_digest,
+    Time: `witness ${ms(cost.witness_ms)}, proof ${ms(cost.prove_ms)} on one thread, key load ${ms(cost.load_ms)} (${basis})`,
+    Memory: `key ${mib(cost.key_bytes)}, each proof ${mib(cost.proof_bytes)} (${basis})`,
     'Time limit': timeoutMs === undefined ? undefined : formatDurationMs(timeoutMs),
   }).flatMap(([name, value]) => (value === undefined ? [] : [[name, String(value)]]));
-  terminal.result({ success: true, ...circuit.raw }, [
+  terminal.result({ success: true, ...circuit }, [
     ...table(undefined, facts),
     '',
     ...table(
@@ -313,15 +330,15 @@ function printCircuit(terminal: Terminal, circuit: Circuit): void {
 }
 
 const printVersions = (terminal: Terminal, circuit: Circuit): void =>
-  terminal.result({ success: true, ...circuit.raw }, versionLines(circuit));
+  terminal.result({ success: true, ...circuit }, versionLines(circuit));
 
 const versionLines = ({ versions }: Circuit): string[] =>
   table(
     ['VERSION', 'STATUS', 'SETUP', 'CREATED'],
     versions.map((v) => [
-      v.circuitVersion,
-      `${v.status}${v.isDefault ? ', default' : ''}`,
-      v.trustedSetup,
-      v.createdAt,
+      v.circuit_version,
+      `${v.status}${v.is_default ? ', default' : ''}`,
+      v.trusted_setup,
+      v.created_at,
     ]),
   );

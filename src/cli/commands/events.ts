@@ -37,8 +37,11 @@ export const events = gatewayCommand(
     process.stdout.once('error', () => {
       remaining = 0;
     });
-    for await (const { raw, timestamp, id, type, taskId, circuitId, code = '' } of stream) {
-      terminal.event(raw, [[timestamp, id, type.padEnd(15), taskId, circuitId, code].join('  ').trimEnd()]);
+    for await (const event of stream) {
+      const { timestamp, id, type, data } = event;
+      terminal.event(event, [
+        [timestamp, id, type.padEnd(15), data.task_id, data.circuit_id, data.code].join('  ').trimEnd(),
+      ]);
       if (--remaining <= 0) return;
     }
   },

@@ -302,13 +302,16 @@ async function proveItems(argv: Args, file: string, context: CommandContext): Pr
   const { JobDirectory, readItems } = await import('../../client/node.ts');
   const items = await readItems(file);
   const tree = await nonEmptyTree(argv, context);
-  items.forEach(({ leafIndex }, position) => {
+  items.forEach(({ leaf_index: leafIndex }, position) => {
     const field = `items[${position}].leaf_index`;
     checkLeafIndex(leafIndex, tree.leafCount, field);
     checkProvableLeaf(tree.leaf(leafIndex), field);
   });
   function* itemsAt(positions: readonly number[]): Generator<MerkleItem> {
-    for (const position of positions) yield items[position] as MerkleItem;
+    for (const position of positions) {
+      const item = items[position] as (typeof items)[number];
+      yield { leafIndex: item.leaf_index, externalHash: item.external_hash };
+    }
   }
   const circuit = await merkleCircuit(argv, tree.depth, context);
   const [out, root] = [resolve(argv.out), String(tree.root)];

@@ -1,6 +1,6 @@
 /** `zkraft status`: shows what the console's overview shows, through a gateway. */
 import type { ClusterStatus, Statistics } from '../../client/index.ts';
-import { gatewayCommand, gatewayFlags, snakeCase } from '../gateway-calls.ts';
+import { gatewayCommand, gatewayFlags } from '../gateway-calls.ts';
 import { table } from '../terminal.ts';
 
 export const status = gatewayCommand(
@@ -18,8 +18,8 @@ export const status = gatewayCommand(
   async ({ window, network }, { client, terminal, signal }) => {
     const identity = await client.identity({ signal });
     const statistics = await client.statistics({ window, network, signal });
-    const cluster = identity.isAdmin ? await client.clusterStatus({ signal }) : undefined;
-    terminal.result({ success: true, ...snakeCase({ identity, statistics, cluster }) }, [
+    const cluster = identity.is_admin ? await client.clusterStatus({ signal }) : undefined;
+    terminal.result({ success: true, identity, statistics, cluster }, [
       ...table(undefined, [
         ['owner', `${identity.owner} (${identity.scopes.join(', ')})`],
         ...statisticsRows(statistics, window),
@@ -32,8 +32,8 @@ export const status = gatewayCommand(
 function statisticsRows({ points, queue }: Statistics, window: string): string[][] {
   const sum = (value: (point: Statistics['points'][number]) => number) => points.reduce((n, p) => n + value(p), 0);
   const completed = sum((point) => point.completed);
-  const meanMs = Math.round(sum((point) => point.completed * (point.latencyMeanMs ?? 0)) / completed);
-  const maxMs = Math.max(...points.map((point) => point.latencyMaxMs ?? 0));
+  const meanMs = Math.round(sum((point) => point.completed * (point.latency_mean_ms ?? 0)) / completed);
+  const maxMs = Math.max(...points.map((point) => point.latency_max_ms ?? 0));
   return [
     [`last ${window}`, `${completed} completed, ${sum((p) => p.failed)} failed, ${sum((p) => p.cancelled)} cancelled`],
     ...(completed === 0 ? [] : [['latency', `mean ${meanMs} ms, maximum ${maxMs} ms`]]),
@@ -41,13 +41,19 @@ function statisticsRows({ points, queue }: Statistics, window: string): string[]
   ];
 }
 
-function clusterLines({ isStale, updatedAt, members, workers, workerCount }: ClusterStatus): string[] {
+function clusterLines({
+  is_stale: isStale,
+  updated_at: updatedAt,
+  members,
+  workers,
+  worker_count: workerCount,
+}: ClusterStatus): string[] {
   return [
     ...(isStale ? ['', `No leader has published a status${updatedAt === null ? '' : ` since ${updatedAt}`}.`] : []),
     '',
     ...table(
       ['COORDINATOR', 'ROLE', 'STATE', 'LAG'],
-      members.map(({ name, role, isLeader, isActive, lagEntries }) => [
+      members.map(({ name, role, is_leader: isLeader, is_active: isActive, lag_entries: lagEntries }) => [
         name,
         isLeader ? 'leader' : role.replace(/^voter$/, 'follower'),
         isActive ? 'active' : 'unreachable',
@@ -58,13 +64,13 @@ function clusterLines({ isStale, updatedAt, members, workers, workerCount }: Clu
     ...table(
       ['WORKER', 'STATE', 'LOAD', 'BACKENDS', 'PROOFS/MIN', 'SPEED', 'UNSCHEDULABLE REASON'],
       workers.map((worker) => [
-        worker.workerId,
+        worker.worker_id,
         worker.liveness,
         `${worker.used}/${worker.slots}`,
         worker.backends.join(','),
-        String(worker.proofsLastMinute),
-        worker.speed === null ? '' : `${worker.speed.msPerProof} ms (${worker.speed.circuitId})`,
-        worker.unschedulableReason ?? '',
+        String(worker.proofs_last_minute),
+        worker.speed === null ? '' : `${worker.speed.ms_per_proof} ms (${worker.speed.circuit_id})`,
+        worker.unschedulable_reason ?? '',
       ]),
     ),
     ...(workerCount > workers.length ? [`${workerCount - workers.length} more; run zkraft admin workers ls.`] : []),

@@ -94,19 +94,26 @@ export const submit: CommandModule<object, Args> = {
       const { items, wait, out, priority, 'circuit-version': circuitVersion } = argv;
       const timeoutMs = parseDurationMs(argv.timeout ?? '10m', 'timeout');
       if (items !== undefined && out !== undefined) {
-        const request = { ...(await sourceOf(argv)), items, out, priority, circuitVersion };
+        const request = { ...(await sourceOf(argv)), items, out, priority, circuit_version: circuitVersion };
         return await submitJob(context, request, argv.timeout === undefined ? undefined : timeoutMs);
       }
       const collector = new ProofCollector(context, { wait, timeoutMs, out });
       if (argv.circuit !== undefined) return await submitInputs(argv.circuit, argv, context, collector);
-      const common = { fresh: argv.fresh, priority, circuitVersion, externalHash: argv['external-hash'] };
+      const common = {
+        fresh: argv.fresh,
+        priority,
+        circuit_version: circuitVersion,
+        external_hash: argv['external-hash'],
+      };
       if (argv.indices !== undefined) {
-        const request = { ...common, ...(await sourceOf(argv)), leafIndices: parseIndices(argv.indices, 'indices') };
-        const requested = request.leafIndices.map((leafIndex) => ({ leafIndex }));
+        const request = { ...common, ...(await sourceOf(argv)), leaf_indices: parseIndices(argv.indices, 'indices') };
+        const requested = request.leaf_indices.map((leafIndex) => ({ leafIndex }));
         return await collector.collectBatch(await client.submitMerkleBatch(request, { signal }), requested);
       }
       const requests = await singleRequests(argv, context);
-      const requested = requests.map(({ path, leafIndex }) => ({ leafIndex: path?.leafIndex ?? leafIndex }));
+      const requested = requests.map(({ path, leaf_index: leafIndex }) => ({
+        leafIndex: path?.leaf_index ?? leafIndex,
+      }));
       const submitted = [];
       for (const request of requests)
         submitted.push(await client.submitMerkleTask({ ...common, ...request }, { signal }));
@@ -142,7 +149,7 @@ function checkFlags(argv: Readonly<Record<string, unknown>>): true {
 }
 
 async function sourceOf(argv: Args): Promise<TreeSource> {
-  if (argv.tree !== undefined) return { treeId: argv.tree, version: integerFlag(argv, 'tree-version') };
+  if (argv.tree !== undefined) return { tree_id: argv.tree, version: integerFlag(argv, 'tree-version') };
   const depth = argv.depth === undefined ? undefined : parseDepth(argv.depth, 'depth');
   const leaves: bigint[] = [];
   for await (const batch of (await leafFileOf({ ...argv, leaves: argv.leaves ?? '' })).values()) {
@@ -162,15 +169,16 @@ async function sourceOf(argv: Args): Promise<TreeSource> {
 async function singleRequests(argv: Args, { client, signal }: GatewayContext): Promise<MerkleTaskRequest[]> {
   if (argv.path !== undefined) {
     const { pathFromJson } = await import('../../prover/index.ts');
-    return [{ path: pathFromJson(await readJson(argv.path, 'path')) }];
+    const { leafIndex, ...path } = pathFromJson(await readJson(argv.path, 'path'));
+    return [{ path: { ...path, leaf_index: leafIndex } }];
   }
   const indices = parseIndices(argv.index ?? '', 'index');
   let source = await sourceOf(argv);
-  if (source.treeId !== undefined && source.version === undefined && indices.length > 1) {
-    const { treeId, version } = await client.getTree(source.treeId, { signal });
-    source = { treeId, version };
+  if (source.tree_id !== undefined && source.version === undefined && indices.length > 1) {
+    const { tree_id: treeId, version } = await client.getTree(source.tree_id, { signal });
+    source = { tree_id: treeId, version };
   }
-  return indices.map((leafIndex) => ({ ...source, leafIndex }));
+  return indices.map((leafIndex) => ({ ...source, leaf_index: leafIndex }));
 }
 
 /** Runs or resumes the job for `--items`. Returns the exit code. */
@@ -180,7 +188,15 @@ async function submitJob(context: GatewayContext, request: JobRequest, timeoutMs
   const deadline = timeoutMs === undefined ? undefined : AbortSignal.timeout(timerMs(timeoutMs));
   const signal = deadline === undefined ? context.signal : AbortSignal.any([context.signal, deadline]);
   const progress = terminal.progress('Proving');
-  const { total, proved, failed, root, treeId, version, resultsPath } = await proveItems(client, request, {
+  const {
+    total,
+    proved,
+    failed,
+    root,
+    tree_id: treeId,
+    version,
+    resultsPath,
+  } = await proveItems(client, request, {
     signal,
     onProgress: (job) => progress.count(job.proved, job.total, 'proofs'),
   })
@@ -212,15 +228,20 @@ async function submitInputs(circuitId: string, argv: Args, context: GatewayConte
     const path = argv[flag];
     return (path === undefined ? undefined : await readJson(path, flag)) as T;
   };
-  const common = { circuitId, circuitVersion: argv['circuit-version'], priority: argv.priority, fresh: argv.fresh };
+  const common = {
+    circuit_id: circuitId,
+    circuit_version: argv['circuit-version'],
+    priority: argv.priority,
+    fresh: argv.fresh,
+  };
   if (argv.inputs === undefined) {
     const expected = await read<ExpectedSignals | undefined>('expected-public-signals');
-    const request = { ...common, input: await read<CircuitInput>('input'), expectedPublicSignals: expected };
+    const request = { ...common, input: await read<CircuitInput>('input'), expected_public_signals: expected };
     return await collector.collectTasks([await client.submitProof(request, { signal })], [{ expected }]);
   }
   const inputs = await read<CircuitInput[]>('inputs');
   const expected = await read<ExpectedSignals[] | undefined>('expected-public-signals');
-  const batch = await client.submitProof({ ...common, inputs, expectedPublicSignals: expected }, { signal });
+  const batch = await client.submitProof({ ...common, inputs, expected_public_signals: expected }, { signal });
   const requested = inputs.map((_, i) => ({ expected: expected?.[i] }));
   return await collector.collectBatch(batch, requested);
 }

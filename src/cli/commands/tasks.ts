@@ -1,6 +1,6 @@
 /** `zkraft tasks`: the caller's tasks and batches. */
 import type { CommandModule } from 'yargs';
-import { type GatewayArgs, gatewayCommand, gatewayFlags, runWithClient, snakeCase } from '../gateway-calls.ts';
+import { type GatewayArgs, gatewayCommand, gatewayFlags, runWithClient } from '../gateway-calls.ts';
 import { JSON_OPTION, stringOption } from '../options.ts';
 import { table } from '../terminal.ts';
 import { events } from './events.ts';
@@ -19,18 +19,18 @@ const mine = gatewayCommand(
       .option('cursor', stringOption('Cursor that the previous page printed'))
       .example('$0 tasks mine --status unfinished', 'Show the progress of your batches'),
   async ({ status, circuit, limit, cursor }, { client, terminal, signal }) => {
-    const page = await client.submissions({ status, circuitId: circuit, limit, cursor, signal });
+    const page = await client.submissions({ status, circuit_id: circuit, limit, cursor, signal });
     const rows = page.submissions.map(({ progress, ...task }) => [
-      task.taskId,
+      task.task_id,
       task.status,
-      task.circuitId,
+      task.circuit_id,
       progress === undefined ? '' : `${progress.completed}/${progress.size}`,
-      task.createdAt,
+      task.created_at,
       task.code ?? '',
     ]);
-    terminal.result({ success: true, ...snakeCase(page) }, [
+    terminal.result(page, [
       ...table(['TASK', 'STATUS', 'CIRCUIT', 'PROOFS', 'SUBMITTED', 'ERROR'], rows),
-      ...(page.nextCursor === undefined ? [] : [`Next page: --cursor ${page.nextCursor}`]),
+      ...(page.next_cursor === undefined ? [] : [`Next page: --cursor ${page.next_cursor}`]),
     ]);
   },
 );
@@ -45,10 +45,10 @@ const history = gatewayCommand(
   async ({ id }, { client, terminal, signal }) => {
     const found = await client.taskHistory(id, { signal });
     terminal.result(
-      { success: true, ...snakeCase(found) },
+      found,
       table(
         ['TIME', 'EVENT', 'ATTEMPT', 'WORKER', 'ERROR'],
-        found.events.map((e) => [e.at, e.kind, String(e.attempt), e.workerId ?? '', e.error ?? '']),
+        found.events.map((e) => [e.at, e.kind, String(e.attempt), e.worker_id ?? '', e.error ?? '']),
       ),
     );
   },

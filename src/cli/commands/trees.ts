@@ -2,7 +2,7 @@
 import { rename, rm, stat, writeFile } from 'node:fs/promises';
 import { pipeline } from 'node:stream/promises';
 import type { Argv, CommandModule } from 'yargs';
-import type { LeafUpdate, Tree, TreeVersion } from '../../client/index.ts';
+import type { Batch, LeafUpdate, Tree, TreeVersion } from '../../client/index.ts';
 import { parseDurationMs, parseElement, plural, systemCodeOf, ZkraftError } from '../../common/index.ts';
 import { type GatewayArgs, gatewayCommand, gatewayFlags, integerFlag, runWithClient } from '../gateway-calls.ts';
 import { parseDepth, parseIndex, parseIndices, readJson, writeOut } from '../inputs.ts';
@@ -94,12 +94,15 @@ const create = gatewayCommand(
     const { name, kind, 'zero-value': zeroValue, 'public-leaves': publicLeaves } = argv;
     const depth = argv.depth === undefined ? undefined : parseDepth(argv.depth, 'depth');
     const transitions = {
-      proveTransitions: argv['prove-transitions'],
-      circuitVersions: argv['circuit-versions']?.split(','),
+      prove_transitions: argv['prove-transitions'],
+      circuit_versions: argv['circuit-versions']?.split(','),
     };
     printTree(
       terminal,
-      await client.createTree({ name, kind, depth, zeroValue, publicLeaves, ...transitions }, { signal }),
+      await client.createTree(
+        { name, kind, depth, zero_value: zeroValue, public_leaves: publicLeaves, ...transitions },
+        { signal },
+      ),
     );
   },
 );
@@ -109,12 +112,12 @@ const ls = gatewayCommand(
   'List your trees',
   (yargs) => gatewayFlags(yargs).options(PAGE_OPTIONS).example('$0 trees ls --limit 100', 'List up to 100 trees'),
   async ({ limit, cursor }, { client, terminal, signal }) => {
-    const { trees, nextCursor } = await client.trees({ limit, cursor, signal });
+    const { trees, next_cursor: nextCursor } = await client.trees({ limit, cursor, signal });
     terminal.result(
-      { success: true, trees: trees.map(({ raw }) => raw), next_cursor: nextCursor },
+      { success: true, trees, next_cursor: nextCursor },
       table(
         ['TREE', 'NAME', 'KIND', 'DEPTH', 'SIZE', 'VERSION', 'BYTES'],
-        trees.map((t) => [t.treeId, t.name ?? '', t.kind, t.depth, t.size, t.version, t.storageBytes].map(String)),
+        trees.map((t) => [t.tree_id, t.name ?? '', t.kind, t.depth, t.size, t.version, t.storage_bytes].map(String)),
       ),
     );
     if (nextCursor !== undefined) terminal.note(`Next page: --cursor ${nextCursor}`);
@@ -174,7 +177,7 @@ const importFile = gatewayCommand(
       });
       progress.stop();
       const later = tree.size - (options.start ?? 0) - count;
-      terminal.result({ ...tree.raw, appended, skipped }, [
+      terminal.result({ ...tree, appended, skipped }, [
         `Leaves appended: ${appended}. Already in the tree: ${skipped}.`,
         ...(later > 0 ? [`The tree has ${later} more after the file's last leaf.`] : []),
         ...treeLines(tree),
@@ -216,7 +219,7 @@ const update = gatewayCommand(
   async (argv, { client, terminal, signal }) => {
     const updates =
       argv.updates === undefined
-        ? [{ leafIndex: parseIndex(argv.index ?? '', 'index'), leaf: await readLeaf(argv.leaf, terminal, signal) }]
+        ? [{ leaf_index: parseIndex(argv.index ?? '', 'index'), leaf: await readLeaf(argv.leaf, terminal, signal) }]
         : await readUpdates(argv.updates);
     printTree(terminal, await client.updateLeaves(argv.tree, updates, changeOptions(argv, signal)));
   },
@@ -248,15 +251,15 @@ const versions = gatewayCommand(
     const number = integerFlag(argv, 'tree-version');
     if (number !== undefined) {
       const version = await client.treeVersion(argv.tree, number, { signal });
-      const updates = (version.updates ?? []).map(({ leafIndex, leaf }) => `leaf ${leafIndex} = ${leaf}`);
-      return terminal.result(version.raw, [...versionLines([version]), ...updates]);
+      const updates = (version.updates ?? []).map(({ leaf_index: leafIndex, leaf }) => `leaf ${leafIndex} = ${leaf}`);
+      return terminal.result(version, [...versionLines([version]), ...updates]);
     }
     const page = await client.treeVersions(argv.tree, { limit: argv.limit, cursor: argv.cursor, signal });
     terminal.result(
-      { success: true, versions: page.versions.map(({ raw }) => raw), next_cursor: page.nextCursor },
+      { success: true, versions: page.versions, next_cursor: page.next_cursor },
       versionLines(page.versions),
     );
-    if (page.nextCursor !== undefined) terminal.note(`Next page: --cursor ${page.nextCursor}`);
+    if (page.next_cursor !== undefined) terminal.note(`Next page: --cursor ${page.next_cursor}`);
   },
 );
 
@@ -313,7 +316,7 @@ const prove: CommandModule<object, ProveArgs> = {
       const [from, to] = [integerFlag(argv, 'from'), integerFlag(argv, 'to')];
       const timeoutMs = parseDurationMs(argv.timeout ?? '1h', 'timeout');
       const collector = new ProofCollector(context, { wait, timeoutMs, out });
-      const { treeId, version } = await client.getTree(tree, { signal });
+      const { tree_id: treeId, version } = await client.getTree(tree, { signal });
       if (argv.task === undefined) {
         if (from !== undefined && from > version) {
           const message = `--from ${from} is beyond the current version of the tree, which is ${version}; see zkraft trees versions`;
@@ -321,17 +324,17 @@ const prove: CommandModule<object, ProveArgs> = {
         }
         const toVersion = to ?? version;
         const request = {
-          treeId,
-          fromVersion: from ?? Math.max(0, toVersion - 1),
-          toVersion,
+          tree_id: treeId,
+          from_version: from ?? Math.max(0, toVersion - 1),
+          to_version: toVersion,
           priority,
-          circuitVersion,
+          circuit_version: circuitVersion,
         };
-        const { taskId } = await client.submitTransition(request, { signal });
-        return await collector.collectChain(await client.getTask(taskId, { signal }), { retries: false });
+        const { task_id: taskId } = await client.submitTransition(request, { signal });
+        return await collector.collectChain(await client.getTask<Batch>(taskId, { signal }), { retries: false });
       }
-      const chain = await client.getTask(argv.task, { signal });
-      if (chain.fromVersion !== undefined && chain.treeId === treeId)
+      const chain = await client.getTask<Batch>(argv.task, { signal });
+      if (chain.from_version !== undefined && chain.tree_id === treeId)
         return await collector.collectChain(chain, { retries: true });
       const message = `--task is not a transition chain of ${tree}; use an ID from zkraft trees prove or zkraft trees versions`;
       throw new ZkraftError('usage', message, { field: 'task' });
@@ -388,7 +391,7 @@ const root: CommandModule<object, LocationArgs> = {
         version === undefined
           ? await client.getTree(tree, { signal })
           : await client.treeVersion(tree, version, { signal });
-      await printRoot({ ...found.raw, root: found.root }, argv.out, context);
+      await printRoot(found, argv.out, context);
     });
   },
 };
@@ -408,7 +411,7 @@ const path: CommandModule<object, LocationArgs & { readonly index: string }> = {
     return runWithClient(argv, async (context) => {
       const options = { version: integerFlag(argv, 'tree-version'), signal: context.signal };
       const found = await context.client.treePath(tree, parseIndex(argv.index, 'index'), options);
-      await printPath(found.raw, argv.out, context);
+      await printPath(found, argv.out, context);
     });
   },
 };
@@ -424,7 +427,7 @@ const lookup = gatewayCommand(
   async ({ tree, leaf, out }, context) => {
     const { client, terminal, signal } = context;
     const found = await client.lookupLeaf(tree, await readLeaf(leaf, terminal, signal), { signal });
-    await printPath(found.raw, out, context);
+    await printPath(found, out, context);
   },
 );
 
@@ -510,7 +513,7 @@ export const trees: CommandModule = {
 };
 
 function changeOptions(argv: Record<keyof typeof CHANGE_OPTIONS, string | undefined>, signal: AbortSignal) {
-  return { expectedVersion: integerFlag(argv, 'expected-version'), idempotencyKey: argv['idempotency-key'], signal };
+  return { expected_version: integerFlag(argv, 'expected-version'), idempotencyKey: argv['idempotency-key'], signal };
 }
 
 /** Returns the leaf that `--leaf` gives or, without that flag, the leaf on standard input. */
@@ -535,33 +538,33 @@ async function readUpdates(file: string): Promise<LeafUpdate[]> {
     throw new ZkraftError('file_invalid', message, { field: 'updates' });
   }
   return updates.map((entry, i) => ({
-    leafIndex: entry?.leaf_index,
+    leaf_index: entry?.leaf_index,
     leaf: parseElement(entry?.leaf, `updates[${i}].leaf`, 'invalid_leaf'),
   }));
 }
 
 const rootText = (root: string | null): string => root ?? '(requires the leaves scope)';
 
-const transitionText = ({ transitionTaskId, proved }: Tree | TreeVersion): string =>
+const transitionText = ({ transition_task_id: transitionTaskId, proved }: Tree | TreeVersion): string =>
   transitionTaskId === undefined ? '' : `${transitionTaskId} (${proved ? 'proved' : 'not proved'})`;
 
 const treeLines = (tree: Tree): string[] =>
   table(undefined, [
-    ['Tree', tree.name === null ? tree.treeId : `${tree.treeId} (${tree.name})`],
-    ['Kind', `${tree.kind}, depth ${tree.depth}${tree.kind === 'fixed' ? `, zero value ${tree.zeroValue}` : ''}`],
-    ['Leaves', `${tree.size} (${tree.storageBytes} bytes stored)`],
-    ['Version', `${tree.version} (oldest retained: ${tree.oldestVersion})`],
+    ['Tree', tree.name === null ? tree.tree_id : `${tree.tree_id} (${tree.name})`],
+    ['Kind', `${tree.kind}, depth ${tree.depth}${tree.kind === 'fixed' ? `, zero value ${tree.zero_value}` : ''}`],
+    ['Leaves', `${tree.size} (${tree.storage_bytes} bytes stored)`],
+    ['Version', `${tree.version} (oldest retained: ${tree.oldest_version})`],
     ['Root', rootText(tree.root)],
-    ...(tree.proveTransitions ? [['Transition', transitionText(tree) || 'none yet']] : []),
-    ...(tree.circuitVersions ?? []).map((digest) => ['Circuit', digest]),
+    ...(tree.prove_transitions ? [['Transition', transitionText(tree) || 'none yet']] : []),
+    ...(tree.circuit_versions ?? []).map((digest) => ['Circuit', digest]),
   ]);
 
-const printTree = (terminal: Terminal, tree: Tree): void => terminal.result(tree.raw, treeLines(tree));
+const printTree = (terminal: Terminal, tree: Tree): void => terminal.result(tree, treeLines(tree));
 
 const versionLines = (list: readonly TreeVersion[]): string[] =>
   table(
     ['VERSION', 'CREATED', 'CHANGE', 'SIZE', 'ROOT', ...(list.some(transitionText) ? ['TRANSITION'] : [])],
-    list.map(({ version, createdAt, change, size, root }, i) => [
+    list.map(({ version, created_at: createdAt, change, size, root }, i) => [
       String(version),
       createdAt,
       change.type === 'create' ? change.type : `${change.type} ${change.count}`,

@@ -34,7 +34,7 @@ const add = gatewayCommand(
       .options(SETTINGS_OPTIONS)
       .example('$0 webhooks add https://example.com/hooks/zkraft', 'Deliver the events of tasks and batches'),
   async ({ endpoint, types, description }, { client, terminal, signal }) => {
-    const settings = { url: endpoint, eventTypes: eventTypesOf(types), description };
+    const settings = { url: endpoint, event_types: eventTypesOf(types), description };
     printWebhook(terminal, await client.createWebhook(settings, { signal }));
   },
 );
@@ -46,10 +46,10 @@ const ls = gatewayCommand(
   async (_argv, { client, terminal, signal }) => {
     const list = await client.webhooks({ signal });
     terminal.result(
-      { success: true, webhooks: list.map(({ raw }) => raw) },
+      { success: true, webhooks: list },
       table(
         ['WEBHOOK', 'STATE', 'URL', 'DESCRIPTION'],
-        list.map((webhook) => [webhook.webhookId, stateOf(webhook), webhook.url, webhook.description]),
+        list.map((webhook) => [webhook.webhook_id, stateOf(webhook), webhook.url, webhook.description]),
       ),
     );
   },
@@ -73,7 +73,7 @@ const update = gatewayCommand(
       .option('enabled', { type: 'boolean', describe: 'Enable the webhook; --no-enabled disables it' })
       .example('$0 webhooks update ID --no-enabled', 'Stop deliveries'),
   async ({ webhook, endpoint, types, description, enabled }, { client, terminal, signal }) => {
-    const changes = { url: endpoint, eventTypes: eventTypesOf(types), description, enabled };
+    const changes = { url: endpoint, event_types: eventTypesOf(types), description, enabled };
     printWebhook(terminal, await client.updateWebhook(webhook, changes, { signal }));
   },
 );
@@ -92,9 +92,11 @@ const test: CommandModule<object, GatewayArgs & { webhook: string }> = {
   builder: (yargs) => webhookArgument(yargs).example('$0 webhooks test ID', 'Exit with 1 if the attempt fails'),
   handler: (argv) =>
     runWithClient(argv, async (context) => {
-      const { webhookId, deliveryId } = await context.client.testWebhook(argv.webhook, { signal: context.signal });
+      const { webhook_id: webhookId, delivery_id: deliveryId } = await context.client.testWebhook(argv.webhook, {
+        signal: context.signal,
+      });
       const delivery = await firstAttempt(context, webhookId, deliveryId);
-      context.terminal.result({ ...delivery.raw, success: delivery.status === 'succeeded' }, deliveryLines([delivery]));
+      context.terminal.result({ ...delivery, success: delivery.status === 'succeeded' }, deliveryLines([delivery]));
       return delivery.status === 'succeeded' ? 0 : 1;
     }),
 };
@@ -111,10 +113,10 @@ const deliveries = gatewayCommand(
   async ({ webhook, status, limit, cursor }, { client, terminal, signal }) => {
     const page = await client.webhookDeliveries(webhook, { status, limit, cursor, signal });
     terminal.result(
-      { success: true, deliveries: page.deliveries.map(({ raw }) => raw), next_cursor: page.nextCursor },
+      { success: true, deliveries: page.deliveries, next_cursor: page.next_cursor },
       deliveryLines(page.deliveries),
     );
-    if (page.nextCursor !== undefined) terminal.note(`Next page: --cursor ${page.nextCursor}`);
+    if (page.next_cursor !== undefined) terminal.note(`Next page: --cursor ${page.next_cursor}`);
   },
 );
 
@@ -126,8 +128,8 @@ const retry = gatewayCommand(
       .positional('delivery', { type: 'string', demandOption: true, describe: 'Delivery ID' })
       .example('$0 webhooks retry ID DELIVERY', 'Queue another attempt'),
   async ({ webhook, delivery }, { client, terminal, signal }) => {
-    const { raw } = await client.retryDelivery(webhook, delivery, { signal });
-    terminal.result(raw, [`Queued delivery ${delivery}.`]);
+    const queued = await client.retryDelivery(webhook, delivery, { signal });
+    terminal.result(queued, [`Queued delivery ${delivery}.`]);
   },
 );
 
@@ -165,7 +167,7 @@ export const webhooks: CommandModule = {
 async function firstAttempt({ client, signal }: GatewayContext, webhookId: string, deliveryId: string) {
   for (const endMs = performance.now() + TEST_WAIT_MS; performance.now() < endMs; await sleep(TEST_POLL_MS)) {
     const page = await client.webhookDeliveries(webhookId, { limit: 100, signal });
-    const delivery = page.deliveries.find((entry) => entry.deliveryId === deliveryId && entry.attemptCount > 0);
+    const delivery = page.deliveries.find((entry) => entry.delivery_id === deliveryId && entry.attempt_count > 0);
     if (delivery !== undefined) return delivery;
   }
   throw new ZkraftError(
@@ -177,14 +179,14 @@ async function firstAttempt({ client, signal }: GatewayContext, webhookId: strin
 const stateOf = ({ enabled }: Webhook): string => (enabled ? 'enabled' : 'disabled');
 
 function printWebhook(terminal: Terminal, webhook: Webhook & { readonly secret?: string }): void {
-  const { secret, previousSecretExpiresAt } = webhook;
+  const { secret, previous_secret_expires_at: previousSecretExpiresAt } = webhook;
   terminal.result(
-    { ...webhook.raw, secret },
+    { ...webhook, secret },
     table(undefined, [
-      ['Webhook', webhook.webhookId],
+      ['Webhook', webhook.webhook_id],
       ['URL', webhook.url],
       ['State', stateOf(webhook)],
-      ['Events', webhook.eventTypes.join(', ')],
+      ['Events', webhook.event_types.join(', ')],
       ...(webhook.description === '' ? [] : [['Description', webhook.description]]),
       ...(secret === undefined ? [] : [['Secret', secret]]),
       ...(previousSecretExpiresAt === undefined ? [] : [['Old secret', `also signs until ${previousSecretExpiresAt}`]]),
@@ -196,9 +198,11 @@ function printWebhook(terminal: Terminal, webhook: Webhook & { readonly secret?:
 const deliveryLines = (list: readonly Delivery[]): string[] =>
   table(
     ['DELIVERY', 'CREATED', 'EVENT', 'STATUS', 'ATTEMPTS', 'LAST RESULT'],
-    list.map(({ deliveryId, createdAt, event, status, attemptCount, attempts }) => {
-      const last = attempts.at(-1);
-      const result = last === undefined ? '' : (last.error ?? `HTTP ${last.httpStatus}`);
-      return [deliveryId, createdAt, event.type, status, String(attemptCount), result];
-    }),
+    list.map(
+      ({ delivery_id: deliveryId, created_at: createdAt, event, status, attempt_count: attemptCount, attempts }) => {
+        const last = attempts.at(-1);
+        const result = last === undefined ? '' : (last.error ?? `HTTP ${last.http_status}`);
+        return [deliveryId, createdAt, event.type, status, String(attemptCount), result];
+      },
+    ),
   );

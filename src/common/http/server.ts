@@ -208,7 +208,7 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
             useDefaults: false,
             allErrors: false,
             verbose: true,
-            keywords: ['x-error-code'],
+            keywords: ['x-error-code', 'x-sdk-type'],
           },
         },
         clientErrorHandler: (error, socket) => handleSocketError(error, socket, logger),

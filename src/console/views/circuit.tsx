@@ -8,7 +8,7 @@ import { parseJson, saveFile } from '../files.ts';
 import { formatBytes, formatCount, formatMs, labelOf, shortId } from '../format.ts';
 import { ActionButton, DialogButton, Field, FileDrop, Form, TextArea } from '../forms.tsx';
 import { circuitPath, taskPath } from '../location.ts';
-import { isBuiltIn, Setup } from './circuits.tsx';
+import { Setup } from './circuits.tsx';
 import { ExternalHashField } from './tree.tsx';
 
 const SETUP_CHECKS: Readonly<Record<string, string>> = {
@@ -38,10 +38,10 @@ export function CircuitView({ circuitId }: { circuitId: string }) {
           <>
             {circuit.status === 'suspended' && (
               <Notice tone="bad" title="This version is suspended">
-                {circuit.suspendedReason}
+                {circuit.suspended_reason}
               </Notice>
             )}
-            {circuit.trustedSetup === 'single-party' && (
+            {circuit.trusted_setup === 'single-party' && (
               <Notice tone="warning" title="Development keys">
                 One party generated these keys and could forge proofs. Use keys from a ceremony in production.
               </Notice>
@@ -67,33 +67,33 @@ const Details = (circuit: Circuit) => (
     <Facts
       facts={{
         Constraints: formatCount(circuit.constraints),
-        'Proof system': `${labelOf(circuit.proofSystem)} on ${circuit.curve.toUpperCase()}`,
-        'Trusted setup': <Setup trustedSetup={circuit.trustedSetup} />,
-        'Key origin': SETUP_CHECKS[circuit.setupCheck] ?? circuit.setupCheck,
+        'Proof system': `${labelOf(circuit.proof_system)} on ${circuit.curve.toUpperCase()}`,
+        'Trusted setup': <Setup trustedSetup={circuit.trusted_setup} />,
+        'Key origin': SETUP_CHECKS[circuit.setup_check] ?? circuit.setup_check,
         Contributions: circuit.contributions,
-        Version: <Value value={circuit.circuitVersion} label="version" />,
-        'Verification key': <Value value={circuit.verificationKeyId} label="verification key digest" />,
+        Version: <Value value={circuit.circuit_version} label="version" />,
+        'Verification key': <Value value={circuit.verification_key_id} label="verification key digest" />,
       }}
     />
   </Card>
 );
 
-const Cost = ({ cost, timeoutMs }: Circuit) => (
+const Cost = ({ cost, timeout_ms: timeoutMs }: Circuit) => (
   <Card title="Cost" note={cost.measured ? 'measured with the sample input' : 'estimated from the size'}>
     <Facts
       facts={{
-        'Witness generation': formatMs(cost.witnessMs),
-        'Proving, one thread': formatMs(cost.proveMs),
-        'Key loading': formatMs(cost.loadMs),
-        'Memory for the key': formatBytes(cost.keyBytes),
-        'Memory per proof': formatBytes(cost.proofBytes),
+        'Witness generation': formatMs(cost.witness_ms),
+        'Proving, one thread': formatMs(cost.prove_ms),
+        'Key loading': formatMs(cost.load_ms),
+        'Memory for the key': formatBytes(cost.key_bytes),
+        'Memory per proof': formatBytes(cost.proof_bytes),
         'Time limit': timeoutMs && formatMs(timeoutMs),
       }}
     />
   </Card>
 );
 
-function Downloads({ circuitId, circuitVersion, files }: Circuit) {
+function Downloads({ circuit_id: circuitId, circuit_version: circuitVersion, files }: Circuit) {
   const download =
     (name: CircuitFileName, fileName: string, size = 0): Action =>
     async ({ client, signal, report }) => {
@@ -145,15 +145,15 @@ const Signals = ({ signals }: Circuit) => (
   </Card>
 );
 
-const Versions = ({ circuitId, versions }: Circuit) => (
+const Versions = ({ circuit_id: circuitId, versions }: Circuit) => (
   <Card title="Versions">
     <Table
       rows={versions}
-      keyOf={({ circuitVersion }) => circuitVersion}
+      keyOf={({ circuit_version: circuitVersion }) => circuitVersion}
       columns={[
         {
           title: 'Version',
-          cell: ({ circuitVersion, isDefault }) => (
+          cell: ({ circuit_version: circuitVersion, is_default: isDefault }) => (
             <>
               <Link href={circuitPath(circuitId, circuitVersion)}>
                 <code>{shortId(circuitVersion)}</code>
@@ -163,16 +163,16 @@ const Versions = ({ circuitId, versions }: Circuit) => (
           ),
         },
         { title: 'Status', cell: ({ status }) => <Status status={status} /> },
-        { title: 'Added', className: 'number minor', cell: ({ createdAt }) => <Time at={createdAt} /> },
+        { title: 'Added', className: 'number minor', cell: ({ created_at: createdAt }) => <Time at={createdAt} /> },
       ]}
     />
   </Card>
 );
 
 function CircuitActions(circuit: Circuit) {
-  const { circuitId, circuitType, status } = circuit;
+  const { circuit_id: circuitId, circuit_type: circuitType, status } = circuit;
   // The other built-in circuits prove changes of stored trees, and take no input from a client.
-  const takesInput = circuitType === 'merkle' || !isBuiltIn(circuit);
+  const takesInput = circuitType === 'merkle' || !circuit.built_in;
   const canSubmit = useSession().can('submit') && status === 'ready' && takesInput;
   return (
     <>
@@ -188,17 +188,17 @@ function CircuitActions(circuit: Circuit) {
   );
 }
 
-function MerkleForm({ depth, circuitVersion }: Circuit) {
+function MerkleForm({ depth, circuit_version: circuitVersion }: Circuit) {
   async function submit({ client, signal }: ActionContext, field: (name: string) => string | undefined) {
     const leaves = (field('leaves') ?? '').split(/[\s,]+/);
     const request = {
       leaves,
       depth,
-      circuitVersion,
-      leafIndex: Number(field('index')),
-      externalHash: field('externalHash'),
+      circuit_version: circuitVersion,
+      leaf_index: Number(field('index')),
+      external_hash: field('externalHash'),
     };
-    return taskPath((await client.submitMerkleTask(request, { signal })).taskId);
+    return taskPath((await client.submitMerkleTask(request, { signal })).task_id);
   }
   return (
     <Form submitLabel="Submit task" onSubmit={submit}>
@@ -216,15 +216,19 @@ function MerkleForm({ depth, circuitVersion }: Circuit) {
   );
 }
 
-function InputForm({ circuitId, circuitVersion }: Circuit) {
+function InputForm({ circuit_id: circuitId, circuit_version: circuitVersion }: Circuit) {
   const [file, setFile] = useState<File>();
   async function submit({ client, signal }: ActionContext, field: (name: string) => string | undefined) {
     const input = parseJson<CircuitInput | CircuitInput[]>(
       file ? await file.text() : (field('input') ?? ''),
       file?.name ?? 'the input',
     );
-    const request = { circuitId, circuitVersion, ...(Array.isArray(input) ? { inputs: input } : { input }) };
-    return taskPath((await client.submitProof(request, { signal })).taskId);
+    const request = {
+      circuit_id: circuitId,
+      circuit_version: circuitVersion,
+      ...(Array.isArray(input) ? { inputs: input } : { input }),
+    };
+    return taskPath((await client.submitProof(request, { signal })).task_id);
   }
   return (
     <Form submitLabel="Submit task" onSubmit={submit}>

@@ -1,14 +1,12 @@
 /** The Circuits page: the built-in circuits and those that the owner registered. */
 import { Link } from 'wouter';
-import type { Circuit, CircuitVersion } from '../../client/index.ts';
+import type { TrustedSetup } from '../../client/index.ts';
 import { useCircuits } from '../api.ts';
 import { Badge, Card, Empty, Loaded, Page, Status, Table } from '../components.tsx';
 import { formatBytes, formatCount, formatMs } from '../format.ts';
 import { circuitPath } from '../location.ts';
 
-export const isBuiltIn = ({ raw }: Circuit): boolean => raw.built_in === true;
-
-export function Setup({ trustedSetup }: Pick<CircuitVersion, 'trustedSetup'>) {
+export function Setup({ trustedSetup }: { trustedSetup: TrustedSetup }) {
   if (trustedSetup === 'ceremony') return <Badge tone="good">Ceremony</Badge>;
   return trustedSetup === 'single-party' ? (
     <Badge tone="warning">Single party</Badge>
@@ -30,13 +28,16 @@ export function CircuitsView() {
               </Empty>
             ) : (
               <Table
-                rows={circuits.toSorted((a, b) => a.circuitId.localeCompare(b.circuitId, 'en', { numeric: true }))}
-                keyOf={({ circuitId }) => circuitId}
+                rows={circuits.toSorted((a, b) => a.circuit_id.localeCompare(b.circuit_id, 'en', { numeric: true }))}
+                keyOf={({ circuit_id: circuitId }) => circuitId}
                 columns={[
-                  { title: 'Circuit', cell: ({ circuitId }) => <Link href={circuitPath(circuitId)}>{circuitId}</Link> },
+                  {
+                    title: 'Circuit',
+                    cell: ({ circuit_id: circuitId }) => <Link href={circuitPath(circuitId)}>{circuitId}</Link>,
+                  },
                   { title: 'Status', cell: ({ status }) => <Status status={status} /> },
-                  { title: 'Source', cell: (circuit) => (isBuiltIn(circuit) ? 'Built in' : 'Registered') },
-                  { title: 'Setup', cell: ({ trustedSetup }) => <Setup trustedSetup={trustedSetup} /> },
+                  { title: 'Source', cell: (circuit) => (circuit.built_in ? 'Built in' : 'Registered') },
+                  { title: 'Setup', cell: ({ trusted_setup: trustedSetup }) => <Setup trustedSetup={trustedSetup} /> },
                   { title: 'Constraints', className: 'number', cell: ({ constraints }) => formatCount(constraints) },
                   {
                     title: 'Proving key',
@@ -48,7 +49,7 @@ export function CircuitsView() {
                     className: 'number',
                     cell: ({ cost }) => (
                       <>
-                        {formatMs(cost.witnessMs + cost.proveMs)}{' '}
+                        {formatMs(cost.witness_ms + cost.prove_ms)}{' '}
                         <span className="muted">{cost.measured ? 'measured' : 'estimated'}</span>
                       </>
                     ),

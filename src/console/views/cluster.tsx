@@ -14,9 +14,9 @@ export function Cluster() {
     <Loaded reading={cluster}>
       {(status) => (
         <>
-          {status.isStale && (
+          {status.is_stale && (
             <Notice tone="warning" title="No leader is reporting">
-              {status.updatedAt && `The tables below are from ${formatTime(status.updatedAt)}. `}
+              {status.updated_at && `The tables below are from ${formatTime(status.updated_at)}. `}
               The coordinators are electing a leader, lack a majority or cannot reach the database. New tasks are
               accepted and wait.
             </Notice>
@@ -29,9 +29,9 @@ export function Cluster() {
   );
 }
 
-function Workers({ workers, workerCount }: ClusterStatus) {
+function Workers({ workers, worker_count: workerCount }: ClusterStatus) {
   const [filter, setFilter] = useState('');
-  const shown = workers.filter(({ workerId }) => workerId.includes(filter.trim())).slice(0, WORKERS_SHOWN);
+  const shown = workers.filter(({ worker_id: workerId }) => workerId.includes(filter.trim())).slice(0, WORKERS_SHOWN);
   const search = (workerCount > WORKERS_SHOWN || filter !== '') && (
     <div className="filters">
       <Field label="Worker ID" type="search" value={filter} onChange={(event) => setFilter(event.target.value)} />
@@ -47,11 +47,11 @@ function Workers({ workers, workerCount }: ClusterStatus) {
       ) : (
         <Table
           rows={shown}
-          keyOf={(worker) => worker.workerId}
+          keyOf={(worker) => worker.worker_id}
           columns={[
             {
               title: 'Worker',
-              cell: ({ workerId, host, softwareVersion }) => (
+              cell: ({ worker_id: workerId, host, software_version: softwareVersion }) => (
                 <b title={`${host}, version ${softwareVersion}`}>{workerId}</b>
               ),
             },
@@ -62,20 +62,20 @@ function Workers({ workers, workerCount }: ClusterStatus) {
               cell: ({ speed }) =>
                 speed && (
                   <>
-                    {formatMs(speed.msPerProof)} per proof <span className="muted">({speed.circuitId})</span>
+                    {formatMs(speed.ms_per_proof)} per proof <span className="muted">({speed.circuit_id})</span>
                   </>
                 ),
             },
             {
               title: 'Load',
-              cell: ({ workerId, used, slots }) => (
+              cell: ({ worker_id: workerId, used, slots }) => (
                 <span className="gauge">
                   <Bar label={`Occupied slots of ${workerId}`} total={slots} parts={{ busy: Math.min(used, slots) }} />
                   {used} / {slots}
                 </span>
               ),
             },
-            { title: 'Last minute', className: 'number', cell: (worker) => plural(worker.proofsLastMinute, 'proof') },
+            { title: 'Last minute', className: 'number', cell: (worker) => plural(worker.proofs_last_minute, 'proof') },
             { title: 'Action', className: 'number control', cell: (worker) => <WorkerAction {...worker} /> },
           ]}
         />
@@ -84,7 +84,13 @@ function Workers({ workers, workerCount }: ClusterStatus) {
   );
 }
 
-function WorkerStatus({ liveness, drained, quarantined, requested, unschedulableReason }: ClusterWorker) {
+function WorkerStatus({
+  liveness,
+  drained,
+  quarantined,
+  requested,
+  unschedulable_reason: unschedulableReason,
+}: ClusterWorker) {
   if (requested !== null) return <Badge tone="busy">{labelOf(requested)} requested</Badge>;
   if (quarantined) return <Badge tone="bad">Quarantined</Badge>;
   if (drained) return <Badge tone="warning">Drained</Badge>;
@@ -96,7 +102,7 @@ function WorkerStatus({ liveness, drained, quarantined, requested, unschedulable
   );
 }
 
-function WorkerAction({ workerId, drained, quarantined, requested }: ClusterWorker) {
+function WorkerAction({ worker_id: workerId, drained, quarantined, requested }: ClusterWorker) {
   const verb = requested === 'drain' || (requested === null && (drained || quarantined)) ? 'release' : 'drain';
   return (
     <ActionButton action={({ client, signal }) => client[`${verb}Worker`](workerId, { signal })}>
@@ -106,12 +112,12 @@ function WorkerAction({ workerId, drained, quarantined, requested }: ClusterWork
   );
 }
 
-function Members({ members, term, isStale }: ClusterStatus) {
-  function role({ isLeader, role }: ClusterMember) {
+function Members({ members, term, is_stale: isStale }: ClusterStatus) {
+  function role({ is_leader: isLeader, role }: ClusterMember) {
     if (!isLeader) return role === 'voter' ? 'Follower' : labelOf(role);
     return isStale ? 'Former leader' : <Badge tone="busy">Leader</Badge>;
   }
-  function health({ isActive }: ClusterMember) {
+  function health({ is_active: isActive }: ClusterMember) {
     if (isStale) return <Status status="unknown" />;
     return isActive ? <Status status="active" /> : <Badge tone="bad">Unreachable</Badge>;
   }
@@ -128,13 +134,15 @@ function Members({ members, term, isStale }: ClusterStatus) {
             title: 'Raft address',
             className: 'minor',
             // The single coordinator of zkraft dev does not listen for peers.
-            cell: ({ raftAddress }) => (raftAddress.endsWith(':0') ? undefined : <code>{raftAddress}</code>),
+            cell: ({ raft_address: raftAddress }) =>
+              raftAddress.endsWith(':0') ? undefined : <code>{raftAddress}</code>,
           },
           {
             title: 'Log lag',
             className: 'number',
             // A new leader does not know the log of a member that has not responded to it.
-            cell: ({ isActive, lagEntries }) => (isActive ? plural(lagEntries, 'entry', 'entries') : undefined),
+            cell: ({ is_active: isActive, lag_entries: lagEntries }) =>
+              isActive ? plural(lagEntries, 'entry', 'entries') : undefined,
           },
         ]}
       />

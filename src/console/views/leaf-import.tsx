@@ -31,7 +31,7 @@ async function prepareImport({ client, signal, report }: ActionContext, file: Fi
   const onProgress = ({ imported }: { imported: number }) =>
     report({ text: `Imported ${formatCount(imported)} of ${formatCount(count)} leaves`, fraction: imported / count });
   const appendLeavesMax = Math.min(APPEND_LEAVES.max, Math.max(APPEND_LEAVES.min, Math.ceil(count / APPENDS)));
-  async function importInto({ treeId }: Tree, start: number): Promise<void> {
+  async function importInto({ tree_id: treeId }: Tree, start: number): Promise<void> {
     onProgress({ imported: 0 });
     await client.importLeaves(treeId, readLeafFile(file, column), {
       start,
@@ -65,7 +65,7 @@ export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
   const [created, setCreated] = useState<Tree>();
   const circuits = useCircuits().data ?? [];
   const depths = circuits
-    .flatMap(({ circuitType, depth }) => (circuitType === 'merkle' && depth ? [depth] : []))
+    .flatMap(({ circuit_type: circuitType, depth }) => (circuitType === 'merkle' && depth ? [depth] : []))
     .sort((a, b) => a - b);
   const depth = depthText ?? String(depths.includes(DEFAULT_DEPTH) ? DEFAULT_DEPTH : (depths.at(-1) ?? DEFAULT_DEPTH));
 
@@ -84,7 +84,7 @@ export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
       setCreated(tree);
       throw error;
     }
-    return treePath(tree.treeId);
+    return treePath(tree.tree_id);
   }
   return (
     <Form submitLabel={created ? 'Resume import' : 'Create tree'} onSubmit={create}>

@@ -9,7 +9,7 @@ import { ActionButton, Field } from '../forms.tsx';
 import { taskPath } from '../location.ts';
 
 /** Returns whether the built-in membership circuit accepts the leaves of `tree`. */
-export const isProvable = ({ kind, zeroValue, size }: Tree): boolean =>
+export const isProvable = ({ kind, zero_value: zeroValue, size }: Tree): boolean =>
   kind === 'fixed' && zeroValue === '0' && size > 0;
 
 export function LeafPath({ tree }: { tree: Tree }) {
@@ -52,24 +52,26 @@ export function LeafPath({ tree }: { tree: Tree }) {
 
 function Path({ tree, leafIndex }: { tree: Tree; leafIndex: number }) {
   const canProve = useSession().can('submit') && isProvable(tree);
-  const { treeId } = tree;
+  const { tree_id: treeId } = tree;
   const reading = useReading(
     ['path', treeId, tree.version, leafIndex],
     (client, call) => client.treePath(treeId, leafIndex, call),
     false,
   );
   const prove =
-    ({ leafIndex, version }: TreePath): Action =>
+    ({ leaf_index: leafIndex, version }: TreePath): Action =>
     async ({ client, signal }) =>
-      taskPath((await client.submitMerkleTask({ treeId, leafIndex, version }, { signal })).taskId);
+      taskPath(
+        (await client.submitMerkleTask({ tree_id: treeId, leaf_index: leafIndex, version }, { signal })).task_id,
+      );
   return (
     <Loaded reading={reading}>
       {(path) => (
         <>
           <Drawing {...path} />
           <div className="actions">
-            {canProve && <ActionButton action={prove(path)}>Prove leaf {path.leafIndex}</ActionButton>}
-            <ActionButton icon="download" action={() => saveFile('path.json', formatJson(path.raw))}>
+            {canProve && <ActionButton action={prove(path)}>Prove leaf {path.leaf_index}</ActionButton>}
+            <ActionButton icon="download" action={() => saveFile('path.json', formatJson(path))}>
               path.json
             </ActionButton>
           </div>
@@ -82,7 +84,7 @@ function Path({ tree, leafIndex }: { tree: Tree; leafIndex: number }) {
 /** Dimensions of the drawing, in SVG units. The path runs down the line x = 0, and siblings branch off to its sides. */
 const LAYOUT = { width: 330, row: 25, box: 19, siblingX: 100 };
 
-function Drawing({ root, leaf, leafIndex, siblings, pathIndices, index }: TreePath) {
+function Drawing({ root, leaf, leaf_index: leafIndex, siblings, path_indices: pathIndices, index }: TreePath) {
   const { width, row, siblingX } = LAYOUT;
   const yOf = (level: number): number => (siblings.length - level) * row;
   const [top, bottom] = [-row / 4, yOf(0) + 1.25 * row];

@@ -14,7 +14,7 @@ const OWNERS = { all: 'All owners', own: 'My tasks' };
 export function OverviewView() {
   const { identity } = useSession();
   const [period, setPeriod] = useState('15m');
-  const [owners, setOwners] = useState(identity.isAdmin ? 'all' : 'own');
+  const [owners, setOwners] = useState(identity.is_admin ? 'all' : 'own');
   const options = { window: period as StatisticsOptions['window'], network: owners === 'all' };
   const statistics = useReading(
     ['statistics', options],
@@ -23,7 +23,7 @@ export function OverviewView() {
   );
   const actions = (
     <div className="filters">
-      {identity.isAdmin && identity.authentication === 'keys' && (
+      {identity.is_admin && identity.authentication === 'keys' && (
         <Select label="Owner" value={owners} options={OWNERS} onChange={setOwners} />
       )}
       <Select label="Period" value={period} options={WINDOWS} onChange={setPeriod} />
@@ -32,16 +32,16 @@ export function OverviewView() {
   return (
     <Page title="Overview" actions={actions}>
       <Loaded reading={statistics}>{(data) => <Charts {...data} />}</Loaded>
-      {identity.isAdmin && <Cluster />}
+      {identity.is_admin && <Cluster />}
     </Page>
   );
 }
 
-function Charts({ points, stepSeconds, queue }: Statistics) {
+function Charts({ points, step_seconds: stepSeconds, queue }: Statistics) {
   const sum = (value: (point: StatisticsPoint) => number): number =>
     points.reduce((total, point) => total + value(point), 0);
   const completed = sum((point) => point.completed);
-  const latencyMs = sum((point) => point.completed * (point.latencyMeanMs ?? 0)) / completed;
+  const latencyMs = sum((point) => point.completed * (point.latency_mean_ms ?? 0)) / completed;
   const times = points.map(({ at }) => at);
   return (
     <>
@@ -74,8 +74,8 @@ function Charts({ points, stepSeconds, queue }: Statistics) {
           format={formatMs}
           isCount
           series={[
-            { label: 'Mean', tone: 'busy', values: points.map((point) => point.latencyMeanMs) },
-            { label: 'Maximum', tone: 'neutral', values: points.map((point) => point.latencyMaxMs) },
+            { label: 'Mean', tone: 'busy', values: points.map((point) => point.latency_mean_ms) },
+            { label: 'Maximum', tone: 'neutral', values: points.map((point) => point.latency_max_ms) },
           ]}
         />
         <TimeChart

@@ -1,6 +1,14 @@
 /** Downloads of proofs, and their verification in the browser with `zkraft/verifier`. */
 import { useState } from 'react';
-import { type BatchResult, formatCalldata, type Task, type VerificationKey, ZkraftError } from '../../client/index.ts';
+import {
+  type Batch,
+  type BatchResult,
+  type CompletedTask,
+  formatCalldata,
+  type TransitionLink,
+  type VerificationKey,
+  ZkraftError,
+} from '../../client/index.ts';
 import type { ProofLike, ProofVerifier } from '../../prover/verifier/index.ts';
 import type { Action, ActionContext } from '../api.ts';
 import { Card, Notice } from '../components.tsx';
@@ -39,7 +47,7 @@ async function findDefect(
   key: VerificationKey,
   proof: ProofLike,
   signals: readonly string[],
-  link: Task['link'],
+  link: TransitionLink | undefined,
 ): Promise<string | undefined> {
   if (!(await (await loadVerifier()).verify(key, proof, signals))) {
     return 'The pairing check failed for these public signals.';
@@ -50,7 +58,15 @@ async function findDefect(
   return undefined;
 }
 
-export function Proof({ taskId, circuitId, circuitVersion, proof, publicSignals, link, calldata }: Task) {
+export function Proof({
+  task_id: taskId,
+  circuit_id: circuitId,
+  circuit_version: circuitVersion,
+  proof,
+  public_signals: publicSignals,
+  link,
+  calldata,
+}: CompletedTask) {
   const original = { proof: formatJson(proof), signals: formatJson(publicSignals) };
   const [texts, setTexts] = useState(original);
   // A verdict is shown only for the texts that were verified.
@@ -123,7 +139,7 @@ export function Proof({ taskId, circuitId, circuitVersion, proof, publicSignals,
 }
 
 /** The actions on all the proofs of a finished batch. */
-export function BatchProofs({ taskId, circuitId, size = 0 }: Task) {
+export function BatchProofs({ task_id: taskId, circuit_id: circuitId, size }: Batch) {
   const [verdict, setVerdict] = useState<Verdict>();
   async function* results({ client, signal, report }: ActionContext): AsyncGenerator<BatchResult, void> {
     for await (const result of client.batchResults(taskId, { signal })) {
@@ -139,7 +155,13 @@ export function BatchProofs({ taskId, circuitId, size = 0 }: Task) {
     // The links of a transition chain use different circuits, so look up the key of each version.
     const keys = new Map<string | undefined, VerificationKey>();
     let count = 0;
-    for await (const { link, circuitVersion, position, proof, publicSignals = [] } of results(context)) {
+    for await (const {
+      link,
+      circuit_version: circuitVersion,
+      position,
+      proof,
+      public_signals: publicSignals = [],
+    } of results(context)) {
       if (proof === undefined) continue;
       let key = keys.get(circuitVersion);
       if (key === undefined) {

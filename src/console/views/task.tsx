@@ -1,7 +1,14 @@
 /** The page of one task or batch. */
 import { useState } from 'react';
 import { Link } from 'wouter';
-import type { Task, TaskHistoryEvent, TaskStatus, TaskSummary } from '../../client/index.ts';
+import type {
+  Batch,
+  TaskHistoryEvent,
+  TaskOrBatch,
+  TaskStatus,
+  TaskSummary,
+  TransitionLink,
+} from '../../client/index.ts';
 import { FAST_POLL_MS, POLL_MS, SLOW_POLL_MS, useReading, useSession } from '../api.ts';
 import {
   Bar,
@@ -33,7 +40,7 @@ const STATUS_TONES: Readonly<Record<TaskStatus, Tone>> = {
   cancelled: 'neutral',
 };
 
-const isFinished = ({ status }: Task): boolean => ['completed', 'failed', 'cancelled'].includes(status);
+const isFinished = ({ status }: TaskOrBatch): boolean => ['completed', 'failed', 'cancelled'].includes(status);
 
 const taskLink = (taskId: string | undefined) =>
   taskId && (
@@ -45,15 +52,15 @@ const taskLink = (taskId: string | undefined) =>
 export function TaskView({ taskId }: { taskId: string }) {
   const reading = useReading(
     ['task', taskId],
-    (client, call) => client.getTask(taskId, call),
+    (client, call) => client.getTask<TaskOrBatch>(taskId, call),
     (task) => (task && isFinished(task) ? SLOW_POLL_MS : FAST_POLL_MS),
   );
   const { data } = reading;
   // The ID of an item starts like that of its batch, so name an item by its position.
-  const heading = data?.batchId
+  const heading = data?.batch_id
     ? {
         title: `Item ${data.position}`,
-        parent: { label: `Batch ${shortId(data.batchId)}`, path: taskPath(data.batchId) },
+        parent: { label: `Batch ${shortId(data.batch_id)}`, path: taskPath(data.batch_id) },
       }
     : {
         title: `${data?.size === undefined ? 'Task' : 'Batch'} ${shortId(taskId)}`,
@@ -75,7 +82,7 @@ export function TaskView({ taskId }: { taskId: string }) {
         {(task) => (
           <>
             <TaskNotice {...task} />
-            {task.counts && <BatchProgress task={task} counts={task.counts} />}
+            {task.counts && <BatchProgress task={task} />}
             <div className={task.counts ? 'stack' : 'columns'}>
               <Card title="Details">
                 <TaskFacts {...task} />
@@ -90,11 +97,11 @@ export function TaskView({ taskId }: { taskId: string }) {
   );
 }
 
-function TaskActions(task: Task) {
+function TaskActions(task: TaskOrBatch) {
   const { can } = useSession();
-  const { taskId, status, size } = task;
+  const { task_id: taskId, status, size } = task;
   if (!isFinished(task)) {
-    if (!can('cancel') || task.cancelRequestedAt !== undefined) return null;
+    if (!can('cancel') || task.cancel_requested_at !== undefined) return null;
     const title = size === undefined ? 'Cancel task' : 'Cancel batch';
     return (
       <DialogButton title={title}>
@@ -114,15 +121,15 @@ function TaskActions(task: Task) {
   return (
     <ActionButton
       isPrimary
-      action={async ({ client, signal }) => taskPath((await client.resubmitTask(taskId, { signal })).taskId)}
+      action={async ({ client, signal }) => taskPath((await client.resubmitTask(taskId, { signal })).task_id)}
     >
       Resubmit
     </ActionButton>
   );
 }
 
-function TaskNotice(task: Task) {
-  const { status, code, error, fault, waitingReason, cancelRequestedAt } = task;
+function TaskNotice(task: TaskOrBatch) {
+  const { status, code, error, fault, waiting_reason: waitingReason, cancel_requested_at: cancelRequestedAt } = task;
   if (status === 'failed') {
     const title = `${labelOf(code ?? status)}${fault ? ` (${fault} fault)` : ''}`;
     return (
@@ -142,7 +149,7 @@ function TaskNotice(task: Task) {
   );
 }
 
-const linkFacts = (link: NonNullable<Task['link']>) => ({
+const linkFacts = (link: TransitionLink) => ({
   Change:
     link.type === 'append'
       ? `Append ${plural(link.leaves.length, 'leaf', 'leaves')} at index ${formatCount(link.start)}`
@@ -151,26 +158,26 @@ const linkFacts = (link: NonNullable<Task['link']>) => ({
   'New root': <Value value={link.new_root} label="new root" />,
 });
 
-const TaskFacts = (task: Task) => (
+const TaskFacts = (task: TaskOrBatch) => (
   <Facts
     facts={{
-      ID: <Value value={task.taskId} label="ID" />,
-      Circuit: <Link href={circuitPath(task.circuitId, task.circuitVersion)}>{task.circuitId}</Link>,
-      Tree: task.treeId && (
+      ID: <Value value={task.task_id} label="ID" />,
+      Circuit: <Link href={circuitPath(task.circuit_id, task.circuit_version)}>{task.circuit_id}</Link>,
+      Tree: task.tree_id && (
         <>
-          <Link href={treePath(task.treeId)}>
-            <code>{shortId(task.treeId)}</code>
+          <Link href={treePath(task.tree_id)}>
+            <code>{shortId(task.tree_id)}</code>
           </Link>
           {task.version !== undefined && `, version ${task.version}`}
         </>
       ),
-      'Merkle root': task.merkleRoot && <Value value={task.merkleRoot} label="Merkle root" />,
+      'Merkle root': task.merkle_root && <Value value={task.merkle_root} label="Merkle root" />,
       ...(task.link && linkFacts(task.link)),
-      'Resubmitted from': taskLink(task.resubmittedFrom),
-      Worker: task.workerId,
-      Submitted: <Time at={task.createdAt} />,
-      'Time in queue': task.attempt > 1 ? undefined : formatElapsed(task.createdAt, task.startedAt),
-      Duration: formatElapsed(task.createdAt, task.completedAt),
+      'Resubmitted from': taskLink(task.resubmitted_from),
+      Worker: task.worker_id,
+      Submitted: <Time at={task.created_at} />,
+      'Time in queue': task.attempt > 1 ? undefined : formatElapsed(task.created_at, task.started_at),
+      Duration: formatElapsed(task.created_at, task.completed_at),
     }}
   />
 );
@@ -183,8 +190,8 @@ const ATTEMPT_EVENTS: Partial<Record<TaskHistoryEvent['kind'], readonly [label: 
   failed: ['failed', 'bad'],
 };
 
-function Timeline(task: Task) {
-  const { taskId, status, attempt, createdAt } = task;
+function Timeline(task: TaskOrBatch) {
+  const { task_id: taskId, status, attempt, created_at: createdAt } = task;
   const history = useReading(
     ['history', taskId, status, attempt],
     (client, call) => client.taskHistory(taskId, call),
@@ -193,9 +200,9 @@ function Timeline(task: Task) {
   return (
     <Card title="Timeline">
       <Loaded reading={history}>
-        {({ events, resubmittedAs }) => (
+        {({ events, resubmitted_as: resubmittedAs }) => (
           <ol className="timeline">
-            {events.map(({ at, kind, attempt, workerId, error }) => {
+            {events.map(({ at, kind, attempt, worker_id: workerId, error }) => {
               const [label, tone = 'neutral'] = ATTEMPT_EVENTS[kind] ?? [];
               return (
                 <li key={`${attempt} ${kind} ${at}`}>
@@ -224,8 +231,8 @@ function Timeline(task: Task) {
   );
 }
 
-function BatchProgress({ task, counts }: { task: Task; counts: NonNullable<Task['counts']> }) {
-  const { size = 0 } = task;
+function BatchProgress({ task }: { task: Batch }) {
+  const { size, counts } = task;
   const { completed, failed, cancelled } = counts;
   return (
     <Card title="Progress" note={`${formatCount(completed)} of ${formatCount(size)} proved`}>
@@ -243,7 +250,7 @@ function BatchProgress({ task, counts }: { task: Task; counts: NonNullable<Task[
   );
 }
 
-function BatchItems(task: Task) {
+function BatchItems(task: Batch) {
   const [status, setStatus] = useState('');
   const options = { '': 'All', ...Object.fromEntries(Object.keys(STATUS_TONES).map((name) => [name, labelOf(name)])) };
   const actions = (
@@ -258,27 +265,30 @@ function BatchItems(task: Task) {
   );
 }
 
-function ItemPages({ batch, status }: { batch: Task; status: TaskStatus | undefined }) {
+function ItemPages({ batch, status }: { batch: Batch; status: TaskStatus | undefined }) {
   const { cursor, pager } = usePages();
   const page = useReading(
-    ['items', batch.taskId, batch.status, status, cursor],
-    (client, call) => client.tasks({ batchId: batch.taskId, cursor, ...(status && { status }), ...call }),
+    ['items', batch.task_id, batch.status, status, cursor],
+    (client, call) => client.tasks({ batch_id: batch.task_id, cursor, ...(status && { status }), ...call }),
     isFinished(batch) ? false : POLL_MS,
   );
   return (
     <Loaded reading={page}>
-      {({ tasks, nextCursor }) => (
+      {({ tasks, next_cursor: nextCursor }) => (
         <>
           {tasks.length === 0 ? (
             <Empty icon="tasks" title="No matching items" />
           ) : (
             <Table<TaskSummary>
               rows={tasks}
-              keyOf={({ taskId }) => taskId}
+              keyOf={({ task_id: taskId }) => taskId}
               columns={[
-                { title: 'Item', cell: ({ taskId, position }) => <Link href={taskPath(taskId)}>Item {position}</Link> },
+                {
+                  title: 'Item',
+                  cell: ({ task_id: taskId, position }) => <Link href={taskPath(taskId)}>Item {position}</Link>,
+                },
                 TASK_COLUMNS.status,
-                { title: 'Worker', cell: ({ workerId }) => workerId },
+                { title: 'Worker', cell: ({ worker_id: workerId }) => workerId },
                 { title: 'Attempts', className: 'minor', cell: ({ attempt }) => attempt },
                 ...(tasks.some(({ error }) => error)
                   ? [

@@ -1,6 +1,6 @@
 /** The Tasks page: a live list of the owner's single tasks and batches. */
 import { Link, useSearchParams } from 'wouter';
-import type { Submission, SubmissionsOptions, TaskSummary } from '../../client/index.ts';
+import type { Submission, SubmissionsQuery, TaskSummary } from '../../client/index.ts';
 import { type Action, POLL_MS, useCircuits, useReading, useSession } from '../api.ts';
 import { Bar, Card, type Column, Empty, Loaded, Page, Status, Table, Time, usePages } from '../components.tsx';
 import { formatCount, formatElapsed, shortId } from '../format.ts';
@@ -22,7 +22,7 @@ export const TASK_COLUMNS = {
   duration: {
     title: 'Duration',
     className: 'number minor',
-    cell: (task) => formatElapsed(task.createdAt, task.completedAt),
+    cell: (task) => formatElapsed(task.created_at, task.completed_at),
   },
 } satisfies Record<string, Column<TaskSummary>>;
 
@@ -36,7 +36,7 @@ export function TasksView() {
   const [query] = useSearchParams();
   const status = query.get('status') ?? '';
   const circuit = query.get('circuit') ?? '';
-  const circuitIds = [circuit, ...(useCircuits().data ?? []).map(({ circuitId }) => circuitId)];
+  const circuitIds = [circuit, ...(useCircuits().data ?? []).map(({ circuit_id: circuitId }) => circuitId)];
   const circuits = { ...Object.fromEntries(['', ...circuitIds].map((id) => [id, id])), '': 'All' };
   function filter(change: object): void {
     const chosen = Object.entries({ status, circuit, ...change }).filter(([, value]) => value !== '');
@@ -59,43 +59,43 @@ export function TasksView() {
       <Card>
         <Submissions
           key={String(query)}
-          status={(status || undefined) as SubmissionsOptions['status']}
-          circuitId={circuit || undefined}
+          status={(status || undefined) as SubmissionsQuery['status']}
+          circuit_id={circuit || undefined}
         />
       </Card>
     </Page>
   );
 }
 
-function Submissions(filter: Pick<SubmissionsOptions, 'status' | 'circuitId'>) {
+function Submissions(filter: Pick<SubmissionsQuery, 'status' | 'circuit_id'>) {
   const { cursor, pager } = usePages();
   const page = useReading(
     ['submissions', filter, cursor],
     (client, call) => client.submissions({ ...filter, cursor, ...call }),
     POLL_MS,
   );
-  const isFiltered = (filter.status ?? filter.circuitId ?? cursor) !== undefined;
+  const isFiltered = (filter.status ?? filter.circuit_id ?? cursor) !== undefined;
   return (
     <Loaded reading={page}>
-      {({ submissions, nextCursor }) => (
+      {({ submissions, next_cursor: nextCursor }) => (
         <>
           {submissions.length === 0 && (isFiltered ? <Empty icon="tasks" title="No matching tasks" /> : <FirstTask />)}
           {submissions.length > 0 && (
             <Table<Submission>
               rows={submissions}
-              keyOf={({ taskId }) => taskId}
+              keyOf={({ task_id: taskId }) => taskId}
               columns={[
                 {
                   title: 'Task',
-                  cell: ({ taskId }) => (
+                  cell: ({ task_id: taskId }) => (
                     <Link href={taskPath(taskId)} title={taskId}>
                       <code>{shortId(taskId)}</code>
                     </Link>
                   ),
                 },
                 TASK_COLUMNS.status,
-                { title: 'Circuit', cell: ({ circuitId }) => circuitId },
-                { title: 'Submitted', cell: ({ createdAt }) => <Time at={createdAt} /> },
+                { title: 'Circuit', cell: ({ circuit_id: circuitId }) => circuitId },
+                { title: 'Submitted', cell: ({ created_at: createdAt }) => <Time at={createdAt} /> },
                 { title: 'Progress', className: 'wide', cell: progressOf },
                 TASK_COLUMNS.duration,
               ]}
@@ -127,7 +127,7 @@ function progressOf({ progress, error, status }: Submission) {
 }
 
 const submitExample: Action = async ({ client, signal }) =>
-  taskPath((await client.submitMerkleTask({ leaves: ['1', '2', '3'], leafIndex: 1 }, { signal })).taskId);
+  taskPath((await client.submitMerkleTask({ leaves: ['1', '2', '3'], leaf_index: 1 }, { signal })).task_id);
 
 function FirstTask() {
   const action = useSession().can('submit') && (

@@ -28,15 +28,15 @@ export function TreeView({ treeId }: { treeId: string }) {
               <Card title="Details">
                 <Facts
                   facts={{
-                    ID: <Value value={tree.treeId} label="ID" />,
+                    ID: <Value value={tree.tree_id} label="ID" />,
                     Root: tree.root ? <Value value={tree.root} label="root" /> : undefined,
                     Kind: `${tree.kind}, depth ${tree.depth}`,
-                    Leaves: `${formatCount(tree.size)}${tree.publicLeaves ? ' (public)' : ''}`,
+                    Leaves: `${formatCount(tree.size)}${tree.public_leaves ? ' (public)' : ''}`,
                     Version: tree.version,
                     'Zero value':
-                      tree.zeroValue === '0' ? undefined : <Value value={tree.zeroValue} label="zero value" />,
-                    Storage: formatBytes(tree.storageBytes),
-                    Created: <Time at={tree.createdAt} />,
+                      tree.zero_value === '0' ? undefined : <Value value={tree.zero_value} label="zero value" />,
+                    Storage: formatBytes(tree.storage_bytes),
+                    Created: <Time at={tree.created_at} />,
                   }}
                 />
               </Card>
@@ -77,10 +77,14 @@ export const ExternalHashField = () => (
 
 function TreeActions({ tree }: { tree: Tree }) {
   const { can } = useSession();
-  const { treeId } = tree;
+  const { tree_id: treeId } = tree;
   async function prove({ client, signal }: ActionContext, field: (name: string) => string | undefined) {
-    const request = { treeId, leafIndices: parseIndices(field('indices') ?? ''), externalHash: field('externalHash') };
-    return taskPath((await client.submitMerkleBatch(request, { signal })).taskId);
+    const request = {
+      tree_id: treeId,
+      leaf_indices: parseIndices(field('indices') ?? ''),
+      external_hash: field('externalHash'),
+    };
+    return taskPath((await client.submitMerkleBatch(request, { signal })).task_id);
   }
   return (
     <>
@@ -124,13 +128,13 @@ function TreeActions({ tree }: { tree: Tree }) {
 }
 
 /** Describes the change that created a version, as a link to its transition chain if it has one. */
-function describeChange({ change, transitionTaskId }: TreeVersion) {
+function describeChange({ change, transition_task_id: transitionTaskId }: TreeVersion) {
   if (change.type === 'create') return 'Created';
   const text = `${change.type === 'append' ? 'Appended' : 'Updated'} ${formatCount(change.count)}`;
   return transitionTaskId ? <Link href={taskPath(transitionTaskId)}>{text}</Link> : text;
 }
 
-function RootHistory({ treeId, version }: Tree) {
+function RootHistory({ tree_id: treeId, version }: Tree) {
   const { cursor, pager } = usePages();
   const page = useReading(
     ['versions', treeId, version, cursor],
@@ -140,7 +144,7 @@ function RootHistory({ treeId, version }: Tree) {
   return (
     <Card title="Root history">
       <Loaded reading={page}>
-        {({ versions, nextCursor }) => (
+        {({ versions, next_cursor: nextCursor }) => (
           <>
             <Table
               rows={versions}
@@ -149,7 +153,7 @@ function RootHistory({ treeId, version }: Tree) {
                 { title: 'Version', cell: (row) => <b>v{row.version}</b> },
                 { title: 'Root', cell: ({ root }) => root && <Value value={root} label="root" /> },
                 { title: 'Change', cell: describeChange },
-                { title: 'Time', className: 'number', cell: ({ createdAt }) => <Time at={createdAt} /> },
+                { title: 'Time', className: 'number', cell: ({ created_at: createdAt }) => <Time at={createdAt} /> },
               ]}
             />
             {pager(nextCursor)}

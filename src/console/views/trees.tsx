@@ -22,7 +22,7 @@ export function TreesView() {
     <Page title="Trees" actions={actions}>
       <Card>
         <Loaded reading={page}>
-          {({ trees, nextCursor }) => (
+          {({ trees, next_cursor: nextCursor }) => (
             <>
               {trees.length === 0 ? (
                 <Empty icon="trees" title={cursor ? 'No more trees' : 'No trees yet'}>
@@ -31,11 +31,13 @@ export function TreesView() {
               ) : (
                 <Table
                   rows={trees}
-                  keyOf={({ treeId }) => treeId}
+                  keyOf={({ tree_id: treeId }) => treeId}
                   columns={[
                     {
                       title: 'Tree',
-                      cell: ({ treeId, name }) => <Link href={treePath(treeId)}>{name ?? shortId(treeId)}</Link>,
+                      cell: ({ tree_id: treeId, name }) => (
+                        <Link href={treePath(treeId)}>{name ?? shortId(treeId)}</Link>
+                      ),
                     },
                     { title: 'Kind', cell: ({ kind, depth }) => `${kind}, depth ${depth}` },
                     {
@@ -48,9 +50,13 @@ export function TreesView() {
                     {
                       title: 'Storage',
                       className: 'number minor',
-                      cell: ({ storageBytes }) => formatBytes(storageBytes),
+                      cell: ({ storage_bytes: storageBytes }) => formatBytes(storageBytes),
                     },
-                    { title: 'Created', className: 'number minor', cell: ({ createdAt }) => <Time at={createdAt} /> },
+                    {
+                      title: 'Created',
+                      className: 'number minor',
+                      cell: ({ created_at: createdAt }) => <Time at={createdAt} />,
+                    },
                   ]}
                 />
               )}

@@ -58,10 +58,10 @@ const SUBMIT_ERRORS: readonly ErrorCode[] = [
 ];
 
 const SUBMIT_RESPONSES = {
-  202: { description: 'A new task was created.', ...schemas.submitResponse },
+  202: schemas.submitResponse,
   200: {
-    description: 'An identical task already exists and is returned instead of a new one. The X-Cache header is HIT.',
     ...schemas.submitResponse,
+    description: 'An identical task already exists and is returned instead of a new one. The X-Cache header is HIT.',
   },
 };
 
@@ -219,7 +219,7 @@ function addStatusRoute(api: HttpServer, deps: TaskRouteDependencies): void {
         params: schemas.taskParams,
         querystring: schemas.waitQuery,
         response: {
-          200: { description: 'The current state of the task or batch.', ...schemas.taskResponse },
+          200: schemas.taskResponse,
           ...errorResponses([...API_ERRORS, 'invalid_task_id', 'task_not_found']),
         },
       },
@@ -307,7 +307,7 @@ function addResultsRoute(api: HttpServer, deps: TaskRouteDependencies): void {
         params: schemas.taskParams,
         querystring: schemas.resultsQuery,
         response: {
-          200: { description: 'A page of results, possibly empty.', ...schemas.resultsResponse },
+          200: schemas.resultsResponse,
           ...errorResponses([...API_ERRORS, 'invalid_task_id', 'task_not_found']),
         },
       },
@@ -386,7 +386,7 @@ function addListRoute(api: HttpServer, tasks: TaskStore): void {
         tags: ['tasks'],
         querystring: schemas.listQuery,
         response: {
-          200: { description: 'A page of tasks.', ...schemas.tasksResponse },
+          200: schemas.tasksResponse,
           ...errorResponses(API_ERRORS),
         },
       },
@@ -465,8 +465,8 @@ function addControlRoutes(api: HttpServer, { tasks, batches, backlog, circuits }
         params: schemas.taskParams,
         querystring: noQuery,
         response: {
-          202: { description: 'The cancellation was recorded.', ...schemas.controlResponse },
-          200: { description: 'Cancellation had already been requested.', ...schemas.controlResponse },
+          202: { ...schemas.controlResponse, description: 'The cancellation was recorded.' },
+          200: { ...schemas.controlResponse, description: 'Cancellation had already been requested.' },
           ...errorResponses(CONTROL_ERRORS),
           409: schemas.statusConflictResponse('task_ended'),
         },
@@ -513,11 +513,11 @@ function addControlRoutes(api: HttpServer, { tasks, batches, backlog, circuits }
         params: schemas.taskParams,
         querystring: noQuery,
         response: {
-          202: { description: 'A new task was created.', ...schemas.controlResponse },
+          202: { ...schemas.controlResponse, description: 'A new task was created.' },
           200: {
+            ...schemas.controlResponse,
             description:
               'An existing task is returned, because the original was already resubmitted or an identical task exists. The X-Cache header is HIT.',
-            ...schemas.controlResponse,
           },
           ...errorResponses([
             ...CONTROL_ERRORS,
@@ -584,7 +584,7 @@ function addDeleteRoute(api: HttpServer, { tasks, batches }: TaskRouteDependenci
         params: schemas.taskParams,
         querystring: noQuery,
         response: {
-          200: { description: 'The task or batch was deleted.', ...schemas.deleteResponse },
+          200: schemas.deleteResponse,
           ...errorResponses(CONTROL_ERRORS),
           409: schemas.statusConflictResponse('task_not_finished'),
         },

@@ -1,6 +1,6 @@
 /** `zkraft usage` and `zkraft admin owners`: the usage, weights and quotas of owners, through a gateway. */
 import type { Argv, CommandModule } from 'yargs';
-import type { OwnerSettings, OwnerUsage, UsageTotals } from '../../../client/index.ts';
+import type { OwnerChanges, OwnerUsage, Usage } from '../../../client/index.ts';
 import { ZkraftError } from '../../../common/index.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../../gateway-calls.ts';
 import { JSON_OPTION, stringOption } from '../../options.ts';
@@ -14,14 +14,17 @@ const periodFlags = (yargs: Argv<object>) =>
     .option('to', stringOption('Last UTC day, as YYYY-MM-DD [default: today]'));
 
 const TOTALS_HEAD = ['PROOFS', 'FAILED', 'PROVING SECONDS'];
-const totalsCells = ({ proofs, failed, provingSeconds }: UsageTotals): string[] => [
-  String(proofs),
-  String(failed),
-  provingSeconds.toFixed(1),
-];
+const totalsCells = ({
+  proofs,
+  failed,
+  proving_seconds: provingSeconds,
+}: Omit<Usage['days'][number], 'day'>): string[] => [String(proofs), String(failed), provingSeconds.toFixed(1)];
 const mebibytes = (bytes: number): string => `${(bytes / 2 ** 20).toFixed(1)} MiB`;
 const limitText = (limit: number | null, otherwise: string): string => String(limit ?? otherwise);
-const settingsText = ({ weight, pendingProofsMax, dailyProofsMax }: OwnerSettings, otherwise: string): string =>
+const settingsText = (
+  { weight, pending_proofs_max: pendingProofsMax, daily_proofs_max: dailyProofsMax }: Required<OwnerChanges>,
+  otherwise: string,
+): string =>
   `weight ${weight}; limit on pending proofs: ${limitText(pendingProofsMax, otherwise)}; on proofs per day: ${limitText(dailyProofsMax, otherwise)}`;
 
 export const usage = gatewayCommand(
@@ -30,14 +33,14 @@ export const usage = gatewayCommand(
   (yargs) => periodFlags(yargs).example('$0 usage --from 2026-01-01 --to 2026-01-31', 'Show the usage of one month'),
   async ({ from, to }, { client, terminal, signal }) => {
     const result = await client.usage({ from, to, signal });
-    terminal.result(result.raw, [
+    terminal.result(result, [
       `Usage of ${result.owner} from ${result.from} to ${result.to} (UTC)`,
       ...table(
         ['DAY', ...TOTALS_HEAD],
         [...result.days.map((totals) => [totals.day, ...totalsCells(totals)]), ['total', ...totalsCells(result)]],
       ),
       '',
-      `Storage: ${mebibytes(result.treeBytes)} of trees, ${mebibytes(result.fileBytes)} of circuit files`,
+      `Storage: ${mebibytes(result.tree_bytes)} of trees, ${mebibytes(result.file_bytes)} of circuit files`,
       `Settings: ${settingsText(result, 'none')}`,
     ]);
   },
@@ -51,22 +54,22 @@ const ls = gatewayCommand(
     let page = await client.owners({ from, to, limit: PAGE_OWNERS, signal });
     const period = { from: page.from, to: page.to };
     const all: OwnerUsage[] = [...page.owners];
-    while (page.nextCursor !== undefined) {
-      page = await client.owners({ ...period, limit: PAGE_OWNERS, cursor: page.nextCursor, signal });
+    while (page.next_cursor !== undefined) {
+      page = await client.owners({ ...period, limit: PAGE_OWNERS, cursor: page.next_cursor, signal });
       all.push(...page.owners);
     }
-    terminal.result({ success: true, ...period, owners: all.map(({ raw }) => raw) }, [
+    terminal.result({ success: true, ...period, owners: all }, [
       `Usage from ${period.from} to ${period.to} (UTC)`,
       ...table(
         ['OWNER', 'WEIGHT', 'PENDING MAX', 'DAILY MAX', ...TOTALS_HEAD, 'TREES', 'FILES'],
         all.map((owner) => [
           owner.owner,
           String(owner.weight),
-          limitText(owner.pendingProofsMax, 'default'),
-          limitText(owner.dailyProofsMax, 'default'),
+          limitText(owner.pending_proofs_max, 'default'),
+          limitText(owner.daily_proofs_max, 'default'),
           ...totalsCells(owner),
-          mebibytes(owner.treeBytes),
-          mebibytes(owner.fileBytes),
+          mebibytes(owner.tree_bytes),
+          mebibytes(owner.file_bytes),
         ]),
       ),
     ]);
@@ -91,13 +94,13 @@ const set = gatewayCommand(
       argv[flag] === 'default' ? null : integerFlag(argv, flag);
     const changes = {
       weight: integerFlag(argv, 'weight'),
-      pendingProofsMax: limitFlag('pending-proofs-max'),
-      dailyProofsMax: limitFlag('daily-proofs-max'),
+      pending_proofs_max: limitFlag('pending-proofs-max'),
+      daily_proofs_max: limitFlag('daily-proofs-max'),
     };
     if (Object.values(changes).every((value) => value === undefined))
       throw new ZkraftError('usage', 'nothing to change; pass --weight, --pending-proofs-max or --daily-proofs-max');
     const settings = await client.updateOwner(argv.owner, changes, { signal });
-    terminal.result(settings.raw, [`${settings.owner} has ${settingsText(settings, 'default')}`]);
+    terminal.result(settings, [`${settings.owner} has ${settingsText(settings, 'default')}`]);
   },
 );
 

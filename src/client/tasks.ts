@@ -1,0 +1,258 @@
+/**
+ * The SDK's methods that submit tasks and retrieve their proofs.
+ *
+ * `waitForTask` and `batchResults` repeat long polls and tolerate gateway outages until the call times out. Retrying a
+ * submission is safe, because the gateway deduplicates identical requests. Unless the caller supplies an idempotency
+ * key, the client generates a key for requests that set `fresh` (which disables deduplication), use a stored tree
+ * (which can change between attempts) or use a registered circuit.
+ */
+import { backoffMs, formatDurationMs, isErrorCode, ZkraftError } from '../common/core.ts';
+import type {
+  BatchResult,
+  CancelledTask,
+  CompletedTask,
+  ControlResponse,
+  FailedTask,
+  ResultsPage,
+  SubmitResponse,
+  TaskCalldata,
+  TaskOrBatch,
+  TaskStatus,
+  UnfinishedTask,
+} from './api-types.ts';
+import {
+  callOptions,
+  cancelled,
+  checkShape,
+  idempotencyHeader,
+  pause,
+  type Shape,
+  type Transport,
+  timeoutSignal,
+  withQuery,
+} from './transport.ts';
+import type {
+  CallOptions,
+  CircuitBatchRequest,
+  CircuitTaskRequest,
+  MerkleBatchRequest,
+  MerkleTaskRequest,
+  ProveOptions,
+  ResultsOptions,
+  Task,
+  TaskClient,
+  WaitOptions,
+  WriteOptions,
+} from './types.ts';
+import { exactJson } from './values.ts';
+
+const POLL_MS = 20_000;
+/** Time allowed for a long poll's response in addition to the requested wait. */
+const POLL_SLACK_MS = 10_000;
+const WAIT_MS = 10 * 60_000;
+const RESULTS_MS = 60 * 60_000;
+/** Minimum interval between requests for batch results, unless the previous response contained a full page. */
+const RESULTS_INTERVAL_MS = 400;
+/** Number of batch results in a full page. This value equals the gateway's default page size. */
+const PAGE_RESULTS = 100;
+/**
+ * Delays between long polls that return almost immediately, for example because the gateway allows only very short
+ * waits.
+ */
+const IDLE_BACKOFF = { initialMs: 250, capMs: 2_000 };
+
+const IS_FINAL: Readonly<Record<TaskStatus, boolean>> = {
+  pending: false,
+  assigned: false,
+  in_progress: false,
+  completed: true,
+  failed: true,
+  cancelled: true,
+};
+const RECEIPT: Shape<SubmitResponse> = { task_id: 'string', status: Object.keys(IS_FINAL) };
+const TASK: Shape<TaskOrBatch> = { ...RECEIPT, circuit_id: 'string', attempt: 'number', created_at: 'string' };
+
+/**
+ * The error with which `prove` rejects if its task ends without a proof. `code` is the error code of the failure, or
+ * `task_cancelled`.
+ */
+export class TaskError extends ZkraftError {
+  /** The task, with its `task_id`, `error` and `fault`. */
+  readonly task: FailedTask | CancelledTask;
+
+  constructor(task: FailedTask | CancelledTask) {
+    const code = task.status === 'failed' ? task.code : 'task_cancelled';
+    const outcome = task.status === 'failed' ? `failed: ${task.error}` : 'was cancelled';
+    super(isErrorCode(code) ? code : 'internal', `task ${task.task_id} ${outcome}`);
+    this.task = task;
+  }
+}
+
+export function createTaskClient(transport: Transport): TaskClient {
+  const pathOf = (taskId: string, suffix = ''): string => `api/v1/tasks/${encodeURIComponent(taskId)}${suffix}`;
+
+  async function submit(path: string, request: object | undefined, needsKey: boolean, options: WriteOptions = {}) {
+    const headers = needsKey || options.idempotencyKey !== undefined ? idempotencyHeader(options) : {};
+    const { status, body } = await transport.send({
+      method: 'POST',
+      path,
+      body: request,
+      headers,
+      ...callOptions(options),
+    });
+    return { ...checkShape<SubmitResponse>(body, RECEIPT), created: status === 202 };
+  }
+
+  const submitMerkle = (request: MerkleTaskRequest | MerkleBatchRequest, options?: WriteOptions) =>
+    submit('api/v1/tasks/merkle', request, request.fresh === true || request.tree_id !== undefined, options);
+
+  async function submitProof(request: CircuitTaskRequest | CircuitBatchRequest, options?: WriteOptions) {
+    const body: Record<string, unknown> = { ...request };
+    for (const field of ['input', 'inputs', 'expected_public_signals']) {
+      if (body[field] !== undefined) body[field] = exactJson(body[field], field);
+    }
+    return await submit('api/v1/tasks/prove', body, true, options);
+  }
+
+  async function prove(
+    request: MerkleTaskRequest | CircuitTaskRequest,
+    options: ProveOptions = {},
+  ): Promise<CompletedTask> {
+    const field = ['leaf_indices', 'items', 'inputs'].find((name) => Reflect.get(request, name) !== undefined);
+    if (field !== undefined) {
+      const message = `${field} makes a batch, but prove returns one proof; use submitMerkleBatch or submitProof, and then batchResults`;
+      throw new ZkraftError('invalid_request', message, { field });
+    }
+    const { signal, timeoutMs = WAIT_MS } = options;
+    const endMs = performance.now() + timeoutMs;
+    const deadline = timeoutSignal(timeoutMs);
+    const call = { ...options, signal: signal === undefined ? deadline : AbortSignal.any([signal, deadline]) };
+    const submitting = 'circuit_id' in request ? submitProof(request, call) : submitMerkle(request, call);
+    const { task_id } = await submitting.catch((cause: unknown) => {
+      if (signal?.aborted || !deadline.aborted) throw cause;
+      const message = `the gateway did not accept the task within ${formatDurationMs(timeoutMs)}; check the gateway and the network, then retry`;
+      throw new ZkraftError('request_timeout', message, { cause });
+    });
+    const task = await waitForTask<Task>(task_id, options, endMs);
+    if (task.status === 'completed') return task;
+    throw new TaskError(task);
+  }
+
+  function poll<T extends TaskOrBatch>(taskId: string, waitMs: number, options: CallOptions | undefined): Promise<T> {
+    const path = pathOf(taskId, waitMs > 0 ? `?wait=${waitMs}ms` : '');
+    const timeoutMs = waitMs > 0 ? waitMs + POLL_SLACK_MS : undefined;
+    return transport.call<TaskOrBatch>({ method: 'GET', path, timeoutMs }, options, TASK) as Promise<T>;
+  }
+
+  /** `endMs` is the value of `performance.now()` at which the wait times out. */
+  async function waitForTask<T extends TaskOrBatch>(
+    taskId: string,
+    options: WaitOptions<T>,
+    endMs: number,
+  ): Promise<Exclude<T, UnfinishedTask>> {
+    const { signal, timeoutMs = WAIT_MS, onUpdate } = options;
+    const deadline = timeoutSignal(endMs - performance.now());
+    const combinedSignal = signal === undefined ? deadline : AbortSignal.any([signal, deadline]);
+    let last: T | undefined;
+    let idlePolls = 0;
+    try {
+      for (;;) {
+        const requestedMs = performance.now();
+        // The first poll does not wait, so that `onUpdate` reports the current status promptly.
+        const waitMs = last === undefined ? 0 : Math.min(POLL_MS, Math.max(1, Math.ceil(endMs - requestedMs)));
+        const task: T = await poll(taskId, waitMs, { signal: combinedSignal, retriesMax: Number.POSITIVE_INFINITY });
+        const changed =
+          last?.status !== task.status || last.attempt !== task.attempt || last.waiting_reason !== task.waiting_reason;
+        const wasImmediate = last !== undefined && performance.now() - requestedMs < IDLE_BACKOFF.initialMs;
+        last = task;
+        if (changed) onUpdate?.(task);
+        if (IS_FINAL[task.status]) return task as Exclude<T, UnfinishedTask>;
+        idlePolls = wasImmediate && !changed ? idlePolls + 1 : 0;
+        if (wasImmediate) await pause(backoffMs(idlePolls, IDLE_BACKOFF), combinedSignal);
+      }
+    } catch (thrown) {
+      if (signal?.aborted) throw cancelled(signal);
+      if (!deadline.aborted) throw thrown;
+      throw new ZkraftError(
+        'request_timeout',
+        `timed out waiting: task ${taskId} is ${last?.status ?? 'in an unknown state'} after ${formatDurationMs(timeoutMs)}; the timeout does not cancel the task, so you can wait for the task again`,
+        { cause: thrown },
+      );
+    }
+  }
+
+  async function* batchResults(taskId: string, options: ResultsOptions = {}): AsyncGenerator<BatchResult, void> {
+    const { signal, timeoutMs = RESULTS_MS, after } = options;
+    const deadline = timeoutSignal(timeoutMs);
+    const combinedSignal = signal === undefined ? deadline : AbortSignal.any([signal, deadline]);
+    let next = after;
+    for (;;) {
+      const requestedMs = performance.now();
+      const path = withQuery(pathOf(taskId, '/results'), { wait: `${POLL_MS}ms`, after: next });
+      let page: ResultsPage;
+      try {
+        page = await transport.call<ResultsPage>(
+          { method: 'GET', path, timeoutMs: POLL_MS + POLL_SLACK_MS },
+          { signal: combinedSignal, retriesMax: Number.POSITIVE_INFINITY },
+          { results: 'array' },
+        );
+      } catch (thrown) {
+        if (signal?.aborted) throw cancelled(signal);
+        if (!deadline.aborted) throw thrown;
+        throw new ZkraftError(
+          'request_timeout',
+          `not all results of batch ${taskId} arrived within ${formatDurationMs(timeoutMs)}; the timeout does not cancel the batch, so you can resume by passing the last position received as the "after" option`,
+          { cause: thrown },
+        );
+      }
+      yield* page.results;
+      if (page.next_after === undefined) return;
+      next = page.next_after;
+      // Pause so that the next request returns more results. One request per result could exceed the gateway's rate
+      // limit.
+      const remainingMs = RESULTS_INTERVAL_MS - (performance.now() - requestedMs);
+      if (remainingMs > 0 && page.results.length < PAGE_RESULTS) await pause(remainingMs, signal);
+    }
+  }
+
+  async function cancelTask(taskId: string, options: CallOptions = {}): Promise<ControlResponse> {
+    let wasRetried = false;
+    const onRetry = (): void => {
+      wasRetried = true;
+    };
+    try {
+      return await transport.call({ method: 'POST', path: pathOf(taskId, '/cancel'), onRetry }, options, RECEIPT);
+    } catch (error) {
+      // If a retried request fails with `task_ended`, check whether the task is cancelled. An earlier attempt may have
+      // succeeded even though its response was lost.
+      if (!wasRetried || !(error instanceof ZkraftError) || error.code !== 'task_ended') throw error;
+      const task = await poll(taskId, 0, options).catch(() => undefined);
+      if (task?.status !== 'cancelled') throw error;
+      return {
+        success: true,
+        task_id: task.task_id,
+        status: task.status,
+        message: 'the task is cancelled',
+        request_id: task.request_id,
+      };
+    }
+  }
+
+  return {
+    prove,
+    submitMerkleTask: submitMerkle,
+    submitMerkleBatch: submitMerkle,
+    submitProof,
+    submitTransition: (request, options) => submit('api/v1/tasks/transition', request, true, options),
+    batchResults,
+    getTask: (taskId, options) => poll(taskId, 0, options),
+    tasks: (options) => transport.query('api/v1/tasks', options, { tasks: 'array' }),
+    waitForTask: (taskId, options = {}) =>
+      waitForTask(taskId, options, performance.now() + (options.timeoutMs ?? WAIT_MS)),
+    cancelTask,
+    resubmitTask: (taskId, options) => submit(pathOf(taskId, '/resubmit'), undefined, false, options),
+    deleteTask: (taskId, options = {}) => transport.delete(pathOf(taskId), 'task_not_found', options),
+    taskCalldata: async (taskId, options) =>
+      (await transport.get<TaskCalldata>(pathOf(taskId, '/calldata'), options, { arguments: 'array' })).arguments,
+  };
+}

@@ -1,0 +1,65 @@
+/** The values that requests accept in place of JSON strings, and their validation. */
+import { parseElement, R, ZkraftError } from '../common/core.ts';
+
+/** A field element: a decimal string, a 0x-prefixed hexadecimal string or a bigint. */
+export type FieldElement = string | bigint;
+
+export type HexString = `0x${string}`;
+
+/** The value of an input signal. A `number` must be a safe integer. An object is a circom bus. */
+export type SignalValue =
+  | FieldElement
+  | number
+  | boolean
+  | ArrayLike<SignalValue>
+  | { readonly [field: string]: SignalValue };
+
+/** circom's input JSON: the value of each input signal, by name. */
+export type CircuitInput = Readonly<Record<string, SignalValue>>;
+
+const NESTING_MAX = 64;
+
+/**
+ * Converts the numbers in signal values to decimal strings. Throws for values that JSON might not represent exactly: a
+ * number that is not a safe integer, and an instance of a class, whose `toJSON` may write a number in a base other than
+ * 10. Errors never quote a value.
+ */
+export function exactJson(value: unknown, field: string, depth = 0): unknown {
+  const invalid = (reason: string) => new ZkraftError('invalid_input', `${field} ${reason}`, { field });
+  if (value === null || typeof value === 'string' || typeof value === 'boolean') return value;
+  if (typeof value === 'bigint' || Number.isSafeInteger(value)) return String(value);
+  if (typeof value === 'number') {
+    throw invalid('is a number but not a safe integer; write an integer of 2^53 or more as a string');
+  }
+  if (depth > NESTING_MAX) throw invalid(`is nested more than ${NESTING_MAX} levels deep`);
+  // Reject a Node.js buffer (the only typed array with `toJSON`), because some witness calculators read a buffer as one
+  // number instead of an array.
+  if (Array.isArray(value) || (ArrayBuffer.isView(value) && !('toJSON' in value))) {
+    return Array.from(value as unknown[], (item, i) => exactJson(item, `${field}[${i}]`, depth + 1));
+  }
+  if (typeof value !== 'object' || Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype) !== null) {
+    throw invalid('must be a string, a bigint, a number, a boolean, an array or a plain object');
+  }
+  return Object.fromEntries(
+    Object.entries(value).map(([name, item]) => [name, exactJson(item, `${field}.${name}`, depth + 1)]),
+  );
+}
+
+/**
+ * Validates leaves and formats them in hexadecimal, which is cheaper than decimal to format and to parse. `firstIndex`
+ * is the index of the first leaf in error messages.
+ */
+export function leafLines(leaves: readonly unknown[], firstIndex: number): string[] {
+  return Array.from(leaves, (leaf, i) => {
+    if (typeof leaf === 'bigint' && leaf >= 0n && leaf < R) return `0x${leaf.toString(16)}`;
+    const written = typeof leaf === 'bigint' ? String(leaf) : leaf;
+    return `0x${parseElement(written, `leaves[${firstIndex + i}]`, 'invalid_leaf').toString(16)}`;
+  });
+}
+
+export function checkInteger(value: number, field: string, min: number, max: number): void {
+  if (Number.isInteger(value) && value >= min && value <= max) return;
+  throw new ZkraftError('invalid_request', `${field} must be an integer from ${min} to ${max}, got ${value}`, {
+    field,
+  });
+}
