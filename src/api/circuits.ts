@@ -170,7 +170,8 @@ export const addBody = Type.Object(
   {
     circuit_id: Type.String({
       pattern: CIRCUIT_ID.source,
-      description: '1 to 63 characters from [A-Za-z0-9._-], starting with a letter or digit, but not with merkle-',
+      description:
+        '1 to 63 characters from [A-Za-z0-9._-], starting with a letter or digit, but not with the prefix of a built-in circuit, such as merkle-',
     }),
     files: Type.Object(
       {

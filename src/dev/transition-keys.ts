@@ -1,11 +1,11 @@
 /** Generates the keys of small transition circuits for `zkraft dev` when a tree first needs them. */
 import type { Logger } from '../common/index.ts';
-import { openDirectoryArtifacts, publishCircuit, setUpCircuit } from '../prover/index.ts';
+import { openDirectoryArtifacts, publishCircuit, setUpCircuit, transitionCircuitId } from '../prover/index.ts';
 import type { LeafChange, Store } from '../store/index.ts';
 
 /** Returns the circuit to provide. The sizes are small, because a request waits while the keys are generated. */
 const circuitFor = (type: LeafChange['type'], depth: number): string =>
-  `merkle-${type}-${depth}-${type === 'update' ? 2 : Math.min(16, 2 ** Math.ceil(depth / 2))}`;
+  transitionCircuitId(type, depth, type === 'update' ? 2 : Math.min(16, 2 ** Math.ceil(depth / 2)));
 
 export class TransitionKeys {
   readonly #dir: string;

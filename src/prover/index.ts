@@ -20,6 +20,7 @@ export {
   type BuiltInCircuit,
   builtInCircuit,
   requireBuiltInCircuit,
+  reservingFamily,
 } from './circuits/built-in.ts';
 export {
   checkLeafIndex,

@@ -1,5 +1,5 @@
 /**
- * The `circuit` task kind: a proof for any registered circuit. See docs/design/circuits.md.
+ * The `circuit` task kind: a proof for any circuit, given its input. See docs/design/circuits.md.
  *
  * A public signal is bound if the task fixes its value, either as a public input or as an expected output.
  *
@@ -20,7 +20,13 @@ import {
   ZkraftError,
 } from '../common/index.ts';
 import { type CircuitManifest, PUBLIC_SIGNALS_MAX } from '../prover/artifacts/types.ts';
-import { flattenSignals, proveSequentially, publicInputPositions, signalNameHash } from '../prover/index.ts';
+import {
+  flattenSignals,
+  proveSequentially,
+  publicInputPositions,
+  publicInputsOf,
+  signalNameHash,
+} from '../prover/index.ts';
 import type { BatchItem, CircuitInput } from '../prover/types.ts';
 import type { Fault } from './faults.ts';
 import { environmentFault, type TaskContent, type TaskOperations } from './operations.ts';
@@ -159,7 +165,7 @@ export function boundTask<Kind extends string>(
 
 /** Returns the value of each public input by position. */
 function publicInputValues(manifest: CircuitManifest, signals: EncodedSignals): Map<number, Uint8Array> {
-  const publicInputs = new Map(manifest.publicInputs?.map((input) => [input.nameHash, input]));
+  const publicInputs = new Map(publicInputsOf(manifest).map((input) => [input.nameHash, input]));
   const found = new Map<number, Uint8Array>();
   for (const { nameHash, record } of signals) {
     const input = publicInputs.get(nameHash);
@@ -236,7 +242,6 @@ function checkItem(item: BatchItem, bound: readonly BoundSignal[]): BatchItem {
 const FAULTS: Readonly<Partial<Record<ErrorCode, Fault>>> = {
   invalid_input: 'input',
   unsatisfied_constraint: 'input',
-  wrong_path: 'input',
   public_signals_mismatch: 'input',
   circuit_wasm_invalid: 'circuit',
   witness_timeout: 'circuit',

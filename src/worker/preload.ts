@@ -6,7 +6,7 @@
  */
 import { type Logger, toHex, ZkraftError } from '../common/index.ts';
 import type { CircuitRef } from '../common/rpc/index.ts';
-import { estimateCost } from '../prover/index.ts';
+import { builtInCircuit, estimateCost, merkleCircuitDepth } from '../prover/index.ts';
 import type { Prover } from '../prover/types.ts';
 import type { Circuits } from './circuits.ts';
 import { untilAborted } from './clock.ts';
@@ -57,7 +57,7 @@ async function usualCircuits({ circuitsMax, circuits, leader }: PreloadOptions):
   // The cache can hold built-in keys of another network that used the same data directory, or from before a rotation.
   const cached = circuits
     .cachedCircuits()
-    .filter(({ circuitId, manifestDigest }) => !circuitId.startsWith('merkle-') || defaults.has(toHex(manifestDigest)));
-  const all = [...cached, ...builtIn.filter(({ circuitId }) => /^merkle-\d+$/.test(circuitId))];
+    .filter(({ circuitId, manifestDigest }) => !builtInCircuit(circuitId) || defaults.has(toHex(manifestDigest)));
+  const all = [...cached, ...builtIn.filter(({ circuitId }) => merkleCircuitDepth(circuitId) !== undefined)];
   return [...new Map(all.map((circuit) => [toHex(circuit.manifestDigest), circuit])).values()].slice(0, circuitsMax);
 }

@@ -179,6 +179,14 @@ describe('zkraft prove --path and --index', () => {
     });
   }
 
+  it('zkraft prove --circuit proves an input of a built-in circuit, and lists the families for any other ID', async () => {
+    const args = (circuitId: string) => files.customArgs('--circuit', circuitId, '--input', files.pathOf('input.json'));
+    const run = await zkraft(args('merkle-4'));
+    assert.equal(run.code, 0, run.stdout + run.stderr);
+    await assertWrittenProof([files.signals[0] as string, '0']);
+    assert.match((await zkraft(args('merkle-33'))).stdout, /invalid_request.*merkle-append-DEPTH-N/s);
+  });
+
   it('zkraft prove proves the remaining leaves of a tree with a removed leaf, but not the removed leaf', async () => {
     await putMerkleKeys(files.pathOf('data/artifacts'), [8]);
     const args = files.customArgs('--leaves', files.file('removed.txt', '11\n0\n33\n'));

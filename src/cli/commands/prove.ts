@@ -48,6 +48,7 @@ interface Args extends LeafArgs {
   readonly bundle: boolean;
   readonly depth?: string;
   readonly 'external-hash'?: string;
+  readonly circuit?: string;
   readonly zkey?: string;
   readonly wasm?: string;
   readonly input?: string;
@@ -79,9 +80,10 @@ export const prove: CommandModule<object, Args> = {
       })
       .option('depth', stringOption('Tree depth [default: the smallest of 8, 16, 20, 32 that holds all leaves]'))
       .option('external-hash', stringOption('Public field element that binds the proof to one context'))
+      .option('circuit', stringOption('Built-in circuit to prove with --input, such as merkle-20'))
       .option('zkey', stringOption('Proving key of a custom BN254 Groth16 circuit'))
       .option('wasm', stringOption('Witness calculator of the custom circuit (circom 2)'))
-      .option('input', stringOption("JSON file of the custom circuit's inputs, by signal name"))
+      .option('input', stringOption("JSON file of the circuit's inputs, by signal name"))
       .option('wtns', stringOption('Witness file of the custom circuit, instead of --wasm and --input'))
       .option('allow-insecure-key', ALLOW_INSECURE_KEY_OPTION)
       .option('threads', { type: 'number', requiresArg: true, describe: 'Proving threads [default: one per CPU]' })
@@ -105,6 +107,8 @@ export const prove: CommandModule<object, Args> = {
       .conflicts('indices', ['zkey', 'wasm', 'input', 'wtns'])
       .conflicts('zkey', ['depth', 'external-hash'])
       .conflicts('wtns', ['wasm', 'input'])
+      .conflicts('circuit', ['zkey', 'wasm', 'wtns', 'depth', 'external-hash'])
+      .implies('circuit', 'input')
       .conflicts('items', ['index', 'indices', 'external-hash'])
       .conflicts('path', ['leaves', 'index', 'depth', 'zkey', 'wasm', 'input', 'wtns'])
       .implies('items', 'leaves')
@@ -119,12 +123,12 @@ export const prove: CommandModule<object, Args> = {
       }
       if (indices !== undefined) return await withTimeout(argv, context, (timed) => proveIndices(argv, indices, timed));
       if (items !== undefined) return await withTimeout(argv, context, (timed) => proveItems(argv, items, timed));
-      const isCustom = [argv.zkey, argv.wasm, argv.input, argv.wtns].some((path) => path !== undefined);
+      const hasInput = [argv.zkey, argv.wasm, argv.input, argv.wtns].some((path) => path !== undefined);
       const limits = argv.timeout === undefined ? {} : { timeoutMs: parseDurationMs(argv.timeout, 'timeout') };
       const { createProver } = await import('../../prover/index.ts');
       // Create the prover first, so that its threads start while the main thread opens the circuit.
       await using prover = await createProver(proverConfig(argv));
-      const { circuit, start } = await (isCustom ? customCircuitJob(argv) : merkleJob(argv, context));
+      const { circuit, start } = await (hasInput ? circuitProof(argv, context) : merkleProof(argv, context));
       const progress = context.terminal.progress('Proving');
       try {
         const result = await start(prover, {
@@ -193,18 +197,19 @@ async function withTimeout(
   }
 }
 
-interface Job {
+/** A circuit and the call that proves it. */
+interface PreparedProof {
   readonly circuit: CircuitArtifacts;
   readonly start: (prover: Prover, options: ProveOptions) => Promise<ProveResult>;
 }
 
-async function merkleJob(argv: Args, context: CommandContext): Promise<Job> {
-  const { checkProvableLeaf } = await import('../../prover/index.ts');
+async function merkleProof(argv: Args, context: CommandContext): Promise<PreparedProof> {
+  const { checkProvableLeaf, merkleCircuitId } = await import('../../prover/index.ts');
   const externalHash = externalHashOf(argv);
   // Validate the input before the slow key generation.
   const path = await pathOf(argv, context);
   checkProvableLeaf(path.leaf);
-  const circuit = await merkleCircuit(argv, path.siblings.length, context);
+  const circuit = await loadBuiltIn(argv, merkleCircuitId(path.siblings.length), context);
   return { circuit, start: (prover, options) => prover.proveMerkle(circuit, { path, externalHash }, options) };
 }
 
@@ -219,7 +224,7 @@ async function pathOf(argv: Args, context: CommandContext): Promise<MerklePath> 
   }
   if (argv.leaves === undefined || argv.index === undefined) {
     const message =
-      'specify --leaves with --index, --indices or --items; or --path; or --zkey with either --wasm and --input or --wtns';
+      'specify --leaves with --index, --indices or --items; or --path; or --circuit with --input; or --zkey with either --wasm and --input or --wtns';
     throw new ZkraftError('usage', message, { field: argv.leaves === undefined ? 'leaves' : 'index' });
   }
   const leafIndex = parseIndex(argv.index, 'index');
@@ -234,18 +239,18 @@ async function nonEmptyTree(argv: Args, context: CommandContext): Promise<Merkle
   });
 }
 
-/** Loads the Merkle circuit from the data directory, and generates its keys first if necessary. */
-async function merkleCircuit(
+/** Loads a built-in circuit from the data directory, and generates its keys first if necessary. */
+async function loadBuiltIn(
   argv: Args,
-  depth: number,
+  circuitId: string,
   { terminal, signal }: CommandContext,
 ): Promise<CircuitArtifacts> {
-  const { loadCircuit, merkleCircuitId, setUpCircuit } = await import('../../prover/index.ts');
+  const { loadCircuit, setUpCircuit } = await import('../../prover/index.ts');
   const artifacts = await localArtifacts(argv);
-  const progress = terminal.progress(`Keys for depth ${depth}`);
+  const progress = terminal.progress(`Keys for ${circuitId}`);
   try {
     const pinned = await setUpCircuit({
-      circuitId: merkleCircuitId(depth),
+      circuitId,
       artifacts,
       signal,
       onProgress: (stage, fraction) => progress.update(fraction, stage),
@@ -256,7 +261,24 @@ async function merkleCircuit(
   }
 }
 
-async function customCircuitJob(argv: Args): Promise<Job> {
+/** Prepares the proof of `--input` or `--wtns`, for a built-in circuit or for the circuit in `--zkey`. */
+async function circuitProof(argv: Args, context: CommandContext): Promise<PreparedProof> {
+  const { circuit: circuitId, wtns } = argv;
+  if (circuitId !== undefined) {
+    const { requireBuiltInCircuit } = await import('../../prover/index.ts');
+    // Validate the arguments before the slow key generation.
+    requireBuiltInCircuit(circuitId, 'circuit');
+    const input = await readInput(argv.input as string);
+    const circuit = await loadBuiltIn(argv, circuitId, context);
+    return { circuit, start: (prover, options) => prover.prove(circuit, input, options) };
+  }
+  const circuit = await openCustomCircuit(argv);
+  if (wtns !== undefined) return { circuit, start: (prover, options) => prover.proveWitness(circuit, wtns, options) };
+  const input = await readInput(argv.input as string);
+  return { circuit, start: (prover, options) => prover.prove(circuit, input, options) };
+}
+
+async function openCustomCircuit(argv: Args): Promise<CircuitArtifacts> {
   const { zkey, wasm, wtns, 'allow-insecure-key': allowInsecureKey } = argv;
   for (const flag of wtns === undefined ? (['zkey', 'wasm', 'input'] as const) : (['zkey'] as const)) {
     if (argv[flag] !== undefined) continue;
@@ -264,10 +286,13 @@ async function customCircuitJob(argv: Args): Promise<Job> {
     throw new ZkraftError('usage', message, { field: flag });
   }
   if (allowInsecureKey) process.stderr.write(INSECURE_KEY_WARNING);
-  const { circuitFromFiles, merkleInput, pathFromJson } = await import('../../prover/index.ts');
-  const circuit = await circuitFromFiles({ zkey: zkey as string, wasm, allowInsecureKey });
-  if (wtns !== undefined) return { circuit, start: (prover, options) => prover.proveWitness(circuit, wtns, options) };
-  const input = await readJson(argv.input as string, 'input');
+  const { circuitFromFiles } = await import('../../prover/index.ts');
+  return await circuitFromFiles({ zkey: zkey as string, wasm, allowInsecureKey });
+}
+
+async function readInput(file: string): Promise<CircuitInput> {
+  const { merkleInput, pathFromJson } = await import('../../prover/index.ts');
+  const input = await readJson(file, 'input');
   if (input === null || typeof input !== 'object' || Array.isArray(input)) {
     throw new ZkraftError('invalid_input', '--input must contain a JSON object that maps signal names to values', {
       field: 'input',
@@ -276,8 +301,7 @@ async function customCircuitJob(argv: Args): Promise<Job> {
   // The output of `zkraft trees path` stands for the signals of the Merkle circuit, as exported by `circuits export`.
   const isPath = ['success', 'leaf_index', 'siblings', 'path_indices'].every((name) => name in input);
   const path = isPath ? pathFromJson(input) : undefined;
-  const signals = path ? merkleInput({ ...path, externalHash: 0n, path }) : (input as CircuitInput);
-  return { circuit, start: (prover, options) => prover.prove(circuit, signals, options) };
+  return path ? merkleInput({ ...path, externalHash: 0n, path }) : (input as CircuitInput);
 }
 
 const writeProof = (out: string, result: ProveResult, circuit: CircuitArtifacts): Promise<string> =>
@@ -298,7 +322,7 @@ const rounded = (timings: ProveTimings): Record<string, number> =>
  */
 async function proveItems(argv: Args, file: string, context: CommandContext): Promise<number> {
   const { terminal, signal } = context;
-  const { checkLeafIndex, checkProvableLeaf, createProver } = await import('../../prover/index.ts');
+  const { checkLeafIndex, checkProvableLeaf, createProver, merkleCircuitId } = await import('../../prover/index.ts');
   const { JobDirectory, readItems } = await import('../../client/node.ts');
   const items = await readItems(file);
   const tree = await nonEmptyTree(argv, context);
@@ -313,7 +337,7 @@ async function proveItems(argv: Args, file: string, context: CommandContext): Pr
       yield { leafIndex: item.leaf_index, externalHash: item.external_hash };
     }
   }
-  const circuit = await merkleCircuit(argv, tree.depth, context);
+  const circuit = await loadBuiltIn(argv, merkleCircuitId(tree.depth), context);
   const [out, root] = [resolve(argv.out), String(tree.root)];
   const job = await JobDirectory.open(out, items, { root, key: circuit.digest });
   const resumed = job.proved;
@@ -371,7 +395,7 @@ interface Counts {
  */
 async function proveIndices(argv: Args, selection: string, context: CommandContext): Promise<number> {
   const { terminal, signal } = context;
-  const { checkProvableLeaf, createProver } = await import('../../prover/index.ts');
+  const { checkProvableLeaf, createProver, merkleCircuitId } = await import('../../prover/index.ts');
   const externalHash = externalHashOf(argv);
   const ranges = selection === 'all' ? undefined : parseRanges(selection, 'indices');
   const tree = await nonEmptyTree(argv, context);
@@ -379,7 +403,7 @@ async function proveIndices(argv: Args, selection: string, context: CommandConte
   for (const { leafIndex } of selectedItems(tree, ranges, externalHash)) {
     checkProvableLeaf(tree.leaf(leafIndex), `indices[${count++}]`);
   }
-  const circuit = await merkleCircuit(argv, tree.depth, context);
+  const circuit = await loadBuiltIn(argv, merkleCircuitId(tree.depth), context);
   const progress = terminal.progress('Proving');
   try {
     await using prover = await createProver(proverConfig(argv));

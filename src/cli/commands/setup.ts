@@ -30,10 +30,7 @@ export const setup: CommandModule<object, Args> = {
         requiresArg: true,
         describe: 'Tree depth of the inclusion circuit, or a list such as 8,16,20,32',
       })
-      .option(
-        'circuit',
-        stringOption('Built-in circuit, or a list: merkle-DEPTH, merkle-append-DEPTH-N or merkle-update-DEPTH-N'),
-      )
+      .option('circuit', stringOption('Built-in circuit or a list of them, such as merkle-20 or merkle-append-20-256'))
       .option('ptau', {
         type: 'string',
         requiresArg: true,

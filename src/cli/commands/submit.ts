@@ -46,7 +46,7 @@ export const submit: CommandModule<object, Args> = {
       .option('index', stringOption('Leaf indices to prove as separate tasks, such as 3 or 0,3,5..9'))
       .option('indices', stringOption('Up to 1000 leaf indices to prove as one batch (faster per proof)'))
       .option('items', stringOption('File of leaf_index,external_hash pairs to prove as a resumable job'))
-      .option('circuit', stringOption('ID of a registered circuit'))
+      .option('circuit', stringOption('ID of the circuit to prove with --input or --inputs'))
       .option('input', stringOption('File with the input JSON for --circuit'))
       .option('inputs', stringOption('File with a JSON array of up to 1000 inputs (one batch)'))
       .option(

@@ -171,8 +171,8 @@ const Versions = ({ circuit_id: circuitId, versions }: Circuit) => (
 
 function CircuitActions(circuit: Circuit) {
   const { circuit_id: circuitId, circuit_type: circuitType, status } = circuit;
-  // The other built-in circuits prove changes of stored trees, and take no input from a client.
-  const takesInput = circuitType === 'merkle' || !circuit.built_in;
+  // The transition circuits prove changes of stored trees, and take no input from a client.
+  const takesInput = circuitType !== 'merkle-append' && circuitType !== 'merkle-update';
   const canSubmit = useSession().can('submit') && status === 'ready' && takesInput;
   return (
     <>

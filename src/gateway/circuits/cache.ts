@@ -7,6 +7,7 @@
 import { LRUCache } from 'lru-cache';
 import { ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
+import { merkleCircuitId } from '../../prover/index.ts';
 import { type CircuitVersion, type NetworkArtifacts, statusError, type TaskRow } from '../../store/index.ts';
 
 const CACHE_TTL_MS = 1_000;
@@ -70,7 +71,7 @@ export class Circuits {
    */
   async merkle(depth: number, version?: string): Promise<PinnedCircuit> {
     try {
-      return await this.forTask(undefined, `merkle-${depth}`, version);
+      return await this.forTask(undefined, merkleCircuitId(depth), version);
     } catch (error) {
       if (version !== undefined || ZkraftError.from(error).code !== 'circuit_not_found') throw error;
       throw new ZkraftError(

@@ -5,6 +5,7 @@ import * as schemas from '../../api/circuits.ts';
 import { API_ERRORS, BODY_ERRORS, errorResponses, noQuery } from '../../api/common.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { type ErrorCode, parseDurationMs, ZkraftError } from '../../common/index.ts';
+import { reservingFamily } from '../../prover/index.ts';
 import type { NewRegistration, Registration, UploadStore } from '../../store/index.ts';
 import type { CircuitLimits } from '../options.ts';
 import { type LongPollDependencies, longPoll } from '../tasks/long-polls.ts';
@@ -20,7 +21,6 @@ export interface RegistrationRouteDependencies extends CircuitRouteDependencies,
 }
 
 const tags = ['circuits'];
-const RESERVED_ID = /^merkle-/i;
 const TIMEOUT_MS_MIN = 1_000;
 /** Interval between the database reads of a long poll. The interval starts at `min` and doubles up to `max`. */
 const POLL_MS = { min: 100, max: 2_000 };
@@ -104,8 +104,12 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
     },
     async (request, reply) => {
       const { circuit_id: circuitId, files, public_inputs: names, sample_input: sample, stage, timeout } = request.body;
-      if (RESERVED_ID.test(circuitId)) {
-        throw invalid('circuit_id', 'starts with merkle-, which is reserved for built-in circuits; choose another ID');
+      const family = reservingFamily(circuitId);
+      if (family !== undefined) {
+        throw invalid(
+          'circuit_id',
+          `is reserved for the built-in ${family} circuits; choose an ID with another prefix`,
+        );
       }
       if (files.ptau !== undefined && files.r1cs === undefined) {
         throw invalid(

@@ -11,6 +11,7 @@ import type { JsonLimits } from '../../common/http/index.ts';
 import { type ErrorCode, invariant, parseElement, ZkraftError } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
 import { PUBLIC_SIGNALS_MAX } from '../../prover/artifacts/types.ts';
+import { merkleCircuitDepth, transitionCircuit } from '../../prover/index.ts';
 import type { CircuitInput } from '../../prover/types.ts';
 import { circuitTask, type ExpectedSignals, encodeSignals } from '../../tasks/index.ts';
 import type { Circuits } from '../circuits/cache.ts';
@@ -72,8 +73,9 @@ export async function parseProveRequest(body: ProveBody, owner: string, deps: Pr
     resolve: async () => {
       const circuit = await deps.circuits.forTask(owner, body.circuit_id, body.circuit_version);
       const { manifest } = circuit;
-      if (manifest.publicInputs === undefined) {
-        const message = `${body.circuit_id} is not a registered circuit; use POST /api/v1/tasks/merkle or /api/v1/tasks/transition for a built-in circuit, or run zkraft circuits add`;
+      // The tree circuits have task kinds of their own, which also check the tree and the leaves.
+      if ((merkleCircuitDepth(circuit.circuitId) ?? transitionCircuit(circuit.circuitId)) !== undefined) {
+        const message = `${body.circuit_id} takes its input from a tree; use POST /api/v1/tasks/merkle or /api/v1/tasks/transition`;
         throw requestError('circuit_id', message);
       }
       const items = await mapItems(parsed, isBatch, ({ signals, expected }) =>

@@ -8,7 +8,13 @@ import { CIRCUIT_TASK_ERRORS } from '../../api/common.ts';
 import type { TransitionBody } from '../../api/submissions.ts';
 import { ELEMENT_BYTES, type ErrorCode, invariant, sha256, ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
-import { checkProvableShape, planTransition, splitTransition, transitionCircuit } from '../../prover/index.ts';
+import {
+  checkProvableShape,
+  planTransition,
+  splitTransition,
+  transitionCircuit,
+  transitionCircuitId,
+} from '../../prover/index.ts';
 import {
   CHAIN_LINKS_MAX,
   type LeafChange,
@@ -235,7 +241,7 @@ export class Transitions {
       }
     }
     if (usable.length > 0) return usable;
-    const example = `merkle-${type}-${depth}-${type === 'append' ? Math.min(256, 2 ** depth) : 4}`;
+    const example = transitionCircuitId(type, depth, type === 'append' ? Math.min(256, 2 ** depth) : 4);
     const message =
       listed === null
         ? `no keys are published for merkle-${type}-${depth}-N; choose a size and publish it, as in zkraft setup --circuit ${example} --publish`

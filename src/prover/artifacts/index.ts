@@ -20,6 +20,7 @@ export {
   MANIFEST_BYTES_MAX,
   parseManifest,
   publicInputPositions,
+  publicInputsOf,
 } from './manifest.ts';
 export { collectChunks, saveBlob, uniformChunks, verifyBlob, verifyChunks } from './streams.ts';
 export * from './types.ts';

@@ -6,7 +6,9 @@
  */
 import { DIGEST_HEX, ZkraftError } from '../../common/index.ts';
 import { builtInCircuit } from '../circuits/built-in.ts';
+import { signalLengths } from '../circuits/ids.ts';
 import type { PublicInput } from '../types.ts';
+import { signalNameHash } from '../witness/input.ts';
 import type { CircuitManifest, ManifestFile } from './types.ts';
 import { BLOB_BYTES_MAX, PUBLIC_SIGNALS_MAX } from './types.ts';
 
@@ -134,13 +136,23 @@ function readPublicInputs(json: unknown, signals: number): PublicInput[] {
   });
 }
 
+/** Locates a circuit's public inputs. For a built-in circuit, they follow from its ID. */
+export function publicInputsOf({ circuitId, publicInputs = [] }: CircuitManifest): readonly PublicInput[] {
+  const builtIn = builtInCircuit(circuitId);
+  if (builtIn === undefined) return publicInputs;
+  let end = builtIn.outputs?.length ?? 0;
+  return [...signalLengths(builtIn.publicInputs ?? [])].map(([name, length]) => {
+    end += length;
+    return { name, nameHash: signalNameHash(name), position: end - length, length };
+  });
+}
+
 /** Returns the positions of the public signals that are inputs. A task's input determines their values. */
 export function publicInputPositions(manifest: CircuitManifest): Set<number> {
-  if (manifest.circuitType !== 'custom') return new Set(manifest.publicSignals.keys());
   const positions = new Set<number>();
   // Visit each position once, because an untrusted calculator can declare thousands of overlapping inputs.
   let next = 0;
-  for (const { position, length } of (manifest.publicInputs ?? []).toSorted((a, b) => a.position - b.position)) {
+  for (const { position, length } of publicInputsOf(manifest).toSorted((a, b) => a.position - b.position)) {
     for (next = Math.max(next, position); next < position + length; next++) positions.add(next);
   }
   return positions;

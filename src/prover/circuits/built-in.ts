@@ -1,6 +1,7 @@
 /**
  * The table of built-in circuits. To add a family, write its template in the package's `circuits` directory, describe
- * it with a `CircuitFamily`, and list that here.
+ * it with a `CircuitFamily`, and list that here. Its IDs then cannot be used for other circuits, including those that
+ * owners have already registered.
  */
 import { ZkraftError } from '../../common/index.ts';
 import type { CircuitDefinition, CircuitFamily } from './family.ts';
@@ -31,6 +32,15 @@ export function builtInCircuit(circuitId: string): BuiltInCircuit | undefined {
     return { ...definition, circuitId, type: family.type, ...(depth === undefined ? {} : { depth }), publicSignals };
   }
   return undefined;
+}
+
+/**
+ * Returns the family whose type is the first part of this ID, in any letter case, or undefined if there is none. An owner
+ * cannot register such an ID, because it could be mistaken for a built-in circuit.
+ */
+export function reservingFamily(circuitId: string): string | undefined {
+  const id = circuitId.toLowerCase();
+  return builtInCircuit(id)?.type ?? FAMILIES.find(({ type }) => id.startsWith(`${type}-`))?.type;
 }
 
 /** Describes a circuit as `builtInCircuit` does, but throws `invalid_request`, naming `field`, for any other ID. */

@@ -33,3 +33,13 @@ export function parseCircuitId<Name extends string>(
 /** Returns the names of the elements of an array signal. */
 export const signalArray = (name: string, length: number): string[] =>
   Array.from({ length }, (_, i) => `${name}[${i}]`);
+
+/** Groups names such as `x`, `y[0]` and `y[1]` by signal, and returns the number of values of each signal in order. */
+export function signalLengths(names: readonly string[]): Map<string, number> {
+  const lengths = new Map<string, number>();
+  for (const name of names) {
+    const signal = name.replace(/\[.*/, '');
+    lengths.set(signal, (lengths.get(signal) ?? 0) + 1);
+  }
+  return lengths;
+}

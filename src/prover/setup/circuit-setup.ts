@@ -18,6 +18,7 @@ import {
   type PinnedCircuit,
 } from '../artifacts/index.ts';
 import { builtInCircuit, requireBuiltInCircuit } from '../circuits/built-in.ts';
+import { signalLengths } from '../circuits/ids.ts';
 import { encodeWireNames, wireNamesOf } from '../circuits/wire-names.ts';
 import { parseR1cs, type VerificationKey } from '../formats/index.ts';
 import { type KernelModule, selectKernels } from '../kernels/index.ts';
@@ -259,7 +260,7 @@ async function checkFilesExist({ blobs }: ArtifactStore, { circuitId, manifest }
 /** Returns the circom source of a built-in circuit. Throws `invalid_request` for any other ID. */
 export function builtInSource(circuitId: string): CircomSource {
   const { file, main, poseidonInputs, publicInputs = [] } = requireBuiltInCircuit(circuitId, 'circuitId');
-  const names = [...new Set(publicInputs.map((name) => name.replace(/\[.*/, '')))];
+  const names = [...signalLengths(publicInputs).keys()];
   const visibility = names.length > 0 ? ` {public [${names.join(', ')}]}` : '';
   return {
     text: `pragma circom 2.1.6;\ninclude "${basename(file)}";\ncomponent main${visibility} = ${main};\n`,

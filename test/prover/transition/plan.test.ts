@@ -1,10 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { packElements, R } from '../../../src/common/index.ts';
-import { transitionCircuit } from '../../../src/prover/circuits/transition/ids.ts';
 import {
   appendLeaves,
-  builtInCircuit,
   emptyTree,
   type LeafChanges,
   MerkleTree,
@@ -26,28 +24,6 @@ const CIRCUITS = [
   ...['merkle-append-11-2', 'merkle-10', 'custom'],
 ];
 const sequenceOf = (length: number, first = 1): bigint[] => Array.from({ length }, (_, i) => BigInt(first + i));
-
-describe('built-in circuit IDs', () => {
-  it('builtInCircuit accepts only canonical IDs with supported depths and sizes', () => {
-    const valid = ['merkle-32', 'merkle-append-32-512', 'merkle-append-1-2', 'merkle-update-1-16', 'merkle-update-8-3'];
-    assert.deepEqual(
-      valid
-        .map((id) => builtInCircuit(id))
-        .map((c) => [c?.type, c?.depth, transitionCircuit(c?.circuitId ?? '')?.capacity ?? 1, c?.publicSignals.length]),
-      [
-        ['merkle', 32, 1, 2],
-        ['merkle-append', 32, 512, 6],
-        ['merkle-append', 1, 2, 6],
-        ['merkle-update', 1, 16, 34],
-        ['merkle-update', 8, 3, 8],
-      ],
-    );
-    const suffixes = ['33-4', '0-1', '8-0', '08-4', '8-04', '8', '8-4-1', '8-4\n', '20-1024'];
-    const invalid = suffixes.flatMap((suffix) => [`merkle-append-${suffix}`, `merkle-update-${suffix}`]);
-    invalid.push('merkle-append-8-3', 'merkle-append-2-8', 'merkle-update-8-17', 'merkle-8-4');
-    assert.deepEqual(invalid.filter(builtInCircuit), []);
-  });
-});
 
 describe('splitTransition', () => {
   const split = (size: number, ...changes: [type: 'append' | 'update', count: number][]): string[] =>

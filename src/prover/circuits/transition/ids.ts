@@ -47,5 +47,5 @@ export function transitionCircuit(circuitId: string): TransitionCircuit | undefi
 }
 
 /** Returns the ID of a transition circuit, without checking the limits of its family. */
-export const transitionCircuitId = (type: TransitionCircuit['type'], depth: number, capacity: number | 'N'): string =>
+export const transitionCircuitId = (type: TransitionCircuit['type'], depth: number, capacity: number): string =>
   `${(type === 'append' ? APPEND_IDS : UPDATE_IDS).type}-${depth}-${capacity}`;
