@@ -2,7 +2,7 @@
  * The process that submits the tasks of `bench cluster`. It runs nothing else, because other work on its event loop
  * would be measured as gateway latency.
  */
-import { disconnect, readConfig, serveRequests } from '../harness/ipc-process.ts';
+import { disconnect, readConfig, serveRequests } from '../harness/child.ts';
 import type { ClientsConfig, ClientsRequest } from './load.ts';
 import { Submitter } from './submitter.ts';
 

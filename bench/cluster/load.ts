@@ -5,7 +5,7 @@
  */
 import { join } from 'node:path';
 import { setNiceness } from '../../src/dev/cluster/index.ts';
-import { IpcProcess } from '../harness/ipc-process.ts';
+import { IpcProcess } from '../harness/child.ts';
 import type { Statement } from './statements.ts';
 import type { SubmitConfig, SubmitFigures } from './submitter.ts';
 

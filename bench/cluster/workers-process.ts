@@ -6,7 +6,7 @@ import { VERSION } from '../../src/common/index.ts';
 import { createLogger } from '../../src/common/logging/index.ts';
 import { type CircuitArtifacts, loadCircuit, openDirectoryArtifacts } from '../../src/prover/index.ts';
 import { startWorker, type Worker } from '../../src/worker/index.ts';
-import { disconnect, notify, readConfig, serveRequests } from '../harness/ipc-process.ts';
+import { disconnect, notify, readConfig, serveRequests } from '../harness/child.ts';
 import type { WorkersConfig, WorkersRequest } from './load.ts';
 import { PrecomputedProver } from './precomputed-prover.ts';
 

@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { type Client, createClient } from '../../src/client/index.ts';
 import { ELEMENT_BYTES, ZkraftError } from '../../src/common/index.ts';
 import type { BenchDatabase, DiskBytes } from '../cluster/database.ts';
-import type { ClusterBenchContext } from '../cluster/index.ts';
+import type { ClusterBenchContext } from '../cluster/throughput.ts';
 import { type BenchCluster, withProvingCluster } from '../cluster/launch.ts';
 import { usageOf } from '../cluster/usage.ts';
 import { runMeasured } from '../harness/external-process.ts';

@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import type { ClusterReport } from '../../bench/cluster/index.ts';
+import type { ClusterReport } from '../../bench/cluster/throughput.ts';
 import { zkraft } from '../support/cli.ts';
 
 describe('zkraft bench cluster', () => {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { type FailoverReport, failoverReportLines } from '../../bench/failover/index.ts';
+import { type FailoverReport, failoverReportLines } from '../../bench/cluster/failover.ts';
 import { zkraft } from '../support/cli.ts';
 
 it('zkraft bench failover injects faults that stop proving until an election, and the cluster recovers', async (t) => {

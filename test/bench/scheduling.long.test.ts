@@ -1,7 +1,7 @@
 /** Runs the benchmarks of the scheduler at a small size. The tests check the reports, not the speed. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { type FairnessReport, fairnessReportLines } from '../../bench/fairness/index.ts';
+import { type FairnessReport, fairnessReportLines } from '../../bench/cluster/fairness.ts';
 import { zkraft } from '../support/cli.ts';
 
 async function bench<Report>(...args: string[]): Promise<Report> {

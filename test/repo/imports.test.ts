@@ -26,10 +26,10 @@ const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
 /** Modules that other subsystems may import, in addition to each subsystem's index.ts. */
 const ENTRY_POINTS = new Set([
   'bench/circuits/index.ts',
-  'bench/cluster/index.ts',
-  'bench/fairness/index.ts',
+  'bench/cluster/throughput.ts',
+  'bench/cluster/fairness.ts',
   'bench/trees/index.ts',
-  'bench/failover/index.ts',
+  'bench/cluster/failover.ts',
   'src/client/node.ts',
   'src/common/logging/index.ts',
   'src/common/rpc/index.ts',

@@ -187,7 +187,7 @@ async function runCircuits(argv: Args, terminal: Terminal, signal: AbortSignal):
 
 async function runCluster(argv: Args, terminal: Terminal, signal: AbortSignal): Promise<number> {
   const { clusterReportLines, parseClusterBenchOptions, runClusterBench } = await import(
-    '../../../bench/cluster/index.ts'
+    '../../../bench/cluster/throughput.ts'
   );
   const options = parseClusterBenchOptions(argv);
   return await runAndReport(argv, terminal, clusterReportLines, (onProgress) =>
@@ -196,7 +196,7 @@ async function runCluster(argv: Args, terminal: Terminal, signal: AbortSignal): 
 }
 
 async function runFailover(argv: Args, terminal: Terminal, signal: AbortSignal): Promise<number> {
-  const { failoverReportLines, parseRuns, runFailoverBench } = await import('../../../bench/failover/index.ts');
+  const { failoverReportLines, parseRuns, runFailoverBench } = await import('../../../bench/cluster/failover.ts');
   const runs = parseRuns(argv.runs);
   return await runAndReport(argv, terminal, failoverReportLines, (onProgress) =>
     runFailoverBench(runs, { main: cliCommand(), signal, onProgress }),
@@ -204,7 +204,7 @@ async function runFailover(argv: Args, terminal: Terminal, signal: AbortSignal):
 }
 
 async function runFairness(argv: Args, terminal: Terminal, signal: AbortSignal): Promise<number> {
-  const { fairnessReportLines, runFairnessBench } = await import('../../../bench/fairness/index.ts');
+  const { fairnessReportLines, runFairnessBench } = await import('../../../bench/cluster/fairness.ts');
   return await runAndReport(argv, terminal, fairnessReportLines, (onProgress) =>
     runFairnessBench(argv, { main: cliCommand(), signal, onProgress }),
   );
