@@ -1,11 +1,76 @@
 /**
- * Entry point of the prover benchmarks. The `circuits/`, `raft/`, `cluster/`, `network/` and `trees/` directories have
- * separate entry points.
+ * The registry of benchmarks. Every CLI process loads this module, so a benchmark's own code is imported only when the
+ * benchmark runs. See README.md.
  */
-export type { BenchReport, BenchResult } from './harness/report.ts';
+import { type Benchmark, benchmark } from './harness/benchmark.ts';
+import { OPTIONS } from './options.ts';
+
+export type { Benchmark } from './harness/benchmark.ts';
+export type { Report } from './harness/report.ts';
 export { reportHtml } from './harness/report-html.ts';
-export { duration, reportLines } from './harness/report-text.ts';
-export { type BenchFlags, parseBenchOptions } from './options.ts';
-export { gpuBenchFlags } from './prover/gpu/defaults.ts';
-export { BENCHES } from './registry.ts';
-export { runBenches } from './run.ts';
+export { reportLines } from './harness/report-text.ts';
+
+const prover = () => import('./prover/index.ts');
+
+export const BENCHMARKS: readonly Benchmark[] = [
+  benchmark({
+    name: 'circuits',
+    summary: 'Compare whole commands and warm proofs with snarkjs and rapidsnark',
+    options: OPTIONS.circuits,
+    load: async () => (await import('./circuits/index.ts')).circuits,
+  }),
+  benchmark({
+    name: 'prove',
+    summary: 'Compare one Merkle proof with snarkjs',
+    options: OPTIONS.prove,
+    load: async () => (await prover()).prove,
+  }),
+  benchmark({
+    name: 'batch',
+    summary: 'Compare a batch of Merkle proofs with snarkjs',
+    options: OPTIONS.batch,
+    load: async () => (await prover()).batch,
+  }),
+  benchmark({
+    name: 'append',
+    summary: 'Compare proofs of appended leaves with snarkjs',
+    options: OPTIONS.append,
+    load: async () => (await prover()).append,
+  }),
+  benchmark({
+    name: 'verify',
+    summary: 'Compare single and batch verification with snarkjs',
+    options: OPTIONS.verify,
+    load: async () => (await prover()).verify,
+  }),
+  benchmark({
+    name: 'hash',
+    summary: 'Compare Poseidon hashing with circomlibjs',
+    options: OPTIONS.kernel,
+    load: async () => (await prover()).hash,
+  }),
+  benchmark({
+    name: 'field',
+    summary: 'Compare field and curve arithmetic with wasmcurves',
+    options: OPTIONS.kernel,
+    load: async () => (await prover()).field,
+  }),
+  benchmark({
+    name: 'gpu',
+    summary: 'Compare the WebGPU backend with the WebAssembly backend',
+    options: OPTIONS.gpu,
+    load: async () => (await prover()).gpu,
+  }),
+  benchmark({
+    name: 'trees',
+    summary: 'Measure imports, reads, updates and proofs of stored trees',
+    options: OPTIONS.trees,
+    load: async () => (await import('./trees/index.ts')).trees,
+  }),
+  benchmark({
+    name: 'cluster',
+    summary: 'Measure the throughput, failover and fairness of a local cluster',
+    options: OPTIONS.cluster,
+    load: async () => (await import('./cluster/index.ts')).cluster,
+  }),
+];

@@ -1,131 +1,139 @@
-/** Validates the flags of `zkraft bench`. */
+/** The flags of each benchmark. */
 import { availableParallelism } from 'node:os';
-import { ZkraftError } from '../src/common/index.ts';
-import { KERNEL_CHOICES, type KernelChoice } from '../src/prover/index.ts';
-import { BENCHES, type BenchName } from './registry.ts';
+import {
+  ascending,
+  count,
+  existingFile,
+  list,
+  names,
+  type Option,
+  option,
+  optional,
+  text,
+  usage,
+  type ValuesOf,
+} from './harness/flags.ts';
 
-/** Unparsed flag values. */
-export interface BenchFlags {
-  readonly depth?: string | undefined;
-  readonly threads?: string | undefined;
-  readonly batch?: string | undefined;
-  readonly trees?: string | undefined;
-  readonly kernel?: string | undefined;
-  readonly runs?: string | undefined;
-  readonly launches?: string | undefined;
-  readonly node?: string | undefined;
-}
+export const CIRCUIT_NAMES = [
+  'merkle-20',
+  'semaphore-20',
+  'sha256',
+  'dense-16',
+  'dense-17',
+  'dense-18',
+  'dense-19',
+  'dense-20',
+] as const;
+export const CIRCUIT_MEASURES = ['first', 'repeat', 'warm'] as const;
 
-export interface BenchOptions {
-  /** Benchmarks to run, in the order in which `BENCHES` lists them. */
-  readonly names: readonly BenchName[];
-  readonly depth: number;
-  readonly threads: number;
-  /** Number of proofs per batch, or of leaves per proof for `bench append`. */
-  readonly batch: number;
-  /** Tree sizes for `bench gpu`, as base-2 logarithms of the leaf count. */
-  readonly trees: readonly number[];
-  /** Kernel tier that zkraft uses for proving. */
-  readonly kernel: KernelChoice;
-  /** Samples per contender each time its process is launched. Undefined selects each benchmark's default. */
-  readonly runs: number | undefined;
-  readonly launches: number;
-  /** Paths of Node executables. The benchmarks run once per executable, and each run produces a report. */
-  readonly nodes: readonly string[];
-}
-
-/** Default depth of the Merkle tree (`--depth`). */
-const DEPTH = 20;
-export const DEPTH_MAX = 32;
-/** Maximum for `--threads`, equal to the prover's thread limit. */
+/** The prover's thread limit. */
 const THREADS_MAX = 64;
-/**
- * Default number of times that each contender process is started. With three launches, one process with an unfavourable
- * memory layout does not determine the median.
- */
-const LAUNCHES = 3;
-const COUNT_MAX = 1_000;
-const BATCH = 256;
-const TREES = '16,18,20,22,24';
-const TREES_MAX = 24;
+const WORKERS_MAX = 64;
+const LOG_LEAVES_MAX = 24;
+const ROWS_MAX = 10_000_000;
+const smallCount = count(1_000);
+const treeDepth = count(32, 'invalid_depth');
 
-/** Parses the benchmark name and flags. Throws `invalid_depth` for a bad `--depth`, and `usage` for other errors. */
-export function parseBenchOptions(name: string, flags: BenchFlags): BenchOptions {
-  const names = namesOf(name);
-  return {
-    names,
-    depth: parseCount('depth', flags.depth, DEPTH_MAX, 'invalid_depth') ?? DEPTH,
-    threads: parseThreads(flags.threads),
-    batch: parseCount('batch', flags.batch, COUNT_MAX) ?? BATCH,
-    trees: (flags.trees ?? TREES).split(',').map((text) => parseCount('trees', text, TREES_MAX) as number),
-    kernel: kernelOf(flags.kernel),
-    runs: parseRuns(flags.runs),
-    launches: parseCount('launches', flags.launches, COUNT_MAX) ?? LAUNCHES,
-    nodes: nodesOf(flags.node),
-  };
-}
+const threads: Option<number> = {
+  describe: 'Threads for each prover [default: all cores]',
+  parse: (value, flag) =>
+    value === undefined ? Math.min(THREADS_MAX, availableParallelism()) : count(THREADS_MAX)(value, flag),
+};
 
-export const parseThreads = (text: string | undefined): number =>
-  parseCount('threads', text, THREADS_MAX) ?? Math.min(THREADS_MAX, availableParallelism());
+const sampling = (runs: number) => ({
+  runs: option('Samples per process', runs, smallCount),
+  // With three launches, one process with an unfavourable memory layout does not determine the median.
+  launches: option('Fresh processes in which each side runs', 3, smallCount),
+  node: optional('Comma-separated Node.js executables to measure [default: the current one]', list(text)),
+});
 
-export const parseRuns = (text: string | undefined): number | undefined => parseCount('runs', text, COUNT_MAX);
+const merkle = { depth: option('Depth of the Merkle circuit, 1 to 32', 20, treeDepth), threads };
+const proving = { ...merkle, kernel: option('WebAssembly kernel: auto, fma2, fma4 or int2', 'auto', text) };
 
-function namesOf(name: string): readonly BenchName[] {
-  const all = Object.keys(BENCHES) as BenchName[];
-  if (name === 'all') return all.filter((known) => !BENCHES[known].needsGpu && !BENCHES[known].circuitId);
-  const found = all.find((known) => known === name);
-  if (found) return [found];
-  throw new ZkraftError(
-    'usage',
-    `unknown benchmark ${name}; choose one of ${all.join(', ')}, all, circuits, cluster or trees`,
-    {
-      field: 'name',
-    },
-  );
-}
+const ownCircuit = (input: string) => ({
+  zkey: optional('Proving key of your own circuit', existingFile),
+  wasm: optional('Witness calculator of your own circuit', existingFile),
+  input: optional(input, existingFile),
+  'cache-dir': optional('Directory for the built-in circuits [default: bench in the data directory]', text),
+});
 
-function kernelOf(text = 'auto'): KernelChoice {
-  const found = KERNEL_CHOICES.find((choice) => choice === text);
-  if (found) return found;
-  throw new ZkraftError('usage', `--kernel must be one of ${KERNEL_CHOICES.join(', ')}; received ${text}`, {
-    field: 'kernel',
-  });
-}
+export const OPTIONS = {
+  circuits: {
+    circuits: optional(
+      'List of merkle-20, semaphore-20, sha256 and dense-16 to dense-20 [default: the first four, unless --zkey is set]',
+      names(CIRCUIT_NAMES),
+    ),
+    ...ownCircuit('JSON input for your own circuit'),
+    measures: option('Timings to take', CIRCUIT_MEASURES, names(CIRCUIT_MEASURES)),
+    contenders: option('JavaScript provers to measure', 'zkraft,snarkjs', names(['zkraft', 'snarkjs'])),
+    rapidsnark: optional('Also measure the rapidsnark executable at this path', existingFile),
+    runs: option('Samples per prover', 3, smallCount),
+    threads,
+    node: optional('Node.js executable to measure [default: the current one]', text),
+  },
+  prove: { ...proving, ...sampling(5) },
+  batch: { ...proving, batch: option('Proofs per batch', 256, smallCount), ...sampling(2) },
+  append: { ...proving, batch: option('Leaves per proof, a power of two', 256, smallCount), ...sampling(2) },
+  verify: {
+    ...merkle,
+    measures: option('Kinds of verification to time', 'single,batch', names(['single', 'batch'])),
+    ...sampling(10),
+  },
+  kernel: sampling(10),
+  gpu: {
+    ...proving,
+    ...sampling(3),
+    depth: optional('Depth of the Merkle circuit [default: 20; on a software adapter, 2]', treeDepth),
+    batch: optional('Largest batch of proofs [default: 256; on a software adapter, 16]', smallCount),
+    trees: optional(
+      'Tree sizes, as log2 of the leaf count [default: 16,18,20,22,24; on a software adapter, 12]',
+      list(count(LOG_LEAVES_MAX)),
+    ),
+    runs: optional('Samples per process [default: 3; on a software adapter, 2]', smallCount),
+    launches: optional('Fresh processes in which each side runs [default: 3; on a software adapter, 1]', smallCount),
+  },
+  trees: {
+    sizes: option('Tree sizes, as log2 of the leaf count', '10,15,20', ascending(LOG_LEAVES_MAX)),
+    depth: optional('Depth of the trees [default: 20, or the largest size if that is greater]', treeDepth),
+    measures: option(
+      'Measures to take besides the import',
+      'local,path,update,task,queue',
+      names(['local', 'path', 'update', 'task', 'queue']),
+    ),
+    batch: option('Proofs in the queue measure', 200, smallCount),
+    runs: option('Repetitions of each measure', 3, smallCount),
+    threads,
+  },
+  cluster: {
+    measures: option(
+      'List of throughput, failover, fairness and proving',
+      'throughput',
+      names(['throughput', 'failover', 'fairness', 'proving']),
+    ),
+    seconds: optional('Duration of each step [default: throughput 15, fairness 60]', count(600)),
+    workers: option('throughput: numbers of workers', '1,8,64', ascending(WORKERS_MAX)),
+    rate: optional('throughput: tasks/s in the latency steps [default: half the peak rate]', count(100_000)),
+    history: optional('throughput: numbers of stored tasks to test with, such as 1000,5000', ascending(ROWS_MAX)),
+    tasks: optional(
+      'throughput: tasks in an extra long run that records memory use; fairness: size of each backlog [default: 20000]',
+      count(ROWS_MAX),
+    ),
+    runs: optional('Samples [default: failover 10, fairness 5, proving 3]', smallCount),
+    threads,
+    batch: option('proving: proofs per batch', 100, smallCount),
+    ...ownCircuit('JSON array of at least --batch inputs for your own circuit'),
+  },
+};
 
-function nodesOf(text: string | undefined): readonly string[] {
-  if (text === undefined) return [process.execPath];
-  const paths = text.split(',').map((path) => path.trim());
-  if (paths.every((path) => path !== '')) return paths;
-  throw new ZkraftError('usage', '--node must be a comma-separated list of paths to Node executables', {
-    field: 'node',
-  });
-}
+/** The parsed flags of one benchmark. */
+export type Options<Name extends keyof typeof OPTIONS> = ValuesOf<(typeof OPTIONS)[Name]>;
 
-export function parseCount(
-  flag: string,
-  text: string | undefined,
-  max: number,
-  code: 'usage' | 'invalid_depth' = 'usage',
-): number | undefined {
-  if (text === undefined) return undefined;
-  const value = /^[1-9]\d{0,7}$/.test(text) ? Number(text) : 0;
-  if (value >= 1 && value <= max) return value;
-  throw new ZkraftError(code, `--${flag} must be an integer from 1 to ${max}; received ${text}`, { field: flag });
-}
+export type OwnCircuit = Readonly<Record<'zkey' | 'wasm' | 'input', string>>;
 
-export const usage = (flag: string, reason: string): ZkraftError =>
-  new ZkraftError('usage', `--${flag} ${reason}`, { field: flag });
-
-/** Parses a comma-separated list of names, and returns the names in the order of `allowed`. */
-export function parseNames<Name extends string>(
-  flag: string,
-  text: string | undefined,
-  allowed: readonly Name[],
-  defaults = allowed,
-): readonly Name[] {
-  if (text === undefined) return defaults;
-  const names = new Set(text.split(',').map((name) => name.trim()));
-  const selected = allowed.filter((name) => names.has(name));
-  if (selected.length === names.size) return selected;
-  throw usage(flag, `must be a comma-separated list of ${allowed.join(', ')}; received ${text}`);
+/** Returns the paths in `--zkey`, `--wasm` and `--input`, if any. Throws `usage` if only some of them are set. */
+export function ownCircuitOf({ zkey, wasm, input }: Partial<OwnCircuit>): OwnCircuit | undefined {
+  if (zkey && wasm && input) return { zkey, wasm, input };
+  if (!(zkey || wasm || input)) return undefined;
+  const missing = zkey ? (wasm ? 'input' : 'wasm') : 'zkey';
+  throw usage(missing, 'is missing; --zkey, --wasm and --input must be used together');
 }

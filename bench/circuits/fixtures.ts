@@ -17,6 +17,7 @@ import {
   singlePartySetup,
 } from '../../src/prover/index.ts';
 import { runMeasured } from '../harness/external-process.ts';
+import type { CIRCUIT_NAMES } from '../options.ts';
 import { snarkjsCli } from '../prover/snarkjs-curve.ts';
 import { type CircuitPaths, pathsIn } from './files.ts';
 import { downloadSemaphore } from './semaphore.ts';
@@ -108,7 +109,9 @@ component main = Dense(${2 ** (bits - 10)});
   };
 }
 
-const BUILT_IN = {
+export type CircuitName = (typeof CIRCUIT_NAMES)[number];
+
+const BUILT_IN: Readonly<Record<CircuitName, BuiltInCircuit>> = {
   'merkle-20': merkle,
   'semaphore-20': semaphore,
   sha256: sha256Circuit,
@@ -118,8 +121,6 @@ const BUILT_IN = {
   'dense-19': dense(19),
   'dense-20': dense(20),
 };
-export type CircuitName = keyof typeof BUILT_IN;
-export const CIRCUIT_NAMES = Object.keys(BUILT_IN) as readonly CircuitName[];
 
 async function compileAndSetUp(source: CircomSource, directory: string, context: FixtureContext): Promise<void> {
   const { signal, onStage } = context;

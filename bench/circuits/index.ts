@@ -3,11 +3,8 @@
  * calls. It also times proof generation in a process that is already running.
  */
 import { createReadStream } from 'node:fs';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { finished } from 'node:stream/promises';
-import { ZkraftError } from '../../src/common/index.ts';
 import {
   COEFFICIENT_BYTES,
   openFile,
@@ -16,57 +13,57 @@ import {
   viewOf,
   type ZkeyFile,
 } from '../../src/prover/formats/index.ts';
+import { type BenchContext, partOf } from '../harness/benchmark.ts';
 import { runMeasured } from '../harness/external-process.ts';
-import { describeMachine } from '../harness/machine.ts';
+import type { Findings, Result } from '../harness/report.ts';
+import { comparisonText } from '../harness/statistics.ts';
+import { CIRCUIT_NAMES, type Options, ownCircuitOf } from '../options.ts';
 import { pathsIn } from './files.ts';
 import { builtInCircuit, deriveFiles } from './fixtures.ts';
-import { type MeasureContext, measureCircuit } from './measure.ts';
-import type { CircuitsOptions } from './options.ts';
-import { type CircuitResult, type CircuitsReport, circuitResult } from './report.ts';
+import { measureCircuit } from './measure.ts';
+import { circuitResult, RAPIDSNARK_NOTE } from './report.ts';
 
-export { parseCircuitsOptions } from './options.ts';
-export { circuitsReportLines } from './report.ts';
+const DEFAULT_CIRCUITS = CIRCUIT_NAMES.slice(0, 4);
 
-export interface CircuitsContext extends Omit<MeasureContext, 'workDir'> {
-  /** Directory in which the files of the built-in circuits are kept between runs. */
-  readonly cacheDir: string;
-  /** Called after each circuit with the results so far. */
-  readonly onReport?: (report: CircuitsReport) => Promise<void>;
+/** Measures each circuit, and saves the findings after each. */
+export async function circuits(options: Options<'circuits'>, context: BenchContext): Promise<Findings> {
+  const { measures, threads, runs, node: executable = process.execPath } = options;
+  const { signal, workDir } = context;
+  const cacheDir = options['cache-dir'] ?? join(context.dataDir, 'bench');
+  const own = ownCircuitOf(options);
+  const sources = own ? [...(options.circuits ?? []), own] : (options.circuits ?? DEFAULT_CIRCUITS);
+  const node = (await runMeasured(executable, ['--print', 'process.versions.node'], signal)).stdout.trim();
+  const results: Result[] = [];
+  for (const [i, source] of sources.entries()) {
+    const isBuiltIn = typeof source === 'string';
+    const circuit = isBuiltIn ? source : basename(source.zkey, '.zkey');
+    const onProgress = (fraction: number, stage: string): void =>
+      partOf(context, i, sources.length).onProgress(fraction, `${circuit}: ${stage}`);
+    const preparation = { signal, onStage: (stage: string) => onProgress(0, stage) };
+    const paths = isBuiltIn ? await builtInCircuit(source, cacheDir, preparation) : { ...pathsIn(workDir), ...source };
+    const zkey = openZkey(openFile(paths.zkey, 'zkey'));
+    const run = { circuit, constraints: countConstraints(zkey), zkey_bytes: zkey.file.length, threads, runs };
+    if (!isBuiltIn) await deriveFiles(paths, preparation);
+    // Read the whole key into the page cache. Otherwise, only the first prover would wait for the disk.
+    await finished(createReadStream(paths.zkey, { signal, highWaterMark: 2 ** 20 }).resume());
+    const samples = await measureCircuit(paths, options, { ...context, onProgress });
+    results.push(...measures.map((measure) => circuitResult(run, measure, samples)));
+    await context.save(circuitFindings(node, results));
+  }
+  return circuitFindings(node, results);
 }
 
-/** Measures each circuit. Aborting `context.signal` kills the provers, and the promise rejects with `cancelled`. */
-export async function runCircuitsBench(options: CircuitsOptions, context: CircuitsContext): Promise<CircuitsReport> {
-  const { circuits, measures, threads, runs } = options;
-  const { signal, cacheDir } = context;
-  const workDir = await mkdtemp(join(tmpdir(), 'zkraft-bench-'));
-  try {
-    const node = (await runMeasured(options.node, ['--print', 'process.versions.node'], signal)).stdout.trim();
-    const results: CircuitResult[] = [];
-    const report = { machine: describeMachine(), node, threads, runs, results };
-    for (const [i, source] of circuits.entries()) {
-      const isBuiltIn = typeof source === 'string';
-      const circuit = isBuiltIn ? source : basename(source.zkey, '.zkey');
-      const onProgress = (fraction: number, stage: string): void =>
-        context.onProgress((i + fraction) / circuits.length, `${circuit}: ${stage}`);
-      const preparation = { signal, onStage: (stage: string) => onProgress(0, stage) };
-      const paths = isBuiltIn
-        ? await builtInCircuit(source, cacheDir, preparation)
-        : { ...pathsIn(workDir), ...source };
-      const zkey = openZkey(openFile(paths.zkey, 'zkey'));
-      const size = { circuit, constraints: countConstraints(zkey), zkey_bytes: zkey.file.length };
-      if (!isBuiltIn) await deriveFiles(paths, preparation);
-      // Read the whole key into the page cache. Otherwise, only the first prover would wait for the disk.
-      await finished(createReadStream(paths.zkey, { signal, highWaterMark: 2 ** 20 }).resume());
-      const samples = await measureCircuit(paths, options, { ...context, workDir, onProgress });
-      results.push(circuitResult(size, measures, samples));
-      await context.onReport?.(report);
-    }
-    return report;
-  } catch (error) {
-    throw signal.aborted ? new ZkraftError('cancelled', 'the benchmark was cancelled') : error;
-  } finally {
-    await rm(workDir, { recursive: true, force: true });
-  }
+function circuitFindings(node: string, results: readonly Result[]): Findings {
+  const { title, rows } = results[0] as Result;
+  return {
+    node,
+    headline: { subject: title, figure: comparisonText(rows) },
+    results,
+    notes: [
+      "A ratio is a prover's median divided by zkraft's. Calls include witness generation; warm proofs exclude it.",
+      ...(rows.some(({ name }) => name === 'rapidsnark') ? [RAPIDSNARK_NOTE] : []),
+    ],
+  };
 }
 
 /**

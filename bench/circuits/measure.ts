@@ -2,28 +2,23 @@
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { VERSION, ZkraftError } from '../../src/common/index.ts';
-import type { Sample } from '../harness/contender.ts';
-import { ContenderChild } from '../harness/contender-child.ts';
+import type { BenchContext } from '../harness/benchmark.ts';
 import { runMeasured } from '../harness/external-process.ts';
+import type { Sample } from '../harness/statistics.ts';
+import { CIRCUIT_MEASURES, type Options } from '../options.ts';
+import { type RunningContender, startContender } from '../prover/compare.ts';
 import { loadSnarkjs, snarkjsCli, snarkjsFile, versionOf } from '../prover/snarkjs-curve.ts';
 import type { CircuitPaths } from './files.ts';
-import type { CircuitsOptions } from './options.ts';
-import { MEASURES, type Measure, type ProofSample, type ProverName } from './report.ts';
-import { type Claim, warmProofs } from './warm.ts';
+import { MEASURE_TITLES, type Measure, type ProofSample, type ProverName } from './report.ts';
+import type { Claim } from './warm.ts';
 
-export interface MeasureContext {
-  /** The arguments that make Node run the `zkraft` command. */
-  readonly cliArgs: readonly string[];
-  /** Temporary directory for proofs and zkraft's cache. */
-  readonly workDir: string;
-  readonly signal: AbortSignal;
-  readonly onProgress: (fraction: number, stage: string) => void;
-}
+type CircuitsOptions = Options<'circuits'>;
+type MeasureContext = Pick<BenchContext, 'main' | 'workDir' | 'signal' | 'onProgress'>;
 
 /** One way of running one prover. Each round of the benchmark takes one sample from every step. */
 interface Step {
   readonly prover: ProverName;
-  readonly measures: readonly Measure[];
+  readonly measures: readonly [Measure, ...Measure[]];
   sample(round: number): Promise<Omit<ProofSample, 'prover' | 'measures'> & Claim>;
   close?(): Promise<void>;
 }
@@ -57,7 +52,7 @@ export async function measureCircuit(
       for (const { prover, measures, sample } of steps) {
         context.onProgress(
           samples.length / (runs * steps.length),
-          `run ${round + 1} of ${runs}, ${prover} (${measures.join(', ')})`,
+          `${MEASURE_TITLES[measures[0]].toLowerCase()} with ${prover}, run ${round + 1} of ${runs}`,
         );
         samples.push({ prover, measures, ...(await sample(round)) });
       }
@@ -72,8 +67,8 @@ export async function measureCircuit(
 
 /** Returns the steps that time a whole process. */
 function commandSteps(paths: CircuitPaths, options: CircuitsOptions, context: MeasureContext): Step[] {
-  const { node, threads, rapidsnark, contenders } = options;
-  const { workDir, cliArgs, signal } = context;
+  const { node = process.execPath, threads, rapidsnark, contenders } = options;
+  const { workDir, main, signal } = context;
   const [out, dataDir] = [join(workDir, 'out'), join(workDir, 'data')];
   const [proofPath, publicPath] = [join(out, 'proof.json'), join(out, 'public.json')];
 
@@ -90,7 +85,7 @@ function commandSteps(paths: CircuitPaths, options: CircuitsOptions, context: Me
 
   async function callZkraft() {
     const { stdout, ...sample } = await call(`zkraft ${VERSION}`, node, [
-      ...[...cliArgs, 'prove', '--zkey', paths.zkey, '--wasm', paths.wasm, '--input', paths.input, '--out', out],
+      ...[...main.args, 'prove', '--zkey', paths.zkey, '--wasm', paths.wasm, '--input', paths.input, '--out', out],
       // The proofs are discarded, so a development key is harmless.
       ...['--allow-insecure-key', '--threads', `${threads}`, '--data-dir', dataDir, '--json'],
     ]);
@@ -122,7 +117,7 @@ function commandSteps(paths: CircuitPaths, options: CircuitsOptions, context: Me
   if (contenders.includes('zkraft')) steps.push({ prover: 'zkraft', measures: ['repeat'], sample: repeatCall });
   if (rapidsnark !== undefined) {
     const sample = () => call('rapidsnark', rapidsnark, [paths.zkey, paths.wtns, proofPath, publicPath]);
-    steps.push({ prover: 'rapidsnark', measures: MEASURES, sample });
+    steps.push({ prover: 'rapidsnark', measures: CIRCUIT_MEASURES, sample });
   }
   return steps;
 }
@@ -131,25 +126,27 @@ function commandSteps(paths: CircuitPaths, options: CircuitsOptions, context: Me
 function warmStep(
   prover: ProverName,
   paths: CircuitPaths,
-  { node, threads }: CircuitsOptions,
+  { node = process.execPath, threads }: CircuitsOptions,
   signal: AbortSignal,
 ): Step {
-  const side = prover === 'zkraft' ? 'ours' : 'baseline';
-  let started: ContenderChild | undefined;
+  const contender = prover === 'zkraft' ? 'witness' : 'snarkjs witness';
+  // `sampleAfterWarmUp` replaces the contender's own warm-up.
+  const request = { contender, params: paths, threads, kernel: 'auto', circuitDir: '', warmUp: 0 } as const;
+  let started: RunningContender | undefined;
   return {
     prover,
     measures: ['warm'],
     async sample(round) {
-      started ??= await ContenderChild.start({ bench: warmProofs.name, side, params: paths, threads }, node, signal);
+      started ??= await startContender(request, node, signal);
       const sample = await (round === 0 ? sampleAfterWarmUp(started) : started.sample(round));
       return { ...sample, name: started.ready.name, ...(JSON.parse((await started.result()) ?? '') as Claim) };
     },
-    close: async () => await started?.end(),
+    close: async () => await started?.close(),
   };
 }
 
 /** Warms up a new contender process and returns its first sample. */
-export async function sampleAfterWarmUp(contender: Pick<ContenderChild, 'sample'>): Promise<Sample> {
+export async function sampleAfterWarmUp(contender: Pick<RunningContender, 'sample'>): Promise<Sample> {
   for (let proofs = 0, elapsedMs = 0; proofs < WARM_UP_PROOFS && elapsedMs < WARM_UP_MS; proofs++) {
     const sample = await contender.sample(0);
     if (proofs === 0 && sample.wallMs >= LONG_PROOF_MS) return sample;

@@ -1,7 +1,6 @@
 /** The contenders of the `warm` measure. Each runs in its own process and proves the same witness repeatedly. */
 import { readFile, stat } from 'node:fs/promises';
-import type { Bench } from '../bench.ts';
-import type { Contender, ContenderFactory } from '../harness/contender.ts';
+import type { Contender, ContenderFactory } from '../prover/contender.ts';
 import type { CircuitPaths } from './files.ts';
 
 /** A proof and its public signals, as a prover wrote them. */
@@ -26,7 +25,7 @@ function timeProofs(prove: () => Promise<Claim>): Pick<Contender, 'operations' |
   };
 }
 
-const makeOurs: ContenderFactory = async ({ params, threads }) => {
+export const makeOurs: ContenderFactory = async ({ params, threads }) => {
   const { circuitFromFiles, createProver } = await import('../../src/prover/index.ts');
   const { describeOurs } = await import('../prover/ours.ts');
   const paths = params as CircuitPaths;
@@ -41,7 +40,7 @@ const makeOurs: ContenderFactory = async ({ params, threads }) => {
   };
 };
 
-const makeSnarkjs: ContenderFactory = async ({ params, threads }) => {
+export const makeSnarkjs: ContenderFactory = async ({ params, threads }) => {
   const { loadSnarkjs } = await import('../prover/snarkjs-curve.ts');
   const { snarkjs, curve, name } = await loadSnarkjs(threads);
   const paths = params as CircuitPaths;
@@ -49,11 +48,4 @@ const makeSnarkjs: ContenderFactory = async ({ params, threads }) => {
   const zkey = (await stat(paths.zkey)).size > READ_BYTES_MAX ? paths.zkey : await inMemory(paths.zkey);
   const wtns = await inMemory(paths.wtns);
   return { name, ...timeProofs(() => snarkjs.groth16.prove(zkey, wtns)), close: () => curve.terminate() };
-};
-
-export const warmProofs: Pick<Bench, 'name' | 'warmUp' | 'contender'> = {
-  name: 'circuits',
-  // The parent process controls the warm-up; see `sampleAfterWarmUp`.
-  warmUp: 0,
-  contender: async (side) => (side === 'ours' ? makeOurs : makeSnarkjs),
 };

@@ -2,26 +2,22 @@
  * The process that submits the tasks of `bench cluster`. It runs nothing else, because other work on its event loop
  * would be measured as gateway latency.
  */
-import { disconnect, readConfig, serveRequests } from '../harness/child.ts';
-import type { ClientsConfig, ClientsRequest } from './load.ts';
-import { Submitter } from './submitter.ts';
+import { serve } from '../harness/child.ts';
+import { type SubmitConfig, Submitter } from './submitter.ts';
 
-const { gatewayUrl, leaves } = readConfig<ClientsConfig>();
-const submitter = new Submitter(gatewayUrl, leaves);
+let submitter: Submitter;
 
-serveRequests(async (request: ClientsRequest): Promise<unknown> => {
-  switch (request.kind) {
-    case 'submit':
-      return await submitter.run(request.config);
-    case 'proved':
-      submitter.proved = request.count;
-      return true;
-    case 'reset-in-flight':
-      submitter.resetInFlight(request.proved);
-      return true;
-    case 'close':
-      submitter.close();
-      disconnect();
-      return true;
-  }
-});
+const methods = {
+  /** `leaves` contains the leaves of each tree, as decimal strings. */
+  start({ gatewayUrl, leaves }: { gatewayUrl: string; leaves: readonly (readonly string[])[] }): void {
+    submitter = new Submitter(gatewayUrl, leaves);
+  },
+  submit: (config: SubmitConfig) => submitter.run(config),
+  setProved(count: number): void {
+    submitter.proved = count;
+  },
+  resetInFlight: (proved: number) => submitter.resetInFlight(proved),
+  close: () => submitter.close(),
+};
+export type ClientsMethods = typeof methods;
+serve(methods);

@@ -54,19 +54,20 @@ export class BenchDatabase {
     return Number(rows[0]?.total);
   }
 
-  /** Counts failed and cancelled tasks. */
-  async unsuccessful(): Promise<number> {
-    const { rows } = await this.#client.query<{ unsuccessful: string }>(
-      `SELECT count(*) AS unsuccessful FROM tasks WHERE status IN ('failed', 'cancelled')`,
+  /** Throws `bench_failed` if any task failed or was cancelled. */
+  async assertNoFailures(): Promise<void> {
+    const { rows } = await this.#client.query<{ total: string }>(
+      `SELECT count(*) AS total FROM tasks WHERE status IN ('failed', 'cancelled')`,
     );
-    return Number(rows[0]?.unsuccessful);
+    const total = Number(rows[0]?.total);
+    if (total > 0) throw new ZkraftError('bench_failed', `${total} tasks failed or were cancelled`);
   }
 
   /** Waits until every task has finished. */
   async drain(timeoutMs: number, signal: AbortSignal): Promise<void> {
     const endMs = performance.now() + timeoutMs;
     while ((await this.#unfinished()) > 0) {
-      if (signal.aborted) throw new ZkraftError('cancelled', 'the benchmark was cancelled');
+      signal.throwIfAborted();
       if (performance.now() > endMs)
         throw new ZkraftError('bench_failed', `tasks are still unfinished ${timeoutMs} ms after the last submission`);
       await sleep(POLL_MS);

@@ -1,5 +1,5 @@
 /**
- * `zkraft bench fairness`: how two owners share a real cluster whose worker generates real proofs.
+ * The `fairness` measure: how two owners share a real cluster whose worker generates real proofs.
  *
  * Owner A queues a large backlog at priority 9. The benchmark first measures the latency of owner B's single tasks at
  * priority 0, before and behind that backlog. B then queues a backlog for another circuit, and the benchmark compares
@@ -10,13 +10,12 @@ import { type Client, createClient } from '../../src/client/index.ts';
 import { ZkraftError } from '../../src/common/index.ts';
 import { newApiKey, openStore } from '../../src/store/index.ts';
 import { element } from '../circuits/fixtures.ts';
+import type { BenchContext } from '../harness/benchmark.ts';
+import { duration, type Findings, formatNumber } from '../harness/report.ts';
+import { median, type Sample, significant, timingOf } from '../harness/statistics.ts';
+import type { Options } from '../options.ts';
 import type { BenchDatabase } from './database.ts';
-import type { ClusterBenchContext } from './throughput.ts';
-import { type BenchCluster, withProvingCluster } from './launch.ts';
-import { describeMachine, type Machine } from '../harness/machine.ts';
-import { duration, table } from '../harness/report-text.ts';
-import { type Spread, significant, spreadOf } from '../harness/statistics.ts';
-import { parseCount, parseRuns, parseThreads } from '../options.ts';
+import { type BenchCluster, withCluster } from './launch.ts';
 
 const A = { owner: 'a', depth: 16, weight: 1, priority: 9 } as const;
 const B = { owner: 'b', depth: 10, weight: 3, priority: 0 } as const;
@@ -25,50 +24,14 @@ const DEFAULTS = { tasks: 20_000, runs: 5, seconds: 60 } as const;
 /** Time for the running chunks to end and for the chunk size to settle after a backlog is queued. */
 const SETTLE_MS = 4_000;
 
-export interface FairnessFlags {
-  readonly tasks?: string | undefined;
-  readonly runs?: string | undefined;
-  readonly seconds?: string | undefined;
-  readonly threads?: string | undefined;
-}
-
-export interface FairnessReport {
-  readonly bench: 'fairness';
-  readonly machine: Machine;
-  readonly node: string;
-  readonly threads: number;
-  /** Number of proofs that each owner queued. */
-  readonly backlog: number;
-  /** Latency of B's single task, from submission to result, on the idle cluster and behind A's backlog. */
-  readonly idle_ms: Spread;
-  readonly behind_backlog_ms: Spread;
-  /** Median duration of A's chunks while B's tasks were timed. */
-  readonly chunk_ms: number;
-  /** The median idle latency plus two chunk durations. */
-  readonly bound_ms: number;
-  readonly seconds: number;
-  readonly shares: readonly {
-    readonly owner: string;
-    readonly circuit: string;
-    readonly weight: number;
-    readonly proving_s: number;
-    readonly share: number;
-    /** The share divided by the share that the weights prescribe, minus 1. */
-    readonly deviation: number;
-  }[];
-}
-
-/** Runs the benchmark. Rejects with `usage`, `bench_failed`, `cancelled`, or an error of the gateway or cluster. */
-export async function runFairnessBench(flags: FairnessFlags, context: ClusterBenchContext): Promise<FairnessReport> {
-  const backlog = parseCount('tasks', flags.tasks, 1_000_000) ?? DEFAULTS.tasks;
-  const runs = parseRuns(flags.runs) ?? DEFAULTS.runs;
-  const seconds = parseCount('seconds', flags.seconds, 3_600) ?? DEFAULTS.seconds;
-  const threads = parseThreads(flags.threads);
+export async function fairness(options: Options<'cluster'>, context: BenchContext): Promise<Findings> {
+  const { tasks: backlog = DEFAULTS.tasks, runs = DEFAULTS.runs, seconds = DEFAULTS.seconds, threads } = options;
   const { signal, onProgress } = context;
   const leaves = Array.from({ length: BATCH }, (_, i) => element(`leaf ${i}`));
-  const options = { threads, depths: [A.depth, B.depth], requiresKeys: true };
+  const shape = { workerThreads: threads, depths: [A.depth, B.depth], requiresKeys: true };
 
-  return await withProvingCluster(options, context, async (cluster, database) => {
+  return await withCluster<Findings>(shape, context, async (cluster) => {
+    const { database } = cluster;
     const [a, b] = [await addOwner(cluster, A), await addOwner(cluster, B)];
     const queue = async (client: Client, { depth, priority }: typeof A | typeof B): Promise<void> => {
       for (let left = backlog; left > 0; left -= BATCH) {
@@ -82,46 +45,50 @@ export async function runFairnessBench(flags: FairnessFlags, context: ClusterBen
       const request = { leaves: leaves.slice(0, 4), leaf_index: 1, depth, fresh: true };
       const task = await client.waitForTask((await client.submitMerkleTask(request, { signal })).task_id, { signal });
       if (task.status !== 'completed') throw new ZkraftError('bench_failed', `a single task is ${task.status}`);
-      return significant(performance.now() - startedMs);
+      return performance.now() - startedMs;
     };
-    const timeTasksOfB = async (pauseMs: number): Promise<Spread> => {
-      const samples: number[] = [];
+    const timeTasksOfB = async (pauseMs: number): Promise<Sample[]> => {
+      const samples: Sample[] = [];
       for (let i = 0; i < runs; i++) {
         // Submit at a random point of the running chunks.
         await sleep(Math.random() * pauseMs, undefined, { signal });
-        samples.push(await timeTask(b, B.depth));
+        samples.push({ wallMs: await timeTask(b, B.depth) });
       }
-      return spreadOf(samples);
+      return samples;
     };
 
-    onProgress?.(0.1, 'idle latency');
+    onProgress(0.1, 'timing tasks on the idle cluster');
     await timeTask(a, A.depth);
     await timeTask(b, B.depth);
     const idle = await timeTasksOfB(0);
-    onProgress?.(0.2, "latency behind A's backlog");
+    onProgress(0.2, "timing tasks behind another owner's backlog");
     await queue(a, A);
     const queuedAt = new Date();
     const behind = await timeTasksOfB(SETTLE_MS / 2);
     const timedAt = new Date();
-    onProgress?.(0.4, 'shares of two backlogs');
+    onProgress(0.4, 'measuring the shares of two backlogs');
     await queue(b, B);
     const shares = await measureShares(database, seconds, signal);
     const chunks = (await database.chunks()).filter(
       ({ owner, startedMs, endedMs }) => owner === A.owner && endedMs >= +queuedAt && startedMs <= +timedAt,
     );
-    const chunkMs = spreadOf(chunks.map(({ startedMs, endedMs }) => endedMs - startedMs)).median;
+    const chunkMs = median(chunks.map(({ startedMs, endedMs }) => endedMs - startedMs));
+    const latencies = [
+      { name: 'idle cluster', figures: timingOf(idle) },
+      { name: "behind A's backlog", figures: timingOf(behind, idle) },
+    ];
+    const percents = shares.map(({ figures }) => `${formatNumber(figures.share_percent)}%`);
+    const boundMs = timingOf(idle).wall_ms + 2 * chunkMs;
     return {
-      bench: 'fairness',
-      machine: describeMachine(),
-      node: process.versions.node,
-      threads,
-      backlog,
-      idle_ms: idle,
-      behind_backlog_ms: behind,
-      chunk_ms: significant(chunkMs),
-      bound_ms: significant(idle.median + 2 * chunkMs),
-      seconds,
-      shares,
+      headline: {
+        subject: `shares of two owners with weights ${A.weight} and ${B.weight}`,
+        figure: percents.join(' and '),
+      },
+      results: [
+        { title: 'shares of two backlogs', params: { backlog, seconds, threads }, rows: shares },
+        { title: 'a single task of owner B', params: { backlog, runs, chunk_ms: chunkMs }, rows: latencies },
+      ],
+      notes: [`The idle latency plus two of A's chunks is ${duration(boundMs)}.`],
     };
   });
 }
@@ -157,40 +124,13 @@ async function measureShares(database: BenchDatabase, seconds: number, signal: A
       );
   return [A, B].map(({ owner, depth, weight }) => {
     const share = provingMs(owner) / (provingMs(A.owner) + provingMs(B.owner));
-    return {
-      owner,
-      circuit: `merkle-${depth}`,
+    const figures = {
+      share_percent: significant(100 * share),
       weight,
-      proving_s: significant(provingMs(owner) / 1_000),
-      share: significant(share),
-      deviation: significant((share * (A.weight + B.weight)) / weight - 1),
+      proving_ms: provingMs(owner),
+      // The share relative to the share that the weights prescribe.
+      deviation_percent: significant(100 * ((share * (A.weight + B.weight)) / weight - 1)),
     };
+    return { name: `owner ${owner.toUpperCase()} (merkle-${depth})`, figures };
   });
-}
-
-export function fairnessReportLines(report: FairnessReport): string[] {
-  const { machine, node, threads, backlog, seconds } = report;
-  const latency = (label: string, { median, max }: Spread) => [label, duration(median), duration(max)];
-  const percent = (fraction: number): string => `${(100 * fraction).toFixed(1)}%`;
-  return [
-    `${machine.cpu}, ${machine.cores} cores, ${machine.platform}, Node ${node}; worker slots: ${threads}`,
-    '',
-    ...table([
-      ["B's single task", 'median', 'slowest'],
-      latency('idle cluster', report.idle_ms),
-      latency(`behind ${backlog} proofs of A at priority 9`, report.behind_backlog_ms),
-    ]),
-    `A chunk takes ${duration(report.chunk_ms)}; the idle latency plus two chunks is ${duration(report.bound_ms)}.`,
-    '',
-    ...table([
-      [`Two backlogs, ${seconds} s`, 'weight', 'proving time', 'share', 'deviation'],
-      ...report.shares.map(({ owner, circuit, weight, proving_s, share, deviation }) => [
-        `${owner.toUpperCase()} (${circuit})`,
-        String(weight),
-        duration(1_000 * proving_s),
-        percent(share),
-        percent(deviation),
-      ]),
-    ]),
-  ];
 }

@@ -1,15 +1,29 @@
 /** Starts the processes of `zkraft cluster up` on free ports for a benchmark. */
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { mkdtemp } from 'node:fs/promises';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { freePortBlock, ZkraftError } from '../../src/common/index.ts';
 import { createLogger } from '../../src/common/logging/index.ts';
-import { type ClusterOptions, launchCluster, type RunningCluster } from '../../src/dev/cluster/index.ts';
+import { raftStates } from '../../src/dev/cluster/control.ts';
+import { launchCluster, type RunningCluster } from '../../src/dev/cluster/index.ts';
+import { type BenchContext, failure } from '../harness/benchmark.ts';
 import { BenchDatabase } from './database.ts';
+import { type Usage, usageOf, usageWithChildren } from './usage.ts';
 
 export interface BenchCluster extends RunningCluster {
   /** The gRPC addresses of the coordinators. */
   readonly coordinators: readonly string[];
+  readonly database: BenchDatabase;
+  /** Returns the resource usage of the services and PostgreSQL by name. Omits processes that cannot be measured. */
+  usage(): Map<string, Usage>;
+}
+
+export interface ClusterShape {
+  /** Depths of the Merkle circuits to publish. */
+  readonly depths: readonly number[];
+  /** Threads of the one worker that generates real proofs. If undefined, the cluster has no worker. */
+  readonly workerThreads?: number;
+  readonly requiresKeys?: boolean;
 }
 
 const COORDINATORS = 3;
@@ -21,10 +35,16 @@ export const RAFT_TIMEOUT_MS = 1_000;
  */
 const PORTS = { first: 21_000, last: 30_000, block: 60 } as const;
 
-export async function launchBenchCluster(
-  options: Pick<ClusterOptions, 'dir' | 'workers' | 'workerConcurrency' | 'depths' | 'main' | 'signal' | 'onProgress'>,
-  requiresKeys = false,
-): Promise<BenchCluster> {
+const LEADER_MS_MAX = 60_000;
+const POLL_MS = 50;
+
+/** Runs `body` on a new cluster in the work directory, and then stops the cluster. */
+export async function withCluster<Result>(
+  { depths, workerThreads, requiresKeys }: ClusterShape,
+  { workDir, main, signal, onProgress }: Pick<BenchContext, 'workDir' | 'main' | 'signal' | 'onProgress'>,
+  body: (cluster: BenchCluster) => Promise<Result>,
+): Promise<Result> {
+  onProgress(0, 'starting the cluster');
   const first = await freePortBlock(PORTS.first, PORTS.last, PORTS.block);
   if (first === undefined) {
     throw new ZkraftError(
@@ -33,7 +53,13 @@ export async function launchBenchCluster(
     );
   }
   const cluster = await launchCluster({
-    ...options,
+    dir: await mkdtemp(join(workDir, 'cluster-')),
+    workers: workerThreads === undefined ? 0 : 1,
+    workerConcurrency: workerThreads ?? 1,
+    depths,
+    main,
+    signal,
+    onProgress: () => {},
     coordinators: COORDINATORS,
     ports: { gateway: first, grpc: first + 10, http: first + 20, raft: first + 30, worker: first + 40 },
     raftTimeout: `${RAFT_TIMEOUT_MS}ms`,
@@ -41,39 +67,32 @@ export async function launchBenchCluster(
     settings: { gateway: { rate_limit: { enabled: false }, ...(requiresKeys && { auth: { mode: 'keys' } }) } },
     logger: createLogger({ level: 'warn', format: 'console', output: 'stderr' }),
   });
-  return { ...cluster, coordinators: Array.from({ length: COORDINATORS }, (_, i) => `127.0.0.1:${first + 10 + i}`) };
-}
-
-/** Runs `body` on a temporary cluster with one worker that generates real proofs, and then removes the cluster. */
-export async function withProvingCluster<Result>(
-  { threads, depths, requiresKeys }: { threads: number; depths: readonly number[]; requiresKeys?: boolean },
-  context: Pick<ClusterOptions, 'main' | 'signal'> & Partial<Pick<ClusterOptions, 'onProgress'>>,
-  body: (cluster: BenchCluster, database: BenchDatabase) => Promise<Result>,
-): Promise<Result> {
-  const { main, signal } = context;
-  const dir = await mkdtemp(join(tmpdir(), 'zkraft-bench-'));
-  let cluster: BenchCluster | undefined;
   let database: BenchDatabase | undefined;
   try {
-    cluster = await launchBenchCluster(
-      {
-        dir,
-        workers: 1,
-        workerConcurrency: threads,
-        depths,
-        main,
-        signal,
-        onProgress: (_, stage) => context.onProgress?.(0, stage),
-      },
-      requiresKeys,
-    );
     database = await BenchDatabase.open(cluster.databaseUrl);
-    return await body(cluster, database);
-  } catch (error) {
-    throw signal?.aborted ? new ZkraftError('cancelled', 'the benchmark was cancelled') : error;
+    const serverPid = await database.serverPid();
+    const usage = (): Map<string, Usage> => {
+      const all = cluster.processes.map(({ name }) => [name, usageOf(cluster.pidOf(name) ?? 0)] as const);
+      all.push(['postgres', usageWithChildren(serverPid ?? 0)]);
+      return new Map(all.flatMap(([name, used]) => (used ? [[name, used] as const] : [])));
+    };
+    const coordinators = Array.from({ length: COORDINATORS }, (_, i) => `127.0.0.1:${first + 10 + i}`);
+    return await body({ ...cluster, coordinators, database, usage });
   } finally {
     await database?.close();
-    await cluster?.close();
-    await rm(dir, { recursive: true, force: true, maxRetries: 3 });
+    await cluster.close();
   }
+}
+
+/** Waits until one coordinator leads and the others follow, and returns the leader's name. */
+export async function settledLeader({ processes }: BenchCluster, signal: AbortSignal): Promise<string> {
+  const coordinators = processes.filter(({ kind }) => kind === 'coordinator');
+  const endMs = performance.now() + LEADER_MS_MAX;
+  while (performance.now() < endMs) {
+    const states = await raftStates(coordinators.map(({ url }) => url));
+    const leader = coordinators[states.indexOf('Leader')];
+    if (leader && states.filter((state) => state !== 'Follower').length === 1) return leader.name;
+    await sleep(POLL_MS, undefined, { signal });
+  }
+  throw failure(`the coordinators did not agree on a leader within ${LEADER_MS_MAX} ms`);
 }

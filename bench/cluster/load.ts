@@ -1,111 +1,94 @@
 /**
- * Controls the client and worker processes, which are separate so that they do not share an event loop. When maximum
- * throughput is measured, `Load` forwards the workers' proof count to the client process, which uses the count to limit
- * the number of tasks in flight.
+ * Synthetic load for a cluster: HTTP clients, and production workers that return precomputed proofs. Clients and workers
+ * are separate processes, so that they do not share an event loop.
  */
 import { join } from 'node:path';
+import { writeCertificate } from '../../src/dev/certs/index.ts';
 import { setNiceness } from '../../src/dev/cluster/index.ts';
-import { IpcProcess } from '../harness/child.ts';
-import type { Statement } from './statements.ts';
+import { Child } from '../harness/child.ts';
+import type { ClientsMethods } from './clients-process.ts';
+import type { BenchCluster } from './launch.ts';
+import { proveStatements } from './statements.ts';
 import type { SubmitConfig, SubmitFigures } from './submitter.ts';
+import { type Usage, usageOf } from './usage.ts';
+import type { WorkersMethods } from './workers-process.ts';
 
-/**
- * Starts a child in its own session, like every other process of the cluster. Linux can divide CPU time between
- * sessions (autogroup scheduling), so processes that shared a session would each get less CPU time.
- */
-const OWN_SESSION = { detached: true };
-
-export interface ClientsConfig {
-  readonly gatewayUrl: string;
-  /** Leaves of each tree, as decimal strings. */
-  readonly leaves: readonly (readonly string[])[];
-}
-
-export interface WorkersConfig {
-  readonly dir: string;
-  /** host:port of each coordinator. */
-  readonly coordinators: readonly string[];
-  readonly slots: number;
-  readonly workers: readonly {
-    readonly name: string;
-    readonly certFile: string;
-    readonly keyFile: string;
-    readonly caFile: string;
-  }[];
-  readonly statements: readonly Statement[];
-}
-
-export type ClientsRequest =
-  | { readonly kind: 'submit'; readonly config: SubmitConfig }
-  | { readonly kind: 'proved'; readonly count: number }
-  | { readonly kind: 'reset-in-flight'; readonly proved: number }
-  | { readonly kind: 'close' };
-
-export type WorkersRequest =
-  | { readonly kind: 'workers'; readonly count: number }
-  | { readonly kind: 'report-progress'; readonly on: boolean }
-  | { readonly kind: 'proved' | 'close' };
+/** Concurrent tasks per worker. */
+const SLOTS = 16;
+const CERTIFICATE_DAYS = 2;
+const DRAIN_MS_MAX = 60_000;
 
 export class Load {
-  readonly #clients: IpcProcess<ClientsRequest>;
-  readonly #workers: IpcProcess<WorkersRequest>;
+  readonly #cluster: BenchCluster;
+  readonly #signal: AbortSignal;
+  readonly #clients: Child<ClientsMethods>;
+  readonly #workers: Child<WorkersMethods>;
 
-  private constructor(clients: IpcProcess<ClientsRequest>, workers: IpcProcess<WorkersRequest>) {
-    this.#clients = clients;
-    this.#workers = workers;
-  }
-
-  static async start({ gatewayUrl, ...config }: WorkersConfig & { readonly gatewayUrl: string }): Promise<Load> {
-    const leaves = config.statements.map((statement) => statement.leaves);
-    const clients = await IpcProcess.start<ClientsRequest>({
-      name: 'the client process',
-      script: new URL('./clients-process.js', import.meta.url),
-      forkOptions: OWN_SESSION,
-      configFile: join(config.dir, 'clients.json'),
-      config: { gatewayUrl, leaves } satisfies ClientsConfig,
+  /** Starts the two processes. Call `prepare` next, and `close` at the end. Aborting `signal` kills both. */
+  constructor(cluster: BenchCluster, signal: AbortSignal) {
+    this.#cluster = cluster;
+    this.#signal = signal;
+    const script = (name: string) => new URL(`./${name}-process.js`, import.meta.url);
+    this.#clients = new Child({ name: 'the client process', script: script('clients'), signal, showsErrors: true });
+    this.#workers = new Child({
+      name: 'the worker process',
+      script: script('workers'),
+      signal,
+      showsErrors: true,
+      // The clients use the workers' proof count to limit the number of tasks in flight.
+      onNotification: (count) => void this.#clients.call('setProved', Number(count)).catch(() => {}),
     });
-    try {
-      const workers = await IpcProcess.start<WorkersRequest>({
-        name: 'the worker process',
-        script: new URL('./workers-process.js', import.meta.url),
-        forkOptions: OWN_SESSION,
-        configFile: join(config.dir, 'workers.json'),
-        config: config satisfies WorkersConfig,
-        onNotification: (count) => void clients.request({ kind: 'proved', count: Number(count) }).catch(() => {}),
-        // Lower the scheduling priority, as `cluster up` does for its workers.
-        started: (pid) => void setNiceness(pid, 'worker'),
-      });
-      return new Load(clients, workers);
-    } catch (error) {
-      await clients.close({ kind: 'close' });
-      throw error;
-    }
+    // Lower the scheduling priority, as `cluster up` does for its workers.
+    if (this.#workers.pid !== 0) void setNiceness(this.#workers.pid, 'worker');
   }
 
-  get pids(): { readonly clients: number; readonly workers: number } {
-    return { clients: this.#clients.pid, workers: this.#workers.pid };
+  /** Precomputes the proofs and issues certificates for `workersMax` workers. The cluster must have published `DEPTH`. */
+  async prepare(workersMax: number): Promise<void> {
+    const { dir, gatewayUrl, coordinators } = this.#cluster;
+    const statements = await proveStatements(join(dir, 'artifacts'), this.#signal);
+    const certs = join(dir, 'certs', 'grpc');
+    const workers = await Promise.all(
+      Array.from({ length: workersMax }, async (_, i) => {
+        const name = `bench-${i + 1}`;
+        const issueOptions = { dir: certs, force: false, now: new Date(), days: CERTIFICATE_DAYS };
+        const { certFile, keyFile } = await writeCertificate(name, ['localhost'], issueOptions);
+        return { name, certFile, keyFile, caFile: join(certs, 'ca.crt') };
+      }),
+    );
+    await this.#clients.call('start', { gatewayUrl, leaves: statements.map(({ leaves }) => leaves) });
+    await this.#workers.call('start', { dir, coordinators, slots: SLOTS, workers, statements });
   }
 
-  /** Starts workers until there are at least `count`, and returns the total number of workers. */
-  async workers(count: number): Promise<number> {
-    return Number(await this.#workers.request({ kind: 'workers', count }));
+  /** Starts workers until there are `total`. */
+  addWorkers(total: number): Promise<void> {
+    return this.#workers.call('addWorkers', total);
   }
 
   async submit(config: SubmitConfig): Promise<SubmitFigures> {
-    if (config.rate !== undefined) return (await this.#clients.request({ kind: 'submit', config })) as SubmitFigures;
-    await this.#workers.request({ kind: 'report-progress', on: true });
-    const figures = (await this.#clients.request({ kind: 'submit', config })) as SubmitFigures;
-    await this.#workers.request({ kind: 'report-progress', on: false });
+    if (config.rate !== undefined) return await this.#clients.call('submit', config);
+    await this.#workers.call('reportProgress', true);
+    const figures = await this.#clients.call('submit', config);
+    await this.#workers.call('reportProgress', false);
     return figures;
   }
 
-  /** Resets the clients' count of tasks in flight. Call this method when all submitted tasks have finished. */
-  async resetInFlight(): Promise<void> {
-    const proved = Number(await this.#workers.request({ kind: 'proved' }));
-    await this.#clients.request({ kind: 'reset-in-flight', proved });
+  /** Waits until every accepted task has finished. */
+  async drain(): Promise<void> {
+    await this.#cluster.database.drain(DRAIN_MS_MAX, this.#signal);
+    await this.#clients.call('resetInFlight', await this.#workers.call('proved'));
+  }
+
+  /** Returns the resource usage of the cluster's processes and of these two, by name. */
+  usage(): ReadonlyMap<string, Usage> {
+    const usages = this.#cluster.usage();
+    for (const [name, { pid }] of Object.entries({ clients: this.#clients, workers: this.#workers })) {
+      const used = usageOf(pid);
+      if (used) usages.set(name, used);
+    }
+    return usages;
   }
 
   async close(): Promise<void> {
-    await Promise.all([this.#clients.close({ kind: 'close' }), this.#workers.close({ kind: 'close' })]);
+    await Promise.all([this.#clients.close(), this.#workers.close()]);
   }
 }

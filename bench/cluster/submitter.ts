@@ -7,12 +7,11 @@ export interface SubmitConfig {
   readonly seconds: number;
   /**
    * Tasks to submit per second. If undefined, the submitter sends tasks as fast as it can, and pauses while at least
-   * `pendingMax` accepted tasks are unproved.
+   * `PENDING_MAX` accepted tasks are unproved.
    */
-  readonly rate: number | undefined;
-  readonly pendingMax: number;
+  readonly rate?: number | undefined;
   /** Number of tasks after which submission stops early. */
-  readonly tasksMax: number | undefined;
+  readonly tasksMax?: number;
 }
 
 export interface SubmitFigures {
@@ -23,6 +22,8 @@ export interface SubmitFigures {
   readonly latenciesMs: readonly number[];
 }
 
+/** This many unproved tasks are enough to keep the workers busy. */
+const PENDING_MAX = 600;
 const CONNECTIONS = 32;
 const POLL_MS = 2;
 /** Maximum number of latency samples recorded per run. The limit bounds memory use in long runs. */
@@ -76,7 +77,7 @@ export class Submitter {
     if (config.rate === undefined) {
       const lane = async (): Promise<void> => {
         while (!isDone()) {
-          if (this.pending >= config.pendingMax) await sleep(POLL_MS);
+          if (this.pending >= PENDING_MAX) await sleep(POLL_MS);
           else await submit(performance.now());
         }
       };

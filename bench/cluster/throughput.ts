@@ -1,225 +1,182 @@
 /**
- * `zkraft bench cluster`: end-to-end task throughput through the gateway, PostgreSQL, three coordinators and workers.
+ * The `throughput` measure: end-to-end task throughput through the gateway, PostgreSQL, three coordinators and workers.
  *
  * All components run production code, and the coordinators and workers use mutual TLS. Only proving is replaced: the
  * workers return precomputed proofs, which the coordinator still verifies. No other system is measured for comparison.
  *
- * The benchmark measures, in order:
+ * The steps measure, in order:
  * - the maximum throughput for each number of workers;
  * - latency at the submission rate `--rate` (by default half the maximum throughput);
  * - latency at the same rate while the leader is killed;
  * - with `--history`, the maximum throughput for each listed size of the tasks table;
  * - with `--tasks`, memory use during a long run.
  */
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ZkraftError } from '../../src/common/index.ts';
-import { latencies } from '../harness/latencies.ts';
-import { describeMachine } from '../harness/machine.ts';
-import { BenchNetwork, type NetworkOptions } from './network.ts';
-import type { ClusterBenchOptions } from './options.ts';
-import type { ClusterReport, FailoverFigures, MemorySample, ProcessFigures, StepFigures } from './report.ts';
-import type { SubmitConfig, SubmitFigures } from './submitter.ts';
-import type { Usage } from './usage.ts';
+import { type BenchContext, failure } from '../harness/benchmark.ts';
+import { type Findings, formatNumber, type Result, type Row } from '../harness/report.ts';
+import { quantile, significant } from '../harness/statistics.ts';
+import type { Options } from '../options.ts';
+import type { Percentiles } from './database.ts';
+import { type BenchCluster, settledLeader, withCluster } from './launch.ts';
+import { Load } from './load.ts';
+import { DEPTH } from './tree-shape.ts';
 
-export { parseClusterBenchOptions } from './options.ts';
-export { type ClusterReport, clusterReportLines } from './report.ts';
-
-export interface ClusterBenchContext {
-  readonly main: NetworkOptions['main'];
-  readonly signal: AbortSignal;
-  readonly onProgress?: (fraction: number, stage: string) => void;
-}
-
-/**
- * Number of accepted but unproved tasks at which the clients pause when measuring maximum throughput. This limit is
- * high enough to keep the workers busy.
- */
-const PENDING_MAX = 600;
+const SECONDS = 15;
 const WARM_UP_SECONDS = 5;
-const DRAIN_MS_MAX = 60_000;
+/** Number of times that the long run records memory use. */
 const SAMPLES = 10;
 
-/** Runs the benchmark. Rejects with `bench_failed`, `cancelled` or any error of `zkraft cluster up`. */
-export async function runClusterBench(
-  options: ClusterBenchOptions,
-  context: ClusterBenchContext,
-): Promise<ClusterReport> {
-  const steps = 4 + options.workers.length + options.history.length + (options.tasks > 0 ? SAMPLES : 0);
-  let done = 0;
-  const step = (stage: string): void => {
-    if (context.signal.aborted) throw new ZkraftError('cancelled', 'the benchmark was cancelled');
-    context.onProgress?.(done / steps, stage);
-    done += 1;
-  };
-  const dir = await mkdtemp(join(tmpdir(), 'zkraft-bench-cluster-'));
-  let network: BenchNetwork | undefined;
-  try {
-    step('starting');
-    const workersMax = Math.max(...options.workers);
-    network = await BenchNetwork.start({
-      dir,
-      workersMax,
-      main: context.main,
-      signal: context.signal,
-      onStage: (stage) => context.onProgress?.(0, stage),
-    });
-    return await new ClusterBench(network, options, step, context.signal).run();
-  } finally {
-    await network?.close();
-    await rm(dir, { recursive: true, force: true, maxRetries: 3 });
-  }
+export function throughput(options: Options<'cluster'>, context: BenchContext): Promise<Findings> {
+  return withCluster({ depths: [DEPTH] }, context, async (cluster) => {
+    const load = new Load(cluster, context.signal);
+    try {
+      context.onProgress(0, 'precomputing proofs');
+      await load.prepare(Math.max(...options.workers));
+      return await new Throughput(cluster, load, options, context).run();
+    } finally {
+      await load.close();
+    }
+  });
 }
 
-class ClusterBench {
-  readonly #network: BenchNetwork;
-  readonly #options: ClusterBenchOptions;
-  readonly #step: (stage: string) => void;
-  readonly #signal: AbortSignal;
+class Throughput {
+  readonly #cluster: BenchCluster;
+  readonly #load: Load;
+  readonly #options: Options<'cluster'>;
+  readonly #context: BenchContext;
+  readonly #seconds: number;
+  /** One row and one table of processes for each call of `#measure`. */
+  readonly #steps: Row[] = [];
+  readonly #processes: Result[] = [];
+  #stepsDone = 0;
 
-  constructor(network: BenchNetwork, options: ClusterBenchOptions, step: (stage: string) => void, signal: AbortSignal) {
-    this.#network = network;
+  constructor(cluster: BenchCluster, load: Load, options: Options<'cluster'>, context: BenchContext) {
+    this.#cluster = cluster;
+    this.#load = load;
     this.#options = options;
-    this.#step = step;
-    this.#signal = signal;
+    this.#context = context;
+    this.#seconds = options.seconds ?? SECONDS;
   }
 
-  async run(): Promise<ClusterReport> {
-    const { workers, history, tasks } = this.#options;
-    const { load, database } = this.#network;
-    const byWorkers: StepFigures[] = [];
+  async run(): Promise<Findings> {
+    const { workers, history = [], tasks } = this.#options;
+    const { database } = this.#cluster;
+    let best = 0;
     for (const count of workers) {
-      this.#step(`${count} workers`);
-      await load.workers(count);
-      await this.#warmUp();
-      byWorkers.push(await this.#measure(undefined));
+      const name = `maximum rate, ${count} ${count === 1 ? 'worker' : 'workers'}`;
+      this.#step(`measuring the ${name}`);
+      await this.#load.addWorkers(count);
+      await this.#load.submit({ seconds: WARM_UP_SECONDS });
+      await this.#load.drain();
+      best = Math.max(best, await this.#measure(name));
     }
-    const best = Math.max(...byWorkers.map(({ tasksPerSecond }) => tasksPerSecond));
     const rate = this.#options.rate ?? Math.max(1, Math.floor(best / 2));
-    this.#step(`${rate} tasks/s`);
-    const atRate = await this.#measure(rate);
-    this.#step('leader failover');
-    const failover = await this.#failover(rate);
-    const byHistory: StepFigures[] = [];
+    this.#step(`measuring latency at ${rate} tasks/s`);
+    await this.#measure(`${rate} tasks/s offered`, rate);
+    this.#step('killing the leader under load');
+    const leaderKilled = await this.#killLeader(rate);
     for (const rows of history) {
-      this.#step(`${rows} rows of history`);
+      const name = `maximum rate, ${formatNumber(rows)} stored tasks`;
+      this.#step(`measuring the ${name}`);
       const missing = rows - (await database.count());
-      if (missing > 0) await database.addHistory(missing, this.#signal);
-      byHistory.push({ ...(await this.#measure(undefined)), historyRows: rows });
+      if (missing > 0) await database.addHistory(missing, this.#context.signal);
+      await this.#measure(name);
     }
-    const memory = tasks > 0 ? await this.#longRun(tasks) : [];
-    await this.#drain();
-    const unsuccessful = await database.unsuccessful();
-    if (unsuccessful > 0) throw new ZkraftError('bench_failed', `${unsuccessful} tasks failed or were cancelled`);
-    this.#step('stopping');
+    const longRun = tasks === undefined ? [] : [await this.#longRun(tasks)];
+    await this.#load.drain();
+    await database.assertNoFailures();
     return {
-      bench: 'cluster',
-      machine: describeMachine(),
-      node: process.versions.node,
-      seconds: this.#options.seconds,
-      by_workers: byWorkers,
-      at_rate: atRate,
-      failover,
-      by_history: byHistory,
-      long_run: memory,
+      headline: { subject: 'maximum throughput with precomputed proofs', figure: `${formatNumber(best)} tasks/s` },
+      results: [
+        { title: 'throughput and latency', params: { seconds: this.#seconds }, rows: this.#steps },
+        leaderKilled,
+        ...this.#processes.filter(({ rows }) => rows.length > 0),
+        ...longRun,
+      ],
+      notes: ['A gateway, PostgreSQL and 3 coordinators with mutual TLS. Each proof is verified and stored durably.'],
     };
   }
 
-  async #warmUp(): Promise<void> {
-    const config = { seconds: WARM_UP_SECONDS, rate: undefined, pendingMax: PENDING_MAX, tasksMax: undefined };
-    await this.#submit(config);
-    await this.#drain();
-  }
-
-  async #measure(rate: number | undefined): Promise<StepFigures> {
-    const { load, database } = this.#network;
+  /** Submits tasks at `rate` per second, or as fast as they are proved. Returns the proofs accepted per second. */
+  async #measure(name: string, rate?: number): Promise<number> {
     const from = new Date();
-    const before = this.#network.usage();
-    const config = { seconds: this.#options.seconds, rate, pendingMax: PENDING_MAX, tasksMax: undefined };
-    const { submitted, responses, latenciesMs } = await this.#submit(config);
+    const before = this.#load.usage();
+    const { submitted, responses, latenciesMs } = await this.#load.submit({ seconds: this.#seconds, rate });
     const to = new Date();
-    const after = this.#network.usage();
-    await this.#drain();
-    const { completed, assign, total } = await database.completionStats(from, to);
+    const after = this.#load.usage();
+    await this.#load.drain();
+    const { completed, assign, total } = await this.#cluster.database.completionStats(from, to);
     const rejected = submitted - (responses['202'] ?? 0);
     if (rejected > 0)
-      throw new ZkraftError(
-        'bench_failed',
-        `${rejected} submissions were not accepted; responses by status: ${JSON.stringify(responses)}`,
-      );
-    return {
-      workers: await load.workers(0),
-      tasksPerSecond: (completed * 1_000) / (to.getTime() - from.getTime()),
-      ...(rate === undefined ? {} : { offeredPerSecond: rate }),
-      submitMs: latencies(latenciesMs),
-      assignMs: assign,
-      totalMs: total,
-      processes: figuresOf(before, after, completed),
-    };
+      throw failure(`${rejected} submissions were not accepted; responses by status: ${JSON.stringify(responses)}`);
+    const perSecond = (completed * 1_000) / (to.getTime() - from.getTime());
+    const latencies = { submit: percentilesOf(latenciesMs), assign, total };
+    this.#steps.push({ name, figures: { tasks_per_s: significant(perSecond), ...latencyFigures(latencies) } });
+    const rows = [...after].flatMap(([process, { cpuMs, rssMb, peakRssMb }]) => {
+      const initial = before.get(process);
+      if (initial === undefined) return [];
+      const cpu_ms = significant((cpuMs - initial.cpuMs) / completed);
+      return { name: process, figures: { cpu_ms, rss_mb: Math.round(rssMb), peak_rss_mb: Math.round(peakRssMb) } };
+    });
+    this.#processes.push({ title: `CPU time per task and memory: ${name}`, params: {}, rows });
+    return perSecond;
   }
 
   /** Kills the leader under load and measures the effect on clients. The cluster supervisor restarts the process. */
-  async #failover(rate: number): Promise<FailoverFigures> {
-    const { database } = this.#network;
+  async #killLeader(rate: number): Promise<Result> {
+    const { signal } = this.#context;
+    const kill = async (): Promise<void> => {
+      await sleep((this.#seconds * 1_000) / 3, undefined, { signal });
+      await this.#cluster.kill(await settledLeader(this.#cluster, signal));
+    };
     const from = new Date();
-    const config = { seconds: this.#options.seconds, rate, pendingMax: PENDING_MAX, tasksMax: undefined };
-    const submitting = this.#submit(config);
-    // `submitting` rejects if the benchmark is cancelled, so racing against it ends these waits early.
-    await Promise.race([submitting, sleep((this.#options.seconds * 1_000) / 3)]);
-    await Promise.race([submitting, this.#network.killLeader()]);
-    const { responses, latenciesMs } = await submitting;
-    await this.#drain();
-    const { longestGapMs, total } = await database.completionStats(from, new Date());
-    return { responses, submitMs: latencies(latenciesMs), totalMs: total, longestGapMs };
+    const [submission] = await Promise.all([this.#load.submit({ seconds: this.#seconds, rate }), kill()]);
+    await this.#load.drain();
+    const { longestGapMs, total } = await this.#cluster.database.completionStats(from, new Date());
+    const { 202: accepted = 0, 503: unavailable = 0 } = submission.responses;
+    const figures = {
+      longest_gap_ms: longestGapMs,
+      accepted,
+      unavailable,
+      failed: submission.submitted - accepted - unavailable,
+      ...latencyFigures({ submit: percentilesOf(submission.latenciesMs), total }),
+    };
+    return { title: 'leader killed under load', params: {}, rows: [{ name: `${rate} tasks/s offered`, figures }] };
   }
 
-  async #longRun(tasks: number): Promise<MemorySample[]> {
-    const samples: MemorySample[] = [];
+  async #longRun(tasks: number): Promise<Result> {
+    const rows: Row[] = [];
     const each = Math.ceil(tasks / SAMPLES);
     for (let done = 0; done < tasks; done += each) {
-      this.#step(`${done} of ${tasks} tasks`);
+      this.#step(`long run: ${formatNumber(done)} of ${formatNumber(tasks)} tasks submitted`);
       const startMs = performance.now();
       const tasksMax = Math.min(each, tasks - done);
-      const config = { seconds: 24 * 3_600, rate: undefined, pendingMax: PENDING_MAX, tasksMax };
-      await this.#submit(config);
-      const seconds = (performance.now() - startMs) / 1_000;
-      const rss = [...this.#network.usage()].map(([name, usage]) => [name, Math.round(usage.rssMb)] as const);
-      samples.push({ tasks: done + tasksMax, tasksPerSecond: tasksMax / seconds, rssMb: Object.fromEntries(rss) });
+      await this.#load.submit({ seconds: 24 * 3_600, tasksMax });
+      const tasks_per_s = significant((1_000 * tasksMax) / (performance.now() - startMs));
+      const memory = [...this.#load.usage()].map(([name, { rssMb }]) => [`${name}_mb`, Math.round(rssMb)]);
+      const name = `after ${formatNumber(done + tasksMax)} tasks`;
+      rows.push({ name, figures: { tasks_per_s, ...Object.fromEntries(memory) } });
     }
-    return samples;
+    return { title: 'throughput and memory in a long run', params: { tasks }, rows };
   }
 
-  /**
-   * Instructs the client process to submit tasks. If the benchmark is cancelled, this method rejects with `cancelled`
-   * immediately, and the client process continues until `BenchNetwork.close` is called.
-   */
-  #submit(config: SubmitConfig): Promise<SubmitFigures> {
-    return new Promise((resolve, reject) => {
-      const cancel = (): void => reject(new ZkraftError('cancelled', 'the benchmark was cancelled'));
-      if (this.#signal.aborted) return cancel();
-      this.#signal.addEventListener('abort', cancel, { once: true });
-      const removeListener = (): void => this.#signal.removeEventListener('abort', cancel);
-      this.#network.load.submit(config).finally(removeListener).then(resolve, reject);
-    });
-  }
-
-  /** Waits until every accepted task has finished. */
-  async #drain(): Promise<void> {
-    await this.#network.database.drain(DRAIN_MS_MAX, this.#signal);
-    await this.#network.load.resetInFlight();
+  #step(stage: string): void {
+    const { workers, history = [], tasks } = this.#options;
+    const steps = 2 + workers.length + history.length + (tasks === undefined ? 0 : SAMPLES);
+    this.#context.onProgress(this.#stepsDone++ / steps, stage);
   }
 }
 
-function figuresOf(
-  before: ReadonlyMap<string, Usage>,
-  after: ReadonlyMap<string, Usage>,
-  tasks: number,
-): ProcessFigures[] {
-  return [...after].flatMap(([name, { cpuMs, rssMb, peakRssMb }]) => {
-    const initial = before.get(name);
-    if (initial === undefined) return [];
-    return { name, cpuUsPerTask: ((cpuMs - initial.cpuMs) * 1_000) / tasks, rssMb, peakRssMb };
-  });
-}
+const percentilesOf = (samplesMs: readonly number[]): Percentiles => ({
+  p50: quantile(samplesMs, 0.5),
+  p99: quantile(samplesMs, 0.99),
+  max: quantile(samplesMs, 1),
+});
+
+/** Flattens percentiles into figures such as `submit_p99_ms`. */
+const latencyFigures = (latencies: Readonly<Record<string, Percentiles>>): Record<string, number> =>
+  Object.fromEntries(
+    Object.entries(latencies).flatMap(([name, percentiles]) =>
+      Object.entries(percentiles).map(([rank, ms]) => [`${name}_${rank}_ms`, significant(ms)]),
+    ),
+  );

@@ -6,9 +6,18 @@ import { VERSION } from '../../src/common/index.ts';
 import { createLogger } from '../../src/common/logging/index.ts';
 import { type CircuitArtifacts, loadCircuit, openDirectoryArtifacts } from '../../src/prover/index.ts';
 import { startWorker, type Worker } from '../../src/worker/index.ts';
-import { disconnect, notify, readConfig, serveRequests } from '../harness/child.ts';
-import type { WorkersConfig, WorkersRequest } from './load.ts';
+import { notify, serve } from '../harness/child.ts';
 import { PrecomputedProver } from './precomputed-prover.ts';
+import type { Statement } from './statements.ts';
+
+interface WorkersConfig {
+  readonly dir: string;
+  /** host:port of each coordinator. */
+  readonly coordinators: readonly string[];
+  readonly slots: number;
+  readonly workers: readonly Readonly<Record<'name' | 'certFile' | 'keyFile' | 'caFile', string>>[];
+  readonly statements: readonly Statement[];
+}
 
 /**
  * Interval at which this process sends its proof count to the parent. The clients use the count to limit the tasks in
@@ -16,9 +25,9 @@ import { PrecomputedProver } from './precomputed-prover.ts';
  */
 const PROGRESS_INTERVAL_MS = 20;
 
-const config = readConfig<WorkersConfig>();
+let config: WorkersConfig;
+let prover: PrecomputedProver;
 const logger = createLogger({ level: 'error', format: 'console', output: 'stderr' });
-const prover = new PrecomputedProver(config.statements, config.slots);
 const workers: Worker[] = [];
 /**
  * Loaded circuits by digest. The workers share this cache, because loading a circuit includes a slow validation of the
@@ -56,21 +65,22 @@ const unknownWorker = (n: number): never => {
   throw new Error(`there is no certificate for worker ${n}`);
 };
 
-serveRequests(async (request: WorkersRequest): Promise<unknown> => {
-  switch (request.kind) {
-    case 'workers':
-      while (workers.length < request.count) await addWorker(workers.length);
-      return workers.length;
-    case 'proved':
-      return prover.proofCount;
-    case 'report-progress':
-      clearInterval(progressTimer);
-      if (request.on) progressTimer = setInterval(() => notify(prover.proofCount), PROGRESS_INTERVAL_MS);
-      return prover.proofCount;
-    case 'close':
-      clearInterval(progressTimer);
-      await Promise.all(workers.map((worker) => worker.close()));
-      disconnect();
-      return true;
-  }
-});
+const methods = {
+  start(given: WorkersConfig): void {
+    config = given;
+    prover = new PrecomputedProver(config.statements, config.slots);
+  },
+  async addWorkers(total: number): Promise<void> {
+    while (workers.length < total) await addWorker(workers.length);
+  },
+  proved: () => prover.proofCount,
+  reportProgress(isOn: boolean): void {
+    clearInterval(progressTimer);
+    if (isOn) progressTimer = setInterval(() => notify(prover.proofCount), PROGRESS_INTERVAL_MS);
+  },
+  async close(): Promise<void> {
+    await Promise.all(workers.map((worker) => worker.close()));
+  },
+};
+export type WorkersMethods = typeof methods;
+serve(methods);

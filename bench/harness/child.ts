@@ -1,128 +1,153 @@
-/** Request-response IPC between the benchmark and its child processes. Contains both the parent and the child side. */
-import { type ChildProcess, type ForkOptions, fork } from 'node:child_process';
-import { readFileSync, writeFileSync } from 'node:fs';
-import { ZkraftError } from '../../src/common/index.ts';
+/**
+ * Typed calls from a benchmark to a long-running child process. The child passes an object of methods to `serve`, and
+ * the parent calls them through a `Child`. Arguments and results must be JSON values.
+ *
+ * A child leads its own session. Killing its process group therefore also stops the processes that it started. Linux
+ * can also divide CPU time between sessions (autogroup scheduling), so children that shared one would each get less.
+ */
+import { type ChildProcess, fork } from 'node:child_process';
+import { type ErrorJson, ZkraftError } from '../../src/common/index.ts';
+import { failure } from './benchmark.ts';
 
-interface IpcRequest<Request> {
+/** The methods of a child. `close` releases its resources before the parent kills it. */
+type Methods = Record<string, (argument: never) => unknown> & { close(): unknown };
+
+interface Call {
   readonly id: number;
-  readonly request: Request;
+  readonly method: string;
+  readonly argument?: unknown;
 }
 
-interface IpcResponse {
-  readonly id: number;
+/** The response to a call or, without an ID, a notification. */
+interface Response {
+  readonly id?: number;
   readonly value?: unknown;
-  readonly error?: string;
+  readonly error?: ErrorJson;
 }
 
-/** Message ID that marks a notification: a message from the child that is not a response to a request. */
-const NOTIFICATION_ID = -1;
-const CLOSE_MS_MAX = 30_000;
-
-export interface IpcProcessOptions {
+export interface ChildOptions {
   /** Name for error messages, such as "the client process". */
   readonly name: string;
   readonly script: URL;
-  readonly forkOptions: ForkOptions;
-  /** File through which `config` is passed to the child. */
-  readonly configFile: string;
-  readonly config: unknown;
-  /** Called with each notification from the child. */
+  /** Path of the Node executable. Default: the current one. */
+  readonly node?: string;
+  /** Aborting the signal kills the child. */
+  readonly signal: AbortSignal;
+  /** Shows the child's standard error. By default, its end is reported only if the child exits unexpectedly. */
+  readonly showsErrors?: boolean;
   readonly onNotification?: (value: unknown) => void;
-  /** Called immediately after the child is spawned. */
-  readonly started?: (pid: number) => void;
 }
 
-export class IpcProcess<Request> {
-  readonly name: string;
-  readonly #child: ChildProcess;
-  readonly #waiting = new Map<number, (response: IpcResponse) => void>();
-  readonly #exited: Promise<void>;
-  #next = 1;
+const STDERR_CHARS_MAX = 2_000;
+const CLOSE_MS_MAX = 30_000;
 
-  private constructor(name: string, child: ChildProcess, onNotification: (value: unknown) => void) {
-    this.name = name;
-    this.#child = child;
-    child.on('message', (response: IpcResponse) => {
-      if (response.id === NOTIFICATION_ID) return onNotification(response.value);
-      this.#waiting.get(response.id)?.(response);
-      this.#waiting.delete(response.id);
+export class Child<Api extends Methods> {
+  readonly #process: ChildProcess;
+  readonly #closed: Promise<void>;
+  readonly #waiting = new Map<number, { resolve(value: unknown): void; reject(error: unknown): void }>();
+  #calls = 0;
+  #failure: unknown;
+  #isReaped = false;
+
+  constructor({ name, script, node = process.execPath, signal, showsErrors, onNotification }: ChildOptions) {
+    signal.throwIfAborted();
+    this.#process = fork(script, {
+      execPath: node,
+      execArgv: [],
+      stdio: ['ignore', 'ignore', showsErrors ? 'inherit' : 'pipe', 'ipc'],
+      detached: true,
     });
-    this.#exited = new Promise((resolve) => {
-      child.on('exit', () => {
-        for (const [id, settle] of this.#waiting) settle({ id, error: `${name} exited` });
-        this.#waiting.clear();
+    let stderr = '';
+    this.#process.stderr?.on('data', (chunk: Buffer) => {
+      stderr = (stderr + chunk.toString()).slice(-STDERR_CHARS_MAX);
+    });
+    this.#process.on('message', ({ id, value, error }: Response) => {
+      if (id === undefined) return onNotification?.(value);
+      if (error === undefined) this.#waiting.get(id)?.resolve(value);
+      else this.#waiting.get(id)?.reject(ZkraftError.fromJSON(error));
+      this.#waiting.delete(id);
+    });
+    this.#process.on('error', (cause) => {
+      const message = `cannot execute the Node binary ${node}: ${cause.message}`;
+      this.#fail(new ZkraftError('file_not_found', message, { field: 'node', cause }));
+    });
+    const stop = (): void => this.#fail(signal.reason ?? failure(`${name} was stopped`));
+    process.on('exit', stop);
+    signal.addEventListener('abort', stop);
+    this.#closed = new Promise((resolve) => {
+      this.#process.on('close', (code, killedBy) => {
+        process.off('exit', stop);
+        signal.removeEventListener('abort', stop);
+        this.#fail(failure(`${name} exited with ${killedBy ?? `code ${code}`}${stderr && `: ${stderr.trim()}`}`));
+        this.#isReaped = true;
         resolve();
       });
     });
   }
 
-  /** Starts the child and resolves once it is ready. Rejects with `bench_failed` if the child exits first. */
-  static async start<Request>(options: IpcProcessOptions): Promise<IpcProcess<Request>> {
-    const { name, script, forkOptions, configFile, config, onNotification = () => {}, started } = options;
-    writeFileSync(configFile, JSON.stringify(config), { mode: 0o600 });
-    const child = fork(script, [configFile], { stdio: ['ignore', 'ignore', 'inherit', 'ipc'], ...forkOptions });
-    if (child.pid !== undefined) started?.(child.pid);
-    const ipc = new IpcProcess<Request>(name, child, onNotification);
-    await ipc.#awaitResponse(0);
-    return ipc;
-  }
-
+  /** The process ID, or 0 if the process could not be started. */
   get pid(): number {
-    return this.#child.pid ?? 0;
+    return this.#process.pid ?? 0;
   }
 
-  get hasExited(): boolean {
-    return this.#child.exitCode !== null || this.#child.signalCode !== null;
-  }
-
-  request<T = unknown>(request: Request): Promise<T> {
-    const id = this.#next++;
-    const response = this.#awaitResponse(id);
-    if (this.#child.connected) this.#child.send({ id, request } satisfies IpcRequest<Request>, () => {});
-    else this.#waiting.get(id)?.({ id, error: `${this.name} exited` });
-    return response as Promise<T>;
-  }
-
-  async kill(): Promise<void> {
-    this.#child.kill('SIGKILL');
-    await this.#exited;
-  }
-
-  /** Sends `last`, a request that makes the child exit, and awaits the exit. Kills the child on failure or timeout. */
-  async close(last: Request): Promise<void> {
-    const killTimer = setTimeout(() => this.#child.kill('SIGKILL'), CLOSE_MS_MAX);
-    await this.request(last).catch(() => this.#child.kill('SIGKILL'));
-    await this.#exited;
-    clearTimeout(killTimer);
-  }
-
-  #awaitResponse(id: number): Promise<unknown> {
+  /**
+   * Calls a method of the child, and passes on its error. Also rejects with `file_not_found` if Node cannot be executed,
+   * with `bench_failed` if the child exits, or with the reason of an aborted signal.
+   */
+  call<Method extends keyof Api & string>(
+    method: Method,
+    ...[argument]: Parameters<Api[Method]>
+  ): Promise<Awaited<ReturnType<Api[Method]>>> {
     return new Promise((resolve, reject) => {
-      this.#waiting.set(id, ({ value, error }) =>
-        error === undefined ? resolve(value) : reject(new ZkraftError('bench_failed', error)),
-      );
+      if (this.#failure !== undefined) return reject(this.#failure);
+      const id = this.#calls++;
+      this.#waiting.set(id, { resolve, reject });
+      // If the message cannot be sent, an `error` or `close` event follows and rejects the call.
+      if (this.#process.connected) this.#process.send({ id, method, argument } satisfies Call, () => {});
     });
   }
+
+  /** Lets the child release its resources, then kills it and waits for its exit. Never rejects. */
+  async close(): Promise<void> {
+    const timer = setTimeout(() => this.#kill(), CLOSE_MS_MAX);
+    await (this as Child<Methods>).call('close').catch(() => {});
+    this.#kill();
+    await this.#closed;
+    clearTimeout(timer);
+  }
+
+  #fail(error: unknown): void {
+    this.#failure ??= error;
+    for (const { reject } of this.#waiting.values()) reject(this.#failure);
+    this.#waiting.clear();
+    this.#kill();
+  }
+
+  #kill(): void {
+    // Send no signal after the child has been reaped, because its PID may now belong to another process.
+    if (this.pid === 0 || this.#isReaped) return;
+    try {
+      process.kill(-this.pid, 'SIGKILL');
+    } catch {
+      // The group no longer exists, or the platform has no process groups.
+      this.#process.kill('SIGKILL');
+    }
+  }
 }
 
-/** Reads the configuration that the parent passed to this child. */
-export const readConfig = <Config>(): Config => JSON.parse(readFileSync(process.argv[2] ?? '', 'utf8')) as Config;
+const send = (response: Response): void => void process.send?.(response, undefined, {}, () => {});
 
-/** Signals readiness and serves the parent's requests. The child exits when the parent disconnects. */
-export function serveRequests<Request>(handle: (request: Request) => Promise<unknown>): void {
-  process.on('message', ({ id, request }: IpcRequest<Request>) => {
-    handle(request).then(
-      (value) => process.send?.({ id, value } satisfies IpcResponse),
-      (error: Error) => process.send?.({ id, error: error.message } satisfies IpcResponse),
-    );
+/** Serves the parent's calls. The child exits if the parent does. */
+export function serve(methods: Methods): void {
+  process.on('message', async ({ id, method, argument }: Call) => {
+    try {
+      send({ id, value: await methods[method]?.(argument as never) });
+    } catch (thrown) {
+      send({ id, error: ZkraftError.from(thrown).toJSON() });
+    }
   });
-  process.on('disconnect', () => process.exit());
-  process.send?.({ id: 0 } satisfies IpcResponse);
+  process.on('disconnect', () => process.exit(1));
 }
 
-/** Sends a notification from the child to the parent. */
-export const notify = (value: unknown): void =>
-  void process.send?.({ id: NOTIFICATION_ID, value } satisfies IpcResponse);
-
-/** Closes the IPC channel after the current response has been sent. The child then exits. */
-export const disconnect = (): void => void setImmediate(() => process.disconnect());
+/** Sends a value from the child to the parent's `onNotification`. */
+export const notify = (value: unknown): void => send({ value });

@@ -7,7 +7,7 @@
  */
 import { spawn } from 'node:child_process';
 import { processStatFields, tryReadFile, ZkraftError } from '../../src/common/index.ts';
-import type { Sample } from './contender.ts';
+import type { Sample } from './statistics.ts';
 
 /** Clock ticks per second in /proc (USER_HZ). The value is 100 on every Linux architecture that Node supports. */
 const TICKS_PER_SECOND = 100;

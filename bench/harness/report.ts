@@ -1,127 +1,112 @@
+/** The report of every benchmark, which is also the JSON output, and the formatting that its two renderers share. */
+
+export type Params = Readonly<Record<string, string | number>>;
+
 /**
- * The JSON format of benchmark reports.
- *
- * Times are in milliseconds per operation. `ratio_wall` and `ratio_cpu` are the baseline's median divided by zkraft's,
- * so 2 means that zkraft takes half as long.
+ * Measured values. The end of a key gives the unit: `_ms`, `_mb` (MiB), `_bytes`, `_percent` or `_per_s`. Any other key
+ * is a count or a ratio. A value that was not measured is undefined.
  */
-import type { CaseParams, ReadyContender, Sample } from './contender.ts';
-import type { SideSamples } from './launch.ts';
-import type { Machine } from './machine.ts';
-import { significant, spreadOf } from './statistics.ts';
+export type Figures = Readonly<Record<string, number | undefined>>;
 
-export interface SpreadFigures {
-  readonly min: number;
-  readonly q1: number;
-  readonly q3: number;
-  readonly max: number;
-}
-
-export interface Figures {
+export interface Row {
   readonly name: string;
-  readonly wall_ms: number;
-  /**
-   * Median CPU time per operation, summed over all threads. Null if the work ran in another process whose CPU time was
-   * not measured, such as the GPU process.
-   */
-  readonly cpu_ms: number | null;
-  readonly spread: { readonly wall_ms: SpreadFigures; readonly cpu_ms: SpreadFigures | null };
-  readonly peak_rss_mb: number | null;
-  /** Number of operations per sample. */
-  readonly operations: number;
-  /** Present if zkraft fell back to the baseline implementation. */
-  readonly stand_in?: true;
-  /** Operations per second, for throughput benchmarks. */
-  readonly per_s?: number;
+  /** True if the row is what zkraft is compared with. */
+  readonly baseline?: boolean;
+  /** The first figure is the main one, which the HTML report draws as a bar. */
+  readonly figures: Figures;
 }
 
-export interface BenchResult {
+/** One table of a report. */
+export interface Result {
+  /** What was measured, as a noun phrase. */
+  readonly title: string;
+  readonly params: Params;
+  readonly rows: readonly Row[];
+}
+
+/** What a benchmark returns. */
+export interface Findings {
+  /** Node version of the measured processes, if it can differ from that of the CLI. */
+  readonly node?: string;
+  /** The main result, such as "395 tasks/s", and a phrase that says what it measures. */
+  readonly headline: { readonly figure: string; readonly subject: string };
+  readonly results: readonly Result[];
+  /** Conditions that a reader needs to interpret the results. */
+  readonly notes: readonly string[];
+}
+
+export interface Report extends Findings {
   readonly bench: string;
-  readonly params: CaseParams;
-  readonly ours: Figures;
-  readonly baseline: Figures;
-  readonly ratio_wall: number;
-  readonly ratio_cpu: number | null;
-  readonly launches: number;
-  readonly runs: number;
-}
-
-export interface BenchReport {
-  readonly machine: Machine;
-  /** Node version of the measured processes. */
+  /** The hardware. Host and user names are deliberately omitted. */
+  readonly machine: {
+    readonly cpu: string;
+    readonly cores: number;
+    readonly memory_gb: number;
+    readonly platform: string;
+  };
   readonly node: string;
-  /**
-   * Kernel tier or backend that zkraft used in the first benchmark that reports a tier. The value is `none` if no
-   * benchmark reports a tier.
-   */
-  readonly tier: string;
-  readonly results: readonly BenchResult[];
 }
 
-export interface CaseLabel {
-  readonly bench: string;
-  readonly params: CaseParams;
-  readonly launches: number;
-  readonly runs: number;
-  readonly perSecond: boolean;
+/** Column titles that do not follow from the key. */
+const TITLES: Readonly<Record<string, string>> = {
+  wall_ms: 'Median',
+  min_ms: 'Fastest',
+  max_ms: 'Slowest',
+  cpu_ms: 'CPU time',
+  rss_mb: 'Memory',
+  peak_rss_mb: 'Peak memory',
+  ratio_wall: 'Time ratio',
+  ratio_cpu: 'CPU ratio',
+  wal_bytes: 'WAL',
+};
+/** Figures that only the JSON report contains, so that a table fits on a terminal. */
+const DETAILS = /^(q[13]|(submit|assign|total)_max)_ms$/;
+
+export const capitalized = (text: string): string => text.replace(/^./, (letter) => letter.toUpperCase());
+
+export const formatNumber = (value: number): string =>
+  value.toLocaleString('en', value >= 100 ? { maximumFractionDigits: 0 } : { maximumSignificantDigits: 3 });
+
+/** Formats a duration with three significant digits, in a unit from nanoseconds to seconds. */
+export function duration(ms: number): string {
+  const units = [
+    [1000, 's'],
+    [1, 'ms'],
+    [1e-3, 'us'],
+    [1e-6, 'ns'],
+  ] as const;
+  const [size, unit] = units.find(([min]) => ms >= min) ?? [1, 'ms'];
+  return `${Number((ms / size).toPrecision(3))} ${unit}`;
 }
 
-export function resultOf(label: CaseLabel, sides: readonly SideSamples[]): BenchResult {
-  const { bench, params, launches, runs, perSecond } = label;
-  const figures = (side: SideSamples['side']): Figures | undefined => {
-    const found = sides.find((s) => s.side === side);
-    return found && figuresOf(found.ready, found.samples, perSecond);
-  };
-  const ours = figures('ours');
-  const baseline = figures('baseline');
-  if (!ours || !baseline) throw new RangeError('a benchmark result requires samples from both zkraft and the baseline');
-  return {
-    bench,
-    params,
-    ours,
-    baseline,
-    ...ratios(ours, baseline),
-    launches,
-    runs,
-  };
+function formatFigure(key: string, value: number): string {
+  if (key.endsWith('_ms')) return duration(value);
+  const unit = { mb: ' MiB', bytes: ' B', percent: '%' }[key.slice(key.lastIndexOf('_') + 1)] ?? '';
+  return `${formatNumber(value)}${unit}`;
 }
 
-const ratios = (ours: Figures, other: Figures): { ratio_wall: number; ratio_cpu: number | null } => ({
-  ratio_wall: significant(other.wall_ms / ours.wall_ms, 4),
-  ratio_cpu: other.cpu_ms && ours.cpu_ms ? significant(other.cpu_ms / ours.cpu_ms, 4) : null,
-});
+const wordsOf = (key: string): string =>
+  key
+    .replace(/_(ms|mb|bytes|percent)$/, '')
+    .replace(/_per_s$/, '/s')
+    .replaceAll('_', ' ');
 
-export function figuresOf(
-  ready: Pick<ReadyContender, 'name' | 'operations' | 'standIn'>,
-  samples: readonly Sample[],
-  perSecond = false,
-): Figures {
-  const wall = spreadOf(samples.map((s) => s.wallMs));
-  const cpuSamples = known(samples, (s) => s.cpuMs);
-  const cpu = cpuSamples && spreadOf(cpuSamples);
-  const peaks = known(samples, (s) => s.peakRssMb);
-  const rounded = ({ min, q1, q3, max }: SpreadFigures): SpreadFigures => ({
-    min: significant(min),
-    q1: significant(q1),
-    q3: significant(q3),
-    max: significant(max),
-  });
-  return {
-    name: ready.name,
-    wall_ms: significant(wall.median),
-    cpu_ms: cpu ? significant(cpu.median) : null,
-    spread: { wall_ms: rounded(wall), cpu_ms: cpu ? rounded(cpu) : null },
-    peak_rss_mb: peaks ? Math.round(Math.max(...peaks)) : null,
-    operations: ready.operations,
-    ...(ready.standIn ? { stand_in: true } : {}),
-    ...(perSecond ? { per_s: significant(1000 / wall.median) } : {}),
-  };
+/** Returns the columns of a result, each with one cell of text per row. Omits figures that no row has. */
+export function columnsOf({ rows }: Result): { key: string; title: string; cells: string[] }[] {
+  const keys = rows.flatMap(({ figures }) => Object.keys(figures).filter((key) => figures[key] !== undefined));
+  return [...new Set(keys)]
+    .filter((key) => !DETAILS.test(key))
+    .map((key) => ({
+      key,
+      title: TITLES[key] ?? capitalized(wordsOf(key)),
+      cells: rows.map(({ figures }) => (figures[key] === undefined ? '' : formatFigure(key, figures[key]))),
+    }));
 }
 
-/**
- * Applies `of` to each sample and returns the values. Returns undefined if any value is missing, because a median over
- * the remaining values would be biased.
- */
-function known(samples: readonly Sample[], of: (sample: Sample) => number | undefined): number[] | undefined {
-  const values = samples.map(of).filter((value) => value !== undefined);
-  return values.length === samples.length ? values : undefined;
-}
+export const paramsText = (params: Params): string =>
+  Object.entries(params)
+    .map(([key, value]) => `${wordsOf(key)} ${typeof value === 'number' ? formatFigure(key, value) : value}`)
+    .join(', ');
+
+export const machineText = ({ machine, node }: Report): string =>
+  `${machine.cpu}, ${machine.cores} cores, ${machine.platform}, Node ${node}`;

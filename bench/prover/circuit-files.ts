@@ -4,8 +4,7 @@
  * The parent process validates the keys once. Consecutive inputs prove different leaves of one small tree, so a
  * contender cannot reuse the previous result.
  */
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { merkleInput } from '../../src/prover/circuits/merkle/index.ts';
 import {
@@ -13,7 +12,6 @@ import {
   createProver,
   loadCircuit,
   MerkleTree,
-  merkleCircuitId,
   openDirectoryArtifacts,
   type ProofClaim,
   type StoredCircuit,
@@ -21,6 +19,7 @@ import {
   type VerificationKey,
   type WireMap,
 } from '../../src/prover/index.ts';
+import type { BenchContext } from '../harness/benchmark.ts';
 
 /** Maximum number of leaves, and therefore of distinct inputs. */
 const LEAVES_MAX = 32;
@@ -45,33 +44,22 @@ interface CircuitMetadata {
   readonly inputs: readonly CircuitInput[];
 }
 
-export interface CircuitFiles {
-  readonly directory: string;
-  remove(): Promise<void>;
-}
-
-export interface PrepareCircuitOptions {
-  readonly artifactsDir: string;
-  /** Default: the inclusion circuit, to which the sample inputs apply. */
-  readonly circuitId?: string | undefined;
-  readonly signal?: AbortSignal;
-  readonly onProgress?: (fraction: number, stage: string) => void;
-}
-
 /**
  * Writes the circuit files, generating keys if necessary. Passes on the errors of `setUpCircuit` and
  * `loadCircuit`.
  */
-export async function prepareCircuitFiles(depth: number, options: PrepareCircuitOptions): Promise<CircuitFiles> {
-  const { artifactsDir, signal, onProgress, circuitId = merkleCircuitId(depth) } = options;
-  const artifacts = await openDirectoryArtifacts(artifactsDir);
+export async function prepareCircuitFiles(
+  { id: circuitId, depth }: { readonly id: string; readonly depth: number },
+  { dataDir, workDir: directory, signal, onProgress }: BenchContext,
+): Promise<void> {
+  const artifacts = await openDirectoryArtifacts(join(dataDir, 'artifacts'));
   const pinned = await setUpCircuit({
     circuitId,
     artifacts,
-    ...(signal ? { signal } : {}),
-    onProgress: (stage, fraction) => onProgress?.(fraction, `keys for ${circuitId}: ${stage}`),
+    signal,
+    onProgress: (_, fraction) => onProgress(fraction, `generating the keys of ${circuitId}`),
   });
-  const circuit = await loadCircuit(artifacts, pinned, signal ? { signal } : {});
+  const circuit = await loadCircuit(artifacts, pinned, { signal });
   const metadata: CircuitMetadata = {
     digest: circuit.digest,
     circuitId: circuit.circuitId,
@@ -79,11 +67,9 @@ export async function prepareCircuitFiles(depth: number, options: PrepareCircuit
     ...(circuit.wireMap ? { wireMap: asLists(circuit.wireMap) } : {}),
     inputs: await inputsOf(depth),
   };
-  const directory = await mkdtemp(join(tmpdir(), 'zkraft-bench-'));
   await writeFile(zkeyPath(directory), await artifacts.blobs.get(pinned.manifest.files.zkey.digest));
   await writeFile(join(directory, WASM), circuit.wasm);
   await writeFile(join(directory, METADATA), JSON.stringify(metadata));
-  return { directory, remove: () => rm(directory, { recursive: true, force: true }) };
 }
 
 const asLists = ({ depth, sources, packs }: WireMap): NonNullable<CircuitMetadata['wireMap']> => ({

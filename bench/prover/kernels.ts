@@ -14,7 +14,6 @@ const BYTES_MAX = 3 * 1024 * 1024 * 1024;
 
 export interface BenchKernels {
   readonly name: string;
-  readonly tier: string;
   readonly kernels: Kernels;
   /** Allocates kernel memory and returns its address. */
   allocate(bytes: number): number;
@@ -26,7 +25,6 @@ export async function openKernels(): Promise<BenchKernels> {
   const regions = new MemoryRegions(kernels.memory, RESERVED_BYTES, BYTES_MAX);
   return {
     name: `zkraft ${VERSION} (${kernel.name})`,
-    tier: kernel.name,
     kernels,
     allocate: (bytes) => regions.allocate(bytes).at,
   };

@@ -1,5 +1,5 @@
 /** Deterministic pseudorandom inputs, identical in every contender process. */
-import { invariant, sha256 } from '../../src/common/index.ts';
+import { sha256 } from '../../src/common/index.ts';
 import { SCALAR_BYTES } from '../../src/prover/formats/index.ts';
 
 /**
@@ -14,10 +14,4 @@ export function scalarBytes(name: string, count: number): Uint8Array {
     out.set(bytes, i * SCALAR_BYTES);
   }
   return out;
-}
-
-/** Returns the circuit directory of a benchmark that sets `needsCircuit`. */
-export function circuitDirOf(spec: { readonly circuitDir?: string }): string {
-  invariant(spec.circuitDir !== undefined, 'this benchmark requires a prepared circuit');
-  return spec.circuitDir;
 }

@@ -8,33 +8,36 @@ import { randomBytes, randomInt } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type Client, createClient } from '../../src/client/index.ts';
-import { ELEMENT_BYTES, ZkraftError } from '../../src/common/index.ts';
+import { ELEMENT_BYTES } from '../../src/common/index.ts';
 import type { BenchDatabase, DiskBytes } from '../cluster/database.ts';
-import type { ClusterBenchContext } from '../cluster/throughput.ts';
-import { type BenchCluster, withProvingCluster } from '../cluster/launch.ts';
-import { usageOf } from '../cluster/usage.ts';
+import { type BenchCluster, withCluster } from '../cluster/launch.ts';
+import { type BenchContext, failure } from '../harness/benchmark.ts';
 import { runMeasured } from '../harness/external-process.ts';
-import { interleave } from '../harness/interleave.ts';
-import { describeMachine } from '../harness/machine.ts';
-import { significant } from '../harness/statistics.ts';
-import type { TreesOptions } from './options.ts';
-import { type SizeResult, type TimedSample, type TreesReport, timingOf } from './report.ts';
+import { usage } from '../harness/flags.ts';
+import { duration, type Findings, formatNumber, type Result, type Row } from '../harness/report.ts';
+import { interleave, type Sample, significant, timingOf } from '../harness/statistics.ts';
+import type { Options } from '../options.ts';
 
-export { parseTreesOptions } from './options.ts';
-export { type TreesReport, treesReportLines } from './report.ts';
+/** The flags, with `sizes` as leaf counts. */
+type TreesOptions = Options<'trees'> & { readonly depth: number };
 
 /** Number of latency samples per tree and per run (`--runs`). */
 const SAMPLES = { path: 100, update: 50, task: 10 } as const;
+const TITLES = { path: 'reading one path', update: 'updating one leaf', task: 'proving one leaf' } as const;
+const DEPTH = 20;
 /** Number of updates over which disk usage is averaged. */
 const DISK_UPDATES = 200;
 const CONNECTIONS = 16;
 const PROVING_MS_MAX = 30 * 60_000;
 const LINES_PER_WRITE = 4_096;
 
-/** Runs the benchmark. Rejects with `bench_failed`, `cancelled`, a gateway error or an error of `zkraft cluster up`. */
-export async function runTreesBench(options: TreesOptions, context: ClusterBenchContext): Promise<TreesReport> {
-  return await withProvingCluster({ threads: options.threads, depths: [options.depth] }, context, (cluster, database) =>
-    new TreesBench(cluster, database, options, context).run(),
+export async function trees(options: Options<'trees'>, context: BenchContext): Promise<Findings> {
+  const depthMin = Math.max(...options.sizes);
+  const { depth = Math.max(DEPTH, depthMin), threads } = options;
+  if (depth < depthMin) throw usage('depth', `must be at least ${depthMin}, the largest of --sizes; received ${depth}`);
+  const resolved = { ...options, depth, sizes: options.sizes.map((log) => 2 ** log) };
+  return await withCluster({ workerThreads: threads, depths: [depth] }, context, (cluster) =>
+    new TreesBench(cluster, resolved, context).run(),
   );
 }
 
@@ -42,82 +45,88 @@ class TreesBench {
   readonly #cluster: BenchCluster;
   readonly #database: BenchDatabase;
   readonly #options: TreesOptions;
-  readonly #context: ClusterBenchContext;
+  readonly #context: BenchContext;
   readonly #client: Client;
+  readonly #results: Result[] = [];
+  /** The growth of the database for each import and update. */
+  readonly #diskRows: Row[] = [];
   #stepsDone = 0;
 
-  constructor(cluster: BenchCluster, database: BenchDatabase, options: TreesOptions, context: ClusterBenchContext) {
+  constructor(cluster: BenchCluster, options: TreesOptions, context: BenchContext) {
     this.#cluster = cluster;
-    this.#database = database;
+    this.#database = cluster.database;
     this.#options = options;
     this.#context = context;
     // Disable retries, so that an error fails the benchmark instead of distorting a sample.
     this.#client = createClient({ url: cluster.gatewayUrl, retry: { retriesMax: 0 } });
   }
 
-  async run(): Promise<TreesReport> {
-    const { depth, threads, measures } = this.#options;
+  async run(): Promise<Findings> {
+    const { sizes, measures } = this.#options;
     const { signal } = this.#context;
     const services = this.#cluster.processes.map(({ name }) => ({ name, pid: this.#cluster.pidOf(name) }));
-    const sizes: SizeResult[] = [];
-    for (const leaves of this.#options.sizes) sizes.push(await this.#import(leaves));
-    await this.#latency('path', sizes, (leaves) =>
-      this.#client.treePath(treeName(leaves), randomInt(leaves), { signal }),
-    );
-    await this.#latency('update', sizes, (leaves) => this.#update(leaves));
-    for (const size of measures.includes('update') ? sizes : []) {
+    const imports: Row[] = [];
+    for (const leaves of sizes) imports.push(...(await this.#import(leaves)));
+    this.#record('importing a file of leaves', imports);
+    await this.#latency('path', (leaves) => this.#client.treePath(treeName(leaves), randomInt(leaves), { signal }));
+    await this.#latency('update', (leaves) => this.#update(leaves));
+    for (const leaves of measures.includes('update') ? sizes : []) {
       const before = await this.#database.treeBytes();
-      for (let i = 0; i < DISK_UPDATES; i++) await this.#update(size.leaves);
-      size.bytes_per_update = await this.#bytesSince(before, DISK_UPDATES);
+      for (let i = 0; i < DISK_UPDATES; i++) await this.#update(leaves);
+      await this.#recordDisk(`one update, ${sizeName(leaves)}`, before, DISK_UPDATES);
     }
-    await this.#latency('task', sizes, async (leaves) => {
+    await this.#latency('task', async (leaves) => {
       const { task_id: taskId } = await this.#client.submitMerkleTask({
         tree_id: treeName(leaves),
         ...randomItem(leaves),
       });
       await this.#client.waitForTask(taskId, { timeoutMs: PROVING_MS_MAX, signal });
     });
-    const queue = measures.includes('queue') ? await this.#queue() : undefined;
-    const unsuccessful = await this.#database.unsuccessful();
-    if (unsuccessful > 0) throw failure(`${unsuccessful} tasks failed or were cancelled`);
-    const peak_rss_mb: Record<string, number> = {};
-    for (const { name, pid } of services) {
+    if (measures.includes('queue')) await this.#queue();
+    await this.#database.assertNoFailures();
+    this.#record('growth of the database', this.#diskRows);
+    const usages = this.#cluster.usage();
+    const peaks = services.flatMap(({ name, pid }) => {
       if (pid === undefined || this.#cluster.pidOf(name) !== pid) throw failure(`${name} exited during the benchmark`);
-      const usage = usageOf(pid);
-      if (usage !== undefined) peak_rss_mb[name] = Math.ceil(usage.peakRssMb);
-    }
+      const used = usages.get(name);
+      return used ? { name, figures: { peak_rss_mb: Math.ceil(used.peakRssMb) } } : [];
+    });
+    if (peaks.length > 0) this.#record('memory of the services', peaks);
+    const largest = imports.findLast(({ baseline }) => !baseline);
     return {
-      bench: 'trees',
-      machine: describeMachine(),
-      node: process.versions.node,
-      depth,
-      threads,
-      sizes,
-      queue,
-      peak_rss_mb,
+      headline: {
+        subject: `importing ${sizeName(Math.max(...sizes))}`,
+        figure: duration(largest?.figures.wall_ms ?? 0),
+      },
+      results: this.#results,
+      notes: ["An import's ratio is to the local root of the same file. Other ratios are to the first row."],
     };
+  }
+
+  #record(title: string, rows: readonly Row[]): void {
+    const { depth, threads, runs } = this.#options;
+    this.#results.push({ title, params: { depth, threads, runs }, rows });
   }
 
   /**
    * Imports one file into a new tree for each run. No tree is deleted, because reused disk space would be missing from
    * the disk usage measurement.
    */
-  async #import(leaves: number): Promise<SizeResult> {
-    this.#step(`importing ${leaves} leaves`);
+  async #import(leaves: number): Promise<Row[]> {
+    this.#step(`importing ${sizeName(leaves)}`);
     const { depth, runs, measures } = this.#options;
     const { main, signal } = this.#context;
     const file = join(this.#cluster.dir, 'leaves.txt');
     await writeFile(file, randomLines(leaves), { signal });
     const zkraft = (...args: string[]) =>
       runMeasured(main.command, [...main.args, ...args, '--leaves', file, '--json'], signal);
-    const imports: TimedSample[] = [];
-    const locals: TimedSample[] = [];
-    let bytes_per_leaf: DiskBytes | undefined;
+    const imports: Sample[] = [];
+    const locals: Sample[] = [];
     for (let run = 0; run < runs; run++) {
       const { tree_id: treeId } = await this.#client.createTree({ name: treeName(leaves, run), depth });
       const before = await this.#database.treeBytes();
       imports.push(await zkraft('trees', 'import', treeId, '--url', this.#cluster.gatewayUrl));
-      bytes_per_leaf ??= await this.#bytesSince(before, leaves);
+      if (run === 0) await this.#recordDisk(`one imported leaf, ${sizeName(leaves)}`, before, leaves);
       const { size, root } = await this.#client.getTree(treeId);
       if (size !== leaves) throw failure(`the imported tree has ${size} leaves instead of ${leaves}`);
       if (!measures.includes('local')) continue;
@@ -126,25 +135,26 @@ class TreesBench {
         throw failure(`the stored and local trees of ${leaves} leaves have different roots`);
       locals.push(sample);
     }
-    const local = locals.length === 0 ? undefined : timingOf(locals);
-    return { leaves, import: timingOf(imports, local), local, bytes_per_leaf };
+    const name = `import, ${sizeName(leaves)}`;
+    if (locals.length === 0) return [{ name, figures: timingOf(imports) }];
+    return [
+      { name: `local root, ${sizeName(leaves)}`, baseline: true, figures: timingOf(locals) },
+      { name, figures: timingOf(imports, locals) },
+    ];
   }
 
-  /** Times `operation` on one tree of each size and stores the timings in `sizes`, if `measure` is selected. */
-  async #latency(
-    measure: keyof typeof SAMPLES,
-    sizes: readonly SizeResult[],
-    operation: (leaves: number) => Promise<unknown>,
-  ): Promise<void> {
+  /** Times `operation` on one tree of each size, if `measure` is selected. */
+  async #latency(measure: keyof typeof SAMPLES, operation: (leaves: number) => Promise<unknown>): Promise<void> {
     if (!this.#options.measures.includes(measure)) return;
-    this.#step(`${measure} latency`);
-    const operations = sizes.map(
-      ({ leaves }) =>
-        () =>
-          operation(leaves),
-    );
+    this.#step(TITLES[measure]);
+    const { sizes } = this.#options;
+    const operations = sizes.map((leaves) => () => operation(leaves));
     const samples = await interleave(operations, SAMPLES[measure] / 2, SAMPLES[measure] * this.#options.runs);
-    for (const [i, size] of sizes.entries()) size[measure] = timingOf(samples[i] ?? [], sizes[0]?.[measure]);
+    const rows = samples.map((own, i) => ({
+      name: sizeName(sizes[i] ?? 0),
+      figures: timingOf(own, i === 0 ? undefined : samples[0]),
+    }));
+    this.#record(TITLES[measure], rows);
   }
 
   #update(leaves: number): Promise<unknown> {
@@ -152,8 +162,8 @@ class TreesBench {
     return this.#client.updateLeaves(treeName(leaves), updates, { signal: this.#context.signal });
   }
 
-  async #queue(): Promise<TreesReport['queue']> {
-    this.#step('single tasks and batches');
+  async #queue(): Promise<void> {
+    this.#step('proving a queue of single tasks and a batch');
     const { sizes, batch: count, runs } = this.#options;
     const leaves = Math.max(...sizes);
     const source = { tree_id: treeName(leaves), fresh: true };
@@ -175,26 +185,30 @@ class TreesBench {
     const created = (await this.#database.count()) - before;
     const submitted = 2 * (1 + runs) * count;
     if (created !== submitted) throw failure(`${submitted} submitted items created ${created} tasks`);
-    const batch = timingOf(batches);
-    return { items: count, singles: timingOf(singles, batch), batch };
+    this.#record(`proving ${count} leaves`, [
+      { name: 'one batch', figures: timingOf(batches) },
+      { name: 'single tasks', figures: timingOf(singles, batches) },
+    ]);
   }
 
-  async #bytesSince(before: DiskBytes, units: number): Promise<DiskBytes> {
-    const { tables, wal } = await this.#database.treeBytes();
-    return { tables: significant((tables - before.tables) / units), wal: significant((wal - before.wal) / units) };
+  /** Records the growth of the database since `before`, divided by `units`. */
+  async #recordDisk(name: string, before: DiskBytes, units: number): Promise<void> {
+    const after = await this.#database.treeBytes();
+    const growth = (part: keyof DiskBytes): number => significant((after[part] - before[part]) / units);
+    this.#diskRows.push({ name, figures: { tables_bytes: growth('tables'), wal_bytes: growth('wal') } });
   }
 
   #step(stage: string): void {
     const { sizes, measures } = this.#options;
     const steps = sizes.length + measures.filter((measure) => measure !== 'local').length;
-    this.#context.onProgress?.(this.#stepsDone++ / steps, stage);
+    this.#context.onProgress(this.#stepsDone++ / steps, stage);
   }
 }
 
 /** Returns the name of the tree that a run imports. The latency measures use the trees of the first run. */
 const treeName = (leaves: number, run = 0): string => `leaves-${leaves}-run-${run}`;
 
-const failure = (message: string): ZkraftError => new ZkraftError('bench_failed', message);
+const sizeName = (leaves: number): string => `${formatNumber(leaves)} leaves`;
 
 /** Returns a random integer below 2^253, and therefore below the field modulus. */
 const randomElement = (): bigint => BigInt(`0x${randomBytes(ELEMENT_BYTES).toString('hex')}`) >> 3n;

@@ -2,16 +2,38 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import {
-  type CircuitResult,
-  type CircuitsReport,
   MEASURE_TITLES,
-  MEASURES,
+  type Measure,
   PROVERS,
   type ProverName,
   RAPIDSNARK_NOTE,
 } from '../../bench/circuits/report.ts';
-import { duration } from '../../bench/harness/report-text.ts';
+import { duration, type Figures, type Report } from '../../bench/harness/report.ts';
+import { CIRCUIT_MEASURES as MEASURES } from '../../bench/options.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
+
+/** The results of one circuit in one report. */
+interface CircuitResult {
+  readonly circuit: string;
+  readonly constraints: number;
+  readonly node: number;
+  readonly runs: number;
+  figures(measure: Measure, prover: ProverName): Figures | undefined;
+}
+
+function circuitResults({ node, results }: Report): CircuitResult[] {
+  const byCircuit = new Map(results.map(({ params }) => [String(params.circuit), params]));
+  return [...byCircuit].map(([circuit, { constraints, runs }]) => ({
+    circuit,
+    constraints: Number(constraints),
+    node: Number.parseInt(node, 10),
+    runs: Number(runs),
+    figures: (measure, prover) =>
+      results
+        .find(({ params }) => params.circuit === circuit && params.measure === measure)
+        ?.rows.find(({ name }) => name.startsWith(prover))?.figures,
+  }));
+}
 
 interface Column {
   readonly title: string;
@@ -31,14 +53,14 @@ const COLUMNS: readonly Column[] = [
     (measure): Column => ({
       title: MEASURE_TITLES[measure],
       subtitle: SUBTITLES[measure],
-      value: (result, prover) => result[measure]?.[prover]?.wall_ms,
+      value: (result, prover) => result.figures(measure, prover)?.wall_ms,
       format: duration,
     }),
   ),
   {
     title: 'Peak memory',
     subtitle: 'of the first call',
-    value: (result, prover) => result.first?.[prover]?.peak_rss_mb ?? undefined,
+    value: (result, prover) => result.figures('first', prover)?.peak_rss_mb,
     format: (mib) => `${mib} MiB`,
   },
 ];
@@ -91,16 +113,16 @@ function barGroup(
 }
 
 /** Returns an SVG image with one row for each result, ordered by Node version and then by circuit size. */
-export function circuitsChart(reports: readonly CircuitsReport[]): string {
+export function circuitsChart(reports: readonly Report[]): string {
   const machines = new Set(
-    reports.map(({ machine, threads }) => `${machine.cpu}, ${machine.cores} cores, ${threads} threads`),
+    reports.flatMap(({ machine, results }) =>
+      results.map(({ params }) => `${machine.cpu}, ${machine.cores} cores, ${params.threads} threads`),
+    ),
   );
   if (machines.size !== 1) throw new Error('all reports in the chart must have the same machine and thread count');
-  const rows = reports
-    .flatMap(({ node, runs, results }) => results.map((result) => ({ node: Number.parseInt(node, 10), runs, result })))
-    .sort((a, b) => a.node - b.node || a.result.constraints - b.result.constraints);
+  const rows = reports.flatMap(circuitResults).sort((a, b) => a.node - b.node || a.constraints - b.constraints);
   const provers = PROVERS.filter((prover) =>
-    rows.some(({ result }) => MEASURES.some((measure) => result[measure]?.[prover])),
+    rows.some((result) => MEASURES.some((measure) => result.figures(measure, prover))),
   );
   const notes = [
     `${[...machines].join()}. Each group of bars has its own linear scale, and its best value is bold.`,
@@ -123,7 +145,8 @@ export function circuitsChart(reports: readonly CircuitsReport[]): string {
       text(columnX(i), 58, title, 'bold'),
       text(columnX(i), 74, subtitle, 'note'),
     ]),
-    ...rows.flatMap(({ node, runs, result }, row) => {
+    ...rows.flatMap((result, row) => {
+      const { node, runs } = result;
       const top = HEADER_HEIGHT + row * ROW_HEIGHT;
       const y = top + 20;
       return [
@@ -145,6 +168,6 @@ export function chartPages(): [path: string, text: string][] {
   const reports = readdirSync(directory)
     .filter((file) => /^circuits.*\.json$/.test(file))
     .sort()
-    .map((file) => JSON.parse(readFileSync(join(directory, file), 'utf8')) as CircuitsReport);
+    .map((file) => JSON.parse(readFileSync(join(directory, file), 'utf8')) as Report);
   return reports.length === 0 ? [] : [['docs/circuits.svg', circuitsChart(reports)]];
 }

@@ -19,11 +19,10 @@ const bytesOf = (values: readonly bigint[]): Uint8Array => {
 };
 
 describe('benchmark baselines', () => {
-  const spec = (bench: string, params: Record<string, string>) =>
-    ({ bench, side: 'baseline', params, threads: 1 }) as const;
+  const spec = (operation: string) => ({ params: { operation }, threads: 1, kernel: 'auto', circuitDir: '' }) as const;
 
   it('the wasmcurves baseline computes correct Fq products', async () => {
-    const baseline = await makeWasmcurves(spec('field', { operation: 'fq-mul' }));
+    const baseline = await makeWasmcurves(spec('fq-mul'));
     await baseline.run(0, fieldInstance('fq-mul').count * 2);
     const { x, y } = fieldInstance('fq-mul');
     const ys = numbers(y);
@@ -32,7 +31,7 @@ describe('benchmark baselines', () => {
   });
 
   it('the wasmcurves baseline computes correct G1 additions', async () => {
-    const baseline = await makeWasmcurves(spec('field', { operation: 'g1-add' }));
+    const baseline = await makeWasmcurves(spec('g1-add'));
     await baseline.run(0, fieldInstance('g1-add').count);
     const points = (bytes: Uint8Array) => {
       const all = numbers(bytes);

@@ -6,13 +6,13 @@ import { after, before, describe, it } from 'node:test';
 import { pathsIn } from '../../bench/circuits/files.ts';
 import { deriveFiles } from '../../bench/circuits/fixtures.ts';
 import { measureCircuit } from '../../bench/circuits/measure.ts';
-import { type CircuitsFlags, parseCircuitsOptions } from '../../bench/circuits/options.ts';
-import { type CircuitsReport, MEASURES } from '../../bench/circuits/report.ts';
-import { zkraft } from '../support/cli.ts';
+import { parseFlags } from '../../bench/harness/flags.ts';
+import { OPTIONS } from '../../bench/options.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
 import { FULL_SIZE } from '../support/scale.ts';
 import { closeSnarkjs, snarkjsProve } from '../support/snarkjs-oracle.ts';
 import { writeWtns } from '../support/wtns.ts';
+import { assertAbove, benchReport, rowsOf } from './reports.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'zkraft-bench-circuits-'));
 const paths = pathsIn(directory);
@@ -49,7 +49,7 @@ describe('bench circuits', { skip: process.platform === 'win32' }, () => {
    * Measures a fake `zkraft prove`. In place of a load time, the fake reports how many calls have used the data
    * directory.
    */
-  function measureFake(flags: CircuitsFlags) {
+  function measureFake(flags: Record<string, string>) {
     const script = `const fs = require('node:fs');
       const flag = (name) => process.argv[process.argv.indexOf(name) + 1];
       fs.mkdirSync(flag('--data-dir'), { recursive: true });
@@ -57,9 +57,9 @@ describe('bench circuits', { skip: process.platform === 'win32' }, () => {
       fs.writeFileSync(flag('--out') + '/proof.json', '${proofs.get(9)}');
       fs.writeFileSync(flag('--out') + '/public.json', '["9"]');
       console.log(JSON.stringify({ timings_ms: { loadMs: fs.readdirSync(flag('--data-dir')).length } }));`;
-    const options = parseCircuitsOptions({ contenders: 'zkraft', measures: 'first', runs: '1', ...flags });
+    const options = parseFlags(OPTIONS.circuits, { contenders: 'zkraft', measures: 'first', runs: '1', ...flags });
     return measureCircuit(paths, options, {
-      cliArgs: ['-e', script],
+      main: { command: process.execPath, args: ['-e', script] },
       workDir: directory,
       signal,
       onProgress: () => {},
@@ -69,23 +69,29 @@ describe('bench circuits', { skip: process.platform === 'win32' }, () => {
   if (FULL_SIZE) {
     it('bench circuits reports every measurement of every prover for a circuit given with --zkey, --wasm and --input', async () => {
       const out = join(directory, 'report.json');
-      const run = await zkraft([
-        ...['bench', 'circuits', '--zkey', paths.zkey, '--wasm', paths.wasm, '--input', paths.input, '--runs', '1'],
-        ...['--threads', '1', '--rapidsnark', fakeRapidsnark(writesProof(9)), '--out', out, '--json'],
-      ]);
-      assert.equal(run.code, 0, run.stdout + run.stderr);
-      assert.deepEqual(JSON.parse(readFileSync(out, 'utf8')), run.json());
-      const [result] = (run.json() as unknown as CircuitsReport).results;
-      assert.deepEqual([result?.constraints, result?.zkey_bytes], [1, readFileSync(paths.zkey).length]);
-      for (const measure of MEASURES)
-        assert.deepEqual(Object.keys(result?.[measure] ?? {}), ['zkraft', 'snarkjs', 'rapidsnark']);
-      if (process.platform === 'linux') assert.ok(result?.first?.snarkjs?.cpu_ms && result.first.snarkjs.peak_rss_mb);
-      assert.equal(typeof result?.first?.zkraft?.load_us_per_constraint, 'number');
+      const report = await benchReport(
+        ...['circuits', '--zkey', paths.zkey, '--wasm', paths.wasm, '--input', paths.input, '--runs', '1'],
+        ...['--threads', '1', '--rapidsnark', fakeRapidsnark(writesProof(9)), '--out', out],
+      );
+      assert.deepEqual(JSON.parse(readFileSync(out, 'utf8')), report);
+      assert.deepEqual(
+        report.results.map(({ params }) => params.measure),
+        ['first', 'repeat', 'warm'],
+        'the circuit replaces the default circuits',
+      );
+      for (const { params, rows } of report.results) {
+        assert.deepEqual([params.constraints, params.zkey_bytes], [1, readFileSync(paths.zkey).length]);
+        assert.match(rows.map(({ name }) => name).join(), /^zkraft .*,snarkjs .*,rapidsnark$/);
+      }
+      const first = rowsOf(report, /first/);
+      if (process.platform === 'linux')
+        for (const key of ['cpu_ms', 'peak_rss_mb']) assertAbove(first.slice(0, 2), key, 0);
+      assert.equal(typeof first[0]?.figures.key_load_ms, 'number');
     });
   }
 
   it('the benchmark alternates between provers, and gives each first call an empty data directory that the repeat call reuses', async () => {
-    const order = async (flags: CircuitsFlags) =>
+    const order = async (flags: Record<string, string>) =>
       (await measureFake(flags)).map(({ prover, loadMs }) => loadMs ?? prover);
     const rapidsnark = fakeRapidsnark(writesProof(9));
     assert.deepEqual(await order({ measures: 'first,repeat', runs: '2', rapidsnark }), [

@@ -1,39 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { sampleAfterWarmUp } from '../../bench/circuits/measure.ts';
-import { type CircuitsFlags, parseCircuitsOptions } from '../../bench/circuits/options.ts';
-import {
-  type CircuitsReport,
-  circuitResult,
-  circuitsReportLines,
-  type ProofSample,
-} from '../../bench/circuits/report.ts';
+import { circuitResult, type ProofSample } from '../../bench/circuits/report.ts';
 import { runMeasured } from '../../bench/harness/external-process.ts';
+import type { Report } from '../../bench/index.ts';
 import { circuitsChart } from '../../scripts/docs/circuits-chart.ts';
-
-describe('parseCircuitsOptions', () => {
-  const file = process.execPath;
-
-  it('a circuit given with --zkey replaces the default circuits, but is added to an explicit --circuits list', () => {
-    const own = { zkey: file, wasm: file, input: file };
-    assert.deepEqual(parseCircuitsOptions({}).circuits, ['merkle-20', 'semaphore-20', 'sha256', 'dense-16']);
-    assert.deepEqual(parseCircuitsOptions(own).circuits, [own]);
-    assert.deepEqual(parseCircuitsOptions({ ...own, circuits: 'dense-17' }).circuits, ['dense-17', own]);
-  });
-
-  it('parseCircuitsOptions rejects an invalid flag with an error that names the flag', () => {
-    const cases: [CircuitsFlags, string, string][] = [
-      [{ circuits: 'sha256,dense-21' }, 'usage', 'circuits'],
-      [{ measures: '' }, 'usage', 'measures'],
-      [{ contenders: 'gnark' }, 'usage', 'contenders'],
-      [{ zkey: file, input: file }, 'usage', 'wasm'],
-      [{ launches: '2' }, 'usage', 'launches'],
-      [{ node: 'a,b' }, 'usage', 'node'],
-      [{ rapidsnark: `${file}-missing` }, 'file_not_found', 'rapidsnark'],
-    ];
-    for (const [flags, code, field] of cases) assert.throws(() => parseCircuitsOptions(flags), { code, field });
-  });
-});
 
 it('the warm-up ends after 12 proofs or 3 s, and a proof that takes 20 s is used as a sample without a warm-up', async () => {
   const countProofs = async (wallMs: number): Promise<number> => {
@@ -73,31 +44,40 @@ describe('circuits reports', () => {
     cpuMs: wallMs,
     peakRssMb: 30,
   });
-  const result = circuitResult(
-    { circuit: 'a<b', constraints: 2_000, zkey_bytes: 10 * 2 ** 20 },
-    ['first', 'repeat'],
-    [
-      ...[900, 200, 100].map((wallMs) => ({ ...sample('zkraft', ['first'], wallMs), loadMs: wallMs / 2 })),
-      sample('zkraft', ['repeat'], 80),
-      sample('snarkjs', ['first', 'repeat'], 400),
-      sample('rapidsnark', ['first', 'repeat', 'warm'], 100),
-    ],
-  );
-  const machine = { cpu: 'CPU', cores: 2, memory_gb: 8, platform: 'linux-x64' };
-  const report: CircuitsReport = { machine, node: '20.19.0', threads: 2, runs: 3, results: [result] };
+  const samples = [
+    ...[900, 200, 100].map((wallMs) => ({ ...sample('zkraft', ['first'], wallMs), loadMs: wallMs / 2 })),
+    sample('zkraft', ['repeat'], 80),
+    sample('snarkjs', ['first', 'repeat'], 400),
+    sample('rapidsnark', ['first', 'repeat', 'warm'], 100),
+  ];
+  const reportWith = (threads: number): Report => ({
+    bench: 'circuits',
+    machine: { cpu: 'CPU', cores: 2, memory_gb: 8, platform: 'linux-x64' },
+    node: '20.19.0',
+    headline: { subject: '', figure: '' },
+    results: (['first', 'repeat'] as const).map((measure) =>
+      circuitResult(
+        { circuit: 'a<b', constraints: 2_000, zkey_bytes: 10 * 2 ** 20, threads, runs: 3 },
+        measure,
+        samples,
+      ),
+    ),
+    notes: [],
+  });
+  const report = reportWith(2);
 
-  it('the text report gives medians, ratios, memory use relative to the zkey size, and load time for the requested measurements', () => {
+  it('each measure has medians, ratios, memory use relative to the zkey size, and the load time', () => {
     assert.deepEqual(
-      circuitsReportLines(report)
-        .slice(4, -3)
-        .map((line) => line.trim().replaceAll(/ {2,}/g, '|')),
+      report.results.flatMap(({ rows }) =>
+        rows.map(({ name, figures: f }) => [name, f.wall_ms, f.ratio_wall, f.memory_to_zkey, f.key_load_ms]),
+      ),
       [
-        'First call|zkraft|200 ms|100 ms - 900 ms|30 MiB (3 x zkey)|50 us/constraint',
-        'snarkjs|400 ms|400 ms - 400 ms|2|30 MiB (3 x zkey)',
-        'rapidsnark|100 ms|100 ms - 100 ms|0.5|30 MiB (3 x zkey)',
-        'Repeat call|zkraft|80 ms|80 ms - 80 ms|30 MiB (3 x zkey)',
-        'snarkjs|400 ms|400 ms - 400 ms|5|30 MiB (3 x zkey)',
-        'rapidsnark|100 ms|100 ms - 100 ms|1.25|30 MiB (3 x zkey)',
+        ['zkraft', 200, undefined, 3, 100],
+        ['snarkjs', 400, 2, 3, undefined],
+        ['rapidsnark', 100, 0.5, 3, undefined],
+        ['zkraft', 80, undefined, 3, undefined],
+        ['snarkjs', 400, 5, 3, undefined],
+        ['rapidsnark', 100, 1.25, 3, undefined],
       ],
     );
   });
@@ -114,6 +94,6 @@ describe('circuits reports', () => {
   });
 
   it('circuitsChart rejects reports with different thread counts', () => {
-    assert.throws(() => circuitsChart([report, { ...report, threads: 4 }]), /same machine and thread count/);
+    assert.throws(() => circuitsChart([report, reportWith(4)]), /same machine and thread count/);
   });
 });

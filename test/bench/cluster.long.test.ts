@@ -1,67 +1,95 @@
+/** Runs the measures of `bench cluster` at a small size. The tests check the reports, not the speed. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { after, before, describe, it } from 'node:test';
-import type { ClusterReport } from '../../bench/cluster/throughput.ts';
+import { before, describe, it } from 'node:test';
+import { semaphoreWorkload } from '../../bench/cluster/proving.ts';
+import type { Report } from '../../bench/index.ts';
+import { circuitFromFiles, createProver } from '../../src/prover/index.ts';
+import { BENCH_CACHE } from '../support/bench-circuits.ts';
 import { zkraft } from '../support/cli.ts';
+import { assertAbove, benchReport, rowsOf, valuesOf } from './reports.ts';
 
-describe('zkraft bench cluster', () => {
-  const dir = mkdtempSync(join(tmpdir(), 'zkraft-bench-cluster-test-'));
-  after(() => rmSync(dir, { recursive: true, force: true }));
-  let report: ClusterReport;
-  let code: number | null;
-
+describe('bench cluster: throughput', () => {
+  let report: Report;
   before(async () => {
-    const out = join(dir, 'report.json');
-    const flags = ['--seconds', '3', '--workers', '1,3', '--history', '2000', '--tasks', '200', '--out', out];
-    const run = await zkraft(['bench', 'cluster', ...flags, '--json']);
-    code = run.code;
-    assert.equal(code, 0, run.stdout);
-    report = JSON.parse(readFileSync(out, 'utf8'));
-    assert.deepEqual(run.json(), report);
+    report = await benchReport('cluster', '--seconds', '3', '--workers', '1,3', '--history', '2000', '--tasks', '200');
   });
 
   it('the report has results for each --workers count, for a fixed submission rate, and for --history and --tasks', () => {
-    const { by_workers, at_rate, by_history, long_run } = report;
-    assert.deepEqual(
-      by_workers.map(({ workers }) => workers),
-      [1, 3],
+    const steps = rowsOf(report, /throughput and latency/);
+    assert.match(
+      steps.map(({ name }) => name).join('; '),
+      /^maximum rate, 1 worker; maximum rate, 3 workers; \d+ tasks\/s offered; maximum rate, 2,000 stored tasks$/,
     );
-    for (const { tasksPerSecond, submitMs, assignMs, totalMs } of [...by_workers, at_rate, ...by_history]) {
-      assert.ok(tasksPerSecond > 0);
-      for (const { p50, p99, max } of [submitMs, assignMs, totalMs]) assert.ok(p50 >= 0 && p99 >= p50 && max >= p99);
-      assert.ok(totalMs.p50 >= assignMs.p50, 'a task is assigned before it is proved');
+    assertAbove(steps, 'tasks_per_s', 0);
+    for (const { figures } of steps) {
+      const ms = (name: string): number => figures[`${name}_ms`] ?? Number.NaN;
+      for (const name of ['submit', 'assign', 'total'])
+        assert.ok(ms(`${name}_p50`) <= ms(`${name}_p99`) && ms(`${name}_p99`) <= ms(`${name}_max`), name);
+      assert.ok(ms('total_p50') >= ms('assign_p50'), 'a task is assigned before it is proved');
     }
-    assert.deepEqual(
-      by_history.map(({ historyRows }) => historyRows),
-      [2_000],
-    );
-    assert.equal(long_run.at(-1)?.tasks, 200);
+    assert.equal(rowsOf(report, /long run/).at(-1)?.name, 'after 200 tasks');
   });
 
   it('the report gives the CPU time per task and the memory use of each process', {
     skip: process.platform !== 'linux',
   }, () => {
-    const { processes } = report.at_rate;
+    const processes = rowsOf(report, /CPU time.*offered/);
     const coordinators = ['coordinator-1', 'coordinator-2', 'coordinator-3'];
     const names = ['clients', ...coordinators, 'gateway', 'postgres', 'workers'];
     assert.deepEqual(processes.map(({ name }) => name).sort(), names);
-    for (const { name, cpuUsPerTask, rssMb } of processes) assert.ok(cpuUsPerTask > 0 && rssMb > 10, name);
+    assertAbove(processes, 'cpu_ms', 0);
+    assertAbove(processes, 'rss_mb', 10);
   });
 
   it('task submissions receive only HTTP 202 or 503 during leader failover', () => {
-    const { responses, longestGapMs } = report.failover;
+    const killed = rowsOf(report, /leader killed/);
+    assert.deepEqual(valuesOf(killed, 'failed'), [0]);
+    assertAbove(killed, 'accepted', 0);
+    assertAbove(killed, 'longest_gap_ms', 100);
+  });
+});
+
+it('the failover measure injects faults that stop proving until an election, and the cluster recovers', async () => {
+  const report = await benchReport('cluster', '--measures', 'failover', '--runs', '1');
+  const faults = rowsOf(report, /leader's fault/);
+  assert.equal(faults.length, 2);
+  assertAbove(faults, 'min_ms', Number(report.results[0]?.params.election_timeout_ms) / 2);
+});
+
+it('the fairness measure gives the larger share to the owner with the larger weight', async () => {
+  const flags = ['--runs', '1', '--tasks', '10000', '--seconds', '20', '--threads', '1'];
+  const report = await benchReport('cluster', '--measures', 'fairness', ...flags);
+  assertAbove(rowsOf(report, /single task/), 'wall_ms', 0);
+  const shares = rowsOf(report, /shares/);
+  assert.deepEqual(valuesOf(shares, 'weight'), [1, 3]);
+  const [a = 0, b = 0] = valuesOf(shares, 'share_percent');
+  assert.ok(a < b && Math.abs(a + b - 100) < 1, JSON.stringify(shares));
+});
+
+describe('bench cluster: proving', () => {
+  it('the proving measure gives the throughput of the local library and of the cluster', async () => {
+    const flags = ['--batch', '4', '--runs', '1', '--cache-dir', BENCH_CACHE];
+    const rows = rowsOf(await benchReport('cluster', '--measures', 'proving', ...flags), /semaphore-20/);
     assert.deepEqual(
-      Object.keys(responses).filter((status) => status !== '202' && status !== '503'),
-      [],
+      valuesOf(rows, 'proofs_per_s'),
+      valuesOf(rows, 'wall_ms').map((ms) => Number((4_000 / ms).toPrecision(5))),
     );
-    assert.ok((responses['202'] ?? 0) > 0 && longestGapMs > 100, `${longestGapMs} ms without a leader`);
+    assertAbove(rows.slice(1), 'ratio_wall', 0);
   });
 
-  it('bench cluster rejects --workers 0 with exit code 2 and an error that names the flag', async () => {
-    const run = await zkraft(['bench', 'cluster', '--workers', '0', '--json']);
+  it('the Semaphore inputs have the same root and scope, and different nullifiers and messages', async ({ signal }) => {
+    const { zkey, wasm, inputs } = await semaphoreWorkload(2, BENCH_CACHE, { signal, onStage: () => {} });
+    const circuit = await circuitFromFiles({ zkey, wasm });
+    await using prover = await createProver({ threads: 1 });
+    const [first, second] = await Promise.all(inputs.map((input) => prover.prove(circuit, input)));
+    const isEqual = first?.publicSignals.map((value, i) => value === second?.publicSignals[i]);
+    assert.deepEqual(isEqual, [true, false, false, true]);
+  });
+
+  it('the proving measure rejects an input file that is not an array', async () => {
+    const files = ['zkey', 'wasm', 'input'].flatMap((flag) => [`--${flag}`, process.argv[1] ?? '']);
+    const run = await zkraft(['bench', 'cluster', '--measures', 'proving', ...files]);
     assert.equal(run.code, 2);
-    assert.match(run.stdout, /--workers 0/);
+    assert.match(run.stderr, /--input must contain a JSON array of at least 100 inputs/);
   });
 });

@@ -4,85 +4,73 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { BENCHES, type BenchReport, type BenchResult } from '../../bench/index.ts';
+import { BENCHMARKS, type Report } from '../../bench/index.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { zkraft } from '../support/cli.ts';
+import { assertAbove, benchReport, valuesOf } from './reports.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'zkraft-bench-test-'));
-const data = ['--data-dir', join(directory, 'data')];
-const quick = ['--depth', '2', '--runs', '1', '--launches', '1', ...data];
+const once = ['--runs', '1', '--launches', '1'];
+const quick = ['--depth', '2', ...once, '--data-dir', join(directory, 'data')];
 
 after(() => rmSync(directory, { recursive: true, force: true }));
 
-function checkResult(result: BenchResult): void {
-  const keys = Object.keys(result);
-  for (const key of ['bench', 'params', 'ours', 'baseline', 'ratio_wall', 'ratio_cpu'])
-    assert.ok(keys.includes(key), key);
-  for (const side of [result.ours, result.baseline]) {
-    assert.ok(side.name.length > 0);
-    assert.ok(side.wall_ms > 0 && (side.cpu_ms ?? 0) > 0, JSON.stringify(side));
-    assert.ok((side.peak_rss_mb ?? 0) > 10);
-    assert.ok(side.spread.wall_ms.min <= side.wall_ms && side.wall_ms <= side.spread.wall_ms.max);
+function checkComparisons({ results, headline }: Report, titles: readonly string[]): void {
+  assert.deepEqual(
+    results.map(({ title }) => title),
+    titles,
+  );
+  assert.match(headline.figure, /times as (fast|long) as/);
+  for (const { rows } of results) {
+    assert.match(rows.map(({ name }) => name).join(), /^zkraft \d.*,(snarkjs|circomlibjs|wasmcurves) \d/);
+    assertAbove(rows, 'peak_rss_mb', 10);
+    for (const kind of ['wall', 'cpu']) {
+      const [ours = 0, baseline = 0] = valuesOf(rows, `${kind}_ms`);
+      assert.equal(rows[1]?.figures[`ratio_${kind}`], Number((baseline / ours).toPrecision(4)));
+    }
   }
-  const near = (a: number | null, b: number): boolean => a !== null && Math.abs(a / b - 1) < 0.01;
-  assert.ok(near(result.ratio_wall, result.baseline.wall_ms / result.ours.wall_ms));
-  assert.ok(near(result.ratio_cpu, (result.baseline.cpu_ms ?? 0) / (result.ours.cpu_ms ?? 0)));
 }
 
 describe('zkraft bench', () => {
-  it('"bench all --json" generates missing keys, runs every CPU benchmark and prints only JSON', async () => {
-    const out = join(directory, 'report.json');
-    const run = await zkraft(['bench', 'all', ...quick, '--threads', '1', '--out', out, '--json']);
+  it('bench prove generates missing keys, names its stages, and prints the paths of the reports that it writes', async () => {
+    const [out, html] = [join(directory, 'report.json'), join(directory, 'report.html')];
+    const run = await zkraft(['bench', 'prove', ...quick, '--out', out, '--html', html]);
     assert.equal(run.code, 0, run.stderr + run.stdout);
-    assert.equal(run.stderr, '');
-    const report = run.json() as unknown as BenchReport;
-    assert.deepEqual(Object.keys(report), ['machine', 'node', 'tier', 'results']);
-    assert.equal(report.node, process.versions.node);
-    assert.deepEqual(
-      report.results.map(({ bench, params }) => [
-        bench,
-        params.group ?? params.operation ?? params.hash ?? params.leaves ?? params.depth,
-      ]),
-      [
-        ['prove', 2],
-        ['batch', 2],
-        ['verify', 2],
-        ['verify-batch', 2],
-        ['hash', 'poseidon2'],
-        ['field', 'fq-mul'],
-        ['field', 'g1-add'],
-      ],
-    );
-    report.results.forEach(checkResult);
-    const [prove] = report.results;
-    assert.match(prove?.baseline.name ?? '', /^snarkjs \d/);
-    assert.deepEqual(JSON.parse(readFileSync(out, 'utf8')), report);
+    assert.match(run.stderr, /generating the keys of merkle-2.*warming up for one Merkle proof/s);
+    assert.ok(run.stderr.endsWith(`JSON report: ${out}\nHTML report: ${html}\n`), run.stderr);
+    const report: Report = JSON.parse(readFileSync(out, 'utf8'));
+    checkComparisons(report, ['one Merkle proof']);
+    assert.deepEqual(report.results[0]?.params, { depth: 2, threads: availableParallelism(), launches: 1, runs: 1 });
+    for (const text of [run.stdout, readFileSync(html, 'utf8')]) assert.ok(text.includes(report.headline.figure));
   });
 
-  it('"bench prove" reports one result and uses one thread per core by default', async () => {
-    const run = await zkraft(['bench', 'prove', ...quick, '--json']);
-    assert.equal(run.code, 0, run.stderr + run.stdout);
-    const { results } = run.json() as unknown as BenchReport;
-    assert.deepEqual(
-      results.map(({ bench, params }) => [bench, params]),
-      [['prove', { depth: 2, threads: availableParallelism() }]],
-    );
-    results.forEach(checkResult);
-  });
+  for (const [args, ...titles] of [
+    [['batch', ...quick, '--batch', '8'], 'one Merkle proof in a batch'],
+    [
+      ['append', ...quick, '--batch', '2'],
+      'one appended leaf in a single link',
+      'one appended leaf in a chain of 2 links',
+    ],
+    [['verify', ...quick], 'one verification', 'one verification in a batch'],
+    [['hash', ...once], 'one Poseidon hash'],
+    [['field', ...once], 'one multiplication in Fq', 'one addition in G1'],
+  ] as const) {
+    it(`bench ${args[0]} --json prints only a comparison with the baseline`, async () => {
+      checkComparisons(await benchReport(...args), titles);
+    });
+  }
 
   it('bench rejects invalid arguments with exit code 2', async () => {
-    const assertRejected = async (args: readonly string[], code: string, field: string): Promise<void> => {
-      const run = await zkraft(['bench', ...args, '--json', '--data-dir', join(directory, 'never')]);
-      assert.equal(run.code, 2, run.stdout);
-      const { error } = run.json() as { error: { code: string; field: string } };
-      assert.deepEqual([error.code, error.field], [code, field]);
-    };
-    await Promise.all([
-      assertRejected(['speed'], 'usage', 'name'),
-      assertRejected(['prove', '--depth', 'x'], 'invalid_depth', 'depth'),
-    ]);
-    assert.equal((await zkraft(['bench'])).code, 2);
-    assert.equal((await zkraft(['bench', 'prove', '--speed', '9'])).code, 2);
+    for (const args of [
+      [],
+      ['speed'],
+      ['prove', '--depth', 'x'],
+      ['prove', '--speed', '9'],
+      ['hash', '--depth', '2'],
+    ]) {
+      const run = await zkraft(['bench', ...args]);
+      assert.equal(run.code, 2, `${args}: ${run.stderr}`);
+    }
   });
 
   it('bench reports file_not_found if the --node executable does not exist', async () => {
@@ -94,13 +82,10 @@ describe('zkraft bench', () => {
     assert.ok(error.message.includes(missing));
   });
 
-  it('bench prints one report per --node executable', async () => {
-    const nodes = `${process.execPath},${process.execPath}`;
-    const run = await zkraft(['bench', 'field', '--runs', '1', '--launches', '1', '--node', nodes, '--json']);
-    assert.equal(run.code, 0, run.stdout);
-    const reports = run.json() as unknown as BenchReport[];
+  it('bench measures each --node executable', async () => {
+    const { results } = await benchReport('hash', ...once, '--node', `${process.execPath},${process.execPath}`);
     assert.deepEqual(
-      reports.map(({ node }) => node),
+      results.map(({ params }) => params.node),
       [process.versions.node, process.versions.node],
     );
   });
@@ -122,14 +107,12 @@ describe('zkraft bench', () => {
     assert.deepEqual(children.filter(isAlive), []);
   });
 
-  it('the help text, the guide and the error for an unknown benchmark name each list every prover benchmark', async () => {
+  it('the help text and the guide list every benchmark', async () => {
     const help = await zkraft(['bench', '--help']);
-    const unknown = await zkraft(['bench', 'speed']);
     const guide = readFileSync(join(PACKAGE_ROOT, 'docs/guides/bench.md'), 'utf8');
-    for (const name of Object.keys(BENCHES)) {
-      assert.match(help.stdout, new RegExp(`\\s${name}[\\s,]`));
-      assert.match(unknown.stderr, new RegExp(`[ ,]${name}[ ,]`));
-      assert.match(guide, new RegExp(`^\\| \`${name}\` \\|`, 'm'));
+    for (const { name } of BENCHMARKS) {
+      assert.ok(help.stdout.includes(`zkraft bench ${name} `), name);
+      assert.match(guide, new RegExp(`^\\| \\[?\`${name}\``, 'm'));
     }
   });
 });

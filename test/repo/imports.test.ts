@@ -19,17 +19,12 @@ const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
   launch: ['gateway', 'worker', 'coordinator', 'store', 'raft', 'prover', 'config', 'common'],
   dev: ['launch', 'store', 'raft', 'prover', 'config', 'common'],
   backup: ['dev', 'launch', 'store', 'raft', 'config', 'common'],
-  bench: ['dev', 'launch', 'client', 'worker', 'coordinator', 'store', 'tasks', 'prover', 'raft', 'common'],
+  bench: ['dev', 'client', 'worker', 'store', 'prover', 'common'],
   cli: ['backup', 'dev', 'launch', 'client', 'store', 'tasks', 'prover', 'config', 'common', 'bench'],
 };
 
 /** Modules that other subsystems may import, in addition to each subsystem's index.ts. */
 const ENTRY_POINTS = new Set([
-  'bench/circuits/index.ts',
-  'bench/cluster/throughput.ts',
-  'bench/cluster/fairness.ts',
-  'bench/trees/index.ts',
-  'bench/cluster/failover.ts',
   'src/client/node.ts',
   'src/common/logging/index.ts',
   'src/common/rpc/index.ts',
@@ -116,15 +111,21 @@ describe('imports', () => {
     assert.deepEqual(offenders, []);
   });
 
-  it('only the bench command imports the benchmarks, and it does so lazily', () => {
-    const eager = files
-      .filter((file) => !file.path.startsWith('bench/'))
-      .flatMap((file) => file.imports.filter((i) => i.target?.startsWith('bench/')).map((i) => ({ file, ...i })));
-    assert.deepEqual(
-      eager.filter((i) => !i.dynamic).map((i) => i.file.path),
-      [],
+  it('only the bench command imports the benchmarks, and the registry does not load their code', () => {
+    const importers = files.filter(
+      ({ path, imports }) => !path.startsWith('bench/') && imports.some(({ target }) => target?.startsWith('bench/')),
     );
-    assert.deepEqual([...new Set(eager.map((i) => i.file.path))], ['src/cli/commands/bench.ts']);
+    assert.deepEqual(
+      importers.map(({ path }) => path),
+      ['src/cli/commands/bench.ts'],
+    );
+    // Every CLI process loads these modules.
+    const isShared = (path = ''): boolean => /^bench\/(harness\/|(index|options)\.ts)/.test(path);
+    const loaded = files
+      .filter(({ path }) => isShared(path))
+      .flatMap(({ imports }) => imports.filter(({ target, dynamic }) => isShipped(target) && !dynamic))
+      .filter(({ target }) => !isShared(target) && target !== 'src/common/index.ts');
+    assert.deepEqual(loaded, []);
   });
 
   it('the replicated state machine uses no I/O, clock or randomness', () => {

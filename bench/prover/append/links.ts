@@ -1,7 +1,7 @@
 /** The links that both sides of `bench append` prove. */
 import { R, sha256Hex } from '../../../src/common/index.ts';
 import { MerkleTree, type PlannedLink } from '../../../src/prover/index.ts';
-import type { ContenderSpec } from '../../harness/contender.ts';
+import type { ContenderSpec } from '../contender.ts';
 
 let plans = 0;
 

@@ -1,16 +1,15 @@
 /** The zkraft side of `bench append`. One operation is one appended leaf. */
 import { ZkraftError } from '../../../src/common/index.ts';
 import { createProver, proveTransition } from '../../../src/prover/index.ts';
-import type { Contender, ContenderSpec } from '../../harness/contender.ts';
 import { readCircuitFiles } from '../circuit-files.ts';
+import type { Contender, ContenderSpec } from '../contender.ts';
 import { describeOurs } from '../ours.ts';
-import { circuitDirOf } from '../scalars.ts';
 import { planAppends } from './links.ts';
 
 export async function makeOurs(spec: ContenderSpec): Promise<Contender> {
-  const { circuit } = await readCircuitFiles(circuitDirOf(spec));
+  const { circuit } = await readCircuitFiles(spec.circuitDir);
   const links = Number(spec.params.links);
-  const prover = await createProver({ backend: 'wasm', threads: spec.threads, kernel: spec.kernel ?? 'auto' });
+  const prover = await createProver({ backend: 'wasm', threads: spec.threads, kernel: spec.kernel });
   await prover.warm(circuit);
   return {
     ...(await describeOurs(prover.backend, spec.kernel)),

@@ -1,6 +1,6 @@
 /** The baseline of `bench append`. Each sample is the proof of one link. */
 import type { PlannedLink } from '../../../src/prover/index.ts';
-import type { Contender, ContenderSpec } from '../../harness/contender.ts';
+import type { Contender, ContenderSpec } from '../contender.ts';
 import { makeSnarkjs } from '../prove/snarkjs.ts';
 import { planAppends } from './links.ts';
 

@@ -1,6 +1,6 @@
 /** Inputs shared by the zkraft and snarkjs batch proving benchmarks. */
 import { R, sha256Hex, ZkraftError } from '../../../src/common/index.ts';
-import type { ContenderSpec } from '../../harness/contender.ts';
+import type { ContenderSpec } from '../contender.ts';
 
 export function batchOf({ params }: ContenderSpec): { readonly depth: number; readonly count: number } {
   const { depth, batch } = params;

@@ -1,43 +1,32 @@
-/** The zkraft side of the batch benchmarks. Each timed sample proves one whole batch. */
+/** The zkraft side of the batch benchmark. Each timed sample proves one whole batch. */
 import { ZkraftError } from '../../../src/common/index.ts';
-import {
-  type BatchItem,
-  type CircuitArtifacts,
-  createProver,
-  type MerkleItem,
-  type Prover,
-  type ProverConfig,
-} from '../../../src/prover/index.ts';
-import type { Contender, ContenderSpec } from '../../harness/contender.ts';
+import { createProver } from '../../../src/prover/index.ts';
 import { readCircuitFiles } from '../circuit-files.ts';
+import type { Contender, ContenderSpec } from '../contender.ts';
 import { describeOurs } from '../ours.ts';
-import { circuitDirOf } from '../scalars.ts';
 import { batchOf, externalHashOf, neighbours } from './leaves.ts';
 
-type BackendConfig = Pick<ProverConfig, 'backend'>;
-type Prove = (prover: Prover, circuit: CircuitArtifacts, sample: number) => AsyncIterable<BatchItem>;
+export const makeBatch = (spec: ContenderSpec) => makeWith(spec, 'auto');
+export const makeGpuBatch = (spec: ContenderSpec) => makeWith(spec, 'webgpu');
 
-const itemsOf = (leafIndices: readonly number[], sample: number): MerkleItem[] =>
-  leafIndices.map((leafIndex, i) => ({ leafIndex, externalHash: externalHashOf(sample, i) }));
-
-async function makeBatch(
-  spec: ContenderSpec,
-  operations: number,
-  prove: Prove,
-  by: BackendConfig = { backend: 'auto' },
-): Promise<Contender> {
-  const { circuit } = await readCircuitFiles(circuitDirOf(spec));
-  const prover = await createProver({ ...by, threads: spec.threads, kernel: spec.kernel ?? 'auto' });
+/** Creates the contender for adjacent leaves. Each sample includes building the tree. */
+async function makeWith(spec: ContenderSpec, backend: 'auto' | 'webgpu'): Promise<Contender> {
+  const { depth, count: operations } = batchOf(spec);
+  const leaves = neighbours(operations, depth);
+  const { circuit } = await readCircuitFiles(spec.circuitDir);
+  const prover = await createProver({ backend, threads: spec.threads, kernel: spec.kernel });
   await prover.warm(circuit);
   const { device: gpu } = prover;
   return {
-    ...(gpu === undefined
-      ? await describeOurs(prover.backend, spec.kernel)
-      : { name: `webgpu: ${gpu}`, tier: 'webgpu' }),
+    ...(gpu === undefined ? await describeOurs(prover.backend, spec.kernel) : { name: `webgpu: ${gpu}` }),
     operations,
     run: async (sample) => {
+      const items = Array.from({ length: operations }, (_, i) => ({
+        leafIndex: i % leaves.length,
+        externalHash: externalHashOf(sample, i),
+      }));
       let proved = 0;
-      for await (const item of prove(prover, circuit, sample)) {
+      for await (const item of prover.proveMerkleBatch(circuit, { leaves, depth, items })) {
         if ('error' in item) throw item.error;
         proved += 1;
       }
@@ -48,14 +37,4 @@ async function makeBatch(
     },
     close: () => prover.close(),
   };
-}
-
-/** Creates the contender for adjacent leaves. Each sample includes building the tree. */
-export async function makeNeighbours(spec: ContenderSpec, by?: BackendConfig): Promise<Contender> {
-  const { depth, count } = batchOf(spec);
-  const leaves = neighbours(count, depth);
-  const leafIndices = Array.from({ length: count }, (_, i) => i % leaves.length);
-  const prove: Prove = (prover, circuit, sample) =>
-    prover.proveMerkleBatch(circuit, { leaves, depth, items: itemsOf(leafIndices, sample) });
-  return await makeBatch(spec, count, prove, by);
 }

@@ -1,7 +1,7 @@
 /** The zkraft side of `bench field`: SIMD multiplication and batched affine addition. */
 import { SCALAR_BYTES } from '../../../src/prover/formats/index.ts';
 import { POINT_SCRATCH_PACKS } from '../../../src/prover/kernels/index.ts';
-import type { Contender, ContenderSpec } from '../../harness/contender.ts';
+import type { Contender, ContenderSpec } from '../contender.ts';
 import { type BenchKernels, openKernels } from '../kernels.ts';
 import { type FieldInstance, fieldInstance, outputDigest } from './instance.ts';
 
@@ -11,7 +11,7 @@ export async function makeOurs(spec: ContenderSpec): Promise<Contender> {
   return instance.operation === 'fq-mul' ? products(instance, opened) : additions(instance, opened);
 }
 
-function products({ x, y, count }: FieldInstance, { name, tier, kernels, allocate }: BenchKernels): Contender {
+function products({ x, y, count }: FieldInstance, { name, kernels, allocate }: BenchKernels): Contender {
   const { exports, lanes, packBytes, memory } = kernels;
   const packs = count / lanes;
   // Pad each array by a different amount, so that the arrays start in different CPU cache sets.
@@ -33,7 +33,6 @@ function products({ x, y, count }: FieldInstance, { name, tier, kernels, allocat
   }
   return {
     name: `${name} fq_mul`,
-    tier,
     grain: count,
     run: async (_, operations) => {
       for (let done = 0; done < operations; done += count) exports.fq_mul_n(zAt, xAt, yAt, packs);
@@ -55,7 +54,7 @@ function products({ x, y, count }: FieldInstance, { name, tier, kernels, allocat
  * Creates the contender for G1 addition. `run` overwrites the points of `x` with the sums, so `result` restores the
  * original points and then adds each pair once.
  */
-function additions({ x, y, count }: FieldInstance, { name, tier, kernels, allocate }: BenchKernels): Contender {
+function additions({ x, y, count }: FieldInstance, { name, kernels, allocate }: BenchKernels): Contender {
   const { exports, lanes, packBytes, cellBytes, memory } = kernels;
   const pointBytes = 2 * cellBytes;
   const [xAt, yAt] = [allocate(count * pointBytes), allocate(count * pointBytes)];
@@ -85,7 +84,6 @@ function additions({ x, y, count }: FieldInstance, { name, tier, kernels, alloca
   place(y, operands);
   return {
     name: `${name} g1_accumulate`,
-    tier,
     grain: count,
     run: async (_, operations) => {
       for (let done = 0; done < operations; done += count) exports.g1_accumulate(targets, operands, count, work);

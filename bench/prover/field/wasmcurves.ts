@@ -6,7 +6,7 @@
 import { createRequire } from 'node:module';
 import { invariant } from '../../../src/common/index.ts';
 import { SCALAR_BYTES } from '../../../src/prover/formats/index.ts';
-import type { Contender, ContenderSpec } from '../../harness/contender.ts';
+import type { Contender, ContenderSpec } from '../contender.ts';
 import { snarkjsFile, versionOf } from '../snarkjs-curve.ts';
 import { type FieldInstance, fieldInstance, outputDigest } from './instance.ts';
 

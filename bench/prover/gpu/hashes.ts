@@ -2,7 +2,7 @@
 
 import { WORDS_BYTES } from '../../../src/prover/backends/wasm/index.ts';
 import { GpuTreeHasher } from '../../../src/prover/backends/webgpu/index.ts';
-import type { Contender } from '../../harness/contender.ts';
+import type { Contender } from '../contender.ts';
 import { hashesText, PAIRS, pairBytes } from '../hash/instance.ts';
 import { countFor, openDevice } from './device.ts';
 
@@ -21,7 +21,6 @@ export async function makeHashes(): Promise<Contender> {
   const pairs = Buffer.alloc(2 * operations * WORDS_BYTES, samplePairs);
   return {
     name,
-    tier: 'webgpu',
     operations,
     run: async () => {
       await hash(pairs);

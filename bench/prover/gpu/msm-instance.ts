@@ -1,8 +1,8 @@
 /** Inputs of the MSM measurement, and the encoding in which its outputs are compared. */
 import { G1_BYTES, G2_BYTES, parseZkey } from '../../../src/prover/formats/index.ts';
-import type { ContenderSpec } from '../../harness/contender.ts';
 import { readZkey } from '../circuit-files.ts';
-import { circuitDirOf, scalarBytes } from '../scalars.ts';
+import type { ContenderSpec } from '../contender.ts';
+import { scalarBytes } from '../scalars.ts';
 
 export interface MsmInstance {
   readonly group: 'G1' | 'G2';
@@ -16,7 +16,7 @@ export interface MsmInstance {
 }
 
 export async function readInstance(spec: ContenderSpec): Promise<MsmInstance> {
-  const { sections } = parseZkey(await readZkey(circuitDirOf(spec)), { level: 'header' });
+  const { sections } = parseZkey(await readZkey(spec.circuitDir), { level: 'header' });
   const group = spec.params.group === 'G2' ? 'G2' : 'G1';
   // Copy the section. A view would retain the entire zkey and inflate the memory measurement.
   const bases = Uint8Array.from(group === 'G1' ? sections.h : sections.b2);

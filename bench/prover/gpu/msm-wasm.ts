@@ -15,13 +15,13 @@ import {
   TABLE_BYTES_MAX,
   tableBytes,
 } from '../../../src/prover/backends/wasm/index.ts';
-import type { Contender, ContenderSpec } from '../../harness/contender.ts';
+import type { Contender, ContenderSpec } from '../contender.ts';
 import { openKernels } from '../kernels.ts';
 import { pointText, readInstance } from './msm-instance.ts';
 
 export async function makeOurs(spec: ContenderSpec): Promise<Contender> {
   const { group, bases, scalars } = await readInstance(spec);
-  const { name, tier, kernels, allocate } = await openKernels();
+  const { name, kernels, allocate } = await openKernels();
   const groupName = group === 'G1' ? 'g1' : 'g2';
   const to = bases.length / GROUPS[groupName].fileBytes;
   const source = { file: bases, offset: 0, from: 0, to, group: groupName, name: group, allowsInfinity: true } as const;
@@ -38,7 +38,6 @@ export async function makeOurs(spec: ContenderSpec): Promise<Contender> {
   let total: PlainPoint | null = null;
   return {
     name,
-    tier,
     run: async (_, operations) => {
       for (let i = 0; i < operations; i++) {
         sum.clear();

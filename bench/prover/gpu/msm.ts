@@ -2,7 +2,7 @@
 
 import { GpuMsm } from '../../../src/prover/backends/webgpu/index.ts';
 import { readG1Montgomery, readG2Montgomery, SCALAR_BYTES, viewOf } from '../../../src/prover/formats/index.ts';
-import type { Contender, ContenderSpec } from '../../harness/contender.ts';
+import type { Contender, ContenderSpec } from '../contender.ts';
 import { countFor, openDevice } from './device.ts';
 import { pointText, readInstance } from './msm-instance.ts';
 
@@ -22,7 +22,6 @@ export async function makeMsm(spec: ContenderSpec): Promise<Contender> {
   let computed = new Uint8Array();
   return {
     name,
-    tier: 'webgpu',
     operations: proofs,
     run: async () => {
       computed = Uint8Array.from(await msm.compute(given, proofs));

@@ -1,11 +1,11 @@
 /** Inputs of the NTT measurement. */
 import { parseZkey } from '../../../src/prover/formats/index.ts';
-import type { ContenderSpec } from '../../harness/contender.ts';
 import { readZkey } from '../circuit-files.ts';
-import { circuitDirOf, scalarBytes } from '../scalars.ts';
+import type { ContenderSpec } from '../contender.ts';
+import { scalarBytes } from '../scalars.ts';
 
 /** Returns polynomial coefficients, lowest degree first: 32 bytes each, Montgomery form, little-endian. */
 export async function readCoefficients(spec: ContenderSpec): Promise<Uint8Array> {
-  const { header } = parseZkey(await readZkey(circuitDirOf(spec)), { level: 'header' });
+  const { header } = parseZkey(await readZkey(spec.circuitDir), { level: 'header' });
   return scalarBytes('ntt', header.domainSize);
 }

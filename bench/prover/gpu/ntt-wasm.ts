@@ -9,14 +9,14 @@ import {
   writeDomain,
 } from '../../../src/prover/backends/wasm/index.ts';
 import { SCALAR_BYTES } from '../../../src/prover/formats/index.ts';
-import type { Contender, ContenderSpec } from '../../harness/contender.ts';
+import type { Contender, ContenderSpec } from '../contender.ts';
 import { openKernels } from '../kernels.ts';
 import { readCoefficients } from './ntt-instance.ts';
 
 export async function makeOurs(spec: ContenderSpec): Promise<Contender> {
   const coefficients = await readCoefficients(spec);
   const size = coefficients.length / SCALAR_BYTES;
-  const { name, tier, kernels, allocate } = await openKernels();
+  const { name, kernels, allocate } = await openKernels();
   const { exports, packBytes, lanes } = kernels;
   const domainAt = allocate(layOutDomain(kernels, size, 0).bytes);
   const { domain } = layOutDomain(kernels, size, domainAt);
@@ -38,7 +38,6 @@ export async function makeOurs(spec: ContenderSpec): Promise<Contender> {
   }
   return {
     name,
-    tier,
     run: async (_, operations) => {
       for (let i = 0; i < operations; i++) {
         memory.copyWithin(array, given, given + bytes);

@@ -2,7 +2,7 @@
 
 import { productsPerSubmission, runBounded, Transforms } from '../../../src/prover/backends/webgpu/index.ts';
 import { SCALAR_BYTES } from '../../../src/prover/formats/index.ts';
-import type { Contender, ContenderSpec } from '../../harness/contender.ts';
+import type { Contender, ContenderSpec } from '../contender.ts';
 import { countFor, openDevice } from './device.ts';
 import { readCoefficients } from './ntt-instance.ts';
 
@@ -20,7 +20,6 @@ export async function makeNtt(spec: ContenderSpec): Promise<Contender> {
   const works = transforms.dispatches(elements, vectors);
   return {
     name,
-    tier: 'webgpu',
     operations: 2 * vectors,
     run: async () => {
       await runBounded(gpu, works, productsMax);

@@ -1,6 +1,6 @@
 /** Measures field multiplication on the GPU. Each GPU thread computes a chain of dependent multiplications. */
 import { productsShader, wordsOf } from '../../../src/prover/backends/webgpu/index.ts';
-import type { Contender } from '../../harness/contender.ts';
+import type { Contender } from '../contender.ts';
 import { countFor, openDevice } from './device.ts';
 
 const THREADS_MAX = 2 ** 20;
@@ -13,7 +13,6 @@ export async function makeProducts(): Promise<Contender> {
   const elements = gpu.buffer(wordsOf(Array.from({ length: threads }, (_, i) => BigInt(i + 2))));
   return {
     name,
-    tier: 'webgpu',
     operations: threads * MULTIPLICATIONS_PER_THREAD,
     run: async () => {
       await gpu.run([{ kernel, buffers: [elements], threads, numbers: [threads, MULTIPLICATIONS_PER_THREAD] }]);

@@ -3,7 +3,7 @@
 import { VERSION, ZkraftError } from '../../../src/common/index.ts';
 import { GpuHost } from '../../../src/prover/backends/webgpu/index.ts';
 import { type BuildOptions, MerkleTree, selectKernels } from '../../../src/prover/index.ts';
-import type { Contender, ContenderSpec } from '../../harness/contender.ts';
+import type { Contender, ContenderSpec } from '../contender.ts';
 
 type Build = (more: Pick<BuildOptions, 'backend' | 'gpu' | 'onFallback'>) => Promise<MerkleTree>;
 
@@ -26,7 +26,6 @@ export async function makeGpuTree(spec: ContenderSpec): Promise<Contender> {
   let root = '';
   return {
     name: `webgpu: ${gpu.device}`,
-    tier: 'webgpu',
     operations: 1,
     run: async () => {
       const tree = await build({ backend: 'webgpu', gpu, onFallback });
@@ -49,7 +48,6 @@ export async function makeWasmTree(spec: ContenderSpec): Promise<Contender> {
   let root = '';
   return {
     name: `zkraft ${VERSION} (${kernel.name})`,
-    tier: kernel.name,
     operations: 1,
     run: async () => {
       root = String((await build({ backend: 'wasm' })).root);

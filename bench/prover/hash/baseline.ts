@@ -1,7 +1,7 @@
 /** The baseline of `bench hash`: circomlibjs's Poseidon, one pair per call. */
 import { readInteger, SCALAR_BYTES, viewOf, writeInteger } from '../../../src/prover/formats/index.ts';
-import type { Contender } from '../../harness/contender.ts';
 import { type CircomlibElement, loadCircomlibjs } from '../circomlibjs.ts';
+import type { Contender } from '../contender.ts';
 import { hashesText, PAIRS, pairBytes } from './instance.ts';
 
 export async function makeBaseline(): Promise<Contender> {

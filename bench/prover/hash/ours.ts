@@ -2,7 +2,7 @@
 import { VERSION } from '../../../src/common/index.ts';
 import { LaneHasher, WORDS_BYTES } from '../../../src/prover/backends/wasm/index.ts';
 import { selectKernels } from '../../../src/prover/kernels/index.ts';
-import type { Contender } from '../../harness/contender.ts';
+import type { Contender } from '../contender.ts';
 import { hashesText, PAIRS, pairBytes } from './instance.ts';
 
 export async function makeOurs(): Promise<Contender> {
@@ -12,7 +12,6 @@ export async function makeOurs(): Promise<Contender> {
   const hashes = new Uint8Array(PAIRS * WORDS_BYTES);
   return {
     name: `zkraft ${VERSION} (${kernel.name})`,
-    tier: kernel.name,
     grain: PAIRS,
     run: async (_, operations) => {
       for (let done = 0; done < operations; done += PAIRS) hasher.hashWords(hashes, pairs);

@@ -2,9 +2,8 @@
 import { ZkraftError } from '../../../src/common/index.ts';
 import { readRange } from '../../../src/prover/formats/index.ts';
 import type { CircuitInput } from '../../../src/prover/index.ts';
-import type { Contender, ContenderSpec } from '../../harness/contender.ts';
 import { readCircuitFiles } from '../circuit-files.ts';
-import { circuitDirOf } from '../scalars.ts';
+import type { Contender, ContenderSpec } from '../contender.ts';
 import { loadSnarkjs } from '../snarkjs-curve.ts';
 
 /** Creates the contender. `inputOf` overrides the inputs stored with the circuit files. */
@@ -12,7 +11,7 @@ export async function makeSnarkjs(
   spec: ContenderSpec,
   inputOf?: (sample: number) => CircuitInput | Promise<CircuitInput>,
 ): Promise<Contender> {
-  const { circuit, inputFor } = await readCircuitFiles(circuitDirOf(spec));
+  const { circuit, inputFor } = await readCircuitFiles(spec.circuitDir);
   const { snarkjs, curve, name } = await loadSnarkjs(spec.threads);
   const wasm = { type: 'mem', data: circuit.wasm } as const;
   const zkey = { type: 'mem', data: readRange(circuit.zkey) } as const;

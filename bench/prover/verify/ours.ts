@@ -1,13 +1,12 @@
-/** The zkraft side of `bench verify`, which calls the public `Prover.verify`. */
+/** The zkraft side of `bench verify`, which calls the public `Prover.verify` and `Prover.verifyBatch`. */
 import { ZkraftError } from '../../../src/common/index.ts';
 import { createProver, type ProofClaim } from '../../../src/prover/index.ts';
-import type { Contender, ContenderSpec } from '../../harness/contender.ts';
 import { readProofs } from '../circuit-files.ts';
+import type { Contender, ContenderSpec } from '../contender.ts';
 import { describeOurs } from '../ours.ts';
-import { circuitDirOf } from '../scalars.ts';
 
-export async function makeOurs(spec: ContenderSpec): Promise<Contender> {
-  const { verificationKey, proofs } = await readProofs(circuitDirOf(spec));
+export async function makeSingle(spec: ContenderSpec): Promise<Contender> {
+  const { verificationKey, proofs } = await readProofs(spec.circuitDir);
   const prover = await createProver({ backend: 'auto', threads: 0 });
   return {
     ...(await describeOurs(prover.backend)),
@@ -17,6 +16,23 @@ export async function makeOurs(spec: ContenderSpec): Promise<Contender> {
         if (!(await prover.verify(verificationKey, proof, publicSignals))) {
           throw new ZkraftError('bench_failed', 'zkraft rejected a valid proof');
         }
+      }
+      return undefined;
+    },
+    close: () => prover.close(),
+  };
+}
+
+export async function makeBatch(spec: ContenderSpec): Promise<Contender> {
+  const { verificationKey, proofs } = await readProofs(spec.circuitDir);
+  const prover = await createProver({ backend: 'auto', threads: 0 });
+  return {
+    ...(await describeOurs(prover.backend)),
+    grain: proofs.length,
+    run: async (_, operations) => {
+      for (let done = 0; done < operations; done += proofs.length) {
+        const bad = await prover.verifyBatch(verificationKey, proofs);
+        if (bad.length > 0) throw new ZkraftError('bench_failed', 'batch verification rejected a valid proof');
       }
       return undefined;
     },

@@ -1,16 +1,15 @@
 /**
- * The baseline of `bench verify` and `bench verify-batch`: snarkjs on `--threads` threads. Loading snarkjs is not
+ * The baseline of `bench verify`: snarkjs on `--threads` threads. Loading snarkjs is not
  * timed. With `--threads 1`, snarkjs starts no worker threads, which can make verification faster.
  */
 import { ZkraftError } from '../../../src/common/index.ts';
 import type { ProofClaim } from '../../../src/prover/index.ts';
-import type { Contender, ContenderSpec } from '../../harness/contender.ts';
 import { readProofs } from '../circuit-files.ts';
-import { circuitDirOf } from '../scalars.ts';
+import type { Contender, ContenderSpec } from '../contender.ts';
 import { loadSnarkjs } from '../snarkjs-curve.ts';
 
 export async function makeSnarkjs(spec: ContenderSpec): Promise<Contender> {
-  const { verificationKey, proofs } = await readProofs(circuitDirOf(spec));
+  const { verificationKey, proofs } = await readProofs(spec.circuitDir);
   const { snarkjs, curve, name } = await loadSnarkjs(spec.threads);
   return {
     name: spec.threads === 1 ? `${name}, single-threaded` : name,

@@ -1,0 +1,25 @@
+/** `zkraft bench cluster`: takes each selected measure on a new local cluster. */
+import { type BenchContext, partOf } from '../harness/benchmark.ts';
+import type { Findings } from '../harness/report.ts';
+import type { Options } from '../options.ts';
+import { failover } from './failover.ts';
+import { fairness } from './fairness.ts';
+import { proving } from './proving.ts';
+import { throughput } from './throughput.ts';
+
+const MEASURES = { throughput, failover, fairness, proving };
+
+/** Returns the results of all measures, under the headline of the first. */
+export async function cluster(options: Options<'cluster'>, context: BenchContext): Promise<Findings> {
+  const all: Findings[] = [];
+  const merged = (): Findings => ({
+    headline: (all[0] as Findings).headline,
+    results: all.flatMap(({ results }) => results),
+    notes: all.flatMap(({ notes }) => notes),
+  });
+  for (const [i, measure] of options.measures.entries()) {
+    all.push(await MEASURES[measure](options, partOf(context, i, options.measures.length)));
+    await context.save(merged());
+  }
+  return merged();
+}

@@ -1,0 +1,85 @@
+/** The interface of a benchmark, and the work that all benchmarks share: flags, clean-up, cancellation and the report. */
+import { mkdtemp, rm } from 'node:fs/promises';
+import { arch, availableParallelism, cpus, platform, tmpdir, totalmem } from 'node:os';
+import { join } from 'node:path';
+import { ZkraftError } from '../../src/common/index.ts';
+import { type OptionTable, parseFlags, type ValuesOf } from './flags.ts';
+import type { Findings, Report } from './report.ts';
+
+export interface Environment {
+  /** The command that starts another `zkraft` process. */
+  readonly main: { readonly command: string; readonly args: readonly string[] };
+  /** Directory in which keys and circuits are kept between runs. */
+  readonly dataDir: string;
+  readonly signal: AbortSignal;
+  /** `fraction` runs from 0 to 1. `stage` tells a person what is happening, as in "starting the cluster". */
+  readonly onProgress: (fraction: number, stage: string) => void;
+}
+
+export interface BenchContext extends Environment {
+  /** Temporary directory, which the harness removes after the run. */
+  readonly workDir: string;
+  /** Saves the findings so far, so that an interrupted run keeps them. */
+  readonly save: (findings: Findings) => Promise<void>;
+}
+
+export interface Benchmark {
+  readonly name: string;
+  readonly summary: string;
+  readonly options: OptionTable;
+  /**
+   * Runs the benchmark. Calls `onReport` with any partial reports, and then with the whole report. Rejects with `usage`
+   * for an invalid flag, `cancelled` after the signal aborts, and `bench_failed` if a process fails or a result is wrong.
+   */
+  run(
+    flags: Readonly<Record<string, unknown>>,
+    environment: Environment,
+    onReport: (report: Report) => Promise<void>,
+  ): Promise<Report>;
+}
+
+interface Definition<Table extends OptionTable> extends Pick<Benchmark, 'name' | 'summary'> {
+  readonly options: Table;
+  /** Imports the function that takes the measurements. */
+  load(): Promise<(options: ValuesOf<Table>, context: BenchContext) => Promise<Findings>>;
+}
+
+export function benchmark<Table extends OptionTable>({ load, ...definition }: Definition<Table>): Benchmark {
+  const reportOf = (findings: Findings): Report => ({
+    bench: definition.name,
+    machine: {
+      cpu: cpus()[0]?.model.trim() ?? 'unknown',
+      cores: availableParallelism(),
+      memory_gb: Math.round(totalmem() / 2 ** 30),
+      platform: `${platform()}-${arch()}`,
+    },
+    node: process.versions.node,
+    ...findings,
+  });
+  return {
+    ...definition,
+    async run(flags, environment, onReport) {
+      const options = parseFlags(definition.options, flags);
+      const measure = await load();
+      const workDir = await mkdtemp(join(tmpdir(), 'zkraft-bench-'));
+      try {
+        const save = (findings: Findings) => onReport(reportOf(findings));
+        const report = reportOf(await measure(options, { ...environment, workDir, save }));
+        await onReport(report);
+        return report;
+      } catch (error) {
+        throw environment.signal.aborted ? new ZkraftError('cancelled', 'the benchmark was cancelled') : error;
+      } finally {
+        await rm(workDir, { recursive: true, force: true, maxRetries: 3 });
+      }
+    },
+  };
+}
+
+/** Returns the context for part `index` of `parts` equal parts of a run. */
+export const partOf = (context: BenchContext, index: number, parts: number): BenchContext => ({
+  ...context,
+  onProgress: (fraction, stage) => context.onProgress((index + fraction) / parts, stage),
+});
+
+export const failure = (message: string): ZkraftError => new ZkraftError('bench_failed', message);

@@ -1,0 +1,93 @@
+/** Declares and parses the flags of a benchmark. A parser throws a coded error that names the flag. */
+import { statSync } from 'node:fs';
+import { resolve } from 'node:path';
+import { ZkraftError } from '../../src/common/index.ts';
+
+export interface Option<Value> {
+  /** Help text, including the default. */
+  readonly describe: string;
+  /** Parses the flag's value, which is undefined if the flag is absent. */
+  parse(value: string | undefined, flag: string): Value;
+}
+
+export type OptionTable = Readonly<Record<string, Option<unknown>>>;
+export type ValuesOf<Table extends OptionTable> = { readonly [Flag in keyof Table]: ReturnType<Table[Flag]['parse']> };
+type Parser<Value> = (value: string, flag: string) => Value;
+
+/** Maximum length of an ascending list. Each of its numbers adds a step to a benchmark. */
+const STEPS_MAX = 8;
+
+/** Declares a flag with a default, which is written as on the command line. */
+export const option = <Value>(
+  describe: string,
+  fallback: string | number | readonly string[],
+  parse: Parser<Value>,
+): Option<Value> => ({
+  describe: `${describe} [default: ${fallback}]`,
+  parse: (value, flag) => parse(value ?? String(fallback), flag),
+});
+
+/** Declares a flag that has no default, or whose default the benchmark chooses. */
+export const optional = <Value>(describe: string, parse: Parser<Value>): Option<Value | undefined> => ({
+  describe,
+  parse: (value, flag) => (value === undefined ? undefined : parse(value, flag)),
+});
+
+export function parseFlags<Table extends OptionTable>(
+  table: Table,
+  flags: Readonly<Record<string, unknown>>,
+): ValuesOf<Table> {
+  const values = Object.entries(table).map(([flag, { parse }]) => [flag, parse(flags[flag]?.toString(), flag)]);
+  return Object.fromEntries(values);
+}
+
+export const usage = (flag: string, reason: string): ZkraftError =>
+  new ZkraftError('usage', `--${flag} ${reason}`, { field: flag });
+
+export const text: Parser<string> = (value, flag) => {
+  if (value === '') throw usage(flag, 'must not contain an empty value');
+  return value;
+};
+
+export const count =
+  (max: number, code: 'usage' | 'invalid_depth' = 'usage'): Parser<number> =>
+  (value, flag) => {
+    if (/^[1-9]\d*$/.test(value) && Number(value) <= max) return Number(value);
+    throw new ZkraftError(code, `--${flag} must be an integer from 1 to ${max}; received ${value}`, { field: flag });
+  };
+
+export const oneOf =
+  <const Name extends string>(allowed: readonly Name[]): Parser<Name> =>
+  (value, flag) => {
+    const found = allowed.find((name) => name === value);
+    if (found === undefined) throw usage(flag, `accepts only ${allowed.join(', ')}; received ${value}`);
+    return found;
+  };
+
+/** Parses a comma-separated list. */
+export const list =
+  <Value>(parse: Parser<Value>): Parser<Value[]> =>
+  (value, flag) =>
+    value.split(',').map((item) => parse(item.trim(), flag));
+
+/** Parses a list of names, and returns them in the order of `allowed`. */
+export const names =
+  <const Name extends string>(allowed: readonly Name[]): Parser<Name[]> =>
+  (value, flag) => {
+    const selected = list(oneOf(allowed))(value, flag);
+    return allowed.filter((name) => selected.includes(name));
+  };
+
+export const ascending =
+  (max: number): Parser<number[]> =>
+  (value, flag) => {
+    const numbers = list(count(max))(value, flag);
+    if (numbers.length <= STEPS_MAX && numbers.every((number, i) => number > (numbers[i - 1] ?? 0))) return numbers;
+    throw usage(flag, `must list up to ${STEPS_MAX} integers in ascending order; received ${value}`);
+  };
+
+/** Returns the absolute path of a file. */
+export const existingFile: Parser<string> = (path, flag) => {
+  if (statSync(path, { throwIfNoEntry: false })?.isFile()) return resolve(path);
+  throw new ZkraftError('file_not_found', `--${flag} must be the path of a file; received ${path}`, { field: flag });
+};

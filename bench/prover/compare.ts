@@ -1,0 +1,89 @@
+/**
+ * Compares two contenders over several launches. A launch starts a new process for each contender and takes samples
+ * from the processes in turn.
+ *
+ * Taking turns exposes both contenders to the same background load, so the ratio of their times is more stable than the
+ * times themselves. Several launches are needed because code and memory layout can make a process faster or slower for
+ * its entire lifetime.
+ */
+import { failure } from '../harness/benchmark.ts';
+import { Child } from '../harness/child.ts';
+import type { Sample } from '../harness/statistics.ts';
+import type { ContenderMethods, ContenderRequest, ReadyContender } from './contender-process.ts';
+
+/** A contender in its own process, after its warm-up. */
+export interface RunningContender {
+  readonly ready: ReadyContender;
+  sample(sample: number): Promise<Sample>;
+  result(): Promise<string | undefined>;
+  close(): Promise<void>;
+}
+
+/** Starts a contender with the Node executable `node`. Rejects with the errors of `Child.call`. */
+export async function startContender(
+  request: ContenderRequest,
+  node: string,
+  signal: AbortSignal,
+): Promise<RunningContender> {
+  const script = new URL('./contender-process.js', import.meta.url);
+  const child = new Child<ContenderMethods>({ name: `the process of ${request.contender}`, script, node, signal });
+  try {
+    return {
+      ready: await child.call('start', request),
+      sample: (sample) => child.call('sample', sample),
+      result: () => child.call('result'),
+      close: () => child.close(),
+    };
+  } catch (error) {
+    await child.close();
+    throw error;
+  }
+}
+
+export interface Sampling {
+  readonly launches: number;
+  /** Number of samples per contender in each launch. */
+  readonly runs: number;
+  /** Called after each round of samples. `fraction` runs from 0 to 1. */
+  readonly onRound: (fraction: number) => void;
+}
+
+export interface Side {
+  readonly ready: ReadyContender;
+  readonly samples: Sample[];
+}
+
+/** Collects the samples of each contender that `starts` launches. Rejects with `bench_failed` if their outputs differ. */
+export async function compare(
+  starts: readonly (() => Promise<RunningContender>)[],
+  { launches, runs, onRound }: Sampling,
+): Promise<Side[]> {
+  const sides: Side[] = [];
+  for (let launch = 0; launch < launches; launch++) {
+    const contenders: RunningContender[] = [];
+    try {
+      // Start sequentially, so that the warm-ups do not compete for the CPU.
+      for (const start of starts) contenders.push(await start());
+      for (let run = 0; run < runs; run++) {
+        for (const [i, { ready, sample }] of contenders.entries()) {
+          sides[i] ??= { ready, samples: [] };
+          sides[i].samples.push(await sample(run));
+        }
+        if (run === 0) await assertSameOutput(contenders);
+        onRound((launch + (run + 1) / runs) / launches);
+      }
+    } finally {
+      for (const contender of contenders) await contender.close();
+    }
+  }
+  return sides;
+}
+
+/** Throws `bench_failed` unless all contenders that report an output report the same output. */
+async function assertSameOutput(contenders: readonly RunningContender[]): Promise<void> {
+  const outputs: (string | undefined)[] = [];
+  for (const contender of contenders) outputs.push(await contender.result());
+  if (new Set(outputs.filter((text) => text !== undefined)).size <= 1) return;
+  const listed = contenders.map(({ ready }, i) => `${ready.name} ${outputs[i]?.slice(0, 40)}`);
+  throw failure(`the compared implementations produced different outputs: ${listed.join(', ')}`);
+}
