@@ -11,7 +11,7 @@ import { ZkraftError } from '../../src/common/index.ts';
 import { newApiKey, openStore } from '../../src/store/index.ts';
 import { element } from '../circuits/fixtures.ts';
 import type { BenchContext } from '../harness/benchmark.ts';
-import { duration, type Findings, formatNumber } from '../harness/report.ts';
+import { duration, type Findings, formatNumber, type Result } from '../harness/report.ts';
 import { median, type Sample, significant, timingOf } from '../harness/statistics.ts';
 import type { Options } from '../options.ts';
 import type { BenchDatabase } from './database.ts';
@@ -30,7 +30,7 @@ export async function fairness(options: Options<'cluster'>, context: BenchContex
   const leaves = Array.from({ length: BATCH }, (_, i) => element(`leaf ${i}`));
   const shape = { workerThreads: threads, depths: [A.depth, B.depth], requiresKeys: true };
 
-  return await withCluster<Findings>(shape, context, async (cluster) => {
+  return await withCluster(shape, context, async (cluster) => {
     const { database } = cluster;
     const [a, b] = [await addOwner(cluster, A), await addOwner(cluster, B)];
     const queue = async (client: Client, { depth, priority }: typeof A | typeof B): Promise<void> => {
@@ -77,6 +77,10 @@ export async function fairness(options: Options<'cluster'>, context: BenchContex
       { name: 'idle cluster', figures: timingOf(idle) },
       { name: "behind A's backlog", figures: timingOf(behind, idle) },
     ];
+    const results: Result[] = [
+      { title: 'shares of two backlogs', params: { backlog, seconds, threads }, rows: shares },
+      { title: 'a single task of owner B', params: { backlog, runs, chunk_ms: chunkMs }, rows: latencies },
+    ];
     const percents = shares.map(({ figures }) => `${formatNumber(figures.share_percent)}%`);
     const boundMs = timingOf(idle).wall_ms + 2 * chunkMs;
     return {
@@ -84,10 +88,7 @@ export async function fairness(options: Options<'cluster'>, context: BenchContex
         subject: `shares of two owners with weights ${A.weight} and ${B.weight}`,
         figure: percents.join(' and '),
       },
-      results: [
-        { title: 'shares of two backlogs', params: { backlog, seconds, threads }, rows: shares },
-        { title: 'a single task of owner B', params: { backlog, runs, chunk_ms: chunkMs }, rows: latencies },
-      ],
+      results,
       notes: [`The idle latency plus two of A's chunks is ${duration(boundMs)}.`],
     };
   });
