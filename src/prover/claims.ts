@@ -3,7 +3,7 @@ import type { Groth16Proof, ZkraftError } from '../common/core.ts';
 
 /**
  * Maximum number of proofs that one thread verifies together. Larger groups are slightly faster per proof, but they
- * delay other tasks and divide less evenly among threads.
+ * delay other calls and divide less evenly among threads.
  */
 export const BATCH_SLICE = 64;
 

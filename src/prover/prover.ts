@@ -20,6 +20,7 @@ import {
 import type { ProofInput } from './backends/proof-steps.ts';
 import { type BackendChoice, loadBackend } from './backends/registry.ts';
 import { type SharedCircuit, SharedCircuits } from './backends/shared-circuits.ts';
+import type { ThreadCalls } from './backends/thread-calls.ts';
 import {
   type BuildTree,
   type ResolvedItem,
@@ -107,7 +108,7 @@ export async function startThreads(
   threads: number,
   queueMax: number,
   data: ProvingThreadData,
-): Promise<ProvingThreads> {
+): Promise<ProvingThreads<ThreadCalls>> {
   if (threads === 0) return new InlineExecutor({ handlers: await createProvingCalls(data), queueMax });
   const file = new URL('../../bundles/proving-thread.cjs', import.meta.url);
   return new ThreadPool({ file, threads, queueMax, workerData: data });

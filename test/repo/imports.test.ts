@@ -23,6 +23,38 @@ const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
   cli: ['backup', 'dev', 'launch', 'client', 'store', 'tasks', 'prover', 'config', 'common', 'bench'],
 };
 
+/**
+ * The layers of a directory, from the top down. Each file or subdirectory may import only those on lower lines.
+ * src/prover/README.md describes the layers.
+ */
+const LAYERS: Readonly<Record<string, readonly (readonly string[])[]>> = {
+  'src/prover/': [
+    ['drop-in'],
+    ['index.ts', 'verifier'],
+    ['validation'],
+    ['prover.ts', 'setup'],
+    ['proving-thread.ts', 'merkle-tree.ts', 'artifacts'],
+    ['circuits'],
+    ['trees'],
+    ['backends'],
+    ['witness', 'threads'],
+    ['kernels', 'formats'],
+    ['bn254'],
+    ['types.ts'],
+    ['claims.ts'],
+  ],
+  'src/prover/backends/': [
+    ['registry.ts'],
+    ['thread-calls.ts'],
+    ['webgpu'],
+    ['wasm', 'snarkjs'],
+    ['backend.ts'],
+    ['common-calls.ts'],
+    ['proof-steps.ts'],
+    ['shared-circuits.ts'],
+  ],
+};
+
 /** Modules that other subsystems may import, in addition to each subsystem's index.ts. */
 const ENTRY_POINTS = new Set([
   'src/client/node.ts',
@@ -69,6 +101,26 @@ describe('imports', () => {
       [],
     );
   });
+
+  for (const [directory, layers] of Object.entries(LAYERS)) {
+    const inside = files.filter(({ path }) => path.startsWith(directory));
+    const partOf = (path: string): string => path.slice(directory.length).split('/')[0] as string;
+    const layerOf = (path: string): number => layers.findIndex((layer) => layer.includes(partOf(path)));
+
+    it(`LAYERS lists exactly the files and subdirectories of ${directory}`, () => {
+      assert.deepEqual([...new Set(inside.map(({ path }) => partOf(path)))].sort(), layers.flat().sort());
+    });
+
+    it(`every import within ${directory}, including type-only and dynamic imports, points to a lower layer`, () => {
+      const offenders = inside.flatMap(({ path, imports }) =>
+        imports
+          .flatMap(({ target }) => (target?.startsWith(directory) && layerOf(target) >= 0 ? [target] : []))
+          .filter((target) => partOf(target) !== partOf(path) && layerOf(target) <= layerOf(path))
+          .map((target) => `${path} -> ${target}`),
+      );
+      assert.deepEqual(offenders, []);
+    });
+  }
 
   it('static imports, including type-only imports, form no cycles', () => {
     const graph = new Map(sourceFiles(['src', 'bench', 'scripts', 'test']).map(({ path, imports }) => [path, imports]));

@@ -35,7 +35,7 @@ export async function watchedProver(watch: Watch): Promise<Prover> {
     const outcomes = await inline.run(call, options);
     return watch.after?.(call, outcomes) ?? outcomes;
   };
-  const threads: ProvingThreads = {
+  const threads: ProvingThreads<ThreadCalls> = {
     threads: watch.threads ?? 1,
     get waiting() {
       return inline.waiting;
@@ -43,7 +43,7 @@ export async function watchedProver(watch: Watch): Promise<Prover> {
     get running() {
       return inline.running;
     },
-    run: run as ProvingThreads['run'],
+    run: run as ProvingThreads<ThreadCalls>['run'],
     close: () => inline.close(),
   };
   return new PooledProver('wasm', new WasmBackend(host, threads, 'throughput'), threads);

@@ -16,9 +16,9 @@ import type {
   ProveStage,
   WarmOptions,
 } from '../types.ts';
+import type { CommonCalls, WarmTarget } from './common-calls.ts';
 import type { ProofInput } from './proof-steps.ts';
 import type { SharedCircuit } from './shared-circuits.ts';
-import type { ThreadCalls, WarmTarget } from './thread-calls.ts';
 
 export interface Backend {
   /** True if the backend verifies each proof itself. Otherwise the prover verifies each proof in one of its threads. */
@@ -39,8 +39,8 @@ export interface Backend {
   close?(): Promise<void>;
 }
 
-/** The exports of a backend's module. */
-export interface BackendModule {
+/** The exports of a backend's module. See `ProvingThreads` for `Calls`. */
+export interface BackendModule<Calls = unknown> {
   /**
    * If false, the prover's threads do not load the WebAssembly kernels: they generate witnesses with circom's
    * calculator and verify with snarkjs. Default: true.
@@ -49,12 +49,12 @@ export interface BackendModule {
   /** Returns a one-line description, or rejects with the reason why the backend cannot run on this machine. */
   describe(settings: ProverSettings): Promise<string>;
   /** Rejects with `backend_unavailable` if the backend cannot run on this machine. */
-  create(context: BackendContext): Promise<Backend>;
+  readonly create: (context: BackendContext<Calls>) => Promise<Backend>;
 }
 
-export interface BackendContext {
+export interface BackendContext<Calls = unknown> {
   readonly settings: ProverSettings & { readonly circuitsMax: number };
-  readonly threads: ProvingThreads;
+  readonly threads: ProvingThreads<Calls>;
   /** The kernels that the threads run, and the memory that they share. Undefined if `usesKernels` is false. */
   readonly kernels: (SelectedKernels & { readonly memory: WebAssembly.Memory }) | undefined;
 }
@@ -98,7 +98,8 @@ export interface ProverSettings {
   readonly memoryBytesMax?: number;
 }
 
-export type ProvingThreads = Executor<ThreadCalls, ProveStage>;
+/** The prover's threads. `Calls` is the type of the handlers that a backend adds to them in thread-calls.ts. */
+export type ProvingThreads<Calls = unknown> = Executor<CommonCalls & Calls, ProveStage>;
 export type TimedProveOptions = ProveOptions & { readonly timeoutMs: number };
 /** An input of a batch, or the error of an item that failed validation. The backend yields that error in its turn. */
 export type BatchInput = ProofInput | ZkraftError;

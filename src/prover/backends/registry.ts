@@ -5,12 +5,13 @@
  */
 import { messageOf, ZkraftError } from '../../common/index.ts';
 import type { BackendModule, ProverSettings } from './backend.ts';
+import type { ThreadCalls } from './thread-calls.ts';
 
 const BACKENDS = {
   wasm: () => import('./wasm/backend.ts'),
   webgpu: () => import('./webgpu/backend.ts'),
   snarkjs: () => import('./snarkjs/backend.ts'),
-} satisfies Record<string, () => Promise<BackendModule>>;
+} satisfies Record<string, () => Promise<BackendModule<ThreadCalls>>>;
 
 export type BackendName = keyof typeof BACKENDS;
 /** The name of a backend, or `auto`, which means `wasm`. */
@@ -22,7 +23,9 @@ export const BACKEND_CHOICES: readonly BackendChoice[] = ['auto', ...BACKEND_NAM
 export const isBackendName = (name: string): name is BackendName => Object.hasOwn(BACKENDS, name);
 
 /** Loads the module of a backend. Rejects with `backend_unavailable` if there is no such backend. */
-export async function loadBackend(choice: BackendChoice): Promise<{ name: BackendName; module: BackendModule }> {
+export async function loadBackend(
+  choice: BackendChoice,
+): Promise<{ name: BackendName; module: BackendModule<ThreadCalls> }> {
   const name = choice === 'auto' ? 'wasm' : choice;
   if (isBackendName(name)) return { name, module: await BACKENDS[name]() };
   const text = `backend is "${choice}"; it must be one of ${BACKEND_CHOICES.join(', ')}`;

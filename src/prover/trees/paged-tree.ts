@@ -122,7 +122,7 @@ export async function updateLeaves(
     checkLeaf(leaf, `updates[${i}].leaf`);
     if ((i + 1) % ITEMS_PER_TURN === 0) await nextTurn();
   }
-  // Sorting puts leaves with common ancestors into the same job.
+  // Sorting puts leaves with common ancestors into the same call.
   const indices = [...Int32Array.from(new Set(updates.map((update) => update.leafIndex))).sort()];
   const oldPages = await load(state, pagesOnPaths(shape, size, indices), read);
   const latest = new Map<number, bigint>();

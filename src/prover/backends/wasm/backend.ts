@@ -21,6 +21,7 @@ import {
 import type { ProofInput } from '../proof-steps.ts';
 import type { SharedCircuit } from '../shared-circuits.ts';
 import { BatchRun } from './batch-run.ts';
+import type { WasmCalls } from './calls.ts';
 import type { PrepareCalls } from './groth16/index.ts';
 import { type KeyUse, WasmHost } from './host.ts';
 import type { PrepareRunner } from './loaded-key.ts';
@@ -33,7 +34,7 @@ export async function describe(settings: ProverSettings): Promise<string> {
   return `kernels ${kernel.name}: ${reasons.join('; ')}`;
 }
 
-export async function create({ settings, threads, kernels }: BackendContext): Promise<WasmBackend> {
+export async function create({ settings, threads, kernels }: BackendContext<WasmCalls>): Promise<WasmBackend> {
   invariant(kernels !== undefined, 'the wasm backend requires threads that run the kernels');
   const host = await WasmHost.create({ ...settings, selected: kernels }, kernels.memory);
   return new WasmBackend(host, threads, settings.mode ?? 'auto');
@@ -42,12 +43,12 @@ export async function create({ settings, threads, kernels }: BackendContext): Pr
 export class WasmBackend implements Backend {
   readonly verifiesProofs = true;
   readonly #host: WasmHost;
-  readonly #threads: ProvingThreads;
+  readonly #threads: ProvingThreads<WasmCalls>;
   readonly #mode: ProveMode;
   /** Number of single proofs and batches in progress. */
   #active = 0;
 
-  constructor(host: WasmHost, threads: ProvingThreads, mode: ProveMode) {
+  constructor(host: WasmHost, threads: ProvingThreads<WasmCalls>, mode: ProveMode) {
     this.#host = host;
     this.#threads = threads;
     this.#mode = mode;

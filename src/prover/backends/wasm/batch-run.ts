@@ -12,6 +12,7 @@ import { invariant, ZkraftError } from '../../../common/index.ts';
 import type { BatchItem } from '../../types.ts';
 import { BATCH_WINDOW, type BatchInput, divide, PROVE_TIMEOUT_MS, type ProvingThreads, readNext } from '../backend.ts';
 import type { SharedCircuit } from '../shared-circuits.ts';
+import type { WasmCalls } from './calls.ts';
 import type { WasmHost } from './host.ts';
 import { incrementalBytes } from './incremental-prover.ts';
 import type { LoadedKey } from './loaded-key.ts';
@@ -29,7 +30,7 @@ const SLICE_ITEMS = 16;
 const SLICE_POINTS = SLICE_ITEMS * 2 ** 13;
 
 export interface BatchContext {
-  readonly threads: ProvingThreads;
+  readonly threads: ProvingThreads<WasmCalls>;
   readonly host: WasmHost;
   readonly circuit: SharedCircuit;
   /**

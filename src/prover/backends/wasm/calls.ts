@@ -87,3 +87,5 @@ export const wasmCalls = (thread: WasmThread, witnesses: WitnessProvider) => ({
     return { proof, verifyMs: await selfCheck(thread, circuit, { proof, publicSignals }, onStage) };
   },
 });
+
+export type WasmCalls = ReturnType<typeof wasmCalls>;

@@ -14,8 +14,9 @@ import type { Call, CallResult } from '../../threads/calls.ts';
 import { type CallOptions, unlessAborted } from '../../threads/executor.ts';
 import type { ProveResult, ProveStage } from '../../types.ts';
 import type { ProvingThreads, TimedProveOptions } from '../backend.ts';
+import type { CommonCalls } from '../common-calls.ts';
 import type { ProofRequest } from '../proof-steps.ts';
-import type { ThreadCalls } from '../thread-calls.ts';
+import type { WasmCalls } from './calls.ts';
 import { type KeyPlan, type PartResult, type PreparedCircuit, partWorkBytes } from './groth16/index.ts';
 import type { WasmHost } from './host.ts';
 import type { Region } from './memory-regions.ts';
@@ -30,7 +31,7 @@ const QUOTIENT_COST = 7;
 const QUOTIENT_SHARE_MIN = 8192;
 
 export class ParallelProof {
-  readonly #threads: ProvingThreads;
+  readonly #threads: ProvingThreads<WasmCalls>;
   readonly #host: WasmHost;
   readonly #options: TimedProveOptions;
   /** Aborts the remaining calls when the caller cancels or one call fails. */
@@ -40,7 +41,7 @@ export class ParallelProof {
   readonly #regions = new Set<Region>();
   #deadlineMs: number;
 
-  constructor(threads: ProvingThreads, host: WasmHost, options: TimedProveOptions) {
+  constructor(threads: ProvingThreads<WasmCalls>, host: WasmHost, options: TimedProveOptions) {
     this.#threads = threads;
     this.#host = host;
     this.#options = options;
@@ -157,10 +158,10 @@ export class ParallelProof {
     return regions;
   }
 
-  #submit<C extends Call<ThreadCalls>>(
+  #submit<C extends Call<CommonCalls & WasmCalls>>(
     call: C,
     overrides: Partial<CallOptions<ProveStage>> = {},
-  ): Promise<CallResult<ThreadCalls, C>> {
+  ): Promise<CallResult<CommonCalls & WasmCalls, C>> {
     let onReleased = (): void => {};
     this.#released.push(new Promise((resolve) => (onReleased = resolve)));
     const timeoutMs = Math.max(1, this.#deadlineMs - performance.now());

@@ -7,6 +7,7 @@ import type { G1Point, G2Point } from '../../bn254/index.ts';
 import { G1_BYTES, G2_BYTES, readG1Montgomery, readG2Montgomery, viewOf, type Witness } from '../../formats/index.ts';
 import type { WitnessProvider } from '../../witness/provider.ts';
 import { type ProofInput, type TimedProof, witnessesOf } from '../proof-steps.ts';
+import type { WasmCalls } from '../wasm/calls.ts';
 import {
   type LoadedCircuit,
   type PlainPoint,
@@ -84,6 +85,9 @@ export const gpuAssistCalls = (thread: WasmThread, witnesses: WitnessProvider) =
     return blinded.map((claim) => (claim && !invalid.has(claim) ? { ...claim, proveMs, verifyMs } : undefined));
   },
 });
+
+/** The calls that the `webgpu` backend sends to the proving threads. */
+export type AssistedCalls = WasmCalls & ReturnType<typeof gpuAssistCalls>;
 
 /**
  * Decodes the three MSM points of one witness, or returns undefined if a coordinate is not below the field modulus.

@@ -21,6 +21,7 @@ import type { ProofInput } from '../proof-steps.ts';
 import type { SharedCircuit } from '../shared-circuits.ts';
 import { create as createWasmBackend, type WasmBackend } from '../wasm/backend.ts';
 import type { LoadedCircuit } from '../wasm/index.ts';
+import type { AssistedCalls } from './assist-calls.ts';
 import { type ComputeMsms, computeMsmsIn, proveWithGpu } from './gpu-proving.ts';
 import { GpuHost } from './host/index.ts';
 
@@ -39,7 +40,7 @@ export async function describe(settings: ProverSettings): Promise<string> {
   return `${gpu.device}; used only on request`;
 }
 
-export async function create(context: BackendContext): Promise<Backend> {
+export async function create(context: BackendContext<AssistedCalls>): Promise<Backend> {
   const { settings, threads } = context;
   const cpu = await createWasmBackend(context);
   const gpu = await openGpu(settings).catch((cause: unknown) => {
@@ -81,13 +82,18 @@ export class WebGpuBackend implements Backend {
   readonly verifiesProofs = true;
   readonly #gpu: MsmDevice;
   readonly #cpu: WasmBackend;
-  readonly #threads: ProvingThreads;
+  readonly #threads: ProvingThreads<AssistedCalls>;
   readonly #onWarning: (message: string) => void;
   /** Digests of the circuits that the GPU cannot prove, for example because the key does not fit in its memory. */
   readonly #excluded = new LRUCache<string, true>({ max: EXCLUDED_CIRCUITS_MAX });
   #hasMiscalculated = false;
 
-  constructor(gpu: MsmDevice, cpu: WasmBackend, threads: ProvingThreads, onWarning = (_: string): void => {}) {
+  constructor(
+    gpu: MsmDevice,
+    cpu: WasmBackend,
+    threads: ProvingThreads<AssistedCalls>,
+    onWarning = (_: string): void => {},
+  ) {
     this.#gpu = gpu;
     this.#cpu = cpu;
     this.#threads = threads;

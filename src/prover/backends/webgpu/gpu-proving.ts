@@ -9,6 +9,7 @@ import type { ProveResult } from '../../types.ts';
 import { divide, PROVE_TIMEOUT_MS, type ProvingThreads } from '../backend.ts';
 import type { ProofInput } from '../proof-steps.ts';
 import type { LoadedCircuit } from '../wasm/index.ts';
+import type { AssistedCalls } from './assist-calls.ts';
 import { MSM_RESULT_BYTES, type WitnessItem } from './assist-calls.ts';
 import type { GpuHost } from './host/index.ts';
 
@@ -27,7 +28,7 @@ export type ComputeMsms = (
 ) => Promise<{ readonly msms: Uint8Array; readonly ms: number }>;
 
 export interface GpuProvingContext {
-  readonly threads: ProvingThreads;
+  readonly threads: ProvingThreads<AssistedCalls>;
   readonly circuit: LoadedCircuit;
   readonly signal: AbortSignal;
   readonly computeMsms: ComputeMsms;

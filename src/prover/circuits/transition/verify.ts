@@ -3,7 +3,6 @@ import { parseElement, ZkraftError } from '../../../common/core.ts';
 import { poseidon2Reference } from '../../bn254/poseidon.ts';
 import type { ProofLike, VerificationKeyLike } from '../../claims.ts';
 import { checkDepth } from '../../trees/shape.ts';
-import type { ProofVerifier } from '../../verifier/types.ts';
 import { parseLink, signalsOf, type TransitionLink } from './link.ts';
 
 /** Everything that a verifier stores about a tree. The state is plain JSON. */
@@ -46,7 +45,7 @@ export function emptyTransitionState(depth: number): TransitionState {
  * malformed state, and with `vkey_invalid` or `key_refused` for an unusable key.
  */
 export async function verifyTransition(
-  verifier: Pick<ProofVerifier, 'verify'>,
+  verifier: { verify(key: VerificationKeyLike, proof: ProofLike, publicSignals: readonly string[]): Promise<boolean> },
   keys: Readonly<Record<string, VerificationKeyLike>>,
   state: TransitionState,
   chain: Iterable<LinkClaim> | AsyncIterable<LinkClaim>,
