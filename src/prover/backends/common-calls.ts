@@ -11,7 +11,7 @@ export interface WarmTarget {
   readonly circuit?: SharedCircuit;
 }
 
-interface WithKey {
+export interface WithKey {
   readonly verificationKey: VerificationKey;
 }
 
