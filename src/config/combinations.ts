@@ -1,7 +1,6 @@
 /** Rules that relate settings to each other. Rules that need files, such as certificates, are in src/launch. */
 import { ZkraftError } from '../common/index.ts';
-import type { Config } from './load.ts';
-import type { SettingKey } from './table.ts';
+import type { SettingKey, Settings } from './table.ts';
 
 /** A validator process cannot start with less memory. */
 const VALIDATION_BYTES_MIN = 2 ** 27;
@@ -12,7 +11,11 @@ const VALIDATION_BYTES_MIN = 2 ** 27;
 const RAFT_TIMEOUT_RATIO_MAX = 10;
 
 /** Throws `config_invalid`, naming the settings, if their values contradict each other. */
-export function checkCombinations(config: Config): void {
+export function checkCombinations(config: {
+  readonly settings: Settings;
+  get(key: SettingKey): unknown;
+  sourceOf(key: SettingKey): string;
+}): void {
   const { settings } = config;
   const reject = (key: SettingKey, problem: string): never => {
     const message = `${key}: ${JSON.stringify(config.get(key))} (from ${config.sourceOf(key)}) ${problem}`;

@@ -424,7 +424,7 @@ export const SETTINGS = {
   'worker.token': setting(
     text(8192),
     '',
-    'Secret with which workers authenticate: the same value, of at least 16 characters, on coordinators and workers. If it is empty on a coordinator, no token is checked. A worker also accepts a join token from zkraft admin workers invite, with which it obtains a certificate that it keeps in data.dir and renews; later starts then need no token.',
+    'Secret of 16 or more characters that workers present and coordinators require. A worker also accepts a join token here.',
     { secret: true },
   ),
   'worker.cache_bytes_max': setting(

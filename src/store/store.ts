@@ -1,7 +1,9 @@
 /** Assembles the store from its connection pools, notification listener and query classes. */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Logger, ZkraftError } from '../common/index.ts';
 import { silentLogger } from '../common/logging/index.ts';
+import { DEFAULT_SETTINGS } from '../config/index.ts';
 import type { ArtifactStore } from '../prover/index.ts';
 import { ApiKeyStore } from './admin/api-keys.ts';
 import { MonitoringStore } from './admin/monitoring.ts';
@@ -109,9 +111,9 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   const logger = options.logger ?? silentLogger;
   const applicationName = options.applicationName ?? 'zkraft';
   const limits: PoolLimits = {
-    maxConnections: options.maxConnections ?? 25,
-    idleConnections: options.idleConnections ?? 5,
-    connectionLifetimeMs: options.connectionLifetimeMs ?? 300_000,
+    maxConnections: options.maxConnections ?? DEFAULT_SETTINGS['database.max_open_conns'],
+    idleConnections: options.idleConnections ?? DEFAULT_SETTINGS['database.max_idle_conns'],
+    connectionLifetimeMs: options.connectionLifetimeMs ?? DEFAULT_SETTINGS['database.conn_max_lifetime'],
     statementTimeoutMs: options.statementTimeoutMs ?? 2_000,
     queueMax: options.queueMax ?? 1_000,
     applicationName,

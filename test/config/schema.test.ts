@@ -10,9 +10,11 @@ const PEER = { id: 'a', address: 'host:1' };
 const MAPPINGS = [{}, PEER, { id: 'a' }, { ...PEER, id: 1 }, { ...PEER, constructor: 'x' }];
 const SAMPLES = [null, true, Number.NaN, Infinity, '', '5s', '5 s', '1.2.3', 'x'.repeat(513), [], ...MAPPINGS];
 
-test('the settings validator agrees with Ajv for every setting, on values of each type and around each limit', () => {
+test('the settings validator agrees with Ajv for every setting but durations, on values of each type and around each limit', () => {
   const ajv = new Ajv();
   for (const [key, { schema, default: defaultValue }] of Object.entries(SETTINGS)) {
+    // Durations are not JSON Schema; config.test.ts covers them.
+    if (schema.type === 'duration') continue;
     const limits = Object.values(schema).filter((limit) => typeof limit === 'number');
     const numbers = limits.flatMap((limit) => [limit - 1, limit, limit + 0.5, limit + 1]);
     const lengths = 'minimum' in schema ? [] : numbers.filter(Number.isInteger);

@@ -35,7 +35,8 @@ export const filesNamed = (env: Readonly<Record<string, string>>): string[] => [
   ...new Set(
     Object.entries(env)
       .filter(([name]) => name.endsWith('_FILE'))
-      .map(([, path]) => path),
+      // The key of the worker CA is found from the path of its certificate.
+      .flatMap(([name, path]) => (name.endsWith('WORKER_CA_CERT_FILE') ? [path, path.replace(/crt$/, 'key')] : path)),
   ),
 ];
 

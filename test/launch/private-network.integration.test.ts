@@ -7,12 +7,14 @@ import { after, describe, it } from 'node:test';
 import { freePort } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { type Config, loadConfig } from '../../src/config/index.ts';
+import { withDefaults } from '../../src/coordinator/options.ts';
 import { writeCa, writeCertificate } from '../../src/dev/certs/index.ts';
 import { raftStates } from '../../src/dev/cluster/control.ts';
 import { checkSettings, type ServiceCommand } from '../../src/launch/check-settings.ts';
 import { launchCoordinator } from '../../src/launch/coordinator.ts';
 import { ServiceGroup } from '../../src/launch/lifecycle.ts';
 import { listenHost } from '../../src/launch/raft.ts';
+import { s3OptionsOf } from '../../src/launch/s3.ts';
 import { openStore } from '../../src/store/index.ts';
 import { eventually } from '../raft/node/cluster-fixture.ts';
 import { zkraft } from '../support/cli.ts';
@@ -129,6 +131,34 @@ describe('coordinators that share a settings file', () => {
     await worker.ready;
     await nodes[0]?.close();
     await eventually(() => /^coordinator-[23]:/.test(worker.state().coordinator ?? ''));
+  });
+});
+
+describe('values that follow from the settings', () => {
+  it('s3.bucket can end in a prefix, and an endpoint selects path-style requests', () => {
+    const optionsOf = (env: Record<string, string>) => {
+      const options = s3OptionsOf(loadConfig({ env }));
+      return options && [options.bucket, options.prefix, options.pathStyle];
+    };
+    assert.equal(optionsOf({}), undefined);
+    assert.deepEqual(optionsOf({ ZKRAFT_S3_BUCKET: 'keys' }), ['keys', 'zkraft/', false]);
+    const selfHosted = { ZKRAFT_S3_BUCKET: 'keys/a/b/', ZKRAFT_S3_ENDPOINT: 'http://s3' };
+    assert.deepEqual(optionsOf(selfHosted), ['keys', 'a/b/', true]);
+  });
+
+  it('zkraft dev accepts a certificate without a CA, which a worker alone rejects', async () => {
+    const options = { dir: join(dir, 'dev'), force: false, now: new Date(), days: 1 };
+    await writeCa('test CA', options);
+    const { certFile, keyFile } = await writeCertificate('dev', ['localhost'], options);
+    const config = loadConfig({ env: { ZKRAFT_TLS_CERT_FILE: certFile, ZKRAFT_TLS_KEY_FILE: keyFile } });
+    checkSettings('dev', config);
+    assert.throws(() => checkSettings('worker', config), { field: 'tls.ca_file' });
+  });
+
+  it('workers send a heartbeat every 5 s, or six times within a shorter coordinator.heartbeat_timeout', () => {
+    const intervalOf = (ms: number) =>
+      withDefaults({ 'coordinator.heartbeat_timeout': ms } as never).heartbeatIntervalMs;
+    assert.deepEqual([3_000, 30_000, 120_000].map(intervalOf), [500, 5_000, 5_000]);
   });
 });
 

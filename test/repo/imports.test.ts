@@ -11,7 +11,7 @@ const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
   client: ['common'],
   console: ['client', 'prover', 'common'],
   tasks: ['prover', 'common'],
-  store: ['tasks', 'prover', 'common'],
+  store: ['tasks', 'prover', 'config', 'common'],
   worker: ['tasks', 'prover', 'config', 'common'],
   api: ['store', 'tasks', 'prover', 'common'],
   gateway: ['api', 'store', 'tasks', 'prover', 'config', 'common'],
@@ -200,8 +200,10 @@ describe('imports', () => {
     }
   });
 
-  it('shipped code outside src/cli, src/dev and src/prover/drop-in reads no environment variable except PATH', () => {
-    const readers = files.filter((file) => /\bprocess\.env\b(?!\.PATH\b)/.test(file.text)).map((file) => file.path);
+  it('shipped code outside src/cli, src/dev and src/prover/drop-in reads no environment variable except PATH and AWS_REGION', () => {
+    const readers = files
+      .filter((file) => /\bprocess\.env\b(?!\.(PATH|AWS_REGION)\b)/.test(file.text))
+      .map((file) => file.path);
     assert.deepEqual(
       readers.filter((path) => !/^src\/(cli|dev|prover\/drop-in)\//.test(path)),
       [],
