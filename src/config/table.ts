@@ -76,7 +76,7 @@ export const SETTINGS = {
   'data.dir': setting(
     text(),
     './.zkraft',
-    "Directory for circuit keys, results of key checks, a worker's identity, and the database of zkraft dev.",
+    "Directory for circuit keys, a worker's identity and the database of zkraft dev.",
   ),
 
   'coordinator.id': setting(
@@ -483,11 +483,7 @@ export const SETTINGS = {
     '127.0.0.1',
     'Listen address for the health and metrics endpoints of a coordinator or worker. A non-loopback address requires worker.token or, on a coordinator, coordinator.private_network.',
   ),
-  'metrics.port': setting(
-    port,
-    9464,
-    'Port for worker health and metrics; 0 selects a free port. The gateway and coordinator serve metrics on their HTTP ports.',
-  ),
+  'metrics.port': setting(port, 9464, "Port for a worker's health and metrics; 0 selects a free port."),
   'metrics.token': setting(
     textMatching('^([!-~]{16,256})?$'),
     '',

@@ -22,7 +22,7 @@ export const worker = serviceCommand({
         'join',
         stringOption('Join a cluster with a token from zkraft admin workers invite [env: ZKRAFT_WORKER_TOKEN]'),
       )
-      .option('join-file', stringOption('Read the join token from a file [env: ZKRAFT_WORKER_TOKEN_FILE]'))
+      .option('join-file', stringOption('Read the join token from a file'))
       .conflicts('join', 'join-file'),
   settingsFrom: async ({ join, 'join-file': file }) => {
     const token = typeof file === 'string' ? readToken(file) : join;
