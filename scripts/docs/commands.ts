@@ -31,9 +31,10 @@ export async function commandPaths(words: string[] = []): Promise<string[][]> {
   return paths;
 }
 
-async function subcommandsOf(words: readonly string[]): Promise<string[]> {
+/** Lists the direct subcommands of a command. A caller that already has the command's `help` can pass it. */
+export async function subcommandsOf(words: readonly string[], help?: string): Promise<string[]> {
   if (words.length === 0) return Object.values(COMMAND_GROUPS).flatMap((commands) => commands.map(commandName));
-  const block = (await helpText(words)).split('\n\n').find((text) => text.startsWith('Commands:')) ?? '';
+  const block = (help ?? (await helpText(words))).split('\n\n').find((text) => text.startsWith('Commands:')) ?? '';
   return [...block.matchAll(/^ {2}zkraft(?: ([a-z-]+))+/gm)].map(([, name = '']) => name);
 }
 

@@ -4,7 +4,6 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import { helpText } from '../../scripts/docs/commands.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { type DevProcess, startDev } from '../support/cli.ts';
 import { FULL_SIZE, scaled } from '../support/scale.ts';
@@ -121,27 +120,5 @@ describe('the README', () => {
         rmSync(file);
       }
     }
-  });
-});
-
-describe('the guides', () => {
-  it('flags shown for the main commands in operate.md, submit.md and the README appear in --help-all', async () => {
-    const help = new Map<string, string>();
-    for (const path of ['docs/guides/operate.md', 'docs/guides/submit.md', 'README.md']) {
-      const text = readFileSync(join(PACKAGE_ROOT, path), 'utf8').replaceAll(/\\\n\s*/g, '');
-      for (const [, name = '', flags = ''] of text.matchAll(
-        /zkraft (?:-- )?(dev|gateway|coordinator|worker|migrate|setup|prove|verify|submit|info)\b([^\n`)]*)/g,
-      )) {
-        if (!help.has(name)) help.set(name, await helpText([name, '--help-all']));
-        for (const [flag] of flags.matchAll(/--[a-z][a-z-]*/g)) {
-          assert.match(
-            help.get(name) as string,
-            new RegExp(`(^|\\s|\\[)${flag}\\b`, 'm'),
-            `${path}: zkraft ${name} ${flag}`,
-          );
-        }
-      }
-    }
-    assert.ok(help.size >= 6);
   });
 });

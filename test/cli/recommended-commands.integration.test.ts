@@ -1,0 +1,125 @@
+/**
+ * Finds the zkraft commands that error messages, help texts, comments, pages and deployment files mention, and checks
+ * their subcommands and flags against the help that the parser generates. No command is run.
+ */
+import assert from 'node:assert/strict';
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { helpText, subcommandsOf } from '../../scripts/docs/commands.ts';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
+
+const DIRECTORIES = ['src', 'bench', 'scripts', 'docs', 'docker', 'examples', 'systemd'];
+const TEXT_FILE = /(\.(md|tsx?|mjs|sql|proto|ya?ml|service|sh)|Dockerfile)$/;
+/** The reference is generated from the sources, which are checked instead. */
+const SKIPPED = /^docs\/reference\/|node_modules/;
+
+/** The program name and its arguments, up to the next program name or the punctuation that ends a command. */
+const MENTION = /(?<![\w./:-]|-n )(?:zkraft(?: --(?= ))?|\$0|(?:\S*\/)?cli\/main\.js) +((?:(?!zkraft |[,.:] | #)[^`'";()|&\n])+)/g;
+/** The text before a mention that marks it as a command, rather than as the subject of a sentence. */
+const INTRODUCTION = /(\$ |npx |npm run -s |\b(?:[Rr]un|[Ss]ee|[Uu]se|then|as in):? )$/;
+/** Words with which a sentence continues after a command. */
+const PROSE = /^(and|or|as|must|needs|to|with|without|for|in|on|if|is|are|has|that|which|when|commands?|instead|first|again)$/;
+
+/** Returns the arguments of each command that `text` mentions. */
+function commandsIn(text: string, commands: readonly string[]): string[][] {
+  // Join continued shell lines, concatenated strings and wrapped code spans, and hide the expressions of templates.
+  const joined = text
+    .replaceAll(/\\\n\s*/g, '')
+    .replaceAll(/['`] \+\n\s*['`]/g, '')
+    .replaceAll(/\$\{[^{}]*\}|\$\([^()]*\)|"[^"\s]*"(?=\s)/g, 'VALUE');
+  return [...joined.matchAll(MENTION)].flatMap(({ 0: mention, 1: rest = '', index }) => {
+    const all = rest.replace(/[.,:]\s*$/, '').trim().split(/\s+/);
+    const end = all.findIndex((word) => PROSE.test(word));
+    const words = end < 0 ? all : all.slice(0, end);
+    const isCommand =
+      commands.includes(words[0] ?? '') ||
+      !mention.startsWith('zkraft') ||
+      words.some((word) => /^--\w/.test(word)) ||
+      (joined[index - 1] === '`' && words.length <= 2) ||
+      INTRODUCTION.test(joined.slice(Math.max(0, index - 20), index));
+    return isCommand && words.length > 0 ? [words] : [];
+  });
+}
+
+interface Syntax {
+  readonly subcommands: readonly string[];
+  /** The values of the first positional argument, if the command lists them. */
+  readonly choices: readonly string[] | undefined;
+  readonly flags: readonly string[];
+}
+
+const syntaxes = new Map<string, Syntax>();
+
+async function syntaxOf(path: readonly string[]): Promise<Syntax> {
+  const known = syntaxes.get(path.join(' '));
+  if (known !== undefined) return known;
+  const help = await helpText([...path, '--help-all']);
+  const firstPositional = /^Positionals:\n {2}\S.*(\n {3,}.*)*/m.exec(help)?.[0] ?? '';
+  const syntax = {
+    subcommands: await subcommandsOf(path, help),
+    choices: /\[choices:([^\]]*)\]/.exec(firstPositional)?.[1]?.match(/[\w-]+/g) ?? undefined,
+    flags: ['--help', '--version', ...(help.match(/(?<=^ {2}(?:-\w, | {4})?)--[\w-]+/gm) ?? [])],
+  };
+  syntaxes.set(path.join(' '), syntax);
+  return syntax;
+}
+
+/** Returns the first word of a command that the parser would reject, if there is one. Placeholders are not checked. */
+async function unknownWord(words: readonly string[]): Promise<string | undefined> {
+  const path: string[] = [];
+  for (const word of words[0] === 'help' ? words.slice(1) : words) {
+    if (!/^[a-z][a-z-]*$/.test(word)) {
+      if (!word.startsWith('-') && (await syntaxOf(path)).subcommands.length > 0) return undefined;
+      break;
+    }
+    const { subcommands, choices } = await syntaxOf(path);
+    if (subcommands.length === 0 && (choices?.includes(word) ?? true)) break;
+    if (!subcommands.includes(word)) return word;
+    path.push(word);
+  }
+  const { flags } = await syntaxOf(path);
+  return words
+    .flatMap((word) => /^\[?(--[a-z][a-z0-9-]*)/.exec(word)?.[1] ?? [])
+    .find((flag) => !flags.includes(flag) && !flags.includes(flag.replace('--no-', '--')));
+}
+
+async function problemsIn(text: string): Promise<string[]> {
+  const problems: string[] = [];
+  for (const words of commandsIn(text, await subcommandsOf([]))) {
+    const unknown = await unknownWord(words);
+    if (unknown !== undefined) problems.push(`zkraft ${words.join(' ')}: unknown ${unknown}`);
+  }
+  return problems;
+}
+
+test('the check finds unknown commands, subcommands, choices and flags, and ignores prose', async () => {
+  const text = `zkraft proves quickly. Run zkraft keys ls, or \`zkraft tasks mine\`.
+    npm run -s zkraft -- admin migrate sideways
+    zkraft submit --no-wait --tree members \\
+      --leaf 3
+    Store them with zkraft trees import and use --tree.`;
+  assert.deepEqual(await problemsIn(text), [
+    'zkraft keys ls: unknown keys',
+    'zkraft tasks mine: unknown mine',
+    'zkraft admin migrate sideways: unknown sideways',
+    'zkraft submit --no-wait --tree members --leaf 3: unknown --leaf',
+  ]);
+});
+
+test('every command that the sources and the pages mention exists, with its flags', async () => {
+  const files = [
+    ...readdirSync(PACKAGE_ROOT),
+    ...DIRECTORIES.flatMap((directory) =>
+      readdirSync(join(PACKAGE_ROOT, directory), { recursive: true }).map((file) => `${directory}/${file}`),
+    ),
+  ].filter((file) => TEXT_FILE.test(file) && !SKIPPED.test(file));
+  const problems: string[] = [];
+  for (const file of files) {
+    for (const problem of await problemsIn(readFileSync(join(PACKAGE_ROOT, file), 'utf8'))) {
+      problems.push(`${file}: ${problem}`);
+    }
+  }
+  assert.deepEqual(problems, []);
+  assert.ok(syntaxes.size > 50, `only ${syntaxes.size} commands were found`);
+});
