@@ -96,7 +96,7 @@ describe('the README', () => {
       } else if (command.startsWith('npm run bench')) seen.bench += 1;
       else seen.zkraft += 1;
     }
-    assert.deepEqual(seen, { topLevel: 3, cluster: 3, curl: 2, zkraft: 6, bench: scaled(0, 1) });
+    assert.deepEqual(seen, { topLevel: 3, cluster: 3, curl: 2, zkraft: 7, bench: scaled(0, 1) });
     if (FULL_SIZE) assert.match(readFileSync(join(dataDir, 'report.html'), 'utf8'), /<figure>/);
   });
 
