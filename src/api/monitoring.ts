@@ -95,6 +95,18 @@ export const submissionsResponse = successResponse(
   { title: 'SubmissionPage' },
 );
 
+export const idPrefixParams = Type.Object({
+  prefix: Type.String({
+    pattern: '^[0-9a-fA-F]{8}(-?[0-9a-fA-F]){0,24}-?$',
+    'x-error-code': 'invalid_task_id',
+    description: 'a task ID, or at least its first 8 characters',
+  }),
+});
+
+export const taskIdResponse = successResponse('The only ID that starts with the prefix.', {
+  task_id: Type.String({ format: 'uuid' }),
+});
+
 export const historyResponse = successResponse(
   'The event history.',
   {

@@ -43,6 +43,9 @@ const webhookFields = {
   event_types: Type.Array(Type.Enum(EVENT_TYPES, { title: 'EventType' })),
   description: Type.String(),
   enabled: Type.Boolean(),
+  warning: Type.Optional(
+    Type.String({ description: 'present if the gateway will not deliver to the address in the URL' }),
+  ),
   previous_secret_expires_at: Type.Optional(time('time until which the previous secret also signs requests')),
   created_at: time('creation time'),
 };

@@ -5,10 +5,11 @@ import type { Argv, CommandModule } from 'yargs';
 import { describeJsonError, plural, ZkraftError } from '../common/index.ts';
 import type { LinkClaim, TransitionState, TreeEdit, VerificationKeyLike } from '../prover/index.ts';
 import { integerFlag } from './gateway-calls.ts';
-import { parseDepth, parseThreads, readBytes, readJson, writeJson, writeOut } from './inputs.ts';
+import { parseDepth, readBytes, readJson, writeJson, writeOut } from './inputs.ts';
 import { leafFlags, leafPathOf } from './leaf-flags.ts';
+import { localArtifacts, proverConfig } from './local-prover.ts';
 import { buildTree, type LocalTreeArgs } from './local-trees.ts';
-import { JSON_OPTION, localArtifacts, settingsFlags, stringOption } from './options.ts';
+import { JSON_OPTION, settingsFlags, stringOption } from './options.ts';
 import { type CommandContext, run } from './run.ts';
 
 /** Size limit of `--chain`, which is enough for more than a million leaves. */
@@ -83,15 +84,16 @@ export async function proveLocalChain(argv: LocalChainArgs, context: CommandCont
     const message = 'without a tree name, --depth and --out are required (see zkraft trees prove --help)';
     throw new ZkraftError('usage', message, { field: argv.depth === undefined ? 'depth' : 'out' });
   }
-  const [sequence, threads] = [integerFlag(argv, 'sequence'), parseThreads(argv.threads)];
+  const sequence = integerFlag(argv, 'sequence');
+  const config = proverConfig(argv, terminal);
   const edits = await readEdits(argv);
   const { createProver, loadCircuit, proveTransition, requireBuiltInCircuit } = await import('../prover/index.ts');
   const artifacts = await localArtifacts(argv);
   const circuits =
     argv.circuits?.split(',').map((id) => requireBuiltInCircuit(id.trim(), 'circuits').circuitId) ??
     (await artifacts.circuits.list()).map(({ circuitId }) => circuitId);
-  await using prover = await createProver(threads === undefined ? {} : { threads });
-  const tree = await buildTree(argv, context);
+  await using prover = await createProver(config);
+  const tree = await buildTree(argv, context, config.kernel);
   const planned = await tree.applyChanges(edits, { circuits, sequence, signal });
   const circuitOf = (circuitId: string) => loadCircuit(artifacts, circuitId, { signal });
   const out = await writeOut(argv.out, (path) => writeFile(path, ''));

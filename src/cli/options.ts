@@ -1,5 +1,4 @@
 /** Options shared by commands, including the flags derived from the settings table. */
-import { resolve } from 'node:path';
 import type { Argv } from 'yargs';
 import {
   type Config,
@@ -12,7 +11,6 @@ import {
   sectionOf,
 } from '../config/index.ts';
 import type { ServiceCommand } from '../launch/check-settings.ts';
-import type { ArtifactStore } from '../prover/index.ts';
 import type { Terminal } from './terminal.ts';
 
 export const JSON_OPTION = { type: 'boolean', default: false, describe: 'Print the result as JSON' } as const;
@@ -21,6 +19,11 @@ export const JSON_OPTION = { type: 'boolean', default: false, describe: 'Print t
 export const CLUSTER_DIR = './.zkraft-cluster';
 
 export const stringOption = (describe: string) => ({ type: 'string', requiresArg: true, describe }) as const;
+
+export const PAGE_OPTIONS = {
+  limit: { type: 'number', default: 20, describe: 'Maximum number of entries, up to 100' },
+  cursor: stringOption('The cursor that the previous page printed'),
+} as const;
 
 /**
  * Adds `--config` and a flag for every setting in `sections`, which can also list single keys. `--help` shows only the
@@ -65,12 +68,6 @@ export function settingsOf(argv: Readonly<Record<string, unknown>>, env: NodeJS.
   return loadConfig({ flags: argv, env, file: file === '' ? undefined : file });
 }
 
-/** Opens the store of keys in the data directory. */
-export async function localArtifacts(argv: object): Promise<ArtifactStore> {
-  const { openDirectoryArtifacts } = await import('../prover/index.ts');
-  return await openDirectoryArtifacts(resolve(settingsOf({ ...argv }).get('data.dir'), 'artifacts'));
-}
-
 /** Implements `--print-config` and returns the exit code. Rejects if start-up would reject the settings. */
 export async function printConfig(command: ServiceCommand, config: Config, terminal: Terminal): Promise<number> {
   const { checkSettings } = await import('../launch/check-settings.ts');
@@ -85,6 +82,6 @@ export const ALLOW_INSECURE_KEY_OPTION = {
   describe: 'Accept a key without a phase 2 contribution (for local development only: anyone can forge proofs)',
 } as const;
 
-/** The line that a command writes to standard error when `--allow-insecure-key` is set, even with `--json`. */
+/** The warning that a command prints when `--allow-insecure-key` is set. */
 export const INSECURE_KEY_WARNING =
-  'Warning: --allow-insecure-key accepts keys for which anyone can forge proofs. Use it only for local development.\n';
+  '--allow-insecure-key accepts keys for which anyone can forge proofs. Use it only for local development.';

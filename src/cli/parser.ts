@@ -5,7 +5,7 @@ import yargs from 'yargs/yargs';
 import { VERSION, ZkraftError } from '../common/index.ts';
 import { flagOf, SETTING_KEYS, SETTINGS } from '../config/index.ts';
 import { report } from './run.ts';
-import { Terminal } from './terminal.ts';
+import { fill, Terminal, wrapText } from './terminal.ts';
 
 /** Top-level commands by the title of their group in `zkraft --help`. */
 export type CommandGroups = Readonly<Record<string, readonly CommandModule[]>>;
@@ -87,7 +87,7 @@ function withCopyableExamples(parser: Argv, width: number): Argv {
   const addLine = parser.example.bind(parser);
   const example = (command: string, description: string): Argv => {
     const columns = width - EXAMPLE_MARGIN;
-    for (const line of description === '' ? [] : fill(description.split(' '), columns - 2)) addLine(`# ${line}`, '');
+    for (const line of description === '' ? [] : wrapText(description, columns - 2)) addLine(`# ${line}`, '');
     // A command that is wider than the terminal continues after a backslash.
     const parts = command.replace('$0', 'zkraft').split(/ (?=--|zkraft )/);
     const lines = parts.join(' ').length <= columns ? [parts.join(' ')] : fill(parts, columns - 2);
@@ -95,17 +95,6 @@ function withCopyableExamples(parser: Argv, width: number): Argv {
     return parser;
   };
   return Object.assign(parser, { example });
-}
-
-/** Joins `parts` with spaces into lines of at most `columns` characters, without splitting a part. */
-function fill(parts: readonly string[], columns: number): string[] {
-  const lines: string[] = [];
-  for (const part of parts) {
-    const last = lines.at(-1);
-    if (last !== undefined && last.length + 1 + part.length <= columns) lines[lines.length - 1] = `${last} ${part}`;
-    else lines.push(part);
-  }
-  return lines;
 }
 
 /** Builds a usage error. If the arguments start with a command name, the message refers to the relevant `--help`. */

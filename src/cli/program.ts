@@ -1,7 +1,6 @@
 /** The yargs definition of the CLI. docs/reference/commands.md is generated from the CLI's help output. */
 import type { Argv } from 'yargs';
 import { admin } from './commands/admin/index.ts';
-import { usage } from './commands/admin/owners.ts';
 import { bench } from './commands/bench.ts';
 import { calldata } from './commands/calldata.ts';
 import { circuits } from './commands/circuits.ts';
@@ -24,7 +23,7 @@ import { type CommandGroups, createParser } from './parser.ts';
 
 /** All top-level commands. The cast is needed because each command has a different argument type. */
 export const COMMAND_GROUPS = {
-  Start: [dev, login, status, usage],
+  Start: [dev, login, status],
   'Use a network': [submit, tasks, circuits, trees, webhooks],
   'Work locally': [setup, prove, verify, calldata, bench, info],
   'Run a network': [gateway, coordinator, worker, cluster, admin],

@@ -1381,6 +1381,8 @@ export interface Webhook {
   event_types: readonly EventType[];
   description: string;
   enabled: boolean;
+  /** Present if the gateway will not deliver to the address in the URL. */
+  warning?: string;
   /** Time until which the previous secret also signs requests (UTC). */
   previous_secret_expires_at?: string;
   /** Creation time (UTC). */

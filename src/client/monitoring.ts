@@ -3,6 +3,8 @@ import type { HealthChecks } from './api-types.ts';
 import { callOptions, pathSegment, type Transport } from './transport.ts';
 import type { CallOptions, MonitoringClient } from './types.ts';
 
+const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
+
 export function createMonitoringClient(transport: Transport): MonitoringClient {
   const changeWorker = (action: string) => async (workerId: string, options?: CallOptions) => {
     const path = `api/v1/cluster/workers/${pathSegment(workerId, 'workerId')}/${action}`;
@@ -23,6 +25,11 @@ export function createMonitoringClient(transport: Transport): MonitoringClient {
     statistics: ({ network, ...options } = {}) =>
       transport.query(network ? 'api/v1/cluster/statistics' : 'api/v1/statistics', options, { points: 'array' }),
     submissions: (options) => transport.query('api/v1/submissions', options, { submissions: 'array' }),
+    async resolveTaskId(prefix, options) {
+      if (UUID.test(prefix)) return prefix;
+      const path = `api/v1/task-ids/${pathSegment(prefix, 'prefix')}`;
+      return (await transport.get<{ task_id: string }>(path, options, { task_id: 'string' })).task_id;
+    },
     taskHistory: async (taskId, options) =>
       await transport.get(`api/v1/tasks/${pathSegment(taskId, 'taskId')}/history`, options, { events: 'array' }),
     clusterStatus: (options) => transport.get('api/v1/cluster', options, { workers: 'array' }),

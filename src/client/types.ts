@@ -129,6 +129,11 @@ export interface MonitoringClient {
   statistics(options?: StatisticsOptions): Promise<Statistics>;
   /** Lists one page of the caller's single tasks and batches. Use `tasks({ batch_id })` for the items of a batch. */
   submissions(options?: SubmissionsQuery & CallOptions): Promise<SubmissionPage>;
+  /**
+   * Returns the ID of the caller's task or batch that starts with `prefix`, which has at least 8 characters. A whole ID is
+   * returned without a request. Rejects with `task_not_found`, or with `invalid_task_id` if the prefix is ambiguous.
+   */
+  resolveTaskId(prefix: string, options?: CallOptions): Promise<string>;
   /** Returns the event history of a single task or batch item. A batch has none: its ID gets `task_not_found`. */
   taskHistory(taskId: string, options?: CallOptions): Promise<TaskHistory>;
   /** Returns the Raft members and the workers. Requires the `admin` scope. */

@@ -99,7 +99,13 @@ export const ERROR_TABLE = {
     2,
     'The idempotency key was already used for a different request. Use a new key.',
   ),
-  invalid_task_id: row(400, 'INVALID_ARGUMENT', false, 2, 'The task ID is not a UUID.'),
+  invalid_task_id: row(
+    400,
+    'INVALID_ARGUMENT',
+    false,
+    2,
+    'The task ID is not a UUID, or an abbreviated ID is too short or ambiguous.',
+  ),
   task_not_found: row(404, 'NOT_FOUND', false, 2, 'The task does not exist or belongs to another owner.'),
   key_not_found: row(404, 'NOT_FOUND', false, 2, 'No API key has this ID. Run zkraft admin keys ls to list the keys.'),
   cancellation_pending: row(

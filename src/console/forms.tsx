@@ -149,14 +149,20 @@ export function ActionButton(props: { action: Action; icon?: IconName; isPrimary
         {icon && <Icon name={icon} />}
         {progress ? `Stop (${progress.text})` : children}
       </button>
-      {error && (
-        <div className="toast">
-          <ErrorNotice error={error} action={<CloseButton onClick={dismiss} />} />
-        </div>
-      )}
+      {error && <ErrorToast error={error} onClose={dismiss} />}
     </>
   );
 }
+
+/** Shows the error of an action that has no form of its own. */
+export const ErrorToast = ({
+  error,
+  onClose,
+}: Pick<ComponentProps<typeof ErrorNotice>, 'error'> & { onClose(): void }) => (
+  <div className="toast">
+    <ErrorNotice error={error} action={<CloseButton onClick={onClose} />} />
+  </div>
+);
 
 const CloseButton = ({ onClick }: { onClick(): void }) => (
   <button type="button" className="icon-button" aria-label="Close" onClick={onClick}>

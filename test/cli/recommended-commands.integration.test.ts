@@ -15,11 +15,13 @@ const TEXT_FILE = /(\.(md|tsx?|mjs|sql|proto|ya?ml|service|sh)|Dockerfile)$/;
 const SKIPPED = /^docs\/reference\/|node_modules/;
 
 /** The program name and its arguments, up to the next program name or the punctuation that ends a command. */
-const MENTION = /(?<![\w./:-]|-n |--[a-z]+ )(?:zkraft(?: --(?= ))?|\$0|(?:\S*\/)?cli\/main\.js) +((?:(?!zkraft |[,.:] | #)[^`'";()|&\n])+)/g;
+const MENTION =
+  /(?<![\w./:-]|-n |--[a-z]+ )(?:zkraft(?: --(?= ))?|\$0|(?:\S*\/)?cli\/main\.js) +((?:(?!zkraft |[,.:] | #)[^`'";()|&\n])+)/g;
 /** The text before a mention that marks it as a command, rather than as the subject of a sentence. */
 const INTRODUCTION = /(\$ |npx |npm run -s |\b(?:[Rr]un|[Ss]ee|[Uu]se|then|as in):? )$/;
 /** Words with which a sentence continues after a command. */
-const PROSE = /^(and|or|as|must|needs|to|with|without|for|in|on|if|is|are|has|that|which|when|commands?|instead|first|again)$/;
+const PROSE =
+  /^(and|or|as|must|needs|to|with|without|for|in|on|if|is|are|has|that|which|when|commands?|instead|first|again)$/;
 
 /** Returns the arguments of each command that `text` mentions. */
 function commandsIn(text: string, commands: readonly string[]): string[][] {
@@ -29,7 +31,10 @@ function commandsIn(text: string, commands: readonly string[]): string[][] {
     .replaceAll(/['`] \+\n\s*['`]/g, '')
     .replaceAll(/\$\{[^{}]*\}|\$\([^()]*\)|"[^"\s]*"(?=\s)/g, 'VALUE');
   return [...joined.matchAll(MENTION)].flatMap(({ 0: mention, 1: rest = '', index }) => {
-    const all = rest.replace(/[.,:]\s*$/, '').trim().split(/\s+/);
+    const all = rest
+      .replace(/[.,:]\s*$/, '')
+      .trim()
+      .split(/\s+/);
     const end = all.findIndex((word) => PROSE.test(word));
     const words = end < 0 ? all : all.slice(0, end);
     const isCommand =

@@ -182,6 +182,20 @@ describe('stored trees', () => {
     assert.match((await start('dev --help')).stdout, new RegExp(`default: "(\\d+,)+${depth}[,"]`));
   });
 
+  it('trees create warns about a depth without keys, and trees root agrees for a stored tree and a file', async () => {
+    assert.match(
+      (await start('trees create keyless --depth 5')).stderr,
+      /run zkraft setup --depth 5 --publish.* 4, 8\./i,
+    );
+    assert.equal((await start('trees create keyed --depth 4')).stderr, '');
+    await client.appendLeaves('keyed', LEAVES);
+    for (const source of ['keyed', '--leaves=leaves.txt --depth 4']) {
+      assert.equal((await start(`trees root ${source}`)).stdout, `${await referenceRoot(LEAVES)}\n`);
+    }
+    assert.equal((await cli('trees root keyed --tree-version 0')).root, await referenceRoot([]));
+    assert.equal((await cli('trees root keyed --depth 4')).error.field, 'depth');
+  });
+
   it('submit proves a leaf from an earlier tree version or from a saved path, and tasks rm deletes the task', async () => {
     await client.createTree({ name: 'proved', depth: 4 });
     await client.appendLeaves('proved', LEAVES);

@@ -143,6 +143,11 @@ const filterTasks: Step = async (tab) => {
   await rows.nth(1).waitFor({ state: 'detached' });
   await tab.see('Cancelled', rows);
   assert.equal(await rows.count(), 1);
+  const shownId = await rows.locator('code').innerText();
+  const open = tab.page.getByLabel('Open', { exact: true });
+  await open.fill(shownId);
+  await open.press('Enter');
+  await tab.see(`Task ${shownId}`);
 };
 
 const killLeader: Step = async (tab, { network }) => {

@@ -1,5 +1,7 @@
 /** Tests the monitoring routes through the SDK and PostgreSQL: their results, their isolation and the rows they read. */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { createInterface } from 'node:readline';
 import { after, before, test } from 'node:test';
 import { Client as Pg, Pool } from 'pg';
 import { type Client, createClient, type Submission, type SubmissionsQuery } from '../../src/client/index.ts';
@@ -7,7 +9,7 @@ import { publishCircuit } from '../../src/prover/index.ts';
 import type { TaskEvent, TaskProjection } from '../../src/store/index.ts';
 import { newApiKey, type PublishedStatus, SCOPES, type Scope, type Store } from '../../src/store/index.ts';
 import { openTestStore } from '../store/support.ts';
-import { zkraft } from '../support/cli.ts';
+import { start, zkraft } from '../support/cli.ts';
 import { makeMerkleKeys } from '../support/merkle-circuits.ts';
 import { auditRows, startTestPostgres } from '../support/postgres.ts';
 import { scaled } from '../support/scale.ts';
@@ -207,11 +209,58 @@ test('the CLI lists submissions, shows a history and the status, and drains a wo
   const run = async (...args: string[]) => (await zkraft([...args, '--url', url], env)).stdout;
   const taskId = await insert('fay', 'cli');
   await store.scheduling.leaderStatus.publishStatus(CLUSTER.clusterId, statusOf('c2', 2));
-  assert.match(await run('tasks', 'mine', '--status', 'unfinished'), new RegExp(`${taskId} +pending +merkle-4`));
-  assert.match(await run('tasks', 'history', taskId), /submitted/);
+  assert.match(await run('tasks', 'ls', '--status', 'unfinished'), new RegExp(`${taskId} +pending +merkle-4`));
+  assert.match(await run('tasks', 'show', taskId.slice(0, 8)), new RegExp(`^Task +${taskId}$.*submitted`, 'ms'));
+  await run('tasks', 'cancel', taskId.slice(0, 8));
+  assert.match(await run('tasks', 'show', taskId), /pending, cancellation requested/);
   await run('admin', 'workers', 'drain', 'w1');
   const { identity, cluster } = JSON.parse(await run('status', '--json'));
   assert.deepEqual([identity.is_admin, cluster.workers[0].requested], [true, 'drain']);
+});
+
+test('an abbreviated ID finds only the tasks and batches of its owner, and must be unambiguous', async () => {
+  const [gus, hal] = await Promise.all([clientOf('gus'), clientOf('hal')]);
+  const taskId = await insert('gus', 'abbreviated');
+  const { batch } = await store.batches.insertBatch(
+    sampleBatch('abbreviated', [0, 1], { owner: 'gus', circuitId: 'merkle-4' }),
+  );
+  for (const id of [taskId, batch.id]) {
+    assert.equal(await gus.resolveTaskId(id.slice(0, 8)), id);
+    assert.equal(await gus.resolveTaskId(id.slice(0, 14).toUpperCase()), id);
+    await assert.rejects(hal.resolveTaskId(id.slice(0, 8)), { code: 'task_not_found' });
+  }
+  await assert.rejects(gus.resolveTaskId(taskId.slice(0, 7)), { code: 'invalid_task_id', message: /8 characters/ });
+  const twin = `${taskId.slice(0, 8)}-0000-0000-0000-000000000000`;
+  await pg.query(
+    `INSERT INTO tasks SELECT (jsonb_populate_record(tasks, jsonb_build_object('id', $2::text, 'fresh', true))).*
+     FROM tasks WHERE id = $1`,
+    [taskId, twin],
+  );
+  await assert.rejects(gus.resolveTaskId(taskId.slice(0, 8)), { code: 'invalid_task_id', message: new RegExp(twin) });
+  assert.equal(await gus.resolveTaskId(taskId.slice(0, 18)), taskId);
+  await pg.query('DELETE FROM tasks WHERE id = $1', [twin]);
+});
+
+test('zkraft status shows a key without the admin scope what it may see, and --watch repeats until interrupted', async () => {
+  const env = { ZKRAFT_API_KEY: await keyOf('ida', ['read']) };
+  const { code, stdout, stderr } = await zkraft(['status', '--url', url], env);
+  assert.equal(code, 0, stderr);
+  assert.match(stdout, /^Usage +0 proofs/m);
+  assert.doesNotMatch(stdout, /WORKER|Capacity/);
+  const watching = start(['status', '--watch', '--interval', '1s', '--json', '--url', url], {
+    ZKRAFT_API_KEY: await keyOf('jo', ['submit']),
+  });
+  const exited = once(watching, 'exit');
+  const frames = [];
+  for await (const line of createInterface({ input: watching.stdout as NodeJS.ReadableStream })) {
+    const { identity, usage } = JSON.parse(line);
+    if (frames.push([identity.owner, usage]) === 2) watching.kill('SIGINT');
+  }
+  assert.deepEqual(frames.slice(0, 2), [
+    ['jo', undefined],
+    ['jo', undefined],
+  ]);
+  assert.deepEqual(await exited, [0, null]);
 });
 
 test('only the admin scope reaches the routes under /cluster', async () => {

@@ -377,6 +377,19 @@ describe('webhooks', () => {
     assert.deepEqual((await alice.webhookDeliveries(webhookId)).deliveries, []);
   });
 
+  test('a webhook has a warning if its URL names a private address that is not allowed', async (t) => {
+    const { alice } = await (await setUp(t)).gateway({
+      allowedPrivateAddresses: ['10.0.0.0/24'],
+      ownerWebhooksMax: 20,
+    });
+    const hosts = ['127.0.0.1:25020', 'localhost', '[::1]', '10.0.1.1', '10.0.0.1', 'hooks.invalid'];
+    const warned: string[] = [];
+    for (const host of hosts) {
+      if ((await alice.createWebhook({ url: `http://${host}/hook`, enabled: false })).warning) warned.push(host);
+    }
+    assert.deepEqual(warned, hosts.slice(0, 4));
+  });
+
   for (const allowedPrivateAddresses of [[], ['10.0.0.0/8', 'fd00::/8']]) {
     test(`no form of a loopback address is reached if the allowed ranges are [${allowedPrivateAddresses}]`, async (t) => {
       const db = await setUp(t);

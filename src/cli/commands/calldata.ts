@@ -1,14 +1,22 @@
 /** `zkraft calldata`: formats a proof as the arguments of a Solidity verifier. */
+import type { CommandModule } from 'yargs';
 import type { Groth16Proof } from '../../client/index.ts';
 import { formatCalldata, toCalldata, ZkraftError } from '../../common/index.ts';
-import { gatewayCommand, gatewayFlags } from '../gateway-calls.ts';
+import { connect, type GatewayArgs, gatewayFlags } from '../gateway-calls.ts';
 import { readJson } from '../inputs.ts';
 import { stringOption } from '../options.ts';
+import { run } from '../run.ts';
 
-export const calldata = gatewayCommand(
-  'calldata',
-  'Print a proof as the arguments of a Solidity verifier',
-  (yargs) =>
+interface Args extends GatewayArgs {
+  readonly proof?: string;
+  readonly public?: string;
+  readonly task?: string;
+}
+
+export const calldata: CommandModule<object, Args> = {
+  command: 'calldata',
+  describe: 'Print a proof as the arguments of a Solidity verifier',
+  builder: (yargs) =>
     gatewayFlags(yargs)
       .option('proof', { ...stringOption('Proof file (proof.json)'), implies: 'public' })
       .option('public', { ...stringOption('Public signals file (public.json)'), implies: 'proof' })
@@ -18,13 +26,20 @@ export const calldata = gatewayCommand(
         throw new ZkraftError('usage', 'specify either --proof and --public, or --task (see zkraft calldata --help)');
       })
       .example('$0 calldata --proof proof.json --public public.json', 'Format local files without a gateway'),
-  async ({ task, proof = '', public: signals = '' }, { client, terminal, signal }) => {
-    // These casts are safe, because toCalldata validates its arguments.
-    const args =
-      task === undefined
-        ? toCalldata((await readJson(proof, 'proof')) as Groth16Proof, (await readJson(signals, 'public')) as string[])
-        : await client.taskCalldata(task, { signal });
-    const text = formatCalldata(args);
-    terminal.result({ success: true, calldata: text, arguments: args }, [text]);
-  },
-);
+  handler: (argv) =>
+    run(argv.json, async ({ terminal, signal }) => {
+      const args = await (argv.task === undefined ? fromFiles(argv) : fromTask(argv, argv.task, signal));
+      const text = formatCalldata(args);
+      terminal.result({ success: true, calldata: text, arguments: args }, [text]);
+      return 0;
+    }),
+};
+
+/** Reads `--proof` and `--public`. The casts are safe, because toCalldata validates its arguments. */
+const fromFiles = async ({ proof = '', public: signals = '' }: Args) =>
+  toCalldata((await readJson(proof, 'proof')) as Groth16Proof, (await readJson(signals, 'public')) as string[]);
+
+async function fromTask(argv: Args, id: string, signal: AbortSignal) {
+  const client = await connect(argv);
+  return await client.taskCalldata(await client.resolveTaskId(id, { signal }), { signal });
+}

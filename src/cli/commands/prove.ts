@@ -19,19 +19,17 @@ import type {
   ProveOptions,
   ProveResult,
   Prover,
-  ProverConfig,
   ProveTimings,
 } from '../../prover/index.ts';
 import { parseIndex, parseRanges, type Range, readJson, writeJson, writeOut } from '../inputs.ts';
 import { type LeafArgs, leafFlags } from '../leaf-flags.ts';
+import { localArtifacts, proverConfig } from '../local-prover.ts';
 import { buildTree } from '../local-trees.ts';
 import {
   ALLOW_INSECURE_KEY_OPTION,
   INSECURE_KEY_WARNING,
   JSON_OPTION,
-  localArtifacts,
   settingsFlags,
-  settingsOf,
   stringOption,
 } from '../options.ts';
 import { type CommandContext, run } from '../run.ts';
@@ -127,7 +125,7 @@ export const prove: CommandModule<object, Args> = {
       const limits = argv.timeout === undefined ? {} : { timeoutMs: parseDurationMs(argv.timeout, 'timeout') };
       const { createProver } = await import('../../prover/index.ts');
       // Create the prover first, so that its threads start while the main thread opens the circuit.
-      await using prover = await createProver(proverConfig(argv));
+      await using prover = await createProver(proverConfig(argv, context.terminal));
       const { circuit, start } = await (hasInput ? circuitProof(argv, context) : merkleProof(argv, context));
       const progress = context.terminal.progress('Proving');
       try {
@@ -162,18 +160,6 @@ export const prove: CommandModule<object, Args> = {
       }
     }),
 };
-
-function proverConfig(argv: Args): ProverConfig {
-  const settings = settingsOf(argv as unknown as Record<string, unknown>);
-  return {
-    backend: argv.backend,
-    kernel: settings.get('zkp.kernel'),
-    gpuAdapter: settings.get('zkp.gpu_adapter'),
-    cacheDir: resolve(settings.get('data.dir'), 'key-checks'),
-    onWarning: (message) => process.stderr.write(`Warning: ${message}\n`),
-    ...(argv.threads === undefined ? {} : { threads: argv.threads }),
-  };
-}
 
 /** Runs `body` with a signal that also aborts when `--timeout` expires. */
 async function withTimeout(
@@ -232,7 +218,7 @@ async function pathOf(argv: Args, context: CommandContext): Promise<MerklePath> 
 }
 
 async function nonEmptyTree(argv: Args, context: CommandContext): Promise<MerkleTree> {
-  const tree = await buildTree(argv, context, proverConfig(argv).kernel);
+  const tree = await buildTree(argv, context, proverConfig(argv, context.terminal).kernel);
   if (tree.leafCount > 0) return tree;
   throw new ZkraftError('invalid_leaves', `--leaves ${argv.leaves} must contain at least one leaf`, {
     field: 'leaves',
@@ -272,20 +258,20 @@ async function circuitProof(argv: Args, context: CommandContext): Promise<Prepar
     const circuit = await loadBuiltIn(argv, circuitId, context);
     return { circuit, start: (prover, options) => prover.prove(circuit, input, options) };
   }
-  const circuit = await openCustomCircuit(argv);
+  const circuit = await openCustomCircuit(argv, context);
   if (wtns !== undefined) return { circuit, start: (prover, options) => prover.proveWitness(circuit, wtns, options) };
   const input = await readInput(argv.input as string);
   return { circuit, start: (prover, options) => prover.prove(circuit, input, options) };
 }
 
-async function openCustomCircuit(argv: Args): Promise<CircuitArtifacts> {
+async function openCustomCircuit(argv: Args, { terminal }: CommandContext): Promise<CircuitArtifacts> {
   const { zkey, wasm, wtns, 'allow-insecure-key': allowInsecureKey } = argv;
   for (const flag of wtns === undefined ? (['zkey', 'wasm', 'input'] as const) : (['zkey'] as const)) {
     if (argv[flag] !== undefined) continue;
     const message = `--${flag} is missing; a custom circuit needs --zkey with either --wasm and --input or --wtns, and the output of zkraft trees path needs only --path`;
     throw new ZkraftError('usage', message, { field: flag });
   }
-  if (allowInsecureKey) process.stderr.write(INSECURE_KEY_WARNING);
+  if (allowInsecureKey) terminal.warn(INSECURE_KEY_WARNING);
   const { circuitFromFiles } = await import('../../prover/index.ts');
   return await circuitFromFiles({ zkey: zkey as string, wasm, allowInsecureKey });
 }
@@ -346,7 +332,7 @@ async function proveItems(argv: Args, file: string, context: CommandContext): Pr
   const progress = terminal.progress('Proving');
   try {
     await job.writeJson('verification_key.json', circuit.verificationKey);
-    await using prover = await createProver(proverConfig(argv));
+    await using prover = await createProver(proverConfig(argv, context.terminal));
     progress.count(resumed, items.length, 'proofs');
     await job.run(async ({ positions, done, append }) => {
       const batch = { tree, items: itemsAt(positions.slice(done)) };
@@ -406,7 +392,7 @@ async function proveIndices(argv: Args, selection: string, context: CommandConte
   const circuit = await loadBuiltIn(argv, merkleCircuitId(tree.depth), context);
   const progress = terminal.progress('Proving');
   try {
-    await using prover = await createProver(proverConfig(argv));
+    await using prover = await createProver(proverConfig(argv, context.terminal));
     progress.count(0, count, 'proofs');
     const startedMs = performance.now();
     const counts: Counts = { proved: 0, failed: 0, additions: 0, additionsAlone: 0 };

@@ -1,78 +1,98 @@
-/** `zkraft status`: shows what the console's overview shows, through a gateway. */
-import type { ClusterStatus, Statistics } from '../../client/index.ts';
-import { gatewayCommand, gatewayFlags } from '../gateway-calls.ts';
-import { table } from '../terminal.ts';
+/** `zkraft status`: shows the parts of a network's state that the caller's API key may see, once or repeatedly. */
+import { clearScreenDown, cursorTo } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { parseDurationMs, ZkraftError } from '../../common/index.ts';
+import { type GatewayContext, gatewayCommand, gatewayFlags } from '../gateway-calls.ts';
+import { stringOption } from '../options.ts';
+import { type NetworkStatus, statusLines } from '../status-view.ts';
+import type { Terminal } from '../terminal.ts';
+
+/** The leader publishes its status once a second, so a shorter interval would show nothing new. */
+const INTERVAL_MS = { min: 1_000, max: 3_600_000 };
+
+interface Selection {
+  readonly window: NetworkStatus['window'];
+  readonly mine: boolean;
+  readonly from: string | undefined;
+  readonly to: string | undefined;
+}
 
 export const status = gatewayCommand(
   'status',
-  'Show your identity, your statistics and the state of the cluster',
+  "Show the queue, your usage and, with an admin key, the cluster's state",
   (yargs) =>
     gatewayFlags(yargs)
+      .option('watch', { type: 'boolean', default: false, describe: 'Refresh until interrupted' })
+      .option('interval', { ...stringOption('Time between refreshes'), default: '2s' })
       .option('window', {
         choices: ['15m', '1h', '6h', '24h'] as const,
         default: '15m' as const,
         describe: 'Period that the statistics cover',
       })
-      .option('network', { type: 'boolean', default: false, describe: 'Cover all owners (requires the admin scope)' })
+      .option('mine', { type: 'boolean', default: false, describe: 'With an admin key, count only your own tasks' })
+      .option('from', stringOption('List your usage by day from this UTC day, as YYYY-MM-DD'))
+      .option('to', stringOption('List your usage by day up to this UTC day [default: today]'))
+      .example('$0 status --watch', 'Watch the queue and the workers')
+      .example('$0 status --from 2026-01-01 --to 2026-01-31', 'Show your usage on each day of a month')
       .example('$0 status --window 24h --json', 'Print the time series of the last day as JSON'),
-  async ({ window, network }, { client, terminal, signal }) => {
-    const identity = await client.identity({ signal });
-    const statistics = await client.statistics({ window, network, signal });
-    const cluster = identity.is_admin ? await client.clusterStatus({ signal }) : undefined;
-    terminal.result({ success: true, identity, statistics, cluster }, [
-      ...table(undefined, [
-        ['owner', `${identity.owner} (${identity.scopes.join(', ')})`],
-        ...statisticsRows(statistics, window),
-      ]),
-      ...(cluster === undefined ? [] : clusterLines(cluster)),
-    ]);
+  async (argv, context) => {
+    const { terminal } = context;
+    const intervalMs = parseInterval(argv.interval);
+    const linesOf = (status: NetworkStatus) => statusLines(status, { withDays: (argv.from ?? argv.to) !== undefined });
+    // A failure of the first reading ends the command, because it probably means a wrong URL or key.
+    const first = await readStatus(argv, context);
+    if (!argv.watch) return terminal.result({ success: true, ...first }, linesOf(first));
+    showFrame(terminal, { success: true, ...first }, linesOf(first));
+    // A closed pipe, as with `| head`, also ends the command.
+    const closed = new AbortController();
+    process.stdout.once('error', () => closed.abort());
+    const signal = AbortSignal.any([context.signal, closed.signal]);
+    while (!signal.aborted) {
+      try {
+        await sleep(intervalMs, undefined, { signal });
+        const current = await readStatus(argv, { ...context, signal }, 0);
+        showFrame(terminal, { success: true, ...current }, linesOf(current));
+      } catch (thrown) {
+        if (signal.aborted) return;
+        const error = ZkraftError.from(thrown);
+        showFrame(terminal, { success: false, error: error.toJSON() }, [`The status is unavailable: ${error.message}`]);
+      }
+    }
   },
 );
 
-function statisticsRows({ points, queue }: Statistics, window: string): string[][] {
-  const sum = (value: (point: Statistics['points'][number]) => number) => points.reduce((n, p) => n + value(p), 0);
-  const completed = sum((point) => point.completed);
-  const meanMs = Math.round(sum((point) => point.completed * (point.latency_mean_ms ?? 0)) / completed);
-  const maxMs = Math.max(...points.map((point) => point.latency_max_ms ?? 0));
-  return [
-    [`last ${window}`, `${completed} completed, ${sum((p) => p.failed)} failed, ${sum((p) => p.cancelled)} cancelled`],
-    ...(completed === 0 ? [] : [['latency', `mean ${meanMs} ms, maximum ${maxMs} ms`]]),
-    ['queue', queue === null ? 'unknown' : `${queue.pending} pending, ${queue.running} running`],
-  ];
+function parseInterval(text: string): number {
+  const intervalMs = parseDurationMs(text, 'interval');
+  if (intervalMs >= INTERVAL_MS.min && intervalMs <= INTERVAL_MS.max) return intervalMs;
+  throw new ZkraftError('usage', `--interval must be from 1s to 1h, got ${text}`, { field: 'interval' });
 }
 
-function clusterLines({
-  is_stale: isStale,
-  updated_at: updatedAt,
-  members,
-  workers,
-  worker_count: workerCount,
-}: ClusterStatus): string[] {
-  return [
-    ...(isStale ? ['', `No leader has published a status${updatedAt === null ? '' : ` since ${updatedAt}`}.`] : []),
-    '',
-    ...table(
-      ['COORDINATOR', 'ROLE', 'STATE', 'LAG'],
-      members.map(({ name, role, is_leader: isLeader, is_active: isActive, lag_entries: lagEntries }) => [
-        name,
-        isLeader ? 'leader' : role.replace(/^voter$/, 'follower'),
-        isActive ? 'active' : 'unreachable',
-        String(lagEntries),
-      ]),
-    ),
-    '',
-    ...table(
-      ['WORKER', 'STATE', 'LOAD', 'BACKENDS', 'PROOFS/MIN', 'SPEED', 'UNSCHEDULABLE REASON'],
-      workers.map((worker) => [
-        worker.worker_id,
-        worker.liveness,
-        `${worker.used}/${worker.slots}`,
-        worker.backends.join(','),
-        String(worker.proofs_last_minute),
-        worker.speed === null ? '' : `${worker.speed.ms_per_proof} ms (${worker.speed.circuit_id})`,
-        worker.unschedulable_reason ?? '',
-      ]),
-    ),
-    ...(workerCount > workers.length ? [`${workerCount - workers.length} more; run zkraft admin workers ls.`] : []),
-  ];
+async function readStatus(
+  { window, mine, from, to }: Selection,
+  { client, signal }: GatewayContext,
+  retriesMax?: number,
+): Promise<NetworkStatus> {
+  const call = { signal, ...(retriesMax !== undefined && { retriesMax }) };
+  const identity = await client.identity(call);
+  const canRead = identity.is_admin || identity.scopes.includes('read');
+  const network = identity.is_admin && !mine;
+  const [statistics, usage, cluster] = await Promise.all([
+    canRead ? client.statistics({ window, network, ...call }) : undefined,
+    canRead ? client.usage({ from, to, ...call }) : undefined,
+    identity.is_admin ? client.clusterStatus(call) : undefined,
+  ]);
+  return { identity, window, covers_all_owners: network, statistics, usage, cluster };
+}
+
+/** Replaces the previous frame on a terminal. Otherwise appends the frame as a JSON line or a paragraph. */
+function showFrame(terminal: Terminal, value: object, lines: readonly string[]): void {
+  const { stdout } = process;
+  const at = new Date().toISOString();
+  const isLive = stdout.isTTY && !terminal.json;
+  if (isLive) {
+    cursorTo(stdout, 0, 0);
+    clearScreenDown(stdout);
+  }
+  // Leave one row for the cursor, so that the frame does not scroll.
+  terminal.event({ at, ...value }, isLive ? [at, ...lines].slice(0, (stdout.rows || 24) - 1) : [at, ...lines, '']);
 }

@@ -1,13 +1,23 @@
-/** `zkraft tasks`: the caller's tasks and batches. */
-import type { CommandModule } from 'yargs';
-import { type GatewayArgs, gatewayCommand, gatewayFlags, runWithClient } from '../gateway-calls.ts';
-import { JSON_OPTION, stringOption } from '../options.ts';
+/** `zkraft tasks`: the caller's tasks and batches. `zkraft admin tasks` covers those of all owners. */
+import type { Argv, CommandModule } from 'yargs';
+import type { EventType, TaskHistory, TaskOrBatch } from '../../client/index.ts';
+import { gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
+import { JSON_OPTION, PAGE_OPTIONS, stringOption } from '../options.ts';
 import { table } from '../terminal.ts';
-import { events } from './events.ts';
 
-const mine = gatewayCommand(
-  'mine',
-  'List your tasks and batches through a gateway, newest first',
+/** Splits a `--types` flag. The gateway validates the names. */
+export const eventTypesOf = (flag: string | undefined) => flag?.split(',').map((type) => type.trim() as EventType);
+
+const taskArgument = (yargs: Argv<object>) =>
+  gatewayFlags(yargs).positional('id', {
+    type: 'string',
+    demandOption: true,
+    describe: 'ID of a task or batch, or at least its first 8 characters',
+  });
+
+const ls = gatewayCommand(
+  'ls',
+  'List your tasks and batches, newest first',
   (yargs) =>
     gatewayFlags(yargs)
       .option('status', {
@@ -15,9 +25,8 @@ const mine = gatewayCommand(
         describe: 'Filter by status',
       })
       .option('circuit', stringOption('Filter by circuit ID'))
-      .option('limit', { type: 'number', default: 20, describe: 'Maximum number of entries to list, up to 100' })
-      .option('cursor', stringOption('Cursor that the previous page printed'))
-      .example('$0 tasks mine --status unfinished', 'Show the progress of your batches'),
+      .options(PAGE_OPTIONS)
+      .example('$0 tasks ls --status unfinished', 'Show the progress of your batches'),
   async ({ status, circuit, limit, cursor }, { client, terminal, signal }) => {
     const page = await client.submissions({ status, circuit_id: circuit, limit, cursor, signal });
     const rows = page.submissions.map(({ progress, ...task }) => [
@@ -28,58 +37,135 @@ const mine = gatewayCommand(
       task.created_at,
       task.code ?? '',
     ]);
-    terminal.result(page, [
-      ...table(['TASK', 'STATUS', 'CIRCUIT', 'PROOFS', 'SUBMITTED', 'ERROR'], rows),
-      ...(page.next_cursor === undefined ? [] : [`Next page: --cursor ${page.next_cursor}`]),
-    ]);
+    terminal.result(page, table(['TASK', 'STATUS', 'CIRCUIT', 'PROOFS', 'SUBMITTED', 'ERROR'], rows));
+    if (page.next_cursor !== undefined) terminal.note(`Next page: --cursor ${page.next_cursor}`);
   },
 );
 
-const history = gatewayCommand(
-  'history <id>',
-  'Show the event history of one of your tasks through a gateway',
-  (yargs) =>
-    gatewayFlags(yargs)
-      .positional('id', { type: 'string', demandOption: true, describe: 'ID of a single task or a batch item' })
-      .example('$0 tasks history TASK_ID', 'Show the worker and the error of each attempt'),
+const show = gatewayCommand(
+  'show <id>',
+  'Show a task and its history, or the progress of a batch',
+  (yargs) => taskArgument(yargs).example('$0 tasks show 75c72011 --json', 'Print the task, its proof and its events'),
   async ({ id }, { client, terminal, signal }) => {
-    const found = await client.taskHistory(id, { signal });
+    const task = await client.getTask(await client.resolveTaskId(id, { signal }), { signal });
+    const history = task.size === undefined ? await client.taskHistory(task.task_id, { signal }) : undefined;
     terminal.result(
-      found,
-      table(
-        ['TIME', 'EVENT', 'ATTEMPT', 'WORKER', 'ERROR'],
-        found.events.map((e) => [e.at, e.kind, String(e.attempt), e.worker_id ?? '', e.error ?? '']),
-      ),
+      { ...task, events: history?.events, resubmitted_as: history?.resubmitted_as },
+      taskLines(task, history),
     );
   },
 );
 
-const rm: CommandModule<object, { readonly id: string } & GatewayArgs> = {
-  command: 'rm <id>',
-  describe: 'Erase one of your finished tasks or batches through a gateway',
-  builder: (yargs) =>
+const cancel = gatewayCommand(
+  'cancel <id>',
+  'Cancel a task, or the unfinished items of a batch',
+  (yargs) => taskArgument(yargs).example('$0 tasks cancel 75c72011', 'Cancel the task, even if it is being proved'),
+  async ({ id }, { client, terminal, signal }) => {
+    const result = await client.cancelTask(await client.resolveTaskId(id, { signal }), { signal });
+    terminal.result(result, [`${result.task_id}  ${result.message}`]);
+  },
+);
+
+const resubmit = gatewayCommand(
+  'resubmit <id>',
+  'Submit a failed or cancelled task again, as a new task',
+  (yargs) => taskArgument(yargs).example('$0 tasks resubmit 75c72011', 'Print the ID of the new task'),
+  async ({ id }, { client, terminal, signal }) => {
+    const result = await client.resubmitTask(await client.resolveTaskId(id, { signal }), { signal });
+    terminal.result(result, [`${result.task_id}  ${result.status}${result.created ? '' : ' (already resubmitted)'}`]);
+  },
+);
+
+const rm = gatewayCommand(
+  'rm <id>',
+  'Erase a finished task or batch',
+  (yargs) => taskArgument(yargs).example('$0 tasks rm 75c72011', "Erase the task's private input and proof"),
+  async ({ id }, { client, terminal, signal }) => {
+    const taskId = await client.resolveTaskId(id, { signal });
+    await client.deleteTask(taskId, { signal });
+    terminal.result({ success: true, task_id: taskId }, [`Deleted task ${taskId}.`]);
+  },
+);
+
+const watch = gatewayCommand(
+  'watch',
+  'Print an event for each task or batch that finishes',
+  (yargs) =>
     gatewayFlags(yargs)
-      .positional('id', { type: 'string', demandOption: true, describe: 'Task or batch ID' })
-      .example('$0 tasks rm TASK_ID', "Erase the task's private input and proof"),
-  handler: (argv) =>
-    runWithClient(argv, async ({ client, terminal, signal }) => {
-      await client.deleteTask(argv.id, { signal });
-      terminal.result({ success: true, task_id: argv.id }, [`Deleted task ${argv.id}.`]);
-      return 0;
-    }),
-};
+      .option('after', stringOption('Resume after the event with this ID [default: only new events]'))
+      .option('types', stringOption('Comma-separated event types, such as task.failed,batch.completed [default: all]'))
+      .option('count', stringOption('Exit after this many events [default: run until interrupted]'))
+      .example('$0 tasks watch --json', 'Print one line of JSON for each event'),
+  async (argv, { client, terminal, signal }) => {
+    let remaining = integerFlag(argv, 'count') ?? Number.POSITIVE_INFINITY;
+    if (remaining === 0) return;
+    let hasOpened = false;
+    const stream = client.events({
+      after: argv.after,
+      types: eventTypesOf(argv.types),
+      signal,
+      onOpen: (position) => {
+        hasOpened = true;
+        terminal.note(`Waiting for events after ${position}.`);
+      },
+      onDisconnect: (error) => {
+        // A failure of the first connection probably means a wrong URL.
+        if (!hasOpened) throw error;
+        terminal.note(`Reconnecting: ${error.message}`);
+      },
+    });
+    // A closed pipe, as with `| head`, ends the command at the next event.
+    process.stdout.once('error', () => {
+      remaining = 0;
+    });
+    for await (const event of stream) {
+      const { timestamp, id, type, data } = event;
+      terminal.event(event, [
+        [timestamp, id, type.padEnd(15), data.task_id, data.circuit_id, data.code].join('  ').trimEnd(),
+      ]);
+      if (--remaining <= 0) return;
+    }
+  },
+);
 
 export const tasks: CommandModule = {
   command: 'tasks',
-  describe: 'List, show and erase your tasks',
+  describe: 'List, show, cancel and watch your tasks',
   builder: (yargs) =>
     yargs
-      .command(mine)
-      .command(history)
+      .command(ls)
+      .command(show)
+      .command(cancel)
+      .command(resubmit)
       .command(rm)
-      .command(events)
+      .command(watch)
       .option('json', JSON_OPTION)
       .demandCommand(1, 'a subcommand is required')
-      .example('$0 tasks mine', 'List your most recent tasks'),
+      .example('$0 tasks ls', 'List your most recent tasks'),
   handler: () => {},
 };
+
+/** Formats the fields that a task or batch has, followed by the events of a task. */
+function taskLines(task: TaskOrBatch, history: TaskHistory | undefined): string[] {
+  const isCancelling = task.cancel_requested_at !== undefined && task.completed_at === undefined;
+  const facts = Object.entries({
+    [task.size === undefined ? 'Task' : 'Batch']: task.task_id,
+    Status: isCancelling ? `${task.status}, cancellation requested` : task.status,
+    Error: task.error && `${task.error} [${task.code}${task.fault ? `, ${task.fault} fault` : ''}]`,
+    Waiting: task.waiting_reason,
+    Items: Object.entries(task.counts ?? {})
+      .flatMap(([status, count]) => (count === 0 ? [] : `${count} ${status}`))
+      .join(', '),
+    'Item of': task.batch_id && `${task.batch_id}, position ${task.position}`,
+    Circuit: task.circuit_id,
+    Tree: task.tree_id && `${task.tree_id}, version ${task.version}`,
+    Submitted: task.created_at,
+    Finished: task.completed_at,
+    'Public signals': task.public_signals?.join(', '),
+    'Resubmitted from': task.resubmitted_from,
+    'Resubmitted as': history?.resubmitted_as.join(', '),
+  }).flatMap(([name, value]) => (value ? [[name, value]] : []));
+  if (history === undefined) return table(undefined, facts);
+  const events = history.events.map((e) => [e.at, e.kind, String(e.attempt), e.worker_id ?? '', e.error ?? '']);
+  return [...table(undefined, facts), '', ...table(['TIME', 'EVENT', 'ATTEMPT', 'WORKER', 'ERROR'], events)];
+}

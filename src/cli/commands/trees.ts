@@ -4,7 +4,14 @@ import { pipeline } from 'node:stream/promises';
 import type { Argv, CommandModule } from 'yargs';
 import type { Batch, LeafUpdate, Tree, TreeVersion } from '../../client/index.ts';
 import { parseDurationMs, parseElement, plural, systemCodeOf, ZkraftError } from '../../common/index.ts';
-import { type GatewayArgs, gatewayCommand, gatewayFlags, integerFlag, runWithClient } from '../gateway-calls.ts';
+import {
+  type GatewayArgs,
+  type GatewayContext,
+  gatewayCommand,
+  gatewayFlags,
+  integerFlag,
+  runWithClient,
+} from '../gateway-calls.ts';
 import { parseDepth, parseIndex, parseIndices, readJson, writeOut } from '../inputs.ts';
 import { leafFileOf, leafFlags } from '../leaf-flags.ts';
 import {
@@ -25,7 +32,7 @@ import {
   printPath,
   printRoot,
 } from '../local-trees.ts';
-import { JSON_OPTION, stringOption } from '../options.ts';
+import { JSON_OPTION, PAGE_OPTIONS, stringOption } from '../options.ts';
 import { ProofCollector } from '../proof-collector.ts';
 import { run } from '../run.ts';
 import { type Terminal, table } from '../terminal.ts';
@@ -41,10 +48,6 @@ const CHANGE_OPTIONS = {
   'expected-version': stringOption('Fail unless the tree has this version'),
   'idempotency-key': stringOption('Apply the change only once, even if the command is repeated with this key'),
 };
-const PAGE_OPTIONS = {
-  limit: { type: 'number', default: 20, describe: 'Maximum number of entries, up to 100' },
-  cursor: stringOption('The cursor that the previous page printed'),
-} as const;
 
 const treeArgument = (yargs: Argv<object>) =>
   gatewayFlags(yargs).positional('tree', { type: 'string', demandOption: true, describe: 'Tree ID or name' });
@@ -90,20 +93,20 @@ const create = gatewayCommand(
       .option('prove-transitions', { type: 'boolean', describe: 'Prove every change; implies --public-leaves' })
       .option('circuit-versions', CIRCUITS_OPTION)
       .example('$0 trees create members', 'Create a tree for up to 2^20 leaves'),
-  async (argv, { client, terminal, signal }) => {
+  async (argv, context) => {
+    const { client, terminal, signal } = context;
     const { name, kind, 'zero-value': zeroValue, 'public-leaves': publicLeaves } = argv;
     const depth = argv.depth === undefined ? undefined : parseDepth(argv.depth, 'depth');
     const transitions = {
       prove_transitions: argv['prove-transitions'],
       circuit_versions: argv['circuit-versions']?.split(','),
     };
-    printTree(
-      terminal,
-      await client.createTree(
-        { name, kind, depth, zero_value: zeroValue, public_leaves: publicLeaves, ...transitions },
-        { signal },
-      ),
+    const tree = await client.createTree(
+      { name, kind, depth, zero_value: zeroValue, public_leaves: publicLeaves, ...transitions },
+      { signal },
     );
+    printTree(terminal, tree);
+    await warnOfMissingKeys(tree, context);
   },
 );
 
@@ -128,7 +131,11 @@ const show = gatewayCommand(
   'show <tree>',
   'Show the size, version and root of a tree',
   (yargs) => treeArgument(yargs).example('$0 trees show members --json', 'Print the tree as JSON'),
-  async ({ tree }, { client, terminal, signal }) => printTree(terminal, await client.getTree(tree, { signal })),
+  async (argv, context) => {
+    const tree = await context.client.getTree(argv.tree, { signal: context.signal });
+    printTree(context.terminal, tree);
+    await warnOfMissingKeys(tree, context);
+  },
 );
 
 const importFile = gatewayCommand(
@@ -141,7 +148,8 @@ const importFile = gatewayCommand(
       .option('append-size', stringOption('Maximum leaves per request, up to 262144 [default: 65536]'))
       .example('$0 trees import members --leaves all.txt', 'Append the leaves that the tree still lacks')
       .example('$0 trees import members --leaves new.txt --start 5000', 'Add a file to a tree that has 5000 leaves'),
-  async (argv, { client, terminal, signal }) => {
+  async (argv, context) => {
+    const { client, terminal, signal } = context;
     const options = { start: integerFlag(argv, 'start'), appendLeavesMax: integerFlag(argv, 'append-size'), signal };
     // A failed `stat` does not throw here, because LeafFile reports why the file cannot be read.
     const fileState = () => stat(argv.leaves).then(({ ino, size, mtimeMs }) => `${ino} ${size} ${mtimeMs}`, String);
@@ -182,6 +190,7 @@ const importFile = gatewayCommand(
         ...(later > 0 ? [`The tree has ${later} more after the file's last leaf.`] : []),
         ...treeLines(tree),
       ]);
+      await warnOfMissingKeys(tree, context);
     } finally {
       progress.stop();
     }
@@ -333,7 +342,7 @@ const prove: CommandModule<object, ProveArgs> = {
         const { task_id: taskId } = await client.submitTransition(request, { signal });
         return await collector.collectChain(await client.getTask<Batch>(taskId, { signal }), { retries: false });
       }
-      const chain = await client.getTask<Batch>(argv.task, { signal });
+      const chain = await client.getTask<Batch>(await client.resolveTaskId(argv.task, { signal }), { signal });
       if (chain.from_version !== undefined && chain.tree_id === treeId)
         return await collector.collectChain(chain, { retries: true });
       const message = `--task is not a transition chain of ${tree}; use an ID from zkraft trees prove or zkraft trees versions`;
@@ -511,6 +520,23 @@ export const trees: CommandModule = {
       .example('$0 trees create members', 'Create a tree'),
   handler: () => {},
 };
+
+/** Warns if the leaves of a tree cannot be proved, because the network has no keys for its depth. */
+async function warnOfMissingKeys({ kind, depth }: Tree, { client, terminal, signal }: GatewayContext): Promise<void> {
+  if (kind !== 'fixed') return;
+  // The command has succeeded, so skip the check if the list is unavailable, as it is without the read scope.
+  const circuits = await client.circuits({ signal, retriesMax: 0 }).catch(() => undefined);
+  const depths = circuits?.flatMap(({ circuit_id }) => /^merkle-(\d+)$/.exec(circuit_id)?.[1] ?? []).map(Number);
+  if (depths === undefined || depths.includes(depth)) return;
+  const others =
+    depths.length === 0
+      ? ''
+      : `, or create a tree with one of these depths: ${depths.sort((a, b) => a - b).join(', ')}`;
+  terminal.warn(
+    `the network has no keys for depth ${depth}, so it cannot prove the leaves of this tree yet. ` +
+      `Run zkraft setup --depth ${depth} --publish (requires the admin scope)${others}.`,
+  );
+}
 
 function changeOptions(argv: Record<keyof typeof CHANGE_OPTIONS, string | undefined>, signal: AbortSignal) {
   return { expected_version: integerFlag(argv, 'expected-version'), idempotencyKey: argv['idempotency-key'], signal };

@@ -34,7 +34,7 @@ export const verify: CommandModule<object, Args> = {
       const proof = (await readJson(argv.proof, 'proof')) as ProofLike;
       const signals = (await readJson(argv.public, 'public')) as IntegerLike[];
       const allowInsecureKey = argv['allow-insecure-key'];
-      if (allowInsecureKey) process.stderr.write(INSECURE_KEY_WARNING);
+      if (allowInsecureKey) terminal.warn(INSECURE_KEY_WARNING);
       const verifier = await createVerifier();
       try {
         const valid = await verifier.verify(key, proof, signals, { allowInsecureKey });

@@ -10,9 +10,9 @@ import {
   gatewayFlags,
   runWithClient,
 } from '../gateway-calls.ts';
-import { JSON_OPTION, stringOption } from '../options.ts';
+import { JSON_OPTION, PAGE_OPTIONS, stringOption } from '../options.ts';
 import { type Terminal, table } from '../terminal.ts';
-import { eventTypesOf } from './events.ts';
+import { eventTypesOf } from './tasks.ts';
 
 const TEST_POLL_MS = 250;
 const TEST_WAIT_MS = 60_000;
@@ -107,8 +107,7 @@ const deliveries = gatewayCommand(
   (yargs) =>
     webhookArgument(yargs)
       .option('status', { choices: ['pending', 'succeeded', 'failed'] as const, describe: 'Filter by status' })
-      .option('limit', { type: 'number', default: 20, describe: 'Maximum number of entries, up to 100' })
-      .option('cursor', stringOption('The cursor that the previous page printed'))
+      .options(PAGE_OPTIONS)
       .example('$0 webhooks deliveries ID --status failed --json', 'Print failed deliveries with their attempts'),
   async ({ webhook, status, limit, cursor }, { client, terminal, signal }) => {
     const page = await client.webhookDeliveries(webhook, { status, limit, cursor, signal });
@@ -192,6 +191,7 @@ function printWebhook(terminal: Terminal, webhook: Webhook & { readonly secret?:
       ...(previousSecretExpiresAt === undefined ? [] : [['Old secret', `also signs until ${previousSecretExpiresAt}`]]),
     ]),
   );
+  if (webhook.warning !== undefined) terminal.warn(webhook.warning);
   if (secret !== undefined) terminal.note('Save the secret now: it is not shown again.');
 }
 

@@ -120,7 +120,8 @@ function TaskActions(task: TaskOrBatch) {
   if (status === 'completed' || size !== undefined || !can('submit')) return null;
   return (
     <ActionButton
-      isPrimary
+      // A resubmission has the same input, so after an input fault it is likely to fail again.
+      isPrimary={task.fault !== 'input'}
       action={async ({ client, signal }) => taskPath((await client.resubmitTask(taskId, { signal })).task_id)}
     >
       Resubmit
@@ -135,6 +136,7 @@ function TaskNotice(task: TaskOrBatch) {
     return (
       <Notice tone="bad" title={title}>
         {error}
+        {fault === 'input' && <p>Correct the input and submit it as a new task.</p>}
       </Notice>
     );
   }

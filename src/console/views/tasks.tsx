@@ -1,10 +1,10 @@
 /** The Tasks page: a live list of the owner's single tasks and batches. */
 import { Link, useSearchParams } from 'wouter';
 import type { Submission, SubmissionsQuery, TaskSummary } from '../../client/index.ts';
-import { type Action, POLL_MS, useCircuits, useReading, useSession } from '../api.ts';
+import { type Action, POLL_MS, useAction, useCircuits, useReading, useSession } from '../api.ts';
 import { Bar, Card, type Column, Empty, Loaded, Page, Status, Table, Time, usePages } from '../components.tsx';
 import { formatCount, formatElapsed, shortId } from '../format.ts';
-import { ActionButton, Field, Select } from '../forms.tsx';
+import { ActionButton, ErrorToast, Field, Select } from '../forms.tsx';
 import { navigate, taskPath } from '../location.ts';
 
 const STATUSES = {
@@ -14,7 +14,6 @@ const STATUSES = {
   failed: 'Failed',
   cancelled: 'Cancelled',
 };
-const TASK_ID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
 
 /** The columns that this list shares with the list of a batch's items. */
 export const TASK_COLUMNS = {
@@ -44,12 +43,7 @@ export function TasksView() {
   }
   const actions = (
     <div className="filters">
-      <Field
-        label="Open"
-        type="search"
-        placeholder="Paste a task ID"
-        onChange={({ target }) => TASK_ID.test(target.value.trim()) && navigate(taskPath(target.value.trim()))}
-      />
+      <OpenTask />
       <Select label="Status" value={status} options={STATUSES} onChange={(status) => filter({ status })} />
       <Select label="Circuit" value={circuit} options={circuits} onChange={(circuit) => filter({ circuit })} />
     </div>
@@ -64,6 +58,27 @@ export function TasksView() {
         />
       </Card>
     </Page>
+  );
+}
+
+/** Opens a task when its ID, or the beginning of its ID, is pasted or entered. */
+function OpenTask() {
+  const { run, dismiss, error } = useAction();
+  function open(text: string): void {
+    const prefix = text.trim();
+    if (prefix !== '') void run(async ({ client, signal }) => taskPath(await client.resolveTaskId(prefix, { signal })));
+  }
+  return (
+    <>
+      <Field
+        label="Open"
+        type="search"
+        placeholder="Paste a task ID"
+        onPaste={({ clipboardData }) => open(clipboardData.getData('text'))}
+        onKeyDown={({ key, currentTarget }) => key === 'Enter' && open(currentTarget.value)}
+      />
+      {error && <ErrorToast error={error} onClose={dismiss} />}
+    </>
   );
 }
 

@@ -19,6 +19,8 @@ const WINDOWS = { '15m': [10, 90], '1h': [60, 60], '6h': [300, 72], '24h': [900,
 /** Age from which the leader's status counts as stale. The leader publishes it once a second. */
 const STALE_MS = 5_000;
 const PAGE_DEFAULT = 20;
+/** Number of IDs that the error for an ambiguous prefix lists. */
+const MATCHES_SHOWN_MAX = 3;
 
 const ok = (request: FastifyRequest) => ({ success: true as const, request_id: request.id });
 
@@ -27,6 +29,7 @@ export function addMonitoringRoutes(api: HttpServer, deps: MonitoringDependencie
   addStatisticsRoute(api, deps, 'read');
   addStatisticsRoute(api, deps, 'admin');
   addSubmissionsRoute(api, deps);
+  addTaskIdRoute(api, deps);
   addHistoryRoute(api, deps);
   addClusterRoute(api, deps);
   addWorkerRoute(api, deps, 'drain', 'Stop assigning tasks to a worker and let its current tasks finish');
@@ -102,6 +105,30 @@ function addSubmissionsRoute(api: HttpServer, { monitoring }: MonitoringDependen
     const rows = await monitoring.submissions(request.owner, { status, circuitId, after, limit });
     const last = rows[limit - 1];
     return { ...ok(request), submissions: rows.map(describe), ...(last && { next_cursor: writeCursor(last) }) };
+  });
+}
+
+function addTaskIdRoute(api: HttpServer, { monitoring }: MonitoringDependencies): void {
+  const schema = {
+    operationId: 'resolveTaskId',
+    summary: 'Find the ID of one of your tasks or batches by its first characters',
+    description:
+      'The ID of an item starts like that of its batch, so a prefix of both means the batch. Requires the read scope.',
+    tags: ['tasks'],
+    params: schemas.idPrefixParams,
+    querystring: noQuery,
+    response: { 200: schemas.taskIdResponse, ...apiErrorResponses('invalid_task_id', 'task_not_found') },
+  };
+  api.get('/task-ids/:prefix', { config: { scope: 'read' }, schema }, async (request) => {
+    const { prefix } = request.params;
+    const [id, ...others] = await monitoring.idsWithPrefix(request.owner, prefix, MATCHES_SHOWN_MAX);
+    if (id === undefined) {
+      const message = `none of your tasks has an ID that starts with ${prefix}; zkraft tasks ls lists them`;
+      throw new ZkraftError('task_not_found', message, { field: 'prefix' });
+    }
+    if (others.length === 0) return { ...ok(request), task_id: id };
+    const message = `several of your tasks have an ID that starts with ${prefix}, such as ${[id, ...others].join(' and ')}; give more characters`;
+    throw new ZkraftError('invalid_task_id', message, { field: 'prefix' });
   });
 }
 

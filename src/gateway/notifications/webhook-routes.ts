@@ -12,6 +12,7 @@ import {
   type WebhookSettings,
   type WebhookStore,
 } from '../../store/index.ts';
+import { addressMatcher } from '../rate-limit.ts';
 
 const DEFAULT_EVENT_TYPES = EVENT_TYPES.filter((type) => !type.startsWith('item.'));
 const SECRET_BYTES = { min: 24, generated: 32, max: 64 };
@@ -28,11 +29,14 @@ const operation = (operationId: string, summary: string, description = '') => ({
 export interface WebhookRouteOptions {
   readonly webhooks: WebhookStore;
   readonly ownerWebhooksMax: number;
+  readonly allowedPrivateAddresses: readonly string[];
   readonly onCreated: () => void;
 }
 
 export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions): void {
   const { webhooks } = options;
+  const isAllowed = addressMatcher(options.allowedPrivateAddresses, 'webhooks.allowed_private_addresses');
+  const describe = (row: WebhookRow) => ({ ...describeWebhook(row), ...warningFor(row.url, isAllowed) });
   const callerOf = (request: FastifyRequest) => ({ owner: request.owner, requestId: request.id });
   const ok = <T>(request: FastifyRequest, body: T) => ({ success: true as const, ...body, request_id: request.id });
 
@@ -76,7 +80,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
       );
       options.onCreated();
       reply.code(201).header('location', `/api/v1/webhooks/${webhook.id}`);
-      return ok(request, { ...describeWebhook(webhook), secret: webhook.secret });
+      return ok(request, { ...describe(webhook), secret: webhook.secret });
     },
   );
 
@@ -92,7 +96,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
         },
       },
     },
-    async (request) => ok(request, { webhooks: (await webhooks.list(request.owner)).map(describeWebhook) }),
+    async (request) => ok(request, { webhooks: (await webhooks.list(request.owner)).map(describe) }),
   );
 
   api.get(
@@ -108,7 +112,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
         },
       },
     },
-    async (request) => ok(request, describeWebhook(await webhooks.get(request.owner, request.params.id))),
+    async (request) => ok(request, describe(await webhooks.get(request.owner, request.params.id))),
   );
 
   api.patch(
@@ -131,7 +135,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
     },
     async (request) => {
       const webhook = await webhooks.update(callerOf(request), request.params.id, parseSettings(request.body));
-      return ok(request, describeWebhook(webhook));
+      return ok(request, describe(webhook));
     },
   );
 
@@ -241,6 +245,35 @@ function parseSettings(body: schemas.UpdateBody): Partial<WebhookSettings> {
     }
   }
   return { ...others, ...(types && { eventTypes: EVENT_TYPES.filter((type) => types.includes(type)) }) };
+}
+
+const isPrivate = addressMatcher(
+  [
+    '0.0.0.0/8',
+    '10.0.0.0/8',
+    '100.64.0.0/10',
+    '127.0.0.0/8',
+    '169.254.0.0/16',
+    '172.16.0.0/12',
+    '192.168.0.0/16',
+    '::/127',
+    'fc00::/7',
+    'fe80::/10',
+  ],
+  'private ranges',
+);
+
+/**
+ * Warns about the common ways to name a private address. The warning is only advice: it resolves no host name, and the
+ * complete check takes place in each delivery attempt (webhook-request.ts).
+ */
+function warningFor(url: string, isAllowed: (address: string) => boolean): { warning?: string } {
+  const host = new URL(url).hostname.replace(/^\[|\]$/g, '');
+  const address = host === 'localhost' ? '127.0.0.1' : host;
+  if (!isPrivate(address) || isAllowed(address)) return {};
+  return {
+    warning: `every delivery will be blocked, because ${address} is a private address; to allow it, add it to the gateway's setting webhooks.allowed_private_addresses`,
+  };
 }
 
 const describeWebhook = ({ previousSecret, ...row }: WebhookRow) => ({

@@ -190,6 +190,16 @@ FROM page, LATERAL (
   OFFSET 0) AS task
 ORDER BY page.created_at DESC, page.id DESC`;
 
+/**
+ * Finds tasks and batches in a range of IDs, through the primary keys. The ID of an item starts like that of its batch,
+ * so an item is omitted if its batch is also in the range.
+ */
+const IDS_IN_RANGE = `
+SELECT id FROM batches WHERE id BETWEEN $2 AND $3 AND owner = $1
+UNION ALL
+SELECT id FROM tasks WHERE id BETWEEN $2 AND $3 AND owner = $1 AND (batch_id IS NULL OR batch_id NOT BETWEEN $2 AND $3)
+LIMIT $4`;
+
 const REQUESTS = `(SELECT coalesce(json_agg(json_build_object('id', id, 'workerId', worker_id, 'action', action)), '[]')
   FROM worker_requests) AS requests`;
 
@@ -269,6 +279,13 @@ export class MonitoringStore {
     ]);
     const inputs = rows.map((row) => (row.batch === null ? row : { ...row, ciphertext: null }));
     return withInputs(this.#keyring, inputs, submissionOf);
+  }
+
+  /** Returns up to `limit` IDs of an owner's tasks and batches that start with `prefix`, the beginning of a UUID. */
+  async idsWithPrefix(owner: string, prefix: string, limit: number): Promise<string[]> {
+    const digits = prefix.replaceAll('-', '');
+    const values = [owner, digits.padEnd(32, '0'), digits.padEnd(32, 'f'), limit];
+    return (await this.#database.query('looking up a task ID', IDS_IN_RANGE, values)).map((row) => row.id);
   }
 
   async clusterStatus(): Promise<StoredStatus | undefined> {

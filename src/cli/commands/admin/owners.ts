@@ -1,4 +1,4 @@
-/** `zkraft usage` and `zkraft admin owners`: the usage, weights and quotas of owners, through a gateway. */
+/** `zkraft admin owners`: the usage, weights and quotas of owners, through a gateway. */
 import type { Argv, CommandModule } from 'yargs';
 import type { OwnerChanges, OwnerUsage, Usage } from '../../../client/index.ts';
 import { ZkraftError } from '../../../common/index.ts';
@@ -26,25 +26,6 @@ const settingsText = (
   otherwise: string,
 ): string =>
   `weight ${weight}; limit on pending proofs: ${limitText(pendingProofsMax, otherwise)}; on proofs per day: ${limitText(dailyProofsMax, otherwise)}`;
-
-export const usage = gatewayCommand(
-  'usage',
-  'Show your proofs, proving time, storage and quotas',
-  (yargs) => periodFlags(yargs).example('$0 usage --from 2026-01-01 --to 2026-01-31', 'Show the usage of one month'),
-  async ({ from, to }, { client, terminal, signal }) => {
-    const result = await client.usage({ from, to, signal });
-    terminal.result(result, [
-      `Usage of ${result.owner} from ${result.from} to ${result.to} (UTC)`,
-      ...table(
-        ['DAY', ...TOTALS_HEAD],
-        [...result.days.map((totals) => [totals.day, ...totalsCells(totals)]), ['total', ...totalsCells(result)]],
-      ),
-      '',
-      `Storage: ${mebibytes(result.tree_bytes)} of trees, ${mebibytes(result.file_bytes)} of circuit files`,
-      `Settings: ${settingsText(result, 'none')}`,
-    ]);
-  },
-);
 
 const ls = gatewayCommand(
   'ls',

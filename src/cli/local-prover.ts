@@ -1,0 +1,28 @@
+/** The prover's configuration and key store for the commands that prove without a network. */
+import { resolve } from 'node:path';
+import type { ArtifactStore, BackendChoice, ProverConfig } from '../prover/index.ts';
+import { parseThreads } from './inputs.ts';
+import { settingsOf } from './options.ts';
+import type { Terminal } from './terminal.ts';
+
+export function proverConfig(
+  argv: { readonly backend?: BackendChoice; readonly threads?: string | number | undefined },
+  terminal: Terminal,
+): ProverConfig {
+  const settings = settingsOf({ ...argv });
+  const threads = parseThreads(argv.threads);
+  return {
+    backend: argv.backend ?? 'auto',
+    kernel: settings.get('zkp.kernel'),
+    gpuAdapter: settings.get('zkp.gpu_adapter'),
+    cacheDir: resolve(settings.get('data.dir'), 'key-checks'),
+    onWarning: (message) => terminal.warn(message),
+    ...(threads === undefined ? {} : { threads }),
+  };
+}
+
+/** Opens the store of keys in the data directory. */
+export async function localArtifacts(argv: object): Promise<ArtifactStore> {
+  const { openDirectoryArtifacts } = await import('../prover/index.ts');
+  return await openDirectoryArtifacts(resolve(settingsOf({ ...argv }).get('data.dir'), 'artifacts'));
+}

@@ -1,0 +1,140 @@
+/** Formats the text of `zkraft status`, which fits a terminal of 80 columns. */
+import type { ClusterStatus, ClusterWorker, Identity, Statistics, Usage } from '../client/index.ts';
+import { plural } from '../common/index.ts';
+import { table, wrapText } from './terminal.ts';
+
+/** The JSON result of the command. A part is absent if the API key lacks the scope for it. */
+export interface NetworkStatus {
+  readonly identity: Identity;
+  /** The period that `statistics` covers. */
+  readonly window: '15m' | '1h' | '6h' | '24h';
+  /** Whether `statistics` counts the tasks of all owners, or only the caller's. */
+  readonly covers_all_owners: boolean;
+  readonly statistics?: Statistics | undefined;
+  readonly usage?: Usage | undefined;
+  readonly cluster?: ClusterStatus | undefined;
+}
+
+const COLUMNS = 80;
+const LABEL_COLUMNS = 11;
+const NAME_CHARS_MAX = 30;
+const WORKERS_SHOWN_MAX = 40;
+
+/** Formats the status. `withDays` adds a table of the usage on each day. */
+export function statusLines(status: NetworkStatus, { withDays }: { readonly withDays: boolean }): string[] {
+  const { identity, statistics, usage, cluster } = status;
+  return [
+    ...(cluster?.is_stale ? [...wrapText(staleWarning(cluster), COLUMNS), ''] : []),
+    ...fact('Owner', `${identity.owner} (${identity.scopes.join(', ')})`),
+    ...(statistics === undefined
+      ? ['The queue and the usage require the read scope.']
+      : statisticsLines(statistics, status)),
+    ...(cluster === undefined || cluster.is_stale ? [] : fact('Capacity', capacityText(cluster))),
+    ...(usage === undefined ? [] : usageLines(usage)),
+    ...(usage !== undefined && withDays ? ['', ...dayLines(usage)] : []),
+    ...(cluster === undefined ? [] : clusterLines(cluster)),
+  ];
+}
+
+/** Returns the state of a worker in the console's words. */
+function workerState({ quarantined, drained, liveness }: ClusterWorker): string {
+  if (quarantined) return 'quarantined';
+  return drained ? 'drained' : liveness;
+}
+
+const fact = (label: string, text: string): string[] =>
+  wrapText(text, COLUMNS - LABEL_COLUMNS).map((line, i) => (i === 0 ? label : '').padEnd(LABEL_COLUMNS) + line);
+
+const staleWarning = ({ updated_at }: ClusterStatus): string =>
+  updated_at === null
+    ? 'Warning: no leader has published a status. Tasks wait until a leader is elected.'
+    : `Warning: no leader has published a status since ${updated_at}. The coordinators and workers below are as of that time.`;
+
+function statisticsLines({ points, step_seconds, queue }: Statistics, status: NetworkStatus): string[] {
+  const sum = (value: (point: Statistics['points'][number]) => number) => points.reduce((n, p) => n + value(p), 0);
+  const completed = sum((point) => point.completed);
+  const meanMs = Math.round(sum((point) => point.completed * (point.latency_mean_ms ?? 0)) / completed);
+  const maxMs = Math.max(...points.map((point) => point.latency_max_ms ?? 0));
+  // The last step is still in progress, so take the rate from the one before it.
+  const rate = Number(((points.at(-2)?.completed ?? 0) / step_seconds).toPrecision(3));
+  const whose = status.covers_all_owners ? 'all owners' : 'your tasks';
+  // The leader samples the queue, so the last sample is out of date while there is no leader.
+  const isKnown = queue !== null && status.cluster?.is_stale !== true;
+  return [
+    ...fact('Queue', isKnown ? `${queue.pending} pending, ${queue.running} running (${whose})` : 'unknown'),
+    ...fact(
+      `Last ${status.window}`,
+      `${completed} completed, ${sum((p) => p.failed)} failed, ${sum((p) => p.cancelled)} cancelled; recently ${rate} proofs/s`,
+    ),
+    ...(completed === 0 ? [] : fact('Latency', `mean ${meanMs} ms, maximum ${maxMs} ms`)),
+  ];
+}
+
+/** Counts only the slots of workers that can receive tasks. */
+function capacityText({ workers, worker_count }: ClusterStatus): string {
+  const available = workers.filter(
+    (worker) => workerState(worker) === 'active' && worker.unschedulable_reason === null,
+  );
+  const sum = (field: 'used' | 'slots'): number => available.reduce((n, worker) => n + worker[field], 0);
+  const counted = worker_count > workers.length ? `the first ${workers.length}` : workers.length;
+  return `${sum('used')} of ${plural(sum('slots'), 'slot')} in use; workers available: ${available.length} of ${counted}`;
+}
+
+function usageLines(usage: Usage): string[] {
+  const mebibytes = (bytes: number): string => `${(bytes / 2 ** 20).toFixed(1)} MiB`;
+  const limit = (count: number | null): string => String(count ?? 'unlimited');
+  return [
+    ...fact(
+      'Usage',
+      `${plural(usage.proofs, 'proof')}, ${usage.failed} failed, ${usage.proving_seconds.toFixed(1)} s of proving (${usage.from} to ${usage.to})`,
+    ),
+    ...fact('Storage', `${mebibytes(usage.tree_bytes)} of trees, ${mebibytes(usage.file_bytes)} of circuit files`),
+    ...fact(
+      'Quotas',
+      `weight ${usage.weight}; pending proofs: ${limit(usage.pending_proofs_max)}; proofs per day: ${limit(usage.daily_proofs_max)}`,
+    ),
+  ];
+}
+
+const dayLines = ({ days }: Usage): string[] =>
+  table(
+    ['DAY (UTC)', 'PROOFS', 'FAILED', 'PROVING SECONDS'],
+    days.map(({ day, proofs, failed, proving_seconds }) => [day, `${proofs}`, `${failed}`, proving_seconds.toFixed(1)]),
+  );
+
+function clusterLines({ members, workers, worker_count }: ClusterStatus): string[] {
+  const shown = workers.slice(0, WORKERS_SHOWN_MAX);
+  return [
+    '',
+    ...table(
+      ['COORDINATOR', 'ROLE', 'STATE', 'LAG'],
+      members.map(({ name, role, is_leader, is_active, lag_entries }) => [
+        shorten(name),
+        is_leader ? 'leader' : role.replace(/^voter$/, 'follower'),
+        is_active ? 'active' : 'unreachable',
+        String(lag_entries),
+      ]),
+    ),
+    '',
+    ...table(
+      ['WORKER', 'STATE', 'LOAD', 'PROOFS/MIN', 'MS/PROOF'],
+      shown.map((worker) => [
+        shorten(worker.worker_id),
+        workerState(worker),
+        `${worker.used}/${worker.slots}`,
+        String(worker.proofs_last_minute),
+        worker.speed === null ? '' : String(Math.round(worker.speed.ms_per_proof)),
+      ]),
+    ),
+    ...(worker_count > shown.length ? [`${worker_count - shown.length} more; run zkraft admin workers ls.`] : []),
+    ...shown
+      .filter((worker) => workerState(worker) === 'active' && worker.unschedulable_reason !== null)
+      .flatMap((worker) =>
+        wrapText(`${shorten(worker.worker_id)} receives no tasks: ${worker.unschedulable_reason}`, COLUMNS),
+      ),
+  ];
+}
+
+/** Shortens a long name in the middle, because generated worker IDs differ at the end. */
+const shorten = (name: string): string =>
+  name.length <= NAME_CHARS_MAX ? name : `${name.slice(0, NAME_CHARS_MAX - 13)}...${name.slice(-10)}`;

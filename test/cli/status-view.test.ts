@@ -1,0 +1,68 @@
+/** Tests the text of `zkraft status`. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { type NetworkStatus, statusLines } from '../../src/cli/status-view.ts';
+import type { ClusterStatus, ClusterWorker } from '../../src/client/index.ts';
+
+const RESPONSE = { success: true, request_id: 'r' } as const;
+
+const worker = (worker_id: string, fields: Partial<ClusterWorker> = {}) =>
+  ({
+    ...{ worker_id, liveness: 'active', slots: 4, used: 1, proofs_last_minute: 12_000, speed: null },
+    ...{ drained: false, quarantined: false, unschedulable_reason: null },
+    ...fields,
+  }) as ClusterWorker;
+
+function textOf(workers: ClusterWorker[], fields: Partial<ClusterStatus> = {}): string {
+  const status: NetworkStatus = {
+    identity: {
+      ...RESPONSE,
+      authentication: 'keys',
+      owner: 'o'.repeat(64),
+      scopes: ['admin'],
+      is_admin: true,
+      version: '0',
+    },
+    window: '15m',
+    covers_all_owners: true,
+    statistics: { ...RESPONSE, step_seconds: 10, points: [], queue: { pending: 0, running: 0 } },
+    cluster: {
+      ...{ ...RESPONSE, leader: 'c1', term: 1, updated_at: '2026-01-01T00:00:00.000Z', is_stale: false, members: [] },
+      ...{ workers, worker_count: workers.length, ...fields },
+    },
+  };
+  return statusLines(status, { withDays: false }).join('\n');
+}
+
+test('only the slots of workers that can receive tasks count as capacity', () => {
+  const text = textOf([
+    worker('a'),
+    worker('b', { drained: true }),
+    worker('c', { quarantined: true }),
+    worker('d', { liveness: 'dead' }),
+    worker('e', { unschedulable_reason: 'its version is too old' }),
+  ]);
+  assert.match(text, /^Capacity +1 of 4 slots in use; workers available: 1 of 5$/m);
+  assert.deepEqual(text.match(/(?<=^[a-e] {2,})\w+/gm), ['active', 'drained', 'quarantined', 'dead', 'active']);
+  assert.match(text, /^e receives no tasks: its version is too old$/m);
+});
+
+test('long names and reasons fit in 80 columns', () => {
+  const busy = { slots: 256, used: 256, speed: { circuit_id: 'c', ms_per_proof: 123_456.7 } };
+  const text = textOf([
+    worker(`${'host'.repeat(20)}-1f2e3d`, { ...busy, quarantined: true }),
+    worker('b', { unschedulable_reason: 'reason '.repeat(30) }),
+  ]);
+  assert.deepEqual(
+    text.split('\n').filter((line) => line.length > 80),
+    [],
+  );
+  assert.match(text, /-1f2e3d +quarantined +256\/256 +12000 +123457$/m);
+});
+
+test('without a leader, a warning comes first and the queue is unknown', () => {
+  const text = textOf([worker('a')], { is_stale: true });
+  assert.match(text, /^Warning: no leader/);
+  assert.match(text, /^Queue +unknown$/m);
+  assert.doesNotMatch(text, /Capacity/);
+});
