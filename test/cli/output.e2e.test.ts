@@ -1,6 +1,8 @@
 /** Tests the output of commands that fail early or need no network. */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
@@ -9,13 +11,19 @@ import { zkraft } from '../support/cli.ts';
 const dir = mkdtempSync(join(tmpdir(), 'zkraft-output-'));
 after(() => rmSync(dir, { recursive: true, force: true }));
 
-test('a service that writes to a pipe reports its failure as a JSON log line, unless the format is console', async () => {
-  const args = ['worker', '--data-dir', dir, '--join', 'not-a-token'];
+test('a service writes only JSON to a pipe, including its failure, unless the format is console', async (t) => {
+  const occupant = createServer().listen(0, '127.0.0.1');
+  t.after(() => occupant.close());
+  await once(occupant, 'listening');
+  const { port } = occupant.address() as AddressInfo;
+  const args = ['worker', '--data-dir', dir, '--worker-concurrency', '1', '--metrics-port', String(port)];
   const piped = await zkraft(args);
-  const last = JSON.parse((piped.stdout + piped.stderr).trimEnd().split('\n').at(-1) ?? '');
-  assert.deepEqual([piped.code, last.level], [2, 'fatal']);
+  const lines = (piped.stdout + piped.stderr).trimEnd().split('\n');
+  const fatal = lines.map((line) => JSON.parse(line)).find(({ level }) => level === 'fatal');
   const readable = await zkraft([...args, '--logging-format', 'console']);
-  assert.equal(readable.stderr, `zkraft: ${last.msg} [${last.code}]\n`);
+  assert.ok(readable.stderr.endsWith(`zkraft: ${fatal.msg} [${fatal.code}]\n`), readable.stderr);
+  assert.notEqual(piped.code, 0);
+  assert.equal(piped.code, readable.code);
 });
 
 test('setup --circom finds included files in each directory of -l', async () => {

@@ -21,7 +21,7 @@ const MENTION =
 const INTRODUCTION = /(\$ |npx |npm run -s |\b(?:[Rr]un|[Ss]ee|[Uu]se|then|as in):? )$/;
 /** Words with which a sentence continues after a command. */
 const PROSE =
-  /^(and|or|as|must|needs|to|with|without|for|in|on|if|is|are|has|that|which|when|commands?|instead|first|again)$/;
+  /^(and|or|as|must|needs|to|with|without|for|in|on|if|is|are|has|that|which|when|commands?|processes|instead|first|again)$/;
 
 /** Returns the arguments of each command that `text` mentions. */
 function commandsIn(text: string, commands: readonly string[]): string[][] {
