@@ -8,6 +8,7 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
+import { type CompletedTask, createClient, type VerificationKey, ZkraftError } from '../src/client/index.ts';
 import { PACKAGE_ROOT } from '../src/common/index.ts';
 import { ensurePostgres } from './setup/postgres.ts';
 
@@ -67,65 +68,50 @@ function startNetwork(): { gatewayUrl: Promise<string>; stop(): Promise<void> } 
 }
 
 async function demonstrate(gatewayUrl: string): Promise<void> {
-  const request = async (path: string, expectedStatus: number, body?: object, method = body ? 'POST' : 'GET') => {
-    const response = await fetch(`${gatewayUrl}/api/v1${path}`, {
-      signal: AbortSignal.timeout(60_000),
-      method,
-      ...(body && { headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) }),
-    });
-    const text = await response.text();
-    assert.equal(response.status, expectedStatus, `${path} returned ${response.status}: ${text}`);
-    return JSON.parse(text);
-  };
+  const client = createClient({ url: gatewayUrl });
   const { groth16 } = await import('snarkjs');
   const leaves: string[] = JSON.parse(readFileSync(join(PACKAGE_ROOT, 'examples/leaves.json'), 'utf8'));
 
-  console.log(`\n1. Storing examples/leaves.json as a tree at ${gatewayUrl}, and submitting tasks`);
-  const { tree_id } = await request('/trees', 201, { depth: 16 });
-  const tree = await request(`/trees/${tree_id}/leaves`, 200, { leaves });
-  console.log(`   tree ${tree_id}: ${tree.size} leaves, version ${tree.version}, root ${tree.root.slice(0, 12)}...`);
-  const submissions = [
-    ...[0, 5, leaves.length - 1].map((leaf_index) => ({ tree_id, leaf_index })),
+  console.log(`\n1. Storing examples/leaves.json as a tree at ${gatewayUrl}`);
+  const { tree_id } = await client.createTree({ depth: 16 });
+  const tree = await client.appendLeaves(tree_id, leaves);
+  console.log(`   tree ${tree_id}: ${tree.size} leaves, version ${tree.version}, root ${tree.root?.slice(0, 12)}...`);
+  const changed = await client.appendLeaves(tree_id, ['42']);
+  console.log(`   An append created version ${changed.version}. Tasks can still use version ${tree.version}.`);
+
+  console.log('\n2. Submitting tasks and waiting for their proofs');
+  const requests = [
+    ...[0, 5, leaves.length - 1].map((leaf_index) => ({ tree_id, version: tree.version, leaf_index })),
     ...[1, 7].map((leaf_index) => ({ leaves, leaf_index, depth: 8 })),
   ];
   const submittedMs = performance.now();
-  const tasks = [];
-  for (const [i, submission] of submissions.entries()) {
-    const task = await request('/tasks/merkle', 202, { ...submission, external_hash: String(i), fresh: true });
-    tasks.push(task);
-    const source = 'tree_id' in submission ? 'the stored tree' : 'a tree in the request';
-    console.log(`   ${task.task_id}  leaf ${submission.leaf_index} of ${source}: ${task.status}`);
-  }
-  const changed = await request(`/trees/${tree_id}/leaves`, 200, { leaves: ['42'] });
-  console.log(`   An append created version ${changed.version}. The tasks stay pinned to version ${tree.version}.`);
-
-  console.log('\n2. Waiting for the proofs');
-  for (const task of tasks) {
-    do {
-      assert.ok(performance.now() - submittedMs < PROOF_TIMEOUT_MS, `timed out waiting for task ${task.task_id}`);
-      Object.assign(task, await request(`/tasks/${task.task_id}?wait=20s`, 200));
-    } while (!['completed', 'failed', 'cancelled'].includes(task.status));
-    assert.equal(task.status, 'completed', `task ${task.task_id} ${task.status}: ${task.error}`);
-    console.log(`   ${task.task_id}  proved by ${task.worker_id}, attempt ${task.attempt}`);
-  }
+  const tasks = await Promise.all(
+    requests.map(async (request, i) => {
+      const options = { timeoutMs: PROOF_TIMEOUT_MS };
+      const task = await client.prove({ ...request, external_hash: String(i), fresh: true }, options);
+      const source = 'tree_id' in request ? 'the stored tree' : 'a tree in the request';
+      console.log(`   ${task.task_id}  leaf ${request.leaf_index} of ${source}: proved by ${task.worker_id}`);
+      return task;
+    }),
+  );
   const provingTime = secondsSince(submittedMs);
 
   console.log("\n3. Verifying the proofs with snarkjs and the gateway's verification keys");
-  const keys = new Map();
+  const keys = new Map<string, VerificationKey>();
   for (const [i, { task_id, circuit_id, merkle_root, version, proof, public_signals }] of tasks.entries()) {
-    if (!keys.has(circuit_id)) keys.set(circuit_id, await request(`/circuits/${circuit_id}/verification-key`, 200));
+    if (!keys.has(circuit_id)) keys.set(circuit_id, await client.verificationKey(circuit_id));
     assert.ok(await groth16.verify(keys.get(circuit_id), public_signals, proof), `task ${task_id}: invalid proof`);
     const expected = [version === undefined ? merkle_root : tree.root, String(i)];
     assert.deepEqual(public_signals, expected, `task ${task_id}: the proof is for a different root or external hash`);
-    console.log(`   ${task_id}  ${circuit_id}, root ${merkle_root.slice(0, 12)}...: VERIFIED`);
+    console.log(`   ${task_id}  ${circuit_id}, root ${merkle_root?.slice(0, 12)}...: VERIFIED`);
   }
 
   console.log('\n4. Verifying altered proofs');
-  const [{ circuit_id, proof, public_signals }, other] = tasks;
+  const [{ circuit_id, proof, public_signals }, other] = tasks as [CompletedTask, CompletedTask];
   for (const [description, signals, altered] of [
-    ['a valid proof with a different root', public_signals.with(0, `${BigInt(public_signals[0]) + 1n}`), proof],
+    ['a valid proof with a different root', public_signals.with(0, `${BigInt(public_signals[0] ?? 0) + 1n}`), proof],
     ['a proof assembled from two valid proofs', public_signals, { ...proof, pi_a: other.proof.pi_a }],
-  ]) {
+  ] as const) {
     assert.equal(await groth16.verify(keys.get(circuit_id), signals, altered), false, `${description} was accepted`);
     console.log(`   ${description}: REJECTED`);
   }
@@ -135,16 +121,18 @@ async function demonstrate(gatewayUrl: string): Promise<void> {
     ['leaf index out of range', { tree_id, leaf_index: changed.size }],
     ['a zero leaf', { leaves: ['1', '0'], leaf_index: 1 }],
   ] as const) {
-    const { code, error } = await request('/tasks/merkle', 400, body);
-    console.log(`   ${description}: 400 ${code}\n     "${error}"`);
+    const error = await client.submitMerkleTask(body).catch((thrown: unknown) => thrown);
+    assert.ok(error instanceof ZkraftError && error.row.http === 400, `${description} was not rejected as invalid`);
+    console.log(`   ${description}: 400 ${error.code}\n     "${error.message}"`);
   }
   // The database persists between runs. A new `external_hash` ensures that the first request below is not treated as a
   // duplicate of a task from an earlier run.
   const repeated = { leaves, leaf_index: 2, depth: 8, external_hash: String(Date.now()) };
-  const original = await request('/tasks/merkle', 202, repeated);
-  assert.equal((await request('/tasks/merkle', 200, repeated)).task_id, original.task_id);
+  const original = await client.submitMerkleTask(repeated);
+  const again = await client.submitMerkleTask(repeated);
+  assert.deepEqual([original.created, again.created, again.task_id], [true, false, original.task_id]);
   console.log('   a repeated request: 200 with the ID of the existing task');
-  await request(`/trees/${tree_id}`, 200, undefined, 'DELETE');
+  await client.deleteTree(tree_id);
 
   console.log(`
 Summary

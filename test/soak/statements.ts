@@ -83,7 +83,10 @@ export function nthTask(statements: Statements, n: number, priority: number): Ne
   const content = merkleTask(statement.tree.path(leafIndex), EXTERNAL_HASH);
   return {
     owner: `owner-${Math.floor(n / (LEAVES_PER_TREE * all.length))}`,
-    contentHash: contentHash({ circuit: { circuitId, digest: circuitDigest }, content }),
+    contentHash: contentHash({
+      circuit: { circuitId, digest: circuitDigest },
+      content: { kind: 'task', task: content },
+    }),
     circuitId,
     circuitDigest,
     ...content,

@@ -8,15 +8,7 @@
 
 import { LRUCache } from 'lru-cache';
 import type { MerkleBody } from '../../api/submissions.ts';
-import {
-  type ErrorCode,
-  invariant,
-  packElements,
-  parseElement,
-  sha256,
-  sha256Hex,
-  ZkraftError,
-} from '../../common/index.ts';
+import { type ErrorCode, packElements, parseElement, sha256, sha256Hex, ZkraftError } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import { checkProvableShape, depthFor, MerkleTree, pathFromJson, type TreeHasher } from '../../prover/index.ts';
@@ -24,7 +16,7 @@ import type { MerklePath } from '../../prover/types.ts';
 import type { TreeReference, TreeStore } from '../../store/index.ts';
 import { merkleTask } from '../../tasks/index.ts';
 import type { Circuits } from '../circuits/cache.ts';
-import type { TaskRequest } from './submission.ts';
+import { contentOf, type TaskRequest } from './submission.ts';
 
 /** Errors that are specific to Merkle requests. */
 export const MERKLE_ERRORS: readonly ErrorCode[] = [
@@ -92,9 +84,7 @@ export class MerkleRequests {
             'selects a leaf that is zero, which marks a removed or empty position and cannot be proved; select another leaf',
           );
         });
-        const [first] = items;
-        invariant(first !== undefined, 'a request must select at least one leaf');
-        return { ...found, group: first.payload.root, content: isBatch ? { items } : first };
+        return { ...found, group: String((paths[0] as MerklePath).root), content: contentOf(items, isBatch) };
       },
     };
   }

@@ -8,14 +8,14 @@ import { createHash } from 'node:crypto';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { ProveBody } from '../../api/submissions.ts';
 import type { JsonLimits } from '../../common/http/index.ts';
-import { type ErrorCode, invariant, parseElement, ZkraftError } from '../../common/index.ts';
+import { type ErrorCode, parseElement, ZkraftError } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
 import { PUBLIC_SIGNALS_MAX } from '../../prover/artifacts/types.ts';
 import { merkleCircuitDepth, transitionCircuit } from '../../prover/index.ts';
 import type { CircuitInput } from '../../prover/types.ts';
 import { circuitTask, type ExpectedSignals, encodeSignals } from '../../tasks/index.ts';
 import type { Circuits } from '../circuits/cache.ts';
-import type { TaskRequest } from './submission.ts';
+import { contentOf, type TaskRequest } from './submission.ts';
 
 /** Errors that are specific to requests for registered circuits. */
 export const PROVE_ERRORS: readonly ErrorCode[] = ['invalid_input', 'public_signals_mismatch'];
@@ -81,10 +81,8 @@ export async function parseProveRequest(body: ProveBody, owner: string, deps: Pr
       const items = await mapItems(parsed, isBatch, ({ signals, expected }) =>
         circuitTask(manifest, signals, expected),
       );
-      const [first] = items;
-      invariant(first !== undefined, 'a request must have at least one input');
       // The group is constant, because all tasks with the same owner and circuit can share proving work.
-      return { circuit, group: '', content: isBatch ? { items } : first };
+      return { circuit, group: '', content: contentOf(items, isBatch) };
     },
   };
 }

@@ -1,13 +1,12 @@
 /** Stores a submission of any task kind, applying idempotency keys, deduplication and the pending task limit. */
 import { createHash } from 'node:crypto';
-import { ZkraftError } from '../../common/index.ts';
+import { invariant, ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import type {
   BatchRow,
   BatchStore,
   NewBatch,
   NewBatchItem,
-  NewTask,
   Submission,
   SubmittedTask,
   TaskStore,
@@ -19,18 +18,30 @@ import type { Backlog } from './backlog.ts';
 export interface TaskRequest {
   /** Hash of the request. The hash must not depend on stored data, so that a retry always has the same hash. */
   readonly hash: Uint8Array;
-  /** Reads the stored data that the request refers to, such as a circuit and a tree. */
+  /**
+   * Reads the stored data that the request refers to, such as a circuit and a tree. This is a separate step, because a
+   * retry must find its original task by `hash` even if that data is gone.
+   */
   resolve(): Promise<ResolvedRequest>;
 }
 
 export interface ResolvedRequest extends Pick<Submission, 'group' | 'tree'> {
   readonly circuit: Pick<PinnedCircuit, 'circuitId' | 'digest'>;
-  /** One task, the items of a batch, or a transition chain. */
-  readonly content: TaskContent<TaskPayload> | Pick<NewBatch, 'items'> | ChainOutline;
+  readonly content: SingleContent | BatchContent | ChainOutline;
+}
+
+interface SingleContent {
+  readonly kind: 'task';
+  readonly task: TaskContent<TaskPayload>;
+}
+
+interface BatchContent extends Pick<NewBatch, 'items'> {
+  readonly kind: 'batch';
 }
 
 /** A transition chain whose links are not yet computed. Planning is expensive, so it follows the quota check. */
 export interface ChainOutline {
+  readonly kind: 'chain';
   readonly fromVersion: number;
   /** The circuit version of each link. */
   readonly circuitDigests: readonly string[];
@@ -45,49 +56,80 @@ export interface SubmissionDependencies {
   readonly backlog: Backlog;
 }
 
+interface Accepted {
+  readonly row: SubmittedTask | BatchRow;
+  readonly created: boolean;
+}
+
+/** Returns the content of a request for the given proofs. A list is a batch even if its length is 1. */
+export function contentOf(items: TaskContent<TaskPayload>[], isBatch: boolean): SingleContent | BatchContent {
+  const [task] = items;
+  invariant(task !== undefined, 'a request must have at least one proof');
+  return isBatch ? { kind: 'batch', items } : { kind: 'task', task };
+}
+
 /** Creates the requested task or batch. For a retried or duplicate request, returns the existing task or batch. */
 export async function submit(
   request: TaskRequest,
   options: SubmitOptions,
   deps: SubmissionDependencies,
-): Promise<{ row: SubmittedTask | BatchRow; created: boolean }> {
+): Promise<Accepted> {
   const { tasks, batches, backlog } = deps;
-  let requested: NewTask | NewBatch | undefined;
-  try {
-    const resolved = await request.resolve();
-    const { content } = resolved;
-    const submission = { ...submissionOf(resolved, options), requestHash: request.hash };
-    if ('plan' in content) {
-      // The search for a duplicate, below, does not use the items.
-      requested = { ...submission, items: [] };
-      requested = await admitChain(submission, content, backlog);
-    } else {
-      requested = { ...submission, ...content };
-      await backlog.admit(options.owner, 'items' in content ? content.items.length : 1);
-    }
-  } catch (error) {
+
+  /**
+   * Handles an error that prevents a new task, such as a deleted tree or the limit on pending tasks. The client may have
+   * missed an earlier response, so a matching task or batch is returned in place of the error.
+   */
+  async function existingOrThrow(
+    error: unknown,
+    findSame?: () => Promise<Accepted['row'] | undefined>,
+  ): Promise<Accepted> {
     if (ZkraftError.from(error).code === 'database_unavailable') throw error;
-    // The client may have missed an earlier response. If a matching task or batch exists, return it even though a new
-    // task cannot be created, for example because the tree was deleted or the owner has reached the limit on pending
-    // tasks.
-    const row =
-      (await findOriginal(request, options, deps)) ??
-      (requested && (await ('items' in requested ? batches.findSameBatch(requested) : tasks.findSameTask(requested))));
+    const row = (await findOriginal(request, options, deps)) ?? (await findSame?.());
     if (row === undefined) throw error;
     return { row, created: false };
   }
-  if ('items' in requested) {
-    const { batch, created } = await batches.insertBatch(requested);
-    return { row: batch, created };
+
+  let resolved: ResolvedRequest;
+  try {
+    resolved = await request.resolve();
+  } catch (error) {
+    return await existingOrThrow(error);
   }
-  const { task, created } = await tasks.insert(requested);
-  return { row: task, created };
+  const { content } = resolved;
+  const submission = { ...submissionOf(resolved, options), requestHash: request.hash };
+
+  if (content.kind === 'task') {
+    const newTask = { ...submission, ...content.task };
+    try {
+      await backlog.admit(options.owner, 1);
+    } catch (error) {
+      return await existingOrThrow(error, () => tasks.findSameTask(newTask));
+    }
+    const { task, created } = await tasks.insert(newTask);
+    return { row: task, created };
+  }
+
+  let newBatch: NewBatch;
+  try {
+    newBatch = await admitBatch(submission, content, backlog);
+  } catch (error) {
+    // The search for a duplicate does not use the items.
+    return await existingOrThrow(error, () => batches.findSameBatch({ ...submission, items: [] }));
+  }
+  const { batch, created } = await batches.insertBatch(newBatch);
+  return { row: batch, created };
 }
 
-/** Admits the links of a chain against the owner's quota, and then plans them. */
-export async function admitChain(submission: Submission, chain: ChainOutline, backlog: Backlog): Promise<NewBatch> {
-  await backlog.admit(submission.owner, chain.circuitDigests.length);
-  return { ...submission, fromVersion: chain.fromVersion, items: await chain.plan() };
+/** Admits the items of a batch against the owner's quota. Only then does it plan the links of a chain. */
+export async function admitBatch(
+  submission: Submission,
+  content: BatchContent | ChainOutline,
+  backlog: Backlog,
+): Promise<NewBatch> {
+  await backlog.admit(submission.owner, (content.kind === 'batch' ? content.items : content.circuitDigests).length);
+  if (content.kind === 'batch') return { ...submission, items: content.items };
+  return { ...submission, fromVersion: content.fromVersion, items: await content.plan() };
 }
 
 /** Returns the fields that the store needs in addition to the request's content. */
@@ -115,8 +157,9 @@ async function findOriginal(
 export function contentHash({ circuit, tree, content }: Omit<ResolvedRequest, 'group'>): Uint8Array {
   const hash = createHash('sha256').update(JSON.stringify([circuit.digest, tree?.id, tree?.version]));
   // Tree versions are immutable, so the range and the circuits determine the links of a chain.
-  if ('plan' in content) return hash.update(JSON.stringify([content.fromVersion, content.circuitDigests])).digest();
-  for (const { payload, input } of 'items' in content ? content.items : [content]) {
+  if (content.kind === 'chain')
+    return hash.update(JSON.stringify([content.fromVersion, content.circuitDigests])).digest();
+  for (const { payload, input } of content.kind === 'batch' ? content.items : [content.task]) {
     hash.update(JSON.stringify([payload, input.length])).update(input);
   }
   return hash.digest();

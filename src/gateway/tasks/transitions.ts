@@ -30,7 +30,7 @@ import type { Circuits } from '../circuits/cache.ts';
 import type { GatewayOptions } from '../options.ts';
 import { ChangeLimiter } from '../trees/uploads.ts';
 import type { Backlog } from './backlog.ts';
-import { admitChain, type ChainOutline, type ResolvedRequest, submissionOf, type TaskRequest } from './submission.ts';
+import { admitBatch, type ChainOutline, type ResolvedRequest, submissionOf, type TaskRequest } from './submission.ts';
 
 /** Maximum number of appended leaves and updates in one chain. The limit equals the default append of an import. */
 const CHAIN_LEAVES_MAX = 2 ** 16;
@@ -145,7 +145,7 @@ export class Transitions {
   async chainOfChange(history: TreeHistory, { owner, requestId, keyId }: TreeCaller): Promise<NewBatch> {
     const chain = await this.#outline(history, { toVersion: history.tree.version + 1, remedy: SMALLER_CHANGE });
     const options = { owner, requestId, ...(keyId !== undefined && { keyId }), priority: 0, fresh: false };
-    return await admitChain(submissionOf(chain, options), chain.content, this.#deps.backlog);
+    return await admitBatch(submissionOf(chain, options), chain.content, this.#deps.backlog);
   }
 
   /** Divides the changes into links and chooses their circuits, without hashing. */
@@ -180,7 +180,12 @@ export class Transitions {
       }
       return items;
     };
-    const content = { fromVersion: tree.version, circuitDigests: links.map((link) => link.digest), plan };
+    const content: ChainOutline = {
+      kind: 'chain',
+      fromVersion: tree.version,
+      circuitDigests: links.map((link) => link.digest),
+      plan,
+    };
     return { circuit: first, group: tree.id, tree: { id: tree.id, version: toVersion }, content };
   }
 
