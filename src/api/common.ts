@@ -132,8 +132,15 @@ export const successResponse = <T extends TProperties>(
   options: TObjectOptions = {},
 ) => Type.Object({ success: Type.Literal(true), ...properties, request_id: requestId }, { description, ...options });
 
+/** Builds the body that a `successResponse` describes. */
+export const successBody = <T extends object>(request: { readonly id: string }, fields: T) => ({
+  success: true as const,
+  ...fields,
+  request_id: request.id,
+});
+
 /** Builds the error response schemas of a route under /api/v1 that can also return `codes`. */
-export const apiErrorResponses = (...codes: ErrorCode[]) => errorResponses([...API_ERRORS, ...codes]);
+export const apiErrorResponses = (...codes: ErrorCode[]) => errorResponses([...new Set([...API_ERRORS, ...codes])]);
 
 /** Builds the response schemas for a list of error codes, grouped by HTTP status. */
 export function errorResponses(codes: readonly ErrorCode[]): Record<number, TObject> {

@@ -1,6 +1,6 @@
 /** Routes for the usage, weights and quotas of owners: /api/v1/usage and /api/v1/owners. */
 
-import { API_ERRORS, BODY_ERRORS, errorResponses, noQuery } from '../../api/common.ts';
+import { apiErrorResponses, BODY_ERRORS, noQuery, successBody } from '../../api/common.ts';
 import * as schemas from '../../api/owners.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { ZkraftError } from '../../common/index.ts';
@@ -27,7 +27,7 @@ export function addOwnerRoutes(api: HttpServer, deps: OwnerRouteDependencies): v
         querystring: schemas.usageQuery,
         response: {
           200: schemas.usageResponse,
-          ...errorResponses(API_ERRORS),
+          ...apiErrorResponses(),
         },
       },
     },
@@ -35,15 +35,13 @@ export function addOwnerRoutes(api: HttpServer, deps: OwnerRouteDependencies): v
       const period = periodOf(request.query);
       const usage = await owners.usage(request.owner, period);
       const days = await owners.dailyUsage(request.owner, period);
-      return {
-        success: true as const,
+      return successBody(request, {
         ...period,
         ...usageJson(usage),
         pending_proofs_max: usage.pendingProofsMax ?? deps['server.pending_tasks_max'],
         daily_proofs_max: usage.dailyProofsMax ?? (deps['server.daily_proofs_max'] || null),
         days: days.map((totals) => ({ day: totals.day, ...totalsJson(totals) })),
-        request_id: request.id,
-      };
+      });
     },
   );
 
@@ -60,7 +58,7 @@ export function addOwnerRoutes(api: HttpServer, deps: OwnerRouteDependencies): v
         querystring: schemas.listQuery,
         response: {
           200: schemas.listResponse,
-          ...errorResponses(API_ERRORS),
+          ...apiErrorResponses(),
         },
       },
     },
@@ -69,13 +67,7 @@ export function addOwnerRoutes(api: HttpServer, deps: OwnerRouteDependencies): v
       const pageSize = Number(request.query.limit ?? schemas.LIST_LIMIT_DEFAULT);
       const rows = await owners.list(period, request.query.cursor, pageSize);
       const last = rows[pageSize - 1];
-      return {
-        success: true as const,
-        ...period,
-        owners: rows.map(usageJson),
-        ...(last && { next_cursor: last.owner }),
-        request_id: request.id,
-      };
+      return successBody(request, { ...period, owners: rows.map(usageJson), ...(last && { next_cursor: last.owner }) });
     },
   );
 
@@ -95,7 +87,7 @@ export function addOwnerRoutes(api: HttpServer, deps: OwnerRouteDependencies): v
         body: schemas.updateBody,
         response: {
           200: schemas.updateResponse,
-          ...errorResponses([...API_ERRORS, ...BODY_ERRORS]),
+          ...apiErrorResponses(...BODY_ERRORS),
         },
       },
     },
@@ -105,7 +97,7 @@ export function addOwnerRoutes(api: HttpServer, deps: OwnerRouteDependencies): v
       const changes = { weight, pendingProofsMax, dailyProofsMax };
       const settings = await owners.update(owner, changes, { actor: request.owner, requestId: request.id });
       request.log.info({ owner, ...settingsJson(settings) }, 'owner settings changed');
-      return { success: true as const, owner, ...settingsJson(settings), request_id: request.id };
+      return successBody(request, { owner, ...settingsJson(settings) });
     },
   );
 }

@@ -1,7 +1,7 @@
 /** Routes for on-chain use: the Solidity verifier of a circuit and the calldata of a proof. */
 
 import { circuitParams, verifierResponse, versionQuery } from '../../api/circuits.ts';
-import { API_ERRORS, errorResponses, noQuery } from '../../api/common.ts';
+import { apiErrorResponses, noQuery, successBody } from '../../api/common.ts';
 import { calldataResponse, taskParams } from '../../api/tasks.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { formatCalldata, invariant, toCalldata, ZkraftError } from '../../common/index.ts';
@@ -29,7 +29,7 @@ export function addOnChainRoutes(
         querystring: versionQuery,
         response: {
           200: verifierResponse,
-          ...errorResponses([...API_ERRORS, 'circuit_not_found']),
+          ...apiErrorResponses('circuit_not_found'),
         },
       },
     },
@@ -55,7 +55,7 @@ export function addOnChainRoutes(
         querystring: noQuery,
         response: {
           200: calldataResponse,
-          ...errorResponses([...API_ERRORS, 'invalid_task_id', 'task_not_found', 'task_not_completed']),
+          ...apiErrorResponses('invalid_task_id', 'task_not_found', 'task_not_completed'),
         },
       },
     },
@@ -77,15 +77,13 @@ export function addOnChainRoutes(
       const { proof, public_signals: signals } = resultOf(task);
       invariant(proof && signals, 'a completed task must have a proof and public signals');
       const args = toCalldata(proof, signals);
-      return {
-        success: true as const,
+      return successBody(request, {
         task_id: id,
         circuit_id: task.circuitId,
         circuit_version: task.circuitDigest,
         arguments: args,
         calldata: formatCalldata(args),
-        request_id: request.id,
-      };
+      });
     },
   );
 }

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import * as schemas from '../../api/circuits.ts';
-import { API_ERRORS, BODY_ERRORS, errorResponses, noQuery } from '../../api/common.ts';
+import { apiErrorResponses, BODY_ERRORS, noQuery, successBody } from '../../api/common.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { type ErrorCode, parseDurationMs, ZkraftError } from '../../common/index.ts';
 import { reservingFamily } from '../../prover/index.ts';
@@ -26,7 +26,6 @@ const TIMEOUT_MS_MIN = 1_000;
 const POLL_MS = { min: 100, max: 2_000 };
 
 const REGISTER_ERRORS: readonly ErrorCode[] = [
-  ...API_ERRORS,
   ...BODY_ERRORS,
   'upload_not_found',
   'upload_incomplete',
@@ -51,8 +50,7 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
     const { id, circuitId, status, stage, progress, error, digest } = registration;
     // Invalidate the cache, because a client that sees `ready` expects its next task to use the new version.
     if (status === 'ready') circuits.invalidate(circuitId);
-    return {
-      success: true as const,
+    return successBody(request, {
       registration_id: id,
       circuit_id: circuitId,
       status,
@@ -60,8 +58,7 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
       progress,
       ...(digest !== undefined && { circuit_version: digest }),
       ...(error && { error: error.message, code: error.code }),
-      request_id: request.id,
-    };
+    });
   };
 
   const register = async (reply: FastifyReply, fieldPrefix: string, wanted: Omit<NewRegistration, 'by'>) => {
@@ -99,7 +96,7 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
         tags,
         querystring: noQuery,
         body: schemas.addBody,
-        response: { 202: schemas.registrationResponse, ...errorResponses(REGISTER_ERRORS) },
+        response: { 202: schemas.registrationResponse, ...apiErrorResponses(...REGISTER_ERRORS) },
       },
     },
     async (request, reply) => {
@@ -145,7 +142,7 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
         params: schemas.circuitParams,
         querystring: noQuery,
         body: schemas.keyBody,
-        response: { 202: schemas.registrationResponse, ...errorResponses([...REGISTER_ERRORS, 'circuit_not_found']) },
+        response: { 202: schemas.registrationResponse, ...apiErrorResponses(...REGISTER_ERRORS, 'circuit_not_found') },
       },
     },
     async (request, reply) => {
@@ -173,7 +170,7 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
     },
   );
 
-  const response = { 200: schemas.registrationResponse, ...errorResponses([...API_ERRORS, 'registration_not_found']) };
+  const response = { 200: schemas.registrationResponse, ...apiErrorResponses('registration_not_found') };
 
   api.get(
     '/registrations/:id',

@@ -4,7 +4,7 @@ import { Readable } from 'node:stream';
 import type { FastifyRequest } from 'fastify';
 import Type from 'typebox';
 import * as schemas from '../../api/circuits.ts';
-import { API_ERRORS, BODY_ERRORS, errorResponses, noQuery } from '../../api/common.ts';
+import { apiErrorResponses, BODY_ERRORS, noQuery, successBody } from '../../api/common.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { type ErrorCode, ZkraftError } from '../../common/index.ts';
 import { publicInputPositions } from '../../prover/index.ts';
@@ -17,7 +17,7 @@ export interface CircuitRouteDependencies {
 }
 
 const tags = ['circuits'];
-const errors = (...codes: ErrorCode[]) => errorResponses([...API_ERRORS, 'circuit_not_found', ...codes]);
+const errors = (...codes: ErrorCode[]) => apiErrorResponses('circuit_not_found', ...codes);
 export const REQUIRED_SCOPE = 'Requires the circuits scope, or the admin scope for a built-in circuit.';
 
 export function addCircuitRoutes(api: HttpServer, deps: CircuitRouteDependencies): void {
@@ -37,7 +37,7 @@ function addReadRoutes(api: HttpServer, deps: CircuitRouteDependencies): void {
         summary: 'List the built-in circuits and your registered circuits',
         tags,
         querystring: schemas.listQuery,
-        response: { 200: schemas.circuitsResponse, ...errorResponses(API_ERRORS) },
+        response: { 200: schemas.circuitsResponse, ...apiErrorResponses() },
       },
     },
     async (request) => {
@@ -46,12 +46,10 @@ function addReadRoutes(api: HttpServer, deps: CircuitRouteDependencies): void {
       const page = found.slice(0, limit);
       const versions = await store.listVersions(page);
       const last = page.at(-1);
-      return {
-        success: true as const,
+      return successBody(request, {
         circuits: page.map((circuit) => describeCircuit(circuit, versions)),
         ...(last && found.length > limit && { next_cursor: last.circuitId }),
-        request_id: request.id,
-      };
+      });
     },
   );
 
@@ -264,7 +262,7 @@ function addStatusRoutes(api: HttpServer, deps: CircuitRouteDependencies): void 
         // and undo any key rotation.
         throw new ZkraftError('circuit_in_use', 'a built-in circuit cannot be removed; suspend it instead');
       });
-      return { success: true as const, circuit_id: request.params.id, request_id: request.id };
+      return successBody(request, { circuit_id: request.params.id });
     },
   );
 }
@@ -288,7 +286,7 @@ async function circuitResponse(
 ) {
   const version = await circuits.get(request.owner, circuitId, digest);
   const circuit = describeCircuit(version, await artifacts.circuits.listVersions([version]));
-  return { success: true as const, circuit, request_id: request.id };
+  return successBody(request, { circuit });
 }
 
 const describeVersion = (version: VersionSummary) => ({

@@ -1,6 +1,6 @@
 /** Routes under /api/v1/uploads. Parts are streamed to the store, so any gateway can receive any part. */
 import type { IncomingMessage } from 'node:http';
-import { apiErrorResponses, BODY_ERRORS, noQuery, successResponse } from '../../api/common.ts';
+import { apiErrorResponses, BODY_ERRORS, noQuery, successBody, successResponse } from '../../api/common.ts';
 import * as schemas from '../../api/uploads.ts';
 import { extendReadTimeout, type HttpServer } from '../../common/http/index.ts';
 import { ZkraftError } from '../../common/index.ts';
@@ -38,13 +38,11 @@ export function addUploadRoutes(api: HttpServer, uploads: UploadStore, settings:
     },
     async (request) => {
       const upload = await uploads.start(request.owner, request.body, settings['server.storage_bytes_max']);
-      return {
-        success: true as const,
+      return successBody(request, {
         upload_id: upload.id,
         part_bytes: UPLOAD_PART_BYTES,
         missing_parts: upload.missingParts,
-        request_id: request.id,
-      };
+      });
     },
   );
 
@@ -98,7 +96,7 @@ export function addUploadRoutes(api: HttpServer, uploads: UploadStore, settings:
         } finally {
           running.delete(request);
         }
-        return { success: true as const, request_id: request.id };
+        return successBody(request, {});
       },
     );
   });
@@ -118,7 +116,7 @@ export function addUploadRoutes(api: HttpServer, uploads: UploadStore, settings:
     },
     async (request) => {
       await uploads.remove(request.owner, request.params.id);
-      return { success: true as const, request_id: request.id };
+      return successBody(request, {});
     },
   );
 }

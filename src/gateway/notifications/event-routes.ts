@@ -8,7 +8,7 @@
 import { PassThrough } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import type { FastifyRequest } from 'fastify';
-import { API_ERRORS, errorResponses } from '../../api/common.ts';
+import { apiErrorResponses } from '../../api/common.ts';
 import * as schemas from '../../api/events.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { ZkraftError } from '../../common/index.ts';
@@ -39,7 +39,7 @@ const schema = {
   querystring: schemas.streamQuery,
   response: {
     200: schemas.streamResponse,
-    ...errorResponses([...API_ERRORS, 'events_expired']),
+    ...apiErrorResponses('events_expired'),
   },
 };
 

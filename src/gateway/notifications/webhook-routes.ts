@@ -1,7 +1,14 @@
 /** Routes under /api/v1/webhooks: endpoints and their delivery logs. */
 import { randomBytes } from 'node:crypto';
 import type { FastifyRequest } from 'fastify';
-import { apiErrorResponses, BODY_ERRORS, ENCRYPTION_ERRORS, noQuery, successResponse } from '../../api/common.ts';
+import {
+  apiErrorResponses,
+  BODY_ERRORS,
+  ENCRYPTION_ERRORS,
+  noQuery,
+  successBody,
+  successResponse,
+} from '../../api/common.ts';
 import * as schemas from '../../api/webhooks.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { ZkraftError } from '../../common/index.ts';
@@ -38,7 +45,6 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
   const isAllowed = addressMatcher(options.allowedPrivateAddresses, 'webhooks.allowed_private_addresses');
   const describe = (row: WebhookRow) => ({ ...describeWebhook(row), ...warningFor(row.url, isAllowed) });
   const callerOf = (request: FastifyRequest) => ({ owner: request.owner, requestId: request.id });
-  const ok = <T>(request: FastifyRequest, body: T) => ({ success: true as const, ...body, request_id: request.id });
 
   api.post(
     '/webhooks',
@@ -80,7 +86,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
       );
       options.onCreated();
       reply.code(201).header('location', `/api/v1/webhooks/${webhook.id}`);
-      return ok(request, { ...describe(webhook), secret: webhook.secret });
+      return successBody(request, { ...describe(webhook), secret: webhook.secret });
     },
   );
 
@@ -96,7 +102,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
         },
       },
     },
-    async (request) => ok(request, { webhooks: (await webhooks.list(request.owner)).map(describe) }),
+    async (request) => successBody(request, { webhooks: (await webhooks.list(request.owner)).map(describe) }),
   );
 
   api.get(
@@ -112,7 +118,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
         },
       },
     },
-    async (request) => ok(request, describe(await webhooks.get(request.owner, request.params.id))),
+    async (request) => successBody(request, describe(await webhooks.get(request.owner, request.params.id))),
   );
 
   api.patch(
@@ -135,7 +141,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
     },
     async (request) => {
       const webhook = await webhooks.update(callerOf(request), request.params.id, parseSettings(request.body));
-      return ok(request, describe(webhook));
+      return successBody(request, describe(webhook));
     },
   );
 
@@ -151,7 +157,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
     },
     async (request) => {
       await webhooks.remove(callerOf(request), request.params.id);
-      return ok(request, {});
+      return successBody(request, {});
     },
   );
 
@@ -170,7 +176,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
     },
     async (request, reply) => {
       const delivery = await webhooks.test(request.owner, request.params.id);
-      return reply.code(202).send(ok(request, describeDelivery(delivery)));
+      return reply.code(202).send(successBody(request, describeDelivery(delivery)));
     },
   );
 
@@ -194,7 +200,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
       const query = { ...(status && { status }), before: cursor, limit: limit + 1 };
       const rows = await webhooks.deliveries(request.owner, request.params.id, query);
       const last = rows.length > limit ? rows[limit - 1] : undefined;
-      return ok(request, {
+      return successBody(request, {
         deliveries: rows.slice(0, limit).map(describeDelivery),
         ...(last && { next_cursor: last.id }),
       });
@@ -220,7 +226,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
     },
     async (request, reply) => {
       const delivery = await webhooks.retry(request.owner, request.params.id, request.params.delivery);
-      return reply.code(202).send(ok(request, describeDelivery(delivery)));
+      return reply.code(202).send(successBody(request, describeDelivery(delivery)));
     },
   );
 }

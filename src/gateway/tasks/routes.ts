@@ -1,7 +1,7 @@
 /** Routes under /api/v1/tasks: submit, status, batch results, list, cancel, resubmit and delete. */
 
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import { API_ERRORS, CIRCUIT_TASK_ERRORS, ENCRYPTION_ERRORS, errorResponses, noQuery } from '../../api/common.ts';
+import { apiErrorResponses, CIRCUIT_TASK_ERRORS, ENCRYPTION_ERRORS, noQuery, successBody } from '../../api/common.ts';
 import { merkleBody, proveBody, transitionBody } from '../../api/submissions.ts';
 import * as schemas from '../../api/tasks.ts';
 import { errorResponse, type HttpServer } from '../../common/http/index.ts';
@@ -96,7 +96,7 @@ function addMerkleRoute(api: HttpServer, deps: TaskRouteDependencies): void {
         body: merkleBody(deps.leavesMax, deps['zkp.merkle_tree_depth']),
         response: {
           ...SUBMIT_RESPONSES,
-          ...errorResponses([...API_ERRORS, ...SUBMIT_ERRORS, ...MERKLE_ERRORS]),
+          ...apiErrorResponses(...SUBMIT_ERRORS, ...MERKLE_ERRORS),
         },
       },
       ...submitHooks(deps),
@@ -125,7 +125,7 @@ function addProveRoute(api: HttpServer, deps: TaskRouteDependencies): void {
         body: proveBody,
         response: {
           ...SUBMIT_RESPONSES,
-          ...errorResponses([...API_ERRORS, ...SUBMIT_ERRORS, ...PROVE_ERRORS]),
+          ...apiErrorResponses(...SUBMIT_ERRORS, ...PROVE_ERRORS),
         },
       },
       ...submitHooks(deps),
@@ -154,7 +154,7 @@ function addTransitionRoute(api: HttpServer, deps: TaskRouteDependencies): void 
         body: transitionBody,
         response: {
           ...SUBMIT_RESPONSES,
-          ...errorResponses([...API_ERRORS, ...SUBMIT_ERRORS, ...TRANSITION_ERRORS]),
+          ...apiErrorResponses(...SUBMIT_ERRORS, ...TRANSITION_ERRORS),
         },
       },
       ...submitHooks(deps),
@@ -195,14 +195,12 @@ async function accept(
   request.log.info('size' in row ? { ...fields, items: row.size } : fields, 'task submitted');
   reply.header('x-cache', created ? 'MISS' : 'HIT').header('location', `/api/v1/tasks/${row.id}`);
   reply.code(created ? 202 : 200);
-  return {
-    success: true as const,
+  return successBody(request, {
     task_id: row.id,
     status: row.status,
     message: messageFor(row, created),
     ...treeOf(row),
-    request_id: request.id,
-  };
+  });
 }
 
 function addStatusRoute(api: HttpServer, deps: TaskRouteDependencies): void {
@@ -220,7 +218,7 @@ function addStatusRoute(api: HttpServer, deps: TaskRouteDependencies): void {
         querystring: schemas.waitQuery,
         response: {
           200: schemas.taskResponse,
-          ...errorResponses([...API_ERRORS, 'invalid_task_id', 'task_not_found']),
+          ...apiErrorResponses('invalid_task_id', 'task_not_found'),
         },
       },
     },
@@ -308,7 +306,7 @@ function addResultsRoute(api: HttpServer, deps: TaskRouteDependencies): void {
         querystring: schemas.resultsQuery,
         response: {
           200: schemas.resultsResponse,
-          ...errorResponses([...API_ERRORS, 'invalid_task_id', 'task_not_found']),
+          ...apiErrorResponses('invalid_task_id', 'task_not_found'),
         },
       },
     },
@@ -333,14 +331,12 @@ function addResultsRoute(api: HttpServer, deps: TaskRouteDependencies): void {
         return leaves <= RESULTS_LEAVES_MAX;
       });
       const lastPosition = after + items.length;
-      return {
-        success: true as const,
+      return successBody(request, {
         task_id: id,
         size: page.size,
         results: items.map(describeBatchItem),
         ...(lastPosition >= page.size - 1 ? {} : { next_after: lastPosition }),
-        request_id: request.id,
-      };
+      });
     },
   );
 }
@@ -387,7 +383,7 @@ function addListRoute(api: HttpServer, tasks: TaskStore): void {
         querystring: schemas.listQuery,
         response: {
           200: schemas.tasksResponse,
-          ...errorResponses(API_ERRORS),
+          ...apiErrorResponses(),
         },
       },
     },
@@ -401,12 +397,10 @@ function addListRoute(api: HttpServer, tasks: TaskStore): void {
         ...(cursor === undefined ? {} : { after: readCursor(cursor) }),
       });
       const last = rows.at(-1);
-      return {
-        success: true as const,
+      return successBody(request, {
         tasks: rows.map(summarize),
         ...(last && rows.length === limit ? { next_cursor: writeCursor(last) } : {}),
-        request_id: request.id,
-      };
+      });
     },
   );
 }
@@ -441,7 +435,7 @@ export function summarize(row: TaskSummary): schemas.TaskSummaryJson {
   };
 }
 
-const CONTROL_ERRORS: readonly ErrorCode[] = [...API_ERRORS, 'invalid_task_id', 'task_not_found'];
+const CONTROL_ERRORS: readonly ErrorCode[] = ['invalid_task_id', 'task_not_found'];
 
 /** Adds `POST /tasks/{id}/cancel` and `POST /tasks/{id}/resubmit`. */
 function addControlRoutes(api: HttpServer, { tasks, batches, backlog, circuits }: TaskRouteDependencies): void {
@@ -467,7 +461,7 @@ function addControlRoutes(api: HttpServer, { tasks, batches, backlog, circuits }
         response: {
           202: { ...schemas.controlResponse, description: 'The cancellation was recorded.' },
           200: { ...schemas.controlResponse, description: 'Cancellation had already been requested.' },
-          ...errorResponses(CONTROL_ERRORS),
+          ...apiErrorResponses(...CONTROL_ERRORS),
           409: schemas.statusConflictResponse('task_ended'),
         },
       },
@@ -487,13 +481,13 @@ function addControlRoutes(api: HttpServer, { tasks, batches, backlog, circuits }
         { task_id: task.id, owner: task.owner, created: outcome === 'requested' },
         'cancellation requested',
       );
-      return reply.code(outcome === 'requested' ? 202 : 200).send({
-        success: true as const,
-        task_id: task.id,
-        status: task.status,
-        message: outcome === 'requested' ? 'the task is being cancelled' : 'the task is already being cancelled',
-        request_id: request.id,
-      });
+      return reply.code(outcome === 'requested' ? 202 : 200).send(
+        successBody(request, {
+          task_id: task.id,
+          status: task.status,
+          message: outcome === 'requested' ? 'the task is being cancelled' : 'the task is already being cancelled',
+        }),
+      );
     },
   );
 
@@ -519,7 +513,7 @@ function addControlRoutes(api: HttpServer, { tasks, batches, backlog, circuits }
             description:
               'An existing task is returned, because the original was already resubmitted or an identical task exists. The X-Cache header is HIT.',
           },
-          ...errorResponses([
+          ...apiErrorResponses(
             ...CONTROL_ERRORS,
             ...ENCRYPTION_ERRORS,
             'circuit_not_found',
@@ -528,7 +522,7 @@ function addControlRoutes(api: HttpServer, { tasks, batches, backlog, circuits }
             'backlog_full',
             'proof_quota_exceeded',
             'cancellation_pending',
-          ]),
+          ),
           409: schemas.statusConflictResponse('task_not_failed', ['circuit_suspended', 'single_party_key']),
         },
       },
@@ -555,16 +549,16 @@ function addControlRoutes(api: HttpServer, { tasks, batches, backlog, circuits }
       const created = outcome === 'created';
       request.log.info({ task_id: task.id, resubmitted_from: id, created, owner: task.owner }, 'task resubmitted');
       reply.header('x-cache', created ? 'MISS' : 'HIT').header('location', `/api/v1/tasks/${task.id}`);
-      return reply.code(created ? 202 : 200).send({
-        success: true as const,
-        task_id: task.id,
-        status: task.status,
-        message: created
-          ? 'a new task is queued'
-          : `the task was already resubmitted or an identical task exists; the existing task is ${task.status}`,
-        resubmitted_from: id,
-        request_id: request.id,
-      });
+      return reply.code(created ? 202 : 200).send(
+        successBody(request, {
+          task_id: task.id,
+          status: task.status,
+          message: created
+            ? 'a new task is queued'
+            : `the task was already resubmitted or an identical task exists; the existing task is ${task.status}`,
+          resubmitted_from: id,
+        }),
+      );
     },
   );
 }
@@ -585,7 +579,7 @@ function addDeleteRoute(api: HttpServer, { tasks, batches }: TaskRouteDependenci
         querystring: noQuery,
         response: {
           200: schemas.deleteResponse,
-          ...errorResponses(CONTROL_ERRORS),
+          ...apiErrorResponses(...CONTROL_ERRORS),
           409: schemas.statusConflictResponse('task_not_finished'),
         },
       },
@@ -606,7 +600,7 @@ function addDeleteRoute(api: HttpServer, { tasks, batches }: TaskRouteDependenci
       }
       if (!(await tasks.deleteFinished(owner, id, request.id, request.keyId))) throw notFound();
       request.log.info({ task_id: id, owner }, 'task deleted');
-      return reply.send({ success: true as const, task_id: id, request_id: request.id });
+      return reply.send(successBody(request, { task_id: id }));
     },
   );
 }

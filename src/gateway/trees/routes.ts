@@ -3,12 +3,12 @@ import { Readable } from 'node:stream';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { Static } from 'typebox';
 import {
-  API_ERRORS,
+  apiErrorResponses,
   BODY_ERRORS,
   CIRCUIT_TASK_ERRORS,
   ENCRYPTION_ERRORS,
-  errorResponses,
   noQuery,
+  successBody,
 } from '../../api/common.ts';
 import * as schemas from '../../api/trees.ts';
 import { extendReadTimeout, type HttpServer } from '../../common/http/index.ts';
@@ -71,8 +71,7 @@ const CHANGE_ERRORS: readonly ErrorCode[] = [
 ];
 const VERSION_ERRORS: readonly ErrorCode[] = ['tree_not_found', 'tree_version_not_found'];
 
-const errors = (...codes: ErrorCode[]) =>
-  errorResponses([...new Set<ErrorCode>([...API_ERRORS, ...ENCRYPTION_ERRORS, ...codes])]);
+const errors = (...codes: ErrorCode[]) => apiErrorResponses(...ENCRYPTION_ERRORS, ...codes);
 
 export function addTreeRoutes(api: HttpServer, deps: TreeRouteDependencies): void {
   addWriteRoutes(api, deps);
@@ -120,7 +119,7 @@ function addWriteRoutes(
         );
       }
       reply.header('x-cache', created ? 'MISS' : 'HIT');
-      return envelope(request, describeTree(request, tree));
+      return successBody(request, describeTree(request, tree));
     });
 
   api.post(
@@ -164,7 +163,7 @@ function addWriteRoutes(
       const { tree, created } = await trees.create(callerOf(request), settings, treeLimits, hasher);
       if (created) request.log.info({ tree_id: tree.id, owner: request.owner }, 'tree created');
       reply.header('x-cache', created ? 'MISS' : 'HIT').header('location', `/api/v1/trees/${tree.id}`);
-      return reply.code(created ? 201 : 200).send(envelope(request, describeTree(request, tree)));
+      return reply.code(created ? 201 : 200).send(successBody(request, describeTree(request, tree)));
     },
   );
 
@@ -193,7 +192,7 @@ function addWriteRoutes(
         const { circuit_versions: circuitVersions } = request.body;
         await transitions.checkSettings({ ...tree, circuitVersions });
         const changed = await trees.setCircuitVersions(callerOf(request), tree.id, circuitVersions);
-        return envelope(request, describeTree(request, changed));
+        return successBody(request, describeTree(request, changed));
       }),
   );
 
@@ -287,7 +286,7 @@ function addWriteRoutes(
         const id = await trees.idOf(request.owner, request.params.id);
         await trees.delete(callerOf(request), id);
         request.log.info({ tree_id: id, owner: request.owner }, 'tree deleted');
-        return envelope(request, { tree_id: id });
+        return successBody(request, { tree_id: id });
       }),
   );
 }
@@ -310,7 +309,7 @@ function addMetadataRoutes(api: HttpServer, { trees }: TreeRouteDependencies): v
       const { cursor } = request.query;
       const limit = numberOf(request.query.limit) ?? LIST_LIMIT_DEFAULT;
       const rows = await trees.list(request.owner, limit + 1, cursor === undefined ? undefined : readCursor(cursor));
-      return envelope(request, {
+      return successBody(request, {
         trees: rows.slice(0, limit).map((tree) => describeTree(request, tree)),
         ...(rows.length > limit && { next_cursor: writeCursor(rows[limit - 1] as ListedTree) }),
       });
@@ -331,7 +330,7 @@ function addMetadataRoutes(api: HttpServer, { trees }: TreeRouteDependencies): v
         response: { 200: schemas.treeResponse('The tree at its current version.'), ...errors('tree_not_found') },
       },
     },
-    async (request) => envelope(request, describeTree(request, await trees.get(request.owner, request.params.id))),
+    async (request) => successBody(request, describeTree(request, await trees.get(request.owner, request.params.id))),
   );
 
   api.get(
@@ -351,7 +350,7 @@ function addMetadataRoutes(api: HttpServer, { trees }: TreeRouteDependencies): v
     async (request) => {
       const limit = numberOf(request.query.limit) ?? LIST_LIMIT_DEFAULT;
       const rows = await trees.versions(request.owner, request.params.id, limit + 1, numberOf(request.query.cursor));
-      return envelope(request, {
+      return successBody(request, {
         versions: rows.slice(0, limit).map((version) => describeVersion(request, version)),
         ...(rows.length > limit && { next_cursor: String(rows[limit - 1]?.version) }),
       });
@@ -378,7 +377,7 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
     async (request) => {
       const version = await trees.version(request.owner, request.params.id, Number(request.params.version));
       const updates = version.updates?.map(({ leafIndex, leaf }) => ({ leaf_index: leafIndex, leaf: String(leaf) }));
-      return envelope(request, { ...describeVersion(request, version), ...(updates && { updates }) });
+      return successBody(request, { ...describeVersion(request, version), ...(updates && { updates }) });
     },
   );
 
@@ -432,7 +431,7 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
       const { owner, params, query } = request;
       const selection = [{ leafIndex: Number(query.leaf_index), field: 'leaf_index' }];
       const found = await trees.paths(owner, params.id, numberOf(query.version), selection, hasher);
-      return envelope(request, describePath(found));
+      return successBody(request, describePath(found));
     },
   );
 
@@ -457,7 +456,7 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
     },
     async (request) => {
       const leaf = parseElement(request.body.leaf, 'leaf', 'invalid_leaf');
-      return envelope(request, describePath(await trees.lookup(request.owner, request.params.id, leaf, hasher)));
+      return successBody(request, describePath(await trees.lookup(request.owner, request.params.id, leaf, hasher)));
     },
   );
 }
@@ -470,12 +469,6 @@ function callerOf(request: FastifyRequest): TreeCaller {
 
 const numberOf = (digits: string | undefined): number | undefined =>
   digits === undefined ? undefined : Number(digits);
-
-const envelope = <T extends object>(request: FastifyRequest, fields: T) => ({
-  success: true as const,
-  ...fields,
-  request_id: request.id,
-});
 
 const describeShape = (shape: TreeShape) => ({ kind: shape.kind, zero_value: String(zeroValueOf(shape)) });
 
