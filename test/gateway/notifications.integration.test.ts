@@ -9,6 +9,8 @@ import { join } from 'node:path';
 import { after, describe, type TestContext, test } from 'node:test';
 import { EventSource } from 'eventsource';
 import { Client as PgClient } from 'pg';
+import Value from 'typebox/value';
+import { taskEvent } from '../../src/api/events.ts';
 import { dumpDatabase, restoreDatabase } from '../../src/backup/database.ts';
 import { type Client, createClient, type Delivery, type EventOptions, type TaskEvent } from '../../src/client/index.ts';
 import { sha256Hex } from '../../src/common/index.ts';
@@ -138,6 +140,7 @@ describe('the event stream', () => {
       (index) => completed(first, index),
     );
     await until(() => all.events.length >= 4 && failures.events.length >= 2);
+    for (const event of all.events) assert.ok(Value.Check(taskEvent, event), JSON.stringify(event));
     assert.deepEqual(
       all.events.map(({ type, data }) => [type, data.task_id, data.batch_id, data.position, data.code]),
       [
