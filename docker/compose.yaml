@@ -55,7 +55,6 @@ x-coordinator-settings: &coordinator-settings
   ZKRAFT_COORDINATOR_GRPC_HOST: 0.0.0.0
   ZKRAFT_METRICS_HOST: 0.0.0.0
   ZKRAFT_WORKER_TOKEN_FILE: /run/secrets/worker-token
-  ZKRAFT_COORDINATOR_ADMIN_TOKEN_FILE: /run/secrets/admin-token
   ZKRAFT_TLS_CERT_FILE: /run/secrets/grpc.crt
   ZKRAFT_TLS_KEY_FILE: /run/secrets/grpc.key
   ZKRAFT_TLS_CA_FILE: /run/secrets/grpc-ca.crt
@@ -197,7 +196,6 @@ services:
       - database-password
       - encryption-key
       - worker-token
-      - admin-token
       - worker-ca-crt
       - worker-ca-key
       - { source: raft-ca, target: raft-ca.crt }
@@ -222,7 +220,6 @@ services:
       - database-password
       - encryption-key
       - worker-token
-      - admin-token
       - worker-ca-crt
       - worker-ca-key
       - { source: raft-ca, target: raft-ca.crt }
@@ -247,7 +244,6 @@ services:
       - database-password
       - encryption-key
       - worker-token
-      - admin-token
       - worker-ca-crt
       - worker-ca-key
       - { source: raft-ca, target: raft-ca.crt }
@@ -377,7 +373,6 @@ secrets:
   encryption-key: { file: ./secrets/encryption-key }
   metrics-token: { file: ./secrets/metrics-token }
   worker-token: { file: ./secrets/worker-token }
-  admin-token: { file: ./secrets/admin-token }
   raft-ca: { file: ./secrets/raft/ca.crt }
   raft-coordinator-1-crt: { file: ./secrets/raft/coordinator-1.crt }
   raft-coordinator-1-key: { file: ./secrets/raft/coordinator-1.key }

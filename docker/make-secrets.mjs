@@ -27,7 +27,7 @@ const LOCAL_HOSTS = ['localhost', '127.0.0.1', '::1'];
 
 const MASTER_KEY = 'encryption-key';
 /** The master key is created first, so that it exists whenever another secret does, even after an interrupted run. */
-const SECRETS = [MASTER_KEY, 'database-password', 'worker-token', 'admin-token', 'metrics-token', 'grafana-password'];
+const SECRETS = [MASTER_KEY, 'database-password', 'worker-token', 'metrics-token', 'grafana-password'];
 const COORDINATORS = ['coordinator-1', 'coordinator-2', 'coordinator-3'];
 /**
  * Names of the worker certificates. All Kubernetes worker pods use the certificate named `worker`, so their worker IDs

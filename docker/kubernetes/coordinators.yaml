@@ -148,7 +148,7 @@ spec:
           secret:
             secretName: tokens
             defaultMode: 0440
-            items: [{ key: worker-token, path: worker-token }, { key: admin-token, path: admin-token }]
+            items: [{ key: worker-token, path: worker-token }]
         - name: raft-certs
           secret: { secretName: raft-certs, defaultMode: 0440 }
         - name: grpc-certs

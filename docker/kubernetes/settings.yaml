@@ -23,7 +23,6 @@ data:
   ZKRAFT_COORDINATOR_GRPC_HOST: 0.0.0.0
   ZKRAFT_METRICS_HOST: 0.0.0.0
   ZKRAFT_WORKER_TOKEN_FILE: /etc/zkraft/tokens/worker-token
-  ZKRAFT_COORDINATOR_ADMIN_TOKEN_FILE: /etc/zkraft/tokens/admin-token
   ZKRAFT_TLS_CERT_FILE: /etc/zkraft/grpc/tls.crt
   ZKRAFT_TLS_KEY_FILE: /etc/zkraft/grpc/tls.key
   ZKRAFT_TLS_CA_FILE: /etc/zkraft/grpc/ca.crt

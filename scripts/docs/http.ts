@@ -43,6 +43,8 @@ async function openApi(): Promise<{ paths: Record<string, Record<string, Operati
     batches: absent,
     health: absent,
     monitoring: absent,
+    keys: absent,
+    workerRequests: absent,
     artifacts: absent,
     trees: absent,
     uploads: absent,

@@ -5,6 +5,7 @@ import { CIRCUIT_STATUSES, REGISTRATION_STATUSES } from '../store/index.ts';
 import {
   closed,
   DIGEST,
+  duration,
   g1,
   g2,
   nextCursor,
@@ -17,7 +18,6 @@ import {
 } from './common.ts';
 
 const digest = (description: string) => Type.String({ pattern: DIGEST, description });
-const duration = (description: string) => Type.String({ pattern: '^\\d{1,9}(ms|s|m|h)$', description });
 const upload = (file: string) => digest(`the SHA-256 of the uploaded ${file}, as 64 lower-case hexadecimal digits`);
 
 export const circuitParams = Type.Object({
@@ -40,7 +40,9 @@ export const versionParams = Type.Object({
 
 export const fileParams = Type.Object({
   ...circuitParams.properties,
-  file: Type.Enum(['zkey', 'wasm', 'r1cs'], { description: 'the file to download: zkey, wasm or r1cs' }),
+  file: Type.Enum(['zkey', 'wasm', 'r1cs', 'wire_names', 'manifest'], {
+    description: 'the file to download: zkey, wasm, r1cs, wire_names (of a built-in circuit) or manifest',
+  }),
 });
 
 export const listQuery = Type.Object(
@@ -213,6 +215,13 @@ export const addBody = Type.Object(
 export const keyBody = Type.Object(
   { zkey: upload('proving key'), ptau: upload('powers-of-tau file'), stage },
   { title: 'SetCircuitKeyBody', ...closed },
+);
+
+export const publishBody = Type.Object(
+  {
+    manifest: digest('the SHA-256 of the uploaded manifest that zkraft setup wrote, which becomes the circuit_version'),
+  },
+  closed,
 );
 
 export const registrationParams = Type.Object({ id: Type.String({ description: 'a registration_id' }) });

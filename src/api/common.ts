@@ -8,7 +8,7 @@
  * `npm run gen:api` turns every schema that has a `title` into a type of the SDK, and descriptions into its doc
  * comments. `x-sdk-type` overrides the type of a value, and `variants` makes the type of an object a union.
  */
-import Type, { type TObject, type TObjectOptions, type TProperties } from 'typebox';
+import Type, { type TObject, type TObjectOptions, type TProperties, type TSchema } from 'typebox';
 import { ERROR_TABLE, type ErrorCode } from '../common/index.ts';
 
 /**
@@ -41,12 +41,12 @@ export interface Variant {
 export const variants = (byTitle: Readonly<Record<string, Variant>>) => ({ 'x-variants': byTitle });
 
 /** Builds the `limit` query parameter of a list of `entries`. */
-export const pageLimit = (entries: string, defaultLimit: number) =>
+export const pageLimit = (entries: string, defaultLimit: number, max: 100 | 1_000 = 100) =>
   Type.Optional(
     Type.String({
-      pattern: '^([1-9][0-9]?|100)$',
+      pattern: max === 100 ? '^([1-9][0-9]?|100)$' : '^([1-9][0-9]{0,2}|1000)$',
       'x-sdk-type': 'number',
-      description: `maximum number of ${entries} per page, 1 to 100 (default ${defaultLimit})`,
+      description: `maximum number of ${entries} per page, 1 to ${max} (default ${defaultLimit})`,
     }),
   );
 
@@ -73,6 +73,13 @@ export const idempotencyHeaders = (effect: string) =>
   });
 
 export const noQuery = Type.Object({}, closed);
+
+export const count = (description: string) => Type.Integer({ minimum: 0, description });
+export const text = (description: string) => Type.String({ description });
+export const flag = (description: string) => Type.Boolean({ description });
+export const nullable = <T extends TSchema>(schema: T, description: string) =>
+  Type.Union([Type.Null(), schema], { description });
+export const duration = (description: string) => Type.String({ pattern: '^\\d{1,9}(ms|s|m|h|d)$', description });
 
 export const requestId = Type.String({ description: 'request ID, also in the X-Request-ID header and the server log' });
 export const time = (description: string) => Type.String({ format: 'date-time', description: `${description} (UTC)` });

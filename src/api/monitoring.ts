@@ -1,14 +1,9 @@
 /** Request and response schemas for monitoring: identity, statistics, submissions, task histories and the cluster. */
-import Type, { type TSchema } from 'typebox';
-import { SCOPES } from '../store/index.ts';
-import { closed, successResponse, time } from './common.ts';
+import Type from 'typebox';
+import { closed, count, flag, nullable, successResponse, text, time } from './common.ts';
+import { scope } from './keys.ts';
 import { listQuery, taskSummary, tasksResponse } from './tasks.ts';
-
-const count = (description: string) => Type.Integer({ minimum: 0, description });
-const text = (description: string) => Type.String({ description });
-const flag = (description: string) => Type.Boolean({ description });
-const nullable = <T extends TSchema>(schema: T, description: string) =>
-  Type.Union([Type.Null(), schema], { description });
+import { worker } from './workers.ts';
 
 export const statisticsQuery = Type.Object(
   {
@@ -152,37 +147,7 @@ export const clusterResponse = successResponse(
         { title: 'ClusterMember' },
       ),
     ),
-    workers: Type.Array(
-      Type.Object(
-        {
-          worker_id: Type.String(),
-          liveness: Type.String({
-            enum: ['active', 'suspect', 'dead', 'unregistered'],
-            description:
-              'an unregistered worker has left, but is still drained, quarantined or known for invalid proofs',
-          }),
-          host: Type.String(),
-          software_version: Type.String(),
-          backends: Type.Array(Type.String()),
-          slots: count('number of assignments that the worker can run at once'),
-          used: count('occupied slots'),
-          proofs_last_minute: count('proofs that this leader accepted from the worker in about the last minute'),
-          speed: nullable(
-            Type.Object({ circuit_id: Type.String(), ms_per_proof: Type.Number() }),
-            "time for which one proof occupied a slot, in the worker's latest circuit; null until measured",
-          ),
-          drained: Type.Boolean(),
-          quarantined: Type.Boolean(),
-          unschedulable_reason: nullable(Type.String(), 'why the worker receives no tasks; null if it is eligible'),
-          requested: nullable(
-            Type.Enum(['drain', 'release']),
-            'a requested change that the leader has not yet applied',
-          ),
-        },
-        { title: 'ClusterWorker' },
-      ),
-      { description: 'the first 1,000 workers in order of ID' },
-    ),
+    workers: Type.Array(worker, { description: 'the first 1,000 workers in order of ID' }),
     worker_count: count('number of workers, including those that are not listed'),
   },
   { title: 'ClusterStatus' },
@@ -195,13 +160,9 @@ export const identityResponse = successResponse(
       description: 'the value of auth.mode; with none, all callers share the owner anonymous',
     }),
     owner: text("owner of the caller's tasks, trees and circuits"),
-    scopes: Type.Array(Type.Enum([...SCOPES]), { description: 'admin implies all other scopes' }),
+    scopes: Type.Array(scope, { description: 'admin implies all other scopes except access' }),
     is_admin: flag('whether the caller has the admin scope'),
     version: text("the gateway's software version"),
   },
   { title: 'Identity' },
 );
-
-export const workerParams = Type.Object({ id: text('a worker_id from GET /api/v1/cluster') });
-
-export const workerResponse = successResponse('The request was stored.', { worker_id: Type.String() });

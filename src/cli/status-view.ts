@@ -1,5 +1,5 @@
 /** Formats the text of `zkraft status`, which fits a terminal of 80 columns. */
-import type { ClusterStatus, ClusterWorker, Identity, Statistics, Usage } from '../client/index.ts';
+import type { ClusterStatus, Identity, Statistics, Usage } from '../client/index.ts';
 import { plural } from '../common/index.ts';
 import { table, wrapText } from './terminal.ts';
 
@@ -36,12 +36,6 @@ export function statusLines(status: NetworkStatus, { withDays }: { readonly with
   ];
 }
 
-/** Returns the state of a worker in the console's words. */
-function workerState({ quarantined, drained, liveness }: ClusterWorker): string {
-  if (quarantined) return 'quarantined';
-  return drained ? 'drained' : liveness;
-}
-
 const fact = (label: string, text: string): string[] =>
   wrapText(text, COLUMNS - LABEL_COLUMNS).map((line, i) => (i === 0 ? label : '').padEnd(LABEL_COLUMNS) + line);
 
@@ -72,9 +66,7 @@ function statisticsLines({ points, step_seconds, queue }: Statistics, status: Ne
 
 /** Counts only the slots of workers that can receive tasks. */
 function capacityText({ workers, worker_count }: ClusterStatus): string {
-  const available = workers.filter(
-    (worker) => workerState(worker) === 'active' && worker.unschedulable_reason === null,
-  );
+  const available = workers.filter((worker) => worker.state === 'active' && worker.unschedulable_reason === null);
   const sum = (field: 'used' | 'slots'): number => available.reduce((n, worker) => n + worker[field], 0);
   const counted = worker_count > workers.length ? `the first ${workers.length}` : workers.length;
   return `${sum('used')} of ${plural(sum('slots'), 'slot')} in use; workers available: ${available.length} of ${counted}`;
@@ -120,7 +112,7 @@ function clusterLines({ members, workers, worker_count }: ClusterStatus): string
       ['WORKER', 'STATE', 'LOAD', 'PROOFS/MIN', 'MS/PROOF'],
       shown.map((worker) => [
         shorten(worker.worker_id),
-        workerState(worker),
+        worker.state,
         `${worker.used}/${worker.slots}`,
         String(worker.proofs_last_minute),
         worker.speed === null ? '' : String(Math.round(worker.speed.ms_per_proof)),
@@ -128,7 +120,7 @@ function clusterLines({ members, workers, worker_count }: ClusterStatus): string
     ),
     ...(worker_count > shown.length ? [`${worker_count - shown.length} more; run zkraft admin workers ls.`] : []),
     ...shown
-      .filter((worker) => workerState(worker) === 'active' && worker.unschedulable_reason !== null)
+      .filter((worker) => worker.state === 'active' && worker.unschedulable_reason !== null)
       .flatMap((worker) =>
         wrapText(`${shorten(worker.worker_id)} receives no tasks: ${worker.unschedulable_reason}`, COLUMNS),
       ),

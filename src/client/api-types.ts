@@ -8,7 +8,10 @@ import type { Calldata, Groth16Proof } from '../common/core.ts';
 import type { CircuitInput, FieldElement, HexString } from './values.ts';
 
 export interface AddCircuitBody {
-  /** 1 to 63 characters from [A-Za-z0-9._-], starting with a letter or digit, but not with merkle-. */
+  /**
+   * 1 to 63 characters from [A-Za-z0-9._-], starting with a letter or digit, but not with the prefix of a
+   * built-in circuit, such as merkle-.
+   */
   circuit_id: string;
   /** The digests of complete uploads: zkey, wasm, and optionally r1cs and ptau. */
   files: {
@@ -324,6 +327,71 @@ export interface EventFields {
   timestamp: string;
 }
 
+export interface NewApiKey {
+  /** The owner of what is submitted with the key: 1 to 64 letters, digits, dots, underscores or hyphens. */
+  name: string;
+  /** The permissions of the key; by default, all except admin and access. */
+  scopes?: readonly Scope[];
+  /** The lifetime of the key, such as 90d or 12h; by default, unlimited. */
+  expires_in?: string;
+}
+
+/** One of submit, read, cancel, trees, leaves, circuits, webhooks, admin, access. */
+export type Scope = 'submit' | 'read' | 'cancel' | 'trees' | 'leaves' | 'circuits' | 'webhooks' | 'admin' | 'access';
+
+/** The new key. */
+export interface CreatedApiKey {
+  success: true;
+  /** The secret to send as Authorization: Bearer KEY, which cannot be retrieved again. */
+  key: string;
+  id: string;
+  /** The owner that the key authenticates. */
+  name: string;
+  scopes: readonly Scope[];
+  /** Time of creation (UTC). */
+  created_at: string;
+  /** Null if the key does not expire. */
+  expires_at: null | string;
+  /** Null unless the key is revoked. */
+  revoked_at: null | string;
+  /** Updated at most once a minute; null if the key was never used. */
+  last_used_at: null | string;
+  /** Request ID, also in the X-Request-ID header and the server log. */
+  request_id: string;
+}
+
+export interface KeysQuery {
+  /** Maximum number of keys per page, 1 to 1000 (default 100). */
+  limit?: number;
+  /** The next_cursor value of the previous page; omit for the first page. */
+  cursor?: string;
+}
+
+/** A page of keys, oldest first, without their secrets. */
+export interface KeyPage {
+  success: true;
+  keys: readonly ApiKey[];
+  /** Cursor for the next page; absent on the last page. */
+  next_cursor?: string;
+  /** Request ID, also in the X-Request-ID header and the server log. */
+  request_id: string;
+}
+
+export interface ApiKey {
+  id: string;
+  /** The owner that the key authenticates. */
+  name: string;
+  scopes: readonly Scope[];
+  /** Time of creation (UTC). */
+  created_at: string;
+  /** Null if the key does not expire. */
+  expires_at: null | string;
+  /** Null unless the key is revoked. */
+  revoked_at: null | string;
+  /** Updated at most once a minute; null if the key was never used. */
+  last_used_at: null | string;
+}
+
 /** The status that the leader published last. */
 export interface ClusterStatus {
   success: true;
@@ -357,7 +425,12 @@ export interface ClusterMember {
 
 export interface ClusterWorker {
   worker_id: string;
-  /** An unregistered worker has left, but is still drained, quarantined or known for invalid proofs. */
+  /** Quarantined or drained if the worker is, and otherwise its liveness. */
+  state: 'active' | 'suspect' | 'dead' | 'unregistered' | 'drained' | 'quarantined';
+  /**
+   * An unregistered worker is not connected, but joined with a token, or is drained, quarantined or known
+   * for invalid proofs.
+   */
   liveness: 'active' | 'suspect' | 'dead' | 'unregistered';
   host: string;
   software_version: string;
@@ -377,8 +450,14 @@ export interface ClusterWorker {
   quarantined: boolean;
   /** Why the worker receives no tasks; null if it is eligible. */
   unschedulable_reason: null | string;
-  /** A requested change that the leader has not yet applied. */
-  requested: null | ('drain' | 'release');
+  /** Invalid proofs that the worker has sent since it was last released. */
+  bad_proofs: number;
+  /** Circuits that the worker had on disk when it registered. */
+  cached_circuits: number;
+  /** Identifies the worker's registration; null if it is not registered. */
+  session_id: null | number;
+  /** Null unless the worker joined with a token. */
+  certificate_expires_at: null | string;
 }
 
 /** The event history. */
@@ -413,8 +492,8 @@ export interface Identity {
   authentication: 'none' | 'keys';
   /** Owner of the caller's tasks, trees and circuits. */
   owner: string;
-  /** Admin implies all other scopes. */
-  scopes: ('submit' | 'read' | 'cancel' | 'trees' | 'leaves' | 'circuits' | 'webhooks' | 'admin')[];
+  /** Admin implies all other scopes except access. */
+  scopes: readonly Scope[];
   /** Whether the caller has the admin scope. */
   is_admin: boolean;
   /** The gateway's software version. */
@@ -1410,6 +1489,130 @@ export interface WebhookChanges {
   enabled?: boolean;
   /** The signing secret: whsec_ followed by 24 to 64 bytes in base64. */
   secret?: string;
+}
+
+/** The invitations that have not expired, oldest first. */
+export interface InvitationList {
+  success: true;
+  /** At most 1,000 invitations, which is the limit of a cluster. */
+  invitations: readonly Invitation[];
+  /** Request ID, also in the X-Request-ID header and the server log. */
+  request_id: string;
+}
+
+export interface Invitation {
+  id: string;
+  /** Number of workers that can still join. */
+  uses_left: number;
+  /** Time after which no worker can join (UTC). */
+  expires_at: string;
+}
+
+export interface NewInvitation {
+  /** How many workers may join, 1 (default) to 10000. */
+  uses?: number;
+  /** The time for which the token is valid, from 1ms to 365d (default 1h). */
+  ttl?: string;
+  /**
+   * Up to 16 addresses (host:port) at which workers reach the coordinators; by default, their advertised
+   * addresses.
+   */
+  addresses?: readonly string[];
+}
+
+/** The invitation and its join token. */
+export interface CreatedInvitation {
+  success: true;
+  invitation: Invitation;
+  /** The secret join token, which cannot be retrieved again. */
+  token: string;
+  /** The addresses in the token. */
+  addresses: readonly string[];
+  /** Request ID, also in the X-Request-ID header and the server log. */
+  request_id: string;
+}
+
+export interface WorkersQuery {
+  /** Maximum number of workers per page, 1 to 1000 (default 100). */
+  limit?: number;
+  /** The next_cursor value of the previous page; omit for the first page. */
+  cursor?: string;
+}
+
+/** A page of workers, in order of ID. */
+export interface WorkerPage {
+  success: true;
+  workers: readonly ClusterWorker[];
+  /** Cursor for the next page; absent on the last page. */
+  next_cursor?: string;
+  /** Request ID, also in the X-Request-ID header and the server log. */
+  request_id: string;
+}
+
+/** The worker is revoked. */
+export interface RevokedWorker {
+  success: true;
+  worker_id: string;
+  /** The worker's invitation; null if it no longer existed. */
+  cancelled_invitation_id: null | string;
+  /** Request ID, also in the X-Request-ID header and the server log. */
+  request_id: string;
+}
+
+/** The current state of the worker. */
+export interface WorkerResponse {
+  success: true;
+  worker: WorkerDetails;
+  /** Request ID, also in the X-Request-ID header and the server log. */
+  request_id: string;
+}
+
+export interface WorkerDetails {
+  worker_id: string;
+  /** Quarantined or drained if the worker is, and otherwise its liveness. */
+  state: 'active' | 'suspect' | 'dead' | 'unregistered' | 'drained' | 'quarantined';
+  /**
+   * An unregistered worker is not connected, but joined with a token, or is drained, quarantined or known
+   * for invalid proofs.
+   */
+  liveness: 'active' | 'suspect' | 'dead' | 'unregistered';
+  host: string;
+  software_version: string;
+  backends: readonly string[];
+  /** Number of assignments that the worker can run at once. */
+  slots: number;
+  /** Occupied slots. */
+  used: number;
+  /** Proofs that this leader accepted from the worker in about the last minute. */
+  proofs_last_minute: number;
+  /** Time for which one proof occupied a slot, in the worker's latest circuit; null until measured. */
+  speed: null | {
+    circuit_id: string;
+    ms_per_proof: number;
+  };
+  drained: boolean;
+  quarantined: boolean;
+  /** Why the worker receives no tasks; null if it is eligible. */
+  unschedulable_reason: null | string;
+  /** Invalid proofs that the worker has sent since it was last released. */
+  bad_proofs: number;
+  /** Circuits that the worker had on disk when it registered. */
+  cached_circuits: number;
+  /** Identifies the worker's registration; null if it is not registered. */
+  session_id: null | number;
+  /** Null unless the worker joined with a token. */
+  certificate_expires_at: null | string;
+  /** The tasks that are assigned to the worker. */
+  leases: {
+    task_id: string;
+    /** ID of the request that submitted the task. */
+    request_id: string;
+    attempt: number;
+    /** The lease epoch. */
+    epoch: number;
+    /** Whether the worker has started to prove the task. */
+    started: boolean;
+  }[];
 }
 
 export interface MerkleBody {

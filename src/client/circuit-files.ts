@@ -58,7 +58,9 @@ export interface ExportOptions extends CallOptions {
   readonly onProgress?: (progress: { readonly file: string; readonly fraction: number }) => void;
 }
 
-const EXPORTED_NAMES: readonly (readonly [CircuitFileName, string])[] = [
+type ExportedName = Exclude<CircuitFileName, 'manifest' | 'wire_names'>;
+
+const EXPORTED_NAMES: readonly (readonly [ExportedName, string])[] = [
   ['r1cs', 'circuit.r1cs'],
   ['wasm', 'circuit.wasm'],
   ['zkey', 'circuit.zkey'],
@@ -78,7 +80,7 @@ export async function exportCircuit(
   const circuit = await client.getCircuit(circuit_id, circuit_version, options);
   const published = { ...circuit.files, vkey: { digest: circuit.verification_key_id, bytes: VKEY_BYTES_MAX } };
 
-  async function* checkedChunks(name: CircuitFileName, file: string): AsyncGenerator<Uint8Array> {
+  async function* checkedChunks(name: ExportedName, file: string): AsyncGenerator<Uint8Array> {
     const { digest, bytes = 0 } = published[name] ?? {};
     const hash = createHash('sha256');
     let received = 0;

@@ -21,6 +21,9 @@ const PROGRESS_MS = 1_000;
 /** Maximum time that an aborted call spends on cancelling its registration. */
 const CANCEL_MS = 10_000;
 
+/** Time limit of a publication, during which the gateway reads every file to check its digest. */
+const PUBLISH_MS = 600_000;
+
 const REGISTRATION: Shape<Registration> = { registration_id: 'string', status: 'string' };
 
 export function createCircuitClient(transport: Transport, access: FileAccess): CircuitClient {
@@ -102,6 +105,14 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
       await client.getCircuit(circuit_id, undefined, options);
       const body = { ...(await uploadAll({ zkey, ptau }, options)), stage };
       return await register(circuit_id, pathOf(circuit_id, '/keys'), body, options);
+    },
+    async publishCircuit({ circuit_id, manifest, files }, options = {}) {
+      const digests = await uploadAll({ ...files, manifest }, options);
+      const body = { manifest: digests.manifest };
+      return await circuitOf(
+        { method: 'POST', path: pathOf(circuit_id, '/publish'), body, timeoutMs: PUBLISH_MS },
+        options,
+      );
     },
     async discardUpload(file, options = {}) {
       const source = await access.open(file, 'file');

@@ -1,4 +1,6 @@
 /** Assembles the SDK client from the methods of each feature. */
+
+import { createAdminClient } from './admin.ts';
 import { createCircuitClient } from './circuits.ts';
 import { createMonitoringClient } from './monitoring.ts';
 import { createNotificationClient } from './notifications.ts';
@@ -21,5 +23,6 @@ export function createClientWith(options: ClientOptions, files: FileAccess): Cli
     ...createMonitoringClient(transport),
     ...createNotificationClient(transport),
     ...createOwnerClient(transport),
+    ...createAdminClient(transport),
   };
 }

@@ -1,15 +1,11 @@
 /** The SDK's methods for the gateway's health, the caller's identity, statistics, task histories and the cluster. */
 import type { HealthChecks } from './api-types.ts';
 import { callOptions, pathSegment, type Transport } from './transport.ts';
-import type { CallOptions, MonitoringClient } from './types.ts';
+import type { MonitoringClient } from './types.ts';
 
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
 
 export function createMonitoringClient(transport: Transport): MonitoringClient {
-  const changeWorker = (action: string) => async (workerId: string, options?: CallOptions) => {
-    const path = `api/v1/cluster/workers/${pathSegment(workerId, 'workerId')}/${action}`;
-    await transport.call({ method: 'POST', path }, options, {});
-  };
   return {
     async health(options = {}) {
       const { status, body } = await transport.send({
@@ -33,7 +29,5 @@ export function createMonitoringClient(transport: Transport): MonitoringClient {
     taskHistory: async (taskId, options) =>
       await transport.get(`api/v1/tasks/${pathSegment(taskId, 'taskId')}/history`, options, { events: 'array' }),
     clusterStatus: (options) => transport.get('api/v1/cluster', options, { workers: 'array' }),
-    drainWorker: changeWorker('drain'),
-    releaseWorker: changeWorker('release'),
   };
 }

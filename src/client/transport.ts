@@ -3,7 +3,9 @@
  *
  * The transport retries connection failures, timeouts and errors that the error table marks as retryable. The transport
  * honours `Retry-After`, but gives up if the requested delay exceeds `RETRY_AFTER_MS_MAX`. Every SDK request is safe to
- * repeat (see tasks.ts). An error response that is not JSON is assumed to come from a proxy rather than a gateway, so
+ * repeat (see tasks.ts), except two in admin.ts that are not retried by default.
+ *
+ * An error response that is not JSON is assumed to come from a proxy rather than a gateway, so
  * the thrown error does not quote the body of such a response.
  */
 import { backoffMs, type ErrorCode, isErrorCode, systemCodeOf, timerMs, ZkraftError } from '../common/core.ts';

@@ -7,12 +7,15 @@
 import type { Calldata, VerificationKey, ZkraftError } from '../common/core.ts';
 import type {
   AddCircuitBody,
+  ApiKey,
   BatchResult,
   CancelledTask,
   Circuit,
   ClusterStatus,
   CompletedTask,
   ControlResponse,
+  CreatedApiKey,
+  CreatedInvitation,
   DeliveriesQuery,
   Delivery,
   DeliveryPage,
@@ -20,8 +23,13 @@ import type {
   FailedTask,
   HealthChecks,
   Identity,
+  Invitation,
+  KeyPage,
+  KeysQuery,
   LeafUpdate,
   MerkleBody,
+  NewApiKey,
+  NewInvitation,
   NewTree,
   OwnerChanges,
   OwnerPage,
@@ -30,6 +38,7 @@ import type {
   PageQuery,
   ProveBody,
   Registration,
+  RevokedWorker,
   SetCircuitKeyBody,
   Statistics,
   StatisticsQuery,
@@ -54,6 +63,9 @@ import type {
   Webhook,
   WebhookChanges,
   WebhookSettings,
+  WorkerDetails,
+  WorkerPage,
+  WorkersQuery,
 } from './api-types.ts';
 import type { FieldElement } from './values.ts';
 
@@ -138,13 +150,45 @@ export interface MonitoringClient {
   taskHistory(taskId: string, options?: CallOptions): Promise<TaskHistory>;
   /** Returns the Raft members and the workers. Requires the `admin` scope. */
   clusterStatus(options?: CallOptions): Promise<ClusterStatus>;
+}
+
+/**
+ * These methods need the `admin` scope, unless they name another.
+ *
+ * The leader handles the methods for workers and invitations, and a change resolves after its Raft commit. They reject
+ * with `no_leader` if the request had no effect, and with `outcome_unknown` if it may still take effect. The gateway
+ * already waits for an election, so they retry only once by default.
+ */
+export interface AdminClient {
   /**
-   * Requests that the leader stop assigning tasks to a worker, and resolves when the request is stored. Requires the
-   * `admin` scope. Rejects with `worker_not_found` unless `clusterStatus` lists the worker.
+   * Creates an API key for any owner, and returns its secret. Needs the `access` scope, and also `admin` to grant
+   * `admin`. By default, the request is not retried, because each request creates a key.
    */
-  drainWorker(workerId: string, options?: CallOptions): Promise<void>;
-  /** Requests that the leader lift a drain or quarantine, in the same way as `drainWorker`. */
-  releaseWorker(workerId: string, options?: CallOptions): Promise<void>;
+  createKey(key: NewApiKey, options?: CallOptions): Promise<CreatedApiKey>;
+  keys(options?: KeysQuery & CallOptions): Promise<KeyPage>;
+  /** Revokes a key by its ID or the first 4 or more characters of its ID. Rejects with `key_not_found`. */
+  revokeKey(keyId: string, options?: CallOptions): Promise<ApiKey>;
+  /** Lists a page of workers. Unlike `clusterStatus`, this method reaches all workers, but needs a leader. */
+  workers(options?: WorkersQuery & CallOptions): Promise<WorkerPage>;
+  /** Rejects with `worker_not_found`, as do `drainWorker` and `releaseWorker`. */
+  getWorker(workerId: string, options?: CallOptions): Promise<WorkerDetails>;
+  /** Stops assigning tasks to a worker, even if it registers again. The worker finishes its current tasks. */
+  drainWorker(workerId: string, options?: CallOptions): Promise<WorkerDetails>;
+  /** Revokes a worker's leases and blocks its ID, which need not be registered. */
+  quarantineWorker(workerId: string, options?: CallOptions): Promise<WorkerDetails>;
+  /** Lifts a drain or quarantine, and resets the worker's count of invalid proofs. */
+  releaseWorker(workerId: string, options?: CallOptions): Promise<WorkerDetails>;
+  /** Permanently removes a worker and its invitation. Rejects with `worker_not_found` unless it joined with a token. */
+  revokeWorker(workerId: string, options?: CallOptions): Promise<RevokedWorker>;
+  /**
+   * Creates a secret join token. Needs the `access` scope. Rejects with `joining_disabled` if the coordinators have no
+   * worker CA. By default, the request is not retried, because each request creates an invitation.
+   */
+  createInvitation(invitation?: NewInvitation, options?: CallOptions): Promise<CreatedInvitation>;
+  /** Lists the invitations that have not expired, oldest first. */
+  invitations(options?: CallOptions): Promise<readonly Invitation[]>;
+  /** Cancels an invitation, without affecting workers that have joined. Rejects with `invitation_not_found`. */
+  cancelInvitation(invitationId: string, options?: CallOptions): Promise<void>;
 }
 
 export interface EventOptions extends Pick<CallOptions, 'signal'> {
@@ -194,7 +238,7 @@ export interface NotificationClient {
   retryDelivery(webhookId: string, deliveryId: string, options?: CallOptions): Promise<Delivery>;
 }
 
-export type CircuitFileName = 'zkey' | 'wasm' | 'r1cs' | 'vkey';
+export type CircuitFileName = 'zkey' | 'wasm' | 'r1cs' | 'vkey' | 'wire_names' | 'manifest';
 
 /** The contents of a file. The client of `zkraft/client/node` also accepts a file path. */
 export type CircuitFile = Blob | Uint8Array | string;
@@ -246,6 +290,19 @@ export interface CircuitClient {
    * validation and aborting work as in `addCircuit`.
    */
   setCircuitKey(key: NewCircuitKey, options?: RegisterOptions): Promise<Circuit>;
+  /**
+   * Publishes the first keys of a built-in circuit: the manifest that `zkraft setup` wrote, and every file that it lists,
+   * under any names. Returns the circuit's default version, which differs if the network already had keys. Requires the
+   * `admin` scope.
+   */
+  publishCircuit(
+    keys: {
+      readonly circuit_id: string;
+      readonly manifest: CircuitFile;
+      readonly files: Readonly<Record<string, CircuitFile>>;
+    },
+    options?: RegisterOptions,
+  ): Promise<Circuit>;
   /** Deletes the uploaded parts of a file before they expire, to free quota. Registered versions keep their files. */
   discardUpload(file: CircuitFile, options?: CallOptions): Promise<void>;
   getRegistration(registrationId: string, options?: CallOptions): Promise<Registration>;
@@ -511,6 +568,7 @@ export interface TaskClient {
 /** A gateway client. Every method reports failure with a `ZkraftError`. */
 export interface Client
   extends TaskClient,
+    AdminClient,
     TreeClient,
     CircuitClient,
     MonitoringClient,

@@ -1,11 +1,11 @@
-/** Converts between duration strings (`50ms`, `1s`, `5m`, `2h`) and integer milliseconds, and limits waits. */
+/** Converts between duration strings (`50ms`, `1s`, `5m`, `2h`, `90d`) and integer milliseconds, and limits waits. */
 import { ZkraftError } from './errors.ts';
 
-const UNIT_MS: Readonly<Record<string, number>> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000 };
+const UNIT_MS: Readonly<Record<string, number>> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 
 /** Parses a duration string into milliseconds. Throws `invalid_request`, naming `field`, if `text` is malformed. */
 export function parseDurationMs(text: string, field = 'duration'): number {
-  const match = /^(\d{1,9})(ms|s|m|h)$/.exec(text);
+  const match = /^(\d{1,9})(ms|s|m|h|d)$/.exec(text);
   const unitMs = UNIT_MS[match?.[2] ?? ''];
   if (!match || unitMs === undefined) {
     throw new ZkraftError('invalid_request', `${field}: "${text}" is not a duration such as 50ms, 1s, 5m or 2h`, {

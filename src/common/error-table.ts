@@ -505,6 +505,13 @@ export const ERROR_TABLE = {
     2,
     'The server does not use the CA that the join token names, so the worker did not send the secret. Check that the token is for this cluster.',
   ),
+  joining_disabled: row(
+    409,
+    'FAILED_PRECONDITION',
+    false,
+    2,
+    'Workers cannot join with a token, because the coordinators have no worker CA (coordinator.worker_ca_cert_file).',
+  ),
   invitation_not_found: row(
     404,
     'NOT_FOUND',

@@ -11,6 +11,7 @@ export * from './error-table.ts';
 export * from './errors.ts';
 export * from './field.ts';
 export * from './files.ts';
+export * from './join-token.ts';
 export * from './leaf-text.ts';
 // Export only the type, so that threads that do not log avoid loading pino.
 export type { Logger } from './logging/index.ts';

@@ -126,12 +126,6 @@ export const SETTINGS = {
     '',
     'PEM certificate of the CA that issues certificates to workers that join with a token (see zkraft admin workers invite). The path must end in crt; the private key is read from the same path with the ending key. It must be a separate CA, and the same on all coordinators. If empty, workers cannot join with a token.',
   ),
-  'coordinator.admin_token': setting(
-    text(512),
-    '',
-    'Token that clients such as zkraft admin workers must present to administer workers. If empty, only loopback clients may administer workers.',
-    { secret: true },
-  ),
   'coordinator.min_worker_version': setting(
     // Require a strict semantic version. If `semver` could not parse the minimum, the version check would accept every
     // worker.

@@ -164,6 +164,8 @@ const STATUS_TONES: Readonly<Record<string, Tone>> = {
   active: 'good',
   suspended: 'warning',
   suspect: 'warning',
+  drained: 'warning',
+  quarantined: 'bad',
   failed: 'bad',
   dead: 'bad',
 };

@@ -20,8 +20,6 @@ import { Replica } from './replica.ts';
 import {
   ArtifactSender,
   type CoordinatorStatus,
-  createAdminAuth,
-  createAdminService,
   createStatusHttp,
   createWorkerAuth,
   createWorkerService,
@@ -88,12 +86,11 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
   return node;
 }
 
-/** Throws `config_invalid` if a token is set but too short. */
-export function checkTokens(settings: Settings): void {
-  for (const field of ['worker.token', 'coordinator.admin_token'] as const) {
-    if (settings[field] === '' || settings[field].length >= TOKEN_CHARS_MIN) continue;
-    throw new ZkraftError('config_invalid', `${field} must have at least ${TOKEN_CHARS_MIN} characters`, { field });
-  }
+/** Throws `config_invalid` if the worker token is set but too short. */
+export function checkWorkerToken({ 'worker.token': token }: Settings): void {
+  if (token === '' || token.length >= TOKEN_CHARS_MIN) return;
+  const field = 'worker.token';
+  throw new ZkraftError('config_invalid', `${field} must have at least ${TOKEN_CHARS_MIN} characters`, { field });
 }
 
 class CoordinatorNode implements Coordinator {
@@ -109,6 +106,7 @@ class CoordinatorNode implements Coordinator {
   #validator: ProofValidator | undefined;
   #grpc: GrpcServer | undefined;
   #joining: Joining | undefined;
+  #caFingerprint: string | undefined;
   #http: HttpServer | undefined;
   #httpPort = 0;
   #leading: Promise<void> | undefined;
@@ -142,7 +140,7 @@ class CoordinatorNode implements Coordinator {
 
   async start(): Promise<void> {
     const { 'coordinator.id': id, 'coordinator.grpc_host': grpcHost } = this.#options;
-    checkTokens(this.#options);
+    checkWorkerToken(this.#options);
     // Bind the ports first, so that a duplicate coordinator on this machine fails before it opens the log.
     this.#grpc = await this.#bindGrpc();
     await this.#bindHttp();
@@ -313,6 +311,7 @@ class CoordinatorNode implements Coordinator {
       streams: this.#streams,
       limits: this.#options,
       softwareVersion: VERSION,
+      caFingerprint: this.#caFingerprint,
       metrics: this.#metrics,
       logger: this.#logger,
       now,
@@ -414,6 +413,7 @@ class CoordinatorNode implements Coordinator {
         logger: this.#logger,
       });
     this.#joining = joining;
+    this.#caFingerprint = ca?.coordinatorCaFingerprint;
     const service = createWorkerService({
       replica: () => this.#replica,
       streams: this.#streams,
@@ -433,17 +433,8 @@ class CoordinatorNode implements Coordinator {
     });
     const reflection = this.#options['coordinator.grpc_reflection'];
     const receiveBytesMax = this.#options['zkp.max_proof_size_mb'] * 2 ** 20;
-    const { 'coordinator.admin_token': adminToken } = this.#options;
-    const admin = createAdminService({
-      replica: () => this.#replica,
-      leader: () => (this.#leaderContext?.blockedBy === undefined && !this.#isClosed ? this.#leaderContext : undefined),
-      authenticate: createAdminAuth(adminToken === '' ? undefined : adminToken),
-      joining,
-      logger: this.#logger,
-      now: () => performance.now(),
-    });
     const tls = ca?.serverTls ?? grpcTls;
-    return startGrpcServer({ host, port, service, admin, joining, tls, reflection, receiveBytesMax });
+    return startGrpcServer({ host, port, service, joining, tls, reflection, receiveBytesMax });
   }
 
   async #bindHttp(): Promise<void> {

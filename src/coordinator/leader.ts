@@ -40,6 +40,7 @@ import {
   taskUnder,
 } from './state/index.ts';
 import { StatusPublisher } from './status.ts';
+import { WorkerAdmin } from './worker-admin.ts';
 
 export interface LeaderOptions {
   readonly replica: Replica;
@@ -48,6 +49,8 @@ export interface LeaderOptions {
   readonly streams: TaskStreams;
   readonly limits: LeaderLimits;
   readonly softwareVersion: string;
+  /** Fingerprint that join tokens carry. Undefined if there is no worker CA. */
+  readonly caFingerprint?: string | undefined;
   readonly metrics: CoordinatorMetrics;
   readonly logger: Logger;
   /** Monotonic clock, in milliseconds. */
@@ -73,6 +76,7 @@ export class Leader {
   readonly #database: DatabaseOwnership;
   readonly #monitor: LivenessMonitor;
   readonly #status: StatusPublisher;
+  readonly #admin: WorkerAdmin;
   readonly #options: LeaderOptions;
   readonly #evicted = new EvictedTasks();
   /** IDs of the tasks to retry as soon as the database shows them as pending. */
@@ -184,6 +188,16 @@ export class Leader {
       logger,
       now,
     });
+    this.#admin = new WorkerAdmin({
+      replica,
+      requests: store.workerRequests,
+      status: this.#status,
+      caFingerprint: options.caFingerprint,
+      ownsDatabase,
+      logger,
+      now,
+      wallNow,
+    });
     this.#monitor = new LivenessMonitor({
       replica,
       heartbeats: this.heartbeats,
@@ -231,6 +245,7 @@ export class Leader {
     this.scheduler.start();
     this.#cancellations.start();
     this.#status.start();
+    this.#admin.start();
     this.#every(this.#monitor.intervalMs, () => this.#tick());
     this.#every(limits['coordinator.cleanup_interval'], () => void this.#cleanUp());
     this.#every(Math.min(QUEUE_COUNT_MS, limits['coordinator.cleanup_interval']), () => void this.#countQueue());
@@ -250,6 +265,7 @@ export class Leader {
   async close(): Promise<void> {
     this.#closed = true;
     this.#status.close();
+    this.#admin.close();
     for (const timer of this.#timers) clearInterval(timer);
     // Limit the waits below, so that a hung database cannot block shutdown. Task changes that are not yet in the
     // database stay in the replicated state, and the next leader writes them.

@@ -1,15 +1,19 @@
 /**
- * Publishes the leader's view of the Raft members and the workers in the database, and applies the drain and release
- * requests that gateways store there. Gateways therefore need no connection to a coordinator.
+ * Publishes the leader's view of the Raft members and the workers in the database. Gateways therefore need
+ * no connection to a coordinator.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from '../common/index.ts';
 import type { PublishedStatus, StatusStore, WorkerStatus } from '../store/index.ts';
 import type { CircuitCatalog } from './circuits.ts';
-import type { WorkerSpeeds } from './scheduler/index.ts';
-import { type AdminContext, knownWorkerIds, workerInfo } from './service/index.ts';
+import type { Replica } from './replica.ts';
+import type { HeartbeatTable, SchedulingPolicy, WorkerSpeeds } from './scheduler/index.ts';
+import { type CoordinatorState, loadOf } from './state/index.ts';
 
-export interface StatusPublisherOptions extends AdminContext {
+export interface StatusPublisherOptions {
+  readonly replica: Replica;
+  readonly heartbeats: HeartbeatTable;
+  readonly policy: Pick<SchedulingPolicy, 'versionProblem'>;
   readonly store: StatusStore;
   readonly catalog: Pick<CircuitCatalog, 'cached'>;
   readonly speeds: Pick<WorkerSpeeds, 'of'>;
@@ -20,6 +24,7 @@ export interface StatusPublisherOptions extends AdminContext {
 }
 
 const INTERVAL_MS = 1_000;
+/** Limit on the workers in the status. An administrator lists all workers with requests to the leader. */
 const WORKERS_MAX = 1_000;
 /**
  * Ratio of the pause after a queue sample to the sample's duration. A sample counts every unfinished task, so a long
@@ -39,13 +44,16 @@ export class StatusPublisher {
   readonly #options: StatusPublisherOptions;
   readonly #outputs = new Map<string, Output>();
   readonly #stop = new AbortController();
+  /** The latest publication that was requested, and the same promise for as long as it has not started. */
+  #latest = Promise.resolve();
+  #queued: Promise<void> | undefined;
 
   constructor(options: StatusPublisherOptions) {
     this.#options = options;
   }
 
   start(): void {
-    void this.#repeat(0, () => this.#publish());
+    void this.#repeat(0, () => this.publish());
     void this.#repeat(SAMPLE_PAUSE_FACTOR, () => this.#options.store.sampleQueue());
   }
 
@@ -77,36 +85,29 @@ export class StatusPublisher {
     while (!signal.aborted) {
       const startMs = now();
       if (ownsDatabase()) {
-        await step().catch((error: unknown) =>
-          logger.debug({ err: error }, 'could not publish the status; will retry'),
-        );
+        await step().catch((error: unknown) => logger.debug({ err: error }, 'could not sample the queue; will retry'));
       }
       const pauseMs = Math.max(INTERVAL_MS, pauseFactor * (now() - startMs));
       await sleep(pauseMs, undefined, { signal, ref: false }).catch(() => {});
     }
   }
 
-  async #publish(): Promise<void> {
+  /**
+   * Publishes the status as of this call or later, and never rejects. Publications run one at a time, so that an older
+   * status cannot overwrite a newer one, and concurrent callers share a publication.
+   */
+  publish(): Promise<void> {
     const { replica, store, logger } = this.#options;
-    const publish = async () => {
-      const status = await this.#status();
-      // A deposed leader already knows the next term, and must not publish a status under it.
-      return replica.isLeader ? await store.publishStatus(replica.status().clusterId, status) : [];
-    };
-    const requests = await publish();
-    if (requests.length === 0) return;
-    const knownIds = new Set(knownWorkerIds(replica.state));
-    const known = requests.filter(({ workerId }) => knownIds.has(workerId));
-    await Promise.all(
-      known.map(async ({ workerId, action }) => {
-        const to = action === 'drain' ? 'drained' : 'released';
-        await replica.propose({ kind: 'worker_state', workerId, to });
-        logger.warn({ worker_id: workerId, to }, 'worker state changed by an administrator');
-      }),
-    );
-    // Publish first, so that a client never sees the old state without the request.
-    await publish();
-    await store.finishWorkerRequests(requests.map(({ id }) => id));
+    this.#queued ??= this.#latest
+      .then(async () => {
+        this.#queued = undefined;
+        const status = await this.#status();
+        // A deposed leader already knows the next term, and must not publish a status under it.
+        if (replica.isLeader) await store.publishStatus(replica.status().clusterId, status);
+      })
+      .catch((error: unknown) => logger.debug({ err: error }, 'could not publish the status; will retry'));
+    this.#latest = this.#queued;
+    return this.#latest;
   }
 
   async #status(): Promise<PublishedStatus> {
@@ -125,33 +126,52 @@ export class StatusPublisher {
         lag_entries: progress?.lagEntries ?? 0,
         raft_address: raftAddress,
       })),
-      workers: ids.slice(0, WORKERS_MAX).flatMap((id) => this.#workerStatus(id) ?? []),
+      workers: ids.slice(0, WORKERS_MAX).map((id) => this.describeWorker(id)),
       worker_count: ids.length,
     };
   }
 
-  #workerStatus(workerId: string): WorkerStatus | undefined {
-    const { catalog, speeds, now } = this.#options;
-    const info = workerInfo(this.#options, workerId, now());
-    if (info === undefined) return undefined;
+  /** Describes a worker. An ID that the replicated state does not contain is described as unregistered. */
+  describeWorker(workerId: string): WorkerStatus {
+    const { replica, heartbeats, policy, catalog, speeds, now } = this.#options;
+    const { state } = replica;
+    const worker = state.workers.get(workerId);
+    const { drained = false, quarantined = false, badProofs = 0 } = state.standings.get(workerId) ?? {};
+    const joined = state.joined.get(workerId);
+    const liveness = worker === undefined ? 'unregistered' : heartbeats.liveness(workerId, now());
+    const reasons = [
+      quarantined && 'quarantined',
+      drained && 'drained',
+      worker?.draining && 'stopping',
+      worker && policy.versionProblem(worker.softwareVersion),
+    ];
     const { circuitDigest = '', proofsByWindow = [] } = this.#outputs.get(workerId) ?? {};
     const recent = [...proofsByWindow].filter(([window]) => window > this.#window() - WINDOWS);
     const circuitId = catalog.cached(circuitDigest)?.circuitId;
     const ms = speeds.of(workerId, circuitDigest);
     return {
       worker_id: workerId,
-      liveness: info.registered ? info.liveness : 'unregistered',
-      host: info.host,
-      software_version: info.softwareVersion,
-      backends: info.backends,
-      slots: info.slots,
-      used: info.used,
+      state: quarantined ? 'quarantined' : drained ? 'drained' : liveness,
+      liveness,
+      host: worker?.host ?? '',
+      software_version: worker?.softwareVersion ?? '',
+      backends: [...(worker?.backends ?? [])],
+      slots: worker?.slots ?? 0,
+      used: loadOf(state, workerId),
       proofs_last_minute: recent.reduce((sum, [, proofs]) => sum + proofs, 0),
       speed:
         circuitId === undefined || ms === undefined ? null : { circuit_id: circuitId, ms_per_proof: Math.round(ms) },
-      drained: info.drained,
-      quarantined: info.quarantined,
-      unschedulable_reason: info.refusedBecause || null,
+      drained,
+      quarantined,
+      unschedulable_reason: reasons.filter(Boolean).join('; ') || null,
+      bad_proofs: badProofs,
+      cached_circuits: worker?.cachedCircuits.length ?? 0,
+      session_id: worker?.sessionId ?? null,
+      certificate_expires_at: joined === undefined ? null : new Date(joined.expiresAtMs).toISOString(),
     };
   }
 }
+
+/** Returns, in order, the IDs of the workers that are registered, have joined with a token or have a standing. */
+export const knownWorkerIds = ({ workers, standings, joined }: CoordinatorState): string[] =>
+  [...new Set([...workers.keys(), ...standings.keys(), ...joined.keys()])].sort();

@@ -28,7 +28,7 @@ declare module 'fastify' {
     keyId: string | undefined;
     /** Whether the response may disclose the leaves of stored trees. */
     mayReadLeaves: boolean;
-    /** Scopes of the request's API key. If authentication is disabled, only a local gateway grants `admin`. */
+    /** Scopes of the request's API key. If authentication is disabled, only a local gateway grants `admin` and `access`. */
     scopes: readonly Scope[];
     /** Whether the request has the `admin` scope. */
     isAdmin: boolean;
@@ -123,17 +123,32 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
     request.owner = identity.owner;
     request.keyId = identity.keyId;
     request.mayReadLeaves = hasScope(identity.scopes, 'leaves');
-    request.scopes = !options.byKey && options.isLocal ? [...identity.scopes, 'admin'] : identity.scopes;
+    request.scopes =
+      !options.byKey && options.isLocal ? [...identity.scopes, ...localScopes(request)] : identity.scopes;
     request.isAdmin = hasScope(request.scopes, 'admin');
     request.client = options.byKey ? `key ${identity.owner}` : address;
     const { scope } = request.routeOptions.config;
     // Count each scope separately, so that polling for results does not block submissions.
     const bucketKey = `${request.client} ${scope}`;
     enforceLimit(request, reply, options.byKey ? 'key' : 'address', () => buckets.take(bucketKey, performance.now()));
-    checkScope(request.scopes, scope);
+    checkScope(request.scopes, scope, options.byKey);
     if (!options.byKey && !['GET', 'HEAD'].includes(request.method)) checkOrigin(request, reply);
   });
 }
+
+/**
+ * Returns the additional scopes of a client of an unauthenticated loopback gateway. A key or a join token outlives the
+ * request and gives access from elsewhere. `access` is therefore withheld from the pages of other origins, even those
+ * that the CORS settings allow, and from requests that a proxy reports as forwarded.
+ */
+function localScopes(request: FastifyRequest): Scope[] {
+  const isForwarded = ['forwarded', 'x-forwarded-for', 'x-real-ip'].some((name) => name in request.headers);
+  return isForwarded || isCrossOrigin(request) ? ['admin'] : ['admin', 'access'];
+}
+
+/** Returns whether a request comes from a web page other than the gateway's own, such as the console. */
+const isCrossOrigin = ({ headers: { origin }, protocol, host }: FastifyRequest): boolean =>
+  origin !== undefined && origin !== `${protocol}://${host}`;
 
 /**
  * Rejects a request from a web page whose origin the CORS settings do not allow. Browsers send a cross-origin POST that
@@ -141,10 +156,7 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
  * circuit on an unauthenticated gateway.
  */
 function checkOrigin(request: FastifyRequest, reply: FastifyReply): void {
-  const { origin } = request.headers;
-  if (origin === undefined || reply.hasHeader('access-control-allow-origin')) return;
-  // Allow the gateway's own pages, such as the console.
-  if (origin === `${request.protocol}://${request.host}`) return;
+  if (!isCrossOrigin(request) || reply.hasHeader('access-control-allow-origin')) return;
   throw new ZkraftError(
     'forbidden',
     'authentication is disabled, so a web page can change data only if cors.enabled is true and cors.allowed_origins lists its origin',
@@ -155,15 +167,17 @@ const isBearerOf = (token: string, request: FastifyRequest): boolean =>
   timingSafeEqual(sha256(singleHeader(request, 'authorization') ?? ''), sha256(`Bearer ${token}`));
 
 const hasScope = (scopes: readonly Scope[], needed: Scope): boolean =>
-  scopes.includes(needed) || scopes.includes('admin');
+  scopes.includes(needed) || (needed !== 'access' && scopes.includes('admin'));
 
-/** Throws `forbidden` unless `scopes` includes the required scope or `admin`. */
-function checkScope(scopes: readonly Scope[], needed: Scope | 'any' | undefined): void {
+/** Throws `forbidden` unless `scopes` includes or implies the required scope. */
+function checkScope(scopes: readonly Scope[], needed: Scope | 'any' | undefined, byKey: boolean): void {
   invariant(needed !== undefined, 'a route under /api/v1 must declare a scope');
   if (needed === 'any' || hasScope(scopes, needed)) return;
   throw new ZkraftError(
     'forbidden',
-    `this API key lacks the scope ${needed}; use a key with that scope, or create one with zkraft admin keys create --scopes ${needed}`,
+    byKey
+      ? `this API key lacks the scope ${needed}; use a key with that scope, which an administrator creates with zkraft admin keys create --name NAME --scopes ${needed}`
+      : `without authentication, the scope ${needed} is not granted through a proxy or to another web page; connect to the gateway directly, or set auth.mode to keys`,
   );
 }
 

@@ -11,7 +11,7 @@
 import { timingSafeEqual } from 'node:crypto';
 import { LRUCache } from 'lru-cache';
 import { DIGEST_HEX, fromHex, type Logger, sha256, toHex, ZkraftError } from '../common/index.ts';
-import { ANONYMOUS_OWNER, type ApiKeyStore, KEY_PATTERN, type Scope } from '../store/index.ts';
+import { ANONYMOUS_OWNER, type ApiKeyStore, DEFAULT_SCOPES, KEY_PATTERN, type Scope } from '../store/index.ts';
 
 export type AuthenticationOptions =
   | { readonly mode: 'none' }
@@ -46,9 +46,6 @@ export interface ApiKey {
 }
 
 export type KeyLookup = Pick<ApiKeyStore, 'findLive' | 'recordUse'>;
-
-/** Scopes of anonymous clients and static keys. */
-const DEFAULT_SCOPES: readonly Scope[] = ['submit', 'read', 'cancel', 'trees', 'leaves', 'circuits', 'webhooks'];
 
 const BEARER = /^Bearer +([\x21-\x7e]{1,256})$/i;
 const CACHE_TTL_MS = 2_000;

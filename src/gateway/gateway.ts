@@ -9,11 +9,14 @@ import { addLiveRoute, addMetricsRoute, createHttpServer, type HttpServer, liste
 import { createRegistry, recordCertificateExpiry } from '../common/metrics/index.ts';
 import type { Settings } from '../config/index.ts';
 import { addAccessControl } from './access.ts';
+import { addKeyRoutes } from './admin/key-routes.ts';
 import { addMonitoringRoutes } from './admin/monitoring-routes.ts';
 import { addOwnerRoutes } from './admin/owner-routes.ts';
+import { addWorkerRoutes } from './admin/worker-routes.ts';
 import { createAuthenticator } from './authentication.ts';
 import { Circuits } from './circuits/cache.ts';
 import { addOnChainRoutes } from './circuits/onchain-routes.ts';
+import { addPublishRoute } from './circuits/publish-route.ts';
 import { addRegistrationRoutes } from './circuits/registration-routes.ts';
 import { addCircuitRoutes } from './circuits/routes.ts';
 import { addUploadRoutes } from './circuits/upload-routes.ts';
@@ -119,7 +122,10 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
       addTreeRoutes(api, { ...options, metrics, transitions });
       addOnChainRoutes(api, { ...options, circuits });
       addMonitoringRoutes(api, options);
+      addKeyRoutes(api, options.keys);
+      addWorkerRoutes(api, options.workerRequests);
       addCircuitRoutes(api, { ...options, circuits });
+      addPublishRoute(api, { ...options, circuits });
       addRegistrationRoutes(api, { ...options, circuits, validators, longPolls, metrics });
       if (notifications === undefined) return;
       addEventRoutes(api, { ...options, ...notifications, authenticator, longPolls, metrics });

@@ -4,6 +4,7 @@ import { type Logger, ZkraftError } from '../common/index.ts';
 import { DEFAULT_SETTINGS, type Settings } from '../config/index.ts';
 import { MERKLE_LEAVES_MAX, type TreeHasher, type validateCircuit } from '../prover/index.ts';
 import type {
+  ApiKeyStore,
   BatchStore,
   LeafChange,
   MonitoringStore,
@@ -16,6 +17,7 @@ import type {
   TreeRetention,
   TreeStore,
   UploadStore,
+  WorkerRequestStore,
 } from '../store/index.ts';
 import type { AuthenticationOptions } from './authentication.ts';
 
@@ -25,6 +27,8 @@ export interface GatewayOptions extends Partial<Settings>, Partial<typeof LIMITS
   readonly batches: BatchStore;
   readonly health: StoreHealth;
   readonly monitoring: MonitoringStore;
+  readonly keys: ApiKeyStore;
+  readonly workerRequests: WorkerRequestStore;
   readonly artifacts: NetworkArtifacts;
   readonly circuitLimits?: Partial<CircuitLimits>;
   /** Replacement for `validateCircuit`, for tests. */

@@ -2,7 +2,7 @@
 import type { TlsIdentity } from '../common/http/index.ts';
 import { checkBindAddress, type Logger, ZkraftError } from '../common/index.ts';
 import type { Config } from '../config/index.ts';
-import { type CoordinatorOptions, checkTokens, startCoordinator, WorkerCa } from '../coordinator/index.ts';
+import { type CoordinatorOptions, checkWorkerToken, startCoordinator, WorkerCa } from '../coordinator/index.ts';
 import type { Prover } from '../prover/index.ts';
 import type { Store } from '../store/index.ts';
 import type { RunningService } from './lifecycle.ts';
@@ -53,7 +53,7 @@ export function checkCoordinatorSettings(config: Config, log: RaftNodeLocation =
   const [tls, workerCa] = [grpcTlsOf(config), workerCaOf(config)];
   if (workerCa !== undefined) new WorkerCa(workerCa, tls);
   configureRaftNode(config, log, () => {});
-  checkTokens(config.settings);
+  checkWorkerToken(config.settings);
 }
 
 function checkListeners(config: Config): void {

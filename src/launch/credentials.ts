@@ -1,14 +1,9 @@
-/** Builds the gRPC credentials with which workers and operator commands connect to a coordinator. */
+/** Builds the gRPC credentials with which a worker connects to a coordinator. */
 import { ChannelCredentials } from '@grpc/grpc-js';
 import type { TlsIdentity } from '../common/http/index.ts';
 import { ZkraftError } from '../common/index.ts';
 import type { Config } from '../config/index.ts';
-import { readCertificates, readTlsIdentity } from './tls.ts';
-
-/** Builds credentials from the `tls` settings. Returns undefined for a plaintext connection. */
-export function coordinatorCredentials(config: Config): ChannelCredentials | undefined {
-  return credentialsOf(config, readTlsIdentity(config));
-}
+import { readCertificates } from './tls.ts';
 
 /** Builds credentials that trust `tls.ca_file` and present `identity`. Returns undefined if neither is set. */
 export function credentialsOf(config: Config, identity: TlsIdentity | undefined): ChannelCredentials | undefined {

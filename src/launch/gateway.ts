@@ -30,6 +30,8 @@ export async function launchGateway(
     batches: dependencies.store.batches,
     health: dependencies.store,
     monitoring: dependencies.store.monitoring,
+    keys: dependencies.store.keys,
+    workerRequests: dependencies.store.workerRequests,
     artifacts: dependencies.store.artifacts,
     provideKeys: dependencies.provideKeys,
     trees: dependencies.store.trees,

@@ -2,8 +2,16 @@
 import { randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
-import { checkBindAddress, isPortFree, type Logger, VERSION, workerIdPrefix, ZkraftError } from '../common/index.ts';
-import { isJoinToken, parseJoinToken } from '../common/rpc/index.ts';
+import {
+  checkBindAddress,
+  isJoinToken,
+  isPortFree,
+  type Logger,
+  parseJoinToken,
+  VERSION,
+  workerIdPrefix,
+  ZkraftError,
+} from '../common/index.ts';
 import type { Config } from '../config/index.ts';
 import { createProver, openDirectoryArtifacts, type Prover } from '../prover/index.ts';
 import {

@@ -3,6 +3,8 @@ export {
   ANONYMOUS_OWNER,
   type ApiKeyRow,
   type ApiKeyStore,
+  apiKeyJson,
+  DEFAULT_SCOPES,
   KEY_PATTERN,
   newApiKey,
   SCOPES,
@@ -11,6 +13,7 @@ export {
 export type { MonitoringStore, PublishedStatus, StatusStore, SubmissionRow, WorkerStatus } from './admin/monitoring.ts';
 export type { DayRange, OwnerQuota, OwnerSettings, OwnerStore, OwnerUsage, UsageTotals } from './admin/owners.ts';
 export { type Pruned, prune } from './admin/prune.ts';
+export * from './admin/worker-requests.ts';
 export type { AuditContext } from './audit.ts';
 export { S3Bucket, type S3Options } from './circuits/blobs/index.ts';
 export { UPLOAD_PART_BYTES, type UploadStore } from './circuits/blobs/uploads.ts';

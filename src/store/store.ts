@@ -8,6 +8,7 @@ import type { ArtifactStore } from '../prover/index.ts';
 import { ApiKeyStore } from './admin/api-keys.ts';
 import { MonitoringStore } from './admin/monitoring.ts';
 import { OwnerStore } from './admin/owners.ts';
+import { WorkerRequestStore } from './admin/worker-requests.ts';
 import { Objects, PgBlobStore, S3Bucket, type S3Options, UploadStore } from './circuits/blobs/index.ts';
 import { RegistrationStore } from './circuits/registrations.ts';
 import { CircuitStore } from './circuits/versions.ts';
@@ -86,6 +87,7 @@ export interface Store {
   readonly uploads: UploadStore;
   readonly notifications: NotificationStore;
   readonly monitoring: MonitoringStore;
+  readonly workerRequests: WorkerRequestStore;
   readonly encryption: Pick<Keyring, 'status' | 'rotate'>;
   /** Rejects with `database_unavailable` if the database is unreachable or read-only. */
   ping(): Promise<void>;
@@ -140,6 +142,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   });
   const control = new TaskControl(database, keyring);
   const monitoring = new MonitoringStore(database, keyring);
+  const workerRequests = new WorkerRequestStore(database, listener);
   const singleConnection = { ...limits, maxConnections: 1, idleConnections: 0, queueMax: 16 };
   // A leader writes task changes in a dedicated connection, which opens on first use. The next leader can find that
   // connection by name and terminate it.
@@ -165,7 +168,17 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     tasks: new TaskStore(database, keyring, waiters, control),
     batches: new BatchStore(database, keyring, waiters),
     control,
-    scheduling: new PgSchedulingStore({ database, projection, queue, keyring, circuits, monitoring, listener, logger }),
+    scheduling: new PgSchedulingStore({
+      database,
+      projection,
+      queue,
+      keyring,
+      circuits,
+      monitoring,
+      workerRequests,
+      listener,
+      logger,
+    }),
     checkEncryptionKey: () => keyring.check(),
     encryption: keyring,
     ping: () => database.ping(),
@@ -180,6 +193,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
       queue: new DeliveryQueue(database, listener),
     },
     monitoring,
+    workerRequests,
     close: () => {
       closing ??= (async () => {
         waiters.close();

@@ -16,9 +16,12 @@ import {
   backoffMs,
   type DirLock,
   diskFailure,
+  hostOf,
+  type JoinToken,
   type Logger,
   lockDir,
   makeDirectory,
+  parseJoinToken,
   replaceFile,
   sha256Hex,
   syncDirectory,
@@ -28,10 +31,7 @@ import {
 import {
   channelSockets,
   fromServiceError,
-  hostOf,
   JoinServiceClient,
-  type JoinToken,
-  parseJoinToken,
   RemoteError,
   type WorkerCertificate,
 } from '../common/rpc/index.ts';

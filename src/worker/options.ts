@@ -1,7 +1,6 @@
 /** Worker options, the limits that are not settings, and validation. */
 import type { ChannelCredentials } from '@grpc/grpc-js';
-import { type BackoffOptions, type Logger, ZkraftError } from '../common/index.ts';
-import { COORDINATOR_ADDRESS } from '../common/rpc/index.ts';
+import { type BackoffOptions, COORDINATOR_ADDRESS, type Logger, ZkraftError } from '../common/index.ts';
 import type { Settings } from '../config/index.ts';
 import type { ArtifactStore, LocalArtifactStore, PinnedCircuit } from '../prover/artifacts/types.ts';
 import type { CircuitArtifacts, Prover } from '../prover/types.ts';

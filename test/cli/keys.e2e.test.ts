@@ -81,10 +81,9 @@ describe('zkraft admin keys', () => {
 
   it('zkraft admin keys rejects invalid arguments, and detects usage errors without a database connection', async () => {
     for (const [args, code, pattern] of [
-      [['create'], 'usage', /requires --name/],
-      [['revoke'], 'usage', /requires a key ID/],
-      [['ls', 'abc'], 'usage', /does not take a key ID/],
-      [['create', '--name', 'x', '--expires', 'soon'], 'invalid_request', /"soon" is not a duration/],
+      [['create'], 'usage', /name/],
+      [['revoke'], 'usage', /Not enough non-option arguments/],
+      [['ls', 'abc'], 'usage', /abc/],
     ] as const) {
       const run = await zkraft(['admin', 'keys', ...args, '--json'], { DATABASE_URL: 'postgres://127.0.0.1:1/none' });
       assert.equal(run.code, 2, run.stdout);
@@ -94,6 +93,7 @@ describe('zkraft admin keys', () => {
     }
     for (const [args, code] of [
       [['create', '--name', 'a b'], 'invalid_request'],
+      [['create', '--name', 'x', '--expires', 'soon'], 'invalid_request'],
       [['create', '--name', 'x', '--scopes', 'read,root'], 'invalid_request'],
       [['revoke', '00000000'], 'key_not_found'],
     ] as const) {

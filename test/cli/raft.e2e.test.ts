@@ -105,19 +105,19 @@ describe('zkraft admin raft', () => {
   it("zkraft admin raft lists the peers in a stopped node's directory, and recovers that directory only with --force-new-cluster", async () => {
     for (const name of [...fixture.nodes.keys()]) await fixture.stop(name);
     const dir = join(fixture.root, 'a');
-    const listed = await zkraft(['admin', 'raft', 'list-peers', '--dir', dir, '--json']);
+    const listed = await zkraft(['admin', 'raft', 'list-peers', '--raft-dir', dir, '--json']);
     assert.ok(
       (listed.json().peers as Row[]).some(({ node }) => node === 'a'),
       listed.stdout,
     );
-    const unconfirmed = await zkraft(['admin', 'raft', 'recover', '--dir', dir, '--json']);
+    const unconfirmed = await zkraft(['admin', 'raft', 'recover', '--raft-dir', dir, '--json']);
     assert.equal(unconfirmed.code, 2);
     assert.match(String((unconfirmed.json().error as Row).message), /--force-new-cluster/);
-    const recovered = await zkraft(['admin', 'raft', 'recover', '--dir', dir, '--force-new-cluster', '--json']);
+    const recovered = await zkraft(['admin', 'raft', 'recover', '--raft-dir', dir, '--force-new-cluster', '--json']);
     assert.equal(recovered.code, 0, recovered.stdout);
     assert.notEqual(recovered.json().cluster_id, recovered.json().old_cluster_id);
     assert.equal(recovered.json().generation, 2);
-    const after = await zkraft(['admin', 'raft', 'list-peers', '--dir', dir, '--json']);
+    const after = await zkraft(['admin', 'raft', 'list-peers', '--raft-dir', dir, '--json']);
     assert.deepEqual(
       (after.json().peers as Row[]).map(({ node, role }) => [node, role]),
       [['a', 'voter']],

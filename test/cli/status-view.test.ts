@@ -8,8 +8,8 @@ const RESPONSE = { success: true, request_id: 'r' } as const;
 
 const worker = (worker_id: string, fields: Partial<ClusterWorker> = {}) =>
   ({
-    ...{ worker_id, liveness: 'active', slots: 4, used: 1, proofs_last_minute: 12_000, speed: null },
-    ...{ drained: false, quarantined: false, unschedulable_reason: null },
+    ...{ worker_id, state: 'active', slots: 4, used: 1, proofs_last_minute: 12_000, speed: null },
+    ...{ unschedulable_reason: null },
     ...fields,
   }) as ClusterWorker;
 
@@ -37,9 +37,9 @@ function textOf(workers: ClusterWorker[], fields: Partial<ClusterStatus> = {}): 
 test('only the slots of workers that can receive tasks count as capacity', () => {
   const text = textOf([
     worker('a'),
-    worker('b', { drained: true }),
-    worker('c', { quarantined: true }),
-    worker('d', { liveness: 'dead' }),
+    worker('b', { state: 'drained' }),
+    worker('c', { state: 'quarantined' }),
+    worker('d', { state: 'dead' }),
     worker('e', { unschedulable_reason: 'its version is too old' }),
   ]);
   assert.match(text, /^Capacity +1 of 4 slots in use; workers available: 1 of 5$/m);
@@ -50,7 +50,7 @@ test('only the slots of workers that can receive tasks count as capacity', () =>
 test('long names and reasons fit in 80 columns', () => {
   const busy = { slots: 256, used: 256, speed: { circuit_id: 'c', ms_per_proof: 123_456.7 } };
   const text = textOf([
-    worker(`${'host'.repeat(20)}-1f2e3d`, { ...busy, quarantined: true }),
+    worker(`${'host'.repeat(20)}-1f2e3d`, { ...busy, state: 'quarantined' }),
     worker('b', { unschedulable_reason: 'reason '.repeat(30) }),
   ]);
   assert.deepEqual(

@@ -88,7 +88,7 @@ describe('durations', () => {
     assert.equal(parseDurationMs('1s'), 1000);
     assert.equal(parseDurationMs('5m'), 300_000);
     assert.equal(parseDurationMs('2h'), 7_200_000);
-    for (const text of ['', '5', 's', '1 s', '1.5s', '-1s', '1d', '1000000000000s'])
+    for (const text of ['', '5', 's', '1 s', '1.5s', '-1s', '1w', '1000000000000s'])
       assert.throws(() => parseDurationMs(text), hasCode('invalid_request'));
   });
 

@@ -1,18 +1,11 @@
-/**
- * Tests the admin gRPC service: authentication, listing, draining and quarantining workers, and the minimum worker
- * version.
- */
+/** Tests the leader's handling of requests to list, drain and quarantine workers, and the minimum worker version. */
 import assert from 'node:assert/strict';
 import { after, afterEach, before, describe, test } from 'node:test';
-import { Metadata } from '@grpc/grpc-js';
-import { changeWorker, getWorker, listWorkers } from '../../src/cli/admin-calls.ts';
 import { compareVersions } from '../../src/coordinator/scheduler/index.ts';
-import { createAdminAuth } from '../../src/coordinator/service/index.ts';
+import { WORKER_REQUEST_WAIT_MS } from '../../src/store/index.ts';
 import { CoordinatorFixture, makeProofs, type Proofs } from './fixture.ts';
 
-const TOKEN = 'token-of-the-operators';
-
-describe('admin service', () => {
+describe('worker administration', () => {
   let proofs: Proofs;
   let fixture: CoordinatorFixture;
   before(async () => {
@@ -21,36 +14,47 @@ describe('admin service', () => {
   after(() => proofs.close());
   afterEach(() => fixture?.close());
 
-  const target = (token = '') => ({ address: `127.0.0.1:${fixture.coordinator.grpcPort}`, token });
+  const send = (action: 'show' | 'drain' | 'quarantine' | 'release', workerId: string) =>
+    fixture.store.workerRequests.send(action, { workerId });
+  const list = (after = '', limit = 100) => fixture.store.workerRequests.send('list', { after, limit });
   const letSchedulerRun = (ms = 200) => new Promise((resolve) => setTimeout(resolve, ms));
 
-  test('the admin service requires the admin token when one is set, and does not accept the worker token', async () => {
-    fixture = await CoordinatorFixture.start(proofs, {
-      'coordinator.admin_token': TOKEN,
-      'worker.token': 'token-of-the-workers',
-    });
-    assert.deepEqual(await listWorkers(target(TOKEN)), []);
-    for (const wrong of ['', 'token-of-the-workers', `${TOKEN}s`]) {
-      await assert.rejects(listWorkers(target(wrong)), { code: 'unauthenticated' });
-      await assert.rejects(changeWorker(target(wrong), 'quarantine', 'w1'), { code: 'unauthenticated' });
-    }
+  test('pages list every worker of a fleet that is larger than the published status', async () => {
+    fixture = await CoordinatorFixture.start(proofs);
+    const ids = Array.from({ length: 1_001 }, (_, i) => `w${1_000 + i}`);
+    await Promise.all(ids.map((id) => send('quarantine', id)));
+    const first = await list('', 1_000);
+    const rest = await list(first.at(-1)?.worker_id, 1_000);
+    assert.deepEqual([first.length, [...first, ...rest].map(({ worker_id }) => worker_id)], [1_000, ids]);
+    assert.equal((await send('release', 'w2000')).state, 'unregistered');
   });
 
-  test('the admin service allows only loopback callers when no token is set', () => {
-    const authenticate = createAdminAuth(undefined);
-    for (const peer of ['127.0.0.1:5000', '::1:5000', '[::1]:5000', '::ffff:127.0.0.1:5000']) {
-      authenticate(new Metadata(), peer);
-    }
-    for (const peer of ['10.0.0.7:5000', '::ffff:10.0.0.7:5000', '2001:db8::1:5000', 'unknown', '']) {
-      assert.throws(() => authenticate(new Metadata(), peer), { code: 'forbidden' });
-    }
+  test('a leader that was paused after claiming a request does not apply it', async (t) => {
+    fixture = await CoordinatorFixture.start(proofs);
+    const { workerRequests } = fixture.store;
+    await list();
+    const claim = workerRequests.claim.bind(workerRequests);
+    const now = performance.now.bind(performance);
+    let pausedMs = 0;
+    t.mock.method(performance, 'now', () => now() + pausedMs);
+    const paused = t.mock.method(workerRequests, 'claim', () => {
+      pausedMs += WORKER_REQUEST_WAIT_MS + 1;
+      return claim();
+    });
+    await assert.rejects(send('quarantine', 'w1'), { code: 'no_leader' });
+    paused.mock.restore();
+    assert.deepEqual(await list(), []);
   });
 
-  test('coordinator start-up fails if the admin token is too short', async () => {
-    await assert.rejects(CoordinatorFixture.start(proofs, { 'coordinator.admin_token': 'short' }), {
-      code: 'config_invalid',
-      field: 'coordinator.admin_token',
-    });
+  test('without a worker CA, an invitation is rejected', async () => {
+    fixture = await CoordinatorFixture.start(proofs);
+    const invitation = { secretHash: 'a'.repeat(64), uses: 1, ttlMs: 1_000, addresses: [] };
+    await assert.rejects(fixture.store.workerRequests.send('invite', invitation), { code: 'joining_disabled' });
+  });
+
+  test('a worker cannot register with an ID that no URL can name', async () => {
+    fixture = await CoordinatorFixture.start(proofs);
+    await assert.rejects(fixture.client('..').register(), { code: 'invalid_worker_id' });
   });
 
   test('a drained worker finishes its tasks and gets no new tasks, even after registering again', async () => {
@@ -61,8 +65,8 @@ describe('admin service', () => {
     worker.held = [lease];
     await worker.acknowledge(lease);
     await worker.start(lease);
-    const drained = await changeWorker(target(), 'drain', 'w1');
-    assert.deepEqual([drained.drained, drained.refusedBecause, drained.used], [true, 'drained', 1]);
+    const drained = await send('drain', 'w1');
+    assert.deepEqual([drained.state, drained.unschedulable_reason, drained.used], ['drained', 'drained', 1]);
     const second = fixture.submit();
     await letSchedulerRun();
     const again = await worker.register({ heldLeases: [lease] });
@@ -71,21 +75,21 @@ describe('admin service', () => {
     worker.receive();
     await letSchedulerRun();
     assert.equal(fixture.store.row(second.id).status, 'pending');
-    const info = await getWorker(target(), 'w1');
+    const info = await send('show', 'w1');
     assert.deepEqual(
-      info.leases.map(({ taskId, attempt, started }) => [taskId, attempt, started]),
+      info.leases.map(({ task_id, attempt, started }) => [task_id, attempt, started]),
       [[first.id, 1, true]],
     );
     await worker.complete(lease, proofs.proof, proofs.signals);
     worker.held = [];
     await fixture.until(() => fixture.store.row(first.id).status === 'completed');
     await fixture.restart();
-    const [kept] = await listWorkers(target());
+    const [kept] = await list();
     assert.equal(kept?.drained, true);
     const reconnected = await fixture.worker('w1', 2);
     await letSchedulerRun();
     assert.equal(reconnected.assignments.length, 0);
-    assert.equal((await changeWorker(target(), 'release', 'w1')).refusedBecause, '');
+    assert.equal((await send('release', 'w1')).unschedulable_reason, null);
     await reconnected.assignment();
   });
 
@@ -94,25 +98,24 @@ describe('admin service', () => {
     const worker = await fixture.worker('w1', 1);
     const { id } = fixture.submit();
     const { lease } = await worker.assignment();
-    await changeWorker(target(), 'quarantine', 'w1');
+    await send('quarantine', 'w1');
     await fixture.until(() => fixture.store.eventsOf(id).some((event) => event.kind === 'retry_scheduled'));
     await assert.rejects(worker.complete(lease, proofs.proof, proofs.signals), { code: 'stale_lease' });
     await assert.rejects(worker.register(), { code: 'worker_quarantined' });
-    const unregistered = await changeWorker(target(), 'quarantine', 'unseen');
-    assert.deepEqual([unregistered.registered, unregistered.quarantined], [false, true]);
+    const unregistered = await send('quarantine', 'unseen');
+    assert.deepEqual([unregistered.liveness, unregistered.state], ['unregistered', 'quarantined']);
     await assert.rejects(fixture.client('unseen').register(), { code: 'worker_quarantined' });
     assert.deepEqual(
-      (await listWorkers(target())).map((info) => [info.workerId, info.quarantined]),
+      (await list()).map((info) => [info.worker_id, info.quarantined]),
       [
         ['unseen', true],
         ['w1', true],
       ],
     );
-    assert.equal((await changeWorker(target(), 'release', 'unseen')).quarantined, false);
+    assert.equal((await send('release', 'unseen')).quarantined, false);
     await fixture.client('unseen').register();
-    await assert.rejects(changeWorker(target(), 'drain', 'missing'), { code: 'worker_not_found' });
-    await assert.rejects(changeWorker(target(), 'release', 'missing'), { code: 'worker_not_found' });
-    await assert.rejects(changeWorker(target(), 'quarantine', 'no name'), { code: 'invalid_worker_id' });
+    await assert.rejects(send('drain', 'missing'), { code: 'worker_not_found' });
+    await assert.rejects(send('release', 'missing'), { code: 'worker_not_found' });
   });
 
   test('a worker below the minimum version gets no tasks, and the worker and operator see the reason', async () => {
@@ -125,8 +128,8 @@ describe('admin service', () => {
     await letSchedulerRun();
     assert.equal(old.assignments.length, 0);
     assert.equal(fixture.store.row(id).status, 'pending');
-    const [info] = await listWorkers(target());
-    assert.match(info?.refusedBecause ?? '', /older than/);
+    const [info] = await list();
+    assert.match(info?.unschedulable_reason ?? '', /older than/);
     const current = await fixture.worker('new', 1);
     await current.assignment();
     assert.equal(old.assignments.length, 0);

@@ -5,6 +5,7 @@
  * log index of its last update) never decreases, and a row's columns must match its status.
  */
 import { randomUUID } from 'node:crypto';
+import { EventEmitter, once } from 'node:events';
 import { ZkraftError } from '../../src/common/index.ts';
 import { type ArtifactStore, estimateCost } from '../../src/prover/index.ts';
 import type {
@@ -20,6 +21,12 @@ import type {
   TaskEvent,
   TaskProjection,
   TaskStatus,
+  WorkerAction,
+  WorkerArguments,
+  WorkerRequest,
+  WorkerRequestQueue,
+  WorkerResponse,
+  WorkerResult,
 } from '../../src/store/index.ts';
 
 export interface FakeRow extends ReadyTask {
@@ -44,13 +51,43 @@ export interface FakeRow extends ReadyTask {
 
 const ENDED: readonly TaskStatus[] = ['completed', 'failed', 'cancelled'];
 
+/** The queue of administrators' requests. A request waits until a leader claims it, and never expires. */
+class FakeWorkerRequests implements WorkerRequestQueue {
+  readonly #events = new EventEmitter();
+  readonly #waiting: WorkerRequest[] = [];
+
+  /** Sends a request as a gateway does. */
+  async send<Action extends WorkerAction>(
+    action: Action,
+    args: WorkerArguments<Action>,
+  ): Promise<WorkerResult<Action>> {
+    const id = randomUUID();
+    const responded = once(this.#events, id) as Promise<[WorkerResponse]>;
+    this.#waiting.push({ id, action, args });
+    this.#events.emit('request');
+    const [response] = await responded;
+    if ('error' in response) throw ZkraftError.fromJSON(response.error);
+    return response.result as WorkerResult<Action>;
+  }
+
+  onRequest(listener: () => void): () => void {
+    this.#events.on('request', listener);
+    return () => void this.#events.off('request', listener);
+  }
+
+  async claim(): Promise<readonly WorkerRequest[]> {
+    return this.#waiting.splice(0);
+  }
+
+  async respond(id: string, response: WorkerResponse): Promise<void> {
+    this.#events.emit(id, response);
+  }
+}
+
 export class FakeStore implements SchedulingStore {
   readonly rows = new Map<string, FakeRow>();
-  readonly leaderStatus = {
-    publishStatus: async () => [],
-    finishWorkerRequests: async () => {},
-    sampleQueue: async () => {},
-  };
+  readonly leaderStatus = { publishStatus: async () => {}, sampleQueue: async () => {} };
+  readonly workerRequests = new FakeWorkerRequests();
   cluster: ClusterRow | undefined;
   /** When true, all queries fail with `database_unavailable`. */
   unavailable = false;

@@ -1,6 +1,6 @@
 /** Tests joining with a token against three coordinators with mutual TLS. The tests share one cluster. */
 import assert from 'node:assert/strict';
-import { generateKeyPairSync, sign, X509Certificate } from 'node:crypto';
+import { generateKeyPairSync, randomBytes, sign, X509Certificate } from 'node:crypto';
 import dns from 'node:dns/promises';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
@@ -12,25 +12,14 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ChannelCredentials, Client, Metadata, status } from '@grpc/grpc-js';
-import {
-  type AdminTarget,
-  cancelInvitation,
-  createInvitation,
-  listInvitations,
-  listWorkers,
-  revokeWorker,
-} from '../../src/cli/admin-calls.ts';
-import { sha256Hex } from '../../src/common/index.ts';
+import { encodeJoinToken, parseJoinToken, sha256Hex } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import {
-  AdminServiceService,
   CoordinatorServiceClient,
   CoordinatorServiceService,
-  encodeJoinToken,
   fromServiceError,
   JoinServiceClient,
   JoinServiceService,
-  parseJoinToken,
   WORKER_KEY_HEADER,
 } from '../../src/common/rpc/index.ts';
 import { type CertificatePair, createCa, issueCertificate, keyFingerprint } from '../../src/common/x509/index.ts';
@@ -43,7 +32,6 @@ import { FakeWorker } from './fake-worker.ts';
 import { makeProofs, type Proofs } from './fixture.ts';
 
 const WORKER_TOKEN = 'the-shared-worker-token';
-const ADMIN_TOKEN = 'the-operators-admin-token';
 const HOUR_MS = 3_600_000;
 const LIFETIME_MS = 30 * HOUR_MS;
 const validity = { now: new Date(), days: 7 };
@@ -64,16 +52,20 @@ const leaderAddress = async (): Promise<string> => `127.0.0.1:${(await cluster.l
 /** Calls the current leader, and again if leadership changes before the call is accepted. */
 const atLeader = <T>(work: (address: string) => Promise<T>): Promise<T> =>
   whenServing(async () => work(await leaderAddress()));
-const admin = <T>(work: (target: AdminTarget) => Promise<T>, credentials = ssl(operator)): Promise<T> =>
-  atLeader((address) => work({ address, token: ADMIN_TOKEN, credentials, deadlineMs: 60_000 }));
+const admin: typeof cluster.store.workerRequests.send = (action, args) =>
+  cluster.store.workerRequests.send(action, args);
+const listWorkers = () => admin('list', { after: '', limit: 1_000 });
 
+/** Creates an invitation and its token, as a gateway does. */
 async function invite({ uses = 1, ttlMs = HOUR_MS, addresses = [] as string[] } = {}) {
-  const { token, invitation } = await admin((at) => createInvitation(at, { uses, ttlMs: BigInt(ttlMs), addresses }));
-  return { token, id: invitation?.id ?? '', expiresAtMs: Number(invitation?.expiresAtMs) };
+  const secret = randomBytes(32).toString('base64url');
+  const { invitation, ...endpoints } = await admin('invite', { secretHash: sha256Hex(secret), uses, ttlMs, addresses });
+  const token = encodeJoinToken({ secret, ...endpoints });
+  return { token, id: invitation.id, expiresAtMs: Date.parse(invitation.expires_at) };
 }
 
 const usesLeft = async (id: string): Promise<number | undefined> =>
-  (await admin(listInvitations)).invitations.find((invitation) => invitation.id === id)?.usesLeft;
+  (await admin('invitations', {})).find((invitation) => invitation.id === id)?.uses_left;
 
 const newDir = (): string => mkdtempSync(join(root, 'worker-'));
 
@@ -134,7 +126,6 @@ before(async () => {
       grpcTls: { ...server, clientCa: grpcCa.cert },
       workerCa: { ...workerCa, lifetimeMs: LIFETIME_MS },
       'worker.token': WORKER_TOKEN,
-      'coordinator.admin_token': ADMIN_TOKEN,
     },
     // With long timeouts, the leader changes only when a test transfers leadership.
     { heartbeatTimeoutMs: 5_000, electionTimeoutMs: 5_000 },
@@ -173,7 +164,7 @@ describe('join tokens', () => {
   it('expired, used-up, cancelled and invented tokens are rejected', async () => {
     const [used, cancelled] = [await invite(), await invite()];
     await open(used.token);
-    await admin((at) => cancelInvitation(at, cancelled.id));
+    await admin('uninvite', { invitationId: cancelled.id });
     const invented = encodeJoinToken({ ...parseJoinToken(used.token), secret: 'A'.repeat(43) });
     const expired = await invite({ ttlMs: 1 });
     while (Date.now() <= expired.expiresAtMs) await sleep(1);
@@ -218,7 +209,7 @@ describe('join tokens', () => {
     const first = await open(token, dir);
     await assert.rejects(open('', dir), { code: 'already_running' });
     await first.close();
-    await admin((at) => cancelInvitation(at, id));
+    await admin('uninvite', { invitationId: id });
     const other = encodeJoinToken({ ...parseJoinToken(token), secret: 'B'.repeat(43) });
     await assert.rejects(open(other, dir), { code: 'join_token_rejected' });
     for (const again of [token, '']) {
@@ -234,16 +225,10 @@ describe('join tokens', () => {
     assert.deepEqual((await open(token)).addresses, addresses);
   });
 
-  it("a gateway's request drains a joined worker that is offline", async (t) => {
+  it('a joined worker that is offline can be drained', async () => {
     const { workerId } = await open((await invite()).token);
-    const { leaderStatus } = cluster.store;
-    let requests = [{ id: 1, workerId, action: 'drain' }];
-    t.mock.method(leaderStatus, 'publishStatus', async () => requests);
-    t.mock.method(leaderStatus, 'finishWorkerRequests', async () => {
-      requests = [];
-    });
-    await eventually(() => requests.length === 0);
-    assert.equal((await admin(listWorkers)).find((listed) => listed.workerId === workerId)?.drained, true);
+    await admin('drain', { workerId });
+    assert.equal((await listWorkers()).find((listed) => listed.worker_id === workerId)?.state, 'drained');
   });
 
   it('the replicated state contains the hash of a secret but not the secret', async () => {
@@ -289,7 +274,6 @@ describe('authorization on a port with a worker CA', () => {
     const pathsOf = (service: object): string[] => Object.values(service).map(({ path }) => path);
     for (const credentials of [ssl(), ssl(untrusted)]) {
       for (const [token, paths] of [
-        [ADMIN_TOKEN, pathsOf(AdminServiceService)],
         [WORKER_TOKEN, pathsOf(CoordinatorServiceService)],
         [WORKER_TOKEN, [JoinServiceService.renewCertificate.path, '/grpc.health.v1.Health/Check']],
       ] as const) {
@@ -303,11 +287,6 @@ describe('authorization on a port with a worker CA', () => {
       }
     }
     await assert.rejects(startCall(JoinServiceService.join.path, ssl(), WORKER_TOKEN), { code: 'join_token_rejected' });
-  });
-
-  it("a joined worker's certificate is rejected by the admin service, even with the admin token", async () => {
-    const { credentials } = (await open((await invite()).token)).access();
-    await assert.rejects(admin(listWorkers, credentials), { code: 'forbidden', message: /administration/ });
   });
 
   it('a certificate from the existing CA still needs the worker token, and cannot take the ID of a joined worker', async () => {
@@ -432,7 +411,7 @@ describe('renewal and revocation', () => {
     const ended = assert.rejects(worker.watchLeader(clusterId, 1_000_000n), { code: 'worker_revoked' });
     // The response to this later call on the same connection shows that the first call is open.
     await worker.watchLeader(clusterId, 0n);
-    await admin((at) => revokeWorker(at, identity.workerId));
+    await admin('revoke', { workerId: identity.workerId });
     await ended;
     await assert.rejects(worker.watchLeader(clusterId, 0n), { code: 'not_leader' });
   });
@@ -464,10 +443,10 @@ describe('renewal and revocation', () => {
     await once(reports, 'data');
     const reportsEnd = once(reports.resume(), 'error').finally(() => client.close());
 
-    await admin((at) => revokeWorker(at, workerId));
+    await admin('revoke', { workerId });
     assert.equal((await reportsEnd)[0].code, status.PERMISSION_DENIED);
     await eventually(() => worker.streamEnd !== undefined);
-    assert.ok(!(await admin(listWorkers)).some((listed) => listed.workerId === workerId));
+    assert.ok(!(await listWorkers()).some((listed) => listed.worker_id === workerId));
 
     await cluster.handOver(await cluster.leader());
     await assert.rejects(register(workerId, credentials), { code: 'worker_revoked' });

@@ -109,6 +109,8 @@ before(async () => {
       batches: store.batches,
       health: store,
       monitoring: store.monitoring,
+      keys: store.keys,
+      workerRequests: store.workerRequests,
       artifacts: store.artifacts,
       trees: store.trees,
       uploads: store.uploads,
@@ -197,8 +199,13 @@ test('the gateway reports the new leader and the worker, and the leader applies 
   assert.equal(status.members.length, 3);
   assert.deepEqual([status.workers[0]?.backends, status.workers[0]?.speed?.circuit_id], [['wasm'], 'merkle-4']);
   for (const drained of [true, false]) {
-    await (drained ? client.drainWorker('w1') : client.releaseWorker('w1'));
-    const { workers } = await statusWhen(({ workers }) => workers[0]?.requested === null);
-    assert.equal(workers[0]?.unschedulable_reason, drained ? 'drained' : null);
+    const changed = await (drained ? client.drainWorker('w1') : client.releaseWorker('w1'));
+    assert.equal(changed.unschedulable_reason, drained ? 'drained' : null);
+    assert.equal(
+      (await client.clusterStatus()).workers[0]?.drained,
+      drained,
+      'the status must show the change at once',
+    );
   }
+  await assert.rejects(client.drainWorker('w2'), { code: 'worker_not_found' });
 });

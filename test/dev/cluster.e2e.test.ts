@@ -86,7 +86,7 @@ describe('zkraft cluster', () => {
       for (;;) {
         const result = await zkraft(['admin', 'workers', ...args, '--dir', cluster.dir, '--json']);
         if (result.code === 0 || result.stdout.includes('worker_not_found')) return result.json();
-        assert.match(result.stdout, /not_leader|outcome_unknown|request_timeout/);
+        assert.match(result.stdout, /no_leader|outcome_unknown/);
       }
     };
     const tokenFile = join(cluster.dir, 'join-token');
@@ -137,20 +137,6 @@ describe('zkraft cluster', () => {
       // Exit code 2 would mean that the command rejected its settings and did not connect.
       assert.ok(rejected.code === 1 || rejected.code === 4, rejected.stdout);
     }
-  });
-
-  it('the certificate of a worker of the local cluster does not authorize administration', async () => {
-    const at = (name: string): string => `${cluster.dir}/certs/grpc/${name}`;
-    const env = {
-      ZKRAFT_TLS_CA_FILE: at('ca.crt'),
-      ZKRAFT_TLS_CERT_FILE: at('worker-1.crt'),
-      ZKRAFT_TLS_KEY_FILE: at('worker-1.key'),
-    };
-    const result = await zkraft(
-      ['admin', 'workers', 'invite', '--coordinator', `127.0.0.1:${cluster.firstPort + 10}`],
-      env,
-    );
-    assert.match(result.stderr, /admin token is missing/);
   });
 
   it('zkraft cluster up rejects a directory in which a cluster is already running', async () => {

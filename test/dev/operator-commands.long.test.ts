@@ -58,7 +58,7 @@ describe('task and worker administration', () => {
       ZKRAFT_ENCRYPTION_KEY_FILE: join(dataDir, 'encryption.key'),
     });
   const workers = async (...args: string[]) =>
-    zkraft(['admin', 'workers', ...args, '--coordinator', network.ready.coordinator_grpc as string, '--json']);
+    zkraft(['admin', 'workers', ...args, '--url', network.gatewayUrl, '--json']);
   const logged = (): Record<string, unknown>[] =>
     readFileSync(log, 'utf8')
       .split('\n')
@@ -167,9 +167,9 @@ describe('task and worker administration', () => {
     // Wait longer than a heartbeat interval, to show that a heartbeat does not clear the drained state.
     await sleep(6_000);
     assert.equal((await client.getTask(id)).status, 'pending');
-    const listed = (await workers('ls')).json() as { workers: { worker_id: string; refused_because: string }[] };
+    const listed = (await workers('ls')).json() as { workers: { worker_id: string; state: string }[] };
     assert.deepEqual(
-      listed.workers.map((worker) => [worker.worker_id, worker.refused_because]),
+      listed.workers.map((worker) => [worker.worker_id, worker.state]),
       [['worker-1', 'drained']],
     );
     assert.equal((await workers('release', 'worker-1')).code, 0);

@@ -8,6 +8,7 @@ import { dirname, join } from 'node:path';
 import { after, before, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'pg';
+import { createClient } from '../../src/client/index.ts';
 import { freePort } from '../../src/common/index.ts';
 import { type DedicatedPostgres, startDedicatedPostgres } from '../support/postgres.ts';
 import { closeSnarkjs, loadSnarkjs } from '../support/snarkjs-oracle.ts';
@@ -198,15 +199,13 @@ export function composeSuite(createRuntime: () => ContainerRuntime): void {
     );
   });
 
-  it("a worker joins with a token from a coordinator's container, through addresses that no certificate lists", async () => {
+  it('a worker joins with a token from the gateway, through addresses that no certificate lists', async () => {
     const published = COORDINATORS.map((name) => `127.0.0.2:${portOf(`${name} grpc`)}`);
-    const flags = ['--coordinator', `127.0.0.1:${portOf('coordinator-1 grpc')}`, '--addresses', published.join()];
-    let token = '';
-    await until('an invitation is created', async () => {
-      const invited = running.get('coordinator-1')?.exec(['admin', 'workers', 'invite', ...flags]);
-      token = /--join (\S+)/.exec(invited?.output ?? '')?.[1] ?? '';
-      return token !== '';
-    });
+    const created = running
+      .get('gateway')
+      ?.exec(['admin', 'keys', 'create', '--name', 'op', '--scopes', 'access', '--json']);
+    const client = createClient({ url: url('gateway', '/'), apiKey: JSON.parse(created?.output ?? '').key });
+    const { token } = await client.createInvitation({ addresses: published }, { retriesMax: 10 });
     start('worker-joined', { ZKRAFT_WORKER_TOKEN: token, METRICS_PORT: String(portOf('worker-joined http')) });
     await until('the worker is ready', () => respondsOk('worker-joined', '/ready'));
   });

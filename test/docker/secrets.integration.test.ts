@@ -20,14 +20,7 @@ import { filesNamed, makeSecrets, relocated } from './settings.ts';
 
 const dir = mkdtempSync(join(tmpdir(), 'zkraft-secrets-'));
 const secretsDir = join(dir, 'secrets');
-const SECRETS = [
-  'admin-token',
-  'database-password',
-  'encryption-key',
-  'grafana-password',
-  'metrics-token',
-  'worker-token',
-];
+const SECRETS = ['database-password', 'encryption-key', 'grafana-password', 'metrics-token', 'worker-token'];
 
 before(() => makeSecrets(secretsDir));
 after(() => rmSync(dir, { recursive: true, force: true }));
@@ -167,7 +160,7 @@ describe('generated certificates', () => {
     const sources: Readonly<Record<string, Readonly<Record<string, string>>>> = {
       database: { password: 'database-password' },
       encryption: { key: 'encryption-key' },
-      tokens: { 'worker-token': 'worker-token', 'admin-token': 'admin-token', 'metrics-token': 'metrics-token' },
+      tokens: { 'worker-token': 'worker-token', 'metrics-token': 'metrics-token' },
       'raft-certs': contents('raft'),
       'grpc-certs': contents('grpc'),
     };

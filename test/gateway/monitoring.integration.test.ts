@@ -11,9 +11,9 @@ import { newApiKey, type PublishedStatus, SCOPES, type Scope, type Store } from 
 import { openTestStore } from '../store/support.ts';
 import { start, zkraft } from '../support/cli.ts';
 import { makeMerkleKeys } from '../support/merkle-circuits.ts';
-import { auditRows, startTestPostgres } from '../support/postgres.ts';
+import { startTestPostgres } from '../support/postgres.ts';
 import { scaled } from '../support/scale.ts';
-import { assigned, completed, failed, sampleBatch, sampleTask } from '../support/store-samples.ts';
+import { assigned, completed, failed, sampleBatch, sampleTask, sampleWorker } from '../support/store-samples.ts';
 import { gatewayOn, withGateway } from './support.ts';
 
 const CLUSTER = { clusterId: 'cluster-1', generation: 1 };
@@ -62,26 +62,7 @@ const statusOf = (leader: string, term: number): PublishedStatus => ({
   term,
   members: [],
   worker_count: 1,
-  workers: [
-    {
-      ...{
-        worker_id: 'w1',
-        liveness: 'active',
-        host: 'nul\0',
-        software_version: '1.0.0',
-        backends: ['wasm'],
-        slots: 1,
-      },
-      ...{
-        used: 0,
-        proofs_last_minute: 0,
-        speed: null,
-        drained: false,
-        quarantined: false,
-        unschedulable_reason: null,
-      },
-    },
-  ],
+  workers: [sampleWorker('w1', { host: 'nul\0' })],
 });
 
 test('statistics count each outcome once, for its owner and for the network', async () => {
@@ -180,31 +161,19 @@ test("a task's history gives the worker and error of each attempt, only to its o
   await assert.rejects((await clientOf('other', ['admin'])).taskHistory(taskId), { code: 'task_not_found' });
 });
 
-test('a deposed leader cannot replace the status, and a worker request survives until that request is applied', async () => {
+test('a deposed leader cannot replace the status, and an old status is marked as stale', async () => {
   const admin = await clientOf('root', ['admin']);
   const { leaderStatus } = store.scheduling;
   assert.equal((await admin.clusterStatus()).leader, null);
   await leaderStatus.publishStatus(CLUSTER.clusterId, statusOf('c2', 2));
-  await assert.rejects(admin.drainWorker('w2'), { code: 'worker_not_found' });
-  await admin.drainWorker('w1');
-  assert.deepEqual(await leaderStatus.publishStatus(CLUSTER.clusterId, statusOf('c1', 1)), []);
-  assert.deepEqual(await leaderStatus.publishStatus('another-cluster', statusOf('c9', 9)), []);
-  assert.equal((await admin.clusterStatus()).leader, 'c2');
-
-  const [drain] = await leaderStatus.publishStatus(CLUSTER.clusterId, statusOf('c2', 2));
-  await admin.releaseWorker('w1');
-  await leaderStatus.finishWorkerRequests([drain?.id ?? assert.fail('no request')]);
+  await leaderStatus.publishStatus(CLUSTER.clusterId, statusOf('c1', 1));
+  await leaderStatus.publishStatus('another-cluster', statusOf('c9', 9));
   await pg.query("UPDATE cluster_status SET updated_at = now() - interval '6 seconds'");
-  const { workers, is_stale: isStale } = await admin.clusterStatus();
-  assert.deepEqual([workers[0]?.requested, isStale], ['release', true]);
-  const audit = await auditRows(connectionString, { target: 'w1' });
-  assert.deepEqual(
-    audit.map(({ actor, action }) => `${actor} ${action}`),
-    ['root worker.drain', 'root worker.release'],
-  );
+  const { leader, is_stale: isStale } = await admin.clusterStatus();
+  assert.deepEqual([leader, isStale], ['c2', true]);
 });
 
-test('the CLI lists submissions, shows a history and the status, and drains a worker through the gateway', async () => {
+test('the CLI lists submissions, and shows a history and the status through the gateway', async () => {
   const env = { ZKRAFT_API_KEY: await keyOf('fay', ['admin']) };
   const run = async (...args: string[]) => (await zkraft([...args, '--url', url], env)).stdout;
   const taskId = await insert('fay', 'cli');
@@ -213,9 +182,8 @@ test('the CLI lists submissions, shows a history and the status, and drains a wo
   assert.match(await run('tasks', 'show', taskId.slice(0, 8)), new RegExp(`^Task +${taskId}$.*submitted`, 'ms'));
   await run('tasks', 'cancel', taskId.slice(0, 8));
   assert.match(await run('tasks', 'show', taskId), /pending, cancellation requested/);
-  await run('admin', 'workers', 'drain', 'w1');
   const { identity, cluster } = JSON.parse(await run('status', '--json'));
-  assert.deepEqual([identity.is_admin, cluster.workers[0].requested], [true, 'drain']);
+  assert.deepEqual([identity.is_admin, cluster.workers[0].state], [true, 'drained']);
 });
 
 test('an abbreviated ID finds only the tasks and batches of its owner, and must be unambiguous', async () => {

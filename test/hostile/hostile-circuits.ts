@@ -93,6 +93,8 @@ async function startNetwork(): Promise<void> {
       batches: store.batches,
       health: store,
       monitoring: store.monitoring,
+      keys: store.keys,
+      workerRequests: store.workerRequests,
       artifacts,
       trees,
       uploads,

@@ -31,6 +31,8 @@ async function startService(): Promise<{ ports: Record<string, number>; close():
       batches: store.batches,
       health: store,
       monitoring: store.monitoring,
+      keys: store.keys,
+      workerRequests: store.workerRequests,
       artifacts: store.artifacts,
       trees: store.trees,
       uploads: store.uploads,

@@ -172,7 +172,7 @@ describe('--print-config', () => {
 
   const invalid: readonly [ServiceCommand, Record<string, string>, string][] = [
     ['coordinator', { ZKRAFT_COORDINATOR_GRPC_HOST: '0.0.0.0' }, 'coordinator.grpc_host'],
-    ['coordinator', { ZKRAFT_COORDINATOR_ADMIN_TOKEN: 'short' }, 'coordinator.admin_token'],
+    ['coordinator', { ZKRAFT_WORKER_TOKEN: 'short' }, 'worker.token'],
     ['coordinator', { ZKRAFT_TLS_CERT_FILE: '/missing' }, 'tls.key_file'],
     ['coordinator', { COORDINATOR_RAFT_COMMIT_TIMEOUT: '2m' }, 'coordinator.raft.commit_timeout'],
     ['coordinator', { DATABASE_URL: 'mysql://host' }, 'database.url'],

@@ -185,20 +185,6 @@ describe('TLS', { skip: WITHOUT_OPENSSL }, () => {
       assert.match(stdout, /"event":"started".*does not use TLS.*tls\.ca_file/s);
       assert.doesNotMatch(stdout, /"event":"ready"/);
     });
-
-    it('zkraft admin workers ls succeeds with a client certificate and fails over plaintext', async () => {
-      const args = ['admin', 'workers', 'ls', '--coordinator', network.ready.coordinator_grpc as string, '--json'];
-      const tls = {
-        ZKRAFT_TLS_CA_FILE: trustedCa.cert,
-        ZKRAFT_TLS_CERT_FILE: worker.cert,
-        ZKRAFT_TLS_KEY_FILE: worker.key,
-      };
-      const seen = await zkraft(args, tls);
-      assert.equal(seen.code, 0, seen.stdout);
-      assert.equal((seen.json().workers as unknown[]).length, 1);
-      const plain = await zkraft(args);
-      assert.equal(plain.code, 4, plain.stdout);
-    });
   });
 
   describe('settings validation', () => {

@@ -8,11 +8,8 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ChannelCredentials, Metadata, type ServiceError } from '@grpc/grpc-js';
 import { type RaftTarget, transferLeadership } from '../../src/cli/raft-calls.ts';
-import { type Client, createClient, type Task } from '../../src/client/index.ts';
-import type { ZkraftError } from '../../src/common/index.ts';
-import { AdminServiceClient, fromServiceError, type WorkerInfo } from '../../src/common/rpc/index.ts';
+import { type Client, type ClusterWorker, createClient, type Task } from '../../src/client/index.ts';
 import { scaled } from '../support/scale.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { auditDatabase, loadOracles, verifyProofs } from './audit.ts';
@@ -28,19 +25,9 @@ export interface Scenario {
   readonly run: (harness: Harness) => Promise<void>;
 }
 
-export interface AdminClient {
-  /** Quarantines a worker through this coordinator, without following leader redirects. */
-  quarantine(workerId: string): Promise<WorkerInfo>;
-  release(workerId: string): Promise<WorkerInfo>;
-  /** Lists the workers, retrying until this coordinator serves requests as leader. */
-  workers(): Promise<WorkerInfo[]>;
-  close(): void;
-}
-
 const DEPTHS = [DEPTH];
 const WAIT_TIMEOUT_MS = 90_000;
 const POLL_INTERVAL_MS = 200;
-const CALL_LIMIT_MS = 15_000;
 const REQUESTS_MAX = 20_000;
 /** Default interval between submissions. Two workers on a small machine can sustain the resulting rate. */
 const SUBMIT_INTERVAL_MS = scaled(1_000, 200);
@@ -267,40 +254,9 @@ export class Harness {
     return { address: this.network.raftAddress(name), security: { mode: 'mutual-tls', ...identity } };
   }
 
-  /** Connects to a coordinator's admin service, using that coordinator's certificate as the client certificate. */
-  admin(name: CoordinatorName): AdminClient {
-    const read = (file: string): Buffer => Buffer.from(this.#certificate('grpc', file));
-    const credentials = ChannelCredentials.createSsl(read('ca.crt'), read(`${name}.key`), read(`${name}.crt`));
-    const client = new AdminServiceClient(this.network.grpcAddress(name), credentials);
-    type Done<T> = (error: ServiceError | null, response: T) => void;
-    const call = <T>(start: (done: Done<T>) => void): Promise<T> =>
-      new Promise((resolve, reject) => {
-        start((error, response) => (error === null ? resolve(response) : reject(fromServiceError(error))));
-      });
-    type WorkerResponse = { readonly worker: WorkerInfo | undefined };
-    const callForWorker = async (start: (done: Done<WorkerResponse>) => void): Promise<WorkerInfo> =>
-      (await call(start)).worker as WorkerInfo;
-    const metadata = new Metadata();
-    const callOptions = () => ({ deadline: Date.now() + CALL_LIMIT_MS });
-    return {
-      quarantine: (workerId) =>
-        callForWorker((done) => client.quarantineWorker({ workerId }, metadata, callOptions(), done)),
-      release: (workerId) => callForWorker((done) => client.releaseWorker({ workerId }, metadata, callOptions(), done)),
-      workers: () =>
-        this.until(`${name} serves as leader`, async () => {
-          const pending = call<{ workers: WorkerInfo[] }>((done) =>
-            client.listWorkers({ pageSize: 100, afterWorkerId: '' }, metadata, callOptions(), done),
-          );
-          return await pending.then(
-            ({ workers }) => workers,
-            (error: ZkraftError) => {
-              if (error.code === 'not_leader') return undefined;
-              throw error;
-            },
-          );
-        }),
-      close: () => client.close(),
-    };
+  /** Lists the workers that the leader knows, and waits for a leader if necessary. */
+  async workers(): Promise<readonly ClusterWorker[]> {
+    return (await this.client().workers({ retriesMax: 10 })).workers;
   }
 
   log(name: ComponentName): string {

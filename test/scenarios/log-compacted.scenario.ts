@@ -45,36 +45,33 @@ async function compactPastStoppedFollower(harness: Harness): Promise<void> {
   // The snapshot must include the registered workers and the quarantine record.
   await harness.transferLeadership(follower);
   await harness.completed(await harness.submitMany(4));
-  const admin = harness.admin(follower);
-  const known = await admin.workers();
+  const known = await harness.workers();
   assert.deepEqual(
-    known.map(({ workerId, quarantined }) => [workerId, quarantined]),
+    known.map(({ worker_id, quarantined }) => [worker_id, quarantined]),
     [
       [UNREGISTERED_WORKER, true],
       ['worker-1', false],
       ['worker-2', false],
     ],
   );
-  await admin.release(UNREGISTERED_WORKER);
-  admin.close();
+  await harness.client().releaseWorker(UNREGISTERED_WORKER);
   harness.report(`${TRAILING + 400} entries in ${Math.round(grownMs)} ms, then a snapshot of ${received} bytes`);
 }
 
 /** Proposes entries until the leader's applied index reaches `index`. */
 async function grow(harness: Harness, index: number): Promise<void> {
   const leader = await harness.leader();
-  const admin = harness.admin(leader);
+  const client = harness.client();
   const applied = async (): Promise<number> => (await harness.health(leader))?.raft.applied_index ?? 0;
   let missing = index - (await applied());
   while (missing > 0) {
     harness.abort.signal.throwIfAborted();
     const callers = Array.from({ length: CALLS_AT_ONCE }, async () => {
-      for (; missing > 0; missing -= 1) await admin.quarantine(UNREGISTERED_WORKER);
+      for (; missing > 0; missing -= 1) await client.quarantineWorker(UNREGISTERED_WORKER);
     });
     await Promise.all(callers);
     missing = index - (await applied());
   }
-  admin.close();
 }
 
 export const logCompacted: Scenario = {

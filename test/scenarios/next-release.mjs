@@ -1,6 +1,6 @@
 /**
  * Simulates the next release when preloaded into a coordinator (`NODE_OPTIONS=--import`). That release supports the
- * next version of the replicated state, and its admin service proposes a new state machine command, `worker_change`.
+ * next version of the replicated state, and quarantining a worker proposes a new state machine command, `worker_change`.
  *
  * The compiled modules are patched as they load, so production code needs no test hook. A pattern that no longer
  * matches is an error, so the scenario cannot silently run two identical releases.
@@ -17,7 +17,7 @@ const CHANGES = {
     ['    worker_state: (', '    worker_change: ({ workerId, to }) => isString(workerId) && WORKER_STATES.includes(to),\\n    worker_state: ('],
   ],
   'state/apply.js': [["        case 'worker_state':", "        case 'worker_change':\\n        case 'worker_state':"]],
-  'service/admin-service.js': [["kind: 'worker_state'", "kind: 'worker_change'"]],
+  'worker-admin.js': [["kind: 'worker_state'", "kind: 'worker_change'"]],
 };
 
 export async function load(url, context, next) {

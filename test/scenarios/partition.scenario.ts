@@ -32,11 +32,12 @@ async function partitionLeader(harness: Harness, round: number): Promise<void> {
   const { network } = harness;
   const minority = await harness.leader();
   const load = harness.steadyLoad();
-  const admin = harness.admin(minority);
-  await admin.workers();
+  await harness.workers();
   network.partition(minority);
-  // The isolated leader still appends proposals, until it detects the loss of quorum and steps down.
-  const late = Array.from({ length: LATE_WRITES }, (_, i) => admin.quarantine(`late-${round}-${i}`));
+  // The isolated leader still claims requests and appends them, until it detects the loss of quorum and steps down.
+  const late = Array.from({ length: LATE_WRITES }, (_, i) =>
+    harness.client().quarantineWorker(`late-${round}-${i}`, { retriesMax: 0 }),
+  );
   const errorCodes = await Promise.all(late.map((write) => write.then(String, ({ code }: ZkraftError) => code)));
   assert.deepEqual(
     errorCodes,
@@ -58,13 +59,10 @@ async function partitionLeader(harness: Harness, round: number): Promise<void> {
   network.healPartition();
   await harness.waitUntilHealthy();
   await harness.endLoad(load);
-  admin.close();
-  // Transfer leadership back to the old leader, so that its admin service shows whether that node discarded its
+  // Transfer leadership back to the old leader, so that its list of workers shows whether that node discarded its
   // uncommitted entries.
   await harness.transferLeadership(minority);
-  const again = harness.admin(minority);
-  const known = (await again.workers()).map(({ workerId }) => workerId);
-  again.close();
+  const known = (await harness.workers()).map(({ worker_id }) => worker_id);
   assert.deepEqual(known, ['worker-1', 'worker-2'], 'the uncommitted proposals must have no effect');
 }
 

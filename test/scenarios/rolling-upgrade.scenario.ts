@@ -32,7 +32,7 @@ async function run(harness: Harness): Promise<void> {
     if (name !== first) continue;
     await harness.transferLeadership(first);
     await harness.waitUntilHealthy();
-    const { code, message } = await rejectionOf(harness, first);
+    const { code, message } = await rejectionOf(harness);
     assert.deepEqual(
       [code, await versions(harness)],
       ['upgrade_pending', [CURRENT_VERSION, CURRENT_VERSION, CURRENT_VERSION]],
@@ -47,11 +47,10 @@ async function run(harness: Harness): Promise<void> {
   await harness.until('all coordinators report the new state version', async () =>
     (await versions(harness)).every((version) => version === NEXT_VERSION),
   );
-  const admin = harness.admin(await harness.leader());
-  await admin.workers();
-  assert.equal((await admin.quarantine(WORKER_ID)).quarantined, true, 'the new command takes effect');
-  await admin.release(WORKER_ID);
-  admin.close();
+  await harness.workers();
+  const client = harness.client();
+  assert.equal((await client.quarantineWorker(WORKER_ID)).quarantined, true, 'the new command takes effect');
+  await client.releaseWorker(WORKER_ID);
 
   for (let time = 0; time < REPEATS; time += 1) await tryDowngrade(harness);
   const { ids, ...summary } = await harness.endLoad(load);
@@ -79,15 +78,15 @@ async function restart(harness: Harness, name: CoordinatorName, env: NodeJS.Proc
   await harness.network.component(name).start();
 }
 
-async function rejectionOf(harness: Harness, name: CoordinatorName): Promise<ZkraftError> {
-  const admin = harness.admin(name);
-  await admin.workers();
-  const rejection = await admin.quarantine(WORKER_ID).then(
-    () => assert.fail('the new command was accepted before the upgrade finished'),
-    (error: ZkraftError) => error,
-  );
-  admin.close();
-  return rejection;
+async function rejectionOf(harness: Harness): Promise<ZkraftError> {
+  await harness.workers();
+  return await harness
+    .client()
+    .quarantineWorker(WORKER_ID, { retriesMax: 0 })
+    .then(
+      () => assert.fail('the new command was accepted before the upgrade finished'),
+      (error: ZkraftError) => error,
+    );
 }
 
 const versions = async (harness: Harness): Promise<(number | undefined)[]> =>

@@ -98,7 +98,7 @@ describe('store access control', () => {
     test('the API key list is paginated, includes revoked keys and omits hashes', async () => {
       const all: ApiKeyRow[] = [];
       for (;;) {
-        const rows = await store.keys.list(all.at(-1), 3);
+        const rows = await store.keys.list(all.at(-1)?.id, 3);
         all.push(...rows);
         if (rows.length < 3) break;
       }

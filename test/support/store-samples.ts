@@ -1,6 +1,6 @@
 /** Sample data for store tests: new tasks, and the task state updates that the leader writes to the database. */
 import { fromBytesBE, sha256 } from '../../src/common/index.ts';
-import type { NewBatch, NewTask, TaskProjection } from '../../src/store/index.ts';
+import type { NewBatch, NewTask, TaskProjection, WorkerStatus } from '../../src/store/index.ts';
 import { merkleTask } from '../../src/tasks/index.ts';
 
 const element = (seed: string, name: string): bigint => fromBytesBE(sha256(seed, name).subarray(1));
@@ -86,3 +86,25 @@ export function failed(taskId: string, fenceIndex: number, overrides: Partial<Ta
     ...overrides,
   };
 }
+
+/** A drained worker, as the leader describes it. */
+export const sampleWorker = (id: string, changes: Partial<WorkerStatus> = {}): WorkerStatus => ({
+  worker_id: id,
+  state: 'drained',
+  liveness: 'active',
+  host: 'host',
+  software_version: '1.0.0',
+  backends: ['wasm'],
+  slots: 1,
+  used: 0,
+  proofs_last_minute: 0,
+  speed: null,
+  drained: true,
+  quarantined: false,
+  unschedulable_reason: 'drained',
+  bad_proofs: 0,
+  cached_circuits: 0,
+  session_id: 1,
+  certificate_expires_at: null,
+  ...changes,
+});

@@ -1,15 +1,19 @@
 /** `zkraft setup`: generates the keys of built-in circuits, or of a circom source file. */
 import { existsSync } from 'node:fs';
 import { mkdir, writeFile } from 'node:fs/promises';
-import { join, resolve } from 'node:path';
+import { resolve } from 'node:path';
 import type { CommandModule } from 'yargs';
 import { ZkraftError } from '../../common/index.ts';
 import type { ArtifactStore } from '../../prover/index.ts';
+import { connect } from '../gateway-calls.ts';
 import { parseDepths, writeJson, writeOut } from '../inputs.ts';
+import type { NetworkKeys } from '../key-publishing.ts';
+import { hasDatabaseSettings, type NetworkArgs, networkFlags } from '../network.ts';
 import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../options.ts';
 import { type CommandContext, run } from '../run.ts';
+import { withStore } from './admin/database.ts';
 
-interface Args {
+interface Args extends NetworkArgs {
   readonly json: boolean;
   readonly depth?: string;
   readonly circuit?: string;
@@ -24,7 +28,7 @@ export const setup: CommandModule<object, Args> = {
   command: 'setup',
   describe: 'Generate the keys of a built-in circuit or your own circuit',
   builder: (yargs) =>
-    settingsFlags(yargs, ['data', 'database'])
+    networkFlags(settingsFlags(yargs, ['data', 'database']))
       .option('depth', {
         type: 'string',
         requiresArg: true,
@@ -39,7 +43,7 @@ export const setup: CommandModule<object, Args> = {
       .option('publish', {
         type: 'boolean',
         default: false,
-        describe: 'Also store the keys in the database for gateways, coordinators and workers',
+        describe: 'Also publish the keys to a network: through its gateway, or its database if that is given',
       })
       .option('circom', stringOption('Compile this circom file and generate development keys for it'))
       .option('include', {
@@ -53,80 +57,90 @@ export const setup: CommandModule<object, Args> = {
       .example('$0 setup --depth 20', 'Generate keys without a ceremony and store them in ./.zkraft/artifacts')
       .example('$0 setup --circuit merkle-append-20-256,merkle-update-20-4', 'Generate keys for tree transition proofs')
       .example('$0 setup --circom range.circom --out keys', 'Includes can come from circomlib and ./node_modules')
-      .example(
-        'DATABASE_URL=postgres://... $0 setup --depth 8,16 --publish',
-        'Generate keys and publish them to a cluster',
-      ),
+      .example('$0 setup --depth 8,16 --publish', 'Generate keys and publish them to a network'),
   handler: (argv) =>
     run(argv.json, async ({ terminal, signal }) => {
       if (argv.circom !== undefined) return await setUpSource(argv.circom, argv, { terminal, signal });
       if ((argv.depth ?? argv.circuit) === undefined || argv.out !== undefined) throw usageError();
-      const config = settingsOf(argv as unknown as Record<string, unknown>);
       const depths = argv.depth === undefined ? [] : parseDepths(argv.depth, 'depth');
-      const dir = resolve(config.get('data.dir'), 'artifacts');
-      const { merkleCircuitId, openDirectoryArtifacts, publishCircuit, requireBuiltInCircuit, setUpCircuit } =
-        await import('../../prover/index.ts');
+      const { merkleCircuitId, openDirectoryArtifacts, requireBuiltInCircuit } = await import('../../prover/index.ts');
       const named = argv.circuit?.split(',').map((id) => requireBuiltInCircuit(id.trim(), 'circuit').circuitId) ?? [];
       const circuitIds = new Set([...depths.map(merkleCircuitId), ...named]);
+      const dir = resolve(settingsOf({ ...argv }).get('data.dir'), 'artifacts');
       const local = await openDirectoryArtifacts(dir);
-      const store = argv.publish
-        ? await (await import('../../launch/database.ts')).openConfiguredStore(config)
-        : undefined;
-      const progress = terminal.progress('Keys');
-      try {
-        const circuits = [];
-        for (const circuitId of circuitIds) {
-          if (argv.ptau !== undefined) {
-            await checkNoExistingKeys(local, circuitId, `in ${dir}; choose another --data-dir`);
-            if (store)
-              await checkNoExistingKeys(store.artifacts, circuitId, 'in the database; omit --ptau to use them');
-          }
-          // Reuse the cluster's published keys instead of generating different ones.
-          if (store && (await store.artifacts.circuits.find(circuitId)))
-            await publishCircuit(store.artifacts, local, circuitId);
-          const circuit = await setUpCircuit({
-            circuitId,
-            artifacts: local,
-            signal,
-            ...(argv.ptau === undefined ? {} : { ptauPath: argv.ptau }),
-            onProgress: (stage, fraction) => progress.update(fraction, `${circuitId}: ${stage}`),
-          });
-          const pinned = store ? await publishCircuit(local, store.artifacts, circuit.circuitId) : circuit;
-          // Accept a match with any published version, because after a key rotation the local keys belong to an earlier
-          // version.
-          if (store && !(await store.artifacts.circuits.findVersion(undefined, circuit.circuitId, circuit.digest))) {
-            throw new ZkraftError(
-              'already_set_up',
-              `the database has other keys for ${circuit.circuitId}, so the keys in ${dir} were not published; use another ` +
-                '--data-dir to download the published keys, or replace them with zkraft circuits set-key',
-              { field: 'publish' },
-            );
-          }
-          circuits.push({
-            circuit_id: circuit.circuitId,
-            digest: circuit.digest,
-            trusted_setup: circuit.manifest.trustedSetup,
-            constraints: circuit.manifest.constraints,
-            made: circuit.created,
-            published: store !== undefined,
-            ...(pinned.digest !== circuit.digest && { replaced_by: pinned.digest }),
-          });
-        }
-        progress.stop();
-        terminal.result({ success: true, artifacts: dir, circuits }, [
-          ...circuits.map(
-            (c) =>
-              `${c.circuit_id}  ${c.trusted_setup}  ${c.constraints} constraints  ${c.digest.slice(0, 16)}  ${c.made ? 'generated' : 'already present'}${c.published ? ', published' : ''}${c.replaced_by ? `; the network's default version is ${c.replaced_by.slice(0, 16)}` : ''}`,
-          ),
-          `The keys are stored in ${join(dir)}.`,
-        ]);
-        return 0;
-      } finally {
-        progress.stop();
-        await store?.close();
-      }
+      const setUp = (network?: NetworkKeys) =>
+        setUpBuiltIns({ circuitIds, ptau: argv.ptau, dir, local, network }, { terminal, signal });
+      if (!argv.publish) return await setUp();
+      const { databaseKeys, gatewayKeys } = await import('../key-publishing.ts');
+      return hasDatabaseSettings(argv)
+        ? await withStore(argv, terminal, (store) => setUp(databaseKeys(store, local)))
+        : await setUp(await gatewayKeys(await connect(argv), local, signal));
     }),
 };
+
+interface BuiltInRequest {
+  readonly circuitIds: Iterable<string>;
+  readonly ptau: string | undefined;
+  /** The directory of `local`. */
+  readonly dir: string;
+  readonly local: ArtifactStore;
+  readonly network: NetworkKeys | undefined;
+}
+
+/** Generates the keys that neither the local store nor the network has, and publishes them if there is a network. */
+async function setUpBuiltIns(
+  { circuitIds, ptau, dir, local, network }: BuiltInRequest,
+  { terminal, signal }: CommandContext,
+): Promise<number> {
+  const { setUpCircuit } = await import('../../prover/index.ts');
+  const progress = terminal.progress('Keys');
+  const circuits = [];
+  for (const circuitId of circuitIds) {
+    const isPublished = await network?.has(circuitId);
+    // Reusing existing keys would silently ignore the ceremony file.
+    if (ptau !== undefined && (await local.circuits.find(circuitId))) {
+      throw alreadySetUp(circuitId, `in ${dir}; choose another --data-dir`);
+    }
+    if (ptau !== undefined && isPublished) throw alreadySetUp(circuitId, 'in the network; omit --ptau to use them');
+    // Reuse the network's keys instead of generating different ones.
+    if (isPublished) await network?.download(circuitId);
+    const report = (fraction: number, stage: string) => progress.update(fraction, `${circuitId}: ${stage}`);
+    const { digest, manifest, created } = await setUpCircuit({
+      circuitId,
+      artifacts: local,
+      signal,
+      ...(ptau === undefined ? {} : { ptauPath: ptau }),
+      onProgress: (stage, fraction) => report(fraction, stage),
+    });
+    const defaultVersion = (await network?.publish(circuitId, report)) ?? digest;
+    // Accept a match with any published version, because after a key rotation the local keys belong to an earlier one.
+    if (network && !(await network.has(circuitId, digest))) {
+      throw new ZkraftError(
+        'already_set_up',
+        `the network has other keys for ${circuitId}, so the keys in ${dir} were not published; use another ` +
+          '--data-dir to download the published keys, or replace them with zkraft circuits set-key',
+        { field: 'publish' },
+      );
+    }
+    circuits.push({
+      circuit_id: circuitId,
+      digest,
+      trusted_setup: manifest.trustedSetup,
+      constraints: manifest.constraints,
+      made: created,
+      published: network !== undefined,
+      ...(defaultVersion !== digest && { replaced_by: defaultVersion }),
+    });
+  }
+  terminal.result({ success: true, artifacts: dir, circuits }, [
+    ...circuits.map(
+      (c) =>
+        `${c.circuit_id}  ${c.trusted_setup}  ${c.constraints} constraints  ${c.digest.slice(0, 16)}  ${c.made ? 'generated' : 'already present'}${c.published ? ', published' : ''}${c.replaced_by ? `; the network's default version is ${c.replaced_by.slice(0, 16)}` : ''}`,
+    ),
+    `The keys are stored in ${dir}.`,
+  ]);
+  return 0;
+}
 
 const usageError = (): ZkraftError =>
   new ZkraftError(
@@ -177,16 +191,9 @@ async function setUpSource(
   return 0;
 }
 
-/**
- * Throws `already_set_up` if the circuit already has keys. This check applies to `--ptau`, where reusing existing keys
- * would silently ignore the ceremony file.
- */
-async function checkNoExistingKeys(store: ArtifactStore, circuitId: string, location: string): Promise<void> {
-  const circuit = await store.circuits.find(circuitId);
-  if (!circuit) return;
-  throw new ZkraftError(
+const alreadySetUp = (circuitId: string, location: string): ZkraftError =>
+  new ZkraftError(
     'already_set_up',
-    `${circuit.circuitId} already has keys ${location} (setup never replaces keys; zkraft circuits set-key rotates the key of a network)`,
+    `${circuitId} already has keys ${location} (setup never replaces keys; zkraft circuits set-key rotates the key of a network)`,
     { field: 'ptau' },
   );
-}

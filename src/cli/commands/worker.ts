@@ -1,6 +1,6 @@
 /** `zkraft worker`: runs a worker, which proves the tasks that a coordinator assigns to it. */
 import { readFileSync } from 'node:fs';
-import { ZkraftError } from '../../common/index.ts';
+import { parseJoinToken, ZkraftError } from '../../common/index.ts';
 import { stringOption } from '../options.ts';
 import { serviceCommand } from '../service-command.ts';
 
@@ -29,7 +29,7 @@ export const worker = serviceCommand({
     if (token === '') throw new ZkraftError('usage', 'the join token is empty', { field: 'join' });
     if (typeof token !== 'string') return {};
     // A malformed token would otherwise be taken for the shared secret.
-    (await import('../../common/rpc/index.ts')).parseJoinToken(token);
+    parseJoinToken(token);
     return { 'worker-token': token };
   },
   examples: [

@@ -4,15 +4,6 @@ export * from './errors.ts';
 export * as raftAdmin from './gen/zkraft/raft/v1/admin.ts';
 export * as raftPeer from './gen/zkraft/raft/v1/raft.ts';
 export {
-  AdminServiceClient,
-  type AdminServiceServer,
-  AdminServiceService,
-  type CreateInvitationRequest,
-  type CreateInvitationResponse,
-  type Invitation,
-  type WorkerInfo,
-} from './gen/zkraft/v1/admin.ts';
-export {
   type JoinRequest,
   JoinServiceClient,
   type JoinServiceServer,
@@ -20,5 +11,4 @@ export {
   type WorkerCertificate,
 } from './gen/zkraft/v1/join.ts';
 export * from './gen/zkraft/v1/worker.ts';
-export * from './join-token.ts';
 export * from './worker-key.ts';

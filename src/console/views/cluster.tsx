@@ -84,26 +84,17 @@ function Workers({ workers, worker_count: workerCount }: ClusterStatus) {
   );
 }
 
-function WorkerStatus({
-  liveness,
-  drained,
-  quarantined,
-  requested,
-  unschedulable_reason: unschedulableReason,
-}: ClusterWorker) {
-  if (requested !== null) return <Badge tone="busy">{labelOf(requested)} requested</Badge>;
-  if (quarantined) return <Badge tone="bad">Quarantined</Badge>;
-  if (drained) return <Badge tone="warning">Drained</Badge>;
+function WorkerStatus({ state, unschedulable_reason: reason }: ClusterWorker) {
   return (
     <>
-      <Status status={liveness} />
-      {liveness === 'active' && unschedulableReason !== null && <small>{unschedulableReason}</small>}
+      <Status status={state} />
+      {state === 'active' && reason !== null && <small>{reason}</small>}
     </>
   );
 }
 
-function WorkerAction({ worker_id: workerId, drained, quarantined, requested }: ClusterWorker) {
-  const verb = requested === 'drain' || (requested === null && (drained || quarantined)) ? 'release' : 'drain';
+function WorkerAction({ worker_id: workerId, drained, quarantined }: ClusterWorker) {
+  const verb = drained || quarantined ? 'release' : 'drain';
   return (
     <ActionButton action={({ client, signal }) => client[`${verb}Worker`](workerId, { signal })}>
       {labelOf(verb)}

@@ -1,10 +1,10 @@
 /**
- * Authentication of workers and operators by bearer token, worker key and client certificate. Tokens are compared in
+ * Authentication of workers by bearer token, worker key and client certificate. Tokens are compared in
  * constant time. Tokens and keys are never logged.
  */
 import { timingSafeEqual } from 'node:crypto';
 import type { Metadata } from '@grpc/grpc-js';
-import { isLoopback, sha256, sha256Hex, workerIdPrefix, ZkraftError } from '../../common/index.ts';
+import { sha256, sha256Hex, workerIdPrefix, ZkraftError } from '../../common/index.ts';
 import { WORKER_KEY, WORKER_KEY_HEADER } from '../../common/rpc/index.ts';
 import type { CoordinatorState } from '../state/index.ts';
 
@@ -14,27 +14,16 @@ import type { CoordinatorState } from '../state/index.ts';
  */
 export function createWorkerAuth(workerToken: string | undefined): (metadata: Metadata) => void {
   if (workerToken === undefined) return () => {};
-  return bearer(workerToken, 'the worker token is missing or incorrect; set worker.token to the value of worker.token');
-}
-
-/**
- * Returns the authentication check for admin calls. If a token is configured, every call must carry that token.
- * Otherwise the check allows loopback callers and throws `forbidden` for all others. `peer` is the caller's address and
- * port as reported by grpc-js.
- */
-export function createAdminAuth(adminToken: string | undefined): (metadata: Metadata, peer: string) => void {
-  if (adminToken !== undefined) {
-    return bearer(
-      adminToken,
-      "the admin token is missing or incorrect; set ZKRAFT_COORDINATOR_ADMIN_TOKEN to the value of the coordinator's coordinator.admin_token setting",
+  // Compare digests, because timingSafeEqual requires inputs of equal length.
+  const expected = sha256(workerToken);
+  return (metadata) => {
+    const token = bearerToken(metadata);
+    if (token !== undefined && timingSafeEqual(sha256(token), expected)) return;
+    throw new ZkraftError(
+      'unauthenticated',
+      'the worker token is missing or incorrect; set worker.token to the value that the coordinators use',
+      { field: 'authorization' },
     );
-  }
-  return (_metadata, peer) => {
-    const host = peer.replace(/:\d+$/, '');
-    if (isLoopback(host)) return;
-    throw new ZkraftError('forbidden', 'remote administration is disabled; set coordinator.admin_token to enable it', {
-      field: 'coordinator.admin_token',
-    });
   };
 }
 
@@ -59,17 +48,6 @@ export function workerKeyHash(metadata: Metadata): string {
 export function bearerToken(metadata: Metadata): string | undefined {
   const header = metadata.get('authorization')[0];
   return typeof header === 'string' ? /^Bearer +(\S+)$/i.exec(header)?.[1] : undefined;
-}
-
-function bearer(secret: string, remedy: string): (metadata: Metadata) => void {
-  // Compare digests, because timingSafeEqual requires inputs of equal length.
-  const expected = sha256(secret);
-  return (metadata) => {
-    const token = bearerToken(metadata);
-    if (token === undefined || !timingSafeEqual(sha256(token), expected)) {
-      throw new ZkraftError('unauthenticated', remedy, { field: 'authorization' });
-    }
-  };
 }
 
 /**

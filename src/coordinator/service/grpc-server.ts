@@ -1,4 +1,4 @@
-/** The coordinator's gRPC server, with the worker, admin, join and health services and optional reflection. */
+/** The coordinator's gRPC server, with the worker, join and health services and optional reflection. */
 
 import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
@@ -7,13 +7,7 @@ import { join } from 'node:path';
 import { Server, ServerCredentials, type ServerInterceptor } from '@grpc/grpc-js';
 import { HealthImplementation } from 'grpc-health-check';
 import { PACKAGE_ROOT, ZkraftError } from '../../common/index.ts';
-import {
-  type AdminServiceServer,
-  AdminServiceService,
-  type CoordinatorServiceServer,
-  type JoinServiceServer,
-  JoinServiceService,
-} from '../../common/rpc/index.ts';
+import { type CoordinatorServiceServer, type JoinServiceServer, JoinServiceService } from '../../common/rpc/index.ts';
 import { WorkerServiceDefinition } from './report-streams.ts';
 import type { UnauthenticatedConnections } from './unauthenticated-connections.ts';
 
@@ -29,7 +23,6 @@ export interface GrpcServerOptions {
   readonly port: number;
   readonly service: CoordinatorServiceServer;
   readonly tls: GrpcTls | undefined;
-  readonly admin: AdminServiceServer;
   /**
    * The join service and the interceptor that authorizes every call. If this is set, the TLS handshake also succeeds
    * for a client without a trusted certificate, and the interceptor is responsible for rejecting its calls.
@@ -73,7 +66,6 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
     ...(joining && { interceptors: [joining.interceptor], 'grpc.max_connection_idle_ms': IDLE_MS_MAX }),
   });
   server.addService(WorkerServiceDefinition, options.service);
-  server.addService(AdminServiceService, options.admin);
   if (joining !== undefined) server.addService(JoinServiceService, joining.service);
   const health = new HealthImplementation({ '': 'NOT_SERVING', [SERVICE]: 'NOT_SERVING' });
   health.addToServer(server);
@@ -192,6 +184,6 @@ async function addReflection(server: Server): Promise<void> {
   ]);
   const dir = join(PACKAGE_ROOT, 'proto');
   new ReflectionService(
-    loadSync(['zkraft/v1/worker.proto', 'zkraft/v1/admin.proto', 'zkraft/v1/join.proto'], { includeDirs: [dir] }),
+    loadSync(['zkraft/v1/worker.proto', 'zkraft/v1/join.proto'], { includeDirs: [dir] }),
   ).addToServer(server);
 }

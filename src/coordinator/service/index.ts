@@ -1,5 +1,4 @@
 /** The coordinator's gRPC and HTTP services. */
-export * from './admin-service.ts';
 export * from './artifact-sender.ts';
 export * from './auth.ts';
 export { CircuitSuspender, mayBeCircuitCrash } from './faults.ts';

@@ -4,7 +4,7 @@
  * A joining worker has no certificate yet, so such a port completes the TLS handshake with any client. The interceptor
  * therefore authorizes every call from its headers, before the server reads a message. See docs/design/worker.md.
  */
-import { createPublicKey, type KeyObject, randomBytes, verify } from 'node:crypto';
+import { createPublicKey, type KeyObject, verify } from 'node:crypto';
 import {
   type handleUnaryCall,
   type Metadata,
@@ -13,15 +13,8 @@ import {
   type ServerInterceptor,
   type ServerUnaryCall,
 } from '@grpc/grpc-js';
-import { type Logger, sha256Hex, workerIdPrefix, ZkraftError } from '../../common/index.ts';
+import { invitationId, type Logger, sha256Hex, workerIdPrefix, ZkraftError } from '../../common/index.ts';
 import {
-  COORDINATOR_ADDRESS,
-  type CreateInvitationRequest,
-  type CreateInvitationResponse,
-  encodeJoinToken,
-  hostOf,
-  type Invitation,
-  JOIN_ADDRESSES_MAX,
   type JoinRequest,
   type JoinServiceServer,
   JoinServiceService,
@@ -32,7 +25,6 @@ import { keyFingerprint } from '../../common/x509/index.ts';
 import type { Replica } from '../replica.ts';
 import {
   type CoordinatorState,
-  INVITATIONS_MAX,
   JOINED_WORKERS_MAX,
   type JoinRejection,
   joinRejection,
@@ -56,9 +48,6 @@ export interface JoiningOptions {
   readonly logger: Logger;
 }
 
-const INVITATION_TTL_MS_MAX = 365 * 86_400_000;
-/** Paths of the calls that a joined worker may make. */
-const WORKER_PATHS = /^\/(zkraft\.v1\.(Coordinator|Join)Service|grpc\.health\.v1\.Health)\//;
 /** Length limit of the name in a worker ID. It leaves room for the suffix in a common name of 64 characters. */
 const NAME_CHARS_MAX = 48;
 /** Fraction of its lifetime after which a certificate is renewed. A worker can be offline for the remainder. */
@@ -93,9 +82,6 @@ export class Joining {
         if (context.sslPeerCertificate !== undefined || this.#hasWorkerToken(metadata)) authenticated();
         return;
       }
-      if (!WORKER_PATHS.test(path)) {
-        throw new ZkraftError('forbidden', "a worker's certificate cannot be used for administration");
-      }
       // Track the call first, so that no revocation can fall between the check and the tracking.
       untrack = this.#track(identity.workerId, call);
       await this.#requireInState((state) => isJoined(state, identity), revokedError);
@@ -117,40 +103,6 @@ export class Joining {
   onEvent(event: StateEvent): void {
     if (event.kind !== 'worker_revoked') return;
     for (const call of [...(this.#calls.get(event.workerId) ?? [])]) call.sendStatus(toServiceError(revokedError()));
-  }
-
-  /** Creates an invitation and its token. The secret is neither logged nor replicated. */
-  async invite(replica: Replica, request: CreateInvitationRequest): Promise<CreateInvitationResponse> {
-    const { uses } = request;
-    const ttlMs = Number(request.ttlMs);
-    if (uses < 1 || uses > JOINED_WORKERS_MAX) throw invalid('uses', `must be from 1 to ${JOINED_WORKERS_MAX}`);
-    if (ttlMs < 1 || ttlMs > INVITATION_TTL_MS_MAX) throw invalid('ttl', 'must be from 1ms to 8760h');
-    const advertised = (replica.status().clientAddresses ?? []).filter(isConnectable);
-    const addresses = request.addresses.length > 0 ? request.addresses : advertised;
-    if (addresses.length === 0 || addresses.length > JOIN_ADDRESSES_MAX || !addresses.every(isConnectable)) {
-      throw invalid(
-        'addresses',
-        `must be 1 to ${JOIN_ADDRESSES_MAX} addresses (host:port) at which workers reach the coordinators; pass --addresses, or set coordinator.advertise_address`,
-      );
-    }
-    const hosts = addresses.map(hostOf);
-    const serverNames = [...new Set(advertised.map(hostOf))].filter((name) => !hosts.includes(name));
-    const secret = randomBytes(32).toString('base64url');
-    const secretHash = sha256Hex(secret);
-    const expiresAtMs = nowOf(replica.state) + ttlMs;
-    const { events } = await replica.propose({ kind: 'invitation_created', secretHash, uses, expiresAtMs });
-    if (events.length === 0) {
-      throw new ZkraftError(
-        'overloaded',
-        `the limit of ${INVITATIONS_MAX} unexpired invitations is reached; remove some with zkraft admin workers uninvite`,
-      );
-    }
-    const caFingerprint = this.#options.ca.coordinatorCaFingerprint;
-    return {
-      invitation: describeInvitation(secretHash, { usesLeft: uses, expiresAtMs }),
-      token: encodeJoinToken({ secret, caFingerprint, addresses, serverNames }),
-      addresses,
-    };
   }
 
   #hasWorkerToken(metadata: Metadata): boolean {
@@ -268,14 +220,6 @@ export class Joining {
   }
 }
 
-/** Returns the public ID of an invitation. */
-export const invitationId = (secretHash: string): string => secretHash.slice(0, 12);
-
-export const describeInvitation = (
-  secretHash: string,
-  { usesLeft, expiresAtMs }: { readonly usesLeft: number; readonly expiresAtMs: number },
-): Invitation => ({ id: invitationId(secretHash), usesLeft, expiresAtMs: BigInt(expiresAtMs) });
-
 const nowOf = (state: CoordinatorState): number => Math.max(state.nowMs, Date.now());
 
 /** Checks a certificate against the state. TLS checks expiry only in the handshake, and a connection can last longer. */
@@ -283,9 +227,6 @@ function isJoined(state: CoordinatorState, { workerId, keyFingerprint }: JoinedI
   const worker = state.joined.get(workerId);
   return worker?.keyFingerprint === keyFingerprint && worker.expiresAtMs > Date.now();
 }
-
-const isConnectable = (address: string): boolean =>
-  address.length <= 260 && COORDINATOR_ADDRESS.test(address) && !['0.0.0.0', '::'].includes(hostOf(address));
 
 /** Returns the public key of a request. Throws `invalid_request` unless it is a P-256 key that signed the secret. */
 function checkKey({ publicKey, signature }: JoinRequest, secret: string): KeyObject {
@@ -296,11 +237,9 @@ function checkKey({ publicKey, signature }: JoinRequest, secret: string): KeyObj
   } catch {
     // The error below also covers a malformed key or signature.
   }
-  throw invalid('public_key', 'must be an ECDSA P-256 key, and signature must be its signature of the secret');
+  const message = 'public_key must be an ECDSA P-256 key, and signature must be its signature of the secret';
+  throw new ZkraftError('invalid_request', message, { field: 'public_key' });
 }
-
-const invalid = (field: string, problem: string): ZkraftError =>
-  new ZkraftError('invalid_request', `${field} ${problem}`, { field });
 
 const noCertificateError = (): ZkraftError =>
   new ZkraftError(

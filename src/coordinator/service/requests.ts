@@ -5,7 +5,8 @@ import type { LogStatus } from '../../raft/index.ts';
 import { WORKER_CIRCUITS_MAX } from '../scheduler/index.ts';
 import type { CommandBody, LeaseRef } from '../state/index.ts';
 
-const WORKER_ID = /^[A-Za-z0-9._-]{1,128}$/;
+/** The IDs `.` and `..` are excluded, because an administrator could not name them in a URL. */
+const WORKER_ID = /^(?!\.\.?$)[A-Za-z0-9._-]{1,128}$/;
 const UUID = /^[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$/;
 const TEXT_CHARS_MAX = 128;
 const UNPRINTABLE = /[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/u;
@@ -20,7 +21,11 @@ function rejectField(field: string, problem: string, code: ErrorCode = 'invalid_
 
 export function checkWorkerId(id: string): string {
   if (!WORKER_ID.test(id))
-    rejectField('worker_id', 'must be 1 to 128 characters from [A-Za-z0-9._-]', 'invalid_worker_id');
+    rejectField(
+      'worker_id',
+      'must be 1 to 128 characters from [A-Za-z0-9._-], other than . and ..',
+      'invalid_worker_id',
+    );
   return id;
 }
 

@@ -14,8 +14,6 @@ export interface ClusterRecord {
   readonly pid: number;
   readonly gatewayUrl: string;
   readonly databaseUrl: string;
-  /** The coordinators' `coordinator.admin_token`. */
-  readonly adminToken: string;
   readonly processes: readonly RecordedProcess[];
 }
 

@@ -5,7 +5,6 @@
  * The cluster directory contains `certs/`, `config/`, `logs/`, `postgres/`, `artifacts/`, `encryption.key` and a data
  * directory for each coordinator and worker.
  */
-import { randomBytes } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
@@ -116,14 +115,11 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
     }).finally(() => store.close());
 
     const gatewayUrl = plan.find(({ kind }) => kind === 'gateway')?.url ?? '';
-    // Without a token, any local holder of a worker's certificate could administer the workers.
-    const adminToken = randomBytes(32).toString('hex');
     const saveRecord = (): void => {
       const record = {
         pid: process.pid,
         gatewayUrl,
         databaseUrl: postgres.connectionString,
-        adminToken,
         processes: plan.map(({ name, kind, url }, i) => {
           const pid = processes[i]?.pid;
           const files = { logFile: logFile(dir, name), settingsFile: settingsFile(dir, name) };
@@ -148,7 +144,6 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
         env: {
           ...environmentWithoutSettings(),
           ...(planned.kind !== 'worker' && memoryTuning()),
-          ...(planned.kind === 'coordinator' && { ZKRAFT_COORDINATOR_ADMIN_TOKEN: adminToken }),
           ...(planned.usesDatabase && {
             DATABASE_URL: postgres.connectionString,
             ZKRAFT_ENCRYPTION_KEY_FILE: encryptionKeyFile(dir),

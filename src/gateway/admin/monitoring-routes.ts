@@ -32,8 +32,6 @@ export function addMonitoringRoutes(api: HttpServer, deps: MonitoringDependencie
   addTaskIdRoute(api, deps);
   addHistoryRoute(api, deps);
   addClusterRoute(api, deps);
-  addWorkerRoute(api, deps, 'drain', 'Stop assigning tasks to a worker and let its current tasks finish');
-  addWorkerRoute(api, deps, 'release', 'Return a drained or quarantined worker to service');
 }
 
 function addIdentityRoute(api: HttpServer, { authentication }: MonitoringDependencies): void {
@@ -177,46 +175,11 @@ function addClusterRoute(api: HttpServer, { monitoring }: MonitoringDependencies
   api.get('/cluster', { config: { scope: 'admin' }, schema }, async (request) => {
     const stored = await monitoring.clusterStatus();
     const status = stored?.status ?? { leader: null, term: 0, members: [], workers: [], worker_count: 0 };
-    const requested = new Map(stored?.requests.map(({ workerId, action }) => [workerId, action]));
     return {
       ...ok(request),
       ...status,
       updated_at: stored?.updatedAt.toISOString() ?? null,
       is_stale: stored === undefined || stored.ageMs > STALE_MS,
-      workers: status.workers.map((worker) => ({ ...worker, requested: requested.get(worker.worker_id) ?? null })),
     };
-  });
-}
-
-function addWorkerRoute(
-  api: HttpServer,
-  { monitoring }: MonitoringDependencies,
-  action: 'drain' | 'release',
-  summary: string,
-): void {
-  const schema = {
-    operationId: `${action}Worker`,
-    summary,
-    description:
-      'Responds once the request is stored. The leader applies it within about a second, or after the next election. ' +
-      'GET /api/v1/cluster shows the result. Requires the admin scope.',
-    tags: ['monitoring'],
-    params: schemas.workerParams,
-    querystring: noQuery,
-    response: {
-      202: schemas.workerResponse,
-      ...apiErrorResponses('worker_not_found'),
-    },
-  };
-  api.post(`/cluster/workers/:id/${action}`, { config: { scope: 'admin' }, schema }, async (request, reply) => {
-    const { id } = request.params;
-    const stored = await monitoring.clusterStatus();
-    if (!stored?.status.workers.some((worker) => worker.worker_id === id)) {
-      throw new ZkraftError('worker_not_found', 'worker not found; GET /api/v1/cluster lists the workers', {
-        field: 'id',
-      });
-    }
-    await monitoring.requestWorkerChange(id, action, { actor: request.owner, requestId: request.id });
-    return reply.code(202).send({ ...ok(request), worker_id: id });
   });
 }

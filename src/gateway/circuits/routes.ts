@@ -117,7 +117,7 @@ function addDownloadRoutes(api: HttpServer, { circuits, artifacts }: CircuitRout
       config: { scope: 'read' },
       schema: {
         operationId: 'getCircuitFile',
-        summary: 'Download the proving key, witness calculator or constraint system of a circuit',
+        summary: 'Download the proving key, witness calculator, constraint system or manifest of a circuit',
         description:
           'Streams a file of a version that is not retired. If an error occurs after the response has started, the gateway aborts the connection.',
         tags,
@@ -136,7 +136,11 @@ function addDownloadRoutes(api: HttpServer, { circuits, artifacts }: CircuitRout
         const message = `this version of ${id} is retired, so only its verification key is available`;
         throw new ZkraftError('circuit_retired', message, { field: 'version' });
       }
-      const file = circuit.manifest.files[name];
+      const { files } = circuit.manifest;
+      const file =
+        name === 'manifest'
+          ? { digest: circuit.digest, bytes: await requireArtifacts(artifacts.blobs.size(circuit.digest)) }
+          : files[name === 'wire_names' ? 'wireNames' : name];
       if (file === undefined) {
         throw new ZkraftError('artifact_not_found', `${id} was registered without its ${name} file`, { field: 'file' });
       }
@@ -278,7 +282,7 @@ export function checkMayChange(request: FastifyRequest, { owner, circuitId }: Ci
   );
 }
 
-async function circuitResponse(
+export async function circuitResponse(
   request: FastifyRequest,
   circuitId: string,
   digest: string | undefined,

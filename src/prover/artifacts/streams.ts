@@ -25,7 +25,7 @@ export async function* verifyChunks(file: ManifestFile, chunks: ByteChunks): Asy
 }
 
 /** Checks a stored blob without holding it in memory. Rejects with `artifact_corrupt` or `artifact_not_found`. */
-export async function verifyBlob(blobs: BlobStore, file: ManifestFile): Promise<void> {
+export async function verifyBlob(blobs: Pick<BlobStore, 'read'>, file: ManifestFile): Promise<void> {
   for await (const _ of verifyChunks(file, blobs.read(file.digest)));
 }
 

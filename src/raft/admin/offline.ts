@@ -92,7 +92,7 @@ export async function openOffline(dir: string): Promise<OpenStorage> {
     : existsSync(join(dir, 'incarnation.json'))
       ? 'belongs to a node that is waiting to join a cluster and has no log yet'
       : 'contains no Raft log; specify the Raft directory of a node (coordinator.raft.raft_dir)';
-  throw new ZkraftError('config_invalid', `${dir} ${reason}`, { field: 'dir' });
+  throw new ZkraftError('config_invalid', `${dir} ${reason}`, { field: 'raft-dir' });
 }
 
 /** Replays the committed log with a no-op state machine, to obtain the members and the configuration. */

@@ -17,11 +17,14 @@ import { optional } from '../tasks/rows.ts';
  */
 export const KEY_PATTERN = /^zkr_[A-Za-z0-9_-]{43}$/;
 
+/** Scopes of anonymous clients, of static keys and of a key that is created without a list of scopes. */
+export const DEFAULT_SCOPES = ['submit', 'read', 'cancel', 'trees', 'leaves', 'circuits', 'webhooks'] as const;
+
 /**
- * API key permissions. `admin` implies all other scopes. No scope grants access to another owner's tasks, trees or
- * circuits.
+ * API key permissions. `admin` implies the default scopes, and shows no tasks, trees or circuits of other owners.
+ * `access` creates keys and invites workers, and can thereby reach any owner's data, so no other scope implies it.
  */
-export const SCOPES = ['submit', 'read', 'cancel', 'trees', 'leaves', 'circuits', 'webhooks', 'admin'] as const;
+export const SCOPES = [...DEFAULT_SCOPES, 'admin', 'access'] as const;
 export type Scope = (typeof SCOPES)[number];
 
 /** Owner of everything that is submitted while authentication is disabled. No API key can have this name. */
@@ -91,13 +94,14 @@ export class ApiKeyStore {
     return apiKeyRowOf(row);
   }
 
-  /** Lists the keys that follow `after`, oldest first, including revoked keys. */
-  async list(after: ApiKeyRow | undefined, limit: number): Promise<readonly ApiKeyRow[]> {
+  /** Lists the keys that follow the key with the UUID `afterId`, oldest first, including revoked keys. */
+  async list(afterId: string | undefined, limit: number): Promise<readonly ApiKeyRow[]> {
     const rows = await this.#database.query(
       'listing API keys',
-      `SELECT ${COLUMNS} FROM api_keys WHERE $1::timestamptz IS NULL OR (created_at, id) > ($1, $2::uuid)
-       ORDER BY created_at, id LIMIT $3`,
-      [after?.createdAt ?? null, after?.id ?? null, Math.min(ROWS_MAX, Math.max(1, limit))],
+      `SELECT ${COLUMNS} FROM api_keys
+       WHERE $1::uuid IS NULL OR (created_at, id) > (SELECT created_at, id FROM api_keys WHERE id = $1)
+       ORDER BY created_at, id LIMIT $2`,
+      [afterId ?? null, Math.min(ROWS_MAX, Math.max(1, limit))],
     );
     return rows.map(apiKeyRowOf);
   }
@@ -172,6 +176,17 @@ export class ApiKeyStore {
     );
   }
 }
+
+/** Describes a key as the API does. */
+export const apiKeyJson = (row: ApiKeyRow) => ({
+  id: row.id,
+  name: row.name,
+  scopes: [...row.scopes],
+  created_at: row.createdAt.toISOString(),
+  expires_at: row.expiresAt?.toISOString() ?? null,
+  revoked_at: row.revokedAt?.toISOString() ?? null,
+  last_used_at: row.lastUsedAt?.toISOString() ?? null,
+});
 
 const distinct = (scopes: readonly Scope[]): Scope[] => SCOPES.filter((scope) => scopes.includes(scope));
 

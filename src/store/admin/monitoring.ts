@@ -1,11 +1,10 @@
 /**
- * Queries behind the console: statistics, the list of submissions, and the status and worker requests that the leader
- * and the gateways exchange through the database.
+ * Queries behind the console: statistics, the list of submissions, and the cluster's status, which the leader
+ * publishes for the gateways.
  *
  * The cost of these queries does not grow with the number of finished tasks. The projection maintains the statistics as
  * it writes outcomes (scheduling.ts), and the leader samples the queue.
  */
-import type { AuditContext } from '../audit.ts';
 import type { Database, Row } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import { SMALL_INPUT_COLUMN, withInputs } from '../tasks/inputs.ts';
@@ -31,7 +30,8 @@ export interface MemberStatus {
 /** A worker, as the API describes it. */
 export interface WorkerStatus {
   readonly worker_id: string;
-  readonly liveness: string;
+  readonly state: 'active' | 'suspect' | 'dead' | 'unregistered' | 'drained' | 'quarantined';
+  readonly liveness: 'active' | 'suspect' | 'dead' | 'unregistered';
   readonly host: string;
   readonly software_version: string;
   readonly backends: string[];
@@ -42,6 +42,10 @@ export interface WorkerStatus {
   readonly drained: boolean;
   readonly quarantined: boolean;
   readonly unschedulable_reason: string | null;
+  readonly bad_proofs: number;
+  readonly cached_circuits: number;
+  readonly session_id: number | null;
+  readonly certificate_expires_at: string | null;
 }
 
 /** The leader's description of the cluster. The database stores it as JSON, and gateways pass it on. */
@@ -53,19 +57,11 @@ export interface PublishedStatus {
   readonly worker_count: number;
 }
 
-export interface WorkerRequest {
-  /** A number that changes when a later request for the same worker replaces this one. */
-  readonly id: number;
-  readonly workerId: string;
-  readonly action: 'drain' | 'release';
-}
-
 export interface StoredStatus {
   readonly status: PublishedStatus;
   readonly updatedAt: Date;
   /** Age by the database's clock. */
   readonly ageMs: number;
-  readonly requests: readonly WorkerRequest[];
 }
 
 export interface StatisticsRow {
@@ -200,24 +196,10 @@ UNION ALL
 SELECT id FROM tasks WHERE id BETWEEN $2 AND $3 AND owner = $1 AND (batch_id IS NULL OR batch_id NOT BETWEEN $2 AND $3)
 LIMIT $4`;
 
-const REQUESTS = `(SELECT coalesce(json_agg(json_build_object('id', id, 'workerId', worker_id, 'action', action)), '[]')
-  FROM worker_requests) AS requests`;
-
 const PUBLISH = `
-WITH published AS (
-  INSERT INTO cluster_status AS stored (generation, term, status) SELECT generation, $2, $3 FROM cluster WHERE cluster_id = $1
-  ON CONFLICT (singleton) DO UPDATE SET generation = excluded.generation, term = excluded.term, status = excluded.status, updated_at = now()
-  WHERE (stored.generation, stored.term) <= (excluded.generation, excluded.term)
-  RETURNING term
-)
-SELECT ${REQUESTS} FROM published`;
-
-const REQUEST_CHANGE = `
-WITH requested AS (
-  INSERT INTO worker_requests (worker_id, action) VALUES ($1, $2)
-  ON CONFLICT (worker_id) DO UPDATE SET id = excluded.id, action = excluded.action
-)
-INSERT INTO audit (actor, action, target, request_id) VALUES ($3, 'worker.' || $2, $1, $4)`;
+INSERT INTO cluster_status AS stored (generation, term, status) SELECT generation, $2, $3 FROM cluster WHERE cluster_id = $1
+ON CONFLICT (singleton) DO UPDATE SET generation = excluded.generation, term = excluded.term, status = excluded.status, updated_at = now()
+WHERE (stored.generation, stored.term) <= (excluded.generation, excluded.term)`;
 
 const UNFINISHED: readonly TaskStatus[] = ['pending', 'assigned', 'in_progress'];
 const LAST_ID = 'ffffffff-ffff-ffff-ffff-ffffffffffff';
@@ -232,19 +214,10 @@ export class MonitoringStore {
     this.#keyring = keyring;
   }
 
-  /**
-   * Stores the status, unless another cluster owns the database or a leader of a later term has stored one. Returns
-   * the worker requests to apply.
-   */
-  async publishStatus(clusterId: string, status: PublishedStatus): Promise<readonly WorkerRequest[]> {
+  /** Stores the status, unless another cluster owns the database or a leader of a later term has stored one. */
+  async publishStatus(clusterId: string, status: PublishedStatus): Promise<void> {
     const values = [clusterId, status.term, JSON.stringify(status)];
-    const [row] = await this.#database.query("storing the cluster's status", PUBLISH, values);
-    return row?.requests ?? [];
-  }
-
-  /** Deletes worker requests that the leader has applied. */
-  async finishWorkerRequests(ids: readonly number[]): Promise<void> {
-    await this.#database.query('deleting worker requests', 'DELETE FROM worker_requests WHERE id = ANY($1)', [ids]);
+    await this.#database.query("storing the cluster's status", PUBLISH, values);
   }
 
   /** Records the number of unfinished tasks of each owner, and deletes expired statistics. */
@@ -291,19 +264,14 @@ export class MonitoringStore {
   async clusterStatus(): Promise<StoredStatus | undefined> {
     const [row] = await this.#database.query(
       "reading the cluster's status",
-      `SELECT status, updated_at, date_part('epoch', now() - updated_at) * 1000 AS age_ms, ${REQUESTS} FROM cluster_status`,
+      `SELECT status, updated_at, date_part('epoch', now() - updated_at) * 1000 AS age_ms FROM cluster_status`,
     );
-    return row && { status: row.status, updatedAt: row.updated_at, ageMs: row.age_ms, requests: row.requests };
-  }
-
-  /** Stores a request for the leader, which replaces any earlier request for the worker, and writes an audit row. */
-  async requestWorkerChange(workerId: string, action: WorkerRequest['action'], by: AuditContext): Promise<void> {
-    await this.#database.query('storing a worker request', REQUEST_CHANGE, [workerId, action, by.actor, by.requestId]);
+    return row && { status: row.status, updatedAt: row.updated_at, ageMs: row.age_ms };
   }
 }
 
 /** The leader's side of monitoring. */
-export type StatusStore = Pick<MonitoringStore, 'publishStatus' | 'finishWorkerRequests' | 'sampleQueue'>;
+export type StatusStore = Pick<MonitoringStore, 'publishStatus' | 'sampleQueue'>;
 
 /** Converts a task's row, or the row of a batch's first item with the batch in its `batch` column. */
 function submissionOf(row: Row): SubmissionRow {

@@ -97,7 +97,11 @@ export class CircuitStore implements CircuitRegistry {
     this.#blobs = blobs;
   }
 
-  async pin(circuitId: string, digest: string): Promise<PinnedCircuit> {
+  async pin(
+    circuitId: string,
+    digest: string,
+    by: AuditContext = { actor: 'setup', requestId: randomUUID() },
+  ): Promise<PinnedCircuit> {
     const earlier = await this.find(circuitId);
     if (earlier) return earlier;
     const manifest = parseManifest(await this.#blobs.get(digest));
@@ -113,7 +117,7 @@ export class CircuitStore implements CircuitRegistry {
       );
     }
     const version = { circuitId, digest, manifest };
-    await this.#change(version, 'publish', { actor: 'setup', requestId: randomUUID() }, async (run) => {
+    await this.#change(version, 'publish', by, async (run) => {
       if (await hasDefault(run, version)) return [];
       await insertVersion(run, version);
       return setDefault(run, version, digest);

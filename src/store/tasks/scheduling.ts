@@ -10,6 +10,7 @@
 import { fromHex, type Logger, toHex, ZkraftError } from '../../common/index.ts';
 import type { FailureHistory } from '../../tasks/index.ts';
 import { countOutcomes, type MonitoringStore, type StatusStore } from '../admin/monitoring.ts';
+import type { WorkerRequestQueue } from '../admin/worker-requests.ts';
 import type { CircuitStore, ScheduledVersion } from '../circuits/versions.ts';
 import type { Database, Row } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
@@ -216,6 +217,7 @@ export interface SchedulingParts {
   readonly keyring: Keyring;
   readonly circuits: CircuitStore;
   readonly monitoring: MonitoringStore;
+  readonly workerRequests: WorkerRequestQueue;
   readonly listener: Listener;
   readonly logger: Logger;
 }
@@ -223,6 +225,7 @@ export interface SchedulingParts {
 /** Operations for the coordinator leader. */
 export class PgSchedulingStore {
   readonly leaderStatus: StatusStore;
+  readonly workerRequests: WorkerRequestQueue;
   readonly #database: Database;
   readonly #projection: Database;
   readonly #queue: Database;
@@ -232,8 +235,9 @@ export class PgSchedulingStore {
   readonly #listener: Listener;
   readonly #logger: Logger;
 
-  constructor({ database, projection, queue, keyring, circuits, monitoring, listener, logger }: SchedulingParts) {
-    this.leaderStatus = monitoring;
+  constructor({ database, projection, queue, keyring, circuits, listener, logger, ...parts }: SchedulingParts) {
+    this.leaderStatus = parts.monitoring;
+    this.workerRequests = parts.workerRequests;
     this.#database = database;
     this.#projection = projection;
     this.#queue = queue;

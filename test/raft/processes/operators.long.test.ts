@@ -212,10 +212,10 @@ describe('zkraft admin raft error reporting', { skip: WITHOUT_OPENSSL }, () => {
   });
 
   it('zkraft admin raft explains why a directory cannot be inspected or recovered', async () => {
-    const inspect = (dir: string) => zkraft(['admin', 'raft', 'list-peers', '--dir', dir, '--json']);
+    const inspect = (dir: string) => zkraft(['admin', 'raft', 'list-peers', '--raft-dir', dir, '--json']);
     const inUse = fixture.dir((await fixture.leader()).name);
     await assertFails(inspect(inUse), 'already_running', 4, /is in use by another process; stop that process/);
-    const recover = ['admin', 'raft', 'recover', '--dir', inUse, '--force-new-cluster', '--json'];
+    const recover = ['admin', 'raft', 'recover', '--raft-dir', inUse, '--force-new-cluster', '--json'];
     await assertFails(zkraft(recover), 'already_running', 4, /is in use by another process; stop that process/);
     await assertFails(
       zkraft(recover.filter((arg) => !arg.startsWith('--force'))),
@@ -230,7 +230,7 @@ describe('zkraft admin raft error reporting', { skip: WITHOUT_OPENSSL }, () => {
       2,
       /contains no Raft log; specify the Raft directory of a node/,
     );
-    const info = ['admin', 'raft', 'snapshot-info', '--dir', fixture.dir('w'), '--json'];
+    const info = ['admin', 'raft', 'snapshot-info', '--raft-dir', fixture.dir('w'), '--json'];
     await assertFails(zkraft(info), 'config_invalid', 2, /waiting to join a cluster and has no log yet/);
   });
 
@@ -274,7 +274,7 @@ describe('zkraft admin raft error reporting', { skip: WITHOUT_OPENSSL }, () => {
       'admin',
       'raft',
       'list-peers',
-      '--dir',
+      '--raft-dir',
       fixture.dir(others[0]?.name ?? ''),
       '--json',
     ]);

@@ -2,12 +2,12 @@
 import type { CommandModule } from 'yargs';
 import { ZkraftError } from '../../../common/index.ts';
 import type { Store } from '../../../store/index.ts';
-import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../../options.ts';
+import { stringOption } from '../../options.ts';
 import { run } from '../../run.ts';
 import { type Terminal, table } from '../../terminal.ts';
+import { type DatabaseArgs, databaseFlags, withStore } from './database.ts';
 
-interface Args {
-  readonly json: boolean;
+interface Args extends DatabaseArgs {
   readonly action: 'generate' | 'status' | 'rotate';
   readonly out?: string;
 }
@@ -16,10 +16,9 @@ export const encryption: CommandModule<object, Args> = {
   command: 'encryption <action>',
   describe: 'Generate, check and rotate the master encryption key',
   builder: (yargs) =>
-    settingsFlags(yargs, ['database', 'encryption'])
+    databaseFlags(yargs, ['database', 'encryption'])
       .positional('action', { choices: ['generate', 'status', 'rotate'] as const, demandOption: true })
       .option('out', stringOption('For generate: new file for the key [default: standard output]'))
-      .option('json', JSON_OPTION)
       .example('$0 admin encryption generate --out encryption.key', 'Create a key file that only its owner can read')
       .example(
         'ZKRAFT_ENCRYPTION_KEY_FILE=encryption.key $0 admin encryption status',
@@ -35,13 +34,9 @@ export const encryption: CommandModule<object, Args> = {
       if (argv.out !== undefined) {
         throw new ZkraftError('usage', '--out applies only to zkraft admin encryption generate', { field: 'out' });
       }
-      const { openConfiguredStore } = await import('../../../launch/database.ts');
-      const store = await openConfiguredStore(settingsOf(argv as unknown as Record<string, unknown>));
-      try {
-        return await (argv.action === 'rotate' ? rotate(store, terminal, signal) : status(store, terminal));
-      } finally {
-        await store.close();
-      }
+      return await withStore(argv, terminal, (store) =>
+        argv.action === 'rotate' ? rotate(store, terminal, signal) : status(store, terminal),
+      );
     }),
 };
 

@@ -1,10 +1,10 @@
 /** `zkraft admin migrate`: manages the database schema. */
 import type { CommandModule } from 'yargs';
-import { JSON_OPTION, settingsFlags, settingsOf } from '../../options.ts';
+import { withDatabaseSettings } from '../../network.ts';
 import { run } from '../../run.ts';
+import { type DatabaseArgs, databaseFlags } from './database.ts';
 
-interface Args {
-  readonly json: boolean;
+interface Args extends DatabaseArgs {
   readonly direction: 'up' | 'down' | 'status';
   readonly to?: number;
 }
@@ -13,23 +13,23 @@ export const migrate: CommandModule<object, Args> = {
   command: 'migrate <direction>',
   describe: 'Apply, revert or list database migrations',
   builder: (yargs) =>
-    settingsFlags(yargs, ['database'])
+    databaseFlags(yargs)
       .positional('direction', { choices: ['up', 'down', 'status'] as const, demandOption: true })
       .option('to', {
         type: 'number',
         describe: 'Number of the last migration to apply (up) or to keep (down); down --to 0 reverts all migrations',
       })
-      .option('json', JSON_OPTION)
       .example('DATABASE_URL=postgres://... $0 admin migrate up', 'Create or update the schema')
       .example('$0 admin migrate status --json', 'List applied and pending migrations'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const { databaseOptions, withDatabaseAddress } = await import('../../../launch/database.ts');
       const { migrate: runMigrations } = await import('../../../store/index.ts');
-      const config = settingsOf(argv as unknown as Record<string, unknown>);
-      const { migrations } = await withDatabaseAddress(
-        config,
-        runMigrations(databaseOptions(config), argv.direction, argv.to === undefined ? {} : { to: argv.to }),
+      const { migrations } = await withDatabaseSettings(argv, terminal, (config) =>
+        withDatabaseAddress(
+          config,
+          runMigrations(databaseOptions(config), argv.direction, argv.to === undefined ? {} : { to: argv.to }),
+        ),
       );
       terminal.result(
         { success: true, migrations },

@@ -1,20 +1,21 @@
 /** `zkraft admin raft`: inspects Raft nodes, changes membership and leadership, and recovers from the loss of a quorum. */
 import type { Argv, CommandModule } from 'yargs';
 import type { raftAdmin } from '../../../common/rpc/index.ts';
+import { directSettings, dirFlag, type NetworkArgs } from '../../network.ts';
 import { JSON_OPTION, settingsOf, stringOption } from '../../options.ts';
 import { run } from '../../run.ts';
 import { table } from '../../terminal.ts';
 
-interface Args {
+interface Args extends NetworkArgs {
   readonly json: boolean;
-  readonly address: string;
+  readonly address?: string | undefined;
   readonly 'cert-file'?: string;
   readonly 'key-file'?: string;
   readonly 'ca-file'?: string;
 }
 
 interface NodeOrDirectoryArgs extends Args {
-  readonly dir?: string;
+  readonly 'raft-dir'?: string | undefined;
 }
 
 interface NameArgs extends Args {
@@ -23,33 +24,36 @@ interface NameArgs extends Args {
 }
 
 const targetFlags = <T>(yargs: Argv<T>) =>
-  yargs
-    .option('address', {
-      ...stringOption(
-        'Raft address (host:port) of any node. Commands that change the cluster are redirected to the leader',
+  dirFlag(yargs)
+    .option(
+      'address',
+      stringOption(
+        "Raft address (host:port) of any node; with --dir, that network's certificates are used. Changes are redirected to the leader [default: the node on this machine]",
       ),
-      default: '127.0.0.1:7000',
-    })
+    )
     .option('cert-file', stringOption('PEM client certificate [env: COORDINATOR_RAFT_CERT_FILE]'))
     .option('key-file', stringOption('PEM private key [env: COORDINATOR_RAFT_KEY_FILE]'))
     .option('ca-file', stringOption('PEM CA certificate of the cluster [env: COORDINATOR_RAFT_CA_FILE]'))
+    .conflicts('dir', ['cert-file', 'key-file', 'ca-file'])
     .option('json', JSON_OPTION);
 
 const nodeOrDirectoryFlags = <T>(yargs: Argv<T>) =>
-  targetFlags(yargs).option(
-    'dir',
-    stringOption('Read the Raft directory of a stopped node instead of using --address'),
-  );
+  targetFlags(yargs).option('raft-dir', {
+    ...stringOption('Read the Raft directory of a stopped node instead of calling a node'),
+    conflicts: ['address', 'dir'],
+  });
 
+/** Loads the client and finds its node. `--address` or a certificate flag turns off the search for a local network. */
 async function loadClient(argv: Args) {
   const raft = await import('../../raft-calls.ts');
   const { raftSecurity } = await import('../../../launch/raft.ts');
-  const flags = Object.fromEntries(
-    (['cert-file', 'key-file', 'ca-file'] as const).flatMap((name) =>
-      argv[name] === undefined ? [] : [[`coordinator-raft-${name}`, argv[name]]],
-    ),
+  const flags = (['cert-file', 'key-file', 'ca-file'] as const).flatMap((name) =>
+    argv[name] === undefined ? [] : [[`coordinator-raft-${name}`, argv[name]]],
   );
-  return { raft, at: { address: argv.address, security: raftSecurity(settingsOf(flags)) } };
+  const isExplicit = flags.length > 0 || argv.address !== undefined;
+  const config = isExplicit && argv.dir === undefined ? settingsOf(Object.fromEntries(flags)) : directSettings(argv);
+  const address = argv.address ?? `127.0.0.1:${config.get('coordinator.raft.raft_port')}`;
+  return { raft, at: { address, security: raftSecurity(config) } };
 }
 
 const status: CommandModule<object, Args> = {
@@ -99,10 +103,10 @@ const list: CommandModule<object, NodeOrDirectoryArgs> = {
   builder: (yargs) =>
     nodeOrDirectoryFlags(yargs)
       .example('$0 admin raft list-peers', 'Query the local node')
-      .example('$0 admin raft list-peers --dir /var/lib/zkp/raft', 'Read the directory of a stopped node'),
+      .example('$0 admin raft list-peers --raft-dir /var/lib/zkp/raft', 'Read the directory of a stopped node'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const offline = argv.dir === undefined ? undefined : await offlinePeers(argv.dir);
+      const offline = argv['raft-dir'] === undefined ? undefined : await offlinePeers(argv['raft-dir']);
       const peers = offline?.peers ?? (await onlinePeers(argv));
       const rows = peers.map((peer) => [
         peer.node || '-',
@@ -134,11 +138,12 @@ const list: CommandModule<object, NodeOrDirectoryArgs> = {
 
 const snapshots: CommandModule<object, NodeOrDirectoryArgs> = {
   command: 'snapshot-info',
-  describe: "List a node's snapshots; with --dir, also verify them",
+  describe: "List a node's snapshots; with --raft-dir, also verify them",
   builder: (yargs) => nodeOrDirectoryFlags(yargs).example('$0 admin raft snapshot-info', 'Query the local node'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const found = argv.dir === undefined ? await onlineSnapshots(argv) : await offlineSnapshots(argv.dir);
+      const found =
+        argv['raft-dir'] === undefined ? await onlineSnapshots(argv) : await offlineSnapshots(argv['raft-dir']);
       terminal.result(
         { success: true, snapshots: found },
         found.length === 0
@@ -255,12 +260,18 @@ const down: CommandModule<object, Args> = {
     }),
 };
 
-const recover: CommandModule<object, { readonly json: boolean; readonly dir: string; readonly force: boolean }> = {
+const recover: CommandModule<
+  object,
+  { readonly json: boolean; readonly 'raft-dir': string; readonly 'force-new-cluster': boolean }
+> = {
   command: 'recover',
   describe: 'Turn a stopped node into a new cluster after permanent quorum loss',
   builder: (yargs) =>
     yargs
-      .option('dir', { ...stringOption('Raft directory of the node with the most up-to-date log'), demandOption: true })
+      .option('raft-dir', {
+        ...stringOption('Raft directory of the node with the most up-to-date log'),
+        demandOption: true,
+      })
       .option('force-new-cluster', {
         type: 'boolean',
         default: false,
@@ -269,18 +280,13 @@ const recover: CommandModule<object, { readonly json: boolean; readonly dir: str
       })
       .option('json', JSON_OPTION)
       .example(
-        '$0 admin raft recover --dir /var/lib/zkp/raft --force-new-cluster',
+        '$0 admin raft recover --raft-dir /var/lib/zkp/raft --force-new-cluster',
         'As a last resort, make this node the only member of a new cluster',
-      ) as unknown as Argv<{
-      json: boolean;
-      dir: string;
-      force: boolean;
-    }>,
+      ),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const { recoverDirectory } = await import('../../../launch/raft.ts');
-      const consent = (argv as unknown as Record<string, unknown>)['force-new-cluster'] === true;
-      const recovered = await recoverDirectory({ dir: argv.dir, consent });
+      const recovered = await recoverDirectory({ dir: argv['raft-dir'], consent: argv['force-new-cluster'] });
       const { name, clusterId, oldClusterId, generation, lastIndex, backup } = recovered;
       terminal.result(
         {

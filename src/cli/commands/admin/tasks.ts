@@ -1,21 +1,19 @@
 /** `zkraft admin tasks`: administers the tasks of all owners through a direct database connection. */
 import type { Argv, CommandModule } from 'yargs';
 import { ZkraftError } from '../../../common/index.ts';
-import type { BatchRow, Store, TaskEvent, TaskHistory, TaskRow, TaskStatus } from '../../../store/index.ts';
-import { JSON_OPTION, settingsFlags, settingsOf } from '../../options.ts';
+import type { BatchRow, TaskEvent, TaskHistory, TaskRow, TaskStatus } from '../../../store/index.ts';
+import { withDatabaseSettings } from '../../network.ts';
+import { JSON_OPTION } from '../../options.ts';
 import { auditIdentity } from '../../process-info.ts';
 import { run } from '../../run.ts';
 import { table } from '../../terminal.ts';
+import { type DatabaseArgs, databaseFlags, withStore } from './database.ts';
 
-interface Args {
-  readonly json: boolean;
-}
-
-interface IdArgs extends Args {
+interface IdArgs extends DatabaseArgs {
   readonly id: string;
 }
 
-interface ListArgs extends Args {
+interface ListArgs extends DatabaseArgs {
   readonly status?: TaskStatus;
   readonly owner?: string;
   readonly request?: string;
@@ -25,27 +23,14 @@ interface ListArgs extends Args {
 
 const STATUSES = ['pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled'] as const;
 
-const common = <T>(yargs: Argv<T>) => settingsFlags(yargs, ['database']).option('json', JSON_OPTION);
-
 const withIdArgument = <T>(yargs: Argv<T>, describe = 'Task ID') =>
-  common(yargs).positional('id', { type: 'string', demandOption: true, describe });
-
-async function withStore<T>(argv: object, work: (store: Store) => Promise<T>): Promise<T> {
-  const { openConfiguredStore } = await import('../../../launch/database.ts');
-  const config = settingsOf(argv as Readonly<Record<string, unknown>>);
-  const store = await openConfiguredStore(config);
-  try {
-    return await work(store);
-  } finally {
-    await store.close();
-  }
-}
+  databaseFlags(yargs).positional('id', { type: 'string', demandOption: true, describe });
 
 const ls: CommandModule<object, ListArgs> = {
   command: 'ls',
   describe: 'List the tasks of all owners, newest first',
   builder: (yargs) =>
-    common(yargs)
+    databaseFlags(yargs)
       .option('status', { choices: STATUSES, describe: 'Filter by status' })
       .option('owner', { type: 'string', requiresArg: true, describe: 'Filter by owner (the name of the API key)' })
       .option('request', {
@@ -59,11 +44,11 @@ const ls: CommandModule<object, ListArgs> = {
         requiresArg: true,
         describe: 'List only tasks submitted before the task with this ID',
       })
-      .example('DATABASE_URL=postgres://... $0 admin tasks ls --status failed', 'List the most recent failed tasks'),
+      .example('$0 admin tasks ls --status failed', 'List the most recent failed tasks'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const { status, owner, request, limit, before } = argv;
-      const tasks = await withStore(argv, async (store) => {
+      const tasks = await withStore(argv, terminal, async (store) => {
         const last =
           before === undefined ? undefined : requireTask(await store.control.taskHistory(before), before).task;
         return store.control.listTasks({
@@ -101,7 +86,10 @@ const show: CommandModule<object, IdArgs> = {
     withIdArgument(yargs).example('$0 admin tasks show TASK_ID --json', 'Print the task and its events as JSON'),
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
-      const history = requireTask(await withStore(argv, (store) => store.control.taskHistory(argv.id)), argv.id);
+      const history = requireTask(
+        await withStore(argv, terminal, (store) => store.control.taskHistory(argv.id)),
+        argv.id,
+      );
       terminal.result({ success: true, ...historyJson(history) }, historyLines(history));
       return 0;
     }),
@@ -118,7 +106,7 @@ const cancel: CommandModule<object, IdArgs> = {
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const { actor, requestId } = auditIdentity();
-      const cancellation = await withStore(argv, async (store) => {
+      const cancellation = await withStore(argv, terminal, async (store) => {
         const task = await store.control.requestCancel({ id: argv.id, owner: undefined, by: actor, requestId });
         return task ?? (await store.batches.requestCancel({ id: argv.id, owner: undefined, by: actor, requestId }));
       });
@@ -143,7 +131,7 @@ const requeue: CommandModule<object, IdArgs> = {
   handler: (argv) =>
     run(argv.json, async ({ terminal }) => {
       const { actor, requestId } = auditIdentity();
-      const resubmission = await withStore(argv, (store) =>
+      const resubmission = await withStore(argv, terminal, (store) =>
         store.control.resubmit({ id: argv.id, owner: undefined, by: actor, requestId }),
       );
       const { task, outcome } = requireTask(resubmission, argv.id);
@@ -266,7 +254,7 @@ function historyLines({ task, cancelRequestId, events, resubmittedAs }: TaskHist
   ];
 }
 
-interface PruneArgs extends Args {
+interface PruneArgs extends DatabaseArgs {
   readonly days: number;
 }
 
@@ -276,14 +264,13 @@ const prune: CommandModule<object, PruneArgs> = {
   command: 'prune',
   describe: 'Delete old finished tasks and batches with their inputs, proofs and audit rows',
   builder: (yargs) =>
-    settingsFlags(yargs, ['database'])
+    databaseFlags(yargs)
       .option('days', {
         type: 'number',
         requiresArg: true,
         demandOption: true,
         describe: 'Delete tasks that finished more than this many days ago (at least 1)',
       })
-      .option('json', JSON_OPTION)
       .example('$0 admin tasks prune --days 90', 'Keep 90 days of history (safe on a running cluster)'),
   handler: (argv) =>
     run(argv.json, async ({ terminal, signal }) => {
@@ -293,16 +280,17 @@ const prune: CommandModule<object, PruneArgs> = {
       }
       const { databaseOptions, withDatabaseAddress } = await import('../../../launch/database.ts');
       const { prune: deleteOld } = await import('../../../store/index.ts');
-      const config = settingsOf(argv as unknown as Record<string, unknown>);
       const before = new Date(Date.now() - days * DAY_MS);
-      const progress = terminal.progress('Deleting');
-      const work = deleteOld(databaseOptions(config), {
-        before,
-        ...auditIdentity(),
-        signal,
-        onProgress: ({ tasks }) => progress.update(0, `${tasks} tasks`),
+      const { tasks, batches, auditRows } = await withDatabaseSettings(argv, terminal, (config) => {
+        const progress = terminal.progress('Deleting');
+        const work = deleteOld(databaseOptions(config), {
+          before,
+          ...auditIdentity(),
+          signal,
+          onProgress: ({ tasks }) => progress.update(0, `${tasks} tasks`),
+        });
+        return withDatabaseAddress(config, work).finally(progress.stop);
       });
-      const { tasks, batches, auditRows } = await withDatabaseAddress(config, work).finally(progress.stop);
       terminal.result({ success: true, before: before.toISOString(), tasks, batches, audit_rows: auditRows }, [
         `Deleted ${tasks} tasks, ${batches} batches and ${auditRows} audit rows from before ${before.toISOString()}.`,
         'PostgreSQL will reuse the freed disk space. Run VACUUM FULL to return the space to the operating system.',

@@ -4,7 +4,7 @@
  */
 import { randomUUID } from 'node:crypto';
 import { fromHex, systemCodeOf, ZkraftError } from '../../../common/index.ts';
-import { type ByteChunks, type ManifestFile, saveBlob } from '../../../prover/index.ts';
+import { type ByteChunks, type ManifestFile, saveBlob, verifyBlob } from '../../../prover/index.ts';
 import type { Database, Run } from '../../database.ts';
 import { type Objects, objectOf, type StoredObject } from './objects.ts';
 
@@ -155,16 +155,18 @@ export class UploadStore {
   }
 
   /**
-   * Streams an upload to a local file, verifies the digest and then makes the upload a blob. This method is idempotent.
-   * The blob exists as long as the upload or a row of `circuit_files` refers to the blob. If the digest is wrong,
-   * discards the upload and rejects with `upload_digest_mismatch`.
+   * Verifies the digest of an upload, while copying it to `toPath` if that is given, and then makes the upload a blob.
+   * This method is idempotent. The blob exists as long as the upload or a row of `circuit_files` refers to the blob. If
+   * the digest is wrong, discards the upload and rejects with `upload_digest_mismatch`.
    */
-  async commit(owner: string, digest: string, toPath: string, signal?: AbortSignal): Promise<ManifestFile> {
+  async commit(owner: string, digest: string, toPath?: string, signal?: AbortSignal): Promise<ManifestFile> {
     const upload = await this.#findComplete(owner, digest);
     const { id, bytes, s3Key, s3UploadId, etags } = upload;
     try {
       if (s3Key !== null && s3UploadId !== null) await this.#objects.bucket.completeUpload(s3Key, s3UploadId, etags);
-      await saveBlob({ read: () => this.#objects.read(upload) }, { digest, bytes }, toPath, signal);
+      const source = { read: () => this.#objects.read(upload) };
+      if (toPath === undefined) await verifyBlob(source, { digest, bytes });
+      else await saveBlob(source, { digest, bytes }, toPath, signal);
     } catch (error) {
       const code = systemCodeOf(error);
       if (code !== 'artifact_corrupt' && code !== 'artifact_not_found') throw error;

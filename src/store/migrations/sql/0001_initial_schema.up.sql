@@ -364,11 +364,15 @@ CREATE TABLE cluster_status (
   updated_at timestamptz(3) NOT NULL DEFAULT now()
 );
 
--- Changes that an administrator has requested through a gateway. The leader deletes each row after it commits the change.
+-- Requests about workers and invitations, from a gateway to the leader. The leader can claim a request once, until it
+-- expires, and then stores its response. The gateway deletes the row.
 CREATE TABLE worker_requests (
-  worker_id text PRIMARY KEY CHECK (char_length(worker_id) BETWEEN 1 AND 128),
-  id bigserial,
-  action text NOT NULL CHECK (action IN ('drain', 'release'))
+  id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
+  action text NOT NULL,
+  args json NOT NULL,
+  expires_at timestamptz(3) NOT NULL,
+  is_claimed boolean NOT NULL DEFAULT false,
+  response json
 );
 
 -- Outcomes and queue lengths per owner, in buckets of 10 seconds that are kept for a day. The empty owner has the totals.
@@ -587,7 +591,7 @@ CREATE TABLE api_keys (
   last_used_at timestamptz(3),
   CONSTRAINT api_keys_scopes_check CHECK (
     cardinality(scopes) >= 1 AND array_position(scopes, NULL) IS NULL
-    AND scopes <@ ARRAY['submit', 'read', 'cancel', 'trees', 'leaves', 'circuits', 'webhooks', 'admin']),
+    AND scopes <@ ARRAY['submit', 'read', 'cancel', 'trees', 'leaves', 'circuits', 'webhooks', 'admin', 'access']),
   CONSTRAINT api_keys_expiry_check CHECK (expires_at > created_at)
 );
 CREATE INDEX api_keys_created_at_idx ON api_keys (created_at, id);

@@ -5,7 +5,7 @@
  * The text form is `zkj1.SECRET.FINGERPRINT.ENDPOINTS`, where ENDPOINTS is the base64url encoding of the JSON array
  * `[addresses, serverNames]`. It needs no quoting in a shell.
  */
-import { ZkraftError } from '../errors.ts';
+import { ZkraftError } from './errors.ts';
 
 export interface JoinToken {
   /** 32 random bytes in base64url. Coordinators store only the SHA-256 of this text. */
@@ -26,6 +26,9 @@ export const JOIN_ADDRESSES_MAX = 16;
 export const COORDINATOR_ADDRESS = /^(?:\[[0-9a-fA-F:]+\]|[^\s:/[\]]+):\d{1,5}$/;
 
 const TOKEN = /^zkj1\.([\w-]{43})\.([0-9a-f]{64})\.([\w-]+)$/;
+
+/** Returns the public ID of an invitation, given the hex SHA-256 of its secret. */
+export const invitationId = (secretHash: string): string => secretHash.slice(0, 12);
 
 /** Returns the host of a host:port address, without brackets. */
 export const hostOf = (address: string): string => address.replace(/:\d+$/, '').replace(/^\[|\]$/g, '');

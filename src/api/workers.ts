@@ -1,0 +1,156 @@
+/** Request and response schemas of the routes under /api/v1/cluster/workers and /api/v1/cluster/invitations. */
+import Type from 'typebox';
+import {
+  closed,
+  count,
+  duration,
+  flag,
+  nextCursor,
+  nullable,
+  pageCursor,
+  pageLimit,
+  successResponse,
+  text,
+  time,
+} from './common.ts';
+
+const WORKER_ID = '^[A-Za-z0-9._-]{1,128}$';
+export const LIST_LIMIT_DEFAULT = 100;
+
+const workerFields = {
+  worker_id: Type.String(),
+  state: Type.Enum(['active', 'suspect', 'dead', 'unregistered', 'drained', 'quarantined'], {
+    description: 'quarantined or drained if the worker is, and otherwise its liveness',
+  }),
+  liveness: Type.Enum(['active', 'suspect', 'dead', 'unregistered'], {
+    description:
+      'an unregistered worker is not connected, but joined with a token, or is drained, quarantined or known for invalid proofs',
+  }),
+  host: Type.String(),
+  software_version: Type.String(),
+  backends: Type.Array(Type.String()),
+  slots: count('number of assignments that the worker can run at once'),
+  used: count('occupied slots'),
+  proofs_last_minute: count('proofs that this leader accepted from the worker in about the last minute'),
+  speed: nullable(
+    Type.Object({ circuit_id: Type.String(), ms_per_proof: Type.Number() }),
+    "time for which one proof occupied a slot, in the worker's latest circuit; null until measured",
+  ),
+  drained: Type.Boolean(),
+  quarantined: Type.Boolean(),
+  unschedulable_reason: nullable(Type.String(), 'why the worker receives no tasks; null if it is eligible'),
+  bad_proofs: count('invalid proofs that the worker has sent since it was last released'),
+  cached_circuits: count('circuits that the worker had on disk when it registered'),
+  session_id: nullable(Type.Integer(), "identifies the worker's registration; null if it is not registered"),
+  certificate_expires_at: nullable(time('expiry time'), 'null unless the worker joined with a token'),
+};
+
+export const worker = Type.Object(workerFields, { title: 'ClusterWorker' });
+
+export const listQuery = Type.Object(
+  { limit: pageLimit('workers', LIST_LIMIT_DEFAULT, 1_000), cursor: pageCursor(WORKER_ID) },
+  { title: 'WorkersQuery', ...closed },
+);
+
+export const listResponse = successResponse(
+  'A page of workers, in order of ID.',
+  {
+    workers: Type.Array(worker),
+    next_cursor: nextCursor,
+  },
+  { title: 'WorkerPage' },
+);
+
+export const params = Type.Object({
+  id: Type.String({
+    pattern: WORKER_ID,
+    'x-error-code': 'invalid_worker_id',
+    description: 'a worker ID of 1 to 128 characters from [A-Za-z0-9._-]',
+  }),
+});
+
+export const workerResponse = successResponse(
+  'The current state of the worker.',
+  {
+    worker: Type.Object(
+      {
+        ...workerFields,
+        leases: Type.Array(
+          Type.Object({
+            task_id: Type.String({ format: 'uuid' }),
+            request_id: text('ID of the request that submitted the task'),
+            attempt: Type.Integer(),
+            epoch: count('the lease epoch'),
+            started: flag('whether the worker has started to prove the task'),
+          }),
+          { description: 'the tasks that are assigned to the worker' },
+        ),
+      },
+      { title: 'WorkerDetails' },
+    ),
+  },
+  { title: 'WorkerResponse' },
+);
+
+export const revokeResponse = successResponse(
+  'The worker is revoked.',
+  {
+    worker_id: Type.String(),
+    cancelled_invitation_id: nullable(Type.String(), "the worker's invitation; null if it no longer existed"),
+  },
+  { title: 'RevokedWorker' },
+);
+
+const invitation = Type.Object(
+  {
+    id: Type.String(),
+    uses_left: count('number of workers that can still join'),
+    expires_at: time('time after which no worker can join'),
+  },
+  { title: 'Invitation' },
+);
+
+export const inviteBody = Type.Object(
+  {
+    uses: Type.Optional(
+      Type.Integer({ minimum: 1, maximum: 10_000, description: 'how many workers may join, 1 (default) to 10000' }),
+    ),
+    ttl: Type.Optional(duration('the time for which the token is valid, from 1ms to 365d (default 1h)')),
+    addresses: Type.Optional(
+      Type.Array(Type.String({ maxLength: 260 }), {
+        maxItems: 16,
+        description:
+          'up to 16 addresses (host:port) at which workers reach the coordinators; by default, their advertised addresses',
+      }),
+    ),
+  },
+  { title: 'NewInvitation', ...closed, examples: [{ uses: 20, ttl: '24h' }] },
+);
+
+export const inviteResponse = successResponse(
+  'The invitation and its join token.',
+  {
+    invitation,
+    token: text('the secret join token, which cannot be retrieved again'),
+    addresses: Type.Array(Type.String(), { description: 'the addresses in the token' }),
+  },
+  { title: 'CreatedInvitation' },
+);
+
+export const invitationsResponse = successResponse(
+  'The invitations that have not expired, oldest first.',
+  {
+    invitations: Type.Array(invitation, { description: 'at most 1,000 invitations, which is the limit of a cluster' }),
+  },
+  { title: 'InvitationList' },
+);
+
+export const invitationParams = Type.Object({
+  id: Type.String({
+    pattern: '^[0-9a-f]{12}$',
+    'x-error-code': 'invitation_not_found',
+    description: 'an invitation ID of 12 hexadecimal digits; zkraft admin workers invitations lists the IDs',
+  }),
+});
+
+export const uninviteResponse = successResponse('The invitation is cancelled.', { invitation_id: Type.String() });

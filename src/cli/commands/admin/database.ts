@@ -1,0 +1,26 @@
+/** Shared flags and setup for the commands that use the database directly. */
+import type { Argv } from 'yargs';
+import type { Store } from '../../../store/index.ts';
+import { dirFlag, type NetworkArgs, withDatabaseSettings } from '../../network.ts';
+import { JSON_OPTION, settingsFlags } from '../../options.ts';
+import type { Terminal } from '../../terminal.ts';
+
+export interface DatabaseArgs extends NetworkArgs {
+  readonly json: boolean;
+}
+
+/** Adds `--dir`, `--json` and the flags of the settings in `sections`. */
+export const databaseFlags = <T>(yargs: Argv<T>, sections: readonly string[] = ['database']) =>
+  dirFlag(settingsFlags(yargs, sections)).option('json', JSON_OPTION);
+
+/** Runs `body` with the store that the user's settings select, or else with the store of the local network. */
+export const withStore = <T>(argv: NetworkArgs, terminal: Terminal, body: (store: Store) => Promise<T>): Promise<T> =>
+  withDatabaseSettings(argv, terminal, async (config) => {
+    const { openConfiguredStore } = await import('../../../launch/database.ts');
+    const store = await openConfiguredStore(config);
+    try {
+      return await body(store);
+    } finally {
+      await store.close();
+    }
+  });

@@ -1,0 +1,251 @@
+/**
+ * Handles administrators' requests to invite, inspect, drain, quarantine, release and revoke workers. Gateways authorize
+ * the requests and store them in the database, where the leader claims them (src/store/admin/worker-requests.ts).
+ *
+ * Changes are committed to the Raft log before the response, so they survive failover and re-registration.
+ */
+import {
+  COORDINATOR_ADDRESS,
+  hostOf,
+  invitationId,
+  JOIN_ADDRESSES_MAX,
+  type Logger,
+  ZkraftError,
+} from '../common/index.ts';
+import {
+  type InvitationStatus,
+  noLeaderError,
+  outcomeUnknownError,
+  WORKER_REQUEST_WAIT_MS,
+  type WorkerActions,
+  type WorkerArguments,
+  type WorkerDetails,
+  type WorkerRequest,
+  type WorkerRequestQueue,
+  type WorkerResponse,
+} from '../store/index.ts';
+import type { Replica } from './replica.ts';
+import { type CommandBody, INVITATIONS_MAX, STANDINGS_MAX, type StateEvent, tasksOf } from './state/index.ts';
+import { knownWorkerIds, type StatusPublisher } from './status.ts';
+
+export interface WorkerAdminOptions {
+  readonly replica: Replica;
+  readonly requests: WorkerRequestQueue;
+  readonly status: Pick<StatusPublisher, 'describeWorker' | 'publish'>;
+  /** Fingerprint of the root CA of the coordinators' certificates. Undefined if there is no worker CA. */
+  readonly caFingerprint: string | undefined;
+  readonly ownsDatabase: () => boolean;
+  readonly logger: Logger;
+  /** Monotonic clock, in milliseconds. */
+  readonly now: () => number;
+  readonly wallNow: () => number;
+}
+
+/** Interval at which the leader looks for requests, in case a notification was lost. */
+const POLL_MS = 1_000;
+
+export class WorkerAdmin {
+  readonly #options: WorkerAdminOptions;
+  #stop: (() => void) | undefined;
+  #isClaiming = false;
+  #isClaimDue = false;
+
+  constructor(options: WorkerAdminOptions) {
+    this.#options = options;
+  }
+
+  start(): void {
+    const claim = (): void => void this.#claim();
+    const timer = setInterval(claim, POLL_MS).unref();
+    const unsubscribe = this.#options.requests.onRequest(claim);
+    this.#stop = () => {
+      clearInterval(timer);
+      unsubscribe();
+    };
+  }
+
+  close(): void {
+    this.#stop?.();
+    this.#stop = undefined;
+  }
+
+  /** Claims the waiting requests and starts to handle them. Calls during a claim cause one further claim. */
+  async #claim(): Promise<void> {
+    const { replica, requests, ownsDatabase, logger, now } = this.#options;
+    this.#isClaimDue = true;
+    if (this.#isClaiming) return;
+    this.#isClaiming = true;
+    while (this.#isClaimDue && this.#stop !== undefined && replica.isLeader && ownsDatabase()) {
+      this.#isClaimDue = false;
+      const { clusterId, term } = replica.status();
+      const deadlineMs = now() + WORKER_REQUEST_WAIT_MS;
+      try {
+        for (const request of await requests.claim(clusterId, term)) void this.#handle(request, deadlineMs);
+      } catch (error) {
+        logger.debug({ err: error }, 'could not claim worker requests; will retry');
+      }
+    }
+    this.#isClaiming = false;
+  }
+
+  async #handle({ id, action, args }: WorkerRequest, deadlineMs: number): Promise<void> {
+    const { requests, logger, now } = this.#options;
+    let response: WorkerResponse;
+    try {
+      // If this process was paused after the claim, the administrator has stopped waiting for the change.
+      if (now() > deadlineMs) throw noLeaderError();
+      if (!Object.hasOwn(this.#actions, action)) {
+        throw new ZkraftError('upgrade_pending', `the leader does not support ${action}; upgrade the coordinators`);
+      }
+      response = { result: await this.#actions[action](args as never) };
+    } catch (thrown) {
+      const error = ZkraftError.from(thrown);
+      if (error.code === 'internal') logger.error({ err: thrown, action }, 'worker request failed');
+      response = { error: error.toJSON() };
+    }
+    await requests
+      .respond(id, response)
+      .catch((error: unknown) => logger.warn({ err: error, action }, 'could not respond to a worker request'));
+  }
+
+  readonly #actions: WorkerActions = {
+    list: async ({ after, limit }) =>
+      knownWorkerIds(this.#options.replica.state)
+        .filter((id) => id > after)
+        .slice(0, limit)
+        .map((id) => this.#options.status.describeWorker(id)),
+    show: async ({ workerId }) => this.#details(this.#requireKnown(workerId)),
+    drain: async ({ workerId }) => await this.#change(this.#requireKnown(workerId), 'drained'),
+    release: async ({ workerId }) => await this.#change(this.#requireKnown(workerId), 'released'),
+    // An ID can be quarantined before any worker registers with it.
+    quarantine: async ({ workerId }) => await this.#change(this.#requireRoom(workerId), 'quarantined'),
+    revoke: ({ workerId }) => this.#revoke(workerId),
+    invite: (args) => this.#invite(args),
+    invitations: async () =>
+      [...this.#options.replica.state.invitations]
+        .filter(([, { expiresAtMs }]) => expiresAtMs > this.#options.wallNow())
+        .map(([secretHash, { usesLeft, expiresAtMs }]) => describeInvitation(secretHash, usesLeft, expiresAtMs)),
+    uninvite: ({ invitationId: id }) => this.#uninvite(id),
+  };
+
+  /** Commits a command. A rejection tells the administrator whether the command can still take effect. */
+  async #commit(command: CommandBody): Promise<readonly StateEvent[]> {
+    try {
+      return (await this.#options.replica.propose(command)).events;
+    } catch (thrown) {
+      const { code } = ZkraftError.from(thrown);
+      if (code === 'not_leader') throw noLeaderError();
+      throw code === 'outcome_unknown' || code === 'shutting_down' ? outcomeUnknownError() : thrown;
+    }
+  }
+
+  #requireKnown(workerId: string): string {
+    const { workers, standings, joined } = this.#options.replica.state;
+    if (workers.has(workerId) || standings.has(workerId) || joined.has(workerId)) return workerId;
+    const message = `worker ${workerId} is not registered; list the workers with zkraft admin workers ls`;
+    throw new ZkraftError('worker_not_found', message, { field: 'id' });
+  }
+
+  /** Throws unless the replicated state has room for a record about the worker. */
+  #requireRoom(workerId: string): string {
+    const { workers, standings } = this.#options.replica.state;
+    if (workers.has(workerId) || standings.has(workerId) || standings.size < STANDINGS_MAX) return workerId;
+    throw new ZkraftError(
+      'overloaded',
+      `the cluster already tracks ${STANDINGS_MAX} workers that are quarantined, are drained or have sent invalid proofs, and cannot track more; first remove some of these records with zkraft admin workers release`,
+    );
+  }
+
+  #details(workerId: string): WorkerDetails {
+    const { replica, status } = this.#options;
+    const leases = tasksOf(replica.state, workerId).map(({ spec, attempt, epoch, phase }) => ({
+      task_id: spec.id,
+      request_id: spec.requestId,
+      attempt,
+      epoch: epoch ?? 0,
+      started: phase === 'in_progress',
+    }));
+    return { ...status.describeWorker(workerId), leases };
+  }
+
+  async #change(workerId: string, to: 'drained' | 'quarantined' | 'released'): Promise<WorkerDetails> {
+    const { status, logger } = this.#options;
+    await this.#commit({ kind: 'worker_state', workerId, to });
+    logger.warn({ worker_id: workerId, to }, 'worker state changed by an administrator');
+    const details = this.#details(workerId);
+    // Publish before responding, so that the cluster's status shows the change to the client that made it.
+    await status.publish();
+    return details;
+  }
+
+  async #revoke(workerId: string): ReturnType<WorkerActions['revoke']> {
+    const { replica, status, logger } = this.#options;
+    const secretHash = replica.state.joined.get(workerId)?.secretHash;
+    if (secretHash === undefined) {
+      throw new ZkraftError(
+        'worker_not_found',
+        `worker ${workerId} did not join with a token, or is already revoked; to block another worker, run zkraft admin workers quarantine ${workerId}`,
+        { field: 'id' },
+      );
+    }
+    const cancelledInvitationId = replica.state.invitations.has(secretHash) ? invitationId(secretHash) : null;
+    await this.#commit({ kind: 'worker_revoked', workerId });
+    logger.warn({ worker_id: workerId }, 'worker revoked by an administrator');
+    await status.publish();
+    return { cancelledInvitationId };
+  }
+
+  async #invite(args: WorkerArguments<'invite'>): ReturnType<WorkerActions['invite']> {
+    const { replica, caFingerprint, logger } = this.#options;
+    const { secretHash, uses, ttlMs } = args;
+    if (caFingerprint === undefined) {
+      throw new ZkraftError(
+        'joining_disabled',
+        'the coordinators have no worker CA, so workers cannot join with a token; set coordinator.worker_ca_cert_file, or use a cluster from zkraft cluster up',
+      );
+    }
+    const advertised = (replica.status().clientAddresses ?? []).filter(isConnectable);
+    const addresses = args.addresses.length > 0 ? [...args.addresses] : advertised;
+    if (addresses.length === 0 || addresses.length > JOIN_ADDRESSES_MAX || !addresses.every(isConnectable)) {
+      throw new ZkraftError(
+        'invalid_request',
+        `addresses must be 1 to ${JOIN_ADDRESSES_MAX} addresses (host:port) at which workers reach the coordinators; pass --addresses, or set coordinator.advertise_address`,
+        { field: 'addresses' },
+      );
+    }
+    const hosts = addresses.map(hostOf);
+    const serverNames = [...new Set(advertised.map(hostOf))].filter((name) => !hosts.includes(name));
+    const expiresAtMs = Math.max(replica.state.nowMs, this.#options.wallNow()) + ttlMs;
+    const events = await this.#commit({ kind: 'invitation_created', secretHash, uses, expiresAtMs });
+    if (events.length === 0) {
+      throw new ZkraftError(
+        'overloaded',
+        `the limit of ${INVITATIONS_MAX} unexpired invitations is reached; remove some with zkraft admin workers uninvite`,
+      );
+    }
+    const invitation = describeInvitation(secretHash, uses, expiresAtMs);
+    logger.warn({ invitation: invitation.id, uses }, 'invitation created');
+    return { invitation, caFingerprint, addresses, serverNames };
+  }
+
+  async #uninvite(id: string): Promise<null> {
+    const { replica, logger } = this.#options;
+    const secretHash = [...replica.state.invitations.keys()].find((hash) => invitationId(hash) === id);
+    if (secretHash === undefined) {
+      const message = 'no invitation has this ID; list the invitations with zkraft admin workers invitations';
+      throw new ZkraftError('invitation_not_found', message, { field: 'id' });
+    }
+    await this.#commit({ kind: 'invitation_cancelled', secretHash });
+    logger.warn({ invitation: id }, 'invitation cancelled');
+    return null;
+  }
+}
+
+const describeInvitation = (secretHash: string, usesLeft: number, expiresAtMs: number): InvitationStatus => ({
+  id: invitationId(secretHash),
+  uses_left: usesLeft,
+  expires_at: new Date(expiresAtMs).toISOString(),
+});
+
+const isConnectable = (address: string): boolean =>
+  address.length <= 260 && COORDINATOR_ADDRESS.test(address) && !['0.0.0.0', '::'].includes(hostOf(address));

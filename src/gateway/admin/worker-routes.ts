@@ -1,0 +1,194 @@
+/**
+ * Routes for workers and invitations. Each route sends one request to the leader through the database and waits for the
+ * response, so a successful change has been committed to the Raft log.
+ */
+import { randomBytes } from 'node:crypto';
+import type { FastifyRequest } from 'fastify';
+import { apiErrorResponses, BODY_ERRORS, noQuery } from '../../api/common.ts';
+import * as schemas from '../../api/workers.ts';
+import type { HttpServer } from '../../common/http/index.ts';
+import {
+  type ErrorCode,
+  encodeJoinToken,
+  invitationId,
+  parseDurationMs,
+  sha256Hex,
+  ZkraftError,
+} from '../../common/index.ts';
+import type { WorkerRequestStore } from '../../store/index.ts';
+import { actorOf } from '../circuits/routes.ts';
+
+const TTL_MS_MAX = 365 * 86_400_000;
+const tags = ['workers'];
+const admin = { scope: 'admin' } as const;
+const COMMITTED =
+  'Responds after the leader has committed the change. With no_leader, nothing was changed; with outcome_unknown, the change may still take effect.';
+
+const CHANGES = {
+  drain: 'Stop assigning tasks to a worker, even if it registers again, and let its current tasks finish',
+  quarantine: "Revoke a worker's leases and block its ID, which need not be registered",
+  release: 'Return a drained or quarantined worker to service, and reset its count of invalid proofs',
+} as const;
+
+const errors = (...codes: ErrorCode[]) =>
+  apiErrorResponses('no_leader', 'outcome_unknown', 'upgrade_pending', 'disk_full', ...codes);
+const workerErrors = errors('invalid_worker_id', 'worker_not_found');
+const ok = (request: FastifyRequest) => ({ success: true as const, request_id: request.id });
+const auditOf = (request: FastifyRequest, target: string) => ({ ...actorOf(request), target });
+
+export function addWorkerRoutes(api: HttpServer, leader: WorkerRequestStore): void {
+  api.get(
+    '/cluster/workers',
+    {
+      config: admin,
+      schema: {
+        operationId: 'listWorkers',
+        summary: 'List the workers',
+        description:
+          'Includes unregistered workers that are drained, are quarantined, have sent invalid proofs or joined with a token. ' +
+          'Unlike GET /api/v1/cluster, this route needs a leader. Requires the admin scope.',
+        tags,
+        querystring: schemas.listQuery,
+        response: { 200: schemas.listResponse, ...errors() },
+      },
+    },
+    async (request) => {
+      const limit = Number(request.query.limit ?? schemas.LIST_LIMIT_DEFAULT);
+      const workers = await leader.send('list', { after: request.query.cursor ?? '', limit });
+      const last = workers[limit - 1];
+      return { ...ok(request), workers, ...(last && { next_cursor: last.worker_id }) };
+    },
+  );
+
+  api.get(
+    '/cluster/workers/:id',
+    {
+      config: admin,
+      schema: {
+        operationId: 'getWorker',
+        summary: 'Get a worker and the tasks that are assigned to it',
+        description: 'Requires the admin scope.',
+        tags,
+        params: schemas.params,
+        querystring: noQuery,
+        response: { 200: schemas.workerResponse, ...workerErrors },
+      },
+    },
+    async (request) => ({ ...ok(request), worker: await leader.send('show', { workerId: request.params.id }) }),
+  );
+
+  for (const action of ['drain', 'quarantine', 'release'] as const) {
+    api.post(
+      `/cluster/workers/:id/${action}`,
+      {
+        config: admin,
+        schema: {
+          operationId: `${action}Worker`,
+          summary: CHANGES[action],
+          description: `${COMMITTED} Requires the admin scope.`,
+          tags,
+          params: schemas.params,
+          querystring: noQuery,
+          response: { 200: schemas.workerResponse, ...workerErrors },
+        },
+      },
+      async (request) => {
+        const { id: workerId } = request.params;
+        return { ...ok(request), worker: await leader.send(action, { workerId }, auditOf(request, workerId)) };
+      },
+    );
+  }
+
+  api.post(
+    '/cluster/workers/:id/revoke',
+    {
+      config: admin,
+      schema: {
+        operationId: 'revokeWorker',
+        summary: 'Permanently remove a worker that joined with a token, and cancel that token',
+        description: `${COMMITTED} Requires the admin scope.`,
+        tags,
+        params: schemas.params,
+        querystring: noQuery,
+        response: { 200: schemas.revokeResponse, ...workerErrors },
+      },
+    },
+    async (request) => {
+      const { id: workerId } = request.params;
+      const { cancelledInvitationId } = await leader.send('revoke', { workerId }, auditOf(request, workerId));
+      return { ...ok(request), worker_id: workerId, cancelled_invitation_id: cancelledInvitationId };
+    },
+  );
+
+  addInvitationRoutes(api, leader);
+}
+
+function addInvitationRoutes(api: HttpServer, leader: WorkerRequestStore): void {
+  api.post(
+    '/cluster/invitations',
+    {
+      config: { scope: 'access' },
+      schema: {
+        operationId: 'createInvitation',
+        summary: 'Create a join token for new workers',
+        description: `Workers see the private inputs of their tasks. ${COMMITTED} Requires the access scope.`,
+        tags,
+        querystring: noQuery,
+        body: schemas.inviteBody,
+        response: { 201: schemas.inviteResponse, ...errors('joining_disabled', ...BODY_ERRORS) },
+      },
+    },
+    async (request, reply) => {
+      const { uses = 1, ttl = '1h', addresses = [] } = request.body;
+      const ttlMs = parseDurationMs(ttl, 'ttl');
+      if (ttlMs < 1 || ttlMs > TTL_MS_MAX) {
+        throw new ZkraftError('invalid_request', `ttl is ${ttl}; it must be from 1ms to 365d`, { field: 'ttl' });
+      }
+      // The secret leaves this process only in the response. The database and the Raft log receive its hash.
+      const secret = randomBytes(32).toString('base64url');
+      const secretHash = sha256Hex(secret);
+      const audit = auditOf(request, invitationId(secretHash));
+      const { invitation, ...endpoints } = await leader.send('invite', { secretHash, uses, ttlMs, addresses }, audit);
+      reply.code(201);
+      const token = encodeJoinToken({ secret, ...endpoints });
+      return { ...ok(request), invitation, token, addresses: endpoints.addresses };
+    },
+  );
+
+  api.get(
+    '/cluster/invitations',
+    {
+      config: admin,
+      schema: {
+        operationId: 'listInvitations',
+        summary: 'List the invitations that have not expired',
+        description: 'Requires the admin scope.',
+        tags,
+        querystring: noQuery,
+        response: { 200: schemas.invitationsResponse, ...errors() },
+      },
+    },
+    async (request) => ({ ...ok(request), invitations: await leader.send('invitations', {}) }),
+  );
+
+  api.delete(
+    '/cluster/invitations/:id',
+    {
+      config: admin,
+      schema: {
+        operationId: 'cancelInvitation',
+        summary: 'Cancel an invitation',
+        description: `Workers that have already joined are not affected. ${COMMITTED} Requires the admin scope.`,
+        tags,
+        params: schemas.invitationParams,
+        querystring: noQuery,
+        response: { 200: schemas.uninviteResponse, ...errors('invitation_not_found') },
+      },
+    },
+    async (request) => {
+      const { id } = request.params;
+      await leader.send('uninvite', { invitationId: id }, auditOf(request, id));
+      return { ...ok(request), invitation_id: id };
+    },
+  );
+}

@@ -1,0 +1,281 @@
+/**
+ * Tests administration through the gateway, with the SDK and the CLI: scopes, API keys, requests to the leader and the
+ * publication of keys. The tests act as the leader; test/coordinator covers its side.
+ */
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, describe, test } from 'node:test';
+import { Client as Pg } from 'pg';
+import { type Client, createClient } from '../../src/client/index.ts';
+import { parseJoinToken, sha256Hex } from '../../src/common/index.ts';
+import { silentLogger } from '../../src/common/logging/index.ts';
+import { loadConfig } from '../../src/config/index.ts';
+import { launchGateway } from '../../src/launch/gateway.ts';
+import { type CircuitManifest, encodeManifest, openDirectoryArtifacts } from '../../src/prover/index.ts';
+import {
+  DEFAULT_SCOPES,
+  newApiKey,
+  type Scope,
+  type Store,
+  type WorkerRequest,
+  type WorkerResponse,
+} from '../../src/store/index.ts';
+import { openTestStore } from '../store/support.ts';
+import { zkraft } from '../support/cli.ts';
+import { auditRows, startTestPostgres } from '../support/postgres.ts';
+import { putMerkleKeys } from '../support/shared-keys.ts';
+import { sampleWorker } from '../support/store-samples.ts';
+import { parseRaw, raw, until } from './support.ts';
+
+const CLUSTER_ID = 'cluster-1';
+const TERM = 2;
+const STATIC_KEY = 'a-static-key';
+const root = mkdtempSync(join(tmpdir(), 'zkraft-administration-'));
+const cleanUps: (() => Promise<unknown>)[] = [];
+let connectionString: string;
+let store: Store;
+let pg: Pg;
+let url: string;
+let operatorKey: string;
+let operator: Client;
+
+async function startGateway(env: Record<string, string>): Promise<string> {
+  const config = loadConfig({
+    env: { ZKRAFT_SERVER_HOST: '127.0.0.1', ZKRAFT_SERVER_PORT: '0', ZKRAFT_RATE_LIMIT_ENABLED: 'false', ...env },
+  });
+  const gateway = await launchGateway(config, { store, logger: silentLogger });
+  cleanUps.unshift(() => gateway.close());
+  return gateway.addresses.http as string;
+}
+
+async function keyOf(name: string, scopes: readonly Scope[]): Promise<string> {
+  const { key, hash } = newApiKey();
+  await store.keys.create({ name, hash, scopes }, { actor: 'test', requestId: 'test' });
+  return key;
+}
+
+const clientOf = (apiKey: string): Client => createClient({ url, apiKey });
+const cli = (args: string[], apiKey = operatorKey) => zkraft([...args, '--url', url], { ZKRAFT_API_KEY: apiKey });
+
+before(async () => {
+  const postgres = await startTestPostgres();
+  connectionString = await postgres.createDatabase();
+  store = await openTestStore({ connectionString });
+  pg = new Pg({ connectionString });
+  await pg.connect();
+  cleanUps.push(
+    () => store.close(),
+    () => pg.end(),
+    postgres.stop,
+  );
+  await store.scheduling.claimCluster(CLUSTER_ID);
+  await store.monitoring.publishStatus(CLUSTER_ID, {
+    leader: 'c1',
+    term: TERM,
+    members: [],
+    workers: [],
+    worker_count: 0,
+  });
+  url = await startGateway({ ZKRAFT_AUTH_MODE: 'keys', ZKRAFT_AUTH_KEYS: `static:${sha256Hex(STATIC_KEY)}` });
+  operatorKey = await keyOf('operator', ['admin', 'access']);
+  operator = clientOf(operatorKey);
+});
+
+after(async () => {
+  for (const cleanUp of cleanUps) await cleanUp();
+  rmSync(root, { recursive: true, force: true });
+});
+
+describe('scopes', () => {
+  test('only access creates keys and invitations, and only admin reaches the other routes', async () => {
+    const needAccess = (client: Client) => [() => client.createKey({ name: 'acme' }), () => client.createInvitation()];
+    const needAdmin = (client: Client) => [
+      () => client.keys(),
+      () => client.revokeKey('0000'),
+      () => client.workers(),
+      () => client.invitations(),
+      () => client.cancelInvitation('0'.repeat(12)),
+      ...(['get', 'drain', 'quarantine', 'release', 'revoke'] as const).map(
+        (verb) => () => client[`${verb}Worker`]('w1'),
+      ),
+    ];
+    const users = [clientOf(await keyOf('user', DEFAULT_SCOPES)), clientOf(STATIC_KEY)];
+    for (const call of [...users, clientOf(await keyOf('root', ['admin']))].flatMap(needAccess)) {
+      await assert.rejects(call, { code: 'forbidden', message: /lacks the scope access/ });
+    }
+    for (const call of [...users, clientOf(await keyOf('issuer', ['access']))].flatMap(needAdmin)) {
+      await assert.rejects(call, { code: 'forbidden', message: /lacks the scope admin/ });
+    }
+  });
+
+  test('a key with only the access scope creates default keys, but no administrator', async () => {
+    const issuer = clientOf(await keyOf('issuer', ['access']));
+    assert.deepEqual((await issuer.createKey({ name: 'acme' })).scopes, DEFAULT_SCOPES);
+    await assert.rejects(issuer.createKey({ name: 'acme', scopes: ['admin'] }), { code: 'forbidden', field: 'scopes' });
+    assert.deepEqual((await operator.createKey({ name: 'acme', scopes: ['admin'] })).scopes, ['admin']);
+  });
+
+  test('without authentication, access is granted to local clients, but not to other pages, hosts or proxies', async () => {
+    const open = await startGateway({ ZKRAFT_CORS_ENABLED: 'true', ZKRAFT_CORS_ALLOWED_ORIGINS: '*' });
+    const create = async (headers: Record<string, string>) => {
+      const init = { method: 'POST', headers: { 'content-type': 'application/json', ...headers } };
+      return (await fetch(`${open}/api/v1/keys`, { ...init, body: '{"name":"local"}' })).status;
+    };
+    assert.deepEqual([await create({}), await create({ origin: open })], [201, 201]);
+    assert.equal(await create({ origin: 'https://attacker.example' }), 403);
+    assert.equal(await create({ 'x-forwarded-for': '203.0.113.9' }), 403);
+    const rebound = 'POST /api/v1/keys HTTP/1.1\r\nHost: attacker.example\r\nConnection: close\r\n\r\n';
+    assert.equal(parseRaw(await raw(Number(new URL(open).port), [rebound])).json.code, 'host_not_allowed');
+  });
+});
+
+describe('API keys', () => {
+  test('the CLI creates, lists and revokes a key through the gateway, and the audit log names the caller', async () => {
+    const created = await cli(['admin', 'keys', 'create', '--name', 'team', '--expires', '90d', '--json']);
+    const { key, id, created_at, expires_at } = created.json() as Record<
+      'key' | 'id' | `${'created' | 'expires'}_at`,
+      string
+    >;
+    assert.equal(Date.parse(expires_at) - Date.parse(created_at), 90 * 86_400_000);
+    assert.equal((await clientOf(key).identity()).owner, 'team');
+    const refused = await cli(['admin', 'keys', 'ls'], key);
+    assert.deepEqual([refused.code, /lacks the scope admin/.test(refused.stderr)], [2, true]);
+    assert.equal((await cli(['admin', 'keys', 'revoke', id.slice(0, 8)])).code, 0);
+    const { stdout } = await cli(['admin', 'keys', 'ls']);
+    assert.match(stdout, new RegExp(`${id} +team +revoked`));
+    assert.ok(!stdout.includes(key));
+    const audit = await auditRows(connectionString, { target: id });
+    assert.deepEqual(
+      audit.map(({ actor, action }) => `${actor} ${action}`),
+      ['operator key.create', 'operator key.revoke'],
+    );
+  });
+
+  test('pages of keys add up to the whole list', async () => {
+    await Promise.all(['a', 'b', 'c'].map((name) => keyOf(name, ['read'])));
+    const ids = ({ keys }: { keys: readonly { id: string }[] }) => keys.map(({ id }) => id);
+    const first = await operator.keys({ limit: 2 });
+    const rest = await operator.keys({ cursor: first.next_cursor });
+    assert.deepEqual([...ids(first), ...ids(rest)], ids(await operator.keys()));
+    assert.deepEqual([first.keys.length, rest.next_cursor], [2, undefined]);
+  });
+});
+
+describe('requests to the leader', () => {
+  const claim = () => store.workerRequests.claim(CLUSTER_ID, TERM);
+  const isStored = async () => (await pg.query('SELECT FROM worker_requests')).rowCount === 1;
+
+  /** Waits for one request, responds to it, and returns it. */
+  async function respond(response: WorkerResponse): Promise<WorkerRequest> {
+    await until(isStored);
+    const [request = assert.fail('no request')] = await claim();
+    await store.workerRequests.respond(request.id, response);
+    await until(async () => (await pg.query('SELECT FROM worker_requests WHERE id = $1', [request.id])).rowCount === 0);
+    return request;
+  }
+
+  test("a change returns the leader's result or rejection, and is audited", async () => {
+    const draining = cli(['admin', 'workers', 'drain', 'w1']);
+    const { action, args } = await respond({ result: { ...sampleWorker('w1'), leases: [] } });
+    assert.deepEqual([action, args], ['drain', { workerId: 'w1' }]);
+    assert.match((await draining).stdout, /state +drained/);
+    const rejected = assert.rejects(operator.revokeWorker('w1'), { code: 'worker_not_found', message: 'not joined' });
+    await respond({ error: { code: 'worker_not_found', message: 'not joined' } });
+    await rejected;
+    const audit = await auditRows(connectionString, { target: 'w1' });
+    assert.deepEqual(
+      audit.map(({ actor, action }) => `${actor} ${action}`),
+      ['operator worker.drain', 'operator worker.revoke'],
+    );
+    await assert.rejects(operator.quarantineWorker('no name'), { code: 'invalid_worker_id' });
+  });
+
+  test('the CLI lists a fleet that is larger than one page', async () => {
+    const fleet = Array.from({ length: 1_001 }, (_, i) => sampleWorker(`w${1_000 + i}`));
+    const listing = cli(['admin', 'workers', 'ls']);
+    await respond({ result: fleet.slice(0, 1_000) });
+    assert.deepEqual((await respond({ result: fleet.slice(1_000) })).args, { after: 'w1999', limit: 1_000 });
+    assert.equal((await listing).stdout.match(/^w\d+ +drained /gm)?.length, 1_001);
+  });
+
+  test("the leader receives only the hash of an invitation's secret", async () => {
+    const inviting = operator.createInvitation({ uses: 2, ttl: '2h' });
+    const invitation = { id: 'id', uses_left: 2, expires_at: new Date().toISOString() };
+    const endpoints = { caFingerprint: 'f'.repeat(64), addresses: ['c1:9090'], serverNames: [] };
+    const { args } = await respond({ result: { invitation, ...endpoints } });
+    const { secret, ...rest } = parseJoinToken((await inviting).token);
+    assert.deepEqual(rest, endpoints);
+    assert.deepEqual(args, { secretHash: sha256Hex(secret), uses: 2, ttlMs: 7_200_000, addresses: [] });
+    await assert.rejects(operator.createInvitation({ ttl: '366d' }), { code: 'invalid_request', field: 'ttl' });
+  });
+
+  test('a request that no leader claims in time fails with no_leader, and cannot be claimed afterwards', async () => {
+    const rejected = assert.rejects(operator.drainWorker('w1', { retriesMax: 0 }), { code: 'no_leader' });
+    await until(isStored);
+    await pg.query('UPDATE worker_requests SET expires_at = now()');
+    await rejected;
+    // This row is what a gateway leaves behind if it crashes while it waits.
+    await pg.query(
+      "INSERT INTO worker_requests (action, args, expires_at) VALUES ('drain', '{}', now() - interval '1 s')",
+    );
+    assert.deepEqual(await claim(), []);
+    await pg.query('DELETE FROM worker_requests');
+  });
+
+  test('only the current leader claims a request, once, and a missing response is reported as outcome_unknown', async (t) => {
+    const rejected = assert.rejects(operator.drainWorker('w1'), { code: 'outcome_unknown' });
+    await until(isStored);
+    assert.deepEqual(await store.workerRequests.claim(CLUSTER_ID, TERM - 1), []);
+    assert.deepEqual(await store.workerRequests.claim('another-cluster', TERM), []);
+    assert.deepEqual([(await claim()).length, (await claim()).length], [1, 0]);
+    await pg.query('UPDATE worker_requests SET expires_at = now()');
+    const now = performance.now.bind(performance);
+    t.mock.method(performance, 'now', () => now() + 60_000);
+    await rejected;
+  });
+});
+
+describe('zkraft setup --publish', () => {
+  const setUp = (name: string, apiKey?: string) =>
+    cli(['setup', '--depth', '4', '--publish', '--data-dir', join(root, name), '--json'], apiKey);
+  const localKeys = async (name: string) => {
+    const local = await putMerkleKeys(join(root, name, 'artifacts'), [4]);
+    return { local, circuit: (await local.circuits.find('merkle-4')) ?? assert.fail('no keys') };
+  };
+
+  test('the gateway rejects a manifest that claims a ceremony, names another circuit or misstates a file', async () => {
+    const { local, circuit } = await localKeys('forged');
+    const { manifest } = circuit;
+    const entries = Object.entries(manifest.files).map(async ([name, file]) => [
+      name,
+      await local.blobs.get(file.digest),
+    ]);
+    const files = Object.fromEntries(await Promise.all(entries));
+    const publish = (circuitId: string, changes: Partial<CircuitManifest>) =>
+      operator.publishCircuit({ circuit_id: circuitId, manifest: encodeManifest({ ...manifest, ...changes }), files });
+    const withZkey = (changes: object) => ({
+      files: { ...manifest.files, zkey: { ...manifest.files.zkey, ...changes } },
+    });
+    await assert.rejects(publish('merkle-4', { trustedSetup: 'ceremony' }), { message: /set-key/ });
+    await assert.rejects(publish('merkle-5', {}), { message: /does not describe a built-in circuit merkle-5/ });
+    await assert.rejects(publish('merkle-4', withZkey({ bytes: 1 })), { message: /wrong size/ });
+    await assert.rejects(publish('merkle-4', withZkey({ digest: 'a'.repeat(64) })), { code: 'upload_not_found' });
+    assert.deepEqual(await operator.circuits(), []);
+  });
+
+  test('an administrator publishes keys through the gateway, and another machine then downloads them', async () => {
+    const { circuit } = await localKeys('first');
+    assert.match((await setUp('first', await keyOf('user', DEFAULT_SCOPES))).stdout, /forbidden.*scope admin/s);
+    for (const name of ['first', 'second']) {
+      const { code, stdout, json } = await setUp(name);
+      assert.equal(code, 0, stdout);
+      const [{ digest, made, published }] = json().circuits as [Record<string, unknown>];
+      assert.deepEqual([digest, made, published], [circuit.digest, false, true], name);
+    }
+    assert.equal((await operator.getCircuit('merkle-4')).circuit_version, circuit.digest);
+    const downloaded = await openDirectoryArtifacts(join(root, 'second', 'artifacts'));
+    for (const { digest } of Object.values(circuit.manifest.files)) assert.ok(await downloaded.blobs.has(digest));
+  });
+});
