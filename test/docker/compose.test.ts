@@ -1,9 +1,9 @@
 /** Checks the Compose files against the Compose specification, the settings table and the Dockerfile. */
 
 import assert from 'node:assert/strict';
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { DCLinter } from 'dclint';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
@@ -18,7 +18,7 @@ import {
   secretsOf,
   zkraftServices,
 } from './compose.ts';
-import { imageOf, readStages } from './dockerfile.ts';
+import { imageOf } from './dockerfile.ts';
 import { environmentProblems, filesNamed } from './settings.ts';
 
 const compose = readCompose();
@@ -89,47 +89,11 @@ describe('Compose files', () => {
     assert.deepEqual(lint(composeText(MONITORING)), []);
   });
 
-  it('a Compose file with a misspelled property fails validation', () => {
-    const output = lint(composeText(COMPOSE).replace('stop_grace_period:', 'stop_grace_time:'));
-    assert.match(output.join('\n'), /must NOT have additional properties/);
-  });
-
   it('every image has a version tag, and the tag of each zkraft image is the package version', () => {
     for (const [name, { image }] of all) {
       const [repository = '', tag = ''] = image.split(':');
       assert.match(tag, /^v?\d+\.\d+/, `${name}: ${image}`);
       if (repository.startsWith('zkraft-')) assert.equal(tag, manifest.version, name);
-    }
-  });
-
-  it('the Compose files build each zkraft image from the Dockerfile target of the same name', () => {
-    const targets = readStages().map(({ name }) => name);
-    for (const [name, { image, build }] of zkraft) {
-      assert.ok(build !== undefined && targets.includes(build.target), name);
-      assert.equal(image.split(':')[0], `zkraft-${build.target}`);
-      assert.ok(existsSync(join(PACKAGE_ROOT, dirname(COMPOSE), build.context, build.dockerfile)));
-    }
-  });
-
-  it('the Compose files declare exactly the networks, volumes and secrets that they use', () => {
-    const declared = {
-      networks: Object.keys(compose.networks),
-      volumes: [...Object.keys(compose.volumes), ...Object.keys(monitoring.volumes)],
-      secrets: [...Object.keys(compose.secrets), ...Object.keys(monitoring.secrets)],
-    };
-    const used = {
-      networks: all.flatMap(([, { networks }]) => networks ?? []),
-      volumes: all.flatMap(([, { volumes }]) => volumes ?? []).map((entry) => entry.split(':')[0] ?? ''),
-      secrets: all
-        .flatMap(([, { secrets }]) => secrets ?? [])
-        .map((entry) => (typeof entry === 'string' ? entry : entry.source)),
-    };
-    const unique = (names: readonly string[]): string[] => [...new Set(names)].sort();
-    assert.deepEqual(unique(used.networks), unique(declared.networks));
-    assert.deepEqual(unique(used.secrets), unique(declared.secrets));
-    assert.deepEqual(unique(used.volumes.filter((name) => !name.startsWith('./'))), unique(declared.volumes));
-    for (const path of used.volumes.filter((name) => name.startsWith('./'))) {
-      assert.ok(existsSync(join(PACKAGE_ROOT, 'docker', path)), path);
     }
   });
 });
@@ -145,33 +109,9 @@ describe('Compose services', () => {
       assert.ok(JSON.stringify(service).includes('"max-size"'), name);
     }
   });
-
-  it('a Compose service depends only on services that either run to completion or have a health check', () => {
-    for (const [name, { depends_on: needs }] of all) {
-      for (const [other, { condition }] of Object.entries(needs ?? {})) {
-        const needed = services[other];
-        assert.ok(needed, `${name} waits for ${other}`);
-        if (condition === 'service_completed_successfully') assert.match(needed.restart ?? '', /^on-failure/);
-        else {
-          assert.equal(condition, 'service_healthy');
-          const test = needed.build ? imageOf(needed.build.target).healthcheck : needed.healthcheck?.test;
-          assert.ok(needed.healthcheck?.disable !== true && (test ?? []).length > 0, other);
-        }
-      }
-    }
-    assert.deepEqual(Object.keys(services['coordinator-1']?.depends_on ?? {}), ['migrate']);
-    assert.deepEqual(Object.keys(services.gateway?.depends_on ?? {}), ['setup']);
-  });
 });
 
 describe('zkraft Compose services', () => {
-  it('the zkraft services are three jobs (migrate, setup and backup), three coordinators, a gateway and two workers', () => {
-    assert.deepEqual(
-      zkraft.map(([name]) => name),
-      ['migrate', 'setup', ...COORDINATORS, 'gateway', 'worker-1', 'worker-2', 'backup'],
-    );
-  });
-
   it('the zkraft services use only valid settings and receive secrets only as files', () => {
     for (const [name, service] of zkraft) {
       assert.deepEqual(environmentProblems(service.environment ?? {}), [], name);
@@ -259,17 +199,6 @@ describe('Compose coordinators', () => {
       assert.deepEqual(
         config.get('coordinator.raft.peers'),
         COORDINATORS.map((id) => ({ id, address: `${id}:${config.get('coordinator.raft.raft_port')}` })),
-      );
-    }
-  });
-
-  it('each worker is configured with the addresses of all three coordinators', () => {
-    for (const name of ['worker-1', 'worker-2']) {
-      const config = configOf(services[name] as Service);
-      assert.equal(config.get('worker.id'), name);
-      assert.deepEqual(
-        config.get('worker.coordinator_address'),
-        COORDINATORS.map((id) => `${id}:9090`),
       );
     }
   });

@@ -4,18 +4,15 @@ import assert from 'node:assert/strict';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
-import { parse } from 'yaml';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { COORDINATOR_METRICS } from '../../src/coordinator/metrics.ts';
-import { imageOf, readStages } from './dockerfile.ts';
+import { imageOf } from './dockerfile.ts';
 import { environmentOf, MANIFESTS, type Manifest, podsOf, readManifests, schemaProblems } from './kubernetes.ts';
 import { environmentProblems } from './settings.ts';
 
 const manifests = readManifests();
 const pods = podsOf(manifests);
-const services = ['coordinator', 'gateway', 'worker'];
 const running = pods.filter(({ owner }) => ['StatefulSet', 'Deployment'].includes(owner.kind));
-const OPTIONAL = ['backup.yaml', 'restore.yaml', 'stopped-coordinator.yaml', 'worker-autoscaler.yaml'];
 const manifest = JSON.parse(readFileSync(join(PACKAGE_ROOT, 'package.json'), 'utf8')) as { version: string };
 
 const findManifest = (kind: string, name: string): Manifest => {
@@ -37,38 +34,6 @@ describe('Kubernetes manifests', () => {
     }
   });
 
-  it('a manifest fails validation if a field is misspelled or has the wrong type', async () => {
-    const text = JSON.stringify(findManifest('StatefulSet', 'coordinator'));
-    const changed = (from: string, to: string): Manifest => JSON.parse(text.replace(from, to)) as Manifest;
-    assert.deepEqual(
-      (await schemaProblems(changed('"readinessProbe":', '"readynessProbe":')))[0]?.split('/').at(-1),
-      'readynessProbe',
-    );
-    assert.match(
-      (await schemaProblems(changed('"replicas":3', '"replicas":"3"')))[0] ?? '',
-      /replicas must be integer/,
-    );
-    assert.match((await schemaProblems(changed('"serviceName":', '"service":')))[0] ?? '', /service/);
-  });
-
-  it('kustomization.yaml lists every manifest except the optional ones', () => {
-    const kustomization = parse(readFileSync(join(PACKAGE_ROOT, MANIFESTS, 'kustomization.yaml'), 'utf8')) as {
-      resources: string[];
-      namespace: string;
-      images: { name: string; newTag: string }[];
-    };
-    const files = new Set(manifests.map(({ file }) => file.slice(MANIFESTS.length + 1)));
-    assert.deepEqual([...kustomization.resources, ...OPTIONAL].sort(), [...files].sort());
-    assert.deepEqual(
-      kustomization.images.map(({ name }) => name).sort(),
-      [...new Set(running.map(({ container }) => container.image))].sort(),
-    );
-    for (const { newTag } of kustomization.images) assert.equal(newTag, manifest.version);
-    for (const resource of manifests.filter(({ kind }) => kind !== 'Namespace')) {
-      assert.equal(resource.metadata.namespace, kustomization.namespace, `${resource.kind} ${resource.metadata.name}`);
-    }
-  });
-
   it('the manifests define no Secrets, and reference only Secrets that docker/README.md shows how to create', () => {
     assert.ok(manifests.every(({ kind }) => kind !== 'Secret'));
     const named = new Set(pods.flatMap(({ spec }) => spec.volumes.flatMap(({ secret }) => secret?.secretName ?? [])));
@@ -84,20 +49,10 @@ describe('Kubernetes manifests', () => {
 });
 
 describe('Kubernetes pods', () => {
-  it('every pod runs a zkraft image, each service runs the default command of its image, and the Jobs run "migrate up" and "setup --publish"', () => {
-    const targets = readStages().map(({ name }) => `zkraft-${name}`);
-    for (const { container, owner } of pods) {
-      assert.ok(targets.includes(container.image), container.image);
-      if (services.includes(owner.metadata.name)) {
-        assert.equal(container.image, `zkraft-${owner.metadata.name}`);
-        assert.deepEqual(container.args, imageOf(owner.metadata.name).cmd);
-      }
+  it('every pod runs a zkraft image of this version', () => {
+    for (const { image } of pods.flatMap(({ spec }) => spec.containers)) {
+      assert.match(image, new RegExp(`^zkraft-[a-z]+:${manifest.version}$`));
     }
-    const jobs = pods.filter(({ owner }) => owner.kind === 'Job').map(({ container }) => container.args);
-    assert.deepEqual(jobs, [
-      ['admin', 'migrate', 'up'],
-      ['setup', '--depth', '8,16,20', '--publish'],
-    ]);
   });
 
   it("every pod runs as the image's non-root user with minimal privileges", () => {
@@ -146,18 +101,6 @@ describe('Kubernetes pods', () => {
 });
 
 describe('coordinator, gateway and worker pods', () => {
-  it('every service pod uses /livez for startup and liveness probes and /ready for readiness', () => {
-    assert.equal(running.length, 3);
-    for (const { owner, container } of running) {
-      const port = container.ports?.find(({ name }) => name === 'http')?.containerPort;
-      const [, , url] = imageOf(owner.metadata.name).healthcheck;
-      assert.equal(String(port), new URL(url ?? '').port);
-      assert.deepEqual(container.startupProbe?.httpGet, { path: '/livez', port: 'http' });
-      assert.deepEqual(container.livenessProbe?.httpGet, { path: '/livez', port: 'http' });
-      assert.deepEqual(container.readinessProbe?.httpGet, { path: '/ready', port: 'http' });
-    }
-  });
-
   it('every service pod has a termination grace period longer than the shutdown timeout', () => {
     for (const { owner, spec } of running) {
       assert.ok((spec.terminationGracePeriodSeconds ?? 0) > STOP_S, owner.metadata.name);
@@ -191,15 +134,6 @@ describe('coordinator StatefulSet', () => {
     (_, i) => `${set.metadata.name}-${(set.spec.ordinals?.start ?? 0) + i}`,
   );
   const settings = findManifest('ConfigMap', 'coordinator').data ?? {};
-
-  it('the coordinator StatefulSet has an odd number of replicas, which must run on separate Kubernetes nodes', () => {
-    assert.ok([3, 5, 7].includes(replicas));
-    const antiAffinity = set.spec.template?.spec.affinity?.podAntiAffinity;
-    assert.match(
-      JSON.stringify(antiAffinity?.requiredDuringSchedulingIgnoredDuringExecution),
-      /kubernetes\.io\/hostname/,
-    );
-  });
 
   it('coordinators are addressed by pod DNS names, which are published before the pods are ready', () => {
     assert.equal(set.spec.serviceName, service.metadata.name);

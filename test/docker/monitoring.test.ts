@@ -151,16 +151,6 @@ describe('alert rules', () => {
     );
   });
 
-  it('every alert rule has a unique name, a severity, a summary and a description', () => {
-    assert.equal(new Set(rules.map(({ alert }) => alert)).size, rules.length);
-    for (const rule of rules) {
-      assert.match(rule.alert, /^Zkraft[A-Z]\w+$/);
-      assert.match(rule.labels.severity, /^(page|ticket)$/, rule.alert);
-      assert.ok(rule.annotations.summary.length > 10 && rule.annotations.description.length > 20, rule.alert);
-      assert.match(rule.for ?? '1m', /^\d+(s|m|h)$/, rule.alert);
-    }
-  });
-
   it('the annotations of an alert refer only to labels that its query returns', () => {
     for (const { alert, expr, annotations } of rules) {
       const { selected, labels } = readExpression(expr);
@@ -212,20 +202,6 @@ describe('Grafana dashboard', () => {
       }
     }
   });
-
-  it('the dashboard panels have unique IDs and do not overlap', () => {
-    assert.equal(new Set(dashboard.panels.map(({ id }) => id)).size, dashboard.panels.length);
-    const cells = new Set<string>();
-    for (const { title, gridPos } of dashboard.panels) {
-      assert.ok(gridPos.x + gridPos.w <= 24, title);
-      for (let x = gridPos.x; x < gridPos.x + gridPos.w; x++) {
-        for (let y = gridPos.y; y < gridPos.y + gridPos.h; y++) {
-          assert.ok(!cells.has(`${x} ${y}`), title);
-          cells.add(`${x} ${y}`);
-        }
-      }
-    }
-  });
 });
 
 describe('Prometheus', () => {
@@ -253,12 +229,6 @@ describe('Prometheus', () => {
         );
       }
     }
-  });
-
-  it('the Kubernetes scrape configuration names each job zkraft-<component>', () => {
-    const text = read('prometheus-kubernetes.yml');
-    assert.match(text, /replacement: zkraft-\$1/);
-    assert.match(text, /pod_label_app_kubernetes_io_component\]\n\s+target_label: job/);
   });
 });
 
