@@ -1,0 +1,291 @@
+/** Tests how WasmHost loads, validates, retains and evicts keys, and when a loaded key gets precomputed tables. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
+import { R } from '../../../../src/common/index.ts';
+import {
+  computeMsm,
+  entireTable,
+  type LoadedKey,
+  MSM_NAMES,
+  type PreparedCircuit,
+  proveGroth16,
+  tableBytes,
+} from '../../../../src/prover/backends/wasm/index.ts';
+import { G1 } from '../../../../src/prover/bn254/index.ts';
+import {
+  G1_BYTES,
+  g2ToMontgomery,
+  parseWtns,
+  parseZkey,
+  writeZkey,
+  type ZkeySections,
+} from '../../../../src/prover/formats/index.ts';
+import { checkProvingKey } from '../../../../src/prover/setup/index.ts';
+import { withoutFolded } from '../../../support/folded-points.ts';
+import { chainCase } from '../../../support/proof-cases.ts';
+import { twistPointOutsideG2 } from '../../../support/twist-point.ts';
+import { fixedBlinding } from '../../../support/wasm-proofs.ts';
+import { type HostFixture, hostFixture } from './host-fixture.ts';
+
+const { zkey, wtns } = await chainCase(20, 7n);
+
+/** Computes a proof with fixed blinding factors. */
+function prove({ host }: HostFixture, circuit: PreparedCircuit): unknown {
+  const area = host.allocateArea(circuit.proof.bytes);
+  const proof = proveGroth16(host.kernels, circuit, parseWtns(wtns), area.at, fixedBlinding({ r: 5n, s: R / 3n }));
+  host.freeArea(area);
+  return proof;
+}
+
+/** Delays the next call. `started` resolves when that call is waiting for `resume`. */
+function holdNextCall(fixture: HostFixture): { started: Promise<void>; resume(): void } {
+  let resume = (): void => {};
+  const resumed = new Promise<void>((resolve) => (resume = resolve));
+  const started = new Promise<void>((resolve) => {
+    fixture.beforeCall = () => {
+      fixture.beforeCall = () => {};
+      resolve();
+      return resumed;
+    };
+  });
+  return { started, resume };
+}
+
+describe('WasmHost', () => {
+  it('WasmHost evicts and frees the least recently used key when more than circuitsMax keys are loaded', async () => {
+    const { host, load } = await hostFixture({ circuitsMax: 2 });
+    await load('a', zkey);
+    const keyBytes = host.usedBytes;
+    const loaded: boolean[] = [];
+    for (const digest of 'bacab') loaded.push(await load(digest, zkey));
+    assert.deepEqual(loaded, [true, false, true, false, true]);
+    assert.equal(host.usedBytes, 2 * keyBytes);
+  });
+
+  it('WasmHost keeps a key that a caller is waiting for, even if a key requested later is ready first', async () => {
+    const fixture = await hostFixture();
+    const { started, resume } = holdNextCall(fixture);
+    const first = fixture.use('first', zkey);
+    await started;
+    await fixture.load('second', zkey);
+    resume();
+    assert.equal((await first.ready).bytes, fixture.host.usedBytes);
+    assert.equal(await fixture.load('first', zkey), false);
+  });
+
+  it('when memory runs out, WasmHost evicts a key only if the key is idle and a required allocation would then fit', async () => {
+    const memoryBytesMax = 32 << 20;
+    const { host, use, load } = await hostFixture({ memoryBytesMax });
+    const { ready, release } = use('key', zkey);
+    await ready;
+    assert.throws(() => host.allocateArea(memoryBytesMax), { code: 'overloaded' });
+    release();
+    assert.throws(() => host.allocateArea(memoryBytesMax + 1), { code: 'overloaded' });
+    assert.equal(host.tryAllocateArea(memoryBytesMax), undefined);
+    assert.equal(await load('key', zkey), false);
+    const everything = host.allocateArea(memoryBytesMax);
+    await assert.rejects(load('key', zkey), { code: 'overloaded' });
+    host.freeArea(everything);
+    assert.equal(await load('key', zkey), true);
+  });
+
+  it('if one of two callers releases a key that is still loading, WasmHost continues the load and reports progress only to the other caller', async () => {
+    const { use } = await hostFixture();
+    const fractions: number[] = [];
+    const first = use('key', zkey, () => assert.fail('unexpected progress after release'));
+    const second = use('key', zkey, (fraction) => fractions.push(fraction));
+    first.release();
+    first.release();
+    assert.equal(await first.ready, await second.ready);
+    assert.ok(fractions.length > 1 && fractions.every((fraction, i) => fraction > (fractions[i - 1] ?? 0)));
+    assert.equal(fractions.at(-1), 1);
+  });
+
+  it('if a key load is cancelled or fails at any call, WasmHost frees all memory of that load and can load the key again', async () => {
+    const fixture = await hostFixture({ circuitsMax: 0 });
+    const { host, calls } = fixture;
+    await fixture.load('key', zkey);
+    for (let last = calls.length; last >= 1; last--) {
+      for (const fails of [false, true]) {
+        calls.length = 0;
+        const { ready, release } = fixture.use('key', zkey);
+        fixture.beforeCall = () => {
+          if (calls.length !== last) return;
+          if (fails) throw new Error('injected failure');
+          release();
+        };
+        if (fails) await assert.rejects(ready, /injected failure/);
+        else {
+          // A load that is cancelled during its final calls completes, and the host then frees the key.
+          await ready.catch((error) => assert.equal(error.code, 'prover_aborted'));
+          // The step that loads the coefficients consists of two calls, so one more call may start.
+          assert.ok(calls.length <= last + 1, `${calls.length} calls started despite cancellation at call ${last}`);
+        }
+        assert.equal(host.usedBytes, 0, `call ${last}`);
+      }
+    }
+    assert.equal(await fixture.load('key', zkey), true);
+  });
+
+  it('WasmHost keeps the memory of a cancelled key load until the running call ends, and a new load of the same key is unaffected', async () => {
+    const fixture = await hostFixture();
+    const { started, resume } = holdNextCall(fixture);
+    const cancelled = fixture.use('key', zkey);
+    await started;
+    cancelled.release();
+    const key = await fixture.use('key', zkey).ready;
+    assert.ok(fixture.host.usedBytes > key.bytes);
+    resume();
+    await assert.rejects(cancelled.ready, { code: 'prover_aborted' });
+    assert.equal(fixture.host.usedBytes, key.bytes);
+    assert.equal(await fixture.load('key', zkey), false);
+  });
+
+  it('WasmHost throws circuit_too_large before starting any call, and the error states a memory limit that suffices to load the key on 64 threads', async () => {
+    const { host, use, calls } = await hostFixture({ memoryBytesMax: 1 << 16 });
+    let neededMiB = 0;
+    assert.throws(
+      () => use('key', zkey),
+      (error: NodeJS.ErrnoException) => {
+        neededMiB = Number(/needs about (\d+) MiB/.exec(error.message)?.[1]);
+        return error.code === 'circuit_too_large' && neededMiB > 0;
+      },
+    );
+    await setImmediate();
+    assert.deepEqual([calls.length, host.usedBytes], [0, 0]);
+    const larger = await hostFixture({ memoryBytesMax: neededMiB * 2 ** 20 }, 64);
+    prove(larger, (await larger.use('key', zkey).ready).circuit);
+  });
+
+  it('WasmHost rejects invalid points of a resident or streamed key with the same code and field as checkProvingKey', async () => {
+    const standard = parseZkey(withoutFolded(zkey), { level: 'header' });
+    const withLastBytes = (name: keyof ZkeySections, bytes: Uint8Array): Uint8Array => {
+      const section = Buffer.concat([(standard.sections[name] as Uint8Array).subarray(0, -bytes.length), bytes]);
+      return writeZkey({ ...standard, sections: { ...standard.sections, [name]: section } });
+    };
+    const fixtures = [await hostFixture(), await hostFixture({ tableBytesMax: 0 })];
+    for (const invalid of [
+      ...(['a', 'b1', 'b2', 'c', 'h'] as const).map((name) => withLastBytes(name, Buffer.alloc(32, 1))),
+      withLastBytes('h', Buffer.alloc(G1_BYTES)),
+      withLastBytes('b2', g2ToMontgomery([twistPointOutsideG2()])),
+      withLastBytes('coefficients', Buffer.alloc(32, 0xff)),
+      ...['beta1', 'delta1'].map((name) =>
+        writeZkey({ ...standard, header: { ...standard.header, [name]: G1.generator } }),
+      ),
+    ]) {
+      const errors = await Promise.all(fixtures.map(({ load }) => load('key', invalid).catch((error) => error)));
+      assert.deepEqual(errors[1], errors[0]);
+      assert.throws(() => checkProvingKey(invalid), { code: errors[0].code, field: errors[0].field });
+    }
+  });
+});
+
+describe('precomputed tables', () => {
+  /** Number of proofs within which the host must precompute each table that the proofs use. The limit is generous. */
+  const PROOFS_MAX = 500;
+  const precomputed = ({ circuit }: LoadedKey): string[] => MSM_NAMES.filter((name) => circuit.tables[name].stored > 1);
+
+  /** Simulates repeating all earlier MSMs `times` times, and calls `precomputeIfDue` after each repetition. */
+  async function repeatUsage(key: LoadedKey, times: number): Promise<void> {
+    const { usage } = key.circuit;
+    const once = [...usage];
+    for (let i = 0; i < times; i++) {
+      for (const [table, additions] of once.entries()) Atomics.add(usage, table, additions);
+      await key.precomputeIfDue();
+    }
+  }
+
+  it('precomputeIfDue builds no tables before the first proof and builds them after repeated use of the key, without changing the proof', async () => {
+    const fixture = await hostFixture();
+    const key = await fixture.use('key', zkey).ready;
+    const { circuit: plain, bytes } = key;
+    await key.precomputeIfDue();
+    assert.deepEqual([precomputed(key), fixture.host.usedBytes], [[], bytes]);
+    const expected = prove(fixture, plain);
+    await repeatUsage(key, PROOFS_MAX);
+    assert.deepEqual(precomputed(key), MSM_NAMES);
+    assert.deepEqual(prove(fixture, key.circuit), expected);
+    assert.deepEqual(prove(fixture, plain), expected, 'an earlier descriptor must remain valid');
+    const entries = fixture.calls.reduce((sum, call) => sum + (call.kind === 'precompute' ? call.table.points : 0), 0);
+    assert.equal(
+      entries,
+      MSM_NAMES.reduce((sum, name) => sum + plain.tables[name].points, 0),
+      'each entry must be built once',
+    );
+  });
+
+  it('precomputeIfDue skips a table that no MSM has used, or that was used only with zero scalars', async () => {
+    const { host, use } = await hostFixture();
+    const key = await use('key', zkey).ready;
+    const { circuit } = key;
+    const { at } = host.allocateArea(circuit.proof.bytes);
+    for (const [name, byte] of [
+      ['a', 0x17],
+      ['c', 0],
+    ] as const) {
+      new Uint8Array(host.kernels.memory.buffer, at, 32 * circuit.wires).fill(byte);
+      computeMsm(host.kernels, circuit, entireTable(circuit, name), at, at + circuit.proof.work);
+    }
+    await repeatUsage(key, PROOFS_MAX);
+    assert.deepEqual(precomputed(key), ['a']);
+  });
+
+  it('plain and precomputed tables together stay within tableBytesMax, and a streamed key gets no tables', async () => {
+    for (const tableBytesMax of [0, 60_000, 200_000]) {
+      const fixture = await hostFixture({ tableBytesMax });
+      const key = await fixture.use('key', zkey).ready;
+      const plain = key.circuit;
+      prove(fixture, plain);
+      await repeatUsage(key, PROOFS_MAX);
+      await key.precomputeAll();
+      assert.equal(precomputed(key).length > 0, tableBytesMax > 0);
+      if (plain.isStreamed) continue;
+      const tables = new Set([plain, key.circuit].flatMap((circuit) => Object.values(circuit.tables)));
+      const bytes = [...tables].reduce((sum, table) => sum + tableBytes(fixture.host.kernels, table, table.points), 0);
+      assert.ok(bytes <= tableBytesMax, `${bytes} bytes`);
+    }
+  });
+
+  it('precomputeAll builds no tables while memory is scarce', async () => {
+    const { host, use } = await hostFixture({ memoryBytesMax: 32 << 20 });
+    const key = await use('key', zkey).ready;
+    const area = host.allocateArea(30 << 20);
+    await key.precomputeAll();
+    assert.deepEqual(precomputed(key), []);
+    host.freeArea(area);
+    await key.precomputeAll();
+    assert.deepEqual(precomputed(key), MSM_NAMES);
+  });
+
+  it('a failed or cancelled precomputation publishes no table, and a later call completes the work', async () => {
+    const fixture = await hostFixture();
+    const key = await fixture.use('key', zkey).ready;
+    const expected = prove(fixture, key.circuit);
+    fixture.beforeCall = () => Promise.reject(new Error('injected failure'));
+    await repeatUsage(key, PROOFS_MAX);
+    await assert.rejects(key.precomputeAll(), /injected failure/);
+    fixture.beforeCall = () => {};
+    await assert.rejects(key.precomputeAll({ signal: AbortSignal.abort() }), { code: 'prover_aborted' });
+    assert.deepEqual(precomputed(key), []);
+    await Promise.all([key.precomputeAll(), key.precomputeAll()]);
+    assert.deepEqual(precomputed(key), MSM_NAMES);
+    assert.deepEqual(prove(fixture, key.circuit), expected);
+    assert.equal(fixture.host.usedBytes, key.bytes);
+  });
+
+  it('the memory of an evicted key is freed only after its running precomputation has finished', async () => {
+    const fixture = await hostFixture({ circuitsMax: 0 });
+    const { ready, release } = fixture.use('key', zkey);
+    const key = await ready;
+    const { started, resume } = holdNextCall(fixture);
+    const building = key.precomputeAll();
+    await started;
+    const { usedBytes } = fixture.host;
+    release();
+    assert.equal(fixture.host.usedBytes, usedBytes);
+    resume();
+    await building;
+    assert.equal(fixture.host.usedBytes, 0);
+  });
+});

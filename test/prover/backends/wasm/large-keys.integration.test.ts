@@ -1,0 +1,165 @@
+/**
+ * Tests keys on disk that need several calls per section. Each key is an enlarged copy of a small key (see
+ * support/tiled-key.ts) and gives the same proofs as that key.
+ */
+import assert from 'node:assert/strict';
+import fs from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, describe, it } from 'node:test';
+import {
+  MSM_NAMES,
+  type PreparedCircuit,
+  proveGroth16,
+  type WasmHost,
+} from '../../../../src/prover/backends/wasm/index.ts';
+import { verifyGroth16Reference } from '../../../../src/prover/bn254/index.ts';
+import {
+  G2_BYTES,
+  g2ToMontgomery,
+  openFile,
+  parseWtns,
+  parseZkey,
+  SCALAR_BYTES,
+} from '../../../../src/prover/formats/index.ts';
+import { circuitFromFiles, createProver } from '../../../../src/prover/index.ts';
+import { chainCase } from '../../../support/proof-cases.ts';
+import { proveGroth16Reference } from '../../../support/reference-prover.ts';
+import { FULL_SIZE } from '../../../support/scale.ts';
+import { type Tiling, writeTiledKey } from '../../../support/tiled-key.ts';
+import { twistPointOutsideG2 } from '../../../support/twist-point.ts';
+import { fixedBlinding } from '../../../support/wasm-proofs.ts';
+import { hostFixture } from './host-fixture.ts';
+
+const dir = fs.mkdtempSync(join(tmpdir(), 'zkraft-large-keys-'));
+after(() => fs.rmSync(dir, { recursive: true, force: true }));
+/**
+ * Directory that caches the results of G2 subgroup checks. All tests share this cache, so that each slice of points is
+ * checked only once.
+ */
+const cacheDir = join(dir, 'cache');
+
+const BLINDING = { r: 123n, s: 456n };
+const small = await chainCase(20, 7n);
+const expected = proveGroth16Reference(
+  parseZkey(small.zkey, { level: 'header' }),
+  parseWtns(small.wtns),
+  BLINDING,
+).proof;
+
+/**
+ * Writes a tiled key, and returns its path and witness. The values of the extra wires are truncated to 8 bits to make
+ * proofs cheap.
+ */
+async function tiled(name: string, tiling: Tiling): Promise<{ path: string; wtns: Uint8Array }> {
+  const paths = { zkey: join(dir, `${name}.zkey`), wtns: join(dir, `${name}.wtns`) };
+  await writeTiledKey(small, tiling, paths);
+  const wtns = new Uint8Array(fs.readFileSync(paths.wtns));
+  for (let at = small.wtns.length; at < wtns.length; at += SCALAR_BYTES) wtns.fill(0, at + 1, at + SCALAR_BYTES);
+  return { path: paths.zkey, wtns };
+}
+
+function prove(host: WasmHost, circuit: PreparedCircuit, wtns: Uint8Array): unknown {
+  const { at } = host.allocateArea(circuit.proof.bytes);
+  return proveGroth16(host.kernels, circuit, parseWtns(wtns), at, fixedBlinding(BLINDING));
+}
+
+const wide = await tiled('wide', { tiles: 2, wirePairs: 34_000 });
+
+describe('large keys', () => {
+  for (const isStreamed of [false, true]) {
+    it(`a ${isStreamed ? 'streamed' : 'resident'} key that is loaded in several slices gives the reference proof`, async () => {
+      const { host, use, calls } = await hostFixture({ cacheDir, tableBytesMax: isStreamed ? 0 : undefined });
+      const file = openFile(wide.path, 'zkey');
+      const { circuit, bytes } = await use('wide', file).ready;
+      assert.ok(
+        calls.some((call) => call.kind === 'read-points' && call.source.from > 0),
+        'the fixture must exceed one slice',
+      );
+      assert.equal(bytes < file.length / 4, isStreamed, `the key occupies ${bytes} bytes`);
+      assert.deepEqual(
+        prove(host, { ...circuit, partPoints: Math.min(circuit.partPoints, 25_000) }, wide.wtns),
+        expected,
+      );
+    });
+  }
+
+  it('WasmHost rejects a key if the last point of its last B2 slice is off the curve or outside G2', async () => {
+    const zkey = fs.readFileSync(wide.path);
+    const { header, sections } = parseZkey(zkey, { level: 'header' });
+    const { load } = await hostFixture({ cacheDir });
+    for (const [point, field] of [
+      [Buffer.alloc(G2_BYTES, 1), `B2[${header.wires - 1}]`],
+      [g2ToMontgomery([twistPointOutsideG2()]), 'B2'],
+    ] as const) {
+      sections.b2.subarray(-G2_BYTES).set(point);
+      await assert.rejects(load('invalid', zkey), { code: 'key_refused', field });
+    }
+  });
+
+  if (FULL_SIZE) {
+    it('when WasmHost loads a key, the number of bytes read and the number of calls grow at most linearly with the key size', async (t) => {
+      const { mock } = t.mock.method(fs, 'readSync');
+      syncBuiltinESMExports();
+      t.after(() => {
+        mock.restore();
+        syncBuiltinESMExports();
+      });
+      const measure = async (tiles: number): Promise<{ passes: number; callsPerTile: number }> => {
+        const file = openFile((await tiled(`tiles-${tiles}`, { tiles, wirePairs: 0 })).path, 'zkey');
+        const { load, calls } = await hostFixture({ cacheDir });
+        mock.resetCalls();
+        await load('key', file);
+        const bytes = mock.calls.reduce((sum, { result = 0 }) => sum + result, 0);
+        return { passes: bytes / file.length, callsPerTile: calls.length / tiles };
+      };
+      const [smaller, larger] = [await measure(256), await measure(8192)];
+      assert.ok(
+        larger.passes >= 0.99 && larger.passes < 1.1 * smaller.passes,
+        `${smaller.passes} and ${larger.passes} passes`,
+      );
+      assert.ok(larger.callsPerTile <= smaller.callsPerTile);
+    });
+  }
+
+  it('precomputeIfDue does not start building the H table after a single proof, and never publishes a partly built table', async () => {
+    const { path, wtns } = await tiled('gradual', { tiles: 128, wirePairs: 0 });
+    const { host, use, calls } = await hostFixture({ cacheDir });
+    const key = await use('key', openFile(path, 'zkey')).ready;
+    const plain = key.circuit;
+    prove(host, plain, wtns);
+    const h = MSM_NAMES.indexOf('h');
+    const usagePerProof = Atomics.load(plain.usage, h);
+    const { indicesAt, points } = plain.tables.h;
+    const builtEntries = (): number =>
+      calls.reduce((sum, call) => {
+        const isOfH =
+          call.kind === 'precompute' &&
+          call.table.indicesAt >= indicesAt &&
+          call.table.indicesAt < indicesAt + 4 * points;
+        return isOfH ? sum + call.table.points : sum;
+      }, 0);
+    await key.precomputeIfDue();
+    assert.equal(builtEntries(), 0);
+    for (let proofs = 1; builtEntries() < points; proofs++) {
+      assert.ok(proofs < 500, 'the table must be built eventually');
+      assert.equal(key.circuit.tables.h.stored, 1);
+      Atomics.add(plain.usage, h, usagePerProof);
+      await key.precomputeIfDue();
+    }
+    assert.ok(key.circuit.tables.h.stored > 1);
+    assert.deepEqual(prove(host, key.circuit, wtns), expected);
+  });
+
+  it('three threads compute a valid proof from a streamed key, and report the error if the key file then changes', async (t) => {
+    const { path, wtns } = await tiled('threads', { tiles: 1024, wirePairs: 100 });
+    const prover = await createProver({ backend: 'wasm', threads: 3, mode: 'latency', tableBytesMax: 1 << 20 });
+    t.after(() => prover.close());
+    const circuit = await circuitFromFiles({ zkey: path });
+    const { proof, publicSignals } = await prover.proveWitness(circuit, wtns);
+    assert.ok(verifyGroth16Reference(small.verificationKey, proof, publicSignals));
+    fs.appendFileSync(path, 'x');
+    await assert.rejects(prover.proveWitness(circuit, wtns), { code: 'file_invalid', field: 'zkey' });
+  });
+});

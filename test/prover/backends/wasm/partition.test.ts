@@ -1,0 +1,110 @@
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { R } from '../../../../src/common/index.ts';
+import {
+  MSM_NAMES,
+  type MsmName,
+  type PreparedCircuit,
+  partitionMsms,
+  plainShape,
+  type ScheduledPart,
+} from '../../../../src/prover/backends/wasm/index.ts';
+import { THREADS_MAX } from '../../../../src/prover/threads/thread-count.ts';
+import { fc } from '../../../support/fast-check.ts';
+import { TestMemory, testKernels } from '../../../support/kernels.ts';
+
+const WIRES = 20_000;
+const kernels = await testKernels('int2', 1 << 20);
+const memory = new TestMemory(kernels);
+const indicesAt = memory.allocate(4 * WIRES);
+new Uint32Array(kernels.memory.buffer, indicesAt, WIRES).set(Array.from({ length: WIRES }, (_, i) => i));
+
+const putWitness = (value: (wire: number) => bigint): number =>
+  memory.put(Array.from({ length: WIRES }, (_, i) => value(i)));
+/** Addresses of witnesses. In `skewed`, only the last quarter of the wires is nonzero. */
+const WITNESSES = {
+  dense: putWitness(() => R / 3n),
+  bits: putWitness((wire) => [0n, 1n, 0n, R - 1n][wire % 4] as bigint),
+  skewed: putWitness((wire) => (wire < 0.75 * WIRES ? 0n : R / 3n)),
+  zero: putWitness(() => 0n),
+};
+
+/** Returns the fields of a circuit that `partitionMsms` reads. A table is empty unless `points` gives its size. */
+function circuitOf(points: Partial<Record<MsmName, number>>, isStreamed = false): PreparedCircuit {
+  const tables = MSM_NAMES.map((name) => [
+    name,
+    { ...plainShape(name === 'b2' ? 'g2' : 'g1'), points: points[name] ?? 0, at: 0, indicesAt },
+  ]);
+  return { key: { isFolded: true }, isStreamed, tables: Object.fromEntries(tables) } as PreparedCircuit;
+}
+
+const FULL = circuitOf({ a: WIRES, b2: WIRES, c: WIRES, h: WIRES });
+const idle = (threads: number): number[] => new Array<number>(threads).fill(0);
+
+/** Gives each part to the thread that is free first, and returns the ratio of the largest load to the mean load. */
+function imbalance(parts: readonly ScheduledPart[], initialCosts: readonly number[]): number {
+  const loads = [...initialCosts];
+  for (const { cost } of parts) loads[loads.indexOf(Math.min(...loads))] = Math.min(...loads) + cost;
+  return (Math.max(...loads) * loads.length) / loads.reduce((sum, load) => sum + load);
+}
+
+describe('partitionMsms', () => {
+  it('partitionMsms assigns every table entry exactly once, and makes at most one split per thread', () => {
+    const count = fc.oneof(fc.nat(3), fc.nat(WIRES));
+    fc.assert(
+      fc.property(
+        fc.record({ a: count, b2: count, c: count, h: count }),
+        fc.constantFrom(...Object.values(WITNESSES)),
+        fc.nat(THREADS_MAX - 1),
+        fc.nat(1e6),
+        fc.boolean(),
+        (points, at, others, firstCost, isStreamed) => {
+          const parts = partitionMsms(kernels, circuitOf(points, isStreamed), at, [firstCost, ...idle(others)]);
+          const reached = { a: 0, b2: 0, c: 0, h: 0 };
+          for (const { name, from, to, cost } of parts) {
+            assert.ok(from === reached[name] && to > from && cost >= 0);
+            reached[name] = to;
+          }
+          assert.deepEqual(reached, { ...points });
+          assert.ok(parts.length <= MSM_NAMES.length + others + 1);
+        },
+      ),
+      { seed: 1 },
+    );
+  });
+
+  it('partitionMsms does not split any MSM for a single thread', () => {
+    assert.deepEqual(
+      partitionMsms(kernels, FULL, WITNESSES.dense, [0]).map(({ name }) => name),
+      MSM_NAMES,
+    );
+  });
+
+  it('partitionMsms keeps the estimated load of the busiest thread within 35% of the mean', () => {
+    for (const [kind, at] of Object.entries(WITNESSES)) {
+      for (const threads of [2, 3, 8, 32]) {
+        const ratio = imbalance(partitionMsms(kernels, FULL, at, idle(threads)), idle(threads));
+        assert.ok(ratio < 1.35, `${kind} witness, ${threads} threads: ${ratio}`);
+      }
+    }
+  });
+
+  it('partitionMsms assigns most threads to the MSM over H for a witness of bits, but not for a dense witness', () => {
+    const partsOfH = (at: number): number =>
+      partitionMsms(kernels, FULL, at, idle(16)).filter(({ name }) => name === 'h').length;
+    assert.ok(partsOfH(WITNESSES.bits) > 8);
+    assert.ok(partsOfH(WITNESSES.dense) < 8);
+  });
+
+  it('partitionMsms splits an MSM for two threads in the middle of its nonzero scalars', () => {
+    const [first] = partitionMsms(kernels, circuitOf({ a: WIRES }), WITNESSES.skewed, idle(2));
+    assert.ok(first && Math.abs(first.to / WIRES - 0.875) < 0.03, JSON.stringify(first));
+  });
+
+  it('partitionMsms gives a smaller part to a thread that has other work', () => {
+    const circuit = circuitOf({ h: WIRES });
+    const [{ cost }] = partitionMsms(kernels, circuit, WITNESSES.dense, [0]) as [ScheduledPart];
+    const initialCosts = [cost / 2, 0];
+    assert.ok(imbalance(partitionMsms(kernels, circuit, WITNESSES.dense, initialCosts), initialCosts) < 1.15);
+  });
+});

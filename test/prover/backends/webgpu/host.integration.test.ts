@@ -1,0 +1,262 @@
+import assert from 'node:assert/strict';
+import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { after, before, describe, it } from 'node:test';
+import { setTimeout as wait } from 'node:timers/promises';
+import { fileURLToPath } from 'node:url';
+import { GpuHost, type GpuHostOptions } from '../../../../src/prover/backends/webgpu/host/index.ts';
+import { isCodedError } from '../../../support/coded-errors.ts';
+import { scaled } from '../../../support/scale.ts';
+import type { FakeCalls } from './fake-gpu-process.ts';
+
+// These tests need no GPU, because the child process simulates the device.
+const FILE = new URL('./fake-gpu-process.js', import.meta.url);
+const HOUR_MS = 3_600_000;
+/**
+ * Timeout used by the watchdog tests. The timeout spans several heartbeats of the GPU process, to tolerate a busy
+ * machine.
+ */
+const SILENCE_MS = 4_000;
+const fakeHost = (options: GpuHostOptions = {}): GpuHost<FakeCalls> =>
+  new GpuHost<FakeCalls>({ file: FILE, backoff: { initialMs: 0, capMs: 0 }, graceMs: HOUR_MS, ...options });
+const settled = (promises: readonly Promise<unknown>[]) => Promise.allSettled(promises);
+const codeOf = (end: PromiseSettledResult<unknown>) => (end.status === 'rejected' ? end.reason.code : 'fulfilled');
+
+describe('GpuHost calls', () => {
+  let host: GpuHost<FakeCalls>;
+  before(async () => {
+    host = fakeHost({ queueMax: 2 });
+    await host.run('echo', null);
+  });
+  after(() => host.close());
+
+  it('byte arrays and bigints are unchanged after a round trip to the GPU process', async () => {
+    const bytes = Uint8Array.from({ length: 100_000 }, (_, i) => i);
+    assert.deepEqual(await host.run('echo', { bytes, count: 3n }), { bytes, count: 3n });
+    assert.deepEqual(host.report, { device: 'fake' });
+  });
+
+  it("a call's events arrive in order before its result", async () => {
+    const received: string[] = [];
+    assert.equal(await host.run('emit', ['a', 'b', 'c'], { onEvent: (word) => received.push(word) }), 3);
+    assert.deepEqual(received, ['a', 'b', 'c']);
+  });
+
+  it('a failing or unserializable call rejects without restarting the GPU process', async () => {
+    await assert.rejects(host.run('fail', null), { code: 'zkey_invalid', field: 'zkey' });
+    await assert.rejects(
+      host.run('echo', () => 1),
+      { code: 'internal' },
+    );
+    assert.equal(await host.run('echo', 'still there'), 'still there');
+    assert.equal(host.incarnation, 1);
+  });
+
+  it('GPU calls run in submission order, and a call submitted to a full queue fails with the code "overloaded"', async () => {
+    const ended: string[] = [];
+    const calls = ['first', 'second', 'third'].map(async (name) => {
+      await host.run('work', { ms: 30 });
+      ended.push(name);
+    });
+    await assert.rejects(host.run('echo', 4), isCodedError('overloaded', /queue is full \(2 calls\)/));
+    await Promise.all(calls);
+    assert.deepEqual(ended, ['first', 'second', 'third']);
+  });
+
+  it('queued and running GPU calls can be cancelled without restarting the process', async () => {
+    const stop = new AbortController();
+    let ends: Promise<PromiseSettledResult<unknown>[]> = Promise.resolve([]);
+    await new Promise((onEvent) => {
+      ends = settled([host.run('work', { ms: HOUR_MS }, { signal: stop.signal, onEvent })]);
+    });
+    await assert.rejects(host.run('echo', 1, { signal: AbortSignal.timeout(20) }), { code: 'prover_aborted' });
+    assert.equal(host.waiting, 0);
+    await assert.rejects(host.run('echo', 1, { timeoutMs: 20 }), { code: 'prover_timeout' });
+    stop.abort();
+    assert.deepEqual((await ends).map(codeOf), ['prover_aborted']);
+    assert.equal(await host.run('echo', 'next'), 'next');
+    assert.equal(host.incarnation, 1, 'the call must stop without a kill');
+  });
+});
+
+describe('GPU process supervision', { concurrency: 3 }, () => {
+  it('a GPU process that ignores an abort is killed, and queued calls run on its replacement', async () => {
+    await using host = fakeHost({ graceMs: 100 });
+    const stop = new AbortController();
+    const unresponsive = host.run('misbehave', 'ignore the signal', {
+      signal: stop.signal,
+      onEvent: () => stop.abort(),
+    });
+    const queued = host.run('echo', 'served');
+    await assert.rejects(unresponsive, { code: 'prover_aborted' });
+    assert.equal(await queued, 'served');
+    assert.equal(host.incarnation, 2);
+  });
+
+  for (const [fault, text] of [
+    ['hang', /4000 ms without a heartbeat/],
+    ['block', /4000 ms without a heartbeat/],
+    ['crash', /exited with SIGSEGV/],
+    ['exit', /exited with code 7/],
+    ['lose the GPU', /the GPU was lost: unplugged/],
+  ] as const) {
+    it(`after the fault "${fault}", pending calls fail with a retryable error and the GPU process is replaced`, async () => {
+      await using host = fakeHost({ silenceMsMax: fault === 'hang' || fault === 'block' ? SILENCE_MS : HOUR_MS });
+      await host.run('echo', null);
+      const [working, waiting] = await settled([host.run('misbehave', fault), host.run('echo', 1)]);
+      assert.ok(working?.status === 'rejected' && waiting?.status === 'rejected');
+      isCodedError('prover_crashed', text)(working.reason);
+      isCodedError('prover_crashed', text)(waiting.reason);
+      assert.equal(working.reason.retryable, true);
+      assert.equal(await host.run('echo', 'again'), 'again');
+      assert.equal(host.incarnation, 2);
+    });
+  }
+
+  it('the watchdog does not kill a GPU process that is idle, or that sends heartbeats during a long call', async () => {
+    await using host = fakeHost({ silenceMsMax: SILENCE_MS });
+    assert.equal(await host.run('work', { ms: SILENCE_MS + 500 }), 'worked');
+    await wait(SILENCE_MS + 500);
+    assert.equal(await host.run('echo', 'idle since'), 'idle since');
+    assert.equal(host.incarnation, 1);
+  });
+
+  it('GPU driver output is filtered, deduplicated and included in the crash error', async () => {
+    const received: string[] = [];
+    await using host = fakeHost({ onWarning: (message) => received.push(message) });
+    await assert.rejects(host.run('misbehave', 'chatter'), /SIGSEGV; last output: "the driver is old"/);
+    assert.deepEqual(received, [
+      'GPU process: the driver is old',
+      'the GPU process died: it exited with SIGSEGV; last output: "the driver is old"',
+    ]);
+  });
+
+  it('a call that depends on a replaced GPU process rejects with prover_crashed', async () => {
+    await using host = fakeHost();
+    await host.run('echo', 'a key');
+    const { incarnation } = host;
+    assert.equal(await host.run('echo', 1, { incarnation }), 1);
+    await assert.rejects(host.run('misbehave', 'crash'), { code: 'prover_crashed' });
+    await assert.rejects(host.run('echo', 1, { incarnation }), isCodedError('prover_crashed', /was replaced/));
+  });
+});
+
+describe('GPU process restart backoff', () => {
+  it('the restart delay of the GPU process doubles after consecutive crashes and resets after a successful call', async (t) => {
+    let nowMs = 0;
+    t.mock.method(performance, 'now', () => nowMs);
+    await using host = fakeHost({ backoff: { initialMs: 400, capMs: 100_000 } });
+    const crashAndWait = async (delayMs: number): Promise<void> => {
+      await assert.rejects(host.run('misbehave', 'exit'), /exited with code 7$/);
+      nowMs += delayMs - 1;
+      await assert.rejects(host.run('echo', 1), isCodedError('prover_crashed', /retried in 1 s/));
+      nowMs += 1;
+    };
+    await crashAndWait(400);
+    assert.equal(await host.run('echo', 1), 1);
+    await crashAndWait(400);
+    await crashAndWait(800);
+    assert.equal(host.incarnation, 3);
+  });
+
+  it('if there is no GPU, GpuHost warns once and does not start a new process for every call', async (t) => {
+    t.mock.method(performance, 'now', () => 0);
+    const received: string[] = [];
+    const onWarning = (line: string): unknown => received.push(line);
+    await using host = new GpuHost<FakeCalls>({ file: FILE, adapter: 'none', onWarning });
+    await assert.rejects(host.run('echo', 1), isCodedError('backend_unavailable', /no GPU was found/));
+    await assert.rejects(host.run('echo', 1), isCodedError('backend_unavailable', /retried in 600 s/));
+    assert.equal(host.incarnation, 1);
+    await using withoutBackoff = fakeHost({ adapter: 'none', onWarning });
+    for (const i of [1, 2]) await assert.rejects(withoutBackoff.run('echo', i), { code: 'backend_unavailable' });
+    assert.equal(withoutBackoff.incarnation, 2);
+    const line = 'no GPU was found; last output: "no such library"';
+    assert.deepEqual(received, [line, line], 'each host must warn once');
+  });
+});
+
+describe('GpuHost shutdown', () => {
+  it('GpuHost.close() rejects pending calls and stops the GPU process', async () => {
+    const host = fakeHost();
+    let ends: Promise<PromiseSettledResult<unknown>[]> = Promise.resolve([]);
+    await new Promise((resolve) => {
+      ends = settled([host.run('work', { ms: HOUR_MS }, { onEvent: resolve }), host.run('echo', 1)]);
+    });
+    const { pid } = host;
+    await Promise.all([host.close(), host.close()]);
+    assert.deepEqual((await ends).map(codeOf), ['shutting_down', 'shutting_down']);
+    assert.equal(isAlive(pid), false);
+    await assert.rejects(host.run('echo', 1), { code: 'shutting_down' });
+  });
+
+  it('GpuHost.close() completes even if the GPU process is hung or still starting', async () => {
+    const hanging = fakeHost({ graceMs: 100 });
+    await new Promise((resolve) => {
+      hanging.run('misbehave', 'block', { onEvent: resolve }).catch(() => undefined);
+    });
+    const { pid } = hanging;
+    const starting = fakeHost({ graceMs: 100 });
+    const early = starting.run('echo', 1);
+    await Promise.all([hanging.close(), starting.close(), assert.rejects(early, { code: 'shutting_down' })]);
+    assert.equal(isAlive(pid), false);
+  });
+});
+
+describe('GPU process lifetime', () => {
+  for (const label of ['idle', 'work', 'block']) {
+    it(`the GPU process exits when its parent is killed (state: ${label})`, async () => {
+      const { parent, pid } = await startParent(label);
+      assert.equal(isAlive(pid), true);
+      parent.kill('SIGKILL');
+      await waitForExit(pid);
+    });
+  }
+
+  it('an idle GPU process lets its parent process exit, and then exits too', async () => {
+    const { parent, pid, ended } = await startParent('leave');
+    assert.deepEqual(await ended, [0, null]);
+    await waitForExit(pid);
+    assert.equal(parent.exitCode, 0);
+  });
+});
+
+async function startParent(label: string): Promise<{ parent: ChildProcess; pid: number; ended: Promise<unknown[]> }> {
+  const file = fileURLToPath(new URL('./gpu-parent.js', import.meta.url));
+  const parent = spawn(process.execPath, [file, label], { stdio: ['ignore', 'pipe', 'inherit'] });
+  const ended = once(parent, 'exit');
+  const [line] = (await once(parent.stdout, 'data')) as [Buffer];
+  return { parent, pid: Number(line.toString()), ended };
+}
+
+async function waitForExit(pid: number, ms = 120_000): Promise<void> {
+  for (const untilMs = performance.now() + ms; isAlive(pid); await wait(50)) {
+    assert.ok(performance.now() < untilMs, `process ${pid} is still running after ${ms} ms`);
+  }
+}
+
+function isAlive(pid: number | undefined): boolean {
+  assert.ok(pid !== undefined && pid > 0);
+  try {
+    return process.kill(pid, 0);
+  } catch {
+    return false;
+  }
+}
+
+const KILLS = scaled(3, 50);
+
+it(`GpuHost recovers each of the ${KILLS} times its process is killed, rejecting only running and queued calls`, async () => {
+  await using host = fakeHost();
+  for (let kill = 0; kill < KILLS; kill++) {
+    assert.deepEqual(await host.run('echo', kill), kill);
+    const { pid } = host;
+    assert.ok(pid);
+    const onEvent = (): unknown => process.kill(pid, 'SIGKILL');
+    const work = [host.run('work', { ms: HOUR_MS }, { onEvent }), ...[1, 2, 3].map((i) => host.run('echo', i))];
+    for (const end of await Promise.allSettled(work)) {
+      assert.ok(end.status === 'rejected' && end.reason.code === 'prover_crashed' && end.reason.retryable);
+    }
+  }
+  assert.equal(await host.run('echo', 'alive'), 'alive');
+  assert.equal(host.incarnation, KILLS + 1);
+});

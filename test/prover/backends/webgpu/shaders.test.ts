@@ -1,0 +1,95 @@
+/** Validates every shader, with both limb sizes, on Dawn's null backend. No GPU is required. */
+
+import assert from 'node:assert/strict';
+import { after, before, describe, it } from 'node:test';
+import { Gpu, productsShader } from '../../../../src/prover/backends/webgpu/device/index.ts';
+import { knownAnswerShader } from '../../../../src/prover/backends/webgpu/device/known-answers.ts';
+import { digitsShader, scanShader } from '../../../../src/prover/backends/webgpu/wgsl/digits.ts';
+import { hashesShader, type LimbBits, type Shader, shader } from '../../../../src/prover/backends/webgpu/wgsl/index.ts';
+import { accumulateShader, collectShader, combineShader } from '../../../../src/prover/backends/webgpu/wgsl/msm.ts';
+import {
+  affineShader,
+  denominatorsShader,
+  enterShader,
+  inversesShader,
+} from '../../../../src/prover/backends/webgpu/wgsl/multiples.ts';
+import { tableShader, transformShader } from '../../../../src/prover/backends/webgpu/wgsl/ntt.ts';
+import { rowsShader, scalarsShader } from '../../../../src/prover/backends/webgpu/wgsl/qap.ts';
+
+interface NamedShader {
+  readonly name: string;
+  readonly shader: Shader;
+  readonly entryPoints: readonly string[];
+}
+
+const allShaders = (): NamedShader[] =>
+  ([13, 32] as const).flatMap((bits) => [
+    ...shadersOf(bits).map((item) => ({ entryPoints: ['main'], ...item, name: `${item.name}, ${bits} bits` })),
+  ]);
+
+const shadersOf = (
+  bits: LimbBits,
+): { readonly name: string; readonly shader: Shader; readonly entryPoints?: readonly string[] }[] => [
+  { name: 'products', shader: productsShader(bits) },
+  { name: 'Fr known-answer tests', shader: knownAnswerShader('fr', bits) },
+  { name: 'hashes', shader: hashesShader(bits) },
+  { name: 'Fq known-answer tests', shader: knownAnswerShader('fq', bits) },
+  ...(['g1', 'g2'] as const).flatMap((group) => [
+    { name: `enter in ${group}`, shader: enterShader(group, bits) },
+    { name: `denominators in ${group}`, shader: denominatorsShader(group, bits) },
+    { name: `inverses in ${group}`, shader: inversesShader(group, bits) },
+    { name: `affine in ${group}`, shader: affineShader(group, bits) },
+    { name: `accumulate in ${group}`, shader: accumulateShader(group, bits) },
+    { name: `combine in ${group}`, shader: combineShader(group, bits) },
+    { name: `collect in ${group}`, shader: collectShader(group, bits) },
+  ]),
+  { name: 'digits', shader: digitsShader() },
+  { name: 'scan', shader: scanShader() },
+  { name: 'NTT', shader: transformShader(bits) },
+  { name: 'NTT tables', shader: tableShader(bits) },
+  ...(['folded', 'odd'] as const).flatMap((kind) => [
+    { name: `rows, ${kind}`, shader: rowsShader(bits, kind) },
+    { name: `scalars, ${kind}`, shader: scalarsShader(bits, kind) },
+  ]),
+];
+
+describe('shaders', () => {
+  let gpu: Gpu;
+  before(async () => {
+    gpu = await Gpu.open({ dawn: ['backend=null'] });
+  });
+  after(() => gpu.close());
+
+  for (const { name, shader, entryPoints } of allShaders()) {
+    it(`the shader "${name}" compiles and passes the lint check`, async () => {
+      assert.deepEqual(lintShader(shader.source), []);
+      for (const entryPoint of entryPoints) await gpu.kernel(shader, entryPoint);
+    });
+  }
+
+  const written = (body: string) => shader({ limbBits: 32, fields: ['fr'], buffers: [], body });
+
+  it('a WGSL compilation error includes its line number', async () => {
+    const wrong = written('@compute @workgroup_size(1) fn main() { let x: u32 = 1.5; }');
+    await assert.rejects(gpu.kernel(wrong), /shader compilation failed at line \d+: /);
+  });
+
+  it('lintShader reports a var without an initialiser', () => {
+    assert.deepEqual(lintShader('fn f() {\n  var x = 0u; var y: u32;\n}'), ['line 2: var y: u32; has no initialiser']);
+    assert.deepEqual(lintShader('var<storage, read> a: array<u32>;\n// var x;\nvar x: u32 = 1u;'), []);
+  });
+});
+
+/**
+ * Returns a message for each local `var` without an initialiser. WGSL specifies zero initialisation, but on Vulkan such
+ * a variable in a loop can keep its value from the previous iteration.
+ */
+function lintShader(source: string): string[] {
+  const problems: string[] = [];
+  for (const [i, line] of source.split('\n').entries()) {
+    for (const [text] of line.replace(/\/\/.*/, '').matchAll(/\bvar\s+\w+\s*(:[^=;]*)?;/g)) {
+      problems.push(`line ${i + 1}: ${text} has no initialiser`);
+    }
+  }
+  return problems;
+}

@@ -1,0 +1,34 @@
+/** Compares the built-in witness generator with circom's calculator at every depth and with every kernel module. */
+import { before, describe, it } from 'node:test';
+import { poseidon2 } from '../../../../src/prover/backends/snarkjs/index.ts';
+import type { Hash2 } from '../../../../src/prover/bn254/index.ts';
+import { MERKLE_DEPTH_MAX } from '../../../../src/prover/circuits/merkle/index.ts';
+import {
+  allGenerators,
+  assertMatchesCalculator,
+  compileDepth,
+  type NamedGenerator,
+  treeStatements,
+} from '../../../support/merkle-witnesses.ts';
+import { SeededRandom } from '../../../support/seeded-random.ts';
+
+const DEPTHS = Array.from({ length: MERKLE_DEPTH_MAX }, (_, i) => i + 1);
+
+let hash: Hash2;
+let generators: readonly NamedGenerator[];
+
+before(async () => {
+  hash = await poseidon2();
+  generators = await allGenerators();
+});
+
+describe('MerkleWitnessGenerator', () => {
+  for (const depth of DEPTHS) {
+    it(`MerkleWitnessGenerator matches the circom witness calculator at depth ${depth}`, async () => {
+      const compiled = await compileDepth(depth);
+      for (const statement of treeStatements(hash, depth, new SeededRandom(depth))) {
+        for (const generator of generators) assertMatchesCalculator(compiled, generator, statement);
+      }
+    });
+  }
+});
