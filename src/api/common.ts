@@ -103,7 +103,7 @@ const COMMON_ERRORS: readonly ErrorCode[] = [
 ];
 
 /** Errors that any route under /api/v1 can return. */
-export const API_ERRORS: readonly ErrorCode[] = [
+const API_ERRORS: readonly ErrorCode[] = [
   ...COMMON_ERRORS,
   'unauthenticated',
   'forbidden',

@@ -441,7 +441,7 @@ describe('the OpenAPI document', () => {
     const ajv = new Ajv({
       strict: true,
       strictTypes: false,
-      keywords: ['x-error-code'],
+      keywords: ['x-error-code', 'x-sdk-type', 'x-variants'],
       formats: { uuid: true, 'date-time': true },
     });
     let compiled = 0;

@@ -1,5 +1,5 @@
 /** Routes under /api/v1/keys, which create, list and revoke the API keys in the database. */
-import { apiErrorResponses, BODY_ERRORS, noQuery } from '../../api/common.ts';
+import { apiErrorResponses, BODY_ERRORS, noQuery, successBody } from '../../api/common.ts';
 import * as schemas from '../../api/keys.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { parseDurationMs, ZkraftError } from '../../common/index.ts';
@@ -35,7 +35,7 @@ export function addKeyRoutes(api: HttpServer, keys: ApiKeyStore): void {
       const row = await keys.create({ name, hash, scopes, ...expiry }, actorOf(request));
       request.log.info({ key_id: row.id, owner: name, scopes }, 'API key created');
       reply.code(201);
-      return { success: true as const, key, ...apiKeyJson(row), request_id: request.id };
+      return successBody(request, { key, ...apiKeyJson(row) });
     },
   );
 
@@ -58,7 +58,7 @@ export function addKeyRoutes(api: HttpServer, keys: ApiKeyStore): void {
       const rows = await keys.list(request.query.cursor, limit);
       const last = rows[limit - 1];
       const page = { keys: rows.map(apiKeyJson), ...(last && { next_cursor: last.id }) };
-      return { success: true as const, ...page, request_id: request.id };
+      return successBody(request, page);
     },
   );
 
@@ -80,7 +80,7 @@ export function addKeyRoutes(api: HttpServer, keys: ApiKeyStore): void {
     async (request) => {
       const row = await keys.revoke(request.params.id, actorOf(request));
       request.log.info({ key_id: row.id, owner: row.name }, 'API key revoked');
-      return { success: true as const, ...apiKeyJson(row), request_id: request.id };
+      return successBody(request, apiKeyJson(row));
     },
   );
 }

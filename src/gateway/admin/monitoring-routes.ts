@@ -1,6 +1,5 @@
 /** Routes for the console and other monitoring tools: identity, statistics, submissions, task histories and the cluster. */
-import type { FastifyRequest } from 'fastify';
-import { apiErrorResponses, noQuery } from '../../api/common.ts';
+import { apiErrorResponses, noQuery, successBody } from '../../api/common.ts';
 import * as schemas from '../../api/monitoring.ts';
 import { taskParams } from '../../api/tasks.ts';
 import type { HttpServer } from '../../common/http/index.ts';
@@ -21,8 +20,6 @@ const STALE_MS = 5_000;
 const PAGE_DEFAULT = 20;
 /** Number of IDs that the error for an ambiguous prefix lists. */
 const MATCHES_SHOWN_MAX = 3;
-
-const ok = (request: FastifyRequest) => ({ success: true as const, request_id: request.id });
 
 export function addMonitoringRoutes(api: HttpServer, deps: MonitoringDependencies): void {
   addIdentityRoute(api, deps);
@@ -47,14 +44,15 @@ function addIdentityRoute(api: HttpServer, { authentication }: MonitoringDepende
       ...apiErrorResponses(),
     },
   };
-  api.get('/identity', { config: { scope: 'any' }, schema }, async (request) => ({
-    ...ok(request),
-    authentication: authentication.mode,
-    owner: request.owner,
-    scopes: [...request.scopes],
-    is_admin: request.isAdmin,
-    version: VERSION,
-  }));
+  api.get('/identity', { config: { scope: 'any' }, schema }, async (request) =>
+    successBody(request, {
+      authentication: authentication.mode,
+      owner: request.owner,
+      scopes: [...request.scopes],
+      is_admin: request.isAdmin,
+      version: VERSION,
+    }),
+  );
 }
 
 function addStatisticsRoute(api: HttpServer, { monitoring }: MonitoringDependencies, scope: 'read' | 'admin'): void {
@@ -71,12 +69,11 @@ function addStatisticsRoute(api: HttpServer, { monitoring }: MonitoringDependenc
     const owner = isNetwork ? undefined : request.owner;
     const [stepSeconds, steps] = WINDOWS[request.query.window ?? '15m'];
     const rows = await monitoring.statistics(owner, stepSeconds, steps);
-    return {
-      ...ok(request),
+    return successBody(request, {
       step_seconds: stepSeconds,
       points: rows.map((row) => ({ ...row, at: row.at.toISOString() })),
       queue: (await monitoring.queue(owner)) ?? null,
-    };
+    });
   });
 }
 
@@ -102,7 +99,7 @@ function addSubmissionsRoute(api: HttpServer, { monitoring }: MonitoringDependen
     const after = cursor === undefined ? undefined : readCursor(cursor);
     const rows = await monitoring.submissions(request.owner, { status, circuitId, after, limit });
     const last = rows[limit - 1];
-    return { ...ok(request), submissions: rows.map(describe), ...(last && { next_cursor: writeCursor(last) }) };
+    return successBody(request, { submissions: rows.map(describe), ...(last && { next_cursor: writeCursor(last) }) });
   });
 }
 
@@ -124,7 +121,7 @@ function addTaskIdRoute(api: HttpServer, { monitoring }: MonitoringDependencies)
       const message = `none of your tasks has an ID that starts with ${prefix}; zkraft tasks ls lists them`;
       throw new ZkraftError('task_not_found', message, { field: 'prefix' });
     }
-    if (others.length === 0) return { ...ok(request), task_id: id };
+    if (others.length === 0) return successBody(request, { task_id: id });
     const message = `several of your tasks have an ID that starts with ${prefix}, such as ${[id, ...others].join(' and ')}; give more characters`;
     throw new ZkraftError('invalid_task_id', message, { field: 'prefix' });
   });
@@ -154,12 +151,11 @@ function addHistoryRoute(api: HttpServer, { tasks }: MonitoringDependencies): vo
       ...(message !== null && { error: message }),
       ...(code !== null && { code }),
     }));
-    return {
-      ...ok(request),
+    return successBody(request, {
       task_id: history.task.id,
       events: [{ at: history.task.createdAt.toISOString(), kind: 'submitted', attempt: 0 }, ...events],
       resubmitted_as: [...history.resubmittedAs],
-    };
+    });
   });
 }
 
@@ -175,11 +171,10 @@ function addClusterRoute(api: HttpServer, { monitoring }: MonitoringDependencies
   api.get('/cluster', { config: { scope: 'admin' }, schema }, async (request) => {
     const stored = await monitoring.clusterStatus();
     const status = stored?.status ?? { leader: null, term: 0, members: [], workers: [], worker_count: 0 };
-    return {
-      ...ok(request),
+    return successBody(request, {
       ...status,
       updated_at: stored?.updatedAt.toISOString() ?? null,
       is_stale: stored === undefined || stored.ageMs > STALE_MS,
-    };
+    });
   });
 }

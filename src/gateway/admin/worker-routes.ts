@@ -4,7 +4,7 @@
  */
 import { randomBytes } from 'node:crypto';
 import type { FastifyRequest } from 'fastify';
-import { apiErrorResponses, BODY_ERRORS, noQuery } from '../../api/common.ts';
+import { apiErrorResponses, BODY_ERRORS, noQuery, successBody } from '../../api/common.ts';
 import * as schemas from '../../api/workers.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import {
@@ -33,7 +33,6 @@ const CHANGES = {
 const errors = (...codes: ErrorCode[]) =>
   apiErrorResponses('no_leader', 'outcome_unknown', 'upgrade_pending', 'disk_full', ...codes);
 const workerErrors = errors('invalid_worker_id', 'worker_not_found');
-const ok = (request: FastifyRequest) => ({ success: true as const, request_id: request.id });
 const auditOf = (request: FastifyRequest, target: string) => ({ ...actorOf(request), target });
 
 export function addWorkerRoutes(api: HttpServer, leader: WorkerRequestStore): void {
@@ -56,7 +55,7 @@ export function addWorkerRoutes(api: HttpServer, leader: WorkerRequestStore): vo
       const limit = Number(request.query.limit ?? schemas.LIST_LIMIT_DEFAULT);
       const workers = await leader.send('list', { after: request.query.cursor ?? '', limit });
       const last = workers[limit - 1];
-      return { ...ok(request), workers, ...(last && { next_cursor: last.worker_id }) };
+      return successBody(request, { workers, ...(last && { next_cursor: last.worker_id }) });
     },
   );
 
@@ -74,7 +73,7 @@ export function addWorkerRoutes(api: HttpServer, leader: WorkerRequestStore): vo
         response: { 200: schemas.workerResponse, ...workerErrors },
       },
     },
-    async (request) => ({ ...ok(request), worker: await leader.send('show', { workerId: request.params.id }) }),
+    async (request) => successBody(request, { worker: await leader.send('show', { workerId: request.params.id }) }),
   );
 
   for (const action of ['drain', 'quarantine', 'release'] as const) {
@@ -94,7 +93,7 @@ export function addWorkerRoutes(api: HttpServer, leader: WorkerRequestStore): vo
       },
       async (request) => {
         const { id: workerId } = request.params;
-        return { ...ok(request), worker: await leader.send(action, { workerId }, auditOf(request, workerId)) };
+        return successBody(request, { worker: await leader.send(action, { workerId }, auditOf(request, workerId)) });
       },
     );
   }
@@ -116,7 +115,7 @@ export function addWorkerRoutes(api: HttpServer, leader: WorkerRequestStore): vo
     async (request) => {
       const { id: workerId } = request.params;
       const { cancelledInvitationId } = await leader.send('revoke', { workerId }, auditOf(request, workerId));
-      return { ...ok(request), worker_id: workerId, cancelled_invitation_id: cancelledInvitationId };
+      return successBody(request, { worker_id: workerId, cancelled_invitation_id: cancelledInvitationId });
     },
   );
 
@@ -151,7 +150,7 @@ function addInvitationRoutes(api: HttpServer, leader: WorkerRequestStore): void 
       const { invitation, ...endpoints } = await leader.send('invite', { secretHash, uses, ttlMs, addresses }, audit);
       reply.code(201);
       const token = encodeJoinToken({ secret, ...endpoints });
-      return { ...ok(request), invitation, token, addresses: endpoints.addresses };
+      return successBody(request, { invitation, token, addresses: endpoints.addresses });
     },
   );
 
@@ -168,7 +167,7 @@ function addInvitationRoutes(api: HttpServer, leader: WorkerRequestStore): void 
         response: { 200: schemas.invitationsResponse, ...errors() },
       },
     },
-    async (request) => ({ ...ok(request), invitations: await leader.send('invitations', {}) }),
+    async (request) => successBody(request, { invitations: await leader.send('invitations', {}) }),
   );
 
   api.delete(
@@ -188,7 +187,7 @@ function addInvitationRoutes(api: HttpServer, leader: WorkerRequestStore): void 
     async (request) => {
       const { id } = request.params;
       await leader.send('uninvite', { invitationId: id }, auditOf(request, id));
-      return { ...ok(request), invitation_id: id };
+      return successBody(request, { invitation_id: id });
     },
   );
 }
