@@ -4,7 +4,6 @@ export type { ListedPeer } from '../membership/bootstrap.ts';
 export { MEMBERSHIP_RULES, type MembershipRules } from '../membership/changes.ts';
 export type { Member } from '../membership/members.ts';
 export { SNAPSHOT_POLICY, type SnapshotPolicy } from '../snapshot/snapshotter.ts';
-export { outcomeUnknown } from './errors.ts';
 export type { RaftNodeOptions } from './lifecycle.ts';
 export { type OpenNodeOptions, openRaftNode } from './open-node.ts';
 export type { ConnectTransport, NodeObserver, NodeTransport, PeerIdentity, Runtime, TransportHost } from './ports.ts';

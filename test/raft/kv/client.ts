@@ -5,7 +5,8 @@
  * one at a time in call order, as write IDs and the linearizability checker require.
  */
 import { ZkraftError } from '../../../src/common/index.ts';
-import { outcomeUnknown, type RaftNode, type Runtime, systemRuntime } from '../../../src/raft/index.ts';
+import { type RaftNode, type Runtime, systemRuntime } from '../../../src/raft/index.ts';
+import { outcomeUnknown } from '../../../src/raft/node/errors.ts';
 import { encodeKvCommand, type KvCommand, withWriteId } from './command.ts';
 
 /** A node and its state machine, or proxies for them if they run in another process. */

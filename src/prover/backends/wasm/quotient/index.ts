@@ -9,6 +9,5 @@ export {
   inverseNtt,
   layOutDomain,
   nttWorkPacks,
-  reversedBits,
   writeDomain,
 } from './ntt.ts';
