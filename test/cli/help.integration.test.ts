@@ -88,7 +88,8 @@ test('the command definitions load no service, prover or network library until a
   const modules = new Set([new URL('../../src/cli/program.js', import.meta.url).href]);
   const packages = new Set<string>();
   for (const module of modules) {
-    assert.match(module, /\/dist\/src\/(cli|common|config)\//);
+    // The table of benchmarks and the search for a local network are small, and import no service themselves.
+    assert.match(module, /\/dist\/(src\/(cli|common|config)\/|src\/dev\/(local-network|postgres\/layout)|bench\/(\w+\.js|harness\/))/);
     const source = readFileSync(new URL(module), 'utf8');
     for (const [, specifier = ''] of source.matchAll(/^(?:import|export) (?:[^;'"]*from )?['"]([^'"]+)/gm)) {
       if (specifier.startsWith('.')) modules.add(new URL(specifier, module).href);
