@@ -8,6 +8,9 @@ import { flagOf, SETTING_KEYS } from '../../src/config/index.ts';
 import { zkraft } from '../support/cli.ts';
 
 const SCREEN_LINES = 40;
+/** The CLI itself, the tables of backends and benchmarks, and the search for a local network. */
+const LIGHT_MODULES =
+  /^(src\/(cli|common|config)\/|src\/prover\/backends\/registry|bench\/(\w+\.js|harness\/)|src\/dev\/(local-network|postgres\/layout))/;
 
 test('--help fits on one screen for every command and subcommand', async () => {
   const paths = await commandPaths();
@@ -88,8 +91,7 @@ test('the command definitions load no service, prover or network library until a
   const modules = new Set([new URL('../../src/cli/program.js', import.meta.url).href]);
   const packages = new Set<string>();
   for (const module of modules) {
-    // The table of benchmarks and the search for a local network are small, and import no service themselves.
-    assert.match(module, /\/dist\/(src\/(cli|common|config)\/|src\/dev\/(local-network|postgres\/layout)|bench\/(\w+\.js|harness\/))/);
+    assert.match(module.split('/dist/').at(-1) ?? '', LIGHT_MODULES);
     const source = readFileSync(new URL(module), 'utf8');
     for (const [, specifier = ''] of source.matchAll(/^(?:import|export) (?:[^;'"]*from )?['"]([^'"]+)/gm)) {
       if (specifier.startsWith('.')) modules.add(new URL(specifier, module).href);

@@ -199,7 +199,7 @@ describe('zkraft prove --path and --index', () => {
 
   it('zkraft prove accepts, with --path or --input, the output of zkraft trees path', async () => {
     const path = await zkraft([
-      'tree',
+      'trees',
       'path',
       '--leaves',
       files.pathOf('leaves.txt'),

@@ -2,7 +2,7 @@
 import { availableParallelism } from 'node:os';
 import { resolve } from 'node:path';
 import type { Argv, CommandModule } from 'yargs';
-import { ZkraftError } from '../../common/index.ts';
+import { plural, ZkraftError } from '../../common/index.ts';
 import type { ProcessStatus, RunningCluster } from '../../dev/cluster/index.ts';
 import { parseDepths } from '../inputs.ts';
 import { outsideDataNote, ROOT_DATABASE_NOTE } from '../local-data.ts';
@@ -160,7 +160,7 @@ const down: CommandModule<object, Args> = {
     run(argv.json, async ({ terminal }) => {
       const { stopCluster } = await import('../../dev/cluster/control.ts');
       const count = await stopCluster(argv.dir);
-      terminal.result({ success: true, processes: count }, [`${count} processes have stopped.`]);
+      terminal.result({ success: true, processes: count }, [`Stopped ${plural(count, 'process', 'processes')}.`]);
       return 0;
     }),
 };

@@ -5,7 +5,7 @@
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { isProcessAlive, tryReadFile, ZkraftError } from '../../common/index.ts';
+import { isProcessAlive, plural, tryReadFile, ZkraftError } from '../../common/index.ts';
 import { RECORD_FILES } from '../local-network.ts';
 import type { ProcessKind } from './plan.ts';
 
@@ -165,7 +165,7 @@ function describeActivity(kind: RecordedProcess['kind'], body: Fields): string {
     const workers = (body.workers ?? {}) as Fields;
     const capacity = (body.capacity ?? {}) as Fields;
     const leases = raft.is_leader === true ? `, ${capacity.used} of ${capacity.total} slots in use` : '';
-    return `${raft.state}, term ${raft.term}, applied ${raft.applied_index}, ${workers.total} workers${leases}`;
+    return `${raft.state}, term ${raft.term}, applied ${raft.applied_index}, ${plural(Number(workers.total), 'worker')}${leases}`;
   }
   if (kind === 'worker')
     return `${body.running} of ${body.slots} slots in use, coordinator ${body.coordinator ?? 'none'}`;

@@ -1,6 +1,6 @@
 /** `zkraft admin backup`: copies the database and a node's Raft directory to a backup directory. */
 import type { CommandModule } from 'yargs';
-import { ZkraftError } from '../../../common/index.ts';
+import { plural, ZkraftError } from '../../../common/index.ts';
 import { encryptionKeyFile } from '../../../dev/local-network.ts';
 import { type PartArgs, partFlags, withTarget } from '../../backup-flags.ts';
 import { run } from '../../run.ts';
@@ -56,7 +56,7 @@ export const backup: CommandModule<object, Args> = {
       const keyLocation = local ? `Keep a copy of ${encryptionKeyFile(local.dir)}.` : 'Store that key separately.';
       const { database, raft, files } = manifest;
       terminal.event({ event: 'backup', success: true, dir, bytes, files: files.length, database, raft }, [
-        `Backup complete: ${dir}, ${files.length} files, ${(bytes / 1e6).toFixed(1)} MB`,
+        `Backup complete: ${dir}, ${plural(files.length, 'file')}, ${(bytes / 1e6).toFixed(1)} MB`,
         ...table(undefined, [
           ...(database === null
             ? []

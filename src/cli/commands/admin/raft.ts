@@ -1,5 +1,7 @@
 /** `zkraft admin raft`: inspects Raft nodes, changes membership and leadership, and recovers from the loss of a quorum. */
+
 import type { Argv, CommandModule } from 'yargs';
+import { plural } from '../../../common/index.ts';
 import type { raftAdmin } from '../../../common/rpc/index.ts';
 import { directSettings, dirFlag, type NetworkArgs } from '../../network.ts';
 import { JSON_OPTION, settingsOf, stringOption } from '../../options.ts';
@@ -90,7 +92,7 @@ const status: CommandModule<object, Args> = {
           : []),
         ...refusals.map(
           ({ peer, reason, count, ago_ms }) =>
-            `this node rejected peer ${peer} ${count} times, most recently ${Math.round(ago_ms / 1_000)} s ago: ${reason}`,
+            `this node rejected peer ${peer} ${plural(count, 'time')}, most recently ${Math.round(ago_ms / 1_000)} s ago: ${reason}`,
         ),
       ]);
       return 0;

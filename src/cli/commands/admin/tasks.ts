@@ -1,6 +1,6 @@
 /** `zkraft admin tasks`: administers the tasks of all owners through a direct database connection. */
 import type { Argv, CommandModule } from 'yargs';
-import { ZkraftError } from '../../../common/index.ts';
+import { plural, ZkraftError } from '../../../common/index.ts';
 import type { BatchRow, TaskEvent, TaskHistory, TaskRow, TaskStatus } from '../../../store/index.ts';
 import { withDatabaseSettings } from '../../network.ts';
 import { JSON_OPTION } from '../../options.ts';
@@ -287,12 +287,12 @@ const prune: CommandModule<object, PruneArgs> = {
           before,
           ...auditIdentity(),
           signal,
-          onProgress: ({ tasks }) => progress.update(0, `${tasks} tasks`),
+          onProgress: ({ tasks }) => progress.update(0, plural(tasks, 'task')),
         });
         return withDatabaseAddress(config, work).finally(progress.stop);
       });
       terminal.result({ success: true, before: before.toISOString(), tasks, batches, audit_rows: auditRows }, [
-        `Deleted ${tasks} tasks, ${batches} batches and ${auditRows} audit rows from before ${before.toISOString()}.`,
+        `Deleted ${plural(tasks, 'task')}, ${plural(batches, 'batch', 'batches')} and ${plural(auditRows, 'audit row')} from before ${before.toISOString()}.`,
         'PostgreSQL will reuse the freed disk space. Run VACUUM FULL to return the space to the operating system.',
       ]);
       return 0;
