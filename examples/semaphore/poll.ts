@@ -56,7 +56,7 @@ const { task_id } = await client.submitProof({
   })),
   // The root and the nullifier are circuit outputs. State their expected values, so that the network rejects a proof
   // for another group or identity.
-  expectedPublicSignals: ballots.map(({ voter, path }) => [
+  expected_public_signals: ballots.map(({ voter, path }) => [
     path.root,
     poseidon2([toSignal(SCOPE), voter.secretScalar]),
     null,
