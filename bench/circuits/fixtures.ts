@@ -72,7 +72,7 @@ const sha256Circuit: BuiltInCircuit = {
 };
 
 /**
- * Returns a chain of squarings that fills a domain of 2^`bits` rows, where `bits` is at least 11. The chain repeats one
+ * Returns repeated squarings that fill a domain of 2^`bits` rows, where `bits` is at least 11. The circuit repeats one
  * template and is not simplified, so that circom compiles the circuit quickly.
  */
 function dense(bits: number): BuiltInCircuit {

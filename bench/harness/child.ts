@@ -2,8 +2,9 @@
  * Typed calls from a benchmark to a long-running child process. The child passes an object of methods to `serve`, and
  * the parent calls them through a `Child`. Arguments and results must be JSON values.
  *
- * A child leads its own session. Killing its process group therefore also stops the processes that it started. Linux
- * can also divide CPU time between sessions (autogroup scheduling), so children that shared one would each get less.
+ * A child leads its own POSIX session. Killing its process group therefore also stops the processes that it started.
+ * Linux can also divide CPU time between POSIX sessions (autogroup scheduling), so children that shared one would each
+ * get less.
  */
 import { type ChildProcess, fork } from 'node:child_process';
 import { type ErrorJson, ZkraftError } from '../../src/common/index.ts';

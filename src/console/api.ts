@@ -4,7 +4,8 @@ import { createContext, useContext, useEffect, useRef, useState } from 'react';
 import { type CallOptions, type Client, type Identity, ZkraftError } from '../client/index.ts';
 import { navigate } from './location.ts';
 
-interface Session {
+/** The client, and what the current API key may do with it. */
+interface Access {
   readonly client: Client;
   readonly identity: Identity;
   /** The error of the latest read, if the gateway or its database was unavailable. */
@@ -14,8 +15,8 @@ interface Session {
   signOut(): void;
 }
 
-export const SessionContext = createContext<Session | undefined>(undefined);
-export const useSession = (): Session => useContext(SessionContext) as Session;
+export const AccessContext = createContext<Access | undefined>(undefined);
+export const useAccess = (): Access => useContext(AccessContext) as Access;
 
 /** Polling intervals. A view stays far below the default rate limit, which it shares with the owner's programs. */
 export const FAST_POLL_MS = 1_000;
@@ -37,7 +38,7 @@ export function useReading<T>(
   read: (client: Client, call: CallOptions) => Promise<T>,
   pollMs: number | false | ((data: T | undefined) => number),
 ): Reading<T> {
-  const { client } = useSession();
+  const { client } = useAccess();
   const query = useQuery({
     queryKey: key,
     queryFn: ({ signal }) => read(client, { signal, retriesMax: 0 }),
@@ -73,7 +74,7 @@ export type Action = (context: ActionContext) => unknown;
 
 /** Runs one action at a time, and tracks its progress and its error. */
 export function useAction() {
-  const { client } = useSession();
+  const { client } = useAccess();
   const queries = useQueryClient();
   const running = useRef<AbortController>(undefined);
   const [state, setState] = useState<{ isRunning?: true; progress?: ActionProgress; error?: ZkraftError }>({});

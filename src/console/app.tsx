@@ -1,7 +1,7 @@
 /** The frame of the console: navigation, routes and the connection state. */
 import { useEffect, useRef } from 'react';
 import { Link, Route, Router, Switch } from 'wouter';
-import { useSession } from './api.ts';
+import { useAccess } from './api.ts';
 import { Brand, Card, Empty, ErrorBoundary, Notice, Page } from './components.tsx';
 import { Icon } from './icons.tsx';
 import { usePath, useQueryString } from './location.ts';
@@ -22,7 +22,7 @@ const SECTIONS = [
 ] as const;
 
 export function App() {
-  const { identity, outage, signOut } = useSession();
+  const { identity, outage, signOut } = useAccess();
   const [path] = usePath();
   const main = useRef<HTMLElement>(null);
   const shownPath = useRef(path);

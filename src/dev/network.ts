@@ -120,8 +120,8 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
       ...abortable,
     });
     step(0.87, 'starting the prover');
-    // The gateway and the coordinator share a separate prover, so that their hashing and verification jobs do not queue
-    // behind the worker's proofs.
+    // The gateway and the coordinator share a separate prover, so that their hashing and verification calls do not
+    // queue behind the worker's proofs.
     const light = await createLightProver(config);
     group.addClosable('light prover', () => light.close());
     const prover = await createWorkerProver(config, logger);

@@ -74,7 +74,7 @@ const JOIN_BACKOFF = { initialMs: 200, capMs: 5_000 };
 const RENEWAL_BACKOFF = { initialMs: 1_000, capMs: 600_000 };
 /** Longest sleep between comparisons with the wall clock. Timers do not advance while a machine is suspended. */
 const CLOCK_CHECK_MS = 3_600_000;
-const CHAIN_LENGTH_MAX = 8;
+const CERTIFICATES_MAX = 8;
 
 export class JoinedIdentity {
   readonly #options: JoinOptions;
@@ -252,7 +252,7 @@ async function callLeader<T>(
   throw new ZkraftError('coordinator_unavailable', failures.map(({ message }) => message).join('; '));
 }
 
-/** Returns the certificate with the pinned public key from the chain that a server presents. Sends no data. */
+/** Returns the certificate with the pinned public key among those that a server presents. Sends no data. */
 function discoverCa(address: string, fingerprint: string, signal: AbortSignal): Promise<string> {
   const host = hostOf(address);
   const port = Number(address.slice(address.lastIndexOf(':') + 1));
@@ -265,7 +265,7 @@ function discoverCa(address: string, fingerprint: string, signal: AbortSignal): 
     socket.on('error', (error) => reject(new ZkraftError('coordinator_unavailable', error.message)));
     socket.once('secureConnect', () => {
       let presented = socket.getPeerCertificate(true);
-      for (let depth = 0; presented?.raw !== undefined && depth < CHAIN_LENGTH_MAX; depth += 1) {
+      for (let depth = 0; presented?.raw !== undefined && depth < CERTIFICATES_MAX; depth += 1) {
         const pem = pinnedPem(presented.raw, fingerprint);
         if (pem !== undefined) return resolve(pem);
         presented = presented.issuerCertificate;

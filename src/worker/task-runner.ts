@@ -67,7 +67,7 @@ class RunAborted extends Error {
 }
 
 /** The tasks of one assignment. They occupy one slot. */
-interface Job {
+interface Chunk {
   /** All tasks in assignment order. */
   readonly tasks: readonly [Task, ...Task[]];
   /** Unfinished tasks by lease key. */
@@ -80,9 +80,9 @@ interface Job {
 
 export class TaskRunner {
   readonly #options: TaskRunnerOptions;
-  /** Queued and running jobs in arrival order. */
-  readonly #jobs = new Set<Job>();
-  readonly #byKey = new Map<string, Job>();
+  /** Queued and running chunks in arrival order. */
+  readonly #chunks = new Set<Chunk>();
+  readonly #byKey = new Map<string, Chunk>();
   #running = 0;
   #draining = false;
   #idleWaiters: (() => void)[] = [];
@@ -97,7 +97,7 @@ export class TaskRunner {
   }
 
   get queued(): number {
-    return this.#jobs.size - this.#running;
+    return this.#chunks.size - this.#running;
   }
 
   get draining(): boolean {
@@ -118,18 +118,24 @@ export class TaskRunner {
   }
 
   leases(): Lease[] {
-    return [...this.#jobs].flatMap(({ unfinished }) => [...unfinished.values()].map(({ lease }) => lease));
+    return [...this.#chunks].flatMap(({ unfinished }) => [...unfinished.values()].map(({ lease }) => lease));
   }
 
-  /** Queues the tasks of one assignment as a single `Job`. The tasks must share an owner, a kind and a circuit. */
+  /** Queues the tasks of one assignment as a single `Chunk`. The tasks must share an owner, a kind and a circuit. */
   add(...assigned: readonly Task[]): void {
     const [first, ...more] = assigned.filter((task) => !this.#byKey.has(leaseKey(task.lease)));
     if (first === undefined) return;
     const tasks = [first, ...more] as const;
     const unfinished = new Map(tasks.map((task) => [leaseKey(task.lease), task]));
-    const job: Job = { tasks: [...tasks], unfinished, abort: new AbortController(), running: false, started: false };
-    this.#jobs.add(job);
-    for (const key of unfinished.keys()) this.#byKey.set(key, job);
+    const chunk: Chunk = {
+      tasks: [...tasks],
+      unfinished,
+      abort: new AbortController(),
+      running: false,
+      started: false,
+    };
+    this.#chunks.add(chunk);
+    for (const key of unfinished.keys()) this.#byKey.set(key, chunk);
     this.#next();
   }
 
@@ -164,45 +170,45 @@ export class TaskRunner {
   }
 
   #abortTask(key: string, result: TaskResult): boolean {
-    const job = this.#byKey.get(key);
-    if (job === undefined) return false;
-    // Abort a running job only if this task is the job's last unfinished task. Otherwise, the job continues and any
+    const chunk = this.#byKey.get(key);
+    if (chunk === undefined) return false;
+    // Abort a running chunk only if this task is its last unfinished task. Otherwise, the chunk continues and any
     // proof for this task is ignored.
-    if (job.running && job.unfinished.size === 1) job.abort.abort(new RunAborted(result));
-    else this.#finish(job, key, result);
+    if (chunk.running && chunk.unfinished.size === 1) chunk.abort.abort(new RunAborted(result));
+    else this.#finish(chunk, key, result);
     return true;
   }
 
   #next(): void {
     if (this.#draining) return;
-    for (const job of this.#jobs) {
+    for (const chunk of this.#chunks) {
       if (this.#running >= this.#options.concurrency) return;
-      if (job.running) continue;
-      job.running = true;
+      if (chunk.running) continue;
+      chunk.running = true;
       this.#running += 1;
-      void this.#run(job).then((result) => {
+      void this.#run(chunk).then((result) => {
         this.#running -= 1;
-        for (const key of [...job.unfinished.keys()]) this.#finish(job, key, result);
+        for (const key of [...chunk.unfinished.keys()]) this.#finish(chunk, key, result);
         this.#next();
         if (this.#running === 0) for (const resolve of this.#idleWaiters.splice(0)) resolve();
       });
     }
   }
 
-  #finish(job: Job, key: string, result: TaskResult): void {
-    const task = job.unfinished.get(key);
+  #finish(chunk: Chunk, key: string, result: TaskResult): void {
+    const task = chunk.unfinished.get(key);
     if (task === undefined) return;
     // Report the result before removing the task, so that an unacknowledged lease is always listed by this runner or by
     // the outbox.
     this.#options.onEnd(task, result);
-    job.unfinished.delete(key);
+    chunk.unfinished.delete(key);
     this.#byKey.delete(key);
-    if (job.unfinished.size === 0) this.#jobs.delete(job);
+    if (chunk.unfinished.size === 0) this.#chunks.delete(chunk);
   }
 
-  /** Runs a job and resolves with the result for all tasks that are still unfinished. Never rejects. */
-  async #run(job: Job): Promise<TaskResult> {
-    const { abort, tasks } = job;
+  /** Runs a chunk and resolves with the result for all tasks that are still unfinished. Never rejects. */
+  async #run(chunk: Chunk): Promise<TaskResult> {
+    const { abort, tasks } = chunk;
     const [first] = tasks;
     const { clock, circuit, prover, onStart, onLongRunning, onStageMs } = this.#options;
     const abortAfter = (ms: number, code: 'preparation_timeout' | 'prover_timeout', message: string) =>
@@ -230,18 +236,18 @@ export class TaskRunner {
       );
       const fetchMs = clock.nowMs() - startMs;
       onStageMs('fetch', fetchMs);
-      job.started = true;
-      const [firstUnfinished = first] = job.unfinished.values();
+      chunk.started = true;
+      const [firstUnfinished = first] = chunk.unfinished.values();
       onStart(firstUnfinished);
       const notify = (): void => {
-        const [unfinished] = job.unfinished.values();
+        const [unfinished] = chunk.unfinished.values();
         if (unfinished) onLongRunning(unfinished);
       };
       // If loading the circuit was slow, send the start report immediately. Without that report, the coordinator would
       // count the loading time as proving time.
       if (fetchMs >= NOTICE_DELAY_MS) notify();
       else cancelNotice = clock.after(NOTICE_DELAY_MS, notify);
-      return await this.#proveChunk(job, artifacts);
+      return await this.#proveChunk(chunk, artifacts);
     } catch (thrown) {
       const reason = abort.signal.reason;
       if (reason instanceof RunAborted) return reason.end;
@@ -255,14 +261,14 @@ export class TaskRunner {
   }
 
   /**
-   * Proves a job's unfinished tasks. Each task finishes as soon as its own proof or error is available. Returns the
+   * Proves a chunk's unfinished tasks. Each task finishes as soon as its own proof or error is available. Returns the
    * failure to report for any task that the prover omitted.
    */
-  async #proveChunk(job: Job, artifacts: CircuitArtifacts): Promise<TaskResult> {
-    const { signal } = job.abort;
-    const remaining = [...job.unfinished.values()];
+  async #proveChunk(chunk: Chunk, artifacts: CircuitArtifacts): Promise<TaskResult> {
+    const { signal } = chunk.abort;
+    const remaining = [...chunk.unfinished.values()];
     const { prover } = this.#options;
-    const [{ payload, witnessLimits }] = job.tasks;
+    const [{ payload, witnessLimits }] = chunk.tasks;
     const items = kindOf(payload).prove(remaining, { prover, circuit: artifacts, signal, witnessLimits });
     try {
       for (;;) {
@@ -275,8 +281,8 @@ export class TaskRunner {
           'result' in value
             ? { kind: 'proved', result: value.result }
             : { kind: 'failed', error: failureOf(value.error), outcome: 'failed' };
-        this.#finish(job, leaseKey(task.lease), result);
-        if (job.unfinished.size === 0) break;
+        this.#finish(chunk, leaseKey(task.lease), result);
+        if (chunk.unfinished.size === 0) break;
         // Witness generation could also time out for each remaining task, so skip those tasks and free the slot.
         if (result.kind === 'failed' && result.error.code === 'witness_timeout') return skipped();
       }

@@ -1,4 +1,4 @@
-/** Measures field multiplication on the GPU. Each GPU thread computes a chain of dependent multiplications. */
+/** Measures field multiplication on the GPU. Each GPU thread computes a series of dependent multiplications. */
 import { productsShader, wordsOf } from '../../../src/prover/backends/webgpu/index.ts';
 import type { Contender } from '../contender.ts';
 import { countFor, openDevice } from './device.ts';

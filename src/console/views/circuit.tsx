@@ -2,7 +2,7 @@
 import { useState } from 'react';
 import { Link, useSearchParams } from 'wouter';
 import type { Circuit, CircuitFileName, CircuitInput } from '../../client/index.ts';
-import { type Action, type ActionContext, SLOW_POLL_MS, useReading, useSession } from '../api.ts';
+import { type Action, type ActionContext, SLOW_POLL_MS, useAccess, useReading } from '../api.ts';
 import { Badge, Card, Facts, Loaded, Notice, Page, Status, Table, Time, Value } from '../components.tsx';
 import { parseJson, saveFile } from '../files.ts';
 import { formatBytes, formatCount, formatMs, labelOf, shortId } from '../format.ts';
@@ -173,7 +173,7 @@ function CircuitActions(circuit: Circuit) {
   const { circuit_id: circuitId, circuit_type: circuitType, status } = circuit;
   // The transition circuits prove changes of stored trees, and take no input from a client.
   const takesInput = circuitType !== 'merkle-append' && circuitType !== 'merkle-update';
-  const canSubmit = useSession().can('submit') && status === 'ready' && takesInput;
+  const canSubmit = useAccess().can('submit') && status === 'ready' && takesInput;
   return (
     <>
       <Link href={`/tasks?${new URLSearchParams({ circuit: circuitId })}`} className="button">

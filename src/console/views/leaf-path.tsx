@@ -1,7 +1,7 @@
 /** A drawing of the Merkle path of one leaf. */
 import { type FormEvent, useState } from 'react';
 import type { Tree, TreePath } from '../../client/index.ts';
-import { type Action, useReading, useSession } from '../api.ts';
+import { type Action, useAccess, useReading } from '../api.ts';
 import { Card, Empty, Loaded } from '../components.tsx';
 import { formatJson, saveFile } from '../files.ts';
 import { abbreviate, plural } from '../format.ts';
@@ -13,7 +13,7 @@ export const isProvable = ({ kind, zero_value: zeroValue, size }: Tree): boolean
   kind === 'fixed' && zeroValue === '0' && size > 0;
 
 export function LeafPath({ tree }: { tree: Tree }) {
-  const canRead = useSession().can('leaves');
+  const canRead = useAccess().can('leaves');
   const [leafIndex, setLeafIndex] = useState(0);
   function choose(event: FormEvent<HTMLFormElement>): void {
     event.preventDefault();
@@ -51,7 +51,7 @@ export function LeafPath({ tree }: { tree: Tree }) {
 }
 
 function Path({ tree, leafIndex }: { tree: Tree; leafIndex: number }) {
-  const canProve = useSession().can('submit') && isProvable(tree);
+  const canProve = useAccess().can('submit') && isProvable(tree);
   const { tree_id: treeId } = tree;
   const reading = useReading(
     ['path', treeId, tree.version, leafIndex],

@@ -1,7 +1,7 @@
 /** The Overview page: throughput, latency and queue length, and for administrators the cluster. */
 import { useState } from 'react';
 import type { Statistics, StatisticsOptions, StatisticsPoint } from '../../client/index.ts';
-import { POLL_MS, useReading, useSession } from '../api.ts';
+import { POLL_MS, useAccess, useReading } from '../api.ts';
 import { Figures, Loaded, Page } from '../components.tsx';
 import { formatCount, formatDecimal, formatMs } from '../format.ts';
 import { Select } from '../forms.tsx';
@@ -12,7 +12,7 @@ const WINDOWS = { '15m': 'Last 15 minutes', '1h': 'Last hour', '6h': 'Last 6 hou
 const OWNERS = { all: 'All owners', own: 'My tasks' };
 
 export function OverviewView() {
-  const { identity } = useSession();
+  const { identity } = useAccess();
   const [period, setPeriod] = useState('15m');
   const [owners, setOwners] = useState(identity.is_admin ? 'all' : 'own');
   const options = { window: period as StatisticsOptions['window'], network: owners === 'all' };

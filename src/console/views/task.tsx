@@ -9,7 +9,7 @@ import type {
   TaskSummary,
   TransitionLink,
 } from '../../client/index.ts';
-import { FAST_POLL_MS, POLL_MS, SLOW_POLL_MS, useReading, useSession } from '../api.ts';
+import { FAST_POLL_MS, POLL_MS, SLOW_POLL_MS, useAccess, useReading } from '../api.ts';
 import {
   Bar,
   Card,
@@ -98,7 +98,7 @@ export function TaskView({ taskId }: { taskId: string }) {
 }
 
 function TaskActions(task: TaskOrBatch) {
-  const { can } = useSession();
+  const { can } = useAccess();
   const { task_id: taskId, status, size } = task;
   if (!isFinished(task)) {
     if (!can('cancel') || task.cancel_requested_at !== undefined) return null;

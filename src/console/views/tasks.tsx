@@ -1,7 +1,7 @@
 /** The Tasks page: a live list of the owner's single tasks and batches. */
 import { Link, useSearchParams } from 'wouter';
 import type { Submission, SubmissionsQuery, TaskSummary } from '../../client/index.ts';
-import { type Action, POLL_MS, useAction, useCircuits, useReading, useSession } from '../api.ts';
+import { type Action, POLL_MS, useAccess, useAction, useCircuits, useReading } from '../api.ts';
 import { Bar, Card, type Column, Empty, Loaded, Page, Status, Table, Time, usePages } from '../components.tsx';
 import { formatCount, formatElapsed, shortId } from '../format.ts';
 import { ActionButton, ErrorToast, Field, Select } from '../forms.tsx';
@@ -145,7 +145,7 @@ const submitExample: Action = async ({ client, signal }) =>
   taskPath((await client.submitMerkleTask({ leaves: ['1', '2', '3'], leaf_index: 1 }, { signal })).task_id);
 
 function FirstTask() {
-  const action = useSession().can('submit') && (
+  const action = useAccess().can('submit') && (
     <ActionButton isPrimary action={submitExample}>
       Prove an example
     </ActionButton>

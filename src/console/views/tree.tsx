@@ -1,7 +1,7 @@
 /** The page of one stored tree: its root history, the path of a leaf, and proofs of its leaves. */
 import { Link } from 'wouter';
 import { type Tree, type TreeVersion, ZkraftError } from '../../client/index.ts';
-import { type ActionContext, POLL_MS, useReading, useSession } from '../api.ts';
+import { type ActionContext, POLL_MS, useAccess, useReading } from '../api.ts';
 import { Card, Facts, Loaded, Page, Table, Time, usePages, Value } from '../components.tsx';
 import { formatBytes, formatCount, plural, shortId } from '../format.ts';
 import { DialogButton, Field, Form } from '../forms.tsx';
@@ -76,7 +76,7 @@ export const ExternalHashField = () => (
 );
 
 function TreeActions({ tree }: { tree: Tree }) {
-  const { can } = useSession();
+  const { can } = useAccess();
   const { tree_id: treeId } = tree;
   async function prove({ client, signal }: ActionContext, field: (name: string) => string | undefined) {
     const request = {

@@ -1,7 +1,7 @@
 /** The Trees page: the owner's stored trees, and the creation of a tree from a file. */
 import { useState } from 'react';
 import { Link } from 'wouter';
-import { SLOW_POLL_MS, useReading, useSession } from '../api.ts';
+import { SLOW_POLL_MS, useAccess, useReading } from '../api.ts';
 import { Card, Empty, Loaded, Page, Table, Time, usePages, Value } from '../components.tsx';
 import { formatBytes, formatCount, shortId } from '../format.ts';
 import { Dialog, FileDrop } from '../forms.tsx';
@@ -9,7 +9,7 @@ import { treePath } from '../location.ts';
 import { LEAF_FORMATS, NewTreeForm } from './leaf-import.tsx';
 
 export function TreesView() {
-  const canCreate = useSession().can('trees');
+  const canCreate = useAccess().can('trees');
   const [draft, setDraft] = useState<{ file?: File }>();
   const { cursor, pager } = usePages();
   const page = useReading(['trees', cursor], (client, call) => client.trees({ cursor, ...call }), SLOW_POLL_MS);

@@ -31,7 +31,7 @@ const FIELD = 'coordinator.worker_ca_cert_file';
 export class WorkerCa {
   /** Fingerprint of the root CA of the coordinator's own certificate, which join tokens carry. */
   readonly coordinatorCaFingerprint: string;
-  /** Credentials for the gRPC port. The chain includes its root, because a joining worker knows only the fingerprint. */
+  /** gRPC credentials. The certificate chain includes its root, because a joining worker knows only the fingerprint. */
   readonly serverTls: GrpcTls;
   readonly #options: WorkerCaOptions;
   readonly #certificate: X509Certificate;
@@ -43,10 +43,10 @@ export class WorkerCa {
       new ZkraftError('config_invalid', `${field}: ${problem}`, { field });
     if (tls === undefined) throw invalid(FIELD, 'requires TLS; also set tls.cert_file and tls.key_file');
     const certificate = new X509Certificate(options.cert);
-    const chain = parseCertificates(tls.cert);
+    const served = parseCertificates(tls.cert);
     const clientCas = parseCertificates(tls.clientCa ?? '');
     // Certificates from a shared or subordinate CA could also authenticate a Raft peer or an operator.
-    const isShared = [...chain, ...clientCas, ...parseCertificates(options.raftCa ?? '')].some(
+    const isShared = [...served, ...clientCas, ...parseCertificates(options.raftCa ?? '')].some(
       (other) => other.verify(certificate.publicKey) || certificate.verify(other.publicKey),
     );
     const isP256 = certificate.publicKey.asymmetricKeyDetails?.namedCurve === 'prime256v1';
@@ -56,8 +56,8 @@ export class WorkerCa {
         'must be a self-signed ECDSA P-256 CA that is used for nothing else; create one with zkraft admin certs init --dir worker-ca --name "zkraft worker CA"',
       );
     }
-    const last = chain.at(-1);
-    const root = [...chain, ...clientCas].find((candidate) => isRoot(candidate) && last?.verify(candidate.publicKey));
+    const last = served.at(-1);
+    const root = [...served, ...clientCas].find((candidate) => isRoot(candidate) && last?.verify(candidate.publicKey));
     if (root === undefined) {
       throw invalid(
         'tls.cert_file',
@@ -68,7 +68,7 @@ export class WorkerCa {
     this.#certificate = certificate;
     this.coordinatorCaFingerprint = keyFingerprint(root.publicKey);
     this.serverTls = {
-      cert: [...new Set([...chain, root])].join(''),
+      cert: [...new Set([...served, root])].join(''),
       key: tls.key,
       clientCa: [...clientCas, certificate].join(''),
     };

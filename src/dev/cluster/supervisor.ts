@@ -196,7 +196,7 @@ const AUTOGROUP_RETRY_MS = 120;
 const AUTOGROUP_ATTEMPTS_MAX = 100;
 
 /**
- * Sets the CPU priority of a process that has just started in its own session. Threads that the process creates later
+ * Sets the CPU priority of a process that has just started in its own POSIX session. Threads that it creates later
  * inherit the priority. Failures are ignored, because they affect only latency.
  */
 export async function setNiceness(pid: number, kind: ProcessKind): Promise<void> {
@@ -208,8 +208,8 @@ export async function setNiceness(pid: number, kind: ProcessKind): Promise<void>
   }
   for (let tries = 0; tries < AUTOGROUP_ATTEMPTS_MAX; tries++) {
     try {
-      // With Linux autogroup scheduling, a process's nice value applies only within its session, so also set the nice
-      // value of the session's autogroup. See sched(7).
+      // With Linux autogroup scheduling, a process's nice value applies only within its POSIX session, so also set the
+      // nice value of that session's autogroup. See sched(7).
       writeFileSync(`/proc/${pid}/autogroup`, String(niceness), { flag: 'r+' });
       return;
     } catch (error) {

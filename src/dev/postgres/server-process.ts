@@ -2,7 +2,7 @@
  * Initializes, starts and stops the PostgreSQL server process.
  *
  * The server uses trust authentication and listens only on a Unix socket in a directory with mode 0700. The server runs
- * in its own session, so that Ctrl-C reaches only zkraft, which stops its services before it stops the server. A
+ * in its own POSIX session, so that Ctrl-C reaches only zkraft, which stops its services before the server. A
  * watchdog shell reads a pipe from this process; if this process dies, the pipe closes and the shell stops the server.
  */
 import { type ChildProcess, spawn } from 'node:child_process';

@@ -169,7 +169,7 @@ export class Driver<Result> implements PeerEvents {
     return this.#mailbox.dropped;
   }
 
-  /** True during a leadership transfer. Periodic leader tasks must not start new work during a transfer. */
+  /** True during a leadership transfer. The leader's periodic duties must not start new work then. */
   get isTransferring(): boolean {
     return this.#holdsProposals;
   }

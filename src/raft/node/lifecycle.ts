@@ -304,7 +304,7 @@ async function assemble<Result>(
   });
   const membership = new MembershipChanges<Result>({ driver, state, runtime, rules });
   const promotion = new AutoPromoter<Result>({ driver, state, membership, runtime, rules, retryMs, logger });
-  // A leader's member list may be stale until the leader has applied an entry of its own term. Three tasks wait for
+  // A leader's member list may be stale until the leader has applied an entry of its own term. Three duties wait for
   // that: adding configured peers, updating member records, and transferring leadership when the disk is nearly full.
   const isLeader = (): boolean => driver.isLeader && !driver.isTransferring && state.appliedTerm === driver.term;
   const isChanging = (): boolean => membership.isChanging;

@@ -14,7 +14,7 @@ import type { LogIdentity } from './log-storage.ts';
 
 const RECORD_VERSION = 1;
 /**
- * Number of recent write batches whose hash chain records (`BatchLink`) are kept. At startup, the chain can reveal a
+ * Number of recent write batches whose hash chain records (`BatchLink`) are kept. At startup, they can reveal a
  * missing batch only among these recent batches.
  */
 const LINKS_KEPT = 1024;
@@ -111,8 +111,8 @@ export const decodeHead = (bytes: Uint8Array): LogHead => decodeRecord(bytes, "t
 export const decodeLink = (bytes: Uint8Array, key: string): BatchLink =>
   decodeRecord(bytes, `the batch record ${key}`) as BatchLink;
 
-/** Throws `log_corrupt` unless `links` form an unbroken chain that ends at `head`. */
-export function checkChain(links: readonly BatchLink[], head: LogHead): void {
+/** Throws `log_corrupt` unless `links` form an unbroken hash chain that ends at `head`. */
+export function checkHashChain(links: readonly BatchLink[], head: LogHead): void {
   invariant(head.sequence >= 1, 'a log must contain at least its initial batch');
   const sorted = links.toSorted((a, b) => a.sequence - b.sequence);
   const expected = Math.min(head.sequence, LINKS_KEPT);

@@ -56,7 +56,7 @@ const QUEUE_BYTES_MAX = 64 * 1024 * 1024;
 const QUEUE_CALLS_MAX = 100_000;
 const WINDOW_BYTES_MAX = 4 * 1024 * 1024;
 
-interface Job {
+interface QueuedBatch {
   readonly stage: StagedBatch;
   readonly waiters: { readonly resolve: () => void; readonly reject: (error: unknown) => void }[];
 }
@@ -70,7 +70,7 @@ export class DurableLog implements LogStorage {
   readonly #windowBytesMax: number;
   #head: LogHead;
   /** Queued batches in write order, starting with the batch in progress. */
-  #jobs: Job[] = [];
+  #queue: QueuedBatch[] = [];
   #draining: Promise<void> | undefined;
   #writing = false;
   #failure: ZkraftError | undefined;
@@ -181,7 +181,7 @@ export class DurableLog implements LogStorage {
 
   startFrom({ index }: SnapshotMetadata): void {
     const { snapshots, baseIndex } = this.#head;
-    invariant(this.#jobs.length === 0, 'the starting snapshot cannot change while writes are queued');
+    invariant(this.#queue.length === 0, 'the starting snapshot cannot change while writes are queued');
     invariant(
       index >= baseIndex && snapshots.some((snapshot) => snapshot.index === index),
       `cannot start from the snapshot at index ${index}: the log has no record of the snapshot or lacks the entries after it`,
@@ -222,13 +222,13 @@ export class DurableLog implements LogStorage {
     if (this.#closing !== undefined) {
       return Promise.reject(new ZkraftError('shutting_down', 'the Raft log is being closed; nothing was written'));
     }
-    let job = this.#jobs.at(-1);
+    let batch = this.#queue.at(-1);
     const needsNewBatch =
-      job === undefined || (this.#writing && this.#jobs.length === 1) || job.stage.bytes >= BATCH_BYTES_MAX;
-    if (needsNewBatch) job = { stage: new StagedBatch(job?.stage ?? this.#state()), waiters: [] };
-    invariant(job !== undefined, 'a batch must be queued or created for each log write');
-    const waiting = this.#jobs.reduce((sum, { waiters }) => sum + waiters.length, 0);
-    const bytes = this.#jobs.reduce((sum, { stage }) => sum + stage.bytes, 0);
+      batch === undefined || (this.#writing && this.#queue.length === 1) || batch.stage.bytes >= BATCH_BYTES_MAX;
+    if (needsNewBatch) batch = { stage: new StagedBatch(batch?.stage ?? this.#state()), waiters: [] };
+    invariant(batch !== undefined, 'a batch must be queued or created for each log write');
+    const waiting = this.#queue.reduce((sum, { waiters }) => sum + waiters.length, 0);
+    const bytes = this.#queue.reduce((sum, { stage }) => sum + stage.bytes, 0);
     if (bytes > QUEUE_BYTES_MAX || waiting >= QUEUE_CALLS_MAX) {
       return Promise.reject(
         new ZkraftError(
@@ -238,12 +238,12 @@ export class DurableLog implements LogStorage {
       );
     }
     try {
-      change(job.stage);
+      change(batch.stage);
     } catch (error) {
       return Promise.reject(error);
     }
-    if (needsNewBatch) this.#jobs.push(job);
-    const { waiters } = job;
+    if (needsNewBatch) this.#queue.push(batch);
+    const { waiters } = batch;
     const ended = this.#stallWatch?.begin();
     return new Promise<void>((resolve, reject) => {
       waiters.push({
@@ -262,22 +262,22 @@ export class DurableLog implements LogStorage {
 
   async #drain(): Promise<void> {
     await Promise.resolve();
-    for (let job = this.#jobs[0]; job !== undefined; job = this.#jobs[0]) {
+    for (let batch = this.#queue[0]; batch !== undefined; batch = this.#queue[0]) {
       this.#writing = true;
       try {
         if (this.#failure !== undefined) throw this.#failure;
-        await this.#freeSpace?.admit(job.stage.bytes);
-        await this.#write(job.stage);
-        this.#jobs.shift();
+        await this.#freeSpace?.admit(batch.stage.bytes);
+        await this.#write(batch.stage);
+        this.#queue.shift();
         // Make the next batch refer to the durable state instead of this batch. Otherwise, each batch would keep all
         // earlier batches in memory.
-        this.#jobs[0]?.stage.rebase(this.#state());
-        for (const waiter of job.waiters) waiter.resolve();
+        this.#queue[0]?.stage.rebase(this.#state());
+        for (const waiter of batch.waiters) waiter.resolve();
       } catch (error) {
         const isDiskFull = error instanceof ZkraftError && error.code === 'disk_full';
         const reason = isDiskFull ? error : this.#fail(this.#writeFailed(error));
         // Reject the queued batches too, because they were validated against the result of the failed batch.
-        for (const { waiters } of this.#jobs.splice(0)) for (const waiter of waiters) waiter.reject(reason);
+        for (const { waiters } of this.#queue.splice(0)) for (const waiter of waiters) waiter.reject(reason);
       }
       this.#writing = false;
     }

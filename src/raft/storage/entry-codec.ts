@@ -8,7 +8,7 @@
  * - CRC of this entry (u32)
  * - data
  *
- * The CRC-32 covers the index (stored in the key), type, term, data and the previous entry's CRC. This chain detects
+ * The CRC-32 covers the index (stored in the key), type, term, data and the previous entry's CRC. Together they detect
  * entries that are damaged, swapped or left over from an overwritten suffix.
  */
 import { crc32 } from 'node:zlib';

@@ -9,7 +9,7 @@
 import { ZkraftError } from '../../common/index.ts';
 import {
   type BatchLink,
-  checkChain,
+  checkHashChain,
   decodeHead,
   decodeLink,
   ENTRY_RANGE,
@@ -69,7 +69,7 @@ export async function readLog(disk: Disk, identity: LogIdentity, tail: LogTail):
   }
   const links: BatchLink[] = [];
   for await (const [key, value] of disk.scan(LINK_RANGE)) links.push(decodeLink(value, key));
-  checkChain(links, head);
+  checkHashChain(links, head);
   checkEnd(readMark(await disk.readMarks()), head, links);
   await readEntries(disk, head, tail);
   checkState(head, tail);

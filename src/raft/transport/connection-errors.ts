@@ -96,7 +96,7 @@ export function ownCertificateProblem(
   if (Date.parse(own.validFrom) > now.getTime()) {
     return `${certificate} is not valid until ${own.validFrom}; check the system clock`;
   }
-  // Also accept an intermediate CA from the certificate's own chain as the issuer.
+  // Also accept an intermediate CA from the presented certificate chain as the issuer.
   const [, ...intermediates] = certificatesIn(security.cert);
   const isTrusted = [...intermediates, ...certificatesIn(security.ca)].some(
     (issuer) => own.checkIssued(issuer) && own.verify(issuer.publicKey),

@@ -113,19 +113,19 @@ export function buildFixedBase(kernels: Kernels, shape: FixedBaseShape, at: numb
  * affine x coordinate, followed by those of y.
  */
 function powersOfTwo(group: GroupName, count: number): (readonly bigint[])[] {
-  const chain = <P>(start: P, double: (point: P) => P): P[] => {
+  const doublings = <P>(start: P, double: (point: P) => P): P[] => {
     const points: P[] = [];
     for (let point = start; points.length < count; point = double(point)) points.push(point);
     return points;
   };
   if (group === 'g1') {
-    const jacobians = chain(G1.toJacobian(G1.generator), G1.doubleJacobian);
+    const jacobians = doublings(G1.toJacobian(G1.generator), G1.doubleJacobian);
     return G1.toAffineBatch(jacobians).map((point) => {
       const { x, y } = point as NonNullable<G1Point>;
       return [x, y];
     });
   }
-  const jacobians = chain(G2.toJacobian(G2.generator), G2.doubleJacobian);
+  const jacobians = doublings(G2.toJacobian(G2.generator), G2.doubleJacobian);
   return G2.toAffineBatch(jacobians).map((point) => {
     const { x, y } = point as NonNullable<G2Point>;
     return [x.c0, x.c1, y.c0, y.c1];

@@ -19,7 +19,7 @@ const OPERATIONS: Readonly<Record<string, (F: PrimeField, a: bigint, b: bigint) 
   add: (F, a, b) => F.add(a, b),
   sub: (F, a, b) => F.sub(a, b),
   /** The Montgomery product (a + b) * (a - b), which tests multiplication of partially reduced operands. */
-  chain: (F, a, b) => F.mul(F.mul(F.add(a, b), F.sub(a, b)), F.inverse(FACTOR % F.modulus)),
+  mul_unreduced: (F, a, b) => F.mul(F.mul(F.add(a, b), F.sub(a, b)), F.inverse(FACTOR % F.modulus)),
   from_plain: (F, a) => F.mul(a, FACTOR % F.modulus),
   to_plain: (F, a) => F.mul(a, F.inverse(FACTOR % F.modulus)),
   is_zero: (F, a, b) => (F.sub(a, b) === 0n ? 1n : 0n),

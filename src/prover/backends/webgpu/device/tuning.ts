@@ -24,7 +24,7 @@ const THREADS_MAX = 1 << 20;
 const ROUNDS = 64;
 
 /**
- * Builds the benchmark shader, which uses a chain of dependent multiplications to raise each of the `count` values in
+ * Builds the benchmark shader, which uses a series of dependent multiplications to raise each of the `count` values in
  * the `elements` buffer to the power `products` + 1, in place.
  */
 export const productsShader = (limbBits: LimbBits): Shader =>

@@ -1,20 +1,20 @@
 /**
  * Sign-in, and the state that belongs to one API key.
  *
- * The key is kept in the tab's session storage and sent only in the Authorization header. Signing out discards the
+ * The key is kept in the tab's `sessionStorage` and sent only in the Authorization header. Signing out discards the
  * key together with all data that was read with it.
  */
 import { QueryCache, QueryClient, QueryClientProvider } from '@tanstack/react-query';
 import { type FormEvent, type ReactNode, useEffect, useState } from 'react';
 import { createClient, type Identity, ZkraftError } from '../client/index.ts';
-import { POLL_MS, SessionContext } from './api.ts';
+import { AccessContext, POLL_MS } from './api.ts';
 import { Brand, ErrorNotice, Loading, Notice } from './components.tsx';
 import { Field } from './forms.tsx';
 import { load, store } from './storage.ts';
 
 const REQUEST_TIMEOUT_MS = 15_000;
 
-export function SessionProvider({ needsKey, children }: { needsKey: boolean; children: ReactNode }) {
+export function AccessProvider({ needsKey, children }: { needsKey: boolean; children: ReactNode }) {
   const [apiKey, setApiKey] = useState(() => load('sessionStorage', 'key'));
   const [wasRejected, setRejected] = useState(false);
   // The gateway may have enabled authentication since the page was loaded.
@@ -73,7 +73,7 @@ function Connection(props: { apiKey: string | undefined; onEnd(isRejected: boole
     identity.scopes.includes(scope) || identity.scopes.includes('admin');
   return (
     <QueryClientProvider client={queries}>
-      <SessionContext value={{ client, identity, outage, can, signOut: () => onEnd(false) }}>{children}</SessionContext>
+      <AccessContext value={{ client, identity, outage, can, signOut: () => onEnd(false) }}>{children}</AccessContext>
     </QueryClientProvider>
   );
 }
