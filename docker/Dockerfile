@@ -6,7 +6,7 @@
 #   docker build --file docker/Dockerfile --target backup      --tag zkraft-backup:0.1.0      .
 #
 # The service targets share their large layers and differ in command, ports, health check and Node options. Each can run
-# other zkraft commands, for example `docker run zkraft-coordinator:0.1.0 migrate up`. See docker/README.md.
+# other zkraft commands, for example `docker run zkraft-coordinator:0.1.0 admin migrate up`. See docker/README.md.
 
 ARG NODE_IMAGE=node:24.19.0-bookworm-slim
 ARG POSTGRES_IMAGE=postgres:18.6-bookworm

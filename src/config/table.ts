@@ -342,7 +342,7 @@ export const SETTINGS = {
   'auth.keys': setting(
     list(1000),
     [],
-    'Static API keys, accepted in addition to those in the database. Each entry is OWNER:DIGEST, where DIGEST is the hexadecimal SHA-256 of the key. These keys have every scope except admin.',
+    'Static API keys, accepted in addition to those in the database. Each entry is OWNER:DIGEST, where DIGEST is the hexadecimal SHA-256 of the key. These keys have every scope except admin and access.',
     { secret: true },
   ),
 

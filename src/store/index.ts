@@ -1,4 +1,4 @@
-/** PostgreSQL storage for tasks, batches, artifacts, API keys and the audit log. See README.md. */
+/** PostgreSQL storage for tasks, trees, circuits, notifications, API keys and the audit log. See README.md. */
 export {
   ANONYMOUS_OWNER,
   type ApiKeyRow,
