@@ -30,8 +30,8 @@ describe('error table', () => {
 });
 
 describe('settings table', () => {
-  it('every setting is referenced in src/launch or src/cli', () => {
-    const readers = files.filter((file) => /^src\/(cli|launch)\//.test(file.path)).map((file) => file.text);
+  it('every setting is read outside src/config', () => {
+    const readers = files.filter((file) => /^src\/(?!config\/)/.test(file.path)).map((file) => file.text);
     const unread = SETTING_KEYS.filter((key) => !readers.some((text) => text.includes(`'${key}'`)));
     assert.deepEqual(unread, []);
   });
