@@ -2,7 +2,7 @@
 import type { ArgumentsCamelCase, Argv, CommandModule } from 'yargs';
 import type { Client } from '../client/index.ts';
 import { ZkraftError } from '../common/index.ts';
-import { findGateway, type NetworkArgs, networkFlags } from './network.ts';
+import { findGateway, type GatewayAddress, hasDatabaseSettings, type NetworkArgs, networkFlags } from './network.ts';
 import { JSON_OPTION } from './options.ts';
 import { type CommandContext, run } from './run.ts';
 
@@ -20,10 +20,29 @@ export const gatewayFlags = <T>(yargs: Argv<T>) =>
     .epilogue('If the gateway requires an API key, use zkraft login or set ZKRAFT_API_KEY.');
 
 /** Creates a client for the gateway that `findGateway` selects. */
-export async function connect(argv: NetworkArgs): Promise<Client> {
-  const { url, apiKey } = findGateway(argv);
+export const connect = (argv: NetworkArgs): Promise<Client> => clientOf(findGateway(argv));
+
+async function clientOf({ url, apiKey }: GatewayAddress): Promise<Client> {
   const { createClient } = await import('../client/node.ts');
   return createClient({ url, ...(apiKey ? { apiKey } : {}) });
+}
+
+/**
+ * Creates a client for a command that can also use the database. Returns undefined if it should use the database: when
+ * the user gave database settings, or has no API key for a local network that requires one.
+ */
+export async function connectUnlessDirect(argv: NetworkArgs): Promise<Client | undefined> {
+  if (hasDatabaseSettings(argv)) return undefined;
+  const gateway = findGateway(argv);
+  const client = await clientOf(gateway);
+  if (!gateway.isLocal || gateway.apiKey !== undefined) return client;
+  try {
+    await client.identity();
+    return client;
+  } catch (error) {
+    if (ZkraftError.from(error).code === 'unauthenticated') return undefined;
+    throw error;
+  }
 }
 
 /** Runs a command handler with a client. */

@@ -32,6 +32,8 @@ export interface NetworkArgs {
 export interface GatewayAddress {
   readonly url: string;
   readonly apiKey: string | undefined;
+  /** Whether the gateway was found through the directory of a local network. */
+  readonly isLocal: boolean;
 }
 
 /** Adds `--dir`, for a command that uses the database or a coordinator directly. */
@@ -47,21 +49,22 @@ export const networkFlags = <T>(yargs: Argv<T>) =>
  * saved key. Throws `network_not_found`, `usage` or `config_invalid`.
  */
 export function findGateway(argv: NetworkArgs): GatewayAddress {
-  const url = findGatewayUrl(argv);
-  if (process.env.ZKRAFT_API_KEY) return { url, apiKey: process.env.ZKRAFT_API_KEY };
-  const login = readLogin();
-  return { url, apiKey: login !== undefined && isSameUrl(login.url, url) ? login.api_key : undefined };
+  const found = locateGateway(argv);
+  const url = typeof found === 'string' ? found : addressesOf(found).gatewayUrl;
+  const savedKey = (login = readLogin()) => (login && isSameUrl(login.url, url) ? login.api_key : undefined);
+  return { url, apiKey: process.env.ZKRAFT_API_KEY || savedKey(), isLocal: typeof found !== 'string' };
 }
 
-function findGatewayUrl({ url, dir }: NetworkArgs): string {
+/** Returns the URL of a gateway, or the local network to which the gateway belongs. */
+function locateGateway({ url, dir }: NetworkArgs): string | LocalNetwork {
   if (url !== undefined) return url;
-  if (dir !== undefined) return addressesOf(networkAt(dir)).gatewayUrl;
+  if (dir !== undefined) return networkAt(dir);
   const { ZKRAFT_URL } = process.env;
   // Leave an invalid URL to the client's error message, and do not print credentials.
   if (ZKRAFT_URL) return announce(ZKRAFT_URL, URL.canParse(ZKRAFT_URL) && `${new URL(ZKRAFT_URL).host} (ZKRAFT_URL)`);
   const locals = discoverNetworks();
   const local = onlyOne(locals.filter(({ running }) => running));
-  if (local?.running) return announce(local.running.gatewayUrl, `${describe(local)} (${local.running.gatewayUrl})`);
+  if (local?.running) return announce(local, `${describe(local)} (${local.running.gatewayUrl})`);
   const login = readLogin();
   if (login !== undefined) return announce(login.url, `${login.url} (zkraft login)`);
   if (locals[0] !== undefined) throw notRunning(locals[0]);

@@ -1,11 +1,59 @@
 /** Prepares the data directory of `zkraft dev` and `zkraft cluster up`. */
 
 import { existsSync, readFileSync } from 'node:fs';
-import { ZkraftError } from '../common/index.ts';
+import { join } from 'node:path';
+import { type Logger, ZkraftError } from '../common/index.ts';
 import { createKeyFile, parseMasterKeys } from '../launch/encryption.ts';
+import type { ServiceGroup } from '../launch/lifecycle.ts';
 import { merkleCircuitId, openDirectoryArtifacts, publishCircuit, setUpCircuit } from '../prover/index.ts';
-import { generateMasterKey, openStore, type Store, type StoreOptions } from '../store/index.ts';
-import { encryptionKeyFile } from './local-network.ts';
+import { generateMasterKey, migrate, openStore, type Store, type StoreOptions } from '../store/index.ts';
+import { encryptionKeyFile, postgresDir } from './local-network.ts';
+import { type PrivatePostgres, startPrivatePostgres } from './postgres/index.ts';
+
+export interface DatabaseOptions {
+  /** The network's directory, which must exist. */
+  readonly dir: string;
+  /** Merkle tree depths for which keys are published. */
+  readonly depths: readonly number[];
+  readonly store?: Pick<StoreOptions, 'maxConnections' | 's3'>;
+  readonly logger: Logger;
+  readonly signal?: AbortSignal | undefined;
+  /** Progress callback, with `fraction` from 0 to 1. */
+  readonly onProgress: (fraction: number, stage: string) => void;
+}
+
+export interface LocalDatabase {
+  readonly postgres: PrivatePostgres;
+  readonly store: Store;
+  /** A promise that rejects when PostgreSQL cannot be restarted. */
+  readonly failed: Promise<never>;
+}
+
+/**
+ * Starts the directory's PostgreSQL server, migrates the database and publishes the keys. Closing `group` closes the
+ * store and stops the server.
+ */
+export async function startDatabase(group: ServiceGroup, options: DatabaseOptions): Promise<LocalDatabase> {
+  const { dir, logger, signal, onProgress } = options;
+  onProgress(0, 'starting PostgreSQL');
+  const postgres = await startPrivatePostgres({ dir: postgresDir(dir), restart: true, logger, signal });
+  group.addClosable('postgres', () => postgres.stop());
+  const failed = postgres.exited.then((): never => {
+    throw new ZkraftError(
+      'postgres_failed',
+      `the private PostgreSQL server in ${dir} keeps exiting; see postgres/postgres.log there`,
+    );
+  });
+  // Prevent an unhandled rejection: the promise also rejects during a normal shutdown, when it may have no handler.
+  failed.catch(() => {});
+  onProgress(0.05, 'migrating the database');
+  const { connectionString } = postgres;
+  await migrate(connectionString, 'up');
+  const store = await openStoreWithKeyFile(dir, { ...options.store, connectionString, logger });
+  group.addClosable('store', () => store.close());
+  await publishKeys(store, { ...options, onProgress: (fraction, stage) => onProgress(0.1 + 0.9 * fraction, stage) });
+  return { postgres, store, failed };
+}
 
 /**
  * Opens the store with the master keys in the directory's key file. If the key file is missing, creates it, but only if
@@ -37,18 +85,12 @@ export async function openStoreWithKeyFile(dir: string, options: StoreOptions): 
   }
 }
 
-export interface KeyOptions {
-  readonly dir: string;
-  readonly store: Store;
-  readonly depths: readonly number[];
-  /** Progress callback, with `fraction` from 0 to 1. */
-  readonly onProgress: (fraction: number, stage: string) => void;
-  readonly signal?: AbortSignal;
-}
-
 /** Generates any Merkle circuit keys that are missing from `dir`, and publishes the circuits to the database. */
-export async function publishKeys({ dir, store, depths, onProgress, signal }: KeyOptions): Promise<void> {
-  const local = await openDirectoryArtifacts(dir);
+export async function publishKeys(
+  store: Store,
+  { dir, depths, onProgress, signal }: Omit<DatabaseOptions, 'logger'>,
+): Promise<void> {
+  const local = await openDirectoryArtifacts(join(dir, 'artifacts'));
   const share = 1 / depths.length;
   for (const [i, depth] of depths.entries()) {
     const circuit = await setUpCircuit({

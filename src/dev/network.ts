@@ -15,10 +15,8 @@ import { createLightProver } from '../launch/light-prover.ts';
 import { s3OptionsOf } from '../launch/s3.ts';
 import { devClusterConfig } from '../launch/tls.ts';
 import { createWorkerProver, launchWorker } from '../launch/worker.ts';
-import { migrate } from '../store/index.ts';
-import { openStoreWithKeyFile, publishKeys } from './data-directory.ts';
+import { startDatabase } from './data-directory.ts';
 import { devRaftDir, type NetworkRecord, RECORD_FILES, readLocalNetwork } from './local-network.ts';
-import { startPrivatePostgres } from './postgres/index.ts';
 import { TransitionKeys } from './transition-keys.ts';
 
 /**
@@ -85,39 +83,11 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
   };
   try {
     await createDataDirectory(dataDir);
-    step(0, 'starting PostgreSQL');
-    const abortable = signal === undefined ? {} : { signal };
-    const postgres = await startPrivatePostgres({
-      dir: join(dataDir, 'postgres'),
-      restart: true,
-      logger,
-      ...abortable,
-    });
-    group.addClosable('postgres', () => postgres.stop());
-    const postgresExited = postgres.exited.then((): never => {
-      throw new ZkraftError(
-        'postgres_failed',
-        `the private PostgreSQL server in ${dataDir} keeps exiting; see postgres/postgres.log there`,
-      );
-    });
-    // Prevent an unhandled rejection: the promise also rejects during a normal shutdown, when it may have no handler.
-    postgresExited.catch(() => {});
-    step(0.05, 'migrating the database');
-    await migrate(postgres.connectionString, 'up');
-    const store = await openStoreWithKeyFile(dataDir, {
-      connectionString: postgres.connectionString,
-      maxConnections: config.get('database.max_open_conns'),
-      s3: s3OptionsOf(config),
-      logger,
-    });
-    group.addClosable('store', () => store.close());
-
-    await publishKeys({
-      dir: join(dataDir, 'artifacts'),
-      store,
-      depths: options.depths,
-      onProgress: (fraction, stage) => options.onProgress?.(0.1 + 0.75 * fraction, stage),
-      ...abortable,
+    const { postgres, store, failed } = await startDatabase(group, {
+      ...options,
+      dir: dataDir,
+      store: { maxConnections: config.get('database.max_open_conns'), s3: s3OptionsOf(config) },
+      onProgress: (fraction, stage) => step(0.85 * fraction, stage),
     });
     step(0.87, 'starting the prover');
     // The gateway and the coordinator share a separate prover, so that their hashing and verification calls do not
@@ -172,7 +142,7 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
       dataDir,
       databaseUrl: postgres.connectionString,
       databaseDir: postgres.serverDir,
-      done: Promise.race([coordinator.done, worker.done, postgresExited].filter((done) => done !== undefined)),
+      done: Promise.race([coordinator.done, worker.done, failed].filter((done) => done !== undefined)),
       close: () => group.close(),
     };
   } catch (error) {

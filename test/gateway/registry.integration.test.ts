@@ -626,8 +626,7 @@ describe('circuits and versions', () => {
 
   test('publishing the original keys does not undo a rotation, and setup --publish fails for unrelated keys', async () => {
     const localKeys = async (name: string) => pinMerkle(await openDirectoryArtifacts(join(dir, name, 'artifacts')), 6);
-    const publish = () =>
-      publishKeys({ dir: join(dir, 'original', 'artifacts'), store, depths: [6], onProgress: () => {} });
+    const publish = () => publishKeys(store, { dir: join(dir, 'original'), depths: [6], onProgress: () => {} });
     const setup = (name: string) =>
       zkraft(['setup', '--depth', '6', '--publish', '--data-dir', join(dir, name)], { DATABASE_URL: connectionString });
     const old = await localKeys('original');

@@ -5,10 +5,10 @@ import { resolve } from 'node:path';
 import type { CommandModule } from 'yargs';
 import { ZkraftError } from '../../common/index.ts';
 import type { ArtifactStore } from '../../prover/index.ts';
-import { connect } from '../gateway-calls.ts';
+import { connectUnlessDirect } from '../gateway-calls.ts';
 import { parseDepths, writeJson, writeOut } from '../inputs.ts';
 import type { NetworkKeys } from '../key-publishing.ts';
-import { hasDatabaseSettings, type NetworkArgs, networkFlags } from '../network.ts';
+import { type NetworkArgs, networkFlags } from '../network.ts';
 import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../options.ts';
 import { type CommandContext, run } from '../run.ts';
 import { withStore } from './admin/database.ts';
@@ -72,9 +72,10 @@ export const setup: CommandModule<object, Args> = {
         setUpBuiltIns({ circuitIds, ptau: argv.ptau, dir, local, network }, { terminal, signal });
       if (!argv.publish) return await setUp();
       const { databaseKeys, gatewayKeys } = await import('../key-publishing.ts');
-      return hasDatabaseSettings(argv)
+      const client = await connectUnlessDirect(argv);
+      return client === undefined
         ? await withStore(argv, terminal, (store) => setUp(databaseKeys(store, local)))
-        : await setUp(await gatewayKeys(await connect(argv), local, signal));
+        : await setUp(await gatewayKeys(client, local, signal));
     }),
 };
 

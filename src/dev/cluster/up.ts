@@ -13,10 +13,8 @@ import { parse, stringify } from 'yaml';
 import { isPortFree, type Logger, makeDirectory, ZkraftError } from '../../common/index.ts';
 import { envOf, SETTING_KEYS } from '../../config/index.ts';
 import { ServiceGroup, waitForWorkers } from '../../launch/lifecycle.ts';
-import { migrate } from '../../store/index.ts';
-import { openStoreWithKeyFile, publishKeys } from '../data-directory.ts';
+import { startDatabase } from '../data-directory.ts';
 import { encryptionKeyFile, settingsFile } from '../local-network.ts';
-import { startPrivatePostgres } from '../postgres/index.ts';
 import { ensureCertificates } from './certificates.ts';
 import {
   isSupervisorRunning,
@@ -93,26 +91,9 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
     step(0, 'issuing certificates');
     await ensureCertificates(dir, plan, new Date());
     await writeSettings(dir, plan);
-    step(0.02, 'starting PostgreSQL');
-    const abortable = signal === undefined ? {} : { signal };
-    const postgres = await startPrivatePostgres({ dir: join(dir, 'postgres'), restart: true, logger, ...abortable });
-    group.addClosable('postgres', () => postgres.stop());
-    const done = postgres.exited.then((): never => {
-      throw new ZkraftError(
-        'postgres_failed',
-        `the private PostgreSQL server in ${dir} keeps exiting; see postgres/postgres.log there`,
-      );
-    });
-    done.catch(() => {});
-    await migrate(postgres.connectionString, 'up');
-    const store = await openStoreWithKeyFile(dir, { connectionString: postgres.connectionString, logger });
-    await publishKeys({
-      dir: join(dir, 'artifacts'),
-      store,
-      depths: options.depths,
-      onProgress: (fraction, stage) => step(0.05 + 0.75 * fraction, stage),
-      ...abortable,
-    }).finally(() => store.close());
+    const onProgress = (fraction: number, stage: string): void => step(0.02 + 0.78 * fraction, stage);
+    const { postgres, store, failed } = await startDatabase(group, { ...options, dir, onProgress });
+    await store.close();
 
     const gatewayUrl = plan.find(({ kind }) => kind === 'gateway')?.url ?? '';
     const saveRecord = (): void => {
@@ -184,7 +165,7 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
       processes: plan,
       pidOf: (name) => processes.find((_, i) => plan[i]?.name === name)?.pid,
       kill: (name) => processes.find((_, i) => plan[i]?.name === name)?.kill(),
-      done,
+      done: failed,
       close: async () => {
         await group.close();
         removeRecord(dir);

@@ -6,8 +6,7 @@ import type { ArgumentsCamelCase, Argv, CommandModule } from 'yargs';
 import type { ApiKey, NewApiKey, Scope } from '../../../client/index.ts';
 import { parseDurationMs } from '../../../common/index.ts';
 import type { Store } from '../../../store/index.ts';
-import { connect, type GatewayArgs, gatewayFlags } from '../../gateway-calls.ts';
-import { hasDatabaseSettings } from '../../network.ts';
+import { connectUnlessDirect, type GatewayArgs, gatewayFlags } from '../../gateway-calls.ts';
 import { JSON_OPTION, settingsFlags, stringOption } from '../../options.ts';
 import { auditIdentity } from '../../process-info.ts';
 import { run } from '../../run.ts';
@@ -49,9 +48,9 @@ function keysCommand<Args>(
     builder: (yargs) => builder(gatewayFlags(settingsFlags(yargs, ['database']))),
     handler: (argv) =>
       run(argv.json, async ({ terminal }) => {
-        if (hasDatabaseSettings(argv)) {
-          await withStore(argv, terminal, async (store) => body(argv, await databaseKeys(store), terminal));
-        } else await body(argv, await connect(argv), terminal);
+        const client = await connectUnlessDirect(argv);
+        if (client !== undefined) await body(argv, client, terminal);
+        else await withStore(argv, terminal, async (store) => body(argv, await databaseKeys(store), terminal));
         return 0;
       }),
   };

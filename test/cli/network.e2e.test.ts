@@ -1,0 +1,228 @@
+/** Tests the rule by which commands find a network, and the administration of local networks without any settings. */
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import {
+  chownSync,
+  copyFileSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, describe, it } from 'node:test';
+import { freePortBlock } from '../../src/common/index.ts';
+import { loadConfig } from '../../src/config/index.ts';
+import { choosePorts } from '../../src/dev/network.ts';
+import { removePrivatePostgres } from '../../src/dev/postgres/index.ts';
+import { startDev, startService, zkraft } from '../support/cli.ts';
+import { scaled } from '../support/scale.ts';
+import { putMerkleKeys } from '../support/shared-keys.ts';
+
+const root = mkdtempSync(join(tmpdir(), 'zkraft-discovery-'));
+const networkDirs: string[] = [];
+after(async () => {
+  for (const dir of networkDirs) await removePrivatePostgres(join(dir, 'postgres'));
+  rmSync(root, { recursive: true, force: true });
+});
+
+/** Creates a working directory with a leaves file, and returns functions that run commands in it. */
+function workingDirectory(name: string, env: NodeJS.ProcessEnv = {}) {
+  const cwd = join(root, name);
+  mkdirSync(cwd);
+  writeFileSync(join(cwd, 'leaves.json'), '["11","22","33"]');
+  const run = (line: string, extra: NodeJS.ProcessEnv = {}) => zkraft(line.split(' '), { ...env, ...extra }, cwd);
+  const json = async <T>(line: string, extra: NodeJS.ProcessEnv = {}): Promise<T> => {
+    const result = await run(`${line} --json`, extra);
+    assert.equal(result.code, 0, `${line}\n${result.stdout}${result.stderr}`);
+    return result.json() as T;
+  };
+  const taskIds = async (command = 'tasks'): Promise<string[]> =>
+    (await json<{ tasks: { task_id: string }[] }>(`${command} ls`)).tasks.map((task) => task.task_id);
+  return { cwd, run, json, taskIds };
+}
+
+const NETWORKS = {
+  dev: { dir: '.zkraft', start: (dir: string) => startDev(dir, [], [4]) },
+  cluster: {
+    dir: '.zkraft-cluster',
+    firstPort: await freePortBlock(20_000, 25_000, 80),
+    async start(dir: string) {
+      await putMerkleKeys(join(dir, 'artifacts'), [4]);
+      const size = `--coordinators ${scaled(1, 3)} --workers 1 --depths 4 --first-port ${this.firstPort}`;
+      return await startService('cluster', ['up', '--dir', dir, ...size.split(' ')]);
+    },
+  },
+};
+
+for (const [kind, definition] of Object.entries(NETWORKS)) {
+  describe(`in the directory of a ${kind} network`, () => {
+    const { cwd, run, json, taskIds } = workingDirectory(kind);
+    const dir = join(cwd, definition.dir);
+    let network: { stop(): Promise<unknown> };
+    before(async () => {
+      networkDirs.push(dir);
+      network = await definition.start(dir);
+    });
+    after(() => network?.stop());
+
+    it('commands find the network, and name it on standard error', async () => {
+      await json('submit --leaves leaves.json --index 1 --depth 4');
+      const [id] = await taskIds();
+      const shown = await run(`tasks show ${id} --json`);
+      assert.match(shown.stdout, /"completed"/);
+      assert.match(shown.stderr, new RegExp(`^Using the .* in ${dir} \\(http://127.0.0.1:\\d+\\)\n$`));
+      assert.deepEqual(await taskIds('admin tasks'), [id]);
+      const raft = await run('admin raft list-peers');
+      assert.match(raft.stdout + raft.stderr, kind === 'dev' ? /no Raft port/ : /coordinator-1 +voter/);
+    });
+
+    it('a key is created and a depth is published', async () => {
+      assert.match((await run('admin keys create --name acme')).stdout, /^zkr_/);
+      await json('setup --depth 2 --publish');
+      await json('submit --leaves leaves.json --index 2 --depth 2');
+    });
+
+    it('a worker is drained, and a waiting task is cancelled', async () => {
+      const [worker] = (await json<{ workers: { worker_id: string }[] }>('admin workers ls')).workers;
+      await json(`admin workers drain ${worker?.worker_id}`);
+      await json('submit --leaves leaves.json --index 0 --depth 4 --no-wait');
+      const [task_id] = await taskIds();
+      await json(`tasks cancel ${task_id}`);
+      while (!(await run(`tasks show ${task_id} --json`)).stdout.includes('"status": "cancelled"'));
+      await json(`admin workers release ${worker?.worker_id}`);
+    });
+
+    it('a backup is restored in place, and the network proves again', async () => {
+      const saved = await taskIds();
+      assert.equal((await run('admin backup --to saved')).code, 0);
+      await json('submit --leaves leaves.json --index 2 --depth 4');
+      const restore = 'admin restore --from saved --replace-database zkraft';
+      assert.match((await run(restore)).stderr, /must be stopped.*already_running/);
+      await network.stop();
+      assert.match((await run('tasks ls')).stderr, /is not running; start it with zkraft .*network_not_found/);
+      const restored = await run(restore);
+      assert.equal(restored.code, 0, restored.stderr);
+      assert.doesNotMatch(restored.stdout + restored.stderr, /Raft/);
+      network = await definition.start(dir);
+      assert.deepEqual(await taskIds(), saved);
+      await json('submit --leaves leaves.json --index 2 --depth 4');
+    });
+  });
+}
+
+describe('a network with API keys', () => {
+  const operator = workingDirectory('operator');
+  const configHome = join(root, 'config');
+  const user = workingDirectory('user', { XDG_CONFIG_HOME: configHome });
+  const dir = join(operator.cwd, '.zkraft');
+  let network: Awaited<ReturnType<typeof startDev>>;
+  let key: string;
+  before(async () => {
+    // Start from the backup of another network, to show that it can be restored on a new machine.
+    networkDirs.push(dir);
+    await (await startDev(dir, [], [4])).stop();
+    copyFileSync(join(root, 'dev/.zkraft/encryption.key'), join(dir, 'encryption.key'));
+    const restored = await operator.run(`admin restore --from ${root}/dev/saved --replace-database zkraft`);
+    assert.equal(restored.code, 0, restored.stderr);
+    network = await startDev(dir, ['--auth-mode', 'keys'], [4]);
+    [key = ''] = (await operator.run('admin keys create --name team')).stdout.split('\n');
+  });
+  after(() => network?.stop());
+
+  it('without a network, a command says how to name one', async () => {
+    assert.match((await user.run('tasks ls')).stderr, /zkraft dev.*--url.*zkraft login.*network_not_found/);
+    assert.match((await user.run('tasks ls --url localhost:8080')).stderr, /as in http:\/\/localhost:8080/);
+  });
+
+  it('zkraft login saves a valid key in a file that only the user can read', async () => {
+    const login = `login ${network.gatewayUrl}`;
+    assert.match((await user.run(login)).stderr, /requires an API key/);
+    assert.match((await user.run(login, { ZKRAFT_API_KEY: 'wrong' })).stderr, /unauthenticated/);
+    const saved = await user.run(login, { ZKRAFT_API_KEY: key });
+    assert.match(saved.stdout, /as team/);
+    assert.ok(!(saved.stdout + saved.stderr).includes(key));
+    assert.equal(statSync(join(configHome, 'zkraft/login.json')).mode & 0o777, 0o600);
+  });
+
+  it('after a login, the commands that use a network work from another directory', async () => {
+    await user.json('submit --leaves leaves.json --index 1 --depth 4');
+    assert.equal((await user.taskIds()).length, 1);
+    for (const line of ['status', 'circuits ls', 'trees create list --depth 4', 'trees ls', 'webhooks ls']) {
+      await user.json(line);
+    }
+  });
+
+  it('after a login with a key that is not an administrator, the admin commands are refused', async () => {
+    for (const line of ['keys ls', 'keys create --name x', 'owners ls', 'workers ls', 'workers invite']) {
+      assert.match((await user.run(`admin ${line}`)).stderr, /\[forbidden\]/, line);
+    }
+    for (const line of ['tasks ls', 'migrate status', 'encryption status', 'backup --to x', 'raft status']) {
+      assert.match((await user.run(`admin ${line}`)).stderr, /cannot use the gateway of zkraft login/, line);
+    }
+  });
+
+  it('the saved key is sent only to its own URL', async (t) => {
+    const seen: unknown[] = [];
+    const other = createServer((request, response) => {
+      seen.push(request.headers.authorization);
+      response.writeHead(404).end();
+    }).listen(0, '127.0.0.1');
+    t.after(() => other.close());
+    await once(other, 'listening');
+    const url = `http://127.0.0.1:${(other.address() as AddressInfo).port}`;
+    await user.run(`tasks ls --url ${url}`);
+    await user.run('tasks ls', { ZKRAFT_URL: url });
+    assert.deepEqual(seen, [undefined, undefined]);
+    await user.json(`tasks ls --url ${network.gatewayUrl}/`);
+  });
+
+  it('a command does not use the local database if ZKRAFT_URL names another network', async () => {
+    const { stderr } = await operator.run('admin tasks ls', { ZKRAFT_URL: 'https://zk.example' });
+    assert.match(stderr, /cannot use the gateway of ZKRAFT_URL/);
+    assert.match((await operator.run('admin tasks ls --dir . --database-host h')).stderr, /each name a network/);
+  });
+
+  it('a record is ignored if it is stale or names another machine', async (t) => {
+    const file = join(dir, 'dev.json');
+    const text = readFileSync(file, 'utf8');
+    t.after(() => writeFileSync(file, text));
+    for (const [change, message] of [
+      [{ pid: process.pid }, /is not running/],
+      [{ gatewayUrl: 'http://zk.example' }, /not a loopback address.*no network was found/s],
+      [{ databaseUrl: 'postgresql://u@db.example/zkraft' }, /not a loopback address.*no network was found/s],
+    ] as const) {
+      writeFileSync(file, JSON.stringify({ ...JSON.parse(text), ...change }));
+      assert.match((await operator.run('tasks ls')).stderr, message);
+    }
+  });
+
+  it("another user's network is ignored", { skip: process.getuid?.() !== 0 }, async (t) => {
+    chownSync(dir, 12_345, 0);
+    t.after(() => chownSync(dir, 0, 0));
+    assert.match((await operator.run('tasks ls')).stderr, /belongs to another user.*no network was found/s);
+  });
+
+  it('zkraft login --forget deletes the login', async () => {
+    await user.json('login --forget');
+    assert.match((await user.run('tasks ls')).stderr, /network_not_found/);
+  });
+});
+
+describe('the ports of zkraft dev', () => {
+  it('a default internal port that is in use is replaced, and a chosen port that is in use is an error', async (t) => {
+    // If this listener fails, another program has the port, which serves the test equally well.
+    const occupant = createServer().listen(9090, '127.0.0.1');
+    t.after(() => occupant.close());
+    await once(occupant, 'listening').catch(() => {});
+    const flags = { 'data-dir': join(root, 'ports'), 'server-port': 0 };
+    assert.equal((await choosePorts(loadConfig({ flags })))['coordinator-grpc-port'], 0);
+    const { stdout, stderr } = await zkraft(['dev', '--data-dir', flags['data-dir'], '--server-port', '9090']);
+    assert.deepEqual([stdout, /^zkraft: port 9090 is in use.*--server-port/.test(stderr)], ['', true]);
+  });
+});
