@@ -42,8 +42,10 @@ function workingDirectory(name: string, env: NodeJS.ProcessEnv = {}) {
     assert.equal(result.code, 0, `${line}\n${result.stdout}${result.stderr}`);
     return result.json() as T;
   };
-  const taskIds = async (command = 'tasks'): Promise<string[]> =>
-    (await json<{ tasks: { task_id: string }[] }>(`${command} ls`)).tasks.map((task) => task.task_id);
+  const taskIds = async (command = 'tasks'): Promise<string[]> => {
+    const page = await json<Partial<Record<'submissions' | 'tasks', { task_id: string }[]>>>(`${command} ls`);
+    return (page.submissions ?? page.tasks ?? []).map((task) => task.task_id);
+  };
   return { cwd, run, json, taskIds };
 }
 
@@ -54,13 +56,14 @@ const NETWORKS = {
     firstPort: await freePortBlock(20_000, 25_000, 80),
     async start(dir: string) {
       await putMerkleKeys(join(dir, 'artifacts'), [4]);
-      const size = `--coordinators ${scaled(1, 3)} --workers 1 --depths 4 --first-port ${this.firstPort}`;
+      const size = `--workers 1 --depths 4 --first-port ${this.firstPort}`;
       return await startService('cluster', ['up', '--dir', dir, ...size.split(' ')]);
     },
   },
 };
 
-for (const [kind, definition] of Object.entries(NETWORKS)) {
+for (const kind of scaled<(keyof typeof NETWORKS)[]>(['dev'], ['dev', 'cluster'])) {
+  const definition = NETWORKS[kind];
   describe(`in the directory of a ${kind} network`, () => {
     const { cwd, run, json, taskIds } = workingDirectory(kind);
     const dir = join(cwd, definition.dir);
