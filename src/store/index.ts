@@ -27,7 +27,6 @@ export {
 export {
   CIRCUIT_STATUSES,
   type CircuitName,
-  type CircuitQuota,
   type CircuitStore,
   type CircuitVersion,
   type ScheduledVersion,
@@ -56,14 +55,12 @@ export {
 } from './store.ts';
 export {
   BATCH_SIZE_MAX,
-  type BatchCancelOutcome,
   type BatchRow,
   type BatchStore,
   CHAIN_LINKS_MAX,
   type ResultsPage,
-  type ResultsQuery,
 } from './tasks/batches.ts';
-export type { CancelOutcome, ResubmitOptions, ResubmitOutcome, TaskControl, TaskHistory } from './tasks/control.ts';
+export type { TaskHistory } from './tasks/control.ts';
 export {
   isTerminal,
   type ReadyTask,
@@ -87,7 +84,7 @@ export {
   type TaskProjection,
 } from './tasks/scheduling.ts';
 export type { NewBatch, NewBatchItem, NewTask, Submission, TreeReference } from './tasks/submission-types.ts';
-export type { InsertOutcome, SubmittedTask, TaskListQuery, TaskStore } from './tasks/tasks.ts';
+export type { SubmittedTask, TaskStore } from './tasks/tasks.ts';
 export type { TreeStore } from './trees/index.ts';
 export {
   APPEND_LEAVES_MAX,

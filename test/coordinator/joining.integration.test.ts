@@ -77,7 +77,7 @@ async function open(token: string, dir = newDir(), more = {}): Promise<JoinedIde
 }
 
 /** Registers a worker with the leader and opens its task stream. */
-const register = (id: string, credentials: ChannelCredentials | undefined, token?: string): Promise<FakeWorker> =>
+const registerAs = (id: string, credentials: ChannelCredentials | undefined, token?: string): Promise<FakeWorker> =>
   whenServing(async () => {
     const worker = new FakeWorker((await cluster.leader()).coordinator.grpcPort, id, token, undefined, credentials);
     cluster.workers.push(worker);
@@ -158,7 +158,7 @@ describe('join tokens', () => {
     assert.ok(Date.parse(certificate.validTo) <= Date.now() + LIFETIME_MS);
     assert.equal(statSync(join(dir, 'identity.json')).mode & 0o777, 0o600);
     // The certificate replaces the shared worker token.
-    (await register(identity.workerId, identity.access().credentials)).disconnect();
+    (await registerAs(identity.workerId, identity.access().credentials)).disconnect();
   });
 
   it('expired, used-up, cancelled and invented tokens are rejected', async () => {
@@ -292,18 +292,18 @@ describe('authorization on a port with a worker CA', () => {
   it('a certificate from the existing CA still needs the worker token, and cannot take the ID of a joined worker', async () => {
     const { workerId } = await open((await invite()).token);
     const credentials = ssl(await issueCertificate(grpcCa, 'gpu', [], validity));
-    await assert.rejects(register('gpu-1', credentials), { code: 'unauthenticated' });
-    (await register('gpu-1', credentials, WORKER_TOKEN)).disconnect();
-    await assert.rejects(register(workerId, credentials, WORKER_TOKEN), { code: 'forbidden' });
+    await assert.rejects(registerAs('gpu-1', credentials), { code: 'unauthenticated' });
+    (await registerAs('gpu-1', credentials, WORKER_TOKEN)).disconnect();
+    await assert.rejects(registerAs(workerId, credentials, WORKER_TOKEN), { code: 'forbidden' });
   });
 
   it('a joined worker can use only its own ID, and its ID is useless with another key', async () => {
     const identity = await open((await invite()).token);
     for (const id of ['gpu-2', `${identity.workerId}-2`]) {
-      await assert.rejects(register(id, identity.access().credentials), { code: 'forbidden' }, id);
+      await assert.rejects(registerAs(id, identity.access().credentials), { code: 'forbidden' }, id);
     }
     const otherKey = await issueCertificate(workerCa, identity.workerId, [], validity);
-    await assert.rejects(register(identity.workerId, ssl(otherKey)), { code: 'worker_revoked' });
+    await assert.rejects(registerAs(identity.workerId, ssl(otherKey)), { code: 'worker_revoked' });
   });
 
   it('a worker CA must be separate from the other CAs, and the root of the server certificate must be known', () => {
@@ -349,8 +349,8 @@ describe('unauthenticated connections', () => {
   it('the limit closes the oldest unauthenticated connection, but not those of workers with a certificate', async () => {
     const identity = await open((await invite()).token);
     const workers = [
-      await register(identity.workerId, identity.access().credentials),
-      await register('operator-1', ssl(operator), WORKER_TOKEN),
+      await registerAs(identity.workerId, identity.access().credentials),
+      await registerAs('operator-1', ssl(operator), WORKER_TOKEN),
     ];
     await exceedLimit((await cluster.leader()).coordinator.grpcPort, workers);
   });
@@ -427,7 +427,7 @@ describe('renewal and revocation', () => {
     const renewed = await new Promise<string>((resolve) => identity.startRenewing(resolve));
     assert.notEqual(new X509Certificate(renewed).serialNumber, new X509Certificate(stored.certificate).serialNumber);
     assert.equal(JSON.parse(readFileSync(file, 'utf8')).certificate, renewed);
-    (await register(identity.workerId, identity.access().credentials)).disconnect();
+    (await registerAs(identity.workerId, identity.access().credentials)).disconnect();
   });
 
   it("revocation closes a worker's streams, and blocks registration, renewal and its token under the next leader", async () => {
@@ -435,7 +435,7 @@ describe('renewal and revocation', () => {
     const identity = await open(token);
     const { workerId } = identity;
     const { credentials } = identity.access();
-    const worker = await register(workerId, credentials);
+    const worker = await registerAs(workerId, credentials);
     const client = new CoordinatorServiceClient(await leaderAddress(), credentials as ChannelCredentials);
     const reports = client.sendReports(Metadata.fromHttp2Headers({ [WORKER_KEY_HEADER]: sha256Hex(workerId) }));
     // The response to an empty report shows that the stream is open.
@@ -449,7 +449,7 @@ describe('renewal and revocation', () => {
     assert.ok(!(await listWorkers()).some((listed) => listed.worker_id === workerId));
 
     await cluster.handOver(await cluster.leader());
-    await assert.rejects(register(workerId, credentials), { code: 'worker_revoked' });
+    await assert.rejects(registerAs(workerId, credentials), { code: 'worker_revoked' });
     const renewal = async (): Promise<string> => await identity.renew().then(String, (error) => error.code);
     let code = await renewal();
     while (code === 'coordinator_unavailable') code = await renewal();

@@ -8,7 +8,15 @@
 
 import { LRUCache } from 'lru-cache';
 import type { MerkleBody } from '../../api/submissions.ts';
-import { type ErrorCode, packElements, parseElement, sha256, sha256Hex, ZkraftError } from '../../common/index.ts';
+import {
+  type ErrorCode,
+  packElements,
+  parseElement,
+  plural,
+  sha256,
+  sha256Hex,
+  ZkraftError,
+} from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import { checkProvableShape, depthFor, MerkleTree, pathFromJson, type TreeHasher } from '../../prover/index.ts';
@@ -99,7 +107,12 @@ export class MerkleRequests {
     const leaves = texts.map((text, i) => parseElement(text, `leaves[${i}]`, 'invalid_leaf'));
     const count = leaves.length;
     const outside = selection.find(({ leafIndex }) => leafIndex >= count);
-    if (outside) throw fieldError('invalid_leaf_index', outside.field, `must be 0 to ${count - 1} for ${count} leaves`);
+    if (outside)
+      throw fieldError(
+        'invalid_leaf_index',
+        outside.field,
+        `must be 0 to ${count - 1} for ${plural(count, 'leaf', 'leaves')}`,
+      );
     const depth = depthFor(count, body.depth, this.#deps['zkp.merkle_tree_depth']);
     const identity = ['leaves', depth, sha256Hex(packElements(leaves))];
     return {

@@ -8,7 +8,7 @@ import { createHash } from 'node:crypto';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { ProveBody } from '../../api/submissions.ts';
 import type { JsonLimits } from '../../common/http/index.ts';
-import { type ErrorCode, parseElement, ZkraftError } from '../../common/index.ts';
+import { type ErrorCode, parseElement, plural, ZkraftError } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
 import { PUBLIC_SIGNALS_MAX } from '../../prover/artifacts/types.ts';
 import { merkleCircuitDepth, transitionCircuit } from '../../prover/index.ts';
@@ -52,7 +52,7 @@ export async function parseProveRequest(body: ProveBody, owner: string, deps: Pr
   const inputs = body.inputs ?? [body.input as CircuitInput];
   const lists = isBatch ? body.expected_public_signals : [body.expected_public_signals];
   if (lists !== undefined && lists.length !== inputs.length) {
-    const message = `expected_public_signals has ${lists.length} entries for ${inputs.length} inputs; send one list per input`;
+    const message = `expected_public_signals has ${plural(lists.length, 'entry', 'entries')} for ${plural(inputs.length, 'input')}; send one list per input`;
     throw requestError('expected_public_signals', message);
   }
   const hash = createHash('sha256').update(JSON.stringify(['circuit', body.circuit_id, body.circuit_version, isBatch]));

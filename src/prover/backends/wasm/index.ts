@@ -5,7 +5,7 @@ export * from './host.ts';
 export * from './incremental-prover.ts';
 export { createLaneHash, LaneHasher, WORDS_BYTES } from './lane-hash.ts';
 export * from './loaded-key.ts';
-export { MemoryRegions, type Region, wipeMemory } from './memory-regions.ts';
+export { MemoryRegions, wipeMemory } from './memory-regions.ts';
 export * from './msm/index.ts';
 export * from './quotient/index.ts';
 export * from './scalars.ts';

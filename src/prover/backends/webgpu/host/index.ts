@@ -1,5 +1,5 @@
 /** The parent's interface to the GPU process. Importing this module loads neither Dawn nor a driver. */
 
 export { GpuHost, type GpuHostOptions } from './gpu-host.ts';
-export type { GpuCalls } from './protocol.ts';
+
 export { checkGpu, type GpuSurvey, surveyGpus } from './survey.ts';
