@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { createClient, type Task } from '../../src/client/index.ts';
 import { start, zkraft } from '../support/cli.ts';
-import { ClusterUnderTest } from '../support/cluster.ts';
+import { ClusterUnderTest } from '../support/network/cluster-up.ts';
 import { killPostgres } from '../support/postgres.ts';
 import { FULL_SIZE } from '../support/scale.ts';
 

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { createClient } from '../../src/client/index.ts';
 import { zkraft } from '../support/cli.ts';
-import { ClusterUnderTest } from '../support/cluster.ts';
+import { ClusterUnderTest } from '../support/network/cluster-up.ts';
 import { Application } from './application.ts';
 
 const NOBODY = 65_534;

@@ -1,9 +1,9 @@
 /** Tests the scenario infrastructure: that the audit detects violations, and that fault plans are reproducible. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { COMPONENT_NAMES, COORDINATORS } from '../support/network/components.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { auditRecords, type EventRecord, type TaskRecord } from './audit.ts';
-import { COMPONENT_NAMES, COORDINATORS } from './components.ts';
 import { FAULT_CYCLE_LENGTH, FAULT_KINDS, planFaults } from './fault-plan.ts';
 import { auditNotifications, type Received } from './notification-audit.ts';
 import { makeRequests } from './task-load.ts';

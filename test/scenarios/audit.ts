@@ -6,8 +6,8 @@
  */
 import { type Client, createClient } from '../../src/client/index.ts';
 import { naiveLevels, oraclePoseidon } from '../support/merkle-circuits.ts';
+import type { Network } from '../support/network/network.ts';
 import { loadSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
-import type { Network } from './network.ts';
 import type { Request, Submission } from './task-load.ts';
 
 export interface Audit {

@@ -4,9 +4,9 @@ import { describe, it } from 'node:test';
 import { type BatchResult, createClient, type VerificationKey } from '../../src/client/index.ts';
 import { createProver } from '../../src/prover/index.ts';
 import { naiveLevels, oraclePoseidon } from '../support/merkle-circuits.ts';
+import { COORDINATORS } from '../support/network/components.ts';
+import { type Network, RELAXED_TIMEOUTS, withNetwork } from '../support/network/network.ts';
 import { snarkjsVerify } from '../support/snarkjs-oracle.ts';
-import { COORDINATORS } from './components.ts';
-import { type Network, RELAXED_TIMEOUTS, withNetwork } from './network.ts';
 import { until } from './probes.ts';
 
 const SIZE = 1_000;

@@ -1,6 +1,7 @@
 /** Formats the result of a chaos run as a human-readable report. */
+
+import { COMPONENT_NAMES } from '../support/network/components.ts';
 import type { ChaosResult } from './chaos.ts';
-import { COMPONENT_NAMES } from './components.ts';
 import type { Injection } from './fault-injection.ts';
 import { FAULT_KINDS } from './fault-plan.ts';
 

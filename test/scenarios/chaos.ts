@@ -6,6 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createClient } from '../../src/client/index.ts';
 import { areaCircuit } from '../support/area-circuit.ts';
+import { Network } from '../support/network/network.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { closeSnarkjs } from '../support/snarkjs-oracle.ts';
 import { type Audit, auditScenario } from './audit.ts';
@@ -19,7 +20,6 @@ import {
 } from './chaos-workloads.ts';
 import { type Injection, injectFaults } from './fault-injection.ts';
 import { planFaults } from './fault-plan.ts';
-import { Network } from './network.ts';
 import { type NotificationAudit, WEBHOOK_ENV, watchNotifications } from './notification-audit.ts';
 import { type LoadCounts, makeRequests, TaskLoad } from './task-load.ts';
 

@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { COORDINATORS } from '../support/network/components.ts';
+import type { Network } from '../support/network/network.ts';
+import { DEPTH, withNetwork } from '../support/network/network.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { auditScenario } from './audit.ts';
-import { COORDINATORS } from './components.ts';
-import type { Network } from './network.ts';
-import { DEPTH, withNetwork } from './network.ts';
 import {
   acceptedProofs,
   holdProofs,

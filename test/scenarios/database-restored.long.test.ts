@@ -6,11 +6,11 @@ import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { type Client, createClient } from '../../src/client/index.ts';
+import { COORDINATORS, copyData } from '../support/network/components.ts';
+import type { Network } from '../support/network/network.ts';
+import { DEPTH, withNetwork } from '../support/network/network.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { verifyProofs } from './audit.ts';
-import { COORDINATORS, copyData } from './components.ts';
-import type { Network } from './network.ts';
-import { DEPTH, withNetwork } from './network.ts';
 import { holdProofs, releaseProofs, request, until } from './probes.ts';
 import { makeRequests, type Request, type Submission, submitRequest } from './task-load.ts';
 

@@ -8,12 +8,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { removePrivatePostgres, startPrivatePostgres } from '../../src/dev/postgres/index.ts';
 import { migrate, openStore } from '../../src/store/index.ts';
 import { encryptionKeys } from '../support/encryption.ts';
+import { COORDINATORS, copyData } from '../support/network/components.ts';
+import type { Health, Network } from '../support/network/network.ts';
+import { DEPTH, withNetwork } from '../support/network/network.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { assigned, sampleTask } from '../support/store-samples.ts';
 import { auditScenario } from './audit.ts';
-import { COORDINATORS, copyData } from './components.ts';
-import type { Health, Network } from './network.ts';
-import { DEPTH, withNetwork } from './network.ts';
 import { holdProofs, releaseProofs, tableDigests, until, workersWarm } from './probes.ts';
 import { makeRequests, TaskLoad } from './task-load.ts';
 

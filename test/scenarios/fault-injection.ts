@@ -1,7 +1,7 @@
 /** Executes a fault plan, and records the recovery time and the number of proofs in flight for each fault. */
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { Network } from '../support/network/network.ts';
 import type { Fault } from './fault-plan.ts';
-import type { Network } from './network.ts';
 
 export interface Injection {
   readonly fault: Fault;

@@ -5,8 +5,9 @@
  * one full cycle, whichever is longer. The remaining faults are random, and some start before the previous fault has
  * ended.
  */
+
+import { COMPONENT_NAMES, COORDINATORS, type ComponentName } from '../support/network/components.ts';
 import type { SeededRandom } from '../support/seeded-random.ts';
-import { COMPONENT_NAMES, COORDINATORS, type ComponentName } from './components.ts';
 
 export const FAULT_KINDS = ['kill', 'pause', 'restart', 'partition'] as const;
 /**

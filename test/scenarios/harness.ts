@@ -10,11 +10,11 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type RaftTarget, transferLeadership } from '../../src/cli/raft-calls.ts';
 import { type Client, type ClusterWorker, createClient, type Task } from '../../src/client/index.ts';
+import { COORDINATORS, type ComponentName } from '../support/network/components.ts';
+import { DEPTH, type Health, Network, type NetworkOptions, RELAXED_TIMEOUTS } from '../support/network/network.ts';
 import { scaled } from '../support/scale.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { auditDatabase, loadOracles, verifyProofs } from './audit.ts';
-import { COORDINATORS, type ComponentName } from './components.ts';
-import { DEPTH, type Health, Network, type NetworkOptions, RELAXED_TIMEOUTS } from './network.ts';
 import { SteadyLoad } from './steady-load.ts';
 import { makeRequests, type Request, type Submission, submitRequest } from './task-load.ts';
 

@@ -7,9 +7,9 @@ import assert from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { COORDINATORS } from './components.ts';
+import { COORDINATORS } from '../support/network/components.ts';
+import type { Network } from '../support/network/network.ts';
 import { Harness, type Scenario } from './harness.ts';
-import type { Network } from './network.ts';
 
 const NO_BOOTSTRAP = { 'coordinator-raft-bootstrap': 'false' };
 const ELECTION_TIMEOUTS = 2;

@@ -4,8 +4,8 @@
  */
 
 import assert from 'node:assert/strict';
+import { COORDINATORS } from '../support/network/components.ts';
 import { scaled } from '../support/scale.ts';
-import { COORDINATORS } from './components.ts';
 import type { Harness, Scenario } from './harness.ts';
 import { submitRequest } from './task-load.ts';
 

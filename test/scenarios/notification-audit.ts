@@ -2,8 +2,8 @@
 import { EventSource } from 'eventsource';
 import type { Client, EventType } from '../../src/client/index.ts';
 import { EVENT_TYPES } from '../../src/store/index.ts';
+import type { Network } from '../support/network/network.ts';
 import { isSignedWith, startWebhookReceiver } from '../support/webhook-receiver.ts';
-import type { Network } from './network.ts';
 import { until } from './probes.ts';
 
 /** Settings that let the gateways reach the receiver and retry soon. */

@@ -5,9 +5,9 @@
 import assert from 'node:assert/strict';
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { COORDINATORS } from './components.ts';
+import { COORDINATORS } from '../support/network/components.ts';
+import type { Network } from '../support/network/network.ts';
 import type { CoordinatorName, Harness } from './harness.ts';
-import type { Network } from './network.ts';
 import { request, tableDigests, until } from './probes.ts';
 
 /** Time to wait for a late database write from the resumed leader, including any retries of that write. */

@@ -1,7 +1,7 @@
 /** Helpers with which scenarios query the test network, wait for conditions and pause workers. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { COORDINATORS, type ComponentName } from './components.ts';
-import { DEPTH, type Network } from './network.ts';
+import { COORDINATORS, type ComponentName } from '../support/network/components.ts';
+import { DEPTH, type Network } from '../support/network/network.ts';
 
 export interface ProbeResult {
   /** HTTP status, or 0 if there was no response. */

@@ -8,11 +8,11 @@ import { createClient, type Task } from '../../src/client/index.ts';
 import { benchCircuit } from '../support/bench-circuits.ts';
 import { FOREIGN_CIRCUITS } from '../support/foreign-circuits.ts';
 import { foreignPackage } from '../support/foreign-packages.ts';
+import { COORDINATORS } from '../support/network/components.ts';
+import { type Network, RELAXED_TIMEOUTS, withNetwork } from '../support/network/network.ts';
 import { S3_SKIP, startS3 } from '../support/s3.ts';
 import { scaled } from '../support/scale.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
-import { COORDINATORS } from './components.ts';
-import { type Network, RELAXED_TIMEOUTS, withNetwork } from './network.ts';
 
 const PUBLISHED = ['UniRep scopeNullifier', "Sismo's Hydra S1", "Sismo's Hydra S3"];
 const LARGE = scaled('dense-16', 'dense-20');

@@ -6,8 +6,8 @@
  * the SDK's retries.
  */
 import assert from 'node:assert/strict';
+import { COORDINATORS, type ComponentName } from '../support/network/components.ts';
 import { scaled } from '../support/scale.ts';
-import { COORDINATORS, type ComponentName } from './components.ts';
 import type { Harness, Scenario } from './harness.ts';
 
 const ROUNDS = scaled(1, 5);

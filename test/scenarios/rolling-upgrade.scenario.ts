@@ -9,10 +9,10 @@
 import assert from 'node:assert/strict';
 import type { ZkraftError } from '../../src/common/index.ts';
 import { STATE_VERSION } from '../../src/coordinator/state/index.ts';
+import { COORDINATORS } from '../support/network/components.ts';
+import { COORDINATOR_PRELOADS } from '../support/network/network.ts';
 import { scaled } from '../support/scale.ts';
-import { COORDINATORS } from './components.ts';
 import type { CoordinatorName, Harness, Scenario } from './harness.ts';
-import { COORDINATOR_PRELOADS } from './network.ts';
 
 const NEXT_RELEASE = new URL('./next-release.mjs', import.meta.url).href;
 const NEXT = { NODE_OPTIONS: `${COORDINATOR_PRELOADS} --import ${NEXT_RELEASE}` };

@@ -1,7 +1,7 @@
 /** Runs the fault scenarios in order on one shared network. See README.md. */
 import { after, before, describe, it } from 'node:test';
+import { COORDINATORS } from '../support/network/components.ts';
 import { closeSnarkjs } from '../support/snarkjs-oracle.ts';
-import { COORDINATORS } from './components.ts';
 import { Harness } from './harness.ts';
 import { leaderFailure } from './leader-failure.scenario.ts';
 import { logCompacted } from './log-compacted.scenario.ts';

@@ -19,11 +19,11 @@ import { R, toBytesBE } from '../../src/common/index.ts';
 import { benchCircuit } from '../support/bench-circuits.ts';
 import { LocalChain } from '../support/evm.ts';
 import { oraclePoseidon } from '../support/merkle-circuits.ts';
+import { RELAXED_TIMEOUTS, withNetwork } from '../support/network/network.ts';
 import { scaled } from '../support/scale.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { closeSnarkjs } from '../support/snarkjs-oracle.ts';
 import { auditDatabase } from './audit.ts';
-import { RELAXED_TIMEOUTS, withNetwork } from './network.ts';
 import { holdProofs, killLeaderAndWorker, until } from './probes.ts';
 
 const GROUP_SIZE = scaled(100, 100_000);

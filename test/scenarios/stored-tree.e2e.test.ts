@@ -16,12 +16,12 @@ import { Client as PgClient } from 'pg';
 import { type BatchResult, type Client, createClient, type Tree } from '../../src/client/index.ts';
 import { R } from '../../src/common/index.ts';
 import { oraclePoseidon } from '../support/merkle-circuits.ts';
+import { type Network, RELAXED_TIMEOUTS, withNetwork } from '../support/network/network.ts';
 import { FULL_SIZE, scaled } from '../support/scale.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import { auditDatabase } from './audit.ts';
 import { pick } from './fault-plan.ts';
-import { type Network, RELAXED_TIMEOUTS, withNetwork } from './network.ts';
 import { holdProofs, killLeaderAndWorker, pauseWorkers, until, untilLeader } from './probes.ts';
 
 const TREE = 'members';

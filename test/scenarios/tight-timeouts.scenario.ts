@@ -6,8 +6,8 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { zkraft } from '../support/cli.ts';
+import { COORDINATORS } from '../support/network/components.ts';
 import { scaled } from '../support/scale.ts';
-import { COORDINATORS } from './components.ts';
 import type { Harness, Scenario } from './harness.ts';
 
 const TIGHT = { 'coordinator-raft-heartbeat-timeout': '50ms', 'coordinator-raft-election-timeout': '50ms' };

@@ -5,10 +5,10 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { createClient } from '../../src/client/index.ts';
+import { RELAXED_TIMEOUTS, withNetwork } from '../support/network/network.ts';
 import { FULL_SIZE, scaled } from '../support/scale.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { auditDatabase } from './audit.ts';
-import { RELAXED_TIMEOUTS, withNetwork } from './network.ts';
 import { holdProofs, killLeaderAndWorker, pauseWorkers, until, untilLeader } from './probes.ts';
 import { auditTransitions, TransitionLoad } from './transition-load.ts';
 

@@ -5,7 +5,7 @@ import { Client } from 'pg';
 import type { ZkraftError } from '../../src/common/index.ts';
 import { migrate, type Store } from '../../src/store/index.ts';
 import { mapPgError } from '../../src/store/pg-errors.ts';
-import { send } from '../scenarios/child-processes.ts';
+import { send } from '../support/network/process.ts';
 import { type DedicatedPostgres, startDedicatedPostgres } from '../support/postgres.ts';
 import { completed, sampleTask } from '../support/store-samples.ts';
 import { eventually, HOUR_MS, openTestStore } from './support.ts';

@@ -5,10 +5,10 @@
  * unknown outcome. All clients switch to new keys periodically, to keep each key's history short.
  */
 
-import { type ProcessCluster, pause } from '../../support/raft-processes.ts';
 import { KvClient } from '../kv/index.ts';
 import { type KvInput, type KvOperation, kvModel } from '../simulator/kv-model.ts';
 import { checkHistory, type HistoryVerdict } from '../simulator/linearizability.ts';
+import { type ProcessCluster, pause } from './cluster.ts';
 
 const KEYS = 8;
 const OPERATIONS_PER_KEY_SET = 2_000;

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { afterEach, describe, it } from 'node:test';
 import { WITHOUT_OPENSSL } from '../../support/certificates.ts';
-import { type ChildNode, eventually, ProcessCluster, retried } from '../../support/raft-processes.ts';
 import { encodeKvCommand } from '../kv/index.ts';
+import { type ChildNode, eventually, ProcessCluster, retried } from './cluster.ts';
 
 /** Election timeout, long enough that leadership stays stable on a busy machine. */
 const TIMEOUT_MS = 3_000;

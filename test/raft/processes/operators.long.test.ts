@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { WITHOUT_OPENSSL } from '../../support/certificates.ts';
 import { type Finished, zkraft } from '../../support/cli.ts';
-import { type ChildNode, eventually, ProcessCluster, retried } from '../../support/raft-processes.ts';
+import { type ChildNode, eventually, ProcessCluster, retried } from './cluster.ts';
 
 type Row = Readonly<Record<string, unknown>>;
 

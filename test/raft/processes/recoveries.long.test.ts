@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { afterEach, describe, it } from 'node:test';
 import { WITHOUT_OPENSSL } from '../../support/certificates.ts';
-import { type ChildNode, eventually, ProcessCluster, retried } from '../../support/raft-processes.ts';
 import { encodeKvCommand, KvClient } from '../kv/index.ts';
 import { Clients, describeViolation } from './clients.ts';
+import { type ChildNode, eventually, ProcessCluster, retried } from './cluster.ts';
 
 const TIMEOUT_MS = 1_000;
 const KILLS = 200;

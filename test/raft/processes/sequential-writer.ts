@@ -3,8 +3,8 @@
  * each acknowledgement to standard output.
  */
 import { writeSync } from 'node:fs';
-import { ProcessCluster } from '../../support/raft-processes.ts';
 import { KvClient } from '../kv/index.ts';
+import { ProcessCluster } from './cluster.ts';
 
 const count = Number(process.argv[2] ?? 1);
 // Tracing slows the nodes down, so use a long election timeout to avoid unwanted elections.

@@ -1,4 +1,4 @@
 /** A module preloaded into coordinators (`NODE_OPTIONS=--import`), so that frequent injected faults fail no task. */
-import { LIMITS } from '../../src/coordinator/options.ts';
+import { LIMITS } from '../../../src/coordinator/options.ts';
 
 LIMITS.maxAttempts = 100;

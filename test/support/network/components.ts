@@ -8,8 +8,8 @@
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import { childrenOf, type ManagedProcess, type OutputEvent, type ProcessRegistry, send } from './child-processes.ts';
+import { PACKAGE_ROOT } from '../../../src/common/index.ts';
+import { childrenOf, type ManagedProcess, type OutputEvent, type ProcessRegistry, send } from './process.ts';
 
 export const COORDINATORS = ['coordinator-1', 'coordinator-2', 'coordinator-3'] as const;
 export const COMPONENT_NAMES = ['worker-1', 'worker-2', ...COORDINATORS, 'gateway', 'postgres'] as const;

@@ -3,11 +3,11 @@
  * IPC. On SIGTERM, the node transfers leadership if it is the leader, and the process exits.
  */
 import { readFileSync } from 'node:fs';
-import { silentLogger } from '../../src/common/logging/index.ts';
-import { raftAdmin } from '../../src/common/rpc/index.ts';
-import { createRaftAdminService, grpcTransport, openRaftNode, type RaftNode } from '../../src/raft/index.ts';
-import { encodeKvCommand, KvMachine } from '../raft/kv/index.ts';
-import type { ChildOptions, ChildRequest, ChildResponse } from './raft-processes.ts';
+import { silentLogger } from '../../../src/common/logging/index.ts';
+import { raftAdmin } from '../../../src/common/rpc/index.ts';
+import { createRaftAdminService, grpcTransport, openRaftNode, type RaftNode } from '../../../src/raft/index.ts';
+import { encodeKvCommand, KvMachine } from '../kv/index.ts';
+import type { ChildOptions, ChildRequest, ChildResponse } from './cluster.ts';
 
 const options = JSON.parse(process.argv[2] ?? '{}') as ChildOptions;
 const machine = new KvMachine();

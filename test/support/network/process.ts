@@ -9,8 +9,8 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, openSync, readdirSync, readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { parentOf } from '../../bench/cluster/usage.ts';
-import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { parentOf } from '../../../bench/cluster/usage.ts';
+import { PACKAGE_ROOT } from '../../../src/common/index.ts';
 
 const LOG_TAIL_CHARS = 2_000;
 const OUTPUT_LINES_MAX = 20;

@@ -8,15 +8,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client as PgClient } from 'pg';
-import { freePortBlock } from '../../src/common/index.ts';
-import { writeCa, writeCertificate } from '../../src/dev/certs/index.ts';
-import { removePrivatePostgres } from '../../src/dev/postgres/index.ts';
-import { merkleCircuitId } from '../../src/prover/index.ts';
-import { migrate, openStore } from '../../src/store/index.ts';
-import { encryptionKeys, ZKRAFT_ENCRYPTION_KEY } from '../support/encryption.ts';
-import { putBuiltInKeys } from '../support/shared-keys.ts';
-import { closeSnarkjs } from '../support/snarkjs-oracle.ts';
-import { type ManagedProcess, ProcessRegistry } from './child-processes.ts';
+import { freePortBlock } from '../../../src/common/index.ts';
+import { writeCa, writeCertificate } from '../../../src/dev/certs/index.ts';
+import { removePrivatePostgres } from '../../../src/dev/postgres/index.ts';
+import { merkleCircuitId } from '../../../src/prover/index.ts';
+import { migrate, openStore } from '../../../src/store/index.ts';
+import { encryptionKeys, ZKRAFT_ENCRYPTION_KEY } from '../encryption.ts';
+import { putBuiltInKeys } from '../shared-keys.ts';
+import { closeSnarkjs } from '../snarkjs-oracle.ts';
 import {
   COORDINATORS,
   type Component,
@@ -26,6 +25,7 @@ import {
   ServiceComponent,
 } from './components.ts';
 import { PeerLinks, peerHost } from './peer-links.ts';
+import { type ManagedProcess, ProcessRegistry } from './process.ts';
 
 export interface NetworkOptions {
   /** Merkle tree depths for which keys are published. */

@@ -4,11 +4,11 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { freePortBlock, PACKAGE_ROOT } from '../../src/common/index.ts';
-import { removePrivatePostgres } from '../../src/dev/postgres/index.ts';
-import { zkraft } from './cli.ts';
-import { memoryDirectory } from './memory-directory.ts';
-import { putMerkleKeys } from './shared-keys.ts';
+import { freePortBlock, PACKAGE_ROOT } from '../../../src/common/index.ts';
+import { removePrivatePostgres } from '../../../src/dev/postgres/index.ts';
+import { zkraft } from '../cli.ts';
+import { memoryDirectory } from '../memory-directory.ts';
+import { putMerkleKeys } from '../shared-keys.ts';
 
 export interface ClusterProcess {
   readonly name: string;

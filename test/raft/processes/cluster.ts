@@ -4,11 +4,11 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { freePort } from '../../src/common/index.ts';
-import type { Applied, Member, NodeStatus, PeerStatus } from '../../src/raft/index.ts';
-import type { KvReplica } from '../raft/kv/index.ts';
-import { eventually, retried } from '../raft/node/cluster-fixture.ts';
-import { createTestCa, type TestCa } from './certificates.ts';
+import { freePort } from '../../../src/common/index.ts';
+import type { Applied, Member, NodeStatus, PeerStatus } from '../../../src/raft/index.ts';
+import { createTestCa, type TestCa } from '../../support/certificates.ts';
+import type { KvReplica } from '../kv/index.ts';
+import { eventually, retried } from '../node/cluster-fixture.ts';
 
 export interface ChildOptions {
   readonly dir: string;
@@ -40,7 +40,7 @@ export interface ChildResponse {
   readonly error?: { readonly code: string; readonly message: string };
 }
 
-const CHILD = fileURLToPath(new URL('./raft-node-child.js', import.meta.url));
+const CHILD = fileURLToPath(new URL('./node-child.js', import.meta.url));
 const STARTS_WITHIN_MS = 120_000;
 
 export class ChildNode {
@@ -257,4 +257,4 @@ export class ProcessCluster {
   }
 }
 
-export { eventually, pause, retried } from '../raft/node/cluster-fixture.ts';
+export { eventually, pause, retried } from '../node/cluster-fixture.ts';
