@@ -51,7 +51,8 @@ export const parentOf = (pid: number): number | undefined => {
   return Number.isInteger(parent) ? parent : undefined;
 };
 
-function childrenOf(pid: number): number[] {
+/** Returns the PIDs of a process's direct children. */
+export function childrenOf(pid: number): number[] {
   try {
     return readdirSync('/proc')
       .filter((name) => /^\d+$/.test(name))

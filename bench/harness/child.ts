@@ -13,14 +13,14 @@ import { failure } from './benchmark.ts';
 /** The methods of a child. `close` releases its resources before the parent kills it. */
 type Methods = Record<string, (argument: never) => unknown> & { close(): unknown };
 
-interface Call {
+export interface Call {
   readonly id: number;
   readonly method: string;
   readonly argument?: unknown;
 }
 
 /** The response to a call or, without an ID, a notification. */
-interface Response {
+export interface Response {
   readonly id?: number;
   readonly value?: unknown;
   readonly error?: ErrorJson;

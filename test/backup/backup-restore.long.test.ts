@@ -4,7 +4,6 @@
  */
 
 import assert from 'node:assert/strict';
-import { type ChildProcess, spawn } from 'node:child_process';
 import {
   cpSync,
   existsSync,
@@ -25,11 +24,11 @@ import { type RestoreBackupOptions, type RestoredBackup, restoreBackup } from '.
 import { decodeManifest, encodeManifest } from '../../src/backup/manifest.ts';
 import { createClient, type Task } from '../../src/client/index.ts';
 import type { ZkraftError } from '../../src/common/index.ts';
-import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { describePostgresBinaries } from '../../src/dev/postgres/index.ts';
 import { createVerifier, type Groth16Proof, type VerificationKey } from '../../src/prover/verifier/node.ts';
 import { inspectDirectory } from '../../src/raft/index.ts';
-import { type ServiceProcess, startService, zkraft } from '../support/cli.ts';
+import { start as startCli, startService, zkraft } from '../support/cli.ts';
+import type { TestProcess } from '../support/network/process.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
 
@@ -48,10 +47,10 @@ describe('backup and restore of a network', () => {
   const at = (name: string): string => join(dir, name);
   let postgres: TestPostgres;
   let databaseUrl: string;
-  const services: ServiceProcess[] = [];
+  const services: TestProcess[] = [];
   let gatewayUrl: string;
-  let gateway: ServiceProcess;
-  let coordinator: ServiceProcess;
+  let gateway: TestProcess;
+  let coordinator: TestProcess;
 
   const env = (url = databaseUrl) => ({ DATABASE_URL: url });
 
@@ -327,36 +326,19 @@ describe('backup and restore of a network', () => {
       for (const [name, text] of Object.entries(programs))
         writeFileSync(join(slow, name), `#!/bin/sh\n${text}`, { mode: 0o755 });
     });
-    async function startBackup(to: string): Promise<{ child: ChildProcess; code: Promise<number | null> }> {
-      const args = [
-        'dist/src/cli/main.js',
-        'admin',
-        'backup',
-        '--to',
-        to,
-        '--raft-dir',
-        raftDir,
-        '--pg-bin',
-        slow,
-        '--json',
-      ];
-      const child = spawn(process.execPath, args, {
-        cwd: PACKAGE_ROOT,
-        stdio: 'ignore',
-        env: { ...process.env, ...env() },
-      });
-      const code = new Promise<number | null>((done) => child.once('exit', (ended) => done(ended)));
+    async function startBackup(to: string): Promise<TestProcess> {
+      const args = ['admin', 'backup', '--to', to, '--raft-dir', raftDir, '--pg-bin', slow, '--json'];
+      const backup = startCli(args, env());
       const dump = join(to, 'database.dump');
       for (const endMs = Date.now() + WAIT_MS; !existsSync(dump) || readFileSync(dump).length === 0; await sleep(20)) {
-        assert.ok(Date.now() < endMs && child.exitCode === null, 'the backup did not start writing the dump');
+        assert.ok(Date.now() < endMs && !backup.hasExited, 'the backup did not start writing the dump');
       }
-      return { child, code };
+      return backup;
     }
 
     it('both restore and backup reject the partial directory left by a backup that was killed with SIGKILL', async () => {
-      const { child, code } = await startBackup(at('killed'));
-      child.kill('SIGKILL');
-      await code;
+      const backup = await startBackup(at('killed'));
+      await backup.kill();
       assert.deepEqual(readdirSync(at('killed')), ['database.dump']);
       const empty = await postgres.createDatabase({ migrated: false });
       const rejected = await zkraft(['admin', 'restore', '--from', at('killed'), '--json'], env(empty));
@@ -369,9 +351,8 @@ describe('backup and restore of a network', () => {
     });
 
     it('a backup interrupted by SIGINT removes its partial output and leaves the Raft directory readable', async () => {
-      const { child, code } = await startBackup(at('interrupted'));
-      child.kill('SIGINT');
-      assert.equal(await code, 130);
+      const backup = await startBackup(at('interrupted'));
+      assert.equal(await backup.stop('SIGINT'), 130);
       assert.ok(!existsSync(at('interrupted')));
       assert.ok((await inspectDirectory(raftDir)).lastIndex > 0, 'the Raft directory must be readable');
     });

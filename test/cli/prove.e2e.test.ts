@@ -1,6 +1,5 @@
 /** `zkraft prove` and `zkraft verify`: single proofs, batches, custom circuits and invalid input. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { appendFileSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, truncateSync } from 'node:fs';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -248,10 +247,8 @@ describe('zkraft prove --items', () => {
     const readLines = (): string[] =>
       existsSync(results) ? readFileSync(results, 'utf8').split('\n').slice(0, -1) : [];
     const child = start(args, {});
-    const exited = once(child, 'exit');
-    while (readLines().length === 0 && child.exitCode === null) await sleep(5);
-    child.kill('SIGKILL');
-    await exited;
+    while (readLines().length === 0 && !child.hasExited) await sleep(5);
+    await child.kill();
     // Truncate the results so that some items are unfinished, regardless of when SIGKILL arrived. Then append an
     // incomplete line.
     const kept = readLines().slice(0, indices.length - 8);

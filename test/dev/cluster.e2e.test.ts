@@ -96,7 +96,7 @@ describe('zkraft cluster', () => {
     assert.deepEqual([invitation.uses_left, statSync(tokenFile).mode & 0o777], [1, 0o600]);
 
     const flags = ['--data-dir', join(cluster.dir, 'joined'), '--worker-concurrency', '1', '--metrics-port', '0'];
-    const worker = start(['worker', '--join-file', tokenFile, ...flags], {});
+    const worker = start(['worker', '--join-file', tokenFile, ...flags]).child;
     try {
       const exited = once(worker, 'close');
       let log = '';

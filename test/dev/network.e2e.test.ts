@@ -233,7 +233,7 @@ describe('zkraft dev', () => {
   }
 
   it('zkraft dev exits with 0 on SIGINT and leaves no processes running', async () => {
-    assert.equal((await network.stop('SIGINT')).code, 0);
+    assert.equal(await network.stop('SIGINT'), 0);
     await eventually(() => findProcesses(dataDir).length === 0);
   });
 });

@@ -6,7 +6,7 @@
  * Addresses, ports and the paths of secrets and volumes are remapped, because all services share one host.
  */
 
-import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { spawnSync } from 'node:child_process';
 import {
   chmodSync,
   chownSync,
@@ -22,6 +22,7 @@ import {
 import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { TestProcess } from '../support/network/process.ts';
 import { type Compose, type Service, secretsOf } from './compose.ts';
 import { type CopyLine, copyOf, type Image, imageOf, readStages } from './dockerfile.ts';
 import { relocated } from './settings.ts';
@@ -138,19 +139,14 @@ export interface ContainerOptions {
   readonly tmp?: boolean;
 }
 
-/** Collects the output and the exit code of a container's process. */
-export function watch(child: ChildProcess): Pick<RunningContainer, 'exited' | 'output' | 'hasExited'> {
-  let text = '';
-  for (const stream of [child.stdout, child.stderr]) {
-    stream?.on('data', (chunk: Buffer) => {
-      text = `${text}${chunk}`.slice(-100_000);
-    });
-  }
-  const exited = new Promise<ExitResult>((resolve) => {
-    child.on('close', (code) => resolve({ code, output: text }));
-    child.on('error', (error) => resolve({ code: null, output: `${text}${error.message}` }));
-  });
-  return { exited, output: () => text, hasExited: () => child.exitCode !== null || child.signalCode !== null };
+/** Exposes the output and the exit code of a container's process. */
+export function watch(child: TestProcess): Pick<RunningContainer, 'exited' | 'output' | 'hasExited'> {
+  const output = (): string => child.stdout + child.stderr;
+  return {
+    exited: child.closed.then((code) => ({ code, output: output() })),
+    output,
+    hasExited: () => child.hasExited,
+  };
 }
 
 /** Applies the substitutions in `addresses` to environment variables. */
@@ -175,7 +171,7 @@ export function startContainer(machine: Machine, options: ContainerOptions): Run
   const args = [...image.entrypoint.slice(1), ...(command ?? service.command ?? image.cmd)];
   const location = { cwd: machine.tree, env, ...owner(image) };
 
-  const child: ChildProcess = spawn(machine.node, args, { ...location, stdio: ['ignore', 'pipe', 'pipe'] });
+  const child = new TestProcess(name, args, { ...location, command: machine.node });
   const running = watch(child);
   const execInContainer = (words: readonly string[]): ExitResult => {
     const { status, stdout, stderr, error } = spawnSync(machine.node, words, {
@@ -194,9 +190,9 @@ export function startContainer(machine: Machine, options: ContainerOptions): Run
     },
     exec: (more) => execInContainer([...image.entrypoint.slice(1), ...more]),
     stop: async () => {
-      child.kill(image.stopSignal as NodeJS.Signals);
+      child.signal(image.stopSignal as NodeJS.Signals);
       const graceMs = Number.parseInt(service.stop_grace_period ?? '', 10) * 1_000;
-      const timer = setTimeout(() => child.kill('SIGKILL'), graceMs);
+      const timer = setTimeout(() => child.signal('SIGKILL'), graceMs);
       const end = await running.exited;
       clearTimeout(timer);
       return end;

@@ -10,6 +10,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { PACKAGE_ROOT, VERSION } from '../../src/common/index.ts';
+import { TestProcess } from '../support/network/process.ts';
 import { secretsOf } from './compose.ts';
 import { composeSuite } from './compose-suite.ts';
 import { type ContainerOptions, type ExitResult, type RunningContainer, remapped, watch } from './containers.ts';
@@ -68,7 +69,9 @@ function startContainer(secrets: string, volumes: Set<string>, options: Containe
   const args = Object.entries(flags).flatMap(([flag, values]) => values.map((value) => `--${flag}=${value}`));
   const common = ['run', '--rm', `--name=${container}`, '--network=host', '--no-healthcheck'];
   const running = watch(
-    spawn('podman', [...common, ...args, tagOf(target), ...(options.command ?? service.command ?? [])]),
+    new TestProcess(name, [...common, ...args, tagOf(target), ...(options.command ?? service.command ?? [])], {
+      command: 'podman',
+    }),
   );
   return {
     name,

@@ -215,7 +215,7 @@ test('zkraft status shows a key without the admin scope what it may see, and --w
   assert.equal(code, 0, stderr);
   assert.match(stdout, /^Usage +0 proofs/m);
   assert.doesNotMatch(stdout, /WORKER|Capacity/);
-  const watching = start(['status', '--watch', '--interval', '1s', '--json', '--url', url], {
+  const { child: watching } = start(['status', '--watch', '--interval', '1s', '--json', '--url', url], {
     ZKRAFT_API_KEY: await keyOf('jo', ['submit']),
   });
   const exited = once(watching, 'exit');

@@ -1,9 +1,9 @@
 /**
  * The process under attack: a coordinator or gateway, configured by `TargetOptions` as JSON in the first argument.
- *
- * The process sends its ports over IPC, reports its resource usage in response to each message, and exits when the
- * parent disconnects.
+ * The parent calls it for its ports and its resource usage.
  */
+
+import { serve } from '../../bench/harness/child.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { type CoordinatorOptions, startCoordinator } from '../../src/coordinator/index.ts';
 import { type GatewayOptions, startGateway } from '../../src/gateway/index.ts';
@@ -11,7 +11,7 @@ import { createProver, openDirectoryArtifacts, publishCircuit, TreeHasher } from
 import { openStore } from '../../src/store/index.ts';
 import { encryptionKeys } from '../support/encryption.ts';
 import { diskLog } from '../support/single-node-log.ts';
-import type { TargetOptions } from './target.ts';
+import type { ResourceUsage, TargetOptions } from './target.ts';
 
 const options = JSON.parse(process.argv[2] ?? '{}') as TargetOptions;
 const store = await openStore({ encryptionKeys, connectionString: options.connectionString });
@@ -21,7 +21,8 @@ for (const { circuitId } of await artifacts.circuits.list())
 const prover = await createProver({ threads: 1 });
 const local = { 'server.port': 0, logger: silentLogger };
 
-async function startService(): Promise<{ ports: Record<string, number>; close(): Promise<void> }> {
+/** Starts the service and returns its ports. */
+async function startService(): Promise<Record<string, number>> {
   if (options.role === 'gateway') {
     const { keyed = false, ...rest } = options.gateway ?? {};
     const hasher = await TreeHasher.create({ threads: 1 });
@@ -41,7 +42,7 @@ async function startService(): Promise<{ ports: Record<string, number>; close():
       ...rest,
     };
     const gateway = await startGateway(given);
-    return { ports: { http: gateway.port }, close: () => gateway.close().then(() => hasher.close()) };
+    return { http: gateway.port };
   }
   const given: CoordinatorOptions = {
     'coordinator.id': 'c1',
@@ -55,10 +56,10 @@ async function startService(): Promise<{ ports: Record<string, number>; close():
     ...options.coordinator,
   };
   const coordinator = await startCoordinator(given);
-  return { ports: { grpc: coordinator.grpcPort, http: coordinator.httpPort }, close: () => coordinator.close() };
+  return { grpc: coordinator.grpcPort, http: coordinator.httpPort };
 }
 
-const service = await startService();
+const ports = await startService();
 let cpuAtLastTick = process.cpuUsage();
 let blockingCpuMs = 0;
 
@@ -69,16 +70,11 @@ function sampleCpu(): void {
 }
 setInterval(sampleCpu, 20).unref();
 
-process.on('message', () => {
+function usage(): ResourceUsage {
   sampleCpu();
-  process.send?.({ rssBytes: process.memoryUsage.rss(), blockingCpuMs });
+  const measured = { rssBytes: process.memoryUsage.rss(), blockingCpuMs };
   blockingCpuMs = 0;
-});
-process.on('disconnect', async () => {
-  setTimeout(() => process.exit(1), 5_000).unref();
-  await service.close();
-  await prover.close();
-  await store.close();
-  process.exit(0);
-});
-process.send?.({ ports: service.ports });
+  return measured;
+}
+
+serve({ ports: () => ports, usage, close: () => {} });

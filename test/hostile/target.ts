@@ -1,12 +1,12 @@
 /** Starts the process under attack (target-child.ts) and checks its resource usage. */
 
 import assert from 'node:assert/strict';
-import { type ChildProcess, fork } from 'node:child_process';
-import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { fileURLToPath } from 'node:url';
 import type { Settings } from '../../src/config/index.ts';
 import type { CoordinatorOptions } from '../../src/coordinator/index.ts';
 import type { GatewayOptions } from '../../src/gateway/index.ts';
+import { TestProcess } from '../support/network/process.ts';
 
 /** The scalar options of `T`, which can be passed to a child process as JSON. */
 type Plain<T> = { readonly [K in keyof T as NonNullable<T[K]> extends number | boolean | string ? K : never]?: T[K] };
@@ -37,8 +37,6 @@ export interface Target {
   stop(): Promise<void>;
 }
 
-const START_MS = 60_000;
-const RESPONSE_MS = 60_000;
 /**
  * Heap limit of the process under attack. If that process buffers requests without a bound, it runs out of memory,
  * which fails the test.
@@ -46,45 +44,10 @@ const RESPONSE_MS = 60_000;
 const HEAP_MB = 256;
 
 export async function startTarget(options: TargetOptions): Promise<Target> {
-  const file = new URL('./target-child.js', import.meta.url);
-  const child = fork(file, [JSON.stringify(options)], {
-    execArgv: [`--max-old-space-size=${HEAP_MB}`],
-  });
-  const { ports } = await nextMessage<{ ports: Record<string, number> }>(child, START_MS);
-  return {
-    ports,
-    usage: async () => {
-      const response = nextMessage<ResourceUsage>(child, RESPONSE_MS);
-      child.send('vitals');
-      return await response;
-    },
-    stop: async () => {
-      if (child.exitCode !== null || child.signalCode !== null) return;
-      const exited = once(child, 'exit');
-      child.disconnect();
-      await exited;
-    },
-  };
-}
-
-function nextMessage<T>(child: ChildProcess, limitMs: number): Promise<T> {
-  return new Promise((resolve, reject) => {
-    const timer = setTimeout(
-      () => done(() => reject(new Error(`the target process did not respond within ${limitMs} ms`))),
-      limitMs,
-    );
-    const onMessage = (message: unknown): void => done(() => resolve(message as T));
-    const onExit = (code: number | null, signal: string | null): void =>
-      done(() => reject(new Error(`the target process exited with ${code ?? signal}`)));
-    const done = (settle: () => void): void => {
-      clearTimeout(timer);
-      child.off('message', onMessage);
-      child.off('exit', onExit);
-      settle();
-    };
-    child.once('message', onMessage);
-    child.once('exit', onExit);
-  });
+  const file = fileURLToPath(new URL('./target-child.js', import.meta.url));
+  const args = [`--max-old-space-size=${HEAP_MB}`, file, JSON.stringify(options)];
+  const target = new TestProcess(`the ${options.role} under attack`, args, { ipc: true });
+  return { ports: await target.call('ports'), usage: () => target.call('usage'), stop: () => target.kill() };
 }
 
 export interface Limits {

@@ -10,7 +10,8 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { freePort, PACKAGE_ROOT } from '../../src/common/index.ts';
-import { type ServiceProcess, startService, zkraft } from '../support/cli.ts';
+import { startService, zkraft } from '../support/cli.ts';
+import type { TestProcess } from '../support/network/process.ts';
 import { type DedicatedPostgres, startDedicatedPostgres } from '../support/postgres.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
 
@@ -19,23 +20,23 @@ const WAIT_MS = 60_000;
 
 let postgres: DedicatedPostgres;
 let databaseUrl: string;
-let coordinator: ServiceProcess;
-let gateway: ServiceProcess;
+let coordinator: TestProcess;
+let gateway: TestProcess;
 const dir = mkdtempSync(join(tmpdir(), 'zkraft-processes-'));
-const workers = new Map<string, ServiceProcess>();
+const workers = new Map<string, TestProcess>();
 
 const env = () => ({ DATABASE_URL: databaseUrl });
 const logOf = (name: string): string => join(dir, `${name}.log`);
 const logging = (name: string): string[] => ['--logging-format', 'json', '--logging-output', logOf(name)];
 
-async function startCoordinator(grpcPort: string): Promise<ServiceProcess> {
+async function startCoordinator(grpcPort: string): Promise<TestProcess> {
   const ports = ['--coordinator-grpc-port', grpcPort, '--coordinator-http-port', '0'];
   const times = ['--coordinator-heartbeat-timeout', '8s'];
   const raftFlags = ['--coordinator-raft-raft-dir', join(dir, 'raft'), '--coordinator-raft-raft-port', '0'];
   return await startService('coordinator', [...ports, ...times, ...raftFlags, ...logging('coordinator')], env());
 }
 
-async function startWorker(id: string, workerEnv: NodeJS.ProcessEnv = {}): Promise<ServiceProcess> {
+async function startWorker(id: string, workerEnv: NodeJS.ProcessEnv = {}): Promise<TestProcess> {
   const where = ['--worker-coordinator-address', coordinator.ready.grpc as string, '--data-dir', join(dir, id)];
   const args = ['--worker-id', id, '--worker-concurrency', '1', '--metrics-port', '0', ...where, ...logging(id)];
   const worker = await startService('worker', args, workerEnv);
@@ -191,16 +192,16 @@ describe('a task retried after its worker was killed', () => {
 });
 
 describe('/livez, /health and /ready', () => {
-  const statuses = async (service: ServiceProcess): Promise<number[]> =>
+  const statuses = async (service: TestProcess): Promise<number[]> =>
     await Promise.all(
       ['/livez', '/health', '/ready'].map(async (path) => (await fetch(`${service.ready.http}${path}`)).status),
     );
-  const becomes = async (service: ServiceProcess, expected: readonly number[], description: string): Promise<void> => {
+  const becomes = async (service: TestProcess, expected: readonly number[], description: string): Promise<void> => {
     await until(async () => String(await statuses(service)) === String(expected), `${description} returns ${expected}`);
   };
   const READY = [200, 200, 200];
   const NOT_READY = [200, 503, 503];
-  let worker: ServiceProcess;
+  let worker: TestProcess;
   before(async () => {
     worker = workers.get('second') ?? (await startWorker('second'));
   });

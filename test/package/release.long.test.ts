@@ -3,11 +3,9 @@
  * commas, with which to run the installed package.
  */
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { createInterface } from 'node:readline';
 import { after, before, test } from 'node:test';
 import { removePrivatePostgres } from '../../src/dev/postgres/index.ts';
+import { TestProcess } from '../support/network/process.ts';
 import { Application } from './application.ts';
 
 const MAIN = 'node_modules/.bin/zkraft';
@@ -44,27 +42,17 @@ for (const [i, node] of NODES.entries()) {
     t.diagnostic(await app.run(node, ['--version']));
     const data = ['--data-dir', `data-${i}`];
     const ports = ['server', 'coordinator-grpc', 'coordinator-http', 'metrics'].map((name) => `--${name}-port=0`);
-    const dev = spawn(node, [MAIN, 'dev', '--json', '--depths', '4', ...data, ...ports], { cwd: app.directory });
-    let log = '';
-    dev.stderr.on('data', (chunk) => {
-      log += chunk;
-    });
-    const closed = once(dev, 'close');
+    const args = [MAIN, 'dev', '--json', '--depths', '4', ...data, ...ports];
+    const dev = new TestProcess('zkraft dev', args, { command: node, cwd: app.directory });
     try {
-      let url: string | undefined;
-      for await (const line of createInterface({ input: dev.stdout })) {
-        if (line.startsWith('{"')) url = JSON.parse(line).gateway_url;
-        if (url !== undefined) break;
-      }
-      dev.stdout.resume();
-      assert.equal(await app.run(node, [app.write('program.mjs', PROGRAM), url ?? assert.fail(log)]), 'true true');
+      const url = (await dev.untilReady()).ready.gateway_url as string;
+      assert.equal(await app.run(node, [app.write('program.mjs', PROGRAM), url]), 'true true');
     } finally {
-      dev.kill('SIGINT');
-      await closed;
+      await dev.stop('SIGINT');
       await removePrivatePostgres(app.path(`data-${i}/postgres`));
     }
-    assert.equal(dev.exitCode, 0, log);
-    assert.doesNotMatch(log, /^\(node:\d+\).*Warning/m);
+    assert.equal(await dev.closed, 0, dev.tail());
+    assert.doesNotMatch(dev.stderr, /^\(node:\d+\).*Warning/m);
 
     const prove = ['prove', '--leaves', 'examples/leaves.json', '--index', '3', '--depth', '4', '--out', `proof-${i}`];
     await app.run(node, [MAIN, ...prove, ...data]);

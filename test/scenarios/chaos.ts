@@ -90,11 +90,9 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     env: WEBHOOK_ENV,
     onUnexpectedExit: stop,
   });
-  const onExit = (): void => network.killAll();
-  process.once('exit', onExit);
   signal?.addEventListener('abort', () => stop(signal.reason), { once: true });
   // On an abort, kill the processes, so that operations waiting for them fail promptly.
-  abort.signal.addEventListener('abort', onExit, { once: true });
+  abort.signal.addEventListener('abort', () => void network.killAndWait(), { once: true });
   let keep = true;
   try {
     const result = await runOn(network, options, abort);
@@ -108,7 +106,6 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     // Close the event streams and the webhook receiver, and end the requests of a failed run.
     abort.abort();
     await network.killAndWait();
-    process.off('exit', onExit);
     if (keep) report(`logs and data are kept in ${network.dir}`);
     else await network.remove();
   }

@@ -73,15 +73,13 @@ export class Harness {
   static async network(abort: AbortController, overrides: Partial<NetworkOptions>): Promise<Network> {
     const onUnexpectedExit = (error: Error): void => abort.abort(error);
     const coordinators = { ...RELAXED_TIMEOUTS, ...overrides.coordinators };
-    const network = await Network.prepare({
+    return await Network.prepare({
       depths: DEPTHS,
       onUnexpectedExit,
       ...overrides,
       coordinators,
       workers: { 'zkp-backend': 'wasm' },
     });
-    process.once('exit', () => network.killAll());
-    return network;
   }
 
   report(line: string): void {

@@ -46,7 +46,7 @@ it(title, { skip: S3_SKIP }, async (t) => {
       // The large circuit is registered without a sample input, so the scheduler must use an estimated proving cost.
       const files = ['--zkey', zkey, '--wasm', wasm, ...(name === LARGE ? [] : ['--sample-input', sample])];
       const add = network.startCli(circuitId, ['circuits', 'add', circuitId, ...files, '--url', network.gatewayUrl]);
-      assert.equal((await add.waitForExit(TIMEOUT_MS)).code, 0, `${name} was not registered${add.logTail()}`);
+      assert.equal(await add.waitForExit(TIMEOUT_MS), 0, `${name} was not registered: ${add.tail()}`);
       const { task_id: taskId } = await client.submitProof({ circuit_id: circuitId, input });
       const task = await client.waitForTask(taskId, { timeoutMs: TIMEOUT_MS });
       assert.equal(task.status, 'completed', `${name}: ${task.error}`);

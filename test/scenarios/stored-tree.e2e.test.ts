@@ -148,7 +148,7 @@ async function importThroughKills(network: Network): Promise<void> {
       '--url',
       network.gatewayUrl,
     ]);
-    assert.equal((await command.waitForExit(TIMEOUT_MS)).code, 0, `the import failed${command.logTail()}`);
+    assert.equal(await command.waitForExit(TIMEOUT_MS), 0, `the import failed: ${command.tail()}`);
   };
   const killGateway = async (): Promise<void> => {
     for (const lock of [1, 2]) {

@@ -15,7 +15,8 @@ import { freePort } from '../../src/common/index.ts';
 import { type PrivatePostgres, removePrivatePostgres, startPrivatePostgres } from '../../src/dev/postgres/index.ts';
 import { MerkleTree, pathToJson } from '../../src/prover/index.ts';
 import { generateMasterKey, migrate } from '../../src/store/index.ts';
-import { type ServiceProcess, startService, zkraft } from '../support/cli.ts';
+import { startService, zkraft } from '../support/cli.ts';
+import type { TestProcess } from '../support/network/process.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
 import { eventually } from './support.ts';
 import { valueScanner } from './value-scanner.ts';
@@ -46,7 +47,7 @@ it('the value scanner finds a value in each supported encoding, and does not rep
 describe('a network with encrypted private data', () => {
   const dir = mkdtempSync(join(tmpdir(), 'zkraft-encryption-'));
   const at = (...names: string[]): string => join(dir, ...names);
-  const services = new Map<string, ServiceProcess>();
+  const services = new Map<string, TestProcess>();
   let postgres: PrivatePostgres;
   let grpcPort: number;
 

@@ -179,7 +179,7 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
 }
 
 /** Waits for a leader and for all coordinators to become voters, so that the cluster has its full fault tolerance. */
-async function waitForVoters(urls: readonly string[], signal: AbortSignal | undefined): Promise<void> {
+export async function waitForVoters(urls: readonly string[], signal?: AbortSignal): Promise<void> {
   const deadlineMs = performance.now() + FORMATION_TIMEOUT_MS;
   for (;;) {
     signal?.throwIfAborted();

@@ -1,5 +1,4 @@
 /** Raft clusters with one process per node, connected over loopback with mutual TLS. */
-import { type ChildProcess, fork } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -7,6 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { freePort } from '../../../src/common/index.ts';
 import type { Applied, Member, NodeStatus, PeerStatus } from '../../../src/raft/index.ts';
 import { createTestCa, type TestCa } from '../../support/certificates.ts';
+import { TestProcess } from '../../support/network/process.ts';
 import type { KvReplica } from '../kv/index.ts';
 import { eventually, retried } from '../node/cluster-fixture.ts';
 
@@ -34,77 +34,19 @@ export type ChildRequest =
   | { readonly kind: 'transfer'; readonly name?: string }
   | { readonly kind: 'load'; readonly proposers: number; readonly durationMs: number };
 
-export interface ChildResponse {
-  readonly id: number;
-  readonly value?: unknown;
-  readonly error?: { readonly code: string; readonly message: string };
-}
-
 const CHILD = fileURLToPath(new URL('./node-child.js', import.meta.url));
-const STARTS_WITHIN_MS = 120_000;
 
-export class ChildNode {
+export class ChildNode extends TestProcess {
   readonly options: ChildOptions;
-  readonly process: ChildProcess;
-  readonly exited: Promise<number | null>;
-  readonly #waiting = new Map<number, (response: ChildResponse) => void>();
-  #next = 1;
-  #hasExited = false;
 
   constructor(options: ChildOptions) {
+    // Suppress Node's warning about using an IP address as the TLS server name. The Raft nodes connect by IP address.
+    super(options.name, ['--disable-warning=DEP0123', CHILD, JSON.stringify(options)], { ipc: true });
     this.options = options;
-    this.process = fork(CHILD, [JSON.stringify(options)], {
-      // Suppress Node's warning about using an IP address as the TLS server name. The Raft nodes connect by IP address.
-      execArgv: ['--disable-warning=DEP0123'],
-      serialization: 'advanced',
-      stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
-    });
-    this.exited = new Promise((resolve) => {
-      this.process.on('exit', (code) => {
-        this.#hasExited = true;
-        for (const [id, settle] of this.#waiting)
-          settle({ id, error: { code: 'exited', message: 'the process exited' } });
-        this.#waiting.clear();
-        resolve(code);
-      });
-    });
-    this.process.on('message', (response: ChildResponse) => {
-      this.#waiting.get(response.id)?.(response);
-      this.#waiting.delete(response.id);
-    });
-  }
-
-  get name(): string {
-    return this.options.name;
-  }
-
-  get hasExited(): boolean {
-    return this.#hasExited;
-  }
-
-  ready(): Promise<unknown> {
-    return new Promise((resolve, reject) => {
-      const timer = setTimeout(() => reject(new Error(`${this.name} did not start`)), STARTS_WITHIN_MS);
-      this.#waiting.set(0, ({ error }) => {
-        clearTimeout(timer);
-        if (error === undefined) resolve(undefined);
-        else reject(new Error(error.message));
-      });
-    });
   }
 
   request<T>(request: ChildRequest): Promise<T> {
-    if (this.#hasExited) return Promise.reject(Object.assign(new Error('the process exited'), { code: 'exited' }));
-    const id = this.#next++;
-    return new Promise<T>((resolve, reject) => {
-      this.#waiting.set(id, ({ value, error }) => {
-        if (error === undefined) resolve(value as T);
-        else reject(Object.assign(new Error(error.message), { code: error.code }));
-      });
-      this.process.send({ id, request }, (error) => {
-        if (error !== null) this.#waiting.get(id)?.({ id, error: { code: 'exited', message: error.message } });
-      });
-    });
+    return this.call('handle', request);
   }
 
   /**
@@ -123,15 +65,6 @@ export class ChildNode {
 
   status(): Promise<NodeStatus> {
     return this.request({ kind: 'status' });
-  }
-
-  signal(signal: NodeJS.Signals): void {
-    this.process.kill(signal);
-  }
-
-  async kill(): Promise<void> {
-    this.process.kill('SIGKILL');
-    await this.exited;
   }
 }
 
@@ -163,7 +96,7 @@ export class ProcessCluster {
     this.#known.set(name, known);
     const node = new ChildNode(known);
     this.nodes.set(name, node);
-    await node.ready();
+    await node.status();
     return node;
   }
 
@@ -177,7 +110,7 @@ export class ProcessCluster {
     const { raftAddress } = target;
     const node = new ChildNode({ ...own, raftAddress, bootstrap, dir: this.dir(dirName) });
     this.nodes.set(dirName, node);
-    await node.ready();
+    await node.status();
     return node;
   }
 

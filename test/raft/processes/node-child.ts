@@ -1,13 +1,14 @@
 /**
- * Child process that runs one Raft node with a key-value state machine. `raft-processes.ts` controls the process over
+ * Child process that runs one Raft node with a key-value state machine. `cluster.ts` controls the process over
  * IPC. On SIGTERM, the node transfers leadership if it is the leader, and the process exits.
  */
 import { readFileSync } from 'node:fs';
+import { serve } from '../../../bench/harness/child.ts';
 import { silentLogger } from '../../../src/common/logging/index.ts';
 import { raftAdmin } from '../../../src/common/rpc/index.ts';
 import { createRaftAdminService, grpcTransport, openRaftNode, type RaftNode } from '../../../src/raft/index.ts';
 import { encodeKvCommand, KvMachine } from '../kv/index.ts';
-import type { ChildOptions, ChildRequest, ChildResponse } from './cluster.ts';
+import type { ChildOptions, ChildRequest } from './cluster.ts';
 
 const options = JSON.parse(process.argv[2] ?? '{}') as ChildOptions;
 const machine = new KvMachine();
@@ -73,21 +74,10 @@ async function handle(request: ChildRequest): Promise<unknown> {
   }
 }
 
-process.on('message', ({ id, request }: { id: number; request: ChildRequest }) => {
-  const respond = (body: Omit<ChildResponse, 'id'>): void => {
-    if (process.connected) process.send?.({ id, ...body } satisfies ChildResponse);
-  };
-  handle(request).then(
-    (value) => respond({ value }),
-    (error: { code?: string; message: string }) =>
-      respond({ error: { code: error.code ?? 'internal', message: error.message } }),
-  );
-});
 process.on('SIGTERM', () => {
   node.stop({ transfer: true }).then(
     () => process.exit(0),
     () => process.exit(1),
   );
 });
-process.on('disconnect', () => process.exit(0));
-process.send?.({ id: 0, value: 'ready' } satisfies ChildResponse);
+serve({ handle, close: () => {} });

@@ -1,14 +1,13 @@
 /** Runs `zkraft cluster up` as a child process, with three coordinators, a gateway and two workers. */
 
-import { type ChildProcess, spawn } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { createInterface } from 'node:readline';
-import { freePortBlock, PACKAGE_ROOT } from '../../../src/common/index.ts';
+import { freePortBlock } from '../../../src/common/index.ts';
 import { removePrivatePostgres } from '../../../src/dev/postgres/index.ts';
-import { zkraft } from '../cli.ts';
+import { startService, zkraft } from '../cli.ts';
 import { memoryDirectory } from '../memory-directory.ts';
 import { putMerkleKeys } from '../shared-keys.ts';
+import { HANG_TIMEOUT_MS, type TestProcess } from './process.ts';
 
 export interface ClusterProcess {
   readonly name: string;
@@ -25,14 +24,11 @@ export interface ClusterStatus {
 }
 
 const PORTS = 80;
-const START_LIMIT_MS = 120_000;
 
 export class ClusterUnderTest {
   readonly dir = memoryDirectory('zkraft-cluster-', 2 ** 31);
   readonly firstPort: number;
-  #child: ChildProcess | undefined;
-  #output: string[] = [];
-  #exited: Promise<number | null> = Promise.resolve(null);
+  #supervisor: TestProcess | undefined;
   gatewayUrl = '';
   databaseUrl = '';
 
@@ -52,33 +48,10 @@ export class ClusterUnderTest {
   }
 
   async up(...flags: readonly string[]): Promise<void> {
-    const args = ['cluster', 'up', '--json', '--dir', this.dir, '--first-port', String(this.firstPort), ...flags];
-    const child = spawn(process.execPath, [join(PACKAGE_ROOT, 'dist/src/cli/main.js'), ...args], {
-      cwd: PACKAGE_ROOT,
-      stdio: ['ignore', 'pipe', 'pipe'],
-    });
-    this.#child = child;
-    this.#output = [];
-    child.stderr.on('data', (chunk: Buffer) => this.#output.push(chunk.toString()));
-    this.#exited = new Promise((done) => child.on('exit', (code) => done(code)));
-    await new Promise<void>((ready, fail) => {
-      const timer = setTimeout(
-        () => fail(new Error(`the cluster did not become ready:\n${this.#output.join('')}`)),
-        START_LIMIT_MS,
-      );
-      createInterface({ input: child.stdout }).on('line', (line) => {
-        this.#output.push(`${line}\n`);
-        const event = JSON.parse(line.startsWith('{"') ? line : '{}') as Record<string, string>;
-        if (event.event !== 'ready') return;
-        clearTimeout(timer);
-        this.gatewayUrl = event.gateway_url as string;
-        this.databaseUrl = event.database_url as string;
-        ready();
-      });
-      void this.#exited.then((code) =>
-        fail(new Error(`zkraft cluster up exited with ${code}:\n${this.#output.join('')}`)),
-      );
-    });
+    const args = ['up', '--dir', this.dir, '--first-port', String(this.firstPort), ...flags];
+    this.#supervisor = await startService('cluster', args);
+    this.gatewayUrl = this.#supervisor.ready.gateway_url as string;
+    this.databaseUrl = this.#supervisor.ready.database_url as string;
   }
 
   async status(): Promise<ClusterStatus & { readonly code: number | null }> {
@@ -87,7 +60,7 @@ export class ClusterUnderTest {
   }
 
   /** Waits until every process is healthy and a coordinator is the leader. */
-  async healthy(withinMs = START_LIMIT_MS): Promise<ClusterStatus> {
+  async healthy(withinMs = HANG_TIMEOUT_MS): Promise<ClusterStatus> {
     const endMs = performance.now() + withinMs;
     for (;;) {
       const status = await this.status();
@@ -106,18 +79,16 @@ export class ClusterUnderTest {
 
   /** Kills the `zkraft cluster up` process with SIGKILL, which orphans the services that it started. */
   async killSupervisor(): Promise<void> {
-    this.#child?.kill('SIGKILL');
-    await this.#exited;
+    await this.#supervisor?.kill();
   }
 
   /** Sends SIGINT to the `zkraft cluster up` process and returns its exit code. */
-  async stop(): Promise<number | null> {
-    this.#child?.kill('SIGINT');
-    return await this.#exited;
+  async stop(): Promise<number | null | undefined> {
+    return await this.#supervisor?.stop('SIGINT');
   }
 
   async remove(): Promise<void> {
-    if (this.#child?.exitCode === null && this.#child.signalCode === null) await this.stop();
+    await this.stop();
     await removePrivatePostgres(join(this.dir, 'postgres'));
     rmSync(this.dir, { recursive: true, force: true, maxRetries: 3 });
   }

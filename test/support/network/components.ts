@@ -1,15 +1,17 @@
 /**
  * The components of a test network, each of which can be started, stopped, killed and paused.
  *
- * As under a process supervisor, a start is retried if a dependency is unavailable (exit code 4). Any other unexpected
- * exit of a service fails the scenario.
+ * A start is retried if a dependency is unavailable (exit code 4). Nothing else is restarted automatically: any other
+ * unexpected exit of a service fails the test.
  */
 
+import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { PACKAGE_ROOT } from '../../../src/common/index.ts';
-import { childrenOf, type ManagedProcess, type OutputEvent, type ProcessRegistry, send } from './process.ts';
+import { childrenOf } from '../../../bench/cluster/usage.ts';
+import { type PrivatePostgres, startPrivatePostgres } from '../../../src/dev/postgres/index.ts';
+import { HANG_TIMEOUT_MS, type OutputEvent, send, type TestProcess } from './process.ts';
 
 export const COORDINATORS = ['coordinator-1', 'coordinator-2', 'coordinator-3'] as const;
 export const COMPONENT_NAMES = ['worker-1', 'worker-2', ...COORDINATORS, 'gateway', 'postgres'] as const;
@@ -23,214 +25,147 @@ export interface Component {
   readonly isRunning: boolean;
   /** Starts the component and waits until it is ready. */
   start(): Promise<void>;
-  /** Sends SIGKILL and waits for the exit. */
+  /** Sends SIGKILL at once, and then waits for the exit. */
   kill(): Promise<void>;
   /** Sends SIGSTOP to all of the component's processes. */
   pause(): void;
   resume(): void;
-  /** Stops the component gracefully. Rejects unless the process exits with code 0. */
+  /** Stops the component gracefully. Rejects unless a service exits with code 0. */
   stop(): Promise<void>;
 }
 
-export const MAIN = join(PACKAGE_ROOT, 'dist', 'src', 'cli', 'main.js');
-/** Startup timeout, which is generous to allow for a busy machine. */
-const START_LIMIT_MS = 120_000;
 const START_RETRY_MS = 500;
-/** Shutdown timeout, long enough for a worker to finish its running tasks and report their results. */
-const STOP_LIMIT_MS = 60_000;
-const KILL_LIMIT_MS = 30_000;
 /** CLI exit code for an unavailable dependency. */
 const EXIT_UNREACHABLE = 4;
-
-export interface ServiceComponentOptions {
-  readonly name: Exclude<ComponentName, 'postgres'>;
-  /** Returns the CLI arguments, starting with the command. Called on every start. */
-  readonly args: () => readonly string[];
-  /** Returns additional environment variables. Called on every start. */
-  readonly env?: () => NodeJS.ProcessEnv;
-  readonly logFile: string;
-  readonly children: ProcessRegistry;
-  readonly onUnexpectedExit: (error: Error) => void;
-}
 
 /** A `zkraft coordinator`, `zkraft gateway` or `zkraft worker` process. */
 export class ServiceComponent implements Component {
   readonly name: ComponentName;
-  readonly #options: ServiceComponentOptions;
-  #child: ManagedProcess | undefined;
+  startRetries = 0;
+  readonly #spawn: () => TestProcess;
+  readonly #onUnexpectedExit: (error: Error) => void;
+  #process: TestProcess | undefined;
   #exitExpected = true;
-  #startRetries = 0;
-  #ready: OutputEvent = {};
 
-  constructor(options: ServiceComponentOptions) {
-    this.name = options.name;
-    this.#options = options;
-  }
-
-  get startRetries(): number {
-    return this.#startRetries;
+  constructor(name: ComponentName, spawn: () => TestProcess, onUnexpectedExit: (error: Error) => void) {
+    this.name = name;
+    this.#spawn = spawn;
+    this.#onUnexpectedExit = onUnexpectedExit;
   }
 
   get isRunning(): boolean {
-    return this.#child !== undefined && this.#child.end === undefined;
+    return this.#process?.hasExited === false;
   }
 
   /** The process ID, or 0 if the service is not running. */
   get pid(): number {
-    return this.isRunning ? (this.#child?.pid ?? 0) : 0;
+    return this.#process?.hasExited === false ? this.#process.pid : 0;
   }
 
   /** The service's last `ready` event or, for a worker, `started` event, which contains its addresses. */
   get ready(): OutputEvent {
-    return this.#ready;
+    return this.#process?.ready ?? {};
   }
 
   async start(): Promise<void> {
-    const { name, args, env = () => ({}), logFile, children, onUnexpectedExit } = this.#options;
-    const deadlineMs = performance.now() + START_LIMIT_MS;
+    const deadlineMs = performance.now() + HANG_TIMEOUT_MS;
     for (;;) {
-      const child = children.start({ name, args: [MAIN, ...args(), '--json'], env: env(), logFile });
-      this.#child = child;
-      const ready = await child.line((event) => ['started', 'ready'].includes(String(event.event)), START_LIMIT_MS);
-      if (ready !== undefined) {
+      const service = this.#spawn();
+      this.#process = service;
+      try {
+        await service.untilReady(['started', 'ready']);
         this.#exitExpected = false;
-        this.#ready = ready;
-        void child.exited.then(({ code, signal }) => {
-          if (this.#exitExpected || this.#child !== child) return;
-          onUnexpectedExit(
-            new Error(`${name} exited unexpectedly with ${signal ?? `exit code ${code}`}${child.logTail()}`),
-          );
+        void service.exited.then(() => {
+          if (!this.#exitExpected) this.#onUnexpectedExit(service.failure(`exited unexpectedly as ${this.name}`));
         });
         return;
+      } catch (error) {
+        if ((await service.exited) !== EXIT_UNREACHABLE || performance.now() > deadlineMs) throw error;
       }
-      const { code, signal } = await child.exited;
-      if (code !== EXIT_UNREACHABLE || performance.now() > deadlineMs) {
-        const how = signal ?? `exit code ${code}`;
-        throw new Error(`${name} did not start: it terminated with ${how}${child.outputTail()}${child.logTail()}`);
-      }
-      this.#startRetries += 1;
+      this.startRetries += 1;
       await sleep(START_RETRY_MS);
     }
   }
 
   async kill(): Promise<void> {
     this.#exitExpected = true;
-    this.#child?.signal('SIGKILL');
-    await this.#child?.waitForExit(KILL_LIMIT_MS);
+    await this.#process?.kill();
   }
 
   pause(): void {
-    this.#child?.signal('SIGSTOP');
+    this.#process?.signal('SIGSTOP');
   }
 
   resume(): void {
-    this.#child?.signal('SIGCONT');
+    this.#process?.signal('SIGCONT');
   }
 
   async stop(): Promise<void> {
-    const child = this.#child;
-    if (child === undefined || child.end !== undefined) return;
+    const service = this.#process;
+    if (service === undefined || service.hasExited) return;
     this.#exitExpected = true;
-    child.signalProcessOnly('SIGTERM');
-    const { code, signal } = await child.waitForExit(STOP_LIMIT_MS);
-    if (code === 0) return;
-    throw new Error(
-      `${this.name} did not stop cleanly: it terminated with ${signal ?? `exit code ${code}`}${child.logTail()}`,
-    );
+    if ((await service.stop()) !== 0) throw service.failure(`did not stop cleanly as ${this.name}`);
   }
 }
 
-/**
- * A private PostgreSQL server, managed by a wrapper process. Faults apply to the postmaster and all its backends. Each
- * restart uses a new wrapper.
- */
+/** A private PostgreSQL server. Faults apply to the postmaster and all its backends. */
 export class PostgresComponent implements Component {
   readonly name = 'postgres';
   readonly startRetries = 0;
-  readonly #dir: string;
-  readonly #logFile: string;
-  readonly #children: ProcessRegistry;
-  readonly #onUnexpectedExit: (error: Error) => void;
-  #wrapper: ManagedProcess | undefined;
-  #serverPid = 0;
-  #connectionString = '';
-  #serverDir = '';
-
-  constructor(
-    options: Pick<ServiceComponentOptions, 'logFile' | 'children' | 'onUnexpectedExit'> & { readonly dir: string },
-  ) {
-    this.#dir = options.dir;
-    this.#logFile = options.logFile;
-    this.#children = options.children;
-    this.#onUnexpectedExit = options.onUnexpectedExit;
-  }
-
   /** The connection string, which stays the same across restarts. */
-  get connectionString(): string {
-    return this.#connectionString;
-  }
-
+  connectionString = '';
   /** The data directory. Tests may replace it while the server is stopped. */
-  get dataDir(): string {
-    return join(this.#serverDir, 'data');
-  }
+  dataDir = '';
+  readonly #dir: string;
+  readonly #closed: AbortSignal;
+  #server: PrivatePostgres | undefined;
+  #starting: Promise<unknown> = Promise.resolve();
 
-  async start(): Promise<void> {
-    const wrapper = this.#children.start({
-      name: 'postgres',
-      args: [join(PACKAGE_ROOT, 'dist/test/support/postgres-child.js'), this.#dir],
-      logFile: this.#logFile,
-    });
-    this.#wrapper = wrapper;
-    const event: OutputEvent | undefined = await wrapper.line(() => true, START_LIMIT_MS);
-    if (typeof event?.connectionString !== 'string' || typeof event.pid !== 'number') {
-      throw new Error(`PostgreSQL did not start: ${JSON.stringify(event)}${wrapper.logTail()}`);
-    }
-    if (this.#connectionString !== '' && this.#connectionString !== event.connectionString) {
-      this.#onUnexpectedExit(new Error('the PostgreSQL connection string changed after a restart'));
-    }
-    this.#connectionString = event.connectionString;
-    this.#serverDir = String(event.serverDir);
-    const serverPid = event.pid;
-    this.#serverPid = serverPid;
-    wrapper.descendants = () => this.#server(serverPid);
+  /** Aborting `closed` cancels a start that is in progress, and prevents later ones. */
+  constructor(dir: string, closed: AbortSignal) {
+    this.#dir = dir;
+    this.#closed = closed;
   }
 
   get isRunning(): boolean {
-    return this.#wrapper !== undefined && this.#wrapper.end === undefined;
+    return this.#server !== undefined;
+  }
+
+  async start(): Promise<void> {
+    const starting = startPrivatePostgres({ dir: this.#dir, durable: false, signal: this.#closed });
+    this.#starting = starting.catch(() => {});
+    this.#server = await starting;
+    this.dataDir = join(this.#server.serverDir, 'data');
+    this.connectionString ||= this.#server.connectionString;
+    assert.equal(this.#server.connectionString, this.connectionString, 'a restart changed the connection string');
   }
 
   async kill(): Promise<void> {
-    const server = this.#server(this.#serverPid);
-    for (const pid of server) send(pid, 'SIGKILL');
-    await this.#stopWrapper();
+    this.#signal('SIGKILL');
+    await this.stop();
   }
 
   pause(): void {
-    // Pause the postmaster first, so that it cannot fork new backends.
-    send(this.#serverPid, 'SIGSTOP');
-    for (const pid of childrenOf(this.#serverPid)) send(pid, 'SIGSTOP');
+    this.#signal('SIGSTOP');
   }
 
   resume(): void {
-    for (const pid of this.#server(this.#serverPid).reverse()) send(pid, 'SIGCONT');
+    this.#signal('SIGCONT');
   }
 
   /** Performs a fast shutdown, like `pg_ctl stop`. */
   async stop(): Promise<void> {
-    if (this.#wrapper?.end !== undefined) return;
-    const exited = await this.#stopWrapper();
-    if (exited?.code !== 0)
-      throw new Error(`the PostgreSQL wrapper process exited with ${exited?.signal ?? exited?.code}`);
+    await this.#starting;
+    await this.#server?.stop();
+    this.#server = undefined;
   }
 
-  async #stopWrapper() {
-    this.#wrapper?.endInput();
-    return this.#wrapper?.waitForExit(STOP_LIMIT_MS);
-  }
-
-  #server(serverPid: number): number[] {
-    return serverPid === 0 ? [] : [serverPid, ...childrenOf(serverPid)];
+  #signal(signal: NodeJS.Signals): void {
+    if (this.#server === undefined) return;
+    const { pid } = this.#server;
+    // Pause the postmaster first, so that it cannot fork new backends, and signal it last, so that it keeps its children.
+    send(pid, 'SIGSTOP');
+    for (const target of [...childrenOf(pid), pid]) send(target, signal);
   }
 }
 

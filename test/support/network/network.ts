@@ -1,31 +1,29 @@
 /**
  * A test network of separate processes: PostgreSQL, three coordinators, one or two gateways and two workers.
  *
- * Ports and directories stay the same across restarts. Data and logs are stored in one temporary directory.
+ * The services have the settings and certificates of `zkraft cluster up`. The test takes the place of that command's
+ * supervisor, so it decides when each component runs. Ports and directories stay the same across restarts. Data and logs
+ * are stored in one temporary directory.
  */
-import { chmodSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { chmodSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { Client as PgClient } from 'pg';
+import { stringify } from 'yaml';
 import { freePortBlock } from '../../../src/common/index.ts';
-import { writeCa, writeCertificate } from '../../../src/dev/certs/index.ts';
+import { ensureCertificates } from '../../../src/dev/cluster/certificates.ts';
+import { type ClusterPorts, type PlannedProcess, planCluster } from '../../../src/dev/cluster/plan.ts';
+import { waitForVoters } from '../../../src/dev/cluster/up.ts';
 import { removePrivatePostgres } from '../../../src/dev/postgres/index.ts';
 import { merkleCircuitId } from '../../../src/prover/index.ts';
 import { migrate, openStore } from '../../../src/store/index.ts';
-import { encryptionKeys, ZKRAFT_ENCRYPTION_KEY } from '../encryption.ts';
+import { start } from '../cli.ts';
+import { encryptionKeys } from '../encryption.ts';
 import { putBuiltInKeys } from '../shared-keys.ts';
 import { closeSnarkjs } from '../snarkjs-oracle.ts';
-import {
-  COORDINATORS,
-  type Component,
-  type ComponentName,
-  MAIN,
-  PostgresComponent,
-  ServiceComponent,
-} from './components.ts';
+import { COORDINATORS, type Component, type ComponentName, PostgresComponent, ServiceComponent } from './components.ts';
 import { PeerLinks, peerHost } from './peer-links.ts';
-import { type ManagedProcess, ProcessRegistry } from './process.ts';
+import type { TestProcess } from './process.ts';
 
 export interface NetworkOptions {
   /** Merkle tree depths for which keys are published. */
@@ -60,6 +58,8 @@ const COORDINATOR_FLAGS: Flags = {
   'coordinator-raft-snapshot-interval': '2s',
   // Coordinators log hashes of their replicated state at debug level. `comparedStates` reads those hashes.
   'logging-level': 'debug',
+  // The Raft port must not listen on 0.0.0.0, where it would conflict with the proxies on other loopback addresses.
+  'coordinator-grpc-host': '127.0.0.1',
 };
 /**
  * Value of both the Raft heartbeat timeout and the election timeout. Using half the production default speeds up
@@ -74,20 +74,15 @@ export const RELAXED_TIMEOUTS: Flags = {
   'coordinator-raft-election-timeout': '2s',
   'coordinator-heartbeat-timeout': '30s',
 };
-/** One CA for Raft peers, and one for connections between workers and coordinators. */
-const CA_NAMES = ['raft', 'grpc'] as const;
 const WORKERS = ['worker-1', 'worker-2'] as const;
-const CERTIFICATE_DAYS = 2;
 /** The `NODE_OPTIONS` that every coordinator needs. */
 export const COORDINATOR_PRELOADS = ['./peer-names.mjs', './many-attempts.js']
   .map((path) => `--import ${new URL(path, import.meta.url).href}`)
   .join(' ');
-const HOSTS = ['localhost', '127.0.0.1'];
+/** Number of ports for two gateways, three coordinators with three ports each, and two workers. */
+const PORTS = 13;
 const QUERY_LIMIT_MS = 15_000;
 const HEALTH_LIMIT_MS = 3_000;
-/** Time allowed for all coordinators to join and be promoted to voters. */
-const FORMED_LIMIT_MS = 90_000;
-const POLL_INTERVAL_MS = 100;
 
 /** A coordinator's /health response. */
 export interface Health {
@@ -111,155 +106,69 @@ export class Network {
   readonly dir: string;
   readonly gatewayUrl: string;
   readonly gatewayUrls: readonly string[];
+  readonly postgres: PostgresComponent;
   readonly components: ReadonlyMap<ComponentName, Component>;
-  readonly #postgres: PostgresComponent;
-  readonly #coordinatorUrls: readonly string[];
-  readonly #raftPorts: readonly number[];
+  readonly #options: NetworkOptions;
+  readonly #ports: ClusterPorts;
+  readonly #plan: readonly PlannedProcess[];
+  readonly #overrides = new Map<string, { readonly flags: Flags; readonly env: NodeJS.ProcessEnv }>();
+  readonly #commands: TestProcess[] = [];
+  /** Aborted by `killAndWait`, so that a pending restart cannot leave a process running. */
+  readonly #closed = new AbortController();
+  readonly #onExit = (): void => void this.killAndWait();
   #links: PeerLinks | undefined;
-  readonly #circuits: readonly string[];
-  readonly #children = new ProcessRegistry();
-  readonly #grpcPorts: readonly number[];
-  readonly #flags = new Map<ComponentName, Flags>();
-  readonly #env = new Map<ComponentName, NodeJS.ProcessEnv>();
 
-  private constructor(dir: string, ports: readonly number[], options: NetworkOptions) {
-    const [http = 0, http2 = 0, ...others] = ports;
-    const portsOf = (i: number) => others.slice(3 * i, 3 * i + 3) as [number, number, number];
+  private constructor(dir: string, first: number, options: NetworkOptions) {
+    const ports = { gateway: first, grpc: first + 2, http: first + 5, raft: first + 8, worker: first + 11 };
+    const counts = { coordinators: COORDINATORS.length, workers: WORKERS.length, workerConcurrency: 1 };
+    const plan = planCluster({ dir, ports, raftTimeout: RAFT_TIMEOUT, ...counts });
+    const gateway = plan.find(({ kind }) => kind === 'gateway') as PlannedProcess;
+    if (options.gateways === 2) {
+      const port = ports.gateway + 1;
+      plan.push({ ...gateway, name: 'gateway-2', url: `http://127.0.0.1:${port}`, settings: { server: { port } } });
+    }
     this.dir = dir;
-    this.#circuits = [...options.depths.map(merkleCircuitId), ...(options.circuits ?? [])];
-    this.gatewayUrl = `http://127.0.0.1:${http}`;
-    this.gatewayUrls = [http, http2].slice(0, options.gateways ?? 1).map((port) => `http://127.0.0.1:${port}`);
-    this.#coordinatorUrls = COORDINATORS.map((_, i) => `http://127.0.0.1:${portsOf(i)[1]}`);
-    const watched = (name: string) => ({
-      logFile: join(dir, `${name}.log`),
-      children: this.#children,
-      onUnexpectedExit: options.onUnexpectedExit,
-    });
-    this.#postgres = new PostgresComponent({ dir: join(dir, 'postgres'), ...watched('postgres') });
-    const database = (): NodeJS.ProcessEnv => ({
-      DATABASE_URL: this.#postgres.connectionString,
-      ZKRAFT_ENCRYPTION_KEY,
-      ...options.env,
-    });
-    const gateway = (name: 'gateway' | 'gateway-2', port: number): Component => {
-      const args = () => [
-        'gateway',
-        '--server-port',
-        String(port),
-        '--rate-limit-enabled=false',
-        ...flagsOf(this.#flags.get(name) ?? {}),
-      ];
-      return new ServiceComponent({ name, args, env: database, ...watched(name) });
-    };
-    const certs = (caName: (typeof CA_NAMES)[number], name: string) => {
-      const certsDir = join(dir, 'certs', caName);
-      return { ca: join(certsDir, 'ca.crt'), cert: join(certsDir, `${name}.crt`), key: join(certsDir, `${name}.key`) };
-    };
-    const envOf = (name: ComponentName): NodeJS.ProcessEnv => this.#env.get(name) ?? {};
-    this.#grpcPorts = COORDINATORS.map((_, i) => portsOf(i)[0]);
-    this.#raftPorts = COORDINATORS.map((_, i) => portsOf(i)[2]);
-    const peers = COORDINATORS.map((name, i) => `${name}=${peerHost(i + 1)}:${portsOf(i)[2]}`).join();
-    const coordinator = (name: (typeof COORDINATORS)[number], i: number): Component => {
-      const [grpc, status, raft] = portsOf(i).map(String) as [string, string, string];
-      const [peer, service] = [certs('raft', name), certs('grpc', name)];
-      const settings = (): Flags => ({
-        ...COORDINATOR_FLAGS,
-        'coordinator-id': name,
-        'coordinator-grpc-port': grpc,
-        'coordinator-http-port': status,
-        // The Raft port would otherwise listen on 0.0.0.0, and conflict with the proxies on other loopback addresses.
-        'coordinator-grpc-host': '127.0.0.1',
-        'coordinator-raft-raft-port': raft,
-        'coordinator-raft-raft-dir': join(dir, name),
-        'coordinator-raft-peers': peers,
-        'coordinator-raft-heartbeat-timeout': RAFT_TIMEOUT,
-        'coordinator-raft-election-timeout': RAFT_TIMEOUT,
-        'coordinator-raft-tls-enabled': 'true',
-        'coordinator-raft-cert-file': peer.cert,
-        'coordinator-raft-key-file': peer.key,
-        'coordinator-raft-ca-file': peer.ca,
-        'tls-cert-file': service.cert,
-        'tls-key-file': service.key,
-        'tls-ca-file': service.ca,
-        ...options.coordinators,
-        ...this.#flags.get(name),
-      });
-      const args = () => ['coordinator', ...flagsOf(settings())];
-      const names = {
-        NODE_OPTIONS: [COORDINATOR_PRELOADS, ...(options.preload ?? []).map((url) => `--import ${url}`)].join(' '),
-        SCENARIO_NODE: String(i + 1),
-        SCENARIO_FAILPOINT: this.failpointOf(name),
-      };
-      return new ServiceComponent({
-        name,
-        args,
-        env: () => ({ ...database(), ...names, ...envOf(name) }),
-        ...watched(name),
-      });
-    };
-    const worker = (name: (typeof WORKERS)[number]): Component => {
-      const identity = certs('grpc', name);
-      const settings = (): Flags => ({
-        'data-dir': join(dir, name),
-        'metrics-port': '0',
-        'zkp-backend': 'snarkjs',
-        'worker-id': name,
-        'worker-concurrency': '1',
-        'worker-coordinator-address': COORDINATORS.map((node) => this.grpcAddress(node)).join(),
-        'tls-ca-file': identity.ca,
-        'tls-cert-file': identity.cert,
-        'tls-key-file': identity.key,
-        ...options.workers,
-        ...this.#flags.get(name),
-      });
-      const env = () =>
-        options.workerPreload === undefined
-          ? {}
-          : { NODE_OPTIONS: `--import ${options.workerPreload}`, SCENARIO_FAILPOINT: this.failpointOf('workers') };
-      return new ServiceComponent({ name, args: () => ['worker', ...flagsOf(settings())], env, ...watched(name) });
-    };
-    const components: Component[] = [
-      this.#postgres,
-      ...COORDINATORS.map(coordinator),
-      gateway('gateway', http),
-      ...(options.gateways === 2 ? [gateway('gateway-2', http2)] : []),
-      ...WORKERS.map(worker),
-    ];
-    this.components = new Map(components.map((component) => [component.name, component]));
+    this.#options = options;
+    this.#ports = ports;
+    this.#plan = plan;
+    this.gatewayUrl = gateway.url;
+    this.gatewayUrls = plan.filter(({ kind }) => kind === 'gateway').map(({ url }) => url);
+    this.postgres = new PostgresComponent(join(dir, 'postgres'), this.#closed.signal);
+    const services = plan.map(
+      (planned) =>
+        new ServiceComponent(planned.name as ComponentName, () => this.#spawn(planned), options.onUnexpectedExit),
+    );
+    this.components = new Map([this.postgres, ...services].map((component) => [component.name, component]));
+    process.once('exit', this.#onExit);
   }
 
-  /** Allocates the directory and ports without starting any process. */
+  /** Allocates the directory and ports without starting any process. The network is killed when this process exits. */
   static async prepare(options: NetworkOptions): Promise<Network> {
+    // Stay below the ephemeral range, so that the kernel does not assign a stopped component's port to another socket.
+    const first = await freePortBlock(26_000, 32_000, PORTS);
+    if (first === undefined) throw new Error(`cannot find ${PORTS} consecutive free ports between 26000 and 32000`);
     const dir = mkdtempSync(join(tmpdir(), 'zkraft-scenario-'));
     // Make the directory accessible to all users, because PostgreSQL runs as another user when the tests run as root.
     chmodSync(dir, 0o755);
-    return new Network(dir, await freePorts(2 + 3 * COORDINATORS.length), options);
+    return new Network(dir, first, options);
   }
 
-  /** Migrates the database, publishes keys, starts all components and waits for the cluster to form. */
+  /** Starts all components and waits for the cluster to form. */
   async start(): Promise<void> {
-    await this.#postgres.start();
-    await migrate({ connectionString: this.#postgres.connectionString }, 'up');
-    await this.#makeKeys();
-    await this.#makeCertificates();
-    this.#links = await PeerLinks.open(this.#raftPorts);
-    await Promise.all(COORDINATORS.map((name) => this.component(name).start()));
+    await this.startCoordinators();
     const others = [...this.components.values()].filter(({ isRunning }) => !isRunning);
     await Promise.all(others.map((component) => component.start()));
     await this.untilFormed();
   }
 
-  /** Starts only PostgreSQL and the coordinators, without waiting for a cluster to form. */
+  /** Starts PostgreSQL, publishes the keys and starts the coordinators, without waiting for a cluster to form. */
   async startCoordinators(): Promise<void> {
-    await this.#postgres.start();
-    await migrate({ connectionString: this.#postgres.connectionString }, 'up');
-    await this.#makeCertificates();
-    this.#links = await PeerLinks.open(this.#raftPorts);
+    await this.postgres.start();
+    await migrate({ connectionString: this.connectionString }, 'up');
+    await this.#publishKeys();
+    await ensureCertificates(this.dir, this.#plan, new Date());
+    this.#links = await PeerLinks.open(COORDINATORS.map((_, i) => this.#ports.raft + i));
     await Promise.all(COORDINATORS.map((name) => this.component(name).start()));
-  }
-
-  get postgres(): PostgresComponent {
-    return this.#postgres;
   }
 
   /** Returns the path of the file that enables a failpoint (an injected fault) in a coordinator or in the workers. */
@@ -268,30 +177,29 @@ export class Network {
   }
 
   get connectionString(): string {
-    return this.#postgres.connectionString;
+    return this.postgres.connectionString;
   }
 
   /**
-   * Sets flag overrides for a service, and environment overrides for a coordinator. They replace any
+   * Sets flag and environment overrides for a service. They replace any
    * earlier overrides and take effect at the component's next start.
    */
   configure(name: ComponentName, flags: Flags, env: NodeJS.ProcessEnv = {}): void {
-    this.#flags.set(name, flags);
-    this.#env.set(name, env);
+    this.#overrides.set(name, { flags, env });
   }
 
-  /** Returns the gRPC address at which a coordinator serves workers and admin clients. */
+  /** Returns the gRPC address at which a coordinator serves workers. */
   grpcAddress(name: (typeof COORDINATORS)[number]): string {
-    return `127.0.0.1:${this.#grpcPorts[COORDINATORS.indexOf(name)]}`;
+    return `127.0.0.1:${this.#ports.grpc + COORDINATORS.indexOf(name)}`;
   }
 
   /** Returns a coordinator's Raft address, bypassing the partition proxies. */
   raftAddress(name: (typeof COORDINATORS)[number]): string {
-    return `127.0.0.1:${this.#raftPorts[COORDINATORS.indexOf(name)]}`;
+    return `127.0.0.1:${this.#ports.raft + COORDINATORS.indexOf(name)}`;
   }
 
   coordinatorUrl(name: (typeof COORDINATORS)[number]): string {
-    return this.#coordinatorUrls[COORDINATORS.indexOf(name)] ?? '';
+    return `http://127.0.0.1:${this.#ports.http + COORDINATORS.indexOf(name)}`;
   }
 
   /** Returns a zkraft service, with access to its PID and `ready` event. */
@@ -300,8 +208,11 @@ export class Network {
   }
 
   /** Starts a CLI command that logs to `NAME.log`. Killing the network also kills the command. */
-  startCli(name: string, args: readonly string[]): ManagedProcess {
-    return this.#children.start({ name, args: [MAIN, ...args], logFile: join(this.dir, `${name}.log`) });
+  startCli(name: string, args: readonly string[], env: NodeJS.ProcessEnv = {}): TestProcess {
+    this.#closed.signal.throwIfAborted();
+    const command = start(args, env, { logFile: join(this.dir, `${name}.log`) });
+    this.#commands.push(command);
+    return command;
   }
 
   component(name: ComponentName): Component {
@@ -322,7 +233,7 @@ export class Network {
   /** Runs one SQL statement on a new database connection, with a timeout. */
   async query<Row extends object>(text: string, values: readonly unknown[] = []): Promise<Row[]> {
     const client = new PgClient({
-      connectionString: this.#postgres.connectionString,
+      connectionString: this.postgres.connectionString,
       connectionTimeoutMillis: QUERY_LIMIT_MS,
       query_timeout: QUERY_LIMIT_MS,
     });
@@ -357,16 +268,14 @@ export class Network {
     return row?.open ?? 0;
   }
 
-  /** Kills all processes synchronously, for use in an `exit` handler. */
-  killAll(): void {
+  /**
+   * Kills all processes at once, and then waits for them to exit. The network cannot be restarted afterwards.
+   */
+  async killAndWait(): Promise<void> {
+    this.#closed.abort(new Error('the network has been killed'));
+    process.off('exit', this.#onExit);
     this.#links?.close();
-    this.#children.killAll();
-  }
-
-  /** Kills all processes and waits for them to exit. The network cannot be restarted afterwards. */
-  killAndWait(): Promise<void> {
-    this.#links?.close();
-    return this.#children.killAndWait();
+    await Promise.all([...this.components.values(), ...this.#commands].map((running) => running.kill()));
   }
 
   /** Stops all components gracefully, the database last. Rejects if any component does not exit with code 0. */
@@ -379,7 +288,7 @@ export class Network {
   /** Returns the service log lines that have level `fatal` or error code `internal`. */
   loggedErrors(): string[] {
     return readdirSync(this.dir)
-      .filter((name) => name.endsWith('.log') && name !== 'postgres.log')
+      .filter((name) => name.endsWith('.log'))
       .flatMap((name) =>
         readFileSync(join(this.dir, name), 'utf8')
           .split('\n')
@@ -416,50 +325,68 @@ export class Network {
 
   /** Waits until the cluster has a leader and two voting followers. */
   async untilFormed(): Promise<void> {
-    const deadlineMs = performance.now() + FORMED_LIMIT_MS;
-    for (;;) {
-      const all = await this.health();
-      const states = all.map((node) => (node?.raft.leader_address === '' ? 'Waiting' : node?.raft.state));
-      if (states.filter((state) => state === 'Follower').length === 2 && states.includes('Leader')) break;
-      if (performance.now() > deadlineMs)
-        throw new Error(`the cluster did not form; coordinator states: ${states.join(', ')}`);
-      await sleep(POLL_INTERVAL_MS);
-    }
+    await waitForVoters(
+      COORDINATORS.map((name) => this.coordinatorUrl(name)),
+      this.#closed.signal,
+    );
     if (this.#links?.connections === 0)
       throw new Error('Raft traffic bypasses the proxies, so partitions would have no effect');
   }
 
-  async #makeCertificates(): Promise<void> {
-    for (const caName of CA_NAMES) {
-      const dir = join(this.dir, 'certs', caName);
-      const writing = { dir, force: false, days: CERTIFICATE_DAYS, now: new Date() };
-      await writeCa(`scenario ${caName}`, writing);
-      const identity = caName === 'raft' ? COORDINATORS : [...COORDINATORS, ...WORKERS];
-      for (const name of identity) await writeCertificate(name, HOSTS, writing);
+  /** Starts a service with its planned settings. Flags take precedence over those. */
+  #spawn(planned: PlannedProcess): TestProcess {
+    const { name, kind, settings } = planned;
+    const config = join(this.dir, `${name}.yaml`);
+    writeFileSync(config, stringify(settings));
+    const usual = this.#flagsAndEnvOf(planned);
+    const overrides = this.#overrides.get(name);
+    const flags = Object.entries({ config, ...usual.flags, ...overrides?.flags });
+    const args = [kind, ...flags.flatMap(([flag, value]) => [`--${flag}`, value]), '--json'];
+    return this.startCli(name, args, { ...usual.env, ...overrides?.env });
+  }
+
+  /** Returns what a test network adds to the planned settings of a service. */
+  #flagsAndEnvOf({ name, kind }: PlannedProcess): { flags: Flags; env: NodeJS.ProcessEnv } {
+    const { env, coordinators, workers, preload = [], workerPreload } = this.#options;
+    const database = { DATABASE_URL: this.connectionString, ...env };
+    switch (kind) {
+      case 'gateway':
+        return { flags: { 'rate-limit-enabled': 'false' }, env: database };
+      case 'coordinator': {
+        const peers = COORDINATORS.map((peer, i) => `${peer}=${peerHost(i + 1)}:${this.#ports.raft + i}`);
+        return {
+          flags: { ...COORDINATOR_FLAGS, 'coordinator-raft-peers': peers.join(), ...coordinators },
+          env: {
+            ...database,
+            NODE_OPTIONS: [COORDINATOR_PRELOADS, ...preload.map((url) => `--import ${url}`)].join(' '),
+            SCENARIO_NODE: name.slice(-1),
+            SCENARIO_FAILPOINT: this.failpointOf(name as ComponentName),
+          },
+        };
+      }
+      case 'worker':
+        return {
+          flags: { 'zkp-backend': 'snarkjs', ...workers },
+          env: {
+            // A worker must not need the master key.
+            ZKRAFT_ENCRYPTION_KEY: undefined,
+            SCENARIO_FAILPOINT: this.failpointOf('workers'),
+            ...(workerPreload !== undefined && { NODE_OPTIONS: `--import ${workerPreload}` }),
+          },
+        };
     }
   }
 
-  async #makeKeys(): Promise<void> {
+  async #publishKeys(): Promise<void> {
+    const { depths, circuits = [] } = this.#options;
     const store = await openStore({ encryptionKeys, connectionString: this.connectionString });
     try {
-      for (const circuitId of this.#circuits) await putBuiltInKeys(store.artifacts, circuitId);
+      for (const circuitId of [...depths.map(merkleCircuitId), ...circuits])
+        await putBuiltInKeys(store.artifacts, circuitId);
     } finally {
       await store.close();
     }
   }
-}
-
-const flagsOf = (flags: Flags): string[] => Object.entries(flags).flatMap(([flag, value]) => [`--${flag}`, value]);
-
-/**
- * Picks free ports below the ephemeral range, so that the kernel does not assign a stopped component's port to another
- * socket.
- */
-async function freePorts(count: number): Promise<number[]> {
-  // Two networks that start together are much less likely to choose the same block than to share one of several ports.
-  const first = await freePortBlock(26_000, 32_000, count);
-  if (first === undefined) throw new Error(`cannot find ${count} consecutive free ports between 26000 and 32000`);
-  return Array.from({ length: count }, (_, i) => first + i);
 }
 
 /** The hash of the replicated state at a Raft log index. Coordinators log these hashes at debug level. */
@@ -517,8 +444,6 @@ export async function withNetwork<T>(
       crash = error;
     },
   });
-  const onExit = (): void => network.killAll();
-  process.once('exit', onExit);
   let succeeded = false;
   try {
     await network.start();
@@ -529,7 +454,6 @@ export async function withNetwork<T>(
     return { ...observed, states: network.comparedStates(), loggedErrors: network.loggedErrors() };
   } finally {
     await network.killAndWait();
-    process.off('exit', onExit);
     if (succeeded) await network.remove();
     else report(`logs and data are kept in ${network.dir}`);
     await closeSnarkjs();

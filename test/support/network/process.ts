@@ -1,209 +1,168 @@
 /**
- * Spawns, signals and cleans up the child processes of a scenario.
- *
- * After `killAll`, `ProcessRegistry` refuses to start processes, so that a pending restart cannot leave a process
- * running.
+ * The one way in which tests run a long-lived child process: they wait for its events, read its output, call its
+ * methods and send it signals. Every wait has a time limit, and every child is killed when the test process exits.
  */
-
-import { type ChildProcess, spawn } from 'node:child_process';
-import { closeSync, openSync, readdirSync, readFileSync } from 'node:fs';
+import { type ChildProcess, type SpawnOptions, spawn } from 'node:child_process';
+import { closeSync, openSync, readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { parentOf } from '../../../bench/cluster/usage.ts';
-import { PACKAGE_ROOT } from '../../../src/common/index.ts';
+import type { Call, Response } from '../../../bench/harness/child.ts';
+import { withTimeout, ZkraftError } from '../../../src/common/index.ts';
 
-const LOG_TAIL_CHARS = 2_000;
-const OUTPUT_LINES_MAX = 20;
-const END_LIMIT_MS = 10_000;
+/** Time after which a process that has not started, responded or stopped is assumed to hang. */
+export const HANG_TIMEOUT_MS = 120_000;
+/** Size at which the older half of a stream's recorded output is dropped. */
+const OUTPUT_CHARS_MAX = 2 ** 26;
+const TAIL_CHARS = 4_000;
 
-export interface ExitStatus {
-  readonly code: number | null;
-  readonly signal: NodeJS.Signals | null;
+export interface ProcessOptions extends Pick<SpawnOptions, 'cwd' | 'env' | 'uid' | 'gid'> {
+  /** The executable. Default: the current Node binary. */
+  readonly command?: string;
+  /** File to which standard error is appended. By default, it is recorded in `stderr`. */
+  readonly logFile?: string;
+  /** Opens the IPC channel that `call` needs. */
+  readonly ipc?: boolean;
 }
 
-export interface ProcessOptions {
+/** A JSON object that a command prints as one line of standard output, such as `{"event": "ready", ...}`. */
+export type OutputEvent = Readonly<Record<string, string>>;
+
+const running = new Set<TestProcess>();
+process.on('exit', () => {
+  for (const child of running) child.signal('SIGKILL');
+});
+
+export class TestProcess {
   readonly name: string;
-  /** Arguments for the Node executable. */
-  readonly args: readonly string[];
-  readonly env?: NodeJS.ProcessEnv;
-  /** File to which standard error is appended. */
-  readonly logFile: string;
-}
+  readonly child: ChildProcess;
+  /** Resolves with the exit code, or with null if a signal ended the process or it could not be started. */
+  readonly exited: Promise<number | null>;
+  /** Like `exited`, but also waits for the last output. */
+  readonly closed: Promise<number | null>;
+  stdout = '';
+  stderr = '';
+  /** The event that `untilReady` waited for. It includes the addresses on which a service listens. */
+  ready: OutputEvent = {};
+  readonly #logFile: string | undefined;
+  readonly #calls = new Map<number, (response: Response | undefined) => void>();
+  #nextCall = 0;
 
-/** A JSON object printed as one line of standard output. */
-export type OutputEvent = Readonly<Record<string, unknown>>;
-
-export class ProcessRegistry {
-  readonly #running = new Set<ManagedProcess>();
-  #closed = false;
-
-  start(options: ProcessOptions): ManagedProcess {
-    if (this.#closed) throw new Error(`cannot start ${options.name}: the scenario has finished`);
-    const child = new ManagedProcess(options);
-    this.#running.add(child);
-    void child.exited.then(() => this.#running.delete(child));
-    return child;
-  }
-
-  /**
-   * Sends SIGKILL to all children and disables `start`. This method is synchronous, so it can run in an `exit` handler.
-   */
-  killAll(): void {
-    this.#closed = true;
-    for (const child of this.#running) child.signal('SIGKILL');
-  }
-
-  /** Kills all children and waits for them to exit. */
-  async killAndWait(): Promise<void> {
-    this.killAll();
-    await Promise.all([...this.#running].map((child) => child.waitForExit(END_LIMIT_MS)));
-  }
-}
-
-export class ManagedProcess {
-  readonly name: string;
-  readonly pid: number;
-  readonly exited: Promise<ExitStatus>;
-  readonly #child: ChildProcess;
-  readonly #logFile: string;
-  readonly #events: OutputEvent[] = [];
-  /** The last lines of standard output. */
-  readonly #outputLines: string[] = [];
-  readonly #waiters = new Set<() => void>();
-  #end: ExitStatus | undefined;
-  /** Returns the PIDs of descendants that must receive the same signals, such as PostgreSQL's backends. */
-  descendants: () => readonly number[] = () => [];
-
-  constructor({ name, args, env = {}, logFile }: ProcessOptions) {
+  /** Starts the process. `name` appears in error messages. */
+  constructor(name: string, args: readonly string[], options: ProcessOptions = {}) {
+    const { command = process.execPath, logFile, ipc, ...spawnOptions } = options;
     this.name = name;
     this.#logFile = logFile;
-    const log = openSync(logFile, 'a', 0o600);
-    try {
-      this.#child = spawn(process.execPath, [...args], {
-        cwd: PACKAGE_ROOT,
-        env: { ...process.env, ...env },
-        stdio: ['pipe', 'pipe', log],
+    const log = logFile === undefined ? 'pipe' : openSync(logFile, 'a', 0o600);
+    const stdio: SpawnOptions['stdio'] = ipc ? ['ignore', 'pipe', log, 'ipc'] : ['ignore', 'pipe', log];
+    const child = spawn(command, args, { ...spawnOptions, stdio, serialization: 'advanced' });
+    if (log !== 'pipe') closeSync(log);
+    this.child = child;
+    running.add(this);
+    for (const stream of ['stdout', 'stderr'] as const) {
+      child[stream]?.setEncoding('utf8').on('data', (text: string) => {
+        this[stream] += text;
+        if (this[stream].length > OUTPUT_CHARS_MAX) this[stream] = this[stream].slice(-OUTPUT_CHARS_MAX / 2);
       });
-    } finally {
-      closeSync(log);
     }
-    this.pid = this.#child.pid ?? 0;
-    if (this.pid === 0) throw new Error(`${name} could not be started`);
-    this.#child.stdin?.on('error', () => {});
-    createInterface({ input: this.#child.stdout as NodeJS.ReadableStream }).on('line', (line) => this.#onLine(line));
-    this.exited = new Promise((resolve) => {
-      this.#child.once('exit', (code, signal) => {
-        this.#end = { code, signal };
-        resolve(this.#end);
-      });
+    child.on('error', (error) => {
+      this.stderr += error.message;
+    });
+    child.on('message', (response: Response) => this.#calls.get(response.id ?? -1)?.(response));
+    this.closed = new Promise((resolve) => child.once('close', resolve));
+    // A process that could not be started emits only 'close'.
+    this.exited = Promise.race([new Promise<number | null>((resolve) => child.once('exit', resolve)), this.closed]);
+    void this.exited.then(() => {
+      running.delete(this);
+      for (const settle of this.#calls.values()) settle(undefined);
     });
   }
 
-  get end(): ExitStatus | undefined {
-    return this.#end;
+  get pid(): number {
+    return this.child.pid ?? 0;
+  }
+
+  get hasExited(): boolean {
+    return this.child.exitCode !== null || this.child.signalCode !== null;
   }
 
   /**
-   * Waits for the first matching JSON line on standard output. Returns undefined if the process exits first; rejects
-   * after `timeoutMs`.
+   * Waits until the process prints one of `events`, and stores that event in `ready`. Call this method directly after
+   * the constructor. If the process exits or hangs, rejects with its output and leaves no process running.
    */
-  async line(matches: (event: OutputEvent) => boolean, timeoutMs: number): Promise<OutputEvent | undefined> {
-    const deadlineMs = performance.now() + timeoutMs;
-    for (;;) {
-      const found = this.#events.find(matches);
-      if (found !== undefined || this.#end !== undefined) return found;
-      if (performance.now() > deadlineMs)
-        throw new Error(`${this.name} did not print the expected event within ${timeoutMs} ms${this.logTail()}`);
-      await new Promise<void>((resolve) => {
-        const wake = (): void => {
-          clearTimeout(timer);
-          this.#waiters.delete(wake);
-          resolve();
-        };
-        const timer = setTimeout(wake, 250);
-        this.#waiters.add(wake);
+  async untilReady(events: readonly string[] = ['ready']): Promise<this> {
+    const printed = new Promise<OutputEvent>((resolve, reject) => {
+      createInterface({ input: this.child.stdout as NodeJS.ReadableStream }).on('line', (line) => {
+        if (events.some((event) => line.includes(`"event":"${event}"`))) resolve(JSON.parse(line));
       });
-    }
+      void this.closed.then(() => reject(this.failure('did not start')));
+    });
+    this.ready = await this.#orKill(printed, 'become ready');
+    return this;
   }
 
-  /** Sends a signal to the process and to the PIDs that `descendants` returns. */
+  /**
+   * Calls a method that the child passed to `serve` (bench/harness/child.ts), and passes on its error. The call waits
+   * for a child that is still starting. It rejects if the child exits, in which case the method may have run.
+   */
+  call<Result>(method: string, argument?: unknown): Promise<Result> {
+    const id = this.#nextCall++;
+    const result = new Promise<Result>((resolve, reject) => {
+      const settle = (response: Response | undefined): void => {
+        this.#calls.delete(id);
+        if (response === undefined) reject(this.failure(`did not respond to ${method}`));
+        else if (response.error === undefined) resolve(response.value as Result);
+        else reject(ZkraftError.fromJSON(response.error));
+      };
+      this.#calls.set(id, settle);
+      this.child.send({ id, method, argument } satisfies Call, (error) => error && settle(undefined));
+    });
+    return this.#orKill(result, `respond to ${method}`);
+  }
+
+  /** Sends a signal, unless the process has exited. */
   signal(signal: NodeJS.Signals): void {
-    // List the descendants before signalling, because they are reparented when their parent exits.
-    for (const pid of [...(this.#end === undefined ? [this.pid] : []), ...this.descendants()]) send(pid, signal);
+    this.child.kill(signal);
   }
 
-  /** Sends a signal to the process, but not to its descendants. */
-  signalProcessOnly(signal: NodeJS.Signals): void {
-    if (this.#end === undefined) send(this.pid, signal);
+  /** Sends a signal and returns the exit code. Kills the process and rejects if it hangs. */
+  stop(signal: NodeJS.Signals = 'SIGTERM'): Promise<number | null> {
+    this.signal(signal);
+    return this.waitForExit();
   }
 
-  endInput(): void {
-    this.#child.stdin?.end();
+  async kill(): Promise<void> {
+    await this.stop('SIGKILL');
   }
 
-  /** Waits for the process to exit. Rejects after `timeoutMs`. */
-  async waitForExit(timeoutMs: number): Promise<ExitStatus> {
-    const over = new AbortController();
-    const late = sleep(timeoutMs, undefined, { signal: over.signal }).then(
-      () => {
-        throw new Error(`${this.name} (pid ${this.pid}) did not exit within ${timeoutMs} ms${this.logTail()}`);
-      },
-      () => undefined,
-    );
-    try {
-      return (await Promise.race([this.exited, late])) as ExitStatus;
-    } finally {
-      over.abort();
-    }
+  /** Returns the exit code. Kills the process and rejects if it is still running after `timeoutMs`. */
+  waitForExit(timeoutMs = HANG_TIMEOUT_MS): Promise<number | null> {
+    return this.#orKill(this.exited, 'exit', timeoutMs);
   }
 
-  /** Returns the end of the log file as a suffix for an error message. */
-  logTail(): string {
-    try {
-      return `; its log ends with:\n${readFileSync(this.#logFile, 'utf8').slice(-LOG_TAIL_CHARS)}`;
-    } catch {
-      return '; it has no log';
-    }
+  /** Returns the end of the process's output and log, for an error message. */
+  tail(): string {
+    const log = this.#logFile === undefined ? this.stderr : readFileSync(this.#logFile, 'utf8');
+    return `${this.stdout.slice(-TAIL_CHARS)}${log.slice(-TAIL_CHARS)}`;
   }
 
-  /** Returns the end of standard output as a suffix for an error message. */
-  outputTail(): string {
-    return this.#outputLines.length === 0 ? '' : `; output:\n${this.#outputLines.join('\n')}`;
+  /** Returns an error that states `problem`, how the process ended and its last output. */
+  failure(problem: string): Error {
+    const end = this.hasExited ? ` (${this.child.signalCode ?? `exit code ${this.child.exitCode}`})` : '';
+    return new Error(`${this.name} ${problem}${end}; its output ends with:\n${this.tail()}`);
   }
 
-  #onLine(line: string): void {
-    this.#outputLines.push(line);
-    if (this.#outputLines.length > OUTPUT_LINES_MAX) this.#outputLines.shift();
-    if (!line.startsWith('{')) return;
-    try {
-      this.#events.push(JSON.parse(line) as OutputEvent);
-    } catch {
-      return; // Ignore a line that is not a complete JSON object.
-    }
-    for (const wake of [...this.#waiters]) wake();
+  #orKill<T>(awaited: Promise<T>, action: string, timeoutMs = HANG_TIMEOUT_MS): Promise<T> {
+    return withTimeout(awaited, timeoutMs, () => {
+      this.signal('SIGKILL');
+      return this.failure(`did not ${action} within ${timeoutMs} ms`);
+    });
   }
 }
 
-/** Sends a signal, ignoring failures. */
+/** Sends a signal to a process that is not a child of this one, and ignores a process that has exited. */
 export function send(pid: number, signal: NodeJS.Signals): void {
   try {
     process.kill(pid, signal);
   } catch {
     // The process has already exited.
-  }
-}
-
-/** Returns the PIDs of a process's direct children, or an empty list if /proc is unavailable. */
-export function childrenOf(parent: number): number[] {
-  return processes().filter((pid) => parentOf(pid) === parent);
-}
-
-function processes(): number[] {
-  try {
-    return readdirSync('/proc')
-      .filter((name) => /^\d+$/.test(name))
-      .map(Number);
-  } catch {
-    return [];
   }
 }
