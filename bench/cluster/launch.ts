@@ -24,6 +24,8 @@ export interface ClusterShape {
   /** Threads of the one worker that generates real proofs. If undefined, the cluster has no worker. */
   readonly workerThreads?: number;
   readonly requiresKeys?: boolean;
+  /** Called with the cluster's empty directory, before any process starts. */
+  readonly prepare?: (dir: string) => Promise<void>;
 }
 
 const COORDINATORS = 3;
@@ -40,11 +42,13 @@ const POLL_MS = 50;
 
 /** Runs `body` on a new cluster in the work directory, and then stops the cluster. */
 export async function withCluster<Result>(
-  { depths, workerThreads, requiresKeys }: ClusterShape,
+  { depths, workerThreads, requiresKeys, prepare }: ClusterShape,
   { workDir, main, signal, onProgress }: Pick<BenchContext, 'workDir' | 'main' | 'signal' | 'onProgress'>,
   body: (cluster: BenchCluster) => Promise<Result>,
 ): Promise<Result> {
   onProgress(0, 'starting the cluster');
+  const dir = await mkdtemp(join(workDir, 'cluster-'));
+  await prepare?.(dir);
   const first = await freePortBlock(PORTS.first, PORTS.last, PORTS.block);
   if (first === undefined) {
     throw new ZkraftError(
@@ -53,7 +57,7 @@ export async function withCluster<Result>(
     );
   }
   const cluster = await launchCluster({
-    dir: await mkdtemp(join(workDir, 'cluster-')),
+    dir,
     workers: workerThreads === undefined ? 0 : 1,
     workerConcurrency: workerThreads ?? 1,
     depths,

@@ -1,16 +1,18 @@
 /**
  * Measures the cost of the coordinator's SQL statements with `pg_stat_statements`.
  *
- * Both time and page accesses are recorded. Page accesses vary less on a busy machine, and reveal a missing or bloated
+ * The cost is counted in page accesses. They do not depend on machine load as time does, and reveal a missing or bloated
  * index much earlier.
  */
+import { appendFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import { Client } from 'pg';
-import type { DedicatedPostgres } from '../support/postgres.ts';
+import { startPrivatePostgres } from '../../src/dev/postgres/index.ts';
 
 /** A LIKE pattern that uniquely identifies each measured statement. */
 const STATEMENTS = {
   /** The scheduler's query for ready tasks. */
-  ready: '%AS lane (%',
+  ready: '%AS lane (priority%',
   /** The statement with which the leader writes committed state changes to the database. */
   project: 'WITH moved AS (%',
 } as const;
@@ -21,25 +23,18 @@ export interface StatementCost {
   readonly calls: number;
   /** Total rows returned. */
   readonly rows: number;
-  /** Total planning and execution time. */
-  readonly ms: number;
   /** Total 8 KiB page accesses, both cache hits and reads. */
   readonly pages: number;
 }
 
 export type Costs = Readonly<Record<StatementName, StatementCost>>;
 
-/** Restarts the server with `pg_stat_statements` loaded. Call this before opening connections. */
-export async function countStatements(postgres: DedicatedPostgres): Promise<void> {
-  // Restart the server after each change, so that `pg_stat_statements` is loaded before `track_planning` is set. Before
-  // PostgreSQL 17, ALTER SYSTEM rejects the settings of a module that is not loaded.
-  for (const setting of ["shared_preload_libraries = 'pg_stat_statements'", 'pg_stat_statements.track_planning = on']) {
-    const client = new Client({ connectionString: postgres.connectionString() });
-    await client.connect();
-    await client.query(`ALTER SYSTEM SET ${setting}`);
-    await client.end();
-    await postgres.restart();
-  }
+/** Creates a private PostgreSQL in `dir` that loads `pg_stat_statements` when it is next started. */
+export async function countStatements(dir: string): Promise<void> {
+  const postgres = await startPrivatePostgres({ dir });
+  await postgres.stop();
+  const settings = "shared_preload_libraries = 'pg_stat_statements'\npg_stat_statements.track_planning = on\n";
+  await appendFile(join(postgres.serverDir, 'data', 'postgresql.auto.conf'), settings);
 }
 
 export class DatabaseCosts {
@@ -89,15 +84,14 @@ export class DatabaseCosts {
   }
 
   async #costOf(name: StatementName): Promise<StatementCost> {
-    const { rows } = await this.#client.query<Record<'calls' | 'rows' | 'ms' | 'pages', string | null>>(
-      `SELECT sum(calls) AS calls, sum(rows) AS rows, sum(total_exec_time + total_plan_time) AS ms,
-              sum(shared_blks_hit + shared_blks_read) AS pages
+    const { rows } = await this.#client.query<Record<'calls' | 'rows' | 'pages', string | null>>(
+      `SELECT sum(calls) AS calls, sum(rows) AS rows, sum(shared_blks_hit + shared_blks_read) AS pages
        FROM pg_stat_statements JOIN pg_database ON pg_database.oid = dbid
        WHERE datname = current_database() AND query LIKE $1`,
       [STATEMENTS[name]],
     );
     const [row] = rows;
-    return { calls: Number(row?.calls), rows: Number(row?.rows), ms: Number(row?.ms), pages: Number(row?.pages) };
+    return { calls: Number(row?.calls), rows: Number(row?.rows), pages: Number(row?.pages) };
   }
 
   async close(): Promise<void> {

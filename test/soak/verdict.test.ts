@@ -3,12 +3,9 @@ import { describe, test } from 'node:test';
 import { evaluate, median, type Sample, THRESHOLDS, type Window } from './verdict.ts';
 
 const WINDOW: Window = {
-  cpuMs: 2,
-  readyMs: 0.5,
   readyPages: 60,
   readyRows: 32,
   readyScans: 10,
-  projectMs: 0.8,
   projectPages: 120,
   indexHeight: 2,
 };
@@ -16,15 +13,10 @@ const WINDOW: Window = {
 function sample(tasks: number, fields: Partial<Sample> = {}, window: Partial<Window> = {}): Sample {
   return {
     tasks,
-    elapsedMs: tasks,
     snapshotBytes: 50_000,
-    snapshotBytesMax: 100_000,
     rssBytes: 260_000_000,
-    rssCollectedBytes: 250_000_000,
     heapBytes: 25_000_000,
-    outbox: 20,
     logBytes: 5_000_000,
-    latenciesMs: [20, 40, 60],
     windows: [1, 2, 3].map(() => ({ ...WINDOW, ...window })),
     ...fields,
   };
@@ -38,17 +30,13 @@ const failed = (...samples: readonly Sample[]): string[] =>
 describe('soak evaluation', () => {
   test('the soak evaluation passes when costs stay constant or decrease', () => {
     assert.deepEqual(failed(sample(1_000), sample(5_000), sample(10_000)), []);
-    assert.deepEqual(failed(sample(1_000), sample(10_000, { latenciesMs: [1] }, { cpuMs: 0.5 })), []);
+    assert.deepEqual(failed(sample(1_000), sample(10_000, {}, { projectPages: 60 })), []);
   });
 
-  test('the soak evaluation fails and names each cost that grows by more than 20%', () => {
+  test('the soak evaluation fails if the pages accessed by database writes grow by more than 20%', () => {
     const grows = (window: Partial<Window>) => failed(sample(1_000), sample(5_000), sample(10_000, {}, window));
-    assert.deepEqual(grows({ cpuMs: 2.39 }), []);
-    assert.deepEqual(grows({ cpuMs: 2.41 }), ['CPU per task']);
-    assert.deepEqual(grows({ readyMs: 0.61 }), ['ready-task query']);
-    assert.deepEqual(grows({ projectMs: 1 }), ['projection write']);
+    assert.deepEqual(grows({ projectPages: 143 }), []);
     assert.deepEqual(grows({ projectPages: 145 }), ['projection write']);
-    assert.deepEqual(failed(sample(1_000), sample(10_000, { latenciesMs: [60, 61, 62] })), ['latency']);
   });
 
   test('the soak evaluation allows the pages accessed by database writes to grow in proportion to the B-tree index height, but no faster', () => {
@@ -67,13 +55,13 @@ describe('soak evaluation', () => {
   });
 
   test('the soak evaluation ignores an outlier in a single measurement window', () => {
-    const windows = [WINDOW, { ...WINDOW, cpuMs: 90 }, WINDOW];
+    const windows = [WINDOW, { ...WINDOW, projectPages: 900 }, WINDOW];
     assert.deepEqual(failed(sample(1_000), sample(10_000, { windows })), []);
   });
 
   test('the soak evaluation fails if the snapshot or log directory exceeds its limit in any sample', () => {
     const once = (fields: Partial<Sample>) => failed(sample(1_000), sample(5_000, fields), sample(10_000));
-    assert.deepEqual(once({ snapshotBytesMax: 1_000_001 }), ['state snapshot']);
+    assert.deepEqual(once({ snapshotBytes: 1_000_001 }), ['state snapshot']);
     assert.deepEqual(once({ logBytes: 64_000_001 }), ['log directory']);
   });
 
@@ -95,8 +83,10 @@ describe('soak evaluation', () => {
   });
 
   test('the soak evaluation treats a missing measurement as a failure', () => {
-    assert.deepEqual(failed(sample(1_000), sample(10_000, { latenciesMs: [] })), ['latency']);
-    assert.deepEqual(failed(sample(1_000), sample(10_000, {}, { readyMs: Number.NaN })), ['ready-task query']);
+    assert.deepEqual(failed(...[1_000, 10_000].map((tasks) => sample(tasks, { snapshotBytes: 0 }))), [
+      'state snapshot',
+    ]);
+    assert.deepEqual(failed(sample(1_000), sample(10_000, {}, { projectPages: Number.NaN })), ['projection write']);
     assert.throws(() => evaluate([sample(1_000)], THRESHOLDS), /two samples/);
   });
 });
