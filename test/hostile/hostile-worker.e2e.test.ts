@@ -342,7 +342,7 @@ describe('hostile registrations', () => {
   });
 
   it('a worker can register under an ID such as __proto__ without disrupting scheduling, but not under a malformed ID', async () => {
-    for (const id of ['__proto__', 'constructor', 'toString', '..', '.']) {
+    for (const id of ['__proto__', 'constructor', 'toString']) {
       const worker = fixture.worker(id, newKey());
       await worker.register();
       await worker.heartbeat();
@@ -350,6 +350,8 @@ describe('hostile registrations', () => {
     }
     for (const id of [
       '',
+      '.',
+      '..',
       'a b',
       'a/b',
       '\u0000',
