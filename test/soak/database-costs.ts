@@ -68,13 +68,16 @@ export class DatabaseCosts {
     return Number(rows[0]?.height);
   }
 
-  /** Returns the task counts by status, the highest attempt number and the number of task events. */
+  /**
+   * Returns the task counts by status, the highest attempt number and the number of task events. `started` events are
+   * not counted, because a task that finishes at once may have none.
+   */
   async totals(): Promise<{ byStatus: Record<string, number>; attemptsMax: number; events: number }> {
     const { rows } = await this.#client.query<{ status: string; tasks: string; attempts: number }>(
       'SELECT status, count(*) AS tasks, max(attempt) AS attempts FROM tasks GROUP BY status',
     );
     const { rows: eventRows } = await this.#client.query<{ events: string }>(
-      'SELECT count(*) AS events FROM task_events',
+      `SELECT count(*) AS events FROM task_events WHERE kind <> 'started'`,
     );
     return {
       byStatus: Object.fromEntries(rows.map(({ status, tasks }) => [status, Number(tasks)])),

@@ -51,7 +51,7 @@ test("the coordinators' state size, memory and database cost per task stay bound
       await load.addWorkers(WORKERS);
       const measured = await measure(cluster, load, costs);
       const tasks = WARM_UP_TASKS + SAMPLES * WINDOWS_PER_SAMPLE * WINDOW_TASKS;
-      assert.deepEqual(await costs.totals(), { byStatus: { completed: tasks }, attemptsMax: 1, events: 3 * tasks });
+      assert.deepEqual(await costs.totals(), { byStatus: { completed: tasks }, attemptsMax: 1, events: 2 * tasks });
       return measured;
     } finally {
       await load.close();
