@@ -115,7 +115,7 @@ describe('zkraft cluster', () => {
       writeFileSync(join(cluster.dir, 'certs/worker/joined.crt'), certificate);
       await workers('revoke', workerId);
       assert.equal((await exited)[0], 2, log);
-      assert.match(log, /\[worker_revoked\]/);
+      assert.match(log, /"level":"fatal".*"code":"worker_revoked"/);
     } finally {
       worker.kill('SIGKILL');
     }

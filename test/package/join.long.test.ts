@@ -59,7 +59,7 @@ describe('a worker from the tarball', () => {
     assert.equal(revoked.code, 0, revoked.stderr);
     assert.equal(await worker.closed, 2, worker.tail());
     const output = worker.stdout + worker.stderr;
-    assert.match(output, /\[worker_revoked\]/);
+    assert.match(output, /"level":"fatal".*"code":"worker_revoked"/);
     assert.ok(!output.includes(command.split('.')[1] ?? ''), 'the worker must not log the secret');
   });
 

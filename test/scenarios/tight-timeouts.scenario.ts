@@ -54,7 +54,7 @@ async function rejected(harness: Harness, setting: string): Promise<void> {
   assert.equal(code, 2, stdout);
   assert.match(stdout, /"config_invalid"/);
   const field = `coordinator.raft.${setting.replace('-', '_')}`;
-  assert.match(stdout, new RegExp(`${field}: 10ms is outside the range 50ms to 60s`));
+  assert.match(stdout, new RegExp(`${field}: .*10ms.* must be from 50ms to 1m`));
 }
 
 async function restartAll(harness: Harness, flags: Readonly<Record<string, string>>): Promise<void> {
