@@ -5,7 +5,10 @@ import type { AdminClient, CallOptions } from './types.ts';
 
 const INVITATIONS = 'api/v1/cluster/invitations';
 
-const withRetries = <T extends CallOptions>(retriesMax: number, options: T | undefined) => ({ retriesMax, ...options });
+const withRetries = <T extends CallOptions>(retriesMax: number, options: T | undefined) => ({
+  ...options,
+  retriesMax: options?.retriesMax ?? retriesMax,
+});
 
 export function createAdminClient(transport: Transport): AdminClient {
   const workerPath = (workerId: string): string => `api/v1/cluster/workers/${pathSegment(workerId, 'workerId')}`;
