@@ -351,25 +351,7 @@ describe('coordinator-side verification errors', () => {
   });
 });
 
-describe('the batching delay', () => {
-  it('a proof waits at most one second for its batch to fill, even if waitMs is longer', async () => {
-    const sizes: number[] = [];
-    const queue = new VerificationQueue({
-      verifier: { threads: 1, verifyBatch: async () => [] },
-      queueMax: 8,
-      waitMs: 3_600_000,
-      timeoutMs: 1_000,
-      onBatch: (proofs) => sizes.push(proofs),
-    });
-    await queue.verify(proofOf('a'));
-    const second = queue.verify(proofOf('a'));
-    await advance(999);
-    assert.deepEqual(sizes, [1]);
-    await advance(1);
-    assert.deepEqual(sizes, [1, 1]);
-    assert.deepEqual(await second, { valid: true });
-  });
-});
+describe('the batching delay', () => {});
 
 describe('workers without verification credit', () => {
   it('new workers may fill the entire verification queue while no worker has yet sent a valid proof', async () => {

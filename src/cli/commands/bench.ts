@@ -20,7 +20,11 @@ export const bench: CommandModule = {
   describe: 'Benchmark this machine against a baseline such as snarkjs',
   builder: (yargs) => {
     for (const benchmark of BENCHMARKS) yargs.command(commandOf(benchmark));
-    return yargs.demandCommand(1, `name a benchmark: ${BENCHMARKS.map(({ name }) => name).join(', ')}`);
+    return yargs
+      .option('json', JSON_OPTION)
+      .demandCommand(1, `name a benchmark: ${BENCHMARKS.map(({ name }) => name).join(', ')}`)
+      .example('$0 bench prove --depth 20', 'Compare one proof with snarkjs')
+      .example('$0 bench batch --html report.html', 'Also write a report with charts');
   },
   handler: () => {},
 };
