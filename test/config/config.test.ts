@@ -78,6 +78,11 @@ describe('loadConfig', () => {
     assert.equal(unprefixed.length, 62);
   });
 
+  it('AUTH_MODE=keys is rejected instead of leaving authentication disabled', () => {
+    assertRejected({ env: { AUTH_MODE: 'keys' } }, 'config_invalid', /set ZKRAFT_AUTH_MODE/);
+    assert.equal(loadConfig({ env: { AUTH_MODE: 'keys', ZKRAFT_AUTH_MODE: 'none' } }).get('auth.mode'), 'none');
+  });
+
   it('loadConfig ignores the service links that Kubernetes puts in the environment', () => {
     const names = ['GATEWAY', 'COORDINATOR', 'DATABASE', 'SERVER', 'METRICS', 'COORDINATOR_RAFT', 'ZKRAFT_DATABASE'];
     const env = Object.fromEntries(names.map((name) => [`${name}_PORT`, 'tcp://10.0.0.1:8080']));
