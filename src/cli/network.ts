@@ -144,7 +144,12 @@ export async function withDatabaseSettings<T>(
   body: (config: Config, local: LocalNetwork | undefined) => Promise<T>,
 ): Promise<T> {
   const local = findLocalNetwork(argv);
-  if (local === undefined) return await body(settingsOf({ ...argv }), undefined);
+  const own = settingsOf({ ...argv });
+  if (local === undefined) return await body(own, undefined);
+  if (own.get('encryption.key') !== '') {
+    const source = own.sourceOf('encryption.key');
+    terminal.warn(`Ignoring ${source}: a local network's master keys must be in ${encryptionKeyFile(local.dir)}.`);
+  }
   if (local.running) return await body(localSettings(argv, local, local.running.databaseUrl), local);
   terminal.note('The network is stopped; starting only its database.');
   const { startPrivatePostgres } = await import('../dev/postgres/index.ts');

@@ -6,7 +6,15 @@
  */
 import { rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { isPortFree, type Logger, makeDirectory, replaceFile, sha256Hex, ZkraftError } from '../common/index.ts';
+import {
+  isPortFree,
+  type Logger,
+  lockHolder,
+  makeDirectory,
+  replaceFile,
+  sha256Hex,
+  ZkraftError,
+} from '../common/index.ts';
 import { type Config, flagOf } from '../config/index.ts';
 import { launchCoordinator } from '../launch/coordinator.ts';
 import { launchGateway } from '../launch/gateway.ts';
@@ -16,7 +24,8 @@ import { s3OptionsOf } from '../launch/s3.ts';
 import { devClusterConfig } from '../launch/tls.ts';
 import { createWorkerProver, launchWorker } from '../launch/worker.ts';
 import { startDatabase } from './data-directory.ts';
-import { devRaftDir, type NetworkRecord, RECORD_FILES, readLocalNetwork } from './local-network.ts';
+import { devRaftDir, type NetworkRecord, postgresDir, RECORD_FILES } from './local-network.ts';
+import { LOCK_FILE } from './postgres/layout.ts';
 import { TransitionKeys } from './transition-keys.ts';
 
 /**
@@ -56,9 +65,10 @@ const PORT_KEYS = ['server.port', 'coordinator.grpc_port', 'coordinator.http_por
  * a port that the user chose.
  */
 export async function choosePorts(config: Config): Promise<Record<string, number>> {
-  const network = readLocalNetwork(config.get('data.dir'));
-  if (network?.running) {
-    const message = `${network.dir} is in use by process ${network.running.pid}: stop that process, or choose another directory with --data-dir`;
+  const dir = resolve(config.get('data.dir'));
+  const holder = lockHolder(postgresDir(dir), LOCK_FILE);
+  if (holder !== undefined) {
+    const message = `${dir} is in use by process ${holder}: stop that process, or choose another directory with --data-dir`;
     throw new ZkraftError('already_running', message, { field: 'data.dir' });
   }
   const flags: Record<string, number> = {};

@@ -81,6 +81,8 @@ for (const kind of scaled<(keyof typeof NETWORKS)[]>(['dev'], ['dev', 'cluster']
       assert.match(shown.stdout, /"completed"/);
       assert.match(shown.stderr, new RegExp(`^Using the .* in ${dir} \\(http://127.0.0.1:\\d+\\)\n$`));
       assert.deepEqual(await taskIds('admin tasks'), [id]);
+      const keys = await run('admin encryption status', { ZKRAFT_ENCRYPTION_KEY: 'a'.repeat(64) });
+      assert.match(keys.stderr, /Ignoring environment ZKRAFT_ENCRYPTION_KEY: .* must be in .*encryption\.key/);
       const raft = await run('admin raft list-peers');
       assert.match(raft.stdout + raft.stderr, kind === 'dev' ? /no Raft port/ : /coordinator-1 +voter/);
     });
@@ -217,7 +219,17 @@ describe('a network with API keys', () => {
   });
 });
 
-describe('the ports of zkraft dev', () => {
+describe('the start-up checks of zkraft dev', () => {
+  it('a data directory of another user, such as a mount, can be used again', {
+    skip: process.getuid?.() !== 0,
+  }, async () => {
+    const dir = join(root, 'mounted');
+    mkdirSync(join(dir, 'postgres'), { recursive: true });
+    writeFileSync(join(dir, 'postgres', 'postgres.json'), '{}');
+    chownSync(dir, 12_345, 0);
+    await assert.doesNotReject(choosePorts(loadConfig({ flags: { 'data-dir': dir, 'server-port': 0 } })));
+  });
+
   it('a default internal port that is in use is replaced, and a chosen port that is in use is an error', async (t) => {
     // If this listener fails, another program has the port, which serves the test equally well.
     const occupant = createServer().listen(9090, '127.0.0.1');
