@@ -72,6 +72,7 @@ export const params = Type.Object({
 export const workerResponse = successResponse(
   'The current state of the worker.',
   {
+    worker_id: Type.String(),
     worker: Type.Object(
       {
         ...workerFields,

@@ -23,8 +23,10 @@ export const databaseKeys = ({ artifacts }: Store, local: ArtifactStore): Networ
 
 /** Rejects with `forbidden` unless the client may publish keys, so that no keys are generated in vain. */
 export async function gatewayKeys(client: Client, local: ArtifactStore, signal: AbortSignal): Promise<NetworkKeys> {
-  if (!(await client.identity({ signal })).is_admin) {
-    const message = 'publishing keys requires an API key with the scope admin; ask the operator of the network';
+  const { is_admin, scopes } = await client.identity({ signal });
+  if (!is_admin || !scopes.includes('access')) {
+    const message =
+      'publishing keys requires an API key with the scopes admin and access; ask the operator of the network';
     throw new ZkraftError('forbidden', message, { field: 'publish' });
   }
   const find = (circuitId: string, version?: string): Promise<string | undefined> =>

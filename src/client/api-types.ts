@@ -1562,6 +1562,7 @@ export interface RevokedWorker {
 /** The current state of the worker. */
 export interface WorkerResponse {
   success: true;
+  worker_id: string;
   worker: WorkerDetails;
   /** Request ID, also in the X-Request-ID header and the server log. */
   request_id: string;

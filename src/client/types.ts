@@ -293,7 +293,7 @@ export interface CircuitClient {
   /**
    * Publishes the first keys of a built-in circuit: the manifest that `zkraft setup` wrote, and every file that it lists,
    * under any names. Returns the circuit's default version, which differs if the network already had keys. Requires the
-   * `admin` scope.
+   * `admin` and `access` scopes.
    */
   publishCircuit(
     keys: {

@@ -190,6 +190,10 @@ describe('requests to the leader', () => {
       ['operator worker.drain', 'operator worker.revoke'],
     );
     await assert.rejects(operator.quarantineWorker('no name'), { code: 'invalid_worker_id' });
+    const headers = { authorization: `Bearer ${operatorKey}` };
+    const releasing = fetch(`${url}/api/v1/cluster/workers/w1/release`, { method: 'POST', headers });
+    await respond({ result: { ...sampleWorker('w1'), leases: [] } });
+    assert.equal(((await (await releasing).json()) as { worker_id?: string }).worker_id, 'w1');
   });
 
   test('the CLI lists a fleet that is larger than one page', async () => {
@@ -245,7 +249,7 @@ describe('zkraft setup --publish', () => {
     return { local, circuit: (await local.circuits.find('merkle-4')) ?? assert.fail('no keys') };
   };
 
-  test('the gateway rejects a manifest that claims a ceremony, names another circuit or misstates a file', async () => {
+  test('the gateway rejects a false manifest, and an administrator without the access scope', async () => {
     const { local, circuit } = await localKeys('forged');
     const { manifest } = circuit;
     const entries = Object.entries(manifest.files).map(async ([name, file]) => [
@@ -262,12 +266,17 @@ describe('zkraft setup --publish', () => {
     await assert.rejects(publish('merkle-5', {}), { message: /does not describe a built-in circuit merkle-5/ });
     await assert.rejects(publish('merkle-4', withZkey({ bytes: 1 })), { message: /wrong size/ });
     await assert.rejects(publish('merkle-4', withZkey({ digest: 'a'.repeat(64) })), { code: 'upload_not_found' });
+    const administrator = clientOf(await keyOf('root', ['admin']));
+    await assert.rejects(
+      administrator.publishCircuit({ circuit_id: 'merkle-4', manifest: encodeManifest(manifest), files }),
+      { code: 'forbidden', message: /scopes admin and access/ },
+    );
     assert.deepEqual(await operator.circuits(), []);
   });
 
   test('an administrator publishes keys through the gateway, and another machine then downloads them', async () => {
     const { circuit } = await localKeys('first');
-    assert.match((await setUp('first', await keyOf('user', DEFAULT_SCOPES))).stdout, /forbidden.*scope admin/s);
+    assert.match((await setUp('first', await keyOf('user', DEFAULT_SCOPES))).stdout, /forbidden.*scopes admin/s);
     for (const name of ['first', 'second']) {
       const { code, stdout, json } = await setUp(name);
       assert.equal(code, 0, stdout);

@@ -73,7 +73,10 @@ export function addWorkerRoutes(api: HttpServer, leader: WorkerRequestStore): vo
         response: { 200: schemas.workerResponse, ...workerErrors },
       },
     },
-    async (request) => successBody(request, { worker: await leader.send('show', { workerId: request.params.id }) }),
+    async (request) => {
+      const { id: workerId } = request.params;
+      return successBody(request, { worker_id: workerId, worker: await leader.send('show', { workerId }) });
+    },
   );
 
   for (const action of ['drain', 'quarantine', 'release'] as const) {
@@ -93,7 +96,8 @@ export function addWorkerRoutes(api: HttpServer, leader: WorkerRequestStore): vo
       },
       async (request) => {
         const { id: workerId } = request.params;
-        return successBody(request, { worker: await leader.send(action, { workerId }, auditOf(request, workerId)) });
+        const worker = await leader.send(action, { workerId }, auditOf(request, workerId));
+        return successBody(request, { worker_id: workerId, worker });
       },
     );
   }
