@@ -4,7 +4,7 @@ import { ZkraftError } from '../common/index.ts';
 import type { Config } from '../config/index.ts';
 import type { LocalNetwork } from '../dev/local-network.ts';
 import { dirFlag, type NetworkArgs, withDatabaseSettings } from './network.ts';
-import { settingsFlags, settingsOf } from './options.ts';
+import { settingsFlags, settingsOf, stringOption } from './options.ts';
 import type { Terminal } from './terminal.ts';
 
 export type BackupPart = 'database' | 'raft';
@@ -18,21 +18,13 @@ export interface PartArgs extends NetworkArgs {
 
 export const partFlags = <T>(yargs: Argv<T>, executable: string) =>
   dirFlag(settingsFlags(yargs, ['database']))
-    .option('raft-dir', {
-      type: 'string',
-      requiresArg: true,
-      describe: 'Raft directory of a stopped node [default: coordinator.raft.raft_dir, if set]',
-    })
+    .option('raft-dir', stringOption('Raft directory of a stopped node [default: coordinator.raft.raft_dir, if set]'))
     .option('only', {
       choices: ['database', 'raft'] as const,
       requiresArg: true,
       describe: 'Process only the database or only the Raft directory',
     })
-    .option('pg-bin', {
-      type: 'string',
-      requiresArg: true,
-      describe: `Directory containing ${executable} [default: detected automatically]`,
-    })
+    .option('pg-bin', stringOption(`Directory containing ${executable} [default: detected automatically]`))
     .option('json', { type: 'boolean', default: false, describe: 'Print progress and the result as JSON lines' });
 
 export interface BackupTarget {

@@ -1,10 +1,11 @@
 /** Shared flags and client setup for the commands that call a gateway. */
-import type { ArgumentsCamelCase, Argv, CommandModule } from 'yargs';
+import type { Argv, CommandModule } from 'yargs';
 import type { Client } from '../client/index.ts';
 import { ZkraftError } from '../common/index.ts';
+import { type CommandBody, defineCommand } from './command.ts';
 import { findGateway, type GatewayAddress, hasDatabaseSettings, type NetworkArgs, networkFlags } from './network.ts';
 import { JSON_OPTION } from './options.ts';
-import { type CommandContext, run } from './run.ts';
+import type { CommandContext } from './run.ts';
 
 export interface GatewayArgs extends NetworkArgs {
   readonly json: boolean;
@@ -45,25 +46,19 @@ export async function connectUnlessDirect(argv: NetworkArgs): Promise<Client | u
   }
 }
 
-/** Runs a command handler with a client. */
-export const runWithClient = (
-  argv: GatewayArgs,
-  body: (context: GatewayContext) => Promise<number | undefined>,
-): Promise<void> => run(argv.json, async (context) => await body({ ...context, client: await connect(argv) }));
-
-/** Defines a command that runs with a client and exits with 0 unless `body` throws. */
-export function gatewayCommand<Args>(
+/** Defines a command that runs with a client. */
+export function gatewayCommand<Args extends GatewayArgs>(
   command: string,
   describe: string,
-  builder: (yargs: Argv<object>) => Argv<Args & GatewayArgs>,
-  body: (argv: ArgumentsCamelCase<Args & GatewayArgs>, context: GatewayContext) => Promise<void>,
-): CommandModule<object, Args & GatewayArgs> {
-  return {
+  builder: (yargs: Argv<object>) => Argv<Args>,
+  body: CommandBody<NoInfer<Args>, GatewayContext>,
+): CommandModule {
+  return defineCommand(
     command,
     describe,
     builder,
-    handler: (argv) => runWithClient(argv as GatewayArgs, (context) => body(argv, context).then(() => 0)),
-  };
+    async (argv, context) => (await body(argv, { ...context, client: await connect(argv) })) ?? 0,
+  );
 }
 
 /** Parses an optional flag as a non-negative integer. */

@@ -1,16 +1,17 @@
 /** `zkraft trees prove` without a tree name, and `zkraft trees verify`: transition chains without a network. */
 import { appendFile, writeFile } from 'node:fs/promises';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { Argv, CommandModule } from 'yargs';
+import type { Argv } from 'yargs';
 import { describeJsonError, plural, ZkraftError } from '../common/index.ts';
 import type { LinkClaim, TransitionState, TreeEdit, VerificationKeyLike } from '../prover/index.ts';
+import { defineCommand } from './command.ts';
 import { integerFlag } from './gateway-calls.ts';
 import { parseDepth, readBytes, readJson, writeJson, writeOut } from './inputs.ts';
 import { leafFlags, leafPathOf } from './leaf-flags.ts';
 import { localArtifacts, proverConfig } from './local-prover.ts';
 import { buildTree, type LocalTreeArgs } from './local-trees.ts';
 import { JSON_OPTION, settingsFlags, stringOption } from './options.ts';
-import { type CommandContext, run } from './run.ts';
+import type { CommandContext } from './run.ts';
 
 /** Size limit of `--chain`, which is enough for more than a million leaves. */
 const CHAIN_BYTES_MAX = 256 * 1024 * 1024;
@@ -59,10 +60,10 @@ export const localChainFlags = <T>(yargs: Argv<T>) =>
     .option('circuits', stringOption('Comma-separated IDs of the circuits to use [default: all that have keys]'))
     .option('threads', stringOption('Number of threads, 0 to 64 [default: all cores]'));
 
-export const verifyChain: CommandModule<object, VerifyArgs> = {
-  command: 'verify',
-  describe: 'Verify a transition chain locally (exit code 3: invalid)',
-  builder: (yargs) =>
+export const verifyChain = defineCommand(
+  'verify',
+  'Verify a transition chain locally (exit code 3: invalid)',
+  (yargs) =>
     (settingsFlags(yargs, ['data']) as Argv<object>)
       .option('chain', {
         ...stringOption('JSON Lines file with one {"link","proof"} per line, in order'),
@@ -74,8 +75,8 @@ export const verifyChain: CommandModule<object, VerifyArgs> = {
       .option('out', stringOption('Write the resulting state to this JSON file'))
       .option('json', JSON_OPTION)
       .example('$0 trees verify --chain chain.jsonl --depth 20 --out state.json', 'Verify a first chain'),
-  handler: (argv) => run(argv.json, (context) => runVerify(argv, context)),
-};
+  (argv, context) => runVerify(argv, context),
+);
 
 /** Applies the changes to a local tree, and proves them with the keys in the data directory. */
 export async function proveLocalChain(argv: LocalChainArgs, context: CommandContext): Promise<number> {

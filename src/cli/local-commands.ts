@@ -26,4 +26,4 @@ const trees: CommandModule = {
 
 /** Builds a parser for the local commands. `argv` excludes the program name. */
 export const program = (argv: readonly string[]): Argv =>
-  createParser({ 'Work locally': [prove, verify, trees] as unknown as CommandModule[] }, argv);
+  createParser({ 'Work locally': [prove, verify, trees] }, argv);

@@ -21,13 +21,13 @@ import { webhooks } from './commands/webhooks.ts';
 import { worker } from './commands/worker.ts';
 import { type CommandGroups, createParser } from './parser.ts';
 
-/** All top-level commands. The cast is needed because each command has a different argument type. */
-export const COMMAND_GROUPS = {
+/** All top-level commands. */
+export const COMMAND_GROUPS: CommandGroups = {
   Start: [dev, login, status],
   'Use a network': [submit, tasks, circuits, trees, webhooks],
   'Work locally': [setup, prove, verify, calldata, bench, info],
   'Run a network': [gateway, coordinator, worker, cluster, admin],
-} as unknown as CommandGroups;
+};
 
 /** Builds a parser for all commands. `argv` excludes the program name, and `columns` is the width of the help text. */
 export const program = (argv: readonly string[], columns?: number): Argv => createParser(COMMAND_GROUPS, argv, columns);

@@ -7,14 +7,10 @@ import { type Logger, ZkraftError } from '../common/index.ts';
 import type { Config, SettingKey } from '../config/index.ts';
 import type { ServiceCommand } from '../launch/check-settings.ts';
 import type { RunningService, ServiceGroup } from '../launch/lifecycle.ts';
+import { defineCommand } from './command.ts';
 import { printConfig, printConfigFlag, settingsFlags, settingsOf } from './options.ts';
-import { run, stopped } from './run.ts';
+import { stopped } from './run.ts';
 import { Terminal } from './terminal.ts';
-
-export interface ServiceArgs {
-  readonly json: boolean;
-  readonly 'print-config'?: boolean;
-}
 
 export function serviceCommand(definition: {
   readonly name: ServiceCommand;
@@ -33,11 +29,11 @@ export function serviceCommand(definition: {
   readonly settingsFrom?: (argv: Readonly<Record<string, unknown>>) => Promise<Record<string, unknown>>;
   /** Starts the service. Adds each opened resource to `group`, which closes the resources on shutdown. */
   readonly start: (config: Config, group: ServiceGroup, logger: Logger, signal: AbortSignal) => Promise<RunningService>;
-}): CommandModule<object, ServiceArgs> {
-  return {
-    command: definition.name,
-    describe: definition.describe,
-    builder: (yargs) => {
+}): CommandModule {
+  return defineCommand(
+    definition.name,
+    definition.describe,
+    (yargs) => {
       for (const [command, text] of definition.examples) yargs.example(command, text);
       definition.flags?.(yargs);
       const sections = ['data', ...definition.sections, 'logging', 'metrics'];
@@ -47,43 +43,41 @@ export function serviceCommand(definition: {
         describe: 'Print a JSON line when the service is ready and when it has stopped',
       });
     },
-    handler: (argv) =>
-      run(argv.json, async ({ terminal, signal }) => {
-        const flags = argv as unknown as Record<string, unknown>;
-        const config = settingsOf({ ...flags, ...(await definition.settingsFrom?.(flags)) });
-        if (argv['print-config'] === true) return await printConfig(definition.name, config, terminal);
-        const { createLogger, logFormatOf } = await import('../common/logging/index.ts');
-        const logging = {
-          level: config.get('logging.level'),
-          format: config.get('logging.format'),
-          output: config.get('logging.output'),
-        };
-        const logger = createLogger(logging);
-        // Log collectors merge standard output and standard error, so neither may contain plain text beside JSON logs.
-        const hasJsonLogs = logFormatOf(logging) === 'json' && ['stdout', 'stderr'].includes(logging.output);
-        const events = hasJsonLogs ? new Terminal(true) : terminal;
-        const { ServiceGroup } = await import('../launch/lifecycle.ts');
-        const group = new ServiceGroup(logger);
-        try {
-          const service = group.add(await definition.start(config, group, logger, signal));
-          const addresses = Object.entries(service.addresses).map(([role, address]) => `${role} ${address}`);
-          const announce = (event: string, text: string): void =>
-            events.event({ event, service: service.name, ...service.addresses }, [
-              `${service.name} ${text}: ${addresses.join(', ')}`,
-            ]);
-          if (service.ready !== undefined) announce('started', 'has started and is not ready yet');
-          void Promise.resolve(service.ready).then(() => announce('ready', 'is ready'));
-          await Promise.race([stopped(signal), service.done ?? stopped(signal)]);
-        } catch (thrown) {
-          if (!hasJsonLogs || argv.json || !logger.isLevelEnabled('fatal')) throw thrown;
-          const error = ZkraftError.from(thrown);
-          logger.fatal({ code: error.code, ...(error.code === 'internal' && { err: error.cause }) }, error.message);
-          return error.row.exit;
-        } finally {
-          await group.close();
-        }
-        events.event({ event: 'stopped', service: definition.name }, [`${definition.name} stopped.`]);
-        return 0;
-      }),
-  };
+    async (argv, { terminal, signal }) => {
+      const config = settingsOf({ ...argv, ...(await definition.settingsFrom?.(argv)) });
+      if (argv['print-config'] === true) return await printConfig(definition.name, config, terminal);
+      const { createLogger, logFormatOf } = await import('../common/logging/index.ts');
+      const logging = {
+        level: config.get('logging.level'),
+        format: config.get('logging.format'),
+        output: config.get('logging.output'),
+      };
+      const logger = createLogger(logging);
+      // Log collectors merge standard output and standard error, so neither may contain plain text beside JSON logs.
+      const hasJsonLogs = logFormatOf(logging) === 'json' && ['stdout', 'stderr'].includes(logging.output);
+      const events = hasJsonLogs ? new Terminal(true) : terminal;
+      const { ServiceGroup } = await import('../launch/lifecycle.ts');
+      const group = new ServiceGroup(logger);
+      try {
+        const service = group.add(await definition.start(config, group, logger, signal));
+        const addresses = Object.entries(service.addresses).map(([role, address]) => `${role} ${address}`);
+        const announce = (event: string, text: string): void =>
+          events.event({ event, service: service.name, ...service.addresses }, [
+            `${service.name} ${text}: ${addresses.join(', ')}`,
+          ]);
+        if (service.ready !== undefined) announce('started', 'has started and is not ready yet');
+        void Promise.resolve(service.ready).then(() => announce('ready', 'is ready'));
+        await Promise.race([stopped(signal), service.done ?? stopped(signal)]);
+      } catch (thrown) {
+        if (!hasJsonLogs || argv.json || !logger.isLevelEnabled('fatal')) throw thrown;
+        const error = ZkraftError.from(thrown);
+        logger.fatal({ code: error.code, ...(error.code === 'internal' && { err: error.cause }) }, error.message);
+        return error.row.exit;
+      } finally {
+        await group.close();
+      }
+      events.event({ event: 'stopped', service: definition.name }, [`${definition.name} stopped.`]);
+      return 0;
+    },
+  );
 }

@@ -1,11 +1,10 @@
 /** `zkraft calldata`: formats a proof as the arguments of a Solidity verifier. */
-import type { CommandModule } from 'yargs';
 import type { Groth16Proof } from '../../client/index.ts';
 import { formatCalldata, toCalldata, ZkraftError } from '../../common/index.ts';
+import { defineCommand } from '../command.ts';
 import { connect, type GatewayArgs, gatewayFlags } from '../gateway-calls.ts';
 import { readJson } from '../inputs.ts';
 import { stringOption } from '../options.ts';
-import { run } from '../run.ts';
 
 interface Args extends GatewayArgs {
   readonly proof?: string;
@@ -13,10 +12,10 @@ interface Args extends GatewayArgs {
   readonly task?: string;
 }
 
-export const calldata: CommandModule<object, Args> = {
-  command: 'calldata',
-  describe: 'Print a proof as the arguments of a Solidity verifier',
-  builder: (yargs) =>
+export const calldata = defineCommand(
+  'calldata',
+  'Print a proof as the arguments of a Solidity verifier',
+  (yargs) =>
     gatewayFlags(yargs)
       .option('proof', { ...stringOption('Proof file (proof.json)'), implies: 'public' })
       .option('public', { ...stringOption('Public signals file (public.json)'), implies: 'proof' })
@@ -26,14 +25,12 @@ export const calldata: CommandModule<object, Args> = {
         throw new ZkraftError('usage', 'specify either --proof and --public, or --task (see zkraft calldata --help)');
       })
       .example('$0 calldata --proof proof.json --public public.json', 'Format local files without a gateway'),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal, signal }) => {
-      const args = await (argv.task === undefined ? fromFiles(argv) : fromTask(argv, argv.task, signal));
-      const text = formatCalldata(args);
-      terminal.result({ success: true, calldata: text, arguments: args }, [text]);
-      return 0;
-    }),
-};
+  async (argv, { terminal, signal }) => {
+    const args = await (argv.task === undefined ? fromFiles(argv) : fromTask(argv, argv.task, signal));
+    const text = formatCalldata(args);
+    terminal.result({ success: true, calldata: text, arguments: args }, [text]);
+  },
+);
 
 /** Reads `--proof` and `--public`. The casts are safe, because toCalldata validates its arguments. */
 const fromFiles = async ({ proof = '', public: signals = '' }: Args) =>

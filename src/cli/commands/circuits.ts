@@ -1,11 +1,12 @@
 /** `zkraft circuits`: registers circuits with a network, and manages their versions and keys. */
 import { resolve } from 'node:path';
-import type { Argv, CommandModule } from 'yargs';
+import type { Argv } from 'yargs';
 import type { Circuit, CircuitInput, RegisterOptions, Registration } from '../../client/index.ts';
 import { formatDurationMs, parseDurationMs, ZkraftError } from '../../common/index.ts';
+import { commandGroup } from '../command.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags } from '../gateway-calls.ts';
 import { readJson } from '../inputs.ts';
-import { JSON_OPTION, stringOption } from '../options.ts';
+import { stringOption } from '../options.ts';
 import { type Progress, type Terminal, table } from '../terminal.ts';
 
 const LICENCE_NOTE = "The Solidity verifier is generated from snarkjs's template and is licensed under GPL-3.0.";
@@ -223,30 +224,27 @@ const discardUpload = gatewayCommand(
   },
 );
 
-export const circuits: CommandModule = {
-  command: 'circuits',
-  describe: "Register circuits, and manage a network's circuit versions and keys",
-  builder: (yargs) =>
-    yargs
-      .command(add)
-      .command(ls)
-      .command(show)
-      .command(exportFiles)
-      .command(vkey)
-      .command(verifier)
-      .command(setKey)
-      .command(activate)
-      .command(retire)
-      .command(suspend)
-      .command(resume)
-      .command(rm)
-      .command(registration)
-      .command(discardUpload)
-      .option('json', JSON_OPTION)
-      .demandCommand(1, 'a subcommand is required')
-      .example('$0 circuits ls', 'List the circuits'),
-  handler: () => {},
-};
+export const circuits = commandGroup(
+  'circuits',
+  "Register circuits, and manage a network's circuit versions and keys",
+  [
+    add,
+    ls,
+    show,
+    exportFiles,
+    vkey,
+    verifier,
+    setKey,
+    activate,
+    retire,
+    suspend,
+    resume,
+    rm,
+    registration,
+    discardUpload,
+  ],
+  ['$0 circuits ls', 'List the circuits'],
+);
 
 /** Runs an upload and its validation, with a note and a progress bar for each step, and prints the new version. */
 async function register(

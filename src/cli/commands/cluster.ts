@@ -1,28 +1,16 @@
 /** `zkraft cluster`: runs and inspects a multi-process cluster on this machine. */
 import { availableParallelism } from 'node:os';
 import { resolve } from 'node:path';
-import type { Argv, CommandModule } from 'yargs';
+import type { Argv } from 'yargs';
 import { plural, ZkraftError } from '../../common/index.ts';
 import type { ProcessStatus, RunningCluster } from '../../dev/cluster/index.ts';
+import { commandGroup, defineCommand } from '../command.ts';
 import { parseDepths } from '../inputs.ts';
 import { outsideDataNote, ROOT_DATABASE_NOTE } from '../local-data.ts';
 import { CLUSTER_DIR, JSON_OPTION } from '../options.ts';
 import { cliCommand } from '../process-info.ts';
-import { run, stopped } from '../run.ts';
+import { stopped } from '../run.ts';
 import { table } from '../terminal.ts';
-
-interface Args {
-  readonly dir: string;
-  readonly json: boolean;
-}
-
-interface UpArgs extends Args {
-  readonly coordinators: number;
-  readonly workers: number;
-  readonly depths: string;
-  readonly 'first-port'?: number;
-  readonly 'raft-timeout': string;
-}
 
 const common = <T>(yargs: Argv<T>) =>
   yargs
@@ -43,10 +31,10 @@ const WORKERS_MAX = 16;
 const PORTS = { gateway: 8080, grpc: 9090, http: 8090, raft: 7000, worker: 9464 } as const;
 const BLOCK = 10;
 
-const up: CommandModule<object, UpArgs> = {
-  command: 'up',
-  describe: 'Run coordinators, a gateway, workers and PostgreSQL in the foreground',
-  builder: (yargs) =>
+const up = defineCommand(
+  'up',
+  'Run coordinators, a gateway, workers and PostgreSQL in the foreground',
+  (yargs) =>
     common(yargs)
       .option('coordinators', {
         type: 'number',
@@ -81,103 +69,91 @@ const up: CommandModule<object, UpArgs> = {
       .example('$0 cluster up', 'Start three coordinators and two workers')
       .example('$0 cluster up --coordinators 5 --first-port 20000', 'Start five coordinators on non-default ports')
       .epilogue(ROOT_DATABASE_NOTE),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal, signal }) => {
-      if (!Number.isInteger(argv.workers) || argv.workers < 0 || argv.workers > WORKERS_MAX) {
-        throw new ZkraftError('usage', `--workers must be an integer from 0 to ${WORKERS_MAX}, got ${argv.workers}`, {
-          field: 'workers',
-        });
-      }
-      const { launchCluster } = await import('../../dev/cluster/index.ts');
-      const progress = terminal.stages('Starting');
-      const { createLogger } = await import('../../common/logging/index.ts');
-      const logger = createLogger({ level: 'warn', format: 'console', output: 'stderr' });
-      const cluster = await launchCluster({
-        dir: argv.dir,
-        coordinators: argv.coordinators,
-        workers: argv.workers,
-        workerConcurrency: Math.max(1, Math.floor(availableParallelism() / Math.max(1, argv.workers))),
-        ports: portsFrom(argv['first-port']),
-        raftTimeout: argv['raft-timeout'],
-        depths: parseDepths(argv.depths, 'depths'),
-        main: cliCommand(),
-        logger,
-        signal,
-        onProgress: progress.update,
-      }).finally(progress.stop);
-      const { gatewayUrl, databaseUrl, dir, processes } = cluster;
-      terminal.event(
-        {
-          event: 'ready',
-          gateway_url: gatewayUrl,
-          database_url: databaseUrl,
-          dir,
-          processes: processes.map(({ name, url }) => ({ name, url })),
-        },
-        banner(cluster),
-      );
-      try {
-        await Promise.race([stopped(signal), cluster.done]);
-      } finally {
-        terminal.note('Stopping...');
-        await cluster.close();
-      }
-      terminal.event({ event: 'stopped' }, ['Stopped.']);
-      return 0;
-    }),
-};
+  async (argv, { terminal, signal }) => {
+    if (!Number.isInteger(argv.workers) || argv.workers < 0 || argv.workers > WORKERS_MAX) {
+      throw new ZkraftError('usage', `--workers must be an integer from 0 to ${WORKERS_MAX}, got ${argv.workers}`, {
+        field: 'workers',
+      });
+    }
+    const { launchCluster } = await import('../../dev/cluster/index.ts');
+    const progress = terminal.stages('Starting');
+    const { createLogger } = await import('../../common/logging/index.ts');
+    const logger = createLogger({ level: 'warn', format: 'console', output: 'stderr' });
+    const cluster = await launchCluster({
+      dir: argv.dir,
+      coordinators: argv.coordinators,
+      workers: argv.workers,
+      workerConcurrency: Math.max(1, Math.floor(availableParallelism() / Math.max(1, argv.workers))),
+      ports: portsFrom(argv['first-port']),
+      raftTimeout: argv['raft-timeout'],
+      depths: parseDepths(argv.depths, 'depths'),
+      main: cliCommand(),
+      logger,
+      signal,
+      onProgress: progress.update,
+    }).finally(progress.stop);
+    const { gatewayUrl, databaseUrl, dir, processes } = cluster;
+    terminal.event(
+      {
+        event: 'ready',
+        gateway_url: gatewayUrl,
+        database_url: databaseUrl,
+        dir,
+        processes: processes.map(({ name, url }) => ({ name, url })),
+      },
+      banner(cluster),
+    );
+    try {
+      await Promise.race([stopped(signal), cluster.done]);
+    } finally {
+      terminal.note('Stopping...');
+      await cluster.close();
+    }
+    terminal.event({ event: 'stopped' }, ['Stopped.']);
+  },
+);
 
-const status: CommandModule<object, Args> = {
-  command: 'status',
-  describe: 'Show the processes of a local cluster; exit with 1 if any is unhealthy or down',
-  builder: (yargs) => common(yargs).example('$0 cluster status', 'Inspect the cluster started by zkraft cluster up'),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal }) => {
-      const { clusterStatus } = await import('../../dev/cluster/control.ts');
-      const { gatewayUrl, leader, processes } = await clusterStatus(argv.dir);
-      const rows = processes.map((child) => [
-        child.name,
-        String(child.pid ?? '-'),
-        child.health,
-        child.url,
-        child.activity,
-      ]);
-      terminal.result({ success: true, gateway_url: gatewayUrl, leader, processes: processes.map(rowOf) }, [
-        ...table(['PROCESS', 'PID', 'HEALTH', 'ADDRESS', 'ACTIVITY'], rows),
-        ...processes.flatMap(({ name, problems, logFile, health }) =>
-          health === 'ok' ? [] : [`${name}: ${problems.join('; ') || 'not responding'} (${logFile})`],
-        ),
-      ]);
-      return processes.every(({ health }) => health === 'ok') ? 0 : 1;
-    }),
-};
+const status = defineCommand(
+  'status',
+  'Show the processes of a local cluster; exit with 1 if any is unhealthy or down',
+  (yargs) => common(yargs).example('$0 cluster status', 'Inspect the cluster started by zkraft cluster up'),
+  async (argv, { terminal }) => {
+    const { clusterStatus } = await import('../../dev/cluster/control.ts');
+    const { gatewayUrl, leader, processes } = await clusterStatus(argv.dir);
+    const rows = processes.map((child) => [
+      child.name,
+      String(child.pid ?? '-'),
+      child.health,
+      child.url,
+      child.activity,
+    ]);
+    terminal.result({ success: true, gateway_url: gatewayUrl, leader, processes: processes.map(rowOf) }, [
+      ...table(['PROCESS', 'PID', 'HEALTH', 'ADDRESS', 'ACTIVITY'], rows),
+      ...processes.flatMap(({ name, problems, logFile, health }) =>
+        health === 'ok' ? [] : [`${name}: ${problems.join('; ') || 'not responding'} (${logFile})`],
+      ),
+    ]);
+    return processes.every(({ health }) => health === 'ok') ? 0 : 1;
+  },
+);
 
-const down: CommandModule<object, Args> = {
-  command: 'down',
-  describe: 'Stop a local cluster and keep its data',
-  builder: (yargs) => common(yargs).example('$0 cluster down', 'Stop the cluster from another terminal'),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal }) => {
-      const { stopCluster } = await import('../../dev/cluster/control.ts');
-      const count = await stopCluster(argv.dir);
-      terminal.result({ success: true, processes: count }, [`Stopped ${plural(count, 'process', 'processes')}.`]);
-      return 0;
-    }),
-};
+const down = defineCommand(
+  'down',
+  'Stop a local cluster and keep its data',
+  (yargs) => common(yargs).example('$0 cluster down', 'Stop the cluster from another terminal'),
+  async (argv, { terminal }) => {
+    const { stopCluster } = await import('../../dev/cluster/control.ts');
+    const count = await stopCluster(argv.dir);
+    terminal.result({ success: true, processes: count }, [`Stopped ${plural(count, 'process', 'processes')}.`]);
+  },
+);
 
-export const cluster: CommandModule = {
-  command: 'cluster',
-  describe: 'Run and inspect a multi-process cluster on this machine',
-  builder: (yargs) =>
-    yargs
-      .command(up)
-      .command(status)
-      .command(down)
-      .option('json', JSON_OPTION)
-      .demandCommand(1, 'a subcommand is required')
-      .example('$0 cluster up', 'Start a cluster with its gateway on 127.0.0.1:8080'),
-  handler: () => {},
-};
+export const cluster = commandGroup(
+  'cluster',
+  'Run and inspect a multi-process cluster on this machine',
+  [up, status, down],
+  ['$0 cluster up', 'Start a cluster with its gateway on 127.0.0.1:8080'],
+);
 
 function portsFrom(first: number | undefined) {
   if (first === undefined) return PORTS;

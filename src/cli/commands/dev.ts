@@ -1,12 +1,12 @@
 /** `zkraft dev`: runs all services in one foreground process, with a private PostgreSQL server. */
 import { resolve } from 'node:path';
-import type { CommandModule } from 'yargs';
 import { SETTINGS } from '../../config/index.ts';
 import type { DevNetwork } from '../../dev/network.ts';
+import { defineCommand } from '../command.ts';
 import { parseDepths } from '../inputs.ts';
 import { outsideDataNote, ROOT_DATABASE_NOTE } from '../local-data.ts';
 import { printConfig, printConfigFlag, settingsFlags, settingsOf } from '../options.ts';
-import { run, stopped } from '../run.ts';
+import { stopped } from '../run.ts';
 
 const SECTIONS = [
   'data',
@@ -26,16 +26,10 @@ const SECTIONS = [
   'metrics',
 ];
 
-interface Args {
-  readonly json: boolean;
-  readonly depths: string;
-  readonly 'print-config'?: boolean;
-}
-
-export const dev: CommandModule<object, Args> = {
-  command: 'dev',
-  describe: 'Run a gateway, coordinator, worker and PostgreSQL locally',
-  builder: (yargs) =>
+export const dev = defineCommand(
+  'dev',
+  'Run a gateway, coordinator, worker and PostgreSQL locally',
+  (yargs) =>
     printConfigFlag(settingsFlags(yargs, SECTIONS, ['data.dir', 'server.port', 'worker.concurrency', 'zkp.backend']))
       .option('depths', {
         type: 'string',
@@ -50,43 +44,42 @@ export const dev: CommandModule<object, Args> = {
       .example('$0 dev', 'Serve on 127.0.0.1:8080 with data in ./.zkraft')
       .example('$0 dev --depths 8,20 --server-port 9000', 'Use port 9000 and tree depths 8 and 20')
       .epilogue(ROOT_DATABASE_NOTE),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal, signal }) => {
-      const given = settingsOf({ ...argv });
-      if (argv['print-config'] === true) return await printConfig('dev', given, terminal);
-      const { choosePorts, launchDev } = await import('../../dev/network.ts');
-      const config = settingsOf({ ...argv, ...(await choosePorts(given)) });
-      const { createLogger } = await import('../../common/logging/index.ts');
-      const logger = createLogger({
-        level: config.sourceOf('logging.level') === 'default' ? 'warn' : config.get('logging.level'),
-        format: config.sourceOf('logging.format') === 'default' ? 'console' : config.get('logging.format'),
-        output: config.get('logging.output'),
-      });
-      const { update: onProgress, stop } = terminal.stages('Starting');
-      const depths = parseDepths(argv.depths, 'depths');
-      const network = await launchDev({ config, logger, depths, signal, onProgress }).finally(stop);
-      terminal.event(
-        {
-          event: 'ready',
-          gateway_url: network.gatewayUrl,
-          coordinator_url: network.coordinatorUrl,
-          coordinator_grpc: network.coordinatorGrpc,
-          worker_url: network.workerUrl,
-          data_dir: network.dataDir,
-          database_url: network.databaseUrl,
-        },
-        banner(network),
-      );
-      try {
-        await Promise.race([stopped(signal), network.done]);
-      } finally {
-        terminal.note('Stopping...');
-        await network.close();
-      }
-      terminal.event({ event: 'stopped' }, ['Stopped.']);
-      return 0;
-    }),
-};
+  async (argv, { terminal, signal }) => {
+    const given = settingsOf({ ...argv });
+    if (argv['print-config'] === true) return await printConfig('dev', given, terminal);
+    const { choosePorts, launchDev } = await import('../../dev/network.ts');
+    const config = settingsOf({ ...argv, ...(await choosePorts(given)) });
+    const { createLogger } = await import('../../common/logging/index.ts');
+    const logger = createLogger({
+      level: config.sourceOf('logging.level') === 'default' ? 'warn' : config.get('logging.level'),
+      format: config.sourceOf('logging.format') === 'default' ? 'console' : config.get('logging.format'),
+      output: config.get('logging.output'),
+    });
+    const { update: onProgress, stop } = terminal.stages('Starting');
+    const depths = parseDepths(argv.depths, 'depths');
+    const network = await launchDev({ config, logger, depths, signal, onProgress }).finally(stop);
+    terminal.event(
+      {
+        event: 'ready',
+        gateway_url: network.gatewayUrl,
+        coordinator_url: network.coordinatorUrl,
+        coordinator_grpc: network.coordinatorGrpc,
+        worker_url: network.workerUrl,
+        data_dir: network.dataDir,
+        database_url: network.databaseUrl,
+      },
+      banner(network),
+    );
+    try {
+      await Promise.race([stopped(signal), network.done]);
+    } finally {
+      terminal.note('Stopping...');
+      await network.close();
+    }
+    terminal.event({ event: 'stopped' }, ['Stopped.']);
+    return 0;
+  },
+);
 
 function banner(network: DevNetwork): string[] {
   return [

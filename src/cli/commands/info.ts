@@ -1,74 +1,66 @@
 /** `zkraft info`: describes the installation, the machine and the circuits in the data directory. */
 import { availableParallelism, totalmem } from 'node:os';
 import { resolve } from 'node:path';
-import type { CommandModule } from 'yargs';
 import { plural, VERSION } from '../../common/index.ts';
+import { defineCommand } from '../command.ts';
 import { testGpu } from '../gpu-test.ts';
 import { JSON_OPTION, settingsFlags, settingsOf } from '../options.ts';
-import { run } from '../run.ts';
 
-interface Args {
-  readonly json: boolean;
-  readonly 'gpu-test'?: boolean;
-}
-
-export const info: CommandModule<object, Args> = {
-  command: 'info',
-  describe: 'Show versions, available backends and local circuits',
-  builder: (yargs) =>
+export const info = defineCommand(
+  'info',
+  'Show versions, available backends and local circuits',
+  (yargs) =>
     settingsFlags(yargs, ['data', 'zkp'], ['data.dir', 'zkp.gpu_adapter'])
       .option('gpu-test', { type: 'boolean', describe: 'List the GPUs, and measure and test the selected one' })
       .option('json', JSON_OPTION)
       .example('$0 info --json', 'Collect details for a bug report')
       .example('$0 info --gpu-test --zkp-gpu-adapter nvidia', 'Check a GPU after a driver update'),
-  handler: (argv) =>
-    run(argv.json, async (context) => {
-      const { describeBackends, openDirectoryArtifacts } = await import('../../prover/index.ts');
-      const { describePostgresBinaries } = await import('../../dev/postgres/index.ts');
-      const config = settingsOf(argv as unknown as Record<string, unknown>);
-      const dataDir = resolve(config.get('data.dir'));
-      const artifacts = await openDirectoryArtifacts(resolve(dataDir, 'artifacts'));
-      const circuits = (await artifacts.circuits.list()).map((c) => ({
-        circuit_id: c.circuitId,
-        digest: c.digest,
-        trusted_setup: c.manifest.trustedSetup,
-        constraints: c.manifest.constraints,
-      }));
-      const backends = await describeBackends({
-        kernel: config.get('zkp.kernel'),
-        gpuAdapter: config.get('zkp.gpu_adapter'),
-      });
-      const gpu = argv['gpu-test'] ? await testGpu(config.get('zkp.gpu_adapter'), context) : undefined;
-      const postgres = await describePostgresBinaries();
-      const machine = {
-        platform: `${process.platform}-${process.arch}`,
-        processors: availableParallelism(),
-        memory_bytes: totalmem(),
-      };
-      context.terminal.result(
-        {
-          success: true,
-          version: VERSION,
-          node: process.version,
-          machine,
-          curve: config.get('zkp.curve'),
-          backends,
-          gpu: gpu?.json,
-          postgres,
-          data_dir: dataDir,
-          circuits,
-        },
-        [
-          `zkraft ${VERSION} on Node ${process.version}, ${machine.platform}, ${plural(machine.processors, 'processor')}, ${Math.round(machine.memory_bytes / 2 ** 30)} GiB`,
-          ...backends.map((b) => `backend ${b.name}: ${b.available ? 'available' : 'not available'}; ${b.detail}`),
-          ...(gpu?.lines ?? []),
-          `postgres: ${postgres ? `${postgres.version}, from ${postgres.source}` : 'no binaries found'}`,
-          `circuits in ${dataDir}: ${circuits.length === 0 ? 'none yet (create one with zkraft setup --depth 8)' : ''}`,
-          ...circuits.map(
-            (c) => `  ${c.circuit_id}  ${c.trusted_setup}  ${c.constraints} constraints  ${c.digest.slice(0, 16)}`,
-          ),
-        ],
-      );
-      return 0;
-    }),
-};
+  async (argv, context) => {
+    const { describeBackends, openDirectoryArtifacts } = await import('../../prover/index.ts');
+    const { describePostgresBinaries } = await import('../../dev/postgres/index.ts');
+    const config = settingsOf(argv as unknown as Record<string, unknown>);
+    const dataDir = resolve(config.get('data.dir'));
+    const artifacts = await openDirectoryArtifacts(resolve(dataDir, 'artifacts'));
+    const circuits = (await artifacts.circuits.list()).map((c) => ({
+      circuit_id: c.circuitId,
+      digest: c.digest,
+      trusted_setup: c.manifest.trustedSetup,
+      constraints: c.manifest.constraints,
+    }));
+    const backends = await describeBackends({
+      kernel: config.get('zkp.kernel'),
+      gpuAdapter: config.get('zkp.gpu_adapter'),
+    });
+    const gpu = argv['gpu-test'] ? await testGpu(config.get('zkp.gpu_adapter'), context) : undefined;
+    const postgres = await describePostgresBinaries();
+    const machine = {
+      platform: `${process.platform}-${process.arch}`,
+      processors: availableParallelism(),
+      memory_bytes: totalmem(),
+    };
+    context.terminal.result(
+      {
+        success: true,
+        version: VERSION,
+        node: process.version,
+        machine,
+        curve: config.get('zkp.curve'),
+        backends,
+        gpu: gpu?.json,
+        postgres,
+        data_dir: dataDir,
+        circuits,
+      },
+      [
+        `zkraft ${VERSION} on Node ${process.version}, ${machine.platform}, ${plural(machine.processors, 'processor')}, ${Math.round(machine.memory_bytes / 2 ** 30)} GiB`,
+        ...backends.map((b) => `backend ${b.name}: ${b.available ? 'available' : 'not available'}; ${b.detail}`),
+        ...(gpu?.lines ?? []),
+        `postgres: ${postgres ? `${postgres.version}, from ${postgres.source}` : 'no binaries found'}`,
+        `circuits in ${dataDir}: ${circuits.length === 0 ? 'none yet (create one with zkraft setup --depth 8)' : ''}`,
+        ...circuits.map(
+          (c) => `  ${c.circuit_id}  ${c.trusted_setup}  ${c.constraints} constraints  ${c.digest.slice(0, 16)}`,
+        ),
+      ],
+    );
+  },
+);

@@ -1,22 +1,15 @@
 /** `zkraft login`: saves a gateway's URL and API key for the commands that use a network. */
 import { createInterface } from 'node:readline';
 import { Writable } from 'node:stream';
-import type { CommandModule } from 'yargs';
 import { isLoopback, ZkraftError } from '../../common/index.ts';
+import { defineCommand } from '../command.ts';
 import { JSON_OPTION } from '../options.ts';
-import { run } from '../run.ts';
 import { forgetLogin, loginFile, saveLogin } from '../saved-login.ts';
 
-interface Args {
-  readonly json: boolean;
-  readonly url?: string | undefined;
-  readonly forget: boolean;
-}
-
-export const login: CommandModule<object, Args> = {
-  command: 'login [url]',
-  describe: "Save a gateway's URL and API key for later commands",
-  builder: (yargs) =>
+export const login = defineCommand(
+  'login [url]',
+  "Save a gateway's URL and API key for later commands",
+  (yargs) =>
     yargs
       .positional('url', { type: 'string', describe: 'Gateway URL' })
       .option('forget', { type: 'boolean', default: false, describe: 'Delete the saved login' })
@@ -27,40 +20,37 @@ export const login: CommandModule<object, Args> = {
         'If the gateway requires an API key, the command reads it from ZKRAFT_API_KEY or from standard input. ' +
           'Commands use the login unless --url, --dir or ZKRAFT_URL is set, or a network runs in the working directory.',
       ),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal, signal }) => {
-      const { url, forget } = argv;
-      if (forget === (url !== undefined)) {
-        throw new ZkraftError('usage', 'specify either the URL of a gateway or --forget', { field: 'url' });
-      }
-      if (url === undefined) {
-        await forgetLogin();
-        terminal.result({ success: true }, ['Deleted the saved login.']);
-        return 0;
-      }
-      const { createClient } = await import('../../client/node.ts');
-      const identify = (apiKey?: string) => createClient({ url, ...(apiKey && { apiKey }) }).identity({ signal });
-      let apiKey = process.env.ZKRAFT_API_KEY || undefined;
-      const { authentication, owner, scopes } = await identify(apiKey).catch(async (error: unknown) => {
-        if (apiKey !== undefined || ZkraftError.from(error).code !== 'unauthenticated') throw error;
-        apiKey = await readApiKey(signal);
-        return await identify(apiKey);
-      });
-      const needsKey = authentication === 'keys';
-      await saveLogin({ url, api_key: needsKey ? apiKey : undefined });
-      const { protocol, hostname } = new URL(url);
-      if (protocol === 'http:' && !isLoopback(hostname)) {
-        terminal.note('Warning: this URL does not use TLS, so the API key and private inputs are sent unencrypted.');
-      }
-      terminal.result({ success: true, url, owner, scopes, file: loginFile() }, [
-        needsKey
-          ? `Logged in to ${url} as ${owner} (${scopes.join(', ')}).`
-          : `Logged in to ${url}, which needs no key.`,
-        `Saved in ${loginFile()}.`,
-      ]);
+  async (argv, { terminal, signal }) => {
+    const { url, forget } = argv;
+    if (forget === (url !== undefined)) {
+      throw new ZkraftError('usage', 'specify either the URL of a gateway or --forget', { field: 'url' });
+    }
+    if (url === undefined) {
+      await forgetLogin();
+      terminal.result({ success: true }, ['Deleted the saved login.']);
       return 0;
-    }),
-};
+    }
+    const { createClient } = await import('../../client/node.ts');
+    const identify = (apiKey?: string) => createClient({ url, ...(apiKey && { apiKey }) }).identity({ signal });
+    let apiKey = process.env.ZKRAFT_API_KEY || undefined;
+    const { authentication, owner, scopes } = await identify(apiKey).catch(async (error: unknown) => {
+      if (apiKey !== undefined || ZkraftError.from(error).code !== 'unauthenticated') throw error;
+      apiKey = await readApiKey(signal);
+      return await identify(apiKey);
+    });
+    const needsKey = authentication === 'keys';
+    await saveLogin({ url, api_key: needsKey ? apiKey : undefined });
+    const { protocol, hostname } = new URL(url);
+    if (protocol === 'http:' && !isLoopback(hostname)) {
+      terminal.note('Warning: this URL does not use TLS, so the API key and private inputs are sent unencrypted.');
+    }
+    terminal.result({ success: true, url, owner, scopes, file: loginFile() }, [
+      needsKey ? `Logged in to ${url} as ${owner} (${scopes.join(', ')}).` : `Logged in to ${url}, which needs no key.`,
+      `Saved in ${loginFile()}.`,
+    ]);
+    return 0;
+  },
+);
 
 /** Reads one line from standard input. On a terminal, prompts for the line and does not echo it. */
 async function readApiKey(signal: AbortSignal): Promise<string> {

@@ -5,7 +5,7 @@ import { rename } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
-import type { Argv, CommandModule } from 'yargs';
+import type { Argv } from 'yargs';
 import { makeDirectory, parseDurationMs, parseElement, plural, timerMs, ZkraftError } from '../../common/index.ts';
 import { BACKEND_CHOICES } from '../../prover/backends/registry.ts';
 import type {
@@ -21,6 +21,7 @@ import type {
   Prover,
   ProveTimings,
 } from '../../prover/index.ts';
+import { defineCommand } from '../command.ts';
 import { parseIndex, parseRanges, type Range, readJson, writeJson, writeOut } from '../inputs.ts';
 import { type LeafArgs, leafFlags } from '../leaf-flags.ts';
 import { localArtifacts, proverConfig } from '../local-prover.ts';
@@ -32,7 +33,7 @@ import {
   settingsFlags,
   stringOption,
 } from '../options.ts';
-import { type CommandContext, run } from '../run.ts';
+import type { CommandContext } from '../run.ts';
 
 interface Args extends LeafArgs {
   readonly json: boolean;
@@ -55,10 +56,10 @@ interface Args extends LeafArgs {
   readonly 'allow-insecure-key': boolean;
 }
 
-export const prove: CommandModule<object, Args> = {
-  command: 'prove',
-  describe: 'Prove Merkle membership or any circom circuit locally',
-  builder: (yargs) =>
+export const prove = defineCommand(
+  'prove',
+  'Prove Merkle membership or any circom circuit locally',
+  (yargs) =>
     leafFlags(settingsFlags(yargs, ['data']) as Argv<object>)
       .option('out', { ...stringOption('Output directory for the proof and verification key'), demandOption: true })
       .option('backend', {
@@ -111,55 +112,54 @@ export const prove: CommandModule<object, Args> = {
       .conflicts('path', ['leaves', 'index', 'depth', 'zkey', 'wasm', 'input', 'wtns'])
       .implies('items', 'leaves')
       .implies('indices', 'leaves'),
-  handler: (argv) =>
-    run(argv.json, async (context) => {
-      const { indices, items } = argv;
-      if (argv.bundle && indices === undefined) {
-        throw new ZkraftError('usage', '--bundle requires --indices; add --indices or omit --bundle', {
-          field: 'bundle',
-        });
-      }
-      if (indices !== undefined) return await withTimeout(argv, context, (timed) => proveIndices(argv, indices, timed));
-      if (items !== undefined) return await withTimeout(argv, context, (timed) => proveItems(argv, items, timed));
-      const hasInput = [argv.zkey, argv.wasm, argv.input, argv.wtns].some((path) => path !== undefined);
-      const limits = argv.timeout === undefined ? {} : { timeoutMs: parseDurationMs(argv.timeout, 'timeout') };
-      const { createProver } = await import('../../prover/index.ts');
-      // Create the prover first, so that its threads start while the main thread opens the circuit.
-      await using prover = await createProver(proverConfig(argv, context.terminal));
-      const { circuit, start } = await (hasInput ? circuitProof(argv, context) : merkleProof(argv, context));
-      const progress = context.terminal.progress('Proving');
-      try {
-        const result = await start(prover, {
-          ...limits,
-          signal: context.signal,
-          onProgress: (phase, fraction) =>
-            progress.update(fraction, phase === 'load' ? 'loading the key' : 'computing the proof'),
-          onStage: (stage) => stage === 'prove' && progress.update(0, 'computing the proof'),
-        });
-        progress.stop();
-        const out = await writeProof(argv.out, result, circuit);
-        context.terminal.result(
-          {
-            success: true,
-            out,
-            circuit_id: circuit.circuitId,
-            public_signals: result.publicSignals,
-            backend: result.backend,
-            timings_ms: rounded(result.timings),
-          },
-          [
-            `Proved and verified (${circuit.circuitId}, ${result.backend}, ${Math.round(result.timings.witnessMs + result.timings.proveMs)} ms).`,
-            `Public signals: ${result.publicSignals.join(', ')}`,
-            `Written to ${out}: proof.json, public.json, verification_key.json`,
-            `Check: zkraft verify --vkey ${join(argv.out, 'verification_key.json')} --proof ${join(argv.out, 'proof.json')} --public ${join(argv.out, 'public.json')}${argv['allow-insecure-key'] ? ' --allow-insecure-key' : ''}`,
-          ],
-        );
-        return 0;
-      } finally {
-        progress.stop();
-      }
-    }),
-};
+  async (argv, context) => {
+    const { indices, items } = argv;
+    if (argv.bundle && indices === undefined) {
+      throw new ZkraftError('usage', '--bundle requires --indices; add --indices or omit --bundle', {
+        field: 'bundle',
+      });
+    }
+    if (indices !== undefined) return await withTimeout(argv, context, (timed) => proveIndices(argv, indices, timed));
+    if (items !== undefined) return await withTimeout(argv, context, (timed) => proveItems(argv, items, timed));
+    const hasInput = [argv.zkey, argv.wasm, argv.input, argv.wtns].some((path) => path !== undefined);
+    const limits = argv.timeout === undefined ? {} : { timeoutMs: parseDurationMs(argv.timeout, 'timeout') };
+    const { createProver } = await import('../../prover/index.ts');
+    // Create the prover first, so that its threads start while the main thread opens the circuit.
+    await using prover = await createProver(proverConfig(argv, context.terminal));
+    const { circuit, start } = await (hasInput ? circuitProof(argv, context) : merkleProof(argv, context));
+    const progress = context.terminal.progress('Proving');
+    try {
+      const result = await start(prover, {
+        ...limits,
+        signal: context.signal,
+        onProgress: (phase, fraction) =>
+          progress.update(fraction, phase === 'load' ? 'loading the key' : 'computing the proof'),
+        onStage: (stage) => stage === 'prove' && progress.update(0, 'computing the proof'),
+      });
+      progress.stop();
+      const out = await writeProof(argv.out, result, circuit);
+      context.terminal.result(
+        {
+          success: true,
+          out,
+          circuit_id: circuit.circuitId,
+          public_signals: result.publicSignals,
+          backend: result.backend,
+          timings_ms: rounded(result.timings),
+        },
+        [
+          `Proved and verified (${circuit.circuitId}, ${result.backend}, ${Math.round(result.timings.witnessMs + result.timings.proveMs)} ms).`,
+          `Public signals: ${result.publicSignals.join(', ')}`,
+          `Written to ${out}: proof.json, public.json, verification_key.json`,
+          `Check: zkraft verify --vkey ${join(argv.out, 'verification_key.json')} --proof ${join(argv.out, 'proof.json')} --public ${join(argv.out, 'public.json')}${argv['allow-insecure-key'] ? ' --allow-insecure-key' : ''}`,
+        ],
+      );
+      return 0;
+    } finally {
+      progress.stop();
+    }
+  },
+);
 
 /** Runs `body` with a signal that also aborts when `--timeout` expires. */
 async function withTimeout(

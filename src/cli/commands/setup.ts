@@ -2,15 +2,15 @@
 import { existsSync } from 'node:fs';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
-import type { CommandModule } from 'yargs';
 import { ZkraftError } from '../../common/index.ts';
 import type { ArtifactStore } from '../../prover/index.ts';
+import { defineCommand } from '../command.ts';
 import { connectUnlessDirect } from '../gateway-calls.ts';
 import { parseDepths, writeJson, writeOut } from '../inputs.ts';
 import type { NetworkKeys } from '../key-publishing.ts';
 import { type NetworkArgs, networkFlags } from '../network.ts';
 import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../options.ts';
-import { type CommandContext, run } from '../run.ts';
+import type { CommandContext } from '../run.ts';
 import { withStore } from './admin/database.ts';
 
 interface Args extends NetworkArgs {
@@ -24,22 +24,17 @@ interface Args extends NetworkArgs {
   readonly publish: boolean;
 }
 
-export const setup: CommandModule<object, Args> = {
-  command: 'setup',
-  describe: 'Generate the keys of a built-in circuit or your own circuit',
-  builder: (yargs) =>
+export const setup = defineCommand(
+  'setup',
+  'Generate the keys of a built-in circuit or your own circuit',
+  (yargs) =>
     networkFlags(settingsFlags(yargs, ['data', 'database']))
-      .option('depth', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Tree depth of the inclusion circuit, or a list such as 8,16,20,32',
-      })
+      .option('depth', stringOption('Tree depth of the inclusion circuit, or a list such as 8,16,20,32'))
       .option('circuit', stringOption('Built-in circuit or a list of them, such as merkle-20 or merkle-append-20-256'))
-      .option('ptau', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Powers-of-tau (.ptau) file from a ceremony. By default, all setup secrets are generated locally',
-      })
+      .option(
+        'ptau',
+        stringOption('Powers-of-tau (.ptau) file from a ceremony. By default, all setup secrets are generated locally'),
+      )
       .option('publish', {
         type: 'boolean',
         default: false,
@@ -58,26 +53,25 @@ export const setup: CommandModule<object, Args> = {
       .example('$0 setup --circuit merkle-append-20-256,merkle-update-20-4', 'Generate keys for tree transition proofs')
       .example('$0 setup --circom range.circom --out keys', 'Includes can come from circomlib and ./node_modules')
       .example('$0 setup --depth 8,16 --publish', 'Generate keys and publish them to a network'),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal, signal }) => {
-      if (argv.circom !== undefined) return await setUpSource(argv.circom, argv, { terminal, signal });
-      if ((argv.depth ?? argv.circuit) === undefined || argv.out !== undefined) throw usageError();
-      const depths = argv.depth === undefined ? [] : parseDepths(argv.depth, 'depth');
-      const { merkleCircuitId, openDirectoryArtifacts, requireBuiltInCircuit } = await import('../../prover/index.ts');
-      const named = argv.circuit?.split(',').map((id) => requireBuiltInCircuit(id.trim(), 'circuit').circuitId) ?? [];
-      const circuitIds = new Set([...depths.map(merkleCircuitId), ...named]);
-      const dir = resolve(settingsOf({ ...argv }).get('data.dir'), 'artifacts');
-      const local = await openDirectoryArtifacts(dir);
-      const setUp = (network?: NetworkKeys) =>
-        setUpBuiltIns({ circuitIds, ptau: argv.ptau, dir, local, network }, { terminal, signal });
-      if (!argv.publish) return await setUp();
-      const { databaseKeys, gatewayKeys } = await import('../key-publishing.ts');
-      const client = await connectUnlessDirect(argv);
-      return client === undefined
-        ? await withStore(argv, terminal, (store) => setUp(databaseKeys(store, local)))
-        : await setUp(await gatewayKeys(client, local, signal));
-    }),
-};
+  async (argv, { terminal, signal }) => {
+    if (argv.circom !== undefined) return await setUpSource(argv.circom, argv, { terminal, signal });
+    if ((argv.depth ?? argv.circuit) === undefined || argv.out !== undefined) throw usageError();
+    const depths = argv.depth === undefined ? [] : parseDepths(argv.depth, 'depth');
+    const { merkleCircuitId, openDirectoryArtifacts, requireBuiltInCircuit } = await import('../../prover/index.ts');
+    const named = argv.circuit?.split(',').map((id) => requireBuiltInCircuit(id.trim(), 'circuit').circuitId) ?? [];
+    const circuitIds = new Set([...depths.map(merkleCircuitId), ...named]);
+    const dir = resolve(settingsOf({ ...argv }).get('data.dir'), 'artifacts');
+    const local = await openDirectoryArtifacts(dir);
+    const setUp = (network?: NetworkKeys) =>
+      setUpBuiltIns({ circuitIds, ptau: argv.ptau, dir, local, network }, { terminal, signal });
+    if (!argv.publish) return await setUp();
+    const { databaseKeys, gatewayKeys } = await import('../key-publishing.ts');
+    const client = await connectUnlessDirect(argv);
+    return client === undefined
+      ? await withStore(argv, terminal, (store) => setUp(databaseKeys(store, local)))
+      : await setUp(await gatewayKeys(client, local, signal));
+  },
+);
 
 interface BuiltInRequest {
   readonly circuitIds: Iterable<string>;

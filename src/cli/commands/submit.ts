@@ -1,10 +1,9 @@
 /** `zkraft submit`: submits Merkle tasks or circuit inputs to a gateway and downloads their proofs. */
 import { resolve } from 'node:path';
-import type { CommandModule } from 'yargs';
 import type { CircuitInput, ExpectedSignals, MerkleTaskRequest, TreeSource } from '../../client/index.ts';
 import type { JobRequest } from '../../client/node.ts';
 import { parseDurationMs, timerMs, ZkraftError } from '../../common/index.ts';
-import { type GatewayArgs, type GatewayContext, gatewayFlags, integerFlag, runWithClient } from '../gateway-calls.ts';
+import { type GatewayArgs, type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
 import { parseDepth, parseIndices, readJson } from '../inputs.ts';
 import { type LeafArgs, leafFileOf, leafFlags } from '../leaf-flags.ts';
 import { stringOption } from '../options.ts';
@@ -34,10 +33,10 @@ interface Args extends GatewayArgs, LeafArgs {
   readonly out?: string;
 }
 
-export const submit: CommandModule<object, Args> = {
-  command: 'submit',
-  describe: 'Submit tasks to a gateway and wait for the proofs',
-  builder: (yargs) =>
+export const submit = gatewayCommand(
+  'submit',
+  'Submit tasks to a gateway and wait for the proofs',
+  (yargs) =>
     leafFlags(gatewayFlags(yargs))
       .option('depth', stringOption('Tree depth for --leaves [default: chosen by the gateway]'))
       .option('tree', stringOption('ID or name of a stored tree'))
@@ -88,38 +87,37 @@ export const submit: CommandModule<object, Args> = {
       .example('$0 submit --circuit range --input input.json', 'Prove a registered circuit')
       .example('$0 submit --leaves examples/leaves.json --index 3', 'Prove one leaf of a small tree')
       .example('$0 submit --tree members --items items.csv --out ./job', 'Prove many items; run it again to resume'),
-  handler: (argv) =>
-    runWithClient(argv, async (context) => {
-      const { client, signal } = context;
-      const { items, wait, out, priority, 'circuit-version': circuitVersion } = argv;
-      const timeoutMs = parseDurationMs(argv.timeout ?? '10m', 'timeout');
-      if (items !== undefined && out !== undefined) {
-        const request = { ...(await sourceOf(argv)), items, out, priority, circuit_version: circuitVersion };
-        return await submitJob(context, request, argv.timeout === undefined ? undefined : timeoutMs);
-      }
-      const collector = new ProofCollector(context, { wait, timeoutMs, out });
-      if (argv.circuit !== undefined) return await submitInputs(argv.circuit, argv, context, collector);
-      const common = {
-        fresh: argv.fresh,
-        priority,
-        circuit_version: circuitVersion,
-        external_hash: argv['external-hash'],
-      };
-      if (argv.indices !== undefined) {
-        const request = { ...common, ...(await sourceOf(argv)), leaf_indices: parseIndices(argv.indices, 'indices') };
-        const requested = request.leaf_indices.map((leafIndex) => ({ leafIndex }));
-        return await collector.collectBatch(await client.submitMerkleBatch(request, { signal }), requested);
-      }
-      const requests = await singleRequests(argv, context);
-      const requested = requests.map(({ path, leaf_index: leafIndex }) => ({
-        leafIndex: path?.leaf_index ?? leafIndex,
-      }));
-      const submitted = [];
-      for (const request of requests)
-        submitted.push(await client.submitMerkleTask({ ...common, ...request }, { signal }));
-      return await collector.collectTasks(submitted, requested);
-    }),
-};
+  async (argv, context) => {
+    const { client, signal } = context;
+    const { items, wait, out, priority, 'circuit-version': circuitVersion } = argv;
+    const timeoutMs = parseDurationMs(argv.timeout ?? '10m', 'timeout');
+    if (items !== undefined && out !== undefined) {
+      const request = { ...(await sourceOf(argv)), items, out, priority, circuit_version: circuitVersion };
+      return await submitJob(context, request, argv.timeout === undefined ? undefined : timeoutMs);
+    }
+    const collector = new ProofCollector(context, { wait, timeoutMs, out });
+    if (argv.circuit !== undefined) return await submitInputs(argv.circuit, argv, context, collector);
+    const common = {
+      fresh: argv.fresh,
+      priority,
+      circuit_version: circuitVersion,
+      external_hash: argv['external-hash'],
+    };
+    if (argv.indices !== undefined) {
+      const request = { ...common, ...(await sourceOf(argv)), leaf_indices: parseIndices(argv.indices, 'indices') };
+      const requested = request.leaf_indices.map((leafIndex) => ({ leafIndex }));
+      return await collector.collectBatch(await client.submitMerkleBatch(request, { signal }), requested);
+    }
+    const requests = await singleRequests(argv, context);
+    const requested = requests.map(({ path, leaf_index: leafIndex }) => ({
+      leafIndex: path?.leaf_index ?? leafIndex,
+    }));
+    const submitted = [];
+    for (const request of requests)
+      submitted.push(await client.submitMerkleTask({ ...common, ...request }, { signal }));
+    return await collector.collectTasks(submitted, requested);
+  },
+);
 
 function checkFlags(argv: Readonly<Record<string, unknown>>): true {
   const given = (...flags: string[]): number => flags.filter((flag) => argv[flag] !== undefined).length;

@@ -1,8 +1,9 @@
 /** `zkraft tasks`: the caller's tasks and batches. `zkraft admin tasks` covers those of all owners. */
-import type { Argv, CommandModule } from 'yargs';
+import type { Argv } from 'yargs';
 import type { EventType, TaskHistory, TaskOrBatch } from '../../client/index.ts';
+import { commandGroup } from '../command.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
-import { JSON_OPTION, PAGE_OPTIONS, stringOption } from '../options.ts';
+import { PAGE_OPTIONS, stringOption } from '../options.ts';
 import { table } from '../terminal.ts';
 
 /** Splits a `--types` flag. The gateway validates the names. */
@@ -128,22 +129,12 @@ const watch = gatewayCommand(
   },
 );
 
-export const tasks: CommandModule = {
-  command: 'tasks',
-  describe: 'List, show, cancel and watch your tasks',
-  builder: (yargs) =>
-    yargs
-      .command(ls)
-      .command(show)
-      .command(cancel)
-      .command(resubmit)
-      .command(rm)
-      .command(watch)
-      .option('json', JSON_OPTION)
-      .demandCommand(1, 'a subcommand is required')
-      .example('$0 tasks ls', 'List your most recent tasks'),
-  handler: () => {},
-};
+export const tasks = commandGroup(
+  'tasks',
+  'List, show, cancel and watch your tasks',
+  [ls, show, cancel, resubmit, rm, watch],
+  ['$0 tasks ls', 'List your most recent tasks'],
+);
 
 /** Formats the fields that a task or batch has, followed by the events of a task. */
 function taskLines(task: TaskOrBatch, history: TaskHistory | undefined): string[] {

@@ -1,30 +1,17 @@
 /** `zkraft trees`: manages the Merkle trees that a network stores. Without a tree name, some commands work on files. */
 import { rename, rm, stat, writeFile } from 'node:fs/promises';
 import { pipeline } from 'node:stream/promises';
-import type { Argv, CommandModule } from 'yargs';
+import type { Argv } from 'yargs';
 import type { Batch, LeafUpdate, Tree, TreeVersion } from '../../client/index.ts';
 import { parseDurationMs, parseElement, plural, systemCodeOf, ZkraftError } from '../../common/index.ts';
-import {
-  type GatewayArgs,
-  type GatewayContext,
-  gatewayCommand,
-  gatewayFlags,
-  integerFlag,
-  runWithClient,
-} from '../gateway-calls.ts';
+import { commandGroup, defineCommand } from '../command.ts';
+import { connect, type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
 import { parseDepth, parseIndex, parseIndices, readJson, writeOut } from '../inputs.ts';
 import { leafFileOf, leafFlags } from '../leaf-flags.ts';
-import {
-  LOCAL_CHAIN_FLAGS,
-  type LocalChainArgs,
-  localChainFlags,
-  proveLocalChain,
-  verifyChain,
-} from '../local-chains.ts';
+import { LOCAL_CHAIN_FLAGS, localChainFlags, proveLocalChain, verifyChain } from '../local-chains.ts';
 import {
   INDEX_OPTION,
   LOCAL_TREE_FLAGS,
-  type LocalTreeArgs,
   localTreeFlags,
   PRIVATE_FILE,
   printLocalPath,
@@ -32,9 +19,8 @@ import {
   printPath,
   printRoot,
 } from '../local-trees.ts';
-import { JSON_OPTION, PAGE_OPTIONS, stringOption } from '../options.ts';
+import { PAGE_OPTIONS, stringOption } from '../options.ts';
 import { ProofCollector } from '../proof-collector.ts';
-import { run } from '../run.ts';
 import { type Terminal, table } from '../terminal.ts';
 
 const UPDATES_MAX = 4096;
@@ -272,23 +258,12 @@ const versions = gatewayCommand(
   },
 );
 
-interface ProveArgs extends GatewayArgs, LocalChainArgs {
-  readonly tree?: string;
-  readonly from?: string;
-  readonly to?: string;
-  readonly task?: string;
-  readonly 'circuit-version'?: string;
-  readonly priority?: number;
-  readonly wait?: boolean;
-  readonly timeout?: string;
-}
-
 const STORED_CHAIN_FLAGS = ['from', 'to', 'task', 'circuit-version', 'priority', 'wait', 'timeout'];
 
-const prove: CommandModule<object, ProveArgs> = {
-  command: 'prove [tree]',
-  describe: 'Prove the changes of a tree, as a chain of proofs',
-  builder: (yargs) =>
+const prove = defineCommand(
+  'prove [tree]',
+  'Prove the changes of a tree, as a chain of proofs',
+  (yargs) =>
     optionalTreeArgument(localChainFlags(yargs), STORED_CHAIN_FLAGS, LOCAL_CHAIN_FLAGS)
       .option('from', stringOption('Version at which the chain starts [default: the version before --to]'))
       .option('to', stringOption('Version at which the chain ends [default: the current version]'))
@@ -316,40 +291,39 @@ const prove: CommandModule<object, ProveArgs> = {
         '$0 trees prove --depth 20 --append examples/leaves.json --out chain.jsonl',
         'Prove a first append locally',
       ),
-  handler: (argv) => {
+  async (argv, context) => {
     const { tree } = argv;
-    if (tree === undefined) return run(argv.json, (context) => proveLocalChain(argv, context));
-    return runWithClient(argv, async (context) => {
-      const { client, signal } = context;
-      const { wait = true, out, priority, 'circuit-version': circuitVersion } = argv;
-      const [from, to] = [integerFlag(argv, 'from'), integerFlag(argv, 'to')];
-      const timeoutMs = parseDurationMs(argv.timeout ?? '1h', 'timeout');
-      const collector = new ProofCollector(context, { wait, timeoutMs, out });
-      const { tree_id: treeId, version } = await client.getTree(tree, { signal });
-      if (argv.task === undefined) {
-        if (from !== undefined && from > version) {
-          const message = `--from ${from} is beyond the current version of the tree, which is ${version}; see zkraft trees versions`;
-          throw new ZkraftError('tree_version_not_found', message, { field: 'from' });
-        }
-        const toVersion = to ?? version;
-        const request = {
-          tree_id: treeId,
-          from_version: from ?? Math.max(0, toVersion - 1),
-          to_version: toVersion,
-          priority,
-          circuit_version: circuitVersion,
-        };
-        const { task_id: taskId } = await client.submitTransition(request, { signal });
-        return await collector.collectChain(await client.getTask<Batch>(taskId, { signal }), { retries: false });
+    if (tree === undefined) return await proveLocalChain(argv, context);
+    const client = await connect(argv);
+    const { signal } = context;
+    const { wait = true, out, priority, 'circuit-version': circuitVersion } = argv;
+    const [from, to] = [integerFlag(argv, 'from'), integerFlag(argv, 'to')];
+    const timeoutMs = parseDurationMs(argv.timeout ?? '1h', 'timeout');
+    const collector = new ProofCollector({ ...context, client }, { wait, timeoutMs, out });
+    const { tree_id: treeId, version } = await client.getTree(tree, { signal });
+    if (argv.task === undefined) {
+      if (from !== undefined && from > version) {
+        const message = `--from ${from} is beyond the current version of the tree, which is ${version}; see zkraft trees versions`;
+        throw new ZkraftError('tree_version_not_found', message, { field: 'from' });
       }
-      const chain = await client.getTask<Batch>(await client.resolveTaskId(argv.task, { signal }), { signal });
-      if (chain.from_version !== undefined && chain.tree_id === treeId)
-        return await collector.collectChain(chain, { retries: true });
-      const message = `--task is not a transition chain of ${tree}; use an ID from zkraft trees prove or zkraft trees versions`;
-      throw new ZkraftError('usage', message, { field: 'task' });
-    });
+      const toVersion = to ?? version;
+      const request = {
+        tree_id: treeId,
+        from_version: from ?? Math.max(0, toVersion - 1),
+        to_version: toVersion,
+        priority,
+        circuit_version: circuitVersion,
+      };
+      const { task_id: taskId } = await client.submitTransition(request, { signal });
+      return await collector.collectChain(await client.getTask<Batch>(taskId, { signal }), { retries: false });
+    }
+    const chain = await client.getTask<Batch>(await client.resolveTaskId(argv.task, { signal }), { signal });
+    if (chain.from_version !== undefined && chain.tree_id === treeId)
+      return await collector.collectChain(chain, { retries: true });
+    const message = `--task is not a transition chain of ${tree}; use an ID from zkraft trees prove or zkraft trees versions`;
+    throw new ZkraftError('usage', message, { field: 'task' });
   },
-};
+);
 
 const setCircuits = gatewayCommand(
   'set-circuits <tree>',
@@ -373,16 +347,10 @@ const setCircuits = gatewayCommand(
     ),
 );
 
-interface LocationArgs extends GatewayArgs, LocalTreeArgs {
-  readonly tree?: string;
-  readonly 'tree-version'?: string;
-  readonly out?: string;
-}
-
-const root: CommandModule<object, LocationArgs> = {
-  command: 'root [tree]',
-  describe: 'Print the root of a stored tree or a file of leaves',
-  builder: (yargs) =>
+const root = defineCommand(
+  'root [tree]',
+  'Print the root of a stored tree or a file of leaves',
+  (yargs) =>
     storedOrLocalTree(yargs)
       .option('out', stringOption('Also write the JSON result to this file'))
       .example('$0 trees root members', 'Print the current root of a stored tree')
@@ -390,40 +358,38 @@ const root: CommandModule<object, LocationArgs> = {
         '$0 trees root --leaves examples/leaves.json --depth 20 --json',
         'Add the leaf count and the build time',
       ),
-  handler: (argv) => {
+  async (argv, context) => {
     const { tree } = argv;
-    if (tree === undefined) return run(argv.json, (context) => printLocalRoot(argv, context));
-    return runWithClient(argv, async (context) => {
-      const { client, signal } = context;
-      const version = integerFlag(argv, 'tree-version');
-      const found =
-        version === undefined
-          ? await client.getTree(tree, { signal })
-          : await client.treeVersion(tree, version, { signal });
-      await printRoot(found, argv.out, context);
-    });
+    if (tree === undefined) return await printLocalRoot(argv, context);
+    const client = await connect(argv);
+    const { signal } = context;
+    const version = integerFlag(argv, 'tree-version');
+    const found =
+      version === undefined
+        ? await client.getTree(tree, { signal })
+        : await client.treeVersion(tree, version, { signal });
+    await printRoot(found, argv.out, context);
   },
-};
+);
 
-const path: CommandModule<object, LocationArgs & { readonly index: string }> = {
-  command: 'path [tree]',
-  describe: 'Print the Merkle path of a leaf as JSON',
-  builder: (yargs) =>
+const path = defineCommand(
+  'path [tree]',
+  'Print the Merkle path of a leaf as JSON',
+  (yargs) =>
     storedOrLocalTree(yargs)
       .option('index', INDEX_OPTION)
       .option('out', PATH_OUT_OPTION)
       .example('$0 trees path members --index 3 --out path.json', 'Save the path of leaf 3 of a stored tree')
       .example('$0 trees path --leaves examples/leaves.json --index 3', 'Compute a path locally'),
-  handler: (argv) => {
+  async (argv, context) => {
     const { tree } = argv;
-    if (tree === undefined) return run(argv.json, (context) => printLocalPath(argv, context));
-    return runWithClient(argv, async (context) => {
-      const options = { version: integerFlag(argv, 'tree-version'), signal: context.signal };
-      const found = await context.client.treePath(tree, parseIndex(argv.index, 'index'), options);
-      await printPath(found, argv.out, context);
-    });
+    if (tree === undefined) return await printLocalPath(argv, context);
+    const client = await connect(argv);
+    const options = { version: integerFlag(argv, 'tree-version'), signal: context.signal };
+    const found = await client.treePath(tree, parseIndex(argv.index, 'index'), options);
+    await printPath(found, argv.out, context);
   },
-};
+);
 
 const lookup = gatewayCommand(
   'lookup <tree>',
@@ -494,32 +460,29 @@ const deleteTree = gatewayCommand(
   },
 );
 
-export const trees: CommandModule = {
-  command: 'trees',
-  describe: 'Store Merkle trees, and compute roots, paths and transitions',
-  builder: (yargs) =>
-    yargs
-      .command(create)
-      .command(ls)
-      .command(show)
-      .command(importFile)
-      .command(append)
-      .command(update)
-      .command(remove)
-      .command(versions)
-      .command(prove)
-      .command(verifyChain)
-      .command(setCircuits)
-      .command(root)
-      .command(path)
-      .command(lookup)
-      .command(exportLeaves)
-      .command(deleteTree)
-      .option('json', JSON_OPTION)
-      .demandCommand(1, 'a subcommand is required')
-      .example('$0 trees create members', 'Create a tree'),
-  handler: () => {},
-};
+export const trees = commandGroup(
+  'trees',
+  'Store Merkle trees, and compute roots, paths and transitions',
+  [
+    create,
+    ls,
+    show,
+    importFile,
+    append,
+    update,
+    remove,
+    versions,
+    prove,
+    verifyChain,
+    setCircuits,
+    root,
+    path,
+    lookup,
+    exportLeaves,
+    deleteTree,
+  ],
+  ['$0 trees create members', 'Create a tree'],
+);
 
 /** Warns if the leaves of a tree cannot be proved, because the network has no keys for its depth. */
 async function warnOfMissingKeys({ kind, depth }: Tree, { client, terminal, signal }: GatewayContext): Promise<void> {

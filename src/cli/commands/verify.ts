@@ -1,24 +1,15 @@
 /** `zkraft verify`: verifies a proof and reports the result through the command's output and exit code. */
-import type { CommandModule } from 'yargs';
 import type { IntegerLike, ProofLike, VerificationKeyLike } from '../../prover/index.ts';
+import { defineCommand } from '../command.ts';
 import { readJson } from '../inputs.ts';
 import { ALLOW_INSECURE_KEY_OPTION, INSECURE_KEY_WARNING, JSON_OPTION } from '../options.ts';
-import { run } from '../run.ts';
-
-interface Args {
-  readonly json: boolean;
-  readonly vkey: string;
-  readonly proof: string;
-  readonly public: string;
-  readonly 'allow-insecure-key': boolean;
-}
 
 const file = (describe: string) => ({ type: 'string', requiresArg: true, demandOption: true, describe }) as const;
 
-export const verify: CommandModule<object, Args> = {
-  command: 'verify',
-  describe: 'Verify a proof (exit code 0: valid, 3: invalid, 2: malformed input)',
-  builder: (yargs) =>
+export const verify = defineCommand(
+  'verify',
+  'Verify a proof (exit code 0: valid, 3: invalid, 2: malformed input)',
+  (yargs) =>
     yargs
       .option('vkey', file('Verification key file, in snarkjs format'))
       .option('proof', file('Proof file (proof.json)'))
@@ -26,22 +17,21 @@ export const verify: CommandModule<object, Args> = {
       .option('allow-insecure-key', ALLOW_INSECURE_KEY_OPTION)
       .option('json', JSON_OPTION)
       .example('$0 verify --vkey verification_key.json --proof proof.json --public public.json', ''),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal }) => {
-      const { createVerifier } = await import('../../prover/verifier/node.ts');
-      // These casts are safe, because the verifier validates the key, the proof and the public signals.
-      const key = (await readJson(argv.vkey, 'vkey')) as VerificationKeyLike;
-      const proof = (await readJson(argv.proof, 'proof')) as ProofLike;
-      const signals = (await readJson(argv.public, 'public')) as IntegerLike[];
-      const allowInsecureKey = argv['allow-insecure-key'];
-      if (allowInsecureKey) terminal.warn(INSECURE_KEY_WARNING);
-      const verifier = await createVerifier();
-      try {
-        const valid = await verifier.verify(key, proof, signals, { allowInsecureKey });
-        terminal.result({ success: true, valid }, [valid ? 'The proof verifies.' : 'The proof does NOT verify.']);
-        return valid ? 0 : 3;
-      } finally {
-        verifier.close();
-      }
-    }),
-};
+  async (argv, { terminal }) => {
+    const { createVerifier } = await import('../../prover/verifier/node.ts');
+    // These casts are safe, because the verifier validates the key, the proof and the public signals.
+    const key = (await readJson(argv.vkey, 'vkey')) as VerificationKeyLike;
+    const proof = (await readJson(argv.proof, 'proof')) as ProofLike;
+    const signals = (await readJson(argv.public, 'public')) as IntegerLike[];
+    const allowInsecureKey = argv['allow-insecure-key'];
+    if (allowInsecureKey) terminal.warn(INSECURE_KEY_WARNING);
+    const verifier = await createVerifier();
+    try {
+      const valid = await verifier.verify(key, proof, signals, { allowInsecureKey });
+      terminal.result({ success: true, valid }, [valid ? 'The proof verifies.' : 'The proof does NOT verify.']);
+      return valid ? 0 : 3;
+    } finally {
+      verifier.close();
+    }
+  },
+);

@@ -1,16 +1,11 @@
 /** `zkraft webhooks`: manages webhooks and reads their delivery logs. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Argv, CommandModule } from 'yargs';
+import type { Argv } from 'yargs';
 import type { Delivery, Webhook } from '../../client/index.ts';
 import { ZkraftError } from '../../common/index.ts';
-import {
-  type GatewayArgs,
-  type GatewayContext,
-  gatewayCommand,
-  gatewayFlags,
-  runWithClient,
-} from '../gateway-calls.ts';
-import { JSON_OPTION, PAGE_OPTIONS, stringOption } from '../options.ts';
+import { commandGroup } from '../command.ts';
+import { type GatewayContext, gatewayCommand, gatewayFlags } from '../gateway-calls.ts';
+import { PAGE_OPTIONS, stringOption } from '../options.ts';
 import { type Terminal, table } from '../terminal.ts';
 import { eventTypesOf } from './tasks.ts';
 
@@ -86,20 +81,19 @@ const rotate = gatewayCommand(
     printWebhook(terminal, await client.rotateWebhookSecret(webhook, { signal })),
 );
 
-const test: CommandModule<object, GatewayArgs & { webhook: string }> = {
-  command: 'test <webhook>',
-  describe: 'Send a test message and show the first attempt',
-  builder: (yargs) => webhookArgument(yargs).example('$0 webhooks test ID', 'Exit with 1 if the attempt fails'),
-  handler: (argv) =>
-    runWithClient(argv, async (context) => {
-      const { webhook_id: webhookId, delivery_id: deliveryId } = await context.client.testWebhook(argv.webhook, {
-        signal: context.signal,
-      });
-      const delivery = await firstAttempt(context, webhookId, deliveryId);
-      context.terminal.result({ ...delivery, success: delivery.status === 'succeeded' }, deliveryLines([delivery]));
-      return delivery.status === 'succeeded' ? 0 : 1;
-    }),
-};
+const test = gatewayCommand(
+  'test <webhook>',
+  'Send a test message and show the first attempt',
+  (yargs) => webhookArgument(yargs).example('$0 webhooks test ID', 'Exit with 1 if the attempt fails'),
+  async (argv, context) => {
+    const { webhook_id: webhookId, delivery_id: deliveryId } = await context.client.testWebhook(argv.webhook, {
+      signal: context.signal,
+    });
+    const delivery = await firstAttempt(context, webhookId, deliveryId);
+    context.terminal.result({ ...delivery, success: delivery.status === 'succeeded' }, deliveryLines([delivery]));
+    return delivery.status === 'succeeded' ? 0 : 1;
+  },
+);
 
 const deliveries = gatewayCommand(
   'deliveries <webhook>',
@@ -142,25 +136,12 @@ const rm = gatewayCommand(
   },
 );
 
-export const webhooks: CommandModule = {
-  command: 'webhooks',
-  describe: 'Manage the endpoints that receive your events',
-  builder: (yargs) =>
-    yargs
-      .command(add)
-      .command(ls)
-      .command(show)
-      .command(update)
-      .command(rotate)
-      .command(test)
-      .command(deliveries)
-      .command(retry)
-      .command(rm)
-      .option('json', JSON_OPTION)
-      .demandCommand(1, 'a subcommand is required')
-      .example('$0 webhooks add https://example.com/hooks/zkraft', 'Create a webhook'),
-  handler: () => {},
-};
+export const webhooks = commandGroup(
+  'webhooks',
+  'Manage the endpoints that receive your events',
+  [add, ls, show, update, rotate, test, deliveries, retry, rm],
+  ['$0 webhooks add https://example.com/hooks/zkraft', 'Create a webhook'],
+);
 
 /** Polls the newest entries of the log until the delivery has been attempted. */
 async function firstAttempt({ client, signal }: GatewayContext, webhookId: string, deliveryId: string) {

@@ -1,19 +1,14 @@
 /** `zkraft admin backup`: copies the database and a node's Raft directory to a backup directory. */
-import type { CommandModule } from 'yargs';
 import { plural, ZkraftError } from '../../../common/index.ts';
 import { encryptionKeyFile } from '../../../dev/local-network.ts';
-import { type PartArgs, partFlags, withTarget } from '../../backup-flags.ts';
-import { run } from '../../run.ts';
+import { partFlags, withTarget } from '../../backup-flags.ts';
+import { defineCommand } from '../../command.ts';
 import { table } from '../../terminal.ts';
 
-interface Args extends PartArgs {
-  readonly to: string;
-}
-
-export const backup: CommandModule<object, Args> = {
-  command: 'backup',
-  describe: "Back up the database and a stopped node's Raft directory",
-  builder: (yargs) =>
+export const backup = defineCommand(
+  'backup',
+  "Back up the database and a stopped node's Raft directory",
+  (yargs) =>
     partFlags(yargs, 'pg_dump')
       .option('to', {
         type: 'string',
@@ -30,58 +25,54 @@ export const backup: CommandModule<object, Args> = {
         '$0 admin backup --to /backups/c1 --only raft --config c1.yaml',
         'Back up only the configured Raft directory',
       ),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal, signal }) => {
-      const { databaseOptions } = await import('../../../launch/database.ts');
-      const { createBackup } = await import('../../../backup/index.ts');
-      const { dir, manifest, bytes, local } = await withTarget(argv, terminal, async ({ config, local, raftDir }) => {
-        const isRaftOnly = argv.only === 'raft';
-        if (isRaftOnly && raftDir === undefined) {
-          throw new ZkraftError('usage', '--only raft requires --raft-dir or the coordinator.raft.raft_dir setting', {
-            field: 'raft-dir',
-          });
-        }
-        const progress = terminal.stages('Backing up');
-        const created = await createBackup({
-          to: argv.to,
-          database: isRaftOnly ? undefined : databaseOptions(config),
-          raftDir,
-          binDir: argv['pg-bin'],
-          env: process.env,
-          signal,
-          onProgress: progress.update,
-        }).finally(progress.stop);
-        return { ...created, local };
-      });
-      const keyLocation = local ? `Keep a copy of ${encryptionKeyFile(local.dir)}.` : 'Store that key separately.';
-      const { database, raft, files } = manifest;
-      terminal.event({ event: 'backup', success: true, dir, bytes, files: files.length, database, raft }, [
-        `Backup complete: ${dir}, ${plural(files.length, 'file')}, ${(bytes / 1e6).toFixed(1)} MB`,
-        ...table(undefined, [
-          ...(database === null
-            ? []
-            : [
-                ['database', `${database.name}, schema version ${database.schema_version}, ${tasksOf(database.tasks)}`],
-              ]),
-          ...(raft === null
-            ? []
-            : [['Raft directory', `${raft.node}, generation ${raft.generation}, up to log entry ${raft.last_index}`]]),
-        ]),
-        ...(database !== null && raft === null && !local
-          ? ['The backup does not include a Raft directory; see docs/guides/recover.md']
-          : []),
-        ...(database?.s3_keys.length
-          ? [
-              `The backup does not contain the ${database.s3_keys.length} circuit files in S3 (s3_keys in manifest.json). Back up the bucket separately.`,
-            ]
-          : []),
-        ...(database?.master_key_ids ?? []).map(
-          (id) => `The backup requires the master key with ID ${id}, which it does not contain. ${keyLocation}`,
-        ),
-      ]);
-      return 0;
-    }),
-};
+  async (argv, { terminal, signal }) => {
+    const { databaseOptions } = await import('../../../launch/database.ts');
+    const { createBackup } = await import('../../../backup/index.ts');
+    const { dir, manifest, bytes, local } = await withTarget(argv, terminal, async ({ config, local, raftDir }) => {
+      const isRaftOnly = argv.only === 'raft';
+      if (isRaftOnly && raftDir === undefined) {
+        throw new ZkraftError('usage', '--only raft requires --raft-dir or the coordinator.raft.raft_dir setting', {
+          field: 'raft-dir',
+        });
+      }
+      const progress = terminal.stages('Backing up');
+      const created = await createBackup({
+        to: argv.to,
+        database: isRaftOnly ? undefined : databaseOptions(config),
+        raftDir,
+        binDir: argv['pg-bin'],
+        env: process.env,
+        signal,
+        onProgress: progress.update,
+      }).finally(progress.stop);
+      return { ...created, local };
+    });
+    const keyLocation = local ? `Keep a copy of ${encryptionKeyFile(local.dir)}.` : 'Store that key separately.';
+    const { database, raft, files } = manifest;
+    terminal.event({ event: 'backup', success: true, dir, bytes, files: files.length, database, raft }, [
+      `Backup complete: ${dir}, ${plural(files.length, 'file')}, ${(bytes / 1e6).toFixed(1)} MB`,
+      ...table(undefined, [
+        ...(database === null
+          ? []
+          : [['database', `${database.name}, schema version ${database.schema_version}, ${tasksOf(database.tasks)}`]]),
+        ...(raft === null
+          ? []
+          : [['Raft directory', `${raft.node}, generation ${raft.generation}, up to log entry ${raft.last_index}`]]),
+      ]),
+      ...(database !== null && raft === null && !local
+        ? ['The backup does not include a Raft directory; see docs/guides/recover.md']
+        : []),
+      ...(database?.s3_keys.length
+        ? [
+            `The backup does not contain the ${database.s3_keys.length} circuit files in S3 (s3_keys in manifest.json). Back up the bucket separately.`,
+          ]
+        : []),
+      ...(database?.master_key_ids ?? []).map(
+        (id) => `The backup requires the master key with ID ${id}, which it does not contain. ${keyLocation}`,
+      ),
+    ]);
+  },
+);
 
 const tasksOf = (tasks: Readonly<Record<string, number>>): string => {
   const counts = Object.entries(tasks).map(([status, count]) => `${count} ${status}`);

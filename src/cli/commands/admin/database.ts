@@ -5,10 +5,6 @@ import { dirFlag, type NetworkArgs, withDatabaseSettings } from '../../network.t
 import { JSON_OPTION, settingsFlags } from '../../options.ts';
 import type { Terminal } from '../../terminal.ts';
 
-export interface DatabaseArgs extends NetworkArgs {
-  readonly json: boolean;
-}
-
 /** Adds `--dir`, `--json` and the flags of the settings in `sections`. */
 export const databaseFlags = <T>(yargs: Argv<T>, sections: readonly string[] = ['database']) =>
   dirFlag(settingsFlags(yargs, sections)).option('json', JSON_OPTION);

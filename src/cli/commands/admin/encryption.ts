@@ -1,21 +1,15 @@
 /** `zkraft admin encryption`: manages the master keys that protect leaves and private inputs in the database. */
-import type { CommandModule } from 'yargs';
 import { ZkraftError } from '../../../common/index.ts';
 import type { Store } from '../../../store/index.ts';
+import { defineCommand } from '../../command.ts';
 import { stringOption } from '../../options.ts';
-import { run } from '../../run.ts';
 import { type Terminal, table } from '../../terminal.ts';
-import { type DatabaseArgs, databaseFlags, withStore } from './database.ts';
+import { databaseFlags, withStore } from './database.ts';
 
-interface Args extends DatabaseArgs {
-  readonly action: 'generate' | 'status' | 'rotate';
-  readonly out?: string;
-}
-
-export const encryption: CommandModule<object, Args> = {
-  command: 'encryption <action>',
-  describe: 'Generate, check and rotate the master encryption key',
-  builder: (yargs) =>
+export const encryption = defineCommand(
+  'encryption <action>',
+  'Generate, check and rotate the master encryption key',
+  (yargs) =>
     databaseFlags(yargs, ['database', 'encryption'])
       .positional('action', { choices: ['generate', 'status', 'rotate'] as const, demandOption: true })
       .option('out', stringOption('For generate: new file for the key [default: standard output]'))
@@ -28,17 +22,16 @@ export const encryption: CommandModule<object, Args> = {
         'ZKRAFT_ENCRYPTION_KEY_FILE=encryption.key $0 admin encryption rotate',
         'Switch the database to the first key in the file. Every gateway and coordinator must already have that key',
       ),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal, signal }) => {
-      if (argv.action === 'generate') return generate(argv.out, terminal);
-      if (argv.out !== undefined) {
-        throw new ZkraftError('usage', '--out applies only to zkraft admin encryption generate', { field: 'out' });
-      }
-      return await withStore(argv, terminal, (store) =>
-        argv.action === 'rotate' ? rotate(store, terminal, signal) : status(store, terminal),
-      );
-    }),
-};
+  async (argv, { terminal, signal }) => {
+    if (argv.action === 'generate') return generate(argv.out, terminal);
+    if (argv.out !== undefined) {
+      throw new ZkraftError('usage', '--out applies only to zkraft admin encryption generate', { field: 'out' });
+    }
+    return await withStore(argv, terminal, (store) =>
+      argv.action === 'rotate' ? rotate(store, terminal, signal) : status(store, terminal),
+    );
+  },
+);
 
 async function generate(file: string | undefined, terminal: Terminal): Promise<number> {
   const { createKeyFile } = await import('../../../launch/encryption.ts');

@@ -1,6 +1,6 @@
 /** `zkraft admin`: the commands that administer a network. */
-import type { CommandModule } from 'yargs';
-import { JSON_OPTION } from '../../options.ts';
+
+import { commandGroup } from '../../command.ts';
 import { backup } from './backup.ts';
 import { certs } from './certs.ts';
 import { encryption } from './encryption.ts';
@@ -12,23 +12,9 @@ import { restore } from './restore.ts';
 import { tasks } from './tasks.ts';
 import { workers } from './workers.ts';
 
-export const admin: CommandModule = {
-  command: 'admin',
-  describe: 'Administer keys, owners, workers, coordinators and backups',
-  builder: (yargs) =>
-    yargs
-      .command(keys)
-      .command(owners)
-      .command(workers)
-      .command(tasks)
-      .command(raft)
-      .command(migrate)
-      .command(encryption)
-      .command(certs)
-      .command(backup)
-      .command(restore)
-      .option('json', JSON_OPTION)
-      .demandCommand(1, 'a subcommand is required')
-      .example('$0 admin keys create --name acme', 'Create an API key'),
-  handler: () => {},
-};
+export const admin = commandGroup(
+  'admin',
+  'Administer keys, owners, workers, coordinators and backups',
+  [keys, owners, workers, tasks, raft, migrate, encryption, certs, backup, restore],
+  ['$0 admin keys create --name acme', 'Create an API key'],
+);

@@ -2,14 +2,14 @@
  * `zkraft admin keys`: manages the API keys that a gateway requires when `auth.mode` is `keys`. The commands use the
  * gateway, or the database if they are given database settings, which is how a network gets its first key.
  */
-import type { ArgumentsCamelCase, Argv, CommandModule } from 'yargs';
+import type { Arguments, Argv, CommandModule } from 'yargs';
 import type { ApiKey, NewApiKey, Scope } from '../../../client/index.ts';
 import { parseDurationMs } from '../../../common/index.ts';
 import type { Store } from '../../../store/index.ts';
+import { commandGroup, defineCommand } from '../../command.ts';
 import { connectUnlessDirect, type GatewayArgs, gatewayFlags } from '../../gateway-calls.ts';
-import { JSON_OPTION, settingsFlags, stringOption } from '../../options.ts';
+import { settingsFlags, stringOption } from '../../options.ts';
 import { auditIdentity } from '../../process-info.ts';
-import { run } from '../../run.ts';
 import { type Terminal, table } from '../../terminal.ts';
 import { withStore } from './database.ts';
 
@@ -40,20 +40,14 @@ function keysCommand<Args>(
   command: string,
   describe: string,
   builder: (yargs: Argv<GatewayArgs>) => Argv<Args & GatewayArgs>,
-  body: (argv: ArgumentsCamelCase<Args & GatewayArgs>, keys: Keys, terminal: Terminal) => Promise<void>,
-): CommandModule<object, Args & GatewayArgs> {
-  return {
-    command,
-    describe,
-    builder: (yargs) => builder(gatewayFlags(settingsFlags(yargs, ['database']))),
-    handler: (argv) =>
-      run(argv.json, async ({ terminal }) => {
-        const client = await connectUnlessDirect(argv);
-        if (client !== undefined) await body(argv, client, terminal);
-        else await withStore(argv, terminal, async (store) => body(argv, await databaseKeys(store), terminal));
-        return 0;
-      }),
-  };
+  body: (argv: Arguments<Args & GatewayArgs>, keys: Keys, terminal: Terminal) => Promise<void>,
+): CommandModule {
+  const flags = (yargs: Argv<object>) => builder(gatewayFlags(settingsFlags(yargs, ['database'])));
+  return defineCommand(command, describe, flags, async (argv, { terminal }) => {
+    const client = await connectUnlessDirect(argv);
+    if (client !== undefined) await body(argv, client, terminal);
+    else await withStore(argv, terminal, async (store) => body(argv, await databaseKeys(store), terminal));
+  });
 }
 
 const create = keysCommand(
@@ -133,19 +127,12 @@ const revoke = keysCommand(
   },
 );
 
-export const keys: CommandModule = {
-  command: 'keys',
-  describe: 'Create, list and revoke gateway API keys',
-  builder: (yargs) =>
-    yargs
-      .command(create)
-      .command(ls)
-      .command(revoke)
-      .option('json', JSON_OPTION)
-      .demandCommand(1, 'a subcommand is required')
-      .example('$0 admin keys create --name acme', 'Create a key'),
-  handler: () => {},
-};
+export const keys = commandGroup(
+  'keys',
+  'Create, list and revoke gateway API keys',
+  [create, ls, revoke],
+  ['$0 admin keys create --name acme', 'Create a key'],
+);
 
 const formatTime = (time: string): string => time.slice(0, 16).replace('T', ' ');
 

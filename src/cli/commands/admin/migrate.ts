@@ -1,18 +1,13 @@
 /** `zkraft admin migrate`: manages the database schema. */
-import type { CommandModule } from 'yargs';
+
+import { defineCommand } from '../../command.ts';
 import { withDatabaseSettings } from '../../network.ts';
-import { run } from '../../run.ts';
-import { type DatabaseArgs, databaseFlags } from './database.ts';
+import { databaseFlags } from './database.ts';
 
-interface Args extends DatabaseArgs {
-  readonly direction: 'up' | 'down' | 'status';
-  readonly to?: number;
-}
-
-export const migrate: CommandModule<object, Args> = {
-  command: 'migrate <direction>',
-  describe: 'Apply, revert or list database migrations',
-  builder: (yargs) =>
+export const migrate = defineCommand(
+  'migrate <direction>',
+  'Apply, revert or list database migrations',
+  (yargs) =>
     databaseFlags(yargs)
       .positional('direction', { choices: ['up', 'down', 'status'] as const, demandOption: true })
       .option('to', {
@@ -21,20 +16,18 @@ export const migrate: CommandModule<object, Args> = {
       })
       .example('DATABASE_URL=postgres://... $0 admin migrate up', 'Create or update the schema')
       .example('$0 admin migrate status --json', 'List applied and pending migrations'),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal }) => {
-      const { databaseOptions, withDatabaseAddress } = await import('../../../launch/database.ts');
-      const { migrate: runMigrations } = await import('../../../store/index.ts');
-      const { migrations } = await withDatabaseSettings(argv, terminal, (config) =>
-        withDatabaseAddress(
-          config,
-          runMigrations(databaseOptions(config), argv.direction, argv.to === undefined ? {} : { to: argv.to }),
-        ),
-      );
-      terminal.result(
-        { success: true, migrations },
-        migrations.map((m) => `${m.appliedAt ? 'applied' : 'pending'}  ${m.name}`),
-      );
-      return 0;
-    }),
-};
+  async (argv, { terminal }) => {
+    const { databaseOptions, withDatabaseAddress } = await import('../../../launch/database.ts');
+    const { migrate: runMigrations } = await import('../../../store/index.ts');
+    const { migrations } = await withDatabaseSettings(argv, terminal, (config) =>
+      withDatabaseAddress(
+        config,
+        runMigrations(databaseOptions(config), argv.direction, argv.to === undefined ? {} : { to: argv.to }),
+      ),
+    );
+    terminal.result(
+      { success: true, migrations },
+      migrations.map((m) => `${m.appliedAt ? 'applied' : 'pending'}  ${m.name}`),
+    );
+  },
+);

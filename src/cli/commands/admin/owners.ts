@@ -1,9 +1,10 @@
 /** `zkraft admin owners`: the usage, weights and quotas of owners, through a gateway. */
-import type { Argv, CommandModule } from 'yargs';
+import type { Argv } from 'yargs';
 import type { OwnerChanges, OwnerUsage, Usage } from '../../../client/index.ts';
 import { ZkraftError } from '../../../common/index.ts';
+import { commandGroup } from '../../command.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../../gateway-calls.ts';
-import { JSON_OPTION, stringOption } from '../../options.ts';
+import { stringOption } from '../../options.ts';
 import { table } from '../../terminal.ts';
 
 const PAGE_OWNERS = 100;
@@ -85,15 +86,9 @@ const set = gatewayCommand(
   },
 );
 
-export const owners: CommandModule = {
-  command: 'owners',
-  describe: 'List the usage of owners, and set their weights and quotas',
-  builder: (yargs) =>
-    yargs
-      .command(ls)
-      .command(set)
-      .option('json', JSON_OPTION)
-      .demandCommand(1, 'a subcommand is required')
-      .example('$0 admin owners ls', 'Show what each owner has used this month'),
-  handler: () => {},
-};
+export const owners = commandGroup(
+  'owners',
+  'List the usage of owners, and set their weights and quotas',
+  [ls, set],
+  ['$0 admin owners ls', 'Show what each owner has used this month'],
+);

@@ -1,28 +1,19 @@
 /** `zkraft admin raft`: inspects Raft nodes, changes membership and leadership, and recovers from the loss of a quorum. */
 
-import type { Argv, CommandModule } from 'yargs';
+import type { Argv } from 'yargs';
 import { plural } from '../../../common/index.ts';
 import type { raftAdmin } from '../../../common/rpc/index.ts';
+import { commandGroup, defineCommand } from '../../command.ts';
 import { directSettings, dirFlag, type NetworkArgs } from '../../network.ts';
 import { JSON_OPTION, settingsOf, stringOption } from '../../options.ts';
-import { run } from '../../run.ts';
 import { table } from '../../terminal.ts';
 
 interface Args extends NetworkArgs {
   readonly json: boolean;
   readonly address?: string | undefined;
-  readonly 'cert-file'?: string;
-  readonly 'key-file'?: string;
-  readonly 'ca-file'?: string;
-}
-
-interface NodeOrDirectoryArgs extends Args {
-  readonly 'raft-dir'?: string | undefined;
-}
-
-interface NameArgs extends Args {
-  readonly name: string;
-  readonly force: boolean;
+  readonly 'cert-file'?: string | undefined;
+  readonly 'key-file'?: string | undefined;
+  readonly 'ca-file'?: string | undefined;
 }
 
 const targetFlags = <T>(yargs: Argv<T>) =>
@@ -58,217 +49,199 @@ async function loadClient(argv: Args) {
   return { raft, at: { address, security: raftSecurity(config) } };
 }
 
-const status: CommandModule<object, Args> = {
-  command: 'status',
-  describe: "Show a node's state, leader and log indexes",
-  builder: (yargs) => targetFlags(yargs).example('$0 admin raft status --address 10.0.0.5:7000', 'Query a remote node'),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal }) => {
-      const { raft, at: endpoint } = await loadClient(argv);
-      const s = await raft.raftStatus(endpoint);
-      const json = {
-        state: s.state,
-        waiting: s.waiting,
-        node: s.node,
-        incarnation: Number(s.incarnation),
-        cluster_id: s.clusterId,
-        generation: Number(s.generation),
-        leader: s.leader,
-        leader_client_address: s.leaderClientAddress,
-        term: Number(s.term),
-        commit_index: Number(s.commitIndex),
-        applied_index: Number(s.appliedIndex),
-        snapshot_index: Number(s.snapshotIndex),
-        peers: s.peers,
-      };
-      const refusals = s.refusals.map(refusalRow);
-      terminal.result({ success: true, ...json, refusals }, [
-        ...table(
-          undefined,
-          Object.entries(json).map(([key, value]) => [key.replaceAll('_', ' '), value === '' ? '-' : String(value)]),
-        ),
-        ...(s.waiting
-          ? ['this node has no log and is waiting to be added to a cluster (zkraft admin raft add-peer)']
-          : []),
-        ...refusals.map(
-          ({ peer, reason, count, ago_ms }) =>
-            `this node rejected peer ${peer} ${plural(count, 'time')}, most recently ${Math.round(ago_ms / 1_000)} s ago: ${reason}`,
-        ),
-      ]);
-      return 0;
-    }),
-};
+const status = defineCommand(
+  'status',
+  "Show a node's state, leader and log indexes",
+  (yargs) => targetFlags(yargs).example('$0 admin raft status --address 10.0.0.5:7000', 'Query a remote node'),
+  async (argv, { terminal }) => {
+    const { raft, at: endpoint } = await loadClient(argv);
+    const s = await raft.raftStatus(endpoint);
+    const json = {
+      state: s.state,
+      waiting: s.waiting,
+      node: s.node,
+      incarnation: Number(s.incarnation),
+      cluster_id: s.clusterId,
+      generation: Number(s.generation),
+      leader: s.leader,
+      leader_client_address: s.leaderClientAddress,
+      term: Number(s.term),
+      commit_index: Number(s.commitIndex),
+      applied_index: Number(s.appliedIndex),
+      snapshot_index: Number(s.snapshotIndex),
+      peers: s.peers,
+    };
+    const refusals = s.refusals.map(refusalRow);
+    terminal.result({ success: true, ...json, refusals }, [
+      ...table(
+        undefined,
+        Object.entries(json).map(([key, value]) => [key.replaceAll('_', ' '), value === '' ? '-' : String(value)]),
+      ),
+      ...(s.waiting
+        ? ['this node has no log and is waiting to be added to a cluster (zkraft admin raft add-peer)']
+        : []),
+      ...refusals.map(
+        ({ peer, reason, count, ago_ms }) =>
+          `this node rejected peer ${peer} ${plural(count, 'time')}, most recently ${Math.round(ago_ms / 1_000)} s ago: ${reason}`,
+      ),
+    ]);
+  },
+);
 
-const list: CommandModule<object, NodeOrDirectoryArgs> = {
-  command: 'list-peers',
-  describe: 'List the cluster members (works without a leader)',
-  builder: (yargs) =>
+const list = defineCommand(
+  'list-peers',
+  'List the cluster members (works without a leader)',
+  (yargs) =>
     nodeOrDirectoryFlags(yargs)
       .example('$0 admin raft list-peers', 'Query the local node')
       .example('$0 admin raft list-peers --raft-dir /var/lib/zkp/raft', 'Read the directory of a stopped node'),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal }) => {
-      const offline = argv['raft-dir'] === undefined ? undefined : await offlinePeers(argv['raft-dir']);
-      const peers = offline?.peers ?? (await onlinePeers(argv));
-      const rows = peers.map((peer) => [
-        peer.node || '-',
-        peer.role,
-        peer.leader ? 'yes' : '',
-        peer.raft_address || '-',
-        peer.client_address || '-',
-        peer.lag_entries === undefined ? '' : String(peer.lag_entries),
-        peer.in_touch === undefined ? '' : peer.in_touch ? 'yes' : 'no',
-        peer.link ?? '',
-        String(peer.incarnation),
-      ]);
-      const columns = ['NODE', 'ROLE', 'LEADER', 'RAFT', 'CLIENTS', 'LAG', 'IN CONTACT', 'LINK', 'INCARNATION'];
-      terminal.result(
-        { success: true, peers, ...offline },
-        peers.length === 0
-          ? ['this node is not a member of a cluster yet; add it with zkraft admin raft add-peer']
-          : [
-              ...table(columns, rows),
-              ...peers.flatMap(({ node, link_problem }) => (link_problem ? [`${node}: ${link_problem}`] : [])),
-              ...(offline === undefined
-                ? []
-                : [`last log entry: index ${offline.last_index}, term ${offline.last_term}`]),
-            ],
-      );
-      return 0;
-    }),
-};
+  async (argv, { terminal }) => {
+    const offline = argv['raft-dir'] === undefined ? undefined : await offlinePeers(argv['raft-dir']);
+    const peers = offline?.peers ?? (await onlinePeers(argv));
+    const rows = peers.map((peer) => [
+      peer.node || '-',
+      peer.role,
+      peer.leader ? 'yes' : '',
+      peer.raft_address || '-',
+      peer.client_address || '-',
+      peer.lag_entries === undefined ? '' : String(peer.lag_entries),
+      peer.in_touch === undefined ? '' : peer.in_touch ? 'yes' : 'no',
+      peer.link ?? '',
+      String(peer.incarnation),
+    ]);
+    const columns = ['NODE', 'ROLE', 'LEADER', 'RAFT', 'CLIENTS', 'LAG', 'IN CONTACT', 'LINK', 'INCARNATION'];
+    terminal.result(
+      { success: true, peers, ...offline },
+      peers.length === 0
+        ? ['this node is not a member of a cluster yet; add it with zkraft admin raft add-peer']
+        : [
+            ...table(columns, rows),
+            ...peers.flatMap(({ node, link_problem }) => (link_problem ? [`${node}: ${link_problem}`] : [])),
+            ...(offline === undefined
+              ? []
+              : [`last log entry: index ${offline.last_index}, term ${offline.last_term}`]),
+          ],
+    );
+  },
+);
 
-const snapshots: CommandModule<object, NodeOrDirectoryArgs> = {
-  command: 'snapshot-info',
-  describe: "List a node's snapshots; with --raft-dir, also verify them",
-  builder: (yargs) => nodeOrDirectoryFlags(yargs).example('$0 admin raft snapshot-info', 'Query the local node'),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal }) => {
-      const found =
-        argv['raft-dir'] === undefined ? await onlineSnapshots(argv) : await offlineSnapshots(argv['raft-dir']);
-      terminal.result(
-        { success: true, snapshots: found },
-        found.length === 0
-          ? ['this node has no snapshots']
-          : table(
-              ['INDEX', 'TERM', 'VOTERS', 'LEARNERS', 'BYTES', 'PROBLEM'],
-              found.map((snapshot) => [
-                String(snapshot.index),
-                String(snapshot.term),
-                String(snapshot.voters.length),
-                String(snapshot.learners.length),
-                snapshot.bytes === undefined ? '' : String(snapshot.bytes),
-                snapshot.problem ?? '',
-              ]),
-            ),
-      );
-      return found.some(({ problem }) => problem !== undefined) ? 1 : 0;
-    }),
-};
+const snapshots = defineCommand(
+  'snapshot-info',
+  "List a node's snapshots; with --raft-dir, also verify them",
+  (yargs) => nodeOrDirectoryFlags(yargs).example('$0 admin raft snapshot-info', 'Query the local node'),
+  async (argv, { terminal }) => {
+    const found =
+      argv['raft-dir'] === undefined ? await onlineSnapshots(argv) : await offlineSnapshots(argv['raft-dir']);
+    terminal.result(
+      { success: true, snapshots: found },
+      found.length === 0
+        ? ['this node has no snapshots']
+        : table(
+            ['INDEX', 'TERM', 'VOTERS', 'LEARNERS', 'BYTES', 'PROBLEM'],
+            found.map((snapshot) => [
+              String(snapshot.index),
+              String(snapshot.term),
+              String(snapshot.voters.length),
+              String(snapshot.learners.length),
+              snapshot.bytes === undefined ? '' : String(snapshot.bytes),
+              snapshot.problem ?? '',
+            ]),
+          ),
+    );
+    return found.some(({ problem }) => problem !== undefined) ? 1 : 0;
+  },
+);
 
-const add: CommandModule<object, Args & { readonly peer: string }> = {
-  command: 'add-peer <peer>',
-  describe: "Add a new node as a non-voting learner, or update a member's addresses",
-  builder: (yargs) =>
+const add = defineCommand(
+  'add-peer <peer>',
+  "Add a new node as a non-voting learner, or update a member's addresses",
+  (yargs) =>
     targetFlags(yargs)
       .positional('peer', { type: 'string', demandOption: true, describe: 'Raft address (host:port) of the new node' })
       .example('$0 admin raft add-peer 10.0.0.8:7000', 'Add the node at this address as a learner'),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal }) => {
-      const { raft, at: endpoint } = await loadClient(argv);
-      const peer = await raft.addPeer(endpoint, argv.peer);
-      const row = peer === undefined ? undefined : peerRow(peer);
-      terminal.result({ success: true, peer: row }, [
-        `${row?.node ?? argv.peer} is a ${row?.role ?? 'learner'}`,
-        ...(row?.role === 'learner'
-          ? [`When the learner has caught up with the leader, run: zkraft admin raft promote ${row.node}`]
-          : []),
-      ]);
-      return 0;
-    }),
-};
+  async (argv, { terminal }) => {
+    const { raft, at: endpoint } = await loadClient(argv);
+    const peer = await raft.addPeer(endpoint, argv.peer);
+    const row = peer === undefined ? undefined : peerRow(peer);
+    terminal.result({ success: true, peer: row }, [
+      `${row?.node ?? argv.peer} is a ${row?.role ?? 'learner'}`,
+      ...(row?.role === 'learner'
+        ? [`When the learner has caught up with the leader, run: zkraft admin raft promote ${row.node}`]
+        : []),
+    ]);
+  },
+);
 
-const named = <A extends NameArgs>(yargs: Argv<object>, force: string) =>
+const named = (yargs: Argv<object>, force: string) =>
   targetFlags(yargs)
     .positional('name', { type: 'string', demandOption: true, describe: 'Name of the node' })
-    .option('force', { type: 'boolean', default: false, describe: force }) as unknown as Argv<A>;
+    .option('force', { type: 'boolean', default: false, describe: force });
 
-const promote: CommandModule<object, NameArgs> = {
-  command: 'promote <name>',
-  describe: 'Promote an up-to-date learner to a voting member',
-  builder: (yargs) =>
-    named<NameArgs>(
+const promote = defineCommand(
+  'promote <name>',
+  'Promote an up-to-date learner to a voting member',
+  (yargs) =>
+    named(
       yargs,
       'Promote even if the learner lags behind or has not been in contact with the leader long enough',
     ).example('$0 admin raft promote c3', ''),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal }) => {
-      const { raft, at: endpoint } = await loadClient(argv);
-      await raft.promotePeer(endpoint, argv.name, argv.force);
-      terminal.result({ success: true, node: argv.name, role: 'voter' }, [`${argv.name} is a voter`]);
-      return 0;
-    }),
-};
+  async (argv, { terminal }) => {
+    const { raft, at: endpoint } = await loadClient(argv);
+    await raft.promotePeer(endpoint, argv.name, argv.force);
+    terminal.result({ success: true, node: argv.name, role: 'voter' }, [`${argv.name} is a voter`]);
+  },
+);
 
-const remove: CommandModule<object, NameArgs> = {
-  command: 'remove-peer <name>',
-  describe: 'Remove a member from the cluster',
-  builder: (yargs) =>
-    named<NameArgs>(yargs, 'Remove even if the remaining voters would lack a reachable majority').example(
+const remove = defineCommand(
+  'remove-peer <name>',
+  'Remove a member from the cluster',
+  (yargs) =>
+    named(yargs, 'Remove even if the remaining voters would lack a reachable majority').example(
       '$0 admin raft remove-peer c3',
       '',
     ),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal }) => {
-      const { raft, at: endpoint } = await loadClient(argv);
-      await raft.removePeer(endpoint, argv.name, argv.force);
-      terminal.result({ success: true, node: argv.name }, [
-        `${argv.name} was removed; stop its process if it is still running`,
-      ]);
-      return 0;
-    }),
-};
+  async (argv, { terminal }) => {
+    const { raft, at: endpoint } = await loadClient(argv);
+    await raft.removePeer(endpoint, argv.name, argv.force);
+    terminal.result({ success: true, node: argv.name }, [
+      `${argv.name} was removed; stop its process if it is still running`,
+    ]);
+  },
+);
 
-const transfer: CommandModule<object, Args & { readonly to?: string }> = {
-  command: 'transfer-leadership',
-  describe: 'Transfer leadership without waiting for an election timeout',
-  builder: (yargs) =>
+const transfer = defineCommand(
+  'transfer-leadership',
+  'Transfer leadership without waiting for an election timeout',
+  (yargs) =>
     targetFlags(yargs)
       .option('to', stringOption('Name of the new leader [default: the most up-to-date voter]'))
       .example('$0 admin raft transfer-leadership --to c2', 'Make c2 the leader before maintenance on c1'),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal }) => {
-      const { raft, at: endpoint } = await loadClient(argv);
-      const leader = await raft.transferLeadership(endpoint, argv.to ?? '');
-      terminal.result({ success: true, leader }, [`${leader} is the leader`]);
-      return 0;
-    }),
-};
+  async (argv, { terminal }) => {
+    const { raft, at: endpoint } = await loadClient(argv);
+    const leader = await raft.transferLeadership(endpoint, argv.to ?? '');
+    terminal.result({ success: true, leader }, [`${leader} is the leader`]);
+  },
+);
 
-const down: CommandModule<object, Args> = {
-  command: 'step-down',
-  describe: 'Force the Raft leader to step down, even if no other node can take over',
-  builder: (yargs) =>
+const down = defineCommand(
+  'step-down',
+  'Force the Raft leader to step down, even if no other node can take over',
+  (yargs) =>
     targetFlags(yargs).example(
       '$0 admin raft step-down',
       'Find the leader through the local node and make it step down',
     ),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal }) => {
-      const { raft, at: endpoint } = await loadClient(argv);
-      await raft.stepDown(endpoint);
-      terminal.result({ success: true }, ['the leader has stepped down']);
-      return 0;
-    }),
-};
+  async (argv, { terminal }) => {
+    const { raft, at: endpoint } = await loadClient(argv);
+    await raft.stepDown(endpoint);
+    terminal.result({ success: true }, ['the leader has stepped down']);
+  },
+);
 
-const recover: CommandModule<
-  object,
-  { readonly json: boolean; readonly 'raft-dir': string; readonly 'force-new-cluster': boolean }
-> = {
-  command: 'recover',
-  describe: 'Turn a stopped node into a new cluster after permanent quorum loss',
-  builder: (yargs) =>
+const recover = defineCommand(
+  'recover',
+  'Turn a stopped node into a new cluster after permanent quorum loss',
+  (yargs) =>
     yargs
       .option('raft-dir', {
         ...stringOption('Raft directory of the node with the most up-to-date log'),
@@ -285,50 +258,35 @@ const recover: CommandModule<
         '$0 admin raft recover --raft-dir /var/lib/zkp/raft --force-new-cluster',
         'As a last resort, make this node the only member of a new cluster',
       ),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal }) => {
-      const { recoverDirectory } = await import('../../../launch/raft.ts');
-      const recovered = await recoverDirectory({ dir: argv['raft-dir'], consent: argv['force-new-cluster'] });
-      const { name, clusterId, oldClusterId, generation, lastIndex, backup } = recovered;
-      terminal.result(
-        {
-          success: true,
-          node: name,
-          cluster_id: clusterId,
-          old_cluster_id: oldClusterId,
-          generation,
-          last_index: lastIndex,
-          backup,
-        },
-        [
-          `${name} is now the only member of the new cluster ${clusterId}, with its log up to index ${lastIndex}`,
-          `the old Raft files are in ${backup}`,
-          'start this node, then wipe the Raft directories of the other nodes and add them with zkraft admin raft add-peer',
-        ],
-      );
-      return 0;
-    }),
-};
+  async (argv, { terminal }) => {
+    const { recoverDirectory } = await import('../../../launch/raft.ts');
+    const recovered = await recoverDirectory({ dir: argv['raft-dir'], consent: argv['force-new-cluster'] });
+    const { name, clusterId, oldClusterId, generation, lastIndex, backup } = recovered;
+    terminal.result(
+      {
+        success: true,
+        node: name,
+        cluster_id: clusterId,
+        old_cluster_id: oldClusterId,
+        generation,
+        last_index: lastIndex,
+        backup,
+      },
+      [
+        `${name} is now the only member of the new cluster ${clusterId}, with its log up to index ${lastIndex}`,
+        `the old Raft files are in ${backup}`,
+        'start this node, then wipe the Raft directories of the other nodes and add them with zkraft admin raft add-peer',
+      ],
+    );
+  },
+);
 
-export const raft: CommandModule = {
-  command: 'raft',
-  describe: 'Inspect and manage the Raft cluster',
-  builder: (yargs) =>
-    yargs
-      .command(status)
-      .command(list)
-      .command(snapshots)
-      .command(add)
-      .command(promote)
-      .command(remove)
-      .command(transfer)
-      .command(down)
-      .command(recover)
-      .option('json', JSON_OPTION)
-      .demandCommand(1, 'a subcommand is required')
-      .example('$0 admin raft list-peers', 'List the members known to the local node'),
-  handler: () => {},
-};
+export const raft = commandGroup(
+  'raft',
+  'Inspect and manage the Raft cluster',
+  [status, list, snapshots, add, promote, remove, transfer, down, recover],
+  ['$0 admin raft list-peers', 'List the members known to the local node'],
+);
 
 async function onlinePeers(argv: Args): Promise<PeerRow[]> {
   const { raft, at: endpoint } = await loadClient(argv);

@@ -1,36 +1,28 @@
 /** `zkraft admin restore`: restores a database and a Raft directory from a backup. */
-import type { CommandModule } from 'yargs';
 import { ZkraftError } from '../../../common/index.ts';
 import { coordinatorSettings, type LocalNetwork } from '../../../dev/local-network.ts';
-import { type PartArgs, partFlags, withTarget } from '../../backup-flags.ts';
-import { run } from '../../run.ts';
+import { partFlags, withTarget } from '../../backup-flags.ts';
+import { defineCommand } from '../../command.ts';
+import { stringOption } from '../../options.ts';
 
-interface Args extends PartArgs {
-  readonly from: string;
-  readonly 'replace-database'?: string;
-  readonly 'replace-raft-dir'?: string;
-  readonly 'force-new-cluster': boolean;
-  readonly 'skip-key-check': boolean;
-  readonly 'skip-s3-check': boolean;
-}
-
-export const restore: CommandModule<object, Args> = {
-  command: 'restore',
-  describe: 'Verify and restore a backup',
-  builder: (yargs) =>
+export const restore = defineCommand(
+  'restore',
+  'Verify and restore a backup',
+  (yargs) =>
     partFlags(yargs, 'pg_restore')
       .option('from', { type: 'string', requiresArg: true, demandOption: true, describe: 'Backup directory' })
-      .option('replace-database', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Allow dropping the contents of a non-empty database. The value must be the name of that database',
-      })
-      .option('replace-raft-dir', {
-        type: 'string',
-        requiresArg: true,
-        describe:
+      .option(
+        'replace-database',
+        stringOption(
+          'Allow dropping the contents of a non-empty database. The value must be the name of that database',
+        ),
+      )
+      .option(
+        'replace-raft-dir',
+        stringOption(
           'Allow replacing a non-empty Raft directory. The value must be the path of that directory. The old files are moved to a before-restore-* directory',
-      })
+        ),
+      )
       .option('force-new-cluster', {
         type: 'boolean',
         default: false,
@@ -57,75 +49,73 @@ export const restore: CommandModule<object, Args> = {
         '$0 admin restore --from /backups/monday --only database --replace-database zkp_network',
         'Replace an existing database',
       ),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal, signal }) => {
-      const { databaseOptions } = await import('../../../launch/database.ts');
-      const { masterKeysOf } = await import('../../../launch/encryption.ts');
-      const { s3OptionsOf } = await import('../../../launch/s3.ts');
-      const { restoreBackup } = await import('../../../backup/index.ts');
-      const { manifest, database, raft, local } = await withTarget(argv, terminal, async (target) => {
-        const { config, local, raftDir } = target;
-        checkStopped(local);
-        // A local network keeps its coordinators, which take over the restored database.
-        const keepsRaft = local !== undefined && raftDir === undefined;
-        const progress = terminal.stages('Restoring');
-        const restored = await restoreBackup({
-          from: argv.from,
-          only: keepsRaft ? 'database' : argv.only,
-          database: databaseOptions(config),
-          encryptionKeys: argv['skip-key-check'] ? undefined : masterKeysOf(config),
-          s3: s3OptionsOf(config),
-          skipS3Check: argv['skip-s3-check'],
-          raftDir,
-          assignTo: keepsRaft ? coordinatorSettings(local).get('coordinator.raft.raft_dir') : undefined,
-          replaceDatabase: argv['replace-database'],
-          replaceRaftDir: argv['replace-raft-dir'],
-          forceNewCluster: argv['force-new-cluster'],
-          peersListed: config.get('coordinator.raft.peers').length,
-          binDir: argv['pg-bin'],
-          env: process.env,
-          signal,
-          onProgress: progress.update,
-        }).finally(progress.stop);
-        return { ...restored, local };
-      });
-      const recovered = raft?.recovered;
-      terminal.event(
-        {
-          event: 'restore',
-          success: true,
-          taken_at: manifest.started_at,
-          database: database === undefined ? null : { name: database.name, tasks: database.tasks },
-          raft:
-            raft === undefined
-              ? null
-              : { dir: raft.dir, kept_in: raft.previousDataDir ?? null, node: manifest.raft?.node },
-          cluster_id: recovered?.clusterId ?? manifest.raft?.cluster_id ?? null,
-          new_cluster: recovered !== undefined,
-        },
-        [
-          ...(database === undefined
-            ? []
-            : [`restored database ${database.name} to its state at ${manifest.started_at}`]),
-          ...(raft === undefined ? [] : [`restored the Raft directory of ${manifest.raft?.node} to ${raft.dir}`]),
-          ...(raft?.previousDataDir === undefined
-            ? []
-            : [`the previous contents of the Raft directory were moved to ${raft.previousDataDir}`]),
-          ...(recovered === undefined
-            ? []
-            : [
-                `this node now forms the new cluster ${recovered.clusterId}; start this node, then wipe the Raft directories of the other nodes and add them with zkraft admin raft add-peer`,
-              ]),
-          ...(database !== undefined && raft === undefined && !local
-            ? [
-                'coordinators that still have their Raft directories will write their task state to the restored database; see docs/guides/recover.md',
-              ]
-            : []),
-        ],
-      );
-      return 0;
-    }),
-};
+  async (argv, { terminal, signal }) => {
+    const { databaseOptions } = await import('../../../launch/database.ts');
+    const { masterKeysOf } = await import('../../../launch/encryption.ts');
+    const { s3OptionsOf } = await import('../../../launch/s3.ts');
+    const { restoreBackup } = await import('../../../backup/index.ts');
+    const { manifest, database, raft, local } = await withTarget(argv, terminal, async (target) => {
+      const { config, local, raftDir } = target;
+      checkStopped(local);
+      // A local network keeps its coordinators, which take over the restored database.
+      const keepsRaft = local !== undefined && raftDir === undefined;
+      const progress = terminal.stages('Restoring');
+      const restored = await restoreBackup({
+        from: argv.from,
+        only: keepsRaft ? 'database' : argv.only,
+        database: databaseOptions(config),
+        encryptionKeys: argv['skip-key-check'] ? undefined : masterKeysOf(config),
+        s3: s3OptionsOf(config),
+        skipS3Check: argv['skip-s3-check'],
+        raftDir,
+        assignTo: keepsRaft ? coordinatorSettings(local).get('coordinator.raft.raft_dir') : undefined,
+        replaceDatabase: argv['replace-database'],
+        replaceRaftDir: argv['replace-raft-dir'],
+        forceNewCluster: argv['force-new-cluster'],
+        peersListed: config.get('coordinator.raft.peers').length,
+        binDir: argv['pg-bin'],
+        env: process.env,
+        signal,
+        onProgress: progress.update,
+      }).finally(progress.stop);
+      return { ...restored, local };
+    });
+    const recovered = raft?.recovered;
+    terminal.event(
+      {
+        event: 'restore',
+        success: true,
+        taken_at: manifest.started_at,
+        database: database === undefined ? null : { name: database.name, tasks: database.tasks },
+        raft:
+          raft === undefined
+            ? null
+            : { dir: raft.dir, kept_in: raft.previousDataDir ?? null, node: manifest.raft?.node },
+        cluster_id: recovered?.clusterId ?? manifest.raft?.cluster_id ?? null,
+        new_cluster: recovered !== undefined,
+      },
+      [
+        ...(database === undefined
+          ? []
+          : [`restored database ${database.name} to its state at ${manifest.started_at}`]),
+        ...(raft === undefined ? [] : [`restored the Raft directory of ${manifest.raft?.node} to ${raft.dir}`]),
+        ...(raft?.previousDataDir === undefined
+          ? []
+          : [`the previous contents of the Raft directory were moved to ${raft.previousDataDir}`]),
+        ...(recovered === undefined
+          ? []
+          : [
+              `this node now forms the new cluster ${recovered.clusterId}; start this node, then wipe the Raft directories of the other nodes and add them with zkraft admin raft add-peer`,
+            ]),
+        ...(database !== undefined && raft === undefined && !local
+          ? [
+              'coordinators that still have their Raft directories will write their task state to the restored database; see docs/guides/recover.md',
+            ]
+          : []),
+      ],
+    );
+  },
+);
 
 function checkStopped(local: LocalNetwork | undefined): void {
   if (local?.running === undefined) return;

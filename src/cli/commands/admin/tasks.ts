@@ -1,166 +1,167 @@
 /** `zkraft admin tasks`: administers the tasks of all owners through a direct database connection. */
-import type { Argv, CommandModule } from 'yargs';
+import type { Argv } from 'yargs';
 import { plural, ZkraftError } from '../../../common/index.ts';
-import type { BatchRow, TaskEvent, TaskHistory, TaskRow, TaskStatus } from '../../../store/index.ts';
+import type { BatchRow, TaskEvent, TaskHistory, TaskRow } from '../../../store/index.ts';
+import { commandGroup, defineCommand } from '../../command.ts';
 import { withDatabaseSettings } from '../../network.ts';
-import { JSON_OPTION } from '../../options.ts';
+import { stringOption } from '../../options.ts';
 import { auditIdentity } from '../../process-info.ts';
-import { run } from '../../run.ts';
 import { table } from '../../terminal.ts';
-import { type DatabaseArgs, databaseFlags, withStore } from './database.ts';
-
-interface IdArgs extends DatabaseArgs {
-  readonly id: string;
-}
-
-interface ListArgs extends DatabaseArgs {
-  readonly status?: TaskStatus;
-  readonly owner?: string;
-  readonly request?: string;
-  readonly limit: number;
-  readonly before?: string;
-}
+import { databaseFlags, withStore } from './database.ts';
 
 const STATUSES = ['pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled'] as const;
 
 const withIdArgument = <T>(yargs: Argv<T>, describe = 'Task ID') =>
   databaseFlags(yargs).positional('id', { type: 'string', demandOption: true, describe });
 
-const ls: CommandModule<object, ListArgs> = {
-  command: 'ls',
-  describe: 'List the tasks of all owners, newest first',
-  builder: (yargs) =>
+const ls = defineCommand(
+  'ls',
+  'List the tasks of all owners, newest first',
+  (yargs) =>
     databaseFlags(yargs)
       .option('status', { choices: STATUSES, describe: 'Filter by status' })
-      .option('owner', { type: 'string', requiresArg: true, describe: 'Filter by owner (the name of the API key)' })
-      .option('request', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Filter by the X-Request-ID of the HTTP request that submitted the task',
-      })
+      .option('owner', stringOption('Filter by owner (the name of the API key)'))
+      .option('request', stringOption('Filter by the X-Request-ID of the HTTP request that submitted the task'))
       .option('limit', { type: 'number', default: 20, describe: 'Maximum number of tasks to list, up to 1000' })
-      .option('before', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'List only tasks submitted before the task with this ID',
-      })
+      .option('before', stringOption('List only tasks submitted before the task with this ID'))
       .example('$0 admin tasks ls --status failed', 'List the most recent failed tasks'),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal }) => {
-      const { status, owner, request, limit, before } = argv;
-      const tasks = await withStore(argv, terminal, async (store) => {
-        const last =
-          before === undefined ? undefined : requireTask(await store.control.taskHistory(before), before).task;
-        return store.control.listTasks({
-          limit,
-          ...(status === undefined ? {} : { status }),
-          ...(owner === undefined ? {} : { owner }),
-          ...(request === undefined ? {} : { requestId: request }),
-          ...(last === undefined ? {} : { before: last }),
-        });
+  async (argv, { terminal }) => {
+    const { status, owner, request, limit, before } = argv;
+    const tasks = await withStore(argv, terminal, async (store) => {
+      const last = before === undefined ? undefined : requireTask(await store.control.taskHistory(before), before).task;
+      return store.control.listTasks({
+        limit,
+        ...(status === undefined ? {} : { status }),
+        ...(owner === undefined ? {} : { owner }),
+        ...(request === undefined ? {} : { requestId: request }),
+        ...(last === undefined ? {} : { before: last }),
       });
-      terminal.result(
-        { success: true, tasks: tasks.map(taskJson) },
-        table(
-          ['TASK', 'STATUS', 'CIRCUIT', 'ATTEMPT', 'OWNER', 'SUBMITTED', 'WORKER', 'ERROR'],
-          tasks.map((task) => [
-            task.id,
-            statusOf(task),
-            task.circuitId,
-            String(task.attempt),
-            task.owner,
-            task.createdAt.toISOString(),
-            task.workerId ?? '',
-            task.errorCode ?? '',
-          ]),
-        ),
-      );
-      return 0;
-    }),
-};
+    });
+    terminal.result(
+      { success: true, tasks: tasks.map(taskJson) },
+      table(
+        ['TASK', 'STATUS', 'CIRCUIT', 'ATTEMPT', 'OWNER', 'SUBMITTED', 'WORKER', 'ERROR'],
+        tasks.map((task) => [
+          task.id,
+          statusOf(task),
+          task.circuitId,
+          String(task.attempt),
+          task.owner,
+          task.createdAt.toISOString(),
+          task.workerId ?? '',
+          task.errorCode ?? '',
+        ]),
+      ),
+    );
+  },
+);
 
-const show: CommandModule<object, IdArgs> = {
-  command: 'show <id>',
-  describe: 'Show a task and its event history',
-  builder: (yargs) =>
+const show = defineCommand(
+  'show <id>',
+  'Show a task and its event history',
+  (yargs) =>
     withIdArgument(yargs).example('$0 admin tasks show TASK_ID --json', 'Print the task and its events as JSON'),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal }) => {
-      const history = requireTask(
-        await withStore(argv, terminal, (store) => store.control.taskHistory(argv.id)),
-        argv.id,
-      );
-      terminal.result({ success: true, ...historyJson(history) }, historyLines(history));
-      return 0;
-    }),
-};
+  async (argv, { terminal }) => {
+    const history = requireTask(
+      await withStore(argv, terminal, (store) => store.control.taskHistory(argv.id)),
+      argv.id,
+    );
+    terminal.result({ success: true, ...historyJson(history) }, historyLines(history));
+  },
+);
 
-const cancel: CommandModule<object, IdArgs> = {
-  command: 'cancel <id>',
-  describe: 'Cancel a task or batch, regardless of its owner',
-  builder: (yargs) =>
+const cancel = defineCommand(
+  'cancel <id>',
+  'Cancel a task or batch, regardless of its owner',
+  (yargs) =>
     withIdArgument(yargs, 'Task or batch ID').example(
       '$0 admin tasks cancel TASK_ID',
       'Cancel the task, even if it is being proved',
     ),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal }) => {
-      const { actor, requestId } = auditIdentity();
-      const cancellation = await withStore(argv, terminal, async (store) => {
-        const task = await store.control.requestCancel({ id: argv.id, owner: undefined, by: actor, requestId });
-        return task ?? (await store.batches.requestCancel({ id: argv.id, owner: undefined, by: actor, requestId }));
+  async (argv, { terminal }) => {
+    const { actor, requestId } = auditIdentity();
+    const cancellation = await withStore(argv, terminal, async (store) => {
+      const task = await store.control.requestCancel({ id: argv.id, owner: undefined, by: actor, requestId });
+      return task ?? (await store.batches.requestCancel({ id: argv.id, owner: undefined, by: actor, requestId }));
+    });
+    const { outcome, ...subject } = requireTask(cancellation, argv.id);
+    const kind = 'batch' in subject ? 'batch' : 'task';
+    const { id, status } = 'batch' in subject ? subject.batch : subject.task;
+    if (outcome === 'finished') {
+      throw new ZkraftError('task_ended', `${kind} ${id} is already ${status} and cannot be cancelled`);
+    }
+    const summary = outcome === 'requested' ? 'is being cancelled' : 'is already being cancelled';
+    const json = 'batch' in subject ? { batch: batchJson(subject.batch) } : { task: taskJson(subject.task) };
+    terminal.result({ success: true, ...json }, [`${id}  ${summary}; its status was ${status}.`]);
+  },
+);
+
+const requeue = defineCommand(
+  'requeue <id>',
+  'Resubmit a failed or cancelled task as a new task for the same owner (requires the encryption key)',
+  (yargs) => withIdArgument(yargs).example('$0 admin tasks requeue TASK_ID', 'Resubmit the task and print the new ID'),
+  async (argv, { terminal }) => {
+    const { actor, requestId } = auditIdentity();
+    const resubmission = await withStore(argv, terminal, (store) =>
+      store.control.resubmit({ id: argv.id, owner: undefined, by: actor, requestId }),
+    );
+    const { task, outcome } = requireTask(resubmission, argv.id);
+    if (outcome === 'rejected') {
+      const message = `task ${task.id} is ${task.status}; only a failed or cancelled task can be requeued`;
+      throw new ZkraftError('task_not_failed', message);
+    }
+    terminal.result({ success: true, created: outcome === 'created', task: taskJson(task) }, [
+      `${task.id}  ${task.status}${outcome === 'created' ? '' : ' (already requeued)'}`,
+    ]);
+  },
+);
+
+const DAY_MS = 86_400_000;
+
+const prune = defineCommand(
+  'prune',
+  'Delete old finished tasks and batches with their inputs, proofs and audit rows',
+  (yargs) =>
+    databaseFlags(yargs)
+      .option('days', {
+        type: 'number',
+        requiresArg: true,
+        demandOption: true,
+        describe: 'Delete tasks that finished more than this many days ago (at least 1)',
+      })
+      .example('$0 admin tasks prune --days 90', 'Keep 90 days of history (safe on a running cluster)'),
+  async (argv, { terminal, signal }) => {
+    const { days } = argv;
+    if (!(days >= 1 && days <= 36_500)) {
+      throw new ZkraftError('usage', `--days must be from 1 to 36500, got ${days}`, { field: 'days' });
+    }
+    const { databaseOptions, withDatabaseAddress } = await import('../../../launch/database.ts');
+    const { prune: deleteOld } = await import('../../../store/index.ts');
+    const before = new Date(Date.now() - days * DAY_MS);
+    const { tasks, batches, auditRows } = await withDatabaseSettings(argv, terminal, (config) => {
+      const progress = terminal.progress('Deleting');
+      const work = deleteOld(databaseOptions(config), {
+        before,
+        ...auditIdentity(),
+        signal,
+        onProgress: ({ tasks }) => progress.update(0, plural(tasks, 'task')),
       });
-      const { outcome, ...subject } = requireTask(cancellation, argv.id);
-      const kind = 'batch' in subject ? 'batch' : 'task';
-      const { id, status } = 'batch' in subject ? subject.batch : subject.task;
-      if (outcome === 'finished') {
-        throw new ZkraftError('task_ended', `${kind} ${id} is already ${status} and cannot be cancelled`);
-      }
-      const summary = outcome === 'requested' ? 'is being cancelled' : 'is already being cancelled';
-      const json = 'batch' in subject ? { batch: batchJson(subject.batch) } : { task: taskJson(subject.task) };
-      terminal.result({ success: true, ...json }, [`${id}  ${summary}; its status was ${status}.`]);
-      return 0;
-    }),
-};
+      return withDatabaseAddress(config, work).finally(progress.stop);
+    });
+    terminal.result({ success: true, before: before.toISOString(), tasks, batches, audit_rows: auditRows }, [
+      `Deleted ${plural(tasks, 'task')}, ${plural(batches, 'batch', 'batches')} and ${plural(auditRows, 'audit row')} from before ${before.toISOString()}.`,
+      'PostgreSQL will reuse the freed disk space. Run VACUUM FULL to return the space to the operating system.',
+    ]);
+    return 0;
+  },
+);
 
-const requeue: CommandModule<object, IdArgs> = {
-  command: 'requeue <id>',
-  describe: 'Resubmit a failed or cancelled task as a new task for the same owner (requires the encryption key)',
-  builder: (yargs) =>
-    withIdArgument(yargs).example('$0 admin tasks requeue TASK_ID', 'Resubmit the task and print the new ID'),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal }) => {
-      const { actor, requestId } = auditIdentity();
-      const resubmission = await withStore(argv, terminal, (store) =>
-        store.control.resubmit({ id: argv.id, owner: undefined, by: actor, requestId }),
-      );
-      const { task, outcome } = requireTask(resubmission, argv.id);
-      if (outcome === 'rejected') {
-        const message = `task ${task.id} is ${task.status}; only a failed or cancelled task can be requeued`;
-        throw new ZkraftError('task_not_failed', message);
-      }
-      terminal.result({ success: true, created: outcome === 'created', task: taskJson(task) }, [
-        `${task.id}  ${task.status}${outcome === 'created' ? '' : ' (already requeued)'}`,
-      ]);
-      return 0;
-    }),
-};
-
-export const tasks: CommandModule = {
-  command: 'tasks',
-  describe: 'Inspect, cancel, requeue and prune the tasks of all owners',
-  builder: (yargs) =>
-    yargs
-      .command(ls)
-      .command(show)
-      .command(cancel)
-      .command(requeue)
-      .command(prune)
-      .option('json', JSON_OPTION)
-      .demandCommand(1, 'a subcommand is required')
-      .example('DATABASE_URL=postgres://... $0 admin tasks ls', 'List the most recent tasks'),
-  handler: () => {},
-};
+export const tasks = commandGroup(
+  'tasks',
+  'Inspect, cancel, requeue and prune the tasks of all owners',
+  [ls, show, cancel, requeue, prune],
+  ['DATABASE_URL=postgres://... $0 admin tasks ls', 'List the most recent tasks'],
+);
 
 function requireTask<T>(value: T | undefined, id: string): T {
   if (value !== undefined) return value;
@@ -253,48 +254,3 @@ function historyLines({ task, cancelRequestId, events, resubmittedAs }: TaskHist
     ),
   ];
 }
-
-interface PruneArgs extends DatabaseArgs {
-  readonly days: number;
-}
-
-const DAY_MS = 86_400_000;
-
-const prune: CommandModule<object, PruneArgs> = {
-  command: 'prune',
-  describe: 'Delete old finished tasks and batches with their inputs, proofs and audit rows',
-  builder: (yargs) =>
-    databaseFlags(yargs)
-      .option('days', {
-        type: 'number',
-        requiresArg: true,
-        demandOption: true,
-        describe: 'Delete tasks that finished more than this many days ago (at least 1)',
-      })
-      .example('$0 admin tasks prune --days 90', 'Keep 90 days of history (safe on a running cluster)'),
-  handler: (argv) =>
-    run(argv.json, async ({ terminal, signal }) => {
-      const { days } = argv;
-      if (!(days >= 1 && days <= 36_500)) {
-        throw new ZkraftError('usage', `--days must be from 1 to 36500, got ${days}`, { field: 'days' });
-      }
-      const { databaseOptions, withDatabaseAddress } = await import('../../../launch/database.ts');
-      const { prune: deleteOld } = await import('../../../store/index.ts');
-      const before = new Date(Date.now() - days * DAY_MS);
-      const { tasks, batches, auditRows } = await withDatabaseSettings(argv, terminal, (config) => {
-        const progress = terminal.progress('Deleting');
-        const work = deleteOld(databaseOptions(config), {
-          before,
-          ...auditIdentity(),
-          signal,
-          onProgress: ({ tasks }) => progress.update(0, plural(tasks, 'task')),
-        });
-        return withDatabaseAddress(config, work).finally(progress.stop);
-      });
-      terminal.result({ success: true, before: before.toISOString(), tasks, batches, audit_rows: auditRows }, [
-        `Deleted ${plural(tasks, 'task')}, ${plural(batches, 'batch', 'batches')} and ${plural(auditRows, 'audit row')} from before ${before.toISOString()}.`,
-        'PostgreSQL will reuse the freed disk space. Run VACUUM FULL to return the space to the operating system.',
-      ]);
-      return 0;
-    }),
-};

@@ -1,10 +1,11 @@
 /** `zkraft admin workers`: invites, inspects and manages workers through a gateway. */
 import { writeFile } from 'node:fs/promises';
-import type { Argv, CommandModule } from 'yargs';
+import type { Argv } from 'yargs';
 import type { ClusterWorker, WorkerDetails } from '../../../client/index.ts';
 import { diskFailure, systemCodeOf } from '../../../common/index.ts';
+import { commandGroup } from '../../command.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../../gateway-calls.ts';
-import { JSON_OPTION, stringOption } from '../../options.ts';
+import { stringOption } from '../../options.ts';
 import { table } from '../../terminal.ts';
 
 const PAGE_WORKERS = 1_000;
@@ -193,22 +194,9 @@ const release = workerCommand(
   'Allow worker-1 to receive tasks again',
 );
 
-export const workers: CommandModule = {
-  command: 'workers',
-  describe: 'Invite, list, drain, quarantine and revoke workers',
-  builder: (yargs) =>
-    yargs
-      .command(invite)
-      .command(invitations)
-      .command(uninvite)
-      .command(ls)
-      .command(show)
-      .command(drain)
-      .command(quarantine)
-      .command(release)
-      .command(revoke)
-      .option('json', JSON_OPTION)
-      .demandCommand(1, 'a subcommand is required')
-      .example('$0 admin workers ls', 'List the workers'),
-  handler: () => {},
-};
+export const workers = commandGroup(
+  'workers',
+  'Invite, list, drain, quarantine and revoke workers',
+  [invite, invitations, uninvite, ls, show, drain, quarantine, release, revoke],
+  ['$0 admin workers ls', 'List the workers'],
+);
