@@ -1,18 +1,8 @@
 /** Tests the backup manifest, and backup and restore of Raft directories without a database. */
 import assert from 'node:assert/strict';
-import {
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import fs from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { type BackupOptions, createBackup, type RestoreBackupOptions, restoreBackup } from '../../src/backup/index.ts';
@@ -20,6 +10,7 @@ import { decodeManifest, encodeManifest, type Manifest } from '../../src/backup/
 import { diskFailure, ZkraftError } from '../../src/common/index.ts';
 import { inspectDirectory, type LockedDirectory, lockDirectory } from '../../src/raft/index.ts';
 import { appliedTexts, DiskCluster, eventually, text } from '../raft/node/cluster-fixture.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const MANIFEST: Manifest = {
   format: 1,
@@ -85,11 +76,10 @@ describe('Raft directory backup and restore', () => {
     });
   beforeEach(() => {
     fixture = new DiskCluster();
-    dir = mkdtempSync(join(tmpdir(), 'zkraft-backup-'));
+    dir = temporaryDirectory('backup');
   });
   afterEach(async () => {
     await fixture.close();
-    rmSync(dir, { recursive: true, force: true });
   });
   const createSingleNodeLog = async (): Promise<string[]> => {
     const a = await fixture.start('a', { bootstrap: true });

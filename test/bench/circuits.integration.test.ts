@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, before, describe, it } from 'node:test';
+import { before, describe, it } from 'node:test';
 import { pathsIn } from '../../bench/circuits/files.ts';
 import { deriveFiles } from '../../bench/circuits/fixtures.ts';
 import { measureCircuit } from '../../bench/circuits/measure.ts';
@@ -11,13 +10,13 @@ import { OPTIONS } from '../../bench/options.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
 import { FULL_SIZE } from '../support/scale.ts';
 import { closeSnarkjs, snarkjsProve } from '../support/snarkjs-oracle.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { writeWtns } from '../support/wtns.ts';
 import { assertAbove, benchReport, rowsOf } from './reports.ts';
 
-const directory = mkdtempSync(join(tmpdir(), 'zkraft-bench-circuits-'));
+const directory = temporaryDirectory('bench-circuits');
 const paths = pathsIn(directory);
 const { signal } = new AbortController();
-after(() => rmSync(directory, { recursive: true, force: true }));
 
 /** Writes an executable that takes rapidsnark's arguments and runs a shell script. */
 function fakeRapidsnark(script: string): string {

@@ -1,13 +1,12 @@
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
-import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, describe, it } from 'node:test';
+import { describe, it } from 'node:test';
 import { zkraft } from '../support/cli.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
-const directory = mkdtempSync(join(tmpdir(), 'zkraft-cli-certs-'));
-after(() => rmSync(directory, { recursive: true, force: true }));
+const directory = temporaryDirectory('cli-certs');
 
 describe('zkraft admin certs', () => {
   const dir = join(directory, 'new', 'certs');

@@ -1,8 +1,7 @@
 /** Tests `zkraft circuits`, `zkraft submit --circuit` and `zkraft calldata` on a real network. The tests run in order. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
@@ -14,8 +13,9 @@ import { singlePartySetup } from '../../src/prover/index.ts';
 import { type DevProcess, startDev } from '../support/cli.ts';
 import { BENIGN_INPUT, hostileCircuit, UNSATISFIABLE_INPUT } from '../support/hostile-calculators.ts';
 import { closeSnarkjs, loadSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
-const dir = mkdtempSync(join(tmpdir(), 'zkraft-circuits-'));
+const dir = temporaryDirectory('circuits');
 const read = (name: string): Buffer => readFileSync(join(dir, name));
 const readJson = (name: string) => JSON.parse(read(name).toString());
 const writeJson = (name: string, value: unknown) => writeFileSync(join(dir, name), JSON.stringify(value));
@@ -44,7 +44,6 @@ describe('registered circuits', () => {
   after(async () => {
     await network?.stop();
     await closeSnarkjs();
-    rmSync(dir, { recursive: true, force: true });
   });
 
   it('circuits add reports progress, then prints the public input bindings, trusted setup and cost of the circuit', async () => {

@@ -1,19 +1,9 @@
 /** Tests the rule by which commands find a network, and the administration of local networks without any settings. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import {
-  chownSync,
-  copyFileSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs';
+import { chownSync, copyFileSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { freePortBlock } from '../../src/common/index.ts';
@@ -23,12 +13,12 @@ import { removePrivatePostgres } from '../../src/dev/postgres/index.ts';
 import { startDev, startService, zkraft } from '../support/cli.ts';
 import { scaled } from '../support/scale.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
-const root = mkdtempSync(join(tmpdir(), 'zkraft-discovery-'));
+const root = temporaryDirectory('discovery');
 const networkDirs: string[] = [];
 after(async () => {
   for (const dir of networkDirs) await removePrivatePostgres(join(dir, 'postgres'));
-  rmSync(root, { recursive: true, force: true });
 });
 
 /** Creates a working directory with a leaves file, and returns functions that run commands in it. */

@@ -1,15 +1,14 @@
 /** Tests the output of commands that fail early or need no network. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import { zkraft } from '../support/cli.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
-const dir = mkdtempSync(join(tmpdir(), 'zkraft-output-'));
-after(() => rmSync(dir, { recursive: true, force: true }));
+const dir = temporaryDirectory('output');
 
 test('a service writes only JSON to a pipe, including its failure, unless the format is console', async (t) => {
   const occupant = createServer().listen(0, '127.0.0.1');

@@ -1,17 +1,17 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, describe, it } from 'node:test';
+import { describe, it } from 'node:test';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { pathFromJson, treeShape } from '../../src/prover/index.ts';
 import { zkraft } from '../support/cli.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
 import { FULL_SIZE } from '../support/scale.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
-const directory = mkdtempSync(join(tmpdir(), 'zkraft-cli-tree-'));
+const directory = temporaryDirectory('cli-tree');
 const pathOf = (name: string): string => join(directory, name);
 const file = (name: string, content: string): string => {
   writeFileSync(pathOf(name), content);
@@ -21,8 +21,6 @@ const EXAMPLE = join(PACKAGE_ROOT, 'examples/leaves.json');
 const leaves = (JSON.parse(readFileSync(EXAMPLE, 'utf8')) as string[]).map(BigInt);
 
 describe('zkraft trees with a file of leaves', () => {
-  after(() => rmSync(directory, { recursive: true, force: true }));
-
   it('zkraft trees computes the same root as circomlibjs and writes the result to --out', async () => {
     const expected = await ReferenceTree.create(treeShape({ depth: 20 }), leaves);
     const built = await zkraft([

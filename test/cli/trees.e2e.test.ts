@@ -2,10 +2,9 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer, request as httpRequest } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
@@ -14,8 +13,9 @@ import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { type DevProcess, startDev } from '../support/cli.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
 import { FULL_SIZE } from '../support/scale.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
-const dir = mkdtempSync(join(tmpdir(), 'zkraft-trees-'));
+const dir = temporaryDirectory('trees');
 const LEAVES = Array.from({ length: 10 }, (_, i) => String(1000 + i));
 let network: DevProcess;
 let client: Client;
@@ -89,7 +89,6 @@ describe('stored trees', () => {
   });
   after(async () => {
     await network?.stop();
-    rmSync(dir, { recursive: true, force: true });
   });
 
   it('the zkraft trees commands create, change, read and delete a tree', async () => {

@@ -1,18 +1,17 @@
 /** Tests `zkraft verify` with files from other tools, with insecure keys and under an address-space limit. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, describe, it } from 'node:test';
+import { describe, it } from 'node:test';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { zkraft } from '../support/cli.ts';
 import { forge } from '../support/forged-proofs.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { simulatedKey } from '../support/simulated-proofs.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
-const dir = mkdtempSync(join(tmpdir(), 'zkraft-verify-'));
-after(() => rmSync(dir, { recursive: true, force: true }));
+const dir = temporaryDirectory('verify');
 
 const random = new SeededRandom(5);
 const { key, prove } = simulatedKey(random, 0);

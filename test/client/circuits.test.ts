@@ -1,21 +1,20 @@
 /** Tests the SDK's uploads, registrations and value conversions against a scripted `fetch`. */
 import assert from 'node:assert/strict';
-import { appendFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { appendFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { type TestContext, test } from 'node:test';
+import { test } from 'node:test';
 import { createClient as createWebClient } from '../../src/client/index.ts';
 import { createClient, type RegisterProgress, toCalldata } from '../../src/client/node.ts';
 import { sha256Hex } from '../../src/common/index.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const KEY = 'abcdefghijklmnopqr';
 const PART_BYTES = 4;
 const REJECTION = { code: 'zkey_invalid', message: 'the key is not a zkey' };
 
 /** Creates a key file and a gateway that stores uploads and fails every registration. */
-function setUp(t: TestContext) {
-  const dir = mkdtempSync(join(tmpdir(), 'zkraft-upload-'));
-  t.after(() => rmSync(dir, { recursive: true }));
+function setUp() {
+  const dir = temporaryDirectory('upload');
   const zkey = join(dir, 'circuit.zkey');
   writeFileSync(zkey, KEY);
   const uploads = new Map<string, string[]>();
@@ -57,8 +56,8 @@ function abortWhen(condition: (progress: RegisterProgress) => boolean) {
   return { signal: abort.signal, onProgress: (progress: RegisterProgress) => condition(progress) && abort.abort() };
 }
 
-test('a repeated addCircuit sends only the missing parts and reports why validation failed', async (t) => {
-  const { client, circuit, uploads, requests } = setUp(t);
+test('a repeated addCircuit sends only the missing parts and reports why validation failed', async () => {
+  const { client, circuit, uploads, requests } = setUp();
   const options = abortWhen(({ step, fraction }) => step === 'zkey' && fraction > 0);
   await assert.rejects(client.addCircuit(circuit, options), { code: 'cancelled' });
   assert.ok(uploads.get(sha256Hex(KEY))?.includes(''));
@@ -67,23 +66,23 @@ test('a repeated addCircuit sends only the missing parts and reports why validat
   assert.equal(requests.filter((request) => request === 'PUT uploads').length, 1 + 5);
 });
 
-test('the web client uploads Blobs and byte arrays, and rejects a file path', async (t) => {
-  const { options, circuit, uploads } = setUp(t);
+test('the web client uploads Blobs and byte arrays, and rejects a file path', async () => {
+  const { options, circuit, uploads } = setUp();
   const client = createWebClient(options);
   await assert.rejects(client.addCircuit(circuit), { code: 'invalid_request', message: /zkraft\/client\/node/ });
   await assert.rejects(client.addCircuit({ ...circuit, zkey: new Blob([KEY]) }), REJECTION);
   for (const text of [KEY, 'wasm']) assert.equal(uploads.get(sha256Hex(text))?.join(''), text);
 });
 
-test('aborting addCircuit during validation cancels the registration', async (t) => {
-  const { client, circuit, requests } = setUp(t);
+test('aborting addCircuit during validation cancels the registration', async () => {
+  const { client, circuit, requests } = setUp();
   const options = abortWhen(({ phase }) => phase === 'validating');
   await assert.rejects(client.addCircuit(circuit, options), { message: 'registration r was cancelled' });
   assert.deepEqual(requests.slice(-2), ['POST circuits', 'DELETE registrations']);
 });
 
-test('addCircuit rejects a missing file before any upload, and a file that changes during its upload', async (t) => {
-  const { client, circuit, requests } = setUp(t);
+test('addCircuit rejects a missing file before any upload, and a file that changes during its upload', async () => {
+  const { client, circuit, requests } = setUp();
   await assert.rejects(client.addCircuit({ ...circuit, ptau: 'absent' }), { code: 'file_not_found', field: 'ptau' });
   assert.deepEqual(requests, []);
   const onProgress = ({ phase, step }: RegisterProgress) =>
@@ -91,8 +90,8 @@ test('addCircuit rejects a missing file before any upload, and a file that chang
   await assert.rejects(client.addCircuit(circuit, { onProgress }), { code: 'file_invalid', message: /changed/ });
 });
 
-test('submitProof sends integers exactly, rejects a value that JSON would alter, and omits that value from the error', async (t) => {
-  const { client, bodies } = setUp(t);
+test('submitProof sends integers exactly, rejects a value that JSON would alter, and omits that value from the error', async () => {
+  const { client, bodies } = setUp();
   await client.submitProof({ circuit_id: 'c', input: { a: 2n ** 64n + 1n, bus: { b: Uint8Array.of(1, 2) } } });
   assert.deepEqual(bodies[0]?.input, { a: '18446744073709551617', bus: { b: ['1', '2'] } });
   for (const value of [2 ** 53, Number.NaN, undefined, new Date(9007), Buffer.from('9007')]) {

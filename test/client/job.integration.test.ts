@@ -1,12 +1,12 @@
 /** Tests item files and resumable proving jobs against a fake gateway. */
 import assert from 'node:assert/strict';
-import { appendFileSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { appendFileSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { createClient, JobDirectory, type JobOptions, proveItems, readItems } from '../../src/client/node.ts';
 import { zkraft } from '../support/cli.ts';
 import { FULL_SIZE } from '../support/scale.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { startFakeGateway } from './fake-gateway.ts';
 
 const itemsOf = (length: number) =>
@@ -14,8 +14,7 @@ const itemsOf = (length: number) =>
 const signalsOf = (length: number) => itemsOf(length).map(({ external_hash }) => ['3', String(external_hash)]);
 
 async function setUp(t: TestContext) {
-  const out = mkdtempSync(join(tmpdir(), 'zkraft-job-'));
-  t.after(() => rmSync(out, { recursive: true }));
+  const out = temporaryDirectory('job');
   const gateway = await startFakeGateway(t);
   const client = createClient({ url: gateway.url, retry: { initialMs: 1, capMs: 1 } });
   const resultsPath = join(out, 'results.jsonl');

@@ -13,9 +13,8 @@ import {
   unpackElements,
   ZkraftError,
 } from '../../src/common/index.ts';
+import { isCodedError } from '../support/coded-errors.ts';
 import { fc } from '../support/fast-check.ts';
-
-const hasCode = (code: string) => (error: unknown) => error instanceof ZkraftError && error.code === code;
 
 describe('field elements', () => {
   it('parseElement accepts canonical decimal and hexadecimal strings', () => {
@@ -48,11 +47,11 @@ describe('field elements', () => {
     for (const text of bad)
       assert.throws(
         () => parseElement(text, 'leaves[3]', 'invalid_leaf'),
-        hasCode('invalid_leaf'),
+        isCodedError('invalid_leaf'),
         JSON.stringify(text),
       );
     for (const value of [1, 1n, null, undefined, [], {}, true])
-      assert.throws(() => parseElement(value, 'x'), hasCode('invalid_input'));
+      assert.throws(() => parseElement(value, 'x'), isCodedError('invalid_input'));
     assert.throws(
       () => parseElement('9'.repeat(1_000_000), 'x'),
       (error) => error instanceof ZkraftError && error.message.length < 400,
@@ -78,7 +77,7 @@ describe('field elements', () => {
   it('unpackElements rejects an element equal to the scalar field modulus, and input that is not a multiple of 32 bytes', () => {
     assert.deepEqual(unpackElements(packElements([1n, R - 1n]), 'leaves'), [1n, R - 1n]);
     assert.throws(() => unpackElements(packElements([1n, R]), 'leaves'), /leaves\[1\]/);
-    assert.throws(() => unpackElements(new Uint8Array(33), 'leaves'), hasCode('invalid_input'));
+    assert.throws(() => unpackElements(new Uint8Array(33), 'leaves'), isCodedError('invalid_input'));
   });
 });
 
@@ -89,7 +88,7 @@ describe('durations', () => {
     assert.equal(parseDurationMs('5m'), 300_000);
     assert.equal(parseDurationMs('2h'), 7_200_000);
     for (const text of ['', '5', 's', '1 s', '1.5s', '-1s', '1w', '1000000000000s'])
-      assert.throws(() => parseDurationMs(text), hasCode('invalid_request'));
+      assert.throws(() => parseDurationMs(text), isCodedError('invalid_request'));
   });
 
   it('durations round-trip through formatDurationMs and parseDurationMs', () => {

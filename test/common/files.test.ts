@@ -1,16 +1,15 @@
 import assert from 'node:assert/strict';
-import { mkdtemp, rm, stat, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { after, before, describe, it } from 'node:test';
+import { before, describe, it } from 'node:test';
 import { makeDirectory } from '../../src/common/index.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 describe('makeDirectory', () => {
   let dir: string;
   before(async () => {
-    dir = await mkdtemp(join(tmpdir(), 'zkraft-files-'));
+    dir = temporaryDirectory('files');
   });
-  after(() => rm(dir, { recursive: true }));
 
   it('makeDirectory creates missing parent directories, even if concurrent calls create the same directories', async () => {
     for (let round = 0; round < 50; round++) {

@@ -2,15 +2,14 @@
 import assert from 'node:assert/strict';
 import dns from 'node:dns';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { readFileSync, rmSync } from 'node:fs';
 import { type AddressInfo, connect } from 'node:net';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createHttpServer, type HttpServer, listenHttp } from '../../src/common/http/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { createTestCa, WITHOUT_OPENSSL } from '../support/certificates.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const WRITE_MS = 200;
 const LARGE_BYTES = 32 * 2 ** 20;
@@ -101,7 +100,7 @@ describe('HTTP server', () => {
   it('HTTP server shutdown does not wait for a stalled TLS handshake to time out', {
     skip: WITHOUT_OPENSSL,
   }, async () => {
-    const dir = mkdtempSync(join(tmpdir(), 'zkraft-test-tls-'));
+    const dir = temporaryDirectory('test-tls');
     const { cert, key } = createTestCa(dir, 'test').issue('server');
     const tls = { cert: readFileSync(cert, 'utf8'), key: readFileSync(key, 'utf8') };
     rmSync(dir, { recursive: true });

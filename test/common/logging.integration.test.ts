@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
-import { existsSync, mkdtempSync, readFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { createLogger } from '../../src/common/logging/index.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 it('the logger redacts leaves, witnesses, tokens and passwords', () => {
   for (const format of ['json', 'console'] as const) {
-    const file = join(mkdtempSync(join(tmpdir(), 'zkraft-log-')), 'log');
+    const file = join(temporaryDirectory('log'), 'log');
     const log = createLogger({ level: 'info', format, output: file }, { service: 'test' });
     log.info(
       {

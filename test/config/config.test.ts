@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { isErrorCode, ZkraftError } from '../../src/common/index.ts';
 import { DEFAULT_SETTINGS, envOf, loadConfig, SETTING_KEYS, SETTINGS, type Setting } from '../../src/config/index.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
-const directory = mkdtempSync(join(tmpdir(), 'zkraft-config-'));
+const directory = temporaryDirectory('config');
 let files = 0;
 function yaml(text: string): string {
   files += 1;

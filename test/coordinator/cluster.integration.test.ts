@@ -11,6 +11,7 @@ import { recoverDirectory } from '../../src/raft/index.ts';
 import { merkleTask } from '../../src/tasks/index.ts';
 import { startWorker, type Worker } from '../../src/worker/index.ts';
 import { eventually, pause } from '../raft/node/cluster-fixture.ts';
+import { isCodedError } from '../support/coded-errors.ts';
 import { gate, memoryArtifacts } from '../support/worker-fixtures.ts';
 import { type ClusterFixture, type ClusterNode, clusterTest, TIMEOUT_MS, whenServing } from './cluster-fixture.ts';
 import { DEPTH, LEAVES, makeProofs, type Proofs, SHORT_HEARTBEAT } from './fixture.ts';
@@ -20,8 +21,6 @@ before(async () => {
   proofs = await makeProofs();
 });
 after(() => proofs.close());
-
-const hasCode = (code: string) => (error: unknown) => (error as ZkraftError).code === code;
 
 const withCluster = (name: string, body: (fixture: ClusterFixture) => Promise<void>, options = {}): void =>
   clusterTest(name, () => proofs, body, options);
@@ -33,7 +32,7 @@ describe('a cluster of coordinators', { concurrency: 4 }, () => {
     for (const member of fixture.members.values()) {
       if (member === leader) continue;
       await assert.rejects(fixture.worker(member, 'w2').register(), (error: unknown) => {
-        assert.ok(hasCode('not_leader')(error));
+        assert.ok(isCodedError('not_leader')(error));
         const { leaderId, leaderGrpcAddress } = error as RemoteError;
         assert.deepEqual([leaderId, leaderGrpcAddress], [leader.name, `127.0.0.1:${leader.coordinator.grpcPort}`]);
         return true;
@@ -143,7 +142,7 @@ describe('a cluster of coordinators', { concurrency: 4 }, () => {
         assert.ok(['outcome_unknown', 'not_leader', 'internal'].includes((error as ZkraftError).code), String(error));
         return true;
       });
-      await assert.rejects(worker.heartbeat([lease]), hasCode('not_leader'));
+      await assert.rejects(worker.heartbeat([lease]), isCodedError('not_leader'));
       const next = await fixture.leader([first.name]);
       const reconnected = fixture.worker(next, 'w1');
       await whenServing(() => reconnected.register({ heldLeases: [lease] }));

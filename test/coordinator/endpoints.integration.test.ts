@@ -4,15 +4,14 @@ import { connect } from 'node:net';
 import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ChannelCredentials, Client } from '@grpc/grpc-js';
-import { sha256Hex, type ZkraftError } from '../../src/common/index.ts';
+import { sha256Hex } from '../../src/common/index.ts';
 import type { RemoteError } from '../../src/common/rpc/index.ts';
 import { COORDINATOR_METRICS } from '../../src/coordinator/index.ts';
 import type { Prover } from '../../src/prover/index.ts';
 import { RAFT_METRICS } from '../../src/raft/index.ts';
+import { isCodedError } from '../support/coded-errors.ts';
 import { CoordinatorFixture, digestBytes } from './fixture.ts';
 import { coordinatorTest, proofs } from './fixture-tests.ts';
-
-const hasCode = (code: string) => (error: unknown) => (error as ZkraftError).code === code;
 
 describe("the coordinator's HTTP endpoints", () => {
   coordinatorTest('/health, /ready, / and /livez return the documented responses', async (fixture) => {
@@ -94,9 +93,9 @@ describe('worker access control', () => {
     async (fixture) => {
       for (const token of [undefined, 'wrong', `${TOKEN}x`, TOKEN.slice(1)]) {
         const client = fixture.client('w1', token);
-        await assert.rejects(client.register(), hasCode('unauthenticated'));
-        await assert.rejects(client.heartbeat(), hasCode('unauthenticated'));
-        await assert.rejects(client.fetch(new Uint8Array(32)), hasCode('unauthenticated'));
+        await assert.rejects(client.register(), isCodedError('unauthenticated'));
+        await assert.rejects(client.heartbeat(), isCodedError('unauthenticated'));
+        await assert.rejects(client.fetch(new Uint8Array(32)), isCodedError('unauthenticated'));
         client.receive();
         await client.until(() => client.streamEnd !== undefined);
         assert.equal((client.streamEnd as RemoteError).code, 'unauthenticated');
@@ -108,7 +107,7 @@ describe('worker access control', () => {
 
   test('coordinator start-up fails if the worker token is too short', async () => {
     const fixture = new CoordinatorFixture(proofs, { 'worker.token': 'short' });
-    await assert.rejects(fixture.startCoordinator(), hasCode('config_invalid'));
+    await assert.rejects(fixture.startCoordinator(), isCodedError('config_invalid'));
   });
 
   coordinatorTest('the coordinator rejects calls that carry no worker key', async (fixture) => {
@@ -149,7 +148,7 @@ describe('worker access control', () => {
     await client.register();
     await assert.rejects(client.heartbeat([{ ...task, workerId: 'w2' }]), field('held_leases[0].worker_id'));
     await assert.rejects(client.heartbeat(Array.from({ length: 1_025 }, () => task)), field('held_leases'));
-    await assert.rejects(client.complete(task, new Uint8Array(2 ** 21), []), hasCode('body_too_large'));
+    await assert.rejects(client.complete(task, new Uint8Array(2 ** 21), []), isCodedError('body_too_large'));
     assert.equal((await fixture.http('/health')).status, 200);
   });
 
@@ -170,7 +169,7 @@ describe('downloads', () => {
       const pinned = await proofs.artifacts.circuits.find('merkle-4');
       assert.ok(pinned !== undefined);
       const { zkey } = pinned.manifest.files;
-      await assert.rejects(worker.fetch(digestBytes(zkey.digest)), hasCode('unknown_worker'));
+      await assert.rejects(worker.fetch(digestBytes(zkey.digest)), isCodedError('unknown_worker'));
       await worker.register();
       const download = await worker.fetch(digestBytes(zkey.digest));
       assert.equal(sha256Hex(download.bytes), zkey.digest);
@@ -190,10 +189,13 @@ describe('downloads', () => {
       const worker = fixture.client('w1');
       await worker.register();
       const secret = await proofs.artifacts.blobs.put(new TextEncoder().encode('private leaves'));
-      await assert.rejects(worker.fetch(digestBytes(secret)), hasCode('forbidden'));
-      await assert.rejects(worker.fetch(new Uint8Array(5)), hasCode('invalid_request'));
+      await assert.rejects(worker.fetch(digestBytes(secret)), isCodedError('forbidden'));
+      await assert.rejects(worker.fetch(new Uint8Array(5)), isCodedError('invalid_request'));
       const pinned = await proofs.artifacts.circuits.find('merkle-4');
-      await assert.rejects(worker.fetch(digestBytes(pinned?.digest ?? ''), 10_000_000n), hasCode('invalid_request'));
+      await assert.rejects(
+        worker.fetch(digestBytes(pinned?.digest ?? ''), 10_000_000n),
+        isCodedError('invalid_request'),
+      );
     },
   );
 });

@@ -1,8 +1,5 @@
 /** A single coordinator under faults: restarts, database outages and restores, and verifier and log failures. */
 import assert from 'node:assert/strict';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ZkraftError } from '../../src/common/index.ts';
@@ -13,11 +10,11 @@ import type { Prover } from '../../src/prover/index.ts';
 import type { ReplicatedLog } from '../../src/raft/index.ts';
 import { isPermanentRejection } from '../../src/worker/connection.ts';
 import { eventually } from '../raft/node/cluster-fixture.ts';
+import { isCodedError } from '../support/coded-errors.ts';
 import { diskLog } from '../support/single-node-log.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { CoordinatorFixture, SHORT_HEARTBEAT } from './fixture.ts';
 import { coordinatorTest, proofs } from './fixture-tests.ts';
-
-const hasCode = (code: string) => (error: unknown) => (error as ZkraftError).code === code;
 
 describe('restarts', () => {
   coordinatorTest(
@@ -51,7 +48,10 @@ describe('restarts', () => {
       const reconnected = fixture.client('w1');
       await reconnected.register({ heldLeases: [first.lease] });
       await reconnected.complete(first.lease, proofs.proof, proofs.signals);
-      await assert.rejects(reconnected.complete(second.lease, proofs.proof, proofs.signals), hasCode('stale_lease'));
+      await assert.rejects(
+        reconnected.complete(second.lease, proofs.proof, proofs.signals),
+        isCodedError('stale_lease'),
+      );
       reconnected.receive();
       const again = await reconnected.assignment();
       assert.deepEqual([again.lease.taskId, again.lease.attempt], [second.lease.taskId, 2]);
@@ -256,7 +256,7 @@ describe('database faults', () => {
   test('coordinator start-up fails with foreign_cluster and writes nothing if the database belongs to another cluster', async () => {
     const fixture = new CoordinatorFixture(proofs, {});
     fixture.store.cluster = { clusterId: 'other-cluster', generation: 1, cursor: 5 };
-    await assert.rejects(fixture.startCoordinator(), hasCode('foreign_cluster'));
+    await assert.rejects(fixture.startCoordinator(), isCodedError('foreign_cluster'));
     assert.deepEqual(fixture.store.cluster, { clusterId: 'other-cluster', generation: 1, cursor: 5 });
     fixture.store.cluster = undefined;
     await fixture.startCoordinator();
@@ -269,7 +269,7 @@ describe('database faults', () => {
     assert.ok(fixture.store.cluster !== undefined);
     fixture.store.cluster = { ...fixture.store.cluster, cursor: 9_999 };
     await assert.rejects(fixture.startCoordinator(), (error: unknown) => {
-      assert.ok(hasCode('log_corrupt')(error));
+      assert.ok(isCodedError('log_corrupt')(error));
       assert.match((error as Error).message, /older copy.*same backup/s);
       return true;
     });
@@ -293,7 +293,7 @@ describe('verifier faults', () => {
     worker.held = [lease];
     await sleep(300);
     await assert.rejects(worker.complete(lease, proofs.proof, proofs.signals), (error: unknown) => {
-      assert.ok(hasCode('prover_aborted')(error));
+      assert.ok(isCodedError('prover_aborted')(error));
       return !isPermanentRejection(error);
     });
     isAble = true;
@@ -310,9 +310,9 @@ describe('Raft log faults', () => {
     const fixture = await CoordinatorFixture.start(proofs, { onFatal: (error) => fatal.push(error) });
     const worker = await fixture.worker('w1');
     fixture.log.fixture.disk.failNext(new Error('EIO'));
-    await assert.rejects(worker.register(), hasCode('outcome_unknown'));
+    await assert.rejects(worker.register(), isCodedError('outcome_unknown'));
     await fixture.until(() => fatal.length === 1);
-    await assert.rejects(worker.heartbeat(), hasCode('not_leader'));
+    await assert.rejects(worker.heartbeat(), isCodedError('not_leader'));
     const health = await fixture.http('/health');
     assert.equal(health.status, 503);
     assert.match(health.text, /no_leader/);
@@ -328,7 +328,7 @@ describe('Raft log faults', () => {
       const { lease } = await worker.assignment();
       await worker.start(lease);
       fixture.log.isFull = true;
-      await assert.rejects(worker.complete(lease, proofs.proof, proofs.signals), hasCode('disk_full'));
+      await assert.rejects(worker.complete(lease, proofs.proof, proofs.signals), isCodedError('disk_full'));
       worker.disconnect();
       // Wait longer than both the heartbeat timeout and the task timeout.
       await sleep(3_500);
@@ -344,7 +344,7 @@ describe('Raft log faults', () => {
   );
 
   test('a second coordinator cannot use the data directory or ports of a running coordinator, and the Raft term increases after a restart', async () => {
-    const dir = await mkdtemp(join(tmpdir(), 'zkraft-coordinator-'));
+    const dir = temporaryDirectory('coordinator');
     const fixture = new CoordinatorFixture(proofs, {});
     const options = {
       'coordinator.id': 'c1',
@@ -357,14 +357,14 @@ describe('Raft log faults', () => {
       openLog: diskLog(dir),
     };
     const first = await startCoordinator(options);
-    await assert.rejects(startCoordinator(options), hasCode('already_running'));
+    await assert.rejects(startCoordinator(options), isCodedError('already_running'));
     await assert.rejects(
       startCoordinator({ ...options, 'coordinator.grpc_port': first.grpcPort }),
-      hasCode('port_in_use'),
+      isCodedError('port_in_use'),
     );
     await assert.rejects(
       startCoordinator({ ...options, 'coordinator.http_port': first.httpPort }),
-      hasCode('port_in_use'),
+      isCodedError('port_in_use'),
     );
     assert.equal(first.status().raft.leaderAddress, `127.0.0.1:${first.grpcPort}`);
     const { term } = first.status().raft;
@@ -372,7 +372,6 @@ describe('Raft log faults', () => {
     const second = await startCoordinator({ ...options, openLog: diskLog(dir, { bootstrap: false }) });
     assert.ok(second.status().raft.term > term);
     await second.close();
-    await rm(dir, { recursive: true, force: true });
   });
 
   test('a follower redirects workers with not_leader and reports the leader at /health', async () => {
@@ -402,7 +401,7 @@ describe('Raft log faults', () => {
     const fixture = new CoordinatorFixture(proofs, {});
     await fixture.startCoordinator({ openLog: async () => follower });
     await assert.rejects(fixture.client('w1').register(), (error: unknown) => {
-      assert.ok(hasCode('not_leader')(error));
+      assert.ok(isCodedError('not_leader')(error));
       const { leaderId, leaderGrpcAddress } = error as RemoteError;
       assert.deepEqual([leaderId, leaderGrpcAddress], ['n2', '10.0.0.2:9090']);
       return true;

@@ -3,11 +3,10 @@ import assert from 'node:assert/strict';
 import { generateKeyPairSync, randomBytes, sign, X509Certificate } from 'node:crypto';
 import dns from 'node:dns/promises';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { connect, createSecureServer } from 'node:http2';
 import { syncBuiltinESMExports } from 'node:module';
 import { type AddressInfo, createConnection, type Socket } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -27,6 +26,7 @@ import { WorkerCa } from '../../src/coordinator/service/index.ts';
 import { UNAUTHENTICATED_MAX } from '../../src/coordinator/service/unauthenticated-connections.ts';
 import { JoinedIdentity } from '../../src/worker/index.ts';
 import { eventually } from '../raft/node/cluster-fixture.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { ClusterFixture, whenServing } from './cluster-fixture.ts';
 import { FakeWorker } from './fake-worker.ts';
 import { makeProofs, type Proofs } from './fixture.ts';
@@ -36,7 +36,7 @@ const HOUR_MS = 3_600_000;
 const LIFETIME_MS = 30 * HOUR_MS;
 const validity = { now: new Date(), days: 7 };
 
-const root = mkdtempSync(join(tmpdir(), 'zkraft-joining-'));
+const root = temporaryDirectory('joining');
 const identities: JoinedIdentity[] = [];
 let proofs: Proofs;
 let cluster: ClusterFixture;
@@ -135,7 +135,6 @@ after(async () => {
   await Promise.all(identities.map((identity) => identity.close()));
   await cluster?.close();
   await proofs?.close();
-  rmSync(root, { recursive: true, force: true });
   assert.deepEqual(cluster.differences, []);
 });
 

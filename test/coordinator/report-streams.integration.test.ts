@@ -6,11 +6,11 @@ import { setImmediate as turn } from 'node:timers/promises';
 import { type Lease, RemoteError } from '../../src/common/rpc/index.ts';
 import { createReportStreams, type ReportStreamsOptions } from '../../src/coordinator/service/report-streams.ts';
 import { Connection } from '../../src/worker/connection.ts';
+import { isCodedError } from '../support/coded-errors.ts';
 import { leasesOf } from './fake-worker.ts';
 import type { CoordinatorFixture } from './fixture.ts';
 import { coordinatorTest, proofs } from './fixture-tests.ts';
 
-const hasCode = (code: string) => (error: unknown) => (error as RemoteError).code === code;
 const timings = undefined;
 const proved = (lease: Lease, proof = proofs.proof) =>
   [{ lease, proof, publicSignals: proofs.signals, backend: 'wasm', timings }] as const;
@@ -84,7 +84,7 @@ describe('SendReports', () => {
       await fixture.until(() => leases.length > 0);
       const impostor = (await connect(fixture, { key: 'b'.repeat(64) })).connection;
       const [lease] = leases as [Lease];
-      await assert.rejects(impostor.reportCompletion(...proved(lease)), hasCode('stale_lease'));
+      await assert.rejects(impostor.reportCompletion(...proved(lease)), isCodedError('stale_lease'));
       await connection.reportCompletion(...proved(lease));
       for (const client of [connection, impostor]) client.end(new RemoteError('shutting_down', 'over'));
     },
@@ -95,9 +95,9 @@ describe('SendReports', () => {
     async (fixture) => {
       const { connection } = await connect(fixture, { token: 'guessed' });
       const lease = { taskId: '00000000-0000-4000-8000-000000000000', workerId: 'w1', attempt: 1, epoch: 1n };
-      await assert.rejects(connection.start(lease), hasCode('unauthenticated'));
+      await assert.rejects(connection.start(lease), isCodedError('unauthenticated'));
       const over = new RemoteError('shutting_down', 'over');
-      const waiting = assert.rejects(connection.start(lease), hasCode('shutting_down'));
+      const waiting = assert.rejects(connection.start(lease), isCodedError('shutting_down'));
       connection.end(over);
       await waiting;
     },

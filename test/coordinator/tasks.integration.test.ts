@@ -5,10 +5,9 @@ import assert from 'node:assert/strict';
 import { describe } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Lease, RemoteError } from '../../src/common/rpc/index.ts';
+import { isCodedError } from '../support/coded-errors.ts';
 import { type CoordinatorFixture, SHORT_HEARTBEAT, TEST_TIMINGS } from './fixture.ts';
 import { coordinatorTest, proofs } from './fixture-tests.ts';
-
-const hasCode = (code: string) => (error: unknown) => (error as RemoteError).code === code;
 
 describe('task scheduling', () => {
   coordinatorTest('a task is leased, delivered and started, and its proof is verified and stored', async (fixture) => {
@@ -185,7 +184,7 @@ describe('reports', () => {
       await fixture.until(() => row.status === 'completed');
       assert.equal(row.history.filter((status) => status === 'completed').length, 1);
       await fixture.until(() => fixture.coordinator.status().outbox === 0);
-      await assert.rejects(worker.complete(lease, proofs.proof, proofs.signals), hasCode('stale_lease'));
+      await assert.rejects(worker.complete(lease, proofs.proof, proofs.signals), isCodedError('stale_lease'));
     },
   );
 
@@ -199,14 +198,14 @@ describe('reports', () => {
       { ...lease, workerId: 'w2' },
     ];
     for (const other of stale) {
-      await assert.rejects(worker.complete(other, proofs.proof, proofs.signals), hasCode('stale_lease'));
-      await assert.rejects(worker.fail(other, 'internal'), hasCode('stale_lease'));
-      await assert.rejects(worker.start(other), hasCode('stale_lease'));
-      await assert.rejects(worker.acknowledge(other), hasCode('stale_lease'));
+      await assert.rejects(worker.complete(other, proofs.proof, proofs.signals), isCodedError('stale_lease'));
+      await assert.rejects(worker.fail(other, 'internal'), isCodedError('stale_lease'));
+      await assert.rejects(worker.start(other), isCodedError('stale_lease'));
+      await assert.rejects(worker.acknowledge(other), isCodedError('stale_lease'));
     }
     await worker.complete(lease, proofs.proof, proofs.signals);
     await fixture.until(() => row.status === 'completed');
-    await assert.rejects(worker.fail(lease, 'internal'), hasCode('stale_lease'));
+    await assert.rejects(worker.fail(lease, 'internal'), isCodedError('stale_lease'));
     assert.equal(row.status, 'completed');
   });
 
@@ -247,16 +246,19 @@ describe('reports', () => {
       const row = fixture.submit();
       const { lease } = await worker.assignment();
       const impostor = fixture.client('w1', undefined, 'b2'.repeat(32));
-      await assert.rejects(impostor.complete(lease, new Uint8Array(256), proofs.signals), hasCode('stale_lease'));
-      await assert.rejects(impostor.fail(lease, 'wrong_path'), hasCode('stale_lease'));
-      await assert.rejects(impostor.register(), hasCode('worker_id_taken'));
+      await assert.rejects(impostor.complete(lease, new Uint8Array(256), proofs.signals), isCodedError('stale_lease'));
+      await assert.rejects(impostor.fail(lease, 'wrong_path'), isCodedError('stale_lease'));
+      await assert.rejects(impostor.register(), isCodedError('worker_id_taken'));
       // The worker with the original key can register again, including after a coordinator restart.
       await worker.register({ heldLeases: [lease] });
       await worker.complete(lease, proofs.proof, proofs.signals);
       await fixture.until(() => row.status === 'completed');
       worker.stopHeartbeats();
       await fixture.restart();
-      await assert.rejects(fixture.client('w1', undefined, 'b2'.repeat(32)).register(), hasCode('worker_id_taken'));
+      await assert.rejects(
+        fixture.client('w1', undefined, 'b2'.repeat(32)).register(),
+        isCodedError('worker_id_taken'),
+      );
       await fixture.client('w1', undefined, 'a1'.repeat(32)).register();
     },
   );
@@ -304,8 +306,8 @@ describe('invalid proofs', () => {
         const worker = await fixture.worker(`liar-${n}`, 1);
         const { lease } = await worker.assignment();
         await worker.drain();
-        await assert.rejects(worker.complete(lease, proof, signals), hasCode('proof_invalid'));
-        await assert.rejects(worker.complete(lease, proofs.proof, proofs.signals), hasCode('stale_lease'));
+        await assert.rejects(worker.complete(lease, proof, signals), isCodedError('proof_invalid'));
+        await assert.rejects(worker.complete(lease, proofs.proof, proofs.signals), isCodedError('stale_lease'));
         worker.disconnect();
       }
       assert.ok(!row.history.includes('completed'));
@@ -324,7 +326,7 @@ describe('invalid proofs', () => {
       fixture.submit({ payload: { ...proofs.payload, externalHash: '1' } });
       const worker = await fixture.worker('replayer', 1);
       const { lease } = await worker.assignment();
-      await assert.rejects(worker.complete(lease, proofs.proof, proofs.signals), hasCode('proof_invalid'));
+      await assert.rejects(worker.complete(lease, proofs.proof, proofs.signals), isCodedError('proof_invalid'));
     },
   );
 
@@ -336,18 +338,21 @@ describe('invalid proofs', () => {
       await worker.join(1);
       for (let n = 0; n < 3; n += 1) {
         const { lease } = await worker.assignment(n);
-        await assert.rejects(worker.complete(lease, new Uint8Array(256), proofs.signals), hasCode('proof_invalid'));
+        await assert.rejects(
+          worker.complete(lease, new Uint8Array(256), proofs.signals),
+          isCodedError('proof_invalid'),
+        );
       }
       await worker.until(() => worker.streamEnd !== undefined);
       assert.equal((worker.streamEnd as RemoteError).code, 'worker_quarantined');
-      await assert.rejects(worker.register(), hasCode('worker_quarantined'));
-      await assert.rejects(worker.heartbeat(), hasCode('worker_quarantined'));
+      await assert.rejects(worker.register(), isCodedError('worker_quarantined'));
+      await assert.rejects(worker.heartbeat(), isCodedError('worker_quarantined'));
       worker.stopHeartbeats();
       await fixture.until(() => fixture.coordinator.status().workers.total === 0);
-      await assert.rejects(worker.register(), hasCode('worker_quarantined'));
+      await assert.rejects(worker.register(), isCodedError('worker_quarantined'));
       await fixture.restart();
       const again = fixture.client('liar');
-      await assert.rejects(again.register(), hasCode('worker_quarantined'));
+      await assert.rejects(again.register(), isCodedError('worker_quarantined'));
       const honest = await fixture.worker('honest');
       const { lease } = await honest.assignment();
       await honest.complete(lease, proofs.proof, proofs.signals);
@@ -464,7 +469,7 @@ describe('streams and sessions', { concurrency: true }, () => {
       assert.deepEqual(keep, [first.lease]);
       assert.ok(worker.sessionId > before);
       await worker.complete(first.lease, proofs.proof, proofs.signals);
-      await assert.rejects(worker.complete(second.lease, proofs.proof, proofs.signals), hasCode('stale_lease'));
+      await assert.rejects(worker.complete(second.lease, proofs.proof, proofs.signals), isCodedError('stale_lease'));
       worker.receive();
       const again = await worker.assignment(2);
       assert.equal(again.lease.attempt, 2);
@@ -479,7 +484,7 @@ describe('streams and sessions', { concurrency: true }, () => {
     await worker.register();
     worker.stopHeartbeats();
     worker.sessionId = old;
-    await assert.rejects(worker.heartbeat(), hasCode('unknown_worker'));
+    await assert.rejects(worker.heartbeat(), isCodedError('unknown_worker'));
     worker.receive(old);
     await worker.until(() => worker.streamEnd !== undefined);
     assert.equal((worker.streamEnd as RemoteError).code, 'unknown_worker');

@@ -2,19 +2,18 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import type { AddressInfo } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { after, describe, it } from 'node:test';
+import { describe, it } from 'node:test';
 import { connect, createServer, type TLSSocket } from 'node:tls';
 import { type CertificatePair, createCa, issueCertificate } from '../../src/dev/certs/index.ts';
 import { ensureCertificates } from '../../src/dev/cluster/certificates.ts';
 import { createTestCa as opensslCa, WITHOUT_OPENSSL } from '../support/certificates.ts';
 import { fc } from '../support/fast-check.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
-const dir = mkdtempSync(join(tmpdir(), 'zkraft-certs-'));
-after(() => rmSync(dir, { recursive: true, force: true }));
+const dir = temporaryDirectory('certs');
 
 const NOW = new Date();
 const HOSTS = ['localhost', '127.0.0.1', '::1', 'fe80::a:b', '2001:db8::', '*.example.org', 'c1.example.org'];

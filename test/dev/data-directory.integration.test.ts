@@ -1,8 +1,6 @@
 /** Tests the master key file of `zkraft dev` and `zkraft cluster up`. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { it } from 'node:test';
 import { openStoreWithKeyFile } from '../../src/dev/data-directory.ts';
 import { encryptionKeyFile } from '../../src/dev/local-network.ts';
@@ -10,10 +8,10 @@ import { generateMasterKey } from '../../src/store/index.ts';
 import { HOUR_MS } from '../store/support.ts';
 import { startTestPostgres } from '../support/postgres.ts';
 import { sampleTask } from '../support/store-samples.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 it('a new data directory gets an owner-only master key file, and a lost, wrong or malformed key file is an error', async (t) => {
-  const dir = mkdtempSync(join(tmpdir(), 'zkraft-key-file-'));
-  t.after(() => rmSync(dir, { recursive: true }));
+  const dir = temporaryDirectory('key-file');
   const postgres = await startTestPostgres();
   t.after(() => postgres.stop());
   const options = { connectionString: await postgres.createDatabase(), statementTimeoutMs: HOUR_MS };

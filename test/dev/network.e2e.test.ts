@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { get, type IncomingMessage } from 'node:http';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { groth16 } from 'snarkjs';
@@ -12,8 +11,9 @@ import { type DevProcess, startDev, zkraft } from '../support/cli.ts';
 import { findProcesses, listeningSockets } from '../support/open-ports.ts';
 import { killPostgres } from '../support/postgres.ts';
 import { FULL_SIZE } from '../support/scale.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
-const dataDir = mkdtempSync(join(tmpdir(), 'zkraft-dev-'));
+const dataDir = temporaryDirectory('dev');
 const leaves = JSON.parse(readFileSync(join(PACKAGE_ROOT, 'examples/leaves.json'), 'utf8')) as string[];
 
 interface ResponseBody {
@@ -54,7 +54,6 @@ describe('zkraft dev', () => {
     await network?.stop();
     // Terminate the worker threads of snarkjs, which would otherwise prevent the process from exiting.
     await (globalThis as { curve_bn128?: { terminate(): Promise<void> } }).curve_bn128?.terminate();
-    rmSync(dataDir, { recursive: true, force: true });
   });
 
   it('zkraft dev produces proofs that snarkjs verifies with the key served by the gateway', async () => {

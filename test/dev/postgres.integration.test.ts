@@ -5,7 +5,6 @@ import {
   chownSync,
   existsSync,
   mkdirSync,
-  mkdtempSync,
   readFileSync,
   renameSync,
   rmSync,
@@ -27,6 +26,7 @@ import {
 import { eventually } from '../raft/node/cluster-fixture.ts';
 import { listeningSockets } from '../support/open-ports.ts';
 import { FULL_SIZE, scaled } from '../support/scale.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const CHILD = fileURLToPath(new URL('../support/postgres-child.js', import.meta.url));
 const isRoot = process.getuid?.() === 0;
@@ -53,7 +53,7 @@ describe('private PostgreSQL', () => {
 
   before(() => {
     alive = setInterval(() => {}, 1_000);
-    scratch = mkdtempSync(join(tmpdir(), 'zkraft-test-private-'));
+    scratch = temporaryDirectory('test-private');
     chmodSync(scratch, 0o755);
     sharedDir = newDir('shared');
   });
@@ -61,7 +61,6 @@ describe('private PostgreSQL', () => {
     clearInterval(alive);
     for (const child of children) child.kill('SIGKILL');
     for (const dir of dirs) await removePrivatePostgres(dir).catch(() => {});
-    rmSync(scratch, { recursive: true, force: true });
   });
 
   /** Starts a server without fsync, since no test simulates power loss. */

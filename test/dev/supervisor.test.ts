@@ -1,19 +1,19 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { appendFileSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { getPriority, tmpdir } from 'node:os';
+import { appendFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { getPriority } from 'node:os';
 import { join } from 'node:path';
 import { it, type TestContext } from 'node:test';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { type ClusterRecord, isSupervisorRunning } from '../../src/dev/cluster/control.ts';
 import { rotateLog, SupervisedProcess, setNiceness } from '../../src/dev/cluster/supervisor.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const READY = `process.stdout.write(JSON.stringify({ event: 'ready' }) + '\\n'); setInterval(() => {}, 1_000);`;
 
-it('stopping a supervised process kills it even if it is paused', async (t) => {
-  const dir = mkdtempSync(join(tmpdir(), 'supervised-'));
-  t.after(() => rmSync(dir, { recursive: true }));
+it('stopping a supervised process kills it even if it is paused', async () => {
+  const dir = temporaryDirectory('supervised');
   const supervised = new SupervisedProcess({
     name: 'paused',
     command: process.execPath,
@@ -31,9 +31,8 @@ it('stopping a supervised process kills it even if it is paused', async (t) => {
   assert.throws(() => process.kill(pid, 0), { code: 'ESRCH' });
 });
 
-it('rotateLog moves the contents of a log to FILE.1 only when the log exceeds the size limit', async (t) => {
-  const dir = mkdtempSync(join(tmpdir(), 'zkraft-log-'));
-  t.after(() => rmSync(dir, { recursive: true, force: true }));
+it('rotateLog moves the contents of a log to FILE.1 only when the log exceeds the size limit', async () => {
+  const dir = temporaryDirectory('log');
   const file = join(dir, 'gateway.log');
   await rotateLog(file, 10);
   writeFileSync(file, 'ten bytes.');

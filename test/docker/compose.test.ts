@@ -1,13 +1,13 @@
 /** Checks the Compose files against the Compose specification, the settings table and the Dockerfile. */
 
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { DCLinter } from 'dclint';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { loadConfig, SETTINGS } from '../../src/config/index.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import {
   COMPOSE,
   composeText,
@@ -57,17 +57,13 @@ function lint(text: string): string[] {
     'services-alphabetical-order': 0,
     'top-level-properties-order': 0,
   } as const;
-  const dir = mkdtempSync(join(tmpdir(), 'zkraft-compose-'));
-  try {
-    const file = join(dir, 'compose.yaml');
-    writeFileSync(file, text);
-    const linter = new DCLinter({ rules, quiet: true, debug: false, exclude: [] });
-    const results: readonly LintedFile[] = linter.lintFiles([file], false);
-    assert.equal(results.length, 1);
-    return results.flatMap(({ messages }) => messages.map((entry) => `${entry.line}: ${entry.message}`));
-  } finally {
-    rmSync(dir, { recursive: true, force: true });
-  }
+  const dir = temporaryDirectory('compose');
+  const file = join(dir, 'compose.yaml');
+  writeFileSync(file, text);
+  const linter = new DCLinter({ rules, quiet: true, debug: false, exclude: [] });
+  const results: readonly LintedFile[] = linter.lintFiles([file], false);
+  assert.equal(results.length, 1);
+  return results.flatMap(({ messages }) => messages.map((entry) => `${entry.line}: ${entry.message}`));
 }
 
 /** Loads a service's settings, using a placeholder value instead of reading each secret setting's file. */

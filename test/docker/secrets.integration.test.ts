@@ -1,10 +1,9 @@
 /** Checks that docker/make-secrets.mjs generates the files, permissions and certificates that the deployments need. */
 import assert from 'node:assert/strict';
 import { createPrivateKey, X509Certificate } from 'node:crypto';
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, before, describe, it } from 'node:test';
+import { before, describe, it } from 'node:test';
 import { loadConfig } from '../../src/config/index.ts';
 import { WorkerCa } from '../../src/coordinator/service/index.ts';
 import { writeCertificate } from '../../src/dev/certs/index.ts';
@@ -13,17 +12,17 @@ import { masterKeysOf } from '../../src/launch/encryption.ts';
 import { configureRaftNode } from '../../src/launch/raft.ts';
 import { readCertificates, readTlsIdentity } from '../../src/launch/tls.ts';
 import { filesUnder } from '../repo/source-tree.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { readCompose, secretsOf, zkraftServices } from './compose.ts';
 import { imageOf } from './dockerfile.ts';
 import { environmentOf, podsOf, readManifests, secretFilesOf } from './kubernetes.ts';
 import { filesNamed, makeSecrets, relocated } from './settings.ts';
 
-const dir = mkdtempSync(join(tmpdir(), 'zkraft-secrets-'));
+const dir = temporaryDirectory('secrets');
 const secretsDir = join(dir, 'secrets');
 const SECRETS = ['database-password', 'encryption-key', 'grafana-password', 'metrics-token', 'worker-token'];
 
 before(() => makeSecrets(secretsDir));
-after(() => rmSync(dir, { recursive: true, force: true }));
 
 const files = (at = secretsDir): string[] =>
   readdirSync(at, { recursive: true, withFileTypes: true })

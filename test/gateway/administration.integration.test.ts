@@ -3,8 +3,6 @@
  * publication of keys. The tests act as the leader; test/coordinator covers its side.
  */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { Client as Pg } from 'pg';
@@ -24,15 +22,17 @@ import {
 } from '../../src/store/index.ts';
 import { openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
+import { until } from '../support/polling.ts';
 import { auditRows, startTestPostgres } from '../support/postgres.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
 import { sampleWorker } from '../support/store-samples.ts';
-import { parseRaw, raw, until } from './support.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { parseRaw, raw } from './support.ts';
 
 const CLUSTER_ID = 'cluster-1';
 const TERM = 2;
 const STATIC_KEY = 'a-static-key';
-const root = mkdtempSync(join(tmpdir(), 'zkraft-administration-'));
+const root = temporaryDirectory('administration');
 const cleanUps: (() => Promise<unknown>)[] = [];
 let connectionString: string;
 let store: Store;
@@ -85,7 +85,6 @@ before(async () => {
 
 after(async () => {
   for (const cleanUp of cleanUps) await cleanUp();
-  rmSync(root, { recursive: true, force: true });
 });
 
 describe('scopes', () => {

@@ -10,8 +10,9 @@ import { sha256Hex } from '../../src/common/index.ts';
 import type { Gateway, GatewayOptions, KeyLookup } from '../../src/gateway/index.ts';
 import { newApiKey, openStore, type Scope, type Store } from '../../src/store/index.ts';
 import { encryptionKeys } from '../support/encryption.ts';
+import { until } from '../support/polling.ts';
 import { auditRows, type DedicatedPostgres, startDedicatedPostgres } from '../support/postgres.ts';
-import { freezeClock, gatewayOn, get, submit, testGateway, until } from './support.ts';
+import { freezeClock, gatewayOn, get, submit, testGateway } from './support.ts';
 
 const AUDIT_IDENTITY = { actor: 'operator', requestId: 'test' };
 const bearer = (key: string) => ({ authorization: `Bearer ${key}` });

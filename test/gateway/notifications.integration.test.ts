@@ -1,10 +1,8 @@
 /** Tests the event stream and webhooks with PostgreSQL. The tests finish tasks through the projection. */
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
-import { mkdtempSync, rmSync } from 'node:fs';
 import type { ServerResponse } from 'node:http';
 import { connect } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, type TestContext, test } from 'node:test';
 import { EventSource } from 'eventsource';
@@ -18,10 +16,12 @@ import type { GatewayOptions } from '../../src/gateway/index.ts';
 import { newApiKey, type Store, type TaskProjection } from '../../src/store/index.ts';
 import { eventually, HOUR_MS, openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
+import { until } from '../support/polling.ts';
 import { startDedicatedPostgres, startTestPostgres } from '../support/postgres.ts';
 import { assigned, completed, failed, sampleBatch, sampleTask } from '../support/store-samples.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { isSignedWith, startWebhookReceiver } from '../support/webhook-receiver.ts';
-import { gatewayOn, get, testGateway, until } from './support.ts';
+import { gatewayOn, get, testGateway } from './support.ts';
 
 const postgres = await startTestPostgres();
 after(() => postgres.stop());
@@ -580,8 +580,7 @@ describe('webhooks', () => {
     const { webhook_id: webhookId, secret } = await first.alice.createWebhook({ url: receiver.url });
     await source.finish();
     await until(() => receiver.requests.length === 1);
-    const dir = mkdtempSync(join(tmpdir(), 'zkraft-test-webhooks-'));
-    t.after(() => rmSync(dir, { recursive: true }));
+    const dir = temporaryDirectory('test-webhooks');
     const files = { file: join(dir, 'dump'), env: process.env };
     const dump = await dumpDatabase({ ...files, database: { connectionString: source.connectionString } });
     const database = { connectionString: await postgres.createDatabase() };

@@ -7,9 +7,10 @@ import type { Gateway } from '../../src/gateway/index.ts';
 import { newApiKey, readyFromStart, type Scope, type Store } from '../../src/store/index.ts';
 import { openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
+import { until } from '../support/polling.ts';
 import { auditRows, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { completed, failed } from '../support/store-samples.ts';
-import { gatewayOn, HOUR_MS, until } from './support.ts';
+import { gatewayOn, HOUR_MS } from './support.ts';
 
 const CLUSTER = { clusterId: 'owners', generation: 1 };
 const LEAVES = Array.from({ length: 8 }, (_, i) => BigInt(i + 1));

@@ -7,8 +7,9 @@ import { packElements } from '../../src/common/index.ts';
 import type { Gateway } from '../../src/gateway/index.ts';
 import { openStore, type Store } from '../../src/store/index.ts';
 import { encryptionKeys } from '../support/encryption.ts';
+import { until } from '../support/polling.ts';
 import { type DedicatedPostgres, startDedicatedPostgres } from '../support/postgres.ts';
-import { gatewayOn, get, submit, until } from './support.ts';
+import { gatewayOn, get, submit } from './support.ts';
 
 describe('gateway with PostgreSQL', () => {
   let postgres: DedicatedPostgres;

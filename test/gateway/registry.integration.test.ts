@@ -5,8 +5,7 @@
 import assert from 'node:assert/strict';
 import { randomBytes, randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, readFileSync, rmSync, utimesSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, mkdtempSync, readFileSync, utimesSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, mock, test } from 'node:test';
 import { Client } from 'pg';
@@ -25,9 +24,11 @@ import { newApiKey, type Scope, type Store } from '../../src/store/index.ts';
 import { HOUR_MS, openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
 import { BENIGN_INPUT, hostileCircuit } from '../support/hostile-calculators.ts';
+import { until } from '../support/polling.ts';
 import { auditRows, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { upload } from '../support/uploads.ts';
-import { gatewayOn, type JsonResponse, until } from './support.ts';
+import { gatewayOn, type JsonResponse } from './support.ts';
 
 const fileOf = (bytes: Uint8Array) => ({ digest: sha256Hex(bytes), bytes: bytes.length });
 const COMMON = { version: 1, proofSystem: 'groth16', curve: 'bn254', constraints: 3, wires: 4 } as const;
@@ -209,7 +210,7 @@ before(async () => {
   database = new Client({ connectionString });
   await database.connect();
   store = await openTestStore({ connectionString });
-  dir = mkdtempSync(join(tmpdir(), 'zkraft-registry-test-'));
+  dir = temporaryDirectory('registry-test');
   process.env.TMPDIR = dir;
   front = await start({ circuitLimits: { validators: 0 } });
   gateways.pop();
@@ -218,7 +219,6 @@ after(async () => {
   for (const resource of [front, store]) await resource?.close();
   await database?.end();
   await postgres?.stop();
-  rmSync(dir, { recursive: true, force: true });
 });
 
 describe('validation of registrations', () => {

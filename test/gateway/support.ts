@@ -4,7 +4,6 @@
  */
 import { connect } from 'node:net';
 import { after, type TestContext } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { sha256Hex, ZkraftError } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { type Gateway, type GatewayOptions, startGateway } from '../../src/gateway/index.ts';
@@ -207,13 +206,6 @@ export function freezeClock(t: TestContext): { advance(ms: number): void } {
   };
 }
 
-/** Polls until `condition` holds. The attempt limit only keeps a failing test from hanging. */
-export async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
-  for (let attempts = 0; !(await condition()); attempts++) {
-    if (attempts === 6_000) throw new Error(`condition never held: ${condition}`);
-    await sleep(10);
-  }
-}
 export interface JsonResponse {
   readonly status: number;
   readonly headers: Headers;

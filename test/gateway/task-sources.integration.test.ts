@@ -9,9 +9,10 @@ import type { Gateway } from '../../src/gateway/index.ts';
 import type { Store } from '../../src/store/index.ts';
 import { readMerkleTask } from '../../src/tasks/index.ts';
 import { openTestStore } from '../store/support.ts';
+import { until } from '../support/polling.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { failed } from '../support/store-samples.ts';
-import { gatewayOn, type JsonResponse, referencePath, until } from './support.ts';
+import { gatewayOn, type JsonResponse, referencePath } from './support.ts';
 
 const LEAVES = ['11', '12', '0', '14'];
 

@@ -8,6 +8,7 @@ import { createClient } from '../../src/client/index.ts';
 import { packElements, R, sha256Hex, ZkraftError } from '../../src/common/index.ts';
 import { MerkleTree } from '../../src/prover/index.ts';
 import { merkleTask } from '../../src/tasks/index.ts';
+import { until } from '../support/polling.ts';
 import {
   get,
   HOUR_MS,
@@ -16,7 +17,6 @@ import {
   submit,
   type TestGateway,
   testGateway,
-  until,
   VKEY_TEXT,
   withGateway,
 } from './support.ts';

@@ -19,9 +19,10 @@ import type { Store } from '../../src/store/index.ts';
 import { kindOf } from '../../src/tasks/index.ts';
 import { openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
+import { until } from '../support/polling.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { completed, failed } from '../support/store-samples.ts';
-import { gatewayOn, until } from './support.ts';
+import { gatewayOn } from './support.ts';
 
 const DEPTH = 6;
 const [APPEND_2, APPEND_8, UPDATE_2] = ['merkle-append-6-2', 'merkle-append-6-8', 'merkle-update-6-2'] as const;

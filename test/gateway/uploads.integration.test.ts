@@ -1,9 +1,8 @@
 /** Tests uploads, cleanup, downloads and backup checks, with files in PostgreSQL and in a real S3 server. */
 import assert from 'node:assert/strict';
 import { randomBytes, randomUUID } from 'node:crypto';
-import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { connect } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { after, before, describe, type TestContext, test } from 'node:test';
@@ -19,10 +18,11 @@ import { listeningSockets } from '../support/open-ports.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { S3_SKIP, startS3, type TestS3 } from '../support/s3.ts';
 import { FULL_SIZE } from '../support/scale.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { upload } from '../support/uploads.ts';
 import { type JsonResponse, testGateway } from './support.ts';
 
-const dir = mkdtempSync(join(tmpdir(), 'zkraft-test-uploads-'));
+const dir = temporaryDirectory('test-uploads');
 const newPath = (): string => join(dir, randomUUID());
 const content = randomBytes(300_000);
 const file = { digest: sha256Hex(content), bytes: content.length };
@@ -34,7 +34,6 @@ before(async () => {
 });
 after(async () => {
   await postgres?.stop();
-  rmSync(dir, { recursive: true, force: true });
 });
 
 async function open(t: TestContext, s3?: S3Options, url?: string) {

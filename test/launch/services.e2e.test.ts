@@ -4,25 +4,24 @@
  */
 
 import assert from 'node:assert/strict';
-import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { freePort, PACKAGE_ROOT } from '../../src/common/index.ts';
 import { startService, zkraft } from '../support/cli.ts';
 import type { TestProcess } from '../support/network/process.ts';
+import { until } from '../support/polling.ts';
 import { type DedicatedPostgres, startDedicatedPostgres } from '../support/postgres.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const DEPTH = '4';
-const WAIT_MS = 60_000;
 
 let postgres: DedicatedPostgres;
 let databaseUrl: string;
 let coordinator: TestProcess;
 let gateway: TestProcess;
-const dir = mkdtempSync(join(tmpdir(), 'zkraft-processes-'));
+const dir = temporaryDirectory('processes');
 const workers = new Map<string, TestProcess>();
 
 const env = () => ({ DATABASE_URL: databaseUrl });
@@ -42,14 +41,6 @@ async function startWorker(id: string, workerEnv: NodeJS.ProcessEnv = {}): Promi
   const worker = await startService('worker', args, workerEnv);
   workers.set(id, worker);
   return worker;
-}
-
-async function until(condition: () => boolean | Promise<boolean>, description: string): Promise<void> {
-  const deadline = Date.now() + WAIT_MS;
-  while (!(await condition())) {
-    if (Date.now() > deadline) throw new Error(`timed out waiting until ${description}`);
-    await sleep(20);
-  }
 }
 
 /** Returns the entries of a process's log that have the given request ID. */
@@ -75,7 +66,6 @@ before(async () => {
 after(async () => {
   await Promise.all([...workers.values(), gateway, coordinator].map((service) => service?.stop()));
   await postgres?.stop();
-  rmSync(dir, { recursive: true, force: true });
 });
 
 describe('a task retried after its worker was killed', () => {

@@ -1,10 +1,9 @@
 /** Tests the TLS settings and a development network that uses TLS for HTTP and gRPC. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { request as httpRequest } from 'node:http';
 import { request as httpsRequest } from 'node:https';
 import { connect } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { ChannelCredentials, Metadata, status } from '@grpc/grpc-js';
@@ -17,6 +16,7 @@ import { launchGateway } from '../../src/launch/gateway.ts';
 import { launchWorker } from '../../src/launch/worker.ts';
 import { createTestCa, type Pair, type TestCa, WITHOUT_OPENSSL } from '../support/certificates.ts';
 import { type DevProcess, startDev, zkraft } from '../support/cli.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 interface JsonResponse {
   readonly status: number;
@@ -69,7 +69,7 @@ async function heartbeat(
 }
 
 describe('TLS', { skip: WITHOUT_OPENSSL }, () => {
-  const dir = mkdtempSync(join(tmpdir(), 'zkraft-tls-'));
+  const dir = temporaryDirectory('tls');
   let trustedCa: TestCa;
   let otherCa: TestCa;
   let server: Pair;
@@ -81,7 +81,6 @@ describe('TLS', { skip: WITHOUT_OPENSSL }, () => {
     server = trustedCa.issue('server');
     worker = trustedCa.issue('worker');
   });
-  after(() => rmSync(dir, { recursive: true, force: true }));
 
   describe('network', () => {
     let network: DevProcess;

@@ -1,7 +1,6 @@
 /** Tests `circuitFromFiles` and `proveWitness` with files that snarkjs generated. */
 import assert from 'node:assert/strict';
-import { appendFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { appendFileSync, writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { pathToFileURL } from 'node:url';
@@ -11,14 +10,14 @@ import { circuitFromFiles, createProver, type FileSource, type ProveResult } fro
 import { areaCircuit } from '../support/area-circuit.ts';
 import { isCodedError } from '../support/coded-errors.ts';
 import { BLS12_381_R, closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { writeWtns } from '../support/wtns.ts';
 
 const { zkey, wasm, wtns, input, verificationKey, uncontributedZkey } = await areaCircuit();
-const directory = mkdtempSync(join(tmpdir(), 'zkraft-circuit-files-'));
+const directory = temporaryDirectory('circuit-files');
 const prover = await createProver({ threads: 2 });
 after(async () => {
   await Promise.all([prover.close(), closeSnarkjs()]);
-  rmSync(directory, { recursive: true, force: true });
 });
 
 let fileCount = 0;

@@ -4,8 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, it } from 'node:test';
 import { ZkraftError } from '../../src/common/index.ts';
@@ -28,6 +27,7 @@ import { cachedSetup } from '../support/compiled-circuits.ts';
 import { scaled } from '../support/scale.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { twistPointOutsideG2 } from '../support/twist-point.ts';
 import { writeWtns } from '../support/wtns.ts';
 
@@ -42,14 +42,13 @@ const standardKey = writeZkey({ header, sections: standardSections });
 // The optional `FoldedPoints` section is last, so the B2 section has the same offset in both keys.
 const B2 = openZkey(standardKey).ranges.b2;
 
-const directory = mkdtempSync(join(tmpdir(), 'zkraft-corrupt-keys-'));
+const directory = temporaryDirectory('corrupt-keys');
 const cacheDir = join(directory, 'cache');
 const warnings: string[] = [];
 const resident = await createProver({ threads: 0, cacheDir, onWarning: (message) => warnings.push(message) });
 const streaming = await createProver({ threads: 0, cacheDir, tableBytesMax: 0 });
 after(async () => {
   await Promise.all([resident.close(), streaming.close(), closeSnarkjs()]);
-  rmSync(directory, { recursive: true, force: true });
 });
 
 const entryName = (zkey: Uint8Array): string =>

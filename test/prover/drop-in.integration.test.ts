@@ -1,7 +1,6 @@
 /** Compares `zkraft/snarkjs` with snarkjs, and tests the circuit cache and settings of `zkraft/snarkjs`. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, it } from 'node:test';
 import { R } from '../../src/common/index.ts';
@@ -11,6 +10,7 @@ import { singlePartySetup, type VerificationKey } from '../../src/prover/index.t
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
 import { cachedFixture } from '../support/fixture-cache.ts';
 import { closeSnarkjs, inMemory, loadSnarkjs, smallPtau } from '../support/snarkjs-oracle.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const { zKey } = await loadSnarkjs();
 const snarkjs = (await loadSnarkjs()) as unknown as {
@@ -20,11 +20,10 @@ const snarkjs = (await loadSnarkjs()) as unknown as {
 const { r1cs, wasm } = await cachedCompile(SQUARE_CIRCUIT);
 const { zkey, verificationKey } = await cachedSetup(r1cs);
 const other = await singlePartySetup(r1cs, { threads: 0 });
-const directory = mkdtempSync(join(tmpdir(), 'zkraft-drop-in-'));
+const directory = temporaryDirectory('drop-in');
 process.env.ZKRAFT_THREADS = '2';
 delete process.env.ZKRAFT_ALLOW_INSECURE_KEY;
 after(async () => {
-  rmSync(directory, { recursive: true });
   await closeSnarkjs();
 });
 

@@ -1,7 +1,6 @@
 /** Tests key loading through the `Prover` interface: progress, cancellation, streaming, tables and memory limits. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, it } from 'node:test';
 import { SharedCircuits } from '../../src/prover/backends/shared-circuits.ts';
@@ -15,6 +14,7 @@ import { isCodedError } from '../support/coded-errors.ts';
 import { cachedSetup } from '../support/compiled-circuits.ts';
 import { scaled } from '../support/scale.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { type Tiling, writeTiledKey } from '../support/tiled-key.ts';
 import { watchedProver } from '../support/watched-prover.ts';
 import { writeWtns } from '../support/wtns.ts';
@@ -24,8 +24,7 @@ const { zkey, verificationKey } = await cachedSetup(chain.r1cs);
 const witness = chain.witness(3n, 5n);
 const wtns = writeWtns(witness);
 const circuit = await circuitFromFiles({ zkey });
-const directory = mkdtempSync(join(tmpdir(), 'zkraft-key-loading-'));
-after(() => rmSync(directory, { recursive: true, force: true }));
+const directory = temporaryDirectory('key-loading');
 after(closeSnarkjs);
 
 async function assertValid({ proof, publicSignals }: ProveResult): Promise<void> {

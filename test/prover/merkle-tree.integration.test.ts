@@ -1,26 +1,24 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, describe, it } from 'node:test';
+import { describe, it } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
 import { R } from '../../src/common/index.ts';
 import { LeafFile, type LeafFileOptions, MerkleTree, TREE_LEAVES_MAX, treeShape } from '../../src/prover/index.ts';
 import { isCodedError } from '../support/coded-errors.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const random = new SeededRandom(5);
 const someLeaves = (count: number): bigint[] => Array.from({ length: count }, () => random.bigintBelow(R - 1n) + 1n);
-const directory = mkdtempSync(join(tmpdir(), 'zkraft-tree-'));
+const directory = temporaryDirectory('tree');
 const file = (name: string, content: string | Uint8Array): string => {
   writeFileSync(join(directory, name), content);
   return join(directory, name);
 };
 /** A leaf count that fills two of the tree's 4,096-leaf blocks and part of a third. */
 const MANY = 2 * 4096 + 5;
-
-after(() => rmSync(directory, { recursive: true, force: true }));
 
 /** Checks the leaf count, and compares up to 40 paths with the paths from the reference libraries. */
 async function assertSame(tree: MerkleTree, leaves: readonly bigint[], depth: number): Promise<void> {

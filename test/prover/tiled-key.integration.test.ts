@@ -1,17 +1,16 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, it } from 'node:test';
 import { parseZkey, SCALAR_BYTES } from '../../src/prover/formats/index.ts';
 import { chainCircuit } from '../support/chain-circuit.ts';
 import { cachedSetup } from '../support/compiled-circuits.ts';
 import { closeSnarkjs, snarkjsProve, snarkjsVerify } from '../support/snarkjs-oracle.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { writeTiledKey } from '../support/tiled-key.ts';
 import { writeWtns } from '../support/wtns.ts';
 
-const directory = mkdtempSync(join(tmpdir(), 'zkraft-tiled-key-'));
-after(() => rmSync(directory, { recursive: true, force: true }));
+const directory = temporaryDirectory('tiled-key');
 after(closeSnarkjs);
 
 it('a snarkjs proof from a tiled key verifies under the original verification key, unless an extra wire is altered', async () => {

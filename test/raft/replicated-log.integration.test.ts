@@ -1,10 +1,7 @@
 /** Tests the `ReplicatedLog` contract on a single node, with both disk and in-memory storage. */
 import assert from 'node:assert/strict';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { after, describe, test } from 'node:test';
-import { ZkraftError } from '../../src/common/index.ts';
+import { describe, test } from 'node:test';
+import type { ZkraftError } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import {
   type NodeObserver,
@@ -14,6 +11,8 @@ import {
   SNAPSHOT_POLICY,
   singleNodeTransport,
 } from '../../src/raft/index.ts';
+import { isCodedError } from '../support/coded-errors.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { ListMachine } from './list-machine.ts';
 import { eventually } from './node/cluster-fixture.ts';
 import { MemoryNodeFixture } from './node/memory-node.ts';
@@ -43,15 +42,10 @@ const BASE = {
   logger: silentLogger,
   onFatal: () => {},
 } as const;
-const dirs: string[] = [];
-after(async () => {
-  for (const dir of dirs) await rm(dir, { recursive: true, force: true });
-});
 
 const fixtures: Record<string, () => Promise<Fixture>> = {
   'on disk': async () => {
-    const dir = await mkdtemp(join(tmpdir(), 'zkraft-log-'));
-    dirs.push(dir);
+    const dir = temporaryDirectory('log');
     return { open: (overrides = {}) => openRaftNode<string>({ ...BASE, dir, freeBytesMin: 0, ...overrides }) };
   },
   'in memory': async () => {
@@ -72,7 +66,6 @@ const fixtures: Record<string, () => Promise<Fixture>> = {
 };
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
-const hasCode = (code: string) => (error: unknown) => error instanceof ZkraftError && error.code === code;
 const untilLeader = (log: ReplicatedLog<string>) => eventually(() => log.status().state === 'Leader', 50_000);
 const appliedTexts = ({ applied }: ListMachine): string[] =>
   applied.map(({ text }) => text).filter((text) => text !== '');
@@ -82,7 +75,7 @@ for (const [name, createFixture] of Object.entries(fixtures)) {
     test('a single node becomes leader without waiting for an election timeout and notifies its onStateChange listeners', async () => {
       const log = await (await createFixture()).open();
       assert.equal(log.status().state, 'Follower');
-      await assert.rejects(log.propose(bytes('early')), hasCode('not_leader'));
+      await assert.rejects(log.propose(bytes('early')), isCodedError('not_leader'));
       const seen: string[] = [];
       log.onStateChange(({ state }) => {
         if (seen.at(-1) !== state) seen.push(state);
@@ -175,7 +168,9 @@ for (const [name, createFixture] of Object.entries(fixtures)) {
       await untilLeader(log);
       const many = Array.from({ length: PROPOSAL_LIMITS.countMax + 40 }, (_, i) => log.propose(bytes(String(i))));
       const results = await Promise.allSettled(many);
-      const rejected = results.filter((r) => r.status === 'rejected' && hasCode('overloaded')(r.reason));
+      const rejected = results.filter(
+        (r) => r.status === 'rejected' && (r.reason as ZkraftError).code === 'overloaded',
+      );
       assert.equal(rejected.length, 40);
       await log.close();
     });
@@ -191,8 +186,8 @@ test('a failed write stops the node, rejects pending and new proposals, and call
   await untilLeader(node);
   await node.readIndex();
   memory.disk.failNext(new Error('EIO'));
-  await assert.rejects(node.propose(bytes('x')), hasCode('outcome_unknown'));
-  await assert.rejects(node.propose(bytes('y')), hasCode('shutting_down'));
+  await assert.rejects(node.propose(bytes('x')), isCodedError('outcome_unknown'));
+  await assert.rejects(node.propose(bytes('y')), isCodedError('shutting_down'));
   assert.equal(node.status().state, 'Shutdown');
   assert.equal(fatal.length, 1);
   assert.deepEqual(appliedTexts(machine), []);

@@ -1,8 +1,7 @@
 /** Runs the commands in the READMEs of examples/range, examples/semaphore and examples/transitions on one network. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { chmodSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { chmodSync, readFileSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
@@ -14,6 +13,7 @@ import { openDirectoryArtifacts } from '../../src/prover/index.ts';
 import { type DevProcess, startDev } from '../support/cli.ts';
 import { isRegistryUnavailable } from '../support/foreign-packages.ts';
 import { putBuiltInKeys } from '../support/shared-keys.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 /** Returns the first code block in the given language from an example's README. */
 function codeBlock(example: string, language: string): string {
@@ -26,7 +26,7 @@ describe('the examples that need a network', () => {
   let network: DevProcess;
 
   before(async () => {
-    dir = mkdtempSync(join(tmpdir(), 'zkraft-examples-'));
+    dir = temporaryDirectory('examples');
     // PostgreSQL runs as another user when the tests run as root.
     chmodSync(dir, 0o755);
     symlinkSync(join(PACKAGE_ROOT, 'examples'), join(dir, 'examples'));
@@ -34,7 +34,6 @@ describe('the examples that need a network', () => {
   });
   after(async () => {
     await network?.stop();
-    rmSync(dir, { recursive: true, force: true });
   });
 
   async function shell(commands: string, cwd = dir): Promise<string> {

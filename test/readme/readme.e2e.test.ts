@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { type DevProcess, startDev } from '../support/cli.ts';
 import { FULL_SIZE, scaled } from '../support/scale.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 interface Block {
   readonly language: string;
@@ -30,7 +30,7 @@ const commandsOf = (code: string): string[] =>
     .filter((line) => line !== '' && !line.startsWith('#'));
 
 const readme = blocksOf('README.md');
-const dataDir = mkdtempSync(join(tmpdir(), 'zkraft-readme-'));
+const dataDir = temporaryDirectory('readme');
 /** README commands that this test does not run. The test checks only that package.json defines their scripts. */
 const TOP_LEVEL = ['npm run demo', 'npm test', 'npm start'];
 /** README commands that are left to the cluster tests, because `cluster up` runs until it is stopped. */
@@ -64,7 +64,6 @@ describe('the README', () => {
   });
   after(async () => {
     await network?.stop();
-    rmSync(dataDir, { recursive: true, force: true });
   });
 
   it('the curl and zkraft commands in the README succeed (cluster commands are not run)', () => {

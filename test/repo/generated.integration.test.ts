@@ -1,33 +1,29 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { API_TYPES_PATH, apiTypes } from '../../scripts/api-types.ts';
 import { generate, MODULES } from '../../scripts/kernels/tiers.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { filesUnder, read } from './source-tree.ts';
 
 describe('the generated gRPC code', () => {
   it('the committed gRPC code matches the output of npm run gen:proto', () => {
-    const out = mkdtempSync(join(tmpdir(), 'zkraft-gen-'));
-    try {
-      const template = join(out, 'buf.gen.yaml');
-      writeFileSync(
-        template,
-        read('buf.gen.yaml').replace('out: src/common/rpc/gen', `out: ${out}/gen`).replace('clean: true\n', ''),
-      );
-      const { status, stderr } = spawnSync('npx', ['--no-install', 'buf', 'generate', '--template', template], {
-        cwd: PACKAGE_ROOT,
-        encoding: 'utf8',
-      });
-      assert.equal(status, 0, stderr);
-      for (const path of filesUnder('src/common/rpc/gen')) {
-        assert.ok(readFileSync(path.replace('src/common/rpc', out), 'utf8') === read(path), `${path} is stale`);
-      }
-    } finally {
-      rmSync(out, { recursive: true, force: true });
+    const out = temporaryDirectory('gen');
+    const template = join(out, 'buf.gen.yaml');
+    writeFileSync(
+      template,
+      read('buf.gen.yaml').replace('out: src/common/rpc/gen', `out: ${out}/gen`).replace('clean: true\n', ''),
+    );
+    const { status, stderr } = spawnSync('npx', ['--no-install', 'buf', 'generate', '--template', template], {
+      cwd: PACKAGE_ROOT,
+      encoding: 'utf8',
+    });
+    assert.equal(status, 0, stderr);
+    for (const path of filesUnder('src/common/rpc/gen')) {
+      assert.ok(readFileSync(path.replace('src/common/rpc', out), 'utf8') === read(path), `${path} is stale`);
     }
   });
 });

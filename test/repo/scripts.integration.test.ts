@@ -1,24 +1,13 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import {
-  cpSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  realpathSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync, existsSync, mkdirSync, readFileSync, realpathSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { after, describe, it } from 'node:test';
+import { describe, it } from 'node:test';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { runFile } from '../runner/run-file.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
-const directory = realpathSync(mkdtempSync(join(tmpdir(), 'zkraft-scripts-')));
-after(() => rmSync(directory, { recursive: true, force: true }));
+const directory = realpathSync(temporaryDirectory('scripts'));
 
 function write(path: string, text: string): void {
   mkdirSync(dirname(path), { recursive: true });

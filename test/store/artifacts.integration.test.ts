@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { Client } from 'pg';
@@ -10,6 +9,7 @@ import { openDirectoryArtifacts } from '../../src/prover/index.ts';
 import type { Store } from '../../src/store/index.ts';
 import { artifactStoreConformance, storeCircuit } from '../support/artifact-conformance.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { openTestStore } from './support.ts';
 
 let postgres: TestPostgres;
@@ -17,13 +17,12 @@ let scratch: string;
 const stores: Store[] = [];
 
 before(async () => {
-  scratch = mkdtempSync(join(tmpdir(), 'zkraft-test-artifacts-'));
+  scratch = temporaryDirectory('test-artifacts');
   postgres = await startTestPostgres();
 });
 after(async () => {
   for (const store of stores) await store.close();
   await postgres?.stop();
-  rmSync(scratch, { recursive: true, force: true });
 });
 
 async function open() {

@@ -5,8 +5,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { createHash, randomBytes, randomUUID } from 'node:crypto';
-import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { chmodSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { listFiles } from '../../src/backup/manifest.ts';
@@ -18,6 +17,7 @@ import { generateMasterKey, migrate } from '../../src/store/index.ts';
 import { startService, zkraft } from '../support/cli.ts';
 import type { TestProcess } from '../support/network/process.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { eventually } from './support.ts';
 import { valueScanner } from './value-scanner.ts';
 
@@ -45,7 +45,7 @@ it('the value scanner finds a value in each supported encoding, and does not rep
 });
 
 describe('a network with encrypted private data', () => {
-  const dir = mkdtempSync(join(tmpdir(), 'zkraft-encryption-'));
+  const dir = temporaryDirectory('encryption');
   const at = (...names: string[]): string => join(dir, ...names);
   const services = new Map<string, TestProcess>();
   let postgres: PrivatePostgres;
@@ -148,7 +148,6 @@ describe('a network with encrypted private data', () => {
     await stopAll('SIGKILL');
     await postgres?.stop();
     for (const name of ['postgres', 'restored']) await removePrivatePostgres(at(name));
-    rmSync(dir, { recursive: true, force: true });
   });
 
   it('zkraft admin encryption generate writes a private file and does not replace an existing file', async () => {

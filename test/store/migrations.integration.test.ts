@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
-import { appendFileSync, cpSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { appendFileSync, cpSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { Client } from 'pg';
 import { migrate } from '../../src/store/index.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { eventually, openTestStore } from './support.ts';
 
 const SQL = fileURLToPath(new URL('../../src/store/migrations/sql/', import.meta.url));
@@ -25,11 +25,10 @@ describe('migrations', () => {
 
   before(async () => {
     postgres = await startTestPostgres();
-    scratch = mkdtempSync(join(tmpdir(), 'zkraft-test-sql-'));
+    scratch = temporaryDirectory('test-sql');
   });
   after(async () => {
     await postgres?.stop();
-    rmSync(scratch, { recursive: true, force: true });
   });
 
   const empty = () => postgres.createDatabase({ migrated: false });

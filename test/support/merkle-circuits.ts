@@ -1,10 +1,9 @@
 /** Merkle circuits with cached keys, and a naive tree over circomlibjs's Poseidon as a test oracle. */
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { rm } from 'node:fs/promises';
 import { type ArtifactStore, loadCircuit, merkleCircuitId, type StoredCircuit } from '../../src/prover/index.ts';
 import { cachedFixture } from './fixture-cache.ts';
 import { putMerkleKeys } from './shared-keys.ts';
+import { temporaryDirectory } from './temporary-directory.ts';
 
 export type MerkleCircuit = StoredCircuit & { readonly zkey: Uint8Array };
 
@@ -17,7 +16,7 @@ export interface MerkleKeys {
 
 /** Copies the cached keys for these depths into a temporary artifact directory and loads the circuits. */
 export async function makeMerkleKeys(...depths: readonly number[]): Promise<MerkleKeys> {
-  const dir = await temporaryDir();
+  const dir = temporaryDirectory('artifacts');
   const store = await putMerkleKeys(dir, depths);
   const circuits = new Map<number, MerkleCircuit>();
   for (const depth of depths) {
@@ -43,8 +42,6 @@ async function loadCached(store: ArtifactStore, digest: string): Promise<MerkleC
     ...(map ? { wireMap: { ...map, sources: map.sources.slice(), packs: map.packs.slice() } } : {}),
   };
 }
-
-export const temporaryDir = (): Promise<string> => mkdtemp(join(tmpdir(), 'zkraft-test-artifacts-'));
 
 type OracleHash = (left: bigint, right: bigint) => bigint;
 

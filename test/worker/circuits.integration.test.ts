@@ -1,10 +1,9 @@
 /** Tests downloading circuit files from the leader's `ArtifactSender` into a cache, and proving with a key on disk. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import { fromHex } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import type { FetchArtifactResponse } from '../../src/common/rpc/index.ts';
@@ -15,9 +14,9 @@ import { createProver, encodeManifest, loadCircuit, openDirectoryArtifacts } fro
 import { Circuits } from '../../src/worker/circuits.ts';
 import { systemClock } from '../../src/worker/clock.ts';
 import { BENIGN_INPUT, hostileCircuit } from '../support/hostile-calculators.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
-const dir = mkdtempSync(join(tmpdir(), 'zkraft-test-circuits-'));
-after(() => rmSync(dir, { recursive: true, force: true }));
+const dir = temporaryDirectory('test-circuits');
 
 const { r1cs, wasm, zkey, verificationKey } = await hostileCircuit('honest');
 const source = await openDirectoryArtifacts(join(dir, 'source'));

@@ -1,9 +1,7 @@
 /** A worker with the real prover and circuit cache. Only the coordinator is fake. */
 import assert from 'node:assert/strict';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { after, it } from 'node:test';
+import { it } from 'node:test';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import type { SendHeartbeatRequest } from '../../src/common/rpc/index.ts';
 import {
@@ -16,11 +14,11 @@ import {
 import { startWorker } from '../../src/worker/index.ts';
 import { FakeCoordinator } from '../support/fake-coordinator.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { assignmentFor } from '../support/worker-fixtures.ts';
 
 const DEPTH = 4;
-const dir = await mkdtemp(join(tmpdir(), 'zkraft-real-'));
-after(() => rm(dir, { recursive: true, force: true }));
+const dir = temporaryDirectory('real');
 
 it('a worker downloads the keys and proves a chunk, reporting wrong_path only for the item with an incorrect root', async () => {
   const source = await putMerkleKeys(join(dir, 'made'), [DEPTH]);

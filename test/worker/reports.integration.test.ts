@@ -8,6 +8,7 @@ import type { RegisterWorkerRequest } from '../../src/common/rpc/index.ts';
 import type { Worker } from '../../src/worker/index.ts';
 import { FakeClock } from '../support/fake-clock.ts';
 import { FakeCoordinator, notLeader } from '../support/fake-coordinator.ts';
+import { until } from '../support/polling.ts';
 import {
   assignmentFor,
   fakeCircuit,
@@ -46,14 +47,6 @@ async function worker(overrides: Partial<StartOverrides> = {}): Promise<Worker> 
   return started;
 }
 
-async function eventually(condition: () => Promise<boolean>, description: string): Promise<void> {
-  const endMs = Date.now() + 60_000;
-  while (!(await condition())) {
-    if (Date.now() > endMs) throw new Error(`timed out waiting until ${description}`);
-    await new Promise((resolve) => setTimeout(resolve, 10));
-  }
-}
-
 describe('proof reports', () => {
   it('a proof is reported after a ten-minute coordinator outage', async () => {
     const clock = new FakeClock();
@@ -70,7 +63,7 @@ describe('proof reports', () => {
     for (let s = 0; s < 600; s += 10) await clock.advance(10_000, 1);
     assert.equal(started.state().reportsPending, 1);
     await leader.start();
-    await eventually(async () => {
+    await until(async () => {
       await clock.advance(10_000);
       return leader.completions.length > 0;
     }, 'the proof is reported');

@@ -1,7 +1,6 @@
 /** A worker's handling of assignments, revocations and circuit downloads, over gRPC with a fake prover. */
 import assert from 'node:assert/strict';
-import { mkdtemp, readFile, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, describe, it } from 'node:test';
 import { toBytesBE, ZkraftError } from '../../src/common/index.ts';
@@ -10,6 +9,7 @@ import type { Lease } from '../../src/common/rpc/index.ts';
 import type { Worker } from '../../src/worker/index.ts';
 import { FakeClock } from '../support/fake-clock.ts';
 import { FakeCoordinator } from '../support/fake-coordinator.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import {
   assignmentFor,
   type FakeProver,
@@ -368,7 +368,7 @@ describe('circuit downloads', () => {
 
 describe('worker logging', () => {
   it('a worker logs a task with its request ID and lease, and logs neither leaf values nor the worker token', async () => {
-    const dir = await mkdtemp(join(tmpdir(), 'zkraft-log-'));
+    const dir = temporaryDirectory('log');
     const file = join(dir, 'worker.log');
     const secret = 918273645546372819n;
     const logger = createLogger({ level: 'trace', format: 'json', output: file });

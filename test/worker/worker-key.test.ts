@@ -1,13 +1,12 @@
 import assert from 'node:assert/strict';
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { openWorkerKey } from '../../src/worker/worker-key.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
-const dir = await mkdtemp(join(tmpdir(), 'zkraft-key-'));
-after(() => rm(dir, { recursive: true, force: true }));
+const dir = temporaryDirectory('key');
 
 test('workers that share a directory get the same worker key, whether they start concurrently or later', async () => {
   const keys = await Promise.all(Array.from({ length: 8 }, () => openWorkerKey(dir, silentLogger)));

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
-import { readdir, rm, stat, utimes, writeFile } from 'node:fs/promises';
+import { readdir, stat, utimes, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { after, describe, it } from 'node:test';
+import { describe, it } from 'node:test';
 import { sha256Hex } from '../../../src/common/index.ts';
 import {
   type ArtifactStore,
@@ -11,14 +11,12 @@ import {
   parseManifest,
 } from '../../../src/prover/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
-import { temporaryDir } from '../../support/merkle-circuits.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 const text = (value: string): Uint8Array => new TextEncoder().encode(value);
-const directories: string[] = [];
 
 async function freshStore(): Promise<{ dir: string; store: ArtifactStore }> {
-  const dir = await temporaryDir();
-  directories.push(dir);
+  const dir = temporaryDirectory('artifacts');
   return { dir, store: await openDirectoryArtifacts(dir) };
 }
 
@@ -44,10 +42,6 @@ const MERKLE: CircuitManifest = {
   createdAt: '2026-01-02T03:04:05.678Z',
   files: { r1cs: FILE, wasm: FILE, zkey: FILE, vkey: FILE },
 };
-
-after(async () => {
-  for (const dir of directories) await rm(dir, { recursive: true, force: true });
-});
 
 describe('circuit manifests', () => {
   it('circuit manifests are encoded with sorted keys and no whitespace, regardless of property order', () => {

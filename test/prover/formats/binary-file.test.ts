@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import {
   appendFileSync,
   closeSync,
-  mkdtempSync,
   openSync,
   renameSync,
   rmSync,
@@ -11,16 +10,15 @@ import {
   writeFileSync,
   writeSync,
 } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
-import { after, describe, it } from 'node:test';
+import { describe, it } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { runInNewContext } from 'node:vm';
 import { type FileSource, openFile, readChunks, readRange } from '../../../src/prover/formats/index.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 const CONTENTS = Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8);
-const dir = mkdtempSync(join(tmpdir(), 'zkraft-binary-file-'));
-after(() => rmSync(dir, { recursive: true, force: true }));
+const dir = temporaryDirectory('binary-file');
 
 /** Writes CONTENTS with an old modification time, so that a later write changes the time even on a coarse clock. */
 function createFile(name: string): string {

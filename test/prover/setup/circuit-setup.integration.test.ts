@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
-import { chmod, readFile, rm, writeFile } from 'node:fs/promises';
+import { chmod, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { after, before, describe, it } from 'node:test';
+import { before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { sha256Hex } from '../../../src/common/index.ts';
 import { runFileCheck } from '../../../src/prover/artifacts/check.ts';
@@ -20,21 +20,15 @@ import {
 } from '../../../src/prover/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedCompile, merkleSource, SQUARE_CIRCUIT } from '../../support/compiled-circuits.ts';
-import { temporaryDir } from '../../support/merkle-circuits.ts';
 import { FULL_SIZE } from '../../support/scale.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 const text = (value: string): Uint8Array => new TextEncoder().encode(value);
-const directories: string[] = [];
 
 async function freshStore(): Promise<{ dir: string; store: ArtifactStore }> {
-  const dir = await temporaryDir();
-  directories.push(dir);
+  const dir = temporaryDirectory('artifacts');
   return { dir, store: await openDirectoryArtifacts(dir) };
 }
-
-after(async () => {
-  for (const dir of directories) await rm(dir, { recursive: true, force: true });
-});
 
 describe('circuit setup', () => {
   let store: ArtifactStore;

@@ -1,23 +1,22 @@
 import assert from 'node:assert/strict';
-import { mkdir, rm, writeFile } from 'node:fs/promises';
+import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { after, before, describe, it } from 'node:test';
+import { before, describe, it } from 'node:test';
 import { narrowPoseidon } from '../../../src/prover/setup/compile.ts';
 import { compileCircuit } from '../../../src/prover/setup/index.ts';
 import { WitnessCalculator } from '../../../src/prover/witness/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedCompile, merkleSource } from '../../support/compiled-circuits.ts';
-import { temporaryDir } from '../../support/merkle-circuits.ts';
 import { FULL_SIZE, scaled } from '../../support/scale.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 const DEPTH = 2;
 
 describe('compileCircuit', () => {
   let dir: string;
   before(async () => {
-    dir = await temporaryDir();
+    dir = temporaryDirectory('artifacts');
   });
-  after(() => rm(dir, { recursive: true, force: true }));
 
   it('compileCircuit produces deterministic output without blocking the event loop', async () => {
     const real = await cachedCompile(merkleSource(DEPTH));

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
@@ -9,6 +9,7 @@ import { chainCircuit } from '../../support/chain-circuit.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedFixture } from '../../support/fixture-cache.ts';
 import { closeSnarkjs, inMemory, loadSnarkjs, smallPtau, snarkjsProve } from '../../support/snarkjs-oracle.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 import { writeWtns } from '../../support/wtns.ts';
 
 function sectionStart(bytes: Uint8Array, wanted: number): number {
@@ -29,7 +30,7 @@ describe('phase2Setup', () => {
   };
 
   before(async () => {
-    directory = mkdtempSync(join(tmpdir(), 'zkraft-test-'));
+    directory = temporaryDirectory('test');
     // Use a private temporary directory, so that leftover files can be attributed to the setup.
     process.env.TMPDIR = join(directory, 'tmp');
     mkdirSync(process.env.TMPDIR);
@@ -37,7 +38,6 @@ describe('phase2Setup', () => {
     path = write('small.ptau', ptau);
   });
   after(async () => {
-    rmSync(directory, { recursive: true, force: true });
     await closeSnarkjs();
   });
 

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { ThreadPool } from '../../../src/prover/threads/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 import type { TestCalls } from './pool-thread.ts';
 
 const FILE = new URL('./pool-thread.js', import.meta.url);
@@ -92,7 +92,7 @@ describe('ThreadPool', () => {
   });
 
   it('ThreadPool fails calls without waiting for their timeout if no thread can start', async () => {
-    const dir = mkdtempSync(join(tmpdir(), 'zkraft-pool-'));
+    const dir = temporaryDirectory('pool');
     const file = join(dir, 'handler.mjs');
     const source = `export default ({ call }) => call.kind === 'exit' ? process.exit(7) : { ok: call.kind };`;
     writeFileSync(file, source);
@@ -108,7 +108,6 @@ describe('ThreadPool', () => {
     writeFileSync(file, source);
     assert.equal(await fragile.run({ kind: 'three' }, LONG), 'three');
     await fragile.close();
-    rmSync(dir, { recursive: true });
   });
 
   it('ThreadPool starts calls in FIFO order, reports queueing times and rejects calls beyond the queue limit', async () => {

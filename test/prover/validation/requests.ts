@@ -1,15 +1,14 @@
 /** Builds validation requests from files in memory. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { sha256Hex } from '../../../src/common/index.ts';
 import type { ValidateOptions } from '../../../src/prover/index.ts';
 import { runValidation } from '../../../src/prover/validation/checks.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 type Files = { readonly [Name in keyof ValidateOptions['paths']]: Uint8Array };
 
-const directory = mkdtempSync(join(tmpdir(), 'zkraft-validation-test-'));
-process.on('exit', () => rmSync(directory, { recursive: true, force: true }));
+const directory = temporaryDirectory('validation-test');
 
 function save(bytes: Uint8Array): string {
   const path = join(directory, sha256Hex(bytes));

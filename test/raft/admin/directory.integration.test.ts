@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { ClassicLevel } from 'classic-level';
@@ -9,6 +8,7 @@ import { DirectoryStorage } from '../../../src/raft/node/node-storage.ts';
 import { entryKey } from '../../../src/raft/storage/batch-record.ts';
 import { DiskStallWatch } from '../../../src/raft/storage/index.ts';
 import { EMPTY_CONF_STATE } from '../../../src/raft/types.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 import { appliedTexts, type ClusterNode, DiskCluster, eventually, retried, text } from '../node/cluster-fixture.ts';
 
 describe('offline administration', () => {
@@ -249,9 +249,8 @@ describe('a damaged log (Raft safety rule 10)', () => {
 });
 
 describe('DirectoryStorage', () => {
-  it('DirectoryStorage keeps the same node ID while no log has been created, but generates a new ID after the log and identity file are deleted (Raft safety rule 8)', async (t) => {
-    const dir = mkdtempSync(join(tmpdir(), 'zkraft-place-'));
-    t.after(() => rmSync(dir, { recursive: true, force: true }));
+  it('DirectoryStorage keeps the same node ID while no log has been created, but generates a new ID after the log and identity file are deleted (Raft safety rule 8)', async () => {
+    const dir = temporaryDirectory('place');
     const stallWatch = new DiskStallWatch({ electionTimeoutMs: 1_000, now: () => performance.now() });
     const storage = () => new DirectoryStorage({ dir, nodeName: 'b', stallWatch });
     const first = await storage().incarnation();

@@ -3,13 +3,12 @@
  * receives the acknowledgement. Requires `strace` and permission to trace child processes.
  */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { WITHOUT_OPENSSL } from '../../support/certificates.ts';
 import { isSynced, tracedNode, WITHOUT_STRACE, writtenTo } from '../../support/system-calls.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 const WRITES = 30;
 const NODES = ['a', 'b', 'c'];
@@ -17,26 +16,22 @@ const NODES = ['a', 'b', 'c'];
 test('two of three nodes sync each write before the client receives its acknowledgement', {
   skip: WITHOUT_OPENSSL || WITHOUT_STRACE,
 }, () => {
-  const dir = mkdtempSync(join(tmpdir(), 'raft-trace-'));
-  try {
-    const script = fileURLToPath(new URL('./sequential-writer.js', import.meta.url));
-    const lines = tracedNode(join(dir, 'trace.txt'), [script, String(WRITES)], { paths: true });
-    let from = 0;
-    for (let index = 1; index <= WRITES; index += 1) {
-      const acknowledgedAt = lines.findIndex(
-        (line, i) => i >= from && /write\(1</.test(line) && line.includes(`acknowledged-${index}.`),
-      );
-      assert.ok(acknowledgedAt >= from, `the trace has no acknowledgement of write ${index}`);
-      const before = lines.slice(from, acknowledgedAt);
-      const durable = NODES.filter((node) => isDurableOn(before, node, `traced-entry-${index}.`));
-      assert.ok(
-        durable.length >= 2,
-        `write ${index} was durable on ${durable.join(', ') || 'no node'} when it was acknowledged`,
-      );
-      from = acknowledgedAt;
-    }
-  } finally {
-    rmSync(dir, { recursive: true });
+  const dir = temporaryDirectory('raft-trace');
+  const script = fileURLToPath(new URL('./sequential-writer.js', import.meta.url));
+  const lines = tracedNode(join(dir, 'trace.txt'), [script, String(WRITES)], { paths: true });
+  let from = 0;
+  for (let index = 1; index <= WRITES; index += 1) {
+    const acknowledgedAt = lines.findIndex(
+      (line, i) => i >= from && /write\(1</.test(line) && line.includes(`acknowledged-${index}.`),
+    );
+    assert.ok(acknowledgedAt >= from, `the trace has no acknowledgement of write ${index}`);
+    const before = lines.slice(from, acknowledgedAt);
+    const durable = NODES.filter((node) => isDurableOn(before, node, `traced-entry-${index}.`));
+    assert.ok(
+      durable.length >= 2,
+      `write ${index} was durable on ${durable.join(', ') || 'no node'} when it was acknowledged`,
+    );
+    from = acknowledgedAt;
   }
 });
 

@@ -1,7 +1,6 @@
 /** Tests of the durable log under crashes, I/O errors, stalls and low disk space. */
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it, test } from 'node:test';
 import {
@@ -16,6 +15,7 @@ import {
 } from '../../../src/raft/storage/index.ts';
 import type { HardState } from '../../../src/raft/types.ts';
 import { fc } from '../../support/fast-check.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 import { SimulatedDisk } from '../support/simulated-disk.ts';
 import { CONF, entry, entryRange, hasCode, IDENTITY, textOf } from './log-fixtures.ts';
 
@@ -381,15 +381,11 @@ describe('log creation', () => {
   });
 
   test('a directory whose log/ subdirectory is empty does not count as a log', async () => {
-    const dir = mkdtempSync(join(tmpdir(), 'zkraft-create-'));
-    try {
-      assert.equal(await hasLevelLog(dir), false);
-      mkdirSync(join(dir, 'log'));
-      assert.equal(await hasLevelLog(dir), false);
-      await assert.rejects(openLevelLog(dir), hasCode('log_corrupt', /identity.json is missing/));
-    } finally {
-      rmSync(dir, { recursive: true });
-    }
+    const dir = temporaryDirectory('create');
+    assert.equal(await hasLevelLog(dir), false);
+    mkdirSync(join(dir, 'log'));
+    assert.equal(await hasLevelLog(dir), false);
+    await assert.rejects(openLevelLog(dir), hasCode('log_corrupt', /identity.json is missing/));
   });
 
   test('an fsync error while creating or opening a log is reported as log_write_failed', async () => {

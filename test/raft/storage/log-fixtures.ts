@@ -1,8 +1,4 @@
 /** Fixtures for storage tests: entries, and logs on LevelDB or the simulated disk. */
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { after } from 'node:test';
 import { ZkraftError } from '../../../src/common/index.ts';
 import {
   type CreateLogOptions,
@@ -13,6 +9,7 @@ import {
 } from '../../../src/raft/storage/index.ts';
 import { LevelDisk } from '../../../src/raft/storage/level-disk.ts';
 import type { ConfState, Entry, EntryType } from '../../../src/raft/types.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 import { SimulatedDisk } from '../support/simulated-disk.ts';
 import { IDENTITY } from './log-identity.ts';
 
@@ -31,14 +28,8 @@ export interface LogFixture {
   open(options?: OpenLogOptions): Promise<LogStorage>;
 }
 
-const dirs: string[] = [];
-after(async () => {
-  for (const dir of dirs) await rm(dir, { recursive: true, force: true });
-});
-
 export async function freshDir(): Promise<string> {
-  const dir = await mkdtemp(join(tmpdir(), 'zkraft-raft-'));
-  dirs.push(dir);
+  const dir = temporaryDirectory('raft');
   return dir;
 }
 

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 import { parseScript } from './datadriven.ts';
 import { interactionScript } from './interaction-script.ts';
 import { quorumScript } from './quorum-script.ts';
@@ -187,29 +187,25 @@ describe('trace replay', () => {
   });
 
   it('findScripts finds the scripts in a full or partial etcd checkout', () => {
-    const root = mkdtempSync(join(tmpdir(), 'zkraft-traces-'));
-    try {
-      assert.deepEqual(findScripts(root), []);
-      for (const directory of ['testdata', 'confchange/testdata', 'quorum'])
-        mkdirSync(join(root, directory), { recursive: true });
-      writeFileSync(join(root, 'testdata/one.txt'), SCRIPT);
-      writeFileSync(join(root, 'testdata/notes.md'), 'no script');
-      writeFileSync(
-        join(root, 'confchange/testdata/two.txt'),
-        'simple\nv1\n----\nvoters=(1)\n1: StateProbe match=0 next=2\n',
-      );
-      writeFileSync(join(root, 'quorum/three.txt'), 'vote cfg=(1) votes=(y)\n----\nVoteWon\n');
-      const found = findScripts(root);
-      assert.deepEqual(
-        found.map(({ name }) => name),
-        ['testdata/one.txt', 'quorum/three.txt', 'confchange/testdata/two.txt'],
-      );
-      const results = found.map((script) =>
-        Object.keys(script.variants).map((variant) => replayFile(script, variant)?.line),
-      );
-      assert.deepEqual(results, [[undefined, undefined, undefined], [undefined], [1]]);
-    } finally {
-      rmSync(root, { recursive: true });
-    }
+    const root = temporaryDirectory('traces');
+    assert.deepEqual(findScripts(root), []);
+    for (const directory of ['testdata', 'confchange/testdata', 'quorum'])
+      mkdirSync(join(root, directory), { recursive: true });
+    writeFileSync(join(root, 'testdata/one.txt'), SCRIPT);
+    writeFileSync(join(root, 'testdata/notes.md'), 'no script');
+    writeFileSync(
+      join(root, 'confchange/testdata/two.txt'),
+      'simple\nv1\n----\nvoters=(1)\n1: StateProbe match=0 next=2\n',
+    );
+    writeFileSync(join(root, 'quorum/three.txt'), 'vote cfg=(1) votes=(y)\n----\nVoteWon\n');
+    const found = findScripts(root);
+    assert.deepEqual(
+      found.map(({ name }) => name),
+      ['testdata/one.txt', 'quorum/three.txt', 'confchange/testdata/two.txt'],
+    );
+    const results = found.map((script) =>
+      Object.keys(script.variants).map((variant) => replayFile(script, variant)?.line),
+    );
+    assert.deepEqual(results, [[undefined, undefined, undefined], [undefined], [1]]);
   });
 });

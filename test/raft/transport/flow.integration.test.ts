@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdtempSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, describe, it, type TestContext } from 'node:test';
+import { describe, it, type TestContext } from 'node:test';
 import { Server, ServerCredentials } from '@grpc/grpc-js';
 import { raftPeer } from '../../../src/common/rpc/index.ts';
 import { FileSnapshotDirectory, SnapshotStore } from '../../../src/raft/storage/index.ts';
 import type { SnapshotMetadata } from '../../../src/raft/types.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 import {
   append,
   CLUSTER,
@@ -19,8 +19,7 @@ import {
   STALL_MS,
 } from './transport-fixture.ts';
 
-const dir = mkdtempSync(join(tmpdir(), 'zkraft-transport-'));
-after(() => rmSync(dir, { recursive: true, force: true }));
+const dir = temporaryDirectory('transport');
 
 const MIB = 1024 * 1024;
 

@@ -1,19 +1,18 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
-import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdtempSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, describe, it, type TestContext } from 'node:test';
+import { describe, it, type TestContext } from 'node:test';
 import { ChannelCredentials, type ServiceError } from '@grpc/grpc-js';
 import { ZkraftError } from '../../../src/common/index.ts';
 import { fromServiceError, raftPeer } from '../../../src/common/rpc/index.ts';
 import { FileSnapshotDirectory, SnapshotStore, type TransportSecurity } from '../../../src/raft/index.ts';
 import { encodeConfState } from '../../../src/raft/transport/codec.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 import { helloOf, nodeOf } from './raw-peer.ts';
 import { CLUSTER, certificates, eventually, Peer, type PeerOptions, STALL_MS } from './transport-fixture.ts';
 
-const dir = mkdtempSync(join(tmpdir(), 'zkraft-hostile-snapshots-'));
-after(() => rmSync(dir, { recursive: true, force: true }));
+const dir = temporaryDirectory('hostile-snapshots');
 
 const MIB = 1024 * 1024;
 const security = certificates();

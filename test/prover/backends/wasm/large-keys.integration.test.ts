@@ -5,9 +5,8 @@
 import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { after, describe, it } from 'node:test';
+import { describe, it } from 'node:test';
 import {
   MSM_NAMES,
   type PreparedCircuit,
@@ -27,13 +26,13 @@ import { circuitFromFiles, createProver } from '../../../../src/prover/index.ts'
 import { chainCase } from '../../../support/proof-cases.ts';
 import { proveGroth16Reference } from '../../../support/reference-prover.ts';
 import { FULL_SIZE } from '../../../support/scale.ts';
+import { temporaryDirectory } from '../../../support/temporary-directory.ts';
 import { type Tiling, writeTiledKey } from '../../../support/tiled-key.ts';
 import { twistPointOutsideG2 } from '../../../support/twist-point.ts';
 import { fixedBlinding } from '../../../support/wasm-proofs.ts';
 import { hostFixture } from './host-fixture.ts';
 
-const dir = fs.mkdtempSync(join(tmpdir(), 'zkraft-large-keys-'));
-after(() => fs.rmSync(dir, { recursive: true, force: true }));
+const dir = temporaryDirectory('large-keys');
 /**
  * Directory that caches the results of G2 subgroup checks. All tests share this cache, so that each slice of points is
  * checked only once.

@@ -1,20 +1,19 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
-import { existsSync, mkdtempSync, readdirSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, mkdtempSync, readdirSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, describe, it } from 'node:test';
+import { describe, it } from 'node:test';
 import {
   hasPassedSubgroupCheck,
   recordSubgroupCheck,
 } from '../../../../src/prover/backends/wasm/groth16/subgroup-cache.ts';
 import { G2_BYTES, g2ToMontgomery, parseZkey } from '../../../../src/prover/formats/index.ts';
 import { chainCase } from '../../../support/proof-cases.ts';
+import { temporaryDirectory } from '../../../support/temporary-directory.ts';
 import { twistPointOutsideG2 } from '../../../support/twist-point.ts';
 import { hostFixture } from './host-fixture.ts';
 
-const root = mkdtempSync(join(tmpdir(), 'zkraft-subgroup-cache-'));
-after(() => rmSync(root, { recursive: true, force: true }));
+const root = temporaryDirectory('subgroup-cache');
 
 const { zkey } = await chainCase(4, 7n);
 const b2Of = (key: Uint8Array): Uint8Array => parseZkey(key, { level: 'header' }).sections.b2;

@@ -1,7 +1,5 @@
 /** Transition circuits from the fixture cache. */
 import assert from 'node:assert/strict';
-import { rm } from 'node:fs/promises';
-import { after } from 'node:test';
 import {
   mapTransitionWires,
   TransitionWitnessGenerator,
@@ -15,15 +13,14 @@ import {
 } from '../../../../src/prover/index.ts';
 import type { CircuitInput } from '../../../../src/prover/types.ts';
 import { WitnessCalculator } from '../../../../src/prover/witness/index.ts';
-import { temporaryDir } from '../../../support/merkle-circuits.ts';
 import { putBuiltInKeys } from '../../../support/shared-keys.ts';
+import { temporaryDirectory } from '../../../support/temporary-directory.ts';
 
 export const APPEND = 'merkle-append-4-4';
 export const UPDATE = 'merkle-update-4-2';
 
 /** A data directory that holds the keys of the circuits that `transitionCircuit` has returned. */
-export const dataDir = await temporaryDir();
-after(() => rm(dataDir, { recursive: true, force: true }));
+export const dataDir = temporaryDirectory('artifacts');
 const store = await openDirectoryArtifacts(`${dataDir}/artifacts`);
 
 export async function transitionCircuit(circuitId: string) {
