@@ -3,6 +3,9 @@ import type { Arguments, Argv, CommandModule } from 'yargs';
 import { JSON_OPTION } from './options.ts';
 import { type CommandContext, run } from './run.ts';
 
+/** The arguments that a builder function declares. */
+export type ArgsOf<Builder> = Builder extends (yargs: Argv<object>) => Argv<infer Args> ? Args : never;
+
 /** The body of a command. It resolves to the exit code, or to nothing for 0. */
 export type CommandBody<Args, Context = CommandContext> = (
   argv: Arguments<Args>,

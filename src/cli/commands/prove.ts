@@ -9,7 +9,6 @@ import type { Argv } from 'yargs';
 import { makeDirectory, parseDurationMs, parseElement, plural, timerMs, ZkraftError } from '../../common/index.ts';
 import { BACKEND_CHOICES } from '../../prover/backends/registry.ts';
 import type {
-  BackendChoice,
   BatchItem,
   CircuitArtifacts,
   CircuitInput,
@@ -21,9 +20,9 @@ import type {
   Prover,
   ProveTimings,
 } from '../../prover/index.ts';
-import { defineCommand } from '../command.ts';
+import { type ArgsOf, defineCommand } from '../command.ts';
 import { parseIndex, parseRanges, type Range, readJson, writeJson, writeOut } from '../inputs.ts';
-import { type LeafArgs, leafFlags } from '../leaf-flags.ts';
+import { leafFlags } from '../leaf-flags.ts';
 import { localArtifacts, proverConfig } from '../local-prover.ts';
 import { buildTree } from '../local-trees.ts';
 import {
@@ -35,83 +34,63 @@ import {
 } from '../options.ts';
 import type { CommandContext } from '../run.ts';
 
-interface Args extends LeafArgs {
-  readonly json: boolean;
-  readonly out: string;
-  readonly backend: BackendChoice;
-  readonly timeout?: string;
-  readonly path?: string;
-  readonly items?: string;
-  readonly index?: string;
-  readonly indices?: string;
-  readonly bundle: boolean;
-  readonly depth?: string;
-  readonly 'external-hash'?: string;
-  readonly circuit?: string;
-  readonly zkey?: string;
-  readonly wasm?: string;
-  readonly input?: string;
-  readonly wtns?: string;
-  readonly threads?: number;
-  readonly 'allow-insecure-key': boolean;
-}
+const proveFlags = (yargs: Argv<object>) =>
+  leafFlags(settingsFlags(yargs, ['data']) as Argv<object>)
+    .option('out', { ...stringOption('Output directory for the proof and verification key'), demandOption: true })
+    .option('backend', {
+      choices: BACKEND_CHOICES,
+      default: 'auto' as const,
+      describe: 'Prover backend; auto means wasm',
+    })
+    .option('timeout', stringOption('Time limit, such as 5m. Key generation counts only with --indices and --items'))
+    .option('index', stringOption('Zero-based index of the leaf to prove'))
+    .option('indices', stringOption('Leaf indices to prove as a batch, such as "0..255", "3,7,9" or "all"'))
+    .option('items', stringOption('JSON or CSV file of leaf_index and external_hash pairs. Run again to resume'))
+    .option('path', stringOption('Output of "zkraft trees path --json", instead of --leaves and --index'))
+    .option('bundle', {
+      type: 'boolean',
+      default: false,
+      describe: 'With --indices, write one proofs.json that includes the verification key, instead of proofs.ndjson',
+    })
+    .option('depth', stringOption('Tree depth [default: the smallest of 8, 16, 20, 32 that holds all leaves]'))
+    .option('external-hash', stringOption('Public field element that binds the proof to one context'))
+    .option('circuit', stringOption('Built-in circuit to prove with --input, such as merkle-20'))
+    .option('zkey', stringOption('Proving key of a custom BN254 Groth16 circuit'))
+    .option('wasm', stringOption('Witness calculator of the custom circuit (circom 2)'))
+    .option('input', stringOption("JSON file of the circuit's inputs, by signal name"))
+    .option('wtns', stringOption('Witness file of the custom circuit, instead of --wasm and --input'))
+    .option('allow-insecure-key', ALLOW_INSECURE_KEY_OPTION)
+    .option('threads', { type: 'number', requiresArg: true, describe: 'Proving threads [default: one per CPU]' })
+    .option('json', JSON_OPTION)
+    .hide('format')
+    .hide('backend')
+    .hide('timeout')
+    .hide('bundle')
+    .hide('allow-insecure-key')
+    .example(
+      '$0 prove --leaves examples/leaves.json --index 3 --out ./proof',
+      'Prove one leaf, generating keys if needed',
+    )
+    .example('$0 prove --leaves leaves.txt --items items.csv --out ./job', 'Prove each item with its own external hash')
+    .example('$0 prove --zkey c.zkey --wasm c.wasm --input in.json --out ./proof', 'Prove a custom circuit')
+    .conflicts('leaves', ['zkey', 'wasm', 'input', 'wtns'])
+    .conflicts('index', ['zkey', 'wasm', 'input', 'wtns', 'indices'])
+    .conflicts('indices', ['zkey', 'wasm', 'input', 'wtns'])
+    .conflicts('zkey', ['depth', 'external-hash'])
+    .conflicts('wtns', ['wasm', 'input'])
+    .conflicts('circuit', ['zkey', 'wasm', 'wtns', 'depth', 'external-hash'])
+    .implies('circuit', 'input')
+    .conflicts('items', ['index', 'indices', 'external-hash'])
+    .conflicts('path', ['leaves', 'index', 'depth', 'zkey', 'wasm', 'input', 'wtns'])
+    .implies('items', 'leaves')
+    .implies('indices', 'leaves');
+
+type Args = ArgsOf<typeof proveFlags>;
 
 export const prove = defineCommand(
   'prove',
   'Prove Merkle membership or any circom circuit locally',
-  (yargs) =>
-    leafFlags(settingsFlags(yargs, ['data']) as Argv<object>)
-      .option('out', { ...stringOption('Output directory for the proof and verification key'), demandOption: true })
-      .option('backend', {
-        choices: BACKEND_CHOICES,
-        default: 'auto' as const,
-        describe: 'Prover backend; auto means wasm',
-      })
-      .option('timeout', stringOption('Time limit, such as 5m. Key generation counts only with --indices and --items'))
-      .option('index', stringOption('Zero-based index of the leaf to prove'))
-      .option('indices', stringOption('Leaf indices to prove as a batch, such as "0..255", "3,7,9" or "all"'))
-      .option('items', stringOption('JSON or CSV file of leaf_index and external_hash pairs. Run again to resume'))
-      .option('path', stringOption('Output of "zkraft trees path --json", instead of --leaves and --index'))
-      .option('bundle', {
-        type: 'boolean',
-        default: false,
-        describe: 'With --indices, write one proofs.json that includes the verification key, instead of proofs.ndjson',
-      })
-      .option('depth', stringOption('Tree depth [default: the smallest of 8, 16, 20, 32 that holds all leaves]'))
-      .option('external-hash', stringOption('Public field element that binds the proof to one context'))
-      .option('circuit', stringOption('Built-in circuit to prove with --input, such as merkle-20'))
-      .option('zkey', stringOption('Proving key of a custom BN254 Groth16 circuit'))
-      .option('wasm', stringOption('Witness calculator of the custom circuit (circom 2)'))
-      .option('input', stringOption("JSON file of the circuit's inputs, by signal name"))
-      .option('wtns', stringOption('Witness file of the custom circuit, instead of --wasm and --input'))
-      .option('allow-insecure-key', ALLOW_INSECURE_KEY_OPTION)
-      .option('threads', { type: 'number', requiresArg: true, describe: 'Proving threads [default: one per CPU]' })
-      .option('json', JSON_OPTION)
-      .hide('format')
-      .hide('backend')
-      .hide('timeout')
-      .hide('bundle')
-      .hide('allow-insecure-key')
-      .example(
-        '$0 prove --leaves examples/leaves.json --index 3 --out ./proof',
-        'Prove one leaf, generating keys if needed',
-      )
-      .example(
-        '$0 prove --leaves leaves.txt --items items.csv --out ./job',
-        'Prove each item with its own external hash',
-      )
-      .example('$0 prove --zkey c.zkey --wasm c.wasm --input in.json --out ./proof', 'Prove a custom circuit')
-      .conflicts('leaves', ['zkey', 'wasm', 'input', 'wtns'])
-      .conflicts('index', ['zkey', 'wasm', 'input', 'wtns', 'indices'])
-      .conflicts('indices', ['zkey', 'wasm', 'input', 'wtns'])
-      .conflicts('zkey', ['depth', 'external-hash'])
-      .conflicts('wtns', ['wasm', 'input'])
-      .conflicts('circuit', ['zkey', 'wasm', 'wtns', 'depth', 'external-hash'])
-      .implies('circuit', 'input')
-      .conflicts('items', ['index', 'indices', 'external-hash'])
-      .conflicts('path', ['leaves', 'index', 'depth', 'zkey', 'wasm', 'input', 'wtns'])
-      .implies('items', 'leaves')
-      .implies('indices', 'leaves'),
+  proveFlags,
   async (argv, context) => {
     const { indices, items } = argv;
     if (argv.bundle && indices === undefined) {

@@ -1,92 +1,77 @@
 /** `zkraft submit`: submits Merkle tasks or circuit inputs to a gateway and downloads their proofs. */
 import { resolve } from 'node:path';
+import type { Argv } from 'yargs';
 import type { CircuitInput, ExpectedSignals, MerkleTaskRequest, TreeSource } from '../../client/index.ts';
 import type { JobRequest } from '../../client/node.ts';
 import { parseDurationMs, timerMs, ZkraftError } from '../../common/index.ts';
-import { type GatewayArgs, type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
+import type { ArgsOf } from '../command.ts';
+import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
 import { parseDepth, parseIndices, readJson } from '../inputs.ts';
-import { type LeafArgs, leafFileOf, leafFlags } from '../leaf-flags.ts';
+import { leafFileOf, leafFlags } from '../leaf-flags.ts';
 import { stringOption } from '../options.ts';
 import { ProofCollector } from '../proof-collector.ts';
 
 const INLINE_LEAVES_MAX = 1000;
 const FAILURES_SHOWN_MAX = 20;
 
-interface Args extends GatewayArgs, LeafArgs {
-  readonly circuit?: string;
-  readonly input?: string;
-  readonly inputs?: string;
-  readonly 'expected-public-signals'?: string;
-  readonly tree?: string;
-  readonly 'tree-version'?: string;
-  readonly path?: string;
-  readonly index?: string;
-  readonly indices?: string;
-  readonly items?: string;
-  readonly depth?: string;
-  readonly priority?: number;
-  readonly 'external-hash'?: string;
-  readonly 'circuit-version'?: string;
-  readonly fresh: boolean;
-  readonly wait: boolean;
-  readonly timeout?: string;
-  readonly out?: string;
-}
+const submitFlags = (yargs: Argv<object>) =>
+  leafFlags(gatewayFlags(yargs))
+    .option('depth', stringOption('Tree depth for --leaves [default: chosen by the gateway]'))
+    .option('tree', stringOption('ID or name of a stored tree'))
+    .option('tree-version', stringOption('Version of the stored tree [default: the current version]'))
+    .option('path', stringOption('File with the path of one leaf, from zkraft trees path'))
+    .option('index', stringOption('Leaf indices to prove as separate tasks, such as 3 or 0,3,5..9'))
+    .option('indices', stringOption('Up to 1000 leaf indices to prove as one batch (faster per proof)'))
+    .option('items', stringOption('File of leaf_index,external_hash pairs to prove as a resumable job'))
+    .option('circuit', stringOption('ID of the circuit to prove with --input or --inputs'))
+    .option('input', stringOption('File with the input JSON for --circuit'))
+    .option('inputs', stringOption('File with a JSON array of up to 1000 inputs (one batch)'))
+    .option(
+      'expected-public-signals',
+      stringOption(
+        'File with a JSON array of the required public signals (null: any value); with --inputs, an array of such arrays',
+      ),
+    )
+    .option('priority', { type: 'number', describe: 'Priority among your tasks, 0 (lowest) to 9 (highest)' })
+    .option('external-hash', stringOption('Public input that binds the proof to a context, such as a message hash'))
+    .option('circuit-version', stringOption('Digest of the circuit version to use'))
+    .option('fresh', {
+      type: 'boolean',
+      default: false,
+      describe: 'Create a new task even if an identical one exists',
+    })
+    .option('wait', {
+      type: 'boolean',
+      default: true,
+      describe: 'Wait for the proofs; --no-wait exits after submitting',
+    })
+    .option('timeout', stringOption('Maximum time to wait [default: 10m, or no limit with --items]'))
+    .option(
+      'out',
+      stringOption(
+        'Output directory. Proofs go in TASK_ID/, in TASK_ID/N/ for a batch, or in results.jsonl with --items',
+      ),
+    )
+    .showHidden('help-all', 'Show help including advanced options')
+    .hide('format')
+    .hide('column')
+    .hide('depth')
+    .hide('tree-version')
+    .hide('priority')
+    .hide('fresh')
+    .hide('timeout')
+    .hide('wait')
+    .check(checkFlags)
+    .example('$0 submit --circuit range --input input.json', 'Prove a registered circuit')
+    .example('$0 submit --leaves examples/leaves.json --index 3', 'Prove one leaf of a small tree')
+    .example('$0 submit --tree members --items items.csv --out ./job', 'Prove many items; run it again to resume');
+
+type Args = ArgsOf<typeof submitFlags>;
 
 export const submit = gatewayCommand(
   'submit',
   'Submit tasks to a gateway and wait for the proofs',
-  (yargs) =>
-    leafFlags(gatewayFlags(yargs))
-      .option('depth', stringOption('Tree depth for --leaves [default: chosen by the gateway]'))
-      .option('tree', stringOption('ID or name of a stored tree'))
-      .option('tree-version', stringOption('Version of the stored tree [default: the current version]'))
-      .option('path', stringOption('File with the path of one leaf, from zkraft trees path'))
-      .option('index', stringOption('Leaf indices to prove as separate tasks, such as 3 or 0,3,5..9'))
-      .option('indices', stringOption('Up to 1000 leaf indices to prove as one batch (faster per proof)'))
-      .option('items', stringOption('File of leaf_index,external_hash pairs to prove as a resumable job'))
-      .option('circuit', stringOption('ID of the circuit to prove with --input or --inputs'))
-      .option('input', stringOption('File with the input JSON for --circuit'))
-      .option('inputs', stringOption('File with a JSON array of up to 1000 inputs (one batch)'))
-      .option(
-        'expected-public-signals',
-        stringOption(
-          'File with a JSON array of the required public signals (null: any value); with --inputs, an array of such arrays',
-        ),
-      )
-      .option('priority', { type: 'number', describe: 'Priority among your tasks, 0 (lowest) to 9 (highest)' })
-      .option('external-hash', stringOption('Public input that binds the proof to a context, such as a message hash'))
-      .option('circuit-version', stringOption('Digest of the circuit version to use'))
-      .option('fresh', {
-        type: 'boolean',
-        default: false,
-        describe: 'Create a new task even if an identical one exists',
-      })
-      .option('wait', {
-        type: 'boolean',
-        default: true,
-        describe: 'Wait for the proofs; --no-wait exits after submitting',
-      })
-      .option('timeout', stringOption('Maximum time to wait [default: 10m, or no limit with --items]'))
-      .option(
-        'out',
-        stringOption(
-          'Output directory. Proofs go in TASK_ID/, in TASK_ID/N/ for a batch, or in results.jsonl with --items',
-        ),
-      )
-      .showHidden('help-all', 'Show help including advanced options')
-      .hide('format')
-      .hide('column')
-      .hide('depth')
-      .hide('tree-version')
-      .hide('priority')
-      .hide('fresh')
-      .hide('timeout')
-      .hide('wait')
-      .check(checkFlags)
-      .example('$0 submit --circuit range --input input.json', 'Prove a registered circuit')
-      .example('$0 submit --leaves examples/leaves.json --index 3', 'Prove one leaf of a small tree')
-      .example('$0 submit --tree members --items items.csv --out ./job', 'Prove many items; run it again to resume'),
+  submitFlags,
   async (argv, context) => {
     const { client, signal } = context;
     const { items, wait, out, priority, 'circuit-version': circuitVersion } = argv;
