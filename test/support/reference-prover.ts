@@ -28,7 +28,7 @@ import type { Affine, Curve, Jacobian } from '../../src/prover/bn254/weierstrass
 import { viewOf } from '../../src/prover/formats/container.ts';
 import {
   COEFFICIENT_BYTES,
-  coefficientFromStored,
+  coefficientToStored,
   G1_BYTES,
   G2_BYTES,
   readG1Montgomery,
@@ -38,6 +38,9 @@ import {
 } from '../../src/prover/formats/field-bytes.ts';
 import type { Witness } from '../../src/prover/formats/wtns.ts';
 import type { Zkey } from '../../src/prover/formats/zkey.ts';
+
+/** Multiplying by this factor reverses `coefficientToStored`. */
+const STORED_ONE_INVERSE = Fr.inverse(coefficientToStored(1n));
 
 /** The blinding factors of a proof, as canonical Fr elements. The values r = 1 and s = 0 disable blinding. */
 export interface Blinding {
@@ -112,7 +115,7 @@ export function rowValues({ header, sections }: Zkey, w: readonly bigint[]): { a
     const matrix = rows[view.getUint32(at, true)] as bigint[];
     const row = view.getUint32(at + 4, true);
     const wire = w[view.getUint32(at + 8, true)] as bigint;
-    const coefficient = coefficientFromStored(readInteger(view, at + 12));
+    const coefficient = Fr.mul(readInteger(view, at + 12), STORED_ONE_INVERSE);
     matrix[row] = Fr.add(matrix[row] as bigint, Fr.mul(coefficient, wire));
   }
   return { a: rows[0], b: rows[1] };

@@ -25,7 +25,6 @@ const MONTGOMERY = 1n << 256n;
 const Q_FACTOR = MONTGOMERY % Q;
 const Q_FACTOR_INVERSE = Fq.inverse(Q_FACTOR);
 const R_FACTOR_SQUARED = (MONTGOMERY * MONTGOMERY) % R;
-const R_FACTOR_SQUARED_INVERSE = Fr.inverse(R_FACTOR_SQUARED);
 const WORD = 0xffffffffffffffffn;
 
 /** Reads a 256-bit little-endian integer at byte offset `at`. */
@@ -64,11 +63,6 @@ export function writeInteger(view: DataView, at: number, value: bigint): void {
 /** Converts a coefficient to its zkey representation, value * 2^512 mod r. */
 export function coefficientToStored(value: bigint): bigint {
   return Fr.mul(value, R_FACTOR_SQUARED);
-}
-
-/** Reverses `coefficientToStored`. `stored` must be below the scalar field modulus r. */
-export function coefficientFromStored(stored: bigint): bigint {
-  return Fr.mul(stored, R_FACTOR_SQUARED_INVERSE);
 }
 
 /** Decodes a Montgomery-form coordinate. Returns undefined if the stored value is not below the field modulus q. */

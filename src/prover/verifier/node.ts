@@ -9,19 +9,7 @@ import { createVerifier as createPageVerifier } from './index.ts';
 import { readKernelChoice, ThreadlessVerifier } from './proof-verifier.ts';
 import type { ProofVerifier, VerifierOptions } from './types.ts';
 
-export type { Groth16Proof, VerificationKey } from '../../common/core.ts';
-export { type ErrorCode, ZkraftError } from '../../common/core.ts';
-export * from '../circuits/transition/core.ts';
-export type {
-  BadProof,
-  ClaimLike,
-  IntegerLike,
-  KeyPolicy,
-  ProofClaim,
-  ProofLike,
-  VerificationKeyLike,
-} from '../claims.ts';
-export type { ProofVerifier, VerifierKernel, VerifierOptions, VerifierTier } from './types.ts';
+export * from './index.ts';
 
 /**
  * Creates a Groth16 verifier. Rejects with `backend_unavailable` if the kernel cannot run here, and with
