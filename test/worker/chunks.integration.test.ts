@@ -3,33 +3,22 @@
  */
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
-import { afterEach, describe, it } from 'node:test';
+import { describe, it } from 'node:test';
 import { ZkraftError } from '../../src/common/index.ts';
 import type { Lease, TaskAssignment } from '../../src/common/rpc/index.ts';
 import type { ProveOptions } from '../../src/prover/types.ts';
 import type { Worker } from '../../src/worker/index.ts';
 import { FakeClock } from '../support/fake-clock.ts';
-import { FakeCoordinator } from '../support/fake-coordinator.ts';
+import type { FakeCoordinator } from '../support/fake-coordinator.ts';
 import {
   assignmentFor,
   type FakeProver,
-  fakeCircuit,
   fakeProver,
   fakeStatement,
   itemFor,
   type StartOverrides,
-  startTestWorker,
 } from '../support/worker-fixtures.ts';
-
-const open: { coordinator: FakeCoordinator; worker: Worker }[] = [];
-afterEach(async () => {
-  for (const { coordinator, worker } of open.splice(0)) {
-    await worker.abort();
-    coordinator.stop();
-  }
-});
-
-const circuit = fakeCircuit();
+import { circuit, coordinatorWithCircuit, registeredWorker } from './support.ts';
 
 interface Fixture {
   readonly leader: FakeCoordinator;
@@ -40,8 +29,7 @@ interface Fixture {
 }
 
 async function setUp(overrides: Partial<StartOverrides> = {}): Promise<Fixture> {
-  const leader = await FakeCoordinator.start();
-  for (const [digest, blob] of circuit.blobs) leader.blobs.set(digest, blob);
+  const leader = await coordinatorWithCircuit();
   const prover = fakeProver();
   const waiting = new Map<number, () => void>();
   const allowed = new Set<number>();
@@ -53,14 +41,7 @@ async function setUp(overrides: Partial<StartOverrides> = {}): Promise<Fixture> 
       if (signal?.aborted) stop();
       signal?.addEventListener('abort', stop, { once: true });
     });
-  const worker = await startTestWorker({
-    coordinatorAddresses: [leader.address],
-    prover,
-    concurrency: 1,
-    ...overrides,
-  });
-  open.push({ coordinator: leader, worker });
-  await leader.until(() => leader.streams === 1, 'the worker is registered');
+  const worker = await registeredWorker(leader, { prover, concurrency: 1, ...overrides });
   const allow = (leafIndex: number): void => {
     allowed.add(leafIndex);
     waiting.get(leafIndex)?.();

@@ -1,40 +1,22 @@
 /** Worker shutdown, and the health and metrics endpoints. */
 import assert from 'node:assert/strict';
-import { afterEach, beforeEach, describe, it } from 'node:test';
+import { beforeEach, describe, it } from 'node:test';
 import { ZkraftError } from '../../src/common/index.ts';
 import type { Lease } from '../../src/common/rpc/index.ts';
 import { WORKER_METRICS, type Worker } from '../../src/worker/index.ts';
 import { FakeClock } from '../support/fake-clock.ts';
-import { FakeCoordinator } from '../support/fake-coordinator.ts';
-import {
-  assignmentFor,
-  fakeCircuit,
-  fakeProver,
-  gatedProver,
-  type StartOverrides,
-  startTestWorker,
-} from '../support/worker-fixtures.ts';
+import type { FakeCoordinator } from '../support/fake-coordinator.ts';
+import { assignmentFor, fakeProver, gatedProver, type StartOverrides } from '../support/worker-fixtures.ts';
+import { circuit, coordinatorWithCircuit, registeredWorker } from './support.ts';
 
 const HOUR_MS = 3_600_000;
-const circuit = fakeCircuit();
 let leader: FakeCoordinator;
-const workers: Worker[] = [];
 
 beforeEach(async () => {
-  leader = await FakeCoordinator.start();
-  for (const [digest, blob] of circuit.blobs) leader.blobs.set(digest, blob);
-});
-afterEach(async () => {
-  await Promise.all(workers.splice(0).map((worker) => worker.abort()));
-  leader.stop();
+  leader = await coordinatorWithCircuit();
 });
 
-async function worker(overrides: Partial<StartOverrides> = {}): Promise<Worker> {
-  const started = await startTestWorker({ coordinatorAddresses: [leader.address], ...overrides });
-  workers.push(started);
-  await leader.until(() => leader.streams === 1, 'the worker is registered');
-  return started;
-}
+const worker = (overrides: Partial<StartOverrides> = {}) => registeredWorker(leader, overrides);
 
 describe('worker shutdown', () => {
   it('a draining worker finishes its running task, and returns queued and newly assigned tasks to the leader', async () => {

@@ -1,13 +1,12 @@
 /** Leader discovery and reconnection, with coordinators that are down, deposed or misbehaving. */
 import assert from 'node:assert/strict';
-import { afterEach, describe, it } from 'node:test';
+import { describe, it } from 'node:test';
 import { Metadata, status } from '@grpc/grpc-js';
 import { fromHex, ZkraftError } from '../../src/common/index.ts';
 import type { Lease, RegisterWorkerRequest } from '../../src/common/rpc/index.ts';
 import type { Prover } from '../../src/prover/types.ts';
 import { type Clock, systemClock } from '../../src/worker/clock.ts';
-import type { Worker } from '../../src/worker/index.ts';
-import { FakeCoordinator, notLeader } from '../support/fake-coordinator.ts';
+import { type FakeCoordinator, notLeader } from '../support/fake-coordinator.ts';
 import {
   assignmentFor,
   type FakeCircuit,
@@ -19,31 +18,9 @@ import {
   type StartOverrides,
   startTestWorker,
 } from '../support/worker-fixtures.ts';
+import { circuit, coordinator, coordinatorWithCircuit, startWorker } from './support.ts';
 
-const coordinators: FakeCoordinator[] = [];
-const workers: Worker[] = [];
-afterEach(async () => {
-  await Promise.all(workers.splice(0).map((worker) => worker.abort()));
-  for (const coordinator of coordinators.splice(0)) coordinator.stop();
-});
-
-async function coordinator(): Promise<FakeCoordinator> {
-  const started = await FakeCoordinator.start();
-  coordinators.push(started);
-  return started;
-}
-
-async function worker(overrides: StartOverrides): Promise<Worker> {
-  const started = await startTestWorker({ drainMs: 0, flushMs: 0, ...overrides });
-  workers.push(started);
-  return started;
-}
-
-const circuit = fakeCircuit();
-const withCircuit = (served: FakeCoordinator): FakeCoordinator => {
-  for (const [digest, blob] of circuit.blobs) served.blobs.set(digest, blob);
-  return served;
-};
+const worker = (overrides: StartOverrides) => startWorker({ drainMs: 0, flushMs: 0, ...overrides });
 
 /**
  * Starts a worker whose backoff has no jitter, and returns an array that collects the worker's reconnect delays in
@@ -250,7 +227,7 @@ describe('reconnection', () => {
   });
 
   it('a worker registers again after unknown_worker and keeps its leases', async () => {
-    const leader = withCircuit(await coordinator());
+    const leader = await coordinatorWithCircuit();
     const { prover } = gatedProver();
     await worker({ coordinatorAddresses: [leader.address], prover });
     await leader.until(() => leader.streams === 1, 'the worker is registered');
@@ -373,7 +350,7 @@ describe('readiness', () => {
 
 describe('Raft terms', () => {
   it('a worker ignores assignments and cancellations from an older term', async () => {
-    const leader = withCircuit(await coordinator());
+    const leader = await coordinatorWithCircuit();
     leader.term = 5n;
     const { prover } = gatedProver();
     await worker({ coordinatorAddresses: [leader.address], prover });
@@ -392,7 +369,7 @@ describe('Raft terms', () => {
   });
 
   it('a worker ignores an instruction to drop a lease if the heartbeat response comes from an older term', async () => {
-    const leader = withCircuit(await coordinator());
+    const leader = await coordinatorWithCircuit();
     leader.term = 5n;
     const { prover } = gatedProver();
     await worker({ coordinatorAddresses: [leader.address], prover });
@@ -408,8 +385,8 @@ describe('Raft terms', () => {
   });
 
   it('a worker proves a task a second time if a cluster restored to an older Raft term reissues an identical lease', async () => {
-    const leader = withCircuit(await coordinator());
-    const restored = withCircuit(await coordinator());
+    const leader = await coordinatorWithCircuit();
+    const restored = await coordinatorWithCircuit();
     leader.term = 7n;
     restored.term = 3n;
     const started = await worker({ coordinatorAddresses: [leader.address, restored.address] });

@@ -5,47 +5,23 @@ import { afterEach, beforeEach, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { ZkraftError } from '../../src/common/index.ts';
 import type { RegisterWorkerRequest } from '../../src/common/rpc/index.ts';
-import type { Worker } from '../../src/worker/index.ts';
 import { FakeClock } from '../support/fake-clock.ts';
-import { FakeCoordinator, notLeader } from '../support/fake-coordinator.ts';
+import { type FakeCoordinator, notLeader } from '../support/fake-coordinator.ts';
 import { until } from '../support/polling.ts';
-import {
-  assignmentFor,
-  fakeCircuit,
-  fakeProver,
-  gatedProver,
-  type StartOverrides,
-  startTestWorker,
-} from '../support/worker-fixtures.ts';
+import { assignmentFor, fakeProver, gatedProver, type StartOverrides } from '../support/worker-fixtures.ts';
+import { circuit, coordinatorWithCircuit, registeredWorker } from './support.ts';
 
-const circuit = fakeCircuit();
-const workers: Worker[] = [];
 const children: ChildProcess[] = [];
 let leader: FakeCoordinator;
 
 beforeEach(async () => {
-  leader = await coordinator();
+  leader = await coordinatorWithCircuit();
 });
-const coordinators: FakeCoordinator[] = [];
-afterEach(async () => {
+afterEach(() => {
   for (const child of children.splice(0)) child.kill('SIGKILL');
-  await Promise.all(workers.splice(0).map((worker) => worker.abort()));
-  for (const each of coordinators.splice(0)) each.stop();
 });
 
-async function coordinator(): Promise<FakeCoordinator> {
-  const started = await FakeCoordinator.start();
-  for (const [digest, blob] of circuit.blobs) started.blobs.set(digest, blob);
-  coordinators.push(started);
-  return started;
-}
-
-async function worker(overrides: Partial<StartOverrides> = {}): Promise<Worker> {
-  const started = await startTestWorker({ coordinatorAddresses: [leader.address], flushMs: 0, ...overrides });
-  workers.push(started);
-  await leader.until(() => leader.streams === 1, 'the worker is registered');
-  return started;
-}
+const worker = (overrides: Partial<StartOverrides> = {}) => registeredWorker(leader, { flushMs: 0, ...overrides });
 
 describe('proof reports', () => {
   it('a proof is reported after a ten-minute coordinator outage', async () => {
@@ -74,7 +50,7 @@ describe('proof reports', () => {
   });
 
   it('a worker resends a proof to the next leader if the previous leader crashes before acknowledging the proof', async () => {
-    const next = await coordinator();
+    const next = await coordinatorWithCircuit();
     leader.injectFault = (name) => (name === 'reportCompletion' ? 'hang' : undefined);
     const started = await worker({ coordinatorAddresses: [leader.address, next.address] });
     const assignment = assignmentFor('w1', circuit);
@@ -99,7 +75,7 @@ describe('proof reports', () => {
   });
 
   it('a proof is resent to the new leader after a redirect', async () => {
-    const next = await coordinator();
+    const next = await coordinatorWithCircuit();
     leader.injectFault = (name) => (name === 'reportCompletion' ? notLeader(next.address) : undefined);
     await worker();
     leader.assign(assignmentFor('w1', circuit));

@@ -2,13 +2,13 @@
 import assert from 'node:assert/strict';
 import { readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterEach, describe, it } from 'node:test';
+import { describe, it } from 'node:test';
 import { toBytesBE, ZkraftError } from '../../src/common/index.ts';
 import { createLogger } from '../../src/common/logging/index.ts';
 import type { Lease } from '../../src/common/rpc/index.ts';
 import type { Worker } from '../../src/worker/index.ts';
 import { FakeClock } from '../support/fake-clock.ts';
-import { FakeCoordinator } from '../support/fake-coordinator.ts';
+import type { FakeCoordinator } from '../support/fake-coordinator.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import {
   assignmentFor,
@@ -19,18 +19,8 @@ import {
   gatedProver,
   memoryArtifacts,
   type StartOverrides,
-  startTestWorker,
 } from '../support/worker-fixtures.ts';
-
-const open: { coordinator: FakeCoordinator; worker: Worker }[] = [];
-afterEach(async () => {
-  for (const { coordinator, worker } of open.splice(0)) {
-    await worker.abort();
-    coordinator.stop();
-  }
-});
-
-const circuit = fakeCircuit();
+import { circuit, coordinatorWithCircuit, registeredWorker } from './support.ts';
 
 interface Fixture {
   readonly leader: FakeCoordinator;
@@ -39,11 +29,8 @@ interface Fixture {
 }
 
 async function setUp(overrides: Partial<StartOverrides> = {}, prover = fakeProver()): Promise<Fixture> {
-  const leader = await FakeCoordinator.start();
-  for (const [digest, blob] of circuit.blobs) leader.blobs.set(digest, blob);
-  const worker = await startTestWorker({ coordinatorAddresses: [leader.address], prover, ...overrides });
-  open.push({ coordinator: leader, worker });
-  await leader.until(() => leader.streams === 1, 'the worker is registered');
+  const leader = await coordinatorWithCircuit();
+  const worker = await registeredWorker(leader, { prover, ...overrides });
   return { leader, prover, worker };
 }
 
