@@ -134,7 +134,8 @@ export function createTaskClient(transport: Transport): TaskClient {
       throw new ZkraftError('request_timeout', message, { cause });
     });
     const task = await waitForTask<Task>(task_id, options, endMs);
-    if (task.status === 'completed') return task;
+    if (task.status === 'completed')
+      return checkShape<CompletedTask>(task, { proof: 'object', public_signals: 'array' });
     throw new TaskError(task);
   }
 

@@ -313,6 +313,11 @@ describe('prove', () => {
     }
   });
 
+  it('prove rejects a completed task that has no proof', async () => {
+    replies = [json(202, submitted), json(200, task('completed', { proof: undefined, public_signals: [] }))];
+    await assert.rejects(client().prove(request), ZkraftError);
+  });
+
   it('prove rejects a batch without submitting it', async () => {
     await rejects(client().prove({ circuit_id: 'c', inputs: [{}] } as never), 'invalid_request', /batchResults/);
     assert.equal(received.length, 0);

@@ -65,8 +65,9 @@ async function prove({ digest, key }: SharedCircuit, witness: Witness): Promise<
   if (!checkedKeys.get(digest)) checkProvingKey(zkey, { allowInsecureKey: true });
   checkedKeys.set(digest, true);
   let result: { proof: unknown; publicSignals: unknown };
+  const wtns = encodeWtns(witness);
   try {
-    result = await snarkjs.groth16.prove(zkey, encodeWtns(witness));
+    result = await snarkjs.groth16.prove(zkey, wtns);
   } catch (cause) {
     throw (
       allocationError(cause) ??
@@ -75,6 +76,8 @@ async function prove({ digest, key }: SharedCircuit, witness: Witness): Promise<
         cause,
       })
     );
+  } finally {
+    wtns.fill(0);
   }
   const publicSignals = parsePublicSignals(result.publicSignals);
   return { proof: parseProof(result.proof), publicSignals };

@@ -92,7 +92,7 @@ export class WebGpuBackend implements Backend {
     gpu: MsmDevice,
     cpu: WasmBackend,
     threads: ProvingThreads<AssistedCalls>,
-    onWarning = (_: string): void => {},
+    onWarning = (message: string): void => process.emitWarning(message),
   ) {
     this.#gpu = gpu;
     this.#cpu = cpu;
