@@ -126,7 +126,6 @@ async function writeBackup(dir: string, options: BackupOptions): Promise<Manifes
   await syncDir(dir);
   signal?.throwIfAborted();
   await writeFileDurably(join(dir, MANIFEST_FILE), encodeManifest(manifest));
-  options.onProgress?.(1, 'done');
   return manifest;
 }
 
@@ -145,7 +144,7 @@ async function lockRaftSource(raftDir: string): Promise<LockedDirectory> {
 
 async function dumpInto(dir: string, database: DatabaseOptions, options: BackupOptions): Promise<Dump> {
   const { env, binDir, signal, onProgress } = options;
-  onProgress?.(0, 'database');
+  onProgress?.(0, 'dumping the database');
   return await dumpDatabase({
     database,
     file: join(dir, DUMP_FILE),
@@ -153,7 +152,7 @@ async function dumpInto(dir: string, database: DatabaseOptions, options: BackupO
     binDir,
     signal,
     onProgress: (written, totalBytes) =>
-      onProgress?.(0.6 * Math.min(1, written / Math.max(1, totalBytes)), `database: ${megabytes(written)}`),
+      onProgress?.(0.6 * Math.min(1, written / Math.max(1, totalBytes)), `dumping the database: ${megabytes(written)}`),
   });
 }
 
@@ -163,7 +162,10 @@ async function copyInto(dir: string, locked: LockedDirectory, { signal, onProgre
   await locked.copyTo(copy, {
     signal,
     onProgress: (copied) =>
-      onProgress?.(0.6 + 0.2 * Math.min(1, copied / Math.max(1, locked.bytes)), `Raft directory: ${megabytes(copied)}`),
+      onProgress?.(
+        0.6 + 0.2 * Math.min(1, copied / Math.max(1, locked.bytes)),
+        `copying the Raft directory: ${megabytes(copied)}`,
+      ),
   });
   onProgress?.(0.8, 'verifying the copy of the Raft directory');
   // Validate the copy by reading its log entries and snapshots.

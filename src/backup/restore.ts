@@ -126,7 +126,6 @@ export async function restoreBackup(options: RestoreBackupOptions): Promise<Rest
   }
   if (target) onProgress?.(0.95, 'installing the Raft directory');
   const previousDataDir = target && (await installRaftDir(target, database !== undefined));
-  onProgress?.(1, 'done');
   return { manifest, database, raft: target && { dir: target.dir, previousDataDir, recovered } };
 }
 

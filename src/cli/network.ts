@@ -225,9 +225,12 @@ function notRunning(network: LocalNetwork): ZkraftError {
 
 const describe = ({ kind, dir }: LocalNetwork): string => `the ${kind === 'dev' ? 'dev network' : 'cluster'} in ${dir}`;
 
-/** Names a choice that the command line does not show, even with `--json`, and returns the choice. */
+let hasAnnounced = false;
+
+/** Names a choice that the command line does not show, once and even with `--json`. Returns the choice. */
 function announce<T>(choice: T, name: string | false): T {
-  if (name) process.stderr.write(`Using ${name}\n`);
+  if (name && !hasAnnounced) process.stderr.write(`Using ${name}\n`);
+  hasAnnounced = true;
   return choice;
 }
 

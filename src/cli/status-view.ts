@@ -55,7 +55,12 @@ function statisticsLines({ points, step_seconds, queue }: Statistics, status: Ne
   // The leader samples the queue, so the last sample is out of date while there is no leader.
   const isKnown = queue !== null && status.cluster?.is_stale !== true;
   return [
-    ...fact('Queue', isKnown ? `${queue.pending} pending, ${queue.running} running (${whose})` : 'unknown'),
+    ...fact(
+      'Queue',
+      isKnown
+        ? `${queue.pending} pending, ${queue.running} running (${whose})`
+        : 'unknown, because no leader has reported it recently',
+    ),
     ...fact(
       `Last ${status.window}`,
       `${completed} completed, ${sum((p) => p.failed)} failed, ${sum((p) => p.cancelled)} cancelled; recently ${rate} proofs/s`,

@@ -118,7 +118,10 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
     if (identity === undefined) {
       enforceLimit(request, reply, 'address', () => buckets.take(address, performance.now()));
       reply.header('www-authenticate', 'Bearer');
-      throw new ZkraftError('unauthenticated', 'missing or invalid API key; send it as Authorization: Bearer KEY');
+      throw new ZkraftError(
+        'unauthenticated',
+        'missing or invalid API key; send it as Authorization: Bearer KEY, or give it to the CLI with zkraft login or ZKRAFT_API_KEY',
+      );
     }
     request.owner = identity.owner;
     request.keyId = identity.keyId;

@@ -93,7 +93,7 @@ describe('Raft directory backup and restore', () => {
     const before = await createSingleNodeLog();
     const stages: string[] = [];
     const { manifest, bytes } = await backUp({ onProgress: (_, stage) => stages.push(stage.split(':')[0] ?? '') });
-    assert.deepEqual([...new Set(stages)].slice(0, 1), ['Raft directory']);
+    assert.deepEqual([...new Set(stages)].slice(0, 1), ['copying the Raft directory']);
     assert.equal(manifest.raft?.node, 'a');
     assert.deepEqual(manifest.raft?.members, ['a']);
     assert.ok(bytes > 0);

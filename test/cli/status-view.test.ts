@@ -63,6 +63,6 @@ test('long names and reasons fit in 80 columns', () => {
 test('without a leader, a warning comes first and the queue is unknown', () => {
   const text = textOf([worker('a')], { is_stale: true });
   assert.match(text, /^Warning: no leader/);
-  assert.match(text, /^Queue +unknown$/m);
+  assert.match(text, /^Queue +unknown, because no leader/m);
   assert.doesNotMatch(text, /Capacity/);
 });

@@ -49,9 +49,10 @@ describe('Kubernetes manifests', () => {
 });
 
 describe('Kubernetes pods', () => {
-  it('every pod runs a zkraft image of this version', () => {
-    for (const { image } of pods.flatMap(({ spec }) => spec.containers)) {
-      assert.match(image, new RegExp(`^zkraft-[a-z]+:${manifest.version}$`));
+  it('kustomization.yaml gives the image of every service the version of the package', () => {
+    const text = readFileSync(join(PACKAGE_ROOT, MANIFESTS, 'kustomization.yaml'), 'utf8');
+    for (const { container } of running) {
+      assert.ok(text.includes(`name: ${container.image}\n    newTag: ${manifest.version}\n`), container.image);
     }
   });
 

@@ -77,7 +77,7 @@ export class Circuits {
       throw new ZkraftError(
         'circuit_unavailable',
         `no keys are published for depth ${depth}; run zkraft setup --depth ${depth} --publish, ` +
-          'or choose a depth that GET /api/v1/circuits lists',
+          'or request a depth that GET /api/v1/circuits lists (--depth on the command line)',
         { field: 'depth' },
       );
     }

@@ -25,7 +25,7 @@ export function waitingReasonOf({ waiting, payload }: Row): { readonly waitingRe
   if (capacity === null) return {};
   const offeredBytes = capacity[payload.kind];
   if (offeredBytes === undefined)
-    return { waitingReason: 'no worker is available for this kind of task; start a worker' };
+    return { waitingReason: 'no worker is available for this kind of task; start a worker, or release a drained one' };
   const { keyBytes, proofBytes } = cost ?? estimateCost(manifest);
   if (keyBytes + proofBytes <= offeredBytes) return {};
   return {
