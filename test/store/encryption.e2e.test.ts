@@ -162,7 +162,7 @@ describe('a network with encrypted private data', () => {
   });
 
   it('without a key, a gateway exits, and a coordinator on an empty database warns and leaves tasks pending', async () => {
-    await assert.rejects(start('gateway', 'none'), /exited with 4.*zkraft admin encryption generate/s);
+    await assert.rejects(start('gateway', 'none'), /exit code 4.*zkraft admin encryption generate/s);
     await Promise.all([start('coordinator', 'none'), start('gateway', 'old')]);
     await eventually(() => assert.match(readFileSync(at('logs', 'coordinator'), 'utf8'), /cannot assign tasks/));
     await submit(inline('submitted without a coordinator key'));
@@ -171,8 +171,8 @@ describe('a network with encrypted private data', () => {
   });
 
   it("a service exits if it lacks the database's master key, and the pending task completes once that key is configured", async () => {
-    await assert.rejects(start('coordinator', 'none'), /exited with 4.*encryption_key_missing/s);
-    await assert.rejects(start('gateway', 'new'), /exited with 4.*encryption_key_wrong/s);
+    await assert.rejects(start('coordinator', 'none'), /exit code 4.*encryption_key_missing/s);
+    await assert.rejects(start('gateway', 'new'), /exit code 4.*encryption_key_wrong/s);
     await Promise.all([start('coordinator', 'old'), start('gateway', 'old')]);
     await start('worker', 'none');
     await completed(`/tasks/${taskIds[0]}`);
