@@ -1,6 +1,7 @@
 /**
  * A test fixture: three coordinators in one process, with a partitionable Raft network and a shared in-memory store.
  */
+
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -18,6 +19,7 @@ import { type ListedPeer, openRaftNode, type RaftNode, type StateMachine } from 
 import { eventually } from '../raft/node/cluster-fixture.ts';
 import { LocalNetwork } from '../raft/node/local-network.ts';
 import { memoryDirectory } from '../support/memory-directory.ts';
+import { RAFT_TUNING } from '../support/raft-tuning.ts';
 import { type FakeRow, FakeStore } from './fake-store.ts';
 import { FakeWorker } from './fake-worker.ts';
 import { type Proofs, TEST_TIMINGS } from './fixture.ts';
@@ -110,6 +112,7 @@ export class ClusterFixture {
       ...(versions !== undefined && { versions }),
       openLog: async ({ clientAddress, stateVersion, logger }) => {
         node = await openRaftNode<Result>({
+          ...RAFT_TUNING,
           dir: this.dataDir(name),
           name,
           raftAddress: name,

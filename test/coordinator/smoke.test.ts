@@ -2,6 +2,7 @@
  * Smoke test with real components and one leader failover. A gateway, three coordinators and a worker run in this
  * process and use a real PostgreSQL server.
  */
+
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
@@ -25,6 +26,7 @@ import { startWorker } from '../../src/worker/index.ts';
 import { encryptionKeys } from '../support/encryption.ts';
 import { makeMerkleKeys } from '../support/merkle-circuits.ts';
 import { startTestPostgres } from '../support/postgres.ts';
+import { RAFT_TUNING } from '../support/raft-tuning.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 
 const DEPTH = 4;
@@ -82,6 +84,7 @@ before(async () => {
         logger,
         openLog: async ({ clientAddress, stateVersion }) => {
           raft = await openRaftNode<readonly StateEvent[]>({
+            ...RAFT_TUNING,
             dir: join(keys.dir, name),
             name,
             raftAddress,

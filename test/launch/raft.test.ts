@@ -97,6 +97,19 @@ describe('Raft settings validation', () => {
     );
   });
 
+  it('the settings reject an invalid max_append_entries or commit_timeout', () => {
+    for (const value of ['0', '1.5']) {
+      assertRejected({ COORDINATOR_RAFT_MAX_APPEND_ENTRIES: value }, 'coordinator.raft.max_append_entries', /integer/);
+    }
+    for (const value of ['-1ms', '2m']) {
+      assertRejected(
+        { COORDINATOR_RAFT_COMMIT_TIMEOUT: value },
+        'coordinator.raft.commit_timeout',
+        /not a duration|0s to 1m/,
+      );
+    }
+  });
+
   it('the settings reject timeouts outside 50ms to 60s, and a heartbeat timeout over 10 times the election timeout', () => {
     for (const [field, env] of [
       ['coordinator.raft.heartbeat_timeout', 'COORDINATOR_RAFT_HEARTBEAT_TIMEOUT'],

@@ -1,4 +1,5 @@
 /** Tests the `ReplicatedLog` contract on a single node, with both disk and in-memory storage. */
+
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { ZkraftError } from '../../src/common/index.ts';
@@ -8,10 +9,11 @@ import {
   openRaftNode,
   PROPOSAL_LIMITS,
   type ReplicatedLog,
-  SNAPSHOT_POLICY,
   singleNodeTransport,
+  TRAILING_ENTRIES,
 } from '../../src/raft/index.ts';
 import { isCodedError } from '../support/coded-errors.ts';
+import { RAFT_TUNING } from '../support/raft-tuning.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { ListMachine } from './list-machine.ts';
 import { eventually } from './node/cluster-fixture.ts';
@@ -33,6 +35,7 @@ interface Fixture {
  */
 const TIMEOUTS = { heartbeatTimeoutMs: 60_000, electionTimeoutMs: 60_000 };
 const BASE = {
+  ...RAFT_TUNING,
   ...TIMEOUTS,
   name: 'n1',
   raftAddress: '',
@@ -56,9 +59,9 @@ const fixtures: Record<string, () => Promise<Fixture>> = {
           ...TIMEOUTS,
           observer,
           snapshots: {
-            ...SNAPSHOT_POLICY,
-            threshold: snapshots.snapshotThreshold ?? SNAPSHOT_POLICY.threshold,
-            trailingEntries: snapshots.trailingEntries ?? SNAPSHOT_POLICY.trailingEntries,
+            intervalMs: RAFT_TUNING.snapshotIntervalMs,
+            threshold: snapshots.snapshotThreshold ?? RAFT_TUNING.snapshotThreshold,
+            trailingEntries: snapshots.trailingEntries ?? TRAILING_ENTRIES,
           },
         }),
     };

@@ -1,4 +1,5 @@
 /** Single-node Raft logs for coordinator tests, on disk or in memory. A `MemoryLog` keeps its data when reopened. */
+
 import { ZkraftError } from '../../src/common/index.ts';
 import type { CoordinatorOptions, LogHost, StateEvent } from '../../src/coordinator/index.ts';
 import {
@@ -6,10 +7,11 @@ import {
   type OpenNodeOptions,
   openRaftNode,
   type RaftNode,
-  SNAPSHOT_POLICY,
   singleNodeTransport,
+  TRAILING_ENTRIES,
 } from '../../src/raft/index.ts';
 import { MemoryNodeFixture } from '../raft/node/memory-node.ts';
+import { RAFT_TUNING } from './raft-tuning.ts';
 
 type OpenLog = CoordinatorOptions['openLog'];
 type Result = readonly StateEvent[];
@@ -32,6 +34,7 @@ export function diskLog(dir: string, overrides: Partial<OpenNodeOptions> = {}): 
   return (host) =>
     withMetrics(host, (metrics) =>
       openRaftNode<Result>({
+        ...RAFT_TUNING,
         dir,
         name: NAME,
         raftAddress: '',
@@ -62,7 +65,7 @@ export class MemoryLog {
         this.fixture.open<Result>({
           clientAddress: clientAddress ?? host.clientAddress,
           hostVersion: host.stateVersion,
-          snapshots: { ...SNAPSHOT_POLICY, threshold: 40 },
+          snapshots: { intervalMs: RAFT_TUNING.snapshotIntervalMs, threshold: 40, trailingEntries: TRAILING_ENTRIES },
           observer,
           logger: host.logger,
         }),

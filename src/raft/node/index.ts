@@ -3,9 +3,9 @@
 export type { ListedPeer } from '../membership/bootstrap.ts';
 export { MEMBERSHIP_RULES, type MembershipRules } from '../membership/changes.ts';
 export type { Member } from '../membership/members.ts';
-export { SNAPSHOT_POLICY, type SnapshotPolicy } from '../snapshot/snapshotter.ts';
+export { type SnapshotPolicy, TRAILING_ENTRIES } from '../snapshot/snapshotter.ts';
 export type { RaftNodeOptions } from './lifecycle.ts';
-export { type OpenNodeOptions, openRaftNode } from './open-node.ts';
+export { type NodeTuning, type OpenNodeOptions, openRaftNode } from './open-node.ts';
 export type { ConnectTransport, NodeObserver, NodeTransport, PeerIdentity, Runtime, TransportHost } from './ports.ts';
 export { singleNodeTransport, systemRuntime } from './ports.ts';
 export { PROPOSAL_LIMITS } from './proposals.ts';

@@ -27,7 +27,7 @@ import type { ConnectTransport, NodeObserver, NodeTransport, PeerIdentity, Runti
 import type { ProposalLimits } from './proposals.ts';
 import { ReplicatedState } from './replicated-state.ts';
 
-/** Fully resolved node options. `OpenNodeOptions` documents the tuning values and their defaults. */
+/** Fully resolved node options. `OpenNodeOptions` documents them. */
 export interface RaftNodeOptions {
   readonly name: string;
   /** Address to which peers connect, as host:port. */

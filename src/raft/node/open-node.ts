@@ -2,7 +2,7 @@
 import { type Logger, ZkraftError } from '../../common/index.ts';
 import type { ListedPeer } from '../membership/bootstrap.ts';
 import { MEMBERSHIP_RULES } from '../membership/changes.ts';
-import { SNAPSHOT_POLICY } from '../snapshot/snapshotter.ts';
+import { TRAILING_ENTRIES } from '../snapshot/snapshotter.ts';
 import { DiskStallWatch, FreeSpaceGuard } from '../storage/index.ts';
 import type { RaftNodeOptions } from './lifecycle.ts';
 import { DirectoryStorage } from './node-storage.ts';
@@ -11,7 +11,27 @@ import { systemRuntime } from './ports.ts';
 import { PROPOSAL_LIMITS } from './proposals.ts';
 import { RaftNode } from './raft-node.ts';
 
-export interface OpenNodeOptions {
+/** The options that operators tune. The settings table holds their defaults and limits (`coordinator.raft.*`). */
+export interface NodeTuning {
+  /**
+   * Minimum time for which a follower waits to hear from its leader before it campaigns. The heartbeat interval is a
+   * tenth of this value.
+   */
+  readonly heartbeatTimeoutMs: number;
+  /** Minimum time for which a candidate waits for votes before it campaigns again. */
+  readonly electionTimeoutMs: number;
+  /**
+   * Maximum time for which the leader delays sending a new commit index, so that an append can carry the index. The
+   * value 0 disables the delay.
+   */
+  readonly commitTimeoutMs: number;
+  /** Maximum number of entries in one message to a follower. */
+  readonly maxAppendEntries: number;
+  readonly snapshotIntervalMs: number;
+  readonly snapshotThreshold: number;
+}
+
+export interface OpenNodeOptions extends NodeTuning {
   readonly dir: string;
   /** Node name, which must match the node's certificate. */
   readonly name: string;
@@ -29,22 +49,6 @@ export interface OpenNodeOptions {
    */
   readonly peers?: readonly ListedPeer[];
   readonly connect: ConnectTransport;
-  /**
-   * Minimum time for which a follower waits to hear from its leader before it campaigns. The heartbeat interval is a
-   * tenth of this value. Default: 1,000 ms.
-   */
-  readonly heartbeatTimeoutMs?: number;
-  /** Minimum time for which a candidate waits for votes before it campaigns again. Default: 1,000 ms. */
-  readonly electionTimeoutMs?: number;
-  /**
-   * Maximum time for which the leader delays sending a new commit index, so that an append can carry the index. The
-   * value 0 disables the delay. Default: 50 ms.
-   */
-  readonly commitTimeoutMs?: number;
-  /** Maximum number of entries in one message to a follower. Default: 64. */
-  readonly maxAppendEntries?: number;
-  readonly snapshotIntervalMs?: number;
-  readonly snapshotThreshold?: number;
   readonly trailingEntries?: number;
   /** Read protocol. `lease` is rejected, because its safety depends on clocks. */
   readonly readMode?: 'read-index' | 'lease';
@@ -60,15 +64,7 @@ export interface OpenNodeOptions {
   readonly onFatal: (error: ZkraftError) => void;
 }
 
-const TIMEOUT_MS = 1_000;
-/**
- * Minimum heartbeat and election timeout. A tick is a tenth of the timeout, so a lower value would bring ticks too
- * close to the 1 ms resolution of Node.js timers.
- */
-const TIMEOUT_MS_MIN = 50;
 const MAX_MESSAGE_BYTES = 1024 * 1024;
-const MAX_APPEND_ENTRIES = 64;
-const COMMIT_TIMEOUT_MS = 50;
 
 /**
  * Opens a node, which the caller must then `start`. Rejects with `config_invalid` for an invalid option, or with an
@@ -82,9 +78,14 @@ export async function openRaftNode<Result>(options: OpenNodeOptions): Promise<Ra
 
 /** Applies the defaults without performing any I/O. Throws `config_invalid` for an invalid option. */
 export function resolveNodeOptions(options: OpenNodeOptions): RaftNodeOptions {
-  check(options);
-  const { dir, name, logger, runtime = systemRuntime, electionTimeoutMs = TIMEOUT_MS } = options;
-  const { heartbeatTimeoutMs = TIMEOUT_MS } = options;
+  if (options.readMode === 'lease') {
+    throw new ZkraftError(
+      'config_invalid',
+      'lease reads are not supported, because they can return stale data if a clock runs slow; use read-index',
+      { field: 'readMode' },
+    );
+  }
+  const { dir, name, logger, runtime = systemRuntime, heartbeatTimeoutMs, electionTimeoutMs } = options;
   const stall = new DiskStallWatch({ electionTimeoutMs, now: runtime.now });
   const freeSpace =
     options.freeBytesMin === 0
@@ -107,9 +108,9 @@ export function resolveNodeOptions(options: OpenNodeOptions): RaftNodeOptions {
     heartbeatTimeoutMs,
     electionTimeoutMs,
     snapshots: {
-      intervalMs: options.snapshotIntervalMs ?? SNAPSHOT_POLICY.intervalMs,
-      threshold: options.snapshotThreshold ?? SNAPSHOT_POLICY.threshold,
-      trailingEntries: options.trailingEntries ?? SNAPSHOT_POLICY.trailingEntries,
+      intervalMs: options.snapshotIntervalMs,
+      threshold: options.snapshotThreshold,
+      trailingEntries: options.trailingEntries ?? TRAILING_ENTRIES,
     },
     proposals: PROPOSAL_LIMITS,
     membership: {
@@ -118,8 +119,8 @@ export function resolveNodeOptions(options: OpenNodeOptions): RaftNodeOptions {
       ...(options.autoPromote !== undefined && { autoPromote: options.autoPromote }),
     },
     maxMessageBytes: MAX_MESSAGE_BYTES,
-    maxAppendEntries: options.maxAppendEntries ?? MAX_APPEND_ENTRIES,
-    commitTimeoutMs: options.commitTimeoutMs ?? COMMIT_TIMEOUT_MS,
+    maxAppendEntries: options.maxAppendEntries,
+    commitTimeoutMs: options.commitTimeoutMs,
     stall,
     freeSpace,
     runtime,
@@ -127,28 +128,4 @@ export function resolveNodeOptions(options: OpenNodeOptions): RaftNodeOptions {
     logger,
     onFatal: options.onFatal,
   };
-}
-
-function check(options: OpenNodeOptions): void {
-  const { readMode, heartbeatTimeoutMs, electionTimeoutMs, commitTimeoutMs = 0, maxAppendEntries = 1 } = options;
-  if (readMode === 'lease') {
-    throw new ZkraftError(
-      'config_invalid',
-      'lease reads are not supported, because they can return stale data if a clock runs slow; use read-index',
-      { field: 'readMode' },
-    );
-  }
-  for (const [field, value] of Object.entries({ heartbeatTimeoutMs, electionTimeoutMs })) {
-    if (value !== undefined && !(value >= TIMEOUT_MS_MIN && value <= 60_000)) {
-      throw new ZkraftError('config_invalid', `${field} is ${value}; use ${TIMEOUT_MS_MIN} to 60000 ms`, { field });
-    }
-  }
-  if (!(commitTimeoutMs >= 0 && commitTimeoutMs <= 60_000)) {
-    const message = `commitTimeoutMs is ${commitTimeoutMs}; use 0 to 60000 ms`;
-    throw new ZkraftError('config_invalid', message, { field: 'commitTimeoutMs' });
-  }
-  if (!(Number.isSafeInteger(maxAppendEntries) && maxAppendEntries >= 1)) {
-    const message = `maxAppendEntries is ${maxAppendEntries}; use a positive integer`;
-    throw new ZkraftError('config_invalid', message, { field: 'maxAppendEntries' });
-  }
 }

@@ -179,7 +179,7 @@ export interface SnapshotPolicy {
   readonly trailingEntries: number;
 }
 
-export const SNAPSHOT_POLICY: SnapshotPolicy = { intervalMs: 120_000, threshold: 8_192, trailingEntries: 10_240 };
+export const TRAILING_ENTRIES = 10_240;
 
 export function isSnapshotDue(
   policy: SnapshotPolicy,

@@ -139,15 +139,4 @@ describe('append batching', () => {
     for (let i = 0; i < 10; i += 1) await a.node.propose(text(`${i}`));
     await eventually(() => appends.filter(({ entries }) => entries.length === 0).length >= 10);
   });
-
-  it('a node refuses to start with an invalid maxAppendEntries or commitTimeoutMs', async () => {
-    for (const [field, value] of [
-      ['maxAppendEntries', 0],
-      ['maxAppendEntries', 1.5],
-      ['commitTimeoutMs', -1],
-      ['commitTimeoutMs', Number.NaN],
-    ] as const) {
-      await assert.rejects(fixture.start('a', { [field]: value }), { code: 'config_invalid', field });
-    }
-  });
 });

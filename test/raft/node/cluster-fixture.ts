@@ -2,11 +2,13 @@
  * In-process clusters of real nodes connected by `LocalNetwork`. See `memory-cluster.ts` for a cluster that uses
  * virtual time.
  */
+
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { silentLogger } from '../../../src/common/logging/index.ts';
 import {
+  type NodeTuning,
   type OpenNodeOptions,
   openRaftNode,
   type RaftNode,
@@ -15,6 +17,7 @@ import {
 } from '../../../src/raft/node/index.ts';
 import type { StateMachine } from '../../../src/raft/replicated-log.ts';
 import { memoryDirectory } from '../../support/memory-directory.ts';
+import { RAFT_TUNING } from '../../support/raft-tuning.ts';
 import { ListMachine } from '../list-machine.ts';
 import { LocalNetwork } from './local-network.ts';
 
@@ -26,6 +29,7 @@ export interface ClusterNode<Machine = ListMachine> {
 }
 
 type NodeOverrides = Partial<OpenNodeOptions>;
+export type ClusterNodeOptions = Omit<OpenNodeOptions, 'dir' | keyof NodeTuning> & Partial<NodeTuning>;
 
 export abstract class ClusterFixture<Machine extends StateMachine<string>> {
   readonly network: LocalNetwork;
@@ -42,7 +46,7 @@ export abstract class ClusterFixture<Machine extends StateMachine<string>> {
   /** Deletes all data of a stopped node. */
   abstract wipe(name: string): void;
 
-  protected abstract open(options: Omit<OpenNodeOptions, 'dir'>): Promise<RaftNode<string>>;
+  protected abstract open(options: ClusterNodeOptions): Promise<RaftNode<string>>;
 
   async start(name: string, overrides: NodeOverrides = {}): Promise<ClusterNode<Machine>> {
     const machine = this.#createMachine();
@@ -122,10 +126,10 @@ export class DiskCluster extends ClusterFixture<ListMachine> {
     rmSync(this.root, { recursive: true, force: true });
   }
 
-  protected open(options: Omit<OpenNodeOptions, 'dir'>): Promise<RaftNode<string>> {
+  protected open(options: ClusterNodeOptions): Promise<RaftNode<string>> {
     // A leader steps down when an fsync takes more than two election timeouts, so use a timeout that is long enough for
     // a busy machine.
-    return openRaftNode({ dir: join(this.root, options.name), electionTimeoutMs: 3_000, ...options });
+    return openRaftNode({ ...RAFT_TUNING, dir: join(this.root, options.name), electionTimeoutMs: 3_000, ...options });
   }
 }
 

@@ -9,6 +9,7 @@ import { openRaftNode } from '../../../src/raft/node/index.ts';
 import { StorageWriter } from '../../../src/raft/node/storage-writer.ts';
 import { compactTo, isSnapshotDue } from '../../../src/raft/snapshot/snapshotter.ts';
 import { filesUnder, read, sourceFiles } from '../../repo/source-tree.ts';
+import { RAFT_TUNING } from '../../support/raft-tuning.ts';
 
 const policy = { intervalMs: 120_000, threshold: 8_192, trailingEntries: 10_240 };
 
@@ -87,8 +88,9 @@ describe('a Raft node', () => {
     assert.ok(packages.every(({ specifier }) => !/snarkjs|circom|wasm|webgpu/.test(specifier)));
   });
 
-  it('openRaftNode rejects lease reads and an election timeout that is too short', async () => {
+  it('openRaftNode rejects lease reads', async () => {
     const options = {
+      ...RAFT_TUNING,
       dir: 'nowhere',
       name: 'a',
       raftAddress: 'a:1',
@@ -101,7 +103,6 @@ describe('a Raft node', () => {
       code: 'config_invalid',
       field: 'readMode',
     });
-    await assert.rejects(openRaftNode({ ...options, electionTimeoutMs: 5 }), { field: 'electionTimeoutMs' });
   });
 });
 

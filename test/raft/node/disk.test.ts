@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
-import { PROPOSAL_LIMITS, type RaftNode, SNAPSHOT_POLICY } from '../../../src/raft/node/index.ts';
+import { PROPOSAL_LIMITS, type RaftNode, TRAILING_ENTRIES } from '../../../src/raft/node/index.ts';
 import { DiskStallWatch, FreeSpaceGuard } from '../../../src/raft/storage/index.ts';
 import { ListMachine } from '../list-machine.ts';
 import { text } from './cluster-fixture.ts';
@@ -259,7 +259,6 @@ describe('a node on a simulated disk', () => {
   });
 
   it('the default snapshot policy retains 10,240 log entries after a snapshot (Raft safety rule 4)', () => {
-    assert.equal(SNAPSHOT_POLICY.trailingEntries, 10_240);
-    assert.deepEqual([SNAPSHOT_POLICY.intervalMs, SNAPSHOT_POLICY.threshold], [120_000, 8_192]);
+    assert.equal(TRAILING_ENTRIES, 10_240);
   });
 });

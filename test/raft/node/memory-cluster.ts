@@ -2,11 +2,12 @@
  * An in-process cluster that uses in-memory disks and virtual time. Tests must wait with the helpers in
  * `virtual-time.ts`.
  */
-import type { OpenNodeOptions, RaftNode } from '../../../src/raft/node/index.ts';
+
+import type { RaftNode } from '../../../src/raft/node/index.ts';
 import type { StateMachine } from '../../../src/raft/replicated-log.ts';
 import { DiskStallWatch, FreeSpaceGuard } from '../../../src/raft/storage/index.ts';
 import { ListMachine } from '../list-machine.ts';
-import { ClusterFixture } from './cluster-fixture.ts';
+import { ClusterFixture, type ClusterNodeOptions } from './cluster-fixture.ts';
 import { createTestNode, MemoryNodeStorage } from './memory-node.ts';
 import { virtualRuntime } from './virtual-time.ts';
 
@@ -27,7 +28,7 @@ export class MemoryCluster<Machine extends StateMachine<string>> extends Cluster
     this.#storageByName.delete(name);
   }
 
-  protected async open(options: Omit<OpenNodeOptions, 'dir'>): Promise<RaftNode<string>> {
+  protected async open(options: ClusterNodeOptions): Promise<RaftNode<string>> {
     const { name, freeBytesMin = 0 } = options;
     const storage = this.#storageByName.get(name) ?? new MemoryNodeStorage(name, this.#stall);
     this.#storageByName.set(name, storage);

@@ -1,4 +1,5 @@
 /** Creates Raft nodes with in-memory storage. A test can delay the simulated fsync calls or make them fail. */
+
 import { silentLogger } from '../../../src/common/logging/index.ts';
 import {
   type OpenNodeOptions,
@@ -18,6 +19,7 @@ import {
   SnapshotStore,
 } from '../../../src/raft/storage/index.ts';
 import type { ConfState } from '../../../src/raft/types.ts';
+import { RAFT_TUNING } from '../../support/raft-tuning.ts';
 import { SimulatedDirectory } from '../support/simulated-directory.ts';
 import { SimulatedDisk } from '../support/simulated-disk.ts';
 
@@ -30,6 +32,7 @@ export function createTestNode<Result>(
   overrides: Partial<RaftNodeOptions> & { readonly storage: RaftNodeOptions['storage'] },
 ): RaftNode<Result> {
   const resolved = resolveNodeOptions({
+    ...RAFT_TUNING,
     dir: 'unused',
     raftAddress: options.name,
     clientAddress: `${options.name}:clients`,

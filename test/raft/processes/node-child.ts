@@ -2,11 +2,13 @@
  * Child process that runs one Raft node with a key-value state machine. `cluster.ts` controls the process over
  * IPC. On SIGTERM, the node transfers leadership if it is the leader, and the process exits.
  */
+
 import { readFileSync } from 'node:fs';
 import { serve } from '../../../bench/harness/child.ts';
 import { silentLogger } from '../../../src/common/logging/index.ts';
 import { raftAdmin } from '../../../src/common/rpc/index.ts';
 import { createRaftAdminService, grpcTransport, openRaftNode, type RaftNode } from '../../../src/raft/index.ts';
+import { RAFT_TUNING } from '../../support/raft-tuning.ts';
 import { encodeKvCommand, KvMachine } from '../kv/index.ts';
 import type { ChildOptions, ChildRequest } from './cluster.ts';
 
@@ -14,6 +16,7 @@ const options = JSON.parse(process.argv[2] ?? '{}') as ChildOptions;
 const machine = new KvMachine();
 const pem = (path: string): string => readFileSync(path, 'utf8');
 const node: RaftNode<string> = await openRaftNode<string>({
+  ...RAFT_TUNING,
   ...options,
   clientAddress: `${options.name}:clients`,
   connect: grpcTransport({
