@@ -5,7 +5,9 @@
  * A setting's key is its path in the YAML file. Its flag and environment variable are derived from the key:
  * `coordinator.raft.node_id` becomes `--coordinator-raft-node-id` and `ZKRAFT_COORDINATOR_RAFT_NODE_ID`.
  */
+
 import { BACKEND_CHOICES } from '../prover/backends/registry.ts';
+import { DEFAULT_CIRCUITS_MAX, DEFAULT_DEPTH } from '../prover/types.ts';
 import type { Duration, JsonSchema } from './schema.ts';
 
 declare const accepted: unique symbol;
@@ -445,7 +447,7 @@ export const SETTINGS = {
   ),
   'zkp.compile_cache_size': setting(
     count(1, 64),
-    8,
+    DEFAULT_CIRCUITS_MAX,
     'Maximum number of circuits whose proving keys a worker keeps loaded in memory. Workers compile nothing.',
   ),
   'zkp.max_proof_size_mb': setting(
@@ -455,7 +457,7 @@ export const SETTINGS = {
   ),
   'zkp.merkle_tree_depth': setting(
     count(1, 32),
-    8,
+    DEFAULT_DEPTH,
     'Default Merkle tree depth for requests that specify no depth. If the leaves do not fit, the gateway chooses a larger depth.',
   ),
 

@@ -24,7 +24,6 @@ export {
 } from './circuits/built-in.ts';
 export {
   checkLeafIndex,
-  DEFAULT_DEPTH,
   depthFor,
   indexBits,
   MERKLE_DEPTH_MAX,
@@ -104,5 +103,6 @@ export {
 } from './trees/shape.ts';
 export { TreeHasher, type TreeHasherOptions } from './trees/tree-hasher.ts';
 export type * from './types.ts';
+export { DEFAULT_DEPTH } from './types.ts';
 export * from './validation/index.ts';
 export { flattenSignals, signalNameHash } from './witness/input.ts';

@@ -4,6 +4,7 @@
  * The prover validates each request on the calling thread, turns it into circuit inputs, and passes those to the
  * backend. It returns only proofs that have been verified. Verification runs in the threads, whatever the backend.
  */
+
 import { setImmediate as immediately } from 'node:timers/promises';
 import { invariant, ZkraftError } from '../common/index.ts';
 import {
@@ -56,12 +57,11 @@ import type {
   VerifyOptions,
   WarmOptions,
 } from './types.ts';
+import { DEFAULT_CIRCUITS_MAX } from './types.ts';
 import { cloneableInput } from './witness/input.ts';
 
 /** Default limit on calls waiting for a thread. */
 const QUEUE_MAX = 1024;
-/** Default number of cached circuits: enough for the four standard Merkle depths and a few custom circuits. */
-const CIRCUITS_MAX = 8;
 /** Timeout for verification. Verification is fast, so the timeout mainly limits time in the queue. */
 const VERIFY_TIMEOUT_MS = 60_000;
 
@@ -75,7 +75,7 @@ export interface ProverConfig extends ProverSettings {
  * free its memory; idle threads do not prevent the process from exiting.
  */
 export async function createProver(config: ProverConfig = {}): Promise<Prover> {
-  const { threads: count = allowedThreads(), queueMax = QUEUE_MAX, circuitsMax = CIRCUITS_MAX } = config;
+  const { threads: count = allowedThreads(), queueMax = QUEUE_MAX, circuitsMax = DEFAULT_CIRCUITS_MAX } = config;
   checkThreads(count);
   const { tableBytesMax = 0, memoryBytesMax = 0 } = config;
   for (const [field, value] of Object.entries({ queueMax, tableBytesMax, memoryBytesMax })) {
@@ -128,7 +128,7 @@ export class PooledProver implements Prover {
     this.threads = threads.threads;
     this.#backend = backend;
     this.#threads = threads;
-    this.#circuits = new SharedCircuits(settings.circuitsMax ?? CIRCUITS_MAX);
+    this.#circuits = new SharedCircuits(settings.circuitsMax ?? DEFAULT_CIRCUITS_MAX);
     this.#kernel = settings.kernel;
   }
 

@@ -16,6 +16,13 @@ export type {
   VerificationKeyLike,
 } from './claims.ts';
 
+// The settings table imports these two defaults, because the library has them too.
+
+/** Default depth of a Merkle tree whose leaves fit. */
+export const DEFAULT_DEPTH = 8;
+/** Default number of cached circuits: enough for the four standard Merkle depths and a few custom circuits. */
+export const DEFAULT_CIRCUITS_MAX = 8;
+
 /**
  * The value of an input signal: anything that `BigInt()` converts (including number objects such as BN), an array or
  * typed array of values, or an object with the fields of a bus. A negative value v means r + v, where r is the scalar

@@ -5,8 +5,10 @@
  * `verify-ca` verifies the certificate chain, and `verify-full` also verifies the host name. `prefer` and `allow` are
  * rejected, because `pg` cannot fall back between encrypted and unencrypted connections.
  */
+
 import { Client, type ClientConfig } from 'pg';
 import { ZkraftError } from '../common/index.ts';
+import { DEFAULT_SETTINGS } from '../config/index.ts';
 import { mapPgError } from './pg-errors.ts';
 
 const SSL_MODES = ['disable', 'require', 'verify-ca', 'verify-full'] as const;
@@ -48,11 +50,11 @@ export function clientConfig(options: DatabaseOptions, applicationName = 'zkraft
     }
     return config;
   }
-  const mode = options.sslMode ?? 'disable';
+  const mode = options.sslMode ?? DEFAULT_SETTINGS['database.ssl_mode'];
   return {
     ...common,
-    host: options.host ?? 'localhost',
-    port: options.port ?? 5432,
+    host: options.host ?? DEFAULT_SETTINGS['database.host'],
+    port: options.port ?? DEFAULT_SETTINGS['database.port'],
     ...(options.database === undefined ? {} : { database: options.database }),
     ...(options.user === undefined ? {} : { user: options.user }),
     ...(options.password === undefined || options.password === '' ? {} : { password: options.password }),

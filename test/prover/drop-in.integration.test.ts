@@ -1,12 +1,14 @@
 /** Compares `zkraft/snarkjs` with snarkjs, and tests the circuit cache and settings of `zkraft/snarkjs`. */
+
 import assert from 'node:assert/strict';
 import { utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, it } from 'node:test';
 import { R } from '../../src/common/index.ts';
-import { CIRCUITS_MAX, cachedCircuit } from '../../src/prover/drop-in/circuit-cache.ts';
+import { cachedCircuit } from '../../src/prover/drop-in/circuit-cache.ts';
 import { groth16, type ZKArtifact } from '../../src/prover/drop-in/index.ts';
 import { singlePartySetup, type VerificationKey } from '../../src/prover/index.ts';
+import { DEFAULT_CIRCUITS_MAX } from '../../src/prover/types.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
 import { cachedFixture } from '../support/fixture-cache.ts';
 import { closeSnarkjs, inMemory, loadSnarkjs, smallPtau } from '../support/snarkjs-oracle.ts';
@@ -113,10 +115,10 @@ it('fullProve reloads a key buffer that was modified since the previous call', a
   await assertProves(buffer, verificationKey);
 });
 
-it('cachedCircuit reuses a loaded circuit, and evicts that circuit after CIRCUITS_MAX other circuits are loaded', async () => {
+it('cachedCircuit reuses a loaded circuit, and evicts that circuit after DEFAULT_CIRCUITS_MAX other circuits are loaded', async () => {
   const first = await cachedCircuit(zkey);
   assert.equal(await cachedCircuit(zkey.slice()), first);
-  for (let i = 0; i < CIRCUITS_MAX; i++) {
+  for (let i = 0; i < DEFAULT_CIRCUITS_MAX; i++) {
     const path = write(`${i}.zkey`, zkey);
     assert.equal(await cachedCircuit(path), await cachedCircuit(path));
   }

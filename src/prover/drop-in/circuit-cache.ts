@@ -1,8 +1,10 @@
 /** Resolves snarkjs's file arguments, and reuses a loaded circuit for as long as its files are unchanged. */
+
 import { LRUCache } from 'lru-cache';
 import { circuitFromFiles } from '../artifacts/index.ts';
 import { type BinaryFile, type FileSource, isOnDisk, openFile } from '../formats/binary-file.ts';
 import type { CircuitArtifacts } from '../types.ts';
+import { DEFAULT_CIRCUITS_MAX } from '../types.ts';
 
 /** A path, a `file:` URL, the contents of a file, or one of snarkjs's file objects (`mem`, `bigMem` or `file`). */
 export type ZKArtifact =
@@ -16,15 +18,12 @@ export function toFileSource(artifact: ZKArtifact): FileSource {
   return (type === 'mem' ? data : type === 'file' ? fileName : artifact) as FileSource;
 }
 
-/** Maximum number of cached circuits. */
-export const CIRCUITS_MAX = 8;
-
 interface CircuitFiles {
   readonly zkey: BinaryFile;
   readonly wasm: BinaryFile | undefined;
 }
 
-const circuits = new LRUCache<CircuitFiles, Promise<CircuitArtifacts>>({ max: CIRCUITS_MAX });
+const circuits = new LRUCache<CircuitFiles, Promise<CircuitArtifacts>>({ max: DEFAULT_CIRCUITS_MAX });
 
 /**
  * Returns the circuit for the current contents of the files. Concurrent calls share one load, and a failed load is not

@@ -17,7 +17,7 @@ import { THREADS_MAX } from '../threads/thread-count.ts';
 import type { CircuitInput, IntegerLike, ProofLike, ProveResult, VerificationKeyLike } from '../types.ts';
 import { createVerifier } from '../verifier/node.ts';
 import { cloneableInput } from '../witness/input.ts';
-import { CIRCUITS_MAX, cachedCircuit, toFileSource, type ZKArtifact } from './circuit-cache.ts';
+import { cachedCircuit, toFileSource, type ZKArtifact } from './circuit-cache.ts';
 
 /** A proof in snarkjs JSON format. Coordinates are decimal strings. */
 export interface Groth16Proof {
@@ -73,7 +73,6 @@ const sharedProver = lazily(async () => {
     // Do not use `auto`, which can fall back to snarkjs: this module must never load snarkjs.
     backend: 'wasm',
     queueMax: QUEUE_MAX,
-    circuitsMax: CIRCUITS_MAX,
     ...(threads ? { threads: Number(threads) } : {}),
   });
 });

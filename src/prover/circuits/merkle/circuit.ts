@@ -1,11 +1,13 @@
 /**
  * The interface of circuits/merkle/merkle-inclusion.circom: circuit IDs, depth selection, inputs and wire positions.
  */
+
 import { ZkraftError } from '../../../common/index.ts';
 import type { Hash2 } from '../../bn254/index.ts';
 import { indexBits } from '../../trees/path.ts';
 import { checkDepth, MERKLE_DEPTH_MAX } from '../../trees/shape.ts';
 import type { CircuitInput, MerklePath } from '../../types.ts';
+import { DEFAULT_DEPTH } from '../../types.ts';
 import { readSignals } from '../../witness/input.ts';
 import { type CircuitIds, parseCircuitId } from '../ids.ts';
 
@@ -80,7 +82,6 @@ export function explainMerkleFailure(failed: { readonly template: string }): Zkr
 
 /** Standard depths in ascending order. Choosing from this list limits the number of keys that a network needs. */
 export const STANDARD_DEPTHS: readonly number[] = [8, 16, 20, 32];
-export const DEFAULT_DEPTH = 8;
 
 /**
  * Chooses a tree depth: `requested` if given, otherwise `defaultDepth` if the leaves fit, otherwise the smallest

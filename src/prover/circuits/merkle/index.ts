@@ -3,7 +3,6 @@
 export { indexBits } from '../../trees/path.ts';
 export { checkLeafIndex, MERKLE_DEPTH_MAX, MERKLE_LEAVES_MAX } from '../../trees/shape.ts';
 export {
-  DEFAULT_DEPTH,
   depthFor,
   explainMerkleFailure,
   MERKLE_PUBLIC_SIGNALS,
