@@ -40,11 +40,12 @@ export interface Variant {
  */
 export const variants = (byTitle: Readonly<Record<string, Variant>>) => ({ 'x-variants': byTitle });
 
-/** Builds the `limit` query parameter of a list of `entries`. */
+/** Builds the `limit` query parameter of a list of `entries`. The validator fills in the default. */
 export const pageLimit = (entries: string, defaultLimit: number, max: 100 | 1_000 = 100) =>
   Type.Optional(
     Type.String({
       pattern: max === 100 ? '^([1-9][0-9]?|100)$' : '^([1-9][0-9]{0,2}|1000)$',
+      default: String(defaultLimit),
       'x-sdk-type': 'number',
       description: `maximum number of ${entries} per page, 1 to ${max} (default ${defaultLimit})`,
     }),

@@ -14,8 +14,6 @@ import {
   UUID,
 } from './common.ts';
 
-export const LIST_LIMIT_DEFAULT = 100;
-
 export const scope = Type.Enum([...SCOPES], { title: 'Scope', description: `one of ${SCOPES.join(', ')}` });
 
 const keyFields = {
@@ -56,7 +54,7 @@ export const createResponse = successResponse(
 );
 
 export const listQuery = Type.Object(
-  { limit: pageLimit('keys', LIST_LIMIT_DEFAULT, 1_000), cursor: pageCursor(UUID) },
+  { limit: pageLimit('keys', 100, 1_000), cursor: pageCursor(UUID) },
   { title: 'KeysQuery', ...closed },
 );
 

@@ -4,7 +4,6 @@ import { closed, nextCursor, pageCursor, pageLimit, successResponse } from './co
 
 const OWNER = '^[A-Za-z0-9._-]{1,64}$';
 const PROOFS_MAX = 1_000_000_000;
-export const LIST_LIMIT_DEFAULT = 20;
 
 const day = (description: string) =>
   Type.Optional(Type.String({ pattern: '^2\\d{3}-\\d{2}-\\d{2}$', description, examples: ['2026-01-31'] }));
@@ -60,7 +59,7 @@ export const usageResponse = successResponse(
 export const listQuery = Type.Object(
   {
     ...periodFields,
-    limit: pageLimit('owners', LIST_LIMIT_DEFAULT),
+    limit: pageLimit('owners', 20),
     cursor: pageCursor(OWNER),
   },
   { title: 'OwnersQuery', ...closed },

@@ -15,7 +15,6 @@ import {
 } from './common.ts';
 
 const WORKER_ID = '^[A-Za-z0-9._-]{1,128}$';
-export const LIST_LIMIT_DEFAULT = 100;
 
 const workerFields = {
   worker_id: Type.String(),
@@ -48,7 +47,7 @@ const workerFields = {
 export const worker = Type.Object(workerFields, { title: 'ClusterWorker' });
 
 export const listQuery = Type.Object(
-  { limit: pageLimit('workers', LIST_LIMIT_DEFAULT, 1_000), cursor: pageCursor(WORKER_ID) },
+  { limit: pageLimit('workers', 100, 1_000), cursor: pageCursor(WORKER_ID) },
   { title: 'WorkersQuery', ...closed },
 );
 

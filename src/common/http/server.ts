@@ -5,8 +5,8 @@
  * limits body sizes, applies read and write timeouts, and destroys remaining connections `closeGraceMs` after shutdown
  * starts.
  *
- * Differences from Fastify's defaults: Ajv does not coerce types, apply defaults or remove properties; json-body.ts
- * parses bodies; and the error messages of 4xx responses are not logged, because they can quote client input.
+ * Differences from Fastify's defaults: Ajv does not coerce types or remove properties; json-body.ts parses bodies;
+ * and the error messages of 4xx responses are not logged, because they can quote client input.
  */
 import { randomUUID } from 'node:crypto';
 import { lookup } from 'node:dns/promises';
@@ -116,6 +116,7 @@ const HEADER_BYTES_MAX = 16 * 1024;
 const JSON_DEPTH_MAX = 16;
 
 export function createHttpServer(options: HttpServerOptions): HttpServer {
+  // The gateway passes its `server.*` settings. The fallbacks are the fixed limits of the health and metrics ports.
   const limits = {
     bodyBytes: options.bodyLimitBytes ?? 1024 * 1024,
     requestMs: options.requestTimeoutMs ?? 30_000,
@@ -205,7 +206,6 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
           customOptions: {
             coerceTypes: false,
             removeAdditional: false,
-            useDefaults: false,
             allErrors: false,
             verbose: true,
             keywords: ['x-error-code', 'x-sdk-type'],

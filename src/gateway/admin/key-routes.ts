@@ -54,7 +54,7 @@ export function addKeyRoutes(api: HttpServer, keys: ApiKeyStore): void {
       },
     },
     async (request) => {
-      const limit = Number(request.query.limit ?? schemas.LIST_LIMIT_DEFAULT);
+      const limit = Number(request.query.limit);
       const rows = await keys.list(request.query.cursor, limit);
       const last = rows[limit - 1];
       const page = { keys: rows.map(apiKeyJson), ...(last && { next_cursor: last.id }) };

@@ -17,7 +17,6 @@ export interface MonitoringDependencies {
 const WINDOWS = { '15m': [10, 90], '1h': [60, 60], '6h': [300, 72], '24h': [900, 96] } as const;
 /** Age from which the leader's status counts as stale. The leader publishes it once a second. */
 const STALE_MS = 5_000;
-const PAGE_DEFAULT = 20;
 /** Number of IDs that the error for an ambiguous prefix lists. */
 const MATCHES_SHOWN_MAX = 3;
 
@@ -95,7 +94,7 @@ function addSubmissionsRoute(api: HttpServer, { monitoring }: MonitoringDependen
   };
   api.get('/submissions', { config: { scope: 'read' }, schema }, async (request) => {
     const { status, circuit_id: circuitId, cursor } = request.query;
-    const limit = Number(request.query.limit ?? PAGE_DEFAULT);
+    const limit = Number(request.query.limit);
     const after = cursor === undefined ? undefined : readCursor(cursor);
     const rows = await monitoring.submissions(request.owner, { status, circuitId, after, limit });
     const last = rows[limit - 1];

@@ -64,7 +64,7 @@ export function addOwnerRoutes(api: HttpServer, deps: OwnerRouteDependencies): v
     },
     async (request) => {
       const period = periodOf(request.query);
-      const pageSize = Number(request.query.limit ?? schemas.LIST_LIMIT_DEFAULT);
+      const pageSize = Number(request.query.limit);
       const rows = await owners.list(period, request.query.cursor, pageSize);
       const last = rows[pageSize - 1];
       return successBody(request, { ...period, owners: rows.map(usageJson), ...(last && { next_cursor: last.owner }) });

@@ -52,7 +52,7 @@ export function addWorkerRoutes(api: HttpServer, leader: WorkerRequestStore): vo
       },
     },
     async (request) => {
-      const limit = Number(request.query.limit ?? schemas.LIST_LIMIT_DEFAULT);
+      const limit = Number(request.query.limit);
       const workers = await leader.send('list', { after: request.query.cursor ?? '', limit });
       const last = workers[limit - 1];
       return successBody(request, { workers, ...(last && { next_cursor: last.worker_id }) });

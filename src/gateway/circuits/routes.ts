@@ -41,7 +41,7 @@ function addReadRoutes(api: HttpServer, deps: CircuitRouteDependencies): void {
       },
     },
     async (request) => {
-      const limit = Number(request.query.limit ?? 100);
+      const limit = Number(request.query.limit);
       const found = await store.listDefaults(request.owner, request.query.cursor, limit + 1);
       const page = found.slice(0, limit);
       const versions = await store.listVersions(page);

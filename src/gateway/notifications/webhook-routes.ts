@@ -196,7 +196,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
     },
     async (request) => {
       const { status, cursor } = request.query;
-      const limit = Number(request.query.limit ?? 20);
+      const limit = Number(request.query.limit);
       const query = { ...(status && { status }), before: cursor, limit: limit + 1 };
       const rows = await webhooks.deliveries(request.owner, request.params.id, query);
       const last = rows.length > limit ? rows[limit - 1] : undefined;

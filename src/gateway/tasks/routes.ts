@@ -282,7 +282,6 @@ async function findBatch(
   return await longPoll<BatchRow | undefined>(request, deps, current, wait, (row) => !!row && isTerminal(row.status));
 }
 
-const RESULTS_LIMIT_DEFAULT = 100;
 /** Number of published leaves at which a page of links ends. The limit keeps a response below about 3 MB. */
 const RESULTS_LEAVES_MAX = 16_384;
 
@@ -313,7 +312,7 @@ function addResultsRoute(api: HttpServer, deps: TaskRouteDependencies): void {
     async (request) => {
       const id = request.params.id.toLowerCase();
       const after = request.query.after === undefined ? -1 : Number(request.query.after);
-      const limit = request.query.limit === undefined ? RESULTS_LIMIT_DEFAULT : Number(request.query.limit);
+      const limit = Number(request.query.limit);
       const waitMs = Math.min(parseDurationMs(request.query.wait ?? '0s', 'wait'), deps.longPollMaxMs);
       const read = (ms: number, signal?: AbortSignal): Promise<ResultsPage | undefined> =>
         deps.batches.batchResults(request.owner, id, { after, limit, waitMs: ms }, signal);
@@ -361,7 +360,6 @@ const batchNotFound = (): ZkraftError =>
     { field: 'id' },
   );
 
-const LIST_LIMIT_DEFAULT = 20;
 const CURSOR = /^(\d{1,15}) ([0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12})$/;
 
 /**
@@ -388,8 +386,8 @@ function addListRoute(api: HttpServer, tasks: TaskStore): void {
       },
     },
     async (request) => {
-      const { cursor, limit: requested, status, batch_id: batchId } = request.query;
-      const limit = requested === undefined ? LIST_LIMIT_DEFAULT : Number(requested);
+      const { cursor, status, batch_id: batchId } = request.query;
+      const limit = Number(request.query.limit);
       const rows = await tasks.list(request.owner, {
         limit,
         ...(status === undefined ? {} : { status }),

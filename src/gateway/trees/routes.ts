@@ -45,7 +45,6 @@ export interface TreeRouteDependencies {
   readonly metrics: GatewayMetrics;
 }
 
-const LIST_LIMIT_DEFAULT = 20;
 /** Number of leaves that an export reads and formats at a time. */
 const EXPORT_LEAVES = 4_096;
 const tags = ['trees'];
@@ -307,7 +306,7 @@ function addMetadataRoutes(api: HttpServer, { trees }: TreeRouteDependencies): v
     },
     async (request) => {
       const { cursor } = request.query;
-      const limit = numberOf(request.query.limit) ?? LIST_LIMIT_DEFAULT;
+      const limit = Number(request.query.limit);
       const rows = await trees.list(request.owner, limit + 1, cursor === undefined ? undefined : readCursor(cursor));
       return successBody(request, {
         trees: rows.slice(0, limit).map((tree) => describeTree(request, tree)),
@@ -348,7 +347,7 @@ function addMetadataRoutes(api: HttpServer, { trees }: TreeRouteDependencies): v
       },
     },
     async (request) => {
-      const limit = numberOf(request.query.limit) ?? LIST_LIMIT_DEFAULT;
+      const limit = Number(request.query.limit);
       const rows = await trees.versions(request.owner, request.params.id, limit + 1, numberOf(request.query.cursor));
       return successBody(request, {
         versions: rows.slice(0, limit).map((version) => describeVersion(request, version)),
