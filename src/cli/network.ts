@@ -3,7 +3,7 @@
  *
  * 1. `--url` or `--dir`.
  * 2. ZKRAFT_URL.
- * 3. The `zkraft dev` or `zkraft cluster up` network of the working directory.
+ * 3. The `zkraft dev` or `zkraft cluster up` network of the working directory, even if it is stopped.
  * 4. The login that `zkraft login` saved.
  *
  * Most commands need only the gateway. The few that use the database or a coordinator directly take their settings from
@@ -62,12 +62,12 @@ function locateGateway({ url, dir }: NetworkArgs): string | LocalNetwork {
   const { ZKRAFT_URL } = process.env;
   // Leave an invalid URL to the client's error message, and do not print credentials.
   if (ZKRAFT_URL) return announce(ZKRAFT_URL, URL.canParse(ZKRAFT_URL) && `${new URL(ZKRAFT_URL).host} (ZKRAFT_URL)`);
-  const locals = discoverNetworks();
-  const local = onlyOne(locals.filter(({ running }) => running));
+  const local = preferRunning(discoverNetworks());
   if (local?.running) return announce(local, `${describe(local)} (${local.running.gatewayUrl})`);
   const login = readLogin();
+  // Inputs that were meant for a local network must not go to another network just because the local one has crashed.
+  if (local !== undefined) throw notRunning(local, login && `, or use your login with --url ${login.url}`);
   if (login !== undefined) return announce(login.url, `${login.url} (zkraft login)`);
-  if (locals[0] !== undefined) throw notRunning(locals[0]);
   throw new ZkraftError(
     'network_not_found',
     'no network was found; start one in this directory with zkraft dev, or name one with --url or zkraft login URL',
@@ -105,10 +105,9 @@ export function findLocalNetwork(argv: NetworkArgs): LocalNetwork | undefined {
   if (argv.dir !== undefined) return networkAt(argv.dir);
   const { ZKRAFT_URL } = process.env;
   const locals = discoverNetworks();
-  const running = locals.filter((local) => local.running);
   const local = ZKRAFT_URL
-    ? running.find((local) => isSameUrl(addressesOf(local).gatewayUrl, ZKRAFT_URL))
-    : onlyOne(running.length > 0 ? running : locals);
+    ? locals.find(({ running }) => running && isSameUrl(running.gatewayUrl, ZKRAFT_URL))
+    : preferRunning(locals);
   if (local !== undefined) return announce(local, describe(local));
   if (!ZKRAFT_URL && readLogin() === undefined) return undefined;
   throw new ZkraftError(
@@ -206,6 +205,10 @@ function networkAt(dir: string): LocalNetwork {
   });
 }
 
+function preferRunning(networks: readonly LocalNetwork[]): LocalNetwork | undefined {
+  return onlyOne(networks.filter(({ running }) => running)) ?? onlyOne(networks);
+}
+
 function onlyOne(networks: readonly LocalNetwork[]): LocalNetwork | undefined {
   if (networks.length < 2) return networks[0];
   const choices = networks.map(({ dir }) => `--dir ${dir}`).join(' or ');
@@ -217,9 +220,9 @@ function addressesOf(network: LocalNetwork): NonNullable<LocalNetwork['running']
   return network.running;
 }
 
-function notRunning(network: LocalNetwork): ZkraftError {
+function notRunning(network: LocalNetwork, alternative = ''): ZkraftError {
   const start = network.kind === 'dev' ? 'zkraft dev --data-dir' : 'zkraft cluster up --dir';
-  const message = `${describe(network)} is not running; start it with ${start} ${network.dir}`;
+  const message = `${describe(network)} is not running; start it with ${start} ${network.dir}${alternative}`;
   return new ZkraftError('network_not_found', message, { field: 'dir' });
 }
 

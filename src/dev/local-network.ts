@@ -3,8 +3,8 @@
  *
  * Every command that uses a network imports this module, so it loads no service.
  */
-import { existsSync, statSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { existsSync, lstatSync, statSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
 import { isLoopback, lockHolder, tryReadFile, ZkraftError } from '../common/index.ts';
 import { type Config, loadConfig } from '../config/index.ts';
 import { LOCK_FILE, RECORD_FILE } from './postgres/layout.ts';
@@ -43,18 +43,16 @@ export function coordinatorSettings({ kind, dir }: LocalNetwork): Config {
 /**
  * Returns the network whose data is in `path`, or undefined if there is none.
  *
- * The files in the directory decide where commands send private inputs and keys. This function therefore throws
- * `config_invalid` if another user owns the directory, or if the record names an address that is not on this machine.
+ * The files in the directory decide where commands send private inputs and keys, and which database they start. This
+ * function therefore throws `config_invalid` if another user may have written them, or if the record names an address
+ * that is not on this machine.
  */
 export function readLocalNetwork(path: string): LocalNetwork | undefined {
   const dir = resolve(path);
   if (!existsSync(join(postgresDir(dir), RECORD_FILE))) return undefined;
   const kind = existsSync(settingsFile(dir, 'gateway')) ? 'cluster' : 'dev';
   const file = join(dir, RECORD_FILES[kind]);
-  const user = process.getuid?.();
-  if ([dir, file].some((owned) => (statSync(owned, { throwIfNoEntry: false })?.uid ?? user) !== user)) {
-    throw untrusted(dir, 'it belongs to another user');
-  }
+  checkOwner(dir, [file, postgresDir(dir), dirname(settingsFile(dir, 'gateway')), encryptionKeyFile(dir)]);
   const record = parseRecord(tryReadFile(file) ?? '');
   // A killed network leaves its record behind. The record is current only while its writer holds the database's lock.
   if (record === undefined || record.pid !== lockHolder(postgresDir(dir), LOCK_FILE)) {
@@ -66,6 +64,17 @@ export function readLocalNetwork(path: string): LocalNetwork | undefined {
     /^postgresql:\/\/\w+@\/\w+\?host=%2F[^&]*&port=\d+$/.test(record.databaseUrl);
   if (!isLocal) throw untrusted(dir, `${RECORD_FILES[kind]} names an address that is not a loopback address`);
   return { kind, dir, running: record };
+}
+
+/** Checks that the user owns `dir` and those of `entries` that exist, and that `dir` is not public, as /tmp is. */
+function checkOwner(dir: string, entries: readonly string[]): void {
+  const user = process.getuid?.();
+  if (user === undefined) return;
+  const { uid, mode } = statSync(dir);
+  if (uid !== user) throw untrusted(dir, 'it belongs to another user');
+  if ((mode & 0o002) !== 0) throw untrusted(dir, 'every user may write to it (see chmod o-w)');
+  const foreign = entries.find((entry) => (lstatSync(entry, { throwIfNoEntry: false })?.uid ?? user) !== user);
+  if (foreign !== undefined) throw untrusted(dir, `${foreign} belongs to another user`);
 }
 
 function parseRecord(text: string): NetworkRecord | undefined {

@@ -1,7 +1,8 @@
 /** Tests the rule by which commands find a network, and the administration of local networks without any settings. */
+
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { chownSync, copyFileSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { chmodSync, chownSync, copyFileSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
@@ -71,6 +72,7 @@ for (const kind of scaled<(keyof typeof NETWORKS)[]>(['dev'], ['dev', 'cluster']
       assert.match(shown.stdout, /"completed"/);
       assert.match(shown.stderr, new RegExp(`^Using the .* in ${dir} \\(http://127.0.0.1:\\d+\\)\n$`));
       assert.deepEqual(await taskIds('admin tasks'), [id]);
+      assert.match((await run(`admin tasks show ${id?.slice(0, 8)}`)).stdout, new RegExp(`^task +${id}`));
       const keys = await run('admin encryption status', { ZKRAFT_ENCRYPTION_KEY: 'a'.repeat(64) });
       assert.match(keys.stderr, /Ignoring environment ZKRAFT_ENCRYPTION_KEY: .* must be in .*encryption\.key/);
       const raft = await run('admin raft list-peers');
@@ -197,10 +199,29 @@ describe('a network with API keys', () => {
     }
   });
 
-  it("another user's network is ignored", { skip: process.getuid?.() !== 0 }, async (t) => {
-    chownSync(dir, 12_345, 0);
-    t.after(() => chownSync(dir, 0, 0));
-    assert.match((await operator.run('tasks ls')).stderr, /belongs to another user.*no network was found/s);
+  it("another user's network is ignored", { skip: process.getuid?.() !== 0 }, async () => {
+    for (const path of [dir, join(dir, 'postgres'), join(dir, 'dev.json')]) {
+      chownSync(path, 12_345, 0);
+      const { stderr } = await operator.run('tasks ls').finally(() => chownSync(path, 0, 0));
+      assert.match(stderr, /belongs to another user.*no network was found/s, path);
+    }
+  });
+
+  it('a network in a world-writable directory is ignored', async (t) => {
+    const { mode } = statSync(dir);
+    chmodSync(dir, 0o1777);
+    t.after(() => chmodSync(dir, mode));
+    assert.match((await operator.run('tasks ls')).stderr, /every user may write to it.*no network was found/s);
+  });
+
+  it('a stopped network in the working directory is not replaced by the login', async (t) => {
+    const stopped = join(user.cwd, '.zkraft');
+    mkdirSync(join(stopped, 'postgres'), { recursive: true });
+    t.after(() => rmSync(stopped, { recursive: true }));
+    writeFileSync(join(stopped, 'postgres', 'postgres.json'), '{}');
+    const { stderr } = await user.run('tasks ls');
+    const [, flag = ''] = /is not running.*use your login with (--url \S+)/.exec(stderr) ?? assert.fail(stderr);
+    await user.json(`tasks ls ${flag}`);
   });
 
   it('zkraft login --forget deletes the login', async () => {

@@ -18,7 +18,7 @@ export const login = defineCommand(
       .example('$0 login https://zk.example < key.txt', 'Read the API key from a file')
       .epilogue(
         'If the gateway requires an API key, the command reads it from ZKRAFT_API_KEY or from standard input. ' +
-          'Commands use the login unless --url, --dir or ZKRAFT_URL is set, or a network runs in the working directory.',
+          'Commands use the login unless --url, --dir or ZKRAFT_URL is set, or the working directory has a local network.',
       ),
   async (argv, { terminal, signal }) => {
     const { url, forget } = argv;

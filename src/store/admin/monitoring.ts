@@ -191,9 +191,10 @@ ORDER BY page.created_at DESC, page.id DESC`;
  * so an item is omitted if its batch is also in the range.
  */
 const IDS_IN_RANGE = `
-SELECT id FROM batches WHERE id BETWEEN $2 AND $3 AND owner = $1
+SELECT id FROM batches WHERE id BETWEEN $2 AND $3 AND owner = coalesce($1, owner)
 UNION ALL
-SELECT id FROM tasks WHERE id BETWEEN $2 AND $3 AND owner = $1 AND (batch_id IS NULL OR batch_id NOT BETWEEN $2 AND $3)
+SELECT id FROM tasks
+WHERE id BETWEEN $2 AND $3 AND owner = coalesce($1, owner) AND (batch_id IS NULL OR batch_id NOT BETWEEN $2 AND $3)
 LIMIT $4`;
 
 const PUBLISH = `
@@ -254,10 +255,10 @@ export class MonitoringStore {
     return withInputs(this.#keyring, inputs, submissionOf);
   }
 
-  /** Returns up to `limit` IDs of an owner's tasks and batches that start with `prefix`, the beginning of a UUID. */
-  async idsWithPrefix(owner: string, prefix: string, limit: number): Promise<string[]> {
+  /** Returns up to `limit` IDs of tasks and batches that start with `prefix`, the beginning of a UUID. */
+  async idsWithPrefix(owner: string | undefined, prefix: string, limit: number): Promise<string[]> {
     const digits = prefix.replaceAll('-', '');
-    const values = [owner, digits.padEnd(32, '0'), digits.padEnd(32, 'f'), limit];
+    const values = [owner ?? null, digits.padEnd(32, '0'), digits.padEnd(32, 'f'), limit];
     return (await this.#database.query('looking up a task ID', IDS_IN_RANGE, values)).map((row) => row.id);
   }
 

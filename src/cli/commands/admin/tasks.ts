@@ -1,7 +1,7 @@
 /** `zkraft admin tasks`: administers the tasks of all owners through a direct database connection. */
 import type { Argv } from 'yargs';
 import { plural, ZkraftError } from '../../../common/index.ts';
-import type { BatchRow, TaskEvent, TaskHistory, TaskRow } from '../../../store/index.ts';
+import type { BatchRow, Store, TaskEvent, TaskHistory, TaskRow } from '../../../store/index.ts';
 import { commandGroup, defineCommand } from '../../command.ts';
 import { withDatabaseSettings } from '../../network.ts';
 import { stringOption } from '../../options.ts';
@@ -11,8 +11,12 @@ import { databaseFlags, withStore } from './database.ts';
 
 const STATUSES = ['pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled'] as const;
 
-const withIdArgument = <T>(yargs: Argv<T>, describe = 'Task ID') =>
-  databaseFlags(yargs).positional('id', { type: 'string', demandOption: true, describe });
+const withIdArgument = <T>(yargs: Argv<T>, subject = 'Task ID') =>
+  databaseFlags(yargs).positional('id', {
+    type: 'string',
+    demandOption: true,
+    describe: `${subject}, or at least its first 8 characters`,
+  });
 
 const ls = defineCommand(
   'ls',
@@ -63,7 +67,7 @@ const show = defineCommand(
     withIdArgument(yargs).example('$0 admin tasks show TASK_ID --json', 'Print the task and its events as JSON'),
   async (argv, { terminal }) => {
     const history = requireTask(
-      await withStore(argv, terminal, (store) => store.control.taskHistory(argv.id)),
+      await withStore(argv, terminal, async (store) => store.control.taskHistory(await fullId(store, argv.id))),
       argv.id,
     );
     terminal.result({ success: true, ...historyJson(history) }, historyLines(history));
@@ -81,8 +85,8 @@ const cancel = defineCommand(
   async (argv, { terminal }) => {
     const { actor, requestId } = auditIdentity();
     const cancellation = await withStore(argv, terminal, async (store) => {
-      const task = await store.control.requestCancel({ id: argv.id, owner: undefined, by: actor, requestId });
-      return task ?? (await store.batches.requestCancel({ id: argv.id, owner: undefined, by: actor, requestId }));
+      const request = { id: await fullId(store, argv.id), owner: undefined, by: actor, requestId };
+      return (await store.control.requestCancel(request)) ?? (await store.batches.requestCancel(request));
     });
     const { outcome, ...subject } = requireTask(cancellation, argv.id);
     const kind = 'batch' in subject ? 'batch' : 'task';
@@ -102,8 +106,8 @@ const requeue = defineCommand(
   (yargs) => withIdArgument(yargs).example('$0 admin tasks requeue TASK_ID', 'Resubmit the task and print the new ID'),
   async (argv, { terminal }) => {
     const { actor, requestId } = auditIdentity();
-    const resubmission = await withStore(argv, terminal, (store) =>
-      store.control.resubmit({ id: argv.id, owner: undefined, by: actor, requestId }),
+    const resubmission = await withStore(argv, terminal, async (store) =>
+      store.control.resubmit({ id: await fullId(store, argv.id), owner: undefined, by: actor, requestId }),
     );
     const { task, outcome } = requireTask(resubmission, argv.id);
     if (outcome === 'rejected') {
@@ -162,6 +166,15 @@ export const tasks = commandGroup(
   [ls, show, cancel, requeue, prune],
   ['DATABASE_URL=postgres://... $0 admin tasks ls', 'List the most recent tasks'],
 );
+
+/** Completes an abbreviated ID. Any other text is returned unchanged, and is then reported as not found. */
+async function fullId(store: Store, prefix: string): Promise<string> {
+  if (!/^[0-9a-f]{8}(-?[0-9a-f]){0,23}-?$/i.test(prefix)) return prefix;
+  const [id = prefix, other] = await store.monitoring.idsWithPrefix(undefined, prefix, 2);
+  if (other === undefined) return id;
+  const message = `several IDs start with ${prefix}, such as ${id} and ${other}; give more characters`;
+  throw new ZkraftError('invalid_task_id', message, { field: 'id' });
+}
 
 function requireTask<T>(value: T | undefined, id: string): T {
   if (value !== undefined) return value;
