@@ -4,7 +4,7 @@
  * Every setting has a variable with the prefix `ZKRAFT_`. The settings listed here also have unprefixed variables,
  * which deployment scripts rely on. The list is closed, because unprefixed names collide with those of other programs.
  */
-import type { SettingKey } from './table.ts';
+import { SETTING_KEYS, SETTINGS, type Setting, type SettingKey, sectionOf } from './table.ts';
 
 /** Sections with the names of their settings whose variable also works without the prefix. */
 const UNPREFIXED: Readonly<Record<string, string>> = {
@@ -48,3 +48,23 @@ export function envOf(key: SettingKey): readonly string[] {
  */
 export const isServiceLink = (name: string, value: string): boolean =>
   name.endsWith('_PORT') && /^(tcp|udp|sctp):\/\//.test(value);
+
+/** Returns all variables that settings are read from, including those that name the file of a secret. */
+export const settingVariables = (): string[] =>
+  SETTING_KEYS.flatMap((key) =>
+    envOf(key).flatMap((name) => ((SETTINGS[key] as Setting).secret ? [name, `${name}_FILE`] : name)),
+  );
+
+/** The other variables with which Kubernetes describes a service, such as one named `zkraft-coordinator`. */
+const SERVICE_VARIABLE = /_SERVICE_(HOST|PORT)|_PORT_\d+_(TCP|UDP|SCTP)/;
+
+/** Finds a variable that starts like the settings of a section, such as `ZKRAFT_AUTH_`, but names none of them. */
+export function findUnknownVariable(env: Readonly<Record<string, string | undefined>>): string | undefined {
+  const prefixes = SETTING_KEYS.map((key) => `ZKRAFT_${sectionOf(key).toUpperCase()}_`);
+  const known = settingVariables();
+  return Object.keys(env).find((name) => {
+    const value = env[name];
+    if (!value || !prefixes.some((prefix) => name.startsWith(prefix))) return false;
+    return !known.includes(name) && !isServiceLink(name, value) && !SERVICE_VARIABLE.test(name);
+  });
+}

@@ -1,4 +1,4 @@
 /** The settings table and the configuration loader. See README.md. */
-export { envOf } from './environment.ts';
+export { envOf, settingVariables } from './environment.ts';
 export * from './load.ts';
 export * from './table.ts';

@@ -8,7 +8,7 @@ import { readFileSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { isWildcard, parseDurationMs, ZkraftError } from '../common/index.ts';
 import { checkCombinations } from './combinations.ts';
-import { envOf, isServiceLink } from './environment.ts';
+import { envOf, findUnknownVariable, isServiceLink } from './environment.ts';
 import { findViolation } from './schema.ts';
 import {
   flagOf,
@@ -52,6 +52,11 @@ export interface Config {
 }
 
 export function loadConfig(sources: ConfigSources = {}): Config {
+  const unknown = sources.env && findUnknownVariable(sources.env);
+  if (unknown !== undefined) {
+    const message = `the environment variable ${unknown} names no setting; correct its name or unset it (docs/reference/settings.md lists the variables)`;
+    throw new ZkraftError('config_invalid', message, { field: unknown });
+  }
   const file = sources.file === undefined ? new Map<SettingKey, unknown>() : readConfigFile(sources.file);
   const values = new Map<SettingKey, unknown>();
   const origins = new Map<SettingKey, string>();

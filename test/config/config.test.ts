@@ -78,6 +78,14 @@ describe('loadConfig', () => {
     assert.equal(unprefixed.length, 62);
   });
 
+  it('a misspelled ZKRAFT_ variable of a section is rejected, and other ZKRAFT_ variables are ignored', () => {
+    for (const name of ['ZKRAFT_AUTH_MOD', 'ZKRAFT_SERVER_TLS_CERT_FILE', 'ZKRAFT_SERVER_PORT_FILE']) {
+      assertRejected({ env: { [name]: 'x' } }, 'config_invalid', new RegExp(`${name} names no setting`));
+    }
+    const env = { ZKRAFT_URL: 'x', ZKRAFT_API_KEY: 'x', ZKRAFT_THREADS: '1', ZKRAFT_AUTH_MOD: '' };
+    assert.deepEqual(loadConfig({ env }).settings, DEFAULT_SETTINGS);
+  });
+
   it('AUTH_MODE=keys is rejected instead of leaving authentication disabled', () => {
     assertRejected({ env: { AUTH_MODE: 'keys' } }, 'config_invalid', /set ZKRAFT_AUTH_MODE/);
     assert.equal(loadConfig({ env: { AUTH_MODE: 'keys', ZKRAFT_AUTH_MODE: 'none' } }).get('auth.mode'), 'none');
@@ -86,6 +94,9 @@ describe('loadConfig', () => {
   it('loadConfig ignores the service links that Kubernetes puts in the environment', () => {
     const names = ['GATEWAY', 'COORDINATOR', 'DATABASE', 'SERVER', 'METRICS', 'COORDINATOR_RAFT', 'ZKRAFT_DATABASE'];
     const env = Object.fromEntries(names.map((name) => [`${name}_PORT`, 'tcp://10.0.0.1:8080']));
+    env.ZKRAFT_COORDINATOR_PORT = 'tcp://10.0.0.1:9090';
+    env.ZKRAFT_COORDINATOR_PORT_9090_TCP_ADDR = '10.0.0.1';
+    env.ZKRAFT_COORDINATOR_SERVICE_PORT_GRPC = '9090';
     assert.deepEqual(loadConfig({ env }).settings, DEFAULT_SETTINGS);
     assert.equal(loadConfig({ env: { ...env, RAFT_PORT: '7001' } }).get('coordinator.raft.raft_port'), 7001);
   });

@@ -11,7 +11,7 @@ import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parse, stringify } from 'yaml';
 import { isPortFree, type Logger, makeDirectory, ZkraftError } from '../../common/index.ts';
-import { envOf, SETTING_KEYS } from '../../config/index.ts';
+import { settingVariables } from '../../config/index.ts';
 import { ServiceGroup, waitForWorkers } from '../../launch/lifecycle.ts';
 import { startDatabase } from '../data-directory.ts';
 import { encryptionKeyFile, settingsFile } from '../local-network.ts';
@@ -201,7 +201,7 @@ export async function waitForVoters(urls: readonly string[], signal?: AbortSigna
  * would override the generated configuration files.
  */
 function environmentWithoutSettings(): NodeJS.ProcessEnv {
-  const names = new Set(SETTING_KEYS.flatMap(envOf).flatMap((name) => [name, `${name}_FILE`]));
+  const names = new Set(settingVariables());
   return Object.fromEntries(Object.entries(process.env).filter(([name]) => !names.has(name)));
 }
 
