@@ -4,6 +4,7 @@
  * Every schema with a `title` becomes one declaration. src/api/common.ts describes the annotations, which this script
  * rewrites to the keywords of json-schema-to-typescript.
  */
+
 import { readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -11,6 +12,7 @@ import { compile, type JSONSchema } from 'json-schema-to-typescript';
 import { ELEMENT, type Variant } from '../src/api/common.ts';
 import { merkleBody } from '../src/api/submissions.ts';
 import { PACKAGE_ROOT } from '../src/common/index.ts';
+import { DEFAULT_DEPTH, MERKLE_LEAVES_MAX } from '../src/prover/index.ts';
 
 export const API_TYPES_PATH = 'src/client/api-types.ts';
 
@@ -23,8 +25,8 @@ const HEADER = `/**
 import type { Calldata, Groth16Proof } from '../common/core.ts';
 import type { CircuitInput, FieldElement, HexString } from './values.ts';
 `;
-/** The schema of a Merkle request depends on two settings. The SDK documents it with their defaults. */
-const DEFAULT_MERKLE_BODY = merkleBody(1_000, 8);
+/** The schema of a Merkle request depends on the gateway's options. The SDK documents it with their defaults. */
+const DEFAULT_MERKLE_BODY = merkleBody(MERKLE_LEAVES_MAX, DEFAULT_DEPTH);
 /** Line width of doc comments, which leaves room for their indentation. */
 const COMMENT_LINE = /(.{1,104})(?: |$)/g;
 

@@ -60,7 +60,7 @@ export interface LeaderOptions {
 }
 
 const DATABASE_GRACE_MS = 800;
-/** Interval for counting pending tasks, unless `cleanupIntervalMs` is shorter. Kubernetes scales at this interval. */
+/** Interval for counting pending tasks, unless `coordinator.cleanup_interval` is shorter. Kubernetes scales this often. */
 const QUEUE_COUNT_MS = 15_000;
 
 export class Leader {

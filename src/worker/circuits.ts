@@ -29,11 +29,6 @@ import { download } from './download.ts';
 import type { LoadCircuit } from './options.ts';
 
 /**
- * Maximum number of loaded circuits. Every loaded circuit holds its witness calculator in memory. A Merkle circuit also
- * holds its proving key.
- */
-const LOADED_MAX = 8;
-/**
  * Maximum total size of the loaded circuits' witness calculators. A circuit whose calculator exceeds this limit is
  * still loaded, but evicts all other circuits.
  */
@@ -54,6 +49,11 @@ const CACHE_ERROR_CODES: ReadonlySet<string> = new Set(['artifact_corrupt', 'art
 export interface CircuitsOptions {
   readonly artifacts: LocalArtifactStore;
   readonly cacheBytesMax: number;
+  /**
+   * Maximum number of loaded circuits. Every loaded circuit holds its witness calculator in memory. A Merkle circuit
+   * also holds its proving key.
+   */
+  readonly loadedMax: number;
   readonly loadCircuit: LoadCircuit;
   readonly connected: (signal: AbortSignal) => Promise<Pick<Connection, 'fetchArtifact'>>;
   readonly backoff: BackoffOptions;
@@ -72,8 +72,8 @@ interface Description extends PinnedCircuit {
 export class Circuits {
   readonly #options: CircuitsOptions;
   readonly #disk: DiskCache;
-  readonly #described = new LRUCache<string, Promise<Description>>({ max: LOADED_MAX });
-  readonly #loaded = new LRUCache<string, Promise<CircuitArtifacts>>({ max: LOADED_MAX, maxSize: LOADED_BYTES_MAX });
+  readonly #described: LRUCache<string, Promise<Description>>;
+  readonly #loaded: LRUCache<string, Promise<CircuitArtifacts>>;
   readonly #cached = new LRUCache<string, Pick<Description, 'circuitId' | 'files'>>({ max: ADVERTISED_MAX });
   /** Downloads in progress, by file digest. Circuits that need the same file share one download. */
   readonly #downloads = new Map<string, Promise<Uint8Array | undefined>>();
@@ -81,6 +81,8 @@ export class Circuits {
 
   constructor(options: CircuitsOptions) {
     this.#options = options;
+    this.#described = new LRUCache({ max: options.loadedMax });
+    this.#loaded = new LRUCache({ max: options.loadedMax, maxSize: LOADED_BYTES_MAX });
     this.#disk = new DiskCache(options.cacheBytesMax, (digest) => this.#remove(digest));
     setMaxListeners(0, this.#stop.signal);
   }

@@ -158,6 +158,7 @@ class RunningWorker implements Worker {
       ...shared,
       artifacts: options.artifacts,
       cacheBytesMax: options['worker.cache_bytes_max'],
+      loadedMax: options['zkp.compile_cache_size'],
       loadCircuit: options.loadCircuit ?? loadCircuit,
       connected,
       onFetched: (bytes) => this.#metrics.fetched(bytes),

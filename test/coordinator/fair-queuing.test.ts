@@ -162,7 +162,7 @@ test('Heap returns its lowest items in order after any sequence of changes', () 
 
 test("the worker index's shortlist gives the same decisions as the list of all workers", () => {
   const random = new SeededRandom(2);
-  const policy = createPolicy({ softwareVersion: '1.0.0' });
+  const policy = createPolicy({ softwareVersion: '1.0.0', ageingMs: 30_000 });
   const index = new WorkerIndex(policy);
   const workers = new Map<string, WorkerView>();
   const rare = (oneIn: number): boolean => random.below(oneIn) === 0;

@@ -87,7 +87,7 @@ export class Simulation {
     const now = () => this.nowMs;
     const common = {
       replica: { state: this.#state, propose: async (command: CommandBody) => this.#assign(command) },
-      policy: createPolicy({ softwareVersion: VERSION }),
+      policy: createPolicy({ softwareVersion: VERSION, ageingMs: 30_000 }),
       catalog: {
         cached: (digest: string) => this.#queues.get(digest)?.circuit,
         async refresh() {},

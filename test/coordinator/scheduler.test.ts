@@ -77,7 +77,9 @@ describe('scheduling policy', () => {
   test('a worker must have the major version of the coordinator, and before 1.0.0 also the minor version', () => {
     const workers = ['0.0.9', '0.1.0-rc.1', '0.1.7', '0.10.0', '0.2.0', '1.0.0', '1.3.0', '2.2.0'];
     const acceptedBy = (softwareVersion: string): string[] =>
-      workers.filter((version) => createPolicy({ softwareVersion }).versionProblem(version) === undefined);
+      workers.filter(
+        (version) => createPolicy({ softwareVersion, ageingMs: AGEING_MS }).versionProblem(version) === undefined,
+      );
     assert.deepEqual(acceptedBy('0.1.2'), ['0.1.0-rc.1', '0.1.7']);
     assert.deepEqual(acceptedBy('1.2.0'), ['1.0.0', '1.3.0']);
     assert.match(policy.versionProblem('0.2.0') ?? '', /0\.2\.0 is not compatible .* run a 0\.1\.x release/);

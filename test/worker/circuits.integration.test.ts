@@ -78,6 +78,7 @@ test('a worker proves with a key on disk, downloads a removed or corrupt key aga
     new Circuits({
       artifacts,
       cacheBytesMax: 2 ** 20,
+      loadedMax: 8,
       loadCircuit,
       connected: async () => createLeader(),
       backoff: { initialMs: 1, capMs: 1 },

@@ -79,7 +79,7 @@ export interface SchedulingPolicy {
 }
 
 export interface PolicyOptions {
-  readonly ageingMs?: number;
+  readonly ageingMs: number;
   /** The coordinator's version. Workers of another release series (see `seriesOf`) get no tasks. */
   readonly softwareVersion: string;
   /** Minimum software version that a worker needs to receive tasks. If empty or absent, there is no minimum. */
@@ -119,7 +119,7 @@ export function compareVersions(a: string, b: string): number {
 const seriesOf = (version: string): string => version.split('.', version.startsWith('0.') ? 2 : 1).join('.');
 
 export function createPolicy(options: PolicyOptions): SchedulingPolicy {
-  const ageingMs = options.ageingMs ?? 30_000;
+  const { ageingMs } = options;
   const series = seriesOf(options.softwareVersion);
 
   const checkVersion = (version: string): string | undefined => {

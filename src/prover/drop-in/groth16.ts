@@ -70,8 +70,6 @@ const sharedProver = lazily(async () => {
     throw new ZkraftError('config_invalid', message, { field: 'ZKRAFT_THREADS' });
   }
   return await createProver({
-    // Do not use `auto`, which can fall back to snarkjs: this module must never load snarkjs.
-    backend: 'wasm',
     queueMax: QUEUE_MAX,
     ...(threads ? { threads: Number(threads) } : {}),
   });
