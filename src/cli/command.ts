@@ -26,18 +26,22 @@ export function defineCommand<Args extends { readonly json: boolean }>(
   return { command, describe, builder, handler };
 }
 
+export interface CommandGroup extends CommandModule {
+  readonly subcommands: readonly CommandModule[];
+}
+
 /** Defines a command that requires one of `subcommands`. `example` is a command line and its description. */
 export function commandGroup(
   command: string,
   describe: string,
   subcommands: CommandModule[],
   example: readonly [string, string],
-): CommandModule {
+): CommandGroup {
   const builder = (yargs: Argv) =>
     yargs
       .command(subcommands)
       .option('json', JSON_OPTION)
       .demandCommand(1, 'a subcommand is required')
       .example(...example);
-  return { command, describe, builder, handler: () => {} };
+  return { command, describe, builder, handler: () => {}, subcommands };
 }

@@ -3,10 +3,13 @@ import { realpathSync } from 'node:fs';
 
 export const ROOT_DATABASE_NOTE =
   'PostgreSQL does not run as root. Under root, its files are therefore in /var/lib/zkraft, and a copy of the ' +
-  "network's directory lacks the database. Use zkraft admin backup to save it.";
+  "network's directory lacks the database. Use zkraft admin backup --to DIR to save it.";
 
 /** Returns the lines of a banner that name `databaseDir`, if it is outside the network's directory. */
 export const outsideDataNote = (dir: string, databaseDir: string): string[] =>
   databaseDir.startsWith(realpathSync(dir))
     ? []
-    : ['', `The database's files are in ${databaseDir}, outside that directory. Save them with zkraft admin backup.`];
+    : [
+        '',
+        `The database's files are in ${databaseDir}, outside that directory. Save them with zkraft admin backup --to DIR.`,
+      ];

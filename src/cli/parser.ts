@@ -1,9 +1,11 @@
 /** Configures yargs: the layout of the help, the options that all commands share, and the reporting of usage errors. */
+
 import type { Argv, CommandModule } from 'yargs';
 // `yargs/yargs` loads the CommonJS build of yargs. The ES module build wraps help text in the middle of words.
 import yargs from 'yargs/yargs';
 import { VERSION, ZkraftError } from '../common/index.ts';
 import { flagOf, SETTING_KEYS, SETTINGS } from '../config/index.ts';
+import type { CommandGroup } from './command.ts';
 import { report } from './run.ts';
 import { fill, Terminal, wrapText } from './terminal.ts';
 
@@ -17,7 +19,8 @@ const EXAMPLE_MARGIN = 4;
 /** Flags that may be repeated, in addition to the settings whose values are lists. */
 const LIST_FLAGS = ['l', 'include'];
 
-export const commandName = ({ command }: CommandModule): string => String(command).split(' ')[0] as string;
+export const commandName = ({ command }: Pick<CommandModule, 'command'>): string =>
+  String(command).split(' ')[0] as string;
 
 /**
  * Builds the parser for one invocation. `args` excludes the program name, and `columns` is the width of the help text.
@@ -98,12 +101,18 @@ function withCopyableExamples(parser: Argv, width: number): Argv {
 }
 
 /** Builds a usage error. If the arguments start with a command name, the message refers to the relevant `--help`. */
-function usage(message: string, commands: readonly CommandModule[], [name]: readonly string[]): ZkraftError {
+function usage(message: string, commands: readonly CommandModule[], argv: readonly string[]): ZkraftError {
+  const [name] = argv;
   if (name === undefined || name.startsWith('-')) return new ZkraftError('usage', message);
-  if (!commands.some((command) => commandName(command) === name)) {
-    return new ZkraftError('usage', `unknown command ${name}; see zkraft --help`);
-  }
-  return new ZkraftError('usage', `${message} (see zkraft ${name} --help)`);
+  const path = commandPath(commands, argv);
+  if (path.length === 0) return new ZkraftError('usage', `unknown command ${name}; see zkraft --help`);
+  return new ZkraftError('usage', `${message} (see zkraft ${path.join(' ')} --help)`);
+}
+
+/** Returns the leading arguments that name a command and its subcommands. */
+function commandPath(commands: readonly Partial<CommandGroup>[], [name = '', ...rest]: readonly string[]): string[] {
+  const command = commands.find((command) => commandName(command) === name);
+  return command ? [name, ...commandPath(command.subcommands ?? [], rest)] : [];
 }
 
 /**

@@ -131,14 +131,14 @@ export const ERROR_TABLE = {
     'NOT_FOUND',
     false,
     2,
-    'The circuit or version does not exist, or belongs to another owner. Register a circuit with zkraft circuits add, or generate the keys of a built-in circuit with zkraft setup.',
+    'The circuit or version does not exist, or belongs to another owner. Register a circuit with zkraft circuits add CIRCUIT --zkey FILE --wasm FILE, or generate the keys of a built-in circuit with zkraft setup.',
   ),
   circuit_suspended: row(
     409,
     'FAILED_PRECONDITION',
     false,
     4,
-    'The circuit was suspended by its owner, by an administrator or after repeated circuit faults. Add a corrected version, or run zkraft circuits resume.',
+    'The circuit was suspended by its owner, by an administrator or after repeated circuit faults. Add a corrected version, or run zkraft circuits resume CIRCUIT.',
   ),
   circuit_retired: row(
     410,
@@ -166,7 +166,7 @@ export const ERROR_TABLE = {
     'FAILED_PRECONDITION',
     false,
     4,
-    'One party generated the keys of the circuit and could forge proofs, and the gateway is reachable beyond loopback. Install a ceremony key with zkraft circuits set-key, or set circuits.allow_single_party_keys.',
+    'One party generated the keys of the circuit and could forge proofs, and the gateway is reachable beyond loopback. Install a ceremony key with zkraft circuits set-key CIRCUIT --zkey FILE --ptau FILE, or set circuits.allow_single_party_keys.',
   ),
   registration_not_found: row(
     404,
@@ -482,7 +482,7 @@ export const ERROR_TABLE = {
     'PERMISSION_DENIED',
     false,
     1,
-    'The worker is quarantined and receives no tasks. Run zkraft admin workers release to return it to service.',
+    'The worker is quarantined and receives no tasks. Run zkraft admin workers release WORKER to return it to service.',
   ),
   worker_revoked: row(
     403,

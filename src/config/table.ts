@@ -328,7 +328,7 @@ export const SETTINGS = {
   'circuits.allow_single_party_keys': setting(
     flag,
     false,
-    'Accept tasks for keys that one party generated, such as those of zkraft setup, even if the gateway listens beyond loopback or trusts a proxy. That party could forge proofs. The alternative is to install a ceremony key with zkraft circuits set-key.',
+    'Accept tasks for keys that one party generated, such as those of zkraft setup, even if the gateway listens beyond loopback or trusts a proxy. That party could forge proofs. The alternative is to install a ceremony key (see zkraft circuits set-key).',
   ),
   'circuits.validation_memory_bytes_max': setting(
     count(0, Number.MAX_SAFE_INTEGER),

@@ -36,7 +36,10 @@ async function* textOf(file: File): AsyncGenerator<string, void> {
 
 async function csvLeaves(file: File, column: string | undefined): Promise<RawLeaf[]> {
   if (file.size > CSV_BYTES_MAX) {
-    throw new ZkraftError('file_invalid', `${file.name} exceeds 64 MiB; import it with zkraft trees import`);
+    throw new ZkraftError(
+      'file_invalid',
+      `${file.name} exceeds 64 MiB; import it with zkraft trees import TREE --leaves FILE`,
+    );
   }
   const { CsvError, parse } = await import('csv-parse/browser/esm/sync');
   const leaves: RawLeaf[] = [];

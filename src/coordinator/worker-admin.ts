@@ -152,7 +152,7 @@ export class WorkerAdmin {
     if (workers.has(workerId) || standings.has(workerId) || standings.size < STANDINGS_MAX) return workerId;
     throw new ZkraftError(
       'overloaded',
-      `the cluster already tracks ${STANDINGS_MAX} workers that are quarantined, are drained or have sent invalid proofs, and cannot track more; first remove some of these records with zkraft admin workers release`,
+      `the cluster already tracks ${STANDINGS_MAX} workers that are quarantined, are drained or have sent invalid proofs, and cannot track more; first remove some of these records with zkraft admin workers release WORKER`,
     );
   }
 
@@ -220,7 +220,7 @@ export class WorkerAdmin {
     if (events.length === 0) {
       throw new ZkraftError(
         'overloaded',
-        `the limit of ${INVITATIONS_MAX} unexpired invitations is reached; remove some with zkraft admin workers uninvite`,
+        `the limit of ${INVITATIONS_MAX} unexpired invitations is reached; remove some with zkraft admin workers uninvite ID`,
       );
     }
     const invitation = describeInvitation(secretHash, uses, expiresAtMs);

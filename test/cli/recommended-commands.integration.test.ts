@@ -1,6 +1,6 @@
 /**
  * Finds the zkraft commands that error messages, help texts, comments, pages and deployment files mention, and checks
- * their subcommands and flags against the help that the parser generates. No command is run.
+ * their subcommands, flags and required arguments against the help that the parser generates. No command is run.
  */
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
@@ -23,8 +23,16 @@ const INTRODUCTION = /(\$ |npx |npm run -s |\b(?:[Rr]un|[Ss]ee|[Uu]se|then|as in
 const PROSE =
   /^(and|or|as|must|needs|to|with|without|for|in|on|if|is|are|has|that|which|when|commands?|processes|instead|first|again)$/;
 
-/** Returns the arguments of each command that `text` mentions. */
-function commandsIn(text: string, commands: readonly string[]): string[][] {
+/** The text before a mention in a message that tells the user to run the command. */
+const RECOMMENDATION = /\b(?:[Rr]un|[Uu]se|with|then|using) $/;
+
+interface Mention {
+  readonly words: readonly string[];
+  readonly isRecommended: boolean;
+}
+
+/** Returns the commands that `text` mentions. */
+function commandsIn(text: string, commands: readonly string[]): Mention[] {
   // Join continued shell lines, concatenated strings and wrapped code spans, and hide the expressions of templates.
   const joined = text
     .replaceAll(/\\\n\s*/g, '')
@@ -37,13 +45,14 @@ function commandsIn(text: string, commands: readonly string[]): string[][] {
       .split(/\s+/);
     const end = all.findIndex((word) => PROSE.test(word));
     const words = end < 0 ? all : all.slice(0, end);
+    const before = joined.slice(Math.max(0, index - 20), index);
     const isCommand =
       commands.includes(words[0] ?? '') ||
       !mention.startsWith('zkraft') ||
       words.some((word) => /^--\w/.test(word)) ||
       (joined[index - 1] === '`' && words.length <= 2) ||
-      INTRODUCTION.test(joined.slice(Math.max(0, index - 20), index));
-    return isCommand && words.length > 0 ? [words] : [];
+      INTRODUCTION.test(before);
+    return isCommand && words.length > 0 ? [{ words, isRecommended: RECOMMENDATION.test(before) }] : [];
   });
 }
 
@@ -52,6 +61,8 @@ interface Syntax {
   /** The values of the first positional argument, if the command lists them. */
   readonly choices: readonly string[] | undefined;
   readonly flags: readonly string[];
+  readonly requiredFlags: readonly string[];
+  readonly requiresPositional: boolean;
 }
 
 const syntaxes = new Map<string, Syntax>();
@@ -65,13 +76,20 @@ async function syntaxOf(path: readonly string[]): Promise<Syntax> {
     subcommands: await subcommandsOf(path, help),
     choices: /\[choices:([^\]]*)\]/.exec(firstPositional)?.[1]?.match(/[\w-]+/g) ?? undefined,
     flags: ['--help', '--version', ...(help.match(/(?<=^ {2}(?:-\w, | {4})?)--[\w-]+/gm) ?? [])],
+    requiredFlags: help
+      .split(/^(?= {2}(?:-\w, | {4})?--|\S)/m)
+      .flatMap((entry) => (entry.includes('[required]') && /^ +(?:-\w, )?(--[\w-]+)/.exec(entry)?.[1]) || []),
+    requiresPositional: firstPositional.includes('[required]'),
   };
   syntaxes.set(path.join(' '), syntax);
   return syntax;
 }
 
-/** Returns the first word of a command that the parser would reject, if there is one. Placeholders are not checked. */
-async function unknownWord(words: readonly string[]): Promise<string | undefined> {
+/**
+ * Returns why the parser would reject a command, if it would. Placeholders are not checked. Required arguments may be
+ * left out only where the text names a command without recommending it.
+ */
+async function problemOf({ words, isRecommended }: Mention): Promise<string | undefined> {
   const path: string[] = [];
   for (const word of words[0] === 'help' ? words.slice(1) : words) {
     if (!/^[a-z][a-z-]*$/.test(word)) {
@@ -80,35 +98,42 @@ async function unknownWord(words: readonly string[]): Promise<string | undefined
     }
     const { subcommands, choices } = await syntaxOf(path);
     if (subcommands.length === 0 && (choices?.includes(word) ?? true)) break;
-    if (!subcommands.includes(word)) return word;
+    if (!subcommands.includes(word)) return `unknown ${word}`;
     path.push(word);
   }
-  const { flags } = await syntaxOf(path);
-  return words
-    .flatMap((word) => /^\[?(--[a-z][a-z0-9-]*)/.exec(word)?.[1] ?? [])
-    .find((flag) => !flags.includes(flag) && !flags.includes(flag.replace('--no-', '--')));
+  const { flags, requiredFlags, requiresPositional } = await syntaxOf(path);
+  const given = words.flatMap((word) => /^\[?(--[a-z][a-z0-9-]*)/.exec(word)?.[1] ?? []);
+  const unknown = given.find((flag) => !flags.includes(flag) && !flags.includes(flag.replace('--no-', '--')));
+  if (unknown !== undefined) return `unknown ${unknown}`;
+  if (!isRecommended || given.includes('--help')) return undefined;
+  if (requiresPositional && (words[path.length] ?? '-').startsWith('-')) return 'missing argument';
+  const missing = requiredFlags.find((flag) => !given.includes(flag));
+  return missing && `missing ${missing}`;
 }
 
 async function problemsIn(text: string): Promise<string[]> {
   const problems: string[] = [];
-  for (const words of commandsIn(text, await subcommandsOf([]))) {
-    const unknown = await unknownWord(words);
-    if (unknown !== undefined) problems.push(`zkraft ${words.join(' ')}: unknown ${unknown}`);
+  for (const mention of commandsIn(text, await subcommandsOf([]))) {
+    const problem = await problemOf(mention);
+    if (problem !== undefined) problems.push(`zkraft ${mention.words.join(' ')}: ${problem}`);
   }
   return problems;
 }
 
-test('the check finds unknown commands, subcommands, choices and flags, and ignores prose', async () => {
+test('the check finds unknown commands, subcommands, choices and flags, and missing arguments, and ignores prose', async () => {
   const text = `zkraft proves quickly. Run zkraft keys ls, or \`zkraft tasks mine\`.
     npm run -s zkraft -- admin migrate sideways
     zkraft submit --no-wait --tree members \\
       --leaf 3
-    Store them with zkraft trees import and use --tree.`;
+    Create one with zkraft admin keys create --scopes admin, then zkraft tasks show. See zkraft tasks show.
+    List them with zkraft trees ls and use --tree.`;
   assert.deepEqual(await problemsIn(text), [
     'zkraft keys ls: unknown keys',
     'zkraft tasks mine: unknown mine',
     'zkraft admin migrate sideways: unknown sideways',
     'zkraft submit --no-wait --tree members --leaf 3: unknown --leaf',
+    'zkraft admin keys create --scopes admin: missing --name',
+    'zkraft tasks show: missing argument',
   ]);
 });
 

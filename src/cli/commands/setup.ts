@@ -113,7 +113,7 @@ async function setUpBuiltIns(
       throw new ZkraftError(
         'already_set_up',
         `the network has other keys for ${circuitId}, so the keys in ${dir} were not published; use another ` +
-          '--data-dir to download the published keys, or replace them with zkraft circuits set-key',
+          `--data-dir to download the published keys, or replace them with zkraft circuits set-key ${circuitId} --zkey FILE --ptau FILE`,
         { field: 'publish' },
       );
     }

@@ -139,7 +139,7 @@ async function sourceOf(argv: Args): Promise<TreeSource> {
     if (leaves.length + batch.length > INLINE_LEAVES_MAX) {
       throw new ZkraftError(
         'invalid_leaves',
-        `--leaves ${argv.leaves} has more than ${INLINE_LEAVES_MAX} leaves; store them with zkraft trees import and use --tree, or compute a path with zkraft trees path and use --path`,
+        `--leaves ${argv.leaves} has more than ${INLINE_LEAVES_MAX} leaves; store them with zkraft trees import TREE --leaves ${argv.leaves} and use --tree, or compute a path with zkraft trees path --leaves ${argv.leaves} --index N --out FILE and use --path`,
         { field: 'leaves' },
       );
     }

@@ -109,7 +109,7 @@ const NO_LEADER =
 const NO_CLUSTER =
   'this coordinator has not joined a cluster; to create one, set coordinator.raft.bootstrap on the first node in ' +
   'coordinator.raft.peers and start a majority of the peers; to join an existing cluster, list this node in the ' +
-  "leader's coordinator.raft.peers or run zkraft admin raft add-peer";
+  "leader's coordinator.raft.peers or run zkraft admin raft add-peer HOST:PORT";
 
 interface Problem {
   readonly code: string;

@@ -254,7 +254,7 @@ function rejectionError(reason: JoinRejection): ZkraftError {
   if (reason === 'full') {
     return new ZkraftError(
       'forbidden',
-      `the limit of ${JOINED_WORKERS_MAX} joined workers is reached; remove retired workers with zkraft admin workers revoke`,
+      `the limit of ${JOINED_WORKERS_MAX} joined workers is reached; remove retired workers with zkraft admin workers revoke WORKER`,
     );
   }
   const problem = {

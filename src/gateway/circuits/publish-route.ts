@@ -85,10 +85,14 @@ function checkManifest(bytes: Uint8Array, circuitId: string): CircuitManifest {
     throw invalid(`is not a file that zkraft setup wrote: ${messageOf(error)}`);
   }
   if (manifest.circuitId !== circuitId || manifest.circuitType === 'custom' || manifest.owner !== undefined) {
-    throw invalid(`does not describe a built-in circuit ${circuitId}; register your own with zkraft circuits add`);
+    throw invalid(
+      `does not describe a built-in circuit ${circuitId}; register your own with zkraft circuits add CIRCUIT --zkey FILE --wasm FILE`,
+    );
   }
   if (manifest.trustedSetup !== 'single-party' || manifest.setupCheck !== 'made-here') {
-    throw invalid('must describe keys from zkraft setup; install a ceremony key with zkraft circuits set-key');
+    throw invalid(
+      `must describe keys from zkraft setup; install a ceremony key with zkraft circuits set-key ${circuitId} --zkey FILE --ptau FILE`,
+    );
   }
   return manifest;
 }

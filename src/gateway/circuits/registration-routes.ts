@@ -151,7 +151,7 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
       const { owner, circuitId, manifest, timeoutMs } = base;
       const { wasm, r1cs } = manifest.files;
       if (r1cs === undefined) {
-        const message = `${circuitId} was registered without an r1cs file, so a new key cannot be verified; register the new key with zkraft circuits add`;
+        const message = `${circuitId} was registered without an r1cs file, so a new key cannot be verified; register the new key with zkraft circuits add ${circuitId} --zkey FILE --wasm FILE`;
         throw new ZkraftError('invalid_request', message, { field: 'id' });
       }
       const { zkey, ptau, stage = false } = request.body;

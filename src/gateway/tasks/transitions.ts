@@ -250,7 +250,7 @@ export class Transitions {
     const message =
       listed === null
         ? `no keys are published for merkle-${type}-${depth}-N; choose a size and publish it, as in zkraft setup --circuit ${example} --publish`
-        : `the circuit_versions of the tree include no merkle-${type}-${depth}-N circuit; add one with zkraft trees set-circuits or PATCH /api/v1/trees/{id}`;
+        : `the circuit_versions of the tree include no merkle-${type}-${depth}-N circuit; add one with zkraft trees set-circuits TREE --circuit-versions DIGESTS or PATCH /api/v1/trees/{id}`;
     throw firstError ?? new ZkraftError('circuit_unavailable', message);
   }
 }

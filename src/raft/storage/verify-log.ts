@@ -47,7 +47,7 @@ export function toReadError(location: string, error: unknown): ZkraftError {
     'log_corrupt',
     `the Raft log in ${location} is damaged: ${failure.message}. No entries were changed, and this node cannot run. ` +
       'If a majority of the cluster is available, remove this node from the cluster, move its Raft directory aside ' +
-      'and add it as a new node. Otherwise, run zkraft admin raft recover --force-new-cluster on the node with the most up-to-date ' +
+      'and add it as a new node. Otherwise, run zkraft admin raft recover --raft-dir DIR --force-new-cluster on the node with the most up-to-date ' +
       'intact log',
     { field: 'raft_dir', cause: error },
   );

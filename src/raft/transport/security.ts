@@ -89,7 +89,7 @@ export function authenticatedName(security: TransportSecurity, context: AuthCont
   const name = commonName(context.sslPeerCertificate?.subject);
   if (name !== undefined) return { kind: 'certificate', name };
   throw peerRejected(
-    'the certificate must have exactly one common name, the node name; issue a new certificate (zkraft admin certs issue)',
+    'the certificate must have exactly one common name, the node name; issue a new certificate with zkraft admin certs issue NAME',
   );
 }
 

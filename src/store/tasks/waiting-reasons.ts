@@ -20,7 +20,9 @@ export function waitingReasonOf({ waiting, payload }: Row): { readonly waitingRe
   if (!waiting) return {};
   const { suspended, cost, capacity, manifest } = waiting;
   if (suspended !== null) {
-    return { waitingReason: `the circuit is suspended: ${suspended}; run zkraft circuits resume or cancel the task` };
+    return {
+      waitingReason: `the circuit is suspended: ${suspended}; run zkraft circuits resume CIRCUIT or cancel the task`,
+    };
   }
   if (capacity === null) return {};
   const offeredBytes = capacity[payload.kind];

@@ -113,7 +113,7 @@ const list = defineCommand(
     terminal.result(
       { success: true, peers, ...offline },
       peers.length === 0
-        ? ['this node is not a member of a cluster yet; add it with zkraft admin raft add-peer']
+        ? ['this node is not a member of a cluster yet; add it with zkraft admin raft add-peer HOST:PORT']
         : [
             ...table(columns, rows),
             ...peers.flatMap(({ node, link_problem }) => (link_problem ? [`${node}: ${link_problem}`] : [])),
@@ -275,7 +275,7 @@ const recover = defineCommand(
       [
         `${name} is now the only member of the new cluster ${clusterId}, with its log up to index ${lastIndex}`,
         `the old Raft files are in ${backup}`,
-        'start this node, then wipe the Raft directories of the other nodes and add them with zkraft admin raft add-peer',
+        'start this node, then wipe the Raft directories of the other nodes and add them with zkraft admin raft add-peer HOST:PORT',
       ],
     );
   },

@@ -105,7 +105,7 @@ export const restore = defineCommand(
         ...(recovered === undefined
           ? []
           : [
-              `this node now forms the new cluster ${recovered.clusterId}; start this node, then wipe the Raft directories of the other nodes and add them with zkraft admin raft add-peer`,
+              `this node now forms the new cluster ${recovered.clusterId}; start this node, then wipe the Raft directories of the other nodes and add them with zkraft admin raft add-peer HOST:PORT`,
             ]),
         ...(database !== undefined && raft === undefined && !local
           ? [
