@@ -30,13 +30,14 @@ async function clientOf({ url, apiKey }: GatewayAddress): Promise<Client> {
 
 /**
  * Creates a client for a command that can also use the database. Returns undefined if it should use the database: when
- * the user gave database settings, or has no API key for a local network that requires one.
+ * the user gave database settings, or did not set ZKRAFT_API_KEY for a local network that requires a key.
  */
 export async function connectUnlessDirect(argv: NetworkArgs): Promise<Client | undefined> {
   if (hasDatabaseSettings(argv)) return undefined;
   const gateway = findGateway(argv);
-  const client = await clientOf(gateway);
-  if (!gateway.isLocal || gateway.apiKey !== undefined) return client;
+  if (!gateway.isLocal || process.env.ZKRAFT_API_KEY) return await clientOf(gateway);
+  // Ignore a saved key: logging in as an ordinary owner must not lock the operator out of their own network.
+  const client = await clientOf({ ...gateway, apiKey: undefined });
   try {
     await client.identity();
     return client;

@@ -126,6 +126,7 @@ async function runVerify(argv: VerifyArgs, { terminal, signal }: CommandContext)
       ? ((await readJson(argv.state as string, 'state')) as TransitionState)
       : emptyTransitionState(parseDepth(argv.depth, 'depth'));
   const keys = await readKeys(argv);
+  const { builtInCircuit } = await import('../prover/index.ts');
   const lines = Buffer.from(await readBytes(argv.chain, 'chain', CHAIN_BYTES_MAX))
     .toString()
     .trimEnd()
@@ -137,7 +138,14 @@ async function runVerify(argv: VerifyArgs, { terminal, signal }: CommandContext)
       await nextTurn();
       signal.throwIfAborted();
       progress.count(i, lines.length, 'links');
-      yield parseLine(line, `line ${i + 1} of --chain ${argv.chain}`);
+      const claim = parseLine(line, `line ${i + 1} of --chain ${argv.chain}`);
+      // A missing key says nothing about the chain, so it must not be reported as an invalid link.
+      const id = builtInCircuit(String(claim?.link?.circuit_id))?.circuitId;
+      if (id !== undefined && keys[id] === undefined) {
+        const message = `there is no verification key for ${id}; download it with zkraft circuits vkey ${id} > vk.json, and pass --vkey ${id}=vk.json`;
+        throw new ZkraftError('usage', message, { field: 'vkey' });
+      }
+      yield claim;
     }
   }
   const verifier = await createVerifier();

@@ -165,12 +165,14 @@ export class Link {
       this.#heartbeatAcknowledged = false;
       const error = await this.#attempt(address);
       if (this.#stop.signal.aborted) return;
-      if (this.#registered) this.#host.onReconnect();
       // A redirect to the leader does not count as a failed registration.
-      else if (error.leaderGrpcAddress === undefined || error.leaderGrpcAddress === '') this.#failures += 1;
+      const isRedirect = !this.#registered && Boolean(error.leaderGrpcAddress);
+      if (this.#registered) this.#host.onReconnect();
+      else if (!isRedirect) this.#failures += 1;
       const timing = this.#retryTiming(error, this.#heartbeatAcknowledged);
       const waitMs = timing === 'now' ? 0 : backoffMs(this.#retries++, this.#options.backoff, this.#options.random());
-      logger.warn({ coordinator: address, code: error.code, retry_in_ms: Math.round(waitMs) }, error.message);
+      const details = { coordinator: address, code: error.code, retry_in_ms: Math.round(waitMs) };
+      logger[isRedirect ? 'info' : 'warn'](details, error.message);
       this.#throwIfFatal(error);
       if (this.#registered && error.code === 'worker_id_taken') this.#recordEviction();
       await sleep(clock, waitMs, this.#stop.signal);

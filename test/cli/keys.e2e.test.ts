@@ -81,7 +81,7 @@ describe('zkraft admin keys', () => {
 
   it('zkraft admin keys rejects invalid arguments, and detects usage errors without a database connection', async () => {
     for (const [args, code, pattern] of [
-      [['create'], 'usage', /name/],
+      [['create'], 'usage', /name \(see zkraft admin keys create --help\)/],
       [['revoke'], 'usage', /Not enough non-option arguments/],
       [['ls', 'abc'], 'usage', /abc/],
     ] as const) {

@@ -164,6 +164,10 @@ describe('a network with API keys', () => {
     }
   });
 
+  it("a login as an ordinary owner does not stop the operator from creating keys in the network's directory", async () => {
+    await operator.json('admin keys create --name other', { XDG_CONFIG_HOME: configHome });
+  });
+
   it('the saved key is sent only to its own URL', async (t) => {
     const seen: unknown[] = [];
     const other = createServer((request, response) => {

@@ -41,6 +41,8 @@ it('a chain that is proved in two runs verifies with the published key, but only
   const second = ['--leaves', at('first.txt'), '--append', at('second.txt'), '--out', at('second.jsonl')];
   await run(0, 'trees', 'prove', '--depth', '1', ...second);
 
+  const withoutKey = ['trees', 'verify', '--data-dir', at('empty'), '--depth', '1', '--chain', at('first.jsonl')];
+  assert.match(await run(2, ...withoutKey), /no verification key for merkle-append-1-.*zkraft circuits vkey/);
   const verify = ['trees', 'verify', ...vkeyIn('old'), '--chain'];
   assert.match(await run(3, ...verify, at('second.jsonl'), '--depth', '1'), /sequence is 1 instead of 0/);
   await run(0, ...verify, at('first.jsonl'), '--depth', '1', '--out', at('state.json'));

@@ -145,6 +145,11 @@ describe('zkraft cluster', () => {
     assert.match(second.stdout, /already_running/);
   });
 
+  it('zkraft cluster up warns that it ignores the variables of settings', async () => {
+    const { stderr } = await zkraft(['cluster', 'up', '--dir', cluster.dir], { ZKRAFT_AUTH_MODE: 'keys' });
+    assert.match(stderr, /ignoring .*ZKRAFT_AUTH_MODE/);
+  });
+
   it('"cluster down" stops a cluster whose supervisor was killed', async () => {
     await cluster.killSupervisor();
     const down = await zkraft(['cluster', 'down', '--dir', cluster.dir, '--json']);
