@@ -147,7 +147,7 @@ describe('zkraft cluster', () => {
 
   it('zkraft cluster up warns that it ignores the variables of settings', async () => {
     const { stderr } = await zkraft(['cluster', 'up', '--dir', cluster.dir], { ZKRAFT_AUTH_MODE: 'keys' });
-    assert.match(stderr, /ignoring .*ZKRAFT_AUTH_MODE/);
+    assert.match(stderr, /Ignoring .*ZKRAFT_AUTH_MODE/);
   });
 
   it('"cluster down" stops a cluster whose supervisor was killed', async () => {

@@ -1,8 +1,10 @@
 /** `zkraft cluster`: runs and inspects a multi-process cluster on this machine. */
+
 import { availableParallelism } from 'node:os';
 import { resolve } from 'node:path';
 import type { Argv } from 'yargs';
 import { plural, ZkraftError } from '../../common/index.ts';
+import { settingVariables } from '../../config/index.ts';
 import type { ProcessStatus, RunningCluster } from '../../dev/cluster/index.ts';
 import { commandGroup, defineCommand } from '../command.ts';
 import { parseDepths } from '../inputs.ts';
@@ -74,6 +76,12 @@ const up = defineCommand(
       throw new ZkraftError('usage', `--workers must be an integer from 0 to ${WORKERS_MAX}, got ${argv.workers}`, {
         field: 'workers',
       });
+    }
+    const ignored = settingVariables().filter((name) => process.env[name]);
+    if (ignored.length > 0) {
+      terminal.warn(
+        `Ignoring ${ignored.join(', ')}: a cluster generates its own settings. zkraft dev accepts them all.`,
+      );
     }
     const { launchCluster } = await import('../../dev/cluster/index.ts');
     const progress = terminal.stages('Starting');

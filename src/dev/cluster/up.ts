@@ -83,12 +83,6 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
     signal?.throwIfAborted();
     options.onProgress?.(fraction, stage);
   };
-  const ignored = settingVariables().filter((name) => process.env[name]);
-  if (ignored.length > 0) {
-    logger.warn(
-      `ignoring ${ignored.join(', ')}: a local cluster generates its settings; zkraft dev accepts all settings`,
-    );
-  }
   await clearPreviousRun(dir, logger);
   try {
     checkRaftPortsUnchanged(dir, plan);
