@@ -102,7 +102,6 @@ export {
   zeroValueOf,
 } from './trees/shape.ts';
 export { TreeHasher, type TreeHasherOptions } from './trees/tree-hasher.ts';
-export type * from './types.ts';
-export { DEFAULT_DEPTH } from './types.ts';
+export * from './types.ts';
 export * from './validation/index.ts';
 export { flattenSignals, signalNameHash } from './witness/input.ts';
