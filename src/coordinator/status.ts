@@ -53,8 +53,9 @@ export class StatusPublisher {
   }
 
   start(): void {
+    const { replica, store } = this.#options;
     void this.#repeat(0, () => this.publish());
-    void this.#repeat(SAMPLE_PAUSE_FACTOR, () => this.#options.store.sampleQueue());
+    void this.#repeat(SAMPLE_PAUSE_FACTOR, () => store.sampleQueue(replica.status().clusterId));
   }
 
   close(): void {

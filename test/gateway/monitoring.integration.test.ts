@@ -75,13 +75,15 @@ test('statistics count each outcome once, for its owner and for the network', as
     string,
   ];
   const own = await insert('ben', 'a');
-  await store.scheduling.leaderStatus.sampleQueue();
+  await store.scheduling.leaderStatus.sampleQueue('another-cluster');
+  assert.equal(await store.monitoring.queue('ann'), undefined, 'another cluster must not write samples');
+  await store.scheduling.leaderStatus.sampleQueue(CLUSTER.clusterId);
   const completedAfter = async (owner: string, id: string, ms: number) =>
     completed(id, 5, { completedAtMs: ((await store.tasks.find(owner, id))?.createdAt.getTime() ?? 0) + ms });
   const first = await completedAfter('ann', a, 1_000);
   await project([first, failed(c, 5), assigned(d, 5), await completedAfter('ben', own, 9_000)]);
   await project([{ ...first, fenceIndex: 6 }, await completedAfter('ann', b, 3_000)]);
-  await store.scheduling.leaderStatus.sampleQueue();
+  await store.scheduling.leaderStatus.sampleQueue(CLUSTER.clusterId);
 
   const totals = async (client: Client, network = false) => {
     const { points, queue } = await client.statistics({ window: '24h', network });
@@ -102,7 +104,7 @@ test('statistics count each outcome once, for its owner and for the network', as
   assert.deepEqual([proofs, slowestMs, peak], [3, 9_000, 6]);
 
   await pg.query("UPDATE task_statistics SET bucket = bucket - interval '26 hours'");
-  await store.scheduling.leaderStatus.sampleQueue();
+  await store.scheduling.leaderStatus.sampleQueue(CLUSTER.clusterId);
   assert.equal((await pg.query('SELECT FROM task_statistics')).rowCount, 0);
 });
 
@@ -295,7 +297,7 @@ test(`with ${HISTORY} finished tasks, no query of the console or the leader's st
   const taskId = items.tasks[0]?.task_id ?? '';
   await Promise.all([big.getTask(batchId), big.getTask(taskId), big.taskHistory(taskId), big.clusterStatus()]);
   await Promise.all([big.statistics(), big.statistics({ network: true, window: '24h' })]);
-  await store.scheduling.leaderStatus.sampleQueue();
+  await store.scheduling.leaderStatus.sampleQueue(CLUSTER.clusterId);
   const statements = query.mock.calls.map(
     (call) => call.arguments[0] as unknown as { text: string; values: unknown[] },
   );

@@ -96,7 +96,7 @@ describe('the README', () => {
       else seen.zkraft += 1;
     }
     assert.deepEqual(seen, { topLevel: 3, cluster: 3, curl: 2, zkraft: 7, bench: scaled(0, 1) });
-    if (FULL_SIZE) assert.match(readFileSync(join(dataDir, 'report.html'), 'utf8'), /<figure>/);
+    if (FULL_SIZE) assert.match(readFileSync(join(dataDir, 'report.html'), 'utf8'), /<div class="bar baseline"/);
   });
 
   it('the TypeScript sample in the README completes a task against a local gateway', () => {

@@ -113,7 +113,9 @@ export const countOutcomes = (changed: string): string => `
     cancelled = total.cancelled + excluded.cancelled, latency_sum_ms = total.latency_sum_ms + excluded.latency_sum_ms,
     latency_max_ms = greatest(total.latency_max_ms, excluded.latency_max_ms)`;
 
-const expire = (table: string): string => `DELETE FROM ${table} WHERE ctid = ANY(ARRAY(
+const IS_OWN_DATABASE = 'EXISTS (SELECT FROM cluster WHERE cluster_id = $1)';
+
+const expire = (table: string): string => `DELETE FROM ${table} WHERE ${IS_OWN_DATABASE} AND ctid = ANY(ARRAY(
   SELECT ctid FROM ${table} WHERE bucket < now() - interval '25 hours' LIMIT 5000))`;
 
 /**
@@ -129,7 +131,7 @@ SELECT owner, ${CURRENT_BUCKET}, now(), pending, running, pending, running FROM 
   FROM (SELECT owner, true AS is_pending FROM tasks WHERE status = 'pending'
         UNION ALL SELECT owner, false FROM tasks WHERE status IN ('assigned', 'in_progress')) AS unfinished
   GROUP BY ROLLUP (owner) ORDER BY 1
-) AS counts
+) AS counts WHERE ${IS_OWN_DATABASE}
 ON CONFLICT (owner, bucket) DO UPDATE SET
   sampled_at = excluded.sampled_at, pending = excluded.pending, running = excluded.running,
   pending_max = greatest(sample.pending_max, excluded.pending), running_max = greatest(sample.running_max, excluded.running)`;
@@ -221,9 +223,12 @@ export class MonitoringStore {
     await this.#database.query("storing the cluster's status", PUBLISH, values);
   }
 
-  /** Records the number of unfinished tasks of each owner, and deletes expired statistics. */
-  async sampleQueue(): Promise<void> {
-    await this.#database.query('sampling the queue', SAMPLE_QUEUE);
+  /**
+   * Records the number of unfinished tasks of each owner, and deletes expired statistics. Does nothing if another
+   * cluster owns the database.
+   */
+  async sampleQueue(clusterId: string): Promise<void> {
+    await this.#database.query('sampling the queue', SAMPLE_QUEUE, [clusterId]);
   }
 
   /** Returns `steps` rows, oldest first. The last row covers the present. `stepSeconds` must be a multiple of 10. */
