@@ -32,7 +32,7 @@ async function outcomeOf(directory: RaftDirectory, dir: string, description: str
     assert.equal(error.code, 'log_corrupt', `${description}: ${error.message}`);
     assert.match(
       error.message,
-      /is damaged: .+remove this node from the cluster.+recover --force-new-cluster/s,
+      /is damaged: .+remove this node from the cluster.+recover --raft-dir DIR --force-new-cluster/s,
       description,
     );
     // Opening the directory again must fail too, which shows that the first attempt did not silently repair the files.
