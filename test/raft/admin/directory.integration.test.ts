@@ -181,7 +181,7 @@ describe('lockDirectory', () => {
 
 /** The error must describe both remedies: rejoining the cluster and forced recovery. */
 const REMEDIES =
-  /No entries were changed, and this node cannot run\. If a majority .* is available, remove this node from the cluster, move its Raft directory aside and add it as a new node\. Otherwise, run zkraft admin raft recover --force-new-cluster/;
+  /No entries were changed, and this node cannot run\. If a majority .* is available, remove this node from the cluster, move its Raft directory aside and add it as a new node\. Otherwise, run zkraft admin raft recover --raft-dir DIR --force-new-cluster/;
 
 describe('a damaged log (Raft safety rule 10)', () => {
   let fixture: DiskCluster;

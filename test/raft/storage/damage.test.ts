@@ -115,7 +115,7 @@ describe('log corruption detection', () => {
         await assert.rejects(openLog(disk), hasCode('log_corrupt', pattern));
         await assert.rejects(
           openLog(disk),
-          hasCode('log_corrupt', /add it as a new node.*recover --force-new-cluster/),
+          hasCode('log_corrupt', /add it as a new node.*recover --raft-dir DIR --force-new-cluster/),
         );
       }
     });

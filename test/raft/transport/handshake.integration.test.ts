@@ -136,7 +136,7 @@ describe('Raft peer certificates', () => {
     await eventually('a rejection', () => a.transport.link?.(2)?.state === 'refused');
     assert.match(
       a.transport.link?.(2)?.problem ?? '',
-      /node name "b" does not match the certificate common name "mallory"; issue a matching certificate \(zkraft admin certs/,
+      /node name "b" does not match the certificate common name "mallory"; issue a matching certificate with zkraft admin certs issue b/,
     );
     assert.deepEqual([b.received, b.rejections, a.connects], [[], [], []]);
   });
