@@ -60,7 +60,7 @@ export class Circuits {
     return new ZkraftError(
       'single_party_key',
       `one party generated the keys of this version of ${circuitId} and could forge proofs, and this gateway is reachable ` +
-        'beyond loopback; install a ceremony key (see docs/guides/production-keys.md), or set ' +
+        `beyond loopback; install a ceremony key with zkraft circuits set-key ${circuitId} --zkey FILE --ptau FILE, or set ` +
         'circuits.allow_single_party_keys to true on the gateway if every verifier trusts that party',
     );
   }
