@@ -230,7 +230,7 @@ const describe = ({ kind, dir }: LocalNetwork): string => `the ${kind === 'dev' 
 
 let hasAnnounced = false;
 
-/** Names a choice that the command line does not show, once and even with `--json`. Returns the choice. */
+/** Prints which network was chosen to standard error, once per process and even with `--json`. Returns `choice`. */
 function announce<T>(choice: T, name: string | false): T {
   if (name && !hasAnnounced) process.stderr.write(`Using ${name}\n`);
   hasAnnounced = true;

@@ -60,7 +60,10 @@ export interface LeaderOptions {
 }
 
 const DATABASE_GRACE_MS = 800;
-/** Interval for counting pending tasks, unless `coordinator.cleanup_interval` is shorter. Kubernetes scales this often. */
+/**
+ * Interval for counting pending tasks, unless `coordinator.cleanup_interval` is shorter. It equals the interval at which
+ * the Kubernetes autoscaler reads its metrics.
+ */
 const QUEUE_COUNT_MS = 15_000;
 
 export class Leader {

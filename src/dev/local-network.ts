@@ -66,7 +66,7 @@ export function readLocalNetwork(path: string): LocalNetwork | undefined {
   return { kind, dir, running: record };
 }
 
-/** Checks that the user owns `dir` and those of `entries` that exist, and that `dir` is not public, as /tmp is. */
+/** Throws `config_invalid` if `dir` is world-writable, or if another user owns `dir` or one of `entries`. */
 function checkOwner(dir: string, entries: readonly string[]): void {
   const user = process.getuid?.();
   if (user === undefined) return;

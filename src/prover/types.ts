@@ -16,7 +16,7 @@ export type {
   VerificationKeyLike,
 } from './claims.ts';
 
-// The settings table imports these two defaults, because the library has them too.
+// These two defaults apply both to the library and to the services, so the settings table imports them from here.
 
 /** Default depth of a Merkle tree whose leaves fit. */
 export const DEFAULT_DEPTH = 8;
