@@ -2,6 +2,8 @@
  * Mutants: deliberate bugs that the tests must detect. The test whose title contains `[mutant:ID]` must fail when the
  * mutant with that ID is applied.
  */
+import { BOUND_MUTANTS } from './bounds.ts';
+
 export interface Edit {
   readonly file: string;
   /** Code that occurs exactly once in the file. A space matches any run of white space. */
@@ -16,6 +18,7 @@ export interface Mutant {
 }
 
 export const MUTANTS: readonly Mutant[] = [
+  ...BOUND_MUTANTS,
   {
     id: 'join-use-not-counted',
     description: 'A join token admits any number of workers.',
