@@ -1,5 +1,5 @@
 /** Mutants that each remove one bound of the resource tables in SECURITY.md, in the order of the tables. */
-import type { Mutant } from './mutants.ts';
+import type { Mutant } from './checkout.ts';
 
 const GATEWAY: readonly Mutant[] = [];
 

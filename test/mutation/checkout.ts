@@ -15,7 +15,19 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { exitOnSignals, listTestFiles } from '../runner/run-file.ts';
-import type { Edit, Mutant } from './mutants.ts';
+
+export interface Edit {
+  readonly file: string;
+  /** Code that occurs exactly once in the file. A space matches any run of white space. */
+  readonly find: string;
+  readonly replace: string;
+}
+
+export interface Mutant {
+  readonly id: string;
+  readonly description: string;
+  readonly edits: readonly Edit[];
+}
 
 const COPIED = [
   'bench',

@@ -3,19 +3,7 @@
  * mutant with that ID is applied.
  */
 import { BOUND_MUTANTS } from './bounds.ts';
-
-export interface Edit {
-  readonly file: string;
-  /** Code that occurs exactly once in the file. A space matches any run of white space. */
-  readonly find: string;
-  readonly replace: string;
-}
-
-export interface Mutant {
-  readonly id: string;
-  readonly description: string;
-  readonly edits: readonly Edit[];
-}
+import type { Mutant } from './checkout.ts';
 
 export const MUTANTS: readonly Mutant[] = [
   ...BOUND_MUTANTS,
