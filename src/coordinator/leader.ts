@@ -210,9 +210,9 @@ export class Leader {
       heartbeatTimeoutMs: limits['coordinator.heartbeat_timeout'],
       deliveryTimeoutMs: limits.deliveryTimeoutMs,
       reassignTimeoutMs: limits.reassignTimeoutMs,
-      ableToRun: ({ spec: { circuitDigest, payload } }) => {
+      ableToRun: ({ spec: { owner, circuitDigest, payload } }) => {
         const cost = catalog.cached(circuitDigest)?.cost;
-        return cost ? this.fleet.ableToRun({ circuitDigest, cost, kind: payload.kind, failures: [] }) : [];
+        return cost ? this.fleet.ableToRun({ owner, circuitDigest, cost, kind: payload.kind, failures: [] }) : [];
       },
       now,
       logger,

@@ -16,6 +16,7 @@ const CODES = ['internal', 'wrong_path', 'prover_timeout'];
 /** Returns the fields of a `chunk_assigned` command that describe its tasks. */
 export const chunkOf = (ids: readonly string[], attempt = 1) => ({
   kind: 'chunk_assigned' as const,
+  owner: 'alice',
   circuitId: 'merkle-8',
   circuitDigest: 'ab'.repeat(32),
   items: ids.map((id, i) => ({

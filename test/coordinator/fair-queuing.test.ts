@@ -178,7 +178,13 @@ test("the worker index's shortlist gives the same decisions as the list of all w
     workers.set(id, view);
     index.set(view);
     const all = [...workers.values()];
-    const small: TaskView = { kind: 'merkle', circuitDigest: 'x', cost: { keyBytes: 5, proofBytes: 5 }, failures: [] };
+    const small: TaskView = {
+      owner: 'alice',
+      kind: 'merkle',
+      circuitDigest: 'x',
+      cost: { keyBytes: 5, proofBytes: 5 },
+      failures: [],
+    };
     assert.equal(policy.choose(small, index.shortlist(small)), policy.choose(small, all));
     assert.ok(index.shortlist(small).length <= 23);
     // For a large task or a retry, the index may choose another worker, but one of the same tier.

@@ -48,6 +48,7 @@ const worker = (id: string, fields: Partial<WorkerView> = {}): WorkerView => ({
   ...fields,
 });
 const task = (fields: Partial<TaskView> = {}): TaskView => ({
+  owner: 'alice',
   circuitDigest: DIGEST,
   cost: { keyBytes: 40, proofBytes: 20 },
   failures: [],

@@ -13,6 +13,7 @@ import { twistPointOutsideG2 } from '../support/twist-point.ts';
 const TASK: TaskSpec = {
   id: 't1',
   requestId: 'r1',
+  owner: 'alice',
   circuitId: 'merkle-3',
   circuitDigest: 'ab'.repeat(32),
   payload: { kind: 'merkle', root: '7', externalHash: '0' },

@@ -21,6 +21,7 @@ export interface CircuitView {
 }
 
 export interface TaskView extends CircuitView {
+  readonly owner: string;
   readonly kind: string;
   /** See `FailureHistory.recent`. */
   readonly failures: readonly Failure[];

@@ -515,8 +515,14 @@ export class Scheduler {
   /** Starts a chunk with the task, or adds the task to a chunk. Returns false if neither is possible. */
   #place(row: ReadyTask, circuit: ScheduledVersion, account: Account, pass: Pass): boolean {
     const { policy, fleet, speeds, now } = this.#options;
-    const { circuitDigest, payload, failures } = row;
-    const task: TaskView = { circuitDigest, cost: circuit.cost, kind: payload.kind, failures: failures?.recent ?? [] };
+    const { owner, circuitDigest, payload, failures } = row;
+    const task: TaskView = {
+      owner,
+      circuitDigest,
+      cost: circuit.cost,
+      kind: payload.kind,
+      failures: failures?.recent ?? [],
+    };
     const worker = this.#choose(task, row, pass);
     if (worker !== undefined) {
       const size = plannedSize(row, circuit, worker, speeds.of(worker.id, circuitDigest));
@@ -618,6 +624,7 @@ export class Scheduler {
     try {
       const { events } = await replica.propose({
         kind: 'chunk_assigned',
+        owner: first.owner,
         circuitId: first.circuitId,
         circuitDigest: first.circuitDigest,
         items: rows.map(({ id, requestId, payload, attempt, failures }) => ({

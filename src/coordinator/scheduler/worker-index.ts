@@ -80,7 +80,7 @@ export class WorkerIndex {
     };
     const tier = workerTier(view) - 1;
     for (const [kind, { byLoad, byFreeBytes, bySize }] of this.#kinds) {
-      if (!this.#policy.canRun({ kind, circuitDigest: '', cost: NO_COST, failures: [] }, view)) continue;
+      if (!this.#policy.canRun({ owner: '', kind, circuitDigest: '', cost: NO_COST, failures: [] }, view)) continue;
       add(bySize[tier], -view.memoryBytes);
       if (freeSlots === 0) continue;
       add(byLoad, -freeSlots / view.slots);

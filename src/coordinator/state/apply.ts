@@ -203,7 +203,7 @@ function changeWorker(
  * rejected chunk.
  */
 function assignChunk(state: CoordinatorState, command: CommandOf<'chunk_assigned'>, index: number): StateEvent[] {
-  const { circuitId, circuitDigest, items, retry, workerId } = command;
+  const { owner, circuitId, circuitDigest, items, retry, workerId } = command;
   const [first] = items;
   if (first === undefined) return [];
   const reject = (taskId: string, reason: RejectReason): StateEvent[] => [{ kind: 'rejected', taskId, reason }];
@@ -218,7 +218,7 @@ function assignChunk(state: CoordinatorState, command: CommandOf<'chunk_assigned
     seen.add(id);
   }
   return items.map(({ id, requestId, payload, attempt, failures }) => {
-    const task = newTask({ id, requestId, circuitId, circuitDigest, payload }, retry, attempt);
+    const task = newTask({ id, requestId, owner, circuitId, circuitDigest, payload }, retry, attempt);
     if (failures !== undefined) task.failures = failures;
     return grant(state, task, workerId, index);
   });

@@ -56,6 +56,7 @@ export type CommandBody =
   | {
       /** Assignment of a chunk: one or more tasks that share a lease epoch and occupy one slot. */
       readonly kind: 'chunk_assigned';
+      readonly owner: string;
       readonly circuitId: string;
       readonly circuitDigest: string;
       readonly items: readonly ChunkItem[];
@@ -194,7 +195,8 @@ const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
     isString(workerId) && isString(keyFingerprint) && isString(secretHash) && isCount(expiresAtMs),
   certificate_renewed: ({ workerId, expiresAtMs }) => isString(workerId) && isCount(expiresAtMs),
   worker_revoked: ({ workerId }) => isString(workerId),
-  chunk_assigned: ({ circuitId, circuitDigest, items, retry, workerId, sessionId }) =>
+  chunk_assigned: ({ owner, circuitId, circuitDigest, items, retry, workerId, sessionId }) =>
+    isString(owner) &&
     isString(circuitId) &&
     isString(circuitDigest) &&
     Array.isArray(items) &&

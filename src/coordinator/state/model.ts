@@ -28,6 +28,7 @@ export interface LeaseRef {
 export interface TaskSpec {
   readonly id: string;
   readonly requestId: string;
+  readonly owner: string;
   readonly circuitId: string;
   /** Hex digest of the circuit's manifest. */
   readonly circuitDigest: string;
