@@ -29,6 +29,7 @@ const settingsFields = {
 const totalsFields = {
   proofs: Type.Integer({ description: 'accepted proofs; each item of a batch counts' }),
   failed: Type.Integer({ description: 'failed tasks' }),
+  cancelled: Type.Integer({ description: 'cancelled tasks' }),
   proving_seconds: Type.Number({ description: 'time for which the accepted proofs occupied worker slots' }),
 };
 
@@ -50,7 +51,7 @@ export const usageResponse = successResponse(
     ...periodResponseFields,
     ...usageFields,
     days: Type.Array(Type.Object({ day: Type.String(), ...totalsFields }), {
-      description: 'the days on which a task completed or failed, oldest first',
+      description: 'the days on which a task finished, oldest first',
     }),
   },
   { title: 'Usage' },

@@ -83,7 +83,7 @@ function usageLines(usage: Usage): string[] {
   return [
     ...fact(
       'Usage',
-      `${plural(usage.proofs, 'proof')}, ${usage.failed} failed, ${usage.proving_seconds.toFixed(1)} s of proving (${usage.from} to ${usage.to})`,
+      `${plural(usage.proofs, 'proof')}, ${usage.failed} failed, ${usage.cancelled} cancelled, ${usage.proving_seconds.toFixed(1)} s of proving (${usage.from} to ${usage.to})`,
     ),
     ...fact('Storage', `${mebibytes(usage.tree_bytes)} of trees, ${mebibytes(usage.file_bytes)} of circuit files`),
     ...fact(
@@ -95,8 +95,14 @@ function usageLines(usage: Usage): string[] {
 
 const dayLines = ({ days }: Usage): string[] =>
   table(
-    ['DAY (UTC)', 'PROOFS', 'FAILED', 'PROVING SECONDS'],
-    days.map(({ day, proofs, failed, proving_seconds }) => [day, `${proofs}`, `${failed}`, proving_seconds.toFixed(1)]),
+    ['DAY (UTC)', 'PROOFS', 'FAILED', 'CANCELLED', 'PROVING SECONDS'],
+    days.map(({ day, proofs, failed, cancelled, proving_seconds }) => [
+      day,
+      `${proofs}`,
+      `${failed}`,
+      `${cancelled}`,
+      proving_seconds.toFixed(1),
+    ]),
   );
 
 function clusterLines({ members, workers, worker_count }: ClusterStatus): string[] {

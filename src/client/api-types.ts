@@ -662,6 +662,8 @@ export interface OwnerUsage {
   proofs: number;
   /** Failed tasks. */
   failed: number;
+  /** Cancelled tasks. */
+  cancelled: number;
   /** Time for which the accepted proofs occupied worker slots. */
   proving_seconds: number;
   /** Current size of the stored trees, with their retained versions. */
@@ -716,19 +718,23 @@ export interface Usage {
   proofs: number;
   /** Failed tasks. */
   failed: number;
+  /** Cancelled tasks. */
+  cancelled: number;
   /** Time for which the accepted proofs occupied worker slots. */
   proving_seconds: number;
   /** Current size of the stored trees, with their retained versions. */
   tree_bytes: number;
   /** Current size of the uploads and circuit files. */
   file_bytes: number;
-  /** The days on which a task completed or failed, oldest first. */
+  /** The days on which a task finished, oldest first. */
   days: {
     day: string;
     /** Accepted proofs; each item of a batch counts. */
     proofs: number;
     /** Failed tasks. */
     failed: number;
+    /** Cancelled tasks. */
+    cancelled: number;
     /** Time for which the accepted proofs occupied worker slots. */
     proving_seconds: number;
   }[];

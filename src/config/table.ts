@@ -260,7 +260,7 @@ export const SETTINGS = {
   'server.daily_proofs_max': setting(
     count(0, 1_000_000_000),
     0,
-    'Maximum number of proofs per owner and UTC day, including unfinished tasks; 0 means no limit. Further submissions are rejected with proof_quota_exceeded. zkraft admin owners set overrides the limit for one owner.',
+    'Maximum number of proofs per owner and UTC day, including unfinished, failed and cancelled tasks; 0 means no limit. Further submissions are rejected with proof_quota_exceeded. zkraft admin owners set overrides the limit for one owner.',
   ),
   'server.storage_bytes_max': setting(
     count(0, Number.MAX_SAFE_INTEGER),

@@ -9,7 +9,7 @@ import { openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
 import { until } from '../support/polling.ts';
 import { auditRows, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
-import { completed, failed } from '../support/store-samples.ts';
+import { completed, failed, pending } from '../support/store-samples.ts';
 import { gatewayOn, HOUR_MS } from './support.ts';
 
 const CLUSTER = { clusterId: 'owners', generation: 1 };
@@ -109,7 +109,7 @@ test('usage counts each finished task once, and survives the automatic deletion 
   assert.equal((await admin.owners({ cursor: 'alice' })).owners[0]?.owner, 'bob');
 });
 
-test('quotas count the proofs in a batch, and the daily quota includes the proofs that are finished', async () => {
+test('quotas count the proofs in a batch, and the daily quota includes completed, failed and cancelled tasks [mutant:daily-quota-ignores-cancelled]', async () => {
   const [carol, dave] = [await addOwner('carol'), await addOwner('dave')];
   await admin.updateOwner('carol', { pending_proofs_max: 5 });
   await submit(carol, 4);
@@ -119,12 +119,13 @@ test('quotas count the proofs in a batch, and the daily quota includes the proof
   await admin.updateOwner('dave', { daily_proofs_max: 5 });
   await submit(dave, 4);
   await assert.rejects(submit(dave, 2), { code: 'proof_quota_exceeded', message: /limit is 5/ });
-  const [done = '', lost = ''] = await pendingIds('dave');
-  await project([completed(done, 10), failed(lost, 10)]);
+  const [done = '', lost = '', dropped = ''] = await pendingIds('dave');
+  await project([completed(done, 10), failed(lost, 10), pending(dropped, 10, { status: 'cancelled' })]);
+  assert.equal((await dave.usage({ from: '2020-01-01' })).cancelled, 1);
   const { dailyProofs } = await store.owners.quota('dave', null);
   const today = (await dave.usage({ from: new Date().toISOString().slice(0, 10) })).proofs;
-  // The finished proof no longer counts if the UTC day has just changed.
-  assert.ok(dailyProofs === 3 || today === 0, `${dailyProofs} proofs`);
+  // The finished tasks no longer count if the UTC day has just changed.
+  assert.ok(dailyProofs === 4 || today === 0, `${dailyProofs} proofs`);
 });
 
 test('only an administrator changes settings, omitted settings are kept, and the leader reads the weights', async () => {

@@ -7,7 +7,13 @@ const GATEWAY: readonly Mutant[] = [];
 const VALIDATOR: readonly Mutant[] = [];
 
 // Rows and disk space.
-const POSTGRESQL: readonly Mutant[] = [];
+const POSTGRESQL: readonly Mutant[] = [
+  {
+    id: 'daily-quota-ignores-cancelled',
+    description: 'Failed and cancelled tasks do not count towards the daily quota.',
+    edits: [{ file: 'src/store/admin/owners.ts', find: 'proofs + failed + cancelled', replace: 'proofs' }],
+  },
+];
 
 // What one owner can use of the coordinators and the fleet.
 const COORDINATOR_PER_OWNER: readonly Mutant[] = [];

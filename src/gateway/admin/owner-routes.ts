@@ -123,9 +123,10 @@ const settingsJson = ({ weight, pendingProofsMax, dailyProofsMax }: OwnerSetting
   daily_proofs_max: dailyProofsMax,
 });
 
-const totalsJson = ({ proofs, failed, provingMs }: UsageTotals) => ({
+const totalsJson = ({ proofs, failed, cancelled, provingMs }: UsageTotals) => ({
   proofs,
   failed,
+  cancelled,
   proving_seconds: provingMs / 1_000,
 });
 

@@ -68,7 +68,7 @@ export class Backlog {
     if (daily + tasks > dailyMax) {
       throw new ZkraftError(
         'proof_quota_exceeded',
-        `this request would exceed your daily quota: it adds ${tasks} to about ${daily} proofs that are unfinished or were proved today, and the limit is ${dailyMax}; retry after midnight UTC, or ask the operator to raise the limit (server.daily_proofs_max, or zkraft admin owners set)`,
+        `this request would exceed your daily quota: it adds ${tasks} to about ${daily} proofs that are unfinished or that completed, failed or were cancelled today, and the limit is ${dailyMax}; retry after midnight UTC, or ask the operator to raise the limit (server.daily_proofs_max, or zkraft admin owners set)`,
       );
     }
     if (pending + tasks > pendingMax) {

@@ -22,6 +22,8 @@ export interface UsageTotals {
   readonly proofs: number;
   /** Number of failed tasks. */
   readonly failed: number;
+  /** Number of cancelled tasks. */
+  readonly cancelled: number;
   /** Time that workers spent on the accepted proofs. */
   readonly provingMs: number;
 }
@@ -42,7 +44,7 @@ export interface OwnerUsage extends OwnerSettings, UsageTotals {
 
 /** The limits that apply to an owner's submissions. */
 export interface OwnerQuota extends Omit<OwnerSettings, 'weight'> {
-  /** The proofs accepted today (UTC) plus the unfinished tasks. 0 if `dailyProofsMax` is null. */
+  /** The tasks that finished today (UTC), with any outcome, plus the unfinished tasks. 0 if `dailyProofsMax` is null. */
   readonly dailyProofs: number;
 }
 
@@ -54,8 +56,8 @@ SELECT names.owner, coalesce(weight, 1) AS weight, pending_proofs_max, daily_pro
 FROM (${names}) AS names
 LEFT JOIN owners USING (owner)
 CROSS JOIN LATERAL (
-  SELECT sum(proofs) AS proofs, sum(failed) AS failed, sum(proving_ms) AS proving_ms FROM owner_usage
-  WHERE owner_usage.owner = names.owner AND day BETWEEN $1 AND $2
+  SELECT sum(proofs) AS proofs, sum(failed) AS failed, sum(cancelled) AS cancelled, sum(proving_ms) AS proving_ms
+  FROM owner_usage WHERE owner_usage.owner = names.owner AND day BETWEEN $1 AND $2
 ) AS totals
 ORDER BY names.owner`;
 
@@ -69,7 +71,7 @@ const LIST = usageQuery(`
   ) AS known WHERE owner > $3 ORDER BY owner LIMIT $4`);
 
 const DAILY = `
-SELECT to_char(day, 'YYYY-MM-DD') AS day, proofs, failed, proving_ms FROM owner_usage
+SELECT to_char(day, 'YYYY-MM-DD') AS day, proofs, failed, cancelled, proving_ms FROM owner_usage
 WHERE owner = $3 AND day BETWEEN $1 AND $2 ORDER BY 1`;
 
 /** Applies the changes in $2, a JSON object keyed by column name. A column that is absent from it keeps its value. */
@@ -88,7 +90,8 @@ SELECT * FROM changed`;
 /** Reads the finished and unfinished tasks in one snapshot, so that a task that is finishing counts exactly once. */
 const QUOTA = `
 SELECT pending_proofs_max, daily.max AS daily_proofs_max, CASE WHEN daily.max IS NOT NULL THEN
-  coalesce((SELECT proofs FROM owner_usage WHERE owner = $1 AND day = (now() AT TIME ZONE 'UTC')::date), 0) + (
+  coalesce((SELECT proofs + failed + cancelled FROM owner_usage
+            WHERE owner = $1 AND day = (now() AT TIME ZONE 'UTC')::date), 0) + (
     SELECT count(*) FROM (
       SELECT FROM tasks WHERE owner = $1 AND status IN ('pending', 'assigned', 'in_progress') LIMIT daily.max
     ) AS unfinished)
@@ -109,7 +112,7 @@ export class OwnerStore {
     return usageOf(row as Row);
   }
 
-  /** Returns the totals of each day on which a task of the owner completed or failed, oldest first. */
+  /** Returns the totals of each day on which a task of the owner finished, oldest first. */
   async dailyUsage(owner: string, { from, to }: DayRange) {
     const rows = await this.#database.query('reading daily usage', DAILY, [from, to, owner]);
     return rows.map((row) => ({ day: row.day as string, ...totalsOf(row) }));
@@ -146,6 +149,7 @@ const settingsOf = (row: Row): OwnerSettings => ({ weight: row.weight as number,
 const totalsOf = (row: Row): UsageTotals => ({
   proofs: Number(row.proofs),
   failed: Number(row.failed),
+  cancelled: Number(row.cancelled),
   provingMs: Number(row.proving_ms),
 });
 

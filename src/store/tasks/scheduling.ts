@@ -187,12 +187,13 @@ WITH moved AS (
 ), statistics AS (${countOutcomes('written')}
 ), counted AS (
   -- A task becomes terminal only once, so a repeated write counts nothing.
-  INSERT INTO owner_usage AS usage (owner, day, proofs, failed, proving_ms)
+  INSERT INTO owner_usage AS usage (owner, day, proofs, failed, cancelled, proving_ms)
   SELECT owner, (now() AT TIME ZONE 'UTC')::date, count(*) FILTER (WHERE status = 'completed'),
-         count(*) FILTER (WHERE status = 'failed'), sum(proving_ms)
-  FROM written WHERE status IN ('completed', 'failed') GROUP BY owner
+         count(*) FILTER (WHERE status = 'failed'), count(*) FILTER (WHERE status = 'cancelled'), sum(proving_ms)
+  FROM written WHERE status IN ('completed', 'failed', 'cancelled') GROUP BY owner
   ON CONFLICT (owner, day) DO UPDATE SET proofs = usage.proofs + excluded.proofs,
-    failed = usage.failed + excluded.failed, proving_ms = usage.proving_ms + excluded.proving_ms
+    failed = usage.failed + excluded.failed, cancelled = usage.cancelled + excluded.cancelled,
+    proving_ms = usage.proving_ms + excluded.proving_ms
 ), recorded AS (
   INSERT INTO task_events (task_id, generation, log_index, kind, at, attempt, worker_id, code, message, request_id)
   SELECT events.task_id, moved.generation, events.log_index, events.kind, events.at, events.attempt, events.worker_id, events.code,

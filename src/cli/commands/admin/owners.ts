@@ -14,12 +14,16 @@ const periodFlags = (yargs: Argv<object>) =>
     .option('from', stringOption('First UTC day, as YYYY-MM-DD [default: the first day of the month]'))
     .option('to', stringOption('Last UTC day, as YYYY-MM-DD [default: today]'));
 
-const TOTALS_HEAD = ['PROOFS', 'FAILED', 'PROVING SECONDS'];
+const TOTALS_HEAD = ['PROOFS', 'FAILED', 'CANCELLED', 'PROVING SECONDS'];
 const totalsCells = ({
   proofs,
   failed,
+  cancelled,
   proving_seconds: provingSeconds,
-}: Omit<Usage['days'][number], 'day'>): string[] => [String(proofs), String(failed), provingSeconds.toFixed(1)];
+}: Omit<Usage['days'][number], 'day'>): string[] => [
+  ...[proofs, failed, cancelled].map(String),
+  provingSeconds.toFixed(1),
+];
 const mebibytes = (bytes: number): string => `${(bytes / 2 ** 20).toFixed(1)} MiB`;
 const limitText = (limit: number | null, otherwise: string): string => String(limit ?? otherwise);
 const settingsText = (

@@ -572,6 +572,7 @@ CREATE TABLE owner_usage (
   day date NOT NULL,
   proofs bigint NOT NULL,
   failed bigint NOT NULL,
+  cancelled bigint NOT NULL,
   proving_ms bigint NOT NULL,
   PRIMARY KEY (owner, day)
 );
